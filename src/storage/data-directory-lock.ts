@@ -1,7 +1,7 @@
 /**
- * One node per data directory. The lock is an abstract unix socket named by the directory's device
- * and inode: the kernel drops it with the process, so no crash leaves a stale lock behind, and a
- * second path to the same directory meets the same lock.
+ * Ensures that only one node uses a data directory. The lock is an abstract unix socket named by
+ * the directory's device and inode. The kernel drops it with the process, so no crash leaves a
+ * stale lock, and every path to the directory maps to the same lock.
  */
 import { mkdir, stat } from 'node:fs/promises';
 import { createServer, type Server } from 'node:net';

@@ -1,4 +1,7 @@
-/** The files of one era's log. The first era has `raft/` or `pbft/`; era 3 has `log/3.raft.NAME` for `raft/NAME`. */
+/**
+ * Maps file names to the files of one era's log. The first era uses `raft/` or `pbft/`. In era 3,
+ * `raft/NAME` is stored as `log/3.raft.NAME`.
+ */
 import type { Disk, DiskFile } from '../ports/disk.ts';
 import type { EngineName } from '../protocols/ownership/types.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../util/errors.ts';
@@ -6,7 +9,10 @@ import { inTurn } from '../util/in-turn.ts';
 
 const FOLDER = 'log/';
 
-/** Removes the logs of earlier eras, except the first and the last, whose engine may still write. */
+/**
+ * Opens an era's files, and removes the logs of older eras. It keeps the first era's log, and that
+ * of the preceding era, whose engine may still be writing.
+ */
 export function openEraDisk(
   disk: Disk,
   era: number,
@@ -45,14 +51,17 @@ function within(disk: Disk, prefix: string): Disk {
   };
 }
 
-/** A host that founded its group with one engine would begin empty with the other, and know no VM. */
+/**
+ * Refuses a directory that was bootstrapped with the other engine. The host would otherwise start
+ * with an empty log and know no VM.
+ */
 function openFirst(disk: Disk, engine: EngineName, done: Completion<Disk>): void {
   const other = engine === 'raft' ? 'pbft' : 'raft';
   disk.list(`${other}/`, (listed) => {
     if (!listed.ok) return done(listed);
     if (listed.value.length === 0) return done(succeeded(disk));
-    const what = `this data directory was founded in a group with consensus "${other}"`;
-    const hint = `Set group.consensus to ${other}. A running group changes with: dwcp group consensus ${engine}`;
+    const what = `this data directory was created for a cluster with consensus "${other}"`;
+    const hint = `Set group.consensus to ${other}. To switch a running cluster, use: dwcp group consensus ${engine}`;
     done(failed(new DwcpError('ERR_DWCP_CONFIG', what, { hint })));
   });
 }

@@ -1,4 +1,7 @@
-/** A host's durable records on its file system: `<dataDir>/<kind>/<id>`, in a directory that is locked. */
+/**
+ * Stores a host's durable records as `<dataDir>/<kind>/<id>`, and holds the lock on the data
+ * directory.
+ */
 import type { Storage, StoredRecord } from '../ports/storage.ts';
 import type { Completion } from '../util/errors.ts';
 import { promised } from '../util/promised.ts';
@@ -20,7 +23,7 @@ export class FileStorage implements Storage {
   /** Makes the directory when it is missing and locks it; one directory belongs to one process. */
   static async open(dataDir: string): Promise<FileStorage> {
     const lock = await lockDataDirectory(dataDir);
-    // Records are written seldom: no descriptor is kept for them.
+    // Records are rarely written, so no descriptors are kept open.
     const disk = new NodeDisk(dataDir, { openFilesMax: 0 });
     const records = new DiskStorage(disk);
     try {

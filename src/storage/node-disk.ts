@@ -1,10 +1,10 @@
 /**
- * The real twin of the Disk port: a directory, driven by fs callbacks on descriptors that stay open.
- * One operation runs at a time, so they complete in the order in which they were asked for.
+ * The production implementation of the Disk port: a directory, accessed through fs callbacks on
+ * descriptors that stay open. One operation runs at a time, so they complete in call order.
  *
- * A write followed at once by its sync becomes one call on an `O_DSYNC` descriptor. That saves a
- * trip through the thread pool, which is half the time of a small commit. `O_DSYNC` syncs only the
- * written bytes, so the shortcut applies only to files that are otherwise synced.
+ * A write that is immediately followed by its sync becomes one call on an `O_DSYNC` descriptor.
+ * That saves a trip through the thread pool, which is half the time of a small commit. `O_DSYNC`
+ * syncs only the written bytes, so this applies only to files with no other unsynced changes.
  */
 import * as fs from 'node:fs';
 import { dirname, join } from 'node:path';
@@ -20,7 +20,7 @@ const READ_BLINDLY_BYTES = 64 * 1024;
 
 type Answer<T> = (error: Error | null, value: T) => void;
 
-/** A queued write, which the next `fdatasync` of the same file may join. */
+/** A queued write, with which the next `fdatasync` of the same file may be merged. */
 interface WaitingWrite {
   readonly name: string;
   sync: Completion<void> | null;
@@ -36,7 +36,7 @@ export class NodeDisk implements Disk {
   readonly #openFilesMax: number;
   /** Open descriptors, least recently used first. */
   readonly #files = new Map<string, number>();
-  /** The same files, opened so that a write returns when it is durable. */
+  /** Second descriptors for the same files, opened with `O_DSYNC`. */
   readonly #durable = new Map<string, number>();
   /** Files that this process has synced since their last change. */
   readonly #synced = new Set<string>();

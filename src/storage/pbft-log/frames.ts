@@ -1,6 +1,7 @@
 /**
- * Writes one after another, each begun only when the one before was durable. So a crash can cut short the
- * last one alone; damage with a whole write behind it means that this member forgot what it promised.
+ * The framing of the PBFT log. Each write begins only after the previous one is durable, so a crash
+ * can tear only the last write. Damage that is followed by a complete write means that this replica
+ * has lost votes that it already sent.
  *
  *   write    "DWCPPBWR" | offset u64 | record...
  *   record   length u32 | crc32c u32 | bytes
@@ -54,7 +55,7 @@ function isWriteAt(bytes: Uint8Array, at: number): boolean {
   return new ByteReader(bytes, at + MARK.length).u64() === at;
 }
 
-/** Null where the bytes end before it does. */
+/** The offset at which the record ends, or null if the data ends first. */
 function endOfRecord(bytes: Uint8Array, at: number): number | null {
   const end = at + RECORD_HEADER_BYTES + new ByteReader(bytes, at).u32();
   return bytes.length - at < RECORD_HEADER_BYTES || end > bytes.length ? null : end;
@@ -64,7 +65,7 @@ function crcOf(bytes: Uint8Array, at: number): number {
   return new ByteReader(bytes, at + 4).u32();
 }
 
-/** The disk kept a part of the last write, and nothing or zeros where the rest would be. */
+/** Whether this is a torn last write: no write follows, and the record ends early or in zeros. */
 function isCutShort(bytes: Uint8Array, at: number): boolean {
   for (let next = at + 1; next < bytes.length; next += 1) {
     if (bytes[next] === MARK[0] && isWriteAt(bytes, next)) return false;

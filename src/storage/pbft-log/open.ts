@@ -1,4 +1,4 @@
-/** The durable log of one member: `pbft/NNN.log`, of which a checkpoint begins the next. */
+/** The durable log of one PBFT replica, in `pbft/NNN.log`. Each checkpoint starts a new file. */
 import type { Disk, DiskFile } from '../../ports/disk.ts';
 import type { OpenedPbftLog, PbftLog } from '../../ports/group/pbft-log.ts';
 import type { PbftRecord } from '../../protocols/pbft/types.ts';
@@ -28,13 +28,14 @@ export function openPbftLog(disk: Disk, done: Completion<OpenedPbftLog>): void {
     disk.readAt(last.name, 0, last.size, (read) => {
       const outcome = read.ok ? opened(disk, last, read.value) : read;
       if (!outcome.ok) return done(outcome);
-      // A checkpoint was written whole, and its predecessor not yet removed.
+      // Older files remain if a crash came after a checkpoint was written but before its
+      // predecessor was removed.
       const older = files.slice(0, -1).map(
         ({ name }): Step =>
           (next) =>
             disk.remove(name, next),
       );
-      // A torn write is truncated, or new records would land behind the torn bytes.
+      // Truncate a torn write, or new records would be appended after the torn bytes.
       const cut: Step = (next) => disk.truncate(last.name, outcome.value.endsAt, next);
       steps([...older, cut], (tidied) => done(tidied.ok ? outcome : tidied));
     });
@@ -56,9 +57,13 @@ function opened(
 }
 
 function forgotten(name: string, offset: number): DwcpError {
-  return new DwcpError('ERR_DWCP_CORRUPT', `${name}, offset ${offset}: what was kept is damaged`, {
-    hint: 'This host no longer knows what it promised to the group, and must not vote under its key any more. Check the disk; then start it with an empty data directory, and run "dwcp group add" with its name on the other voters.',
-  });
+  return new DwcpError(
+    'ERR_DWCP_CORRUPT',
+    `${name}, offset ${offset}: the stored PBFT log is damaged`,
+    {
+      hint: 'This host has lost track of its earlier votes, so it must not vote with its current key again. Check the disk; then start it with an empty data directory, and run "dwcp group add" with its name on the other voters.',
+    },
+  );
 }
 
 interface Waiting {
@@ -110,7 +115,7 @@ class FilePbftLog implements PbftLog {
     const name = nameOf(this.#file);
     const bytes = encodeWrite(this.#endsAt, records);
     let written: Outcome<void> = succeeded(undefined);
-    // Asked for together, so that the disk may do both at once.
+    // Queue the write and the sync together, so that the disk can merge them into one call.
     this.#disk.writeAt(name, this.#endsAt, bytes, (outcome) => {
       written = outcome;
     });

@@ -35,7 +35,7 @@ function toWire(record: PbftRecord): dwcp.IPbftRecord {
   }
 }
 
-/** Null for bytes that no version of ours wrote. */
+/** Returns null for bytes that are not a valid record. */
 export function decodeRecord(bytes: Uint8Array): PbftRecord | null {
   try {
     return fromWire(dwcp.PbftRecord.decode(bytes));

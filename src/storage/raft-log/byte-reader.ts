@@ -3,7 +3,7 @@ const HIGH_MAX = 2 ** 21;
 
 /**
  * Reads untrusted bytes in the format of {@link ByteWriter}. A read past the end, or of an unsafe
- * integer, returns zero and sets `failed` for good.
+ * integer, returns zero and sets `failed` permanently.
  */
 export class ByteReader {
   readonly #bytes: Uint8Array;
@@ -21,7 +21,7 @@ export class ByteReader {
     return this.#end - this.#at;
   }
 
-  /** All was read, and nothing was wrong. */
+  /** True if all bytes were read without an error. */
   get isDone(): boolean {
     return !this.failed && this.left === 0;
   }

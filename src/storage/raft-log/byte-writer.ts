@@ -3,7 +3,7 @@ import { assert } from '../../util/assert.ts';
 const TWO_TO_32 = 2 ** 32;
 const utf8 = new TextEncoder();
 
-/** Little-endian bytes in one buffer that grows, and that is used again after {@link reset}. */
+/** Writes little-endian values into a growing buffer, which is reused after {@link reset}. */
 export class ByteWriter {
   #bytes: Uint8Array;
   length = 0;

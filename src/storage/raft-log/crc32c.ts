@@ -1,4 +1,6 @@
-/** CRC32C (Castagnoli), eight bytes a step: in TypeScript, because simulations run it too. */
+/**
+ * CRC32C (Castagnoli), eight bytes per step. It is in TypeScript because the simulator runs it too.
+ */
 
 const POLYNOMIAL = 0x82f63b78;
 

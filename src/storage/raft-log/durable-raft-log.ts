@@ -2,10 +2,10 @@
  * One replica's durable log. Writes wait in one queue. A round takes the leading writes that can
  * share a sync, and later writes form the next round.
  *
- *   term or vote changed   the vote's file, synced before the batch that may rest on the term
+ *   term or vote changed   the vote file, synced before any batch that depends on the term
  *   entries, compactions   one batch in the newest segment, one sync
  *   snapshot chunks        the partial file, one sync
- *   an installed snapshot  alone: its name first, then the batch that lets the log go
+ *   an installed snapshot  a round of its own: the rename, then the batch that drops the log
  */
 import type { Disk } from '../../ports/disk.ts';
 import type { RaftLog, RaftLogIdentity, RaftWrite } from '../../ports/group/raft-log.ts';
@@ -69,8 +69,8 @@ export class DurableRaftLog implements RaftLog {
 
   /**
    * Makes the recovered state durable by writing the same bytes again. They may exist only in the
-   * page cache: a dead process did not sync them, or a failed sync marked them clean. A newest
-   * segment that ends in damage is kept as it is and followed by a new segment.
+   * page cache, if a killed process never synced them or a failed sync marked them clean. If the
+   * newest segment ends in damage, it is left as it is and a new segment is started.
    */
   beginLife({ lastBatch, isTailDamaged, partial }: Recovered, done: Completion<void>): void {
     const { term, vote } = this.#vote;
@@ -139,7 +139,8 @@ export class DurableRaftLog implements RaftLog {
       return;
     }
     const over = this.#over;
-    // A failed or closed log still makes an empty read, so that nothing completes inside a call.
+    // A failed or closed log still performs an empty read, so that `done` is never called
+    // synchronously.
     const work = over === null ? this.#stepsOf(round, head) : [this.#look];
     steps(work, (outcome) => this.#finish(round, over === null ? outcome : failed(over)));
   }
@@ -225,7 +226,7 @@ export class DurableRaftLog implements RaftLog {
     }
     const { term, vote } = hardState ?? this.#vote;
     const isNew = term !== this.#vote.term || vote !== this.#vote.vote;
-    // An empty round rewrites the vote, so that nothing completes inside a call.
+    // A round without records rewrites the vote, so that `done` is never called synchronously.
     if (isNew || records.length === 0) work.push(...this.#voteSteps({ term, vote }));
     if (records.length === 0) return work;
     if (this.#segment.isFull) work.push((next) => this.#beginSegment(next));

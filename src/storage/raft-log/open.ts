@@ -1,4 +1,4 @@
-/** Opens a replica's log, or founds it: see `recovery.ts` for what is refused. */
+/** Opens a replica's log, or creates it. See `recovery.ts` for which logs are refused. */
 import type { Disk } from '../../ports/disk.ts';
 import type { OpenedRaftLog, RaftLogIdentity } from '../../ports/group/raft-log.ts';
 import type { SnapshotDigest } from '../../protocols/consensus/application.ts';
@@ -15,7 +15,7 @@ import { SnapshotFiles } from './snapshot-files.ts';
 import { steps } from './steps.ts';
 import { type StoredVote, writeVote } from './vote-file.ts';
 
-/** `founding` is what a replica without a log starts from. */
+/** A replica without a log starts from the given initial state. */
 export function openRaftLog(
   disk: Disk,
   identity: RaftLogIdentity,
@@ -36,7 +36,10 @@ export function openRaftLog(
   });
 }
 
-/** The vote file comes first, because recovery reads a segment without that file as a lost vote. */
+/**
+ * Creates a new log. The vote file is written first, because recovery treats a segment without one
+ * as a lost vote.
+ */
 function found(
   disk: Disk,
   identity: RaftLogIdentity,
@@ -46,7 +49,7 @@ function found(
   done: Completion<OpenedRaftLog>,
 ): void {
   const { term, vote, commit } = founding.hardState;
-  assert(founding.entries.length === 0 && term === 0, 'a log is founded empty');
+  assert(founding.entries.length === 0 && term === 0, 'a new log starts empty');
   const stored: StoredVote = { sequence: 1, term, vote, newestSegment: 0, damaged: false };
   const { snapshot } = founding;
   const last = { index: snapshot.index, term: snapshot.term };

@@ -1,7 +1,7 @@
 export interface RaftLogOptions {
   /** The size at which a new segment begins. Compaction drops whole segments. */
   readonly segmentBytes: number;
-  /** The most bytes of queued writes that share one sync. A larger write goes alone. */
+  /** The most bytes of queued writes that share one sync. A larger write gets a sync of its own. */
   readonly batchBytes: number;
   /**
    * The newest segment grows by its own length, within these bounds. The growth is synced ahead of

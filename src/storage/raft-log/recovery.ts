@@ -59,7 +59,7 @@ interface Read {
   readonly from: number;
 }
 
-/** Enough for the header of a snapshot of any group. */
+/** Enough for a snapshot's header with any cluster configuration. */
 const SNAPSHOT_HEADER_BYTES_MAX = 256 * 1024;
 
 /** Null when there is no log yet. */
@@ -105,7 +105,10 @@ function attempt<T>(work: () => T): Outcome<T> {
   }
 }
 
-/** The vote is made durable before the first segment, so a vote alone may be a founding cut short. */
+/**
+ * The vote file is durable before the first segment, so a vote file alone may mean that creating
+ * the log was interrupted.
+ */
 function segmentsAndVote(
   files: readonly DiskFile[],
   state: Uint8Array,
@@ -116,13 +119,14 @@ function segmentsAndVote(
   const vote = hasState ? readVote(state, identity, STATE_FILE) : null;
   if (all.length === 0) {
     if (!hasState || vote?.newestSegment === 0) return null;
-    throw corrupt(FOLDER, 0, 'a vote is here, and no segment of the log');
+    throw corrupt(FOLDER, 0, 'the vote file exists, but all log segments are missing');
   }
   const newest = vote?.newestSegment ?? 0;
   if (!all.some((sequence) => sequence >= newest)) {
-    throw corrupt(segmentFile(newest), 0, 'the newest segment is gone');
+    throw corrupt(segmentFile(newest), 0, 'the newest log segment is missing');
   }
-  // A crash may undo a removal, which leaves old segments before a gap.
+  // A crash may undo the removal of some compacted segments. Use only the segments after the last
+  // gap.
   let first = all.length - 1;
   while (first > 0 && all[first - 1] === (all[first] ?? 0) - 1) first -= 1;
   return { vote, sequences: all.slice(first) };
@@ -157,7 +161,11 @@ function segmentRead(
 ): Read {
   const { header, end } = readSegmentHeader(bytes, identity, file);
   if (header.sequence !== sequence) {
-    throw corrupt(file, 0, `it is segment ${header.sequence} under another name`);
+    throw corrupt(
+      file,
+      0,
+      `the file holds segment ${header.sequence}, which does not match its name`,
+    );
   }
   return { file, bytes, header, from: end };
 }
@@ -205,7 +213,10 @@ function replay(segments: readonly Read[], stored: StoredVote | null): Omit<Reco
   return { vote, summary, entries, segments: spans, end, lastBatch, isTailDamaged };
 }
 
-/** The term is stored before its entries, so a stored term below the log's means a lost vote. */
+/**
+ * A term is stored before its entries. So if the stored term is below the last entry's, the vote
+ * was lost.
+ */
 function voteOf(stored: StoredVote | null, last: LogPosition): StoredVote {
   if (stored !== null && stored.term >= last.term) return stored;
   const sequence = (stored?.sequence ?? 0) + 1;
@@ -213,7 +224,10 @@ function voteOf(stored: StoredVote | null, last: LogPosition): StoredVote {
   return { sequence, term: last.term, vote: null, newestSegment, damaged: true };
 }
 
-/** The furthest position that a damaged log may have reached; null once the log has caught up. */
+/**
+ * The furthest log position that may have been lost in a damaged tail; null once the log has grown
+ * past it again.
+ */
 function lostEndOf(
   known: LogPosition | null,
   damage: TailDamage | null,
@@ -246,12 +260,12 @@ function checkSnapshot(
       attempt(() => {
         const bytes = outcome.value;
         if (bytes.length === 0)
-          throw corrupt(file, 0, 'the snapshot that the log begins with is gone');
+          throw corrupt(file, 0, 'the snapshot that the log begins with is missing');
         const { dataAt, snapshot: stored } = readSnapshotHeader(bytes, identity, file);
         const data = bytes.subarray(dataAt, dataAt + snapshot.sizeBytes);
         const isIt = stored.index === snapshot.index && stored.digest === snapshot.digest;
         if (!isIt || data.length !== snapshot.sizeBytes || digest(data) !== snapshot.digest) {
-          throw corrupt(file, dataAt, 'the snapshot is not what its name says');
+          throw corrupt(file, dataAt, 'the snapshot does not match the digest in its name');
         }
       }),
     );

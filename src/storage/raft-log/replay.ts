@@ -40,11 +40,15 @@ export class Replay {
   /** Throws `ERR_DWCP_CORRUPT` if the batch does not continue the log. */
   take({ header, records, end }: Batch, file: string): void {
     for (const record of records) {
-      if (!this.#take(record)) throw corrupt(file, end, 'its entries do not follow one another');
+      if (!this.#take(record)) throw corrupt(file, end, 'its log entries are not consecutive');
     }
     const { index, term } = header.last;
     if (index !== this.#last.index || term !== this.#last.term) {
-      throw corrupt(file, end, `the log ends at ${this.#last.index}, a header says ${index}`);
+      throw corrupt(
+        file,
+        end,
+        `the log ends at ${this.#last.index}, but a batch header says ${index}`,
+      );
     }
     this.#commit = header.commit;
   }

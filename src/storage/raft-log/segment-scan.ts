@@ -29,7 +29,10 @@ export interface ScannedSegment {
   readonly damage: TailDamage | null;
 }
 
-/** A damaged last batch: the log's end if the header is intact, else the most entries that fit. */
+/**
+ * Describes a damaged last batch: by the log's end if its header is intact, or else by the most
+ * entries that it could have held.
+ */
 export type TailDamage =
   | { readonly at: number; readonly last: LogPosition }
   | { readonly at: number; readonly entriesMax: number };
@@ -40,7 +43,7 @@ export interface ScanOptions {
   /** The first batch's offset and sequence number. */
   readonly from: number;
   readonly nextBatch: number;
-  /** How long the file certainly is. */
+  /** The minimum length that the file must have. */
   readonly fileBytes: number;
   /** The synced length according to the next segment; null for the newest segment. */
   readonly syncedEnd: number | null;
@@ -54,7 +57,11 @@ export function scanSegment(bytes: Uint8Array, options: ScanOptions): ScannedSeg
   let at = options.from;
   for (;;) {
     if (bytes.length < fileBytes) {
-      throw corrupt(file, bytes.length, `it was cut here; ${fileBytes} bytes were synced`);
+      throw corrupt(
+        file,
+        bytes.length,
+        `the file is truncated here, but ${fileBytes} bytes were synced`,
+      );
     }
     if (at === syncedEnd) return { batches, end: at, fileBytes, damage: null };
     const header = readBatchHeader(bytes, sequence, at);
@@ -90,7 +97,7 @@ function damagedFrom(
   for (let place = at + SECTOR_BYTES; place <= lastByte; place += SECTOR_BYTES) {
     const later = readBatchHeader(bytes, sequence, place);
     if (later !== null && later.sequence > nextBatch + known && later.syncedEnd === place) {
-      throw corrupt(file, at, `a batch is damaged that was synced before the one at ${place}`);
+      throw corrupt(file, at, `a synced batch is damaged; an intact batch follows at ${place}`);
     }
   }
   const bodyBytes = Math.max(0, lastByte + 1 - at - BATCH_HEADER_BYTES);

@@ -1,6 +1,7 @@
 /**
- * The newest segment: batches are appended and synced one at a time. The file grows ahead of the
- * batches, and its new length is synced first. So a file shorter than its headers say was cut.
+ * Writes the newest segment. Batches are appended and synced one at a time. The file is extended
+ * ahead of the batches, and its new length is synced first, so a file that is shorter than its
+ * headers say was truncated.
  */
 import type { Disk } from '../../ports/disk.ts';
 import type { RaftLogIdentity } from '../../ports/group/raft-log.ts';
@@ -24,7 +25,10 @@ export interface SegmentEnd {
   readonly nextBatch: number;
 }
 
-/** Growth is filled with zeros if more than this many batches fit. Their syncs skip the journal. */
+/**
+ * New space is filled with zeros if more than this many batches fit into it. Their syncs then avoid
+ * the file system's journal.
+ */
 const SHORT_BATCHES = 4;
 
 export class SegmentWriter {
@@ -103,7 +107,10 @@ export class SegmentWriter {
     this.#writeAndSync(offset, bytes, done);
   }
 
-  /** At least one sector stays free behind a batch, so that a cut at its end shows. */
+  /**
+   * At least one sector stays free after a batch, so that a truncation exactly at its end is
+   * detected.
+   */
   #fileBytesFor(end: number): number {
     const { fileBytes } = this.#end;
     if (end + SECTOR_BYTES <= fileBytes) return fileBytes;

@@ -15,7 +15,10 @@ import { atPlace, corrupt } from './log-error.ts';
 import { PARTIAL_FILE, snapshotFile, TEMPORARY_SUFFIX } from './names.ts';
 import { type Step, steps } from './steps.ts';
 
-/** A large snapshot goes to the disk in pieces, each synced, so that the log's writes get in between. */
+/**
+ * A large snapshot is written and synced in pieces, so that it does not block the log's writes for
+ * long.
+ */
 const PIECE_BYTES = 2 ** 20;
 
 export interface PartialFile {
@@ -66,7 +69,7 @@ export class SnapshotFiles {
     steps(work, (outcome) => done(outcome.ok ? outcome : failed(atPlace(name, 0, outcome.error))));
   }
 
-  /** Chunks of one snapshot, in order, and one sync for all of them. */
+  /** Writes consecutive chunks of one snapshot, with one sync for all of them. */
   receive(chunks: readonly PersistSnapshotChunk[], done: Completion<void>): void {
     const work: Step[] = [];
     let isNew = false;
@@ -123,8 +126,8 @@ export class SnapshotFiles {
     const partial = this.#partial;
     const isOther = partial !== null && !isSame(partial.layout.snapshot, snapshot);
     if (!isOther) this.#partial = null;
-    // Another snapshot's partial file stays. Removing an unused name still completes
-    // asynchronously.
+    // Keep the partial file if it belongs to another snapshot. Removing an unused name instead
+    // still calls `done` asynchronously.
     this.#disk.remove(isOther ? `${PARTIAL_FILE}${TEMPORARY_SUFFIX}` : PARTIAL_FILE, done);
   }
 
@@ -144,7 +147,7 @@ export class SnapshotFiles {
     this.#disk.readAt(name, layout.dataAt + offset, Math.max(0, length), (outcome) => {
       if (!outcome.ok) return done(failed(atPlace(name, offset, outcome.error)));
       if (outcome.value.length < length) {
-        return done(failed(corrupt(name, offset, 'the snapshot is cut short or gone')));
+        return done(failed(corrupt(name, offset, 'the snapshot is truncated or missing')));
       }
       done(outcome);
     });

@@ -23,7 +23,7 @@ export const BATCH_HEADER_BYTES = 64;
 const MAGIC = 0x42574344;
 
 export interface BatchHeader {
-  /** The batch's number, which counts on across segments. */
+  /** The batch's sequence number, which continues across segments. */
   readonly sequence: number;
   /** The offset up to which the segment was synced before this batch. */
   readonly syncedEnd: number;
@@ -32,7 +32,9 @@ export interface BatchHeader {
   /** The end of the log after this batch. */
   readonly last: LogPosition;
   readonly commit: number;
-  /** How long the file is, zeros behind the batch included, once the batch is synced. */
+  /**
+   * The file's length once the batch is synced, including the preallocated zeros after the batch.
+   */
   readonly fileBytes: number;
 }
 
@@ -43,7 +45,10 @@ export interface Batch {
   readonly end: number;
 }
 
-/** The checksum seed of a position, so that bytes from another position fail their check. */
+/**
+ * The checksum seed for a file position, so that bytes written to the wrong position fail their
+ * check.
+ */
 function seedOf(segment: number, offset: number): number {
   return (Math.imul(segment, 0x9e3779b1) ^ offset) >>> 0;
 }

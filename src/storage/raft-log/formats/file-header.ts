@@ -61,7 +61,8 @@ export function readFileHeader(
   }
   if (version !== FORMAT_VERSION) {
     const message = `${file}, offset ${at + 4}: format ${version}, this program reads ${FORMAT_VERSION}`;
-    const hint = 'A newer dwcp wrote this log: run that one, or give this one another directory.';
+    const hint =
+      'A newer dwcp wrote this log: run that release, or give this one another data directory.';
     throw new DwcpError('ERR_DWCP_VERSION', message, { hint });
   }
   const body = new ByteReader(bytes, at + PREFIX_BYTES, end);

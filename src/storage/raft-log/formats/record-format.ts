@@ -16,7 +16,7 @@ const DIGEST_BYTES_MAX = 256;
 
 export type LogRecord =
   | { readonly type: 'entry'; readonly entry: Entry }
-  /** `replacesLog`: the snapshot came from the leader and voids all earlier entries. */
+  /** `replacesLog`: the snapshot came from the leader and replaces all earlier entries. */
   | { readonly type: 'snapshot'; readonly snapshot: Snapshot; readonly replacesLog: boolean }
   | { readonly type: 'compact'; readonly through: LogPosition };
 
@@ -137,7 +137,7 @@ export function readSnapshot(from: ByteReader): Snapshot {
   return { index, term, configuration: readConfiguration(from), sizeBytes, digest };
 }
 
-/** Members ascend, so that one configuration has one encoding. */
+/** Members are sorted, so that each configuration has exactly one encoding. */
 function writeConfiguration(to: ByteWriter, configuration: Configuration): void {
   const { voters, votersOutgoing, learners, learnersNext, autoLeave } = configuration;
   for (const set of [voters, votersOutgoing, learners, learnersNext]) {

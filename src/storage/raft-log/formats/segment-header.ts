@@ -19,7 +19,10 @@ export interface LogSummary {
   readonly commit: number;
   readonly snapshot: Snapshot;
   readonly compacted: LogPosition | null;
-  /** The furthest position that a damaged tail may have held; null once the log has caught up. */
+  /**
+   * The furthest log position that may have been lost in a damaged tail; null once the log has
+   * grown past it again.
+   */
   readonly lostEnd: LogPosition | null;
 }
 

@@ -54,7 +54,7 @@ export function writeReceived({ seed }: SnapshotLayout, bytes: number): Uint8Arr
   return to.written;
 }
 
-/** Returns 0 for a damaged count, so that the transfer starts anew. */
+/** Returns 0 for a damaged count, so that the transfer restarts from the beginning. */
 export function readReceived(file: Uint8Array, { seed, receivedAt }: SnapshotLayout): number {
   const from = new ByteReader(file, receivedAt);
   const crc = from.u32();
