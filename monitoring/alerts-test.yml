@@ -15,7 +15,7 @@ tests:
           - exp_labels: { severity: critical }
             exp_annotations:
               summary: No host knows a leader, so no VM can start or migrate. Running VMs keep running.
-              description: 'Run "dwcp status" on any host: it names the unreachable hosts. See "No majority" in docs/operating.md.'
+              description: 'Run "dwcp status" on any host: it names the unreachable hosts. See "No quorum" in docs/how-to/recovery.md.'
   - interval: 30s
     input_series:
       - { series: 'dwcp_group_is_leader{job="dwcp",instance="a"}', values: '1x20' }
@@ -56,7 +56,7 @@ tests:
           - exp_labels: { severity: warning, job: dwcp, instance: a }
             exp_annotations:
               summary: The agent a is unreachable. Its VMs keep running, but cannot migrate.
-              description: 'Look at its log: journalctl -u dwcp. See "When something fails" in docs/operating.md.'
+              description: 'Look at its log: journalctl -u dwcp. See docs/how-to/recovery.md.'
       - { eval_time: 6m, alertname: DwcpMajoritySilent }
       - eval_time: 7m
         alertname: DwcpMajoritySilent
@@ -64,7 +64,7 @@ tests:
           - exp_labels: { severity: critical }
             exp_annotations:
               summary: '2 agents are unreachable, more than half of the cluster.'
-              description: 'No VM can start or migrate until a quorum is back. See "No majority" in docs/operating.md.'
+              description: 'No VM can start or migrate until a quorum is back. See "No quorum" in docs/how-to/recovery.md.'
   - interval: 30s
     input_series:
       - { series: 'dwcp_group_term{job="dwcp",instance="a"}', values: '1 2 3 4 5x40' }
@@ -141,7 +141,7 @@ tests:
           - exp_labels: { severity: warning, job: dwcp, instance: a, peer: b, signal: stopped_ms, direction: worse }
             exp_annotations:
               summary: stopped_ms from a to b is far worse than usual.
-              description: 'The log of the agent has the values. See "Anomalies" in docs/monitoring.md.'
+              description: 'The log of the agent has the values. See "Anomalies" in docs/how-to/monitoring.md.'
       - { eval_time: 30s, alertname: DwcpRolloutStopped }
       - eval_time: 1m
         alertname: DwcpRolloutStopped
@@ -149,7 +149,7 @@ tests:
           - exp_labels: { severity: warning, flag: encoding-v3, rollout: rolledBack }
             exp_annotations:
               summary: The rollout of encoding-v3 is rolledBack.
-              description: 'Run "dwcp rollout status" for the evidence, then resume or abort. See docs/rollout.md.'
+              description: 'Run "dwcp rollout status" for the evidence, then resume or abort. See docs/how-to/rollout.md.'
   - interval: 30s
     input_series:
       - { series: 'dwcp_host_convicted{job="dwcp",instance="a",host="c"}', values: '0 1x20' }
@@ -169,7 +169,7 @@ tests:
           - exp_labels: { severity: critical, host: c }
             exp_annotations:
               summary: 'c provably lied to the cluster.'
-              description: 'Run "dwcp evidence list", then replace the host. See docs/trust.md.'
+              description: 'Run "dwcp evidence list", then replace the host. See docs/how-to/untrusted-hosts.md.'
       - { eval_time: 0s, alertname: DwcpTooManyLiars }
       - eval_time: 30s
         alertname: DwcpTooManyLiars
@@ -177,7 +177,7 @@ tests:
           - exp_labels: { severity: critical }
             exp_annotations:
               summary: 'More voters are convicted than the cluster tolerates, so its log cannot be trusted.'
-              description: 'Run "dwcp evidence list". Migrate no VM until the convicted hosts are replaced. See "What holds" in docs/trust.md.'
+              description: 'Run "dwcp evidence list". Migrate no VM until the convicted hosts are replaced. See "Guarantees" in docs/how-to/untrusted-hosts.md.'
       - { eval_time: 4m30s, alertname: DwcpHostSuspected }
       - eval_time: 5m
         alertname: DwcpHostSuspected
@@ -185,7 +185,7 @@ tests:
           - exp_labels: { severity: warning, host: b }
             exp_annotations:
               summary: 'b is repeatedly suspected of lying, without proof.'
-              description: 'Run "dwcp status" for the reason. See "Suspicion and quarantine" in docs/trust.md.'
+              description: 'Run "dwcp status" for the reason. See "Suspicion and quarantine" in docs/how-to/untrusted-hosts.md.'
       - { eval_time: 30s, alertname: DwcpGroupStuck }
       - eval_time: 1m
         alertname: DwcpGroupStuck
@@ -193,7 +193,7 @@ tests:
           - exp_labels: { severity: critical }
             exp_annotations:
               summary: 'Every voter has been PBFT primary, and none made progress.'
-              description: 'Run "dwcp status" to see how far the last view change got. See "A group that is stuck" in docs/trust.md.'
+              description: 'Run "dwcp status" to see how far the last view change got. See "A stuck cluster" in docs/how-to/untrusted-hosts.md.'
       - { eval_time: 0s, alertname: DwcpStateDiffers }
       - eval_time: 30s
         alertname: DwcpStateDiffers
@@ -201,7 +201,7 @@ tests:
           - exp_labels: { severity: critical }
             exp_annotations:
               summary: 'Two hosts hold different states at the same index of the log.'
-              description: 'Run "dwcp status" to see which. See "A host whose state differs" in docs/operating.md.'
+              description: 'Run "dwcp status" to see which. See "A host whose state differs" in docs/how-to/recovery.md.'
       - { eval_time: 0s, alertname: DwcpPlanLeftVms }
       - { eval_time: 61m, alertname: DwcpPlanLeftVms }
       - eval_time: 30s
@@ -210,7 +210,7 @@ tests:
           - exp_labels: { severity: warning, job: dwcp, instance: a, plan: p1, goal: evacuate }
             exp_annotations:
               summary: 'Plan p1 (evacuate) left VMs behind within the last hour.'
-              description: 'Run "dwcp plan list --json" at a for the reasons. See docs/placement.md.'
+              description: 'Run "dwcp plan list --json" at a for the reasons. See docs/how-to/placement.md.'
       - { eval_time: 44m30s, alertname: DwcpForecastFell }
       - eval_time: 45m
         alertname: DwcpForecastFell
@@ -218,7 +218,7 @@ tests:
           - exp_labels: { severity: warning, job: dwcp, instance: a, peer: b, estimate: expected }
             exp_annotations:
               summary: 'The link from a to b is forecast at under half of its usual rate.'
-              description: 'Run "dwcp forecast" there. Plans will take longer: see "Durations and deadlines" in docs/placement.md.'
+              description: 'Run "dwcp forecast" there. Plans will take longer: see "Durations and deadlines" in docs/how-to/placement.md.'
   # A healthy group of two, with a move that catches up.
   - interval: 30s
     input_series:

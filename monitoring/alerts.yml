@@ -9,7 +9,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: No host knows a leader, so no VM can start or migrate. Running VMs keep running.
-          description: 'Run "dwcp status" on any host: it names the unreachable hosts. See "No majority" in docs/operating.md.'
+          description: 'Run "dwcp status" on any host: it names the unreachable hosts. See "No quorum" in docs/how-to/recovery.md.'
       - alert: DwcpTwoLeaders
         expr: sum(dwcp_group_is_leader{job="dwcp"}) > 1
         for: 1m
@@ -30,14 +30,14 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: 'The agent {{ $labels.instance }} is unreachable. Its VMs keep running, but cannot migrate.'
-          description: 'Look at its log: journalctl -u dwcp. See "When something fails" in docs/operating.md.'
+          description: 'Look at its log: journalctl -u dwcp. See docs/how-to/recovery.md.'
       - alert: DwcpMajoritySilent
         expr: count(up{job="dwcp"} == 0) > count(up{job="dwcp"}) / 2
         for: 2m
         labels: { severity: critical }
         annotations:
           summary: '{{ $value }} agents are unreachable, more than half of the cluster.'
-          description: 'No VM can start or migrate until a quorum is back. See "No majority" in docs/operating.md.'
+          description: 'No VM can start or migrate until a quorum is back. See "No quorum" in docs/how-to/recovery.md.'
       - alert: DwcpLeaderUnstable
         expr: max(changes(dwcp_group_term{job="dwcp"}[15m])) >= 4
         for: 5m
@@ -77,56 +77,56 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: '{{ $labels.signal }} from {{ $labels.instance }} to {{ $labels.peer }} is far worse than usual.'
-          description: 'The log of the agent has the values. See "Anomalies" in docs/monitoring.md.'
+          description: 'The log of the agent has the values. See "Anomalies" in docs/how-to/monitoring.md.'
       - alert: DwcpRolloutStopped
         expr: count by (flag, rollout) (dwcp_flag_on{job="dwcp",rollout=~"paused|rolledBack"})
         for: 1m
         labels: { severity: warning }
         annotations:
           summary: 'The rollout of {{ $labels.flag }} is {{ $labels.rollout }}.'
-          description: 'Run "dwcp rollout status" for the evidence, then resume or abort. See docs/rollout.md.'
+          description: 'Run "dwcp rollout status" for the evidence, then resume or abort. See docs/how-to/rollout.md.'
       - alert: DwcpHostConvicted
         expr: max by (host) (dwcp_host_convicted{job="dwcp"}) == 1
         labels: { severity: critical }
         annotations:
           summary: '{{ $labels.host }} provably lied to the cluster.'
-          description: 'Run "dwcp evidence list", then replace the host. See docs/trust.md.'
+          description: 'Run "dwcp evidence list", then replace the host. See docs/how-to/untrusted-hosts.md.'
       - alert: DwcpTooManyLiars
         expr: count(dwcp_group_convicted_voters{job="dwcp"} > dwcp_group_tolerated_liars{job="dwcp"})
         labels: { severity: critical }
         annotations:
           summary: 'More voters are convicted than the cluster tolerates, so its log cannot be trusted.'
-          description: 'Run "dwcp evidence list". Migrate no VM until the convicted hosts are replaced. See "What holds" in docs/trust.md.'
+          description: 'Run "dwcp evidence list". Migrate no VM until the convicted hosts are replaced. See "Guarantees" in docs/how-to/untrusted-hosts.md.'
       - alert: DwcpHostSuspected
         expr: max by (host) (dwcp_host_suspicion{job="dwcp"}) >= 3
         for: 5m
         labels: { severity: warning }
         annotations:
           summary: '{{ $labels.host }} is repeatedly suspected of lying, without proof.'
-          description: 'Run "dwcp status" for the reason. See "Suspicion and quarantine" in docs/trust.md.'
+          description: 'Run "dwcp status" for the reason. See "Suspicion and quarantine" in docs/how-to/untrusted-hosts.md.'
       - alert: DwcpGroupStuck
         expr: max(dwcp_group_stuck{job="dwcp"}) == 1
         for: 1m
         labels: { severity: critical }
         annotations:
           summary: 'Every voter has been PBFT primary, and none made progress.'
-          description: 'Run "dwcp status" to see how far the last view change got. See "A group that is stuck" in docs/trust.md.'
+          description: 'Run "dwcp status" to see how far the last view change got. See "A stuck cluster" in docs/how-to/untrusted-hosts.md.'
       - alert: DwcpStateDiffers
         expr: max(dwcp_group_state_mismatches{job="dwcp"} + dwcp_group_outvoted{job="dwcp"}) > 0
         labels: { severity: critical }
         annotations:
           summary: 'Two hosts hold different states at the same index of the log.'
-          description: 'Run "dwcp status" to see which. See "A host whose state differs" in docs/operating.md.'
+          description: 'Run "dwcp status" to see which. See "A host whose state differs" in docs/how-to/recovery.md.'
       - alert: DwcpPlanLeftVms
         expr: dwcp_plan_left_vms{job="dwcp"} > 0 unless dwcp_plan_left_vms{job="dwcp"} offset 1h
         labels: { severity: warning }
         annotations:
           summary: 'Plan {{ $labels.plan }} ({{ $labels.goal }}) left VMs behind within the last hour.'
-          description: 'Run "dwcp plan list --json" at {{ $labels.instance }} for the reasons. See docs/placement.md.'
+          description: 'Run "dwcp plan list --json" at {{ $labels.instance }} for the reasons. See docs/how-to/placement.md.'
       - alert: DwcpForecastFell
         expr: dwcp_link_forecast_bytes_per_second{job="dwcp",estimate="expected"} < 0.5 * quantile_over_time(0.5, dwcp_link_forecast_bytes_per_second{job="dwcp",estimate="expected"}[1d])
         for: 15m
         labels: { severity: warning }
         annotations:
           summary: 'The link from {{ $labels.instance }} to {{ $labels.peer }} is forecast at under half of its usual rate.'
-          description: 'Run "dwcp forecast" there. Plans will take longer: see "Durations and deadlines" in docs/placement.md.'
+          description: 'Run "dwcp forecast" there. Plans will take longer: see "Durations and deadlines" in docs/how-to/placement.md.'

@@ -5,8 +5,6 @@ import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { test } from 'node:test';
 import { fileURLToPath } from 'node:url';
-import type { Command } from 'commander';
-import { buildProgram } from '../../src/cli/main.ts';
 
 const checkout = fileURLToPath(new URL('../../../', import.meta.url));
 const pages = readdirSync(join(checkout, 'docs')).filter((name) => name.endsWith('.md'));
@@ -22,11 +20,6 @@ function dwcp(...args: readonly string[]): string {
   const bin = join(checkout, 'bin/dwcp.js');
   const env = { ...process.env, DWCP_NO_SETUP: '1' };
   return spawnSync(process.execPath, [bin, ...args], { encoding: 'utf8', env }).stdout;
-}
-
-/** Of a command and all below it, what `--help` prints. */
-function helpOf(command: Command): readonly string[] {
-  return [command.helpInformation(), ...command.commands.flatMap(helpOf)];
 }
 
 /** As GitHub makes them of headings. */
@@ -77,25 +70,17 @@ for (const document of DOCUMENTS) {
   });
 }
 
-test('the page of commands, or that of the simulator, has every command and every option', () => {
-  const text = read('docs/commands.md') + read('docs/simulation.md');
-  const helps = helpOf(buildProgram());
-  assert.ok(helps.length > 20);
-  const usages = helps.map((help) => /^Usage: dwcp([a-z ]*)/.exec(help)?.[1]?.trim() ?? '');
-  const options = helps.flatMap((help) => [...help.matchAll(/^ {2}(--[a-z-]+)/gm)]);
-  const wanted = new Set([...usages, ...options.map((match) => match[1] ?? '')]);
-  for (const own of ['--help', '--version']) wanted.delete(own);
-  assert.deepEqual(
-    [...wanted].filter((each) => !text.includes(each)),
-    [],
-  );
+test('the generated reference pages are up to date', () => {
+  const args = [join(checkout, 'scripts/reference.mjs'), '--check'];
+  const { status, stderr } = spawnSync(process.execPath, args, { encoding: 'utf8' });
+  assert.equal(status, 0, stderr);
 });
 
 test('the page of errors has every code, and none that is not there', () => {
   const codesIn = (text: string) => new Set(text.match(/ERR_DWCP_[A-Z_]+/g));
   const [type = ''] = read('src/util/errors.ts').split('export interface');
   const codes = codesIn(type).add('ERR_DWCP_INTERNAL');
-  assert.deepEqual([...codesIn(read('docs/errors.md'))].sort(), [...codes].sort());
+  assert.deepEqual([...codesIn(read('docs/reference/errors.md'))].sort(), [...codes].sort());
 });
 
 test('the page of benchmarks has every benchmark', () => {

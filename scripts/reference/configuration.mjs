@@ -1,0 +1,164 @@
+// The reference of the agent's configuration. Keys, defaults and ranges come from the schema, and
+// a key without a description here is an error.
+import assert from 'node:assert/strict';
+import { leafPaths, parseAgentConfig } from '../../dist/src/agent/config.js';
+import { agentConfigSchema } from '../../dist/src/agent/config-schema.js';
+
+const MINIMAL = `id: host-a
+listen: 10.0.0.1:7000
+dataDir: /var/lib/dwcp
+identity:
+  certFile: /etc/dwcp/host-a.pem
+  keyFile: /etc/dwcp/host-a.key.pem
+  caFile: /etc/dwcp/ca.pem`;
+
+const INTRODUCTION = `The agent reads one YAML file; [agent.example.yaml](../agent.example.yaml) has every key. Only these are required:
+
+\`\`\`yaml
+${MINIMAL}
+\`\`\`
+
+Environment variables override the file: \`identity.certFile\` is \`DWCP_IDENTITY_CERT_FILE\`. Paths in \`dataDir\`, \`identity\` and
+\`flagsFile\` are relative to the file, and those in \`cache\` to the working directory. Keys that end in \`Ms\` are milliseconds.
+A limit of 0 means unlimited. Defaults and ranges are in parentheses.`;
+
+const SECTIONS = {
+  Host: {
+    id: "This host's name, which must match its certificate.",
+    listen: 'Address for control connections from other hosts. Port 0 picks a free port.',
+    bulkPort:
+      'Port for migration data, on the same address. 0 picks a free port; set one behind a firewall.',
+    dataDir: 'Durable state of this agent. It must survive reboots and must not be shared.',
+    'qemu.binary': 'The QEMU to start.',
+    'qemu.args': 'Arguments placed before those of each VM, such as `-L` paths.',
+    'qemu.env': 'Extra environment variables for QEMU.',
+    'log.level':
+      '`trace`, `debug`, `info`, `warn`, `error` or `fatal`. The log goes to stderr, as JSON unless that is a terminal.',
+  },
+  Certificates: {
+    'identity.certFile': '`HOST.pem` from `dwcp keys issue`. SIGHUP reloads all `identity` files.',
+    'identity.keyFile': '`HOST.key.pem`.',
+    'identity.caFile': '`ca.pem`.',
+    'identity.crlFile':
+      "The CA's `crl.pem`, reloaded when it changes. Once it expires, new connections are refused.",
+    'identity.revokedFile':
+      'More host names or serial numbers to refuse, one per line, reloaded when it changes.',
+  },
+  Cluster: {
+    peers:
+      'The other initial hosts, each `{ id, address }`. An optional `trustedNetwork: true` or `false` overrides `link.encryption` for that peer.',
+    'group.voters':
+      'The initial voters, the same on every host. Empty means this host and all `peers`. A host that is not listed joins their cluster.',
+    'group.join': 'Wait for `dwcp host join` instead of bootstrapping a cluster.',
+    'group.electionMs':
+      'Election timeout, randomized up to twice this. Use the same value on every host.',
+    'group.consensus': 'The initial protocol: `raft`, or `pbft` with four or more voters.',
+    'group.trust': 'With `none`, this host asks for PBFT and never consents to a return to Raft.',
+    'group.quarantineAt':
+      'Migrate no VM to a convicted host, or to one with this suspicion score. 0 turns quarantine off.',
+  },
+  'Placement and failover': {
+    labels: 'Labels for placement rules, such as `{ site: ams, rack: r1 }`.',
+    'placement.memoryBytes': 'Total VM memory that plans may place here.',
+    'placement.cpus': 'Total virtual CPUs that plans may place here.',
+    'placement.uplinkBytesPerSec':
+      'Capacity of all links of this host together. Plans use 90 % of it.',
+    'placement.reserve': "Keep failover capacity for this host's VMs on other hosts.",
+    'fencing.command':
+      'Powers off a dead host, such as `[/etc/dwcp/power-off, "@HOST@"]`. Without it, no VM is restarted automatically.',
+    'fencing.afterMs':
+      'Fence a host whose agent is unreachable for this long, even if its VMs still run.',
+    'fencing.timeoutMs': 'Time limit for the command.',
+  },
+  Migrations: {
+    'migrations.concurrent': 'Incoming plus outgoing migrations at a time. More are queued.',
+    'migrations.resumeGraceMs':
+      'How long a migration waits for a broken link while its VM runs. 0 fails at once.',
+    'migrations.allowPostcopy':
+      'Allow post-copy as a last resort. **Losing either host during post-copy loses the VM.**',
+    'migrations.directUnderKvm':
+      "KVM VMs use the direct path (shared RAM). With `false` they use QEMU's migration stream, and are started with private memory.",
+    'migrations.maxCpuPercent': 'CPU limit for sending; 100 is one core.',
+    'migrations.maxBandwidth': 'Limit for a migration without `--max-bandwidth`.',
+    cache:
+      'Keeps pages on disk so that they are not sent here again: `{ dir, maxBytes, secretFile }`. The pages are VM memory, **unencrypted**. Use one secret on all hosts of a tenant: `openssl rand -hex 32`, mode 600.',
+    flagsFile:
+      'Rules for [feature flags](../how-to/rollout.md), reloaded when it changes. Without it every flag is on.',
+  },
+  Links: {
+    'link.encryption': '`off` sends VM memory unencrypted, if both hosts agree.',
+    'link.cipher': '`aes-128-gcm` or `aes-256-gcm`. The stronger choice of the two hosts wins.',
+    'link.maxBandwidth': 'Limit per peer, for all migrations together.',
+    'link.transport': '`tcp`, `rdma`, or `auto` for RDMA when both hosts have it.',
+    'link.requireTransport': 'With `rdma`, fail instead of falling back to TCP.',
+    'link.streams': 'TCP streams per peer. `auto` adds streams while throughput improves.',
+    'link.chunkBytes': 'Memory per chunk, a multiple of 4KiB.',
+    'link.windowBytes':
+      'Unacknowledged bytes per peer. Needs at least bandwidth times round-trip time.',
+    'link.congestionControl':
+      '`cubic`, `reno`, `bbr`, or `auto`: cubic in a datacenter and bbr elsewhere.',
+    'link.mode':
+      '`datacenter`, `hybrid` or `internet` tunes timeouts and the `auto` settings. `auto` chooses by the rules below.',
+    'link.modeRules.nearMs': 'Round-trip time below which a link is `datacenter`.',
+    'link.modeRules.farMs': 'Round-trip time above which it is `internet`.',
+    'link.modeRules.wideBytesPerSec': 'Throughput below which it is `internet`.',
+    'link.modeRules.hysteresis': 'Fraction by which a threshold must be crossed.',
+    'link.modeRules.confidence': 'Fraction of samples that must agree.',
+    'link.modeRules.samples': 'Recent samples considered.',
+    'link.modeRules.minStayMs': 'Minimum time in a mode.',
+    'link.modeRules.coolDownMs': 'Pause after a change.',
+    'link.modeRules.maxPerMinute': 'Limit on changes.',
+  },
+  'Administration and monitoring': {
+    'admin.listen': 'Address for the `dwcp` command, with mutual TLS.',
+    'admin.operators': "Certificate names that may administer this agent, besides the host's own.",
+    'metrics.listen': 'Plain HTTP address of `/metrics`, `/health` and the web UI.',
+    'metrics.hosts':
+      'Host names that the web UI accepts, besides its address and `localhost`. Once set, it also applies to `/metrics` and `/health`.',
+    'page.actions': 'What the web UI may do: any of `move`, `cancel` and `evacuate`.',
+    'traces.endpoint':
+      'An OpenTelemetry collector (OTLP over HTTP), such as `http://127.0.0.1:4318`.',
+  },
+};
+
+/** Returns the paragraphs of the page. */
+export function configurationPage() {
+  const described = Object.values(SECTIONS).flatMap(Object.keys);
+  const known = leafPaths().map((path) => path.join('.'));
+  assert.deepEqual(
+    described.sort(),
+    known.sort(),
+    'SECTIONS describes exactly the keys of the schema',
+  );
+  const defaults = parseAgentConfig(MINIMAL, {}, 'the minimal example');
+  const describe = ([key, description]) => {
+    const notes = [defaultOf(key, defaults), rangeOf(key)].filter((note) => note !== null);
+    return `- \`${key}\`${notes.length === 0 ? '' : ` (${notes.join('; ')})`}: ${description}`;
+  };
+  return [
+    '# Configuration',
+    INTRODUCTION,
+    ...Object.entries(SECTIONS).flatMap(([heading, keys]) => [
+      `## ${heading}`,
+      Object.entries(keys).map(describe).join('\n'),
+    ]),
+  ];
+}
+
+/** Null for a required key, and for one that is empty by default. */
+function defaultOf(key, defaults) {
+  const path = key.split('.');
+  if (['id', 'listen', 'dataDir', 'identity'].includes(path[0])) return null;
+  const value = path.reduce((level, name) => level[name], defaults);
+  if (value?.port !== undefined) return `\`${value.host}:${value.port}\``;
+  return value === undefined || typeof value === 'object' ? null : `\`${value}\``;
+}
+
+/** The schema states the range of a key when it refuses a value. */
+function rangeOf(key) {
+  const wrong = key.split('.').reduceRight((value, name) => ({ [name]: value }), -1);
+  const { issues } = agentConfigSchema.safeParse(wrong).error;
+  const { message = '' } = issues.find(({ path }) => path.join('.') === key) ?? {};
+  const range = /from (\d[\w.]*) to (\d[\w.]*)/.exec(message);
+  return range === null || /listen|Port/.test(key) ? null : `${range[1]}–${range[2]}`;
+}
