@@ -67,13 +67,13 @@ export function chardevMonitorOf({
 /** Throws `ERR_DWCP_PROTOCOL` unless the arguments are a list of strings within the size limits. */
 export function checkWords(words: unknown): readonly string[] {
   if (!Array.isArray(words) || words.length > ARGUMENTS_MAX) {
-    throw refused(`launch arguments must be a list of at most ${ARGUMENTS_MAX} words`);
+    throw refused(`launch arguments must be a list of at most ${ARGUMENTS_MAX} strings`);
   }
   return words.map((word: unknown) => {
     if (typeof word === 'string' && word.length <= ARGUMENT_BYTES_MAX && !word.includes('\0')) {
       return word;
     }
-    throw refused('a launch argument is no text, or is too long');
+    throw refused('a launch argument is not a string, or is too long');
   });
 }
 
@@ -83,7 +83,9 @@ export function checkPeerArguments(words: readonly string[]): readonly string[] 
     const option = { name: optionName(words[at - 1] ?? ''), value: word };
     const isMonitor = chardevMonitorOf(option) !== null;
     if (!OWN_OPTIONS.has(optionName(word)) && !RUNS_PROGRAMS.test(word) && !isMonitor) continue;
-    throw refused(`a source may not ask for "${word.slice(0, 80)}"`);
+    throw refused(
+      `the destination does not accept the argument "${word.slice(0, 80)}" from another host`,
+    );
   }
   return words;
 }
@@ -95,6 +97,6 @@ function optionName(word: string): string {
 
 function refused(what: string): DwcpError {
   return new DwcpError('ERR_DWCP_PROTOCOL', `QEMU: ${what}`, {
-    hint: 'Configure the guest at its source without it; the guest goes on there.',
+    hint: 'Restart the VM at its source without that argument, then migrate again.',
   });
 }

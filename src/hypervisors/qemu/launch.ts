@@ -47,7 +47,7 @@ export async function launchQemu(
   const qmpPath = join(runDirectory, 'qmp');
   const placed = args.map((arg) => arg.replaceAll(RUN_DIRECTORY, runDirectory));
   const ready = await listenForReady(qmpPath).catch((cause: unknown) => {
-    const what = `QEMU did not start: no socket can be made in ${runDirectory}: ${cause}`;
+    const what = `QEMU did not start: cannot create a socket in ${runDirectory}: ${cause}`;
     throw new DwcpError('ERR_DWCP_GUEST_FAILED', what, { cause });
   });
   const qmp = ['-qmp', qmpArgument(runDirectory), ...ready.args];
@@ -107,7 +107,7 @@ async function spawnUntil(isReady: Promise<void>, start: Start): Promise<number>
 function notStarted(runDirectory: string): DwcpError {
   const why = lastWords(runDirectory) || 'it never answered, and its log is empty';
   return new DwcpError('ERR_DWCP_GUEST_FAILED', `QEMU did not start: ${why}`, {
-    hint: 'This host may lack a device, a file or a right that the VM needs.',
+    hint: 'This host may lack a device, a file or a permission that the VM needs.',
   });
 }
 
@@ -124,7 +124,7 @@ export async function endedBy(
   );
   if (!hasEnded) return null;
   return new DwcpError('ERR_DWCP_GUEST_FAILED', `QEMU did not start${asSaid(runDirectory)}`, {
-    hint: 'This host may lack a device, a file or a right that the VM needs.',
+    hint: 'This host may lack a device, a file or a permission that the VM needs.',
   });
 }
 

@@ -39,13 +39,19 @@ export class MachineRunner<Tag, Input, Effect extends { readonly type: string }>
     ];
   }
 
-  /** Answers and timers still reach the machine. */
+  /**
+   * Stops passing on QEMU's events and its exit. Command results and timers still reach the
+   * machine.
+   */
   stopListening(): void {
     for (const unsubscribe of this.#unsubscribers) unsubscribe();
     this.#unsubscribers = [];
   }
 
-  /** An input that an effect causes waits until all effects of the current step are carried out. */
+  /**
+   * Steps the machine. An input caused by an effect is queued until all effects of the current step
+   * are performed.
+   */
   send(input: Input | ProcessInput<Tag>): void {
     this.#inputs.push(input);
     if (this.#isStepping) return;

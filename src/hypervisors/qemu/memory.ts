@@ -29,7 +29,7 @@ export function filledBytes(pid: number, root: string = '/'): number {
 
 type Mapping = Omit<MappedFile, 'path'>;
 
-/** `root` is where `/proc` lies. */
+/** `root` is the directory that contains `/proc`. */
 export function sharedFiles(pid: number, root: string = '/'): readonly MappedFile[] {
   const folder = join(root, 'proc', String(pid));
   const open = readdirSync(join(folder, 'fd')).map((fd) => join(folder, 'fd', fd));

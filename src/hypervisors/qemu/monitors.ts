@@ -1,6 +1,7 @@
 /**
- * The monitors through which operators reach a VM. A monitor on a unix socket answers at the same path on the new host.
- * Monitors on standard input, pseudo-terminals and TCP ports stay behind.
+ * The monitors through which operators reach a VM. After a migration, a monitor on a Unix socket is
+ * available at the same path on the new host. Monitors on stdio, pseudo-terminals and TCP ports are
+ * dropped.
  */
 import { existsSync, mkdirSync, renameSync, rmSync, statSync, symlinkSync } from 'node:fs';
 import { dirname, join } from 'node:path';
@@ -13,7 +14,7 @@ import { readyPath } from './ready.ts';
 export interface Monitor {
   /** The socket path. A path under `@RUN@` differs on each host. */
   readonly path: string;
-  /** For programs (QMP), not for people. */
+  /** True for a QMP monitor, false for a human monitor (HMP). */
   readonly isControl: boolean;
 }
 
@@ -78,7 +79,10 @@ export function monitorWords(monitors: readonly Monitor[]): readonly string[] {
   });
 }
 
-/** Links the original paths to the arrived VM's monitors. A file that is not a socket is never replaced. */
+/**
+ * After the migration, symlinks the monitors' original paths to their new sockets. A file that is
+ * not a socket is never replaced.
+ */
 export function placeMonitors(monitors: readonly Monitor[], runDirectory: string): void {
   for (const [index, monitor] of monitors.entries()) {
     const { path } = monitor;
@@ -100,6 +104,6 @@ function destinationPath({ path }: Monitor, index: number): string {
 }
 
 function isFree(path: string): boolean {
-  // A dangling link counts as free, because a VM that moved away leaves such links.
+  // A dangling symlink counts as free, because a VM that migrated away leaves one behind.
   return statSync(path, { throwIfNoEntry: false })?.isSocket() ?? true;
 }

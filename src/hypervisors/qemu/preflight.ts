@@ -1,4 +1,4 @@
-/** The checks that a running QEMU must pass before a move. */
+/** The checks that a running QEMU must pass before a migration. */
 import { existsSync, readdirSync, statSync } from 'node:fs';
 import { DwcpError } from '../../util/errors.ts';
 import { type DriveDefinition, idOf, type MediumDefinition } from './definition.ts';
@@ -50,7 +50,9 @@ function openFiles(pid: number): ReadonlySet<string> | null {
   }
 }
 
-/** The same for every name of a file; a device may have several nodes. */
+/**
+ * An identifier that is the same for every path to a file, and for every device node of a device.
+ */
 function identityOf(path: string): string | null {
   try {
     const stat = statSync(path);
@@ -61,8 +63,8 @@ function identityOf(path: string): string | null {
 }
 
 /**
- * Refuses relative disk paths that no longer resolve. QEMU reopens its disks by name at the hand-over, and a daemonized
- * QEMU has changed its working directory.
+ * Refuses relative disk paths that no longer resolve. QEMU reopens its disks by name at the
+ * switchover, and a daemonized QEMU has changed its working directory.
  */
 export async function checkNames(qmp: Qmp, pid: number): Promise<void> {
   for (const { inserted } of await qmp.ask<
@@ -77,7 +79,7 @@ export async function checkNames(qmp: Qmp, pid: number): Promise<void> {
   }
 }
 
-/** A block job that still runs at the hand-over crashes QEMU. */
+/** Refuses a VM with a running block job, which would crash QEMU at the switchover. */
 export async function checkJobs(qmp: Qmp): Promise<void> {
   const [job] =
     await qmp.ask<readonly { readonly device: string; readonly type: string }[]>(
@@ -99,7 +101,8 @@ export async function describeMachine(
   const cpus = await qmp.ask<readonly { readonly 'qom-type'?: string }[]>('query-cpus-fast');
   return {
     memoryBytes: memory['base-memory'],
-    // QEMU tells its `qom-type` from 10.1 on. Earlier releases compare this word by word, `undefined` too.
+    // QEMU reports `qom-type` only from 10.1 on. Older dwcp releases compare this string exactly,
+    // so keep the `undefined`.
     machine: { machine: type, cpu: `${cpus[0]?.['qom-type']} x ${cpus.length}` },
   };
 }

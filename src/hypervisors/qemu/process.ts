@@ -35,7 +35,7 @@ export class RealQemuProcess implements QemuProcess {
   #isDetached = false;
   #hasExited = false;
 
-  /** `qmp` is null when nobody is connected yet. */
+  /** `qmp` is null if no connection is open yet. */
   constructor(reference: GuestReference, runDirectory: string, qmp: Qmp | null) {
     this.reference = reference;
     this.runDirectory = runDirectory;
@@ -46,7 +46,7 @@ export class RealQemuProcess implements QemuProcess {
   /** The shared QMP connection. QEMU allows only one client, and a frozen QEMU answers no new connection. */
   qmp(): Promise<Qmp> {
     if (this.#qmp !== null) return this.#qmp;
-    // A new connection would keep the VM's next manager out.
+    // QEMU accepts one client, so reconnecting would lock out whoever manages the VM next.
     if (this.#isDetached) {
       const what = `this agent has let go of "${this.reference.name}"`;
       return Promise.reject(new DwcpError('ERR_DWCP_CLOSED', what));
@@ -117,7 +117,10 @@ export class RealQemuProcess implements QemuProcess {
     return lastWords(this.runDirectory);
   }
 
-  /** Earlier releases noted nothing, and resumed every VM. */
+  /**
+   * Defaults to `stopped` without a file, because older releases recorded no cause and resumed
+   * every VM.
+   */
   pauseCause(): PauseCause {
     try {
       const text = readFileSync(join(this.runDirectory, PAUSE_CAUSE_FILE), 'utf8');

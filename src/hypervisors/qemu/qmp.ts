@@ -1,6 +1,7 @@
 /**
- * QEMU Machine Protocol: JSON lines over a unix socket. Answers carry the number of their command;
- * events come in between. Everything a damaged or hostile QEMU could grow without end is bounded.
+ * A client for the QEMU Machine Protocol (QMP): JSON lines over a Unix socket. Each reply carries
+ * its command's id, and events arrive in between. All buffers are bounded, in case QEMU is broken
+ * or hostile.
  */
 import { connect, type Socket } from 'node:net';
 import type { QmpEvent } from '../../ports/qemu/process.ts';
@@ -17,7 +18,7 @@ export interface QmpOptions extends QmpListener {
   readonly path: string;
 }
 
-/** `query-qmp-schema` is about 250 KiB; nothing we ask for comes near. */
+/** Far above the largest reply: even `query-qmp-schema` is only about 250 KiB. */
 const MAX_LINE_BYTES = 4 * 1024 * 1024;
 const MAX_PENDING = 64;
 const TIMEOUT_MS = 10_000;
@@ -84,7 +85,7 @@ export class Qmp {
     this.socket.write(`${JSON.stringify({ execute: command, arguments: options, id })}\r\n`);
   }
 
-  /** For internal sequences; rejects with the coded error. */
+  /** The promise form of `execute`. Rejects with a `DwcpError`. */
   ask<T>(command: string, options: Readonly<Record<string, unknown>> = {}): Promise<T> {
     return promised<unknown>((done) => this.execute(command, options, done)) as Promise<T>;
   }
@@ -117,7 +118,7 @@ export class Qmp {
   private answer(message: Readonly<Record<string, unknown>>): void {
     const id = message['id'];
     const pending = typeof id === 'number' ? this.pending.get(id) : undefined;
-    // An answer to a command that timed out is late, not wrong.
+    // Ignore a late reply to a command that has already timed out.
     if (pending === undefined || typeof id !== 'number') return;
     this.pending.delete(id);
     clearTimeout(pending.timer);

@@ -9,7 +9,10 @@ export interface RamPart {
   readonly hugePageBytes: number;
 }
 
-/** The arguments for RAM that can take the direct road. The path is a folder, so that the file ends with its QEMU. */
+/**
+ * The arguments that give a VM shared RAM for the direct path. `mem-path` is a directory, so that
+ * the file is freed when QEMU exits.
+ */
 export const SHARED_RAM =
   '-object memory-backend-file,id=ram0,size=SIZE,share=on,mem-path=/dev/shm -machine memory-backend=ram0';
 
@@ -38,7 +41,10 @@ export function ramParts(words: readonly string[], pid: number | null): readonly
   return [...(said.length === 0 ? [rest] : said), ...partsOf(modules)];
 }
 
-/** The words of a running QEMU, with the size of each inherited file's huge pages, which no other host can look up. */
+/**
+ * Rewrites a running QEMU's arguments to state the huge page size of each inherited RAM file, which
+ * no other host could look up.
+ */
 export function withHugePagesSaid(words: readonly string[], pid: number): readonly string[] {
   if (!words.some((word) => word.includes(DESCRIPTORS))) return words;
   const said = readCommandLine(words).map((option) => {
@@ -103,7 +109,7 @@ function hugePagesAt(path: string | null, pid: number | null): number {
       const { type, bsize } = statfsSync(place);
       return type === HUGETLBFS ? bsize : 0;
     } catch {
-      // The file may not exist yet, so its folder is tried next.
+      // The file may not exist yet, so its directory is tried next.
     }
   }
   return 0;

@@ -1,7 +1,7 @@
 /**
- * Tells when a new QEMU may be connected to. While QEMU starts, it hands each QMP socket from its main thread to a
- * monitor thread. A client that is accepted meanwhile is read by both threads, and gets no greeting or has its commands
- * garbled.
+ * Detects when it is safe to connect to a new QEMU. While starting, QEMU hands each QMP socket from
+ * its main thread to a monitor thread. A client accepted during that time is read by both threads,
+ * and gets no greeting or has its commands garbled.
  */
 import { once } from 'node:events';
 import { readdirSync, rmSync } from 'node:fs';
@@ -52,13 +52,13 @@ export async function listenForReady(qmpPath: string): Promise<ReadyMonitor> {
 }
 
 const TICKS_PER_SECOND = 100;
-/** A process of this age is taken to have started, whatever its threads do. */
+/** A process this old is assumed to have finished starting, whatever its threads do. */
 const STARTED_AFTER_S = 5;
 const LOOK_MS = 10;
 
 /**
- * For a QEMU that somebody else has just started. Resolves when its main thread waits for events and each other thread
- * has had its first turn.
+ * Waits for a QEMU that another program has just started. Resolves when its main thread is waiting
+ * for events and every other thread has run at least once.
  */
 export async function awaitStarted({ pid, startTicks }: ProcessIdentity): Promise<void> {
   const ageS = uptime() - startTicks / TICKS_PER_SECOND;

@@ -1,4 +1,7 @@
-/** A folder per QEMU under the data directory, with the QMP socket, the log and the record for a restarted agent. */
+/**
+ * Each QEMU has a run directory under the data directory. It holds the QMP socket, the log, and the
+ * record that a restarted agent needs.
+ */
 import { randomBytes } from 'node:crypto';
 import {
   existsSync,
@@ -15,7 +18,7 @@ import { DwcpError } from '../../util/errors.ts';
 import { longPath, shortPath } from '../short-path.ts';
 import { type Monitor, monitorsSchema } from './monitors.ts';
 
-/** Everything about a guest that cannot be asked of a frozen process. */
+/** What a restarted agent must know about a VM, and could not ask a frozen QEMU. */
 export interface QemuRecord {
   readonly qmpPath: string;
   readonly memoryBytes: number;
@@ -24,7 +27,10 @@ export interface QemuRecord {
   readonly sharedDisks: readonly string[];
   /** The operators' monitors. Absent in records of earlier releases. */
   readonly monitors?: readonly Monitor[] | undefined;
-  /** Migrations restore QEMU's settings. Absent in records of earlier releases, whose migrations did not. */
+  /**
+   * True if migrations restore QEMU's settings afterwards. Absent in records of older releases,
+   * which did not restore them.
+   */
   readonly restoresSettings?: boolean | undefined;
 }
 
@@ -76,7 +82,7 @@ export function records(dataDir: string): readonly QemuRecord[] {
   return runDirectories(dataDir).flatMap((path) => readRecord(path) ?? []);
 }
 
-/** The folder and the record of the guest that answers at this QMP socket; null when there is none. */
+/** The run directory and record of the VM with this QMP socket; null if there is none. */
 export function findRecord(
   dataDir: string,
   qmpPath: string,
@@ -98,14 +104,17 @@ export function readRecord(runDirectory: string, name: string = RECORD): QemuRec
   }
 }
 
-/** Removes the folders of dead VMs that used the same QMP socket. */
+/** Removes the run directories of dead VMs that used the same QMP socket. */
 export function forgetRecords(dataDir: string, qmpPath: string, except: string): void {
   for (const path of runDirectories(dataDir)) {
     if (path !== except && readRecord(path)?.qmpPath === qmpPath) removeRunDirectory(path);
   }
 }
 
-/** Marks the QEMU as no longer managed. The folder holds QEMU's socket, and so stays while QEMU lives. */
+/**
+ * Marks the QEMU as no longer managed. The directory holds QEMU's socket, so it stays while QEMU is
+ * alive.
+ */
 export function releaseRunDirectory(runDirectory: string): void {
   renameSync(join(runDirectory, RECORD), join(runDirectory, RELEASED));
 }
@@ -118,7 +127,10 @@ export function isProtected(runDirectory: string): boolean {
   return [PROTECTED, RELEASED].some((name) => existsSync(join(runDirectory, name)));
 }
 
-/** The record of a released guest. A new adoption needs the original arguments, which the process no longer shows. */
+/**
+ * The record of a VM that is no longer managed. Adopting it again needs the original arguments,
+ * which the process no longer shows.
+ */
 export function findReleased(dataDir: string, qmpPath: string): QemuRecord | null {
   const all = runDirectories(dataDir).map((path) => readRecord(path, RELEASED));
   return all.find((record) => record?.qmpPath === qmpPath) ?? null;

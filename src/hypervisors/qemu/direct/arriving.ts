@@ -69,7 +69,7 @@ export class ArrivingMemory {
    */
   revoke(): void {
     if (this.#ram.region.isLost) {
-      const what = 'a RAM file of the incoming QEMU was truncated, or its file system is full';
+      const what = 'a RAM file of the destination QEMU was truncated, or its file system is full';
       throw new DwcpError('ERR_DWCP_NO_ROOM', what, {
         hint: 'Free memory or huge pages on the destination, and migrate again.',
       });

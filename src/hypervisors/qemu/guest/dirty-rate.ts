@@ -25,5 +25,9 @@ export function* measureDirtyRate({ process, clock }: QemuGuestParts): Steps<num
     if (mibPerSec < 0) break;
     return mibPerSec * 2 ** 20;
   }
-  throw new DwcpError('ERR_DWCP_UNSUPPORTED', 'QEMU does not tell how fast its guest writes');
+  throw new DwcpError(
+    'ERR_DWCP_UNSUPPORTED',
+    `QEMU could not measure the dirty rate of "${process.reference.name}"`,
+    { hint: 'QEMU measures only VMs with at least 128 MiB of RAM. The VM can still migrate.' },
+  );
 }

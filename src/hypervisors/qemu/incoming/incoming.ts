@@ -224,9 +224,9 @@ export class QemuIncoming implements IncomingQemu {
   #errorOf(failure: Failure): DwcpError {
     if (typeof failure !== 'string') return failure;
     const output = this.#deadOutput ?? this.process.lastOutput();
-    const what = `the incoming QEMU ${failure}${output === '' ? '' : `: ${output}`}`;
+    const what = `the destination QEMU ${failure}${output === '' ? '' : `: ${output}`}`;
     return new DwcpError('ERR_DWCP_GUEST_FAILED', what, {
-      hint: 'Its devices or its version may differ from the source; the guest goes on there.',
+      hint: 'Check that both hosts have a compatible QEMU version and the devices that the VM uses.',
     });
   }
 }

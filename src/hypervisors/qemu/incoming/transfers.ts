@@ -71,7 +71,10 @@ export class IncomingTransfers {
 
   hashReceived(firstPage: number, pageCount: number, key: Uint8Array): Uint8Array {
     if (this.#memory !== null) return this.#memory.hashReceived(firstPage, pageCount, key);
-    throw new DwcpError('ERR_DWCP_PROTOCOL', 'a QEMU that loads a stream holds no pages');
+    throw new DwcpError(
+      'ERR_DWCP_PROTOCOL',
+      'the source asked for page hashes, which only the direct path supports',
+    );
   }
 
   digests(firstPage: number, pageCount: number): Uint8Array {
@@ -95,7 +98,7 @@ export class IncomingTransfers {
     if (kept === null) {
       const what = "dwcp could not read the pages in QEMU's migration stream";
       throw new DwcpError('ERR_DWCP_UNSUPPORTED', what, {
-        hint: 'The VM runs at the destination; only its verification is missing. --verify strict compares before.',
+        hint: 'The VM runs at the destination; only its verification is missing. Use --verify strict to verify before the switchover.',
       });
     }
     const { memoryBytes, pageBytes } = this.#options.description;

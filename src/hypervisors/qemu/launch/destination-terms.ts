@@ -61,9 +61,9 @@ function isText(value: unknown): value is string {
 export function checkDefinition(name: string, wanted: VmDefinition, found: VmDefinition): void {
   const difference = differenceBetween(wanted, found);
   if (difference === null) return;
-  const what = `the destination QEMU of "${name}" would be another VM: ${difference}`;
+  const what = `the destination QEMU of "${name}" would differ from the source: ${difference}`;
   throw new DwcpError('ERR_DWCP_INCOMPATIBLE', what, {
-    hint: 'Both hosts need the same devices, files and storage, and a QEMU that knows them.',
+    hint: 'Both hosts need the same devices, files and storage, and a QEMU that supports them.',
   });
 }
 
@@ -78,7 +78,7 @@ export function checkMachine(wanted: GuestDescription, found: GuestDescription):
     if (theirs === ours) continue;
     throw new DwcpError(
       'ERR_DWCP_INCOMPATIBLE',
-      `${key} of "${wanted.name}" is ${theirs} at its source and ${ours} here`,
+      `${key} of "${wanted.name}" is ${theirs} at the source and ${ours} at the destination`,
       { hint: 'Both hosts need a QEMU that has this machine type and CPU model.' },
     );
   }

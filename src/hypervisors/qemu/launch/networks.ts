@@ -103,9 +103,9 @@ export function networkOption(
     const restrict = settings.get('restrict') ?? 'off';
     return { name: 'netdev', value: String(Settings.of({ type, id, net, restrict }, false)) };
   }
-  const what = `network ${id} (${type}) was added while the VM ran, and cannot be made anew elsewhere`;
+  const what = `network ${id} (${type}) was added while the VM ran, and cannot be recreated at the destination`;
   throw new DwcpError('ERR_DWCP_UNSUPPORTED', what, {
-    hint: `Unplug its card and netdev_del ${id}, or give both to the VM when it starts.`,
+    hint: `Unplug its NIC and run netdev_del ${id}, or restart the VM with both on its command line.`,
   });
 }
 

@@ -122,9 +122,9 @@ export async function objectOptions(
       continue;
     }
     if (!PLAIN_OBJECTS.has(type)) {
-      const what = `object ${id} (${type}) was added while the VM ran, and cannot be made anew elsewhere`;
+      const what = `object ${id} (${type}) was added while the VM ran, and cannot be recreated at the destination`;
       throw new DwcpError('ERR_DWCP_UNSUPPORTED', what, {
-        hint: 'Unplug the device that uses the object, or give both to the VM when it starts.',
+        hint: 'Unplug the device that uses the object, or restart the VM with both on its command line.',
       });
     }
     options.push({ name: 'object', value: `${type},id=${id}` });
@@ -135,8 +135,8 @@ export async function objectOptions(
 /** Throws `ERR_DWCP_UNSUPPORTED` for a device without a bus, except processors and memory modules. */
 export function refuseModule({ device, bus }: PluggedDevice): void {
   if (bus !== null || isProcessor(device) || MODULES.has(device.type)) return;
-  const what = `${idOf(device.path)} (${device.type}) was plugged in while the VM ran, and cannot be moved yet`;
+  const what = `${idOf(device.path)} (${device.type}) was plugged in while the VM ran, and such a device cannot be migrated`;
   throw new DwcpError('ERR_DWCP_UNSUPPORTED', what, {
-    hint: `Unplug it with device_del ${idOf(device.path)}, or give it to the VM when it starts.`,
+    hint: `Unplug it with device_del ${idOf(device.path)}, or restart the VM with it on its command line.`,
   });
 }

@@ -1,6 +1,7 @@
 /**
- * Connects an arriving VM's taps as they were at the source. The source's scripts never run here. Their effect is
- * reproduced instead: the interface is brought up and joins the bridge of the same name.
+ * Connects an incoming VM's tap interfaces as they were on the source. The source's scripts never
+ * run here. Their effect is reproduced instead: the interface is brought up and joins the bridge of
+ * the same name.
  */
 import { execFile } from 'node:child_process';
 import { existsSync } from 'node:fs';
@@ -38,8 +39,9 @@ export function plainTaps(options: readonly CommandOption[]): readonly CommandOp
 }
 
 /**
- * Spells "no script" as an empty name. Every QEMU takes that, and QEMU 11.2 deprecates `script=no`. Use it for the local
- * process only, because agents of the first release refuse the empty name from a peer.
+ * Rewrites `script=no` as an empty name, which every QEMU accepts, because QEMU 11.2 deprecates
+ * `script=no`. Use it only for the local process: agents of the first release refuse the empty name
+ * from a peer.
  */
 export function withEmptyScripts(args: readonly string[]): readonly string[] {
   return args.map((word, at) => {

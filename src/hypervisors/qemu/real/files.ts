@@ -12,7 +12,7 @@ export function guestFiles(runDirectory: string, record: QemuRecord): GuestFiles
   return {
     streamSocket: (transferId) => {
       const path = join(runDirectory, `out-${transferId.toString(36)}`);
-      // An agent that died before QEMU connected has left its socket.
+      // Remove a stale socket, left if an agent died before QEMU connected.
       rmSync(path, { force: true });
       return path;
     },
@@ -24,7 +24,10 @@ export function guestFiles(runDirectory: string, record: QemuRecord): GuestFiles
   };
 }
 
-/** Marks a QEMU that an earlier release managed. Its migrations left their capabilities on. */
+/**
+ * Marks a QEMU's settings as needing a reset, because an older release managed it and left
+ * migration capabilities on.
+ */
 export function markUnrestored(runDirectory: string): void {
   if (savedSettings(runDirectory) === null) save(runDirectory, 'unknown');
 }

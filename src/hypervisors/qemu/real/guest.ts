@@ -19,7 +19,7 @@ export interface RealQemuGuestParts {
   readonly reference: GuestReference;
   readonly record: QemuRecord;
   readonly runDirectory: string;
-  /** Null when nobody is connected yet. */
+  /** Null if no connection is open yet. */
   readonly qmp: Qmp | null;
   /** The host's `migrations.directUnderKvm`. */
   readonly directUnderKvm?: boolean;

@@ -43,7 +43,7 @@ export class RealInspector implements QemuInspector {
     this.#directUnderKvm = directUnderKvm;
   }
 
-  /** Asked once, because a process keeps its CPU. Null for a guest that is not x86. */
+  /** Cached, because a process's CPU never changes. Null for a guest that is not x86. */
   async cpu(): Promise<GuestCpu | null> {
     this.#cpu ??= await readGuestCpu(await this.#process.qmp());
     return this.#cpu;
@@ -94,7 +94,10 @@ export class RealInspector implements QemuInspector {
     }, done);
   }
 
-  /** Discs are changed and snapshots taken at any time. QEMU forbids plugging only while its own stream runs. */
+  /**
+   * Fails if drives or devices changed since the VM was described. Media can be changed and
+   * snapshots taken at any time, and QEMU forbids hot-plugging only while its own migration runs.
+   */
   checkUnchanged(launch: GuestDescription['launch'] | undefined, done: Completion<void>): void {
     complete(async () => {
       const vm = asDefinition(launch?.['vm']);

@@ -1,4 +1,7 @@
-/** The shell of the source on the direct path. It connects the machine with the page rounds and the devices' stream. */
+/**
+ * The source side of the direct path. Connects the `DirectSource` state machine to the pre-copy
+ * rounds and the device state stream.
+ */
 import type {
   OutgoingMigration,
   RoundReport,
@@ -25,7 +28,10 @@ export class DirectOutgoing implements OutgoingMigration {
   readonly #devices: Carrier;
   readonly #runner: SourceRunner<DirectTag, DirectInput, DirectEffect>;
 
-  /** Closes `ram` in the end, also when it throws. With `isPeerEmpty`, untouched pages are not sent. */
+  /**
+   * Takes ownership of `ram`, and closes it even if it throws. With `isPeerEmpty`, untouched pages
+   * are not sent.
+   */
   constructor(parts: SourceParts, ram: TrackedRam, isPeerEmpty: boolean) {
     const { vm, options, socketPath, isPausedByOperator } = parts;
     const { transferId, epoch, digestKey, link, profile } = options;
@@ -115,14 +121,17 @@ export class DirectOutgoing implements OutgoingMigration {
     else this.#ram.checkLeftOut(answer);
   }
 
-  /** QEMU drains all of its disks for a transaction, even an empty transaction. */
+  /** Waits for in-flight disk I/O: QEMU drains all disks for a transaction, even an empty one. */
   #drainDisks(done: Completion<void>): void {
     this.#parts.vm.process.execute('transaction', { actions: [] }, (outcome) =>
       done(outcome.ok ? succeeded(undefined) : outcome),
     );
   }
 
-  /** A round that read a lost file has sent zeros in the place of the guest's memory. */
+  /**
+   * Fails the round if a RAM file was truncated, because zeros were then sent instead of the VM's
+   * memory.
+   */
   #unlessLost(done: Completion<RoundReport>): Completion<RoundReport> {
     return (outcome) => {
       if (!this.#ram.region.isLost) return done(outcome);

@@ -23,7 +23,7 @@ import { DirectOutgoing } from './direct.ts';
 import type { SourceParts, SourceVm } from './runner.ts';
 import { StreamOutgoing } from './stream.ts';
 
-/** What the VM's last description found. */
+/** The facts found when the VM was last described. */
 export type FoundDataPath = Pick<DataPathFacts, 'copiesDisks' | 'obstacle' | 'isFlagOn'>;
 
 type Opening = Pick<SourceParts, 'vm' | 'options' | 'stopNaming'>;
@@ -95,7 +95,10 @@ function* openDirect(opening: Opening, isPeerEmpty: boolean): Steps<DirectOutgoi
   return new DirectOutgoing(parts, ram, isPeerEmpty);
 }
 
-/** Notes whether a later pause is the migration's, so that a restarted agent resumes only such a VM. */
+/**
+ * Records whether the operator had already paused the VM, so that a restarted agent resumes only a
+ * VM that the migration paused.
+ */
 function* takeControl(opening: Opening): Steps<SourceParts> {
   const { process, files } = opening.vm;
   const isPausedByOperator = !isLive(statusOf(yield* talk(process, ask('query-status'))));

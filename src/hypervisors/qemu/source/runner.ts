@@ -1,4 +1,7 @@
-/** Runs the source machine of either data path, and hands its answers to the session's completions. */
+/**
+ * Runs the source state machine of either data path, and passes its results to the callers'
+ * completions.
+ */
 import type { Clock } from '../../../ports/clock.ts';
 import type { GuestDescription, OutgoingOptions, RoundReport } from '../../../ports/hypervisor.ts';
 import type {
@@ -34,7 +37,10 @@ export interface SourceParts {
   readonly options: OutgoingOptions;
   readonly socketPath: string;
   readonly isPausedByOperator: boolean;
-  /** Called before the VM pauses, because a refused name would add a round trip to the downtime. Idempotent. */
+  /**
+   * Stops sending pages as hashes. Called before the VM pauses, because a hash that the destination
+   * cannot resolve would add a round trip to the downtime. Idempotent.
+   */
   readonly stopNaming: () => void;
 }
 

@@ -1,4 +1,7 @@
-/** The shell of the source of a migration by QEMU's stream. It connects the machine with the carrier. */
+/**
+ * The source side of a migration through QEMU's migration stream. Connects the `StreamSource` state
+ * machine to the carrier, which transports the stream.
+ */
 import type {
   MemoryPath,
   OutgoingMigration,

@@ -1,4 +1,7 @@
-/** Starts the destination QEMU of a migration or a dry run, and checks that it is the source's VM. */
+/**
+ * Starts the destination QEMU of a migration or a dry run, and checks that it matches the source's
+ * VM.
+ */
 import type { GuestDescription } from '../../../ports/hypervisor.ts';
 import type { QemuBinary } from '../../../ports/qemu/host.ts';
 import { checkRamBlocks, readRamBlocks } from '../checks/ram-blocks.ts';
@@ -37,10 +40,13 @@ export interface DestinationParts extends QemuHost {
   readonly ram: OwnRam;
 }
 
-/** After a rejection the caller kills the processes of the run directory. */
+/** If `start` rejects, the caller must kill the processes of the run directory. */
 export class DestinationQemu {
   readonly #parts: DestinationParts;
-  /** Arguments that hide what this host's CPU has beyond the source's. Replacements reuse them. */
+  /**
+   * Arguments that hide the CPU features that this host has and the source lacks. A replacement
+   * QEMU reuses them.
+   */
   #masks: readonly string[] = [];
 
   constructor(parts: DestinationParts) {
@@ -65,7 +71,8 @@ export class DestinationQemu {
       refuseOtherCpu(name, terms.cpu, cpu);
       return guest;
     }
-    // Only a running QEMU tells what its arguments mean here, so a host with another CPU starts QEMU twice.
+    // Only a running QEMU shows which CPU its arguments yield here, so QEMU is restarted if
+    // features must be hidden.
     this.#masks = maskingArguments(terms.args, terms.cpu, cpu);
     if (this.#masks.length === 0) return guest;
     guest.detach();

@@ -56,7 +56,7 @@ export class RealLauncher implements QemuLauncher {
     const former = options.former?.reference ?? null;
     const host = this.#host;
     const terms = readDestinationTerms(description.launch);
-    // The former QEMU had the memory, and leaves it to this one.
+    // A replacement QEMU reuses its predecessor's memory, so it needs no check for free memory.
     const refusal =
       former === null ? lacksRoom(description.name, ramParts(terms.args, null)) : null;
     if (refusal !== null) throw refusal;

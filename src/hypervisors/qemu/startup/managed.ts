@@ -1,4 +1,4 @@
-/** Takes a running QEMU under management, and finds or kills the processes of a run directory. */
+/** Starts managing a running QEMU, and finds or kills the processes of a run directory. */
 import type { GuestReference } from '../../../ports/hypervisor.ts';
 import type { QemuBinary } from '../../../ports/qemu/host.ts';
 import { promised } from '../../../util/promised.ts';
@@ -49,7 +49,7 @@ export async function manage(managed: Managed): Promise<RealQemuGuest> {
   const reference: GuestReference = { kind: 'qemu', name, ...process, socketPath: qmpPath };
   const { directUnderKvm, qemu } = managed;
   const guest = new RealQemuGuest({ reference, record, runDirectory, qmp, directUnderKvm, qemu });
-  // A plan may be made before the first poll has answered.
+  // Read the VM's needs now, because a plan may be made before the first poll has completed.
   await promised<void>((done) => guest.lookAtNeeds(done));
   return guest;
 }
@@ -58,13 +58,16 @@ export function isInUse(runDirectory: string): boolean {
   return processesOf(runDirectory).length > 0;
 }
 
-/** An earlier release named the folder without its short link. */
+/**
+ * Checks both paths, because an older release used the directory's long path instead of its short
+ * symlink.
+ */
 function processesOf(runDirectory: string): readonly number[] {
   const names = new Set([runDirectory, longPath(runDirectory)]);
   return [...names].flatMap((name) => processesWith(qmpArgument(name)));
 }
 
-/** Kills every process started for this folder, and returns their number. */
+/** Kills every process started for this run directory, and returns their number. */
 export async function killAll(runDirectory: string): Promise<number> {
   const found = processesOf(runDirectory).flatMap((pid) => {
     const startTicks = readStartTicks(pid);

@@ -46,7 +46,7 @@ export class RealSlot implements DestinationSlot {
   readonly #parts: SlotParts;
   readonly #ram: OwnRam;
   readonly #destination: DestinationQemu;
-  /** The current QEMU. The paths of its RAM files end with the process. */
+  /** The current QEMU. The paths of its RAM files are valid only while that process lives. */
   #current: { readonly pid: number; readonly files: readonly RamFile[] } | null = null;
   #digests: RamDigests | null = null;
 
@@ -65,7 +65,7 @@ export class RealSlot implements DestinationSlot {
   launch(done: Completion<LaunchedQemu>): void {
     const { description, terms, runDirectory } = this.#parts;
     complete(async () => {
-      // The memory is reserved until there is a process that it is promised to.
+      // Reserve the memory until the process exists, from when it counts toward the host's usage.
       const release = reserveMemory(smallPagesBytes(ramParts(terms.args, null)));
       const guest = await this.#destination.start().finally(release);
       const { pid } = guest.reference;
@@ -77,7 +77,7 @@ export class RealSlot implements DestinationSlot {
         guest,
         streamPath: join(runDirectory, 'in'),
         hasSharedRam: 'files' in ram,
-        // QEMU's own copy is already counted.
+        // Staging needs a second copy of the RAM; QEMU's own copy is already counted.
         hasRoomToStage: roomBytes() > description.memoryBytes,
         connectNetworks: (connected) =>
           complete(() => connectTaps(qmp, pid, terms.taps), connected),

@@ -1,4 +1,7 @@
-/** Empty stand-ins for the disks that a migration would copy, so that a dry run can start the destination QEMU too. */
+/**
+ * Creates empty placeholders for the disks that a migration would copy, so that a dry run can start
+ * the destination QEMU too.
+ */
 import { truncateSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { GuestDescription } from '../../../ports/hypervisor.ts';
@@ -6,7 +9,10 @@ import { readDiskTerms } from '../disk-terms.ts';
 import { type ImageHost, Qcow2Server } from '../disks/images/qcow2-server.ts';
 import { type PlacedImage, withImages } from '../disks/placed-images.ts';
 
-/** The VM's launch with sparse images in `folder`, which the caller removes. No real target is touched. */
+/**
+ * Returns the VM's launch description with sparse images in a directory that the caller removes. No
+ * real target is touched.
+ */
 export async function withTrialImages(
   host: ImageHost,
   description: GuestDescription,

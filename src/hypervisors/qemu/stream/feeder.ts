@@ -1,7 +1,8 @@
 /**
- * The destination's end of QEMU's migration stream. Pages that travel apart land in staging, and the waiting QEMU is
- * fed from there (`protocols/qemu/feeding.ts` says when). A stream that its source passes through whole is given to
- * QEMU as it comes. Either way each page is digested as QEMU gets it.
+ * The destination side of QEMU's migration stream. If the source sends pages separately from the
+ * stream, they are collected in a staging buffer and fed to the waiting QEMU from there
+ * (`protocols/qemu/feeding.ts` decides when). A stream that the source forwards unparsed goes to
+ * QEMU as it arrives. In both cases each page is digested as QEMU receives it.
  */
 import {
   createPageSet,
@@ -37,10 +38,13 @@ export class QemuFeeder implements Feeder {
   readonly #target: NativeQemuTarget;
   readonly #pages: PageReceiver;
   readonly #control: ByteReceiver;
-  /** The pages that landed since the last look. */
+  /** The pages received since the last check. */
   readonly #news: NativePageSet;
   #feeding: Feeding | null = null;
-  /** The form of the source's stream: unparsed, or with pages sent apart. Null until the header is read. */
+  /**
+   * Whether the source forwards its stream unparsed or sends pages separately. Null until the
+   * header is read.
+   */
   #form: 'whole' | 'pages' | null = null;
   /** Return-path bytes that QEMU sent before `#form` was known. */
   #unsaid: Uint8Array[] = [];
@@ -88,13 +92,16 @@ export class QemuFeeder implements Feeder {
     this.#releaseRoom = reserveMemory(options.mayStage ? sizeBytes : 0);
   }
 
-  /** Sends return-path bytes to the source, framed when pages travel apart. */
+  /** Sends return-path bytes to the source, framed if pages are sent separately. */
   say(bytes: Uint8Array): void {
     if (this.#form === null) this.#unsaid.push(bytes);
     else this.#options.incoming.onReturn(this.#form === 'whole' ? bytes : encodeReturn(bytes));
   }
 
-  /** True while a fresh QEMU could be fed again. Device state is not staged, so this ends with the RAM section. */
+  /**
+   * True while a replacement QEMU could be fed from the start. Device state is not staged, so this
+   * ends with the RAM section.
+   */
   get isRepeatable(): boolean {
     return !this.#isClosed && this.#form !== 'whole' && !this.#hasRamEnded;
   }
@@ -181,7 +188,10 @@ export class QemuFeeder implements Feeder {
     }
   }
 
-  /** The devices can overtake the last pages, which travel on other connections. */
+  /**
+   * Waits for the last pages before feeding them. They use other connections, so the device state
+   * can overtake them.
+   */
   #feedLastPages(): void {
     const lastSequence = this.#target.counters()?.lastSequence ?? 0;
     if (this.#pages.hasLanded?.(lastSequence)) {

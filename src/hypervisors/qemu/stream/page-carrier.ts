@@ -1,6 +1,7 @@
 /**
- * QEMU's stream taken apart: its pages go into a shadow of its RAM and from there as any guest's pages do,
- * all else goes in order beside them. A page that QEMU writes again before it was sent is sent once.
+ * Splits QEMU's migration stream. Its pages go into a shadow copy of the RAM and are sent from
+ * there by dwcp's data plane; everything else is sent in order on a byte stream. A page that QEMU
+ * emits again before it was sent is sent only once.
  */
 import {
   createPageSet,
@@ -30,7 +31,10 @@ const BATCHES_MAX = 16;
 const BATCH_PAGES_MIN = 256;
 /** The wait for the last pages to leave counts as downtime. */
 const LAST_PAGES_POLL_MS = 1;
-/** The longest wait for a load report. After that the last estimate is used. */
+/**
+ * The longest wait for the destination's report on its loading. After that the last estimate is
+ * used.
+ */
 const SILENT_MS = 2_000;
 
 export class PageCarrier implements Carrier {
@@ -47,7 +51,7 @@ export class PageCarrier implements Carrier {
   #isWhole = false;
   /** The page count of each batch in flight, oldest first. */
   readonly #batches: number[] = [];
-  /** An older destination cannot wait for pages by sequence. */
+  /** False for an older destination, which cannot wait for a chunk by its sequence number. */
   readonly #peerAwaitsPages: boolean;
   #lastPagesPoll: NodeJS.Timeout | undefined;
   #ramEnded = false;
@@ -206,8 +210,9 @@ export class PageCarrier implements Carrier {
   }
 
   /**
-   * The devices leave as soon as the last chunk of pages has its sequence number, and the destination waits for that
-   * chunk. This saves a round trip of downtime. For an older destination they leave after the last acknowledgement.
+   * Sends the device state as soon as the last chunk of pages has its sequence number; the
+   * destination then waits for that chunk. This saves a round trip of downtime. For an older
+   * destination, waits for the last acknowledgement instead.
    */
   #releaseDevices(): void {
     clearTimeout(this.#lastPagesPoll);
