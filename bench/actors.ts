@@ -1,6 +1,7 @@
 /**
- * The cost of our wrapper around nact: the same conversations on `createNactHost` and on raw nact.
- * In one process by nature; every message is counted by the actor that received it.
+ * Measures the overhead of our wrapper around nact by running the same message patterns on
+ * `createNactHost` and on raw nact. Everything runs in one process, and the receiving actor counts
+ * the messages.
  */
 
 import { createNactHost } from '../src/actors/host/nact-host.ts';
@@ -12,11 +13,14 @@ import { benchDocument, type Contender, measureCase } from './harness.ts';
 import { type RawSystem, rawTell, startRawNact } from './raw-nact.ts';
 import { atLeast, atMost } from './statistics.ts';
 
-/** The wrapper may cost a fifth: bounds, incarnations and death watch are worth that much. */
+/**
+ * The wrapper may be up to 20 % slower, in return for bounded mailboxes, incarnations and death
+ * watch.
+ */
 const SHARE_MIN = 0.8;
 const SENDERS = 100;
 const CHILDREN = 512;
-/** Messages ahead of the one whose latency is asked. */
+/** The number of messages queued ahead of the one whose latency is measured. */
 const BACKLOG = 10_000;
 
 export const actorsBench: Bench = {

@@ -1,6 +1,6 @@
 /**
- * The cost of knowing which pages a guest wrote: the trackers that an agent uses, on the memory of a
- * guest process of its own, which writes pages that the bench names and so can look for.
+ * Measures the cost and accuracy of the agent's dirty-page trackers. A separate guest process
+ * writes pages that the benchmark chooses, so the expected result of each scan is known.
  */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -21,7 +21,9 @@ import { atMost, summarize } from './statistics.ts';
 const GIB = 2 ** 30;
 /** Header, accounts and ring of the guest come first; its data pages follow. */
 const FIRST_DATA_PAGE = 25;
-/** Near the golden section, so that pages written in turn lie far apart. */
+/**
+ * The stride is near the golden ratio of the memory size, so that consecutive writes are far apart.
+ */
 const SCATTER = 0.618;
 
 interface Figures {
@@ -31,7 +33,7 @@ interface Figures {
   readonly fullScanMs: number;
   /** The extra cost of the first write to a protected page over a later write. */
   readonly firstWriteUs: number;
-  /** Written and not found, and found though never written; over all scans of the run. */
+  /** False negatives and false positives, summed over all scans of the run. */
   readonly missedPages: number;
   readonly inventedPages: number;
 }
@@ -72,7 +74,7 @@ async function measure(backend: DirtyTrackingBackend, plan: Plan): Promise<Figur
   const guest = await memoryGuest({ name: 'bench', memoryBytes, zeroShare: 0 }).open({ dataDir });
   try {
     assert(guest instanceof NativeMemoryGuest, 'a memory guest has a process to ask');
-    // A paused guest writes only the pages that the bench names.
+    // A paused guest writes only the pages that the benchmark asks for.
     await promised<void>((done) => guest.pause(done));
     const region = mapGuestMemory(guest.process);
     const { pid, address } = guest.process;
@@ -102,7 +104,7 @@ async function measureTracker(
   let start = 0;
   const write = (count: number) => writePages(guest, start, stride, count);
   const scanMs = (): number => tracker.scan(found).elapsedUs / 1000;
-  /** The pages of the latest `write`, looked up one by one. */
+  /** Checks that the scans found exactly the pages of the latest `write`. */
   const check = (count: number): void => {
     let seen = 0;
     for (let turn = 0; turn < count; turn += 1) {
@@ -125,7 +127,8 @@ async function measureTracker(
   await write(dataPages);
   const fullScanMs = scanMs();
   check(dataPages);
-  // Scans beside the writer: a page written while its neighbour is being protected must come up too.
+  // Scan concurrently with the writes: a page written while its neighbour is being protected must
+  // be found too.
   let isWriting = true;
   const writing = write(dataPages).finally(() => {
     isWriting = false;
@@ -179,7 +182,8 @@ function resultsOf(
       ],
     },
     result('scan with every data page written', 'ms', (each) => each.fullScanMs),
-    // Without protection there is no fault, and the difference of two equal things says nothing.
+    // The rehash backend does not write-protect pages, so a first write has no extra cost to
+    // measure.
     ...(backend === 'rehash'
       ? []
       : [result('first write to a protected page', 'us', (each) => each.firstWriteUs)]),
@@ -201,7 +205,7 @@ async function writePages(
   return answer.elapsedNs;
 }
 
-/** Prime to `count`, so that a walk meets every page once before any comes again. */
+/** A stride coprime to `count`, so that a walk visits every page once before it repeats. */
 function strideOver(count: number): number {
   let stride = Math.floor(count * SCATTER);
   while (greatestCommonDivisor(stride, count) !== 1) stride += 1;

@@ -10,7 +10,7 @@ export interface MachineFacts {
   readonly cpu: string;
   readonly cores: number;
   readonly kernel: string;
-  /** Of the first processor, as in `L2 1024K, L3 32768K`. Absent in older documents. */
+  /** The first CPU's cache sizes, such as `L2 1024K, L3 32768K`. Absent in older documents. */
   readonly caches?: string | undefined;
 }
 
@@ -22,7 +22,10 @@ export interface BenchResult {
   readonly ours: Summary;
   readonly peers: readonly PeerResult[];
   readonly targets: readonly Target[];
-  /** The best value that physics or the kernel allows; null where no floor is known. */
+  /**
+   * The best value that is physically possible, or null if none is known. A result that beats it is
+   * a measurement error.
+   */
   readonly floor: Floor | null;
 }
 
@@ -34,11 +37,14 @@ export interface Summary {
 }
 
 export interface PeerResult {
-  /** With version and flags, so that a reader can run it. */
+  /** Includes the version and flags, so that a reader can reproduce the run. */
   readonly name: string;
   readonly samples: readonly number[];
   readonly median: number;
-  /** Ours divided by the peer's run next to it; above 1 means that our number is larger. */
+  /**
+   * Each dwcp run divided by the adjacent run of the peer. Above 1 means that dwcp's number is
+   * larger.
+   */
   readonly ratio: { readonly samples: readonly number[]; readonly median: number };
 }
 
@@ -57,17 +63,20 @@ export interface Floor {
 export interface Bench {
   readonly name: string;
   readonly describe: string;
-  /** Without it, it has nothing that `--set` could choose. */
+  /** Present if the benchmark accepts `--set` options. */
   readonly takesSettings?: true;
   run(options: BenchRunOptions): Promise<BenchDocument>;
 }
 
 export interface BenchRunOptions {
-  /** Sizes that fit inside the tests: proves that the bench runs, says nothing about speed. */
+  /**
+   * Use sizes small enough for the test suite. This shows that the benchmark runs, and says nothing
+   * about speed.
+   */
   readonly quick: boolean;
   readonly onProgress: (line: string) => void;
   /** The settings from `dwcp bench NAME --set KEY=VALUE`. A bench refuses unknown keys. */
   readonly settings?: ReadonlyMap<string, string>;
-  /** How far something is that takes minutes, between 0 and 1. */
+  /** Reports the progress, from 0 to 1, of a step that takes minutes. */
   readonly onShare?: (what: string, share: number) => void;
 }

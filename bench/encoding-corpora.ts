@@ -19,7 +19,8 @@ export function corpora(bytes: number): readonly Corpus[] {
   for (let at = 0; at < bytes; at += 4) noise.writeUInt32LE(random(), at);
   const files = realFiles(SEED);
   return [
-    // Written once: of memory never touched, every page reads as the kernel's one zero page, out of the cache.
+    // Write the buffer once. Untouched pages all map the kernel's zero page, which would always be
+    // in the CPU cache.
     { name: 'zeros', pages: Buffer.alloc(bytes, 1).fill(0) },
     { name: 'random', pages: noise },
     {
@@ -39,7 +40,7 @@ function programs(files: readonly string[]): readonly string[] {
   return files.filter((path) => PROGRAMS.test(path) && !COMPRESSED.test(path));
 }
 
-/** Pictures and archives of this machine; where there are too few, its programs, zipped, follow. */
+/** Images and archives from this machine, followed by its gzipped programs if there are too few. */
 function compressed(bytes: number, files: readonly string[]): Uint8Array {
   const real = files.filter((path) => COMPRESSED.test(path));
   return filled(bytes, [...real, ...programs(files)], (path) =>
@@ -47,7 +48,7 @@ function compressed(bytes: number, files: readonly string[]): Uint8Array {
   );
 }
 
-/** One file after the other, from the first again if they are too few. */
+/** Concatenates the files, and starts over if they do not fill `bytes`. */
 function filled(
   bytes: number,
   paths: readonly string[],

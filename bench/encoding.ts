@@ -1,6 +1,6 @@
 /**
- * `bench encoding`: the page pipeline and each codec by itself encode memory, as sender and receiver do, on one
- * thread, every page checked after its return: made-up and real contents, and the memory of Linux guests.
+ * `bench encoding`: runs the page pipeline, and each codec alone, on one thread. It encodes and
+ * decodes synthetic data, real files and the memory of Linux guests, and checks every decoded page.
  */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -202,14 +202,14 @@ function measureFingerprint(
   return { ...result, targets: quick ? [] : [target] };
 }
 
-/** Raw pages are taken where they lie: nothing was decoded, and nothing measured. */
+/** Drops the raw contender: raw pages need no decoding, so there is nothing to measure. */
 function withoutRaw(decode: BenchResult): BenchResult {
   return { ...decode, peers: decode.peers.filter((peer) => peer.name !== RAW.name) };
 }
 
 type Figure = (sample: EncodedSample) => number;
 
-/** The clock counts microseconds: nothing takes less than one. */
+/** Bytes per second. The time is at least one microsecond, the clock's resolution. */
 function rate(bytes: number, us: number): number {
   return (bytes * 1e6) / Math.max(1, us);
 }

@@ -1,4 +1,7 @@
-/** Runs ours and its peers in turns (A B A B), never one side after the other. */
+/**
+ * Alternates runs of dwcp and of its competitors (A B A B), so that changes in machine load affect
+ * all alike.
+ */
 import { existsSync, readFileSync } from 'node:fs';
 import { cpus, release } from 'node:os';
 import { dirname, join } from 'node:path';
@@ -62,7 +65,10 @@ export async function measureCase(options: CaseOptions): Promise<BenchResult> {
   return { case: options.case, unit, higherIsBetter, ours, peers, targets, floor };
 }
 
-/** A result that fell out of another case's runs, such as CPU seconds beside throughput. */
+/**
+ * A secondary result that was measured during another case's runs, such as CPU time during a
+ * throughput run.
+ */
 export function sideResult(
   caseName: string,
   unit: string,
@@ -84,7 +90,9 @@ export function machineFacts(): MachineFacts {
   return { cpu, cores: all.length, kernel: release(), caches: cacheSizes() };
 }
 
-/** Machines of one name differ in their caches, and the transport's rate differs with those. */
+/**
+ * Machines with the same CPU name can have different caches, which affects the transport's rate.
+ */
 function cacheSizes(): string {
   const sizes = [2, 3].flatMap((level) => {
     const path = `/sys/devices/system/cpu/cpu0/cache/index${level}/size`;

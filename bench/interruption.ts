@@ -1,4 +1,7 @@
-/** A benchmark that is told to end leaves no process, guest, network namespace or file behind. */
+/**
+ * Cleans up after an interrupted benchmark, so that it leaves no process, VM, network namespace or
+ * file behind.
+ */
 
 type CleanUp = () => Promise<void> | void;
 
@@ -8,8 +11,9 @@ const cleanUps: CleanUp[] = [];
 let ending: Promise<never> | undefined;
 
 /**
- * `cleanUp` runs once: after `work`, whatever it ended with, or when a signal comes before that. After a signal the promise
- * never settles, because a failure of `work` would end the process in the middle of the clean-ups.
+ * Runs `cleanUp` exactly once: after `work` succeeds or fails, or when a signal arrives first.
+ * After a signal the promise never settles, because a failure of `work` would end the process in
+ * the middle of the clean-ups.
  */
 export async function cleanedUp<T>(cleanUp: CleanUp, work: () => Promise<T>): Promise<T> {
   if (cleanUps.length === 0) for (const signal of SIGNALS) process.on(signal, interrupted);

@@ -1,6 +1,7 @@
 /**
- * Physical memory of the project's Linux guests, for benches of codecs: one that idles, one whose key-value
- * server is under load, one that compiles C++. Without a network of its own: QEMU carries the client's connection.
+ * Captures the physical memory of Linux guests for the codec benchmarks: one idle, one with a
+ * key-value server under load, and one compiling C++. The client connects through QEMU's user-mode
+ * network.
  */
 import { execFileSync } from 'node:child_process';
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
@@ -27,7 +28,7 @@ const MIB = 2 ** 20;
 const BOOT_WITHIN_MS = 300_000;
 const IDLE_MS = 3_000;
 const LOAD_MS = 5_000;
-/** A compiler in the middle of its work. */
+/** Once the guest uses this much anonymous memory, the compiler is in the middle of its work. */
 const COMPILER_BYTES_MIN = 60 * MIB;
 const PART_BYTES = 256 * 1024;
 /** QEMU's user network always gives the guest this address. */
@@ -43,7 +44,7 @@ const SOURCE = [
   '  std::sort(work.begin(), work.end(), [](auto&, auto&) { return false; }); work[0](); }',
 ].join('\n');
 
-/** The bytes of its memory, page by page; the guest is gone afterwards. */
+/** Boots a VM, runs its workload, and returns a dump of its memory. The VM is then killed. */
 export async function memoryImage({ folder, kind, memoryBytes }: ImagePlan): Promise<Uint8Array> {
   const machine = await linuxMachine('kv', memoryBytes, `dwcp.ip=${INSIDE_ADDRESS}`);
   const port = await freePort();
@@ -115,7 +116,10 @@ async function serve(at: At, folder: string, memoryBytes: number): Promise<void>
   }
 }
 
-/** This machine's compiler with its libraries, and a program that it works on for a while. */
+/**
+ * Copies this machine's compiler and its libraries into the guest, and starts compiling a large
+ * program.
+ */
 async function compile(client: GuestClient, folder: string): Promise<void> {
   const source = join(folder, 'program.cc');
   writeFileSync(source, SOURCE);

@@ -1,4 +1,7 @@
-/** Answers every so many bytes with one: the other end of a measured round trip. */
+/**
+ * The echo server for round-trip measurements: replies with one byte to each request of a fixed
+ * size.
+ */
 import { type AddressInfo, createServer } from 'node:net';
 
 const bytes = Number(process.argv[2]);

@@ -1,8 +1,8 @@
 /**
- * The floor of a commit's latency: a follower receives the entry, syncs, and answers the leader.
- * Measured where and while the benches run: bytes that are there already are written over and synced,
- * and a second process echoes over loopback. The fastest tenth counts, so that a slow moment of the
- * disk makes no floor.
+ * The lower bound on commit latency: one fdatasync at a follower plus one round trip. Both are
+ * measured on this machine at benchmark time, by overwriting preallocated blocks and by an echo
+ * process on loopback. The 10th percentile is used, so that a slow moment of the disk does not
+ * raise the bound.
  */
 import { fork } from 'node:child_process';
 import { once } from 'node:events';
@@ -41,7 +41,7 @@ function syncsUs(path: string, bytes: number): readonly number[] {
   }
 }
 
-/** There with the bytes, back with one. */
+/** Times round trips with a request of `bytes` bytes and a one-byte reply. */
 async function tripsUs(bytes: number): Promise<readonly number[]> {
   const child = fork(new URL('./echo-end.js', import.meta.url), [String(bytes)], {
     stdio: ['ignore', 2, 2, 'ipc'],

@@ -4,7 +4,7 @@ import { availableParallelism } from 'node:os';
 import { quorumOf } from '../../src/protocols/consensus/quorum.ts';
 import type { Floor } from '../document.ts';
 
-/** For each batch, each member of a quorum checks two votes of every other. */
+/** For each batch, each member of a quorum verifies two votes from every other member. */
 export function signatureFloor(members: number, operationsPerBatch: number): Floor {
   const quorum = quorumOf(members);
   const checks = quorum * 2 * (quorum - 1);

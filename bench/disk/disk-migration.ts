@@ -1,6 +1,7 @@
 /**
- * A Linux guest with a local disk over a WAN. The disk holds files of this machine, the guest has some of them in its page
- * cache, and writes and checks scattered blocks. Our figures include the comparison of every page; QEMU compares nothing.
+ * Migrates a Linux VM with a local disk over a WAN. The disk holds files from this machine, some of
+ * which are in the guest's page cache. The guest writes and checks scattered blocks. dwcp's figures
+ * include verifying every page; QEMU verifies nothing.
  */
 import { execFile } from 'node:child_process';
 import { mkdirSync, mkdtempSync, rmSync } from 'node:fs';
@@ -42,7 +43,7 @@ const DEFAULTS = {
     disk: '4GiB',
     used: '1536MiB',
     cached: '512MiB',
-    // QEMU's mirror gets ready only when the guest pauses for longer than a round trip.
+    // QEMU's mirror job becomes ready only if the guest stops writing for longer than a round trip.
     writes: '5',
     repetitions: '5',
   },
@@ -62,7 +63,7 @@ const PEERS_WITHOUT_MIRROR: typeof PEERS = {
   libvirt: { name: "QEMU's plain migration", ratioMax: 0.6 },
   tuned: { name: 'QEMU multifd 4 with zstd 3', ratioMax: 0.6 },
 };
-/** The moves of each repetition, by arm. */
+/** The migrations of each repetition, by contender. */
 type Runs = ReadonlyMap<Arm, (readonly DiskMove[])[]>;
 
 const BACK_RATIO_MAX = 0.1;
@@ -150,11 +151,11 @@ async function runAll(
   });
 }
 
-/** Processes left by a failed run end with the lab's hosts. */
+/** Processes that a failed run leaves behind are killed when the lab's namespaces are removed. */
 async function runOnce(plan: DiskPlan, template: string): Promise<readonly DiskMove[]> {
   mkdirSync(plan.folder);
   await run('cp', ['--sparse=always', template, plan.image]);
-  // The guest's first flush would wait for the whole copy.
+  // Sync now, or the guest's first flush would have to write out the whole copied image.
   await run('sync', [plan.image]);
   const script = fileURLToPath(new URL('./source-host.js', import.meta.url));
   const [first = '', ...rest] = [...plan.enter.a, process.execPath, script, JSON.stringify(plan)];

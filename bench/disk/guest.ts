@@ -1,4 +1,4 @@
-/** The VM of `bench disk-migration`, and its moves as seen from the source's host. */
+/** The VM of `bench disk-migration`, and the measurement of its migrations on the source host. */
 import { readFileSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
 import { rawDiskArguments } from '../../src/cli/demo/demo-disk.ts';
@@ -14,10 +14,10 @@ export interface DiskPlan extends Pick<Wan, 'addresses' | 'enter'> {
   /** Both hosts see the image, so only memory moves. */
   readonly isShared: boolean;
   readonly guest: LinuxGuest;
-  /** The folder belongs to this move alone, as `image` does. */
+  /** A directory that only this run uses. The file `image` is also private to the run. */
   readonly folder: string;
   readonly image: string;
-  /** In which the guest reads back every block that it writes. */
+  /** The time that the guest needs to read back every block that it writes. */
   readonly checkMs: number;
 }
 
@@ -51,7 +51,7 @@ export async function measure(
   await move();
   const [wireBytes, totalMs] = [linkBytes() - bytesBefore, performance.now() - startedMs];
   const { operations } = watch.report();
-  // The span that is still open may hold the switch.
+  // Include the span that is still open, because it may contain the switchover.
   const endSpan = watch.spans.length + 1;
   await delay(checkMs);
   const after = watch.report();
@@ -70,7 +70,10 @@ function writingIn(spans: readonly WriteSpan[]): Pick<DiskMove, 'writeGapMs' | '
   };
 }
 
-/** The namespace of a lab's host has the link and loopback. */
+/**
+ * The bytes sent and received on the lab link, which is the namespace's only device besides
+ * loopback.
+ */
 function linkBytes(): number {
   const rows = readFileSync('/proc/self/net/dev', 'utf8').trim().split('\n').slice(2);
   const devices = rows.map((row) => row.trim().split(/[:\s]+/)).filter(([name]) => name !== 'lo');

@@ -1,4 +1,7 @@
-/** QEMU's own way to move a disk: a mirror job into the waiting twin, ended between the stop and the switch. */
+/**
+ * QEMU's native disk migration: a blockdev-mirror job into the destination QEMU, which is completed
+ * while the VM is paused before switchover.
+ */
 import { statSync, truncateSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';

@@ -1,4 +1,7 @@
-/** One run of `bench disk-migration`, as a process on the source's host. Prints its moves as JSON. */
+/**
+ * One run of `bench disk-migration`, as a process on the source host. Prints the measurements as
+ * JSON.
+ */
 import { startDemoCluster } from '../../src/cli/demo/cluster.ts';
 import { assert } from '../../src/util/assert.ts';
 import { clientOf, until } from '../migration/qemu-run.ts';
@@ -7,7 +10,7 @@ import { argumentsWith, type DiskMove, type DiskPlan, MAX_DOWNTIME_MS, measure }
 import { moveByMirror } from './mirror.ts';
 import { WriteWatch } from './write-watch.ts';
 
-/** There with empty content caches, and back. */
+/** Migrates the VM with empty content caches, and then migrates it back. */
 async function moveByAgents(plan: DiskPlan): Promise<readonly DiskMove[]> {
   const { guest, addresses, enter, image, isShared } = plan;
   const cluster = await startDemoCluster({

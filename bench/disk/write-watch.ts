@@ -1,11 +1,17 @@
-/** The guest's own account of its writes to the disk. Its clock stands still with the guest, so no gap holds the downtime. */
+/**
+ * Collects the guest's own reports of its disk writes. The guest's clock stops while the VM is
+ * paused, so the gaps exclude the downtime.
+ */
 import { TickWatch } from '../../src/cli/demo/tick-watch.ts';
 
 /** About a tenth of a second of the guest's work. */
 export interface WriteSpan {
   readonly writes: number;
   readonly tookMs: number;
-  /** From the end of a write to the end of the next, with the guest's own pause, reads and flushes. */
+  /**
+   * The longest time between the ends of two writes, including the guest's own sleeps, reads and
+   * flushes.
+   */
   readonly longestGapMs: number;
 }
 

@@ -1,4 +1,7 @@
-/** Endurance: three agents that are never restarted move a guest round and round, and must not grow. */
+/**
+ * A leak test: three agents that are never restarted migrate a VM in a circle, and their resource
+ * use must not grow.
+ */
 import { Carousel } from '../../src/cli/demo/carousel.ts';
 import { type DemoCluster, startDemoCluster } from '../../src/cli/demo/cluster.ts';
 import { assert } from '../../src/util/assert.ts';
@@ -12,9 +15,12 @@ import { atMost } from '../statistics.ts';
 import { growthOf, RESOURCES } from './growth.ts';
 
 const GUEST = { memoryBytes: 16 * 2 ** 20, dirtyBytesPerSec: 2 ** 20 };
-/** A sample for each quarter at least, and a document of the same size however long the run. */
+/** At least one sample per quarter of the run, and a bounded result size however long it runs. */
 const SAMPLES = { min: 4, max: 100 };
-/** The machine may be busy with other work: no election or refused stop is to end a run of hours. */
+/**
+ * Generous, so that other load on the machine cannot end a run of hours by an election or a missed
+ * downtime limit.
+ */
 const TIMEOUT_MS = 1000;
 
 export const enduranceBench: Bench = {
@@ -50,7 +56,7 @@ async function endure(
   const share = (): number => (performance.now() - startedMs) / (seconds * 1000);
   let moves = 0;
   for (let taken = 0; taken < SAMPLES.min || share() < 1; taken += 1) {
-    // Whole circles, so that every sample finds the guest on the same host.
+    // Complete each circle, so that the VM is on the same host at every sample.
     do {
       const { verified } = await carousel.turn('vm', { maxDowntimeMs: TIMEOUT_MS });
       moves += 1;

@@ -1,4 +1,4 @@
-/** The resources that an agent holds, and whether they grow for good. */
+/** The resources that an agent uses, and the test for sustained growth. */
 import { lstatSync, readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 
@@ -26,13 +26,14 @@ export const RESOURCES: readonly Resource[] = [
     allowance: 4,
     read: (pid) => readdirSync(`/proc/${pid}/task`).length,
   },
-  // The log gives room back in segments of 16 MiB.
+  // The log frees disk space in segments of 16 MiB.
   { name: 'disk', unit: 'bytes', allowance: 40 * MIB, read: (_pid, dataDir) => usedBytes(dataDir) },
 ];
 
 /**
- * The rise of the least value from the second quarter of a run to the last; 0 unless the value rose in both steps. The
- * first quarter is warm-up. Least values ignore garbage and peaks, and a single step is no leak.
+ * How much the minimum rose from the second quarter of a run to the last, or 0 unless it rose in
+ * both steps. The first quarter is warm-up. Minimums ignore uncollected garbage and peaks, and a
+ * single step is not a leak.
  */
 export function growthOf(samples: readonly number[]): number {
   const least = (quarter: number): number =>
@@ -42,7 +43,7 @@ export function growthOf(samples: readonly number[]): number {
   return least(1) < least(2) && least(2) < least(3) ? least(3) - least(1) : 0;
 }
 
-/** Mapped memory of guests is not the agent's. */
+/** Counts anonymous memory only, which excludes the VM memory that the agent maps. */
 export function anonymousBytes(pid: number): number {
   return 1024 * Number(/^RssAnon:\s+(\d+)/m.exec(readFileSync(`/proc/${pid}/status`, 'utf8'))?.[1]);
 }
@@ -53,7 +54,7 @@ function usedBytes(path: string): number {
     const names = stat.isDirectory() ? readdirSync(path) : [];
     return names.reduce((sum, name) => sum + usedBytes(join(path, name)), stat.blocks * 512);
   } catch (error) {
-    // The agent works on, and removes files.
+    // The running agent may remove a file during the walk.
     if ((error as NodeJS.ErrnoException).code === 'ENOENT') return 0;
     throw error;
   }

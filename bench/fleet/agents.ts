@@ -1,4 +1,7 @@
-/** Real agents in one group on this machine: three vote, the others join. They idle, then move memory guests at random. */
+/**
+ * A cluster of real agents on this machine, three of them voters. They idle, and then migrate
+ * memory guests at random.
+ */
 import { readdirSync, readFileSync } from 'node:fs';
 import { freemem } from 'node:os';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -20,7 +23,7 @@ export interface AgentsPlan {
 }
 
 const VOTERS = 3;
-/** Set aside for each agent, with room for its moves. */
+/** The memory budget for each agent, including its migrations. */
 const AGENT_BYTES = 200 * 2 ** 20;
 
 export async function measureAgents(plan: AgentsPlan): Promise<readonly BenchResult[]> {
@@ -34,7 +37,7 @@ export async function measureAgents(plan: AgentsPlan): Promise<readonly BenchRes
     // All agents share the processors of one machine.
     settingsOf: (_, node) => ({ group: { join: joining.includes(node), electionMs: 2_000 } }),
   });
-  // Agents and guests run in sessions of their own, which no Ctrl-C reaches.
+  // Agents and guests run in their own sessions, so Ctrl-C does not reach them.
   const interrupt = (): void => void cluster.stop().then(() => process.exit(1));
   process.once('SIGINT', interrupt).once('SIGTERM', interrupt);
   try {
@@ -81,7 +84,10 @@ class AgentGroup {
     }
   }
 
-  /** The first half of the time lets the links of the joins close. The second half is measured. */
+  /**
+   * Waits half of the time for the links opened by the joins to close, and measures the second
+   * half.
+   */
   async idle(): Promise<readonly BenchResult[]> {
     const seconds = this.#plan.idleSeconds / 2;
     const pids = this.#nodes.map((node) => this.#cluster.pid(node));
@@ -102,7 +108,7 @@ class AgentGroup {
     ];
   }
 
-  /** The founders do not survive this. */
+  /** Measures migrations, and then kills and replaces the initial voters. */
   async move(): Promise<readonly BenchResult[]> {
     const { moveSeconds, onProgress } = this.#plan;
     const client = (node: string): AdminClient => this.#client(node);
@@ -126,7 +132,10 @@ class AgentGroup {
   }
 }
 
-/** Of all threads, in the scheduler's nanoseconds: an idle agent may stay below one tick. */
+/**
+ * The CPU time of all threads, from schedstat, because an idle agent may use less than one clock
+ * tick.
+ */
 function cpuSecondsOf(pid: number): number {
   const nanoseconds = readdirSync(`/proc/${pid}/task`).map((thread) => {
     try {

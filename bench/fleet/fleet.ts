@@ -1,4 +1,7 @@
-/** What a host pays for being in a large group: simulated up to 10,000 hosts, and with real agents on this machine. */
+/**
+ * The cost per host of a large cluster: simulated with up to 10,000 hosts, and with real agents on
+ * this machine.
+ */
 import type { Bench, BenchResult } from '../document.ts';
 import { benchDocument, sideResult } from '../harness.ts';
 import { chosen } from '../settings.ts';
@@ -7,7 +10,10 @@ import { measureAgents } from './agents.ts';
 import { countsIn } from './counts.ts';
 import { measureLoss, measureSimulated } from './simulated.ts';
 
-/** `simulated`, `lossy` and `agents` count hosts, and `none` leaves their part out. `loss`, `idle` and `moves` are seconds. */
+/**
+ * `simulated`, `lossy` and `agents` are host counts, and `none` skips that part. `loss`, `idle` and
+ * `moves` are seconds.
+ */
 const FULL = {
   simulated: '100,1000,10000',
   repetitions: '5',

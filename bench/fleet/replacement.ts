@@ -1,4 +1,7 @@
-/** The founders are killed one after the other, the leader first, and replaced while guests move. */
+/**
+ * Kills and replaces the initial voters one after the other, the leader first, while VMs are being
+ * migrated.
+ */
 import type { AdminClient } from '../../src/agent/admin-client.ts';
 import type { DemoCluster } from '../../src/cli/demo/cluster.ts';
 import { DwcpError } from '../../src/util/errors.ts';
@@ -47,7 +50,10 @@ export async function measureReplacements(
   };
 }
 
-/** The election after a leader's death is not counted: without a leader the command is refused. */
+/**
+ * Times one replacement. The election after a leader's death is excluded, because the command is
+ * refused until there is a leader.
+ */
 async function replace(host: string, by: string, client: Client): Promise<number> {
   await until(
     'a living host leads',
@@ -55,7 +61,8 @@ async function replace(host: string, by: string, client: Client): Promise<number
   );
   const startedMs = performance.now();
   await until(`${by} has the vote of ${host}`, async () => {
-    // A busy machine may cost the group its leader once more. The operator then asks again, on the same clock.
+    // On a busy machine the cluster may lose its leader again. Retry as an operator would, with the
+    // timer still running.
     await client(by)
       .changeGroup({ type: 'replace', host, by })
       .catch((error: unknown) => {
@@ -67,7 +74,10 @@ async function replace(host: string, by: string, client: Client): Promise<number
   return performance.now() - startedMs;
 }
 
-/** Guests whose owner or epoch in some host's log is not what their moves have made it. */
+/**
+ * Counts the VMs whose owner or epoch, on any host, differs from what their migrations should have
+ * produced.
+ */
 async function lostWrites(client: Client, { hosts, places }: Wanderers): Promise<number> {
   const statuses = () => Promise.all(hosts.map((host) => client(host).status()));
   const newest = Math.max(...(await statuses()).map(({ group }) => group.appliedIndex));

@@ -1,7 +1,8 @@
 /**
- * The shipped cores of membership and records on simulated hosts. Bytes are those of the encoded messages, with proofs
- * and reports as large as this machine's; envelopes, TLS and the pings of links are not counted.
- * Simulated hosts begin at incarnation 0, which takes no bytes: a real probe is about 9 bytes longer.
+ * Runs the real membership and record protocols on simulated hosts. Bytes are those of the encoded
+ * messages, with signatures and reports of realistic size. Envelopes, TLS and link pings are not
+ * counted. Simulated hosts begin at incarnation 0, which takes no bytes, so a real probe is about 9
+ * bytes longer.
  */
 
 import { simNotary } from '../../sim/fleet/notary.ts';
@@ -21,12 +22,18 @@ import type { BenchResult } from '../document.ts';
 import { sideResult } from '../harness.ts';
 import { atLeast, atMost } from '../statistics.ts';
 
-/** A million records fit into one process, a hundred million do not. */
+/**
+ * Every host stores every host's record. A million records fit into one process, but a hundred
+ * million do not.
+ */
 const RECORD_HOSTS_MAX = 1_000;
-/** Until neighbours have exchanged their tables and proofs. */
+/** Long enough for neighbours to exchange their member tables and signatures. */
 const WARM_UP_SECONDS = 15;
 const WINDOW_SECONDS = 4;
-/** The first probe, its interval and the spreading of the verdict. */
+/**
+ * Detection time beyond the suspicion timeout: the first probe, its interval, and the gossip of the
+ * result.
+ */
 const NOTICE_SECONDS = { usual: 3, most: 5 };
 
 class Traffic {
@@ -39,7 +46,7 @@ class Traffic {
   }
 }
 
-/** The first result is the idle rate of membership's messages. */
+/** The first result is the idle rate of membership messages. */
 export async function measureSimulated(
   hosts: number,
   repetitions: number,

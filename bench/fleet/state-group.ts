@@ -1,4 +1,7 @@
-/** The processes of `bench state-sync`: an origin and its receivers, on loopback with sealed links. */
+/**
+ * The processes of `bench state-sync`: an origin and its receivers, on loopback with encrypted
+ * links.
+ */
 import { type ChildProcess, fork } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdtempSync, rmSync } from 'node:fs';
@@ -46,7 +49,9 @@ export class StateGroup {
     await Promise.all(all.map(({ id }) => this.#ask(id, null)));
   }
 
-  /** Fresh bytes to all receivers. Each host reads them back, outside the measured time. */
+  /**
+   * Publishes new data to all receivers. Each host then reads it back, outside the measured time.
+   */
   async publish(content: 'random' | 'text', sizeBytes: number): Promise<StateAnswer> {
     const names = [...this.#hosts.keys()];
     const sent = await this.#ask(ORIGIN, {

@@ -1,4 +1,7 @@
-/** One host of `bench state-sync`, a process of its own: a whole node that takes orders over the channel of `fork`. */
+/**
+ * One host process of `bench state-sync`: a complete dwcp node, controlled over the IPC channel of
+ * `fork`.
+ */
 import { randomBytes } from 'node:crypto';
 import { type StartNodeOptions, startNode } from '../../src/index.ts';
 import { sha256Hex } from '../../src/system/sha256.ts';

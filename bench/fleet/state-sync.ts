@@ -1,6 +1,7 @@
 /**
- * Bulk state from `publish` until every host holds it durably. All hosts share this machine, its processors and its
- * disk, so the chain gains nothing here: the rate of one copy is divided by the number of copies.
+ * Times bulk state from `publish` until every host has stored it durably. All hosts share this
+ * machine's CPUs and disk, so chain replication gains nothing here, and the baselines are divided
+ * by the number of copies.
  */
 import { randomBytes } from 'node:crypto';
 import { rm, writeFile } from 'node:fs/promises';
@@ -99,7 +100,10 @@ async function measure(
     : [rate, sideResult(`${name}: left by LZ4`, 'share', false, shares)];
 }
 
-/** Every copy is hashed once. No run can beat all cores doing nothing else, at the best rate that one core showed. */
+/**
+ * An upper bound on the rate: every copy is hashed once, and all cores do nothing else, each at the
+ * best measured rate.
+ */
 function hashingFloor(copies: number): Floor {
   const bytes = randomBytes(2 ** 20);
   const timesMs = Array.from({ length: 50 }, () => {
@@ -115,7 +119,10 @@ function hashingFloor(copies: number): Floor {
   };
 }
 
-/** What the origin and each receiver have to do beside the transport, in bytes per second. */
+/**
+ * The rate, in bytes per second, of the work that each host does apart from the transport: hash,
+ * write and fsync.
+ */
 async function storingRate(directory: string, sizeBytes: number): Promise<number> {
   const bytes = randomBytes(sizeBytes);
   const startedMs = performance.now();

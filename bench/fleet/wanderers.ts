@@ -1,4 +1,7 @@
-/** Memory guests that move at random among real agents. After each move every agent is asked where the guest runs. */
+/**
+ * Migrates memory guests at random among real agents. After each migration, every agent is asked
+ * where the VM runs.
+ */
 import { randomInt } from 'node:crypto';
 import type { AdminClient } from '../../src/agent/admin-client.ts';
 import { assert } from '../../src/util/assert.ts';
@@ -9,19 +12,19 @@ const GUESTS = ['vm1', 'vm2', 'vm3'];
 const GUEST = { memoryBytes: 4 * 2 ** 20, dirtyBytesPerSec: 2 ** 18 };
 
 export interface Moves {
-  /** Of the moves that succeeded. */
+  /** The durations of the migrations that succeeded. */
   readonly timesMs: number[];
   failures: number;
 }
 
 interface Place {
   readonly host: string;
-  /** Each move has raised the epoch by one. */
+  /** Increases by one with each migration. */
   readonly epoch: number;
 }
 
 export class Wanderers {
-  /** Where the guests may go. */
+  /** The allowed destinations. */
   hosts: readonly string[];
   readonly places: Map<string, Place> = new Map();
   readonly #client: (node: string) => AdminClient;
@@ -44,7 +47,10 @@ export class Wanderers {
     }
   }
 
-  /** Each guest moves at least once, and until it is on one of the `hosts`. */
+  /**
+   * Migrates each VM at least once, and keeps going while `goesOn` is true or the VM is not on one
+   * of `hosts`.
+   */
   async moveWhile(goesOn: () => boolean): Promise<Moves> {
     const moves: Moves = { timesMs: [], failures: 0 };
     const wander = async ([vm, first]: [string, Place]): Promise<void> => {

@@ -27,7 +27,10 @@ const PLANS = {
   },
 } satisfies Readonly<Record<string, Plan>>;
 
-/** Long enough that packets are held, short enough that windows do not limit. */
+/**
+ * Long enough that the emulator has to delay packets, and short enough that TCP windows do not
+ * limit the rate.
+ */
 const CEILING_ROUND_TRIP_MS = 1;
 const STREAMS = 4;
 const GBIT = 1e9;

@@ -1,7 +1,8 @@
 /**
- * `npm run lab -- [--profile NAME] [--seed N] [KEY=VALUE...] -- COMMAND...`: runs the command on host `a` of a
- * WAN and removes all of it afterwards. The command finds the hosts in LAB_A, LAB_B (namespaces), LAB_ADDRESS_A
- * and LAB_ADDRESS_B. Without one: a live link that takes `set KEY=VALUE...` and `stats` from stdin.
+ * `npm run lab -- [--profile NAME] [--seed N] [KEY=VALUE...] -- COMMAND...` runs the command on
+ * host `a` of an emulated WAN, and removes the WAN afterwards. The command gets the namespaces in
+ * LAB_A and LAB_B, and the addresses in LAB_ADDRESS_A and LAB_ADDRESS_B. Without a command, it
+ * reads `set KEY=VALUE...` and `stats` from stdin.
  */
 import { spawn } from 'node:child_process';
 import { constants } from 'node:os';

@@ -30,7 +30,7 @@ export interface MeasureEffort {
 const PING_INTERVAL_SEC = 0.01;
 const UDP_PAYLOAD_BYTES = 1400;
 const UDP_HEADER_BYTES = 28;
-/** Small packets: many draws at little rate. */
+/** Small packets give many loss samples at a low bit rate. */
 const LOSS_PAYLOAD_BYTES = 100;
 const LOSS_PACKETS_PER_SEC = 4000;
 const ROUND_TRIP_TOLERANCE = { share: 0.02, ms: 1 };
@@ -72,12 +72,15 @@ export async function measureLink(wan: Wan, effort: MeasureEffort): Promise<Meas
   };
 }
 
-/** Empty when the figures fit the claim. */
+/**
+ * Lists the ways in which the measurements contradict the configured shape. Empty if they agree.
+ */
 export function lies(claim: WanShape, measured: MeasuredLink): readonly string[] {
   const found: string[] = [];
   const tolerance = ROUND_TRIP_TOLERANCE;
   const late = measured.roundTripMs - claim.roundTripMs;
-  // A round trip is never short, but two kernels and the scheduler may add delay.
+  // A round trip can never be shorter than configured, but two kernels and the scheduler may add
+  // delay.
   if (late < 0 || late > claim.jitterMs + claim.roundTripMs * tolerance.share + tolerance.ms) {
     found.push(`round trip ${measured.roundTripMs} ms, claimed ${claim.roundTripMs}`);
   }
@@ -105,7 +108,7 @@ function lossDeviation({ lossPercent, burstPackets }: WanShape, packets: number)
   return 100 * Math.sqrt(spread / packets);
 }
 
-/** The median, since a scheduler is late now and then. */
+/** Returns the median round trip, since scheduling sometimes delays a packet. */
 async function ping(wan: Wan, count: number): Promise<number> {
   const args = ['ping', '-n', '-c', `${count}`, '-i', `${PING_INTERVAL_SEC}`, wan.addresses.b];
   const said = await run([...wan.enter.a, ...args]);
@@ -129,7 +132,7 @@ function socketBytes(): number {
 interface UdpReport {
   readonly packets: number;
   readonly lost: number;
-  /** Bits per second of payload, side by side. */
+  /** The payload bits per second sent and received in each interval. */
   readonly intervals: readonly { readonly sent: number; readonly received: number }[];
 }
 
@@ -180,7 +183,7 @@ const iperfSchema = z.object({
   server_output_json: z.object({ intervals: intervalsSchema }),
 });
 
-/** `iperf3 -s` in b, for one client. */
+/** Runs `work` while a single-use `iperf3 -s` listens on host b. */
 export async function withServer<T>(
   wan: Wan,
   flags: readonly string[],
@@ -188,7 +191,7 @@ export async function withServer<T>(
 ): Promise<T> {
   const [command = '', ...args] = [...wan.enter.b, ...EAGER, 'iperf3', '-s', '-1', ...flags];
   const server = spawn(command, args, { stdio: 'ignore' });
-  server.once('error', () => undefined); // Told below, by nobody listening.
+  server.once('error', () => undefined); // `listening` reports the failure.
   try {
     await listening(server.pid ?? 0);
     return await work();
@@ -197,7 +200,7 @@ export async function withServer<T>(
   }
 }
 
-/** Port 5201 in state LISTEN, as the kernel writes them. */
+/** Matches port 5201 (0x1451) in state LISTEN in /proc/net/tcp. */
 const LISTENS = /:1451 [0-9A-F]+:0000 0A /;
 
 async function listening(pid: number): Promise<void> {

@@ -27,14 +27,14 @@ export interface Wan {
   readonly a: string;
   readonly b: string;
   readonly addresses: Readonly<Record<WanSide, string>>;
-  /** Words before a command that make it run on that host. */
+  /** A command prefix that runs the command on that host. */
   readonly enter: Readonly<Record<WanSide, readonly string[]>>;
   /** True when the link has real-time priority. Otherwise a busy machine delays packets. */
   readonly realtime: boolean;
-  /** Takes effect at once; without a direction in both. */
+  /** Changes the link at once. Without `direction`, changes both directions. */
   set(change: Partial<WanShape>, direction?: WanDirection): Promise<void>;
   stats(): Promise<WanStats>;
-  /** Nothing is left afterwards: no process in the namespaces, no namespace, no device. */
+  /** Removes the namespaces, their devices and every process in them. */
   stop(): Promise<void>;
 }
 
@@ -175,7 +175,8 @@ class LinkProgram {
   #hasEnded = false;
 
   constructor(args: readonly string[]) {
-    // The link is detached, so that Ctrl-C reaches only this process, which stops the link in order.
+    // The link is detached, so that Ctrl-C reaches only this process, which then stops the link
+    // cleanly.
     this.#process = spawn(PROGRAM, args, { stdio: ['pipe', 'pipe', 'pipe'], detached: true });
     this.#process.stderr.setEncoding('utf8').on('data', (text: string) => {
       this.#complaint = (this.#complaint + text).slice(-1000);

@@ -1,4 +1,7 @@
-/** `virsh migrate --live --copy-storage-all` through two relays, in turns with the same command without them. */
+/**
+ * Times `virsh migrate --live --copy-storage-all` through two relays, alternating with the same
+ * command without them.
+ */
 import { assert } from '../../src/util/assert.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 import { formatBytes, parseBytes } from '../../src/util/units.ts';
@@ -9,7 +12,9 @@ import { atLeast, atMost, pairwise } from '../statistics.ts';
 import { type GuestPlan, VM } from './domain.ts';
 import { type LibvirtLab, type Move, type Way, withLibvirtLab } from './lab.ts';
 
-/** `patience`: seconds after which the move of the busy guest is given up. */
+/**
+ * The `patience` setting is the number of seconds after which the busy VM's migration is aborted.
+ */
 const FULL = {
   cases: 'wan,busy,loopback',
   memory: '1GiB',
@@ -123,7 +128,7 @@ async function moveWithin(lab: LibvirtLab, way: Way, timeoutMs: number | null): 
   let isGivenUp = false;
   const giveUp = (): void => {
     isGivenUp = true;
-    // The move may have ended in this very moment.
+    // Ignore failure: the migration may have just finished.
     source.virsh('domjobabort', VM).catch(() => {});
   };
   const timer = timeoutMs === null ? undefined : setTimeout(giveUp, timeoutMs);

@@ -23,7 +23,7 @@ export const SMALL_GUEST: GuestPlan = {
   writesPerSec: 50,
 };
 
-/** The file of a definition for `virsh create`. */
+/** Writes the domain XML for `virsh create`, and returns its path. */
 export function defineGuest(folder: string, plan: GuestPlan): string {
   const { kernel, initrd } = script<{ kernel: string; initrd: string }>('guests/linux.mjs', 'disk');
   const work = `dwcp.disk=${plan.workBytes} dwcp.disk-dirty=${plan.writesPerSec * 4096}`;
@@ -58,7 +58,10 @@ export function defineGuest(folder: string, plan: GuestPlan): string {
   return file;
 }
 
-/** libvirt names a program without arguments; a QEMU that was fetched needs some to find its ROMs. */
+/**
+ * Writes a wrapper script: libvirt runs the emulator without extra arguments, but a downloaded QEMU
+ * needs some to find its ROMs.
+ */
 function emulator(folder: string): string {
   const { binary, args = [], env = {} } = script<QemuBinary>('qemu.mjs');
   const file = join(folder, 'qemu-system-x86_64');

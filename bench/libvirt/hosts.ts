@@ -59,7 +59,9 @@ export class LibvirtHost {
     this.#daemon = spawn(command, words, { stdio: ['ignore', 'pipe', 'inherit'] });
   }
 
-  /** Nothing may be run before: a command would meet the machine's own libvirt. */
+  /**
+   * Must resolve before any command is run, or the command would reach the machine's own libvirtd.
+   */
   async ready(): Promise<void> {
     let isApart = false;
     this.#daemon.stdout?.once('data', () => {
@@ -72,7 +74,7 @@ export class LibvirtHost {
     });
   }
 
-  /** Resolves with the command's output, and rejects with its complaint. */
+  /** Runs a command on this host. Resolves with its output, or rejects with its error output. */
   async run(...words: readonly string[]): Promise<string> {
     return (await run('nsenter', this.#inside(words))).stdout.trim();
   }
@@ -89,7 +91,7 @@ export class LibvirtHost {
       ...['--peer', `${peer.plan.name}=${peer.plan.address}:${RELAY_PORT}`],
       ...this.#places().flatMap((place) => ['--accept', place]),
       ...peer.#places().flatMap((place) => ['--forward', `${place}=${peer.plan.name}`]),
-      // A busy machine is no silent peer.
+      // A long timeout, so that a busy machine is not mistaken for an unreachable peer.
       ...['--handshake-timeout', '30'],
     ];
     const relay = spawn('nsenter', this.#inside(words), { stdio: ['ignore', 'ignore', 'pipe'] });

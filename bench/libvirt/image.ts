@@ -20,7 +20,7 @@ export function writeImage(path: string, { diskBytes, usedBytes, workBytes }: Im
   const files = usedBytes > workBytes ? [...realFiles(1)] : [];
   for (let at = workBytes; at < usedBytes; ) {
     const file = files.pop();
-    // A file that came twice would flatter the cache.
+    // Use each file only once: repeated content would inflate the cache's hit rate.
     const bytes = file === undefined ? randomBytes(PIECE_BYTES) : readFileSync(file);
     writeSync(fd, bytes, 0, Math.min(bytes.length, usedBytes - at), at);
     at += Math.ceil(bytes.length / BLOCK_BYTES) * BLOCK_BYTES;
@@ -29,7 +29,10 @@ export function writeImage(path: string, { diskBytes, usedBytes, workBytes }: Im
   closeSync(fd);
 }
 
-/** Blocks in which `copy` differs, but for those that the guest has checked and written again since the move. */
+/**
+ * Counts the blocks in which `copy` differs, except those that the guest has checked and rewritten
+ * since the migration.
+ */
 export function badBlocks(original: string, copy: string, plan: ImagePlan): number {
   const [originalFd, copyFd] = [openSync(original, 'r'), openSync(copy, 'r')];
   const [left, arrived] = [Buffer.alloc(BLOCK_BYTES), Buffer.alloc(BLOCK_BYTES)];

@@ -1,4 +1,7 @@
-/** Two hosts with libvirt and one VM, which `virsh migrate` moves to and fro with its disk. Every move is checked. */
+/**
+ * Two libvirt hosts and one VM, which `virsh migrate` moves back and forth with its disk. Every
+ * migration is verified.
+ */
 import assert from 'node:assert/strict';
 import { mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -12,20 +15,26 @@ import { defineGuest, type GuestPlan, VM } from './domain.ts';
 import { LibvirtHost, until } from './hosts.ts';
 import { badBlocks, writeImage } from './image.ts';
 
-/** The command names the relay's `sockets` or `ports`; `configured` leaves that to qemu.conf; `direct` uses no relay. */
+/**
+ * How virsh reaches the destination: by the relay's `sockets` or `ports` on the command line, as
+ * `configured` in qemu.conf, or `direct` without a relay.
+ */
 export type Way = 'sockets' | 'ports' | 'configured' | 'direct';
 
 export interface Move {
   /** The error from virsh; null when the VM has moved. */
   readonly error: string | null;
   readonly totalMs: number;
-  /** The time from the guest's last word at the source to its first word at the destination. */
+  /** The time from the guest's last serial output at the source to its first at the destination. */
   readonly downtimeMs: number;
   /** IP packets in both directions; 0 over loopback. */
   readonly linkBytes: number;
 }
 
-/** The guest reads pages and blocks again while it counts, and says BAD for each that is not as written. */
+/**
+ * While it counts ticks, the guest re-reads pages and blocks, and prints BAD for each that is
+ * corrupt.
+ */
 const CHECKED_TICKS = 50;
 const LISTEN_MS = 5;
 
@@ -94,7 +103,10 @@ export class LibvirtLab {
     ]);
   }
 
-  /** Rejects unless the guest runs whole in exactly one place afterwards: the place that virsh's answer implies. */
+  /**
+   * Migrates the VM. Rejects unless it then runs intact on exactly one host, the one that virsh's
+   * result implies.
+   */
   async move(way: Way, flags: readonly string[] = []): Promise<Move> {
     const { source, destination } = this;
     writeImage(imageOf(destination), { ...this.#guest, usedBytes: 0 });
@@ -136,7 +148,10 @@ export class LibvirtLab {
     return bad;
   }
 
-  /** A move fills the image's holes, and the next move would have to send them as zeros. */
+  /**
+   * Makes the image sparse again. A migration fills its holes, and the next one would have to send
+   * them as zeros.
+   */
   async restoreHoles(): Promise<void> {
     await this.source.virsh('suspend', VM);
     await this.source.run('fallocate', '--dig-holes', imageOf(this.source));

@@ -1,6 +1,7 @@
 /**
- * The cost of AES-GCM on a link: sealed beside plain over loopback, and sealed goodput over each link of the
- * lab, in the tuning of the mode for such ways. Pages are random, so no codec helps.
+ * The cost of AES-GCM on a link: encrypted against unencrypted throughput over loopback, and
+ * encrypted goodput over each lab profile with the settings of internet mode. Pages are random, so
+ * compression does not help.
  */
 import { execFileSync } from 'node:child_process';
 import { cpus } from 'node:os';
@@ -99,7 +100,10 @@ function shareOfBound(
   );
 }
 
-/** The rate of sealing plus opening on all cores, because both ends of the link share this machine. */
+/**
+ * The rate of encrypting plus decrypting on all cores, because both ends of the link share this
+ * machine.
+ */
 function cipherBytesPerSec(cipher: string, blockBytes: number): number {
   const rate = (direction: readonly string[]): number => {
     const flags = ['-mr', '-elapsed', '-seconds', '1', '-multi', `${cpus().length}`];

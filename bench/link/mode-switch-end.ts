@@ -1,6 +1,7 @@
 /**
- * One end of `bench mode-switch`, a process of its own: the shipped link actors over TLS and native streams, and
- * pages that never stop moving from `a` to `b`. Speaks with the benchmark over the channel of `fork`.
+ * One end of `bench mode-switch`, in its own process: the real link actors over TLS and native
+ * streams, sending pages from `a` to `b` continuously. It is controlled over the IPC channel of
+ * `fork`.
  */
 import { createHash } from 'node:crypto';
 import { createNactHost } from '../../src/actors/host/nact-host.ts';
@@ -37,7 +38,7 @@ export interface ModeEndPlan {
 
 export type ModeEndOrder =
   | { readonly type: 'force'; readonly policy: LinkMode | 'auto' }
-  /** The sender ends with the pass that is under way. */
+  /** Makes the sender stop once the passes in flight are acknowledged. */
   | { readonly type: 'finish' };
 
 export type ModeEndReport =

@@ -22,7 +22,7 @@ export interface PairSettings {
 export interface SwitchSample {
   readonly to: LinkMode;
   readonly appliedMs: number;
-  /** Until every stream had carried a chunk under the new settings; null: not within the time given. */
+  /** The time until every stream had sent a chunk with the new settings. Null on timeout. */
   readonly effectiveMs: number | null;
   /** The receiver's stall. Null when the receiver reported none. */
   readonly stallMs: number | null;
@@ -80,7 +80,7 @@ export class ModePair {
     }
   }
 
-  /** Runs `work`, compares the sent and landed bytes, and ends both processes. */
+  /** Runs `work`, compares the bytes sent and received, and ends both processes. */
   async during(work: () => Promise<void>): Promise<Damage> {
     const kill = (): void => {
       this.#a.kill();
@@ -112,7 +112,10 @@ export class ModePair {
     return { to, appliedMs, effectiveMs, stallMs };
   }
 
-  /** The first change that the link decided by itself; null where it decided none within {@link WITHIN_MS}. */
+  /**
+   * The first mode change that the link made automatically, or null if there was none within {@link
+   * WITHIN_MS}.
+   */
   async changed(): Promise<LinkModeChange | null> {
     const isThere = ({ change }: LinkModeStatus): boolean => change?.outcome === 'agreed';
     if (!(await this.#a.settled(isThere, WITHIN_MS))) return null;

@@ -1,6 +1,6 @@
 /**
- * One end of `bench transport`, a process of its own: the shipped engine, a touched region of random
- * pages, and as many streams as asked. Speaks with the benchmark over the channel of `fork`.
+ * One end of `bench transport`, in its own process: the real engine, a prefaulted region of random
+ * pages, and the requested number of streams. It is controlled over the IPC channel of `fork`.
  */
 import { createHash } from 'node:crypto';
 import { createPageSet, createRegion, digestPages, fillRegion } from '../../src/native.ts';
@@ -15,14 +15,14 @@ import { assert } from '../../src/util/assert.ts';
 
 export interface EndPlan {
   readonly role: 'sender' | 'receiver';
-  /** The receiver's; port 0 for the receiver itself. */
+  /** The receiver's address. The receiver itself gets port 0 and picks a port. */
   readonly address: HostPort;
   readonly streams: number;
   readonly chunkBytes: number;
   readonly regionBytes: number;
   readonly passes: number;
   readonly congestionControl: CongestionControl;
-  /** The AES-GCM key size. 0 leaves frames unsealed. */
+  /** The AES-GCM key size. 0 turns encryption off. */
   readonly keyBits: 0 | 128 | 256;
 }
 
@@ -48,7 +48,10 @@ export type EndReport =
 const TRANSFER = { transferId: 1, epoch: 1, digestKey: '5a'.repeat(16) };
 const PAGE_BYTES = 4096;
 const WINDOW_BYTES = 64 * 2 ** 20;
-/** Passes that wait on the link at once, so that none waits for the last acknowledgement of another. */
+/**
+ * How many passes are queued at once, so that the link never idles while it waits for a pass's last
+ * acknowledgement.
+ */
 const PASSES_AHEAD = 4;
 const RESIDENT_SAMPLE_MS = 200;
 const CONNECT_TIMEOUT_MS = 10_000;

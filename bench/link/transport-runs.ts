@@ -1,4 +1,4 @@
-/** One run of ours or of a peer: two processes, and their final reports. */
+/** Runs dwcp or a competitor once, as two processes, and collects their final reports. */
 import { type ChildProcess, execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { join } from 'node:path';
@@ -20,13 +20,13 @@ export interface Shape {
   readonly passes: number;
 }
 
-/** A finished run of either side. */
+/** The result of one run, of dwcp or of a competitor. */
 export interface Run {
   readonly bytesPerSec: number;
   readonly cpuSecondsPerGb: number;
 }
 
-/** The network path of a run. Defaults: loopback, datacenter congestion control, no sealing. */
+/** The network path of a run. Defaults: loopback, datacenter congestion control, no encryption. */
 export interface Path {
   readonly keyBits?: EndPlan['keyBits'];
   readonly congestionControl?: CongestionControl;

@@ -1,6 +1,7 @@
 /**
- * The throughput of one link: two processes, real sockets, every byte verified, landed in a region whose
- * pages are touched and cold, and counted by the receiver. After each run both memories are compared.
+ * The throughput of one link, between two processes over real sockets. Every byte is verified,
+ * written to a region that is prefaulted but not in the CPU cache, and counted by the receiver.
+ * After each run both memories are compared.
  */
 import { cpus, freemem } from 'node:os';
 import { accept, listOf } from '../../src/util/input/form.ts';
@@ -32,11 +33,11 @@ import {
 const KIB = 2 ** 10;
 const MIB = 2 ** 20;
 const GIB = 2 ** 30;
-/** iperf3 refuses more. */
+/** iperf3's limit on parallel streams. */
 const IPERF_STREAMS_MAX = 128;
 const STREAMS = [1, 2, 4, 8, 16, 32, 128, 512];
 const CHUNKS = [4 * KIB, 64 * KIB, 256 * KIB, MIB, 16 * MIB];
-/** More streams with the largest chunks need gigabytes of staging in the landing peer. */
+/** With the largest chunks, more streams would need gigabytes of buffers in landing.cc. */
 const LARGE_CHUNK_STREAMS_MAX = 32;
 
 const CASES: readonly string[] = ['cold', 'hot', 'grid', 'growth'];
@@ -138,7 +139,7 @@ function gridCells(): Cell[] {
       name: 'grid',
       shape,
       iperf: shape.chunkBytes === MIB && shape.streams <= IPERF_STREAMS_MAX,
-      // The column that the targets look at; the rest shows where the curve bends.
+      // The targets use the 1 MiB chunk size. The other sizes only show the shape of the curve.
       repetitions: shape.chunkBytes === MIB ? 3 : 2,
       warmups: 0,
       targets: () => [],
@@ -232,7 +233,10 @@ async function measureGrowth(options: BenchRunOptions): Promise<BenchResult> {
   return { ...sideResult(name, 'bytes', false, ours.samples), targets };
 }
 
-/** The kernel alone copies each byte twice, in and out; more than every core's copying is not real. */
+/**
+ * An upper bound on the rate: the kernel alone copies each byte twice, so no run can beat half the
+ * memcpy rate of all cores.
+ */
 function memcpyFloor(bytes: number): Floor {
   const source = Buffer.alloc(bytes, 1);
   const target = Buffer.alloc(bytes, 2);

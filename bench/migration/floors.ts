@@ -6,9 +6,9 @@ const GIB = 2 ** 30;
 const PAGE_BYTES = 4096;
 
 export interface Floors {
-  /** Bytes per second that one link of ours carries between two touched regions. */
+  /** The throughput of one dwcp link between two prefaulted regions. */
   readonly transportBytesPerSec: number;
-  /** Seconds that the kernel takes to hand out a GiB of shared memory that nobody had before. */
+  /** The time that the kernel takes to fault in one GiB of new shared memory. */
   readonly firstTouchSecondsPerGib: number;
   readonly memcpyBytesPerSec: number;
 }
@@ -21,7 +21,7 @@ export async function measureFloors(regionBytes: number): Promise<Floors> {
   };
 }
 
-/** The shape that an agent uses unless told otherwise: 8 streams, 1 MiB chunks. */
+/** Uses the agent's defaults: 8 streams and 1 MiB chunks. */
 async function measureTransport(regionBytes: number): Promise<number> {
   const shape = { streams: 8, chunkBytes: 2 ** 20, regionBytes, passes: 1 };
   return (await runOurs(shape)).bytesPerSec;

@@ -1,16 +1,16 @@
-/** Two network namespaces of this machine with one shaped link between them: two hosts on one wire. */
+/** Two network namespaces on this machine, joined by a rate-limited veth pair. */
 import { execFileSync } from 'node:child_process';
 import { DwcpError } from '../../src/util/errors.ts';
 import { cleanedUp } from '../interruption.ts';
 
 export interface TwoHosts {
   readonly addresses: { readonly a: string; readonly b: string };
-  /** Words before a command that make it run on that host. */
+  /** A command prefix that runs the command on that host. */
   readonly enter: { readonly a: readonly string[]; readonly b: readonly string[] };
 }
 
 const ADDRESSES = { a: '10.213.77.1', b: '10.213.77.2' };
-/** Timers of this kind of machine fire late: a smaller bucket would not reach its rate. */
+/** Timers fire late on a virtual machine, so a smaller token bucket would not reach its rate. */
 const BURST = '1mb';
 const QUEUE_LATENCY = '20ms';
 

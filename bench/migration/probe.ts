@@ -36,7 +36,7 @@ export class GuestProbe {
     await this.#ask('reset-gap', acknowledgedSchema);
   }
 
-  /** Bytes per second of distinct pages over the time given. */
+  /** The guest's dirty rate over `durationMs`, in bytes of distinct pages per second. */
   async rateOver(durationMs: number): Promise<number> {
     await this.report();
     await delay(durationMs);

@@ -1,4 +1,7 @@
-/** The figures of a VM's moves over one link, beside QEMU's own and their targets. */
+/**
+ * The results of a VM's migrations over one link, compared with QEMU's own migration and with the
+ * targets.
+ */
 import { DwcpError } from '../../src/util/errors.ts';
 import type { BenchResult, PeerResult, Target } from '../document.ts';
 import { sideResult } from '../harness.ts';
@@ -26,7 +29,7 @@ export interface Course {
   } | null;
   /** Ours comes first. */
   readonly contenders: readonly Contender[];
-  /** Moves of each contender, null where one failed. */
+  /** Each contender's migrations. A failed one is null. */
   readonly moves: readonly (VmMove | null)[][];
 }
 

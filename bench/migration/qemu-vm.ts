@@ -37,13 +37,17 @@ export interface VmHandle {
 const MIGRATED_WITHIN_MS = 120_000;
 const STARTED_WITHIN_MS = 10_000;
 const POLL_MS = 5;
-/** Counts before the VM is saved: its memory is filled by then, and its workload is going. */
+/**
+ * How many ticks the guest prints before it is saved. By then its memory is filled and its workload
+ * is running.
+ */
 const TICKS_BEFORE_SAVE = 25;
 
 export interface BenchVm extends SavedVm {
   /**
-   * The VM boots for each run, and QEMU's stream gets private memory. Saving, loading and sending shared memory all read
-   * the untouched pages, and reading allocates them.
+   * If true, the VM is booted for each run instead of restored, and gets private memory when QEMU's
+   * stream is used. Saving, loading or sending shared memory would read the untouched pages, which
+   * allocates them.
    */
   readonly isSparse: boolean;
 }
@@ -156,7 +160,7 @@ function open(path: string): Promise<Qmp> {
   return openQmp({ path, onEvent: () => {}, onClose: () => {} });
 }
 
-/** The saved VM, running again. */
+/** Starts a VM from the saved state. */
 export async function restoreVm(
   vm: SavedVm,
   folder: string,
@@ -194,7 +198,10 @@ export function startVm(
   );
 }
 
-/** The QEMU that waits for QEMU's own migration: behind the words that enter a host, or on the RAM of another QEMU. */
+/**
+ * Starts the destination QEMU for QEMU's own migration. `place` is a command prefix that enters a
+ * host, or a QEMU whose RAM it shares.
+ */
 export function launchDestination(
   vm: BenchVm,
   folder: string,
@@ -228,7 +235,9 @@ interface MigratedOptions {
   readonly onInfo?: (info: MigrationInfo) => void;
 }
 
-/** Resolves with QEMU's own account when its migration, in either direction, is complete. */
+/**
+ * Resolves with the result of `query-migrate` once the incoming or outgoing migration is complete.
+ */
 export async function migrated(qmp: Qmp, options: MigratedOptions = {}): Promise<MigrationInfo> {
   const { withinMs = MIGRATED_WITHIN_MS, onInfo } = options;
   const deadlineMs = performance.now() + withinMs;

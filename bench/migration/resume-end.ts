@@ -31,7 +31,7 @@ export type ResumeAnswer =
   | { readonly type: 'moved'; readonly move: ResumeMove }
   | { readonly type: 'failed'; readonly message: string };
 
-/** The cut outlasts the link's silence time-out. */
+/** The link is cut for longer than its timeout for an unreachable peer. */
 const CUT_MS = 7_000;
 const WITHIN_MS = 60_000;
 const POLL_MS = 50;
@@ -149,7 +149,8 @@ const { addresses, enterB, windowBytes } = inside;
 const cluster = await startDemoCluster({
   hosts: { a: addresses.a, b: addresses.b, c: addresses.a },
   prefix: (node) => (node === 'b' ? enterB : []),
-  // No codec, so that bytes on the link are bytes of pages; small chunks, so that shares can be met.
+  // No compression, so that link bytes equal page bytes. Small chunks, so that the fault hits close
+  // to the chosen percentage.
   settings: { link: { mode: 'datacenter', streams: 4, chunkBytes: '256KiB', windowBytes } },
 });
 const end = new ResumeEnd(inside, cluster);

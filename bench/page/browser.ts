@@ -1,4 +1,7 @@
-/** Debian's Chromium without a window, by its own protocol over a pipe: a few calls need no package. */
+/**
+ * Drives headless Chromium with the DevTools protocol over a pipe. A few calls do not justify a
+ * dependency.
+ */
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdtempSync } from 'node:fs';
@@ -95,7 +98,7 @@ export class Browser {
     return (result as { readonly value?: unknown }).value;
   }
 
-  /** The text of the page, once it has `wanted`. */
+  /** Waits until the page's text contains `wanted`, and returns the text. */
   async textWith(wanted: string): Promise<string> {
     const deadlineMs = performance.now() + SEEN_WITHIN_MS;
     for (;;) {
@@ -115,7 +118,8 @@ export class Browser {
     const ended = once(this.#process, 'exit');
     this.#process.kill();
     await ended;
-    // Chromium's children may still write here, and `rm` lists the folder anew at each try.
+    // Chromium's child processes may still write here, so retry. `rm` lists the directory again
+    // each time.
     await rm(this.#folder, { recursive: true, force: true, maxRetries: 10, retryDelay: 100 });
   }
 

@@ -1,8 +1,11 @@
-/** The crowd: made-up hosts and VMs that a real node lists beside its own. No log, link or guest stands behind them. */
+/**
+ * Fake hosts and VMs that a real agent lists along with its own. They have no log entries, links or
+ * processes.
+ */
 import type { DwcpNode, GroupMember, VmOwner } from '../../src/api.ts';
 
 export const CROWD = { hosts: 100, vms: 1000 } as const;
-/** The signal on which every made-up VM gets its next epoch. */
+/** The signal that increments the epoch of every fake VM. */
 export const STIR = 'SIGUSR2';
 
 export function addCrowd(node: DwcpNode): DwcpNode {

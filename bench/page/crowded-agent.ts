@@ -1,4 +1,4 @@
-/** `dwcp agent` as a program whose node lists the crowd. */
+/** Runs `dwcp agent` with the fake hosts and VMs of `crowd.ts` added. */
 import { Command } from 'commander';
 import { addAgentCommand } from '../../src/cli/commands/agent.ts';
 import * as library from '../../src/index.ts';

@@ -1,4 +1,7 @@
-/** Deaf readers open the live feed and never read. The cases measure their cost to the agent and to its moves. */
+/**
+ * Measures what stalled clients, which open the web UI's event stream and never read it, cost the
+ * agent and its migrations.
+ */
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import { get, type IncomingMessage } from 'node:http';
@@ -12,7 +15,10 @@ import { atMost, pairwise } from '../statistics.ts';
 import { onStage, type Stage } from './stage.ts';
 
 const MIB = 2 ** 20;
-/** Looks in a row without a further byte in the kernel, after which the sockets count as full. */
+/**
+ * The sockets count as full after this many consecutive polls in which their send queues did not
+ * grow.
+ */
 const FULL_AFTER_LOOKS = 10;
 
 /** Each run has a new agent, because a heap that has grown would hide the next run's cost. */
@@ -34,7 +40,7 @@ export async function memoryCase({ quick, onProgress }: BenchRunOptions): Promis
   };
 }
 
-/** The sockets still have room here, so the agent goes on writing to every reader. */
+/** The sockets are not full in this case, so the agent keeps writing to every client. */
 export function delayCase(
   stage: Stage,
   { quick, onProgress }: BenchRunOptions,
@@ -72,7 +78,7 @@ async function withDeafReaders<T>(stage: Stage, work: (port: number) => Promise<
   }
 }
 
-/** The kernel takes megabytes for each socket before the agent has to keep a byte. */
+/** The kernel buffers megabytes for each socket before the agent has to buffer anything itself. */
 async function peakUntilFull(stage: Stage, port: number): Promise<number> {
   const queued: number[] = [];
   let peakBytes = 0;

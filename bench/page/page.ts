@@ -1,4 +1,4 @@
-/** The agent's page and the replay viewer at size. `crowd.ts` holds all that is made up. */
+/** Benchmarks the web UI and the replay viewer at scale. All fake data comes from `crowd.ts`. */
 import { DwcpError } from '../../src/util/errors.ts';
 import type { Bench } from '../document.ts';
 import { benchDocument } from '../harness.ts';

@@ -1,4 +1,7 @@
-/** The page in a browser: the times until a view, an event and a tab that was hidden are painted. */
+/**
+ * Times the web UI in a browser: how long a view, an event and a previously hidden tab take to be
+ * painted.
+ */
 import { setTimeout as delay } from 'node:timers/promises';
 import type { BenchResult, BenchRunOptions } from '../document.ts';
 import { measureCase } from '../harness.ts';
@@ -46,7 +49,7 @@ export async function paintingCases(
   let epoch = 1;
   const event = async (): Promise<number> => {
     epoch += 1;
-    // The pause spreads the events over the feed's tick.
+    // The pause spreads the events evenly over the event stream's update interval.
     await delay((epoch * 97) % 250);
     return timed(stage.stir, `${FIRST_EPOCH} === '${epoch}'`);
   };

@@ -1,4 +1,4 @@
-/** A client of an etcd member, or of one of ours, over one gRPC connection. */
+/** A gRPC client for one etcd member or one dwcp benchmark member, over a single connection. */
 import { Client, credentials, Metadata, type ServiceError } from '@grpc/grpc-js';
 import {
   decodeRangeAnswer,

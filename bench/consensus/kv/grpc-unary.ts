@@ -1,6 +1,6 @@
 /**
- * Unary calls of gRPC over plain HTTP/2, and nothing else of it: the library's server costs a member
- * more than the commit that a call is for.
+ * A minimal gRPC server for unary calls over plain HTTP/2. The gRPC library's server would cost
+ * more per call than the commit that is being measured.
  */
 import { createServer, type ServerHttp2Stream } from 'node:http2';
 import type { AddressInfo } from 'node:net';
@@ -9,13 +9,13 @@ export type UnaryAnswer = (error: Error | null, bytes: Uint8Array) => void;
 export type UnaryMethod = (request: Buffer, answer: UnaryAnswer) => void;
 
 const PREFIX_BYTES = 5;
-/** A client has many calls in one connection, and none waits for another's window. */
+/** Large enough that concurrent calls on one connection never wait for HTTP/2 flow control. */
 const WINDOW_BYTES = 4 * 2 ** 20;
 const UNIMPLEMENTED = 12;
 const UNAVAILABLE = 14;
 const HEADERS = { ':status': 200, 'content-type': 'application/grpc' } as const;
 
-/** Answers with the port of 127.0.0.1 that it took. */
+/** Listens on 127.0.0.1 and resolves with the chosen port. */
 export function serveUnary(methods: ReadonlyMap<string, UnaryMethod>): Promise<number> {
   const server = createServer();
   server.on('session', (session) => {
@@ -23,7 +23,7 @@ export function serveUnary(methods: ReadonlyMap<string, UnaryMethod>): Promise<n
   });
   server.on('stream', (stream, headers) => {
     const chunks: Buffer[] = [];
-    // A call that its client gave up has nobody to tell.
+    // Ignore stream errors: the client has cancelled the call.
     stream.on('error', () => {});
     stream.on('data', (chunk: Buffer) => chunks.push(chunk));
     stream.on('end', () => {

@@ -1,4 +1,4 @@
-/** Loads a member over gRPC from a process of its own, as etcd's clients come. */
+/** Generates gRPC load on a member from a separate process, as etcd's clients would. */
 import { type ChildProcess, fork } from 'node:child_process';
 import type { LoadFigures } from './load.ts';
 import type { ClientPlan, ClientReport } from './load-end.ts';

@@ -1,4 +1,7 @@
-/** The client of a consensus bench, a process of its own; speaks with the benchmark over `fork`'s channel. */
+/**
+ * The load generator process of a consensus benchmark. It is controlled over the IPC channel of
+ * `fork`.
+ */
 import { KvClient } from './client.ts';
 import { keyOf, type LoadFigures, type LoadPlan, madeValue, runLoad } from './load.ts';
 

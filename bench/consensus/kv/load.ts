@@ -1,10 +1,16 @@
-/** A closed loop of operations: so many in flight, each with its latency, for so long. */
+/**
+ * A closed-loop load: keeps a fixed number of operations in flight for a fixed time, and records
+ * their latencies.
+ */
 import { quantile } from '../../statistics.ts';
 
 export interface LoadPlan {
   readonly inflight: number;
   readonly seconds: number;
-  /** The number of the first operation. Each value names the operation that wrote it. */
+  /**
+   * The number of the first operation. Each value contains the number of the operation that wrote
+   * it.
+   */
   readonly first: number;
   readonly valueBytes: number;
 }
@@ -16,7 +22,7 @@ export interface LoadFigures {
   readonly perSecond: number;
 }
 
-/** Rejects at the first operation that fails: a figure with failures in it measures something else. */
+/** Rejects at the first failed operation, because failures would distort the figures. */
 export function runLoad(
   { inflight, seconds, first }: LoadPlan,
   issue: (operation: number, done: (error: Error | null) => void) => void,
@@ -70,7 +76,9 @@ export function allKeys(): readonly Buffer[] {
   return Array.from({ length: KEYS }, (_, index) => keyOf(index));
 }
 
-/** Begins with the operation's number, and every other byte follows from it. */
+/**
+ * A value that starts with the operation's number. All other bytes are derived from that number.
+ */
 export function madeValue(operation: number, bytes: number): Buffer {
   const value = Buffer.allocUnsafe(bytes).fill((operation % 251) + 1);
   value.writeBigUInt64BE(BigInt(operation));

@@ -1,4 +1,4 @@
-/** Put and Range of one of our members, over gRPC in etcd's words. */
+/** Serves etcd's gRPC Put and Range calls from one of our members. */
 
 import type { ActorRef } from '../../../src/actors/host/system.ts';
 import type { ReplicaMessage } from '../../../src/actors/raft/messages.ts';
@@ -7,11 +7,11 @@ import type { KvStore } from './store.ts';
 import { decodeRange, encodeRangeAnswer, PUT, RANGE } from './wire.ts';
 
 const TIMEOUT_MS = 20_000;
-/** etcd's answer to a Put is a header; ours says no more than that it is done. */
+/** etcd replies to a Put with a header. Our reply is empty. */
 const DONE = Buffer.alloc(0);
 
 export function serveKv(replica: ActorRef<ReplicaMessage>, store: KvStore): Promise<number> {
-  // The request is the command, so nothing on the way has to decode the request.
+  // The encoded request is used as the log command, so it need not be decoded before it is applied.
   const put: UnaryMethod = (command, answer) => {
     replica.tell({
       type: 'propose',

@@ -5,7 +5,7 @@ import { operationOf } from './load.ts';
 import { decodePut, encodePut } from './wire.ts';
 
 export interface AppliedCount {
-  /** Puts, as etcd counts revisions. */
+  /** The number of Puts, which is how etcd counts revisions. */
   readonly revision: number;
   readonly valueBytes: number;
   /** The sum of the operations' numbers, which reveals a repeated or missing operation. */
@@ -46,7 +46,10 @@ export class KvStore implements Application {
     return numbers([this.#revision]);
   }
 
-  /** A copy: the command's buffer belongs to the log. Over the one before, if that fits. */
+  /**
+   * Stores a copy, because the command's buffer belongs to the log. Reuses the old value's buffer
+   * if the size matches.
+   */
   #keep(key: string, value: Uint8Array): void {
     const known = this.#values.get(key);
     if (known?.length === value.length) known.set(value);

@@ -1,7 +1,7 @@
 /**
- * The part of etcd's gRPC that the consensus benches speak: Put and Range of `etcdserverpb.KV`, Status of
- * `etcdserverpb.Maintenance`. Our own members serve Put and Range in the same words, so that one client
- * loads both.
+ * The subset of etcd's gRPC API that the consensus benchmarks use: Put and Range of
+ * `etcdserverpb.KV`, and Status of `etcdserverpb.Maintenance`. Our own members serve the same Put
+ * and Range, so that one client can load both.
  */
 import protobuf from 'protobufjs/minimal.js';
 
@@ -29,13 +29,15 @@ export interface RangeAnswer {
 
 export interface StatusAnswer {
   readonly member: string;
-  /** '0' while there is none. */
+  /** The leader's member id, or '0' while there is no leader. */
   readonly leader: string;
 }
 
 type Fields = (field: number, reader: protobuf.Reader) => boolean;
 
-/** `take` reads a field and says so, or leaves it to be skipped. */
+/**
+ * Calls `take` for each field. It returns true if it read the field, and false to have it skipped.
+ */
 function readFields(bytes: Uint8Array, take: Fields): void {
   const reader = protobuf.Reader.create(bytes);
   while (reader.pos < reader.len) {

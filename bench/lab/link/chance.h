@@ -1,4 +1,4 @@
-// Seeded randomness of a link: the same seed and the same packets meet the same fate.
+// Seeded randomness for a link: with the same seed and traffic, the same packets are lost.
 #pragma once
 
 #include <algorithm>
@@ -9,7 +9,7 @@
 
 namespace dwcp::lab {
 
-/** SplitMix64: small, fast, and good enough to lose packets by. */
+/** SplitMix64: small, fast, and good enough for simulating packet loss. */
 class Chance {
  public:
   explicit Chance(uint64_t seed) : state_(seed) {}
@@ -41,13 +41,12 @@ class LossProcess {
     loss_when_bad_ = is_bursty_ ? shape.bad_loss_percent / 100 : loss;
     if (!is_bursty_) return;
     bad_share_ = loss / loss_when_bad_;
-    // A step leaves the bad state with probability 1 / burst. The opposite probability follows from
-    // `bad_share_`.
+    // A step leaves the bad state with probability 1 / burst. The probability of entering it
+    // follows from `bad_share_`.
     memory_ = 1 - 1 / shape.burst_packets / (1 - bad_share_);
   }
 
-  /** `steps` since the last packet, in full packets that the wire could have carried; at least 1.
-   */
+  /** `steps` is the time since the last packet, in units of one full packet's transmission time. */
   bool IsLost(double steps) {
     if (!is_bursty_) return loss_when_bad_ > 0 && chance_.Draw() < loss_when_bad_;
     const double kept = steps <= 1 ? memory_ : std::pow(std::max(memory_, 0.0), steps);

@@ -19,7 +19,10 @@ class Counter {
   std::atomic<uint64_t> value_{0};
 };
 
-/** Every packet that came in was delivered, is on its way, or stands in one of the drops. */
+/**
+ * Every received packet is either delivered, still in flight, or counted by one of the drop
+ * counters.
+ */
 struct Counters {
   Counter packets;
   Counter bytes;

@@ -22,7 +22,7 @@
 
 namespace dwcp::lab {
 namespace {
-/** The folder in which `ip netns` looks. */
+/** The directory in which `ip netns` looks for namespaces. */
 const std::string kNamespaces = "/run/netns";
 const std::string kPrefix = "dwcp-lab-";
 constexpr char kDevice[] = "wan";
@@ -40,8 +40,10 @@ int Check(int result, const std::string& what) {
   return result;
 }
 
-/** As `ip netns add` does: mounts in there have to be seen by, and leave with, every mount
- * namespace. */
+/**
+ * Makes the directory a shared mount, as `ip netns add` does, so that mounts and unmounts in it
+ * propagate to every mount namespace.
+ */
 void ShareMounts() {
   if (mkdir(kNamespaces.c_str(), 0755) < 0 && errno != EEXIST) Fail("mkdir " + kNamespaces);
   const char* path = kNamespaces.c_str();
@@ -57,7 +59,9 @@ void WriteSetting(const std::string& path, const char* value) {
   Check(int(written), path);
 }
 
-/** A packet per read, at most one MTU long: without IFF_VNET_HDR the kernel hands out no offloads.
+/**
+ * Each read returns one packet of at most the MTU, because without IFF_VNET_HDR the kernel uses no
+ * offloads.
  */
 int OpenDevice(ifreq* request) {
   const int fd = Check(open("/dev/net/tun", O_RDWR | O_NONBLOCK | O_CLOEXEC), "open /dev/net/tun");

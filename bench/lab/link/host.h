@@ -1,5 +1,5 @@
-// A host of the link: a network namespace with one TUN device in it, whose other side is a
-// descriptor.
+// One host of the emulated link: a network namespace with a TUN device, whose packets this process
+// reads and writes.
 #pragma once
 
 #include <cstdint>
@@ -16,7 +16,10 @@ struct Host {
   int statistics = -1;
 };
 
-/** Throws std::system_error. The calling thread is in its own namespace again afterwards. */
+/**
+ * Creates the namespace and its device. The calling thread returns to its own namespace. Throws
+ * std::system_error.
+ */
 void MakeHost(Host* host);
 
 /** Packets that the kernel dropped before they came out of the device. */

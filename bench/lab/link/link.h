@@ -1,4 +1,4 @@
-// Two hosts and the wires between them, as one thing that commands are given to.
+// The emulated link: two hosts, one wire in each direction, and the commands that control them.
 #pragma once
 
 #include <memory>
@@ -14,13 +14,13 @@ namespace dwcp::lab {
 
 class Link {
  public:
-  /** `owner` names the hosts. Throws std::system_error. */
+  /** `owner` is the pid that goes into the namespaces' names. Throws std::system_error. */
   Link(int owner, const Shape& shape, uint64_t seed);
   ~Link();
   Link(const Link&) = delete;
   Link& operator=(const Link&) = delete;
 
-  /** The hosts' locations, as a line of JSON. */
+  /** The hosts' namespaces and addresses, as a line of JSON. */
   std::string Introduction() const;
   /** `set [ab|ba] KEY=VALUE...` or `stats`; answers with a line of JSON. */
   std::string Obey(const std::string& command);

@@ -7,15 +7,15 @@
 namespace dwcp::lab {
 
 struct Shape {
-  /** Bytes of IP packets count, headers included. 0: no limit. */
+  /** The rate of IP packets, headers included. 0 is unlimited. */
   uint64_t rate_bits_per_sec = 0;
   /** A packet waits half the round trip in each direction. */
   double round_trip_ms = 0;
   /** The most extra round-trip delay, uniformly distributed. Each direction gets half. */
   double jitter_ms = 0;
-  /** Share of the packets of one direction, over time. */
+  /** The long-run loss rate in each direction. */
   double loss_percent = 0;
-  /** Packets that the bad state lasts on average; 1: each packet is lost on its own account. */
+  /** The mean length of a loss burst in packets. 1 means independent losses. */
   double burst_packets = 1;
   /** Share of packets lost while in the bad state. */
   double bad_loss_percent = 100;

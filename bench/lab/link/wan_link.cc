@@ -1,11 +1,11 @@
-// A WAN on one machine: two network namespaces and a link between them, for as long as stdin is
-// open.
+// Emulates a WAN on one machine: two network namespaces and a link between them, for as long as
+// stdin is open.
 //
-//   wan-link [seed=N] [KEY=VALUE...]      keys: shape.h; commands on stdin, an answer each on
-//   stdout
+// Usage: wan-link [seed=N] [KEY=VALUE...], with the keys of shape.h. It reads commands from stdin
+// and writes one reply for each to stdout.
 //
-// Two processes: one carries packets, the other waits for its end, however that comes, and removes
-// the remains. Killed both at once, the next link finds the names and removes them.
+// A child process forwards the packets. The parent waits for it to exit, for whatever reason, and
+// removes the namespaces. If both are killed at once, the next wan-link removes them.
 #include <poll.h>
 #include <signal.h>
 #include <sys/prctl.h>
@@ -76,7 +76,7 @@ int Carry(const Plan& plan, int owner, const sigset_t& ends) {
   return 0;
 }
 
-/** Passes signals on and waits for the carrier's end. */
+/** Forwards termination signals to the child, waits for it to exit, and removes the namespaces. */
 int Guard(pid_t carrier, const sigset_t& ends) {
   sigset_t awaited = ends;
   sigaddset(&awaited, SIGCHLD);

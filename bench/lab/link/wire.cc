@@ -15,13 +15,16 @@ namespace dwcp::lab {
 namespace {
 constexpr size_t kSlotBytes = 2048;
 constexpr size_t kSlots = 1 << 16;
-/** Packets read before anything is delivered: the first must not wait for a flood behind it. */
+/**
+ * The most packets read before any is delivered, so that the first does not wait for a flood behind
+ * it.
+ */
 constexpr int kBatch = 32;
 constexpr int64_t kNsPerSec = 1'000'000'000;
 constexpr int64_t kIdleNs = kNsPerSec;
 /**
- * While packets flow they are handled this share of a round trip apart, several at once: waking up
- * for each costs more than carrying it.
+ * While packets flow, they are handled in batches, this fraction of a round trip apart. Waking up
+ * for each packet would cost more than forwarding it.
  */
 constexpr double kNapShare = 0.01;
 constexpr int64_t kNapMinNs = 20'000;
@@ -51,7 +54,7 @@ Wire::Wire(int from, int to, const Shape& shape, uint64_t seed)
       shape_(shape),
       loss_(seed),
       jitter_(~seed) {
-  // The slot given back last is taken first: it is still in the cache.
+  // Free slots are reused last in, first out, because the latest one is still in the CPU cache.
   for (uint32_t slot = kSlots; slot-- > 0;) free_slots_.push_back(slot);
   under_way_.reserve(kSlots);
   loss_.Reshape(shape);
@@ -95,7 +98,7 @@ void Wire::Reshape(const Shape& shape) {
 
 void Wire::Wake() {
   const uint64_t one = 1;
-  if (write(wake_, &one, sizeof one) < 0) return;  // full: it is awake
+  if (write(wake_, &one, sizeof one) < 0) return;  // a full eventfd is already readable
 }
 
 void Wire::TakeShape() {
@@ -157,7 +160,7 @@ void Wire::Transmit(int64_t now_ns) {
     queue_first_ = (queue_first_ + 1) % kSlots;
     queue_length_ -= 1;
     counters_.queue_bytes.Set(counters_.queue_bytes.Get() - packet.bytes);
-    // A lost packet took its time on the wire.
+    // Loss is decided after transmission, so a lost packet still uses bandwidth.
     const bool is_lost = loss_.IsLost(Steps(pause_ns));
     if (is_lost || shape_.cut) {
       (shape_.cut ? counters_.cut_drops : counters_.lost_packets).Add(1);
@@ -221,7 +224,7 @@ void Wire::Sleep() {
   pollfd polled[] = {{from_, POLLIN, 0}, {wake_, POLLIN, 0}};
   if (ppoll(polled, 2, &wait, nullptr) <= 0 || polled[1].revents == 0) return;
   uint64_t count;
-  if (read(wake_, &count, sizeof count) < 0) return;  // nobody woke it meanwhile
+  if (read(wake_, &count, sizeof count) < 0) return;  // already drained
 }
 
 }  // namespace dwcp::lab

@@ -1,5 +1,5 @@
-// One direction of a link: packets of one host's device reach the other's, late, in part, and no
-// faster than the rate.
+// One direction of a link: forwards packets from one host's device to the other's, with delay, loss
+// and a rate limit.
 #pragma once
 
 #include <atomic>
@@ -33,9 +33,9 @@ class Wire {
   const Counters& counters() const { return counters_; }
 
  private:
-  /** In the queue, then under way. */
+  /** A packet that is queued or in flight. */
   struct Packet {
-    int64_t at_ns;  // its arrival here, later when it is due over there
+    int64_t at_ns;  // the arrival time while queued, then the delivery time
     uint64_t number;
     uint32_t slot;
     uint32_t bytes;
@@ -54,7 +54,7 @@ class Wire {
   /** Returns how many packets were due. */
   int Deliver(int64_t now_ns);
   void Nap();
-  /** Until a packet comes or is due. */
+  /** Sleeps until a packet arrives or is due. */
   void Sleep();
 
   int64_t WireTimeNs(uint32_t bytes) const;
