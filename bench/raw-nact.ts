@@ -1,4 +1,7 @@
-/** nact as it comes, without our bounds, death watch and incarnations: the peer of `bench actors`. */
+/**
+ * Plain nact, without our bounded mailboxes, death watch and incarnations: the baseline of `bench
+ * actors`.
+ */
 import { type ActorSystemRef, dispatch, spawn, start, stop } from 'nact';
 
 export type RawRef = { readonly raw: unique symbol };

@@ -1,4 +1,7 @@
-/** One region moved over queue pairs between two transports of this process: past the rings, or through them. */
+/**
+ * Transfers one region over RDMA between two transports in this process, either zero-copy or
+ * through the ring buffers.
+ */
 import {
   createPageSet,
   createRegion,
@@ -32,7 +35,7 @@ const TIMEOUT_MS = 60_000;
 /** Pages are digested under a key, as in a migration. */
 const NAME = { transferId: 1, epoch: 1, digestKey: '5a'.repeat(16) };
 
-/** No page is zero. Fails when the two regions differ afterwards. */
+/** Transfers a region without zero pages. Fails if the two regions differ afterwards. */
 export async function runRegions(shape: RegionShape): Promise<RegionRun> {
   const { address, streams, sizeBytes, isZeroCopy } = shape;
   const from = filled('from', sizeBytes, 1);

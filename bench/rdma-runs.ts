@@ -19,18 +19,24 @@ export interface RdmaEnd {
 export interface WriteShape {
   readonly pairs: number;
   readonly messageBytes: number;
-  /** On each queue pair. */
+  /** The number of messages per queue pair. */
   readonly messages: number;
 }
 
 const CHANNEL_BENCH = join(checkout, 'build/rdma/channel-bench');
 const TIMEOUT_MS = 300_000;
 const TURNS = 200;
-/** So many queue pairs have room for fewer writes each: a completion queue holds 32,767. */
+/**
+ * From this many queue pairs on, each gets a shorter send queue, because a completion queue holds
+ * only 32,767 entries.
+ */
 const MANY_PAIRS = 33;
 const MANY_PAIRS_DEPTH = 16;
 const DEPTH = 64;
-/** perftest compares two clocks first, and on a busy machine sometimes ends with nothing, with infinity or not at all. */
+/**
+ * perftest first calibrates two clocks, and on a busy machine it sometimes prints nothing, prints
+ * infinity or hangs.
+ */
 const TRIES_MAX = 25;
 const PERFTEST_TIMEOUT_MS = 60_000;
 const HINT = 'Install it: apt-get install -y perftest';
@@ -43,9 +49,9 @@ export interface ChannelRun {
   readonly doorbells: number;
   readonly completions: number;
   readonly copiedBytes: number;
-  /** Since its first message. */
+  /** Heap allocations since the first message. */
   readonly allocations: number;
-  /** Since its first message; -1 where the kernel does not tell. */
+  /** System calls since the first message, or -1 if the kernel's tracepoint is unavailable. */
   readonly systemCalls: number;
 }
 
@@ -100,7 +106,7 @@ export function perftestVersion(): string {
   });
 }
 
-/** The figure in that column of the table's only row. */
+/** Runs a perftest program, and returns the figure in `column` of its one-row result table. */
 async function perftest(
   end: RdmaEnd,
   program: string,

@@ -1,8 +1,8 @@
 /**
- * Our queue pairs beside perftest's on the same device, in turns: bandwidth over message sizes and numbers of
- * queue pairs, and half of a round trip. In the lab's guest (`npm run lab:rdma`) the CPU is emulated: ratios and
- * counts say something there, rates do not. On a machine with a card the same command prints its rates, held
- * against the line's.
+ * Compares dwcp's queue pairs with perftest on the same device, in alternating runs: bandwidth by
+ * message size and number of queue pairs, and one-way latency. In the lab VM (`npm run lab:rdma`)
+ * the CPU is emulated, so ratios and counts are meaningful there but rates are not. With a real
+ * NIC, the rates are also checked against the line rate.
  */
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -54,9 +54,12 @@ const DEFAULTS = {
 } as const;
 /** The minimum is perftest's: fewer messages measure only the start and the end. */
 const MESSAGES_MIN = 5;
-/** Most work is not asked about: one completion stands for all before it. */
+/** Most work requests should be unsignalled, because one completion covers all earlier requests. */
 const SIGNALLED_SHARE_MAX = 0.5;
-/** Waits and, of soft-RoCE, doorbells and the arming of its completion queue: each stands for many requests. */
+/**
+ * The system calls are waits and, with soft-RoCE, doorbells and arming the completion queue. Each
+ * should serve many requests.
+ */
 const SYSTEM_CALLS_MAX = 1;
 const REGION_STREAMS = 4;
 
@@ -184,7 +187,7 @@ function countTargets(runs: readonly ChannelRun[]): readonly Target[] {
 async function measureLatency(plan: Plan, bytes: number): Promise<BenchResult> {
   const { end, version, repetitions, options } = plan;
   return await measureCase({
-    // Ours sleeps on a descriptor until the card speaks up; ib_write_lat watches the memory without a pause.
+    // dwcp sleeps on a completion channel, whereas ib_write_lat busy-polls memory.
     case: `half a round trip of ${bytes} bytes`,
     unit: 'us',
     higherIsBetter: false,
@@ -203,7 +206,10 @@ async function measureLatency(plan: Plan, bytes: number): Promise<BenchResult> {
   });
 }
 
-/** Measures the whole data plane that carries a guest, checksums included: direct writes beside the rings. */
+/**
+ * Measures the whole data plane of a migration, checksums included: zero-copy writes against the
+ * ring buffers.
+ */
 async function measureRegions(plan: Plan, sizeBytes: number): Promise<readonly BenchResult[]> {
   const { end, repetitions, options } = plan;
   const shape = { address: end.address, streams: REGION_STREAMS, sizeBytes };
@@ -279,7 +285,7 @@ function usableEnd(): RdmaEnd {
   });
 }
 
-/** Of the address as RoCE v2 has it; null where the link is no Ethernet. */
+/** The index of the address's RoCE v2 GID, or null if the link is not Ethernet. */
 function gidIndexOf(device: string, port: number, address: string): number | null {
   const folder = join(INFINIBAND, device, 'ports', String(port));
   const digits = address.split('.').map((part) => Number(part).toString(16).padStart(2, '0'));
@@ -301,7 +307,7 @@ function typeOf(folder: string, index: string): string | null {
   }
 }
 
-/** A device made of software states a rate that means nothing. */
+/** The port's line rate, or null for a software device, whose reported rate is meaningless. */
 function lineRate({ device, port }: RdmaEnd): Floor | null {
   if (!existsSync(join(INFINIBAND, device, 'device'))) return null;
   const text = readFileSync(join(INFINIBAND, device, 'ports', String(port), 'rate'), 'utf8');

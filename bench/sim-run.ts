@@ -19,11 +19,17 @@ export interface SimRunFigures {
   readonly simulatedOverReal: number;
 }
 
-/** Each client asks five times a second. The think time leaves out the approximate time of an answer. */
+/**
+ * Each client sends five requests a second. The think time subtracts the approximate latency of a
+ * reply.
+ */
 const PER_CLIENT = 5;
 const THINK_US = 1_000_000 / PER_CLIENT - 3_000;
 const SECOND_US = 1_000_000;
-/** The limits are small, as in most seeds of a campaign, so that windows fill and snapshots are cut. */
+/**
+ * The limits are small, as in most seeds of a campaign, so that windows fill and snapshots are
+ * taken.
+ */
 const LIMITS = {
   messageBytes: 2_048,
   inflightMessages: 8,

@@ -1,7 +1,7 @@
 /**
- * How fast the simulator is: a group of five Raft replicas with heartbeats every 50 ms and elections after
- * 150-300 ms, in one thread, which is how campaigns run it. An event is a delivered message, timer expiry
- * or disk completion that was handled; the trace hash covers each of them, with the checkers or without.
+ * Measures the simulator's speed on five Raft replicas with heartbeats every 50 ms and election
+ * timeouts of 150-300 ms, in one thread, as campaigns run it. An event is a handled message, timer
+ * expiry or disk completion. The trace hash covers every event, with or without the checkers.
  */
 import { Worker } from 'node:worker_threads';
 import { SIMULATION_THREAD_LIMITS } from '../sim/campaign/thread-limits.ts';
@@ -14,7 +14,7 @@ interface Load {
   readonly name: string;
   readonly proposalsPerSecond: number;
   readonly simulatedSeconds: number;
-  /** Simulated over real time; null where none is set. */
+  /** The target ratio of simulated to real time, or null if there is none. */
   readonly targetOverReal: number | null;
 }
 
@@ -51,7 +51,7 @@ export const simBench: Bench = {
   },
 };
 
-/** With checkers and without in turns, after one run of each to warm up. */
+/** Alternates runs with and without checkers, after one warm-up run of each. */
 async function measure(
   thread: Worker,
   load: Load,

@@ -1,4 +1,4 @@
-/** Median and spread. A mean would let one noisy neighbour decide. */
+/** Statistics for benchmarks. They use medians, because one noisy run would dominate a mean. */
 import { assert } from '../src/util/assert.ts';
 import type { Floor, PeerResult, Summary, Target } from './document.ts';
 
@@ -27,7 +27,10 @@ export function summarize(samples: readonly number[]): Summary {
   };
 }
 
-/** Sample i of each side ran next to each other, so their quotient cancels the machine's mood. */
+/**
+ * Computes per-run ratios. Sample i of both sides ran back to back, so their ratio cancels changes
+ * in machine load.
+ */
 export function pairwise(
   name: string,
   ours: readonly number[],
@@ -52,7 +55,10 @@ export function atMost(what: string, target: number, measured: number): Target {
   return { what, target, measured, met: measured <= target };
 }
 
-/** A run that is better than physics allows measured something else: it fails instead of boasting. */
+/**
+ * Fails if a sample beats the physical limit, because the run must then have measured something
+ * else.
+ */
 export function assertAboveFloor(
   caseName: string,
   samples: readonly number[],

@@ -1,6 +1,6 @@
 #!/usr/bin/env node
-// Writes the README's table of WAN moves from the benchmark results: `node scripts/bench-table.mjs`. With --check the
-// script only reports whether the README is up to date.
+// Writes the README's table of WAN migrations from the benchmark results: `node
+// scripts/bench-table.mjs`. With --check the script only reports whether the README is up to date.
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';

@@ -1,5 +1,6 @@
-// Finds etcd, the peer of the consensus benches, or fetches Debian's into a cache of our own as qemu.mjs does;
-// prints JSON {binary, version}. Nothing is installed: Debian's package would start a daemon.
+// Finds etcd, the baseline of the consensus benchmarks, or downloads Debian's into dwcp's cache as
+// qemu.mjs does. Prints JSON {binary, version}. The package is not installed, because that would
+// start a daemon.
 import { spawnSync } from 'node:child_process';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';

@@ -1,9 +1,9 @@
-// Proves that nobody has to install anything by hand: makes a bare Debian 12 that has Node and nothing else,
-// puts a clone of HEAD into it and runs .ci/run there. Needs root; the Debian is fetched once.
+// Checks that nothing has to be installed by hand: builds a minimal Debian 12 chroot with only Node,
+// clones HEAD into it and runs .ci/run there. Needs root. Debian is downloaded once.
 //
 //   node scripts/fresh.mjs                       .ci/run, then the root is removed
-//   node scripts/fresh.mjs --keep COMMAND...     another command, and the root stays (its path is printed)
-//   node scripts/fresh.mjs --in ROOT COMMAND...  a further command in a root that stayed
+//   node scripts/fresh.mjs --keep COMMAND...     another command, and the root is kept (its path is printed)
+//   node scripts/fresh.mjs --in ROOT COMMAND...  another command in a root that was kept
 import { spawnSync } from 'node:child_process';
 import {
   cpSync,
@@ -41,7 +41,10 @@ const took = `${Math.round((Date.now() - startedMs) / 1000)} s`;
 say(`${status === 0 ? 'passed' : 'FAILED'} in ${took}: ${command}${keep ? ` in ${root}` : ''}`);
 process.exit(status);
 
-/** A copy of the bare Debian, with this Node, this network and a clone of HEAD. */
+/**
+ * Copies the minimal Debian, and adds this Node, this machine's network settings and a clone of
+ * HEAD.
+ */
 function freshRoot() {
   const folder = mkdtempSync(join(tmpdir(), 'dwcp-fresh-'));
   must('cp', ['-a', `${bareDebian()}/.`, folder]);
@@ -65,7 +68,7 @@ function freshRoot() {
   return folder;
 }
 
-/** Debian's minimal base, nothing else; made once, moved in place whole. */
+/** Returns a minimal Debian root, which is built once and then renamed into place atomically. */
 function bareDebian() {
   const base = join(cache, 'bookworm');
   if (existsSync(base)) return base;
@@ -84,11 +87,12 @@ function bareDebian() {
   return base;
 }
 
-/** In name spaces of its own, so that no mount and no process outlives the run. */
+/** Runs the command in new mount and pid namespaces, so that no mount or process outlives it. */
 function runIn(folder, line) {
   mkdirSync(join(folder, 'etc/ssl/certs'), { recursive: true });
   const mounts = [
-    // A mount point of its own, as the root of a machine is: tests make mount name spaces there.
+    // Make the root a mount point, as on a real machine, because tests create mount namespaces in
+    // it.
     'mount --bind "$0" "$0"',
     'cd "$0"',
     'mount -t proc proc "$0/proc"',

@@ -1,8 +1,10 @@
-// Proves that the tests can fail: applies each fault of test/planted to a copy of the checkout, rebuilds
-// what it touches, runs the test that the patch names and demands that it goes red.
-// A patch begins with lines `test: PATH-PART` and `name: part of the test's name that must fail`. An optional line
-// `says: TEXT` is what the failure must print. `--kvm` takes the faults of test/planted/kvm, whose test needs the KVM lab.
-// `--mistakes` takes those of the museum's mistakes that name a test.
+// Mutation testing: applies each patch in test/planted to a copy of the checkout, rebuilds, and
+// requires the test that the patch names to fail.
+//
+// A patch begins with the lines `test: PATH-PART` and `name: part of the failing test's name`. An
+// optional line `says: TEXT` gives text that the failure must print. `--kvm` uses the patches in
+// test/planted/kvm, whose tests need the KVM lab. `--mistakes` uses the patches in
+// sim/museum/mistakes that name a test.
 import { spawnSync } from 'node:child_process';
 import {
   cpSync,

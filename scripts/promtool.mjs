@@ -1,5 +1,5 @@
-// Finds promtool, which tests alerts, or fetches Debian's into a cache of our own as qemu.mjs does; with arguments, runs it.
-// Nothing is installed: Debian's package would start a server.
+// Finds promtool, which tests alerts, or downloads Debian's into dwcp's cache as qemu.mjs does, and runs it.
+// The package is not installed, because that would start a server.
 //   node scripts/promtool.mjs test rules monitoring/alerts-test.yml
 import { spawnSync } from 'node:child_process';
 import { join } from 'node:path';

@@ -2,8 +2,8 @@
 //
 //   node scripts/qemu-capture.mjs FOLDER [NAME...]   one FOLDER/NAME.CONNECTION.gz per connection
 //
-// The guest is the counter firmware with a pattern in its memory, so nothing private is in a capture. The sink has
-// no destination behind it: it answers a return path as a destination would that loaded everything.
+// The guest is the counter firmware with a pattern in its memory, so nothing private is in a capture. There is no
+// destination QEMU: this script answers on the return path as if one had loaded everything.
 import { spawn } from 'node:child_process';
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { createConnection, createServer } from 'node:net';
@@ -67,7 +67,7 @@ const GIVE_UP_MS = 30_000;
 /** SHUT(0), the destination's "loaded" message. */
 const SHUT = Buffer.from([0, 1, 0, 4, 0, 0, 0, 0]);
 
-/** The bytes of every connection, the main one first. */
+/** Migrates a QEMU into a socket, and returns the bytes of every connection, the main one first. */
 export async function capture(qemu, { machine, memory = '16M', devices = [], ...options }) {
   const folder = mkdtempSync(join(tmpdir(), 'dwcp-capture-'));
   const firmware = join(folder, 'counter.bin');
@@ -135,7 +135,7 @@ async function ended(qmp, connections, isQuiet) {
     if (status === 'completed') return;
     if (status === 'failed') throw new Error(`QEMU's migration failed: ${why}`);
     const { status: runState } = await qmp.ask('query-status');
-    // A stopped guest and a silent stream mean that QEMU awaits the destination's answer.
+    // A paused VM and an idle stream mean that QEMU is waiting for the destination's reply.
     if (!isAnswered && isQuiet() && /migrate/.test(runState)) {
       isAnswered = true;
       for (const { socket } of connections) socket.write(SHUT);
@@ -145,7 +145,10 @@ async function ended(qmp, connections, isQuiet) {
   throw new Error('QEMU did not finish its migration');
 }
 
-/** Half of its pages unlike each other, a quarter alike, a quarter zero. */
+/**
+ * Memory contents in which half of the pages are distinct, a quarter are identical and a quarter
+ * are zero.
+ */
 function patternBytes() {
   const bytes = Buffer.alloc(64 * 4096);
   let word = 1;

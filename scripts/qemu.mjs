@@ -1,12 +1,12 @@
 // Finds a QEMU that can live-migrate on this machine, or fetches one; prints JSON {binary, version, env, args}.
 //
 //   node scripts/qemu.mjs            the QEMU
-//   node scripts/qemu.mjs --present  the one that is here already, or null
+//   node scripts/qemu.mjs --present  the QEMU that needs no download, or null
 //   node scripts/qemu.mjs --suite S  the QEMU of another Debian suite, such as bookworm or sid
 //   node scripts/qemu.mjs --kernel   a Linux kernel for the Linux guest: JSON {kernel, version, modules}
 //
-// Without KVM a guest runs under TCG, and QEMU 7.2 (Debian 12) then leaves most migrated guests dead, with or
-// without dwcp. So QEMU 10 is taken from backports into a cache of our own: private package lists, `apt-get -d`,
+// Without KVM a guest runs under TCG, and with QEMU 7.2 (Debian 12) most guests then do not survive a migration,
+// with or without dwcp. So QEMU 10 is unpacked from backports into dwcp's cache: private package lists, `apt-get -d`,
 // `dpkg-deb -x`. Nothing of the system is changed and no root is needed.
 import { spawnSync } from 'node:child_process';
 import {
@@ -28,7 +28,10 @@ const QEMU_HINT = `Install qemu-system-x86_64 ${MINIMUM_MAJOR} or newer, or name
 const cache = join(process.env.XDG_CACHE_HOME || join(homedir(), '.cache'), 'dwcp');
 const apt = join(cache, 'apt');
 
-/** `{binary, version, env, args}`; throws with the reason and what to do. `args` go first on the command line. */
+/**
+ * Returns `{binary, version, env, args}`. `args` must come first on the command line. Errors
+ * include a hint.
+ */
 export function findQemu() {
   const present = presentQemu();
   if (present !== null && (process.env.DWCP_QEMU || isRecent(present))) return present;
@@ -72,9 +75,9 @@ function unpackedQemu(tree) {
 }
 
 /**
- * `{kernel, version, modules}` of Debian's stock 6.1 kernel image; `modules` is a folder. `isRecent` takes the kernel
- * of backports instead, which can track writes for the direct path. `isUnpacked` takes the kernel out of its
- * self-extracting file, which needs xz or zstd.
+ * Returns `{kernel, version, modules}` for Debian's stock 6.1 kernel; `modules` is a directory.
+ * `isRecent` selects the backports kernel instead, which has the write tracking that the direct
+ * path needs. `isUnpacked` extracts vmlinux from the compressed image, which needs xz or zstd.
  */
 export function findKernel({ isUnpacked = false, isRecent = false } = {}) {
   const tree = isRecent
@@ -127,8 +130,8 @@ function described(binary, env, args) {
 }
 
 /**
- * The unpacked tree of a package and of all that it needs and the machine lacks. Made once, then moved in
- * place. Throws with the reason and `hint`.
+ * Downloads a Debian package and the dependencies that this machine lacks, unpacks them into the
+ * cache once, and returns that directory. Errors include `hint`.
  */
 export function fetched(name, wanted, needed, hint, suite = null) {
   try {
@@ -181,7 +184,8 @@ function updateLists(wantedSuite) {
   const lines = suites.map((suite) => line('http://deb.debian.org/debian', suite));
   lines.push(line('http://deb.debian.org/debian-security', `${codename()}-security`));
   writeFileSync(join(apt, 'sources.list'), lines.join(''));
-  // Without the option a list that could not be fetched is a warning, and QEMU is missing for no reason later.
+  // Without this option a failed download of a package list is only a warning, and QEMU would later
+  // seem not to exist.
   aptGet(['-o', 'APT::Update::Error-Mode=any', 'update']);
 }
 
@@ -208,7 +212,10 @@ function codename() {
   throw new Error('it is not on this machine, and only Debian 12 is known here to fetch it from');
 }
 
-/** One fetch at a time for all processes of this user; a holder that died is noticed by its pid. */
+/**
+ * Runs `work` under a lock file shared by this user's processes. The file holds a pid, so that a
+ * stale lock is detected.
+ */
 function locked(work) {
   mkdirSync(cache, { recursive: true });
   const lock = join(cache, 'lock');

@@ -1,4 +1,5 @@
-// Builds an earlier release out of this checkout's history, once, and prints its folder: what runs there is what users have.
+// Builds an earlier release from this checkout's git history, once, and prints its directory.
+// The compatibility tests run it, to test against exactly what users have.
 //
 //   node scripts/release.mjs 3fe6deb
 import { spawnSync } from 'node:child_process';

@@ -13,9 +13,9 @@ const root = dirname(dirname(fileURLToPath(import.meta.url)));
 const out = join(root, 'build/sanitize');
 const objectsFolder = join(out, 'objects');
 let idle = availableParallelism();
-/** Who waits to compile. */
+/** Compilations that wait for a free CPU. */
 const queue = [];
-/** Path of each, or its promise. */
+/** The promise of each object file's path, by source file and sanitizer. */
 const objects = new Map();
 const options = process.argv.slice(2);
 const secondsAt = options.indexOf('--seconds');
@@ -42,7 +42,7 @@ const transcoder = [
   ...memory,
 ];
 
-/** `-fsanitize=fuzzer` brings its own main; an artifact of a crash is kept beside the binary. */
+/** `-fsanitize=fuzzer` supplies its own main. An input that crashes is saved next to the binary. */
 const runs = [
   {
     name: 'frame_fuzz',
@@ -155,7 +155,7 @@ if (wanted.length === 0) {
   console.error(`nothing to sanitize matches ${options.join(' ')}`);
   process.exit(1);
 }
-// One to each processor: most fuzzers have one thread.
+// One run per CPU, because most fuzzers are single-threaded.
 const waiting = [...wanted];
 let failed = 0;
 const worker = async () => {
@@ -175,7 +175,8 @@ async function sanitize(run) {
   const binary = await build(run);
   const time = seconds ?? run.seconds;
   let { status, output } = await start(binary, run.args(time), time);
-  // This compiler's thread sanitizer cannot live with as much randomness as some kernels put in addresses.
+  // This compiler's ThreadSanitizer fails with the high ASLR entropy of some kernels, so retry
+  // without ASLR.
   if (/unexpected memory mapping/.test(output)) {
     ({ status, output } = await start('setarch', ['-R', binary, ...run.args(time)], time));
   }
@@ -204,14 +205,17 @@ function start(command, args, time) {
   });
 }
 
-/** The arguments of a fuzzer whose mutations begin with what a real QEMU wrote. */
+/** The arguments for a fuzzer whose seed corpus is streams captured from a real QEMU. */
 function fromRealStreams(folder, time) {
   const corpus = join(out, folder);
   unpackStreams(corpus);
   return [`-max_total_time=${time}`, '-max_len=60000', `-artifact_prefix=${out}/`, corpus];
 }
 
-/** One piece length for all: a byte before each stream says how it is cut, and which of the two kinds it is. */
+/**
+ * Writes the seed corpus. Each stream gets a leading byte that selects the piece size and the
+ * parser (main or multifd).
+ */
 function unpackStreams(corpus) {
   const folder = join(root, 'test/native/qemu-streams');
   mkdirSync(corpus, { recursive: true });
@@ -237,7 +241,7 @@ async function build({ name, sanitize, files }) {
   return binary;
 }
 
-/** Each is compiled once for all that share it. */
+/** Compiles each file once per sanitizer setting, however many programs use it. */
 function objectOf(file, sanitize) {
   const key = `${sanitize}-${file}`.replace(/[^\w]/g, '-');
   const known = objects.get(key);
@@ -248,7 +252,7 @@ function objectOf(file, sanitize) {
   return made;
 }
 
-/** As many at once as there are processors. */
+/** Runs the compiler, with at most one process per CPU. */
 async function compile(args) {
   while (idle === 0) await new Promise((resolve) => queue.push(resolve));
   idle -= 1;

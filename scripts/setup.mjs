@@ -1,5 +1,6 @@
-// Makes a checkout runnable: packages, generated wire types, addon, TypeScript. Redoes nothing that is fresh.
-// Freshness is a hash of the inputs, kept in build/stamps, so that a touched but equal file costs nothing.
+// Makes a checkout runnable: packages, generated wire types, addon, TypeScript. A step is skipped
+// if the hash of its inputs matches the one in build/stamps, so touching a file without changing it
+// causes no rebuild.
 import { spawnSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import {
@@ -30,14 +31,14 @@ const BUILD_TOOLS = [
   { name: 'liblz4-dev', present: header('lz4.h') },
   { name: 'libzstd-dev', present: header('zdict.h') },
 ];
-/** Wanted, but without them the addon builds as well, and says that it has no RDMA. */
+/** Optional: without these the addon still builds, and reports that it has no RDMA support. */
 const RDMA_HEADERS = [
   { name: 'libibverbs-dev', present: header('infiniband/verbs.h') },
   { name: 'librdmacm-dev', present: header('rdma/rdma_cma.h') },
 ];
 /**
- * `patch` plants faults, git has the earlier releases, clang fuzzes, iperf3 and openssl are peers of benches, `ip` shapes
- * a link, `ping` measures it.
+ * `patch` applies planted faults, git provides earlier releases, clang builds the fuzzers, iperf3
+ * and openssl are benchmark baselines, `ip` shapes a link, and `ping` measures it.
  */
 const TEST_TOOLS = [
   { name: 'iperf3' },
@@ -52,14 +53,17 @@ const TEST_TOOLS = [
     package: 'clang libclang-rt-14-dev',
     present: 'ls "$(clang -print-resource-dir)"/lib/*/libclang_rt.fuzzer*.a',
   },
-  // The addon takes Node's own; what runs without Node needs one to link with.
+  // The addon uses Node's OpenSSL, but standalone programs need one to link with.
   { name: 'libssl-dev', present: 'test -e /usr/include/openssl/evp.h' },
 ];
 
-/** Looks at the agent's page; without a browser its tests say so. */
+/** For the tests of the web UI, which are skipped with a message if there is no browser. */
 const BROWSER = [{ name: 'chromium' }];
 
-/** Of the lab's guest, which sees this machine's files: what unpacks its kernel, what makes and tries its device. */
+/**
+ * The RDMA lab VM uses this machine's files. These tools unpack its kernel, and create and test its
+ * RDMA device.
+ */
 const RDMA_TOOLS = [
   { name: 'xz', package: 'xz-utils' },
   { name: 'ip', package: 'iproute2' },
@@ -69,14 +73,17 @@ const RDMA_TOOLS = [
   { name: 'ibverbs-providers', present: 'ls /usr/lib/*/libibverbs/librxe-*' },
 ];
 
-/** The KVM lab sees this machine's files: what unpacks its kernel and modules, and what makes its bridge. */
+/**
+ * The KVM lab VM uses this machine's files. These tools unpack its kernel and modules, and create
+ * its bridge.
+ */
 const KVM_LAB_TOOLS = [
   { name: 'xz', package: 'xz-utils' },
   { name: 'zstd' },
   { name: 'ip', package: 'iproute2' },
 ];
 
-/** Without the package that starts a service on the whole machine. */
+/** Omits libvirt-daemon-system, which would start a system-wide service. */
 const LIBVIRT_TOOLS = [
   { name: 'libvirtd', package: 'libvirt-daemon libvirt-daemon-driver-qemu' },
   { name: 'virsh', package: 'libvirt-clients' },
@@ -85,7 +92,10 @@ const LIBVIRT_TOOLS = [
 const COMPILED = ['src', 'sim', 'bench', 'test', 'examples', 'tsconfig.json', 'proto'];
 const OUTPUTS = ['node_modules', 'build/wire/wire.d.ts', ADDON, 'dist/src'];
 
-/** What a command does first: where nothing was touched since the last time, only the times of files are read. */
+/**
+ * The quick check that runs before each command: compares file times only, and runs the full setup
+ * if any input is newer.
+ */
 export function setUpIfTouched() {
   const stamp = join(stamps, 'untouched');
   const begun = new Date();
@@ -97,7 +107,7 @@ export function setUpIfTouched() {
   utimesSync(stamp, begun, begun);
 }
 
-/** A folder's own time tells of files that came or went. */
+/** Checks directories too, because their times change when files are added or removed. */
 function wasTouched(inputs, sinceMs) {
   return inputs.some((path) => {
     if (BESIDE_ADDON.has(path)) return false;
@@ -112,8 +122,9 @@ function wasTouched(inputs, sinceMs) {
 }
 
 /**
- * `clean` leaves nothing in dist that the compiler made of files that are gone. `packageOnly` makes what a package
- * holds, for npm, which has brought the packages: it prepares a checkout that another project depends on.
+ * `clean` first removes dist, including the output of deleted sources. `packageOnly` builds only
+ * what the npm package contains. npm uses it, after installing the dependencies, when another
+ * project depends on this checkout.
  */
 export function setUp({
   tests = false,
@@ -131,14 +142,15 @@ export function setUp({
     ...(kvm ? KVM_LAB_TOOLS : []),
   ]);
   if (browser) ensureTools(BROWSER, { mayInstall: true, mayLack: true });
-  // Tried once: a machine that cannot have them would be asked at every command.
+  // Try only on the first build, or a machine that cannot install the headers would retry at every
+  // command.
   if (rdma || !existsSync(join(root, ADDON))) {
     ensureTools(RDMA_HEADERS, { mayInstall: true, mayLack: true });
   }
   step('npm packages', ['package-lock.json'], 'node_modules', () => {
     if (packageOnly && existsSync(join(root, 'node_modules/.bin/tsc'))) return;
     const quietly = ['--no-audit', '--no-fund', '--no-update-notifier', '--loglevel=error'];
-    // It would prepare this checkout, which is what happens here.
+    // Keep npm's `prepare` script from running this setup again recursively.
     const env = { ...process.env, DWCP_NO_SETUP: '1' };
     run('npm', ['ci', '--include=dev', ...quietly], { env, quiet: true, by: download });
   });
@@ -162,8 +174,8 @@ export function setUp({
 }
 
 /**
- * An installed package brings the addon for x86-64 with glibc. Elsewhere it is left to build, and a library installs
- * nothing into the system.
+ * An installed package includes a prebuilt addon for x86-64 with glibc. On other systems it is
+ * built here, without installing system packages, which a library must not do.
  */
 function setUpInstalled() {
   if (existsSync(join(root, 'tsconfig.json')) || addonLoads()) return;
@@ -171,7 +183,10 @@ function setUpInstalled() {
   setUpNative();
 }
 
-/** Tried in a process of its own, which one for another machine could end. */
+/**
+ * Loads the addon in a child process, because one built for another platform could crash this
+ * process.
+ */
 function addonLoads() {
   const words = ['--eval', 'require(process.argv[1])', join(root, ADDON)];
   return spawnSync(process.execPath, words, { stdio: 'ignore' }).status === 0;
@@ -187,13 +202,13 @@ function setUpBenches() {
 }
 
 function setUpNative() {
-  // With the headers of rdma-core it becomes another one.
+  // The addon must be rebuilt when the rdma-core headers appear or disappear.
   const rdma = RDMA_HEADERS.map(({ present }) => answers(present)).join();
   const inputs = ['native', 'package-lock.json'];
   step('native addon', inputs, ADDON, () => buildAddon(rdma), rdma);
 }
 
-/** Compiles what changed: make knows the headers of each file, and the command that compiled it. */
+/** Builds incrementally: make tracks each file's headers and compiler command. */
 function buildAddon(rdma) {
   const env = { ...process.env, JOBS: 'max', MAKEFLAGS: `-j${availableParallelism()}` };
   const nodeGyp = (...args) =>
@@ -205,7 +220,10 @@ function buildAddon(rdma) {
   nodeGyp('build');
 }
 
-/** The headers that came with this Node, if they did: node-gyp would fetch them from nodejs.org. */
+/**
+ * Uses the headers installed with this Node, if any. Otherwise node-gyp downloads them from
+ * nodejs.org.
+ */
 function headers() {
   const prefix = dirname(dirname(realpathSync(process.execPath)));
   const version = join(prefix, 'include/node/node_version.h');
@@ -216,13 +234,16 @@ function headers() {
   return found === process.versions.node ? [`--nodedir=${prefix}`] : [];
 }
 
-/** npm puts a node-gyp of its own on the path of an install script. */
+/** Falls back to PATH, where npm puts its own node-gyp for install scripts. */
 function packageBin(name) {
   const own = join(root, 'node_modules/.bin', name);
   return existsSync(own) ? own : name;
 }
 
-/** The peers our benchmarks are held against; they share the kernels that touch bytes, and nothing else. */
+/**
+ * Builds the benchmark baseline landing.cc, which shares only the page copy and CRC routines with
+ * dwcp.
+ */
 function buildPeers() {
   mkdirSync(join(root, 'build/peers'), { recursive: true });
   const flags = ['-std=c++17', '-O3', '-Wall', '-Wextra', '-Werror', '-pthread', '-Inative'];
@@ -230,7 +251,7 @@ function buildPeers() {
   run('g++', [...flags, ...sources, '-o', 'build/peers/landing']);
 }
 
-/** The link between two network namespaces that stands for a WAN. */
+/** Builds the WAN emulator that links two network namespaces. */
 function buildLab() {
   mkdirSync(join(root, 'build/lab'), { recursive: true });
   const sources = readdirSync(join(root, 'bench/lab/link'))
@@ -240,7 +261,7 @@ function buildLab() {
   run('g++', [...flags, ...sources, '-o', 'build/lab/wan-link']);
 }
 
-/** QEMU and these Linux guests; each script fetches or builds what is not there yet, and says so. */
+/** Downloads or builds QEMU and these Linux guests, unless they are already there. */
 function fetchGuests(names) {
   const guests = names.map((name) => ['scripts/guests/linux.mjs', name]);
   for (const words of [['scripts/qemu.mjs'], ...guests]) {
@@ -252,7 +273,9 @@ function fetchGuests(names) {
   }
 }
 
-/** Real queue pairs between processes, without Node; run where there is an RDMA device. */
+/**
+ * Builds a standalone program that uses native/rdma without Node. It needs an RDMA device to run.
+ */
 function buildVerbs(program, binary) {
   mkdirSync(join(root, 'build/rdma'), { recursive: true });
   const sources = readdirSync(join(root, 'native/rdma'))
@@ -262,7 +285,10 @@ function buildVerbs(program, binary) {
   run('g++', [...flags, program, ...sources, '-o', binary]);
 }
 
-/** The library's own deletes every other field, there or not, which is most of the cost to decode a short message. */
+/**
+ * Replaces protobufjs's oneof setter, which deletes every other field whether it is set or not.
+ * That was most of the cost of decoding a short message.
+ */
 const ONE_OF_SETTER = `$protobuf.util.oneOfSetter = (names) => {
   const fields = new Set(names);
   return function (chosen) {
@@ -293,8 +319,8 @@ function generateWire() {
 }
 
 /**
- * Installed when we may; when not, the exact line to run is printed. What a tool needs beyond a command of
- * its name stands in `present`.
+ * Installs missing tools if allowed, and otherwise prints the exact command to run. A tool is
+ * detected by its name on PATH, or by its shell test in `present`.
  */
 function ensureTools(tools, { mayInstall, mayLack = false } = { mayInstall: true }) {
   const missing = tools.filter(({ name, present }) => !answers(present ?? `command -v ${name}`));
@@ -332,7 +358,10 @@ function step(name, inputs, output, build, besides = '') {
   writeFileSync(stamp, hash);
 }
 
-/** Not the addon's: what node-gyp writes between the sources (every first build would look stale), and the fuzzers. */
+/**
+ * Paths under native/ that are not inputs of the addon: node-gyp's output, which would make every
+ * first build look stale, and the fuzzers.
+ */
 const BESIDE_ADDON = new Set(['native/build', 'native/node_modules', 'native/fuzz']);
 
 function hashInputs(inputs) {

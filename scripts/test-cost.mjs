@@ -8,7 +8,8 @@ const TICKS_PER_SECOND = 100;
 
 if (list !== undefined && file.endsWith('.test.js')) {
   process.once('exit', () => {
-    // proc(5), fields 14 to 17, counted from behind the name: time of the process and of its children that ended.
+    // Fields 14 to 17 of proc(5), indexed from after the command name: the CPU time of the process
+    // and of its reaped children.
     const fields = readFileSync('/proc/self/stat', 'utf8')
       .replace(/^.*\) /s, '')
       .split(' ');

@@ -1,4 +1,5 @@
-// Finds tests that did not run. scripts/test.mjs adds this module as a reporter, and judges what it recorded.
+// Finds tests that did not run. scripts/test.mjs adds this module as a reporter, and then checks
+// the skips that it recorded.
 import { readFileSync } from 'node:fs';
 
 /** Writes one JSON line `{test, said}` for each skipped test or suite, and for each that is marked as unfinished. */
@@ -13,8 +14,9 @@ export default async function* skipReporter(events) {
 }
 
 /**
- * Prints every recorded skip, and returns how many the list does not allow. The list has entries
- * `{tests, when, reason}`: the tests' whole names, a part of the message with which they skip, and why that is acceptable.
+ * Prints every recorded skip, and returns how many are not on the allow-list. Each entry of the
+ * list is `{tests, when, reason}`: the tests' full names, a part of their skip message, and why the
+ * skip is acceptable.
  */
 export function countUnlistedSkips(recordPath, listPath) {
   const list = JSON.parse(readFileSync(listPath, 'utf8'));

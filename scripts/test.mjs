@@ -1,6 +1,6 @@
 // Runs the test files of dist/test whose path contains an argument, or all files.
 // `--name TEXT` selects tests by name. `--quick` leaves out `*.long.test.ts`, and `--long` runs only those.
-// `--shard I/N` runs every N-th of the files, from the I-th on.
+// `--shard I/N` runs every N-th file, starting with the I-th.
 // `--except PART` leaves out the files whose path contains PART. `--except-listed FILE` and `--only-listed FILE` take
 // a JSON object whose keys are source paths. `--list` prints the selected files and runs nothing.
 // Tests that need a lab or libvirt run only when named: `npm run test:rdma`, `test:kvm`, `test:libvirt`.
@@ -68,7 +68,7 @@ const skips = join(folder, 'skips');
 const limitMs = files.some((path) => path.startsWith('dist/test/lab/kvm/')) ? 3_600_000 : 1_200_000;
 const result = spawnSync(
   process.execPath,
-  // A file that a failure left with open sockets would hold CI for ever: the limit ends it.
+  // The timeout ends a failed test file that left sockets open, which would otherwise hang CI.
   [
     ...['--import', './scripts/test-cost.mjs'],
     // Source maps cost a third of each file's start-up, so only a run of selected files gets them.

@@ -1,4 +1,4 @@
-/** The replay viewer scrolls through a simulated run of Raft. */
+/** Times scrolling in the replay viewer, on a simulated Raft run. */
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -22,7 +22,10 @@ const FRAMES = 200;
 /** Two frames at 60 Hz. */
 const SMOOTH_MS = 34;
 
-/** Every frame jumps to other rows. A frame that shows the rows of the frame before does not count as drawn. */
+/**
+ * Scrolls to new rows on every frame. A frame that repeats the previous frame's rows does not count
+ * as drawn.
+ */
 const SCROLL = `(async () => {
   const [scroller, list] = ['scroller', 'list'].map((id) => document.getElementById(id));
   const frames = [];

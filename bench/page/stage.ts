@@ -1,4 +1,7 @@
-/** The stage of a case: two real agents and a real guest. Agent `a` lists the crowd and serves the page. */
+/**
+ * The setup for a web UI benchmark: two real agents and a real memory guest. Agent `a` serves the
+ * web UI and lists the fake hosts and VMs.
+ */
 import { fileURLToPath } from 'node:url';
 import { Carousel } from '../../src/cli/demo/carousel.ts';
 import { startDemoCluster } from '../../src/cli/demo/cluster.ts';
@@ -8,16 +11,18 @@ import { STIR } from './crowd.ts';
 
 const CROWDED_AGENT = fileURLToPath(new URL('./crowded-agent.js', import.meta.url));
 const GUEST = { memoryBytes: 128 * 2 ** 20, dirtyBytesPerSec: 8 * 2 ** 20 };
-/** A browser shares the processors, and must cause no election and no refused stop. */
+/**
+ * Generous, so that the browser's CPU use causes neither an election nor a missed downtime limit.
+ */
 const TIMEOUT_MS = 1000;
 
 export interface Stage {
   readonly pid: number;
-  /** A link that opens the page once. */
+  /** Returns a single-use URL for the web UI. */
   link(): Promise<URL>;
-  /** Changes every made-up VM. */
+  /** Changes every fake VM. */
   stir(): void;
-  /** Moves the guest to `b` and back. Resolves with the milliseconds of both moves. */
+  /** Migrates the VM to `b` and back. Resolves with the total time in milliseconds. */
   roundTrip(): Promise<number>;
 }
 

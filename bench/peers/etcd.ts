@@ -1,7 +1,8 @@
 /**
- * etcd 3.4, the peer of the consensus benches: three processes on this machine that keep their data beside
- * ours. Timing as near to ours as it lets itself be set: an election time-out of 300 ms is drawn by etcd
- * from 300 to 600. etcd's traffic is plain TCP, ours is TLS.
+ * etcd 3.4, the baseline of the consensus benchmarks: three processes on this machine that store
+ * their data on the same disk as ours. Its timing is set as close to ours as possible: with an
+ * election timeout of 300 ms, etcd picks a value from 300 to 600. etcd's traffic is plain TCP, and
+ * ours is TLS.
  */
 import { type ChildProcess, execFileSync, spawn } from 'node:child_process';
 import { mkdirSync } from 'node:fs';
@@ -96,7 +97,7 @@ export class EtcdGroup {
     throw new DwcpError('ERR_DWCP_TIMEOUT', 'etcd elected no leader in time');
   }
 
-  /** Puts so far, when every member has applied them. */
+  /** Waits until all members have applied the same number of Puts, and returns that number. */
   async revision(): Promise<number> {
     const untilMs = performance.now() + READY_WITHIN_MS;
     for (;;) {
@@ -114,7 +115,7 @@ export class EtcdGroup {
     }
   }
 
-  /** Every key on every member holds a value that an operation wrote there. */
+  /** Checks that every key on every member holds a value that some operation wrote. */
   async checkValues(): Promise<void> {
     for (const client of this.#clients) {
       for (const key of allKeys()) {

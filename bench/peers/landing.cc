@@ -1,6 +1,6 @@
-// The honest peer of `bench transport`: two processes, N TCP streams, the same kernels over every
-// byte (copy with CRC32C, send, receive, verify, land in a cold region). No acknowledgement, no
-// credit.
+// The baseline of `bench transport`: two processes and N TCP streams that do the same work on every
+// byte as dwcp (copy with CRC32C, send, receive, verify, write to an uncached region), but without
+// acknowledgements or flow control.
 //
 //   landing STREAMS CHUNK_BYTES REGION_BYTES PASSES CONGESTION_CONTROL   ->   one line of JSON
 #include <arpa/inet.h>
@@ -97,7 +97,7 @@ void ReceiveStream(int fd, uint8_t* region, const Plan& plan, std::atomic<size_t
 }
 
 double CpuSeconds() {
-  return double(clock()) / CLOCKS_PER_SEC;  // of every thread of this process
+  return double(clock()) / CLOCKS_PER_SEC;  // summed over all threads
 }
 }  // namespace
 

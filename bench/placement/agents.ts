@@ -1,4 +1,7 @@
-/** Waiting on a group of real agents, for the benchmark of evacuations and for the tests of plans. */
+/**
+ * Helpers that wait for a cluster of real agents, for the evacuation benchmark and the tests of
+ * plans.
+ */
 import { setTimeout as delay } from 'node:timers/promises';
 import type { AdminClient } from '../../src/agent/admin-client.ts';
 import type { DemoCluster } from '../../src/cli/demo/cluster.ts';
@@ -31,7 +34,10 @@ export function ended(client: AdminClient, planId: string): Promise<Plan> {
   );
 }
 
-/** The first truthy answer of `look`. Failures are waited out, because the agent may be restarting. */
+/**
+ * Polls `look` until it returns a truthy value. Errors are retried, because the agent may be
+ * restarting.
+ */
 export async function found<T>(what: string, look: () => Promise<T | undefined>): Promise<T> {
   for (const endMs = performance.now() + WITHIN_MS; performance.now() < endMs; ) {
     const value = await look().catch(() => undefined);

@@ -48,7 +48,7 @@ class QNetwork {
     return actions[values.indexOf(Math.max(...values))];
   }
 
-  /** One step of Huber's loss towards the values that `target` expects. */
+  /** One gradient step on the Huber loss, towards the values that the target network predicts. */
   learn(batch: readonly Transition[], target: QNetwork): void {
     for (const { action, next } of batch) {
       const future = next.length === 0 ? 0 : Math.max(...next.map((each) => target.value(each)));
@@ -68,7 +68,10 @@ class QNetwork {
   }
 }
 
-/** The least cost that the greedy policy reached after any episode of a training of `steps` decisions. */
+/**
+ * Trains for `steps` decisions, and returns the lowest cost that the greedy policy reached after
+ * any episode.
+ */
 export function dqnCost(problem: Problem, seed: number, steps: number): number {
   const chance = seededStream(seed);
   const [network, target] = [new QNetwork(chance), new QNetwork(chance)];

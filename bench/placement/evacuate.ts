@@ -1,4 +1,7 @@
-/** Ten guests leave one host for two others, over two links of the lab: by a plan, all at once, and one after the other. */
+/**
+ * Evacuates ten VMs from one host to two others over two emulated links: by a plan, all at once,
+ * and one after the other.
+ */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { fileURLToPath } from 'node:url';

@@ -1,6 +1,7 @@
 /**
- * Forecasts of a link's mean over the next half minute, on measured traces (`DWCP_DATA`, or `--set traces=FOLDER`), beside the
- * last value, a fading mean, AR(1) and an LSTM on the same points. Every point is forecast from earlier points alone.
+ * Measures forecasts of a link's mean rate over the next 30 s, on recorded traces (`DWCP_DATA`, or
+ * `--set traces=FOLDER`). The baselines are the last value, an EWMA, AR(1) and an LSTM. Every
+ * forecast uses only earlier samples.
  */
 import { join } from 'node:path';
 import { HORIZON, LinkForecaster } from '../../src/protocols/forecast/link-forecast.ts';
@@ -23,9 +24,11 @@ export const forecastBench: Bench = {
 
 const BASELINES = ['last value', 'EWMA 0.3', 'AR(1), 60 samples'];
 const PEERS = [...BASELINES, 'LSTM, trained on other links'];
-/** Each link is judged by the model that was trained without the link's fold. */
+/**
+ * Cross-validation: each link is tested with the model that was trained without that link's fold.
+ */
 const FOLDS = 3;
-/** Two minutes of samples: before that nobody can tell how far off forecasts of a link are. */
+/** Two minutes of samples. With fewer, a link's forecast error cannot be estimated. */
 const WARM_UP = 24;
 
 function run({ quick, settings, onProgress }: BenchRunOptions) {
@@ -47,7 +50,10 @@ function run({ quick, settings, onProgress }: BenchRunOptions) {
 }
 
 interface LinkFigures {
-  /** Sums of errors, ours and then the peers', and of the true values. */
+  /**
+   * The sums of absolute errors, dwcp's first and then each baseline's. `values` is the sum of the
+   * true values.
+   */
   readonly errors: readonly number[];
   readonly values: number;
   readonly inside80: readonly boolean[];
@@ -163,7 +169,7 @@ function percent(part: number, whole: number): number {
   return whole === 0 ? 0 : (part / whole) * 100;
 }
 
-/** Links whose rate wanders and returns, so that the bench runs where nobody has traces. */
+/** Synthetic mean-reverting traces, so that the benchmark also runs without recorded ones. */
 function madeUp(count: number): TraceSets {
   const chance = seededStream(18);
   const links = Array.from({ length: count }, () => {

@@ -1,4 +1,7 @@
-/** A dense layer that learns by Adam (Kingma and Ba, 2015): all that the two learned contenders are built of. */
+/**
+ * A dense layer trained with Adam (Kingma and Ba, 2015). The DQN and LSTM baselines are built from
+ * it.
+ */
 import type { SeededStream } from '../../src/util/seeded-stream.ts';
 
 interface Weight {

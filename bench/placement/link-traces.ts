@@ -1,9 +1,12 @@
-/** Measured link rates from a folder: two columns, seconds and Mbit/s, a file a session, named SET-NUMBER.txt. */
+/**
+ * Reads recorded link rates from a directory. Each session is a file SET-NUMBER.txt with two
+ * columns: seconds and Mbit/s.
+ */
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { SAMPLE_SECONDS } from '../../src/protocols/forecast/link-forecast.ts';
 
-/** Traces by set. A trace holds means of five seconds, in bytes per second. */
+/** Traces by set. A trace is a list of five-second means, in bytes per second. */
 export type TraceSets = ReadonlyMap<string, readonly (readonly number[])[]>;
 
 export function readTraces(folder: string): TraceSets {

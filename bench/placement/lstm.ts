@@ -25,12 +25,12 @@ export class Lstm {
     this.head = new Layer(CELLS, 1, chance);
   }
 
-  /** The mean of the next half minute, from the end of `history`. */
+  /** Predicts the mean rate of the next 30 s from the end of `history`. */
   forecast(history: readonly number[]): number {
     return this.#forward(history).forecast;
   }
 
-  /** Adds the gradient of |ln(forecast / actual)|, back through time. */
+  /** Accumulates the gradient of |ln(forecast / actual)| by backpropagation through time. */
   backward(history: readonly number[], actual: number): void {
     const { steps, hidden, forecast } = this.#forward(history);
     let ofHidden = this.head.backward(hidden, [Math.sign(forecast - actual)]);

@@ -1,6 +1,7 @@
 /**
- * The placement solver on Google's reassignment instances (`DWCP_DATA`, or `--set instances=FOLDER`), beside first-fit,
- * best-fit, a DQN and, where one can be had, a proof by HiGHS; and a plan for a large group.
+ * Runs the placement solver on Google's machine reassignment instances (`DWCP_DATA`, or `--set
+ * instances=FOLDER`), against first-fit, best-fit, a DQN and, where feasible, an optimum proved by
+ * HiGHS. Also times a plan for a large cluster.
  */
 import { join } from 'node:path';
 import { NO_RULES } from '../../src/ports/placement.ts';
@@ -27,7 +28,7 @@ export const placementBench: Bench = {
   run,
 };
 
-/** Above it no proof comes in reasonable time. */
+/** With more VMs, HiGHS cannot prove an optimum in reasonable time. */
 const PROOF_VMS_MAX = 200;
 const PROOF_SECONDS = 300;
 /** A DQN trains for this many decisions for each second that the search gets. */
@@ -132,7 +133,10 @@ function fitted(problem: Problem, which: 'first' | 'best'): number {
   return evaluator.cost;
 }
 
-/** Every tenth VM has a replica elsewhere, and one host in ten is nearly full. */
+/**
+ * Times plans for a synthetic cluster in which one VM per host has an anti-affinity rule, and one
+ * host in ten is nearly full.
+ */
 function largeGroup(
   hostCount: number,
   vmCount: number,

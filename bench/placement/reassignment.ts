@@ -10,7 +10,7 @@ import { DwcpError } from '../../src/util/errors.ts';
 export interface Reassignment {
   readonly name: string;
   readonly problem: Problem;
-  /** The published costs; null where the folder does not say. */
+  /** The published costs, or null if the directory has no file for them. */
   readonly initialCost: number | null;
   readonly lowerBound: number | null;
 }
@@ -83,7 +83,10 @@ interface Machine {
   readonly location: number;
 }
 
-/** One process of a service on a machine, enough locations, and in each neighbourhood the service's dependencies. */
+/**
+ * A service's constraints: at most one process per machine, a minimum number of locations, and its
+ * dependencies in the same neighbourhood.
+ */
 function tiesOf(
   { least, needs }: { readonly least: number; readonly needs: readonly number[] },
   service: number,

@@ -1,12 +1,12 @@
-// Our queue pairs (native/rdma) between two processes of this machine, as perftest tries its own:
+// Benchmarks dwcp's queue pairs (native/rdma) between two local processes, as perftest does:
 //
-//   channel-bench bandwidth ADDRESS PAIRS MESSAGE_BYTES BYTES   until all of it was taken
-//   channel-bench latency ADDRESS MESSAGE_BYTES TURNS           half of a round trip, the median
+//   channel-bench bandwidth ADDRESS PAIRS MESSAGE_BYTES BYTES   time until all bytes are received
+//   channel-bench latency ADDRESS MESSAGE_BYTES TURNS           median of half a round trip
 //
-// The sender's memory is registered and the card reads it; the receiver takes the arrived bytes
-// from its rings. Both wait for the card on descriptors, as the engine does. One line of JSON. The
-// sender's system calls and allocations count from its first message on; the kernel tells root
-// alone, and where its tracefs is mounted.
+// The NIC reads the sender's registered memory, and the receiver copies the bytes out of its ring
+// buffers. Both sleep on completion channels, as the engine does. The output is one line of JSON.
+// The sender's system calls and allocations are counted from its first message on. Counting system
+// calls needs root and a mounted tracefs.
 // The file is long because it is a whole program, with both ends of both measurements.
 #include <arpa/inet.h>
 #include <linux/perf_event.h>
@@ -39,7 +39,7 @@ std::atomic<uint64_t> allocations{0};
 
 extern "C" void* __libc_malloc(size_t bytes);
 
-// Every allocation of this process passes here, including those of the card's libraries.
+// Counts every allocation of this process, including those of the RDMA libraries.
 extern "C" void* malloc(size_t bytes) {
   allocations++;
   return __libc_malloc(bytes);
@@ -183,7 +183,7 @@ uint8_t ByteAt(uint64_t position) {
   return static_cast<uint8_t>((position % kSourceBytes * 0x9e3779b97f4a7c15u) >> 56);
 }
 
-// Memory that the card may read; the pattern tells which place of the stream a byte is of.
+// Registered memory to send from. Its pattern lets the receiver check each byte's stream position.
 class Source {
  public:
   explicit Source(const std::shared_ptr<ProtectionDomain>& domain) : bytes_(kSourceBytes) {
@@ -226,7 +226,7 @@ class Ready {
   std::vector<epoll_event> events_;
 };
 
-// Every byte is taken; the first of each piece is looked at.
+// Reads every byte, and checks the first byte of each read.
 void TakeAll(std::vector<End>& ends, uint64_t each_bytes) {
   std::vector<uint8_t> out(1 << 20);
   std::vector<uint64_t> taken(ends.size());
@@ -246,7 +246,7 @@ void TakeAll(std::vector<End>& ends, uint64_t each_bytes) {
   while (left > 0) ready.Await(take);
 }
 
-// System calls of this thread, by the kernel's own trace point.
+// Counts this thread's system calls with the raw_syscalls:sys_enter tracepoint.
 class SystemCalls {
  public:
   SystemCalls() {
@@ -265,7 +265,7 @@ class SystemCalls {
   ~SystemCalls() {
     if (counter_ >= 0) close(counter_);
   }
-  // Negative where nobody counts.
+  // Negative if the tracepoint is unavailable.
   int64_t Count() const {
     int64_t count = -1;
     if (counter_ < 0 || read(counter_, &count, sizeof count) != sizeof count) return -1;
@@ -291,7 +291,7 @@ Asked SendAll(std::vector<End>& ends, const Source& source, size_t message_bytes
   const auto send = [&](size_t index) {
     ByteChannel& channel = *ends[index].channel;
     while (sent[index] < each_bytes) {
-      // The rest of a message that met the end of a ring goes before the next message.
+      // If a message was split at the end of the ring, send its remainder before the next message.
       const size_t rest = message_bytes - sent[index] % message_bytes;
       const ByteChannel::Piece piece =
           source.Piece(sent[index], std::min<uint64_t>(rest, each_bytes - sent[index]));
@@ -317,7 +317,7 @@ struct Child {
   int port_pipe, word_pipe;
 };
 
-// Before this process has used the library: its queue pairs do not survive a fork.
+// Call before this process uses libibverbs, because queue pairs do not survive a fork.
 Child Fork(const std::function<void(int port_pipe, int word_pipe)>& work) {
   int port[2], word[2];
   Check(pipe(port) == 0 && pipe(word) == 0, "pipe");
@@ -349,7 +349,7 @@ void Bandwidth(const Plan& plan, size_t message_bytes, uint64_t bytes) {
     std::vector<End> ends = Serve(events, plan, port_pipe);
     TakeAll(ends, each_bytes);
     Check(write(word_pipe, "x", 1) == 1, "pipe");
-    // The end that closes first would take the other end's credits along.
+    // Wait for the sender to disconnect. Closing first could discard credits that it still needs.
     Await(*events, RDMA_CM_EVENT_DISCONNECTED);
   });
   const auto events = OpenEvents();

@@ -1,10 +1,10 @@
-/** Two reports side by side: which cases became worse than noise explains. */
+/** Compares two reports, to find the cases that got worse by more than noise explains. */
 import type { BenchResult } from '../document.ts';
 import type { Report } from './document.ts';
 
 /** Medians of one commit differ by about this share from run to run. */
 const TOLERANCE = 0.1;
-/** Fewer runs show no spread. */
+/** With fewer runs, the spread cannot be judged. */
 const SAMPLES_MIN = 3;
 
 export interface CaseChange {
@@ -19,11 +19,11 @@ export interface CaseChange {
 }
 
 export interface Comparison {
-  /** Of the older report. */
+  /** The commit of the older report. */
   readonly commit: string;
   /** False when processor, cores or `--quick` differ: the changes then say little about the code. */
   readonly isAlike: boolean;
-  /** Of the cases that both reports have. */
+  /** One entry for each case that is in both reports. */
   readonly changes: readonly CaseChange[];
 }
 

@@ -17,7 +17,7 @@ export interface Section {
   readonly bench: string;
   readonly wallMs: number;
   readonly results: readonly BenchResult[];
-  /** Why there are no results; null when the benchmark ran to its end. */
+  /** The reason why there are no results, or null if the benchmark finished. */
   readonly error: string | null;
 }
 
@@ -54,7 +54,9 @@ const printed = z.union([
   z.object({ error: z.object({ code: text, message: text, hint: text.nullable() }) }),
 ]);
 
-/** Throws `ERR_DWCP_USAGE` for any other text; `where` names the file. */
+/**
+ * Throws `ERR_DWCP_USAGE` if the text is not a report. `where` is the file name for the message.
+ */
 export function parseReport(json: string, where: string): Report {
   const parsed = report.safeParse(valueIn(json));
   if (parsed.success) return parsed.data;

@@ -1,10 +1,10 @@
-/** The groups of the report. A benchmark joins the report by one line here. */
+/** The groups of the report. To add a benchmark to the report, add one line here. */
 
 export interface Entry {
   readonly group: string;
   /** The name that `dwcp bench NAME` takes. */
   readonly bench: string;
-  /** `--set` words that keep `--quick` short. */
+  /** `--set` arguments that keep a `--quick` run short. */
   readonly quickSettings?: readonly string[];
 }
 
@@ -33,7 +33,10 @@ const ENTRIES: readonly Entry[] = [
 
 export const GROUPS: readonly string[] = [...new Set(ENTRIES.map(({ group }) => group))];
 
-/** No names: every group. A name that is no group is a benchmark, which need not belong to a group. */
+/**
+ * Resolves group and benchmark names to entries. An empty list means all groups. A benchmark need
+ * not belong to a group.
+ */
 export function entriesOf(names: readonly string[]): readonly Entry[] {
   const named = (name: string): readonly Entry[] => {
     const found = ENTRIES.filter(({ group, bench }) => name === group || name === bench);

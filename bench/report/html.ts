@@ -28,7 +28,7 @@ interface Markup {
   readonly source: string;
 }
 
-/** Strings in the holes stay text. */
+/** A template tag that HTML-escapes interpolated strings. */
 function html(
   parts: TemplateStringsArray,
   ...holes: readonly (string | readonly Markup[])[]

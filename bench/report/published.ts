@@ -1,7 +1,10 @@
-/** Figures that others published of products which cannot run here. Their hardware is not ours, so no ratio is taken. */
+/**
+ * Published figures for products that cannot run here. They were measured on other hardware, so no
+ * ratio is computed.
+ */
 
 export interface PublishedFigure {
-  /** The benchmark beside which the figure stands. */
+  /** The benchmark next to which the figure is shown. */
   readonly bench: string;
   readonly product: string;
   readonly figure: string;

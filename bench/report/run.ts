@@ -1,4 +1,7 @@
-/** The run of a report. Each benchmark has a process of its own, so neither its heap nor its crash reaches the next. */
+/**
+ * Runs the benchmarks of a report. Each gets its own process, so that its heap or a crash cannot
+ * affect the next.
+ */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { join } from 'node:path';

@@ -1,4 +1,4 @@
-/** The report for a terminal. The overview comes last, where the eye rests. */
+/** The report for a terminal. The overview comes last, so that it stays on the screen. */
 import { formatTable } from '../../src/cli/output.ts';
 import type { Comparison } from './comparison.ts';
 import type { Report, Section } from './document.ts';

@@ -1,4 +1,4 @@
-/** The words of a report, the same on a terminal and on the page. */
+/** The texts of a report, shared by the terminal and HTML formats. */
 import type { BenchResult, Target } from '../document.ts';
 import type { Comparison } from './comparison.ts';
 import type { Report } from './document.ts';
@@ -10,14 +10,14 @@ const PREFIXES = [
   [1e3, 'k'],
 ] as const;
 
-/** A line below a case. Its word repeats its colour. */
+/** A line below a case. `word` states the verdict, so that it does not depend on colour alone. */
 export interface Remark {
   readonly word: string;
   readonly text: string;
   readonly tone: 'good' | 'bad' | 'quiet';
 }
 
-/** Three digits: `5.31G`. */
+/** Formats a number with three significant digits, such as `5.31G`. */
 export function short(value: number): string {
   const fitting = PREFIXES.find(([size]) => Math.abs(value) >= Math.max(size, 1e4));
   const [size, prefix] = fitting ?? [1, ''];

@@ -40,7 +40,7 @@ export class GuestClient {
     socket.on('close', () => lost('closed'));
   }
 
-  /** A guest that boots, or whose network is not there yet, is asked again. */
+  /** Retries until the guest has booted and its network is up. */
   static async connect(at: GuestPlace, withinMs: number): Promise<GuestClient> {
     const deadlineMs = performance.now() + withinMs;
     for (;;) {

@@ -1,6 +1,6 @@
 /**
- * The seeded memory contents of the WAN benchmarks' guests. Real files of this machine stand for a page cache, and
- * mixed values stand for a key-value server's heap.
+ * Seeded memory contents for the WAN benchmarks' guests. Real files from this machine model a page
+ * cache, and mixed values model a key-value server's heap.
  */
 import {
   closeSync,
@@ -134,7 +134,7 @@ function noise(random: () => number, bytes: number): Buffer {
   return made;
 }
 
-/** Measurements: neighbours are alike. */
+/** A series of doubles in which neighbours are close, like sensor readings. */
 function numbers(random: () => number, count: number): Buffer {
   const made = Buffer.alloc(count * 8);
   let value = random() / 1000;

@@ -1,8 +1,8 @@
 /**
- * The network of a guest that moves between the two hosts of a WAN: a bridge on each of them with a TAP for
- * QEMU, both joined to a bridge on a third host, that of the guest's client. This network is not the
- * measured link; like the switches of a data centre, its bridges learn where the guest is now from the
- * frames that the guest and QEMU send after the move.
+ * The LAN of a VM that migrates between the two hosts of a WAN. Each host has a bridge with a TAP
+ * device for QEMU, and both connect to a bridge on a third host, where the guest's client runs.
+ * This is not the measured link. Like real switches, the bridges learn the VM's new location from
+ * the frames that the guest and QEMU send after the migration.
  */
 import { execFileSync } from 'node:child_process';
 import { DwcpError } from '../../src/util/errors.ts';
@@ -10,7 +10,7 @@ import { cleanedUp } from '../interruption.ts';
 import type { Wan } from '../lab/wan.ts';
 
 export interface GuestLan {
-  /** Words before a command that make it run on the client's host. */
+  /** A command prefix that runs the command on the client's host. */
   readonly enterClient: readonly string[];
 }
 
@@ -21,7 +21,10 @@ export const GUEST_PORT = 6000;
 export const GUEST_MAC = '52:54:00:0d:5c:70';
 const CLIENT_ADDRESS = '10.214.0.1/24';
 
-/** The network is always removed. Devices in the WAN's namespaces end with those namespaces. */
+/**
+ * Runs `work` and always removes the client's namespace. The other devices go away with the WAN's
+ * namespaces.
+ */
 export async function withGuestLan<T>(wan: Wan, work: (lan: GuestLan) => Promise<T>): Promise<T> {
   const client = `dwcp-client-${process.pid}`;
   const remove = (): void => {
@@ -52,7 +55,7 @@ export async function withGuestLan<T>(wan: Wan, work: (lan: GuestLan) => Promise
   });
 }
 
-/** Without spanning tree a port forwards at once. */
+/** Creates a bridge without STP, so that its ports forward at once. */
 function bridge(host: string, name: string): void {
   ip('-n', host, 'link', 'add', name, 'type', 'bridge', 'stp_state', '0');
   ip('-n', host, 'link', 'set', name, 'up');

@@ -36,7 +36,7 @@ export type LoadCommand = FillPlan | LoadPlan | { readonly type: 'mark' | 'repor
 
 export interface LoadReport {
   readonly operations: number;
-  /** Since the last mark, up to now. */
+  /** The longest time without a reply since the last `mark` command. */
   readonly longestGapMs: number;
   /** The first wrong or failed answer. Null when every answer was right. */
   readonly fault: string | null;
@@ -51,13 +51,16 @@ export type LoadSaid =
 const BOOT_WITHIN_MS = 180_000;
 const PART_BYTES = 256 * 1024;
 const AHEAD = 32;
-/** Rewritten and read under load: about 20 MiB. */
+/** The number of records that the load rewrites and reads, about 20 MiB in total. */
 const RECORDS = 10_000;
 const OUTSTANDING_MAX = 64;
 const STEP_MS = 5;
 const VALUES_PER_LOOK = 500;
 
-/** Records first: they have to be there, whatever else finds room. */
+/**
+ * Stores the records first, because the load needs all of them. Files and other values fill the
+ * rest.
+ */
 async function fill(client: GuestClient, plan: FillPlan): Promise<LoadSaid> {
   const values = new Values(plan.seed, plan.listPath);
   let valueBytes = 0;

@@ -1,6 +1,7 @@
 /**
- * The VM that the WAN benches move: a Linux guest with a key-value server, most of whose memory holds files and
- * values. The VM is booted, filled and put under load once, and saved; every move begins with that state.
+ * The VM that the WAN benchmarks migrate: a Linux guest with a key-value server, most of whose
+ * memory holds files and values. The VM is booted, filled, put under load and saved once, and every
+ * migration starts from that state.
  */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { writeFileSync } from 'node:fs';
@@ -23,7 +24,7 @@ export interface SavedGuest extends SavedVm {
 
 export interface GuestPlan {
   readonly folder: string;
-  /** Tells the saved VMs of one folder apart. */
+  /** Distinguishes the saved VMs in one directory. */
   readonly name: string;
   readonly memoryBytes: number;
   readonly enterClient: readonly string[];

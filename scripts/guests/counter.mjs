@@ -6,7 +6,7 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 
-/** Writes the 64 KiB firmware image; throws with the assembler's words. */
+/** Writes the 64 KiB firmware image. Throws with the assembler's output on failure. */
 export function assembleCounter(output, guest = 'counter', ...symbols) {
   const folder = mkdtempSync(join(tmpdir(), 'dwcp-counter-'));
   const source = join(dirname(fileURLToPath(import.meta.url)), `${guest}.S`);

@@ -1,6 +1,6 @@
-// A guest's work on its first disk: scattered blocks are written past the page cache, again and
-// again, and each is read back and compared. What was written how often is kept in memory alone, so
-// a disk that did not move with the memory shows at once.
+// A guest's workload on its first disk: it keeps writing scattered blocks with O_DIRECT, and reads
+// each back to compare it. The write counts are kept only in memory, so a disk that is out of step
+// with memory after a migration is detected at once.
 #pragma once
 
 #include <pthread.h>
@@ -12,7 +12,7 @@
 
 namespace dwcp::guest {
 
-/// Prints the number of writes and their longest gap, about ten times a second, in microseconds.
+// Prints the number of writes and their longest gap, about ten times a second, in microseconds.
 class WriteSpans {
  public:
   void note_write() {
@@ -33,8 +33,8 @@ class WriteSpans {
 
 class DiskWork {
  public:
-  /// Fills the blocks, then continues on a background thread. Prints `BAD disk ...` for each block
-  /// that differs from the last write.
+  // Fills the blocks, then continues on a background thread. Prints `BAD disk ...` for each block
+  // that differs from the last write.
   static void start(uint64_t bytes_per_sec, uint64_t bytes_in_use) {
     load_modules();
     auto* work = new DiskWork(bytes_per_sec, bytes_in_use);
@@ -45,7 +45,7 @@ class DiskWork {
     if (pthread_create(&thread, nullptr, run, work) != 0) give_up("no thread for the disk");
   }
 
-  /// Reads a part of the disk into the page cache, which lasts as long as the device is open.
+  // Reads a part of the disk into the page cache, which lasts as long as the device is open.
   static void cache(uint64_t from, uint64_t bytes) {
     const int file = open("/dev/vda", O_RDONLY | O_CLOEXEC);
     std::vector<char> buffer(1 << 16);
@@ -105,7 +105,7 @@ class DiskWork {
         static_cast<unsigned long long>(found_[1]));
   }
 
-  /// Half of a block is random, the other half compresses.
+  // Makes half of the block random and the other half compressible.
   void fill(uint64_t block, uint32_t times) {
     uint64_t state = (block << 32 | times) * 0x9e3779b97f4a7c15 + 1;
     wanted_[0] = block;

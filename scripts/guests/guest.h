@@ -40,7 +40,7 @@ __attribute__((format(printf, 1, 2))) inline void say(const char* format, ...) {
   }
 }
 
-/// Prints the reason and reboots, so that the host sees QEMU exit instead of a silent guest.
+// Prints the reason and reboots, so that the host sees QEMU exit instead of a silent guest.
 [[noreturn]] inline void give_up(const char* why) {
   say("BAD init %s\n", why);
   tcdrain(serial);
@@ -60,7 +60,7 @@ inline std::string text_of(const char* path) {
   return text;
 }
 
-/// Loads the modules in dependency order. A module that is already present is no error.
+// Loads the modules in dependency order. A module that is already present is no error.
 inline void load_modules() {
   const std::string list = text_of("/modules/order");
   for (size_t from = 0; from < list.size();) {
@@ -108,7 +108,7 @@ inline void open_serial() {
     cfmakeraw(&settings);
     tcsetattr(serial, TCSANOW, &settings);
   }
-  klogctl(8, nullptr, 1);  // a kernel line in the middle of ours would look like a gap
+  klogctl(8, nullptr, 1);  // mute the kernel, whose messages would corrupt our lines
 }
 
 }  // namespace dwcp::guest

@@ -1,10 +1,9 @@
-// The whole user space of the Linux guest that the WAN benches move: a key-value server on TCP,
-// whose memory a client fills, /init of its initramfs. Kernel command line: dwcp.ip=ADDRESS (of a
-// /24).
+// The /init, and whole user space, of the Linux guest that the WAN benchmarks migrate: a key-value
+// server on TCP, whose memory a client fills. Kernel command line: dwcp.ip=ADDRESS (in a /24).
 //
-// Little-endian, in order, as many at a time as the client likes:
+// Numbers are little-endian. Requests may be pipelined, and are answered in order:
 //     request   u32 id, u32 verb, u32 key bytes, u32 value bytes, key, value
-//     reply     u32 id, u32 status (0 ok, 1 no such key, 2 no room), u32 value bytes, value
+//     reply     u32 id, u32 status (0 ok, 1 no such key, 2 full), u32 value bytes, value
 #include <arpa/inet.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
@@ -34,11 +33,11 @@ using dwcp::guest::word_after;
 enum Verb : uint32_t {
   kGet = 1,
   kPut = 2,
-  /// Appends the value to the file `key` in memory, as programs and libraries lie in a page cache.
+  // Appends the value to the tmpfs file `key`, which models programs and libraries in a page cache.
   kAppend = 3,
-  /// `value` is a command line, its words ended by NUL; it runs beside the server.
+  // `value` is a command line with NUL-terminated arguments. It runs in the background.
   kRun = 4,
-  /// The reply is /proc/meminfo.
+  // The reply is /proc/meminfo.
   kMemory = 5,
 };
 
@@ -62,15 +61,16 @@ constexpr size_t kConnectionsMax = 64;
 constexpr uint32_t kKeyBytesMax = 256;
 constexpr uint32_t kValueBytesMax = 1 << 20;
 constexpr size_t kReadBytes = 256 << 10;
-/// The kernel needs this much to live on: packets, page tables, processes.
+// Memory left to the kernel for packets, page tables and processes.
 constexpr uint64_t kReserveBytes = 32ULL << 20;
-/// The heap and table overhead of an entry, beyond key and value.
+// The heap and table overhead of an entry, beyond key and value.
 constexpr uint64_t kEntryBytes = 160;
-/// The slack by which existing values may grow in a full store.
+// The slack by which existing values may grow in a full store.
 constexpr int64_t kRewriteBytes = 8 << 20;
 const std::string kFiles = "/files";
 
-/// Values on the heap and files in memory, together no more than leaves the kernel its room.
+// Stores values on the heap and files in tmpfs, under one budget that leaves the kernel its
+// reserve.
 class Store {
  public:
   explicit Store(int64_t room_bytes) : room_bytes_(room_bytes) {}
@@ -112,7 +112,7 @@ class Store {
     return true;
   }
 
-  /// Negative while rewritten values use the slack of `kRewriteBytes`.
+  // Negative while rewritten values use the slack of `kRewriteBytes`.
   int64_t room_bytes_;
   std::unordered_map<std::string, std::string> values_;
 };
@@ -188,7 +188,7 @@ class Server {
     close(fd);
   }
 
-  /// False when the connection is over.
+  // Serves one connection's pending I/O. Returns false if the connection must be closed.
   bool carry(int fd) {
     const auto found = connections_.find(fd);
     if (found == connections_.end()) return true;

@@ -1,11 +1,11 @@
 // The first process of the RDMA lab and the KVM lab: /init of its initramfs, a static program.
 //
-// It loads the modules, lays a throw-away layer over the host's root (9p, read-only), runs the
-// lab's set-up script there and then one command, whose output and status it sends through a virtio
-// port. When the other end of that port goes away, so does the guest.
+// It loads the modules, mounts a temporary overlay on the host's root (9p, read-only), and runs the
+// lab's set-up script and then one command there. The command's output and exit status go to the
+// host through a virtio port. The guest exits when the host closes that port.
 //
-//   host -> guest   u32 bytes, then texts that each end with a zero byte: working directory,
-//                   exchange folder, set-up script, number of words, the words, the environment
+//   host -> guest   u32 bytes, then NUL-terminated strings: working directory,
+//                   exchange directory, set-up script, argc, argv, the environment
 //   guest -> host   u8 kind, u32 bytes, bytes: begun (empty), stdout, stderr, ended (i32 status)
 //
 // All numbers are little-endian.
@@ -64,7 +64,7 @@ void mount_at(const char* type, const char* source, const std::string& at, const
   must(mount(source, at.c_str(), type, 0, options) == 0, at.c_str());
 }
 
-/// The guest's writes stay in its memory, except in the exchange folder.
+// The guest's writes stay in its memory, except in the exchange folder.
 void mount_root(const Request& request) {
   const std::string root = kRoot;
   const char* over_virtio = "trans=virtio,version=9p2000.L,msize=524288";
@@ -119,7 +119,7 @@ void receive_all(void* bytes, size_t count) {
   }
 }
 
-/// Retries, because the device appears only after the kernel's handshake with the host.
+// Retries, because the device appears only after the kernel's handshake with the host.
 void open_port() {
   for (int waited = 0; port < 0 && waited < kPortWithinMs; waited += 10) {
     port = open(kPort, O_RDWR | O_CLOEXEC);
@@ -171,7 +171,7 @@ Request receive_request() {
   _exit(errno == ENOENT ? 127 : 126);
 }
 
-/// Forwards one read of a command's stdout or stderr. False when the pipe is empty or closed.
+// Forwards one read of a command's stdout or stderr. False when the pipe is empty or closed.
 bool forward(int pipe, Kind kind) {
   static char part[32768];
   const ssize_t got = read(pipe, part, sizeof part);
@@ -179,7 +179,7 @@ bool forward(int pipe, Kind kind) {
   return got > 0;
 }
 
-/// Reaps every exited process, since init inherits orphans. True once `child` is among them.
+// Reaps every exited process, since init inherits orphans. True once `child` is among them.
 bool reap(pid_t child, int* status) {
   bool ended = false;
   int each = 0;
@@ -191,7 +191,7 @@ bool reap(pid_t child, int* status) {
   return ended;
 }
 
-/// Returns a shell-style status when the command exits, even if descendants still hold the pipes.
+// Returns a shell-style status when the command exits, even if descendants still hold the pipes.
 int run(const std::vector<std::string>& command, const Request& request) {
   int outputs[2];
   int errors[2];
@@ -222,7 +222,7 @@ int run(const std::vector<std::string>& command, const Request& request) {
     signalfd_siginfo which;
     const bool told = read(ends, &which, sizeof which) > 0;
     ended = told && reap(child, &status);
-    // A pipe that nobody can write any more is always ready.
+    // Stop polling a pipe whose writers are all gone, because it would always be ready.
     if (polled[0].revents != 0 && !forward(outputs[0], Kind::kStdout) && !ended) {
       if ((polled[0].revents & POLLIN) == 0) polled[0].fd = -1;
     }
@@ -257,7 +257,7 @@ int main() {
   status = run(request.command, request);
   sync();
   send_frame(Kind::kEnded, &status, sizeof status);
-  // The host ends the guest once it has read that.
+  // The host kills the VM once it has read the exit status.
   pollfd polled{port, 0, 0};
   poll(&polled, 1, -1);
   give_up("the host is gone");

@@ -3,12 +3,12 @@
 // It fills most of RAM with pages that do not compress, then counts on the serial port about 50
 // times a second:
 //     tick 0000002a 1234        count in hex, the guest's own monotonic milliseconds
-// While it counts it dirties pages at a set rate and checks what it wrote before. `BAD ...` is
-// printed when memory is not what was written: a page lost or stale after a migration shows here,
-// not only in a checksum outside. Kernel command line: dwcp.fill=PERCENT of RAM,
-// dwcp.dirty=BYTES_PER_SEC of distinct pages, dwcp.seed=NUMBER; to work on a disk as well,
-// dwcp.disk=BYTES of it, dwcp.disk-dirty=BYTES_PER_SEC and dwcp.disk-cached=BYTES.
-// With dwcp.ip=ADDRESS (of a /24) the first network card gets that address.
+// While it counts, it dirties pages at a set rate and checks what it wrote before. It prints
+// `BAD ...` for corrupt memory, so that the guest itself detects a page that a migration lost.
+//
+// Kernel command line: dwcp.fill=PERCENT of RAM, dwcp.dirty=BYTES_PER_SEC of distinct pages, and
+// dwcp.seed=NUMBER. For a disk workload: dwcp.disk=BYTES, dwcp.disk-dirty=BYTES_PER_SEC and
+// dwcp.disk-cached=BYTES. dwcp.ip=ADDRESS (in a /24) configures the first network card.
 #include <sys/mman.h>
 
 #include <cstring>
@@ -30,15 +30,14 @@ using dwcp::guest::text_of;
 constexpr uint64_t kPageBytes = 4096;
 constexpr uint64_t kPageWords = kPageBytes / sizeof(uint64_t);
 constexpr uint64_t kTickNs = 20'000'000;
-/// The kernel keeps this much to live on; without it an allocation of its own ends in a panic.
+// Memory left to the kernel. Without it, a kernel allocation would end in a panic.
 constexpr uint64_t kReserveBytes = 8ULL << 20;
-/// Whole pages whose content is checked per tick: little beside 20 ms, and every page comes up in
-/// time.
+// Pages that are fully checked per tick: few enough to fit in 20 ms, and all pages get their turn.
 constexpr uint64_t kPagesCheckedPerTick = 8;
-/// A late tick does not make up for more than this much dirtying.
+// A late tick catches up on at most this much time of dirtying.
 constexpr uint64_t kCatchUpMaxNs = 200'000'000;
 
-/// The RAM size from /proc/iomem, because /proc/meminfo omits the kernel's reserved memory.
+// The RAM size from /proc/iomem, because /proc/meminfo omits the kernel's reserved memory.
 uint64_t ram_bytes() {
   uint64_t total = 0;
   const std::string map = text_of("/proc/iomem");
@@ -67,8 +66,8 @@ uint64_t mix(uint64_t value) {
   return value ^ (value >> 31);
 }
 
-/// Word 0 of a page says how often it was dirtied; the rest stays as filled. Both follow from the
-/// seed, so nothing beside the pages has to be kept to check them.
+// Word 0 of a page encodes how often it was dirtied, and the rest stays as filled. Both derive from
+// the seed, so checking a page needs no other state.
 class Pages {
  public:
   Pages(uint64_t count, uint64_t seed) : count_(count), seed_(seed) {
@@ -81,7 +80,7 @@ class Pages {
     for (stride_ = count / 2 + count / 7 + 1; has_common_divisor(stride_, count);) ++stride_;
   }
 
-  /// Dirties the next page, after checking the stamp of the previous lap.
+  // Dirties the next page, after checking the stamp of the previous lap.
   void dirty_next() {
     uint64_t& word = words_[next_ * kPageWords];
     if (word != stamp(next_, lap_)) bad_ = next_;
@@ -98,7 +97,7 @@ class Pages {
     }
   }
 
-  /// A page that was not as written, told once; UINT64_MAX when all is well.
+  // Returns a corrupt page's number once, or UINT64_MAX if none was found.
   uint64_t take_bad() {
     const uint64_t page = bad_;
     bad_ = UINT64_MAX;
@@ -158,8 +157,7 @@ class Pages {
   uint64_t bad_ = UINT64_MAX;
 };
 
-/// One link per tick, each made of the one before: a tick that was lost, repeated or rewound breaks
-/// it.
+// A hash chain with one link per tick. A lost, repeated or rewound tick breaks it.
 class Chain {
  public:
   bool advance(uint64_t tick) {
@@ -220,7 +218,7 @@ int main() {
   }
   const uint64_t ram = ram_bytes();
   const uint64_t percent = std::min<uint64_t>(number_after(asked, "dwcp.fill=", 78), 100);
-  // MemAvailable counts caches of the kernel that a machine without a disk never gives back.
+  // Use MemFree, because MemAvailable includes caches that a diskless machine never frees.
   const uint64_t unused = number_after(text_of("/proc/meminfo"), "MemFree:", 0) * 1024;
   const uint64_t room = unused > kReserveBytes ? unused - kReserveBytes : kPageBytes;
   const uint64_t fill = std::min(ram / 100 * percent, room);

@@ -5,7 +5,7 @@
 //   kv-init.cc      a key-value server
 //   reader-init.cc  reads its disk past the page cache, and may also answer datagrams
 //   lab-init.cc     runs one command over the host's files, for the labs in test/lab/rdma and test/lab/kvm
-// The archive is written here, so no cpio and no busybox is needed. Nothing that is fresh is built again.
+// The archive is written here, so no cpio and no busybox is needed. An up-to-date archive is not rebuilt.
 import { spawnSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import {
@@ -26,7 +26,10 @@ import { decompressed, findKernel } from '../qemu.mjs';
 const here = dirname(fileURLToPath(import.meta.url));
 const built = join(here, '../../build/guests');
 
-/** Modules of the stock kernel; those that they need come with them. rxe asks for its CRC by name. */
+/**
+ * Modules of the stock kernel; their dependencies are added automatically. rdma_rxe requests crc32
+ * at run time, so that is listed too.
+ */
 const SOFT_ROCE = ['crc32_generic', 'ib_uverbs', 'rdma_ucm', 'rdma_rxe', 'veth', 'sch_netem'];
 const KVM_HOST = ['kvm_amd', 'tun', 'vhost_net', 'bridge', 'veth'];
 const HOST_FILES = ['9p', '9pnet_virtio', 'overlay'];
@@ -40,7 +43,7 @@ const GUESTS = {
   lab: {
     source: 'lab-init.cc',
     modules: ['virtio_pci', 'virtio_console', ...HOST_FILES, ...SOFT_ROCE],
-    // Emulated, the kernel takes 4 of its 8 seconds to unpack itself.
+    // Under emulation, the kernel would spend 4 of its 8 seconds of boot time decompressing itself.
     isUnpacked: true,
   },
   'kvm-lab': {
@@ -56,7 +59,10 @@ const GUESTS = {
   },
 };
 
-/** `{kernel, initrd, version}`, paths and the kernel's version; throws with the compiler's words. */
+/**
+ * Returns `{kernel, initrd, version}`: two paths and the kernel's version. Throws with the
+ * compiler's output on failure.
+ */
 export function buildLinuxGuest(name = 'counter') {
   const guest = GUESTS[name];
   if (guest === undefined) throw new Error(`no guest "${name}"`);
@@ -95,7 +101,10 @@ function compiled(source) {
   }
 }
 
-/** `[file name, bytes]` of these modules, each after those that it names in its own `depends=`. */
+/**
+ * Returns `[file name, bytes]` for these modules and their dependencies, each after the modules in
+ * its `depends=`.
+ */
 function withNeeded(folder, names) {
   const nameOf = (path) => basename(path).split('.')[0].replaceAll('-', '_');
   const builtIn = readFileSync(join(folder, 'modules.builtin'), 'utf8').split('\n').map(nameOf);

@@ -1,14 +1,13 @@
-// The whole user space of a guest that reads its disk past the page cache, all the time: /init of
-// its initramfs, a static program.
+// The /init of a guest that continuously reads its disk with O_DIRECT. This static program is the
+// guest's whole user space.
 //
-// Devices write what they read to memory by ways of their own, which makes it the hardest memory to
-// move. Each block of the disk holds its own number, in every word (see `stamp`). Readers keep what
-// they read for a while and look at it again before they read over it: a block that was lost on the
-// way to another host is told as `BAD block ...`. Meanwhile the first process counts on the serial
-// port, as linux-init.cc does.
+// Devices write to guest memory by DMA, which is the hardest case for dirty tracking. Every word of
+// a disk block encodes the block's number (see `stamp`). Readers keep their buffers for a while and
+// check them before reuse, so a block that a migration lost is printed as `BAD block ...`.
+// Meanwhile the first process counts on the serial port, as linux-init.cc does.
 //
-// Kernel command line: dwcp.kept=READS that each reader keeps, dwcp.tick-ms=MS between counts, and
-// dwcp.ip=ADDRESS to send every datagram for UDP port 7 back.
+// Kernel command line: dwcp.kept=READS (buffers per reader), dwcp.tick-ms=MS (time between counts),
+// and dwcp.ip=ADDRESS (echo UDP datagrams on port 7).
 #include <sched.h>
 #include <sys/mman.h>
 
@@ -71,7 +70,7 @@ void check(const uint64_t* words, uint64_t first_block) {
   }
 }
 
-/// Spreads the readers over the processors, so that each vCPU writes to memory.
+// Spreads the readers over the processors, so that each vCPU writes to memory.
 void run_on(long cpu) {
   cpu_set_t only;
   CPU_ZERO(&only);

@@ -1,4 +1,7 @@
-/** Estimated durations of moves beside the real durations. Plans estimate before a move, and the page meanwhile. */
+/**
+ * Compares the estimated durations of migrations with the real ones. Plans estimate before a
+ * migration, and the web UI during it.
+ */
 import { MoveTeller } from '../../../src/agent/page/move-story.ts';
 import type { MigrationProgress, MigrationReceipt } from '../../../src/api.ts';
 import type { Interval, PlannedMove } from '../../../src/ports/placement.ts';
@@ -12,9 +15,9 @@ interface Miss {
   readonly percent: number;
 }
 
-/** Fewer ranges make no percentage. */
+/** With fewer estimated ranges, a percentage would be meaningless. */
 const RANGES_MIN = 10;
-/** The part of a status that progress does not carry. */
+/** Placeholders for the fields of a migration's status that its progress reports lack. */
 const UNDER_WAY = {
   guest: '',
   from: '',
@@ -26,17 +29,20 @@ const UNDER_WAY = {
 
 export class Estimates {
   readonly #misses: Miss[] = [];
-  /** For each watched move, whether its end lay in the first range of the page; null where the page showed no range. */
+  /**
+   * For each watched migration, whether it ended within the first time range that the web UI
+   * showed. Null if it showed none.
+   */
   readonly #hits: (boolean | null)[] = [];
 
-  /** A move without an estimate counts as wholly wrong. */
+  /** A migration without an estimate counts as a 100 % error. */
   compare({ vm, estimate }: PlannedMove, { totalMs }: MigrationReceipt): void {
     const estimatedMs = Math.max(0, (estimate?.endMs ?? 0) - (estimate?.startMs ?? 0));
     const isFirst = this.#misses.every((miss) => miss.vm !== vm);
     this.#misses.push({ vm, isFirst, percent: Math.abs(estimatedMs / totalMs - 1) * 100 });
   }
 
-  /** The range is read from the sentence, so its rounding is judged too. */
+  /** Parses the range from the text that the web UI shows, so that its rounding is measured too. */
   async watch<T>(
     move: (onProgress: (progress: MigrationProgress) => void) => Promise<T>,
   ): Promise<T> {

@@ -1,4 +1,7 @@
-/** The ways to empty host a. Each resolves with its seconds, after the guests were brought back and checked. */
+/**
+ * The strategies for evacuating host a. Each resolves with its duration in seconds, after the VMs
+ * were migrated back and checked.
+ */
 import type { MigrationReceipt } from '../../../src/api.ts';
 import type { DemoCluster } from '../../../src/cli/demo/cluster.ts';
 import {
@@ -49,7 +52,7 @@ export class Evacuations {
     });
   }
 
-  /** Estimates are for a move that has its link to itself, so none is compared here. */
+  /** Estimates assume that a migration has its link to itself, so none is compared here. */
   allAtOnce(): Promise<number> {
     return this.#timed(({ moves }) => Promise.all(moves.map((move) => this.#migrate(move))));
   }
@@ -58,7 +61,10 @@ export class Evacuations {
     return this.#timed(({ moves }) => this.#inTurn(moves));
   }
 
-  /** The naive orders use a plan's destinations too. */
+  /**
+   * Times `evacuate`. Every strategy uses the destinations of a plan, so that only the order
+   * differs.
+   */
   async #timed(evacuate: (plan: Plan) => Promise<unknown>): Promise<number> {
     const plan = await this.#propose('a');
     const begunMs = performance.now();
@@ -85,7 +91,7 @@ export class Evacuations {
     });
   }
 
-  /** A guest that has just arrived is held for a moment. */
+  /** Retries, because a VM that has just arrived cannot be migrated for a moment. */
   #propose(subject: string): Promise<Plan> {
     const goal = {
       type: 'evacuate',
