@@ -1,4 +1,6 @@
-/** The group's certificate authority. The holder of its key decides which hosts belong. */
+/**
+ * The cluster's certificate authority (CA). Whoever holds its key decides which hosts may connect.
+ */
 import './reflect.ts';
 import { webcrypto } from 'node:crypto';
 import * as x509 from '@peculiar/x509';
@@ -11,7 +13,7 @@ export const ALGORITHM = { name: 'ECDSA', namedCurve: 'P-256', hash: 'SHA-256' }
 const DAY_MS = 86_400_000;
 const AUTHORITY_DAYS = 3650;
 const NODE_DAYS = 825;
-/** The authority signs certificates and revocation lists. */
+/** The CA signs certificates and CRLs. */
 const AUTHORITY_USES = x509.KeyUsageFlags.keyCertSign | x509.KeyUsageFlags.cRLSign;
 
 export interface Authority {
@@ -23,7 +25,7 @@ export interface NodeIdentity {
   readonly nodeId: string;
   readonly certificatePem: string;
   readonly privateKeyPem: string;
-  /** The only authority whose certificates this node accepts. */
+  /** The certificate of the only CA that this node trusts. */
   readonly authorityPem: string;
 }
 
@@ -46,7 +48,7 @@ export async function createAuthority(): Promise<Authority> {
   };
 }
 
-/** A certificate for both ends of a control channel; the node id is the identity. */
+/** Issues a certificate that identifies `nodeId`, as both TLS client and TLS server. */
 export async function issueNode(authority: Authority, nodeId: string): Promise<NodeIdentity> {
   checkNodeId(nodeId);
   const issuer = new x509.X509Certificate(authority.certificatePem);
@@ -82,7 +84,7 @@ function generateKeys(): Promise<webcrypto.CryptoKeyPair> {
   return webcrypto.subtle.generateKey(ALGORITHM, true, ['sign', 'verify']);
 }
 
-/** Valid from yesterday, so that a host whose clock runs behind accepts it. */
+/** Validity starts yesterday, so that a host whose clock runs behind accepts the certificate. */
 export function lifetime(days: number): { notBefore: Date; notAfter: Date } {
   const nowMs = Date.now();
   return { notBefore: new Date(nowMs - DAY_MS), notAfter: new Date(nowMs + days * DAY_MS) };
@@ -98,7 +100,7 @@ export async function importKey(pem: string): Promise<webcrypto.CryptoKey> {
     const bytes = x509.PemConverter.decodeFirst(pem);
     return await webcrypto.subtle.importKey('pkcs8', bytes, ALGORITHM, false, ['sign']);
   } catch (cause) {
-    throw new DwcpError('ERR_DWCP_IDENTITY', "the authority's private key cannot be read", {
+    throw new DwcpError('ERR_DWCP_IDENTITY', "the CA's private key cannot be read", {
       hint: 'It must be an unencrypted EC P-256 key in PKCS#8 PEM, as "dwcp keys init" writes it.',
       cause,
     });

@@ -26,7 +26,8 @@ export class Credentials {
   }
 
   static load(files: IdentityFiles): Credentials {
-    // The stamp comes first, so a list that is written during the reading counts as a change.
+    // Stat the files before reading them, so that a write during the read is later seen as a
+    // change.
     return new Credentials(files, stampOf(files), read(files, null));
   }
 
@@ -49,7 +50,10 @@ export class Credentials {
     return this.#revoked.has(certificate);
   }
 
-  /** True once for each change of the revocation files since the load. Only `reload` reads the other files. */
+  /**
+   * Returns true once for each change of the revocation files. The other files are reread only by
+   * `reload`.
+   */
   takeRevocationChange(): boolean {
     const before = this.#stamp;
     this.#stamp = stampOf(this.#files);
@@ -62,7 +66,7 @@ export class Credentials {
     const now = read(this.#files, { identity: this.#identity, revoked: this.#revoked });
     const before = this.#identity.nodeId;
     if (now.identity.nodeId !== before) {
-      const found = `${this.#files.certFile} is the certificate of "${now.identity.nodeId}" now`;
+      const found = `${this.#files.certFile} is now the certificate of "${now.identity.nodeId}"`;
       throw new DwcpError('ERR_DWCP_IDENTITY', `${found}, not of "${before}"`, {
         hint: `Issue one with: dwcp keys issue ${before}`,
       });
@@ -70,7 +74,10 @@ export class Credentials {
     this.#use(now);
   }
 
-  /** Reloads only revocations, as certificates may be half replaced. Throws as `reload` does. */
+  /**
+   * Reloads only the revocation files, because the certificate and key may be in the middle of
+   * being replaced. Throws as `reload` does.
+   */
   reloadRevoked(): void {
     if (this.#files === null) return;
     const identity = this.#identity;
@@ -97,7 +104,7 @@ interface Loaded {
 function read(files: IdentityFiles, inUse: Loaded | null): Loaded {
   const identity = loadNode(files);
   const { authorityPem } = identity;
-  // A new authority numbers its revocation lists from the start.
+  // A new CA restarts the numbering of its CRLs, so they must not be compared with the old CA's.
   const isSame = inUse !== null && inUse.identity.authorityPem === authorityPem;
   return { identity, revoked: readRevoked(files, authorityPem, isSame ? inUse.revoked : null) };
 }
@@ -111,6 +118,6 @@ function versionOf(path: string): string {
     const { ino, size, ctimeMs } = statSync(path);
     return `${ino} ${size} ${ctimeMs}`;
   } catch {
-    return 'unreadable'; // The reading reports the cause.
+    return 'unreadable'; // Reading the file will report the cause.
   }
 }

@@ -1,6 +1,6 @@
 /**
- * Warnings before credentials expire. Every peer refuses an expired certificate, and an expired
- * revocation list makes this host refuse every peer.
+ * Warns before credentials expire. Every peer refuses an expired certificate, and an expired CRL
+ * makes this host refuse every peer.
  */
 import { X509Certificate } from 'node:crypto';
 import type { Credentials } from './credentials.ts';
@@ -18,23 +18,23 @@ export function expiringSoon(
     [
       'the certificate of this node',
       Date.parse(new X509Certificate(identity.certificatePem).validTo),
-      `"dwcp keys issue ${nodeId}" makes a new one; SIGHUP reads it`,
+      `"dwcp keys issue ${nodeId}" issues a new one; send the agent SIGHUP to load it`,
     ],
     [
-      'the certificate of the authority',
+      'the CA certificate',
       Date.parse(new X509Certificate(identity.authorityPem).validTo),
-      'every node needs certificates of a new one',
+      'create a new CA and issue every host a certificate from it',
     ],
     [
-      'the list of revoked certificates, identity.crlFile,',
+      'the CRL (identity.crlFile)',
       revocationList?.nextUpdateMs ?? Infinity,
-      '"dwcp keys crl" signs a new one; without it this host refuses every peer from then on',
+      '"dwcp keys crl" signs a new one; with an expired CRL this host refuses every peer',
     ],
   ];
   return dates.flatMap(([what, untilMs, todo]) => {
     if (untilMs - nowMs > SOON_DAYS * DAY_MS) return [];
     const until = new Date(untilMs).toISOString();
     const isOver = untilMs <= nowMs;
-    return [`${what} ${isOver ? 'ended' : 'is good until'} ${until}: ${todo}`];
+    return [`${what} ${isOver ? 'expired on' : 'is valid until'} ${until}: ${todo}`];
   });
 }

@@ -12,11 +12,11 @@ export interface IdentityFiles {
   readonly caFile: string;
   /** Node ids and certificate serial numbers that are refused, one per line. */
   readonly revokedFile?: string | undefined;
-  /** The authority's X.509 revocation list in PEM; absent: no such list is checked. */
+  /** The CA's X.509 CRL in PEM. If absent, no CRL is checked. */
   readonly crlFile?: string | undefined;
 }
 
-/** Refuses to replace an authority: every certificate it issued would become worthless. */
+/** Refuses to overwrite an existing CA, which would invalidate every certificate that it issued. */
 export function saveAuthority(directory: string, authority: Authority): void {
   mkdirSync(directory, { recursive: true, mode: 0o700 });
   write(join(directory, 'ca.key.pem'), authority.privateKeyPem, 'wx');
@@ -38,7 +38,7 @@ export function identityFiles(directory: string, nodeId: string): IdentityFiles 
   };
 }
 
-/** Writes into the directory that the node will read; the authority's certificate goes with it. */
+/** Writes the node's key and certificate, and the CA's certificate, into `directory`. */
 export function saveNode(directory: string, identity: NodeIdentity): IdentityFiles {
   mkdirSync(directory, { recursive: true, mode: 0o700 });
   const files = identityFiles(directory, identity.nodeId);
@@ -75,7 +75,7 @@ function write(path: string, text: string, flag: 'w' | 'wx'): void {
     const exists = (cause as NodeJS.ErrnoException).code === 'EEXIST';
     throw new DwcpError(
       'ERR_DWCP_IDENTITY',
-      exists ? `${path} exists already and is not replaced` : `cannot write ${path}`,
+      exists ? `${path} already exists and was not overwritten` : `cannot write ${path}`,
       { hint: 'Choose another directory, or move the old file away.', cause },
     );
   }
@@ -89,7 +89,7 @@ function read(path: string): string {
     throw new DwcpError('ERR_DWCP_IDENTITY', `cannot read ${path}: ${errno}`, {
       hint:
         errno === 'EACCES'
-          ? `Make the user that runs the agent its owner: chown USER ${path}`
+          ? `Make the agent's user the owner of the file: chown USER ${path}`
           : 'Create keys with "dwcp keys init" and "dwcp keys issue NODE".',
       errno,
       cause,
@@ -100,7 +100,7 @@ function read(path: string): string {
 function readKey(path: string): string {
   const text = read(path);
   if ((statSync(path).mode & 0o077) !== 0) {
-    throw new DwcpError('ERR_DWCP_IDENTITY', `others may read the private key ${path}`, {
+    throw new DwcpError('ERR_DWCP_IDENTITY', `other users can read the private key ${path}`, {
       hint: `Run: chmod 600 ${path}`,
     });
   }

@@ -5,7 +5,7 @@ import { nodeId as form } from '../util/input/name.ts';
 
 const URI_PREFIX = 'dwcp:node:';
 
-/** A node's name is part of paths, certificates and file names. */
+/** Node ids are restricted because they are used in actor paths, certificates and file names. */
 export function checkNodeId(nodeId: string): void {
   accept(form, 'the name of a node', nodeId, 'ERR_DWCP_IDENTITY');
 }
@@ -14,7 +14,10 @@ export function nodeUri(nodeId: string): string {
   return `${URI_PREFIX}${nodeId}`;
 }
 
-/** The one node that the certificate names; the subject alone is not enough. */
+/**
+ * Reads the node id from the certificate's subjectAltName, which must name exactly one node. The
+ * subject is ignored.
+ */
 export function nodeIdOf(certificate: X509Certificate): string {
   const names = (certificate.subjectAltName ?? '')
     .split(', ')

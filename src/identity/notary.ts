@@ -1,10 +1,10 @@
 /**
- * The real twin of `Notary`: signatures by the key of a host's certificate.
+ * Implements `Notary` by signing with the key of the host's certificate.
  *
  *   proof = | length of the certificate, 2 bytes | certificate, DER | signature |
  *
- * Dates and revocation are not asked. A revoked host has no link, and its last word must stay checkable: the news of
- * its death rests on that word.
+ * Expiry and revocation are not checked. A revoked host cannot connect anyway, and its last signed
+ * statement must stay verifiable, because the gossip that declares it dead refers to that statement.
  */
 import { createPrivateKey, type KeyObject, sign, verify, X509Certificate } from 'node:crypto';
 import type { Notary } from '../ports/group/notary.ts';
@@ -17,7 +17,10 @@ const PEM_CERTIFICATE = /-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE---
 
 export class CertificateNotary implements Notary {
   readonly #credentials: Credentials;
-  /** Checked certificates by host: a certificate costs several times as much as a signature. */
+  /**
+   * Caches verified certificates by host, because verifying one costs several times as much as
+   * verifying a signature.
+   */
   readonly #keys = new Map<string, { readonly der: Buffer; readonly key: KeyObject }>();
   #authorities: readonly KeyObject[] | null = null;
   #own: { readonly raw: Buffer; readonly key: KeyObject } | null = null;
@@ -75,12 +78,12 @@ export class CertificateNotary implements Notary {
   }
 }
 
-/** The authority's file holds two certificates while one authority replaces another. */
+/** The CA file holds two certificates while the CA is being rotated. */
 function keysIn(pem: string): readonly KeyObject[] {
   return (pem.match(PEM_CERTIFICATE) ?? []).map((each) => new X509Certificate(each).publicKey);
 }
 
-/** Edwards curves bring their own digest. */
+/** EdDSA has a built-in digest, so none may be named for it. */
 function digestFor({ asymmetricKeyType }: KeyObject): string | null {
   return asymmetricKeyType === 'ed25519' || asymmetricKeyType === 'ed448' ? null : 'sha256';
 }

@@ -1,7 +1,6 @@
 /**
- * An X.509 revocation list (RFC 5280, section 5): signed by the authority, numbered, and with an
- * expiry date. The list is validated before TLS gets it, because an unusable list would make TLS
- * refuse every peer.
+ * An X.509 CRL (RFC 5280, section 5): signed by the CA, numbered, and with an expiry date. It is
+ * validated before TLS gets it, because an unusable CRL would make TLS refuse every peer.
  */
 import './reflect.ts';
 import { verify, X509Certificate } from 'node:crypto';
@@ -12,7 +11,7 @@ import { DwcpError } from '../util/errors.ts';
 
 export interface RevocationList {
   readonly pem: string;
-  /** Grows with every list that the authority signs. */
+  /** Increases with every CRL that the CA signs. */
   readonly number: bigint;
   readonly nextUpdateMs: number;
   /** The revoked serial numbers, normalised by `serialOf`. */
@@ -20,7 +19,10 @@ export interface RevocationList {
 }
 
 const require = createRequire(import.meta.url);
-/** The library loads lazily: it takes a fifth of an agent's start, and many agents have no list. */
+/**
+ * Loaded lazily, because the library takes a fifth of an agent's startup time and many agents have
+ * no CRL.
+ */
 const library = (): typeof x509 => require('@peculiar/x509');
 
 /** More than a cluster has certificates. */
@@ -46,13 +48,16 @@ export function serialOf(text: string): string {
   return text.replaceAll(':', '').toUpperCase().replace(/^0+/, '');
 }
 
-/** An older list would readmit the certificates that were revoked since. */
+/** Refuses an older CRL, which would readmit the certificates that were revoked since. */
 export function checkNotOlder(path: string, list: RevocationList, inUse: RevocationList): void {
   if (list.number >= inUse.number) return;
-  throw refused(path, `is list ${list.number}, older than list ${inUse.number} that is in use`);
+  throw refused(
+    path,
+    `is CRL number ${list.number}, older than number ${inUse.number}, which is in use`,
+  );
 }
 
-/** Checks the signature but not the dates, because the authority also renews an expired list. */
+/** Checks the signature but not the dates, so that the CA can renew an expired CRL. */
 export function readSigned(path: string, authorityPem: string): SignedList {
   const list = parse(path, readText(path));
   checkSigner(path, list.crl, authorityPem);
@@ -72,7 +77,7 @@ function parse(path: string, text: string): SignedList {
     return { crl, number: numberOf(crl) };
   } catch (cause) {
     const why = cause instanceof Error ? cause.message : String(cause);
-    throw refused(path, `is no list of revoked certificates in PEM: ${why}`, cause);
+    throw refused(path, `is not a CRL in PEM format: ${why}`, cause);
   }
 }
 
@@ -112,7 +117,7 @@ function numberOf(crl: x509.X509Crl): bigint {
 function integerOf(der: Uint8Array): bigint {
   const bytes = der.subarray(2);
   if (der[0] !== 0x02 || der[1] !== bytes.length || bytes.length === 0 || bytes.length > 21) {
-    throw new Error('its number is no number');
+    throw new Error('its CRL number is malformed');
   }
   return BigInt(`0x${Buffer.from(bytes).toString('hex')}`);
 }
@@ -122,7 +127,7 @@ function checkSigner(path: string, crl: x509.X509Crl, authorityPem: string): voi
   const authority = new Certificate(authorityPem);
   const uses = authority.getExtension(KeyUsagesExtension)?.usages;
   if (uses !== undefined && (uses & KeyUsageFlags.cRLSign) === 0) {
-    throw refused(path, 'cannot be used: the authority may not sign such lists');
+    throw refused(path, 'cannot be used: the CA certificate does not allow signing CRLs');
   }
   const hash = crl.signatureAlgorithm.hash?.name.replace('-', '').toLowerCase() ?? null;
   const { publicKey } = new X509Certificate(authorityPem);
@@ -130,7 +135,7 @@ function checkSigner(path: string, crl: x509.X509Crl, authorityPem: string): voi
   const isOurs =
     crl.issuer === authority.subject &&
     verify(hash, signed, publicKey, new Uint8Array(crl.signature));
-  if (!isOurs) throw refused(path, 'was not signed by the authority of this node');
+  if (!isOurs) throw refused(path, "was not signed by this host's CA");
 }
 
 /** The first element of the outer sequence, with its header. Parsing has checked the lengths. */
@@ -152,11 +157,11 @@ function headerBytes(der: Uint8Array): number {
 function checkDates(path: string, { thisUpdate, nextUpdate }: x509.X509Crl): void {
   const nowMs = Date.now();
   if (thisUpdate.getTime() > nowMs) {
-    throw refused(path, `is of a day to come, ${thisUpdate.toISOString()}`);
+    throw refused(path, `is not valid before ${thisUpdate.toISOString()}`);
   }
-  if (nextUpdate === undefined) throw refused(path, 'does not say until when it is good');
+  if (nextUpdate === undefined) throw refused(path, 'has no expiry date (nextUpdate)');
   if (nextUpdate.getTime() > nowMs) return;
-  throw refused(path, `is out of date since ${nextUpdate.toISOString()}`);
+  throw refused(path, `expired on ${nextUpdate.toISOString()}`);
 }
 
 function refused(path: string, why: string, cause?: unknown): DwcpError {

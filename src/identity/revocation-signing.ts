@@ -1,6 +1,6 @@
 /**
- * The authority's side of revocation. In the authority's directory `issued` records every issued
- * certificate, and `crl.pem` is the latest list, which the next list extends.
+ * Issues CRLs. In the CA's directory, `issued` records every issued certificate, and `crl.pem` is
+ * the latest CRL, which the next one extends.
  */
 import './reflect.ts';
 import { X509Certificate } from 'node:crypto';
@@ -23,7 +23,7 @@ export interface ListReceipt {
   readonly added: readonly string[];
   /** The number of certificates on the list. */
   readonly revoked: number;
-  /** New handshakes of all nodes fail after that day unless they have a newer list. */
+  /** The CRL's expiry. After it, a node without a newer CRL fails every new TLS handshake. */
   readonly goodUntil: string;
 }
 
@@ -49,7 +49,7 @@ export function issuedTo(directory: string, nodeId: string): readonly string[] {
     .map(([serial]) => serial ?? '');
 }
 
-/** Signs the next list, extended by the serial numbers `added` and valid for `days` from now. */
+/** Signs the next CRL, which adds the serial numbers `added` and is valid for `days` from now. */
 export async function signList(
   directory: string,
   added: readonly string[],
@@ -68,7 +68,7 @@ export async function signList(
     ...known.map(({ serialNumber, revocationDate }) => ({ serialNumber, revocationDate })),
     ...news.map((serial) => ({ serialNumber: evenHex(serial), revocationDate: new Date(nowMs) })),
   ];
-  // The list is valid from yesterday, for hosts whose clocks run behind.
+  // The CRL is valid from yesterday, for hosts whose clocks run behind.
   const thisUpdate = new Date(nowMs - DAY_MS);
   const pem = await sign(authority, { number, entries, thisUpdate, nextUpdate });
   replace(crlFile, pem);
@@ -87,8 +87,8 @@ async function sign(authority: Authority, parts: ListParts): Promise<string> {
   const certificate = new x509.X509Certificate(authority.certificatePem);
   const uses = certificate.getExtension(x509.KeyUsagesExtension)?.usages;
   if (uses !== undefined && (uses & x509.KeyUsageFlags.cRLSign) === 0) {
-    throw new DwcpError('ERR_DWCP_IDENTITY', 'this authority may not sign lists of revocations', {
-      hint: 'Make another with "dwcp keys init", or name the revoked in identity.revokedFile of every node.',
+    throw new DwcpError('ERR_DWCP_IDENTITY', 'this CA certificate does not allow signing CRLs', {
+      hint: 'Create a new CA with "dwcp keys init", or list the revoked hosts in identity.revokedFile on every host.',
     });
   }
   const { number, ...rest } = parts;
@@ -125,7 +125,7 @@ function replace(path: string, text: string): void {
   } catch (cause) {
     const errno = (cause as NodeJS.ErrnoException).code ?? 'error';
     throw new DwcpError('ERR_DWCP_IDENTITY', `cannot write ${path}: ${errno}`, {
-      hint: 'The authority needs its directory writable.',
+      hint: 'Make the CA directory writable.',
       errno,
       cause,
     });

@@ -1,4 +1,4 @@
-/** The refused peers: those in this host's `revokedFile` and those on the authority's list. */
+/** The revoked peers: those in this host's `revokedFile` and those in the CA's CRL. */
 import type { X509Certificate } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { DwcpError } from '../util/errors.ts';
@@ -14,7 +14,7 @@ import {
 
 export class Revoked {
   readonly list: RevocationList | null;
-  /** Node ids and serial numbers of the operator's own file. */
+  /** The node ids and serial numbers from `revokedFile`. */
   readonly #names: ReadonlySet<string>;
   readonly #serials: ReadonlySet<string>;
 

@@ -1,6 +1,6 @@
 /**
- * A voter card binds a host's Ed25519 key for one group to the host's certificate. The authority's certificate is then
- * enough to trace a vote to a node.
+ * Binds a host's Ed25519 voting key for one cluster to the host's certificate. The CA's certificate
+ * is then enough to trace a vote to a node.
  */
 import { createPublicKey, sign, verify, X509Certificate } from 'node:crypto';
 import type { VoterCard } from '../ports/group/signatures.ts';
@@ -21,22 +21,26 @@ export function issueCard(identity: NodeIdentity, group: string, publicKey: stri
   return { ...claim, certificatePem, signature };
 }
 
-/** Throws `ERR_DWCP_IDENTITY` unless the authority signed the node's certificate and the node signed the key. */
+/**
+ * Throws `ERR_DWCP_IDENTITY` unless the CA signed the node's certificate and the node signed the
+ * voting key.
+ */
 export function checkCard(card: VoterCard, authorityPem: string): void {
   const why = problemOf(card, authorityPem);
   if (why === null) return;
   throw new DwcpError('ERR_DWCP_IDENTITY', `the voting key of "${card.nodeId}": ${why}`, {
-    hint: 'All members of a group need certificates of one authority.',
+    hint: 'All hosts of a cluster need certificates from the same CA.',
   });
 }
 
 function problemOf(card: VoterCard, authorityPem: string): string | null {
   try {
     const certificate = new X509Certificate(card.certificatePem);
-    if (!/^[0-9a-f]{64}$/.test(card.publicKey)) return 'no Ed25519 key';
+    if (!/^[0-9a-f]{64}$/.test(card.publicKey)) return 'not an Ed25519 key';
     // The dates are not checked, because old signatures must stay verifiable after expiry.
-    if (!certificate.verify(createPublicKey(authorityPem))) return 'not of this authority';
-    if (nodeIdOf(certificate) !== card.nodeId) return 'the certificate is of another node';
+    if (!certificate.verify(createPublicKey(authorityPem)))
+      return 'its certificate is from another CA';
+    if (nodeIdOf(certificate) !== card.nodeId) return 'its certificate belongs to another node';
     const signature = Buffer.from(card.signature, 'base64');
     const isSigned = verify('sha256', signedText(card), certificate.publicKey, signature);
     return isSigned ? null : 'not signed by that node';

@@ -1,4 +1,7 @@
-/** The addon's only importer. Native code throws a message and an errno; the coded error is made here. */
+/**
+ * The only module that loads the addon. Native code throws a message and an errno, which are turned
+ * into a `DwcpError` here.
+ */
 import { createRequire } from 'node:module';
 import { DwcpError } from '../util/errors.ts';
 import type { CacheAddon } from './cache.ts';
@@ -21,7 +24,7 @@ type Addon = MemoryAddon &
   RelayAddon &
   DiskAddon;
 
-// Seen from dist/src/native/addon.js.
+// Relative to dist/src/native/addon.js.
 const ADDON_PATH = '../../../native/build/Release/dwcp.node';
 
 export const addon: Addon = load();
@@ -37,7 +40,10 @@ function load(): Addon {
   }
 }
 
-/** Gives native failures their code; a TypeError is a bug of ours and passes as it is. */
+/**
+ * Wraps native failures as `ERR_DWCP_NATIVE`. A TypeError is a bug in dwcp and is rethrown
+ * unchanged.
+ */
 export function coded<T>(work: () => T): T {
   try {
     return work();

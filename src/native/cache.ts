@@ -4,11 +4,14 @@ import type { Region } from '../ports/memory.ts';
 import { addon } from './addon.ts';
 
 export interface NativeContentCache {
-  /** Stores its pages in the background; false when too many regions wait. */
+  /** Stores the region's pages in the background. Returns false if too many regions are queued. */
   keep(region: Region): boolean;
   /** Null once it is closed. */
   counters(): ContentCacheCounters | null;
-  /** At once, with what is stored so far. Links that share it keep it. */
+  /**
+   * Closes immediately, keeping the pages stored so far. Links that use the cache keep their
+   * reference to it.
+   */
   close(): void;
 }
 
@@ -18,16 +21,22 @@ export interface CacheAddon {
     bytesMax: number,
     secret: Uint8Array,
   ) => NativeContentCache;
-  /** For `bench encoding`: of a sender whose peer told of so many other pages. */
+  /**
+   * For `bench encoding`: times the fingerprinting of `pages` by a sender whose peer announced
+   * `peerPages` other cached pages.
+   */
   fingerprintSample(pages: Uint8Array, peerPages: number): FingerprintSample;
 }
 
-/** Processor time of one thread over all pages. */
+/** The CPU time of one thread for all pages. */
 export interface FingerprintSample {
-  /** An encoder's pass without a peer's contents: zero scan, copy, digest. */
+  /** The encoder's pass without cache lookups: zero scan, copy and digest. */
   readonly rawNs: number;
   readonly fingerprintNs: number;
-  /** The encoder's pass with them: fingerprint of what is not zero, strong hash of candidates. */
+  /**
+   * The encoder's pass with cache lookups: it also fingerprints non-zero pages, and computes the
+   * strong hash of candidates.
+   */
   readonly bothNs: number;
   readonly strongNs: number;
   readonly checksum: number;

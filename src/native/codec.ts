@@ -14,10 +14,16 @@ export interface CodecRun extends CodecChoice {
   readonly cpuUs: number;
 }
 
-/** The rule that picks a codec from rates, as the engine has it; it knows no clock. */
+/**
+ * The engine's logic for choosing a codec from measured rates. It reads no clock; the caller passes
+ * the times.
+ */
 export interface CodecChooser {
   setPolicy(kind: CodecPolicy['kind'], codec: string, level: number): void;
-  /** For the next chunk; `rival` shall be tried on the same bytes. */
+  /**
+   * The codec for the next chunk. If `rival` is set, the caller should also try it on the same
+   * bytes for comparison.
+   */
   next(): CodecChoice & { readonly rival: CodecChoice | null };
   best(): CodecChoice;
   encoded(rawBytes: number, tookUs: number, run: CodecRun, rival: CodecRun | null): void;
@@ -31,9 +37,9 @@ export interface EncodedSample {
   readonly chunks: number;
   /** Headers and maps of the chunks included. */
   readonly wireBytes: number;
-  /** Processor time of one thread; zero scan, digest, copy and codec. */
+  /** The CPU time of one thread for the zero scan, digest, copy and codec. */
   readonly encodeUs: number;
-  /** Processor time of one thread; codec and checks, without landing. */
+  /** The CPU time of one thread for the codec and checks, without writing the pages. */
   readonly decodeUs: number;
   /** The policy's next choice. */
   readonly last: CodecChoice;
@@ -55,11 +61,11 @@ export interface CodecAddon {
 }
 
 export interface SampleOptions {
-  /** Whole pages; each must come back as it was, or this throws. */
+  /** Whole pages. The call throws if any page differs after decoding. */
   readonly pages: Uint8Array;
   readonly policy: CodecPolicy;
   readonly chunkBytes: number;
-  /** For an adaptive policy: what the wire lets through; 0 when nothing is known of it. */
+  /** The link's bandwidth, for an adaptive policy; 0 if unknown. */
   readonly wireBytesPerSec: number;
 }
 

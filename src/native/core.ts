@@ -1,13 +1,17 @@
 /**
- * The pure rules of the data plane, as the simulator and tests drive them. The engine drives the same classes, whose
- * headers state the contracts. A call that breaks a contract throws a `TypeError`.
+ * Bindings to the data plane's pure C++ classes, for the simulator and tests. The engine uses the
+ * same classes, and their headers state the contracts. A call that breaks a contract throws a
+ * `TypeError`.
  */
 import { addon } from './addon.ts';
 
 export interface LinkAck {
   readonly cumulative: number;
   readonly creditBytes: number;
-  /** The sequences beyond `cumulative` that have landed. */
+  /**
+   * The sequence numbers above `cumulative` that were received and written (selective
+   * acknowledgement).
+   */
   readonly landed: readonly number[];
 }
 
@@ -18,12 +22,15 @@ export interface LinkSendCore {
   bind(seq: number): void;
   built(seq: number, bytes: number): void;
   limitOutstanding(bytes: number): void;
-  /** The sequence of a chunk that lost its stream, or 0. */
+  /** The sequence number of a chunk to retransmit because its stream broke, or 0. */
   pullReinjection(stream: number): number;
   streamDown(stream: number): number;
   settled(stream: number): number;
   holdsBack(stream: number): boolean;
-  /** The released sequences; null when the peer acknowledges what was never sent. */
+  /**
+   * Returns the newly acknowledged sequence numbers, or null if the peer acknowledges a chunk that
+   * was never sent.
+   */
   acked(cumulative: number, creditBytes: number, landed: readonly number[]): number[] | null;
   cumulative(): number;
   lastSeq(): number;
@@ -43,9 +50,9 @@ export interface LinkReceiveCore {
 export interface PageBatches {
   add(pages: readonly number[], lastSeq: number): void;
   hasWork(): boolean;
-  /** The pages of the next chunk. `built` follows before the next `take`. */
+  /** Returns the pages for the next chunk. The caller must call `built` before the next `take`. */
   take(pagesMax: number): number[];
-  /** Whether the pages just taken were refused before. */
+  /** Whether the pages just taken are being resent because the peer refused them. */
   isResend(): boolean;
   built(named: number, lastSeq: number): void;
   released(pages: number, named: number): void;
@@ -53,7 +60,10 @@ export interface PageBatches {
   pendingPages(): number;
   mayName(): boolean;
   told(refusals: number): void;
-  /** The pages that are news; null when the peer refuses what was never named. */
+  /**
+   * Returns the newly refused pages, or null if the peer refuses a page that was never sent as a
+   * reference.
+   */
   refused(first: number, pages: readonly number[]): number[] | null;
   refusalsHeard(): number;
   mayWriteDirectly(): boolean;
@@ -101,7 +111,7 @@ export interface CoreAddon {
   readonly HeldPaths: Class<[], HeldPaths>;
   readonly SeenNonces: Class<[lanes: number], SeenNonces>;
   readonly PacingBucket: Class<[], PacingBucket>;
-  /** `native/core/reuse.h` has the next three. */
+  /** This and the next two functions are in `native/core/reuse.h`. */
   readonly mayBase: (seq: number, ackedSeq: number) => boolean;
   readonly isReplay: (isFreshNonce: boolean, isHeldChunk: boolean) => boolean;
   readonly isStaleSeal: (laterKeys: number, laterNonces: number, window: number) => boolean;

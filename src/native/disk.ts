@@ -1,4 +1,7 @@
-/** The disk of a running QEMU, read over NBD, and the images that its pages land in. See `native/disk/`. */
+/**
+ * Reads the disks of a running QEMU over NBD, and writes the destination's images. See
+ * `native/disk/`.
+ */
 import type { DigestKey, PageSet, Region } from '../ports/memory.ts';
 import { DwcpError } from '../util/errors.ts';
 import { addon, coded } from './addon.ts';
@@ -52,14 +55,23 @@ export interface DiskSurvey {
   readonly hashes: Region;
 }
 
-/** An index that lets pages be sent as their place on a disk; for `BulkLink.shareDisk`. */
+/**
+ * An index by which a page can be sent as a reference to an equal block of a disk; for
+ * `BulkLink.shareDisk`.
+ */
 export interface DiskContents {
-  /** At the source, before the contents are shared: the pages from `firstPage` on have these unkeyed digests. */
+  /**
+   * Records the unkeyed digests of the pages from `firstPage` on. Call it at the source, before
+   * sharing the index.
+   */
   note(firstPage: number, crcs: Uint8Array): void;
   close(): void;
 }
 
-/** A raw image by a descriptor, which is duplicated, or any image by its export. */
+/**
+ * Either the descriptor of a raw image, which is duplicated, or the NBD export of an image in any
+ * format.
+ */
 export type ImagePlace = readonly [fd: number] | readonly [socketPath: string, exportName: string];
 
 /** An image as its guest sees it. Once a call has rejected with `ERR_DWCP_STORAGE`, every later call does. */
@@ -70,17 +82,22 @@ export class DiskImage {
     this.#handle = coded(() => new addon.DiskImage(sizeBytes, keyBytes(digestKey), ...place));
   }
 
-  /** The region in which a transfer lands; a full disk fails that transfer. */
+  /**
+   * The region into which a transfer writes the image's blocks. A full disk fails that transfer.
+   */
   landing(): NativeRegion {
     return this.#handle.landing();
   }
 
-  /** The destination's end of {@link indexDisk}. */
+  /** The destination's counterpart of {@link indexDisk}. */
   contents(secret: Uint8Array): DiskContents {
     return new addon.DiskContents(secret, this.#handle);
   }
 
-  /** Reads pages for {@link digests}, while none lands. `filled` gains the pages of `hashes` that are not zeros. */
+  /**
+   * Reads pages to compute their {@link digests}; no transfer may write meanwhile. `filled` gains
+   * the pages of `hashes` that are not zero.
+   */
   scan(
     firstPage: number,
     pageCount: number,
@@ -90,12 +107,15 @@ export class DiskImage {
     return answered((done) => this.#handle.scan(firstPage, pageCount, survey, filled, done));
   }
 
-  /** `PAGE_DIGEST_BYTES` per page, as last scanned or landed, and else of zeros. Also after `close`. */
+  /**
+   * `PAGE_DIGEST_BYTES` per page, as it was last scanned or written; other pages count as zeros.
+   * Also works after `close`.
+   */
   digests(firstPage: number, pageCount: number): Uint8Array {
     return this.#handle.digests(firstPage, pageCount);
   }
 
-  /** Gives the memory of the digests back. */
+  /** Frees the memory of the digests. */
   forgetDigests(): void {
     this.#handle.forgetDigests();
   }
@@ -104,7 +124,7 @@ export class DiskImage {
     return answered((done) => this.#handle.flush(done));
   }
 
-  /** Nothing touches the image once this has ended, whether well or not. */
+  /** Once this has settled, even by rejecting, nothing accesses the image any more. */
   close({ flushes }: { readonly flushes: boolean }): Promise<void> {
     return answered((done) => this.#handle.close(flushes, done));
   }
@@ -115,18 +135,18 @@ export function indexDisk(secret: Uint8Array, pageCount: number): DiskContents {
   return new addon.DiskContents(secret, pageCount);
 }
 
-/** Without a bitmap or a survey, the pages that are not zeros are wanted. */
+/** Selects the pages to read. Without a bitmap or a survey, all non-zero pages are selected. */
 export interface WantedPages {
-  /** The pages that this bitmap of the export calls dirty. */
+  /** The pages that this bitmap of the export marks as dirty. */
   readonly bitmap?: string;
   /** The pages that differ from this survey. */
   readonly survey?: DiskSurvey;
-  /** Hears of every page that is read, wanted or not. */
+  /** An index to which every page that is read is added, whether selected or not. */
   readonly contents?: DiskContents;
 }
 
 export interface DiskReaderOptions extends WantedPages {
-  /** Sparse memory with a page for each of the disk. */
+  /** Sparse memory with one page for each page of the disk. */
   readonly region: Region;
   readonly socketPath: string;
   readonly exportName: string;
@@ -135,8 +155,9 @@ export interface DiskReaderOptions extends WantedPages {
 /** One pass over a disk. */
 export interface NativeDiskReader {
   /**
-   * Puts the next wanted pages into the region and the set. Answers the bytes looked at: fewer than `bytesMax` at the
-   * end of the disk. One call at a time; a closed reader rejects.
+   * Reads the next selected pages into the region, and adds them to the set. Resolves with the
+   * number of bytes scanned, which is below `bytesMax` at the end of the disk. One call at a time;
+   * a closed reader rejects.
    */
   next(pages: PageSet, bytesMax: number): Promise<number>;
   close(): void;
@@ -151,12 +172,12 @@ export function openDiskReader(options: DiskReaderOptions): NativeDiskReader {
   };
 }
 
-/** Memory of which only the pages that are written take room. */
+/** Creates a region that uses memory only for the pages that are written. */
 export function createSparseRegion(pageCount: number): NativeRegion {
   return coded(() => addon.createSparseRegion(pageCount));
 }
 
-/** Gives the memory of these pages back. */
+/** Frees the memory of these pages. */
 export function dropPages(region: Region, pages: PageSet): void {
   coded(() => addon.dropPages(region, pages));
 }

@@ -1,4 +1,7 @@
-/** The bulk engine as the addon has it: integers, plain objects and errno names. See `native/binding/engine/engine_wrap.h`. */
+/**
+ * The addon's low-level interface to the bulk engine, in integer handles, plain objects and errno
+ * names. See `native/binding/engine/engine_wrap.h`.
+ */
 import type { PageSet, Region } from '../ports/memory.ts';
 import type { RdmaWish } from '../ports/rdma.ts';
 import type {
@@ -13,7 +16,7 @@ import type {
 import { addon } from './addon.ts';
 import type { NativeContentCache } from './cache.ts';
 
-/** A handle above 0, or the errno name of why there is none. */
+/** A handle above 0, or an errno name on failure. */
 type HandleOrErrno = number | string;
 
 export interface EngineEvent {
@@ -54,7 +57,10 @@ export interface NativeEngine {
   setCongestion(stream: number, name: string): void;
   closeStream(stream: number): void;
   openLink(windowBytes: number, chunkBytes: number): number;
-  /** 0 key bytes: frames with a CRC. False when open transfers stand in the way. */
+  /**
+   * With `keyBytes` 0, frames are unencrypted and carry a CRC. Returns false if open transfers
+   * prevent the change.
+   */
   setKeys(
     link: number,
     keyBytes: number,
@@ -71,7 +77,9 @@ export interface NativeEngine {
     level: number,
     baselineBytes: number,
   ): void;
-  /** Pages may be known by what this cache and the peer's hold, in transfers that open from now on. */
+  /**
+   * In transfers opened from now on, pages that the receiver's cache holds may be sent as hashes.
+   */
   shareContent(link: number, cache: NativeContentCache): void;
   shareDisk(link: number, contents: object): void;
   /** Null, or the errno name of the first socket that refused. */
@@ -103,7 +111,7 @@ export interface NativeEngine {
     isZeroCopy: boolean,
     digestKey: Uint8Array | null,
   ): HandleOrErrno;
-  /** False when a device keeps a key of the region. */
+  /** Returns false if an RDMA device refused to drop its key for the region. */
   revokePages(transfer: number): boolean;
   sendBatch(transfer: number, pages: PageSet): HandleOrErrno;
   lastSequence(transfer: number): number | null;
@@ -142,7 +150,9 @@ export interface SealedFrame {
   readonly tag: Uint8Array;
 }
 
-/** The sealer of one direction of a link's frames. See `native/crypto/sealer.h`. */
+/**
+ * Encrypts and authenticates the frames of one direction of a link. See `native/crypto/sealer.h`.
+ */
 export interface FrameSealer {
   sealChunk(header: Uint8Array, body: Uint8Array): SealedFrame;
   sealSmall(header: Uint8Array, body: Uint8Array): SealedFrame;
@@ -157,9 +167,9 @@ export interface FrameSealer {
 
 /** See `native/crypto/opener.h`. */
 export interface FrameOpener {
-  /** Null when the tag does not hold. */
+  /** Returns null if the authentication tag is invalid. */
   open(header: Uint8Array, nonce: Uint8Array, body: Uint8Array, tag: Uint8Array): Uint8Array | null;
-  /** True the first time only. */
+  /** Records the nonce. Returns false if it was seen before. */
   mark(nonce: Uint8Array): boolean;
 }
 

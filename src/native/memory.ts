@@ -9,10 +9,13 @@ import type {
 } from '../ports/memory.ts';
 import { addon, coded } from './addon.ts';
 
-/** A memfd mapped shared: whoever gets `fd` has the same memory. */
+/** A memfd that is mapped shared, so any process that gets `fd` sees the same memory. */
 export interface NativeRegion extends Region {
   readonly fd: number;
-  /** A joined file was truncated or ran out of room, and the region shows zeros since. */
+  /**
+   * One of the region's files was truncated or its file system is full, so the region now reads as
+   * zeros.
+   */
   readonly isLost: boolean;
 }
 
@@ -21,11 +24,14 @@ export interface NativePageSet extends PageSet {
   has(page: number): boolean;
 }
 
-/** For tests: every kernel next to its scalar twin. A page is 4096 bytes. */
+/**
+ * For tests: each page routine, with `scalar` selecting its non-SIMD implementation. A page is 4096
+ * bytes.
+ */
 export interface PageKernels {
   readonly name: string;
   crc32c(crc: number, bytes: Uint8Array, scalar: boolean): number;
-  /** Without the last argument, under a key that this process drew for itself. */
+  /** Without `key`, a random key of this process is used. */
   digestPage(page: Uint8Array, scalar: boolean, key?: Uint8Array | null): bigint;
   /** The CRC32C of each half. */
   crcOfPage(page: Uint8Array, scalar: boolean): bigint;
@@ -98,7 +104,7 @@ export function createRegion(options: CreateRegionOptions): NativeRegion {
   return coded(() => addon.createRegion(name, sizeBytes, hugePageBytes));
 }
 
-/** Memory of this process alone, without a file: in huge pages where the kernel has them. */
+/** Creates anonymous private memory, in huge pages if the kernel provides them. */
 export function createScratchRegion(sizeBytes: number): NativeRegion {
   return coded(() => addon.createScratchRegion(sizeBytes));
 }
@@ -109,8 +115,9 @@ export function mapRegion(options: MapRegionOptions): NativeRegion {
 }
 
 /**
- * Whole files, one behind the other; the region has no `fd` of its own. `isCoarse` says that writes are tracked by
- * huge pages: a sender then leaves out each small page that is as the sender last sent that page.
+ * Maps whole files back to back as one region, which has no `fd` of its own. `isCoarse` says that
+ * writes are tracked per huge page. A sender then skips each small page that is unchanged since it
+ * last sent it.
  */
 export function joinRegions(
   parts: readonly { readonly fd: number; readonly sizeBytes: number }[],
@@ -124,15 +131,21 @@ export function createPageSet(pageCount: number): NativePageSet {
   return coded(() => new addon.PageSet(pageCount));
 }
 
-/** Adds the pages that nobody touched of the file `fd`, whose `pageCount` pages begin at `firstPage` of `set`. */
+/**
+ * Adds the never-touched pages of the file `fd` to `set`, in which the file's `pageCount` pages
+ * start at `firstPage`.
+ */
 export function addHoles(fd: number, firstPage: number, pageCount: number, set: PageSet): void {
   coded(() => addon.addHoles(fd, firstPage, pageCount, set));
 }
 
 export interface CreateTrackerOptions {
-  /** `auto` takes the kernel's tracking where this machine has it, else re-hashes. */
+  /**
+   * `auto` uses the kernel's dirty tracking if this machine has it, and otherwise finds changes by
+   * rehashing pages.
+   */
   readonly backend: 'auto' | DirtyTrackingBackend;
-  /** The process whose writes count, and where it has the region mapped. */
+  /** The process whose writes are tracked, and the address at which it has mapped the region. */
   readonly pid: number;
   readonly address: bigint;
   readonly region: Region;
@@ -145,18 +158,24 @@ export function createTracker(options: CreateTrackerOptions): DirtyTracker {
 
 export interface OutsideOptions {
   readonly pid: number;
-  /** In that process, what a region of ours has one behind the other. */
+  /** The address ranges in that process that correspond, in order, to the agent's region. */
   readonly ranges: readonly {
     readonly address: bigint;
     readonly sizeBytes: number;
     /** The mapped file, which the tracker duplicates. Without it, punched holes are not tracked. */
     readonly fd?: number;
   }[];
-  /** The process is a hypervisor, whose guest's own page tables (KVM's) must be spared. */
+  /**
+   * The process is a KVM hypervisor, so tracking must avoid disturbing the guest's page tables that
+   * KVM maintains.
+   */
   readonly hasOwnTables: boolean;
 }
 
-/** The kernel's tracking of a process that prepared nothing for it, and is held for less than a millisecond. */
+/**
+ * Starts kernel dirty tracking of a process that does not cooperate. The process is stopped for
+ * less than a millisecond.
+ */
 export function trackOutside({ pid, ranges, hasOwnTables }: OutsideOptions): DirtyTracker {
   const where = BigUint64Array.from(
     ranges.flatMap(({ address, sizeBytes, fd = -1 }) => [address, BigInt(sizeBytes), BigInt(fd)]),
@@ -174,8 +193,8 @@ function withCodes(tracker: DirtyTracker): DirtyTracker {
 }
 
 /**
- * Tracks a few pages of its own, writes some and scans: throws what the kernel refused, with the name
- * of the step in its message and its errno, or that the scan missed a write.
+ * Tests a tracking backend on a few pages of this process. Throws if the kernel refuses a step
+ * (with the step's name and errno), or if the scan misses a write.
  */
 export function probeWriteTracking(backend: KernelTracking | 'outside'): void {
   coded(() => addon.probeWriteTracking(backend));
@@ -227,7 +246,7 @@ export function digestProcessPages(
 export interface PageHashOptions {
   readonly region: Region;
   readonly firstPage: number;
-  /** `PAGE_HASH_KEY_BYTES`, drawn for this exchange. */
+  /** A random key of `PAGE_HASH_KEY_BYTES` for this exchange. */
   readonly key: Uint8Array;
   /** Pages that count as zeros without being read. */
   readonly holes?: PageSet | null;
@@ -239,7 +258,7 @@ export function hashPages(options: PageHashOptions, pageCount: number): Uint8Arr
   return coded(() => addon.hashPages(region, firstPage, pageCount, key, holes));
 }
 
-/** Takes the pages out of `set` that have these hashes; how many they are. */
+/** Removes from `set` the pages that match these hashes, and returns how many they are. */
 export function removeEqualPages(
   options: PageHashOptions,
   hashes: Uint8Array,
@@ -249,7 +268,10 @@ export function removeEqualPages(
   return coded(() => addon.removeEqualPages(region, firstPage, hashes, key, set, holes));
 }
 
-/** For tests: every page random and unlike the others, each `zeroEvery`-th zero (0: none). */
+/**
+ * For tests: fills the region with distinct random pages. Every `zeroEvery`-th page is zero; 0
+ * means none.
+ */
 export function fillRegion(region: Region, seed: number, zeroEvery: number): void {
   coded(() => addon.fillRegion(region, seed, zeroEvery));
 }

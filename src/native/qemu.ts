@@ -1,4 +1,6 @@
-/** QEMU's migration stream: which pages, never what is in them. */
+/**
+ * Native parsing of QEMU's migration stream. JavaScript sees page numbers, but never page contents.
+ */
 import type { DigestKey, PageSet, Region } from '../ports/memory.ts';
 import { addon, coded } from './addon.ts';
 import { keyBytes } from './memory.ts';
@@ -22,21 +24,21 @@ export interface QemuAddon {
   ) => NativeQemuTarget;
 }
 
-/** The counts from reading a stream, and the stream's bytes as written again. */
+/** The counts from parsing a stream, and the stream's bytes after serialising it again. */
 export interface QemuStreamAccount {
   readonly bytes: Uint8Array;
   readonly pages: number;
   readonly zeroPages: number;
   readonly deltas: number;
-  /** Passed on unread, for this reason. */
+  /** The bytes that were passed through unparsed, and the reason. */
   readonly opaqueBytes: number;
   readonly opaqueReason: string;
   readonly ramEnded: boolean;
-  /** Bytes by name. */
+  /** The size of each RAM block in bytes, by name. */
   readonly blocks: Readonly<Record<string, number>>;
 }
 
-/** For tests: reads a connection in pieces of so many bytes and writes it again. */
+/** For tests: parses a connection's bytes in pieces of `pieceBytes`, and serialises them again. */
 export function qemuRoundTrip(
   bytes: Uint8Array,
   pieceBytes: number,
@@ -47,24 +49,28 @@ export function qemuRoundTrip(
 
 export interface QemuSourceEvent {
   /**
-   * `pages`: the stream is understood, and its pages come out of it; `passThrough`: it is carried as
-   * it is; `dirty`: there are pages to take; `ramEnded`: no more of them will come; `written`: nor anything
-   * else, which is not told of every QEMU; `failed`: it broke its format when pages had been taken already.
+   * The event types:
+   * - `pages`: the stream can be parsed, and its pages are extracted.
+   * - `passThrough`: the stream is forwarded unchanged.
+   * - `dirty`: there are pages to take.
+   * - `ramEnded`: no more pages will come.
+   * - `written`: the whole stream is written. Not every QEMU's stream produces this event.
+   * - `failed`: the stream became unparsable after pages had already been taken.
    */
   readonly type: 'pages' | 'passThrough' | 'dirty' | 'ramEnded' | 'written' | 'failed';
   readonly message: string;
 }
 
 export interface NativeQemuSource {
-  /** Moves what has to be sent into the set; returns how many pages those are. */
+  /** Moves the pages that must be sent into the set, and returns their number. */
   takeDirty(pages: PageSet): number;
-  /** While nobody reads, QEMU stands still in its writing; its guest does not. */
+  /** While reading is off, QEMU blocks on writing its stream, but its guest keeps running. */
   setReading(reading: boolean): void;
   /** Tells the other side that a round of pages ended. */
   endRound(): void;
   /**
-   * The last page was taken, so the devices may follow. The destination holds them back until the pages have landed up
-   * to chunk `lastSequence`; 0 says that all have landed already.
+   * Allows the device state to follow, after the last page was taken. The destination holds it back
+   * until all chunks up to `lastSequence` are written; 0 means that they already are.
    */
   release(lastSequence: number): void;
   counters(): QemuSourceCounters | null;
@@ -72,13 +78,13 @@ export interface NativeQemuSource {
 }
 
 export interface QemuSourceCounters {
-  /** Records of QEMU's, with bytes and of zeros. */
+  /** The page records in QEMU's stream: those with data, and those for zero pages. */
   readonly pages: number;
   readonly zeroPages: number;
   /** The zero pages that never held data. These pages are not sent. */
   readonly stillZeroPages: number;
   readonly dirtyPages: number;
-  /** The number of pages in the shadow. */
+  /** The number of pages in the shadow, the agent's copy of the guest's RAM. */
   readonly shadowPages: number;
 }
 
@@ -86,9 +92,9 @@ export interface QemuSourceOptions {
   readonly shadow: Region;
   /** The socket that QEMU will connect to. */
   readonly listenPath: string;
-  /** The socket on which a carried byte stream listens. */
+  /** The socket on which the byte transfer listens that carries the rest of the stream. */
   readonly controlPath: string;
-  /** With so many bytes of pages to take, nothing more is read. */
+  /** Reading from QEMU pauses while this many bytes of pages wait to be taken. */
   readonly backlogBytes: number;
 }
 
@@ -103,9 +109,13 @@ export function openQemuSource(
 
 export interface QemuTargetEvent {
   /**
-   * `round`: a round of pages ended at the source; `fed`: QEMU took what was given; `ramEnded`: the last
-   * feeding is due once `lastSequence` has landed; `lost`: QEMU is gone, and another may be given;
-   * `replaced`: that one has got nothing yet; `failed`: the source's stream makes no sense.
+   * The event types:
+   * - `round`: a round of pages ended at the source.
+   * - `fed`: QEMU has read the pages that it was given.
+   * - `ramEnded`: the last `feed` is due once chunk `lastSequence` is written.
+   * - `lost`: QEMU is gone, and may be replaced.
+   * - `replaced`: the new QEMU is connected and has received nothing yet.
+   * - `failed`: the source's stream is malformed.
    */
   readonly type:
     | 'pages'
@@ -120,21 +130,25 @@ export interface QemuTargetEvent {
 }
 
 export interface NativeQemuTarget {
-  /** Gives QEMU pages as they are in staging, and others as zeros; `last` sends the devices behind them. */
+  /**
+   * Sends QEMU `pages` from the staging region, and `zeros` as zero pages. With `last`, the device
+   * state follows.
+   */
   feed(pages: PageSet, zeros: PageSet, last: boolean): void;
-  /** Another QEMU waits there; see {@link giveQemu}. */
+  /** Switches to a new QEMU that listens on `qemuPath`; see {@link giveQemu}. */
   replace(qemuPath: string): void;
   counters(): QemuTargetCounters | null;
   /**
-   * Digests of the RAM block of `ramPages` pages, as QEMU got them; all ones for a page that it did not get. Null
-   * before the last page, after `close`, and when the stream was not understood or has no single such block.
+   * Digests of the RAM block of `ramPages` pages, as QEMU received it; all ones for a page that it
+   * did not receive. Null before the last page, after `close`, and when the stream could not be
+   * parsed or has no single such block.
    */
   fed(ramPages: number): Uint8Array | null;
   close(): void;
 }
 
 export interface QemuTargetCounters {
-  /** That the guest has; 0 until it is known. */
+  /** The number of pages of the guest's RAM; 0 until it is known. */
   readonly pages: number;
   readonly fedPages: number;
   readonly fedZeroPages: number;
@@ -147,7 +161,7 @@ export interface QemuTargetCounters {
 
 export interface QemuTargetOptions {
   readonly staging: Region;
-  /** The socket that a carried byte stream will connect to. */
+  /** The socket to which the byte transfer connects that carries the rest of the stream. */
   readonly listenPath: string;
   /** The socket on which QEMU waits for its migration. */
   readonly qemuPath: string;
@@ -156,7 +170,7 @@ export interface QemuTargetOptions {
   readonly ramPages?: number;
 }
 
-/** Throws when nobody waits there. */
+/** Switches `target` to a new QEMU. Throws if none listens on `qemuPath`. */
 export function giveQemu(target: NativeQemuTarget, qemuPath: string): void {
   coded(() => target.replace(qemuPath));
 }

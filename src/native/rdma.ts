@@ -13,7 +13,7 @@ export interface RdmaPort {
 
 export interface RdmaPorts {
   readonly ports: readonly RdmaPort[];
-  /** Why there are none. */
+  /** Why `ports` is empty, if it is. */
   readonly why: string;
 }
 

@@ -28,7 +28,10 @@ export function openPageCache(directory: string, bytesMax: number): NativePageCa
   return coded(() => new addon.PageCache(directory, bytesMax));
 }
 
-/** Duplicates the program's descriptors and starts a thread. Throws `ERR_DWCP_NATIVE` when the host has none of either left. */
+/**
+ * Duplicates the program's descriptors and starts a thread. Throws `ERR_DWCP_NATIVE` if the host is
+ * out of descriptors or threads.
+ */
 export function startTranscoder(
   readFd: number,
   writeFd: number,

@@ -1,6 +1,6 @@
 /**
  * One record file: `DWCP1 <crc32 hex> <length> <key>\n` and the value. The checksum covers key and
- * value, so that a renamed, torn or flipped file is told from a good one.
+ * value, so that a renamed, torn or corrupted file is detected.
  */
 import { DwcpError } from '../util/errors.ts';
 
@@ -45,7 +45,7 @@ export function decodeRecord(key: string, file: Uint8Array): Uint8Array {
     words.join(' ') === key;
   if (!isGood) {
     throw new DwcpError('ERR_DWCP_CORRUPT', `the record "${key}" is damaged`, {
-      hint: 'It may say that a guest is fenced, so nothing starts over it. Check the disk; move the file away only when you know where the guest runs.',
+      hint: 'The agent does not start with a damaged record, because it may say that a VM is frozen for switchover. Check the disk. Move the file out of the data directory only when you know where the VM runs.',
     });
   }
   return value;

@@ -125,7 +125,7 @@ export class DiskStorage implements Storage {
     this.#next();
   }
 
-  /** An empty read, so that no completion runs inside the call that asked for it. */
+  /** Performs an empty read, so that `then` is never called synchronously. */
   #look(then: () => void): void {
     this.#disk.readAt('nothing', 0, 0, then);
   }

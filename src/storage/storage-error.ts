@@ -6,7 +6,7 @@ const HINTS: ReadonlyMap<string, string> = new Map([
   ['EDQUOT', 'Raise the disk quota of the user that runs the agent.'],
   ['EACCES', 'Give the user that runs the agent read and write permission there.'],
   ['EROFS', 'The file system is read-only: choose another data directory or remount it.'],
-  ['ENOTDIR', 'A file stands where the data directory should be: choose another path.'],
+  ['ENOTDIR', 'Part of the data directory path is a file: choose another path.'],
 ]);
 
 export function codeOf(error: unknown): string | null {

@@ -10,16 +10,17 @@ const MAX_BYTES_MIN = 2 ** 20;
 
 const HINTS: Readonly<Record<string, string>> = {
   ENOTUNIQ: 'Give each agent a cache.dir of its own.',
-  EMEDIUMTYPE: 'Another version of dwcp wrote it: choose another cache.dir, or remove this one.',
-  EACCES: 'Choose another cache.dir, or give back the secret it was made with.',
-  ENOENT: 'Make the directory above it first.',
+  EMEDIUMTYPE:
+    'Another version of dwcp wrote this cache: choose another cache.dir, or remove this one.',
+  EACCES: 'Choose another cache.dir, or restore the secret that this cache was created with.',
+  ENOENT: 'Create the parent directory first.',
 };
 
 export function openContentCache(options: ContentCacheOptions): NativeContentCache {
   const { dir, maxBytes } = options;
   if (!Number.isSafeInteger(maxBytes) || maxBytes < MAX_BYTES_MIN) {
     throw new DwcpError('ERR_DWCP_CONFIG', `a content cache of ${maxBytes} bytes is too small`, {
-      hint: 'Give cache.maxBytes 1MiB or more.',
+      hint: 'Set cache.maxBytes to at least 1MiB.',
     });
   }
   const secret = readSecret(options.secretFile);
@@ -38,10 +39,10 @@ export function openContentCache(options: ContentCacheOptions): NativeContentCac
 }
 
 function readSecret(path: string): Uint8Array {
-  const hint = `Make one, and copy it to every host: openssl rand -hex 32 > ${path}; chmod 600 ${path}`;
+  const hint = `Create a secret, and copy it to every host: openssl rand -hex 32 > ${path}; chmod 600 ${path}`;
   try {
     if ((statSync(path).mode & 0o077) !== 0) {
-      throw new DwcpError('ERR_DWCP_IDENTITY', `others may read the secret ${path}`, {
+      throw new DwcpError('ERR_DWCP_IDENTITY', `other users can read the secret ${path}`, {
         hint: `Run: chmod 600 ${path}`,
       });
     }
@@ -55,5 +56,9 @@ function readSecret(path: string): Uint8Array {
     const message = `cannot read the secret ${path}: ${errno}`;
     throw new DwcpError('ERR_DWCP_IDENTITY', message, { hint, errno, cause });
   }
-  throw new DwcpError('ERR_DWCP_IDENTITY', `${path} has not ${SECRET_BYTES_MIN} bytes`, { hint });
+  throw new DwcpError(
+    'ERR_DWCP_IDENTITY',
+    `the secret ${path} must have ${SECRET_BYTES_MIN} to ${SECRET_BYTES_MAX} bytes`,
+    { hint },
+  );
 }

@@ -2,7 +2,7 @@ import { DwcpError } from '../util/errors.ts';
 
 const HEADER_BYTES = 4;
 
-/** A frame with its length in front, big-endian. */
+/** Prefixes a frame with its length, big-endian. */
 export function encodeFrame(frame: Uint8Array): Uint8Array {
   const bytes = Buffer.allocUnsafe(HEADER_BYTES + frame.length);
   bytes.writeUInt32BE(frame.length);
@@ -10,7 +10,7 @@ export function encodeFrame(frame: Uint8Array): Uint8Array {
   return bytes;
 }
 
-/** Cuts a byte stream back into frames, however it was split on the way. */
+/** Reassembles length-prefixed frames from a byte stream. */
 export class FrameDecoder {
   readonly #maxFrameBytes: number;
   readonly #header = new Uint8Array(HEADER_BYTES);
@@ -22,7 +22,10 @@ export class FrameDecoder {
     this.#maxFrameBytes = maxFrameBytes;
   }
 
-  /** Whole frames in order. Throws `ERR_DWCP_PROTOCOL` on a length above the bound, before it allocates. */
+  /**
+   * Returns the frames that `chunk` completes, in order. Throws `ERR_DWCP_PROTOCOL`, before
+   * allocating, for a length above the limit.
+   */
   write(chunk: Uint8Array): readonly Uint8Array[] {
     const frames: Uint8Array[] = [];
     let offset = 0;

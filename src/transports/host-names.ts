@@ -1,9 +1,9 @@
-/** Addresses of hosts that are called by name: native streams take no names. */
+/** Resolves host names, because native streams accept only IP addresses. */
 import { lookup } from 'node:dns';
 import { isIP } from 'node:net';
 import { type Completion, DwcpError, failed, succeeded } from '../util/errors.ts';
 
-/** The last answers, one for each host of the configuration. */
+/** The last resolved address of each configured host. */
 const known = new Map<string, string>();
 
 /** Asks the resolver of this host: its files, then DNS. */
@@ -13,8 +13,8 @@ export function resolveHost(host: string, done: Completion<string>): void {
       known.set(host, address);
       return done(succeeded(address));
     }
-    const what = `the name "${host}" has no address here: ${error.code}`;
-    const hint = 'Check its spelling, /etc/hosts and DNS, or give the address itself.';
+    const what = `cannot resolve the host name "${host}": ${error.code}`;
+    const hint = 'Check its spelling, /etc/hosts and DNS, or use an IP address.';
     done(failed(new DwcpError('ERR_DWCP_LISTEN', what, { hint, cause: error })));
   });
 }

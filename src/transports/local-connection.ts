@@ -1,4 +1,4 @@
-/** The real twin of `LocalConnection`: a paused socket, and the taps on that socket. */
+/** Implements `LocalConnection` with a paused socket and the taps on it. */
 import { closeSync } from 'node:fs';
 import { Socket } from 'node:net';
 import { Transform } from 'node:stream';
@@ -44,7 +44,7 @@ function lead(from: Socket, to: Socket, look: Look, onEnd: (reason: string | nul
     .once('finish', () => onEnd(null));
 }
 
-/** Node has no public name for the descriptor of a socket. */
+/** Node has no public API for a socket's descriptor. */
 function descriptorOf(socket: Socket): number {
   const { _handle: handle } = socket as unknown as { _handle: { fd: number } | null };
   return handle?.fd ?? -1;

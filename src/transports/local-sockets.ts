@@ -1,4 +1,7 @@
-/** The real twin of `LocalSockets`: Node accepts and connects, and leaves the guests' bytes in the kernel. */
+/**
+ * Implements `LocalSockets`. Node accepts and connects, but leaves the VMs' data in the kernel for
+ * native code to read.
+ */
 import { lchownSync, statSync, unlinkSync } from 'node:fs';
 import { connect, createServer, type Server } from 'node:net';
 import type { NativePageCache } from '../native.ts';
@@ -13,9 +16,12 @@ const CARRIED = { allowHalfOpen: true, noDelay: true } as const;
 
 export interface LocalSocketsOptions {
   readonly cache: NativePageCache | null;
-  /** The user who may connect besides root and this process's user. Unix sockets are given to this user. */
+  /**
+   * The user who may connect besides root and this process's user. Unix sockets are chowned to this
+   * user.
+   */
   readonly uid: number | null;
-  /** A TCP connection was refused. `uid` is null for another host. */
+  /** Called when a TCP connection is refused. `uid` is null if it came from another host. */
   readonly onStranger: (place: Place, uid: number | null) => void;
 }
 
@@ -78,7 +84,10 @@ function listenAt(
   bind(server, place);
 }
 
-/** A socket's file has its mode from the first instant: a stranger could connect before a `chmod`. */
+/**
+ * Uses the umask so that the socket file is private from the start. Another user could connect
+ * before a `chmod`.
+ */
 function bind(server: Server, place: Place): void {
   const before = process.umask(OWNER_ONLY_UMASK);
   try {
@@ -92,7 +101,9 @@ function isSocket(path: string): boolean {
   return statSync(path, { throwIfNoEntry: false })?.isSocket() ?? false;
 }
 
-/** A socket's file outlives a process that was killed. */
+/**
+ * Tests whether a process listens on the socket, whose file may be left over from a killed process.
+ */
 function whetherAnswered(place: Place, told: (isAnswered: boolean) => void): void {
   const socket = connect({ ...place });
   socket.once('error', () => told(false));
@@ -109,7 +120,7 @@ function unreachable(place: Place, error: NodeJS.ErrnoException): DwcpError {
   const errno = error.code ?? 'error';
   return new DwcpError(
     'ERR_DWCP_PEER_UNREACHABLE',
-    `nobody answers at ${nameOf(place)}: ${errno}`,
+    `cannot connect to ${nameOf(place)}: ${errno}`,
     {
       errno,
     },
@@ -125,6 +136,6 @@ function unusable(place: Place, error: NodeJS.ErrnoException): DwcpError {
   const errno = error.code ?? 'error';
   return new DwcpError('ERR_DWCP_CONFIG', `cannot listen on ${nameOf(place)}: ${errno}`, {
     errno,
-    hint: HINTS[errno] ?? 'Choose another place, or stop the program that has this one.',
+    hint: HINTS[errno] ?? 'Choose another path or port, or stop the program that uses this one.',
   });
 }

@@ -1,6 +1,6 @@
 /**
- * The real twin of `BulkTransport`: one native engine, whose events are dealt out here by handle.
- * Names and errno of the native side become `DwcpError` only here and in `native-link.ts`.
+ * Implements `BulkTransport` on one native engine, and dispatches the engine's events by handle.
+ * Native error codes and errno names become `DwcpError` only here and in `native-link.ts`.
  */
 import { availableParallelism } from 'node:os';
 import { type EngineEvent, type NativeContentCache, NativeEngine } from '../native.ts';
@@ -27,15 +27,15 @@ const JOIN_BYTES_MAX = 256;
 const ENCODE_THREADS_USEFUL = 4;
 const ENCODE_THREADS_MAX = 64;
 const IO_THREADS_MAX = 64;
-/** Beyond this a link is limited by memory or by the wire; an agent has other work for its cores. */
+/** More threads do not help, because memory or the network is then the bottleneck. */
 const IO_THREADS_USEFUL = 4;
 
 export interface NativeBulkOptions {
   /** Threads that the streams are divided among. */
   readonly ioThreads?: number;
-  /** Threads that encode pages, once a link has a policy that encodes; as many as cores, at most 4, by default. */
+  /** Threads that encode pages, once a link's policy encodes. Default: one per core, at most 4. */
   readonly encodeThreads?: number;
-  /** The cache that keeps the pages of moved regions. The transport closes the cache. */
+  /** The cache that keeps the pages of migrated regions. The transport closes it. */
   readonly contentCache?: NativeContentCache | null;
 }
 
@@ -199,7 +199,10 @@ class NativeBulkStream implements BulkStream {
     for (const event of this.#early.splice(0)) listener(event);
   }
 
-  /** At most challenge, join and closed can come before somebody listens. */
+  /**
+   * Buffers events until there is a listener. At most three can arrive that early: challenge, join
+   * and closed.
+   */
   deliver(event: BulkStreamEvent): void {
     if (this.#listener === null) this.#early.push(event);
     else this.#listener(event);

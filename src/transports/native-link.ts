@@ -1,4 +1,4 @@
-/** The real twin of `BulkLink`: one link of the native engine, and its transfers. */
+/** Implements `BulkLink`: one link of the native engine, and its transfers. */
 import {
   type EngineEvent,
   keyBytes,
@@ -45,7 +45,7 @@ const CHUNK_BYTES_MAX = 16 * 1024 * 1024;
 const SECRET_BYTES = 32;
 const NO_SECRET = new Uint8Array(SECRET_BYTES);
 
-/** More streams of one path tell nothing new. */
+/** Sampling more streams of the same network path adds no information. */
 const PATH_STREAMS_MAX = 8;
 
 export type Listener<E> = (event: E) => void;
@@ -195,7 +195,10 @@ export class NativeBulkLink implements BulkLink {
         assert(answer !== 'EINVAL', 'the page set belongs to a region of another size');
         const error =
           answer === 'ENOSPC'
-            ? new DwcpError('ERR_DWCP_LIMIT', 'too many page sets wait on one transfer')
+            ? new DwcpError(
+                'ERR_DWCP_LIMIT',
+                `too many page sets are queued on one transfer to ${this.peer}`,
+              )
             : transferClosed();
         setImmediate(() => fail(error));
       },
@@ -316,21 +319,27 @@ export class NativeBulkLink implements BulkLink {
     this.#engine.closeLink(this.id);
   }
 
-  /** Caches the region in the background. Pages are found by content, so even a failed move's pages are useful. */
+  /**
+   * Caches the region in the background. Pages are found by content, so even those of a failed
+   * migration are useful.
+   */
   #keep(region: Region, moved: number): void {
     if (moved > 0) this.#cache?.keep(region);
   }
 
-  /** A link closes under open transfers only when the peer is lost, so the error names that cause. */
+  /**
+   * A link with open transfers is closed only when the peer is lost, so report that instead of
+   * `ERR_DWCP_CLOSED`.
+   */
   #why(event: EngineEvent): DwcpError {
     const error = errorOf(event);
     if (error.code !== 'ERR_DWCP_CLOSED') return error;
     return new DwcpError('ERR_DWCP_PEER_UNREACHABLE', `the link to ${this.peer} was lost`, {
-      hint: `It is dialled again by itself; check the agent on ${this.peer} if this lasts.`,
+      hint: `The link reconnects automatically. If it stays down, check the agent on ${this.peer}.`,
     });
   }
 
-  /** Keeps the last counters: they are read after the end, too. */
+  /** Reads the counters one last time, because callers still ask for them after the close. */
   #closeTransfer(handle: number, counters: () => unknown): void {
     counters();
     this.#transfers.delete(handle);
@@ -339,10 +348,11 @@ export class NativeBulkLink implements BulkLink {
 
   #opened(answer: number | string, path: LocalEnd = ''): number {
     if (typeof answer === 'number') return answer;
-    if (answer === 'EBADF') throw new DwcpError('ERR_DWCP_CLOSED', 'the link was closed');
+    if (answer === 'EBADF')
+      throw new DwcpError('ERR_DWCP_CLOSED', `the link to ${this.peer} was closed`);
     if (answer === 'ENOSPC') {
-      throw new DwcpError('ERR_DWCP_LIMIT', 'too many transfers on one link', {
-        hint: 'Wait until a migration of this peer ends.',
+      throw new DwcpError('ERR_DWCP_LIMIT', `too many transfers on the link to ${this.peer}`, {
+        hint: 'Wait until a migration to or from that host ends.',
       });
     }
     throw new DwcpError('ERR_DWCP_NATIVE', `cannot open the local socket ${path}`, {

@@ -8,7 +8,10 @@ interface Gathered {
   error: DwcpError;
 }
 
-/** Tells the first refusal of a code at once and gathers those that follow, so that a flood is one line a second. */
+/**
+ * Reports the first refusal of each error code immediately and batches the following ones, so that
+ * a flood logs one line per second.
+ */
 export class Refusals {
   readonly #tell: (refused: RefusedConnections) => void;
   /** The refusals of the current second, by code. Null when none has followed the last report. */

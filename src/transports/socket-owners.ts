@@ -8,7 +8,9 @@ export const QEMU_USERS: readonly string[] = ['libvirt-qemu', 'qemu'];
 
 const MAPPED_IPV4 = /\b0{16}FFFF0000/g;
 const LISTENING = '0A';
-/** A table that changes while it is read may skip a row. */
+/**
+ * How often to read a /proc table, because a read may miss a row if the table changes meanwhile.
+ */
 const LOOKS = 3;
 
 /** The uid of a name or a number; null for a name that this host does not know. */
@@ -18,14 +20,15 @@ export function uidOf(user: string): number | null {
   return status === 0 ? Number(stdout) : null;
 }
 
-/** Null when no process of this host holds the other end of the TCP socket `fd`. */
+/** The uid that owns the other end of the TCP socket `fd`. Null if no process on this host does. */
 export function uidBehind(fd: number): number | null {
   const inode = String(fstatSync(fd).ino);
   for (let look = 0; look < LOOKS; look += 1) {
     const rows = tcpRows();
     const ours = rows.find((row) => row.inode === inode);
     const theirs = rows.find((row) => row.local === ours?.remote && row.remote === ours.local);
-    // The kernel lists a closed socket as root's, whoever made the socket.
+    // The kernel lists a closed socket as owned by root, whoever created it, so its uid must not be
+    // trusted.
     if (theirs !== undefined) return theirs.inode === '0' ? null : Number(theirs.uid);
   }
   return null;
@@ -33,7 +36,10 @@ export function uidBehind(fd: number): number | null {
 
 export interface ListeningVm {
   readonly name: string;
-  /** QEMU has `-S`, as under libvirt: a guest that has arrived does not run by itself. */
+  /**
+   * QEMU was started with `-S`, as libvirt does, so the VM does not resume by itself after it has
+   * arrived.
+   */
   readonly startsPaused: boolean;
 }
 
@@ -86,7 +92,10 @@ function rowsOf(table: string): string[][] {
 
 const textOf = (path: string): string => orElse('', () => readFileSync(path, 'utf8'));
 
-/** A process may end while it is looked at, and a kernel may lack IPv6. */
+/**
+ * Ignores read errors, because a process may exit while it is inspected, and a kernel may lack
+ * IPv6.
+ */
 function orElse<T>(otherwise: T, read: () => T): T {
   try {
     return read();

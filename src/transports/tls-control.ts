@@ -1,6 +1,6 @@
 /**
- * Control channels over mutual TLS 1.3. Both sides trust one authority only, ours, and take the
- * peer's node id from its certificate: an address proves nothing.
+ * Control channels over mutual TLS 1.3. Both sides trust only the cluster's CA, and take the peer's
+ * node id from its certificate, never from its address.
  */
 import { X509Certificate } from 'node:crypto';
 import type { Socket } from 'node:net';
@@ -43,9 +43,9 @@ export interface TlsControlOptions {
   readonly maxFrameBytes?: number;
   /** The bytes that may queue in one socket before `send` answers `full`. */
   readonly maxBufferedBytes?: number;
-  /** From the connection to the verified certificate. */
+  /** The time allowed from connecting until the certificate is verified. */
   readonly handshakeTimeoutMs?: number;
-  /** Strangers who may be in the middle of a handshake at one time. */
+  /** The limit on concurrent handshakes of connections that are not authenticated yet. */
   readonly maxPendingHandshakes?: number;
 }
 
@@ -64,7 +64,8 @@ export function createTlsControlTransport(options: TlsControlOptions): ControlTr
   const { identity } = options;
   const credentials = identity instanceof Credentials ? identity : Credentials.of(identity);
   const channels = new Channels(credentials);
-  // A context costs more than a handshake, and a dead peer is dialled again and again.
+  // Cached, because creating a TLS context costs more than a handshake, and a dead peer is
+  // redialled repeatedly.
   let secureContext: SecureContext | null = null;
   credentials.onChange(() => {
     secureContext = null;
@@ -159,13 +160,19 @@ function listen(options: ListenOptions): void {
       // The oldest handshake is dropped, because refusing new connections would let idle sockets lock peers out.
       pending.delete(oldest[0]);
       oldest[1].destroy();
-      refusals.add(refusedError('ERR_DWCP_LIMIT', oldest[0], 'too many handshakes at one time'));
+      refusals.add(refusedError('ERR_DWCP_LIMIT', oldest[0], 'too many concurrent handshakes'));
     }
     pending.set(name, socket);
     socket.once('close', () => {
       if (pending.get(name) !== socket) return;
       pending.delete(name);
-      refusals.add(refusedError('ERR_DWCP_PEER_UNREACHABLE', name, 'it left in its handshake'));
+      refusals.add(
+        refusedError(
+          'ERR_DWCP_PEER_UNREACHABLE',
+          name,
+          'it closed the connection during the TLS handshake',
+        ),
+      );
     });
   });
   server.on('tlsClientError', (cause: NodeJS.ErrnoException, socket) => {
@@ -194,7 +201,8 @@ function listen(options: ListenOptions): void {
   server.once('error', onError);
   server.listen(address.port, address.host, () => {
     server.off('error', onError);
-    // An accept that fails later, such as EMFILE, is retried by the kernel's queue.
+    // Later accept errors, such as EMFILE, are ignored: the connection stays in the kernel's queue
+    // and is retried.
     server.on('error', () => {});
     const bound = server.address();
     assert(bound !== null && typeof bound === 'object', 'a bound server has a port');
@@ -245,7 +253,7 @@ function dial(options: DialOptions): void {
     }
   };
   const timer = setTimeout(
-    () => finish(unreachable(address, new Error('no handshake in time'))),
+    () => finish(unreachable(address, new Error('the TLS handshake timed out'))),
     limits.handshakeTimeoutMs,
   );
   socket.once('secureConnect', () => finish(null));
@@ -274,10 +282,12 @@ class TlsChannel implements ControlChannel {
     this.#decoder = new FrameDecoder(limits.maxFrameBytes);
     socket.setNoDelay(true);
     socket.on('error', (cause) => {
-      this.#error ??= new DwcpError('ERR_DWCP_PEER_UNREACHABLE', `lost ${peer}`, { cause });
+      this.#error ??= new DwcpError('ERR_DWCP_PEER_UNREACHABLE', `lost the connection to ${peer}`, {
+        cause,
+      });
     });
     socket.on('close', () => this.#onClose());
-    // Half a channel is of no use: a peer that ended is a peer that left.
+    // A half-closed channel is useless, so close it when the peer ends its side.
     socket.on('end', () => this.close());
   }
 

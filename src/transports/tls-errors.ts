@@ -1,20 +1,20 @@
-/** The failures of TLS and its sockets, as coded errors in an operator's words. */
+/** Turns TLS and socket failures into `DwcpError`s that an operator can understand. */
 import type { HostPort } from '../ports/transport.ts';
 import { DwcpError, type ErrorCode } from '../util/errors.ts';
 import { formatAddress } from '../util/input/address.ts';
 
 /** Plain messages for OpenSSL's verification codes. */
 export const VERDICTS: Readonly<Record<string, string>> = {
-  CERT_HAS_EXPIRED: 'its certificate is out of date',
-  CRL_HAS_EXPIRED: 'our list of revoked certificates, identity.crlFile, is out of date',
-  SELF_SIGNED_CERT_IN_CHAIN: 'its certificate is of another authority',
-  UNABLE_TO_GET_ISSUER_CERT: 'its certificate is of another authority',
-  UNABLE_TO_VERIFY_LEAF_SIGNATURE: 'its certificate is of another authority',
+  CERT_HAS_EXPIRED: 'its certificate has expired',
+  CRL_HAS_EXPIRED: 'the local CRL (identity.crlFile) has expired',
+  SELF_SIGNED_CERT_IN_CHAIN: 'its certificate is from another CA',
+  UNABLE_TO_GET_ISSUER_CERT: 'its certificate is from another CA',
+  UNABLE_TO_VERIFY_LEAF_SIGNATURE: 'its certificate is from another CA',
 };
 
 export function revokedError(peer: string): DwcpError {
   return new DwcpError('ERR_DWCP_IDENTITY', `the certificate of ${peer} was revoked`, {
-    hint: "It stands in this node's identity.crlFile or identity.revokedFile.",
+    hint: "This host's identity.crlFile or identity.revokedFile lists it. To readmit that host, issue it a new certificate and remove its name from identity.revokedFile.",
   });
 }
 
@@ -31,13 +31,13 @@ export function dialError(
   return new DwcpError(
     'ERR_DWCP_IDENTITY',
     `${formatAddress(address)} was refused: ${VERDICTS[cause.code ?? ''] ?? cause.message}`,
-    { hint: 'Both nodes need certificates of one authority; see "dwcp keys issue".', cause },
+    { hint: 'Both hosts need certificates from the same CA; see "dwcp keys issue".', cause },
   );
 }
 
 export function handshakeError(from: string, cause: NodeJS.ErrnoException): DwcpError {
   if (cause.code === 'ERR_TLS_HANDSHAKE_TIMEOUT') {
-    return refusedError('ERR_DWCP_TIMEOUT', from, 'no handshake in time');
+    return refusedError('ERR_DWCP_TIMEOUT', from, 'the TLS handshake timed out');
   }
   const isStranger = /CERT|ISSUER|SIGN/i.test(`${cause.code} ${cause.message}`);
   const code = isStranger ? 'ERR_DWCP_IDENTITY' : 'ERR_DWCP_PROTOCOL';
@@ -51,7 +51,7 @@ export function refusedError(code: ErrorCode, from: string, why: string): DwcpEr
 export function unreachable(address: HostPort, cause: NodeJS.ErrnoException): DwcpError {
   const where = `${formatAddress(address)}`;
   return new DwcpError('ERR_DWCP_PEER_UNREACHABLE', `cannot reach ${where}: ${cause.message}`, {
-    hint: 'Check that the peer runs and that its port is open.',
+    hint: 'Check that the peer's agent is running and that its port is open.',
     cause,
     ...(cause.code === undefined ? {} : { errno: cause.code }),
   });

@@ -27,13 +27,13 @@ test('a certificate and a list that end within a week are told, each with what t
   const at = (nowMs: number): readonly string[] => expiringSoon(credentials, nowMs);
   assert.deepEqual(at(listEndsMs - 8 * DAY_MS), []);
   const [list, ...more] = at(listEndsMs - 6 * DAY_MS);
-  assert.match(list ?? '', /^the list of revoked certificates.* is good until .*dwcp keys crl/);
+  assert.match(list ?? '', /^the CRL .* is valid until .*dwcp keys crl/);
   assert.deepEqual(more, []);
   assert.ok(at(nodeEndsMs - 8 * DAY_MS).every((each) => !/of this node/.test(each)));
   assert.ok(
     at(nodeEndsMs - 6 * DAY_MS).some((each) =>
-      /of this node is good until.*keys issue a/.test(each),
+      /of this node is valid until.*keys issue a/.test(each),
     ),
   );
-  assert.ok(at(nodeEndsMs + 1).some((each) => /of this node ended/.test(each)));
+  assert.ok(at(nodeEndsMs + 1).some((each) => /of this node expired on/.test(each)));
 });

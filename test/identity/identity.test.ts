@@ -21,7 +21,7 @@ test('an issued node is found again in its files, which only the owner can read'
 test('an authority is never replaced', async () => {
   const authority = await createAuthority();
   saveAuthority(join(directory, 'once'), authority);
-  const error = { code: 'ERR_DWCP_IDENTITY', message: /exists already/ };
+  const error = { code: 'ERR_DWCP_IDENTITY', message: /already exists/ };
   assert.throws(() => saveAuthority(join(directory, 'once'), authority), error);
 });
 
@@ -40,7 +40,7 @@ test('what would make a handshake fail is refused when it is loaded, with the fi
   writeFileSync(authorityFiles.keyFile, authority.privateKeyPem, { mode: 0o600 });
   refuses(authorityFiles, /names no dwcp node/);
   chmodSync(files.keyFile, 0o644);
-  refuses({}, /others may read/);
+  refuses({}, /other users can read/);
 });
 
 test('a node id that is not a plain name is refused', async () => {

@@ -144,20 +144,20 @@ test('a list that is wrong in any respect is refused with its reason, and the on
   const tooMuch = new x509.Extension('2.5.29.28', true, Buffer.of(0x30, 0));
   const noNumber = new x509.Extension(CRL_NUMBER, false, Buffer.of(2, 9, 1));
   const cases: readonly (readonly [string, RegExp])[] = [
-    ['', /no list of revoked certificates in PEM/],
-    ['x'.repeat(10_000), /no list of revoked certificates in PEM/],
+    ['', /not a CRL in PEM format/],
+    ['x'.repeat(10_000), /not a CRL in PEM format/],
     [authority.certificatePem, /one block "X509 CRL" is expected/],
     [good + good, /one block "X509 CRL" is expected/],
-    [good.slice(0, good.length / 2), /no list of revoked certificates in PEM/],
-    [flipped(good, 3), /no list of revoked certificates in PEM/],
-    [flipped(good, -1), /not signed by the authority/],
-    [await listWith({ signer: other }), /not signed by the authority/],
-    [await listWith({ issuer: 'CN=somebody' }), /not signed by the authority/],
-    [await listWith({ nextUpdate: new Date(Date.now() - 2000) }), /out of date since/],
-    [await listWith({ nextUpdate: null }), /does not say until when/],
-    [await listWith({ thisUpdate: new Date(Date.now() + DAY_MS) }), /of a day to come/],
+    [good.slice(0, good.length / 2), /not a CRL in PEM format/],
+    [flipped(good, 3), /not a CRL in PEM format/],
+    [flipped(good, -1), /not signed by this host's CA/],
+    [await listWith({ signer: other }), /not signed by this host's CA/],
+    [await listWith({ issuer: 'CN=somebody' }), /not signed by this host's CA/],
+    [await listWith({ nextUpdate: new Date(Date.now() - 2000) }), /expired on/],
+    [await listWith({ nextUpdate: null }), /has no expiry date/],
+    [await listWith({ thisUpdate: new Date(Date.now() + DAY_MS) }), /is not valid before/],
     [await listWith({ extensions: [tooMuch] }), /extension 2\.5\.29\.28 is not understood/],
-    [await listWith({ extensions: [noNumber] }), /its number is no number/],
+    [await listWith({ extensions: [noNumber] }), /its CRL number is malformed/],
   ];
   for (const [text, message] of cases) {
     writeFileSync(files.crlFile, text);
@@ -183,7 +183,7 @@ test('an older list is refused: it would let those in again who were revoked sin
   await signList(own, ['AA']);
   const credentials = Credentials.load(files);
   writeFileSync(files.crlFile, first);
-  const message = /list 1, older than list 2 that is in use/;
+  const message = /CRL number 1, older than number 2, which is in use/;
   assert.throws(() => credentials.reload(), { code: 'ERR_DWCP_IDENTITY', message });
   assert.equal(credentials.revocationList?.number, 2n);
 });
@@ -203,7 +203,7 @@ test('an authority that may not sign lists is told so, here and at the node', as
   };
   const own = join(directory, 'old');
   saveAuthority(own, signer);
-  const told = { code: 'ERR_DWCP_IDENTITY', message: /may not sign/ };
+  const told = { code: 'ERR_DWCP_IDENTITY', message: /does not allow signing CRLs/ };
   await assert.rejects(signList(own, []), told);
   writeFileSync(crlFileOf(own), await listWith({ signer }));
   assert.throws(() => readRevocationList(crlFileOf(own), signer.certificatePem), told);

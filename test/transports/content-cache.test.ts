@@ -191,10 +191,10 @@ test('a secret that is short, missing or readable by others is refused', () => {
   const secretFile = join(folder, 'short');
   assert.throws(() => openContentCache({ ...options, secretFile }), /cannot read the secret/);
   writeFileSync(secretFile, 'x'.repeat(31), { mode: 0o600 });
-  assert.throws(() => openContentCache({ ...options, secretFile }), /has not 32 bytes/);
+  assert.throws(() => openContentCache({ ...options, secretFile }), /must have 32 to 4096 bytes/);
   const open = join(folder, 'open');
   writeFileSync(open, 'x'.repeat(32), { mode: 0o644 });
-  assert.throws(() => openContentCache({ ...options, secretFile: open }), /others may read/);
+  assert.throws(() => openContentCache({ ...options, secretFile: open }), /other users can read/);
 });
 
 /** Three quarters random, in blocks, and one quarter zero. */

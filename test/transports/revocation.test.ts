@@ -171,9 +171,9 @@ test('a list that gets out of date lets nobody in any more, and says that it is 
   const now = t.mock.method(Date, 'now', () => endMs - 60_000);
   b.credentials.reload();
   now.mock.restore();
-  assert.match(await isShownOut(a, at, 'b'), /identity\.crlFile, is out of date/);
+  assert.match(await isShownOut(a, at, 'b'), /\(identity\.crlFile\) has expired/);
   const back = await listening(a);
-  assert.match((await refusal(b, back.port, 'a')).message, /identity\.crlFile, is out of date/);
+  assert.match((await refusal(b, back.port, 'a')).message, /\(identity\.crlFile\) has expired/);
   assert.equal(seen.length, 0, 'what stands goes on');
   channel.close();
   for (const each of [at, back]) each.close();
@@ -185,6 +185,6 @@ test('a certificate of another authority is refused with that reason', async () 
   const identity = await issueNode(await createAuthority(), 'a');
   const trusting = { ...identity, authorityPem: authority.certificatePem };
   const stranger = { ...b, transport: createTlsControlTransport({ identity: trusting }) };
-  assert.match(await isShownOut(stranger, at, 'b'), /of another authority/);
+  assert.match(await isShownOut(stranger, at, 'b'), /from another CA/);
   at.close();
 });

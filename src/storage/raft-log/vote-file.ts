@@ -1,7 +1,7 @@
 /**
- * Term and vote live outside the log, because a damaged last batch is ambiguous and a vote must not
- * be. The file holds two copies in separate blocks. Both are written before one sync, so either
- * copy alone holds every vote that was sent.
+ * Term and vote are stored outside the log, because a damaged last batch may or may not have been
+ * synced, and that doubt is unacceptable for a vote. The file holds two copies in separate blocks.
+ * Both are written before one sync, so either copy alone holds every vote that was sent.
  */
 import type { RaftLogIdentity } from '../../ports/group/raft-log.ts';
 import type { ReplicaId, Term } from '../../protocols/raft/types.ts';
@@ -17,7 +17,10 @@ export interface StoredVote {
   readonly sequence: number;
   readonly term: Term;
   readonly vote: ReplicaId | null;
-  /** This segment or a newer segment must exist, so a lost file cannot pass for a shorter log. */
+  /**
+   * This segment or a newer one must exist. That way a missing segment is not mistaken for a
+   * shorter log.
+   */
   readonly newestSegment: number;
   /** The vote was once lost. The replica never votes again under this identity. */
   readonly damaged: boolean;

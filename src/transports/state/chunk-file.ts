@@ -1,6 +1,6 @@
 /**
- * One chunk of bulk state as a file, padded to whole pages so that the engine can map it. Hashes, LZ4 and the disk run
- * on the threads of libuv.
+ * One chunk of shared state as a file, padded to whole pages so that the engine can map it.
+ * Hashing, LZ4 and disk I/O run on libuv's thread pool.
  */
 import { webcrypto } from 'node:crypto';
 import { type FileHandle, open } from 'node:fs/promises';
@@ -9,7 +9,10 @@ import { DwcpError } from '../../util/errors.ts';
 
 export const PAGE_BYTES = 4_096;
 const SAMPLE_BYTES = 16_384;
-/** A smaller gain does not pay for unpacking at every read. */
+/**
+ * A chunk is stored compressed only if it shrinks to this fraction. A smaller gain is not worth
+ * decompressing at every read.
+ */
 const PACKED_SHARE_MAX = 0.75;
 
 export function paddedBytes({ storedBytes }: StateChunk): number {
@@ -31,7 +34,10 @@ function isChunk(value: Partial<StateChunk> | null): boolean {
   );
 }
 
-/** The origin compresses once, which spares every host of the chain wire, hash and disk. A sample decides. */
+/**
+ * Compresses a chunk if a sample of it compresses well. Only the origin does this, and every other
+ * host then transfers, hashes and stores fewer bytes.
+ */
 export async function pack(bytes: Uint8Array): Promise<{ chunk: StateChunk; stored: Uint8Array }> {
   const stored =
     ((await smaller(bytes.subarray(0, SAMPLE_BYTES))) && (await smaller(bytes))) ?? bytes;
@@ -53,14 +59,14 @@ export async function unpack(
   stored: Buffer,
 ): Promise<Uint8Array | null> {
   if (stored.length === sizeBytes) return stored;
-  // The library allocates whatever the first four bytes ask for.
+  // Check the size prefix first, because the library allocates whatever the first four bytes say.
   if (stored.length < 4 || stored.readUInt32LE() !== sizeBytes) return null;
   const { uncompress } = await import('lz4-napi');
   const bytes = await uncompress(stored).catch(() => null);
   return bytes?.length === sizeBytes ? bytes : null;
 }
 
-/** Null unless the file holds the chunk. */
+/** Returns the chunk's stored bytes, or null if the file does not match its size and hash. */
 export async function verified(file: FileHandle, chunk: StateChunk): Promise<Buffer | null> {
   const padded = Buffer.allocUnsafe(paddedBytes(chunk));
   const { bytesRead } = await file.read(padded, 0, padded.length, 0);
@@ -85,10 +91,10 @@ export async function withFile<T>(
   }
 }
 
-/** An error that has a code keeps it. */
+/** Wraps an error as `ERR_DWCP_STORAGE`, unless it is already a `DwcpError`. */
 export function shelfError(cause: unknown): DwcpError {
   if (cause instanceof DwcpError) return cause;
   const { message, code: errno = 'error' } = cause as NodeJS.ErrnoException;
-  const hint = 'Check the room and the permissions of the data directory.';
+  const hint = 'Check the free space and the permissions of the data directory.';
   return new DwcpError('ERR_DWCP_STORAGE', message, { cause, errno, hint });
 }

@@ -1,4 +1,7 @@
-/** One chunk from a file of one host into a file of another, as a transfer of pages by the native engine. */
+/**
+ * Copies one chunk from a file on one host to a file on another, as a page transfer of the native
+ * engine.
+ */
 import { rename, rm } from 'node:fs/promises';
 import { createPageSet, DiskImage, mapRegion } from '../../native.ts';
 import type { ChunkLanding, ChunkTransfer, LandingEvent } from '../../ports/group/shared-state.ts';
@@ -8,15 +11,15 @@ import { DwcpError } from '../../util/errors.ts';
 import { PAGE_BYTES, paddedBytes, shelfError, verified, withFile } from './chunk-file.ts';
 
 interface Running {
-  /** Settles when the transfer holds no file any more. */
+  /** Settles once the transfer has closed its file. */
   readonly ended: Promise<void>;
   close(): void;
 }
 
 const EPOCH = 1;
-const CLOSED = new DwcpError('ERR_DWCP_CLOSED', 'the transfer of a chunk was given up');
+const CLOSED = new DwcpError('ERR_DWCP_CLOSED', 'the transfer of a chunk was cancelled');
 
-/** The time for which the engine holds a region: until the first call of `end`. */
+/** Keeps a region and its transfer open until the first call of `end`, and then closes both. */
 class Carriage {
   end: (error: DwcpError | null) => void = () => {};
   #isOver = false;
@@ -60,7 +63,10 @@ export function serveChunk(
   return { ended, close: () => carriage.end(CLOSED) };
 }
 
-/** A file gets the name `path` only when it is verified and durable. */
+/**
+ * Receives a chunk into a temporary file, which is renamed to `path` only once it is verified and
+ * durable.
+ */
 export function landChunk(
   path: string,
   link: BulkLink,
@@ -82,7 +88,7 @@ export function landChunk(
     });
     await carried.finally(() => image.close({ flushes: false }));
     if ((await verified(file, chunk)) === null) {
-      const what = `a chunk of "${state.name}" from ${peer} does not have the hash that ${state.origin} named`;
+      const what = `a chunk of "${state.name}" from ${peer} does not match the hash that ${state.origin} announced`;
       throw new DwcpError('ERR_DWCP_CORRUPT', what);
     }
     await file.datasync();

@@ -1,4 +1,7 @@
-/** The real twin of `StateShelf`: a folder `ORIGIN@NAME` for each state. Work on whole states runs one at a time. */
+/**
+ * Implements `StateShelf` with a directory `ORIGIN@NAME` for each state. Operations on whole states
+ * run one at a time.
+ */
 import { mkdir, readdir, rm } from 'node:fs/promises';
 import { basename, join } from 'node:path';
 import {
@@ -22,7 +25,7 @@ export class FileShelf implements StateShelf {
   readonly #transfers = new Set<Promise<unknown>>();
   #last: Promise<unknown> = Promise.resolve();
 
-  /** `root` is made with the first state. */
+  /** `root` is created when the first state is stored. */
   constructor(root: string) {
     this.#root = root;
   }
@@ -83,7 +86,7 @@ export class FileShelf implements StateShelf {
     return this.#inTurn(() => rm(this.#root, { recursive: true, force: true }));
   }
 
-  /** After the transfers were closed: resolves when nothing writes any more. */
+  /** Resolves when all pending writes have finished. Close the transfers first. */
   async settled(): Promise<void> {
     await Promise.all([this.#last, ...this.#transfers]);
   }
@@ -96,7 +99,7 @@ export class FileShelf implements StateShelf {
     const folder = this.#folder(state);
     const names = await this.#names();
     if (names.length >= STATE_LIMITS.states && !names.includes(basename(folder.path))) {
-      const what = `${this.#root} holds ${names.length} states, as many as it may: ${names.join(', ')}`;
+      const what = `${this.#root} is at its limit of ${names.length} states: ${names.join(', ')}`;
       throw new DwcpError('ERR_DWCP_LIMIT', what, { hint: 'Remove one with state.remove().' });
     }
     await mkdir(folder.path, { recursive: true, mode: 0o700 });

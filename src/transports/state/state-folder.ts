@@ -1,6 +1,6 @@
 /**
- * One state on disk: a file for each chunk, named by its hash, and the manifest of the last whole version.
- * A rename of the manifest is the only step that changes what a reader sees.
+ * One state on disk: a file for each chunk, named by its hash, and the manifest of the last
+ * complete version. Renaming the manifest is the only step that changes what a reader sees.
  */
 import { readdir, readFile, rename, rm } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
@@ -9,7 +9,7 @@ import { DwcpError } from '../../util/errors.ts';
 import { areChunks, pack, paddedBytes, unpack, verified, withFile } from './chunk-file.ts';
 
 const MANIFEST = 'manifest.json';
-/** libuv has four threads, and one thread must stay free for the group's log. */
+/** libuv has four threads, and one must stay free for the replicated log. */
 const AT_ONCE = 3;
 
 export class StateFolder {
@@ -19,7 +19,7 @@ export class StateFolder {
     this.path = path;
   }
 
-  /** Null where no version is whole. */
+  /** The chunks of the last complete version, or null if there is none. */
   async chunks(): Promise<readonly StateChunk[] | null> {
     const text = await readFile(join(this.path, MANIFEST), 'utf8').catch(ifMissing(null));
     if (text === null) return null;
@@ -27,7 +27,7 @@ export class StateFolder {
       const chunks: unknown = JSON.parse(text);
       if (areChunks(chunks)) return chunks;
     } catch {
-      // Text that is no JSON is damage like any other.
+      // Invalid JSON is reported as damage below.
     }
     throw this.#damaged(MANIFEST);
   }
@@ -96,7 +96,10 @@ export class StateFolder {
     await rename(join(this.path, draft), join(this.path, name));
   }
 
-  /** Resolves with the names that stay. */
+  /**
+   * Deletes all files but the manifest and these chunks. Resolves with the names of the remaining
+   * files.
+   */
   async #keepOnly(chunks: readonly StateChunk[]): Promise<ReadonlySet<string>> {
     const kept = new Set([MANIFEST, ...chunks.map(({ hash }) => hash)]);
     const names = await readdir(this.path);
@@ -108,7 +111,7 @@ export class StateFolder {
   }
 
   #damaged(name: string): DwcpError {
-    const hint = 'Publish the state again at its origin: only what is damaged travels.';
+    const hint = 'Publish the state again at its origin: only the damaged chunks are sent.';
     return new DwcpError('ERR_DWCP_CORRUPT', `${join(this.path, name)} is damaged or missing`, {
       hint,
     });
@@ -126,7 +129,10 @@ function syncFolder(path: string): Promise<void> {
   return withFile(path, 'r', (folder) => folder.sync());
 }
 
-/** Answers are in the order of the items. No work is under way any more when this rejects. */
+/**
+ * Maps the items with bounded concurrency, keeping their order. It rejects only after all work has
+ * stopped.
+ */
 async function eachOf<T, R>(items: readonly T[], work: (item: T) => Promise<R>): Promise<R[]> {
   const answers: R[] = [];
   const left = items.entries();
