@@ -109,7 +109,7 @@ export class LibvirtHost {
         throw new Error(`the relay ended: ${JSON.stringify(this.relayLog)}`);
       return (
         this.relayLog.findLast(({ msg }) => /^a link (stands|is down)/.test(msg))?.msg ===
-        'a link stands'
+        'a link is up'
       );
     });
   }

@@ -205,20 +205,14 @@ describe('the owner', () => {
     owner.held.hooks?.onStatus(halted as never);
     assert.deepEqual(
       owner.halted.map(({ code, message, hint }) => [code, message, hint !== null]),
-      [
-        [
-          'ERR_DWCP_STORAGE',
-          `the log of the group in /data/a cannot go on: ${halted.problem}`,
-          true,
-        ],
-      ],
+      [['ERR_DWCP_STORAGE', `cannot write the cluster's log in /data/a: ${halted.problem}`, true]],
     );
     await stop(owner);
   });
 
   it('shows the group as its replica sees it', async () => {
     const owner = await startOwner();
-    assert.equal(owner.ownership.group().problem, 'the log of the group is being read');
+    assert.equal(owner.ownership.group().problem, "the cluster's log is still being loaded");
     const status = { voters: VOTERS, leader: 'b', term: 3, commitIndex: 0, appliedIndex: 0 };
     owner.held.hooks?.onStatus({ ...status, problem: null } as unknown as ReplicaStatus);
     await owner.held.applyNext();

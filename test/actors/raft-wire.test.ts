@@ -86,12 +86,12 @@ describe('the wire form of a group', () => {
 describe('a message of a group is refused', () => {
   it('from another group, in another name, or for another replica', () => {
     assert.match(refusal({ group: 'h', timeoutNow: {} }), /group "h"/);
-    assert.match(refusal({ from: 3, timeoutNow: {} }), /in the name of replica 3/);
+    assert.match(refusal({ from: 3, timeoutNow: {} }), /claims to be from replica 3/);
     assert.match(refusal({ to: 3, timeoutNow: {} }), /for replica 3/);
   });
 
   it('without a body or with a number that is none', () => {
-    assert.match(refusal({}), /no known type/);
+    assert.match(refusal({}), /an unknown type/);
     assert.match(refusal({ term: 0, timeoutNow: {} }), /term 0/);
     assert.match(refusal({ term: 2 ** 52, timeoutNow: {} }), /term/);
     assert.match(refusal({ heartbeatReply: 2 ** 60 }), /round/);
@@ -106,11 +106,11 @@ describe('a message of a group is refused', () => {
     assert.match(append({ previous: { index: 4, term: 6 } }), /entry 4 of term 6/);
     assert.match(append({ previous: { index: 0, term: 1 } }), /entry 0 of term 1/);
     const nobody = { term: 4, configuration: { voters: [] } };
-    assert.match(append({ previous, entries: [nobody] }), /group without voters/);
+    assert.match(append({ previous, entries: [nobody] }), /configuration without voters/);
     const twice = { term: 4, configuration: { voters: [1, 1] } };
-    assert.match(append({ previous, entries: [twice] }), /member twice/);
+    assert.match(append({ previous, entries: [twice] }), /duplicate member/);
     const both = { round: 1, matchIndex: 3, refused: {} };
-    assert.match(refusal({ appendReply: both }), /taken and refused/);
+    assert.match(refusal({ appendReply: both }), /both accepts and rejects/);
   });
 
   it('with a snapshot that cannot be', () => {
@@ -124,9 +124,9 @@ describe('a message of a group is refused', () => {
     const offer = (snapshot: dwcp.IRaftSnapshot): string =>
       refusal({ snapshotOffer: { snapshot } });
     assert.match(offer({ ...good, digest: '../../x' }), /digest/);
-    assert.match(offer({ ...good, index: 0, term: 0 }), /snapshot of nothing/);
+    assert.match(offer({ ...good, index: 0, term: 0 }), /snapshot at index 0/);
     assert.match(offer({ ...good, sizeBytes: 0 }), /sizeBytes 0/);
-    assert.match(refusal({ snapshotOffer: {} }), /without a name/);
+    assert.match(refusal({ snapshotOffer: {} }), /without metadata/);
     const chunk = { snapshot: good, offset: 8, data: Uint8Array.of(1, 2) };
     assert.match(refusal({ snapshotChunk: chunk }), /chunk of 2 bytes at 8/);
   });

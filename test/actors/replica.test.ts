@@ -93,11 +93,11 @@ describe('a replica', () => {
     world.run(SECOND_US);
     assert.equal(code(proposed), 'ERR_DWCP_NO_QUORUM');
     assert.ok(proposed.outcome?.ok === false);
-    assert.match(proposed.outcome.error.message, /host-1, host-2 are not heard/);
+    assert.match(proposed.outcome.error.message, /host-1, host-2 are unreachable/);
     assert.match(proposed.outcome.error.hint ?? '', /host-1 or host-2/);
     const { problem, missing, leader } = world.status('host-0');
     assert.deepEqual({ missing, leader }, { missing: ['host-1', 'host-2'], leader: null });
-    assert.match(problem ?? '', /1 of 3 hosts are not enough/);
+    assert.match(problem ?? '', /1 of 3 voters are not enough/);
     world.end();
   });
 
@@ -266,7 +266,7 @@ describe('what a replica refuses', () => {
     world.run(SECOND_US);
     const refused = world.life(leader).reports.filter((text) => text.includes('refused'));
     assert.equal(refused.length, 1);
-    assert.match(refused[0] ?? '', /a message of group "others"/);
+    assert.match(refused[0] ?? '', /a message for another cluster, "others"/);
     assert.equal(world.status(leader).group, GROUP);
     assert.equal(world.leader(), leader);
     world.end();

@@ -63,7 +63,7 @@ for (const name of ['a', 'z']) {
     const namesake = await start(name, { disk: `other-${name}` });
     await assert.rejects(namesake.joinGroup(address), {
       code: 'ERR_DWCP_IDENTITY',
-      message: `the group of "m" already has a host "${name}"`,
+      message: `the cluster of "m" already has a host "${name}"`,
     });
     await until(() => peerOfM(name)?.connected === true, `${name} is connected`);
     assert.deepEqual([addresses(), namesake.peers(), namesake.groupMembers()], [before, [], []]);

@@ -37,7 +37,7 @@ test('an agent without a majority keeps its guest, starts and moves nothing, and
     const { leader, problem } = (await clientOf(cluster, 'a').status()).group;
     return (
       leader === null &&
-      problem === 'no majority: b, c are not heard, and 1 of 3 hosts are not enough'
+      problem === 'no quorum: b, c are unreachable, and 1 of 3 voters are not enough'
     );
   }, 'status names who is missing');
   const first = await operations();

@@ -154,7 +154,10 @@ test('both hosts exchange their certificates and the old ones are revoked while 
   await until(() => linkNews().includes('peerDown b'), 'the link under the old certificate ends');
   const down = events.find((event) => event.type === 'peerDown' && event.peer === 'b');
   // Host b may read its list first. Its close then arrives as an end or as a reset.
-  assert.match(down?.type === 'peerDown' ? down.detail : '', /revoked|closed the channel|^lost b$/);
+  assert.match(
+    down?.type === 'peerDown' ? down.detail : '',
+    /revoked|closed the connection|^lost b$/,
+  );
   await until(
     () => linkNews().at(-1) !== undefined && linkNews().includes('peerUp b'),
     'it is back',

@@ -113,7 +113,7 @@ test('a hello under another name, a second hello and a short incarnation are ref
   const handshake = new LinkHandshake(base);
   handshake.step({ type: 'hello', hello });
   const again = handshake.step({ type: 'hello', hello });
-  assert.match(refusalOf(again[again.length - 1] as HandshakeEffect), /twice/);
+  assert.match(refusalOf(again[again.length - 1] as HandshakeEffect), /second handshake/);
 });
 
 const key = {
@@ -180,7 +180,7 @@ test('a peer that cannot seal is refused by that name, and so is one whose fresh
     const keyRandom = new Uint8Array(length);
     assert.match(
       refusalOf(judge({ ...offered, keyRandom }, wish)),
-      /ERR_DWCP_PROTOCOL.*fresh bytes/,
+      /ERR_DWCP_PROTOCOL.*random bytes/,
     );
   }
   // A build before sealing, asked by one that wants it: it refuses by that name on its side, too.

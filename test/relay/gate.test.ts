@@ -47,7 +47,7 @@ test('the gate is shut for a VM of another host, and whenever the log cannot be 
   await assert.rejects(dial(agent('vm1', 'here', 'no majority')), /no majority/);
   await assert.rejects(
     dial(() => Promise.reject(new Error('no agent'))),
-    /gate is shut: no agent/,
+    /refused the migration: no agent/,
   );
 });
 

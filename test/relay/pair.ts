@@ -50,7 +50,7 @@ export async function startPair(
   const ends: unknown[] = [];
   let links = 0;
   const count = (_: unknown, message: string): void => {
-    if (message === 'a link stands') links += 1;
+    if (message === 'a link is up') links += 1;
   };
   // The relay with the lower name dials, so its peer's port has to be known first.
   const second = await startRelay({

@@ -68,7 +68,7 @@ describe('two relays', () => {
   test('connect to nothing that the other host did not offer', async (t) => {
     const pair = await startPair(t, digester);
     assert.equal((await all(pair.dial(pair.refused).end('hello'))).length, 0);
-    assert.match(`${(await pair.ended()).reason}`, /is not among what is accepted there/);
+    assert.match(`${(await pair.ended()).reason}`, /the peer's relay does not allow/);
   });
 
   test('make sockets for their owner alone, and leave none behind', async (t) => {

@@ -59,7 +59,7 @@ describe('a group that changes while it runs', () => {
     const other = ['a', 'b', 'c', 'd'].find((name) => name !== leader) ?? assert.fail();
     group.until(() => group.node(other).ownership.list().length === 1, 'the VM is known');
     const refused = group.change(other, { type: 'remove', host: leader });
-    assert.match(refused.ok ? '' : refused.error.message, /still owns or awaits "vm1"/);
+    assert.match(refused.ok ? '' : refused.error.message, /still owns or is receiving "vm1"/);
     const removed = { type: 'remove', host: leader, hostIsFenced: true } as const;
     assert.equal(refusal(group.change(other, removed)), 'ERR_DWCP_GUEST_STATE');
     group.host(leader).crash();

@@ -115,7 +115,7 @@ class Member {
         this.#timers.delete(effect.id);
         return;
       case 'roleChanged':
-        if (/nobody holds/.test(effect.reason)) this.#group.unanimous += 1;
+        if (/all voters granted/.test(effect.reason)) this.#group.unanimous += 1;
         return;
       default:
         return;

@@ -168,7 +168,7 @@ export class AppliedLog {
       term: status?.term ?? 0,
       commitIndex: Math.max(appliedIndex, status?.commitIndex ?? 0),
       appliedIndex,
-      problem: status === null ? 'the log of the group is being read' : status.problem,
+      problem: status === null ? "the cluster's log is still being loaded" : status.problem,
     };
   }
 

@@ -140,7 +140,7 @@ class Auditor {
         report({ what: 'different', code, hint }, message);
         this.#setOutvoted(effect.at);
       } else {
-        report({}, 'the replicated state of this host equals that of most voters again');
+        report({}, "this host's replicated state matches the majority of voters again");
         this.#setOutvoted(null);
       }
     }

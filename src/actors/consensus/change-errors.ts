@@ -4,98 +4,110 @@ import type { OwnershipRefusal } from '../../protocols/ownership/types.ts';
 import { DwcpError } from '../../util/errors.ts';
 
 const REFUSALS: Partial<Record<OwnershipRefusal, string>> = {
-  unknownVm: 'its log knows no such VM',
-  unknownHost: 'it has no such host',
-  otherSeat: 'a host has no vote, or is about to get one',
-  otherEpoch: 'the owner of the VM changed meanwhile',
-  unfitMotion: 'its hosts changed meanwhile',
-  eraOver: 'another change came first',
+  unknownVm: 'no such VM is registered',
+  unknownHost: 'no such host is in the cluster',
+  otherSeat: 'a host is not a voter, or is still being promoted to one',
+  otherEpoch: "the VM's owner changed in the meantime",
+  unfitMotion: "the cluster's hosts changed in the meantime",
+  eraOver: 'another change was committed first',
 };
 
 export function notTaken(code: OwnershipRefusal): DwcpError {
-  return new DwcpError('ERR_DWCP_CONFIG', `the group did not take it: ${REFUSALS[code] ?? code}`, {
-    hint: 'See who is in it with: dwcp group list',
-  });
+  return new DwcpError(
+    'ERR_DWCP_CONFIG',
+    `the cluster rejected the change: ${REFUSALS[code] ?? code}`,
+    {
+      hint: 'Check the current hosts and try again: dwcp group list',
+    },
+  );
 }
 
 export function busy(change: string): DwcpError {
-  return new DwcpError('ERR_DWCP_LIMIT', `another change is under way: ${change}`, {
-    hint: 'Wait for it to end.',
+  return new DwcpError('ERR_DWCP_LIMIT', `another cluster change is in progress: ${change}`, {
+    hint: 'Wait for it to finish, then try again.',
   });
 }
 
 export function leaderless(problem: string | null): DwcpError {
-  const what = `the group cannot be changed: ${problem ?? 'it has no leader'}`;
+  const what = `the cluster cannot be changed: ${problem ?? 'it has no leader'}`;
   return new DwcpError('ERR_DWCP_NO_QUORUM', what, {
-    hint: 'Bring back enough of its hosts for a majority first.',
+    hint: 'Bring enough voters back online for a quorum, then try again.',
   });
 }
 
 export function unknownHost(host: string, why: string): DwcpError {
   return new DwcpError('ERR_DWCP_PEER_UNKNOWN', `"${host}" ${why}`, {
-    hint: 'See who is in it with: dwcp group list. A host joins when its agent starts with the voters as its peers.',
+    hint: "List the cluster's hosts with: dwcp group list. A host joins when its agent starts with the voters as its peers.",
   });
 }
 
 export function notConnected(host: string): DwcpError {
   return new DwcpError('ERR_DWCP_PEER_UNREACHABLE', `"${host}" is not connected to this host`, {
-    hint: `Check that the agent on ${host} runs and is a peer of the hosts that vote.`,
+    hint: `Check that the agent on ${host} is running and is a peer of the voters.`,
   });
 }
 
 export function stillNeeded({ host, vms }: Pick<GroupMember, 'host' | 'vms'>): DwcpError {
-  const what = `"${host}" still owns or awaits ${vms.map((vm) => `"${vm}"`).join(', ')}`;
+  const what = `"${host}" still owns or is receiving ${vms.map((vm) => `"${vm}"`).join(', ')}`;
   return new DwcpError('ERR_DWCP_GUEST_STATE', what, {
-    hint: 'Move them to other hosts first. If the host is dead and cannot run them any more, add --host-is-fenced.',
+    hint: 'Migrate these VMs to other hosts first. If the host is powered off and cannot run them any more, add --host-is-fenced.',
   });
 }
 
 export function hasLastCopies(host: string, vms: readonly string[]): DwcpError {
   const names = vms.map((vm) => `"${vm}"`).join(', ');
-  const what = `"${host}" has the only current disks, or the last frozen copy, of ${names}`;
+  const what = `"${host}" holds the only up-to-date disks, or the last frozen copy, of ${names}`;
   return new DwcpError('ERR_DWCP_GUEST_STATE', what, {
-    hint: 'Start each VM and migrate it with --disks copy, or give it up with "dwcp vm undefine". If the host is dead, add --host-is-fenced.',
+    hint: 'Start each VM and migrate it with --disks copy, or discard it with "dwcp vm undefine". If the host is dead, add --host-is-fenced.',
   });
 }
 
 export function stillAlive(member: Pick<GroupMember, 'host' | 'vms'>): DwcpError {
-  const what = `${stillNeeded(member).message}, and is not dead: its agent answers`;
+  const what = `${stillNeeded(member).message}, and is not dead: its agent is still reachable`;
   return new DwcpError('ERR_DWCP_GUEST_STATE', what, {
-    hint: `Move the VMs with: dwcp evacuate ${member.host}. A host that has just died is known as dead within a minute.`,
+    hint: `Migrate the VMs with: dwcp evacuate ${member.host}. If the host has just failed, wait a minute for that to be detected.`,
   });
 }
 
 export function needless(verb: string): DwcpError {
-  return new DwcpError('ERR_DWCP_UNSUPPORTED', `under consensus "raft" no host has to ${verb}`, {
-    hint: 'The word of one host is enough there, for "dwcp vm claim" and for every change of the group.',
-  });
+  return new DwcpError(
+    'ERR_DWCP_UNSUPPORTED',
+    `"dwcp group ${verb}" is not needed under consensus "raft"`,
+    {
+      hint: 'Under Raft, running "dwcp vm claim" or a cluster change on one host is enough.',
+    },
+  );
 }
 
 export function distrusting(reason: string): DwcpError {
-  return new DwcpError('ERR_DWCP_CONFIG', `consensus "raft" believes every host, and ${reason}`, {
-    hint: 'Remove a convicted host first, and set group.trust to all on every host.',
-  });
+  return new DwcpError(
+    'ERR_DWCP_CONFIG',
+    `cannot switch to consensus "raft", which trusts every host: ${reason}`,
+    {
+      hint: 'Remove any host that "dwcp evidence list" shows as faulty, and set group.trust to all on every host.',
+    },
+  );
 }
 
 export function pbftIsOff(host: string): DwcpError {
   return new DwcpError('ERR_DWCP_CONFIG', `the flag "pbft" is off on ${host}`, {
-    hint: 'See what decides the flag with: dwcp rollout status pbft',
+    hint: 'See why with: dwcp rollout status pbft',
   });
 }
 
 export function unfinished(): DwcpError {
   return new DwcpError(
     'ERR_DWCP_TIMEOUT',
-    'the change is decided, but the group does not work by it yet',
+    'the change is committed, but has not taken effect yet',
     {
-      hint: 'It goes on by itself once more than two thirds of the voters run and are connected: see "dwcp group list".',
+      hint: 'It completes automatically once more than two thirds of the voters are up and connected: see "dwcp group list".',
     },
   );
 }
 
 export function outdated(hosts: readonly string[]): DwcpError {
-  const what = `the hosts of the group cannot change until this release has run on ${hosts.join(', ')}`;
+  const what = `hosts cannot be added or removed until this release has run on ${hosts.join(', ')}`;
   return new DwcpError('ERR_DWCP_UNSUPPORTED', what, {
-    hint: 'Upgrade those agents. The last of them may be removed instead.',
+    hint: 'Upgrade the agents on those hosts. If only one is left, you can remove it instead.',
   });
 }

@@ -147,7 +147,7 @@ class Changes {
   }
 
   close(): void {
-    this.#underWay?.done(failed(new DwcpError('ERR_DWCP_CLOSED', 'the node was stopped')));
+    this.#underWay?.done(failed(new DwcpError('ERR_DWCP_CLOSED', 'the agent was stopped')));
   }
 
   #begin(message: ChangesMessage & { type: 'change' }, context: ChangesContext): void {
@@ -193,7 +193,7 @@ class Changes {
         : log.machine.hosts.list().length > 0
           ? new DwcpError(
               'ERR_DWCP_CONFIG',
-              `"${self}" is in a group already: ${voters} vote there`,
+              `"${self}" is already in a cluster, whose voters are ${voters}`,
             )
           : null;
     if (refusal !== null) return context.effect(() => done(failed(refusal)));
@@ -245,20 +245,20 @@ class Changes {
     if (change.type === 'join') {
       const behind = this.#options.log.machine.outdatedBy(null);
       if (behind.length > 0) return this.#end(failed(outdated(behind)), context);
-      const what = `the group did not take "${change.host}" in within ${WATCH_US / 1e6} s: ${this.#options.log.group().problem}`;
-      const hint = 'It goes on trying. See how it stands with: dwcp group list';
+      const what = `"${change.host}" could not join the cluster within ${WATCH_US / 1e6} s: ${this.#options.log.group().problem}`;
+      const hint = 'The agent keeps trying. Check the result with: dwcp group list';
       return this.#end(failed(new DwcpError('ERR_DWCP_TIMEOUT', what, { hint })), context);
     }
     if (change.type === 'remove') {
-      const what = `"${change.host}" is removed, but the group still waits for a majority without it`;
+      const what = `the removal of "${change.host}" is recorded, but the remaining voters have not reached a quorum yet`;
       return this.#end(failed(new DwcpError('ERR_DWCP_TIMEOUT', what)), context);
     }
     const host = newcomerOf(change);
     const { ownership } = this.#options;
     const withdraw = { type: 'seat', host, seat: 'none', replaces: null } as const;
     context.effect(() => ownership.propose(withdraw, null, () => {}));
-    const what = `"${host}" did not come to hold the log of the group in ${WATCH_US / 1e6} s, and has no vote`;
-    const hint = `See what its agent says: dwcp status, on ${host}. Then try again.`;
+    const what = `"${host}" did not catch up with the cluster's log within ${WATCH_US / 1e6} s, so it was not made a voter`;
+    const hint = `Run "dwcp status" on ${host} to see why, then try again.`;
     this.#end(failed(new DwcpError('ERR_DWCP_TIMEOUT', what, { hint })), context);
   }
 
@@ -280,7 +280,7 @@ class Changes {
       if (old === undefined || (change.type === 'replace' && old.vote !== 'yes')) {
         return unknownHost(
           change.host,
-          change.type === 'replace' ? 'has no vote' : 'is not in the group',
+          change.type === 'replace' ? 'is not a voter' : 'is not in the cluster',
         );
       }
       if (old.vms.length > 0 && change.hostIsFenced !== true) return stillNeeded(old);
@@ -291,7 +291,7 @@ class Changes {
     if (change.type !== 'remove') {
       const host = newcomerOf(change);
       const newcomer = members.find((member) => member.host === host);
-      if (newcomer === undefined) return unknownHost(host, 'has not joined the group');
+      if (newcomer === undefined) return unknownHost(host, 'has not joined the cluster');
       if (newcomer.connected === false) return notConnected(host);
     }
     return refusalOfMajority(change, members);
@@ -305,14 +305,16 @@ function refusalOfMajority(change: SeatChange, members: readonly GroupMember[]):
     return vote === 'yes' && (change.type === 'add' || host !== change.host);
   });
   if (voters.length === 0) {
-    const what = `"${change.host}" is the last host that votes`;
-    return new DwcpError('ERR_DWCP_CONFIG', what, { hint: 'Give another host a vote first.' });
+    const what = `cannot remove "${change.host}": it is the last voter`;
+    return new DwcpError('ERR_DWCP_CONFIG', what, {
+      hint: 'Make another host a voter first, with: dwcp group add HOST',
+    });
   }
   if (hasMajority(voters, ({ connected }) => connected !== false)) return null;
   const silent = voters.filter(({ connected }) => connected === false).map(({ host }) => host);
-  const what = `the group would lose its majority: of ${voters.length} hosts that vote then, ${silent.join(', ')} cannot be reached`;
+  const what = `the cluster would lose its quorum: it would have ${voters.length} voters, and ${silent.join(', ')} cannot be reached`;
   return new DwcpError('ERR_DWCP_NO_QUORUM', what, {
-    hint: `Bring back ${silent.join(' or ')}, or replace what is dead first.`,
+    hint: `Bring back ${silent.join(' or ')}, or replace the dead hosts first.`,
   });
 }
 

@@ -82,12 +82,12 @@ export interface ReplicaStatus {
 
 /** The error for a request that timed out. The message names the missing hosts or the leader. */
 export function noQuorum({ group, problem, leader, missing }: ReplicaStatus): DwcpError {
-  const silent = missing.length === 0 ? '' : `; ${missing.join(', ')} not heard`;
-  const why = problem ?? `its leader ${leader} did not get it done in time${silent}`;
-  return new DwcpError('ERR_DWCP_NO_QUORUM', `the group "${group}" gave no answer: ${why}`, {
+  const silent = missing.length === 0 ? '' : `; ${missing.join(', ')} unreachable`;
+  const why = problem ?? `its leader ${leader} did not commit the request in time${silent}`;
+  return new DwcpError('ERR_DWCP_NO_QUORUM', `the cluster "${group}" did not answer: ${why}`, {
     hint:
       missing.length === 0
-        ? 'What was proposed may still be applied later.'
-        : `Bring back ${missing.join(' or ')}. What was proposed may still be applied later.`,
+        ? 'The request may still be applied later. Check "dwcp status" before you repeat it.'
+        : `Bring back ${missing.join(' or ')}. The request may still be applied later.`,
   });
 }

@@ -49,7 +49,14 @@ export class OwnerPort implements Ownership {
     const told = this.#parts.owner.tell({ type: 'propose', command, timeoutMs, done: answered });
     if (told === 'accepted') return;
     const code = told === 'full' ? 'ERR_DWCP_LIMIT' : 'ERR_DWCP_CLOSED';
-    done(failed(new DwcpError(code, `the owner of this host is ${told}`)));
+    done(
+      failed(
+        new DwcpError(
+          code,
+          `this host cannot accept the request: ${told === 'full' ? 'too many are queued' : 'its agent is stopping'}`,
+        ),
+      ),
+    );
   }
 
   get(vm: string): VmOwnership | null {

@@ -193,7 +193,7 @@ function isNames(value: unknown): value is readonly string[] {
 
 export function dismissed(host: string): DwcpError {
   return new DwcpError('ERR_DWCP_CONFIG', `"${host}" was removed from its group`, {
-    hint: 'To let it join again, start it with an empty data directory. What it remembers is of no use any more.',
+    hint: 'To let it join again, start it with an empty data directory. The old directory cannot be reused.',
   });
 }
 

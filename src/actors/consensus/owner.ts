@@ -159,9 +159,13 @@ class Owner {
 
   #full(): DwcpError | null {
     if (this.#waiting.size + this.#sent < PROPOSALS_MAX) return null;
-    return new DwcpError('ERR_DWCP_LIMIT', `${PROPOSALS_MAX} proposals wait for the group`, {
-      hint: 'Try again when the group has a leader.',
-    });
+    return new DwcpError(
+      'ERR_DWCP_LIMIT',
+      `too many requests (${PROPOSALS_MAX}) are waiting for the cluster`,
+      {
+        hint: 'Try again when "dwcp status" shows a leader.',
+      },
+    );
   }
 
   #send(proposal: Proposal, context: Context): void {
@@ -178,7 +182,14 @@ class Owner {
       const told = replica.tell({ type: 'propose', command: bytes, timeoutMs, done });
       if (told === 'accepted') return;
       const code = told === 'full' ? 'ERR_DWCP_LIMIT' : 'ERR_DWCP_CLOSED';
-      done(failed(new DwcpError(code, `the replica of this host is ${told}`)));
+      done(
+        failed(
+          new DwcpError(
+            code,
+            `this host's consensus replica is ${told === 'full' ? 'overloaded' : 'not running'}`,
+          ),
+        ),
+      );
     });
   }
 
@@ -288,37 +299,49 @@ class Owner {
 
   #expired({ id, done }: Proposal, context: Context): void {
     if (!this.#waiting.delete(id)) return;
-    const error = new DwcpError('ERR_DWCP_NO_QUORUM', 'the group did not hear of this host yet', {
-      hint: 'Most of the hosts in group.voters must run and be connected.',
-    });
+    const error = new DwcpError(
+      'ERR_DWCP_NO_QUORUM',
+      "the cluster has not registered this host's start yet",
+      {
+        hint: 'A quorum of the hosts in group.voters must be up and connected. Check with: dwcp status',
+      },
+    );
     context.effect(() => done(failed(error)));
   }
 }
 
 function answerOf(bytes: Uint8Array): Outcome<OwnershipAnswer> {
   const answer = decodeAnswer(bytes);
-  assert(answer !== null, 'the machine answers what can be read');
+  assert(answer !== null, 'the state machine returns a decodable result');
   return succeeded(answer);
 }
 
 function betweenEras(): DwcpError {
-  return new DwcpError('ERR_DWCP_NO_QUORUM', 'the group waits for its voters to sign a hand-over', {
-    hint: 'More than two thirds of them must run and be connected. See who is missing with: dwcp group list',
-  });
+  return new DwcpError(
+    'ERR_DWCP_NO_QUORUM',
+    'a cluster change is still waiting for the voters to sign it',
+    {
+      hint: 'More than two thirds of the voters must be up and connected. See which are missing with: dwcp group list',
+    },
+  );
 }
 
 function cloned({ host, dataDir, life }: OwnerOptions): DwcpError {
   return new DwcpError(
     'ERR_DWCP_STORAGE',
-    `the data directory ${dataDir} is a copy: another one of "${host}" began life ${life.life} or a later one`,
+    `the data directory ${dataDir} is a copy: another directory of "${host}" was used for start ${life.life} or a later one`,
     {
-      hint: 'Run the agent on the data directory that ran last; a restored copy cannot be trusted with VMs.',
+      hint: 'Run the agent on the data directory that ran last. A restored copy could start a VM that already runs elsewhere.',
     },
   );
 }
 
 function noPlace({ host }: OwnerOptions): DwcpError {
-  return new DwcpError('ERR_DWCP_LIMIT', `the group knows too many hosts to let "${host}" in`, {
-    hint: 'Begin a new group with empty data directories.',
-  });
+  return new DwcpError(
+    'ERR_DWCP_LIMIT',
+    `"${host}" cannot join: the cluster has reached its limit of known hosts`,
+    {
+      hint: 'Bootstrap a new cluster with empty data directories.',
+    },
+  );
 }

@@ -120,26 +120,34 @@ export class Shelf<T> {
     const { self, applied } = this.#parts;
     if (code === 'unknownVm') {
       const hosts = applied.machine.notUpgraded().join(', ');
-      const what = `the log takes no definitions, rules or roll-outs until this release has run on ${hosts}`;
+      const what = `VM definitions, rules and roll-outs cannot be stored until this release has run on ${hosts}`;
       const hint =
         'Upgrade and start the agents there, or remove a dead host with: dwcp group remove';
       return new DwcpError('ERR_DWCP_UNSUPPORTED', what, { hint });
     }
     if (code === 'notVouched' && command.type === 'put') {
       const missing = Math.max(1, applied.machine.documents.votersMissing(command));
-      const what = `the word of ${self} is noted, but under consensus "pbft" no single host is believed`;
+      const what = `the request from ${self} is recorded, but under consensus "pbft" other voters must confirm it`;
       const hint = `Run the same command on ${missing} more of the voters.`;
       return new DwcpError('ERR_DWCP_CONSENT', what, { hint });
     }
     if (code === 'otherRevision') {
-      const hint = 'Look at that change, and repeat yours if it is still wanted.';
-      return new DwcpError('ERR_DWCP_USAGE', 'another change of the same thing came first', {
-        hint,
-      });
+      const hint = 'Review the other change, and repeat yours if it is still needed.';
+      return new DwcpError(
+        'ERR_DWCP_USAGE',
+        'another change to the same definition, rule or roll-out was committed first',
+        {
+          hint,
+        },
+      );
     }
     if (code !== 'full') return notTaken(code);
-    return new DwcpError('ERR_DWCP_LIMIT', 'the log has no room for more definitions and rules', {
-      hint: 'Remove those of VMs that are gone: "dwcp vm undefine VM" and "dwcp vm set VM --clear".',
-    });
+    return new DwcpError(
+      'ERR_DWCP_LIMIT',
+      'the cluster has reached its limit of VM definitions and rules',
+      {
+        hint: 'Remove those of VMs that no longer exist: "dwcp vm undefine VM" and "dwcp vm set VM --clear".',
+      },
+    );
   }
 }

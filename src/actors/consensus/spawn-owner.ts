@@ -117,8 +117,8 @@ function isBefore(one: LogPosition, other: LogPosition): boolean {
  * Fatal, because without its log a host cannot finish migrations: a frozen VM would stay frozen.
  */
 function diskFailed(dataDir: string, problem: string | null): DwcpError {
-  const what = `the log of the group in ${dataDir} cannot go on: ${problem ?? 'its disk failed'}`;
+  const what = `cannot write the cluster's log in ${dataDir}: ${problem ?? 'its disk failed'}`;
   return new DwcpError('ERR_DWCP_STORAGE', what, {
-    hint: 'Mend the disk and start the agent again. Its guests go on running, and the other hosts go on while they are a majority.',
+    hint: 'Fix the disk and restart the agent. Its VMs keep running, and the other hosts continue as long as they have a quorum.',
   });
 }

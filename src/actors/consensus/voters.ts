@@ -14,7 +14,8 @@ export function votersOf({
   group,
 }: Pick<StartNodeOptions, 'id' | 'peers' | 'group'>): readonly string[] {
   if (group?.join === true) {
-    if (group.voters.length > 0) throw refused('is for founders, and group.join for the others');
+    if (group.voters.length > 0)
+      throw refused('cannot be combined with group.join: it is only for bootstrapping a cluster');
     return [];
   }
   const hosts = [id, ...peers.map((peer) => peer.id)];
@@ -22,12 +23,12 @@ export function votersOf({
   const voters = named.length === 0 ? hosts : named;
   if (new Set(voters).size < voters.length) throw refused('names a host twice');
   const stranger = voters.find((voter) => !hosts.includes(voter));
-  if (stranger !== undefined) throw refused(`names "${stranger}", which is no peer of "${id}"`);
+  if (stranger !== undefined) throw refused(`names "${stranger}", which is not a peer of "${id}"`);
   return [...voters].sort();
 }
 
 function refused(why: string): DwcpError {
   return new DwcpError('ERR_DWCP_CONFIG', `group.voters ${why}`, {
-    hint: 'List this host and those of its peers that run VMs with it, the same on every one of them.',
+    hint: 'List the initial voters once each, identically on all of them. Each must be this host or one of its peers.',
   });
 }

@@ -149,7 +149,7 @@ function decodeCard(body: Uint8Array): VoterCard | null {
 function noKeys(hosts: readonly string[]): DwcpError {
   return new DwcpError(
     'ERR_DWCP_PEER_UNREACHABLE',
-    `${hosts.join(', ')} showed no voting key, so nothing was changed`,
+    `${hosts.join(', ')} did not send a voting key, so nothing was changed`,
     {
       hint: 'Each of them must run this version of dwcp and be connected to this host: see "dwcp status".',
     },

@@ -24,7 +24,7 @@ export type EraChange = Exclude<GroupChange, { readonly type: 'vouch' | 'withdra
 export function acceptChange(change: GroupChange): GroupChange {
   if ('host' in change) accept(nodeId, 'the host', change.host);
   if ('by' in change) accept(nodeId, 'the new host', change.by);
-  if ('vm' in change) accept(guestName, 'the name of a guest', change.vm);
+  if ('vm' in change) accept(guestName, 'the name of a VM', change.vm);
   if (change.type !== 'consensus') return change;
   return { ...change, engine: accept(word(['raft', 'pbft']), 'the consensus', change.engine) };
 }
@@ -73,7 +73,7 @@ export function refusalOf(
   const { hosts } = machine;
   const { removes } = draft;
   if (removes !== null) {
-    if (!hosts.has(removes.host)) return unknownHost(removes.host, 'is not in the group');
+    if (!hosts.has(removes.host)) return unknownHost(removes.host, 'is not in the cluster');
     const vms = machine.inUse(removes.host).map(({ vm }) => vm);
     if (vms.length > 0 && !removes.isFenced) return stillNeeded({ host: removes.host, vms });
     if (vms.length > 0 && isReached(removes.host)) return stillAlive({ host: removes.host, vms });
@@ -82,21 +82,21 @@ export function refusalOf(
   }
   const learner = hosts.list().find(({ seat }) => seat === 'learner');
   if (learner !== undefined) {
-    return new DwcpError('ERR_DWCP_LIMIT', `"${learner.host}" is about to get a vote`, {
-      hint: 'Wait for that change to end.',
+    return new DwcpError('ERR_DWCP_LIMIT', `"${learner.host}" is still being promoted to voter`, {
+      hint: 'Wait for that change to finish, then try again.',
     });
   }
   if (keyedHosts(draft, machine).length > PBFT_HOSTS_MAX) {
     return new DwcpError(
       'ERR_DWCP_LIMIT',
-      `consensus "pbft" holds ${PBFT_HOSTS_MAX} hosts at most`,
-      { hint: 'Remove hosts first.' },
+      `consensus "pbft" supports at most ${PBFT_HOSTS_MAX} hosts`,
+      { hint: 'Remove hosts first, with: dwcp group remove HOST' },
     );
   }
   const voters = namesAfter(hosts.voters(), draft);
   const silent = voters.filter((host) => !isReached(host));
   if (voters.length - silent.length >= quorumOf(voters.length)) return tooFewVoters(voters);
-  const what = `the group would have no quorum: of ${voters.length} hosts that vote then, ${silent.join(', ')} cannot be reached`;
+  const what = `the cluster would have no quorum: it would have ${voters.length} voters, and ${silent.join(', ')} cannot be reached`;
   return new DwcpError('ERR_DWCP_NO_QUORUM', what, { hint: `Bring back ${silent.join(' or ')}.` });
 }
 
@@ -108,7 +108,7 @@ export function consentMissing(
   const backing = charter.backings.find((consents) => consents.some(({ host }) => host === self));
   if (backing === undefined || charter.carried !== null) return null;
   const others = hosts.voters().filter((voter) => !backing.some(({ host }) => host === voter));
-  const what = `the consent of ${self} is noted: ${backing.length} of the ${charter.consentsNeeded} that the change needs`;
+  const what = `the consent of ${self} is recorded, but the change has only ${backing.length} of the ${charter.consentsNeeded} that it needs`;
   return new DwcpError('ERR_DWCP_CONSENT', what, {
     hint: `On ${charter.consentsNeeded - backing.length} of ${others.join(', ')} run: dwcp group ${wordsOf(backing[0].motion)}`,
   });

@@ -53,7 +53,7 @@ export class SignedRunWords implements RunWords {
     const signature = Buffer.from(signed.signature).toString('base64');
     this.#options.report(
       { statement: claim.text, card: signed.card, signature },
-      `${claim.host} signed that the VM runs there`,
+      `${claim.host} sent a signed confirmation that it runs the VM`,
     );
     return true;
   }

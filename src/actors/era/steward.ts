@@ -182,7 +182,7 @@ class Steward {
       newcomer: draft.adds,
       done: collected,
     });
-    if (told !== 'accepted') collected(failed(busy('an exchange of keys')));
+    if (told !== 'accepted') collected(failed(busy('an exchange of voting keys')));
   }
 
   #refusal(draft: Draft): DwcpError | null {
@@ -261,7 +261,10 @@ class Steward {
     const tried: Completion<void> = (outcome) => {
       if (outcome.ok || outcome.error.message === this.#obstacle) return;
       this.#obstacle = outcome.error.message;
-      report({ why, code: outcome.error.code }, `the group is still under raft: ${this.#obstacle}`);
+      report(
+        { why, code: outcome.error.code },
+        `cannot switch the cluster from raft to pbft yet: ${this.#obstacle}`,
+      );
     };
     this.#begin({ type: 'consensus', engine: 'pbft', why }, tried, context);
   }

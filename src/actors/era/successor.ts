@@ -156,7 +156,7 @@ class Successor {
 
   #enter(heritage: Heritage, context: Context): void {
     const regime = heritage.chain.at(-1)?.handOver;
-    assert(regime !== undefined, 'an era is entered by a certificate');
+    assert(regime !== undefined, 'entering an era needs a certificate');
     const record = { ...heritage, namesake: this.#namesakeIn(regime.founders, heritage.state) };
     const opened = context.completion<OpenedEra>((outcome) => ({ type: 'opened', outcome }));
     keepEra(this.#options.storage, record, (kept) => {
@@ -195,10 +195,13 @@ class Successor {
 
   #entered(era: OpenedEra, context: Context): void {
     const { engines, log, report } = this.#options;
-    assert(this.#running !== null, 'a core asked to enter');
+    assert(this.#running !== null, 'the succession core is running');
     engines.changeTo(era, log);
     const { number, engine, why } = log.machine.charter.era;
-    report({ era: number, engine, voters: era.regime.voters, why }, 'an era of the group began');
+    report(
+      { era: number, engine, voters: era.regime.voters, why },
+      'a new era of the cluster began',
+    );
     this.#run(this.#running.signer, context);
   }
 }

@@ -146,7 +146,7 @@ export class WaryOwnership implements Ownership {
     const missing = this.#log.machine.testimonies.vouchesMissing(vm, this.#self);
     return new DwcpError(
       'ERR_DWCP_CONSENT',
-      `no single host is believed that the owner of "${vm}" is fenced`,
+      `under consensus "pbft", other voters must confirm that the owner of "${vm}" is fenced`,
       {
         hint: `On ${missing} more of the voters run: dwcp group vouch ${vm} --for ${this.#self} --host-is-fenced. Then claim it again.`,
       },
@@ -157,6 +157,6 @@ export class WaryOwnership implements Ownership {
 function quarantined({ host, convictedOf, suspectedOf }: HostRepute): DwcpError {
   const why = convictedOf === null ? suspectedOf : `convicted of ${convictedOf}`;
   return new DwcpError('ERR_DWCP_QUARANTINE', `"${host}" is in quarantine: ${why}`, {
-    hint: 'Choose another host, or change group.quarantineAt. "dwcp status" shows how a suspicion fades.',
+    hint: 'Choose another host, or change group.quarantineAt. "dwcp status" shows the suspicion score, which decays over time.',
   });
 }

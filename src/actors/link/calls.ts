@@ -74,7 +74,7 @@ export function refusesName(
   if (!call?.joins || !isNameTaken?.(peer)) return false;
   log?.(
     { peer, code: 'ERR_DWCP_IDENTITY' },
-    'refused: a newcomer has the name of a host of the group',
+    'refused: a joining host has the same name as a host of the cluster',
   );
   channel.send(
     dwcp.Envelope.encode({ from: 'link', to: 'link', linkCall: { isNameTaken: true } }).finish(),
@@ -83,8 +83,8 @@ export function refusesName(
 }
 
 function nameTaken(name: string, by: string): DwcpError {
-  return new DwcpError('ERR_DWCP_IDENTITY', `the group of "${by}" already has a host "${name}"`, {
-    hint: `Give this host a name of its own. If it replaces that host, first run: dwcp group remove ${name}`,
+  return new DwcpError('ERR_DWCP_IDENTITY', `the cluster of "${by}" already has a host "${name}"`, {
+    hint: `Give this host a unique name. If it replaces that host, first run: dwcp group remove ${name}`,
   });
 }
 

@@ -4,27 +4,27 @@ import { DwcpError } from '../../util/errors.ts';
 /** This host dials the bulk streams, and none connects. */
 export function unreachedBulk(peer: string, port: number, why: DwcpError | null): DwcpError {
   const reason = why === null ? 'no answer' : `${why.message}${why.errno ? ` (${why.errno})` : ''}`;
-  const what = `${peer} answers, but no bulk stream to its port ${port} stands: ${reason}`;
+  const what = `${peer} is connected, but no bulk stream to its port ${port} could be opened: ${reason}`;
   return new DwcpError('ERR_DWCP_PEER_UNREACHABLE', what, {
-    hint: `Let this host through to TCP port ${port} of ${peer}; its configuration can fix the port with bulkPort.`,
+    hint: `Allow connections from this host to TCP port ${port} of ${peer} in the firewall. Set bulkPort on ${peer} to use a fixed port.`,
   });
 }
 
 /** The peer dials the bulk streams, and none arrives. */
 export function unreachedByPeer(peer: string, port: number): DwcpError {
-  const what = `${peer} is connected, but no bulk stream of it arrived at our port ${port}`;
+  const what = `${peer} is connected, but none of its bulk streams reached port ${port} of this host`;
   return new DwcpError('ERR_DWCP_PEER_UNREACHABLE', what, {
-    hint: `Let ${peer} through to TCP port ${port} of this host; bulkPort in the configuration fixes the port.`,
+    hint: `Allow connections from ${peer} to TCP port ${port} of this host in the firewall. Set bulkPort on this host to use a fixed port.`,
   });
 }
 
 export function deaf(peer: string): DwcpError {
-  return lost(peer, 'it does not read its control channel');
+  return lost(peer, 'it is not reading from the control connection');
 }
 
 export function lost(peer: string, why: string): DwcpError {
-  return new DwcpError('ERR_DWCP_PEER_UNREACHABLE', `lost ${peer}: ${why}`, {
-    hint: 'It is dialled again by itself; check the peer if this lasts.',
+  return new DwcpError('ERR_DWCP_PEER_UNREACHABLE', `lost the link to ${peer}: ${why}`, {
+    hint: 'The link reconnects automatically. If it stays down, check the network and the agent on that host.',
   });
 }
 

@@ -202,7 +202,8 @@ class Link {
       return problem === null ? succeeded(undefined) : failed(unsupported(problem));
     }
     const { kind } = this.#modes.settings.codec;
-    if (kind === 'adaptive') return failed(unsupported('the link chooses by gain already'));
+    if (kind === 'adaptive')
+      return failed(unsupported('the link already uses adaptive compression'));
     this.#pressing.add(migrationId);
     bulk.setCodecPolicy({ kind: 'adaptive' });
     return succeeded(undefined);
@@ -224,7 +225,7 @@ class Link {
       return;
     }
     // If the peer dials again, the old channel must be dead.
-    if (this.#session !== null) this.#fail(lost(this.#peer, 'it connected anew'), context);
+    if (this.#session !== null) this.#fail(lost(this.#peer, 'it opened a new connection'), context);
     this.#open(channel, context);
   }
 
@@ -284,7 +285,7 @@ class Link {
     const error = guard?.refusalOf(this.#peer) ?? null;
     if (error !== null && error.code !== this.#loggedObjection) {
       const { code, message, hint } = error;
-      log?.({ peer: this.#peer, code, hint }, `a link is refused: ${message}`);
+      log?.({ peer: this.#peer, code, hint }, `refused a link: ${message}`);
     }
     this.#loggedObjection = error?.code ?? null;
     return error;
@@ -403,13 +404,13 @@ class Link {
     const session = this.#session;
     if (session === null) return;
     if (event.type === 'closed') {
-      return this.#fail(event.error ?? lost(this.#peer, 'it closed the channel'), context);
+      return this.#fail(event.error ?? lost(this.#peer, 'it closed the connection'), context);
     }
     session.heardUs = context.nowUs();
     for (const onHeard of session.probes.splice(0)) context.effect(onHeard);
     const envelope = session.decode(event.frame);
     if (envelope !== null) return this.#onEnvelope(session, envelope, context);
-    const message = `${this.#peer} sent a frame that is no envelope`;
+    const message = `${this.#peer} sent a malformed message`;
     this.#fail(new DwcpError('ERR_DWCP_PROTOCOL', message), context);
   }
 
@@ -431,7 +432,7 @@ class Link {
       return;
     } else if (session.established === null) {
       if (refusesName(envelope.linkCall, session.channel, this.#options.links)) return;
-      const message = `${this.#peer} sent a message before its hello`;
+      const message = `${this.#peer} sent a message before the handshake`;
       this.#fail(new DwcpError('ERR_DWCP_PROTOCOL', message), context);
     } else {
       this.#reportEnvelope(session, envelope, context);
@@ -442,7 +443,7 @@ class Link {
     if (this.#refuses(session, context)) return;
     const waiting = session.isUp ? this.#reports.waiting : session.early.length;
     if (waiting >= MAX_WAITING_REPORTS) {
-      this.#fail(lost(this.#peer, 'this node takes no more messages'), context);
+      this.#fail(lost(this.#peer, 'this host is too busy to process its messages'), context);
     } else if (!session.isUp) {
       session.early.push(envelope);
     } else {
@@ -461,7 +462,7 @@ class Link {
     if (session === null) return;
     const { silenceMs } = this.#modes.settings;
     if (nowUs - session.heardUs >= silenceMs * 1000) {
-      return this.#fail(lost(this.#peer, `nothing was heard for ${silenceMs / 1e3} s`), context);
+      return this.#fail(lost(this.#peer, `nothing was received for ${silenceMs / 1e3} s`), context);
     }
     if (session.established === null || this.#refuses(session, context)) return;
     if (session.isPingDue(nowUs) && !session.ping(nowUs)) this.#fail(deaf(this.#peer), context);

@@ -209,7 +209,9 @@ export class LinkModes {
     const { codec, like, reason } = planSend({ bytes, bytesPerSec: least });
     this.#carrying.bulk.setCodecPolicy(codec);
     const { links, peer } = this.#options;
-    context.effect(() => links.log?.({ peer, bytes, like }, `how a transfer is sent: ${reason}`));
+    context.effect(() =>
+      links.log?.({ peer, bytes, like }, `chose the encoding of a transfer: ${reason}`),
+    );
   }
 
   #view(): ModeView {
@@ -394,7 +396,7 @@ export class LinkModes {
     const { links, peer } = this.#options;
     const text = problem === null ? reason : `${reason}; ${problem}`;
     const fields = { peer, from, to, outcome, forced };
-    context.effect(() => links.log?.(fields, `mode of the link: ${text}`));
+    context.effect(() => links.log?.(fields, `link mode change: ${text}`));
   }
 }
 

@@ -101,5 +101,5 @@ class OwnedChannel implements ControlChannel {
 }
 
 function stopped(): DwcpError {
-  return new DwcpError('ERR_DWCP_CLOSED', 'this node was stopped');
+  return new DwcpError('ERR_DWCP_CLOSED', 'the agent was stopped');
 }

@@ -38,7 +38,7 @@ export function rdmaPlan(
   if (plan.absent === null || !plan.isRequired) return plan;
   throw new DwcpError(
     'ERR_DWCP_UNSUPPORTED',
-    `link.transport is rdma, and required, but ${plan.absent}`,
+    `link.transport is rdma and link.requireTransport is set, but ${plan.absent}`,
     { hint: 'Run "dwcp doctor", or set link.requireTransport to false to fall back to TCP.' },
   );
 }

@@ -99,7 +99,10 @@ export class LinkStreams {
     const inUse = lanes.find((each) => each.stream === stream)?.congestionControl ?? asked;
     if (inUse === asked || this.#knowsKernel) return;
     this.#knowsKernel = true;
-    this.#log(`the kernel gave ${inUse} instead of ${asked}: modprobe tcp_${asked}`, context);
+    this.#log(
+      `the kernel uses congestion control ${inUse} instead of ${asked}: run modprobe tcp_${asked}`,
+      context,
+    );
   }
 
   gone(path: string): void {
@@ -146,9 +149,11 @@ export class LinkStreams {
   press(context: LinkContext): { wish: dwcp.ILinkLaneWish | null; problem: string | null } {
     const { max } = this.#settings.streams;
     const count = this.#lanes.size;
-    if (this.#climber === null) return { wish: null, problem: `their number is set to ${max}` };
-    if (count >= max) return { wish: null, problem: `there are ${count} of at most ${max}` };
-    const reason = 'one more stream: a migration does not converge';
+    if (this.#climber === null)
+      return { wish: null, problem: `the number of streams is fixed at ${max}` };
+    if (count >= max)
+      return { wish: null, problem: `the link already has ${count} of at most ${max} streams` };
+    const reason = 'one more stream: a migration is not converging';
     if (!this.#options.dials) return { wish: { add: true, reason }, problem: null };
     this.#add(reason, context);
     return { wish: null, problem: null };

@@ -210,7 +210,7 @@ class Transport {
     context.stop(link as ActorRef<never>);
     const error = new DwcpError(
       'ERR_DWCP_PEER_UNREACHABLE',
-      `the link to "${peer}" is not needed any more`,
+      `the link to "${peer}" was closed because it is no longer needed`,
     );
     context.effect(() => void this.#options.report.tell({ type: 'linkDown', peer, error }));
   }

@@ -89,7 +89,7 @@ export class LinkKeeper {
     for (const peer of wanted) {
       const isUnexplained = isDown(peer) && !view.links.has(peer) && !view.problems.has(peer);
       if (isUnexplained && peers.isOnDemand(peer))
-        view.problems.set(peer, lost(peer, 'no link came up'));
+        view.problems.set(peer, lost(peer, 'no connection could be established'));
     }
     if (isSurveying && [...wanted].every((peer) => view.links.has(peer) || isDown(peer))) {
       for (const onLinked of this.#surveys.splice(0)) context.effect(onLinked);

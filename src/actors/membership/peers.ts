@@ -185,7 +185,7 @@ export class PeerBook {
     };
     const told = links.transport.tell({ type: 'call', address, own: links.own, done: called });
     if (told !== 'accepted')
-      done(failed(new DwcpError('ERR_DWCP_CLOSED', 'this node was stopped')));
+      done(failed(new DwcpError('ERR_DWCP_CLOSED', 'the agent was stopped')));
   }
 
   #keep(): void {
@@ -224,8 +224,8 @@ export function isAnyAddress(host: string): boolean {
 }
 
 function nowhere(own: HostPort | undefined): DwcpError {
-  const what = `this host listens on ${own?.host ?? 'nothing yet'}, where no other host can call it`;
+  const what = `this host listens on ${own?.host ?? 'nothing yet'}, which is not an address that other hosts can connect to`;
   return new DwcpError('ERR_DWCP_CONFIG', what, {
-    hint: 'Set listen to an address that the other hosts reach, and start the agent again.',
+    hint: 'Set listen to an address that the other hosts can reach, and restart the agent.',
   });
 }

@@ -33,7 +33,7 @@ export class Reach {
     this.#parts = parts;
     this.#needs = needs;
     const { replica } = parts.routes;
-    assert(replica !== undefined, 'an actor speaks for this host in its group');
+    assert(replica !== undefined, 'the routes include a replica or a follower');
     const gate = new LogGate(replica, (peer) => needs.mayBringLog(peer));
     const keeper = new LinkKeeper({
       ...parts,

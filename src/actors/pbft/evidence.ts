@@ -113,7 +113,7 @@ export function checkEvidence(text: string, authorityPem: string): Verdict {
   for (const card of founders) checkCard(card, authorityPem);
   const names = founders.map(({ nodeId }) => nodeId);
   if (names.some((name, at) => at > 0 && name <= (names[at - 1] ?? ''))) {
-    throw worthless('its founders are not in their order');
+    throw worthless('its voters are not sorted by name');
   }
   const publicKeys = publicKeysOf(founders);
   const conviction = judge(
@@ -127,9 +127,11 @@ export function checkEvidence(text: string, authorityPem: string): Verdict {
     },
     proof.map(signedOf),
   );
-  if (conviction === null) throw worthless('its statements convict nobody');
+  if (conviction === null) throw worthless('its statements do not prove any host faulty');
   if (names[conviction.accused - 1] !== accused || conviction.offence !== offence) {
-    throw worthless(`it proves "${conviction.offence}" of ${names[conviction.accused - 1]}`);
+    throw worthless(
+      `it proves "${conviction.offence}" by ${names[conviction.accused - 1]}, not the offence that it claims`,
+    );
   }
   return { verified: true, group, accused, offence };
 }
@@ -138,7 +140,7 @@ export function parseEvidence(text: string): EvidenceDocument {
   try {
     return evidenceSchema.parse(JSON.parse(text));
   } catch (cause) {
-    throw worthless('it is no document that "dwcp evidence show" prints', cause);
+    throw worthless('it is not in the format that "dwcp evidence show" prints', cause);
   }
 }
 
@@ -161,8 +163,8 @@ function describe(body: Body | null): string {
 }
 
 function worthless(why: string, cause?: unknown): DwcpError {
-  return new DwcpError('ERR_DWCP_CORRUPT', `this proves nothing: ${why}`, {
-    hint: 'Accuse nobody with it. Ask the host that found it for its own copy.',
+  return new DwcpError('ERR_DWCP_CORRUPT', `this evidence proves nothing: ${why}`, {
+    hint: 'Do not act on it. Get a new copy with "dwcp evidence show" on the host that recorded it.',
     ...(cause === undefined ? {} : { cause }),
   });
 }

@@ -52,7 +52,8 @@ export class Founding {
       const problem = problemOf(card);
       if (problem !== null) return problem;
       this.isKeyLost ||= card.nodeId === this.#self;
-      if (known !== undefined) return `${card.nodeId} showed two keys: the group cannot begin`;
+      if (known !== undefined)
+        return `${card.nodeId} presented two different voting keys, so the cluster cannot bootstrap`;
       this.#cards.set(card.nodeId, card);
     }
     return null;

@@ -115,9 +115,9 @@ export function refuseOtherGroup(
   if (names.join() === members.join() && cards.every((card) => card.group === group)) return;
   throw new DwcpError(
     'ERR_DWCP_CONFIG',
-    `this data directory was founded in group "${cards[0]?.group}" of ${names.join(', ')}, not in "${group}" of ${members.join(', ')}`,
+    `this data directory belongs to cluster "${cards[0]?.group}" of ${names.join(', ')}, not to "${group}" of ${members.join(', ')}`,
     {
-      hint: 'Name the group and its members as they were; a new group begins with empty data directories.',
+      hint: 'Configure the original name and members, or bootstrap a new cluster with empty data directories.',
     },
   );
 }

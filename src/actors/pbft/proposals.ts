@@ -78,13 +78,17 @@ export class PbftProposals {
     if (length > this.#commandBytesMax) {
       return new DwcpError(
         'ERR_DWCP_LIMIT',
-        `a command has ${length} bytes, and a batch holds ${this.#commandBytesMax}`,
+        `a command of ${length} bytes is too large: the limit is ${this.#commandBytesMax}`,
       );
     }
     if (waiting < WAITING_MAX) return null;
-    return new DwcpError('ERR_DWCP_LIMIT', `${WAITING_MAX} commands wait for the group`, {
-      hint: 'Try again when some of them were answered.',
-    });
+    return new DwcpError(
+      'ERR_DWCP_LIMIT',
+      `too many commands (${WAITING_MAX}) are waiting for the cluster`,
+      {
+        hint: 'Try again when some of them have completed.',
+      },
+    );
   }
 
   #take(id: number): Proposal | null {

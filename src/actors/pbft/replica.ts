@@ -82,7 +82,7 @@ class PbftReplica {
 
   constructor(options: PbftReplicaOptions, context: Context) {
     const { group, members, keyring, era } = options;
-    assert(/^[A-Za-z0-9._-]{1,64}$/.test(group), `a group's name, got ${group}`);
+    assert(/^[A-Za-z0-9._-]{1,64}$/.test(group), `the group name is valid, got ${group}`);
     this.#options = options;
     this.#proposals = new PbftProposals(checkedLimits(options.limits).batchBytes);
     this.#voters = [...members].sort();
@@ -127,7 +127,9 @@ class PbftReplica {
 
   close(): void {
     const { group } = this.#options;
-    this.#proposals.close(new DwcpError('ERR_DWCP_CLOSED', `the member of "${group}" ended`));
+    this.#proposals.close(
+      new DwcpError('ERR_DWCP_CLOSED', `the replica of "${group}" was stopped`),
+    );
   }
 
   // ---- bootstrap
@@ -165,7 +167,7 @@ class PbftReplica {
   #founded(outcome: Outcome<void>, context: Context): void {
     const { founders } = this.#founding;
     if (!outcome.ok) return this.#halted(diskFailed(outcome.error.message));
-    assert(founders !== null, 'who was written down is known');
+    assert(founders !== null, 'the persisted initial voters are known');
     context.cancelTimer('introduce');
     // A peer may still be waiting for the last key.
     for (const host of this.#hosts) {
@@ -273,7 +275,7 @@ class PbftReplica {
   #onEnvelope({ peer, envelope }: Told<'envelope'>, context: Context): void {
     const from = this.#ids.get(peer);
     const bytes = envelope.body ?? new Uint8Array();
-    if (from === undefined) return this.#refuse(peer, 'it is no member of the group');
+    if (from === undefined) return this.#refuse(peer, 'its sender is not a member of the cluster');
     // The `linkUp` event may have been dropped by a full mailbox.
     if (!this.#linked.has(peer)) this.#linkUp(peer, context);
     const message = decodeMessage(this.#options.group, bytes);
@@ -281,7 +283,7 @@ class PbftReplica {
     const cards = decodeCards(bytes);
     if (cards !== null) return this.#takeCards(peer, cards, context);
     this.#options.onSuspicion?.(peer, 'unreadable messages');
-    this.#refuse(peer, 'it is no message of the group');
+    this.#refuse(peer, 'it is malformed or belongs to another cluster');
   }
 
   /** Logs only once per peer, because a peer that sends one bad message usually sends many. */
@@ -385,7 +387,7 @@ class PbftReplica {
     const { group, report, onEvidence } = this.#options;
     const { genesis } = this.#running as Running;
     const name = this.#hostOf(accused);
-    report?.({ group, accused: name, offence }, 'a host is proven to have lied');
+    report?.({ group, accused: name, offence }, 'signed evidence proves that a host is faulty');
     onEvidence?.({ genesis, accused: name, offence, proof });
   }
 

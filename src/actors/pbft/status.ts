@@ -46,27 +46,24 @@ export function pbftStatus(parts: PbftStatusParts): ReplicaStatus {
 
 function problemOf({ self, voters, status, missing, isOutside }: PbftStatusParts): string | null {
   if (isOutside)
-    return `the group does not know the key of this host: run "dwcp group add ${self}" on its voters`;
-  const silent = `${missing.join(', ')} not heard`;
-  if (status === null) return `the group is being founded: ${silent}`;
+    return `the cluster does not know this host's voting key: run "dwcp group add ${self}" on its voters`;
+  const silent = `${missing.join(', ')} unreachable`;
+  if (status === null) return `the cluster is bootstrapping: ${silent}`;
   const quorum = quorumOf(voters.length);
   if (voters.length - missing.length < quorum)
     return `no quorum: ${silent}, and ${quorum} of ${voters.length} hosts must agree`;
-  if (status.isRecollecting) return 'this host asks the other voters what it signed last';
+  if (status.isRecollecting)
+    return 'this host has restarted, and is checking its last votes with the other voters';
   if (status.stuck !== null) return `${GROUP_IS_STUCK}: ${status.stuck}`;
   return status.workingView === null
-    ? `the group looks for a new primary (view ${status.view})`
+    ? `the cluster is choosing a new primary (view ${status.view})`
     : null;
 }
 
 /** An error if there are too few voters to tolerate one Byzantine host, else null. */
 export function tooFewVoters({ length }: readonly string[]): DwcpError | null {
   if (length >= MEMBERS_MIN) return null;
-  return new DwcpError(
-    'ERR_DWCP_CONFIG',
-    `${length} voters cannot agree without trust in each other`,
-    {
-      hint: `Consensus "pbft" needs ${MEMBERS_MIN} voters or more, of which one may lie. "dwcp group add" gives a host a vote.`,
-    },
-  );
+  return new DwcpError('ERR_DWCP_CONFIG', `${length} voters are too few for consensus "pbft"`, {
+    hint: `It needs at least ${MEMBERS_MIN} voters to tolerate a faulty one. Add voters with "dwcp group add".`,
+  });
 }

@@ -42,7 +42,7 @@ export class ReplicaBatch {
 
   rejected(requestId: number, code: RejectionCode): void {
     const origin = this.#next(requestId);
-    assert(isForwardRejection(code), `a proposal is not refused with ${code}`);
+    assert(isForwardRejection(code), `${code} is a valid rejection of a proposal`);
     const rejected = { requestId, code };
     const list = this.#rejected.get(origin);
     if (list === undefined) this.#rejected.set(origin, [rejected]);
@@ -54,7 +54,7 @@ export class ReplicaBatch {
     const origin = this.#origins[at];
     assert(
       origin !== undefined && this.#commands[at]?.requestId === requestId,
-      `the core answers command ${requestId} in its turn`,
+      `the core answers command ${requestId} in order`,
     );
     this.#answered += 1;
     return origin;

@@ -122,7 +122,7 @@ export class SnapshotCourier implements ActorRef<ReplicaMessage> {
       if (outcome.value === null) return;
       this.#options.report?.(
         { peer, sizeBytes: outcome.value.length },
-        'a snapshot came as bulk state',
+        'received a snapshot by bulk transfer',
       );
       this.#replica.tell({ type: 'envelope', peer, envelope: withData(envelope, outcome.value) });
     });
@@ -130,7 +130,10 @@ export class SnapshotCourier implements ActorRef<ReplicaMessage> {
 
   #fail(peer: string, passage: Passage, { code, message }: DwcpError): void {
     passage.phase = 'failed';
-    this.#options.report?.({ peer, code }, `a snapshot takes the control channel: ${message}`);
+    this.#options.report?.(
+      { peer, code },
+      `bulk transfer of a snapshot failed, using the control connection instead: ${message}`,
+    );
   }
 }
 

@@ -34,7 +34,7 @@ export class ReplicaDisk {
 
   /** Returns the token that is now durable, or null if the write has no token. */
   completed(write: RaftWrite, ordinal: number): number | null {
-    assert(ordinal === this.#completed + 1, `write ${ordinal} completes in its turn`);
+    assert(ordinal === this.#completed + 1, `write ${ordinal} completes in order`);
     this.#completed = ordinal;
     if (!('token' in write)) return null;
     this.#durableToken = write.token;
@@ -45,7 +45,7 @@ export class ReplicaDisk {
   send(send: Send): void {
     if (send.after === null || send.after <= this.#durableToken) this.#transmit(send.message);
     else {
-      assert(send.after <= this.#askedToken, 'a message rests on a write that was asked for');
+      assert(send.after <= this.#askedToken, 'a message waits only for a write that was issued');
       this.#held.push(send);
     }
   }

@@ -50,8 +50,8 @@ export class ReplicaGuard {
   }
 
   #lieInEcho(round: number, heldIndex: number): string | null {
-    if (round > this.#round) return `an echo of round ${round}, which never began`;
-    if (heldIndex > this.#lastIndex) return `entry ${heldIndex}, which is in no log`;
+    if (round > this.#round) return `a reply to heartbeat round ${round}, which never began`;
+    if (heldIndex > this.#lastIndex) return `entry ${heldIndex}, which is not in the leader's log`;
     return null;
   }
 }

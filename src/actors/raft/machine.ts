@@ -106,7 +106,10 @@ export class ReplicaMachine {
     term,
     configuration,
   }: Extract<MachineWork, { type: 'takeSnapshot' }>): void {
-    assert(index === this.appliedIndex, `a snapshot is cut at ${index}, not ${this.appliedIndex}`);
+    assert(
+      index === this.appliedIndex,
+      `a snapshot at ${index} is taken at that applied index, not at ${this.appliedIndex}`,
+    );
     const data = this.#sessions.encode();
     const snapshot = {
       index,

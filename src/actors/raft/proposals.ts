@@ -92,7 +92,7 @@ export class ReplicaProposals {
       return done(failed(tooLarge(command.length, this.#commandBytesMax)));
     }
     if (this.#count >= waiting || this.#bytes + command.length > waitingBytes) {
-      const message = `${this.#count} proposals of ${this.#bytes} bytes wait for the group already`;
+      const message = `too many proposals are waiting for the cluster: ${this.#count}, with ${this.#bytes} bytes`;
       return done(failed(new DwcpError('ERR_DWCP_LIMIT', message, { hint: HINT_LIMIT })));
     }
     this.#count += 1;
@@ -241,8 +241,9 @@ export class ReplicaProposals {
         continue;
       }
       this.#end(sequence, proposal);
-      const message = 'the group forgot the session of this host while a snapshot went past';
-      const hint = 'Look at what the command was to change before proposing it again.';
+      const message =
+        "the command's outcome is unknown: this host's session expired while it caught up from a snapshot";
+      const hint = 'Check whether the command took effect before you repeat it.';
       proposal.done(failed(new DwcpError('ERR_DWCP_OUTCOME_UNKNOWN', message, { hint })));
     }
     this.#inflight.clear();
@@ -337,7 +338,7 @@ export class ReplicaProposals {
   }
 }
 
-const HINT_LIMIT = 'Wait for answers before proposing more.';
+const HINT_LIMIT = 'Wait for pending proposals to complete, then try again.';
 
 function isDue({ isOver, deadlineUs }: Proposal, nowUs: number): boolean {
   return !isOver && deadlineUs !== null && deadlineUs <= nowUs;
@@ -348,7 +349,10 @@ function isEqual(a: Uint8Array, b: Uint8Array): boolean {
 }
 
 function tooLarge(bytes: number, most: number): DwcpError {
-  return new DwcpError('ERR_DWCP_LIMIT', `a command of ${bytes} bytes; at most ${most} fit`);
+  return new DwcpError(
+    'ERR_DWCP_LIMIT',
+    `a command of ${bytes} bytes is too large: the limit is ${most}`,
+  );
 }
 
 /** Null waits for ever. */

@@ -36,7 +36,14 @@ export class ReplicaReads {
     done: Completion<ReadPoint>,
   ): ReadInput | null {
     if (this.count < this.#waitingMax) return this.#ask({ guarantee, deadlineUs, done });
-    done(failed(new DwcpError('ERR_DWCP_LIMIT', `${this.count} reads wait already`)));
+    done(
+      failed(
+        new DwcpError(
+          'ERR_DWCP_LIMIT',
+          `too many reads (${this.count}) are waiting for the cluster`,
+        ),
+      ),
+    );
     return null;
   }
 

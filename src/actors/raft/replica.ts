@@ -110,7 +110,10 @@ class Replica {
   #context: ReplicaContext | null = null;
 
   constructor(options: ReplicaOptions) {
-    assert(/^[A-Za-z0-9._-]{1,64}$/.test(options.group), `a group's name, got ${options.group}`);
+    assert(
+      /^[A-Za-z0-9._-]{1,64}$/.test(options.group),
+      `the group name is valid, got ${options.group}`,
+    );
     this.#options = options;
     const { seating } = options;
     this.#numbers = new ReplicaNumbers(options.members, seating?.hosts ?? null);
@@ -166,7 +169,10 @@ class Replica {
   }
 
   close(): void {
-    const error = new DwcpError('ERR_DWCP_CLOSED', `the replica of "${this.#options.group}" ended`);
+    const error = new DwcpError(
+      'ERR_DWCP_CLOSED',
+      `the replica of "${this.#options.group}" was stopped`,
+    );
     this.#answerAll(error);
     this.#options.log.log.close(() => {});
   }
@@ -236,7 +242,9 @@ class Replica {
   #transferLeadership({ to, done }: Told<'transferLeadership'>): void {
     const id = this.#numbers.idOf(to);
     if (id === undefined) {
-      return done(failed(new DwcpError('ERR_DWCP_PEER_UNKNOWN', `${to} is no member`)));
+      return done(
+        failed(new DwcpError('ERR_DWCP_PEER_UNKNOWN', `${to} is not a member of the cluster`)),
+      );
     }
     if (!this.#transfer.begin(to, this.#phase === 'running', done)) return;
     this.#step({ type: 'transferLeadership', to: id });
@@ -264,7 +272,7 @@ class Replica {
       return this.#relay(decoded.value.proposals, context);
     }
     if (id === NOBODY || !this.#numbers.hasSeat(id)) {
-      return this.#refuse(peer, 'it is no member of the group');
+      return this.#refuse(peer, 'its sender is not a member of the cluster');
     }
     if (raftHosts?.group === group) {
       if (this.#retirement.told(id, raftHosts)) this.#tellStatus();
@@ -277,7 +285,7 @@ class Replica {
     this.#retirement.release(id);
     if (payload.type === 'message') {
       const lie = this.#guard.lieIn(payload.message);
-      if (lie !== null) return this.#refuse(peer, `the peer told of ${lie}`);
+      if (lie !== null) return this.#refuse(peer, `the peer reported ${lie}`);
       return this.#step({ type: 'message', message: payload.message });
     }
     if (payload.type === 'rejections') {
@@ -337,7 +345,7 @@ class Replica {
   }
 
   get #turn(): ReplicaContext {
-    assert(this.#context !== null, 'everything happens in a turn of the replica');
+    assert(this.#context !== null, 'the replica works only while it handles a message');
     return this.#context;
   }
 
@@ -460,7 +468,7 @@ class Replica {
     if (this.#phase === 'halted') return;
     if (!outcome.ok) return this.#fail(outcome.error);
     if (!this.#machine.restored(snapshot, outcome.value)) {
-      const message = `the file of snapshot ${snapshot.index} is not what it is named by`;
+      const message = `the file of snapshot ${snapshot.index} does not match its digest`;
       return this.#fail(new DwcpError('ERR_DWCP_CORRUPT', message));
     }
     if (this.#phase === 'loading') this.#run();

@@ -74,7 +74,7 @@ export class ReplicaView {
 
 export function haltedError(haltedBy: string | null): DwcpError {
   return new DwcpError('ERR_DWCP_STORAGE', haltedBy ?? 'this replica has stopped', {
-    hint: 'Mend the disk and start this host anew; the others go on while they are a majority.',
+    hint: 'Fix the disk and restart the agent. The other hosts continue as long as they have a quorum.',
   });
 }
 
@@ -89,7 +89,7 @@ function problemOf(
   if (raft.leader !== null) return null;
   if (missing.length === 0) return 'no leader is elected yet';
   const heard = voters - missing.length;
-  const silent = `${missing.join(', ')} ${missing.length === 1 ? 'is' : 'are'} not heard`;
+  const silent = `${missing.join(', ')} ${missing.length === 1 ? 'is' : 'are'} unreachable`;
   if (2 * heard > voters) return `no leader is elected yet; ${silent}`;
-  return `no majority: ${silent}, and ${heard} of ${voters} hosts are not enough`;
+  return `no quorum: ${silent}, and ${heard} of ${voters} voters are not enough`;
 }

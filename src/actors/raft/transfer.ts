@@ -10,7 +10,8 @@ export class ReplicaTransfer {
       this.#done = done;
       return true;
     }
-    const why = this.#done === null ? 'this replica does not run' : 'another one is under way';
+    const why =
+      this.#done === null ? 'this replica is not running' : 'another transfer is in progress';
     done(failed(notHandedOver(to, why)));
     return false;
   }
@@ -28,7 +29,11 @@ export class ReplicaTransfer {
 }
 
 function notHandedOver(to: string, reason: string): DwcpError {
-  return new DwcpError('ERR_DWCP_UNSUPPORTED', `leadership was not handed to ${to}: ${reason}`, {
-    hint: 'Ask the host that leads, while the one to follow it is heard.',
-  });
+  return new DwcpError(
+    'ERR_DWCP_UNSUPPORTED',
+    `leadership was not transferred to ${to}: ${reason}`,
+    {
+      hint: 'Send the request to the current leader, and check that it can reach the new one.',
+    },
+  );
 }

@@ -78,13 +78,16 @@ function decode(envelope: dwcp.IEnvelope, address: RaftAddress): RaftPayload | n
 }
 
 function checkGroup(group: string | null | undefined, address: RaftAddress): void {
-  check(group === address.group, () => `a message of group "${String(group).slice(0, 64)}"`);
+  check(
+    group === address.group,
+    () => `a message for another cluster, "${String(group).slice(0, 64)}"`,
+  );
 }
 
 function decodeMessage(wire: dwcp.IRaftMessage, address: RaftAddress): Message {
   const from = integer(wire.from, 'from', 1);
   const to = integer(wire.to, 'to', 1);
-  check(from === address.peer, () => `a message in the name of replica ${from}`);
+  check(from === address.peer, () => `a message that claims to be from replica ${from}`);
   check(to === address.self, () => `a message for replica ${to}`);
   // A replica that has never heard of an election refuses a pre-vote in term 0.
   const isRefusal = wire.preVoteReply != null && wire.preVoteReply.granted !== true;
@@ -175,7 +178,7 @@ function decodeSnapshotting(wire: dwcp.IRaftMessage, addressed: Addressed): Mess
 function decodeReadIndex(wire: dwcp.IRaftMessage, addressed: Addressed): Message {
   const { readIndexRequest: request, readIndexReply: reply } = wire;
   const asked = request ?? reply;
-  if (asked == null) throw problem('a message of no known type');
+  if (asked == null) throw problem('a message of an unknown type');
   const incarnation = integer(asked.incarnation, 'incarnation');
   const requestId = integer(asked.requestId, 'requestId');
   if (request) return { type: 'readIndexRequest', ...addressed, incarnation, requestId };
@@ -210,7 +213,7 @@ export function decodeFollowed(
     const term = integer(wire.term, 'term');
     const commit = integer(wire.commit, 'commit');
     const { group = '', leader } = wire;
-    check(GROUP.test(group ?? ''), () => 'no name of a group');
+    check(GROUP.test(group ?? ''), () => 'an invalid cluster name');
     const header = { group: group ?? '', leader: leader || null, term, commit };
     return succeeded({ header, followed: decodeNews(wire, term) });
   } catch (error) {
@@ -221,7 +224,7 @@ export function decodeFollowed(
 
 function decodeNews(wire: dwcp.IRaftFollowed, term: number): Followed {
   const { entries, state, founders = [] } = wire;
-  check((founders?.length ?? 0) <= MEMBERS_MAX, () => 'a group of too many founders');
+  check((founders?.length ?? 0) <= MEMBERS_MAX, () => 'too many initial voters');
   if (founders && founders.length > 0) return { type: 'founders', founders };
   if (entries) {
     const index = integer(entries.previousIndex, 'index');
@@ -230,10 +233,13 @@ function decodeNews(wire: dwcp.IRaftFollowed, term: number): Followed {
   }
   if (!state) return { type: 'nothing' };
   const sizeBytes = integer(state.sizeBytes, 'sizeBytes', 1);
-  check(sizeBytes <= FOLLOWED_BYTES_MAX, () => `a state of ${sizeBytes} bytes`);
+  check(sizeBytes <= FOLLOWED_BYTES_MAX, () => `a snapshot of ${sizeBytes} bytes`);
   const offset = integer(state.offset, 'offset');
   const data = state.data ?? new Uint8Array();
-  check(offset + data.length <= sizeBytes, () => `${data.length} bytes of a state at ${offset}`);
+  check(
+    offset + data.length <= sizeBytes,
+    () => `${data.length} bytes of a snapshot at offset ${offset}`,
+  );
   const index = integer(state.index, 'index', 1);
   const snapshot = {
     index,
@@ -289,7 +295,10 @@ function decodeAppendReply(wire: dwcp.IRaftAppendReply, addressed: Addressed): M
   const round = integer(wire.round, 'round');
   const matchIndex = wire.matchIndex == null ? null : integer(wire.matchIndex, 'matchIndex');
   const refusal = wire.refused ?? null;
-  check(matchIndex === null || refusal === null, () => 'an append taken and refused');
+  check(
+    matchIndex === null || refusal === null,
+    () => 'an append reply that both accepts and rejects',
+  );
   if (refusal === null) {
     return { type: 'appendReply', ...addressed, round, matchIndex, refused: null };
   }
@@ -306,10 +315,10 @@ function decodeSnapshot(
   wire: dwcp.IRaftSnapshot | null | undefined,
   messageTerm: number,
 ): Snapshot {
-  if (wire == null) throw problem('a snapshot without a name');
+  if (wire == null) throw problem('a snapshot without metadata');
   const { index, term } = position(wire, messageTerm);
-  check(index > 0, () => 'a snapshot of nothing');
-  if (wire.configuration == null) throw problem('a snapshot without its group');
+  check(index > 0, () => 'a snapshot at index 0');
+  if (wire.configuration == null) throw problem('a snapshot without a configuration');
   const configuration = decodeConfiguration(wire.configuration);
   const sizeBytes = integer(wire.sizeBytes, 'sizeBytes', 1);
   check(sizeBytes <= SNAPSHOT_BYTES_MAX, () => `a snapshot of ${sizeBytes} bytes`);
@@ -319,7 +328,7 @@ function decodeSnapshot(
 function decodeConfiguration(wire: dwcp.IRaftConfiguration): Configuration {
   const voters = members(wire.voters);
   // An empty voter set would make every quorum check succeed.
-  check(voters.size > 0, () => 'a group without voters');
+  check(voters.size > 0, () => 'a configuration without voters');
   return {
     voters,
     votersOutgoing: members(wire.votersOutgoing),
@@ -331,9 +340,9 @@ function decodeConfiguration(wire: dwcp.IRaftConfiguration): Configuration {
 
 function members(ids: readonly number[] | null | undefined): ReadonlySet<number> {
   const list = ids ?? [];
-  check(list.length <= MEMBERS_MAX, () => `a group of ${list.length}`);
+  check(list.length <= MEMBERS_MAX, () => `a configuration of ${list.length} members`);
   const set = new Set(list.map((id) => integer(id, 'member', 1)));
-  check(set.size === list.length, () => 'a member twice');
+  check(set.size === list.length, () => 'a configuration with a duplicate member');
   return set;
 }
 
@@ -383,7 +392,7 @@ function position(
 
 function digest(value: string | null | undefined): string {
   const text = value ?? '';
-  check(DIGEST.test(text), () => 'a digest that is none');
+  check(DIGEST.test(text), () => 'a malformed digest');
   return text;
 }
 

@@ -79,7 +79,7 @@ export class Relay {
         const { peer, bulk, link, peerRestarted } = message;
         this.#links.set(peer, bulk);
         link.tell({ type: 'setMaxBandwidth', bytesPerSec: settings.maxBytesPerSec });
-        log({ peer }, 'a link stands');
+        log({ peer }, 'a link is up');
         return this.#step({ type: 'linkUp', peer, peerRestarted }, context);
       }
       case 'linkDown':
@@ -106,7 +106,7 @@ export class Relay {
       }
       case 'progressDue':
         for (const [connection, carriage] of this.#carriages) {
-          log({ connection, ...carriage.counters() }, 'a connection is carried');
+          log({ connection, ...carriage.counters() }, 'a connection is being relayed');
         }
         return this.#timeProgress(context);
       case 'input':
@@ -181,7 +181,7 @@ export class Relay {
   #carry(effect: RelayEffect & { type: 'receive' | 'send' }, context: Context): void {
     const { peer, connection } = effect;
     const [carriage, link] = [this.#carriages.get(keyOf(effect)), this.#links.get(peer)];
-    assert(carriage !== undefined && link !== undefined, 'a connection is carried over a link');
+    assert(carriage !== undefined && link !== undefined, 'a relayed connection has a link');
     try {
       if (effect.type === 'receive') carriage.receive(link, effect.isEncoded);
       else carriage.send(link);

@@ -29,7 +29,7 @@ export function gated(sockets: LocalSockets, askAgent: AskAgent): LocalSockets {
         done(failed(new DwcpError('ERR_DWCP_PEER_UNREACHABLE', why)));
       const vms = vmsListeningOn(place);
       if (vms.length === 0)
-        return refuse(shut(`no QEMU with a -name is seen to listen on ${placeName(place)}`));
+        return refuse(shut(`found no QEMU with a -name that listens on ${placeName(place)}`));
       void objection(vms, askAgent).then((why) => {
         if (why !== null) return refuse(why);
         sockets.dial(place, (outcome) => {
@@ -63,10 +63,10 @@ async function objection(vms: readonly ListeningVm[], askAgent: AskAgent): Promi
     );
     return foreign === undefined
       ? null
-      : shut(`the group's log gives ${foreign.vm} to ${foreign.owner}`);
+      : shut(`the cluster's log assigns ${foreign.vm} to ${foreign.owner}`);
   } catch (error) {
     return shut((error as Error).message);
   }
 }
 
-const shut = (why: string): string => `the gate is shut: ${why}`;
+const shut = (why: string): string => `the ownership check (--gate) refused the migration: ${why}`;

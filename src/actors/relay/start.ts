@@ -78,7 +78,10 @@ export async function startRelay(options: StartRelayOptions): Promise<StartedRel
     cache,
     uid: options.uid ?? null,
     onStranger: (place, uid) =>
-      log({ place: placeName(place), uid }, 'a stranger was refused; --user lets a user in'),
+      log(
+        { place: placeName(place), uid },
+        'refused a connection from another user; allow that user with --user',
+      ),
   });
   const random = systemRandom();
   const links = new PeerLinks();
@@ -139,7 +142,7 @@ function openCache(dir: string, maxBytes: number): NativePageCache {
     return openPageCache(dir, maxBytes);
   } catch (cause) {
     throw new DwcpError('ERR_DWCP_STORAGE', (cause as Error).message, {
-      hint: 'Give --cache a directory that no other relay or agent uses, below one that exists, and --cache-size 1MiB or more.',
+      hint: 'Give --cache a directory whose parent exists and that no other relay or agent uses, and a --cache-size of at least 1MiB.',
       cause,
     });
   }
@@ -148,7 +151,11 @@ function openCache(dir: string, maxBytes: number): NativePageCache {
 function requirePeers(forwards: readonly Forward[], peers: readonly PeerOptions[]): void {
   const stranger = forwards.find(({ peer }) => !peers.some(({ id }) => id === peer));
   if (stranger === undefined) return;
-  throw new DwcpError('ERR_DWCP_CONFIG', `"${stranger.peer}" is forwarded to and is no peer`, {
-    hint: `Say where it is: --peer ${stranger.peer}=HOST:PORT`,
-  });
+  throw new DwcpError(
+    'ERR_DWCP_CONFIG',
+    `cannot forward to "${stranger.peer}", which is not a peer`,
+    {
+      hint: `Give its address with: --peer ${stranger.peer}=HOST:PORT`,
+    },
+  );
 }

@@ -61,7 +61,7 @@ export class NodeFlags {
   order(order: RolloutOrder, operator: string, done: Completion<void>): void {
     const [parts, rollouts] = [this.#parts, this.#rollouts];
     assert(parts !== null && rollouts !== null, 'the node has started');
-    parts.log({ audit: 'rollout', ...order, by: operator }, 'an order for a roll-out was given');
+    parts.log({ audit: 'rollout', ...order, by: operator }, 'received a roll-out command');
     const next = () =>
       obey(rollouts.withEvidence(order.flag), { order, operator, hosts: parts.group.hosts() });
     rollouts.change(order.flag, next, done);

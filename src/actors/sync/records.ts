@@ -54,7 +54,7 @@ class RecordRoom {
   #judge(peer: string, context: Context): void {
     const record = this.#recordOf(peer, context.nowUs());
     if (record === null || !looksWrong(record)) return;
-    context.effect(() => this.#parts.group.suspect(peer, 'impossible room or load'));
+    context.effect(() => this.#parts.group.suspect(peer, 'impossible free memory or load'));
   }
 
   #inputOf(news: RecordNews, context: Context): RecordInput | null {
@@ -87,7 +87,7 @@ class RecordRoom {
   #name(peer: string, host: string): void {
     if (this.#named.has(peer)) return;
     this.#named.add(peer);
-    const what = `refused: ${peer} passed on a record that ${host} has not signed`;
+    const what = `refused: ${peer} forwarded a host record that ${host} has not signed`;
     this.#parts.log({ peer, host, code: 'ERR_DWCP_IDENTITY' }, what);
   }
 

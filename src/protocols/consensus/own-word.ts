@@ -16,7 +16,7 @@ export class OwnWord implements AuthoredApplication {
   readonly #machine: OwnershipMachine;
 
   constructor(machine: OwnershipMachine) {
-    assert(machine.charter.era.engine === 'pbft', 'the machine asks for testimonies');
+    assert(machine.charter.era.engine === 'pbft', 'the state machine is in a PBFT era');
     this.#machine = machine;
   }
 

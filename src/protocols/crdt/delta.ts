@@ -45,7 +45,8 @@ export function canonical<T>(value: T, depthLeft: number = DEPTH_MAX): T {
     const fields = Object.entries(value as object).sort(([a], [b]) => (a < b ? -1 : 1));
     return Object.freeze(Object.fromEntries(fields.map(([key, each]) => [key, inner(each)]))) as T;
   }
-  const what = depthLeft > 0 ? `${String(value)} is no JSON` : 'a value is nested too deeply';
+  const what =
+    depthLeft > 0 ? `${String(value)} is not a JSON value` : 'a value is nested too deeply';
   throw new DwcpError('ERR_DWCP_USAGE', what, {
     hint: 'Use null, booleans, finite numbers, strings, arrays and plain objects.',
   });
@@ -61,8 +62,9 @@ export function acceptDelta(said: unknown): Delta {
   } catch (error) {
     cause = error;
   }
-  const hint = 'Pass on what a change or state() returned, as it is or through JSON.';
-  throw new DwcpError('ERR_DWCP_PROTOCOL', 'this is no delta of a replica', { hint, cause });
+  const hint =
+    'Pass the value that a change or state() returned, either unchanged or through JSON.';
+  throw new DwcpError('ERR_DWCP_PROTOCOL', 'the value is not a valid CRDT delta', { hint, cause });
 }
 
 function isDot([replica, count]: Dot): boolean {

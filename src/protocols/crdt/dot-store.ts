@@ -43,7 +43,7 @@ export class DotStore {
         'ERR_DWCP_IDENTITY',
         `another replica has written under the id "${this.id}"`,
         {
-          hint: 'Give a replica a new id at each start, or leave the id out.',
+          hint: 'Give a replica a new id at each start, or omit the id.',
         },
       );
     }

@@ -39,7 +39,7 @@ export class ChunkTuner {
   constructor(bounds: ChunkBounds) {
     assert(
       bounds.minBytes <= bounds.startBytes && bounds.startBytes <= bounds.maxBytes,
-      'in bounds',
+      'the initial chunk size is within its bounds',
     );
     this.#bounds = bounds;
     this.#chunkBytes = bounds.startBytes;

@@ -131,38 +131,41 @@ export class LinkHandshake {
     if (min > VERSION_MAX || max < VERSION_MIN) {
       return new DwcpError(
         'ERR_DWCP_VERSION',
-        `${peer} speaks versions ${min} to ${max}, this node ${VERSION_MIN} to ${VERSION_MAX}`,
-        { hint: 'Upgrade the older of the two nodes.' },
+        `${peer} supports protocol versions ${min} to ${max}, but this host supports ${VERSION_MIN} to ${VERSION_MAX}`,
+        { hint: 'Upgrade dwcp on the older of the two hosts.' },
       );
     }
     if (hello.node !== peer) {
       return new DwcpError(
         'ERR_DWCP_IDENTITY',
-        `the certificate says ${peer}, the hello says ${hello.node}`,
+        `the peer's certificate is for ${peer}, but it identifies itself as ${hello.node}`,
       );
     }
     const unknown = (hello.requiredFeatures ?? []).find((feature) => !features.includes(feature));
     if (unknown !== undefined) {
       return new DwcpError('ERR_DWCP_FEATURE', `${peer} requires the feature "${unknown}"`, {
-        hint: 'Upgrade this node, or turn the feature off at the peer.',
+        hint: 'Upgrade dwcp on this host, or turn the feature off on the peer.',
       });
     }
     const offered = [...(hello.requiredFeatures ?? []), ...(hello.optionalFeatures ?? [])];
     const missing = requiredFeatures.find((feature) => !offered.includes(feature));
     if (missing !== undefined) {
       return new DwcpError('ERR_DWCP_FEATURE', `${peer} lacks the feature "${missing}"`, {
-        hint: 'Upgrade the peer, or turn the feature off here.',
+        hint: 'Upgrade dwcp on the peer, or turn the feature off on this host.',
       });
     }
     if ((hello.incarnation ?? []).length !== 16) {
-      return new DwcpError('ERR_DWCP_PROTOCOL', `the hello of ${peer} has no 16-byte incarnation`);
+      return new DwcpError(
+        'ERR_DWCP_PROTOCOL',
+        `the handshake from ${peer} lacks a 16-byte incarnation`,
+      );
     }
     const random = this.#sealing(hello)?.peerRandom;
     if (random !== undefined && random.length !== KEY_RANDOM_BYTES) {
-      const wanted = `${KEY_RANDOM_BYTES} fresh bytes`;
+      const wanted = `${KEY_RANDOM_BYTES} random bytes`;
       return new DwcpError(
         'ERR_DWCP_PROTOCOL',
-        `the hello of ${peer} has no ${wanted} for its keys`,
+        `the handshake from ${peer} lacks the ${wanted} for key derivation`,
       );
     }
     return this.#options.objectionTo?.(hello.introduction ?? new Uint8Array()) ?? null;
@@ -179,7 +182,10 @@ export function refusal(error: DwcpError): readonly HandshakeEffect[] {
 }
 
 function secondHello(peer: string): DwcpError {
-  return new DwcpError('ERR_DWCP_PROTOCOL', `${peer} said hello twice on one channel`);
+  return new DwcpError(
+    'ERR_DWCP_PROTOCOL',
+    `${peer} sent a second handshake on the same connection`,
+  );
 }
 
 /**

@@ -53,7 +53,7 @@ export class ModeJudge {
   #window: PathSample[] = [];
 
   constructor(thresholds: ModeThresholds = MODE_THRESHOLDS) {
-    assert(thresholds.nearUs <= thresholds.farUs, 'near is not farther than far');
+    assert(thresholds.nearUs <= thresholds.farUs, 'nearUs is at most farUs');
     assert(thresholds.samples >= 1, 'a window has samples');
     this.#thresholds = thresholds;
   }

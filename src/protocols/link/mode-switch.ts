@@ -134,7 +134,7 @@ export class ModeSwitch {
 
   #applied({ step, error }: ModeSwitchInput & { type: 'applied' }): readonly ModeSwitchEffect[] {
     const work = this.#work;
-    assert(work !== null && work.steps[work.done] === step, 'an answer to what was asked');
+    assert(work !== null && work.steps[work.done] === step, 'the result is for the current step');
     if (error === null) return this.#go({ ...work, done: work.done + 1 });
     if (work.why !== null) {
       this.#work = null;
@@ -178,7 +178,7 @@ export class ModeSwitch {
     // A silent peer may have changed its mode, so the old mode is announced again.
     this.#mode = change.from;
     this.#attempt += 1;
-    const reason = `taken back: ${error}`;
+    const reason = `rolled back: ${error}`;
     const tell = { type: 'tell', attempt: this.#attempt, to: change.from, reason } as const;
     const work = { change, attempt: null, steps: MODE_STEPS, mode: change.to, why: null, done: 0 };
     return [tell, ...this.#takeBack(work, MODE_STEPS.length, `the peer: ${error}`)];

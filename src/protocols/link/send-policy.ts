@@ -29,9 +29,9 @@ const ENCODE_BYTES_PER_SEC = 400e6;
 const ENCODED_SHARE = 0.6;
 
 export function planSend({ bytes, bytesPerSec }: SendQuestion): SendPlan {
-  assert(bytes >= 0, 'a size');
+  assert(bytes >= 0, 'the size is not negative');
   if (bytesPerSec === null || bytesPerSec <= 0) {
-    const reason = `${bytes} bytes on a way of unknown rate`;
+    const reason = `${bytes} bytes on a path of unknown rate`;
     return bytes < SMALL_BYTES ? raw(reason) : encoded(reason);
   }
   const rawSec = bytes / bytesPerSec;

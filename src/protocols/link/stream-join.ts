@@ -57,19 +57,19 @@ export function checkJoin(
   const join = decoded(() => dwcp.StreamJoin.decode(message));
   const refuse = (why: string): Outcome<JoinRequest> =>
     failed(new DwcpError('ERR_DWCP_IDENTITY', `a bulk stream for ${peer} was refused: ${why}`));
-  if (join === null) return refuse('its join is malformed');
+  if (join === null) return refuse('its handshake is malformed');
   const linkId = linkIdOf(key);
   const node = join.node ?? '';
   const streamIndex = join.streamIndex ?? 0;
   const nonce = Uint8Array.from(join.nonce ?? []);
-  if (node !== peer) return refuse(`it says to come from ${node}`);
+  if (node !== peer) return refuse(`it claims to come from ${node}`);
   if (nonce.length !== NONCE_BYTES) return refuse('its nonce has the wrong length');
   if (!equalBytes(linkId, Uint8Array.from(join.linkId ?? []))) {
     return refuse('it belongs to another control channel');
   }
   const request = { node, streamIndex, nonce };
   const mac = key.hmac(key.secret, joined(challenge, linkId, request));
-  if (!equalBytes(mac, Uint8Array.from(join.mac ?? []))) return refuse('its mac is wrong');
+  if (!equalBytes(mac, Uint8Array.from(join.mac ?? []))) return refuse('its MAC is wrong');
   return succeeded(request);
 }
 

@@ -23,7 +23,7 @@ export class OwnRequests {
   outstanding: Outstanding | null = null;
 
   constructor(life: number, bytesMax: number) {
-    assert(Number.isSafeInteger(life) && life > 0 && life < 2 ** 20, 'a life has a number');
+    assert(Number.isSafeInteger(life) && life > 0 && life < 2 ** 20, 'the boot count is in range');
     this.#number = life * PER_LIFE;
     this.#bytesMax = bytesMax;
   }

@@ -153,7 +153,7 @@ export class PbftState {
   constructor(options: PbftOptions) {
     const { self, members, domain, digest } = options;
     this.hosts = members + (options.listeners ?? 0);
-    assert(self >= 1 && self <= this.hosts, 'a member is one of its group');
+    assert(self >= 1 && self <= this.hosts, "the replica's id is in range");
     this.self = self;
     this.timing = { ...PBFT_TIMING, ...options.timing };
     this.limits = checkedLimits(options.limits);
@@ -245,7 +245,7 @@ export class PbftState {
   }
 
   begin(nowUs: number): void {
-    assert(Number.isSafeInteger(nowUs) && nowUs >= this.nowUs, 'time goes on, in integers');
+    assert(Number.isSafeInteger(nowUs) && nowUs >= this.nowUs, 'time is a monotonic integer');
     this.nowUs = nowUs;
   }
 

@@ -27,7 +27,7 @@ export function handToStateMachine(state: ReplicaState): void {
     if (every > 0 && state.handed % every === 0 && state.takingSnapshotAt === null) {
       state.takingSnapshotAt = state.handed;
       const term = log.termAt(state.handed);
-      assert(term !== null, 'what was just handed over is in the log');
+      assert(term !== null, 'the entry passed to the state machine is in the log');
       const configuration = state.configurations.at(state.handed);
       state.emit({ type: 'takeSnapshot', index: state.handed, term, configuration });
     }
@@ -41,7 +41,7 @@ function nextCut(state: ReplicaState): LogIndex {
 }
 
 export function applied(state: ReplicaState, index: LogIndex): void {
-  assert(index <= state.handed, 'only what was handed over is applied');
+  assert(index <= state.handed, 'only entries passed to the state machine are applied');
   if (index <= state.applied) return;
   state.applied = index;
   while ((state.applying[0]?.index ?? Number.POSITIVE_INFINITY) <= index) {

@@ -134,7 +134,7 @@ export class DiskQueue {
 
   /** Removes and returns the writes up to `token`, oldest first. */
   finished(token: number): readonly Written[] {
-    assert(token <= this.#issuedToken, 'only what was asked for is durable');
+    assert(token <= this.#issuedToken, 'only an issued write becomes durable');
     this.#durableToken = Math.max(this.#durableToken, token);
     let count = 0;
     while ((this.#writes[count]?.token ?? Number.POSITIVE_INFINITY) <= token) count += 1;

@@ -18,9 +18,9 @@ import type { ReplicaState } from './state.ts';
 import type { PreVoteReply, PreVoteRequest, VoteReply, VoteRequest } from './types.ts';
 
 const REASONS = {
-  transfer: 'the leader hands over',
-  majority: 'a majority would vote for it',
-  unanimous: 'all would vote for it, so nobody holds what damage took',
+  transfer: 'the leader is transferring leadership',
+  majority: 'a quorum granted the pre-vote',
+  unanimous: 'all voters granted the pre-vote, despite a corrupt log tail',
 } as const;
 
 export function electionTimer(state: ReplicaState): void {
@@ -50,7 +50,7 @@ function isEligible({ configurations, commit, id }: ReplicaState): boolean {
 export function startPreVote(state: ReplicaState): void {
   // Leader stickiness also applies to our own vote, because the leader's lease may depend on it.
   if (state.role === 'leader' || !mayStartElection(state) || protectsLeader(state)) return;
-  becomeCandidate(state, 'preCandidate', 'no leader was heard');
+  becomeCandidate(state, 'preCandidate', 'the election timeout expired');
   state.votes.set(state.id, true);
   state.damagedGrants.clear();
   const term = state.term + 1;
@@ -152,7 +152,12 @@ function becomeLeader(state: ReplicaState): void {
   if (state.transfer !== null) {
     const { to } = state.transfer;
     state.transfer = null;
-    state.emit({ type: 'transferEnded', to, ok: false, reason: `${state.id} leads again` });
+    state.emit({
+      type: 'transferEnded',
+      to,
+      ok: false,
+      reason: `${state.id} was elected leader again`,
+    });
   }
   trackMembers(state);
   for (const peer of state.peers.values()) peer.probeFrom(state.log.lastIndex + 1);

@@ -25,7 +25,10 @@ export function checkedLimits(given: Partial<RaftLimits> | undefined): RaftLimit
   const limits = { ...DEFAULT_LIMITS, ...given };
   for (const [name, value] of Object.entries(limits)) {
     const least = name === 'snapshotEveryEntries' || name === 'keptTailEntries' ? 0 : 1;
-    assert(Number.isSafeInteger(value) && value >= least, `${name} is an integer from ${least} on`);
+    assert(
+      Number.isSafeInteger(value) && value >= least,
+      `${name} is an integer of at least ${least}`,
+    );
   }
   return limits;
 }
@@ -36,6 +39,9 @@ export function checkedTiming(given: Partial<RaftTiming> | undefined): RaftTimin
     assert(Number.isSafeInteger(value) && value > 0, `${name} is a positive integer`);
   }
   // A single lost heartbeat must not trigger an election.
-  assert(timing.electionUs >= 2 * timing.heartbeatUs, 'an election waits for two heartbeats');
+  assert(
+    timing.electionUs >= 2 * timing.heartbeatUs,
+    'the election timeout is at least two heartbeat intervals',
+  );
   return timing;
 }

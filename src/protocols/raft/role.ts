@@ -39,6 +39,6 @@ function endTransfer(state: ReplicaState, leader: ReplicaId | null): void {
   const { to } = state.transfer;
   state.transfer = null;
   const ok = leader === to;
-  const reason = ok ? 'it leads now' : `${leader} leads instead`;
+  const reason = ok ? 'it is the leader now' : `${leader} became leader instead`;
   state.emit({ type: 'transferEnded', to, ok, reason });
 }

@@ -152,7 +152,10 @@ export class ReplicaState {
     this.voteDamaged = restored.voteDamaged;
     this.log = restoredLog(restored);
     // An entry is never written before its term, so a stored term below the log's means lost state.
-    assert(restored.voteDamaged || hardState.term >= this.log.lastTerm, 'the term covers the log');
+    assert(
+      restored.voteDamaged || hardState.term >= this.log.lastTerm,
+      "the stored term is at least the log's last term",
+    );
     this.term = Math.max(hardState.term, this.log.lastTerm);
     this.vote = this.term === hardState.term ? hardState.vote : null;
     this.configurations = new ConfigurationHistory(snapshot.index, snapshot.configuration);
@@ -161,7 +164,7 @@ export class ReplicaState {
     // The log may end before the stored commit index, if its tail was corrupt.
     this.commit = Math.min(known, this.log.lastIndex);
     assert(restored.appliedIndex >= snapshot.index, 'the state machine holds its snapshot');
-    assert(restored.appliedIndex <= this.commit, 'only what is in the log was applied');
+    assert(restored.appliedIndex <= this.commit, 'only committed entries were applied');
     this.applied = restored.appliedIndex;
     this.handed = restored.appliedIndex;
     this.snapshot = snapshot;
@@ -211,7 +214,7 @@ export class ReplicaState {
   }
 
   truncate(index: LogIndex): void {
-    assert(index > this.commit, 'what is committed stays');
+    assert(index > this.commit, 'committed entries are never truncated');
     this.log.truncate(index);
     this.disk.truncated(index);
     if (this.configurations.truncate(index)) this.announceConfiguration();
@@ -261,8 +264,11 @@ export class ReplicaState {
   }
 
   begin(nowUs: number): void {
-    assert(Number.isSafeInteger(nowUs) && nowUs >= this.nowUs, 'time goes on, in integers');
-    assert(this.#others.length === 0 && this.#outbox.length === 0, 'a step left effects behind');
+    assert(Number.isSafeInteger(nowUs) && nowUs >= this.nowUs, 'time is a monotonic integer');
+    assert(
+      this.#others.length === 0 && this.#outbox.length === 0,
+      'the previous step left no effects behind',
+    );
     this.nowUs = nowUs;
   }
 

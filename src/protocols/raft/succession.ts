@@ -14,9 +14,9 @@ export function transferLeadership(state: ReplicaState, to: ReplicaId): void {
   const refuse = (reason: string): void =>
     state.emit({ type: 'transferEnded', to, ok: false, reason });
   if (state.role !== 'leader') return refuse('not the leader');
-  if (state.transfer !== null) return refuse('another transfer is under way');
+  if (state.transfer !== null) return refuse('another transfer is in progress');
   if (to === state.id) {
-    return state.emit({ type: 'transferEnded', to, ok: true, reason: 'it leads already' });
+    return state.emit({ type: 'transferEnded', to, ok: true, reason: 'it is already the leader' });
   }
   const peer = state.peers.get(to);
   if (peer === undefined || !state.configuration.voters.has(to)) return refuse('not a voter');

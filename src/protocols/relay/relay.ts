@@ -82,7 +82,7 @@ export class RelayCore {
 
   #linkUp(peer: string, peerRestarted: boolean): RelayEffect[] {
     this.#links.add(peer);
-    if (peerRestarted) return this.#endAll(peer, `${peer} was started anew`);
+    if (peerRestarted) return this.#endAll(peer, `the relay on ${peer} was restarted`);
     const held = this.#with(peer);
     const effects: RelayEffect[] = [say(peer, { type: 'held', connections: held.map(numberOf) })];
     for (const { connection, state, target, isEncoded, sentAll } of held) {
@@ -104,7 +104,11 @@ export class RelayCore {
       case 'opened':
         if (known?.state !== 'opening' || !known.isOurs) return [];
         if (message.isEncoded !== known.isEncoded) {
-          return this.#end(known, `${peer} cannot encode: update it, or say --encode never`, true);
+          return this.#end(
+            known,
+            `${peer} does not support encoding: upgrade it, or use --encode never`,
+            true,
+          );
         }
         known.state = 'open';
         return [{ type: 'send', ...carried }];
@@ -135,7 +139,8 @@ export class RelayCore {
     const refuse = (reason: string): RelayEffect[] => [
       say(carried.peer, { type: 'closed', connection: carried.connection, reason }),
     ];
-    if (!this.#accepts(target)) return refuse(`"${target}" is not among what is accepted there`);
+    if (!this.#accepts(target))
+      return refuse(`the peer's relay does not allow "${target}": add it to its --accept`);
     if (this.#connections.size >= CONNECTIONS_MAX) return refuse('too many connections');
     this.#add({ ...carried, isOurs: false, state: 'dialling', target, isEncoded });
     return [{ type: 'dial', ...carried, target }];
@@ -178,7 +183,9 @@ export class RelayCore {
   #reconcile(peer: string, held: ReadonlySet<number>): RelayEffect[] {
     return this.#with(peer)
       .filter(({ state, connection }) => state !== 'opening' && !held.has(connection))
-      .flatMap((known) => this.#end(known, known.sentAll ? null : `${peer} gave it up`, false));
+      .flatMap((known) =>
+        this.#end(known, known.sentAll ? null : `${peer} dropped the connection`, false),
+      );
   }
 
   #with(peer: string): Connection[] {

@@ -60,6 +60,6 @@ function wrongMoment({ type, flag }: RolloutOrder, phase: Phase): DwcpError {
     phase === 'cleared' ? `${flag} has no roll-out` : `the roll-out of ${flag} is ${phase}`;
   const possible = Object.entries(TAKEN_IN).filter(([, phases]) => phases.includes(phase));
   return new DwcpError('ERR_DWCP_USAGE', `cannot ${type}: ${state}`, {
-    hint: `Possible now: ${possible.map(([name]) => name).join(', ')}.`,
+    hint: `Allowed in this state: ${possible.map(([name]) => name).join(', ')}.`,
   });
 }

@@ -37,7 +37,10 @@ export function judge(moves: readonly SeenMove[], terms: RolloutTerms): Verdict 
     reason: `${finding} (on: ${describe(on)}; off: ${describe(off)})`,
   });
   if (Math.min(on.count, off.count) < minMoves) {
-    return verdict('unclear', `not enough seen, each side needs ${minMoves} moves`);
+    return verdict(
+      'unclear',
+      `too few samples: needs ${minMoves} migrations each with the flag on and off`,
+    );
   }
   const excess = on.failed / on.count - off.failed / off.count - FAILURES_TOLERATED;
   const failing = excess / failureDeviation(on, off);
@@ -45,7 +48,7 @@ export function judge(moves: readonly SeenMove[], terms: RolloutTerms): Verdict 
     on.times,
     off.times.map((ms) => (ms * (100 + tolerancePercent)) / 100),
   );
-  if (failing > Math.max(LIKELY, slower)) return verdict('bad', 'more moves fail', failing);
+  if (failing > Math.max(LIKELY, slower)) return verdict('bad', 'more migrations fail', failing);
   if (slower > LIKELY) return verdict('bad', `over ${tolerancePercent} % slower`, slower);
   if (slower < -LIKELY && excess <= 0)
     return verdict('good', `at most ${tolerancePercent} % slower`);
@@ -60,7 +63,7 @@ function armOf(moves: readonly SeenMove[], isOn: boolean): Arm {
 
 function describe({ count, failed, times }: Arm): string {
   const usual = times.length === 0 ? '' : `, median ${(median(times) / 1000).toFixed(2)} s/GiB`;
-  return `${count} moves, ${failed} failed${usual}`;
+  return `${count} migrations, ${failed} failed${usual}`;
 }
 
 /** The pooled standard error of the difference between the two failure rates. */

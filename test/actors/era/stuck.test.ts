@@ -66,7 +66,7 @@ test('a group in which every proposal fails says so after four views, and recove
   }
   world.run(20_000_000);
   assert.deepEqual(answers, ['ERR_DWCP_STUCK']);
-  assert.match(problems.get('b') ?? '', /stuck: 4 views in a row .* no valid proposal came/);
+  assert.match(problems.get('b') ?? '', /stuck: 4 views in a row .* no valid proposal arrived/);
   assert.match(problems.get('d') ?? '', /only 1 of 3 members accepted/);
   isBroken = false;
   world.run(25_000_000);

@@ -149,7 +149,7 @@ onWorld('a migration that does not converge gets what its link has left to give'
   ups(a).at(-1)?.link.tell({ type: 'release', migrationId: 'm1' });
   force(a, 'internet');
   world.until(() => modesOf(a, b).every((mode) => mode === 'internet'));
-  assert.match(press(a, 'compress') ?? '', /chooses by gain already/);
+  assert.match(press(a, 'compress') ?? '', /already uses adaptive compression/);
 });
 
 onWorld('a link whose streams an operator set gets no more of them', (world) => {
@@ -162,6 +162,6 @@ onWorld('a link whose streams an operator set gets no more of them', (world) => 
   };
   ups(a).at(-1)?.link.tell({ type: 'press', migrationId: 'm1', what: 'streams', done });
   world.until(() => message !== '');
-  assert.equal(message, 'their number is set to 2');
+  assert.equal(message, 'the number of streams is fixed at 2');
   assert.equal(streamsOf(a), 2);
 });

@@ -139,10 +139,16 @@ onWorld('a blocked bulk port is told by both sides, and that it was opened', (wo
     node.reports.flatMap((report) => (report.type === 'linkTrouble' ? [report.error] : [])),
   );
   assert.equal(told?.length, 1, 'the same reason is told once');
-  assert.match(told?.[0]?.message ?? '', /b answers, but no bulk stream to its port 40\d+ stands/);
+  assert.match(
+    told?.[0]?.message ?? '',
+    /b is connected, but no bulk stream to its port 40\d+ could be opened/,
+  );
   assert.match(told?.[0]?.message ?? '', /cannot connect bulk stream to b:40\d+/);
   assert.match(told?.[0]?.hint ?? '', /TCP port 40\d+ of b/);
-  assert.match(toldByB?.[0]?.message ?? '', /no bulk stream of it arrived at our port 40\d+/);
+  assert.match(
+    toldByB?.[0]?.message ?? '',
+    /none of its bulk streams reached port 40\d+ of this host/,
+  );
   assert.equal(ups(a).length + ups(b).length, 0);
   world.network.blocksBulk = false;
   world.until(() => streamsOf(a) === 3 && streamsOf(b) === 3);

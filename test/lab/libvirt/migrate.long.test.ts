@@ -108,8 +108,8 @@ test('a VM of libvirt', (t) =>
       const ended = () => events().filter((msg) => msg === 'a connection ended');
       await until(() => ended().length === 2, 'disk and memory have ended', IN_THE_LAB);
       assert.equal(
-        events().find((msg) => msg === 'a link stands' || msg === 'a connection ended'),
-        'a link stands',
+        events().find((msg) => msg === 'a link is up' || msg === 'a connection ended'),
+        'a link is up',
         'no connection ended before the link was back',
       );
     });

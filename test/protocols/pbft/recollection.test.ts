@@ -30,7 +30,7 @@ for (const [what, member, batches, restarted] of [
       for (const each of members) group.start(group.core(each));
       group.propose(core, 'other');
       order(group, 1);
-      assert.match(core.pbft.status().halted ?? '', /which its disk does not know/);
+      assert.match(core.pbft.status().halted ?? '', /which its disk has no record of/);
       assert.equal(core.records, copy);
     }
     assert.deepEqual(

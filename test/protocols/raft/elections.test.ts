@@ -86,7 +86,7 @@ test('leadership goes where it is sent, without an election time-out between', (
     type: 'transferEnded',
     to: heir.id,
     ok: true,
-    reason: 'it leads now',
+    reason: 'it is the leader now',
   });
 });
 

@@ -18,6 +18,6 @@ test('a host that reports more room than memory is suspected, and not convicted'
   const { reputes } = group.node('a').ownership.group().consensus ?? assert.fail();
   assert.deepEqual(
     reputes.map(({ host, suspectedOf, convictedOf }) => [host, suspectedOf, convictedOf]),
-    [['c', 'impossible room or load', null]],
+    [['c', 'impossible free memory or load', null]],
   );
 });

@@ -131,7 +131,7 @@ class Follower {
    * replica.
    */
   close(): void {
-    const what = 'this host stopped following its group while the command was under way';
+    const what = "this host stopped following the cluster's log while the command was pending";
     this.#proposals.close(new DwcpError('ERR_DWCP_OUTCOME_UNKNOWN', what));
   }
 
@@ -144,7 +144,7 @@ class Follower {
     if (!decoded.ok) return this.#refuse(peer, decoded.error.message, context);
     const { header, followed } = decoded.value;
     if (this.#group !== null && header.group !== this.#group) {
-      return this.#refuse(peer, `it is in the group ${header.group}`, context);
+      return this.#refuse(peer, `it belongs to cluster ${header.group}`, context);
     }
     // A source that is cut off from the leader still replies. Don't count that, so that we switch.
     if (header.leader !== null || followed.type !== 'nothing') this.#heardUs = context.nowUs();
@@ -193,7 +193,7 @@ class Follower {
     }
     this.#options.report?.(
       { digest },
-      'the state of the group came damaged, and is asked for again',
+      "received a corrupt snapshot of the cluster's state; requesting it again",
     );
     return false;
   }
@@ -215,7 +215,10 @@ class Follower {
   }
 
   #refuse(peer: string, why: string, context: FollowerContext): void {
-    this.#options.report?.({ peer, code: 'ERR_DWCP_PROTOCOL' }, `a voter is not followed: ${why}`);
+    this.#options.report?.(
+      { peer, code: 'ERR_DWCP_PROTOCOL' },
+      `stopped reading the log from a peer: ${why}`,
+    );
     this.#leave(context);
   }
 
@@ -345,14 +348,15 @@ class Follower {
   }
 
   #problem(): string | null {
-    if (this.#header === null) return 'this host has no vote, and no voter of its group is heard';
+    if (this.#header === null)
+      return 'this host is not a voter, and cannot reach any voter of its cluster';
     if (this.#header.leader === null) return `${this.#feeder} knows of no leader`;
-    return this.#machine === null ? 'the state of the group is on its way to this host' : null;
+    return this.#machine === null ? "this host is still receiving the cluster's state" : null;
   }
 }
 
 function noVote(host: string, what: string): DwcpError {
-  return new DwcpError('ERR_DWCP_UNSUPPORTED', `"${host}" has no vote, so it cannot ${what}`, {
-    hint: `Give it one with: dwcp group add ${host}`,
+  return new DwcpError('ERR_DWCP_UNSUPPORTED', `"${host}" is not a voter, so it cannot ${what}`, {
+    hint: `Make it a voter with: dwcp group add ${host}`,
   });
 }

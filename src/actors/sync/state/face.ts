@@ -55,12 +55,12 @@ export class StateFace implements SharedState {
   }
 
   async publish(name: string, bytes: Uint8Array, options: PublishOptions): Promise<StateReceipt> {
-    assert(this.#spawned !== null, 'a node that runs has spawned its protocols');
+    assert(this.#spawned !== null, 'a running node has spawned its protocols');
     const { actor, parts } = this.#spawned;
     const state = acceptName({ origin: parts.self, name });
     const to = acceptReceivers(options?.to, parts);
     checkBytes(name, bytes);
-    if (this.#publishing.has(name)) throw busy(`"${name}" is being published`);
+    if (this.#publishing.has(name)) throw busy(`"${name}" is already being published`);
     // An exception from the embedder's listener must not stop the actor.
     const onProgress = (progress: StateProgress): void =>
       queueMicrotask(() => options.onProgress?.(progress));
@@ -69,7 +69,7 @@ export class StateFace implements SharedState {
       const manifest = await this.#call(() => this.#shelf.write(state, bytes));
       const hosts = await this.#calls.begin<readonly StateProgress[]>((done) => {
         const told = actor.tell({ type: 'publish', manifest, to, onProgress, done });
-        if (told !== 'accepted') done(failed(busy('this node takes no state now')));
+        if (told !== 'accepted') done(failed(busy('this host is too busy to publish state')));
       });
       return { ...summaryOf(manifest), hosts };
     } finally {
@@ -96,7 +96,7 @@ export class StateFace implements SharedState {
 
   /** The actor must have stopped before this call. */
   close(): Promise<void> {
-    this.#calls.close(new DwcpError('ERR_DWCP_CLOSED', 'this node was stopped'));
+    this.#calls.close(new DwcpError('ERR_DWCP_CLOSED', 'the agent was stopped'));
     return this.#shelf.settled();
   }
 
@@ -118,8 +118,8 @@ function acceptReceivers(to: readonly string[], { self, group }: ProtocolParts):
   }
   for (const host of to) {
     if (host !== self && group.hosts().includes(host)) continue;
-    const hint = 'See who is there with: dwcp host list';
-    throw new DwcpError('ERR_DWCP_PEER_UNKNOWN', `"${host}" is no other host of this group`, {
+    const hint = "List the cluster's hosts with: dwcp host list";
+    throw new DwcpError('ERR_DWCP_PEER_UNKNOWN', `"${host}" is not another host of this cluster`, {
       hint,
     });
   }

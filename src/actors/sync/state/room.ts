@@ -145,7 +145,7 @@ export class StateRoom {
 
   #open(way: 'land' | 'serve', transfer: ChunkTransfer, context: Context): void {
     const link = this.#links.get(transfer.peer);
-    assert(link !== undefined, 'the core opens transfers only on links that stand');
+    assert(link !== undefined, 'the core opens transfers only on links that are up');
     if (way === 'serve') {
       const served = context.completion<void>(() => ({ type: 'served', transfer }));
       this.#transfers.set(transfer, this.#shelf.serve(link, transfer, served));

@@ -38,7 +38,7 @@ export const NONCE_BYTES = 16;
 export function encodeSessionCommand(command: SessionCommand): Uint8Array {
   if (command.kind === 'open') {
     const { nonce } = command;
-    assert(nonce === undefined || nonce.length === NONCE_BYTES, 'a nonce has its length');
+    assert(nonce === undefined || nonce.length === NONCE_BYTES, 'a nonce has the right length');
     return Uint8Array.of(OPEN, ...(nonce ?? []));
   }
   if (command.kind === 'close') {

@@ -73,7 +73,7 @@ export class SessionTable {
   }
 
   #open(index: number): SessionResult {
-    assert(!this.#sessions.has(index), `one session begins at ${index}`);
+    assert(!this.#sessions.has(index), `only one session opens at index ${index}`);
     if (this.#sessions.size >= this.#limits.sessions) this.#evict();
     this.#sessions.set(index, {
       id: index,
@@ -127,7 +127,7 @@ export class SessionTable {
       }
       sessions.set(id, { id, usedAt, answeredThrough, answers });
     }
-    assert(reader.isAtEnd, 'a session table ends where its bytes end');
+    assert(reader.isAtEnd, 'a session table has no trailing bytes');
     this.#sessions = sessions;
   }
 }

@@ -38,7 +38,7 @@ export function accuse(
     state.sendToOthers({ type: 'said', signed, batch: null, proposalSignature: null });
   }
   if (state.active && accused === state.primary) {
-    leaveView(state, state.view + 1, `its primary is guilty of ${offence}`);
+    leaveView(state, state.view + 1, `its primary is proven faulty: ${offence}`);
   }
 }
 

@@ -23,7 +23,7 @@ export function takeReminder(state: PbftState, from: MemberId, word: Signed | nu
   if (word === null || forgotten === null) return count(state, from);
   state.gate.ask(from, [checkOf(state.self, word)], (forged) => {
     if (forged.length > 0) return;
-    state.halted = `it signed ${forgotten}, which its disk does not know`;
+    state.halted = `it signed ${forgotten}, which its disk has no record of`;
     state.emit({ type: 'forgot', what: forgotten, witness: from });
   });
 }

@@ -33,10 +33,10 @@ export function leaveView(state: PbftState, view: number, reason: string): void 
 /** Describes how far the next batch got in the view that is ending. */
 function whyStuck(state: PbftState): string {
   const { view, quorum, failedViews } = state;
-  const failed = `${failedViews} views in a row ran nothing, and in the last`;
-  if (!state.active) return `${failed} the primary did not take office`;
+  const failed = `${failedViews} views in a row executed nothing, and in the last one`;
+  if (!state.active) return `${failed} the new primary did not start the view`;
   const slot = state.slots.find(state.executed + 1);
-  if (slot?.accepted?.vote.view !== view) return `${failed} no valid proposal came`;
+  if (slot?.accepted?.vote.view !== view) return `${failed} no valid proposal arrived`;
   const { digest } = slot.accepted.vote;
   return slot.prepared?.vote.view === view
     ? `${failed} only ${signaturesFor(slot.commits, view, digest).length} of ${quorum} members committed the proposal`
@@ -90,5 +90,5 @@ function joinOthers(state: PbftState): void {
     if (viewChange.view > state.view) higher.push(viewChange.view);
   }
   const view = higher.sort((a, b) => b - a)[state.weakQuorum - 1];
-  if (view !== undefined) leaveView(state, view, 'others left the view');
+  if (view !== undefined) leaveView(state, view, 'other replicas started a view change');
 }

@@ -56,7 +56,7 @@ function continueMembershipChange(state: ReplicaState): void {
   // A removed leader leads until the others have committed the removal (thesis, 4.2.2).
   if (!isVoter(configuration, state.id)) {
     handOver(state);
-    becomeFollower(state, state.term, null, 'no voter any more');
+    becomeFollower(state, state.term, null, 'this replica is no longer a voter');
   }
 }
 

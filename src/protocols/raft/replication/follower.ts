@@ -11,7 +11,7 @@ import { commitTo } from './commit.ts';
 /** There is one leader per term, so the sender of a leader message in our term is that leader. */
 export function hearLeader(state: ReplicaState, from: ReplicaId): void {
   assert(state.role !== 'leader', 'there is one leader in a term');
-  becomeFollower(state, state.term, from, 'the leader was heard');
+  becomeFollower(state, state.term, from, 'received a message from the leader');
   state.heardUs = state.nowUs;
   state.postponeElection();
 }

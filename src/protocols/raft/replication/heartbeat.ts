@@ -14,7 +14,12 @@ import type { Progress } from './progress.ts';
 export function heartbeatTimer(state: ReplicaState): void {
   if (state.role !== 'leader') return;
   if (quorumContactUs(state) < state.nowUs - state.timing.electionUs) {
-    return becomeFollower(state, state.term, null, 'no majority answered for an election time-out');
+    return becomeFollower(
+      state,
+      state.term,
+      null,
+      'no quorum answered within the election timeout',
+    );
   }
   if (state.isDiskStalled) {
     handOver(state);
@@ -64,7 +69,7 @@ export function startWaitingReads(state: ReplicaState): void {
 export function contacted(state: ReplicaState, peer: Progress, round: number): void {
   peer.lastContactUs = state.nowUs;
   if (round <= peer.ackedRound) return;
-  assert(round <= state.reads.round, 'a round is begun before it is echoed');
+  assert(round <= state.reads.round, 'a heartbeat round begins before it is acknowledged');
   peer.ackedRound = round;
   peer.ackedRoundUs = state.reads.roundStartUs(round) ?? peer.ackedRoundUs;
   confirmReads(state);

@@ -37,7 +37,7 @@ export class Inflights {
 
   add(lastIndex: LogIndex, bytes: number): void {
     assert(!this.isFull, 'nothing is added to a full window');
-    assert(lastIndex > (this.#flights.at(-1)?.lastIndex ?? 0), 'appends leave in order');
+    assert(lastIndex > (this.#flights.at(-1)?.lastIndex ?? 0), 'appends are sent in order');
     this.#flights.push({ lastIndex, bytes });
     this.#bytes += bytes;
   }

@@ -77,7 +77,7 @@ export class Progress {
   }
 
   #enter(state: Progress['state'], nextIndex: LogIndex): void {
-    assert(nextIndex > this.matchIndex, 'next is above match');
+    assert(nextIndex > this.matchIndex, 'nextIndex is above matchIndex');
     this.state = state;
     this.nextIndex = nextIndex;
     this.probeSent = false;

@@ -89,7 +89,8 @@ export class Chain {
     const [first] = failures;
     if (first === undefined) return succeeded(receivers.map(({ progress }) => progress));
     const reasons = failures.map(({ host, error }) => `${host} (${error.message})`).join(', ');
-    const hint = 'All other hosts hold the state. Publish it again: only what is missing travels.';
+    const hint =
+      'All other hosts have the state. Publish it again: only the missing parts are sent.';
     return failed(
       new DwcpError(first.error.code, `"${this.#manifest.name}" did not reach ${reasons}`, {
         hint,
