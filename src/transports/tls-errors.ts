@@ -51,7 +51,7 @@ export function refusedError(code: ErrorCode, from: string, why: string): DwcpEr
 export function unreachable(address: HostPort, cause: NodeJS.ErrnoException): DwcpError {
   const where = `${formatAddress(address)}`;
   return new DwcpError('ERR_DWCP_PEER_UNREACHABLE', `cannot reach ${where}: ${cause.message}`, {
-    hint: 'Check that the peer's agent is running and that its port is open.',
+    hint: "Check that the peer's agent is running and that its port is open.",
     cause,
     ...(cause.code === undefined ? {} : { errno: cause.code }),
   });

@@ -38,7 +38,10 @@ test('a guest that dirties faster than its link carries stays, and the error say
       a.migrate('vm', { to: 'b', profile: 'v1', ...limits }, (progress) => seen.push(progress)),
       (error: Error & { readonly code?: string }) => {
         assert.equal(error.code, 'ERR_DWCP_NOT_CONVERGING', error.message);
-        assert.match(error.message, /tried: compress more: not possible, profile v1 has/);
+        assert.match(
+          error.message,
+          /tried: compress more: not possible, profile v1 cannot add streams/,
+        );
         assert.match(error.message, /throttle the vCPUs by 25 %: not possible, a memory guest/);
         return true;
       },

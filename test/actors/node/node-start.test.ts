@@ -165,7 +165,7 @@ test('a data directory with unsettled migrations of the version before is refuse
     await new Promise((done) => records.put(`${kind}/m1`, new TextEncoder().encode('{}'), done));
     await new Promise<void>((done) => disk.close(() => done()));
     await assert.rejects(startNode({ ...options, dataDir }), (error) => {
-      assert.match(String(error), new RegExp(`did not settle: ${kind}/m1$`));
+      assert.match(String(error), new RegExp(`did not finish: ${kind}/m1$`));
       return (error as { code?: string }).code === 'ERR_DWCP_STORAGE';
     });
     assert.deepEqual(readdirSync(dataDir), [kind]);
