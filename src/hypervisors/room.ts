@@ -1,6 +1,7 @@
 /**
- * The memory that this host can give to another guest. The kernel's "available" figure is too high: guests take RAM on
- * first touch, and staging fills as pages travel. Trusting that figure would get a guest OOM-killed.
+ * Computes the memory that this host can give to another VM. The kernel's "available" figure is too
+ * high, because VMs take RAM only on first touch and staging buffers fill gradually. Trusting it
+ * would get a VM OOM-killed.
  */
 import { DwcpError } from '../util/errors.ts';
 import { formatBytes } from '../util/units.ts';
@@ -9,7 +10,10 @@ import type { RamPart } from './qemu/ram-words.ts';
 
 let reservedBytes = 0;
 
-/** Reserves room for staging or for a guest that has not started yet. Returns an idempotent release function. */
+/**
+ * Reserves memory for a staging buffer or for a VM that has not started yet. Returns an idempotent
+ * function that ends the reservation.
+ */
 export function reserveMemory(bytes: number): () => void {
   let held = bytes;
   reservedBytes += held;
@@ -19,14 +23,17 @@ export function reserveMemory(bytes: number): () => void {
   };
 }
 
-/** The unpromised bytes, excluding huge pages. Negative when the host is overcommitted. */
+/**
+ * The free memory that no VM or reservation is entitled to, excluding huge pages. Negative if the
+ * host is overcommitted.
+ */
 export function roomBytes(root: string = '/'): number {
-  // The filled part of a reservation is already missing from `availableBytes`.
+  // The part of a reservation that is in use has already been subtracted from `availableBytes`.
   const unfilledBytes = Math.max(0, reservedBytes - ownBytes());
   return availableBytes(root) - unfilledBytes - untouchedBytes(root);
 }
 
-/** The unpromised bytes, including free huge pages. */
+/** The free, unreserved memory, including free huge pages. */
 export function capacityBytes(root: string = '/'): number {
   const pooled = hugePages(root).reduce((sum, { freeBytes }) => sum + freeBytes, 0);
   return Math.max(0, roomBytes(root)) + pooled;

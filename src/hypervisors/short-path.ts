@@ -1,14 +1,23 @@
-/** The path of a unix socket has at most 107 bytes, so a long data directory is reached through a short link. */
+/**
+ * A Unix socket path is limited to 107 bytes, so a long data directory is reached through a short
+ * symlink.
+ */
 import { createHash } from 'node:crypto';
 import { lstatSync, mkdirSync, readlinkSync, symlinkSync } from 'node:fs';
 import { join, relative, resolve } from 'node:path';
 
 const SOCKET_PATH_BYTES_MAX = 107;
-/** Nobody but this user writes there, and a link lasts until the host restarts, as the guests do. */
+/**
+ * The directory for the symlinks. Only this user can write there, and like the VMs it lasts until
+ * the host reboots.
+ */
 const LINKS =
   process.getuid?.() === 0 ? '/run/dwcp-data' : `/run/user/${process.getuid?.()}/dwcp-data`;
 
-/** `dataDir` where `longestSocket` fits below it, or where this user has no place for links; else a link. */
+/**
+ * Returns a short symlink to `dataDir`, or `dataDir` itself if `longestSocket` fits below it or no
+ * symlink can be created.
+ */
 export function shortPath(dataDir: string, longestSocket: string): string {
   if (Buffer.byteLength(join(dataDir, longestSocket)) <= SOCKET_PATH_BYTES_MAX) return dataDir;
   const target = resolve(dataDir);
@@ -18,12 +27,12 @@ export function shortPath(dataDir: string, longestSocket: string): string {
     if (lstatSync(link, { throwIfNoEntry: false }) === undefined) symlinkSync(target, link);
     return link;
   } catch {
-    // Guests whose own sockets fit must still be found.
+    // Fall back to the long path, so that VMs with short enough socket paths are still found.
     return dataDir;
   }
 }
 
-/** A path at or below a {@link shortPath}, by way of the data directory itself. */
+/** The inverse of {@link shortPath}: resolves the short symlink in a path. */
 export function longPath(path: string): string {
   if (!path.startsWith(`${LINKS}/`)) return path;
   const [link = '', ...below] = relative(LINKS, path).split('/');

@@ -1,6 +1,6 @@
 /**
- * A sequence of port calls, written as a generator. It reads like `await`, but each step runs inside the completion of
- * the step before, so the simulator can run it.
+ * A sequence of port calls, written as a generator. It reads like `await`, but each step runs
+ * inside the previous step's completion, so the simulator, which cannot run promises, can run it.
  */
 import type { Clock } from '../ports/clock.ts';
 import { AssertionError } from '../util/assert.ts';
@@ -27,7 +27,7 @@ export function sleep(clock: Clock, ms: number): Steps<void> {
   });
 }
 
-/** `done` is never called inside this call. */
+/** Runs the steps to their end. `done` is never called synchronously. */
 export function runSteps<T>(clock: Clock, steps: Steps<T>, done: Completion<T>): void {
   let isStarting = true;
   const finish = (outcome: Outcome<T>): void => {
@@ -44,7 +44,10 @@ export function runSteps<T>(clock: Clock, steps: Steps<T>, done: Completion<T>):
   isStarting = false;
 }
 
-/** The outcome of a call that throws when the guest is gone or a file cannot be written. A failed assertion passes. */
+/**
+ * Runs a function that may throw, for example because the VM is gone, and returns its outcome. A
+ * failed assertion is rethrown.
+ */
 export function attempt<T>(run: () => T): Outcome<T> {
   try {
     return succeeded(run());

@@ -1,4 +1,7 @@
-/** A transient scope for a guest. Where systemd manages the host, nobody else may create cgroups below the root. */
+/**
+ * Creates a transient systemd scope for a VM. On a systemd host, no other program may create
+ * cgroups below the root.
+ */
 import { execFile } from 'node:child_process';
 import { existsSync } from 'node:fs';
 

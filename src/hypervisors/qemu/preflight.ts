@@ -19,7 +19,7 @@ export function checkDisks(
       'ERR_DWCP_LOCAL_DISK',
       `disk "${idOf(name)}" writes to ${medium.file}, which is not declared shared`,
       {
-        hint: 'Take it along with --disks auto, or put it on storage that both hosts see and declare it shared.',
+        hint: 'Copy it with --disks auto, or put it on storage that both hosts can access and declare it shared.',
       },
     );
   }
@@ -35,7 +35,7 @@ function checkFiles(
     if (!path.startsWith('/') || open === null || open.has(identityOf(path) ?? '')) continue;
     const what = `disk "${idOf(drive)}" is not ${path} any more: that file was renamed, replaced or removed while the VM ran`;
     throw new DwcpError('ERR_DWCP_LOCAL_DISK', what, {
-      hint: 'Give the file its name back, eject the disc, or restart the VM.',
+      hint: 'Restore the file under that name, eject the disc, or restart the VM.',
     });
   }
 }
@@ -72,7 +72,7 @@ export async function checkNames(qmp: Qmp, pid: number): Promise<void> {
   >('query-block')) {
     if (inserted === undefined || inserted.ro || /^\/|^[^/]*:/.test(inserted.file)) continue;
     if (existsSync(`/proc/${pid}/cwd/${inserted.file}`)) continue;
-    const what = `QEMU opened ${inserted.file} without its full path and went to the background: it cannot hand that disk over`;
+    const what = `QEMU opened ${inserted.file} by a relative path and then daemonized, so it cannot reopen that disk for the switchover`;
     throw new DwcpError('ERR_DWCP_UNSUPPORTED', what, {
       hint: 'Start the VM with the full path of the disk, or without -daemonize.',
     });
@@ -86,7 +86,7 @@ export async function checkJobs(qmp: Qmp): Promise<void> {
       'query-block-jobs',
     );
   if (job === undefined) return;
-  const what = `a ${job.type} job runs on disk "${job.device}"`;
+  const what = `cannot migrate while a ${job.type} job runs on disk "${job.device}"`;
   throw new DwcpError('ERR_DWCP_GUEST_STATE', what, {
     hint: 'Wait until it has ended, or end it with block-job-cancel.',
   });

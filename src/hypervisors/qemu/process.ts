@@ -48,7 +48,7 @@ export class RealQemuProcess implements QemuProcess {
     if (this.#qmp !== null) return this.#qmp;
     // QEMU accepts one client, so reconnecting would lock out whoever manages the VM next.
     if (this.#isDetached) {
-      const what = `this agent has let go of "${this.reference.name}"`;
+      const what = `this agent no longer manages "${this.reference.name}"`;
       return Promise.reject(new DwcpError('ERR_DWCP_CLOSED', what));
     }
     const opening = openQmp({ path: this.reference.socketPath, ...this.#listener });
@@ -154,7 +154,7 @@ export class RealQemuProcess implements QemuProcess {
         holds: () => !fence.isAlive(this.reference),
         isPossible: () => !this.#isDetached && !this.#hasExited,
       },
-      { timeoutMs: EXIT_WITHIN_MS, complaint: `QEMU of "${name}" (pid ${pid}) lives on` },
+      { timeoutMs: EXIT_WITHIN_MS, complaint: `QEMU of "${name}" (pid ${pid}) is still running` },
       (ended) => {
         if (ended.ok) this.exitError();
       },

@@ -92,7 +92,7 @@ export class Qmp {
 
   /** Closes the connection without calling `onClose`. QEMU keeps running. Idempotent. */
   close(): void {
-    this.end(new DwcpError('ERR_DWCP_CLOSED', `${this.path} was closed by us`));
+    this.end(new DwcpError('ERR_DWCP_CLOSED', `the agent closed the QMP connection ${this.path}`));
   }
 
   private receive(text: string): void {
@@ -102,7 +102,7 @@ export class Qmp {
       this.text = this.text.slice(end + 1);
       if (line !== '' && this.closedBy === null) this.readLine(line);
     }
-    if (this.text.length > MAX_LINE_BYTES) this.fail(malformed('a line without end'));
+    if (this.text.length > MAX_LINE_BYTES) this.fail(malformed('a line is too long'));
   }
 
   private readLine(line: string): void {
@@ -178,21 +178,25 @@ function refusal(command: string, error: unknown): DwcpError {
 
 function timedOut(what: string, path: string): DwcpError {
   return new DwcpError('ERR_DWCP_TIMEOUT', `no answer to ${what} on ${path} in ${TIMEOUT_MS} ms`, {
-    hint: 'QEMU allows one QMP client at a time, and a stopped process answers nobody.',
+    hint: 'QEMU allows one QMP client at a time, and a stopped process does not answer. Disconnect other clients, and check the process with ps.',
   });
 }
 
 function lost(path: string, cause: unknown): DwcpError {
   return new DwcpError('ERR_DWCP_GUEST_FAILED', `the QMP connection ${path} was lost`, {
     ...(cause === undefined ? {} : { cause }),
-    hint: 'Look whether the QEMU process still runs and whether its -qmp socket is this one.',
+    hint: 'Check that the QEMU process is still running and that this is its -qmp socket.',
   });
 }
 
 function malformed(what: string): DwcpError {
-  return new DwcpError('ERR_DWCP_PROTOCOL', `QMP: ${what}`);
+  return new DwcpError('ERR_DWCP_PROTOCOL', `QMP: ${what}`, {
+    hint: 'Check that the socket is a QMP monitor (-qmp), not a human monitor or a console.',
+  });
 }
 
 function tooMany(): DwcpError {
-  return new DwcpError('ERR_DWCP_LIMIT', `${MAX_PENDING} QMP commands are already waiting`);
+  return new DwcpError('ERR_DWCP_LIMIT', `${MAX_PENDING} QMP commands are already waiting`, {
+    hint: 'QEMU is slow to answer. Check its process, and try again.',
+  });
 }

@@ -54,7 +54,11 @@ export function makeRunDirectory(dataDir: string): string {
     mkdirSync(path, { recursive: true, mode: 0o700 });
   } catch (cause) {
     const errno = (cause as NodeJS.ErrnoException).code ?? 'error';
-    throw new DwcpError('ERR_DWCP_STORAGE', `cannot make ${path}: ${errno}`, { errno, cause });
+    throw new DwcpError('ERR_DWCP_STORAGE', `cannot create ${path}: ${errno}`, {
+      hint: 'Check the free space and permissions of the data directory.',
+      errno,
+      cause,
+    });
   }
   return path;
 }

@@ -1,4 +1,4 @@
-/** Reads QEMU's JSON. A value of the wrong type reads as an empty one. */
+/** Lenient readers for QEMU's JSON replies. A value of the wrong type reads as empty. */
 
 export type Fields = Readonly<Record<string, unknown>>;
 

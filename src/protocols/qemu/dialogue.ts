@@ -1,6 +1,7 @@
 /**
- * A run of QMP commands that neither starts nor stops a VM, written as a generator. It yields the commands to send, and
- * is resumed with their outcomes. Whatever decides whether a VM runs is a state machine instead.
+ * A dialogue is a sequence of QMP commands written as a generator: it yields the commands to send,
+ * and is resumed with their outcomes. Dialogues never pause or resume a VM; only state machines do
+ * that.
  */
 import type { QmpArguments } from '../../ports/qemu/process.ts';
 import type { Outcome } from '../../util/errors.ts';

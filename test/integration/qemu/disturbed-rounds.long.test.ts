@@ -104,7 +104,7 @@ test('a device that is unplugged during the rounds fails the move by name, and n
     const { moving } = await endlessMove(hosts.a);
     await monitor.ask('device_del', { id: 'tablet' }).finally(() => monitor.close());
     await hosts.a.setMaxBandwidth('b', 0);
-    await assert.rejects(moving, /"vm" changed while it moved: device tablet/);
+    await assert.rejects(moving, /"vm" changed during the migration: device tablet/);
     await countsOn(hosts.watch, 10);
   }));
 

@@ -132,7 +132,7 @@ test("a destination QEMU's tmpfs that fills up fails the move by name", { skip: 
     await start(hosts, [...backedBy(backend), ...spare]);
     await countsOn(watch, 2);
     const moving = a.migrate('vm', { to: 'b', maxDowntimeMs: 5_000 }, () => {});
-    await assert.rejects(moving, /incoming QEMU was truncated, or its file system is full/);
+    await assert.rejects(moving, /destination QEMU was truncated, or its file system is full/);
     await countsOn(watch, 10);
     const isHome = async () => `${await states(a)}/${await states(b)}` === 'running/';
     await until(isHome, 'only the source lists the guest');

@@ -84,7 +84,7 @@ export async function connectTaps(qmp: Qmp, pid: number, links: readonly TapLink
 
 function notConnected(what: string, cause: unknown): DwcpError {
   return new DwcpError('ERR_DWCP_INCOMPATIBLE', `${what} cannot be connected: ${cause}`, {
-    hint: 'The agent needs the program ip (iproute2) and the right to configure interfaces.',
+    hint: 'The agent needs the program ip (iproute2) and permission to configure interfaces.',
     cause,
   });
 }
@@ -94,8 +94,8 @@ function isBridge(name: string): boolean {
 }
 
 function noBridge(id: string, bridge: string): DwcpError {
-  const what = `network ${id} is on bridge ${bridge} at its source, and there is none of that name here`;
+  const what = `network ${id} is on bridge ${bridge} at the source, and the destination has no bridge of that name`;
   return new DwcpError('ERR_DWCP_INCOMPATIBLE', what, {
-    hint: `Make it on this host: ip link add ${bridge} type bridge`,
+    hint: `Create it on the destination: ip link add ${bridge} type bridge`,
   });
 }

@@ -107,8 +107,10 @@ export class RealInspector implements QemuInspector {
       const [drives, devices] = await Promise.all([readDrives(qmp, folder), readDevices(qmp)]);
       const difference = differenceBetween({ ...vm, drives, devices }, vm);
       if (difference === null) return;
-      const what = `"${this.#process.reference.name}" changed while it moved: ${difference}`;
-      throw new DwcpError('ERR_DWCP_GUEST_STATE', what, { hint: 'Move it again, as it is now.' });
+      const what = `"${this.#process.reference.name}" changed during the migration: ${difference}`;
+      throw new DwcpError('ERR_DWCP_GUEST_STATE', what, {
+        hint: 'Migrate it again, and leave its devices and disks unchanged meanwhile.',
+      });
     }, done);
   }
 

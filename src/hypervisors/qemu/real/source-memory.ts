@@ -53,7 +53,11 @@ async function checkLeftOut(qmp: Qmp, sharedBytes: number): Promise<void> {
   const sizes = Object.values(await readRamBlocks(qmp));
   const otherBytes = sizes.reduce((sum, bytes) => sum + bytes, -sharedBytes);
   if (totalBytes < otherBytes + sharedBytes / 2) return;
-  throw new DwcpError('ERR_DWCP_UNSUPPORTED', 'this QEMU sends shared memory all the same', {
-    hint: "Please report its version. A VM with private memory migrates by QEMU's stream.",
-  });
+  throw new DwcpError(
+    'ERR_DWCP_UNSUPPORTED',
+    'this QEMU ignores x-ignore-shared and sends shared RAM in its migration stream',
+    {
+      hint: "Please report its version. A VM with private memory migrates by QEMU's stream.",
+    },
+  );
 }

@@ -136,8 +136,7 @@ export class DirectOutgoing implements OutgoingMigration {
     return (outcome) => {
       if (!this.#ram.region.isLost) return done(outcome);
       const what = `a RAM file of "${this.#parts.vm.description.name}" was truncated, or its file system is full`;
-      const hint =
-        'Check the size of mem-path, and the free space there with df. The VM stays here.';
+      const hint = 'Check the size of mem-path, and the free space there with df.';
       done(failed(new DwcpError('ERR_DWCP_GUEST_STATE', what, { hint })));
     };
   }

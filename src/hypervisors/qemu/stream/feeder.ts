@@ -254,5 +254,5 @@ export class QemuFeeder implements Feeder {
 }
 
 function badStream(what: string): DwcpError {
-  return new DwcpError('ERR_DWCP_PROTOCOL', `the stream beside QEMU's pages: ${what}`);
+  return new DwcpError('ERR_DWCP_PROTOCOL', `invalid migration stream from the source: ${what}`);
 }

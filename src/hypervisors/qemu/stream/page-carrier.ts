@@ -173,9 +173,9 @@ export class PageCarrier implements Carrier {
     if (this.#isClosed) return;
     if (event.type === 'passThrough') this.#isWhole = true;
     if (event.type === 'failed') {
-      const message = `QEMU's stream: ${event.message}`;
+      const message = `cannot parse QEMU's migration stream: ${event.message}`;
       const hint =
-        'The guest goes on here; this version of QEMU may have a feature on that dwcp lacks.';
+        'This QEMU may have a migration feature enabled that dwcp does not support. Check its migration capabilities, and report its version.';
       return this.#failed(new DwcpError('ERR_DWCP_PROTOCOL', message, { hint }));
     }
     if (event.type === 'written') return this.#onWritten();

@@ -1,4 +1,4 @@
-/** The source's side of the comparison for a VM that migrates by QEMU's stream. */
+/** The source's page digests for verifying a VM that migrates through QEMU's migration stream. */
 import type { DigestKey } from '../../../ports/memory.ts';
 import type { MemoryDigests } from '../../../ports/qemu/guest.ts';
 import type { Completion } from '../../../util/errors.ts';
@@ -43,7 +43,7 @@ export class SourceDigests implements MemoryDigests {
     this.uncompared = vm.hasModules ? 'memory modules are compared only on the direct path' : null;
     this.#guest = guest;
     this.#key = key;
-    // An older destination would take the mark of a discarded page for a digest.
+    // An older destination would mistake the marker of a discarded page for a digest.
     this.#excusesDiscards = vm.hasBalloon && key !== null;
   }
 
@@ -52,8 +52,8 @@ export class SourceDigests implements MemoryDigests {
   }
 
   /**
-   * QEMU discards a page that the guest gives to its balloon, and does not send it again. The guest expects nothing of
-   * such a page, so it is marked as one that equals any other.
+   * QEMU discards a page that the guest gives to its balloon, and does not send it again. Its
+   * content no longer matters, so it gets a marker digest that matches any page.
    */
   #read(firstPage: number, pageCount: number): Uint8Array {
     const { pid, memoryBytes } = this.#guest;

@@ -19,16 +19,21 @@ export class ArrivalState {
   /** QEMU reports a finished load twice: on the return path, and by a QMP event. */
   saidLoaded = false;
   isCompleted = false;
-  /** `revoking` until the source can no longer write to the RAM. */
+  /**
+   * The progress of the `load` request. It is `revoking` until the source can no longer write to
+   * the RAM.
+   */
   load: 'unasked' | 'revoking' | 'waiting' | 'answered' = 'unasked';
   isResumeAsked = false;
-  /** The phase has been `failed`. */
+  /** The migration has failed at some point, even if the phase has moved on since. */
   hasGivenUp = false;
-  /** In `resumingEarly`: how far the `cont` has come, and a failure that is held back. */
+  /**
+   * In `resumingEarly`: the progress of the `cont` command, and a failure that is not reported yet.
+   */
   earlyCont: 'sent' | 'answered' | 'repeated' = 'sent';
   earlyFailure: Failure | null = null;
   replacements = 0;
-  /** The endings that wait for a replacement to start. */
+  /** Requests to end the migration that wait for a replacement QEMU to finish starting. */
   readonly endings: Set<Ending> = new Set();
   #effects: AnyArrivalEffect[] = [];
 
@@ -73,15 +78,16 @@ export class ArrivalState {
     );
   }
 
-  /** Tells the session, through its open `load` if there is one. */
+  /** Reports a failure, as the result of the pending `load` if there is one. */
   report(failure: Failure): void {
     if (this.isLoadOpen) this.answerLoad(failure);
     else this.emit({ type: 'reportFailure', failure });
   }
 
   /**
-   * Precondition: no QEMU here runs the VM, or can begin to. The session discards nothing after the commit, so a failed
-   * resume releases the RAM itself, unless QEMU `stillLoads` from the stream.
+   * Fails the migration. Precondition: no QEMU here runs the VM or can start to. Nothing is
+   * discarded after the commit, so a failed resume frees the RAM itself, unless QEMU is still
+   * loading from the stream (`stillLoads`).
    */
   giveUp(failure: Failure, stillLoads = false): void {
     const isLastWord = this.isResumeAsked && !stillLoads;
@@ -92,10 +98,10 @@ export class ArrivalState {
     if (isLastWord) this.close();
   }
 
-  /** Releases what the migration holds. The QEMU process is not touched. */
+  /** Frees the migration's transfers and RAM files. The QEMU process is not touched. */
   close(): void {
     if (this.isOver) return;
-    // A QEMU that is starting has yet to inherit the RAM.
+    // A QEMU that is still starting has yet to inherit the RAM files, so they stay open until then.
     const isStarting = this.phase.is('replacing');
     this.phase.enter(isStarting ? 'closing' : 'closed');
     this.emit({ type: 'closeTransfers' });

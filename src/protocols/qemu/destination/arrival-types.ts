@@ -41,10 +41,16 @@ export type ArrivalTag = 'cont' | 'lastChance' | 'kill' | 'failureReason' | 'ann
 /** The ways to end a migration without resuming the VM. */
 export type Ending = 'arrivePaused' | 'suspend' | 'discard' | 'detach';
 
-/** A text says what QEMU did, such as "is gone". The shell makes an error of it, and adds the end of QEMU's log. */
+/**
+ * A string says what QEMU did, such as "is gone". The caller turns it into an error and appends the
+ * end of QEMU's log.
+ */
 export type Failure = DwcpError | string;
 
-/** `isRepeatable` is the feeder's at that moment: a fresh QEMU could still get the whole stream. */
+/**
+ * `isRepeatable` is the feeder's state at the time of the input: a new QEMU could still receive the
+ * whole stream.
+ */
 export type ArrivalInput =
   | Exclude<ProcessInput<ArrivalTag>, { readonly type: 'exited' }>
   | { readonly type: 'load' | 'resume' }
@@ -66,17 +72,17 @@ export type ArrivalInput =
 
 export type ArrivalEffect =
   | { readonly type: 'sendReturn'; readonly bytes: Uint8Array }
-  /** Ends the source's writes to the RAM. Answered by `revoked`. */
+  /** Revokes the source's write access to the RAM. Answered by `revoked`. */
   | { readonly type: 'revoke' }
   /** Kills the current QEMU and starts another. Answered by `relaunched`. */
   | { readonly type: 'relaunch' }
   /** Directs the stream to the new QEMU, and listens to it. Answered by `reconnected`. */
   | { readonly type: 'reconnect' }
-  /** Records that the VM lives here. Answered by `settled`. */
+  /** Records that the migration is over and the VM belongs to this host. Answered by `settled`. */
   | { readonly type: 'settle' }
   /** Causes `exited` if the process is gone. */
   | { readonly type: 'checkAlive' }
-  /** Saves the digests of the landed pages, because a running guest changes its memory. */
+  /** Saves the digests of the received pages, because a running guest changes its memory. */
   | { readonly type: 'keepDigests' }
   | { readonly type: 'closeTransfers' | 'closeRam' }
   | { readonly type: 'reportReplaced' | 'reportFailure'; readonly failure: Failure }

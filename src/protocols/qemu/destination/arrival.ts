@@ -1,6 +1,7 @@
 /**
- * A destination QEMU from the moment it waits for its stream until the VM runs there or is discarded. QEMU's final
- * "loaded" on the return path is withheld from the source, because only the commit may end the source's migration.
+ * The state machine of a destination QEMU, from when it waits for its stream until the VM runs
+ * there or is discarded. QEMU's final "loaded" message on the return path is withheld from the
+ * source QEMU, because only the commit may end the source's migration.
  */
 import type { QmpEvent } from '../../../ports/qemu/process.ts';
 import { DwcpError, type Outcome } from '../../../util/errors.ts';
@@ -119,7 +120,8 @@ function happened(state: ArrivalState, { name, data }: QmpEvent): void {
     case 'postcopy-paused':
       return fail(state, 'lost the stream');
     case 'failed':
-      // On the direct path QEMU outlives its stream, and tells the reason only when asked.
+      // On the direct path QEMU survives a failed load, and gives the reason only in
+      // `query-migrate`.
       if (state.options.isDirect) return state.emit(execute('failureReason', 'query-migrate'));
       return fail(state, loadFailure(null));
   }
@@ -145,7 +147,10 @@ function died(state: ArrivalState, hasExited: boolean, isRepeatable: boolean): v
   else fail(state, GONE);
 }
 
-/** Never fails a resume, because a broken stream does not say whether the VM runs. */
+/**
+ * Reports a failure without failing a pending resume, because a broken stream does not say whether
+ * the VM runs.
+ */
 function fail(state: ArrivalState, failure: Failure): void {
   if (state.phase.is('resumingEarly', 'killing')) brokeEarly(state, failure);
   else state.report(failure);
@@ -160,7 +165,7 @@ function end(state: ArrivalState, how: Ending): void {
     state.answerResume(new DwcpError('ERR_DWCP_CLOSED', 'the agent let go of the incoming guest'));
   }
   state.close();
-  // A replacement that is still starting would be left as an orphan.
+  // Wait for a replacement QEMU that is still starting, or it would be left as an orphan.
   if (state.phase.is('closing')) state.endings.add(how);
   else state.emit({ type: 'finish', how });
 }

@@ -4,7 +4,7 @@
 export interface PathWishes {
   readonly isDirectOffered: boolean;
   readonly mayPostcopy: boolean;
-  /** Earlier releases send none. */
+  /** False if the source runs an older release. */
   readonly hasDigestKey: boolean;
 }
 
@@ -15,9 +15,12 @@ export interface PathAbilities {
 }
 
 export type DestinationPath =
-  /** Pages land in QEMU's shared RAM, and QEMU's stream carries only the devices. */
+  /** Pages are written into QEMU's shared RAM, and QEMU's stream carries only the device state. */
   | { readonly kind: 'direct'; readonly reason: null }
-  /** QEMU loads its stream. The source may send the pages apart, into a staging area. */
+  /**
+   * QEMU loads its migration stream. The source may send the pages separately, into a staging
+   * buffer.
+   */
   | { readonly kind: 'staged'; readonly reason: string }
   /** QEMU loads its stream as the source's QEMU wrote it. */
   | { readonly kind: 'whole'; readonly reason: string };
@@ -34,7 +37,8 @@ export function chooseDestinationPath(
   if (!abilities.hasRoomToStage) {
     return { kind: 'whole', reason: `${reason}, and no memory is free there to stage pages` };
   }
-  // Such a source names its last pages by CRC, which cannot show that they have landed.
+  // A source without a digest key identifies its last pages by CRC, which cannot prove that they
+  // have arrived.
   if (!wishes.hasDigestKey) {
     return { kind: 'whole', reason: `${reason}, and the source's release cannot stage pages` };
   }

@@ -1,7 +1,10 @@
-/** Which of the QEMUs that earlier agents left are killed. */
+/** Decides which of the QEMUs left by previous agent processes are killed. */
 import type { RunDirectory } from '../../../ports/qemu/launch.ts';
 
-/** `keep` holds the sockets of the VMs that the agent has a record of. Any other VM belongs to its operator. */
+/**
+ * `keep` holds the QMP sockets of the VMs that the agent has a record of. A protected VM without a
+ * record is left to its operator.
+ */
 export function isOrphan(
   { socketPath, isProtected }: Omit<RunDirectory, 'destroy'>,
   keep: ReadonlySet<string>,

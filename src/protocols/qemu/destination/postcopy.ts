@@ -1,12 +1,13 @@
 /**
- * Post-copy at the destination. The commit comes before the memory, so QEMU is told to run the VM as soon as it has the
- * device state. From then on it may start at any moment, and the resume fails only once it no longer can.
+ * Post-copy on the destination. The commit precedes the memory, so QEMU is told to run the VM as
+ * soon as it has the device state. From then on the VM may start at any moment, so the resume is
+ * reported as failed only once that is impossible.
  */
 import { execute } from '../machine.ts';
 import type { ArrivalState } from './arrival-state.ts';
 import type { Failure } from './arrival-types.ts';
 
-/** The time that QEMU gets after a broken stream to load a device state that had already arrived. */
+/** How long QEMU gets, after the stream broke, to load device state that had already arrived. */
 const RUN_WITHIN_MS = 5_000;
 
 export function earlyContAnswered(state: ArrivalState): void {
@@ -17,8 +18,9 @@ export function earlyContAnswered(state: ArrivalState): void {
 }
 
 /**
- * The source's QEMU finishes by pre-copy if the rest of the paused VM fits its downtime limit. The destination then
- * takes over that run state, and forgets the early `cont`.
+ * Repeats `cont` if needed. The source QEMU finishes by pre-copy if the remaining memory fits its
+ * downtime limit. The destination then adopts the source's paused run state and forgets the early
+ * `cont`.
  */
 export function repeatIfCompleted(state: ArrivalState): void {
   if (!state.isCompleted || state.earlyCont !== 'answered') return;
@@ -34,14 +36,17 @@ export function runsEarly(state: ArrivalState): void {
   else if (state.earlyFailure !== null) state.report(state.earlyFailure);
 }
 
-/** Holds the failure back until it is known whether the VM runs. */
+/** Delays reporting a failure until it is known whether the VM runs. */
 export function brokeEarly(state: ArrivalState, failure: Failure): void {
   if (state.earlyFailure !== null) return;
   state.earlyFailure = failure;
   state.emit({ type: 'setTimer', tag: 'lastChance', afterMs: RUN_WITHIN_MS });
 }
 
-/** QEMU still remembers the `cont`, so it is killed before anybody hears that the VM does not run. */
+/**
+ * Kills QEMU before reporting that the VM does not run, because QEMU still remembers the `cont` and
+ * could start it.
+ */
 export function lastChancePassed(state: ArrivalState): void {
   // A QEMU that has all memory needs no stream.
   if (!state.phase.is('resumingEarly') || state.isCompleted) return;
@@ -49,7 +54,10 @@ export function lastChancePassed(state: ArrivalState): void {
   state.emit({ type: 'kill', tag: 'kill' });
 }
 
-/** The VM cannot go back to its source any more, so the source's QEMU may finish. */
+/**
+ * Forwards the withheld "loaded" message. The VM can no longer return to its source, so the source
+ * QEMU may finish.
+ */
 export function passLoaded(state: ArrivalState): void {
   const withheld = state.returnPath.letGo();
   if (withheld.byteLength > 0) state.emit({ type: 'sendReturn', bytes: withheld });

@@ -7,14 +7,20 @@ import { type ArrivalState, GONE } from './arrival-state.ts';
 import type { Failure } from './arrival-types.ts';
 import { resume } from './resume.ts';
 
-/** A QEMU that is fed again costs a load of all memory. A QEMU on kept RAM costs only its start. */
+/**
+ * The retry limits. Feeding a new QEMU means loading all memory again; one that reuses the RAM
+ * costs only its start.
+ */
 const REPLACEMENTS_MAX = { fed: 3, onKeptRam: 16 };
 
-/** Device state is sent only once, so none may have gone to the dead QEMU. */
+/**
+ * Whether a dead QEMU can be replaced. Device state is sent only once, so none of it may have gone
+ * to that QEMU.
+ */
 export function mayReplace(state: ArrivalState, isRepeatable: boolean): boolean {
   const { isDirect, keepsPages } = state.options;
   if (!state.phase.is('receiving', 'replacing') || !isRepeatable) return false;
-  // `load` means that the source has written its devices, even if they are still on their way.
+  // After `load` the source has sent its device state, even if that is still in flight.
   return !isDirect || (keepsPages && state.load === 'unasked');
 }
 
@@ -38,7 +44,7 @@ export function relaunched(
 ): void {
   if (state.phase.is('closing')) return finishClosing(state);
   if (!outcome.ok) return tryAgain(state, outcome.error);
-  // Devices that left the source during the start went to the dead QEMU.
+  // Device state that the source sent during the restart went to the dead QEMU and is lost.
   if (state.options.isDirect && !mayReplace(state, isRepeatable)) return state.giveUp(GONE);
   state.returnPath.replaced();
   state.emit({ type: 'reconnect' });
@@ -52,7 +58,7 @@ export function reconnected(state: ArrivalState, outcome: Outcome<unknown>): voi
 }
 
 function tryAgain(state: ArrivalState, error: DwcpError): void {
-  // No further QEMU brings a closed link back.
+  // The link is closed, so starting another QEMU would not help.
   if (error.code === 'ERR_DWCP_CLOSED') state.giveUp(error);
   else relaunch(state, error);
 }

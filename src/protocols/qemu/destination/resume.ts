@@ -1,6 +1,6 @@
 /**
- * Running the VM after the commit. Once `cont` is sent, only QEMU's refusal or death may fail the resume: an operator
- * who hears of a failure resumes the source's copy.
+ * Resumes the VM after the commit. Once `cont` is sent, only QEMU's refusal or death may fail the
+ * resume, because an operator who sees a failure may resume the source's copy.
  */
 import type { Outcome } from '../../../util/errors.ts';
 import { execute, isRefusal } from '../machine.ts';
@@ -29,7 +29,7 @@ export function contAnswered(state: ArrivalState, outcome: Outcome<unknown>): vo
   if (!state.phase.is('resuming', 'resumingEarly')) return;
   if (!outcome.ok) {
     if (isRefusal(outcome.error)) return state.giveUp(outcome.error, !state.isWhole);
-    // A time-out is no refusal: a QEMU with slow disks may be silent for minutes.
+    // A timeout is not a refusal: a QEMU with slow disks may not answer for minutes.
     const again = { type: 'setTimer', tag: 'cont', afterMs: ASK_AGAIN_MS } as const;
     return state.emit(again, { type: 'checkAlive' });
   }
@@ -53,7 +53,7 @@ function runs(state: ArrivalState): void {
   state.emit({ type: 'settle' });
 }
 
-/** The VM runs whether or not that could be recorded. */
+/** Reports the resume as successful even if recording it failed, because the VM runs either way. */
 export function settled(state: ArrivalState, outcome: Outcome<unknown>): void {
   if (!outcome.ok) state.emit({ type: 'reportFailure', failure: outcome.error });
   state.emit(execute('announce', 'announce-self', ANNOUNCE));

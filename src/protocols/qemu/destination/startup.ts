@@ -42,9 +42,12 @@ const TRANSITIONS: Transitions<StartupPhase> = {
 
 export interface StartupOptions {
   readonly wishes: PathWishes;
-  /** A QEMU of a former attempt lives. Its RAM has been taken over, if that was possible. */
+  /**
+   * The QEMU of a previous attempt is still alive. Its RAM has been taken over, if that was
+   * possible.
+   */
   readonly hasFormer: boolean;
-  /** For a replacement: the path that the source was told. Otherwise null. */
+  /** When replacing a QEMU: the data path already agreed with the source. Otherwise null. */
   readonly agreedPath: DestinationPath | null;
 }
 

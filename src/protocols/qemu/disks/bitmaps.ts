@@ -1,6 +1,7 @@
 /**
- * dwcp's dirty bitmaps in QEMU. Each pass starts a new pass bitmap, because QEMU cannot export a bitmap that still
- * records. The home bitmap records from the VM's arrival on, so that a migration back sends only the changes.
+ * dwcp's dirty bitmaps in QEMU. Each copy pass starts a new pass bitmap, because QEMU cannot export
+ * a bitmap that is still recording. The home bitmap records all writes since the VM arrived on this
+ * host, so that a migration back sends only the changes.
  */
 import type { CopiedDisk } from '../../../ports/qemu/disk-terms.ts';
 import type { QmpArguments } from '../../../ports/qemu/process.ts';
@@ -9,7 +10,9 @@ import { BLOCK_BYTES } from './terms.ts';
 
 const PREFIX = 'dwcp-';
 const HOME = `${PREFIX}home-`;
-/** 8 MiB of QEMU's memory: up to 256 GiB a disk has a bit for each block. */
+/**
+ * Limits a bitmap to 8 MiB of QEMU's memory. That gives one bit per block for disks up to 256 GiB.
+ */
 const BITS_MAX = 2 ** 26;
 
 /** True for the name of a bitmap or an export that dwcp made. */
@@ -34,8 +37,9 @@ export function exportName(disk: string): string {
 }
 
 /**
- * QEMU refuses `loadvm` on a disk that has any bitmap, and gives no warning in time to remove one. So a format with
- * internal snapshots gets no home bitmap, and its way back is surveyed. A survey also sees what a `loadvm` changed.
+ * QEMU refuses `loadvm` on a disk that has any bitmap, and gives no warning in time to remove it.
+ * So a format with internal snapshots gets no home bitmap, and a migration back compares hashes (a
+ * survey) instead. That also detects what a `loadvm` changed.
  */
 export function mayHaveHomeBitmap(format: string): boolean {
   return format === 'raw';

@@ -26,7 +26,7 @@ export interface NodeImage {
 export interface NodeBitmap {
   readonly name: string;
   readonly dirtyBytes: number;
-  /** False when the bitmap may lack writes: it is disabled, or was not closed in order. */
+  /** False if the bitmap may have missed writes: it is disabled, or was not closed cleanly. */
   readonly isRecording: boolean;
 }
 

@@ -1,7 +1,7 @@
 /**
- * The copy of one disk of a running QEMU. Dirty bitmaps name the changed blocks, which are read from a read-only export,
- * and the guest waits for neither. A write during a pass goes into the next pass's bitmap, so only the pass after the
- * VM is paused is exact.
+ * Copies one disk of a running QEMU. Dirty bitmaps list the changed blocks, which are read from a
+ * read-only NBD export without blocking the guest. A write during a pass goes into the next pass's
+ * bitmap, so only the pass after the VM is paused is exact.
  */
 import type { WantedBlocks } from '../../../ports/qemu/disk-host.ts';
 import type { OutgoingDisk } from '../../../ports/qemu/disk-terms.ts';
@@ -15,9 +15,9 @@ import { type BlockNode, exportsIn, nodeIn, removedNode } from './block-nodes.ts
 import { notCopied, whatCopyLoses } from './selection.ts';
 
 export type CopyTask =
-  /** Sends all that the target lacks, and waits until it has landed. */
+  /** Sends every block that the target lacks, and waits for the acknowledgement. */
   | 'firstPass'
-  /** Sends the blocks dirtied since the previous pass began, and waits until they have landed. */
+  /** Sends the blocks dirtied since the previous pass began, and waits for the acknowledgement. */
   | 'pass'
   /** Reads the last dirty blocks of a paused VM, and checks that the disk can still be copied. */
   | 'lastPass'
@@ -60,12 +60,12 @@ const TRANSITIONS: Transitions<Phase> = {
   ended: [],
 };
 
-/** A copy has one request pending at most. */
+/** One tag is enough, because a copy has at most one request pending. */
 export type CopyTag = 'copy';
 export type CopyInput =
   | { readonly type: 'begin'; readonly task: CopyTask }
   | { readonly type: 'close' };
-/** All but `finish` are answered under the tag. */
+/** Every effect except `finish` is answered with the tag `copy`. */
 export type CopyEffect =
   | { readonly type: 'awaitSurvey' | 'awaitLanded' }
   | { readonly type: 'read'; readonly exportName: string; readonly wanted: WantedBlocks }
@@ -76,7 +76,7 @@ type Effects = readonly (CopyEffect | ProcessEffect<CopyTag>)[];
 export interface CopyOptions extends OutgoingDisk {
   /** The epoch under which the VM will run at the destination. */
   readonly epoch: number;
-  /** The link can send pages of memory by their place on the disk. */
+  /** Whether the link can send a memory page as a reference to an equal disk block. */
   readonly namesPages: () => boolean;
 }
 
@@ -116,7 +116,8 @@ export class DiskCopy implements Machine<CopyInput | ProcessInput<CopyTag>, Effe
     if (task !== 'firstPass') return this.#measure();
     const { offer, namesPages } = this.#options;
     if (!offer.isSurveyed) return this.#addBitmap();
-    // The time in which the destination reads its image is enough to index the disk here.
+    // While the destination reads its image, there is time to index the disk here for
+    // deduplication.
     const mayIndex = offer.holds === 'departure' && namesPages();
     return mayIndex ? this.#export({ kind: 'index' }) : this.#awaitSurvey();
   }
@@ -169,7 +170,10 @@ export class DiskCopy implements Machine<CopyInput | ProcessInput<CopyTag>, Effe
     return this.#ask('addingBitmap', 'block-dirty-bitmap-add', bitmap);
   }
 
-  /** The target lacks exactly the writes since the VM arrived here. */
+  /**
+   * Starts from the home bitmap, because the target lacks exactly the writes since the VM arrived
+   * here.
+   */
   #mergeHomeBitmap(): Effects {
     const { disk, epoch } = this.#options;
     return this.#ask('mergingHomeBitmap', 'block-dirty-bitmap-merge', {
@@ -212,7 +216,7 @@ export class DiskCopy implements Machine<CopyInput | ProcessInput<CopyTag>, Effe
     return this.#ask('rotatingBitmaps', 'transaction', { actions });
   }
 
-  /** After a failure the export ends with the server. */
+  /** Exports the disk over NBD. After a failure, stopping the server removes the export. */
   #export(wanted: WantedBlocks): Effects {
     const { name, nodeName } = this.#options.disk;
     const id = exportName(name);
@@ -240,7 +244,10 @@ export class DiskCopy implements Machine<CopyInput | ProcessInput<CopyTag>, Effe
     return this.#ask('removingBitmap', 'block-dirty-bitmap-remove', bitmap);
   }
 
-  /** The blocks of the last pass land while QEMU writes its devices. */
+  /**
+   * The last pass does not wait for its acknowledgement, so that its blocks travel while QEMU
+   * writes the device state.
+   */
   #passEnded(): Effects {
     return this.#task === 'lastPass'
       ? this.#ask('checking', 'query-named-block-nodes')
@@ -274,7 +281,7 @@ export class DiskCopy implements Machine<CopyInput | ProcessInput<CopyTag>, Effe
     return [{ type: 'finish', outcome: succeeded(undefined) }];
   }
 
-  /** An ended copy sends no more commands, so a later clean-up runs after all of them. */
+  /** Ends the copy. It sends no more commands, so a later clean-up cannot race with it. */
   #fail(error: DwcpError): Effects {
     this.#phases.enter('ended');
     return this.#task === null ? [] : [{ type: 'finish', outcome: failed(error) }];

@@ -32,7 +32,7 @@ const TRANSITIONS: Transitions<Phase> = {
   discarded: ['discarding'],
 };
 
-/** How the VM is taken over after the commit. */
+/** Whether the VM resumes or stays paused after the commit. */
 export type Takeover = 'resume' | 'arrivePaused';
 
 /** A request whose outcome comes back as `done`. */
@@ -41,7 +41,7 @@ export type IncomingTask =
   | 'flush'
   | 'closeImages'
   | 'loadMemory'
-  /** A disk that gets no home bitmap is surveyed on its way back, so a failure does not matter. */
+  /** A failure is harmless: without a home bitmap, a migration back compares hashes instead. */
   | 'addHomeBitmaps'
   | 'settleRecords'
   | 'discardMemory';
@@ -53,11 +53,11 @@ export type IncomingInput =
   | { readonly type: 'done'; readonly task: IncomingTask; readonly outcome: Outcome<unknown> };
 
 export type IncomingEffect =
-  /** A task for the images is answered when it has ended for all of them. */
+  /** A task on the images is answered when it has finished for all of them. */
   | { readonly type: 'run'; readonly task: IncomingTask }
   | { readonly type: 'scheduleFlush'; readonly afterMs: number }
   | { readonly type: 'keepForRetry' }
-  /** The memory's answer goes to whoever asked. */
+  /** Delegates to the incoming memory, whose result goes straight to the caller. */
   | { readonly type: 'takeOver'; readonly takeover: Takeover }
   | { readonly type: 'notArrived'; readonly outcome: Outcome<Guest> }
   | { readonly type: 'failure'; readonly error: DwcpError }
@@ -72,7 +72,10 @@ export class IncomingDisks implements Machine<IncomingInput, IncomingEffect> {
   readonly #phases = new Phases<Phase>('the destination of disks', TRANSITIONS, 'new');
   readonly #pending = new Set<IncomingTask>();
   #takeover: Takeover = 'resume';
-  /** The images are the VM's, or were given up, so their records are no longer this migration's to write. */
+  /**
+   * The VM has taken over the images or they were discarded, so this migration must no longer write
+   * their records.
+   */
   #isDecided = false;
   #discardOutcome: Outcome<void> = succeeded(undefined);
 
@@ -135,7 +138,10 @@ export class IncomingDisks implements Machine<IncomingInput, IncomingEffect> {
     return this.#enter('loaded', [{ type: 'loaded', outcome: succeeded(undefined) }]);
   }
 
-  /** The records say `here` before the guest writes, because a later migration may overwrite an `arriving` image. */
+  /**
+   * Marks the images as `here` before the guest can write, because a later migration may overwrite
+   * an `arriving` image.
+   */
   #arrive(takeover: Takeover): Effects {
     if (!this.#phases.is('loaded', 'arrived')) {
       const error = new DwcpError(
@@ -158,7 +164,10 @@ export class IncomingDisks implements Machine<IncomingInput, IncomingEffect> {
     return this.#enter('discarding', [...this.#run('closeImages', 'discardMemory'), ...cancelled]);
   }
 
-  /** An image is kept for a retry only after its last write, because its record notes the time of that write. */
+  /**
+   * Keeps an image for a retry only after it is closed, because its record stores the time of the
+   * last write.
+   */
   #discardGoesOn(task: IncomingTask, outcome: Outcome<unknown>): Effects {
     if (task === 'discardMemory')
       this.#discardOutcome = outcome.ok ? succeeded(undefined) : outcome;

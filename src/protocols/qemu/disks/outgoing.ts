@@ -1,6 +1,7 @@
 /**
- * The source of a migration with disks. Whole disks go first, because memory sent meanwhile would be dirtied again.
- * Later rounds cover disks and memory. Once the VM is paused, QEMU delays its switchover until the last block is read.
+ * The source of a migration with disks. The disks are copied in full first, because memory sent
+ * meanwhile would be dirtied again. Later rounds cover disks and memory. Once the VM is paused,
+ * QEMU delays its switchover until the last block is read.
  */
 import type { RoundReport } from '../../../ports/hypervisor.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../../util/errors.ts';
@@ -59,7 +60,7 @@ const TRANSITIONS: Transitions<Phase> = {
 };
 const AFTER_WORK = [...ENDS, 'resuming', 'cleaning', 'aborted'] as const;
 
-/** The answers to an abort have a tag of their own, because the answers to the aborted work may still come. */
+/** An abort's answers have their own tag, because answers to the aborted work may still arrive. */
 export type OutgoingTag = 'work' | 'memory' | 'poll' | 'abort';
 export type OutgoingRequest = 'round' | 'stopAndCopy' | 'fence' | 'abort';
 export type OutgoingInput = { readonly type: OutgoingRequest | 'close' };
@@ -85,7 +86,7 @@ const POLL_MS = 100;
 const POLL = execute<OutgoingTag>('poll', 'query-migrate');
 
 export class OutgoingDisks implements Machine<Input, Effects[number]> {
-  /** The first pass has landed, so QEMU's own migration may begin. */
+  /** The first pass over the disks is acknowledged, so QEMU's own migration may begin. */
   areDisksWhole = false;
   readonly #phases = new Phases<Phase>('the source of disks', TRANSITIONS, 'opened');
   readonly #isSurveyed: boolean;
@@ -95,7 +96,10 @@ export class OutgoingDisks implements Machine<Input, Effects[number]> {
   #arePassesLanded = false;
   #abortOutcome: Outcome<void> = succeeded(undefined);
 
-  /** `isSurveyed`: the destination surveys at least one target, and waits for the cue. */
+  /**
+   * `isSurveyed`: the destination hashes at least one existing target image, and waits for our cue
+   * to start.
+   */
   constructor(isSurveyed: boolean) {
     this.#isSurveyed = isSurveyed;
   }
@@ -112,7 +116,8 @@ export class OutgoingDisks implements Machine<Input, Effects[number]> {
         return this.#enter('cueing', { type: 'sendCue', tag: 'work' });
       case 'stopAndCopy':
         this.#owed = 'report';
-        // Naming ends here, because a refused name would add a round trip to the downtime.
+        // Stop sending pages as hashes, because an unresolved hash would add a round trip to the
+        // downtime.
         return this.#enter('pausing', { type: 'stopNaming' }, memory('stopAndCopy'));
       case 'fence':
         this.#owed = 'fenced';
@@ -181,7 +186,9 @@ export class OutgoingDisks implements Machine<Input, Effects[number]> {
     return [memory('round'), ...this.#disks('round', 'pass')];
   }
 
-  /** At `pre-switchover` QEMU has drained its disks, still owns them, and lets nobody run the guest. */
+  /**
+   * In `pre-switchover`, QEMU has drained its disks, still owns them, and refuses to resume the VM.
+   */
   #polled(answer: unknown): Effects {
     const info = migrationInfo(answer);
     if (info.status === 'pre-switchover') return this.#disks('lastPass', 'lastPass');
@@ -213,7 +220,10 @@ export class OutgoingDisks implements Machine<Input, Effects[number]> {
     return type === 'fence' ? [{ type: 'fenced', outcome }] : [];
   }
 
-  /** The stale marks go before the VM resumes. A second request shares the answer of the first. */
+  /**
+   * Removes the images' stale marks before the VM resumes. A second request shares the answer of
+   * the first.
+   */
   #abort(): Effects {
     if (this.#phases.is('aborted')) return [{ type: 'aborted', outcome: succeeded(undefined) }];
     if (this.#phases.is('revoking', 'resuming', 'cleaning')) return [];

@@ -1,6 +1,7 @@
 /**
- * Prepares the destination of a migration with disks: claims the targets, opens them, starts the destination QEMU on
- * them, and begins to receive. After a failure it undoes those steps, and nothing of the migration is left.
+ * Prepares the destination of a migration with disks: reserves (claims) the target images, opens
+ * them, starts the destination QEMU on them, and begins to receive. After a failure it undoes those
+ * steps and leaves nothing behind.
  */
 import { type DwcpError, failed, type Outcome, succeeded } from '../../../util/errors.ts';
 import { Phases, type Transitions } from '../../phases.ts';
@@ -77,7 +78,10 @@ export class DiskPreparation implements Machine<PreparationInput, PreparationEff
     }
   }
 
-  /** A target is unclaimed only when nobody has it open. A step that fails does not stop the later ones. */
+  /**
+   * Undoes one step. A target is unclaimed only after it is closed, and a failing step does not
+   * stop the later ones.
+   */
   #undo(error: DwcpError): readonly PreparationEffect[] {
     if (this.#phases.is('closing')) return this.#enter('discarding', { type: 'discard' });
     if (this.#phases.is('discarding')) return this.#enter('unclaiming', { type: 'unclaim' });

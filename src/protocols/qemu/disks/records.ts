@@ -1,9 +1,11 @@
 /**
- * The life of an image's record, as lists of changes that are applied in order. A record is durable before its image is
- * written or given up, so an agent may die between any two changes.
+ * The state changes of an image's record, each a list of steps that are applied in order. A record
+ * is made durable before its image is written or left behind, so an agent may die between any two
+ * steps.
  *
- *   claim -> arriving -> settle -> here -> depart -> left -> claim ...
- *               \-> unclaim, or keepForRetry          \-> settle, when the migration is aborted
+ * - `claim` marks a target as `arriving`. After a failure, `unclaim` or `keepForRetry` follows.
+ * - `settle` marks an image as `here` when the VM runs with it, also after an aborted migration.
+ * - `depart` marks it as `left` when the VM migrates away.
  */
 import type {
   ImageFacts,
@@ -27,7 +29,10 @@ export type ImageChange =
 
 type Changes = readonly ImageChange[];
 
-/** The record precedes the first changed block: from then on the image is neither old nor new. */
+/**
+ * Reserves a target. The record is written before the first block, because from then on the image
+ * is inconsistent.
+ */
 export function claim(target: Target, migration: MigrationName, files: ImageFacts): Changes {
   const { disk, file, holds } = target;
   if (holds === 'medium') return [];
@@ -58,7 +63,7 @@ export function keepForRetry(target: Target, migration: MigrationName, files: Im
     : [arriving(target, migration, files.writtenMs(target.file))];
 }
 
-/** The VM runs here with these files. Its other images stay as stale as they are. */
+/** Marks the images that the VM runs with as current. Its other images on this host stay stale. */
 export function settle(
   vm: string,
   used: readonly string[],
@@ -66,7 +71,8 @@ export function settle(
 ): Changes {
   const unsettled = records.about(used, vm).filter(({ state }) => state !== 'here');
   return unsettled.map((record) => {
-    // A read-only copy is never given up, so a later writer has to show against the time of its arrival.
+    // A read-only copy is never marked as `left`, so store its modification time now, to detect
+    // later writes.
     const isTimed = record.isReadOnly === true && files.identityOf(record.file) !== null;
     const writtenMs = isTimed ? files.writtenMs(record.file) : record.writtenMs;
     return { type: 'writeRecord', record: { ...record, state: 'here', writtenMs } };
@@ -87,7 +93,10 @@ export function depart(
     });
 }
 
-/** Throws when one of the files lacks writes. By default that is an image that its VM left, or that never came whole. */
+/**
+ * Throws if one of the files lacks writes: by default, an image that its VM migrated away from or
+ * that arrived only partly.
+ */
 export function refuseStale(
   records: RecordedImages,
   used: readonly string[],

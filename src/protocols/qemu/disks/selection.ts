@@ -1,4 +1,7 @@
-/** Which disks of a VM are copied, by the operator's wishes. A disk that cannot be copied is refused by name. */
+/**
+ * Selects the disks of a VM to copy, according to the operator's options. The error for a disk that
+ * cannot be copied names that disk.
+ */
 import type { DiskWishes } from '../../../ports/hypervisor.ts';
 import type { ImageFacts, Likenesses } from '../../../ports/qemu/disk-images.ts';
 import type { Base, CopiedDisk, SharedDisk } from '../../../ports/qemu/disk-terms.ts';
@@ -54,7 +57,8 @@ export function selectDisks(
     const node = nodes.find((each) => each.name === medium.nodeName);
     if (node === undefined) throw removedNode(medium.nodeName);
     const whyNot = whyNotCopied(medium, node, files) ?? whyNotBeside(copied, file, files);
-    // A read-only medium may still be found under its name at the destination.
+    // Skip a read-only medium that cannot be copied: the destination may have it under the same
+    // path.
     if (whyNot !== null && medium.isReadOnly && choice === null) continue;
     if (whyNot !== null) throw notCopied(name, whyNot);
     const target = choice === 'copy' ? null : choice;
@@ -77,7 +81,7 @@ export function describeDisk(
   const { medium, node, ...wishes } = selected;
   const { file, format, sizeBytes, nodeName } = medium;
   const usedOf = (images: readonly NodeImage[]): number => {
-    // A device does not tell how much of it is used.
+    // A block device does not report how much of it is used, so count its full size.
     const each = images.map(
       (image) => image[files.isDevice(image.file) ? 'sizeBytes' : 'usedBytes'],
     );
@@ -104,7 +108,10 @@ export function describeDisk(
   };
 }
 
-/** What a copy of the node's blocks would lose. It is asked again at the switchover, because snapshots come at any time. */
+/**
+ * Says what a block-level copy of the node would lose, or null. Checked again at the switchover,
+ * because a snapshot may be taken at any time.
+ */
 export function whatCopyLoses({ chain }: BlockNode): string | null {
   if (chain.some(({ isEncrypted }) => isEncrypted)) return 'its copy would not be encrypted';
   if (chain[0]?.hasDataFile === true) return 'its data are in a file of their own';
@@ -119,7 +126,10 @@ export function notCopied(name: string, why: string): DwcpError {
   });
 }
 
-/** The source only proposes that such a file is shared. The destination proves it by the inode. */
+/**
+ * The inode of a file on network storage. The source only suggests that it is shared; the
+ * destination verifies that by the inode.
+ */
 function networkInodeOf(file: string, files: ImageFacts): string | null {
   const inode = files.inodeOf(file);
   return inode !== null && files.isOnNetworkStorage(file) ? inode : null;
@@ -161,7 +171,10 @@ function whyNotBeside(
   return same === undefined ? null : `disk "${same.name}" has the same file`;
 }
 
-/** Every other host would go on taking the shared file for the VM's disk, without the writes to the copy. */
+/**
+ * A disk declared as shared must not be copied: other hosts would keep using the shared file, which
+ * would lack the writes to the copy.
+ */
 function declaredShared(name: string, file: string): DwcpError {
   const what = `disk "${name}" cannot be copied: ${file} is declared shared`;
   return new DwcpError('ERR_DWCP_LOCAL_DISK', what, {

@@ -27,7 +27,7 @@ export function* removeLeftovers(isServing: boolean): Dialogue<void> {
   }
 }
 
-/** Asks nothing of a QEMU in which dwcp runs no server. */
+/** Sends no command if dwcp runs no server in this QEMU. */
 export function* stopServer(isServing: boolean): Dialogue<void> {
   if (isServing) yield* removeLeftovers(true);
 }

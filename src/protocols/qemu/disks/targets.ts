@@ -1,4 +1,7 @@
-/** The images in which the disks of an incoming VM are written. Every refusal comes from here, before anything changes. */
+/**
+ * Chooses the target images for an incoming VM's disks. All refusals happen here, before anything
+ * is changed.
+ */
 import type {
   FoundImage,
   ImageFacts,
@@ -20,12 +23,18 @@ import { formatBytes } from '../../../util/units.ts';
 import type { MigrationName } from './records.ts';
 import { isReadOnly } from './terms.ts';
 
-/** The entries for a cluster take 10 bytes. The remainder and the spare clusters hold the upper tables and the header. */
+/**
+ * For estimating qcow2 metadata. A cluster's table entries take 10 bytes; the other 6 and the spare
+ * clusters cover the top-level tables and the header.
+ */
 const QCOW2 = { clusterBytes: 65_536, tableBytesPerCluster: 16, spareClusters: 8 };
 
 export type Arrival = ImageView & Pick<MigrationName, 'vm' | 'epoch'>;
 
-/** A replica may have the same inode, but not the lock that the source's QEMU holds. */
+/**
+ * Verifies that this host sees the same file as the source. A replica may have the same inode, but
+ * not the lock that the source QEMU holds.
+ */
 export function proveShared({ file, inode }: SharedDisk, files: ImageFacts): void {
   if (inode === null) return;
   if (files.inodeOf(file) === inode && files.inspect(file)?.isBusy === true) return;
@@ -46,7 +55,7 @@ export function lookFor(
   found: Likenesses,
   records: RecordedImages,
 ): IncomingDisk {
-  // An image with a record may be written by a later migration, so nothing is built on that image.
+  // An image with a record may be overwritten by a later migration, so it is never used as a base.
   const isHere = ({ file, likeness }: Pick<CopiedDisk, 'file' | 'likeness'>): boolean =>
     found.get(file) === likeness && records.about([file]).length === 0;
   const hasMedium = disk.target === null && isHere(disk);
@@ -67,16 +76,16 @@ export function chooseTargets(disks: readonly IncomingDisk[], arrival: Arrival):
   return targets;
 }
 
-/** What the source is told of a target that is open. */
+/** The offer sent to the source for an opened target: its path, and what it already contains. */
 export function offerOf(
   target: Target,
   image: { readonly backingFiles: readonly string[]; readonly secret: string },
   isCompared: boolean,
 ): DiskOffer {
-  // An overlay shows the contents of its base, and no record tells whether that base has changed.
+  // An overlay includes its base's contents, and no record says whether that base has changed.
   const isOverlay = image.backingFiles.length > 0;
   const holds = isOverlay && target.holds !== 'medium' ? 'unknown' : target.holds;
-  // The comparison after the migration needs the digests of the blocks that are not sent, too.
+  // Verification after the migration also needs the digests of the blocks that are not sent.
   const isSurveyed = holds === 'departure' ? isCompared : holds !== 'zeros';
   return { file: target.file, holds, isSurveyed, secret: image.secret };
 }
@@ -96,7 +105,7 @@ function chooseTarget(incoming: IncomingDisk, arrival: Arrival): Target {
 function usualFile({ name, format }: CopiedDisk, { files, records, vm }: Arrival): string {
   const directory = records.directoryOf(vm);
   const last = records.of(vm).find(({ file, ...record }) => {
-    // The drive may hold another disc by now, and the operator's own file is no place for that disc.
+    // The drive may hold another disc by now, which must not overwrite the operator's own file.
     if (record.isReadOnly && file.slice(0, file.lastIndexOf('/')) !== directory) return false;
     return record.disk === name && record.format === format && files.identityOf(file) !== null;
   });
@@ -125,7 +134,8 @@ function holdingOf(
   if (whyForeign !== null) {
     const misfit = misfitOf(disk, found);
     if (misfit !== null) throw unfit(disk, file, misfit);
-    // A guest may have written the qcow2 header on a device, and a header can name any file of this host.
+    // Never trust an existing qcow2 header on a device: a guest may have written it, and it can
+    // name any file of this host.
     if (disk.mayOverwrite) return found.isDevice && disk.format === 'qcow2' ? 'zeros' : 'unknown';
     const hint = `Name another target. If nobody needs what is in there: --disk ${disk.name}=${file} --overwrite.`;
     throw unfit(disk, file, whyForeign, hint);
@@ -176,7 +186,7 @@ function deviceBytesFor(disk: CopiedDisk): number {
   return (data + tables + QCOW2.spareClusters) * clusterBytes;
 }
 
-/** Disks on one file system count together. */
+/** Checks the free space, adding up the disks that share a file system. */
 function requireSpace(targets: readonly Target[], files: ImageFacts): void {
   const needed = new Map<number, number>();
   for (const { disk, file, base, hasMedium, holds } of targets) {

@@ -112,7 +112,7 @@ export class RunState {
         return [];
       case 'detached':
         return this.#leave(
-          new DwcpError('ERR_DWCP_CLOSED', `this agent has let go of "${this.#vm}"`),
+          new DwcpError('ERR_DWCP_CLOSED', `this agent no longer manages "${this.#vm}"`),
         );
       case 'exited':
         return [
