@@ -60,10 +60,7 @@ const TEST_TOOLS = [
 /** For the tests of the web UI, which are skipped with a message if there is no browser. */
 const BROWSER = [{ name: 'chromium' }];
 
-/**
- * The RDMA lab VM uses this machine's files. These tools unpack its kernel, and create and test its
- * RDMA device.
- */
+/** The RDMA lab VM uses this machine's files. These tools unpack its kernel, and create and test its RDMA device. */
 const RDMA_TOOLS = [
   { name: 'xz', package: 'xz-utils' },
   { name: 'ip', package: 'iproute2' },
@@ -73,10 +70,7 @@ const RDMA_TOOLS = [
   { name: 'ibverbs-providers', present: 'ls /usr/lib/*/libibverbs/librxe-*' },
 ];
 
-/**
- * The KVM lab VM uses this machine's files. These tools unpack its kernel and modules, and create
- * its bridge.
- */
+/** The KVM lab VM uses this machine's files. These tools unpack its kernel and modules, and create its bridge. */
 const KVM_LAB_TOOLS = [
   { name: 'xz', package: 'xz-utils' },
   { name: 'zstd' },
@@ -92,10 +86,7 @@ const LIBVIRT_TOOLS = [
 const COMPILED = ['src', 'sim', 'bench', 'test', 'examples', 'tsconfig.json', 'proto'];
 const OUTPUTS = ['node_modules', 'build/wire/wire.d.ts', ADDON, 'dist/src'];
 
-/**
- * The quick check that runs before each command: compares file times only, and runs the full setup
- * if any input is newer.
- */
+/** The quick check that runs before each command: compares file times only, and runs the full setup if any input is newer. */
 export function setUpIfTouched() {
   const stamp = join(stamps, 'untouched');
   const begun = new Date();
@@ -183,10 +174,7 @@ function setUpInstalled() {
   setUpNative();
 }
 
-/**
- * Loads the addon in a child process, because one built for another platform could crash this
- * process.
- */
+/** Loads the addon in a child process, because one built for another platform could crash this process. */
 function addonLoads() {
   const words = ['--eval', 'require(process.argv[1])', join(root, ADDON)];
   return spawnSync(process.execPath, words, { stdio: 'ignore' }).status === 0;
@@ -220,10 +208,7 @@ function buildAddon(rdma) {
   nodeGyp('build');
 }
 
-/**
- * Uses the headers installed with this Node, if any. Otherwise node-gyp downloads them from
- * nodejs.org.
- */
+/** Uses the headers installed with this Node, if any. Otherwise node-gyp downloads them from nodejs.org. */
 function headers() {
   const prefix = dirname(dirname(realpathSync(process.execPath)));
   const version = join(prefix, 'include/node/node_version.h');
@@ -240,10 +225,7 @@ function packageBin(name) {
   return existsSync(own) ? own : name;
 }
 
-/**
- * Builds the benchmark baseline landing.cc, which shares only the page copy and CRC routines with
- * dwcp.
- */
+/** Builds the benchmark baseline landing.cc, which shares only the page copy and CRC routines with dwcp. */
 function buildPeers() {
   mkdirSync(join(root, 'build/peers'), { recursive: true });
   const flags = ['-std=c++17', '-O3', '-Wall', '-Wextra', '-Werror', '-pthread', '-Inative'];
@@ -273,9 +255,7 @@ function fetchGuests(names) {
   }
 }
 
-/**
- * Builds a standalone program that uses native/rdma without Node. It needs an RDMA device to run.
- */
+/** Builds a standalone program that uses native/rdma without Node. It needs an RDMA device to run. */
 function buildVerbs(program, binary) {
   mkdirSync(join(root, 'build/rdma'), { recursive: true });
   const sources = readdirSync(join(root, 'native/rdma'))

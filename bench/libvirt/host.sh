@@ -1,7 +1,7 @@
 #!/bin/sh
 # host.sh NAME FOLDER ADDRESS LOOPBACK FIRST_PORT LAST_PORT
 # A host with a libvirtd of its own, in the namespaces that it is started in.
-# FOLDER holds what libvirt keeps; /run and /etc/libvirt are private, so that the machine's own libvirt sees nothing.
+# FOLDER holds libvirt's state; /run and /etc/libvirt are private, so that the machine's own libvirt sees nothing.
 set -e
 name=$1 folder=$2 address=$3 loopback=$4 first_port=$5 last_port=$6
 mount --make-rprivate /
@@ -37,13 +37,13 @@ mount --bind "$folder/lib" /var/lib/libvirt
 mount --bind "$folder/log" /var/log/libvirt
 mount --bind "$folder/cache" /var/cache/libvirt
 
-# libvirt looks for a user that only its package for whole systems makes.
+# libvirt needs a user account that only the libvirt-daemon-system package creates.
 for table in passwd group; do
   { cat /etc/$table; echo "libvirt-qemu:x:64055:$([ $table = group ] || echo '64055::/var/lib/libvirt:/usr/sbin/nologin')"; } > "$folder/$table"
   mount --bind "$folder/$table" /etc/$table
 done
 
-# libvirt looks up its own name.
+# libvirt needs to resolve its own host name.
 printf '127.0.0.1 localhost %s\n' "$name" > "$folder/hosts"
 mount --bind "$folder/hosts" /etc/hosts
 hostname "$name"

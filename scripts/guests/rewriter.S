@@ -36,7 +36,7 @@ _start:
     xor %ax, %ax
     mov %ax, %ss
     mov $0x7c00, %sp
-    # A visit to protected mode leaves DS with a limit of 4 GiB.
+    # Unreal mode: a brief switch to protected mode leaves DS with a limit of 4 GiB.
     lgdtl %cs:gdt_pointer
     mov %cr0, %eax
     and $0x9fffffff, %eax     # caches on
@@ -57,8 +57,8 @@ _start:
     mov $SYSTEM_TIME + 1, %eax    # bit 0 enables it
     wrmsr
 
-    # The timer wakes the guest, which leaves the processor to others between ticks.
-    # It is the local APIC's: with KVM's PIT the guest was seen to get no more interrupts after a migration.
+    # The guest halts between ticks, and a timer wakes it.
+    # It uses the local APIC timer, because with KVM's PIT the guest got no interrupts after a migration.
     mov $0xff, %al            # masks the PIC, and with it the PIT
     out %al, $0x21
     movw $timer, TIMER_VECTOR * 4
@@ -79,7 +79,7 @@ fill:
     mov $FIRST_PAGE, %edi
     xor %ebp, %ebp
 
-    # KVM raises the version at the start of a record when it writes the record.
+    # KVM increments the version at the start of a record when it writes the record.
 1:  sti
     hlt
     cli

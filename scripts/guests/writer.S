@@ -1,7 +1,7 @@
 # Firmware guest with a disk: 16-bit real mode, given to QEMU's machine "pc" with -bios. For each count it writes the
-# count to its first IDE disk, flushes and dirties 16 pages. It begins with the count that its disk has. Whoever looks
-# into its memory finds at DONE the last count that is on the disk, and at FAULT what it wrote and did not find again.
-# Between two counts it sleeps until the timer interrupts, so that many of them cost their host little.
+# count to its first IDE disk, flushes and dirties 16 pages. It starts from the count stored on its disk. A test can
+# read its memory: DONE holds the last count on the disk, and FAULT says where the guest found data missing.
+# Between two counts it sleeps until the timer interrupts, so that many such guests cost the host little CPU.
     .code16
     .set COUNT, 0x600
     .set DONE, 0x604
@@ -30,7 +30,7 @@ _start:
     call dirty
 next:
     mov COUNT, %ebx
-    # memory: the pages say what was counted last
+    # check memory: the pages must hold the last count
     mov $0x2000, %ax
     mov %ax, %es
     cmp %ebx, %es:0xf000
@@ -38,7 +38,7 @@ next:
     movl $2, FAULT
 1:  inc %ebx
     mov %ebx, COUNT
-    # disk: the sector of this count has the one before it in the ring, or this one after a reset
+    # check the disk: this count's sector must hold the previous lap's count, or this count after a reset
     mov %ebx, %eax
     and $(RING-1), %eax
     inc %eax
@@ -70,7 +70,7 @@ next:
     cli
     jmp next
 
-# The first interrupt controller lets the timer through, and nobody else. The processor's own one is in its way.
+# Unmasks only the timer on the master PIC. The local APIC would otherwise block the PIC's interrupts.
 start_timer:
     mov $0x1b, %ecx
     rdmsr
