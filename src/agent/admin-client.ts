@@ -1,4 +1,7 @@
-/** The command line's client for the admin service. A refusal arrives as the agent's own `DwcpError`. */
+/**
+ * The command line's client for the admin service. Errors from the agent are rethrown as the same
+ * `DwcpError`.
+ */
 import { X509Certificate } from 'node:crypto';
 import { createSecureContext } from 'node:tls';
 import { ChannelCredentials, Client, type ServiceError } from '@grpc/grpc-js';
@@ -57,7 +60,9 @@ const ANSWER_BYTES_MAX = 256 * 2 ** 20;
 export interface AdminClientOptions {
   readonly address: HostPort;
   readonly identity: NodeIdentity;
-  /** Node id that the agent's certificate must carry; null accepts any node of our authority. */
+  /**
+   * The host name that the agent's certificate must have. Null accepts any certificate from our CA.
+   */
   readonly expectedNode: string | null;
 }
 
@@ -68,7 +73,8 @@ export class AdminClient {
   constructor(options: AdminClientOptions) {
     this.#address = formatAddress(options.address);
     this.#client = new Client(this.#address, clientCredentials(options), {
-      // Certificates name nodes, not hosts; `checkServerIdentity` below reads them.
+      // Certificates contain dwcp node ids and not DNS names, so `checkServerIdentity` below does
+      // the name check.
       'grpc.ssl_target_name_override': 'dwcp',
       'grpc.max_receive_message_length': ANSWER_BYTES_MAX,
     });
@@ -162,7 +168,7 @@ export class AdminClient {
     return JSON.parse((await this.#call(adminMethods.listDefinedVms, {})).json) as DefinedVm[];
   }
 
-  /** Resolves with the host, as `stopVm` does. */
+  /** Resolves with the host on which the VM was started. */
   async startVm(vm: string, host = ''): Promise<string> {
     return (await this.#call(adminMethods.startVm, { vm, host })).host;
   }
@@ -187,12 +193,12 @@ export class AdminClient {
     return (await this.#call(adminMethods.listForecasts, {})).forecasts.map(forecastFromWire);
   }
 
-  /** A link to the agent's page, good once and for a minute. */
+  /** Returns a login link to the agent's web UI, valid once and for one minute. */
   async openPage(): Promise<string> {
     return (await this.#call(adminMethods.openPage, {})).url;
   }
 
-  /** The agent's flags, after the order if there is one. */
+  /** Applies the rollout request, if one is given, and returns the agent's feature flags. */
   async rollout(order?: RolloutOrder): Promise<readonly FlagStatus[]> {
     const orderJson = order === undefined ? '' : JSON.stringify(order);
     return JSON.parse((await this.#call(adminMethods.rollout, { orderJson })).flagsJson);

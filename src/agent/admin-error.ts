@@ -1,4 +1,7 @@
-/** A coded error across gRPC: the status carries the message, trailing metadata the code and hint. */
+/**
+ * Carries a `DwcpError` across gRPC. The status has the message, and trailing metadata has the code
+ * and hint.
+ */
 import { Metadata, type ServiceError, status } from '@grpc/grpc-js';
 import { DwcpError, type ErrorCode } from '../util/errors.ts';
 
@@ -30,13 +33,17 @@ export function toGrpcFailure(error: unknown): GrpcFailure {
   return { code: status.FAILED_PRECONDITION, details, metadata };
 }
 
-/** Leaves out the middle of a text until its JSON fits: a message often ends with its reason. */
+/**
+ * Cuts out the middle of a text until its JSON encoding fits. The end is kept because it often
+ * states the cause.
+ */
 function shortened(text: string, bytesMax: number): string {
   let short = text;
   for (let kept = bytesMax >> 1; Buffer.byteLength(JSON.stringify(short)) > bytesMax; kept >>= 1) {
     if (2 * kept < text.length) short = `${text.slice(0, kept)} [...] ${text.slice(-kept)}`;
   }
-  // The round trip replaces half of a surrogate pair, which gRPC could not encode.
+  // Cutting may split a surrogate pair, which gRPC cannot encode. Converting to UTF-8 and back
+  // replaces the stray half.
   return Buffer.from(short).toString();
 }
 

@@ -1,4 +1,7 @@
-/** The group's hosts, and changes of them, between an agent and the command line. */
+/**
+ * Converts cluster members, membership changes and consensus state to and from admin service
+ * messages.
+ */
 import type { dwcp } from '#wire';
 import { recordFromWire, recordToWire } from '../actors/sync/record-wire.ts';
 import type { GroupChange, GroupMember } from '../api.ts';
@@ -36,7 +39,7 @@ export function changeFromWire(request: dwcp.AdminChangeGroupRequest): GroupChan
   if (type === 'add') return { type, host };
   if (type === 'remove') return { type, host, hostIsFenced };
   if (type === 'replace') return { type, host, by, hostIsFenced };
-  // The node refuses an engine that it does not know.
+  // The cast is safe, because the node rejects an unknown engine.
   if (type === 'consensus') return { type, engine: engine as GroupConsensus['engine'], why };
   if (type === 'withdraw') return { type };
   if (type === 'vouch') return { type, vm, host };

@@ -1,4 +1,4 @@
-/** The Admin service of `proto/admin.proto` as gRPC wants it described; both ends share it. */
+/** The gRPC service definition for `proto/admin.proto`, shared by the client and the server. */
 import { dwcp } from '#wire';
 
 /** The interface that the generated message classes share. */

@@ -1,4 +1,7 @@
-/** The agent's gRPC server: mutual TLS 1.3, and only named operators may speak. */
+/**
+ * The agent's gRPC admin server. It requires mutual TLS 1.3, and accepts only this host's
+ * certificate and those of configured operators.
+ */
 import { X509Certificate } from 'node:crypto';
 import {
   Server,
@@ -38,7 +41,10 @@ import {
 } from './plan-wire.ts';
 import { answerRollout } from './rollout/wire.ts';
 
-/** Far above any valid request, so that a definition that is too long is refused by the check that names its limit. */
+/**
+ * Far above any valid request, so that an oversized VM definition reaches the validation that
+ * reports its real limit.
+ */
 const REQUEST_BYTES_MAX = 4 * 2 ** 20;
 
 export interface AdminServiceOptions {
@@ -49,7 +55,7 @@ export interface AdminServiceOptions {
   readonly operators: readonly string[];
   /** Builds the handle for `node.adopt` from a request. */
   readonly makeGuest: (kind: string, name: string, optionsJson: string) => GuestHandle;
-  /** A link to the page for this operator; absent where there is no page. */
+  /** Returns a web UI login link for this operator. Undefined if the agent serves no web UI. */
   readonly openPage?: (operator: string) => string;
 }
 
@@ -238,7 +244,9 @@ function guestOf(node: DwcpNode, name: string): GuestStatus {
   return guest;
 }
 
-/** Hanging up ends the report, not the migration. */
+/**
+ * Starts a migration and streams its progress. If the client disconnects, the migration continues.
+ */
 function streamMigration(call: MigrateCall, options: AdminServiceOptions): void {
   try {
     const operator = authorize(call, options);
@@ -246,11 +254,11 @@ function streamMigration(call: MigrateCall, options: AdminServiceOptions): void 
     options.node.placement.attribute(session.id, operator);
     const progress = session.progress$.subscribe({
       next: (each) => {
-        // A reader that fell behind misses samples, never the receipt.
+        // Drop progress samples while the client is slow. The receipt is always sent.
         if (!call.cancelled && !call.writableNeedDrain)
           call.write({ progress: progressToWire(each) });
       },
-      // `done` tells the same failure.
+      // The failure is reported through `session.done` below.
       error: () => {},
     });
     call.once('cancelled', () => progress.unsubscribe());

@@ -1,4 +1,7 @@
-/** Between the node's own types and the Admin messages. Absent on the wire is null here. */
+/**
+ * Converts between the node's types and the admin service's messages. A field that is absent on the
+ * wire becomes null.
+ */
 
 import type { dwcp } from '#wire';
 import type {
@@ -40,11 +43,11 @@ export interface AgentStatus {
   readonly owners: readonly VmOwner[];
   /** Null when the agent has no content cache. */
   readonly contentCache: ContentCacheCounters | null;
-  /** How pages that memory guests wrote are found on this host. */
+  /** The dirty-page tracking method that this host uses for built-in test VMs. */
   readonly dirtyTracking: DirtyTrackingBackend;
   /** Sentences about problems that an operator must fix soon. */
   readonly warnings: readonly string[];
-  /** The number of queued moves. */
+  /** The number of queued migrations. */
   readonly waitingMoves: number;
 }
 
@@ -318,7 +321,8 @@ export function receiptFromWire(wire: dwcp.AdminReceipt.$Properties): MigrationR
     transportFallback: wire.transportFallback || null,
     memory: (wire.memory || null) as MigrationReceipt['memory'],
     memoryReason: wire.memoryReason || null,
-    // An older agent says false also for a comparison that was cut short, and knows only CRCs.
+    // An older agent also reports false for an interrupted comparison, and always compares by
+    // CRC32C.
     verified: verdictOf(wire.differentPages ?? 0, wire.verified === true),
     unverifiedReason: wire.unverifiedReason || null,
     comparison: wire.comparedPages ? (wire.comparison === 'keyed' ? 'keyed' : 'crc32c') : null,

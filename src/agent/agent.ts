@@ -1,4 +1,6 @@
-/** One host agent: the node, its admin service and its metrics, from start to signal. */
+/**
+ * Starts and stops the parts of a host agent: the node, the admin service and the metrics server.
+ */
 import { mkdirSync } from 'node:fs';
 import type { Logger } from 'pino';
 import type { DwcpNode, GuestHandle, StartNodeOptions } from '../api.ts';
@@ -22,7 +24,7 @@ export interface RunningAgent {
   readonly halted: Promise<DwcpError>;
   readonly adminPort: number;
   readonly metricsPort: number;
-  /** Guests live on: they belong to the host, not to this process. Idempotent. */
+  /** Stops the agent and leaves its VMs running. Idempotent. */
   stop(): Promise<void>;
 }
 
@@ -80,7 +82,10 @@ function haltOf(node: DwcpNode): Promise<DwcpError> {
   });
 }
 
-/** The admin service reloads its identity with the links, so operators meet the same checks. */
+/**
+ * Reloads the admin service's certificates whenever the node reloads its own, so that operators and
+ * peers are checked against the same CRL.
+ */
 function followIdentity(node: DwcpNode, credentials: Credentials, logger: Logger): void {
   node.events$.subscribe((event) => {
     if (event.type !== 'identity') return;

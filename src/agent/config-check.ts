@@ -1,4 +1,7 @@
-/** The checks of an agent's start that need no port and no data directory, and so may run beside the agent. */
+/**
+ * The startup checks that need neither a port nor the data directory, and so are safe while the
+ * agent is running.
+ */
 import { pino } from 'pino';
 import { acceptNodeOptions } from '../actors/node/limits.ts';
 import { refuseOtherNode } from '../actors/node/start.ts';
@@ -9,7 +12,7 @@ import { nodeOptions } from './agent.ts';
 import type { AgentConfig } from './config.ts';
 import { followFlagsFile } from './rollout/flags-file.ts';
 
-/** Returns warnings. Throws the `DwcpError` that the start would throw. */
+/** Returns warnings. Throws the same `DwcpError` that starting the agent would throw. */
 export function checkConfig(config: AgentConfig): readonly string[] {
   const logger = pino({ level: 'silent' });
   const credentials = Credentials.load(config.identity);

@@ -1,4 +1,4 @@
-/** The schema of an agent's configuration. Every refusal names the allowed values. */
+/** The schema of an agent's configuration. Every validation error names the allowed values. */
 import { z } from 'zod';
 import { GROUP, HOST_LIMITS, MODE_RULES, NODE_FORMS } from '../actors/node/limits.ts';
 import { FENCING } from '../actors/placement/vms/fencing-forms.ts';
@@ -21,7 +21,7 @@ export interface AgentConfig {
   readonly listen: HostPort;
   readonly bulkPort: number;
   readonly peers: readonly PeerConfig[];
-  /** None means this host and all its peers. */
+  /** An empty `voters` list means this host and all its peers. */
   readonly group: {
     readonly voters: readonly string[];
     readonly join: boolean;
@@ -37,7 +37,9 @@ export interface AgentConfig {
   readonly fencing?: Fencing;
   readonly identity: IdentityFiles;
   readonly admin: { readonly listen: HostPort; readonly operators: readonly string[] };
-  /** `hosts`: names under which scrapers and browsers reach it, besides its address. */
+  /**
+   * `hosts` lists the host names, besides the address itself, that scrapers and browsers may use.
+   */
   readonly metrics: { readonly listen: HostPort; readonly hosts: readonly string[] };
   readonly page?: { readonly actions: readonly PageAction[] };
   readonly traces?: { readonly endpoint?: string | undefined };
@@ -46,7 +48,7 @@ export interface AgentConfig {
   readonly link: LinkConfig;
   readonly migrations: MigrationsConfig;
   readonly qemu: QemuBinary;
-  /** Absent: none. */
+  /** The page content cache, or null to run without one. */
   readonly cache: ContentCacheOptions | null;
   readonly log: { readonly level: LogLevel };
 }
@@ -59,10 +61,10 @@ export interface PeerConfig {
 }
 
 export interface LinkConfig {
-  /** The mode of every link whose mode was not forced. */
+  /** The mode of every link that was not pinned with `dwcp mode`. */
   readonly mode: LinkMode | 'auto';
   readonly modeRules: LinkModeRules;
-  /** Encryption of memory to peers without `trustedNetwork`. `off` trusts their networks. */
+  /** Whether VM memory is encrypted on links to peers that do not set `trustedNetwork`. */
   readonly encryption: 'on' | 'off';
   readonly cipher: Cipher;
   readonly streams: number | 'auto';
@@ -79,14 +81,17 @@ export interface LinkConfig {
 
 export interface MigrationsConfig {
   readonly concurrent: number;
-  /** How long a move from here waits for a broken link while its guest runs. */
+  /** How long an outgoing migration waits for a broken link while its VM is still running. */
   readonly resumeGraceMs: number;
-  /** QEMU guests that do not converge may run at the destination early: losing either host then loses them. */
+  /**
+   * Allows post-copy for QEMU VMs that do not converge. Losing either host during post-copy loses
+   * the VM.
+   */
   readonly allowPostcopy: boolean;
   readonly directUnderKvm: boolean;
   /** Percent of one core; 0 is unlimited. */
   readonly maxCpuPercent: number;
-  /** Bytes per second of a migration that names no limit; 0 is unlimited. */
+  /** The limit in bytes per second for a migration that sets none; 0 is unlimited. */
   readonly maxBandwidth: number;
 }
 
@@ -165,9 +170,14 @@ export const agentConfigSchema: z.ZodType<AgentConfig> = z.strictObject({
     certFile: of(path),
     keyFile: of(path),
     caFile: of(path),
-    /** Peers to refuse despite our authority's signature. SIGHUP rereads all identity files. */
+    /**
+     * Lists peers to refuse even though our CA signed their certificates. SIGHUP reloads all
+     * identity files.
+     */
     revokedFile: of(path).optional(),
-    /** The same by the authority: its signed list, which the agent also reads again when it changes. */
+    /**
+     * The CA's certificate revocation list (CRL). The agent also reloads it whenever it changes.
+     */
     crlFile: of(path).optional(),
   }),
   admin: z
@@ -224,7 +234,10 @@ export const agentConfigSchema: z.ZodType<AgentConfig> = z.strictObject({
       maxBandwidth: of(rate).default(0),
     })
     .prefault({}),
-  /** Runs QEMU guests; `args` go before all others, `env` over the agent's own. */
+  /**
+   * The QEMU to run. `args` come before each VM's own arguments, and `env` overrides the agent's
+   * environment.
+   */
   qemu: z
     .strictObject({
       binary: of(path).default('qemu-system-x86_64'),
@@ -232,7 +245,10 @@ export const agentConfigSchema: z.ZodType<AgentConfig> = z.strictObject({
       env: z.record(z.string(), z.string()).default({}),
     })
     .prefault({}),
-  /** Page contents that this host keeps, so that they are not sent to it again. */
+  /**
+   * An on-disk cache of page contents, so that peers need not send the same page to this host
+   * again.
+   */
   cache: z
     .strictObject({ dir: of(path), maxBytes: of(cacheBytes), secretFile: of(path) })
     .nullable()
@@ -244,7 +260,10 @@ export const agentConfigSchema: z.ZodType<AgentConfig> = z.strictObject({
     .prefault({}),
 });
 
-/** A schema from a form of the library, so that both accept the same values. */
+/**
+ * Wraps one of the library's validators as a zod schema, so that the library and the configuration
+ * file accept the same values.
+ */
 function of<T>(form: Form<T>): z.ZodType<T> {
   return z.unknown().transform((value, context): T => {
     const read = form.read(value);

@@ -1,4 +1,4 @@
-/** The text of a configuration file, in whichever encoding an editor saved the file. */
+/** Decodes a configuration file that an editor saved as UTF-8 or UTF-16. */
 import { DwcpError } from '../util/errors.ts';
 
 /** Throws `ERR_DWCP_CONFIG`, naming the line, for bytes that are neither UTF-8 nor UTF-16. */
@@ -15,7 +15,10 @@ export function decodeConfigText(bytes: Uint8Array, source: string): string {
   }
 }
 
-/** UTF-16 is told by its mark, or by the zero that stands beside each letter of a key. */
+/**
+ * UTF-16 is recognized by its byte-order mark, or by the zero byte in each of the first two ASCII
+ * characters.
+ */
 function encodingOf([first, second, third, fourth]: Uint8Array): string {
   if (first === 0xff && second === 0xfe) return 'utf-16le';
   if (first === 0xfe && second === 0xff) return 'utf-16be';

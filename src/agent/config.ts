@@ -13,7 +13,10 @@ import { decodeConfigText, withoutEmpty } from './config-text.ts';
 
 export type { AgentConfig } from './config-schema.ts';
 
-/** Paths are relative to the file. Those under `cache` are relative to the working directory, where existing caches lie. */
+/**
+ * Resolves paths relative to the file. Paths under `cache` stay relative to the working directory,
+ * so that existing caches are still found.
+ */
 export function loadAgentConfig(
   file: string,
   environment: NodeJS.ProcessEnv = process.env,
@@ -95,7 +98,10 @@ function parseDocument(text: string, source: string): Record<string, unknown> {
   return withoutEmpty(document as Record<string, unknown>);
 }
 
-/** Every leaf of the schema has a variable; its text is read as YAML, so numbers are numbers. */
+/**
+ * Applies the `DWCP_` variable of each configuration key. Values are parsed as YAML, so that `8`
+ * becomes a number.
+ */
 function applyEnvironment(document: Record<string, unknown>, environment: NodeJS.ProcessEnv): void {
   for (const keys of leafPaths()) {
     const text = environment[variableName(keys)];
@@ -103,7 +109,7 @@ function applyEnvironment(document: Record<string, unknown>, environment: NodeJS
     let level = document;
     for (const key of keys.slice(0, -1)) {
       const next = level[key];
-      // A wrong type stays where it is: the schema names it.
+      // Leave a section of the wrong type alone, so that schema validation reports it.
       if (next !== undefined && (typeof next !== 'object' || next === null)) return;
       level[key] = next ?? {};
       level = level[key] as Record<string, unknown>;
@@ -124,7 +130,7 @@ export function variableName(keys: readonly string[]): string {
   return `DWCP_${words.join('_').toUpperCase()}`;
 }
 
-/** Every key of the schema that is not a group of keys. */
+/** The path of every leaf key in the schema, such as `['link', 'streams']`. */
 export function leafPaths(level: z.ZodType = agentConfigSchema): readonly (readonly string[])[] {
   const shape = unwrap(level);
   if (!(shape instanceof z.ZodObject)) return [[]];
@@ -147,7 +153,10 @@ function refuseDuplicates(config: AgentConfig, source: string): void {
   });
 }
 
-/** Every voter must be this agent or a configured peer. An agent that is not a voter joins the voters' group. */
+/**
+ * Every voter must be this host or a configured peer. A host that is not listed as a voter joins
+ * the voters' cluster.
+ */
 function refuseStrangers(config: AgentConfig, source: string): void {
   const { voters } = config.group;
   const hosts = [config.id, ...config.peers.map(({ id }) => id)];

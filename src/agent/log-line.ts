@@ -1,7 +1,10 @@
-/** The agent's log as people read it: a sentence a line, made of the JSON that pino writes. */
+/** Converts pino's JSON log lines to human-readable ones. */
 import { levels } from 'pino';
 
-/** Fields left out of the parentheses: they open the line or, like pid and hostname, are of no use to a reader. */
+/**
+ * Fields that are not listed in the parentheses at the end of a line, because they are printed at
+ * its start or, like pid and hostname, not at all.
+ */
 const TOLD_FIRST: ReadonlySet<string> = new Set([
   'level',
   'time',
@@ -58,7 +61,10 @@ function plain(value: unknown): string {
   return JSON.stringify(value) ?? '';
 }
 
-/** Names of guests and peers are foreign text, which must not steer the reader's terminal. */
+/**
+ * Escapes control characters. VM and peer names are untrusted, and must not inject terminal escape
+ * sequences.
+ */
 function printable(text: string): string {
   return text.replace(/[^\P{Cc}\n\t]/gu, (character) => {
     return `\\x${character.charCodeAt(0).toString(16).padStart(2, '0')}`;

@@ -1,4 +1,7 @@
-/** Plain HTTP for scrapers and browsers: `/metrics`, `/health` and the page. For the loopback or a private address. */
+/**
+ * The plain HTTP server for `/metrics`, `/health` and the web UI. It should listen on loopback or a
+ * private address.
+ */
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import type { DwcpNode } from '../api.ts';
@@ -18,9 +21,12 @@ export interface MetricsServer {
   close(): Promise<void>;
 }
 
-/** A non-empty `hosts` also applies the page's Host check to scrapers. */
+/**
+ * If `hosts` is not empty, the web UI's check of the Host header also applies to `/metrics` and
+ * `/health`.
+ */
 export interface MetricsOptions extends PageOptions {
-  /** URL of an OpenTelemetry collector; absent: no spans are made. */
+  /** The URL of an OpenTelemetry collector. Without it, no spans are recorded. */
   readonly tracesEndpoint?: string | undefined;
 }
 
@@ -36,7 +42,8 @@ export async function startMetricsServer(
   const isRefused = ({ headers, socket }: IncomingMessage): boolean => {
     if (isOwnHost(headers.host, socket.localAddress, hosts)) return false;
     if (hosts.length > 0) return true;
-    // Without `hosts` a foreign name only warns, so that scrapers set up before this check keep working.
+    // Without `hosts`, an unknown host name only causes a warning, so that existing scrapers keep
+    // working.
     if (!isWarned)
       logger?.warn(
         { host: headers.host },
@@ -73,7 +80,9 @@ export async function startMetricsServer(
   };
 }
 
-/** An agent that answers is healthy. Peers that are down are listed, and are no fault of this agent. */
+/**
+ * Always reports this agent as healthy. Unreachable peers are listed, but do not make it unhealthy.
+ */
 function answerHealth(node: DwcpNode, response: ServerResponse): void {
   const peers = Object.fromEntries(node.peers().map((peer) => [peer.id, peer.connected]));
   response.setHeader('content-type', 'application/json');

@@ -1,6 +1,6 @@
 /**
- * Prometheus series of one agent. Each is read from the node when it is scraped, or counted from its
- * events; none is exported without a producer.
+ * The Prometheus metrics of one agent. Each is either read from the node at scrape time or counted
+ * from the node's events.
  */
 
 import type { Logger } from 'pino';
@@ -22,7 +22,7 @@ const FINAL_PHASES: ReadonlySet<string> = new Set([
   'outcomeUnknown',
 ]);
 const STOPPED_BUCKETS_SEC = [0.01, 0.03, 0.06, 0.1, 0.2, 0.345, 0.5, 1, 2, 5];
-/** Finished migrations remembered so that each is counted once. */
+/** How many finished migrations are remembered, to avoid counting one twice. */
 const REMEMBERED_MAX = 10_000;
 
 export interface AgentMetrics {
@@ -71,7 +71,8 @@ function addGuestSeries(registry: Registry, node: DwcpNode): void {
   perGuest(
     'dwcp_guest_epoch',
     'Ownership epoch; exported only where the VM is running or paused.',
-    // The alert DwcpTwoOwners counts these series, and a frozen or incoming copy is no owner.
+    // The alert DwcpTwoOwners counts these series, so a frozen or incoming copy must not export
+    // one.
     ({ state, epoch }) => (state === 'running' || state === 'paused' ? epoch : null),
   );
   perGuest(
@@ -327,7 +328,8 @@ function countEvents(registry: Registry, node: DwcpNode): Subscription {
     else if (event.type === 'linkMode') {
       const { number, to, outcome } = event.change;
       const key = `${number} ${outcome}`;
-      // A change is told a second time when it has taken effect.
+      // Skip repeats: the event for a mode change is emitted again once the change has taken
+      // effect.
       if (outcome === 'inForce' || lastModes.get(event.peer) === key) return;
       lastModes.set(event.peer, key);
       modeChanges.inc({ peer: event.peer, to, outcome });

@@ -1,4 +1,4 @@
-/** Plans between the node's own types and the Admin messages. */
+/** Converts placement plans between the node's types and the admin service's messages. */
 import type { dwcp } from '#wire';
 import { groupMoveSchema } from '../actors/placement/schemas.ts';
 import type {
@@ -24,7 +24,7 @@ export function goalToWire(goal: PlanGoal): dwcp.AdminPlanGoal.$Properties {
   return { ...goal, withinMs, assumedBytesPerSec, usesReserve };
 }
 
-/** The node checks what the goal says. */
+/** Does not validate the goal; the node does. */
 export function goalFromWire(wire: dwcp.AdminPlanGoal.$Properties): PlanGoal {
   const { withinMs, assumedBytesPerSec, usesReserve } = wire;
   return {
@@ -44,12 +44,12 @@ export function movesFromWire({ moves, silent }: dwcp.AdminMoves): GroupMoves {
   return { moves: moves.map((move) => groupMoveSchema.parse(move)), silent: [...silent] };
 }
 
-/** Null takes the rules back. The node checks what they say. */
+/** An empty string gives null, which removes the VM's rules. The node validates the rules. */
 export function rulesFromWire(json: string): VmRules | null {
   return parsed(json, 'rules');
 }
 
-/** Null removes the definition. The node checks what it says. */
+/** Null removes the VM's definition. The node validates the definition. */
 export function specFromWire(json: string): VmSpec | null {
   return parsed(json, 'definition');
 }

@@ -1,4 +1,7 @@
-/** How a command finds its agent: from that agent's own configuration, or by address and certificate. */
+/**
+ * Connects a command to an agent, using either the agent's configuration file or an explicit
+ * address and certificate.
+ */
 import type { Command } from 'commander';
 import type { AdminClient } from '../agent/admin-client.ts';
 import type { AgentConfig } from '../agent/config.ts';
@@ -27,7 +30,10 @@ export function addConnectionOptions(command: Command): Command {
     .option('--ca <file>', 'the CA certificate');
 }
 
-/** The client is closed whatever happens, so that the command ends. */
+/**
+ * Runs `use` with a connected client. The client is always closed, because an open connection keeps
+ * the process alive.
+ */
 export async function withAgent<T>(
   options: ConnectionOptions,
   use: (client: AdminClient) => Promise<T>,

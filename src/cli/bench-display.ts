@@ -1,4 +1,4 @@
-/** A running benchmark on stderr: its lines, and on a terminal a progress bar for long steps. */
+/** Shows the progress of a benchmark on stderr: log lines, plus a progress bar on a terminal. */
 import { Presets, SingleBar } from 'cli-progress';
 
 export interface BenchDisplay {

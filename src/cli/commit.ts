@@ -1,10 +1,13 @@
-/** The commit of this checkout. */
+/** Finds the git commit that this code was built from. */
 import { execFileSync } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 
 const checkout = fileURLToPath(new URL('../../..', import.meta.url));
 
-/** The commit hash for figures and replay files, with `-dirty` for local changes. `unknown` without git. */
+/**
+ * The commit hash recorded in benchmark results and replay files. It ends in `-dirty` with local
+ * changes, and is `unknown` without git.
+ */
 export function currentCommit(): string {
   const git = (...args: string[]): string =>
     execFileSync('git', args, {

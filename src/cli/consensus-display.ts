@@ -1,8 +1,8 @@
-/** How the group agrees, in lines for people. */
+/** Formats the cluster's consensus state for `dwcp status` and `dwcp group consensus`. */
 import type { GroupConsensus, HostRepute } from '../ports/group/group.ts';
 import type { ClusterView } from '../ports/group/ownership.ts';
 
-/** No lines for an older agent, which does not say. */
+/** Returns no lines for an older agent that does not report its consensus state. */
 export function describeConsensus(consensus: GroupConsensus | undefined): readonly string[] {
   if (consensus === undefined) return [];
   const { engine, era, sinceMs, why, motions, reputes } = consensus;
@@ -18,11 +18,12 @@ export function describeConsensus(consensus: GroupConsensus | undefined): readon
     }),
     ...reputes.map(describeRepute),
   ];
-  // Other hosts wrote some of these words, and may not steer the terminal.
+  // Some of this text comes from other hosts, so control characters are replaced to prevent
+  // terminal escape injection.
   return lines.map((line) => line.replace(/\p{Cc}/gu, '?'));
 }
 
-/** No lines for an older agent, which does not say. */
+/** Returns no lines for an older agent that does not report the cluster's identity. */
 export function describeCluster(cluster: ClusterView | undefined): readonly string[] {
   if (cluster === undefined) return [];
   const { identity, upgradeWaitsFor, disagreeing, problem } = cluster;

@@ -1,4 +1,7 @@
-/** One line for each guest that cannot take the direct road, with the reason. */
+/**
+ * Returns one line, with the reason, for each VM that cannot migrate over the direct path (shared
+ * RAM).
+ */
 import type { GuestStatus } from '../api.ts';
 
 export function describeSlowDataPaths(guests: readonly GuestStatus[]): readonly string[] {

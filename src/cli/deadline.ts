@@ -1,4 +1,4 @@
-/** Deadlines and durations as people write and read them. */
+/** Parses and formats deadlines and durations. */
 import { DwcpError } from '../util/errors.ts';
 
 const SPAN = /^(?:(\d+(?:\.\d+)?)h)?(?:(\d+(?:\.\d+)?)m(?:in)?)?(?:(\d+(?:\.\d+)?)s)?$/;
@@ -6,8 +6,9 @@ const CLOCK = /^([01]?\d|2[0-3]):([0-5]\d)(?::([0-5]\d))?$/;
 const DATE = /^\d{4}-\d\d-\d\d[T ]\d\d:\d\d/;
 
 /**
- * Milliseconds from `now` until `18:00` (the next, in local time), `1h30min` or `2027-03-01T18:00Z`. Throws `ERR_DWCP_USAGE`
- * for other text and for the past.
+ * Returns the milliseconds from `now` until a deadline, given as a local time of day (`18:00`, its
+ * next occurrence), a duration (`1h30min`) or a date (`2027-03-01T18:00Z`). Throws `ERR_DWCP_USAGE`
+ * for any other text and for a time in the past.
  */
 export function msUntil(text: string, now: Date): number {
   const ms = momentOf(text, now) - now.getTime();
@@ -36,7 +37,7 @@ export function formatSpan(ms: number): string {
   return minutes < 120 ? `${minutes} min` : `${Math.floor(minutes / 60)} h ${minutes % 60} min`;
 }
 
-/** The local time of day `ms` after `now`, with the date where that is another day. */
+/** Formats the local time `ms` after `now`, adding the date if it falls on another day. */
 export function formatMoment(now: Date, ms: number): string {
   const moment = new Date(now.getTime() + ms);
   const clock = moment.toTimeString().slice(0, 8).replace(/:00$/, '');

@@ -1,4 +1,4 @@
-/** The disk options of a move on the command line, and the line that reports each disk. */
+/** The disk options of `dwcp migrate`, and the output line for each copied disk. */
 import { type Command, Option } from 'commander';
 import type { MovedDisk } from '../api.ts';
 import { DISK_POLICIES, type DiskPolicy, type DiskWishes } from '../ports/hypervisor.ts';

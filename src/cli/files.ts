@@ -1,4 +1,4 @@
-/** Files that a user names on the command line: a wrong path is wrong usage. */
+/** Reads and writes files named on the command line. A bad path is reported as a usage error. */
 import { readFileSync, writeFileSync } from 'node:fs';
 import { DwcpError } from '../util/errors.ts';
 
@@ -11,7 +11,10 @@ export function readText(file: string): string {
   }
 }
 
-/** Appending nothing (`flag: 'a'`) tries a path before long work, and spares an older file. */
+/**
+ * To check that a path is writable before a long job, without truncating an existing file, append
+ * an empty text with `flag: 'a'`.
+ */
 export function writeText(file: string, text: string, flag: 'w' | 'a' = 'w'): void {
   try {
     writeFileSync(file, text, { flag });

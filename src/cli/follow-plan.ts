@@ -7,10 +7,13 @@ import type { JsonOption } from './output.ts';
 import { describeStep } from './plan-display.ts';
 
 const LOOK_EVERY_MS = 200;
-/** An agent that restarts goes on with its plans. */
+/** How long to wait for an unreachable agent. An agent resumes its plans after a restart. */
 const RESTART_WITHIN_MS = 60_000;
 
-/** Throws `ERR_DWCP_PLACEMENT` when the plan ends with VMs that should have moved. */
+/**
+ * Throws `ERR_DWCP_PLACEMENT` if the plan ends without having migrated every VM that it should
+ * have.
+ */
 export async function runAndFollow(
   client: AdminClient,
   options: JsonOption,

@@ -1,4 +1,7 @@
-/** An agent as a process: its configuration, its log, its line that says ready, and the signals it heeds. */
+/**
+ * Runs an agent as a process: loads the configuration, sets up logging, prints the ready line and
+ * handles signals.
+ */
 import { type DestinationStream, type Logger, pino } from 'pino';
 import { runAgent } from '../agent/agent.ts';
 import { loadAgentConfig } from '../agent/config.ts';
@@ -49,7 +52,10 @@ const people: DestinationStream = {
   write: (line) => void process.stderr.write(`${logLineForPeople(line.trimEnd())}\n`),
 };
 
-/** New certificates and revocations; with bad files the agent goes on as it was, and says so. */
+/**
+ * Reloads certificates and the CRL. If a file is invalid, logs the error and keeps the previous
+ * ones.
+ */
 function reloadIdentity(node: DwcpNode, logger: Logger): void {
   try {
     node.reloadIdentity();

@@ -1,4 +1,4 @@
-/** A guest as an operator describes it over the admin service, checked before anything is started. */
+/** Validates the VM options that arrive through the admin service, before anything is started. */
 import { z } from 'zod';
 import type { GuestHandle, QemuBinary } from '../api.ts';
 import { DwcpError } from '../util/errors.ts';

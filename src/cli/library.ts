@@ -1,4 +1,4 @@
-/** The library that the commands start nodes with, loaded only by those that need the native addon. */
+/** Loads the dwcp library lazily, so that only commands that start a node load the native addon. */
 export type Library = typeof import('../index.ts');
 
 export function loadLibrary(): Promise<Library> {

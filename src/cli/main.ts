@@ -43,7 +43,7 @@ export async function main(argv: string[]): Promise<void> {
   }
 }
 
-/** A reader that has seen enough, such as `head`, ends the command, and nothing has failed. */
+/** Exits successfully when the reader of stdout closes the pipe early, as `head` does. */
 function endWithReader(error: NodeJS.ErrnoException): void {
   if (error.code !== 'EPIPE') throw error;
   process.exit(0);

@@ -1,4 +1,7 @@
-/** A running migration on stderr: a bar on a terminal, one line per round elsewhere. */
+/**
+ * Shows a migration's progress on stderr: a progress bar on a terminal, otherwise one line per step
+ * or round.
+ */
 import { Presets, SingleBar } from 'cli-progress';
 import type { MigrationProgress, MoveCheck } from '../api.ts';
 import { formatBytes, formatRate } from '../util/units.ts';
@@ -57,7 +60,10 @@ function showLines(): MigrationDisplay {
   };
 }
 
-/** Progress derives from the remaining bytes, so the bar moves backwards when the guest outwrites the link. */
+/**
+ * Progress is computed from the remaining bytes, so the bar moves backwards when the guest dirties
+ * memory faster than it is copied.
+ */
 function percentDone(progress: MigrationProgress): number {
   if (progress.totalBytes === 0) return 0;
   const left = Math.min(progress.remainingBytes, progress.totalBytes);

@@ -6,7 +6,9 @@ export interface JsonOption {
   readonly json?: true;
 }
 
-/** A command with `--json` and an example below its help, as all of ours are. */
+/**
+ * Adds a subcommand with what every dwcp command has: a `--json` option and an example in its help.
+ */
 export function addCommand(
   parent: Command,
   usage: string,
@@ -29,8 +31,8 @@ export function exitCodeOf(error: unknown): 1 | 2 {
 }
 
 /**
- * People read stderr; with `--json` a script finds the same failure as the document on stdout. `result` goes into that
- * document, for a command that failed and has a result all the same.
+ * Prints an error to stderr and, with `--json`, also as a JSON document on stdout. The fields of
+ * `result` are added to that document, for a command that failed but still has a result.
  */
 export function printFailure(error: unknown, json: boolean, result: object = {}): void {
   if (!(error instanceof DwcpError)) {
@@ -52,7 +54,7 @@ function printErrorDocument(
   process.stdout.write(`${JSON.stringify({ ...result, error: { code, message, hint } })}\n`);
 }
 
-/** Left-aligned columns, two blanks apart. */
+/** Formats left-aligned columns separated by two spaces. */
 export function formatTable(
   header: readonly string[],
   rows: readonly (readonly string[])[],

@@ -1,4 +1,4 @@
-/** A plan as people read it, and how it goes. */
+/** Formats a placement plan and its progress for the terminal. */
 import type { MoveEstimate, Plan, PlanGoal, PlannedMove, StayingVm } from '../ports/placement.ts';
 import { formatBytes } from '../util/units.ts';
 import { formatMoment, formatSpan } from './deadline.ts';
@@ -12,7 +12,7 @@ const BASES: Readonly<Record<MoveEstimate['basis'], string>> = {
   none: 'never measured',
 };
 
-/** `now` is the moment of the proposal, from which the deadline counts. */
+/** `now` is the time at which the plan was proposed. The deadline is relative to it. */
 export function describePlan(plan: Plan, now: Date): string {
   const { id, goal, moves, stays } = plan;
   const rows = moves.map(({ vm, memoryBytes, from, to, estimate }) => [
@@ -38,7 +38,9 @@ export function describePlan(plan: Plan, now: Date): string {
   ].join('\n');
 }
 
-/** The moves that miss the deadline, or of which nobody can tell. */
+/**
+ * The migrations that may miss the deadline, including those whose duration cannot be estimated.
+ */
 export function lateMoves({ moves }: Plan): readonly PlannedMove[] {
   return moves.filter(({ estimate }) => estimate !== undefined && estimate.lateMs !== 0);
 }
@@ -102,7 +104,10 @@ function describeStay({ vm, refusals, conflict }: StayingVm): readonly string[] 
   return [`${vm} stays: every host is ruled out by ${conflict.join(' and ')}`, ...lines];
 }
 
-/** The change in a move since `before`, or null without a change. */
+/**
+ * Describes how a planned migration's state or destination changed since `before`. Returns null if
+ * neither did.
+ */
 export function describeStep(before: PlannedMove | undefined, now: PlannedMove): string | null {
   if ((before?.state ?? 'waiting') === now.state && (before ?? now).to === now.to) return null;
   const { vm, from, to, state, problem } = now;

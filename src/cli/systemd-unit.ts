@@ -1,4 +1,4 @@
-/** The unit that keeps an agent running under systemd, for the programs and files of this host. */
+/** Generates the systemd unit for an agent, with the paths of this host. */
 
 export interface ServiceFiles {
   /** All three paths are absolute. */
@@ -33,7 +33,10 @@ WantedBy=multi-user.target
 `;
 }
 
-/** One word as systemd reads it: quotes, specifiers and variables stand for themselves. */
+/**
+ * Quotes one argument for `ExecStart`, so that systemd does not interpret quotes, `%` specifiers or
+ * `$` variables in it.
+ */
 function word(text: string): string {
   const escaped = text.replace(/["\\]/g, '\\$&').replaceAll('%', '%%').replaceAll('$', '$$$$');
   return /^[\w./:%@+=-]+$/.test(escaped) ? escaped : `"${escaped}"`;

@@ -1,4 +1,7 @@
-/** `dwcp vm define`, `undefine`, `start` and `stop`: VMs that any host of the group can start by name. */
+/**
+ * `dwcp vm define`, `undefine`, `start` and `stop`: manage VM definitions, which any host of the
+ * cluster can start by name.
+ */
 import { type Command, Option } from 'commander';
 import type { DefinedVm, StopOptions, VmSpec } from '../ports/vms.ts';
 import { DwcpError } from '../util/errors.ts';

@@ -63,7 +63,7 @@ function nearness(text: string): readonly [string, number] {
   return [host, most];
 }
 
-/** `web`, `web@rack`, `web@rack=2`. */
+/** Parses an affinity rule of the form `GROUP[@LABEL][=COUNT]`, such as `web@rack=2`. */
 function tieOf(type: VmTie['type'], text: string): VmTie {
   const match = /^([\w.-]+)(?:@([\w.-]+))?(?:=(\d+))?$/.exec(text);
   if (match === null) throw wrong(`--${type}`, text, 'web@rack=2');

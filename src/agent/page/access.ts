@@ -1,12 +1,15 @@
 /**
- * Access to the page. The admin service gives an operator a single-use link, which the browser exchanges for a cookie.
- * Only digests are stored, so the tables hold no usable secret.
+ * Authentication for the web UI. The admin service gives an operator a single-use link, which the
+ * browser exchanges for a session cookie. Only hashes of the secrets are stored.
  */
 import { createHash, randomBytes } from 'node:crypto';
 
 const LINK_LASTS_MS = 60_000;
 export const SESSION_LASTS_MS: number = 8 * 3_600_000;
-/** The oldest grant gives way: an operator who asks again and again locks nobody out. */
+/**
+ * At this limit the oldest link or session is evicted, so that repeated requests cannot block new
+ * logins.
+ */
 const KEPT_MAX = 1000;
 
 interface Grant {
@@ -23,12 +26,15 @@ export class PageAccess {
     this.#nowMs = nowMs;
   }
 
-  /** The secret of a link, for one browser within a minute. */
+  /** Creates the secret for a login link, valid once and for one minute. */
   invite(operator: string): string {
     return this.#grant(this.#links, operator, LINK_LASTS_MS);
   }
 
-  /** Spends the secret of a link; null for an unknown, spent or expired secret. */
+  /**
+   * Exchanges a link's secret for a session secret. Returns null if the secret is unknown, already
+   * used or expired.
+   */
   enter(secret: string): string | null {
     const operator = this.#find(this.#links, secret);
     this.#links.delete(digest(secret));
@@ -54,7 +60,7 @@ export class PageAccess {
   }
 }
 
-/** Secrets are looked up by digest, so the time of a comparison tells nothing about a secret. */
+/** Secrets are looked up by hash, so that the timing of a lookup reveals nothing about them. */
 function digest(secret: string): string {
   return createHash('sha256').update(secret).digest('base64');
 }

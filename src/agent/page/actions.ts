@@ -1,4 +1,7 @@
-/** The operator's actions on the page. A response means that the work has begun. The views show the result. */
+/**
+ * The actions that an operator can trigger from the web UI. A response only means that the work has
+ * started; the views show its result.
+ */
 import { z } from 'zod';
 import type { DwcpNode } from '../../api.ts';
 import { DwcpError } from '../../util/errors.ts';
@@ -12,7 +15,7 @@ export type Wish =
   | { readonly type: 'evacuate'; readonly host: string }
   | { readonly type: 'cancel' | 'runPlan' | 'stopPlan'; readonly id: string };
 
-/** The word of `page.actions` that allows each wish. */
+/** The entry in `page.actions` that each request needs. */
 export const NEEDS: Readonly<Record<Wish['type'], PageAction>> = {
   move: 'move',
   cancel: 'cancel',
@@ -36,7 +39,7 @@ export function parseWish(json: string): Wish {
   }
 }
 
-/** Resolves with the plan, or with the id of the move. */
+/** Resolves with the plan, or with the id of the migration. */
 export async function perform(node: DwcpNode, wish: Wish, operator: string): Promise<object> {
   switch (wish.type) {
     case 'move':
@@ -53,7 +56,10 @@ export async function perform(node: DwcpNode, wish: Wish, operator: string): Pro
   }
 }
 
-/** A move that is refused at once appears in no list, so the answer waits for the first sign of life. */
+/**
+ * Starts a migration and waits for its first progress report. A migration that is refused at once
+ * appears in no view, so its error must be returned here.
+ */
 function begun(node: DwcpNode, vm: string, to: string, operator: string): Promise<object> {
   const { id, progress$, done } = node.migrate(vm, { to });
   node.placement.attribute(id, operator);

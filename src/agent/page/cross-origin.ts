@@ -1,4 +1,7 @@
-/** True when a browser sends the request for another site. Other clients send neither header, and pass. */
+/**
+ * True if a browser sent the request on behalf of another site. Non-browser clients send neither
+ * header, and are allowed.
+ */
 import type { IncomingHttpHeaders } from 'node:http';
 
 export function isCrossOrigin(headers: IncomingHttpHeaders): boolean {

@@ -1,4 +1,7 @@
-/** The files of the page: ours, and its three libraries as they are published. Read once, kept packed. */
+/**
+ * The static files of the web UI, including its three third-party libraries. They are read once and
+ * kept gzipped in memory.
+ */
 import { readFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { dirname, join } from 'node:path';

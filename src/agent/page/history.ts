@@ -1,17 +1,19 @@
-/** The last hour of this host, a sample every five seconds: bounded, and gone when the agent ends. */
+/**
+ * This host's traffic over the last hour, sampled every five seconds. It is kept only in memory.
+ */
 import type { DwcpNode } from '../../api.ts';
 
 const EVERY_MS = 5000;
 const SAMPLES_MAX = 720;
 const ENDED: ReadonlySet<string> = new Set(['completed', 'failed', 'cancelled', 'outcomeUnknown']);
 
-/** Columns of equal length, as a chart wants them. */
+/** Columns of equal length, in the layout that the chart library expects. */
 export interface HistoryColumns {
   /** Seconds since 1970. */
   readonly at: readonly number[];
   readonly sentBytesPerSec: readonly number[];
   readonly receivedBytesPerSec: readonly number[];
-  /** The sum over all guests that are leaving this host. */
+  /** The total dirty rate of all VMs that are migrating away from this host. */
   readonly dirtyBytesPerSec: readonly number[];
   readonly moves: readonly number[];
 }
@@ -32,7 +34,7 @@ export class History {
     const { atMs, sent, received } = this.#before;
     this.#before = this.#count();
     const seconds = Math.max(0.001, (this.#before.atMs - atMs) / 1000);
-    // A peer that left took its counters with it.
+    // The totals drop when a peer is removed, so the rate is clamped at zero.
     const rate = (now: number, then: number): number => Math.max(0, (now - then) / seconds);
     const moves = this.#node.migrations().filter(({ phase }) => !ENDED.has(phase));
     const leaving = moves.filter(({ side }) => side === 'source');

@@ -3,7 +3,10 @@
  * site and agent as one origin. Only the Host header reveals the foreign name.
  */
 
-/** True for `localhost`, the address that the connection came to, and the names that the operator gave. */
+/**
+ * True if the Host header is `localhost`, the local address of the connection, or one of the
+ * configured `names`.
+ */
 export function isOwnHost(
   header: string | undefined,
   localAddress: string | undefined,

@@ -1,13 +1,13 @@
-/** Requests and answers of the page, as far as they are the same on every route. */
+/** HTTP helpers shared by all routes of the web UI. */
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { gunzipSync } from 'node:zlib';
 import { DwcpError } from '../../util/errors.ts';
 import type { PageFile } from './files.ts';
 
-/** A body is a secret, or a few names. */
+/** Request bodies are small: a login secret, or an action with a few names. */
 const BODY_CHARACTERS_MAX = 2048;
 
-/** The rest of a longer body is dropped. */
+/** Reads the request body, truncated to `BODY_CHARACTERS_MAX`. */
 export async function bodyOf(request: IncomingMessage): Promise<string> {
   let body = '';
   for await (const text of request.setEncoding('utf8'))

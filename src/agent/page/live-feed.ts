@@ -1,6 +1,7 @@
 /**
- * Server-Sent Events: each reader gets a snapshot, then patches at most four times a second. A reader that falls behind
- * gets a new snapshot, so that no queue grows. Events are buffers that all readers share, because a socket copies a string.
+ * Streams the web UI's state as Server-Sent Events. Each client gets a snapshot, then up to four
+ * patches a second. A slow client skips patches and gets a new snapshot instead, so no queue builds
+ * up. Events are shared buffers, because a socket would copy a string for each client.
  */
 import type { ServerResponse } from 'node:http';
 import type { Documents } from './views.ts';
@@ -21,14 +22,14 @@ export class LiveFeed {
   /** Identifies this process in event ids, because revisions restart with each process. */
   readonly #life: string = `${Date.now().toString(36)}${process.pid.toString(36)}`;
   readonly #read: () => Documents;
-  /** A reader that is behind waits for its connection to drain. */
+  /** The connected clients. One that is behind gets no events until its socket drains. */
   readonly #readers = new Map<ServerResponse, { isBehind: boolean }>();
   readonly #texts = new Map<string, string>();
   readonly #patches: Patch[] = [];
-  /** The names in the order of the views, which a snapshot keeps. */
+  /** The document names in display order, which snapshots preserve. */
   #order: readonly string[] = [];
   #patchBytes = 0;
-  /** The snapshot of the current revision, once a reader has needed it. */
+  /** The snapshot of the current revision, built on first use. */
   #whole: Buffer | null = null;
   #revision = 0;
   #ticks = 0;
@@ -125,7 +126,10 @@ export class LiveFeed {
     return Buffer.from(`id: ${this.#life}-${this.#revision}\nevent: ${type}\ndata: {${data}}\n\n`);
   }
 
-  /** Null when the patches since `lastId` are gone, or the id is another process's. */
+  /**
+   * The patches that a reconnecting client missed. Null if some were already discarded, or if
+   * `lastId` comes from an earlier agent process.
+   */
   #missedSince(lastId: string | undefined): Buffer | null {
     const [life, revision] = (lastId ?? '').split('-');
     if (life !== this.#life || !/^\d+$/.test(revision ?? '')) return null;
@@ -142,7 +146,8 @@ export class LiveFeed {
     const sentRevision = this.#revision;
     response.once('drain', () => {
       reader.isBehind = false;
-      // A large snapshot fills the buffer by itself, and must not cause the next snapshot.
+      // Send a snapshot only if the state changed. A large snapshot fills the socket buffer by
+      // itself, and would otherwise trigger another one forever.
       if (this.#revision !== sentRevision) this.#send(response, this.#snapshot());
     });
   }

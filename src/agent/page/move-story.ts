@@ -1,12 +1,21 @@
-/** The sentence that operators read first: a move's activity, its expected end or its obstacle. */
+/**
+ * Builds the web UI's one-sentence summary of a migration: what it is doing, when it should end, or
+ * what is holding it up.
+ */
 import type { MigrationStatus } from '../../api.ts';
 import { timeLeftMs } from '../../protocols/forecast/duration.ts';
 import { formatRate } from '../../util/units.ts';
 
 const STILL_MS = 10_000;
-/** A move cannot catch up with a guest that writes at this share of the link's rate or more. */
+/**
+ * A migration is reported as not converging once the dirty rate reaches this fraction of its
+ * throughput.
+ */
 const HOPELESS_SHARE = 0.9;
-/** Around the estimate: rates change within a round, and the last steps take their time. */
+/**
+ * These widen the estimated time left into a range, because rates change within a round and the
+ * switchover takes time too.
+ */
 const SOONEST = 0.6;
 const LATEST = 1.8;
 const LAST_STEPS_MS = 2000;
@@ -14,12 +23,15 @@ const WAITS = new Set(['precopy', 'postcopy']);
 
 export interface MoveStory {
   readonly sentence: string;
-  /** The most of the guest's memory that was at the destination so far, from 0 to 1. */
+  /**
+   * The highest fraction of the VM's memory that has been up to date at the destination, from 0 to
+   * 1.
+   */
   readonly share: number;
   readonly endsInMs: { readonly low: number; readonly high: number } | null;
 }
 
-/** Follows one move from look to look. */
+/** Tracks one migration across successive status samples. */
 export class MoveTeller {
   #leastBytes = Number.POSITIVE_INFINITY;
   #seenBytes = -1;
@@ -31,7 +43,7 @@ export class MoveTeller {
       this.#seenBytes = arrived;
       this.#changedAtMs = nowMs;
     }
-    // Before memory is on its way, nothing remains and nothing is there.
+    // Before copying starts `remainingBytes` is 0, which must not be mistaken for being finished.
     const isUnderWay = move.round > 0 || (arrived > 0 && move.remainingBytes > 0);
     if (isUnderWay) this.#leastBytes = Math.min(this.#leastBytes, move.remainingBytes);
     const memory = Math.max(1, move.totalBytes);
@@ -68,7 +80,10 @@ export class MoveTeller {
   }
 }
 
-/** From the second round on, when both rates were seen. */
+/**
+ * Estimates the time left. Null until the first round has measured both rates, and when the
+ * migration does not converge.
+ */
 function endOf(move: MigrationStatus): MoveStory['endsInMs'] {
   const { round, remainingBytes, goodputBytesPerSec: carries, dirtyBytesPerSec: writes } = move;
   if (move.phase !== 'precopy' || round < 1 || writes >= HOPELESS_SHARE * carries) return null;

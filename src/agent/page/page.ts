@@ -1,4 +1,7 @@
-/** The agent's web page. Each view has an address and a document, and nothing comes from another host. */
+/**
+ * The HTTP routes of the agent's web UI. Each view has a URL and a JSON document, and all assets
+ * are served by the agent itself.
+ */
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { Logger } from 'pino';
 import type { DwcpNode } from '../../api.ts';
@@ -22,9 +25,9 @@ const HEADERS = {
 export interface PageOptions {
   /** Names under which operators reach this agent, besides its address and `localhost`. */
   readonly hosts?: readonly string[];
-  /** The links and sessions that open the page. When absent, no browser can log in. */
+  /** The login links and sessions. Without it, no browser can log in. */
   readonly access?: PageAccess;
-  /** The allowed actions. When absent, the page is read-only. */
+  /** The allowed actions. Without any, the web UI is read-only. */
   readonly actions?: readonly PageAction[] | undefined;
   readonly logger?: Logger;
 }
@@ -38,7 +41,7 @@ interface Exchange {
 
 interface Route {
   readonly method: 'GET' | 'POST';
-  /** A public route holds no data. */
+  /** A public route needs no login, and so must not serve cluster data. */
   readonly isPublic?: true;
   readonly serve: (exchange: Exchange) => void | Promise<void>;
 }
@@ -49,7 +52,10 @@ export class Page {
   readonly #node: DwcpNode;
   readonly #options: PageOptions;
   readonly #access: PageAccess;
-  /** Cookies do not tell ports apart, and two agents may share an address. */
+  /**
+   * The cookie's name includes the host id, because cookies ignore ports and two agents may share
+   * an address.
+   */
   readonly #cookie: string;
   readonly #history: History;
   readonly #feed: LiveFeed;
@@ -74,7 +80,10 @@ export class Page {
     ]);
   }
 
-  /** False when the path is none of the page's. */
+  /**
+   * Handles the request and returns true, or returns false if the path does not belong to the web
+   * UI.
+   */
   answer(request: IncomingMessage, response: ServerResponse): boolean {
     const route = this.#routeOf(request);
     if (route === null) return false;
@@ -90,7 +99,7 @@ export class Page {
 
   #routeOf({ url = '/', headers }: IncomingMessage): Route | null {
     const [path = '/', query] = url.split('?', 2);
-    // A program that fetches links for a preview never posts, and so spends no link.
+    // Login needs a POST, so that a link-preview bot cannot use up a single-use link.
     if (path === '/login')
       return { method: 'POST', isPublic: true, serve: (each) => this.#logIn(each) };
     if (path === '/actions') return { method: 'POST', serve: (each) => this.#act(each) };

@@ -1,4 +1,4 @@
-/** The page's data. Each view is a list of documents with stable names. */
+/** The data behind the web UI. Each view is a list of documents with stable names. */
 import type { DwcpNode, GroupMember, MigrationStatus, PeerStatus } from '../../api.ts';
 import type { PageAction } from './actions.ts';
 import { type MoveStory, MoveTeller } from './move-story.ts';
@@ -10,7 +10,7 @@ export type View = (typeof VIEWS)[number];
 export type Documents = ReadonlyMap<string, object>;
 
 const ENDED: ReadonlySet<string> = new Set(['completed', 'failed', 'cancelled', 'outcomeUnknown']);
-/** The newest moves are kept. */
+/** How many of the most recently finished migrations are shown. */
 const ENDED_MOVES_MAX = 100;
 
 export class Views {
@@ -63,7 +63,7 @@ export class Views {
       here.delete(vm);
       return [vm, { vm, owner, epoch, movingTo, ...ofGuest(guest) }] as const;
     });
-    // A guest may be here before the log has its name.
+    // A VM may exist on this host before the replicated log lists it.
     const others = [...here.values()].map((guest) => {
       const { name: vm, epoch } = guest;
       return [vm, { vm, owner: null, epoch, movingTo: null, ...ofGuest(guest) }] as const;
@@ -127,7 +127,7 @@ function ofGuest(guest: ReturnType<DwcpNode['guests']>[number] | undefined): obj
 /** All fields are null for a peer that the log does not list. */
 function ofMember(member: GroupMember | undefined): object {
   const { vote = null, health = null, address = null, vms, record = null } = member ?? {};
-  // The age differs at every look, and would put every host into every patch.
+  // Omit the age: it changes with every sample, and would put every host into every patch.
   const ageless = record && { ...record, ageMs: undefined };
   return { vote, health, address, vms: vms?.length ?? null, record: ageless };
 }

@@ -1,4 +1,7 @@
-/** The flags file. Polling also notices when the file, or a symlink to the file, is replaced. */
+/**
+ * Reloads the feature flags file. It polls, which also detects that the file, or a symlink to it,
+ * was replaced.
+ */
 import { readFileSync } from 'node:fs';
 import type { Logger } from 'pino';
 import { parse as parseYaml } from 'yaml';
@@ -8,8 +11,9 @@ import { DwcpError } from '../../util/errors.ts';
 const READ_EVERY_MS = 1000;
 
 /**
- * Throws `ERR_DWCP_CONFIG` when the file is invalid now. A later mistake is logged once and changes nothing. An empty
- * file is a mistake, because editors truncate before they write. Returns a function that stops the polling.
+ * Applies the file now and whenever it changes, and returns a function that stops polling. Throws
+ * `ERR_DWCP_CONFIG` if the file is invalid now; later errors are logged once and leave the rules
+ * unchanged. An empty file counts as invalid, because editors truncate before they write.
  */
 export function followFlagsFile(
   file: string,

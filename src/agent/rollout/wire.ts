@@ -1,8 +1,13 @@
-/** Flags and orders in the admin service: the documents of `ports/rollout.ts`, as JSON. */
+/**
+ * Handles the admin service's rollout call. Requests and flags are the types of `ports/rollout.ts`,
+ * encoded as JSON.
+ */
 import type { Flags, RolloutOrder } from '../../ports/rollout.ts';
 import { DwcpError } from '../../util/errors.ts';
 
-/** An empty `orderJson` only lists the flags. The node validates an order. */
+/**
+ * An empty `orderJson` only lists the flags. Otherwise the node validates and applies the request.
+ */
 export async function answerRollout(
   flags: Flags,
   orderJson: string,

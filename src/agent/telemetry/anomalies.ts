@@ -1,20 +1,25 @@
-/** Anomalies: moves and link rates that are far from the baseline of their peer. */
+/**
+ * Detects migration times, downtimes and link rates that are far from the baseline for their peer.
+ */
 import type { Logger } from 'pino';
 import { Counter, type Registry } from 'prom-client';
 import type { Subscription } from 'rxjs';
 import type { DwcpNode, MigrationStatus } from '../../api.ts';
 import { Baseline } from './baseline.ts';
 
-/** Each signal with the sign of a score that is bad news. */
+/** For each signal, 1 if higher values are worse and -1 if lower values are worse. */
 const WORSE = { move_ms_per_gib: 1, stopped_ms: 1, link_bytes_per_second: -1 } as const;
 type Signal = keyof typeof WORSE;
 type Sample = readonly [Signal, number];
 
 const LINK_SAMPLE_MS = 5000;
-/** A copying move reports ten times a second; after this silence the link was idle. */
+/**
+ * A migration reports ten times a second while it copies, so a gap this long means that the link
+ * was idle.
+ */
 const IDLE_MS = 1000;
 
-/** One entry for each peer that this host has sent to. */
+/** The baselines for one peer that this host has migrated to. */
 class PeerSignals {
   readonly baselines: Readonly<Record<Signal, Baseline>> = {
     move_ms_per_gib: new Baseline(),
@@ -24,7 +29,9 @@ class PeerSignals {
   #heardMs = Number.NEGATIVE_INFINITY;
   #since = { atMs: 0, bytes: 0 };
 
-  /** A link is measured only over stretches in which some move was copying all the time. */
+  /**
+   * The link rate is sampled only over intervals in which a migration was copying the whole time.
+   */
   samplesOf(status: MigrationStatus, nowMs: number, sentBytes: () => number): readonly Sample[] {
     const { receipt, phase, totalBytes } = status;
     if (receipt !== null) {
@@ -62,7 +69,8 @@ export function countAnomalies(registry: Registry, node: DwcpNode, logger?: Logg
     const sentBytes = (): number => node.peers().find(({ id }) => id === peer)?.wireBytesSent ?? 0;
     for (const [signal, value] of signals.samplesOf(event.status, performance.now(), sentBytes)) {
       const outlier = signals.baselines[signal].add(value);
-      // Prometheus sees no increase in a series that begins at 1.
+      // Create the series at 0 first, because Prometheus sees no increase in a series whose first
+      // sample is 1.
       anomalies.inc({ peer, signal, direction: 'worse' }, 0);
       if (outlier === null) continue;
       const direction = outlier.score * WORSE[signal] > 0 ? 'worse' : 'better';

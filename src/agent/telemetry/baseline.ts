@@ -1,29 +1,38 @@
 /**
- * The usual range of one signal. Median and median deviation are not skewed by the outliers being sought. Logarithms
- * make half as unusual as double.
+ * Detects outliers in one signal. It uses the median and the median absolute deviation, which the
+ * outliers themselves do not skew. It works on logarithms, so that half the usual value scores like
+ * double.
  */
 import { median } from '../../util/median.ts';
 
-/** A lasting change is the new usual after at most half of these. */
+/**
+ * The window size. A lasting change becomes the new baseline after at most half this many values.
+ */
 const VALUES_KEPT = 64;
 const VALUES_MIN = 12;
 /** Turns a median deviation into a standard deviation. */
 const NORMAL_SCALE = 1.4826;
-/** A very steady signal would otherwise make a few percent an anomaly. */
+/**
+ * A floor for the deviation. Without it, a change of a few percent in a very steady signal would
+ * count as an anomaly.
+ */
 const DEVIATION_MIN = 0.1;
 const SCORE_MIN = 3.5;
 
 export interface Outlier {
   readonly value: number;
   readonly usual: number;
-  /** Deviations above the usual; negative below. */
+  /** The distance from the median in standard deviations, negative when below it. */
   readonly score: number;
 }
 
 export class Baseline {
   #logs: readonly number[] = [];
 
-  /** Scores `value` against the values before. Values below 1 count as 1. */
+  /**
+   * Records `value`, and returns an outlier if it is far from the earlier values. Values below 1
+   * count as 1.
+   */
   add(value: number): Outlier | null {
     const before = this.#logs;
     const log = Math.log(Math.max(1, value));

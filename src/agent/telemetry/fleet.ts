@@ -1,4 +1,7 @@
-/** Series of membership and host records. No series names a host: a thousand agents would export a million. */
+/**
+ * Metrics of membership and host records. They have no per-host label, because a thousand agents
+ * would then export a million series.
+ */
 import { Gauge, type Registry } from 'prom-client';
 import type { DwcpNode } from '../../api.ts';
 

@@ -1,4 +1,4 @@
-/** A gauge that is filled anew at each scrape. */
+/** Registers a gauge whose values are recomputed at each scrape. */
 import { Gauge, type Registry } from 'prom-client';
 
 export function gauge<L extends string>(
@@ -14,7 +14,7 @@ export function gauge<L extends string>(
     labelNames,
     registers: [registry],
     collect: () => {
-      // Guests and peers that are gone must not linger as stale series.
+      // Drop the series of VMs and peers that no longer exist.
       series.reset();
       collect(series);
     },

@@ -1,13 +1,16 @@
-/** Spans on their way to a collector, as OTLP over HTTP with JSON. A collector that is away costs spans, and never a move. */
+/**
+ * Exports spans to a collector as OTLP over HTTP with JSON. An unreachable collector can lose
+ * spans, but never affects a migration.
+ */
 import type { Logger } from 'pino';
 import type { DwcpNode } from '../../api.ts';
 import { MoveSpans, type Span } from './spans.ts';
 
 const SEND_EVERY_MS = 2000;
 const ANSWER_WITHIN_MS = 2000;
-/** The oldest spans give way. */
+/** Beyond this many buffered spans, the oldest are dropped. */
 const WAITING_MAX = 2048;
-/** OTLP asks for another try after these answers alone. */
+/** The only HTTP statuses that OTLP defines as retryable. */
 const RETRIED: ReadonlySet<number> = new Set([429, 502, 503, 504]);
 const KIND_INTERNAL = 1;
 const STATUS_ERROR = 2;
@@ -21,7 +24,7 @@ export class TraceExport {
   #sending: Promise<void> | null = null;
   #isFailing = false;
 
-  /** An `endpoint` without a path gets OTLP's own, `/v1/traces`. */
+  /** An `endpoint` without a path gets OTLP's default path, `/v1/traces`. */
   constructor(node: DwcpNode, endpoint: string, logger?: Logger) {
     this.#host = node.id;
     this.#url = new URL(endpoint);
@@ -40,7 +43,7 @@ export class TraceExport {
     };
   }
 
-  /** Never rejects. One request is under way at a time. */
+  /** Sends the buffered spans, with at most one request in flight. Never rejects. */
   flush(): Promise<void> {
     this.#sending ??= this.#send().finally(() => {
       this.#sending = null;

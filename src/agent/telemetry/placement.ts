@@ -1,4 +1,4 @@
-/** Series of this agent's plans, and of the forecasts that plans count on. */
+/** Metrics of this agent's placement plans, and of the link forecasts that plans use. */
 import type { Registry } from 'prom-client';
 import type { Placement } from '../../api.ts';
 import { gauge } from './gauge.ts';

@@ -1,16 +1,19 @@
 /**
- * A move as one trace: a span for each side, and below it a span for each phase and round. Trace and source span take their
- * ids from the move's id, so the destination joins the trace without a word on the wire.
+ * Turns a migration into one trace, with a span for each side and a child span for each phase and
+ * round. The ids of the trace and of the source's span are derived from the migration id, so the
+ * destination joins the trace without any trace context on the wire.
  */
 import { createHash, randomBytes } from 'node:crypto';
 import type { MigrationStatus } from '../../api.ts';
 
-/** More than can wait and run at once. */
+/** More than the number of migrations that can be queued or running at once. */
 const REMEMBERED_MAX = 4096;
 const ENDED: ReadonlySet<string> = new Set(['completed', 'failed', 'cancelled']);
 
 export interface Span {
-  /** Hexadecimal: 16 bytes, 8 bytes, and 8 bytes or none. */
+  /**
+   * The three ids are hexadecimal, of 16, 8 and 8 bytes. `parentSpanId` is empty for a root span.
+   */
   readonly traceId: string;
   readonly spanId: string;
   readonly parentSpanId: string;
@@ -29,10 +32,12 @@ interface OpenMove {
 }
 
 export class MoveSpans {
-  /** Null for a move that has ended: an end may be told twice. */
+  /**
+   * A finished migration stays in the map as null, because its final status may be reported twice.
+   */
   readonly #moves = new Map<string, OpenMove | null>();
 
-  /** The spans that end with this status. */
+  /** Records a status update, and returns the spans that it ends. */
   see(status: MigrationStatus, nowMs: number): readonly Span[] {
     const { migrationId, side, phase } = status;
     const stage = stageOf(status);

@@ -1,4 +1,7 @@
-/** Counts that were released as gauges. Each goes on under its name, beside a counter that ends in `_total`. */
+/**
+ * Earlier releases exported these counters as gauges. Each gauge is kept for compatibility, next to
+ * a real counter whose name ends in `_total`.
+ */
 import { Counter, type Gauge, type Registry } from 'prom-client';
 
 const COUNTS = [

@@ -1,4 +1,7 @@
-/** Series of a cluster whose hosts may lie or differ. Only a host under suspicion or conviction has series of its own. */
+/**
+ * Metrics about Byzantine hosts and diverging state. Per-host series exist only for suspected or
+ * convicted hosts.
+ */
 import type { Registry } from 'prom-client';
 import type { DwcpNode, GroupView } from '../../api.ts';
 import type { HostRepute } from '../../ports/group/group.ts';

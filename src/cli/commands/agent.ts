@@ -1,4 +1,7 @@
-/** `dwcp agent`: a host agent in the foreground, until a signal. Guests outlive the agent. */
+/**
+ * `dwcp agent`: runs the host agent in the foreground until it gets a signal. VMs keep running
+ * after it exits.
+ */
 import type { Command } from 'commander';
 import { type Library, loadLibrary } from '../library.ts';
 import { addCommand, type JsonOption } from '../output.ts';

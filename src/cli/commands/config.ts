@@ -1,4 +1,7 @@
-/** `dwcp config`: check an agent's configuration, or show the values in effect. No agent is asked or started. */
+/**
+ * `dwcp config`: validates an agent's configuration or prints the effective values, without
+ * contacting or starting an agent.
+ */
 import type { Command } from 'commander';
 import { addCommand, type JsonOption, printResult } from '../output.ts';
 

@@ -1,4 +1,4 @@
-/** `dwcp demo`: the main job on one machine, with nothing to install or configure. */
+/** `dwcp demo`: runs a complete migration on one machine, with nothing to install or configure. */
 import { type Command, Option } from 'commander';
 import { NODE_DEFAULTS } from '../../api.ts';
 import { addCommand, type JsonOption } from '../output.ts';

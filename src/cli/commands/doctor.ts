@@ -1,4 +1,4 @@
-/** `dwcp doctor`: probes this machine's abilities and names the fix for each gap. */
+/** `dwcp doctor`: checks what this machine supports and prints a fix for each problem. */
 import type { Command } from 'commander';
 import { addCommand, type JsonOption, printResult } from '../output.ts';
 

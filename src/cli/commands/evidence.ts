@@ -1,4 +1,6 @@
-/** `dwcp evidence`: the hosts that were proven to have lied, and whether a proof holds. */
+/**
+ * `dwcp evidence`: lists, prints and verifies the signed proofs that a host misbehaved under PBFT.
+ */
 import { existsSync } from 'node:fs';
 import { resolve } from 'node:path';
 import type { Command } from 'commander';
@@ -92,7 +94,10 @@ interface NamedText {
   readonly text: string;
 }
 
-/** Records are replaced whole, so the agent may be running. */
+/**
+ * Reads the evidence straight from the data directory. This is safe while the agent runs, because
+ * it replaces records atomically.
+ */
 async function recordsIn({ config, dataDir }: PlaceOptions): Promise<readonly NamedText[]> {
   const directory = dataDir ?? (config === undefined ? null : (await loadConfig(config)).dataDir);
   if (directory === null || !existsSync(directory)) {

@@ -1,4 +1,7 @@
-/** `dwcp group`: which hosts decide who runs what, and how they are changed while VMs run. */
+/**
+ * `dwcp group` (alias `cluster`): shows and changes the cluster's voters and its consensus
+ * protocol.
+ */
 import { Argument, type Command } from 'commander';
 import type { GroupChange, GroupMember } from '../../api.ts';
 import { addConnectionOptions, type ConnectionOptions, withAgent } from '../agent-connection.ts';

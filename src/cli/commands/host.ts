@@ -1,4 +1,7 @@
-/** `dwcp host`: join a group by one address, leave the group, or list its hosts. */
+/**
+ * `dwcp host`: joins a cluster through the address of any member, leaves the cluster, or lists its
+ * hosts.
+ */
 import type { Command } from 'commander';
 import type { GroupMember } from '../../api.ts';
 import { address } from '../../util/input/address.ts';

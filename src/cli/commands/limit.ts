@@ -1,4 +1,6 @@
-/** `dwcp limit`: the bandwidth of a running migration, or of everything sent to a peer. */
+/**
+ * `dwcp limit`: changes the bandwidth limit of a running migration, or of all traffic to a peer.
+ */
 import type { Command } from 'commander';
 import { DwcpError } from '../../util/errors.ts';
 import { formatRate, parseBytes } from '../../util/units.ts';

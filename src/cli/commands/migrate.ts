@@ -71,7 +71,10 @@ export function addMigrateCommand(program: Command): void {
   });
 }
 
-/** A VM that arrived different is a failure, and the last line of `--json` holds both the receipt and the error. */
+/**
+ * Prints the receipt. If verification found differences, the command fails, and the last `--json`
+ * line has both the receipt and the error.
+ */
 function printReceipt(receipt: MigrationReceipt, options: JsonOption): void {
   const difference = differenceIn(receipt);
   if (difference === null) return printResult(options, { receipt }, describeReceipt(receipt));

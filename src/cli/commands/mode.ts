@@ -1,4 +1,4 @@
-/** `dwcp mode`: pins the mode of a link, or lets it follow what is measured. */
+/** `dwcp mode`: pins the tuning mode of a link, or lets the agent choose it from measurements. */
 import type { Command } from 'commander';
 import { LINK_MODES, type LinkMode } from '../../ports/link-mode.ts';
 import { DwcpError } from '../../util/errors.ts';

@@ -1,4 +1,7 @@
-/** `dwcp relay`: carries other programs' connections, such as the migrations of libvirt, between two hosts. */
+/**
+ * `dwcp relay`: tunnels the connections of other programs, such as libvirt's migrations, between
+ * two hosts.
+ */
 import { dirname, join } from 'node:path';
 import { type Command, Option } from 'commander';
 import type { AskAgent } from '../../actors/relay/gate.ts';
@@ -155,7 +158,8 @@ async function wishesOf(
 }
 
 async function gateOf(config: string): Promise<AskAgent> {
-  // A wrong file shows now and not at the first migration. The agent itself may start later.
+  // Load the configuration now, so that a bad file fails at startup and not at the first migration.
+  // No request is sent, so the agent may start later.
   await withAgent({ config }, () => Promise.resolve());
   return () => withAgent({ config }, (client) => client.status());
 }

@@ -1,4 +1,6 @@
-/** `dwcp rollout`: turns a flag on host by host, and back when moves get worse. */
+/**
+ * `dwcp rollout`: enables a feature flag host by host, and rolls it back if migrations get worse.
+ */
 import { Argument, type Command, InvalidArgumentError } from 'commander';
 import {
   FLAGS,

@@ -1,4 +1,4 @@
-/** `dwcp service`: the text of a unit that keeps the agent of this host running; nothing is installed. */
+/** `dwcp service`: prints a systemd unit for this host's agent. It installs nothing. */
 import { realpathSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
@@ -7,7 +7,7 @@ import { loadConfig } from '../agent-connection.ts';
 import { addCommand, type JsonOption, printResult } from '../output.ts';
 import { systemdUnit } from '../systemd-unit.ts';
 
-// Seen from dist/src/cli/commands.
+// The path is relative to the compiled file in dist/src/cli/commands.
 const PROGRAM = fileURLToPath(new URL('../../../../bin/dwcp.js', import.meta.url));
 
 export function addServiceCommand(program: Command): void {

@@ -1,4 +1,4 @@
-/** `dwcp ui`: a link to the agent's page, for one browser. */
+/** `dwcp ui`: prints a single-use login link to the agent's web UI. */
 import type { Command } from 'commander';
 import { addConnectionOptions, type ConnectionOptions, withAgent } from '../agent-connection.ts';
 import { addCommand, printResult } from '../output.ts';

@@ -1,4 +1,7 @@
-/** `dwcp vm list`, `dwcp vm adopt` for a QEMU that runs, and the operator's word, `dwcp vm claim`. */
+/**
+ * `dwcp vm`: the `list`, `adopt`, `release` and `claim` subcommands, and the registration of the
+ * others.
+ */
 import { resolve } from 'node:path';
 import type { Command } from 'commander';
 import type { ClaimReceipt, ClaimTerms, VmOwner } from '../../api.ts';

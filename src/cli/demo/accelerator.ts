@@ -6,14 +6,17 @@ export type Accelerator = 'kvm' | 'tcg';
 export interface AcceleratorChoice {
   readonly accel: Accelerator;
   readonly system: 'linux' | 'firmware';
-  /** Why this is not Linux under KVM. Null when it is, or when `tcg` was asked for. */
+  /** Why the demo cannot run Linux under KVM. Null if it can, or if `tcg` was requested. */
   readonly accelReason: string | null;
 }
 
 export interface AcceleratorWish {
   readonly accel: Accelerator | 'auto';
   readonly disk?: boolean;
-  /** Compression and post-copy show nothing on the firmware guest, whose pages are nearly empty. */
+  /**
+   * Set when the demo shows compression or post-copy. Neither has a visible effect on the firmware
+   * guest, whose pages are nearly empty.
+   */
   readonly prefersLinux: boolean;
 }
 
@@ -23,7 +26,7 @@ export interface KvmTrials {
   linux(): Promise<string | null>;
 }
 
-/** Throws `ERR_DWCP_UNSUPPORTED` when `kvm` was asked for and cannot be had. */
+/** Throws `ERR_DWCP_UNSUPPORTED` if `kvm` was requested and is not usable. */
 export async function chooseAccelerator(
   { accel, disk = false, prefersLinux }: AcceleratorWish,
   trials: KvmTrials,

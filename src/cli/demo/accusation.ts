@@ -1,4 +1,7 @@
-/** The demo's evidence against its lying host, saved in a folder that outlives the agents. */
+/**
+ * Collects the evidence against the demo's lying host, and saves it in a directory that is kept
+ * after the demo.
+ */
 import { copyFileSync, mkdtempSync, readFileSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -18,14 +21,14 @@ const POLL_MS = 200;
 export interface Accusation {
   readonly accused: string;
   readonly offence: string;
-  /** `dwcp evidence check FILE --ca CA-FILE` comes to the same verdict. */
+  /** The files with which `dwcp evidence check FILE --ca CA-FILE` can confirm the verdict. */
   readonly evidence: { readonly file: string; readonly caFile: string };
 }
 
 const LIAR = 'd';
 const LYING_AGENT = fileURLToPath(new URL('lying-agent.js', import.meta.url));
 
-/** Four agents, of which one is the liar's own program. */
+/** Cluster options for four agents, one of which runs `lying-agent.ts` instead of `dwcp`. */
 export const WITH_LIAR: Pick<DemoClusterOptions, 'nodes' | 'program'> = {
   nodes: ['a', 'b', 'c', LIAR],
   program: (node) => (node === LIAR ? LYING_AGENT : null),

@@ -1,4 +1,4 @@
-/** A carousel: guests that move round a cluster, for the page's demo and for endurance runs. */
+/** Migrates VMs from host to host in a circle, for the web UI demo and for endurance runs. */
 import { setTimeout as delay } from 'node:timers/promises';
 import type { AdminClient } from '../../agent/admin-client.ts';
 import type { MigrateOptions, MigrationReceipt } from '../../api.ts';
@@ -22,7 +22,10 @@ export class Carousel {
     return client;
   }
 
-  /** Starts a memory guest once its host has a leader and all links. After a minute the start says what is missing. */
+  /**
+   * Starts a test VM once its host has a leader and all links are up. After a minute it tries
+   * anyway, so that the error says what is missing.
+   */
   async board(vm: string, host: string, guestOptions: object): Promise<void> {
     const deadlineMs = performance.now() + GROUP_WITHIN_MS;
     while (performance.now() < deadlineMs) {
@@ -33,7 +36,7 @@ export class Carousel {
     await this.client(host).startGuest('memory', vm, guestOptions);
   }
 
-  /** Moves the guest from wherever it is to the next host. */
+  /** Migrates the VM from its current host to the next one. */
   async turn(vm: string, options: Omit<MigrateOptions, 'to'> = {}): Promise<MigrationReceipt> {
     const hosts = [...this.#clients.keys()];
     for (const [at, host] of hosts.entries()) {

@@ -1,6 +1,6 @@
 /**
- * Three agents as three processes on this machine, with throw-away keys in a temporary directory.
- * `stop` leaves nothing behind: no process, no guest, no file.
+ * Runs a cluster (three agents by default) as processes on this machine, with throwaway keys in a
+ * temporary directory. `stop` removes all its processes, VMs and files.
  */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
@@ -18,10 +18,10 @@ import { DwcpError } from '../../util/errors.ts';
 import { freePorts } from './free-ports.ts';
 
 const BIN = fileURLToPath(new URL('../../../../bin/dwcp.js', import.meta.url));
-/** A busy machine that is emulated takes minutes to start three processes of Node. */
+/** On a busy, emulated machine, starting three Node.js processes can take minutes. */
 const READY_WITHIN_MS = 300_000;
 const EXIT_WITHIN_MS = 3_000;
-/** Last lines of an agent's log that explain why it did not start. */
+/** How many of an agent's last log lines are quoted when it fails to start. */
 const LOG_LINES_KEPT = 20;
 const NODES = ['a', 'b', 'c'] as const;
 
@@ -32,7 +32,7 @@ export interface DemoCluster {
   readonly clients: ReadonlyMap<string, AdminClient>;
   /** The pid of the node's most recently started agent. */
   pid(node: string): number;
-  /** Kills the agent with SIGKILL. Its guests keep running. */
+  /** Kills the agent with SIGKILL. Its VMs keep running. */
   crash(node: string): Promise<void>;
   /** Resolves when the agent's process has exited, for any reason. */
   exited(node: string): Promise<void>;
@@ -45,25 +45,31 @@ export interface DemoCluster {
 export type DemoClient = Pick<AdminClient, 'status' | 'guests' | 'startGuest' | 'migrate'>;
 
 export interface DemoClusterOptions {
-  /** Settings of every agent's configuration besides those the cluster needs. */
+  /** Extra configuration keys for every agent. */
   readonly settings?: Readonly<Record<string, unknown>>;
-  /** Settings that must differ between agents. `directory` is the cluster's. */
+  /**
+   * Configuration keys that differ between agents. `directory` is the cluster's temporary
+   * directory.
+   */
   readonly settingsOf?: (directory: string, node: string) => Readonly<Record<string, unknown>>;
-  /** Default a, b and c. */
+  /** The host names. Default: a, b and c. */
   readonly nodes?: readonly string[];
-  /** The `nodes` that have no peers and are nobody's peer. These nodes join by an address. */
+  /**
+   * The `nodes` that are left out of all `peers` lists, so that they have to join the cluster by
+   * address.
+   */
   readonly joining?: readonly string[];
   /** The JavaScript file to run as an agent. Default: `dwcp` itself. */
   readonly program?: string | ((node: string) => string | null);
   /** Address of the host of each agent; default 127.0.0.1. */
   readonly hosts?: Readonly<Record<string, string>>;
-  /** Words before the command of an agent, such as those that enter its network namespace. */
+  /** A command prefix for an agent, such as one that enters its network namespace. */
   readonly prefix?: (node: string) => readonly string[];
-  /** Words after the command of an agent, for a program of a test. */
+  /** Extra arguments for an agent, for use by a custom `program`. */
   readonly flags?: (directory: string, node: string) => readonly string[];
   /** Variables that override the environment of the agent of `node`. */
   readonly environment?: (directory: string, node: string) => Readonly<Record<string, string>>;
-  /** An abort during the start fails the start and cleans up. */
+  /** Aborting this during startup stops the agents, cleans up and rejects. */
   readonly signal?: AbortSignal;
 }
 
@@ -160,7 +166,7 @@ function programOf({ program }: DemoClusterOptions, node: string): string {
   return (typeof program === 'function' ? program(node) : program) ?? BIN;
 }
 
-/** Never resolves. */
+/** Rejects when `signal` is aborted, and never resolves. */
 function aborted(signal: AbortSignal | undefined): Promise<never> {
   return new Promise((_, reject) => {
     if (signal?.aborted) reject(stopped());
@@ -215,7 +221,8 @@ function spawnAgent({ program, prefix, config, flags, environment }: Spawn): Age
   const child = spawn(first, rest, {
     env: { ...Object.fromEntries(clean), DWCP_NO_SETUP: '1', ...environment },
     stdio: ['ignore', 'pipe', 'pipe'],
-    // A Ctrl-C in the terminal is the demo's to handle: it stops its agents in order.
+    // Use a separate process group, so that Ctrl-C reaches only the demo, which then stops its
+    // agents cleanly.
     detached: true,
   });
   const log: string[] = [];
@@ -263,7 +270,10 @@ async function stopAgent(agent: Agent): Promise<void> {
   });
 }
 
-/** Guests outlive agents by design; those of the demo name its directory on their command line. */
+/**
+ * Kills the demo's VMs, which by design outlive their agents. They are recognized by the demo's
+ * directory in their command line.
+ */
 function killLeftovers(directory: string): void {
   for (const entry of readdirSync('/proc')) {
     const pid = Number(entry);

@@ -93,12 +93,13 @@ async function demoOver(
   try {
     const { guest, memoryBytes, dirtyBytesPerSec } = wanted;
     let guestOptions: object = { memoryBytes, dirtyBytesPerSec };
-    // Loopback stands for a trusted datacenter network, so frames are checksummed and not encrypted.
+    // Loopback stands in for a trusted datacenter network, so frames are checksummed but not
+    // encrypted.
     const { transport, requireTransport, electionMs, isTrusting } = wanted;
     const encryption = isTrusting && wanted.mode === 'datacenter' ? 'off' : 'on';
     let qemuArguments: readonly string[] = [];
     let settings: Readonly<Record<string, unknown>> = {
-      // Three agents would warn that this network is declared trusted.
+      // Otherwise each agent would warn that encryption is off.
       log: { level: 'error' },
       group: { electionMs, ...(isTrusting ? {} : { consensus: 'pbft' }) },
       link: { mode: wanted.mode, encryption, transport, requireTransport },
@@ -156,7 +157,7 @@ async function demoOver(
   }
 }
 
-/** The embedded memory guest has no accelerator. */
+/** The built-in test VM is not a QEMU, so it has no accelerator. */
 const NO_VM = { accel: null, system: null, accelReason: null } as const;
 
 type Wanted = AcceleratorWish &
@@ -167,7 +168,7 @@ type Wanted = AcceleratorWish &
     readonly transport: string;
     readonly requireTransport: boolean;
     readonly electionMs: number;
-    /** False: one of four hosts lies. */
+    /** False for `--trust none`, where one of four hosts lies. */
     readonly isTrusting: boolean;
   };
 
@@ -186,8 +187,9 @@ function nearPath({ transport, requireTransport }: Wanted): DemoPath {
 }
 
 /**
- * The defaults keep the demo to seconds. An emulated VM writes less, being slower than the embedded guest. Internet
- * mode writes least, because a 12 MB/s link never catches up with 16 MiB/s.
+ * These defaults keep the demo to a few seconds. A QEMU VM gets a lower dirty rate, because
+ * emulation is slow. Internet mode gets the lowest, because a 12 MB/s link would never converge at
+ * 16 MiB/s.
  */
 const DEFAULTS = {
   memory: { size: '128MiB', dirtyRate: '100MiB/s' },
@@ -211,7 +213,8 @@ function demoOptions(options: DemoCommandOptions): Wanted {
   const memoryBytes = parseBytes(size);
   const leastBytes = guest === 'qemu' ? 128 * 2 ** 20 : 2 ** 20;
   if (memoryBytes < leastBytes) throw wrong('--size', size, `${formatBytes(leastBytes)} or more`);
-  // This machine holds both copies of the guest. Pages sent apart from QEMU's stream add a copy at each end.
+  // This machine holds both the source and the destination VM. Outside datacenter mode, a QEMU VM
+  // may need one more copy of its pages on each side.
   const mostBytes = freemem() / (guest === 'qemu' && mode !== 'datacenter' ? 4 : 2);
   if (memoryBytes > mostBytes) {
     throw wrong(

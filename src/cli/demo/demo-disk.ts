@@ -1,14 +1,19 @@
-/** The disk of the demo's Linux guest: an image that only its first host has. */
+/** The local disk image of the demo's Linux VM. */
 import { randomBytes } from 'node:crypto';
 import { truncateSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 
 const MIB = 2 ** 20;
 const DISK_BYTES = 256 * MIB;
-/** The used bytes are random, so compression cannot shrink them and only the move back can skip them. */
+/**
+ * The data is random, so that it does not compress. Only the migration back can avoid sending it.
+ */
 const USED_BYTES = 64 * MIB;
 
-/** Kernel arguments: the bytes of disk to write and check, and the bytes to keep in the page cache. */
+/**
+ * Kernel arguments for the guest's workload: how much of the disk to write and check, and how much
+ * to keep in the page cache.
+ */
 export const DISK_WORKLOAD: string = `dwcp.disk=${4 * MIB} dwcp.disk-cached=${16 * MIB}`;
 
 /** Creates the image, and returns the QEMU arguments that attach it. */
@@ -19,7 +24,7 @@ export function diskArguments(folder: string): readonly string[] {
   return rawDiskArguments(filename);
 }
 
-/** The node is `disk0`, and its device `vda`. */
+/** QEMU arguments for a raw disk with the block node name `disk0` and the device id `vda`. */
 export function rawDiskArguments(filename: string): readonly string[] {
   const file = { driver: 'file', filename, discard: 'unmap' };
   const node = { driver: 'raw', 'node-name': 'disk0', discard: 'unmap', file };

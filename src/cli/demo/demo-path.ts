@@ -1,7 +1,7 @@
 /**
- * The network between the demo's hosts. Internet mode as root uses the lab's WAN, with hosts a and c in one network
- * namespace and b in the other. Only a process inside can reach them, so the demo reruns itself there. All other cases
- * use loopback.
+ * Sets up the network between the demo's hosts. As root, internet mode uses an emulated WAN, with
+ * hosts a and c in one network namespace and b in the other. The agents are reachable only from
+ * inside, so the demo reruns itself there. Other modes use loopback.
  */
 import { spawn } from 'node:child_process';
 import { constants } from 'node:os';
@@ -18,7 +18,7 @@ export interface DemoPath {
 
 export const LOOPBACK: DemoPath = { describe: 'loopback', cluster: {} };
 
-/** All hosts at this address. */
+/** Puts all hosts on one address. */
 export function pathAt(address: string): DemoPath {
   return { describe: address, cluster: { hosts: { a: address, b: address, c: address } } };
 }
@@ -51,7 +51,7 @@ export async function demoOnWan(
   words: readonly string[],
 ): Promise<{ readonly exitCode: number } | { readonly whyNot: string }> {
   if (process.getuid?.() !== 0) return { whyNot: 'a WAN between network namespaces needs root' };
-  // Like the benchmarks, loaded only when asked for.
+  // Imported on demand, like the rest of the benchmark code.
   const { withWan } = await import('../../../bench/lab/wan.ts');
   let hasBegun = false;
   try {

@@ -1,4 +1,7 @@
-/** A lying host: some peers get its real votes, and the others get votes for an empty batch. */
+/**
+ * Makes a host equivocate under PBFT: some peers get its real votes, and the others get votes for
+ * an empty batch.
+ */
 import { sign } from 'node:crypto';
 import type { Tamper } from '../../actors/pbft/open.ts';
 import { decodeMessage, encodeMessage } from '../../actors/pbft/wire.ts';

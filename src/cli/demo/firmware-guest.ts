@@ -1,11 +1,14 @@
-/** The demo's VM where KVM works but Linux does not boot under it: scripts/guests/rewriter.S. */
+/**
+ * The demo's fallback VM for machines where KVM works but cannot boot Linux. Its source is
+ * scripts/guests/rewriter.S.
+ */
 import { runScript } from './linux-guest.ts';
 
 const MIB = 2 ** 20;
 const PAGE_BYTES = 4096;
-/** The same share as the Linux guest fills. */
+/** The fraction of memory to fill, the same as in the Linux guest. */
 const FILL_SHARE = 0.8;
-/** The guest has 32-bit addresses, and QEMU may place all RAM beyond the first 2 GiB above them. */
+/** The guest uses 32-bit addresses, and QEMU may map all RAM after the first 2 GiB above 4 GiB. */
 const FILL_BYTES_MAX = 2047 * MIB;
 
 export interface FirmwareGuestOptions {

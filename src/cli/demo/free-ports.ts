@@ -13,17 +13,18 @@ const TRIES_PER_PORT = 100;
 const MAX_CLAIMS = 512;
 
 /**
- * A claim is an abstract socket named after a port, and keeps other callers away while nothing listens there.
- * The kernel drops a claim with its process.
+ * Each port is reserved by binding an abstract Unix socket named after it, so that no other caller
+ * picks the port while nothing listens on it. The kernel releases the reservation when this process
+ * exits.
  */
 const claims: Server[] = [];
 
-/** Distinct ports, as of `freePort`. */
+/** Returns `count` distinct ports; see `freePort`. */
 export function freePorts(count: number): Promise<readonly number[]> {
   return Promise.all(Array.from({ length: count }, () => freePort()));
 }
 
-/** A port that is free, and that no other caller in any process gets. */
+/** Returns a free port that this function will not give to any other caller, in any process. */
 export async function freePort(tries: number = TRIES_PER_PORT): Promise<number> {
   const port = randomInt(FIRST_PORT, END_PORT);
   try {

@@ -1,4 +1,7 @@
-/** Finds out what runs under this machine's KVM by booting it. /dev/kvm may open and still run nothing, or no Linux. */
+/**
+ * Finds out what this machine's KVM can run by booting test VMs. /dev/kvm may open and yet run
+ * nothing, or be unable to run Linux.
+ */
 import { spawn } from 'node:child_process';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -8,9 +11,14 @@ import { firmwareGuest } from './firmware-guest.ts';
 import { linuxMachine } from './linux-guest.ts';
 
 const MIB = 2 ** 20;
-/** A KVM that cannot run the firmware nearly always makes QEMU exit, so this limit is rarely waited for. */
+/**
+ * This timeout is rarely reached: when KVM cannot run the firmware, QEMU nearly always exits at
+ * once.
+ */
 const FIRMWARE_WITHIN_MS = 30_000;
-/** Linux needs a second or two under KVM. Under a paravirtual KVM it hangs without a word. */
+/**
+ * Linux boots in a second or two under KVM. Under a paravirtual KVM it hangs without any output.
+ */
 const LINUX_WITHIN_MS = 6_000;
 const OUTPUT_CHARS_KEPT = 1000;
 

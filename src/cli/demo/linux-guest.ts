@@ -1,4 +1,4 @@
-/** The Linux guest of the demo and its QEMU, made or fetched by the scripts of this package. */
+/** Provides the demo's Linux guest and its QEMU, which this package's scripts build or download. */
 import { execFile } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
@@ -7,7 +7,7 @@ import { DwcpError } from '../../util/errors.ts';
 import type { Accelerator } from './accelerator.ts';
 import { DISK_WORKLOAD } from './demo-disk.ts';
 
-// Seen from dist/src/cli/demo.
+// The path is relative to the compiled file in dist/src/cli/demo.
 const SCRIPTS = fileURLToPath(new URL('../../../../scripts/', import.meta.url));
 const FETCH_WITHIN_MS = 600_000;
 const MIB = 2 ** 20;
@@ -43,7 +43,10 @@ export async function linuxGuest(
   return await linuxMachine('disk', options.memoryBytes, `${workload} ${DISK_WORKLOAD}`, accel);
 }
 
-/** Any of the guests that scripts/guests/linux.mjs builds, without a network. */
+/**
+ * Returns QEMU and its arguments for one of the guests that scripts/guests/linux.mjs builds. The VM
+ * has no network card.
+ */
 export async function linuxMachine(
   guest: 'counter' | 'disk' | 'kv' | 'reader',
   memoryBytes: number,

@@ -1,4 +1,7 @@
-/** `dwcp demo --page`: guests move slowly enough to be watched, and two more wait for the visitor's orders. */
+/**
+ * `dwcp demo --page`: two VMs keep migrating slowly enough to watch, and two more are left for the
+ * user to migrate from the web UI.
+ */
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { cleanedUp } from '../../../bench/interruption.ts';
@@ -55,7 +58,10 @@ export async function pageDemo(options: DemoCommandOptions): Promise<void> {
   });
 }
 
-/** The visitor may have cancelled the move, or be moving the same guest. */
+/**
+ * Migrates the VM once and describes the outcome. Errors are expected, since the user may cancel
+ * the migration or start another.
+ */
 async function turnOf(carousel: Carousel, vm: string): Promise<string> {
   try {
     const { from, to, stoppedMs } = await carousel.turn(vm);

@@ -25,7 +25,7 @@ const LINK_WITHIN_MS = 120_000;
 const POLL_MS = 50;
 /** A follower learns of a commit with the next heartbeat, or much later on a busy emulated machine. */
 const APPLIED_WITHIN_MS = 60_000;
-/** How long the guest works before and after its move. */
+/** How long the VM runs its workload before and after the migration. */
 const WORK_MS = 1_000;
 const WORK_LOOKS_MAX = 15;
 const POSTCOPY = { allowPostcopy: true } as const;
@@ -38,15 +38,18 @@ export interface DemoOptions {
   readonly mode: LinkMode;
   readonly profile: TransferProfile;
   readonly allowPostcopy?: boolean;
-  /** The guest has a local disk that moves along. */
+  /** The VM has a local disk, which is migrated too. */
   readonly disk?: boolean;
   /** The kind-specific options for StartGuest. */
   readonly guestOptions: object;
-  /** Tells of the workload where the agent cannot look into the guest. */
+  /**
+   * Observes the workload of a QEMU VM, which the agent cannot inspect. Null for the built-in test
+   * VM.
+   */
   readonly watch: WorkloadWatch | null;
   readonly say: (line: string) => void;
   readonly onProgress: (progress: MigrationProgress) => void;
-  /** The time in which both hosts must apply the new owner. Default one minute. */
+  /** How long to wait until both hosts have applied the ownership change. Default: one minute. */
   readonly appliedWithinMs?: number;
 }
 
@@ -58,7 +61,10 @@ export interface WorkloadWatch {
 
 type Workload = Pick<WorkloadReport, 'operations' | 'longestGapMs' | 'invariantHeld'>;
 
-/** Stable: design section 9. Times are fractions of milliseconds where the clock gives them. */
+/**
+ * The output of `dwcp demo --json`. Its fields are public and must stay stable. Times are in
+ * milliseconds, and may be fractional.
+ */
 export interface DemoDocument {
   readonly guest: GuestKind;
   readonly mode: string;
@@ -80,26 +86,32 @@ export interface DemoDocument {
     readonly operationsBefore: number;
     readonly operationsAfter: number;
     readonly longestGapMs: number;
-    /** Null where the guest cannot tell. */
+    /** Whether the guest's self-check of its data passed. Null if the guest has no such check. */
     readonly invariantHeld: boolean | null;
   };
   /** The transport that carried the memory, and the reason for any fallback from RDMA. */
   readonly transport: MigrationReceipt['transport'];
   readonly transportFallback: string | null;
-  /** How the memory went: by our engine, or within QEMU's stream and why. */
+  /**
+   * Whether memory took the direct path or QEMU's migration stream. `memoryReason` says why it took
+   * the stream.
+   */
   readonly memory: MigrationReceipt['memory'];
   readonly memoryReason: string | null;
-  /** The counters of the source's queue pairs. */
+  /** The RDMA counters of the source host. */
   readonly rdma: Omit<BulkRdmaCounters, 'fallback'>;
   readonly owner: { readonly before: string; readonly after: string; readonly epoch: number };
   readonly verified: boolean;
   /** Set when `verified` is false because the comparison did not run to its end. */
   readonly unverifiedReason: string | null;
-  /** The move did not converge and ended in post-copy, so nothing was compared. */
+  /** The migration did not converge and ended in post-copy, so memory was not compared. */
   readonly postcopy: boolean;
-  /** The disks that moved along. */
+  /** The disks that were copied. */
   readonly disks: MigrationReceipt['disks'];
-  /** The move back, made only with disks. That move sends only the blocks written since the first move. */
+  /**
+   * The migration back to the first host, done only with `--disk`. It sends only the blocks written
+   * since the first migration.
+   */
   readonly back: Pick<MigrationReceipt, 'totalMs' | 'wireBytes' | 'verified' | 'disks'> | null;
 }
 
@@ -152,14 +164,18 @@ async function withWayBack(
   return { ...document, workload, back: { totalMs, wireBytes, verified, disks } };
 }
 
-/** Digests cost a round trip or two, so on a long path the comparison follows the resume. */
+/**
+ * Comparing page digests takes a round trip or two, so on a high-latency link it is done after the
+ * VM has resumed.
+ */
 function verification(mode: string): { readonly verify?: 'after' } {
   return mode === 'internet' ? { verify: 'after' } : {};
 }
 
 /**
- * Waits until every agent knows a leader. A first call may time out on a slow machine, and `status` is safe to repeat,
- * unlike `startGuest`. Without a leader the later start reports the cause.
+ * Waits until every agent knows a leader. This polls `status`, which unlike `startGuest` is safe to
+ * repeat after a timeout on a slow machine. If no leader appears it returns anyway, and starting
+ * the VM reports the cause.
  */
 async function grouped({ clients }: DemoClients): Promise<void> {
   const deadlineMs = performance.now() + LINK_WITHIN_MS;
@@ -177,7 +193,9 @@ async function knowsLeader(client: DemoClient): Promise<boolean> {
   }
 }
 
-/** Retries the start, because the group may lose its leader again. */
+/**
+ * Starts the VM, retrying while there is no quorum, because the cluster may lose its leader again.
+ */
 async function started(source: DemoClient, { guest, guestOptions }: DemoOptions): Promise<void> {
   const deadlineMs = performance.now() + LINK_WITHIN_MS;
   for (;;) {
@@ -222,7 +240,7 @@ interface Owner {
   readonly workload: Workload | null;
 }
 
-/** Asks every agent, and refuses any answer but exactly one host that runs the guest. */
+/** Asks every agent where the VM runs, and throws unless exactly one host runs it. */
 async function theOwner(cluster: DemoClients, watch: WorkloadWatch | null): Promise<Owner> {
   const owners: Owner[] = [];
   for (const [node, client] of cluster.clients) {
@@ -241,7 +259,7 @@ async function theOwner(cluster: DemoClients, watch: WorkloadWatch | null): Prom
   );
 }
 
-/** The owner, once its guest has got further than at the call. */
+/** Waits until the VM's workload has made progress, then returns its owner. */
 async function ownerAtWork(cluster: DemoClients, watch: DemoOptions['watch']): Promise<Owner> {
   const { workload } = await theOwner(cluster, watch);
   for (let look = 0; look < WORK_LOOKS_MAX; look += 1) {
@@ -274,7 +292,7 @@ function describe(
     memoryBytes: after.guest.memoryBytes,
     rounds: receipt.rounds,
     totalMs: receipt.totalMs,
-    // The workload's own measurement is preferred.
+    // Prefer the downtime that the guest itself observed to the source's measurement.
     downtimeMs: workload?.longestGapMs ?? receipt.stoppedMs,
     wireBytes: receipt.wireBytes,
     rawBytes: receipt.rawBytes,

@@ -1,6 +1,7 @@
 /**
- * Watches a guest that counts on its serial port during a move. The source's and the destination's serial files must
- * join into one text with no count missing, repeated or cut. The gaps between lines measure the downtime.
+ * Watches a guest that prints a counter on its serial port during a migration. Read one after the
+ * other, the source's and the destination's serial files must have no count missing, repeated or
+ * truncated. The longest gap between lines is the downtime.
  */
 import { closeSync, type FSWatcher, openSync, readdirSync, readSync, watch } from 'node:fs';
 import { join } from 'node:path';
@@ -10,9 +11,12 @@ import { DwcpError } from '../../util/errors.ts';
 export interface TickReport {
   /** The last count seen. */
   readonly operations: number;
-  /** Between two counts, since the last {@link TickWatch.reset}; at least the guest's own pause. */
+  /**
+   * The longest time between two counts since the last {@link TickWatch.reset}. It includes the
+   * guest's own interval between counts.
+   */
   readonly longestGapMs: number;
-  /** No gap, no step back, and the guest found its memory as it left it. */
+  /** No count was skipped or repeated, and the guest reported no memory corruption. */
   readonly invariantHeld: boolean;
 }
 
@@ -35,13 +39,13 @@ export class TickWatch {
   #longestGapMs = 0;
   #fault: string | null = null;
 
-  /** Data directories of the agents, in the order in which the guest visits them. */
+  /** `dataDirs` are the agents' data directories, in the order in which the VM runs on them. */
   constructor(dataDirs: readonly string[]) {
     this.#dataDirs = dataDirs;
     this.#search = setInterval(() => this.#findSerials(), SEARCH_INTERVAL_MS);
   }
 
-  /** Resolves when the guest has booted and counts. */
+  /** Resolves when the guest has booted and printed its first count. */
   async ready(): Promise<void> {
     const deadlineMs = performance.now() + READY_WITHIN_MS;
     while (this.#count === null) {
@@ -83,7 +87,7 @@ export class TickWatch {
     for (const reader of this.#readers.values()) reader.close();
   }
 
-  /** Hears each line that is no count. */
+  /** Called for each line that is not a count. */
   protected onOtherLine(_line: string): void {}
 
   #findSerials(): void {
@@ -92,14 +96,17 @@ export class TickWatch {
       try {
         this.#readers.set(path, new SerialReader(path, () => this.#readAll()));
       } catch (error) {
-        // A twin's folder may go between the listing and the opening.
+        // A destination QEMU's directory may be removed between listing and opening it.
         if ((error as NodeJS.ErrnoException).code !== 'ENOENT') throw error;
       }
     }
     this.#readAll();
   }
 
-  /** The files are read in visiting order, because the source's output ends before the destination's begins. */
+  /**
+   * Reads the files in the order in which the VM ran on their hosts, because the source's output
+   * ends before the destination's begins.
+   */
   #readAll(): void {
     for (const reader of this.#readers.values()) reader.read((text) => this.#read(text));
   }
@@ -115,7 +122,8 @@ export class TickWatch {
   #line(line: string, atMs: number): void {
     const digits = TICK.exec(line)?.[1];
     if (digits === undefined) {
-      // Before the first count the kernel and the firmware have their say.
+      // Lines before the first count are boot messages, so "tick" in one of them is not a truncated
+      // count.
       const isFault = line.startsWith('BAD') || (line.includes('tick') && this.#count !== null);
       if (isFault) this.#fault ??= `the guest said "${line}"`;
       this.onOtherLine(line);
@@ -131,7 +139,7 @@ export class TickWatch {
   }
 }
 
-/** The reader holds the file open, so output stays readable when the guest's folder is removed. */
+/** Keeps the file open, so that the output stays readable after the VM's directory is removed. */
 class SerialReader {
   readonly #fd: number;
   readonly #watcher: FSWatcher;
@@ -164,6 +172,6 @@ function serialFiles(dataDir: string): readonly string[] {
       return isThere ? [join(folder, guest, 'serial')] : [];
     });
   } catch {
-    return []; // No guest came here yet, or it just left.
+    return []; // No VM has run on this host yet, or its directory was just removed.
   }
 }

@@ -1,10 +1,10 @@
-/** The probe of the data directory, which holds an agent's durable records. */
+/** Checks the data directory, which holds an agent's durable records. */
 import { dirname, resolve } from 'node:path';
 import { formatBytes } from '../../util/units.ts';
 import { type Finding, fine, missing, warning } from './finding.ts';
 import type { DoctorHost } from './host.ts';
 
-/** Records are small; logs and a crashed guest's output share the disk. */
+/** The records are small, but logs and the output of crashed VMs use the same disk. */
 const FREE_WANTED_BYTES = 2 ** 30;
 /** TMPFS_MAGIC and RAMFS_MAGIC of linux/magic.h. */
 const FORGETFUL: ReadonlySet<number> = new Set([0x01021994, 0x858458f6]);

@@ -1,4 +1,4 @@
-/** QEMU and KVM: which virtual machines this host can run and move. */
+/** Checks QEMU and KVM, to find out which VMs this host can run and migrate. */
 import { fileURLToPath } from 'node:url';
 import type { QemuBinary } from '../../ports/qemu/host.ts';
 import { type Finding, fine, missing, warning } from './finding.ts';
@@ -6,7 +6,7 @@ import type { DoctorHost } from './host.ts';
 
 const SCRIPT = fileURLToPath(new URL('../../../../scripts/qemu.mjs', import.meta.url));
 const FETCH = `node ${SCRIPT}`;
-/** Older QEMU releases lose guests that they migrate under emulation. */
+/** Older QEMU releases can lose a VM that they migrate under emulation (TCG). */
 const TCG_MAJOR_MIN = 8;
 /** `query-accelerators` replaces `query-kvm`, and a QEMU may lack either. */
 const TRIAL_COMMANDS = ['qmp_capabilities', 'query-accelerators', 'query-kvm', 'quit'];

@@ -1,4 +1,4 @@
-/** The doctor's interface to a machine. Probes use nothing else, so a test can fake any machine. */
+/** The doctor's interface to a machine. Checks use nothing else, so a test can fake any machine. */
 import { spawnSync } from 'node:child_process';
 import {
   accessSync,
@@ -22,20 +22,26 @@ export interface DoctorHost {
   readonly kernelRelease: string;
   readonly isRoot: boolean;
   readonly cpuModels: readonly string[];
-  /** Trimmed; null where there is no such file or it may not be read. */
+  /** Returns the file's trimmed text, or null if the file is missing or unreadable. */
   readText(path: string): string | null;
-  /** The entries of a folder. Empty when the folder is missing. */
+  /** The entries of a directory. Empty if the directory is missing. */
   names(path: string): readonly string[];
   /** Checks for both read and write access. */
   access(path: string): 'usable' | 'denied' | 'absent';
   run(program: Program): ProgramEnd;
-  /** Free bytes and the kind of the file system that holds `path`; null where there is no such path. */
+  /**
+   * The free space and type of the file system that contains `path`, or null if the path does not
+   * exist.
+   */
   fileSystem(path: string): FileSystem | null;
   /** Throws the kernel's error when the backend does not work. */
   tryWriteTracking(backend: KernelTracking | 'outside'): void;
   /** The ports that the RDMA libraries see. The kernel may have more. */
   rdmaPorts(): RdmaPorts;
-  /** Creates, freezes and removes a group below `parent`. Returns null, or the errno name of the failure. */
+  /**
+   * Creates, freezes and removes a cgroup under `parent`. Returns null on success, otherwise the
+   * errno name.
+   */
   tryFreezer(parent: string): string | null;
 }
 
@@ -88,7 +94,7 @@ function accessOf(path: string): 'usable' | 'denied' | 'absent' {
   }
 }
 
-/** Another program may hang; the doctor does not. */
+/** Runs a program with a timeout, so that a hanging program cannot hang the doctor. */
 function runProgram(program: Program): ProgramEnd {
   const result = spawnSync(program.command, program.args, {
     encoding: 'utf8',

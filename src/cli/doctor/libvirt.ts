@@ -1,4 +1,4 @@
-/** The probes of the host settings that libvirt needs to migrate through a relay. */
+/** Checks the host settings that libvirt needs in order to migrate through a relay. */
 import { parsePlaces, placeName } from '../../protocols/relay/place.ts';
 import { type Finding, fine, missing, warning } from './finding.ts';
 import type { DoctorHost } from './host.ts';
@@ -114,7 +114,10 @@ function confOf(host: DoctorHost, path: string): Conf {
   return new Map([...settings].map(([, key = '', value = '']) => [key, value]));
 }
 
-/** The command lines of all relays of this host in a row, with `--option=value` as two words. */
+/**
+ * The arguments of all relay processes on this host as one list, with `--option=value` split in
+ * two.
+ */
 function wordsOfRelays(host: DoctorHost): readonly string[] {
   return host
     .names('/proc')

@@ -1,11 +1,11 @@
-/** Kernel, processor, clock, process limits and the cgroup freezer. */
+/** Checks the kernel, CPU, clock source, process limits and cgroup freezer. */
 import { isKernelTooOld } from '../../hypervisors/qemu/direct/host-tracking.ts';
 import { type Finding, fine, missing, warning } from './finding.ts';
 import type { DoctorHost } from './host.ts';
 
-/** Instructions that the native page kernels pick at run time; each has a slower twin. */
+/** CPU features that the native page routines use when available. Each has a slower fallback. */
 const WANTED_FLAGS = ['sse4_2', 'avx2', 'pclmulqdq', 'aes', 'avx512vl', 'vpclmulqdq'] as const;
-/** 512 streams to each of a few peers, and what Node itself holds. */
+/** Enough for 512 streams to each of a few peers, plus the descriptors that Node.js itself uses. */
 const OPEN_FILES_WANTED = 4096;
 /** Clock sources that are read in user space. The others cost a device access per reading. */
 const FAST_CLOCKS: ReadonlySet<string> = new Set([
@@ -81,7 +81,7 @@ function probeOpenFiles(host: DoctorHost): Finding {
     : warning('open files', files, `ulimit -n ${OPEN_FILES_WANTED}`);
 }
 
-/** The probe creates and freezes a real group, because nothing less shows that the freezer works. */
+/** Creates and freezes a real cgroup, because only that proves that the freezer works. */
 function probeFreezer(host: DoctorHost): Finding {
   const name = 'cgroup v2 freezer';
   if (host.names('/run/systemd').includes('system')) return probeScope(host, name);
@@ -99,7 +99,10 @@ function probeFreezer(host: DoctorHost): Finding {
     : warning(name, `refused (${refused}); VMs stay in the cgroup of the agent`, fix);
 }
 
-/** Under systemd a guest gets a transient scope over D-Bus, and dwcp creates no cgroup itself. */
+/**
+ * Under systemd, dwcp creates no cgroup itself: each VM gets a transient scope, requested over
+ * D-Bus.
+ */
 function probeScope(host: DoctorHost, name: string): Finding {
   const manager = host.isRoot ? '--system' : '--user';
   const failure = [

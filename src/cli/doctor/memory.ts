@@ -1,4 +1,7 @@
-/** Dirty tracking, tried on a few pages since a version number promises nothing; memory and its pages. */
+/**
+ * Checks free memory, huge pages and dirty tracking. Tracking is tried on a few pages, because the
+ * kernel version does not prove that it works.
+ */
 
 import { trackingFix, trackingProblem } from '../../hypervisors/qemu/direct/host-tracking.ts';
 import { SHARED_RAM } from '../../hypervisors/qemu/ram-words.ts';
@@ -68,7 +71,10 @@ function probeRoom(host: DoctorHost): Finding {
     : warning('memory', value, 'The default demo holds 128 MiB twice; try: dwcp demo --size 64MiB');
 }
 
-/** Guests' memory is a memfd, so shmem's setting decides; the pool only serves a QEMU that asks for it. */
+/**
+ * VM memory is a memfd, so the shmem setting decides about huge pages. The hugetlb pool matters
+ * only for a QEMU configured to use it.
+ */
 function probeHugePages(host: DoctorHost): Finding {
   const setting = /\[(\w+)\]/.exec(host.readText(SHMEM_PAGES) ?? '')?.[1] ?? 'unsupported';
   const pool = Math.round(meminfoBytes(host, 'HugePages_Total') / 1024);
@@ -84,7 +90,7 @@ function probeHugePages(host: DoctorHost): Finding {
       );
 }
 
-/** TCP pins nothing; RDMA pins what it registers. */
+/** The locked-memory limit matters only for RDMA, which pins the memory that it registers. */
 function probeLockedMemory(host: DoctorHost): Finding {
   const text = host.readText('/proc/self/limits') ?? '';
   const limit = /^Max locked memory\s+(\S+)/m.exec(text)?.[1] ?? 'unknown';

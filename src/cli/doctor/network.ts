@@ -1,4 +1,4 @@
-/** Network checks: TCP settings, MPTCP, RDMA devices and the peer that benchmarks compare with. */
+/** Checks TCP settings, MPTCP, RDMA devices, and iperf3, which the benchmarks compare against. */
 import { formatBytes } from '../../util/units.ts';
 import { type Finding, fine, missing, warning } from './finding.ts';
 import type { DoctorHost } from './host.ts';
@@ -7,7 +7,7 @@ const TCP = '/proc/sys/net/ipv4';
 const INFINIBAND = '/sys/class/infiniband';
 /** cubic serves datacenter links, and bbr serves lossy links. */
 const CONGESTION_CONTROLS = ['cubic', 'bbr'] as const;
-/** One stream's window on a link of 10 Gbit/s and 3 ms. */
+/** Roughly the bandwidth-delay product of one stream at 10 Gbit/s with a 3 ms round trip. */
 const BUFFER_WANTED_BYTES = 4 * 2 ** 20;
 
 export function probeNetwork(host: DoctorHost): readonly Finding[] {
@@ -43,7 +43,7 @@ function probeCongestionControl(host: DoctorHost): Finding {
   );
 }
 
-/** The kernel sizes buffers by itself, up to this limit. */
+/** Checks the upper limit of the kernel's TCP buffer autotuning. */
 function probeBuffer(host: DoctorHost, knob: 'tcp_wmem' | 'tcp_rmem', what: string): Finding {
   const name = `${what} buffer`;
   const [least = '4096', usual = '131072', most = '0'] = words(host.readText(`${TCP}/${knob}`));
@@ -57,7 +57,10 @@ function probeBuffer(host: DoctorHost, knob: 'tcp_wmem' | 'tcp_rmem', what: stri
       );
 }
 
-/** dwcp does not need MPTCP, since a link has many streams. The finding is for hosts with two networks. */
+/**
+ * dwcp does not need MPTCP, since a link already has many streams. This check is only of interest
+ * on hosts with two networks.
+ */
 function probeMptcp(host: DoctorHost): Finding {
   const enabled = host.readText('/proc/sys/net/mptcp/enabled');
   if (enabled === '1') return fine('MPTCP', 'enabled');

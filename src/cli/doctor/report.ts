@@ -1,4 +1,4 @@
-/** All findings about one machine, and how a person reads them. */
+/** Runs all checks of `dwcp doctor` and formats the report. */
 import { probeDataDirectory } from './data-directory.ts';
 import type { Finding } from './finding.ts';
 import { probeGuests } from './guests.ts';
@@ -31,7 +31,10 @@ export function examine(host: DoctorHost, options: ExamineOptions): DoctorReport
   ]);
 }
 
-/** A relay needs nothing of what an agent needs, so libvirt's findings stand alone. */
+/**
+ * The libvirt checks get a report of their own, because a relay has none of an agent's
+ * requirements.
+ */
 export function examineLibvirt(host: DoctorHost): DoctorReport {
   return reportOf(probeLibvirt(host));
 }

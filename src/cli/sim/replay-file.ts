@@ -1,4 +1,4 @@
-/** A replay file, opened with the simulator that can repeat the run. */
+/** Opens a replay file together with the build of the simulator that can reproduce it. */
 import type { AnyScenario } from '../../../sim/campaign/registry.ts';
 import { bugOfReplay, plant } from '../../../sim/museum/workshop.ts';
 import type { Replay } from '../../../sim/replay.ts';
@@ -12,7 +12,10 @@ export interface OpenReplay extends Disposable {
   readonly scenario: AnyScenario;
 }
 
-/** A replay of the museum needs its bug planted again, in a copy that lasts until the replay is disposed. */
+/**
+ * A replay from `sim museum` needs its bug injected again. That is done in a temporary copy of the
+ * code, which is removed on dispose.
+ */
 export async function openReplay(file: string): Promise<OpenReplay> {
   const text = readText(file);
   const bug = bugOfReplay(text);

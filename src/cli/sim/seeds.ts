@@ -2,7 +2,7 @@ import { DwcpError } from '../../util/errors.ts';
 
 const SEEDS_MAX = 10_000_000;
 
-/** `7`, or `1..200` with both ends. */
+/** Parses one seed (`7`) or an inclusive range (`1..200`). */
 export function parseSeeds(text: string): readonly number[] {
   const match = /^(\d+)(?:\.\.(\d+))?$/.exec(text);
   const first = Number(match?.[1]);
@@ -16,7 +16,7 @@ export function parseSeeds(text: string): readonly number[] {
   return Array.from({ length: count }, (_, index) => first + index);
 }
 
-/** `2/5`: every fifth seed, beginning with the second. */
+/** Selects a shard of the seeds: `2/5` means every fifth seed, starting with the second. */
 export function parseShard(text: string | undefined, seeds: readonly number[]): readonly number[] {
   if (text === undefined) return seeds;
   const match = /^(\d+)\/(\d+)$/.exec(text);

@@ -1,7 +1,12 @@
-/** The simulator is loaded only when asked for, and before any scenario is: its tripwires come first. */
+/**
+ * Imports the simulator on demand. It must load before any scenario, because it installs the traps
+ * that detect non-deterministic calls.
+ */
 export type Tools = typeof import('../../../sim/tools.ts');
 
-/** `from`: another compiled `sim/tools.js` than ours, such as that of a copy with a planted bug. */
+/**
+ * `from` selects another compiled `sim/tools.js`, such as the one in a copy with an injected bug.
+ */
 export async function loadTools(
   from: URL = new URL('../../../sim/tools.js', import.meta.url),
 ): Promise<Tools> {

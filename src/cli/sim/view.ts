@@ -1,4 +1,4 @@
-/** `dwcp sim view`: a run as one HTML file. */
+/** `dwcp sim view`: renders a simulator run as one self-contained HTML file. */
 import { basename } from 'node:path';
 import type { Command } from 'commander';
 import { DwcpError } from '../../util/errors.ts';
@@ -10,7 +10,7 @@ import { parseCount, parseSeeds } from './seeds.ts';
 import { loadTools } from './tools.ts';
 
 const EVENTS_DEFAULT = 100_000;
-/** The browser reads a timeline as one string, and strings end at 512 MiB. */
+/** The browser reads the timeline as one string, and JavaScript strings are limited to 512 MiB. */
 const EVENTS_MAX = 500_000;
 
 interface ViewOptions extends JsonOption {
@@ -45,7 +45,8 @@ async function view(file: string, options: ViewOptions): Promise<void> {
   const command = `npx dwcp sim ${words}`;
   const timeline = run.tools.recordTimeline(run.scenario, run.replay, { command, eventsMax });
   const page = options.out ?? `${stem}.html`;
-  // The copy of a planted bug holds compiled code alone, without the viewer's files.
+  // Render with our own tools: the copy with an injected bug has only compiled code, and lacks the
+  // viewer's static files.
   writeText(page, (await loadTools()).timelineHtml(timeline));
   const { events, skippedEvents, sameTrace, violation } = timeline;
   const verdict = violation === null ? 'every check held' : `${violation.checker} violated`;

@@ -1,4 +1,4 @@
-/** Curves of the last hour. uPlot is a classic script, and so a global. */
+/** A time-series chart. uPlot is loaded as a classic script, so it is a global. */
 import { Component, h } from '/page/preact.js';
 
 const COLOURS = ['#2f7fd6', '#d9822b', '#3a9d5d'];

@@ -1,4 +1,4 @@
-/** Figures as people read them. */
+/** Formats sizes and rates for display. */
 export function bytes(value) {
   if (value === null) return '-';
   const units = ['B', 'KiB', 'MiB', 'GiB', 'TiB'];

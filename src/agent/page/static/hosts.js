@@ -1,4 +1,4 @@
-/** The view of the group's hosts with their records, and of this host's links. */
+/** Renders the table of the cluster's hosts and the table of this host's links. */
 import { bytes } from '/page/format.js';
 import { html, table } from '/page/table.js';
 
@@ -9,7 +9,7 @@ export function drawHosts(hosts, { node }) {
     ${drawLinks(links)}`;
 }
 
-/** Hosts in trouble stand first, because a large group fills several screens. */
+/** Unhealthy hosts are listed first, because a large cluster fills several screens. */
 function drawMembers(members) {
   const isWell = ({ health, record }) => health === 'alive' && !record?.isStale;
   const health = (member) => {

@@ -1,23 +1,28 @@
-/** The agent's page: one state that the agent sends, drawn anew when it changes. */
+/**
+ * The web UI's entry point. It holds the state that the agent streams, and redraws when that
+ * changes.
+ */
 import { render } from '/page/preact.js';
 import { html } from '/page/table.js';
 import { VIEWS } from '/page/views.js';
 
-/** The agent tells at least every 2 s that it is there. */
+/**
+ * The agent sends an event at least every 2 s, so a longer silence means that the data is stale.
+ */
 const STALE_AFTER_MS = 6000;
 const ASK_EVERY_MS = 5000;
 const LINK = '#t=';
 
-/** Documents by `view/name`, as /events gives them. */
+/** The documents received from /events, keyed by `view/name`. */
 let documents = new Map();
 /** The last document fetched on demand, and its URL. */
 let asked = { address: '', document: null };
 let heardAt = 0;
 let refusal = '';
 let stream = null;
-/** Why the agent refused the last action or question. */
+/** The error from the last failed request, shown above the view. */
 let notice = '';
-/** The plan that waits for the operator's word. */
+/** The proposed plan that is waiting for the operator's confirmation. */
 let proposal = null;
 
 function place() {
@@ -45,7 +50,7 @@ async function ask() {
   draw();
 }
 
-/** Null after a refusal, which becomes the notice. */
+/** Fetches JSON. On failure, stores the error in `notice` and returns null. */
 async function request(address, options) {
   const answer = await fetch(address, options).catch(() => null);
   if (answer?.ok) return answer.json();
@@ -60,7 +65,10 @@ async function act(wish) {
   go(wish.type === 'move' ? '/moves' : location.href, wish.type === 'move');
 }
 
-/** The helpers with which views offer actions. Rows shift under the pointer, so a row's button confirms first. */
+/**
+ * The helpers that views use to offer actions. Buttons in table rows ask for confirmation, because
+ * live updates can move a row under the pointer.
+ */
 function controls(vm) {
   const { node, actions } = documents.get('group/group');
   const button = (needed, label, wish, question) => {
@@ -146,7 +154,10 @@ function listen() {
   });
 }
 
-/** Spends the link's secret. A browser never sends the part behind # by itself. */
+/**
+ * Logs in with the secret in the link's fragment. It is posted explicitly, because browsers never
+ * send the part after #.
+ */
 async function enter() {
   if (!location.hash.startsWith(LINK)) return;
   const answer = await fetch('/login', { method: 'POST', body: location.hash.slice(LINK.length) });
@@ -154,7 +165,10 @@ async function enter() {
   if (!answer.ok) refusal = await answer.text();
 }
 
-/** A browser allows six connections per host over all tabs, so a hidden tab has no stream. */
+/**
+ * Streams events only while the tab is visible, because a browser allows six connections per host
+ * across all tabs.
+ */
 function follow() {
   stream?.close();
   if (!document.hidden && refusal === '') listen();

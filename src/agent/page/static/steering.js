@@ -1,8 +1,8 @@
-/** The views that steer the group: plans and flags. */
+/** Renders the views of placement plans and feature flags. */
 import { bytes } from '/page/format.js';
 import { html, table } from '/page/table.js';
 
-/** A plan that this page proposed stands first, and moves nothing until the operator runs the plan. */
+/** A plan proposed from this tab is shown first. It migrates nothing until the operator runs it. */
 export function drawPlans(plans, { button, hosts, proposal }) {
   const begun = plans.filter(({ state }) => state !== 'proposed').reverse();
   const shown = proposal === null ? begun : [proposal, ...begun];

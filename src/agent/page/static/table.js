@@ -4,7 +4,10 @@ import { Component, h } from '/page/preact.js';
 
 export const html = htm.bind(h);
 
-/** The layout of a thousand rows would take most of the time to the first paint. */
+/**
+ * Long tables are truncated at first, because laying out a thousand rows would dominate the time to
+ * first paint.
+ */
 const ROWS_AT_FIRST = 200;
 
 /** Each column is `[heading, fill, cssClass?]`. A heading that ends in # marks a column of numbers. */

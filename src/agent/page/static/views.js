@@ -1,4 +1,4 @@
-/** The rendering of each view from the agent's documents. */
+/** Renders each view from the agent's documents. */
 import { Chart } from '/page/chart.js';
 import { bytes, rate } from '/page/format.js';
 import { drawHosts } from '/page/hosts.js';
@@ -126,7 +126,7 @@ function drawHistory({ at, sentBytesPerSec, receivedBytesPerSec, dirtyBytesPerSe
 }
 
 function drawWhy(verdicts, { button, node, vm }) {
-  // Only the source of a move can begin the move.
+  // Only the host that runs a VM can start its migration.
   const isHere = verdicts.some(({ host, isThere }) => isThere && host === node);
   const move = ({ host: to, isThere, refusals }) => {
     if (!isHere || isThere || refusals.length > 0) return '';

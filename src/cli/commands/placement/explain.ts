@@ -1,4 +1,4 @@
-/** `dwcp explain`: which hosts could have a VM, and why the others could not. */
+/** `dwcp explain`: shows which hosts can run a VM, and why the others cannot. */
 import type { Command } from 'commander';
 import type { HostVerdict, VmRules } from '../../../ports/placement.ts';
 import { conflict } from '../../../protocols/placement/conflict.ts';

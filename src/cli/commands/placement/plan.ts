@@ -1,4 +1,7 @@
-/** `dwcp plan`, the plans of an agent, and `dwcp moves`, the moves of the whole group. */
+/**
+ * `dwcp plan` manages one agent's placement plans. `dwcp moves` lists the migrations of the whole
+ * cluster.
+ */
 import type { Command } from 'commander';
 import type { GroupMove, Plan } from '../../../ports/placement.ts';
 import { addConnectionOptions, type ConnectionOptions, withAgent } from '../../agent-connection.ts';

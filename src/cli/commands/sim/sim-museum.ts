@@ -1,4 +1,7 @@
-/** `dwcp sim museum`: how many seeds until the campaign finds what went wrong elsewhere. */
+/**
+ * `dwcp sim museum`: injects known bugs from other systems, and counts the seeds that the simulator
+ * needs to find each.
+ */
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
 import { join } from 'node:path';

@@ -1,4 +1,7 @@
-/** `dwcp sim twins`: every case of four hosts, one of which runs twice, and four rounds. */
+/**
+ * `dwcp sim twins`: the Twins test of PBFT. It runs every four-round case with four hosts, one of
+ * which is duplicated.
+ */
 import { availableParallelism } from 'node:os';
 import { SingleBar } from 'cli-progress';
 import type { Command } from 'commander';

@@ -1,4 +1,4 @@
-/** `dwcp sim`: the simulator lives in `sim/` and is loaded only when asked for, before any scenario is. */
+/** `dwcp sim`: the simulator in `sim/` is imported on demand, and always before a scenario. */
 
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
