@@ -16,6 +16,7 @@
  */
 import type { OpenImage } from '../protocols/ownership/history/types.ts';
 import type { Completion, DwcpError } from '../util/errors.ts';
+import type { DiskDescription, GuestDescription, MoveWishes } from './guest-description.ts';
 import type { GuestKind } from './guest-kinds.ts';
 import type { DigestKey } from './memory.ts';
 import type { QemuSettings } from './qemu/host.ts';
@@ -59,6 +60,7 @@ export interface Hypervisor {
   removeOrphans(keep: ReadonlySet<string>, done: Completion<readonly string[]>): void;
 }
 
+export * from './guest-description.ts';
 export type { GuestKind };
 
 /**
@@ -76,61 +78,6 @@ export interface GuestReference {
   readonly startTicks: number;
   /** Control socket: the memory guest's own, or QMP. */
   readonly socketPath: string;
-}
-
-export interface GuestDescription {
-  readonly kind: GuestKind;
-  readonly name: string;
-  readonly memoryBytes: number;
-  readonly pageBytes: number;
-  /**
-   * Properties that the preflight check requires to be equal on both hosts. A mismatch is reported
-   * by its key.
-   */
-  readonly machine: Readonly<Record<string, string>>;
-  /**
-   * The data from which the destination builds the empty incoming VM; opaque to the migration
-   * protocol.
-   */
-  readonly launch: Readonly<Record<string, unknown>>;
-  /** The disks that are copied with the VM. Absent means none. */
-  readonly disks?: readonly DiskDescription[];
-}
-
-export interface DiskDescription {
-  /** The name that operators use, unique within the VM. */
-  readonly name: string;
-  readonly format: string;
-  /** The virtual size, which the guest sees. */
-  readonly sizeBytes: number;
-  /** The space that the image takes at the source. */
-  readonly usedBytes: number;
-}
-
-export const DISK_POLICIES = ['auto', 'shared', 'copy'] as const;
-export type DiskPolicy = (typeof DISK_POLICIES)[number];
-
-export interface DiskWishes {
-  /**
-   * The policy for disks not declared shared. `copy` copies them. `auto` copies them too, except disks on a network
-   * file system that the destination provably sees. `shared`, the default, refuses a guest with such a writable disk.
-   */
-  readonly disks?: DiskPolicy;
-  /** Overrides of `disks`, keyed by disk name: `copy`, `shared`, or an absolute target path at the destination. */
-  readonly diskChoices?: Readonly<Record<string, string>>;
-  /** Allows overwriting the files and devices that `diskChoices` names. Default false. */
-  readonly overwriteDisks?: boolean;
-}
-
-/** The migration options that decide which disks are copied and which data path is used. */
-export interface MoveWishes extends DiskWishes {
-  readonly mayThrottle: boolean;
-  readonly mayPostcopy?: boolean;
-  /**
-   * Evaluates the feature flag `direct-memory`. Called only when nothing else rules out the direct
-   * path.
-   */
-  readonly mayGoDirect?: () => boolean;
 }
 
 export interface Guest extends Partial<PostcopyGuest> {

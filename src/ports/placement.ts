@@ -220,11 +220,11 @@ export interface VmRules {
    */
   readonly near: Readonly<Record<string, number>>;
   readonly ties: readonly VmTie[];
-  /** Plans never move the VM. */
+  /** Plans never migrate the VM. */
   readonly isPinned: boolean;
   /** The downtime limit for planned migrations; null means the agent's default. */
   readonly maxDowntimeMs: number | null;
-  /** Plans move urgent VMs first, and give them more of a shared uplink. */
+  /** Plans migrate urgent VMs first, and give them more of a shared uplink. */
   readonly priority: keyof typeof PRIORITY_WEIGHTS;
 }
 

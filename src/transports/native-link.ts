@@ -6,7 +6,7 @@ import {
   type NativeEngine,
 } from '../native.ts';
 import type { PageSet, Region } from '../ports/memory.ts';
-import { NO_RDMA_COUNTERS, type RdmaWish } from '../ports/rdma.ts';
+import type { RdmaWish } from '../ports/rdma.ts';
 import type {
   BulkKeys,
   BulkLink,
@@ -35,6 +35,13 @@ import type {
 } from '../ports/transport.ts';
 import { assert, assertSafeInteger } from '../util/assert.ts';
 import { DwcpError, type ErrorCode } from '../util/errors.ts';
+import {
+  NO_BYTE_COUNTERS,
+  NO_COUNTERS,
+  NO_FACTS,
+  NO_SEND_COUNTERS,
+  NO_TUNING,
+} from './zero-counters.ts';
 
 const CHUNK_BYTES_MIN = 4096;
 /** The highest level of zstd. */
@@ -360,57 +367,3 @@ export class NativeBulkLink implements BulkLink {
     });
   }
 }
-
-const NO_COUNTERS: BulkLinkCounters = {
-  streams: 0,
-  wireBytesSent: 0,
-  wireBytesReceived: 0,
-  chunksSent: 0,
-  chunksReinjected: 0,
-  chunksLanded: 0,
-  chunksDuplicate: 0,
-  chunksCorrupt: 0,
-  keyBits: 0,
-  framesForged: 0,
-  framesReplayed: 0,
-  chunksResealed: 0,
-  rdma: NO_RDMA_COUNTERS,
-  stagingBytes: 0,
-};
-
-/** The values that a closed link reports. */
-const NO_TUNING: BulkTuning = {
-  chunkBytes: 0,
-  streams: 0,
-  effectiveStreams: 0,
-  effectiveUs: 0,
-  stallUs: 0,
-};
-
-const NO_FACTS: BulkPathFacts = {
-  streams: 0,
-  rttUs: 0,
-  rttMinUs: 0,
-  rttVarUs: 0,
-  segmentsSent: 0,
-  segmentsResent: 0,
-  busyUs: 0,
-  heldUs: 0,
-  ackedBytes: 0,
-  idlePulls: 0,
-};
-
-const NO_SEND_COUNTERS: PageSendCounters = {
-  zeroPages: 0,
-  duplicatePages: 0,
-  deltaPages: 0,
-  compressedPages: 0,
-  rawPages: 0,
-  rawBytes: 0,
-  wireBytes: 0,
-  ackedBytes: 0,
-  pendingPages: 0,
-  baselineBytes: 0,
-};
-
-const NO_BYTE_COUNTERS: ByteCounters = { localBytes: 0, ackedBytes: 0, wireBytes: 0 };

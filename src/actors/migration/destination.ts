@@ -29,6 +29,7 @@ import type { DestinationSessionOptions } from './destination-options.ts';
 import { resumeLeft } from './guest-operations.ts';
 import { OpenEnd } from './open-end.ts';
 import { DESTINATION_PHASES, faultOf, finalPhase, NO_TRANSFER } from './progress.ts';
+import { notReattachable, replacementLost, returnPathStalled } from './session-errors.ts';
 import {
   type LinkNews,
   MigrationShell,
@@ -305,10 +306,10 @@ export class DestinationSession {
       onFailure: (error) => void onFailure(error),
       onReplaced: (reference, reason) => {
         // If this message were lost, the arrival record would name a dead process.
-        if (onReplaced({ reference, reason }) !== 'accepted') void onFailure(deafSession());
+        if (onReplaced({ reference, reason }) !== 'accepted') void onFailure(replacementLost());
       },
       onReturn: (data) => {
-        if (!this.#sayBack(data)) void onFailure(deafSource());
+        if (!this.#sayBack(data)) void onFailure(returnPathStalled());
       },
     };
   }
@@ -377,32 +378,6 @@ export class DestinationSession {
     };
     context.effect(() => this.#options.publish(status));
   }
-}
-
-function notReattachable(): DwcpError {
-  return new DwcpError(
-    'ERR_DWCP_UNSUPPORTED',
-    'the destination cannot continue the interrupted migration of this VM',
-    {
-      hint: 'Start the migration again.',
-    },
-  );
-}
-
-function deafSource(): DwcpError {
-  return new DwcpError(
-    'ERR_DWCP_LIMIT',
-    "the source stopped acknowledging QEMU's return-path messages",
-    { hint: 'Check the link between the hosts, and start the migration again.' },
-  );
-}
-
-function deafSession(): DwcpError {
-  return new DwcpError(
-    'ERR_DWCP_LIMIT',
-    'the destination agent was too busy to record that its QEMU was replaced',
-    { hint: 'Start the migration again.' },
-  );
 }
 
 function toInput(input: DestinationInput): DestinationMessage {

@@ -27,6 +27,7 @@ import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../
 import type { ActorContext } from '../host/system.ts';
 import { compareReceived, stopForPostcopy } from './guest-operations.ts';
 import { OpenEnd } from './open-end.ts';
+import { linkDown, returnPathGap, sourceGone } from './session-errors.ts';
 import { type LinkNews, MigrationShell, type SessionCommand, tooLate } from './shell.ts';
 import type { SourceSessionOptions } from './source-options.ts';
 import { SourceReport } from './source-report.ts';
@@ -161,11 +162,7 @@ export class SourceSession {
     if (returns === null) return;
     const data = returns.take({ offset: piece.offset ?? 0, data: piece.data ?? NOTHING });
     if (data === null) {
-      const error = new DwcpError(
-        'ERR_DWCP_PROTOCOL',
-        `return-path bytes from ${this.#options.to} are missing in the migration of "${this.#options.terms.guestName}"`,
-        { hint: 'Start the migration again.' },
-      );
+      const error = returnPathGap(this.#options.terms.guestName, this.#options.to);
       return this.#step({ type: 'outgoingFailed', error }, context);
     }
     if (data.length === 0) return;
@@ -291,11 +288,7 @@ export class SourceSession {
     );
     const onWritten = context.listener<void>(() => toInput({ type: 'written' }));
     if (guest === null || link === null) {
-      return context.effect(() =>
-        opening(
-          failed(new DwcpError('ERR_DWCP_CLOSED', `the link to ${this.#options.to} was lost`)),
-        ),
-      );
+      return context.effect(() => opening(failed(linkDown(this.#options.to))));
     }
     const { transferId, epoch, migrationId, maxDowntimeMs, disks = [] } = terms;
     const mayThrottle = (asked?.throttlePercentMax ?? 0) > 0;
@@ -333,29 +326,21 @@ export class SourceSession {
     }
     const told = link?.tell({ type: 'press', migrationId, what: help.type, done });
     if (told === 'accepted') return;
-    context.effect(() =>
-      done(failed(new DwcpError('ERR_DWCP_CLOSED', `the link to ${this.#options.to} is down`))),
-    );
+    context.effect(() => done(failed(linkDown(this.#options.to))));
   }
 
   #unfence(done: Completion<void>): void {
     const { guest } = this.#options;
     if (guest !== null) return guest.unfence(done);
-    done(failed(this.#gone()));
-  }
-
-  #gone(): DwcpError {
-    const what = `the process of "${this.#options.terms.guestName}" is gone`;
-    return new DwcpError('ERR_DWCP_GUEST_FAILED', what, {
-      hint: 'Its memory on this host is lost. Check whether it runs at the destination; if not, start it again.',
-    });
+    done(failed(sourceGone(this.#options.terms.guestName)));
   }
 
   /** After an agent restart only QEMU knows how far post-copy got. */
   #postcopy(done: Completion<void>): void {
     const { guest } = this.#options;
     if (this.#outgoing?.postcopy !== undefined) return this.#outgoing.postcopy(done);
-    if (guest?.hasLeft === undefined) return done(failed(this.#gone()));
+    if (guest?.hasLeft === undefined)
+      return done(failed(sourceGone(this.#options.terms.guestName)));
     guest.hasLeft((left) => {
       if (!left.ok) return done(left);
       const what = `the agent of ${this.#options.from} restarted in the middle of post-copy`;

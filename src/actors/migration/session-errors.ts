@@ -1,0 +1,43 @@
+/** Failures that the session actors find themselves, outside their state machines. */
+import { DwcpError } from '../../util/errors.ts';
+
+export function notReattachable(): DwcpError {
+  return new DwcpError(
+    'ERR_DWCP_UNSUPPORTED',
+    'the destination cannot continue the interrupted migration of this VM',
+    {
+      hint: 'Start the migration again.',
+    },
+  );
+}
+
+export function returnPathStalled(): DwcpError {
+  return new DwcpError(
+    'ERR_DWCP_LIMIT',
+    "the source stopped acknowledging QEMU's return-path messages",
+    { hint: 'Check the link between the hosts, and start the migration again.' },
+  );
+}
+
+export function replacementLost(): DwcpError {
+  return new DwcpError(
+    'ERR_DWCP_LIMIT',
+    'the destination agent was too busy to record that its QEMU was replaced',
+    { hint: 'Start the migration again.' },
+  );
+}
+
+export function returnPathGap(vm: string, to: string): DwcpError {
+  const what = `return-path bytes from ${to} are missing in the migration of "${vm}"`;
+  return new DwcpError('ERR_DWCP_PROTOCOL', what, { hint: 'Start the migration again.' });
+}
+
+export function linkDown(to: string): DwcpError {
+  return new DwcpError('ERR_DWCP_CLOSED', `the link to ${to} is down`);
+}
+
+export function sourceGone(vm: string): DwcpError {
+  return new DwcpError('ERR_DWCP_GUEST_FAILED', `the process of "${vm}" is gone`, {
+    hint: 'Its memory on this host is lost. Check whether it runs at the destination; if not, start it again.',
+  });
+}

@@ -1,0 +1,62 @@
+/** What a link or a transfer reports when the native engine has no figures for it. */
+import { NO_RDMA_COUNTERS } from '../ports/rdma.ts';
+import type {
+  BulkLinkCounters,
+  BulkPathFacts,
+  BulkTuning,
+  ByteCounters,
+  PageSendCounters,
+} from '../ports/transport.ts';
+
+export const NO_COUNTERS: BulkLinkCounters = {
+  streams: 0,
+  wireBytesSent: 0,
+  wireBytesReceived: 0,
+  chunksSent: 0,
+  chunksReinjected: 0,
+  chunksLanded: 0,
+  chunksDuplicate: 0,
+  chunksCorrupt: 0,
+  keyBits: 0,
+  framesForged: 0,
+  framesReplayed: 0,
+  chunksResealed: 0,
+  rdma: NO_RDMA_COUNTERS,
+  stagingBytes: 0,
+};
+
+export const NO_TUNING: BulkTuning = {
+  chunkBytes: 0,
+  streams: 0,
+  effectiveStreams: 0,
+  effectiveUs: 0,
+  stallUs: 0,
+};
+
+export const NO_FACTS: BulkPathFacts = {
+  streams: 0,
+  rttUs: 0,
+  rttMinUs: 0,
+  rttVarUs: 0,
+  segmentsSent: 0,
+  segmentsResent: 0,
+  busyUs: 0,
+  heldUs: 0,
+  ackedBytes: 0,
+  idlePulls: 0,
+};
+
+export const NO_SEND_COUNTERS: PageSendCounters = {
+  zeroPages: 0,
+  duplicatePages: 0,
+  deltaPages: 0,
+  compressedPages: 0,
+  rawPages: 0,
+  rawBytes: 0,
+  wireBytes: 0,
+  ackedBytes: 0,
+  pendingPages: 0,
+  baselineBytes: 0,
+};
+
+export const NO_BYTE_COUNTERS: ByteCounters = { localBytes: 0, ackedBytes: 0, wireBytes: 0 };
