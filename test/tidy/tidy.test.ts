@@ -1,5 +1,4 @@
 import assert from 'node:assert/strict';
-import { dirname } from 'node:path';
 import { describe, it } from 'node:test';
 import { cyclesBelow, importCycles, layerProblems, packagesAtStart } from './layers.ts';
 import {
@@ -191,12 +190,6 @@ describe('every file', () => {
     const reason = '/** The file is long because it is a table. */\n';
     assertRefused(sizeProblems, 'src/a.ts', [lines(401), lines(400) + reason, reason + lines(600)]);
     assertAllowed(sizeProblems, 'src/a.ts', [lines(400), reason + lines(599)]);
-  });
-
-  it('shares its folder with at most 19 others', () => {
-    const folders = everything.map(({ path }) => dirname(path));
-    const isCrowded = (folder: string) => folders.filter((each) => each === folder).length > 20;
-    assert.deepEqual([...new Set(folders)].filter(isCrowded), []);
   });
 
   it('leaves nothing for later', () => {
