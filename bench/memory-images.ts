@@ -10,8 +10,8 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { freePort } from '../src/cli/demo/free-ports.ts';
 import { linuxMachine } from '../src/cli/demo/linux-guest.ts';
 import { assert } from '../src/util/assert.ts';
-import { until } from './migration/qemu-run.ts';
 import { killVm, launchVm, type SavedVm, type VmHandle } from './migration/qemu-vm.ts';
+import { until } from './until.ts';
 import { LoadProcess } from './wan/guest.ts';
 import { GuestClient } from './wan/guest-client.ts';
 import type { LoadPlan } from './wan/guest-load.ts';
@@ -139,13 +139,13 @@ async function compile(client: GuestClient, folder: string): Promise<void> {
   ];
   await client.ask('run', '', Buffer.from(words.join('\0')));
   await until(
-    'the compiler does not work',
     async () => {
       const { value } = await client.ask('memory');
       const said = /AnonPages:\s+(\d+) kB/.exec(value?.toString('latin1') ?? '')?.[1];
       return Number(said ?? 0) * 1024 > COMPILER_BYTES_MIN;
     },
-    BOOT_WITHIN_MS,
+    'the compiler works',
+    { withinMs: BOOT_WITHIN_MS },
   );
 }
 

@@ -13,6 +13,7 @@ import type { BulkRdmaCounters } from '../src/ports/rdma.ts';
 import type { BulkLink, BulkStream, BulkTransport } from '../src/ports/transport.ts';
 import { createNativeBulkTransport } from '../src/transports/native-bulk.ts';
 import { assert } from '../src/util/assert.ts';
+import { until } from './until.ts';
 
 export interface RegionShape {
   readonly address: string;
@@ -57,10 +58,14 @@ export async function runRegions(shape: RegionShape): Promise<RegionRun> {
       await joined(dial(dialling, address, port), source);
     }
     target.receivePages({ ...NAME, region: to, isZeroCopy }, () => {});
-    await until(() => {
-      const { rdma } = source.counters();
-      return (isZeroCopy ? rdma.directStreams : rdma.streams) === streams;
-    });
+    await until(
+      () => {
+        const { rdma } = source.counters();
+        return (isZeroCopy ? rdma.directStreams : rdma.streams) === streams;
+      },
+      'the queue pairs are connected',
+      { everyMs: 1 },
+    );
     const seconds = await sent(source, from, isZeroCopy);
     const pages = sizeBytes / PAGE_BYTES;
     const isEqual = Buffer.from(digestPages(from, 0, pages)).equals(digestPages(to, 0, pages));
@@ -124,12 +129,4 @@ function sent(link: BulkLink, region: NativeRegion, isZeroCopy: boolean): Promis
     const begunMs = performance.now();
     sender.send(pages);
   });
-}
-
-async function until(condition: () => boolean): Promise<void> {
-  const deadlineMs = performance.now() + TIMEOUT_MS;
-  while (!condition()) {
-    assert(performance.now() < deadlineMs, 'queue pairs come about in time');
-    await new Promise((resolve) => setTimeout(resolve, 1));
-  }
 }

@@ -1,14 +1,8 @@
-/** A group of member processes, as a benchmark drives it. */
-import { type ChildProcess, fork } from 'node:child_process';
-import { join } from 'node:path';
-import { setTimeout as delay } from 'node:timers/promises';
-import { fileURLToPath } from 'node:url';
-import { freePorts } from '../../src/cli/demo/free-ports.ts';
-import { createAuthority, issueNode } from '../../src/identity/authority.ts';
-import { assert } from '../../src/util/assert.ts';
+import { until } from '../until.ts';
 import type { Engine, Load, MemberAnswer, MemberOrder } from './agreement-member.ts';
+import { MemberProcesses } from './member-processes.ts';
 
-const PROGRAM = fileURLToPath(new URL('agreement-member.js', import.meta.url));
+const MEMBER = new URL('./agreement-member.js', import.meta.url);
 const APPLIED_WITHIN_MS = 60_000;
 
 export interface Loaded {
@@ -18,42 +12,28 @@ export interface Loaded {
   readonly processorUs: number;
 }
 
+type Members = MemberProcesses<MemberOrder, MemberAnswer>;
 type Counted = Extract<MemberAnswer, { readonly type: 'counted' }>;
 
 export class AgreementGroup {
-  readonly #members: Map<string, ChildProcess>;
+  readonly #members: Members;
   /** Every member proposes one at its start. */
   #operations: number;
   #bytes: number;
-  #stopped: ChildProcess | null = null;
+  /** The leader while it is stopped with SIGSTOP. */
+  #stopped: string | null = null;
 
-  private constructor(members: Map<string, ChildProcess>) {
+  private constructor(members: Members) {
     this.#members = members;
-    this.#operations = members.size;
-    this.#bytes = members.size;
+    this.#operations = members.ids.length;
+    this.#bytes = members.ids.length;
   }
 
   static async start(engine: Engine, folder: string, count: number): Promise<AgreementGroup> {
-    const authority = await createAuthority();
-    const ports = await freePorts(count);
-    const names = Array.from({ length: count }, (_, at) => `member-${at}`);
-    const addresses = names.map((id, at) => {
-      return { id, address: { host: '127.0.0.1', port: ports[at] ?? 0 } };
-    });
-    const group = new AgreementGroup(new Map(names.map((name) => [name, fork(PROGRAM)])));
+    const members: Members = await MemberProcesses.prepare(MEMBER, folder, count, [engine]);
+    const group = new AgreementGroup(members);
     try {
-      await Promise.all(
-        addresses.map(async ({ id, address }) =>
-          group.#ask(id, {
-            type: 'start',
-            engine,
-            identity: await issueNode(authority, id),
-            listen: address,
-            peers: addresses.filter((peer) => peer.id !== id),
-            dataDir: join(folder, id),
-          }),
-        ),
-      );
+      await Promise.all(members.ids.map((id) => members.start(id)));
       return group;
     } catch (error) {
       group.stop();
@@ -64,8 +44,8 @@ export class AgreementGroup {
   /** Asked of a member that does not lead. Afterwards all that live must have run all of it. */
   async load(load: Load): Promise<Loaded> {
     const before = await this.#countAll();
-    const loaded = await this.#ask(this.#backups(before)[0] ?? '', { type: 'load', ...load });
-    assert(loaded.type === 'loaded', 'a load is answered with its figures');
+    const [backup = ''] = this.#backups(before);
+    const loaded = await this.#members.ask(backup, { type: 'load', ...load }, 'loaded');
     const { operations, seconds, medianMs } = loaded;
     this.#operations += operations;
     this.#bytes += operations * load.valueBytes;
@@ -77,69 +57,45 @@ export class AgreementGroup {
 
   /** The killed members stay silent, as faulty backups may. */
   async killBackups(count: number): Promise<void> {
-    for (const name of this.#backups(await this.#countAll()).slice(-count)) this.#kill(name);
+    for (const name of this.#backups(await this.#countAll()).slice(-count))
+      await this.#members.kill(name);
   }
 
   /** Milliseconds from a request to its answer, when the leader has just been stopped. The leader goes on afterwards. */
   async outlastLeader(): Promise<number> {
     const name = (await this.#countAll()).find(({ leader }) => leader !== null)?.leader ?? '';
-    const leader = this.#members.get(name);
-    assert(leader !== undefined, 'a group that works has a leader');
-    this.#members.delete(name);
-    this.#stopped = leader;
-    leader.kill('SIGSTOP');
+    this.#stopped = name;
+    this.#members.signal(name, 'SIGSTOP');
     const { medianMs } = await this.load({ forMs: 0, inflight: 1, valueBytes: 1 });
-    leader.kill('SIGCONT');
-    this.#members.set(name, leader);
+    this.#members.signal(name, 'SIGCONT');
+    this.#stopped = null;
     return medianMs;
   }
 
   stop(): void {
-    this.#stopped?.kill('SIGKILL');
-    for (const name of this.#members.keys()) this.#kill(name);
+    this.#members.stop();
   }
 
-  #kill(name: string): void {
-    this.#members.get(name)?.kill('SIGKILL');
-    this.#members.delete(name);
+  #running(): readonly string[] {
+    return this.#members.alive.filter((name) => name !== this.#stopped);
   }
 
   #backups(counts: readonly Counted[]): readonly string[] {
-    return [...this.#members.keys()].filter((name) =>
-      counts.every(({ leader }) => leader !== name),
-    );
+    return this.#running().filter((name) => counts.every(({ leader }) => leader !== name));
   }
 
   #countAll(): Promise<readonly Counted[]> {
-    return Promise.all([...this.#members.keys()].map((name) => this.#hasAll(name)));
+    return Promise.all(this.#running().map((name) => this.#hasAll(name)));
   }
 
-  async #hasAll(name: string): Promise<Counted> {
-    const untilMs = performance.now() + APPLIED_WITHIN_MS;
-    for (;;) {
-      const counted = await this.#ask(name, { type: 'count' });
-      assert(counted.type === 'counted', 'a count is answered with one');
-      const { operations, bytes } = counted;
-      if (operations === this.#operations && bytes === this.#bytes) return counted;
-      assert(
-        performance.now() < untilMs,
-        `${name} ran ${operations} operations, asked were ${this.#operations}`,
-      );
-      await delay(10);
-    }
-  }
-
-  #ask(name: string, order: MemberOrder): Promise<MemberAnswer> {
-    const member = this.#members.get(name);
-    assert(member !== undefined, `${name} lives`);
-    return new Promise((resolve, reject) => {
-      const died = (code: number | null): void => reject(new Error(`a member died (${code})`));
-      member.once('exit', died);
-      member.once('message', (answer: MemberAnswer) => {
-        member.off('exit', died);
-        resolve(answer);
-      });
-      member.send(order);
+  #hasAll(name: string): Promise<Counted> {
+    const caughtUp = async (): Promise<Counted | false> => {
+      const counted = await this.#members.ask(name, { type: 'count' }, 'counted');
+      return counted.operations === this.#operations && counted.bytes === this.#bytes && counted;
+    };
+    return until(caughtUp, `${name} executes exactly ${this.#operations} operations`, {
+      withinMs: APPLIED_WITHIN_MS,
+      everyMs: 10,
     });
   }
 }

@@ -3,25 +3,13 @@
 import { startPbft } from '../../src/actors/pbft/start.ts';
 import { startReplica } from '../../src/actors/raft/start.ts';
 import type { StandaloneMember } from '../../src/actors/standalone.ts';
-import type { NodeIdentity } from '../../src/identity/authority.ts';
-import type { HostPort } from '../../src/ports/transport.ts';
 import { assert } from '../../src/util/assert.ts';
 import { quantile } from '../statistics.ts';
+import { type MemberPlan, memberPlan, serveOrders } from './member-processes.ts';
 
 export type Engine = 'pbft' | 'raft';
 
-export interface MemberPlan {
-  readonly engine: Engine;
-  readonly identity: NodeIdentity;
-  readonly peers: readonly { readonly id: string; readonly address: HostPort }[];
-  readonly listen: HostPort;
-  readonly dataDir: string;
-}
-
-export type MemberOrder =
-  | ({ readonly type: 'start' } & MemberPlan)
-  | ({ readonly type: 'load' } & Load)
-  | { readonly type: 'count' };
+export type MemberOrder = ({ readonly type: 'load' } & Load) | { readonly type: 'count' };
 
 export interface Load {
   /** Each client asks once, and again until this time is over. */
@@ -31,7 +19,7 @@ export interface Load {
 }
 
 export type MemberAnswer =
-  | { readonly type: 'started' }
+  | { readonly type: 'ready' }
   | {
       readonly type: 'loaded';
       readonly operations: number;
@@ -70,14 +58,20 @@ class Counter {
 }
 
 const application = new Counter();
-let running: StandaloneMember | null = null;
 
-async function start({ engine, ...plan }: MemberPlan): Promise<MemberAnswer> {
-  const options = { ...plan, group: 'bench', application };
-  running = engine === 'pbft' ? await startPbft(options) : await startReplica(options);
+async function start(
+  engine: Engine,
+  { identity, members, dataDir }: MemberPlan,
+): Promise<StandaloneMember> {
+  const all = members.map(({ id, port }) => ({ id, address: { host: '127.0.0.1', port } }));
+  const peers = all.filter(({ id }) => id !== identity.nodeId);
+  const listen = all.find(({ id }) => id === identity.nodeId)?.address;
+  assert(listen !== undefined, 'the plan lists this member');
+  const options = { identity, dataDir, listen, peers, group: 'bench', application };
+  const member = engine === 'pbft' ? await startPbft(options) : await startReplica(options);
   // An answered proposal proves that the group works.
-  await running.propose(VALUE.subarray(0, 1), TIMEOUT_MS);
-  return { type: 'started' };
+  await member.propose(VALUE.subarray(0, 1), TIMEOUT_MS);
+  return member;
 }
 
 async function load(
@@ -104,9 +98,7 @@ async function load(
   };
 }
 
-async function obey(order: MemberOrder): Promise<MemberAnswer> {
-  if (order.type === 'start') return start(order);
-  assert(running !== null, 'a member starts first');
+async function obey(running: StandaloneMember, order: MemberOrder): Promise<MemberAnswer> {
   if (order.type === 'load') return load(running, order);
   const { leader } = await running.status();
   const { operations, bytes } = application;
@@ -114,13 +106,5 @@ async function obey(order: MemberOrder): Promise<MemberAnswer> {
   return { type: 'counted', operations, bytes, processorUs: user + system, leader };
 }
 
-process.on('disconnect', () => process.exit(0));
-process.on('message', (order: MemberOrder) => {
-  obey(order).then(
-    (answer) => process.send?.(answer),
-    (error: unknown) => {
-      process.stderr.write(`${String(error)}\n`);
-      process.exit(1);
-    },
-  );
-});
+const member = await start(process.argv[3] as Engine, memberPlan());
+serveOrders({ type: 'ready' }, (order: MemberOrder) => obey(member, order));

@@ -20,14 +20,8 @@ import { keyOf, type LoadFigures, type LoadPlan, madeValue, runLoad } from './kv
 import { serveKv } from './kv/server.ts';
 import { type AppliedCount, KvStore } from './kv/store.ts';
 import { encodePut } from './kv/wire.ts';
+import { type MemberPlan, memberPlan, serveOrders } from './member-processes.ts';
 import { openMemberLog, sha256 } from './raft-member-log.ts';
-
-export interface MemberPlan {
-  readonly identity: NodeIdentity;
-  /** Every member, this one too. */
-  readonly members: readonly { readonly id: string; readonly port: number }[];
-  readonly dataDir: string;
-}
 
 export type MemberOrder =
   | { readonly type: 'status' }
@@ -44,8 +38,7 @@ export type MemberAnswer =
   | { readonly type: 'count'; readonly count: AppliedCount }
   | { readonly type: 'figures'; readonly figures: LoadFigures }
   | { readonly type: 'probed'; readonly atMs: number }
-  | { readonly type: 'transferred'; readonly tookMs: number }
-  | { readonly type: 'failed'; readonly error: string };
+  | { readonly type: 'transferred'; readonly tookMs: number };
 
 const GROUP = 'bench';
 const TIMEOUT_MS = 20_000;
@@ -81,12 +74,7 @@ async function runMember({ identity, members, dataDir }: MemberPlan): Promise<vo
   });
   await link(self, identity, members, channels, replica);
   const grpcPort = await serveKv(replica, store);
-  process.on('message', (order: MemberOrder) => {
-    obey(order, replica, store).then(answer, (error: unknown) =>
-      answer({ type: 'failed', error: String(error) }),
-    );
-  });
-  answer({ type: 'ready', grpcPort });
+  serveOrders({ type: 'ready', grpcPort }, (order: MemberOrder) => obey(order, replica, store));
 }
 
 /** The member with the lower place dials, again and again. */
@@ -200,8 +188,4 @@ function monotonicMs(): number {
   return Number(process.hrtime.bigint()) / 1e6;
 }
 
-function answer(message: MemberAnswer): void {
-  process.send?.(message);
-}
-
-await runMember(JSON.parse(process.argv[2] ?? '{}') as MemberPlan);
+await runMember(memberPlan());

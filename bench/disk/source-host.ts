@@ -4,7 +4,7 @@
  */
 import { startDemoCluster } from '../../src/cli/demo/cluster.ts';
 import { assert } from '../../src/util/assert.ts';
-import { clientOf, until } from '../migration/qemu-run.ts';
+import { clientOf, linked, onTwoHosts } from '../cluster.ts';
 import { cached, cacheOf } from '../wan/migration-run.ts';
 import { argumentsWith, type DiskMove, type DiskPlan, MAX_DOWNTIME_MS, measure } from './guest.ts';
 import { moveByMirror } from './mirror.ts';
@@ -16,8 +16,7 @@ async function moveByAgents(plan: DiskPlan): Promise<readonly DiskMove[]> {
   const cluster = await startDemoCluster({
     settings: { qemu: guest.qemu, link: { mode: 'internet' } },
     settingsOf: cacheOf,
-    hosts: { ...addresses, c: addresses.a },
-    prefix: (node) => (node === 'b' ? enter.b : []),
+    ...onTwoHosts(addresses, enter.b),
   });
   const watch = new WriteWatch(cluster.dataDirs);
   const move = (from: string, to: string): Promise<DiskMove> =>
@@ -32,10 +31,7 @@ async function moveByAgents(plan: DiskPlan): Promise<readonly DiskMove[]> {
       assert(verified === true, 'every page and every block is equal');
     });
   try {
-    await until('the hosts did not find each other', async () => {
-      const { peers, group } = await clientOf(cluster, 'a').status();
-      return group.leader !== null && peers.every(({ connected }) => connected);
-    });
+    await linked(cluster);
     await clientOf(cluster, 'a').startGuest('qemu', 'vm', {
       args: argumentsWith(plan, image),
       sharedDisks: isShared ? [image] : [],

@@ -11,8 +11,8 @@ import { assert } from '../../src/util/assert.ts';
 import type { BenchResult } from '../document.ts';
 import { sideResult } from '../harness.ts';
 import { atMost } from '../statistics.ts';
+import { SELDOM, until } from '../until.ts';
 import { measureReplacements } from './replacement.ts';
-import { until } from './until.ts';
 import { Wanderers } from './wanderers.ts';
 
 export interface AgentsPlan {
@@ -67,20 +67,24 @@ class AgentGroup {
 
   async gather(): Promise<void> {
     const first = this.#client('host-0');
-    await until('a leader', async () => (await first.status()).group.leader !== null);
+    await until(async () => (await first.status()).group.leader !== null, 'a leader', SELDOM);
     const address = { host: '127.0.0.1', port: (await first.status()).controlPort };
     for (const node of this.#nodes.slice(VOTERS)) {
       await this.#client(node).joinGroup(address);
       this.#plan.onProgress(`${node} joined`);
     }
     for (const node of this.#nodes) {
-      await until(`${node} has all hosts alive, with their records`, async () => {
-        const members = await this.#client(node).groupMembers();
-        const well = members.filter(
-          ({ health, connected, record }) => health === 'alive' && connected !== false && record,
-        );
-        return well.length === this.#nodes.length;
-      });
+      await until(
+        async () => {
+          const members = await this.#client(node).groupMembers();
+          const well = members.filter(
+            ({ health, connected, record }) => health === 'alive' && connected !== false && record,
+          );
+          return well.length === this.#nodes.length;
+        },
+        `${node} has all hosts alive, with their records`,
+        SELDOM,
+      );
     }
   }
 

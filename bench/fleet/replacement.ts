@@ -8,7 +8,7 @@ import { DwcpError } from '../../src/util/errors.ts';
 import type { BenchResult } from '../document.ts';
 import { sideResult } from '../harness.ts';
 import { atMost } from '../statistics.ts';
-import { until } from './until.ts';
+import { SELDOM, until } from '../until.ts';
 import type { Wanderers } from './wanderers.ts';
 
 type Client = (node: string) => AdminClient;
@@ -56,21 +56,26 @@ export async function measureReplacements(
  */
 async function replace(host: string, by: string, client: Client): Promise<number> {
   await until(
-    'a living host leads',
     async () => ![null, host].includes((await client(by).status()).group.leader),
+    'a living host leads',
+    SELDOM,
   );
   const startedMs = performance.now();
-  await until(`${by} has the vote of ${host}`, async () => {
-    // On a busy machine the cluster may lose its leader again. Retry as an operator would, with the
-    // timer still running.
-    await client(by)
-      .changeGroup({ type: 'replace', host, by })
-      .catch((error: unknown) => {
-        if (!(error instanceof DwcpError)) throw error;
-      });
-    const { voters } = (await client(by).status()).group;
-    return voters.includes(by) && !voters.includes(host);
-  });
+  await until(
+    async () => {
+      // On a busy machine the cluster may lose its leader again. Retry as an operator would, with the
+      // timer still running.
+      await client(by)
+        .changeGroup({ type: 'replace', host, by })
+        .catch((error: unknown) => {
+          if (!(error instanceof DwcpError)) throw error;
+        });
+      const { voters } = (await client(by).status()).group;
+      return voters.includes(by) && !voters.includes(host);
+    },
+    `${by} has the vote of ${host}`,
+    SELDOM,
+  );
   return performance.now() - startedMs;
 }
 
@@ -81,8 +86,10 @@ async function replace(host: string, by: string, client: Client): Promise<number
 async function lostWrites(client: Client, { hosts, places }: Wanderers): Promise<number> {
   const statuses = () => Promise.all(hosts.map((host) => client(host).status()));
   const newest = Math.max(...(await statuses()).map(({ group }) => group.appliedIndex));
-  await until('all hosts have applied the log', async () =>
-    (await statuses()).every(({ group }) => group.appliedIndex >= newest),
+  await until(
+    async () => (await statuses()).every(({ group }) => group.appliedIndex >= newest),
+    'all hosts have applied the log',
+    SELDOM,
   );
   const logs = await statuses();
   return [...places].filter(

@@ -6,7 +6,7 @@ import { randomBytes } from 'node:crypto';
 import { type StartNodeOptions, startNode } from '../../src/index.ts';
 import { sha256Hex } from '../../src/system/sha256.ts';
 import { assert } from '../../src/util/assert.ts';
-import { until } from './until.ts';
+import { SELDOM, until } from '../until.ts';
 
 export type StateOrder =
   | {
@@ -62,5 +62,9 @@ function table(sizeBytes: number): Uint8Array {
 
 process.once('disconnect', () => process.exit());
 process.on('message', async (order: StateOrder) => process.send?.(await obey(order)));
-await until('all links stand', async () => node.peers().every(({ connected }) => connected));
+await until(
+  async () => node.peers().every(({ connected }) => connected),
+  'all links stand',
+  SELDOM,
+);
 process.send?.({ digest: '' } satisfies StateAnswer);

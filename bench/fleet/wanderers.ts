@@ -6,7 +6,7 @@ import { randomInt } from 'node:crypto';
 import type { AdminClient } from '../../src/agent/admin-client.ts';
 import { assert } from '../../src/util/assert.ts';
 import { DwcpError } from '../../src/util/errors.ts';
-import { until } from './until.ts';
+import { SELDOM, until } from '../until.ts';
 
 const GUESTS = ['vm1', 'vm2', 'vm3'];
 const GUEST = { memoryBytes: 4 * 2 ** 20, dirtyBytesPerSec: 2 ** 18 };
@@ -77,8 +77,9 @@ export class Wanderers {
       moves.failures += 1;
       this.#onProgress(`${vm} did not move from ${from} to ${to}: ${error.message}`);
       await until(
-        `${from} knows a leader`,
         async () => (await this.#client(from).status()).group.leader !== null,
+        `${from} knows a leader`,
+        SELDOM,
       );
     }
     const host = await this.#onlyHostOf(vm, [from, ...others]);
@@ -88,24 +89,31 @@ export class Wanderers {
   /** A VM that runs twice, or nowhere, ends the benchmark. */
   async #onlyHostOf(vm: string, among: readonly string[]): Promise<string> {
     let host = '';
-    await until(`${vm} runs on one host`, async () => {
-      const lists = await Promise.all(
-        among.map(async (node) =>
-          (await this.#client(node).guests()).map((guest) => ({ ...guest, node })),
-        ),
-      );
-      const copies = lists.flat().filter(({ name }) => name === vm);
-      const settled = copies.filter(
-        ({ state, migrationId }) => state === 'running' && migrationId === null,
-      );
-      assert(settled.length <= 1, `${vm} runs on ${settled.map(({ node }) => node).join(' and ')}`);
-      assert(
-        copies.every(({ workload }) => workload?.invariantHeld !== false),
-        `${vm} is intact`,
-      );
-      host = settled[0]?.node ?? '';
-      return settled.length === 1 && copies.length === 1;
-    });
+    await until(
+      async () => {
+        const lists = await Promise.all(
+          among.map(async (node) =>
+            (await this.#client(node).guests()).map((guest) => ({ ...guest, node })),
+          ),
+        );
+        const copies = lists.flat().filter(({ name }) => name === vm);
+        const settled = copies.filter(
+          ({ state, migrationId }) => state === 'running' && migrationId === null,
+        );
+        assert(
+          settled.length <= 1,
+          `${vm} runs on ${settled.map(({ node }) => node).join(' and ')}`,
+        );
+        assert(
+          copies.every(({ workload }) => workload?.invariantHeld !== false),
+          `${vm} is intact`,
+        );
+        host = settled[0]?.node ?? '';
+        return settled.length === 1 && copies.length === 1;
+      },
+      `${vm} runs on one host`,
+      SELDOM,
+    );
     return host;
   }
 }

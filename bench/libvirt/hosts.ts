@@ -4,16 +4,14 @@ import { once } from 'node:events';
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
-import { setTimeout as delay } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import type { CarriageCounters } from '../../src/actors/relay/carriage.ts';
 import { checkout } from '../harness.ts';
+import { until } from '../until.ts';
 
 const run = promisify(execFile);
 const RELAY_PORT = 7100;
 const PORTS_PER_HOST = 4;
-const TIMEOUT_MS = 300_000;
-const LOOK_MS = 20;
 
 export interface HostPlan {
   readonly name: string;
@@ -67,11 +65,15 @@ export class LibvirtHost {
     this.#daemon.stdout?.once('data', () => {
       isApart = true;
     });
-    await until(`libvirtd on ${this.plan.name} answers`, async () => {
-      if (this.#daemon.exitCode !== null)
-        throw new Error('libvirtd ended; "npm run test:libvirt" installs it');
-      return isApart && (await this.virsh('list').catch(() => null)) !== null;
-    });
+    await until(
+      async () => {
+        if (this.#daemon.exitCode !== null)
+          throw new Error('libvirtd ended; "npm run test:libvirt" installs it');
+        return isApart && (await this.virsh('list').catch(() => null)) !== null;
+      },
+      `libvirtd on ${this.plan.name} answers`,
+      { withinMs: 300_000 },
+    );
   }
 
   /** Runs a command on this host. Resolves with its output, or rejects with its error output. */
@@ -103,15 +105,19 @@ export class LibvirtHost {
     await this.linked();
   }
 
-  linked(): Promise<void> {
-    return until(`the relay on ${this.plan.name} has a link`, () => {
-      if (this.#relay?.exitCode !== null)
-        throw new Error(`the relay ended: ${JSON.stringify(this.relayLog)}`);
-      return (
-        this.relayLog.findLast(({ msg }) => /^a link (stands|is down)/.test(msg))?.msg ===
-        'a link is up'
-      );
-    });
+  async linked(): Promise<void> {
+    await until(
+      () => {
+        if (this.#relay?.exitCode !== null)
+          throw new Error(`the relay ended: ${JSON.stringify(this.relayLog)}`);
+        return (
+          this.relayLog.findLast(({ msg }) => /^a link is (up|down)/.test(msg))?.msg ===
+          'a link is up'
+        );
+      },
+      `the relay on ${this.plan.name} has a link`,
+      { withinMs: 300_000 },
+    );
   }
 
   async killRelay(): Promise<void> {
@@ -137,11 +143,3 @@ export const DWCP: readonly string[] = [
   process.execPath,
   join(checkout, 'bin/dwcp.js'),
 ];
-
-export async function until(what: string, holds: () => boolean | Promise<boolean>): Promise<void> {
-  const endMs = performance.now() + TIMEOUT_MS;
-  while (!(await holds())) {
-    if (performance.now() > endMs) throw new Error(`waited in vain until ${what}`);
-    await delay(LOOK_MS);
-  }
-}

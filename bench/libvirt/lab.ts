@@ -11,8 +11,9 @@ import { saveNode } from '../../src/identity/files.ts';
 import { cleanedUp } from '../interruption.ts';
 import type { WanProfile } from '../lab/profiles.ts';
 import { type Wan, type WanSide, withWan } from '../lab/wan.ts';
+import { until } from '../until.ts';
 import { defineGuest, type GuestPlan, VM } from './domain.ts';
-import { LibvirtHost, until } from './hosts.ts';
+import { LibvirtHost } from './hosts.ts';
 import { badBlocks, writeImage } from './image.ts';
 
 /**
@@ -193,10 +194,12 @@ function wordsOf(way: Way, { plan, sockets, loopback, firstPort }: LibvirtHost):
   return [...words[way], VM, `qemu+tcp://${plan.address}/system`];
 }
 
-function countsOn(host: LibvirtHost): Promise<void> {
+async function countsOn(host: LibvirtHost): Promise<void> {
   const ticks = (): number => wordsOn(host).split('tick ').length;
   const wanted = ticks() + CHECKED_TICKS;
-  return until(`the guest counts on ${host.plan.name}`, () => ticks() >= wanted);
+  await until(() => ticks() >= wanted, `the guest counts on ${host.plan.name}`, {
+    withinMs: 300_000,
+  });
 }
 
 export const imageOf = ({ plan }: LibvirtHost): string => join(plan.folder, `lib/${VM}.raw`);

@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import type { MigrationReceipt } from '../../src/api.ts';
 import { type DemoCluster, startDemoCluster } from '../../src/cli/demo/cluster.ts';
 import { assert } from '../../src/util/assert.ts';
-import { DwcpError } from '../../src/util/errors.ts';
+import { clientOf, linked, removeVm } from '../cluster.ts';
 import { cleanedUp } from '../interruption.ts';
 import { GuestProbe } from './probe.ts';
 
@@ -30,7 +30,6 @@ export interface MemoryMove {
 }
 
 const SETTLE_MS = 500;
-const LINK_WITHIN_MS = 20_000;
 /** Under this share of the asked rate the machine, and not the migration, was measured. */
 const STARVED_SHARE = 0.9;
 
@@ -63,7 +62,7 @@ export async function moveMemoryGuest(
   try {
     return await moveStarted(cluster, name);
   } finally {
-    await removeGuest(cluster, name);
+    await removeVm(cluster, name);
   }
 }
 
@@ -114,45 +113,6 @@ async function watchedMigration(
     isStopped = true;
     await during;
   }
-}
-
-/** Kills the guest on either host, because the next guest needs the memory. */
-async function removeGuest(cluster: DemoCluster, name: string): Promise<void> {
-  await until(`guest "${name}" did not leave`, async () => {
-    const all = await Promise.all(['a', 'b'].map((node) => clientOf(cluster, node).guests()));
-    const left = all.flat().filter((guest) => guest.name === name);
-    for (const { pid } of left) endProcess(pid);
-    return left.length === 0;
-  });
-}
-
-function endProcess(pid: number): void {
-  try {
-    process.kill(pid, 'SIGKILL');
-  } catch {
-    // The process has already exited, and its agent will notice.
-  }
-}
-
-async function linked(cluster: DemoCluster): Promise<void> {
-  await until('a and b did not find each other', async () => {
-    const { peers } = await clientOf(cluster, 'a').status();
-    return peers.some((peer) => peer.id === 'b' && peer.connected);
-  });
-}
-
-async function until(otherwise: string, holds: () => Promise<boolean>): Promise<void> {
-  const deadlineMs = performance.now() + LINK_WITHIN_MS;
-  while (!(await holds())) {
-    if (performance.now() > deadlineMs) throw new DwcpError('ERR_DWCP_TIMEOUT', otherwise);
-    await new Promise((resolve) => setTimeout(resolve, 50));
-  }
-}
-
-function clientOf(cluster: DemoCluster, node: string) {
-  const client = cluster.clients.get(node);
-  assert(client !== undefined, `agent ${node} runs`);
-  return client;
 }
 
 function dataDir(cluster: DemoCluster, node: string): string {

@@ -2,15 +2,14 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import type { AdminClient } from '../../src/agent/admin-client.ts';
 import type { DemoCluster } from '../../src/cli/demo/cluster.ts';
-import { freePort } from '../../src/cli/demo/free-ports.ts';
 import { TickWatch } from '../../src/cli/demo/tick-watch.ts';
 import { commandLine, processesWith } from '../../src/hypervisors/qemu/find-process.ts';
-import type { Qmp } from '../../src/hypervisors/qemu/qmp.ts';
 import { assert } from '../../src/util/assert.ts';
-import { DwcpError } from '../../src/util/errors.ts';
+import { clientOf, removeVm } from '../cluster.ts';
 import { anonymousBytes } from '../endurance/growth.ts';
+import { until } from '../until.ts';
+import { prepareQemus, type QemuTuning, runs } from './qemu-alone.ts';
 import type { VmContender } from './qemu-lab.ts';
 import {
   type BenchVm,
@@ -45,7 +44,6 @@ export interface VmHosts {
 
 const DOWNTIME_LIMIT_MS = 300;
 const SETTLE_MS = 500;
-const POLL_MS = 20;
 const TICKS_PER_SEC = 100;
 
 interface RunOptions {
@@ -71,15 +69,11 @@ export async function moveByQemu(options: RunOptions, way: QemuWay): Promise<VmM
       sharesRam ? source.running : hosts.enterB,
     );
     try {
-      const uri = `tcp:${hosts.addressB}:${await freePort()}`;
-      await configure(source.qmp, way);
-      await configure(target.qmp, way);
-      await source.qmp.ask('migrate-set-parameters', {
-        'max-bandwidth': 0,
-        'downtime-limit': DOWNTIME_LIMIT_MS,
-        'avail-switchover-bandwidth': hosts.bytesPerSec ?? 0,
+      const uri = await prepareQemus(source.qmp, target.qmp, tuningOf(way), {
+        addressB: hosts.addressB,
+        maxDowntimeMs: DOWNTIME_LIMIT_MS,
+        bytesPerSec: hosts.bytesPerSec ?? 0,
       });
-      await target.qmp.ask('migrate-incoming', { uri });
       const destinationMs = performance.now() - launchedAt;
       await settled(watch);
       const cpu = new CpuMeter([source.running.process.pid, target.running.process.pid]);
@@ -147,7 +141,7 @@ export async function moveByAgents(
     const guest = (await b.guests()).find((each) => each.name === name);
     assert(guest?.state === 'running', `"${name}" runs on b`);
     for (const pid of qemus) process.kill(pid, 'SIGKILL');
-    await gone(b, name);
+    await removeVm(cluster, name);
     const { wireBytes } = receipt;
     return {
       totalMs,
@@ -169,15 +163,10 @@ function serialArgument(folder: string, name: string): string {
   return `file,id=serial0,path=${path},append=on`;
 }
 
-async function configure(qmp: Qmp, way: QemuWay): Promise<void> {
-  const channels = way.type === 'qemu' ? way.channels : 0;
-  const capabilities = [
-    { capability: 'return-path', state: true },
-    { capability: 'multifd', state: channels > 0 },
-    { capability: 'x-ignore-shared', state: way.type === 'devices' },
-  ];
-  await qmp.ask('migrate-set-capabilities', { capabilities });
-  if (channels > 0) await qmp.ask('migrate-set-parameters', { 'multifd-channels': channels });
+function tuningOf(way: QemuWay): QemuTuning {
+  if (way.type === 'devices') return { capabilities: ['x-ignore-shared'] };
+  if (way.channels === 0) return { capabilities: [] };
+  return { capabilities: ['multifd'], parameters: { 'multifd-channels': way.channels } };
 }
 
 async function settled(watch: TickWatch): Promise<void> {
@@ -189,37 +178,10 @@ async function settled(watch: TickWatch): Promise<void> {
 /** Checks that the guest keeps counting at the destination, with its memory intact. */
 async function arrived(watch: TickWatch): Promise<{ readonly downtimeMs: number }> {
   const before = watch.report().operations;
-  await until('the guest does not count on', async () => watch.report().operations > before + 5);
+  await until(async () => watch.report().operations > before + 5, 'the guest counts on');
   const { longestGapMs, invariantHeld } = watch.report();
   assert(invariantHeld, `the guest's memory and counts are whole: ${watch.fault}`);
   return { downtimeMs: longestGapMs };
-}
-
-export async function runs(qmp: Qmp): Promise<void> {
-  await until('the destination does not run', async () => {
-    const status = await qmp.ask<{ readonly running: boolean }>('query-status');
-    return status.running;
-  });
-}
-
-/** A failed listing is retried, because the call may race with the guest's exit. */
-export async function gone(client: AdminClient, name: string): Promise<void> {
-  await until(`"${name}" did not leave`, async () => {
-    const guests = await client.guests().catch(() => null);
-    return guests !== null && !guests.some((each) => each.name === name);
-  });
-}
-
-export async function until(
-  otherwise: string,
-  holds: () => Promise<boolean>,
-  withinMs: number = 20_000,
-): Promise<void> {
-  const deadlineMs = performance.now() + withinMs;
-  while (!(await holds())) {
-    if (performance.now() > deadlineMs) throw new DwcpError('ERR_DWCP_TIMEOUT', otherwise);
-    await delay(POLL_MS);
-  }
 }
 
 function perGb(cpuSeconds: number, wireBytes: number): { readonly cpuSecondsPerGb: number } {
@@ -232,12 +194,6 @@ function agentPids(cluster: DemoCluster): number[] {
       commandLine(pid).includes('agent'),
     ),
   ]);
-}
-
-export function clientOf(cluster: DemoCluster, node: string): AdminClient {
-  const client = cluster.clients.get(node);
-  assert(client !== undefined, `agent ${node} runs`);
-  return client;
 }
 
 /** CPU time of processes that may end meanwhile: the last that was seen of each counts. */

@@ -1,20 +1,15 @@
-/**
- * A real Linux VM, moved by our agents and by QEMU itself at its best, from the same saved state each time:
- * over a link shaped to 1 Gbit/s between two network namespaces, and over bare loopback.
- */
-import { spawn } from 'node:child_process';
 import { mkdtempSync, readdirSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import { commandLine } from '../../src/hypervisors/qemu/find-process.ts';
-import { DwcpError } from '../../src/util/errors.ts';
 import { formatBytes } from '../../src/util/units.ts';
+import { killIfAlive } from '../cluster.ts';
 import type { BenchResult, BenchRunOptions } from '../document.ts';
 import { formatFigure } from '../harness.ts';
 import { cleanedUp } from '../interruption.ts';
+import { type RunReport, runLabProcess } from './lab-process.ts';
 import { onShapedLink } from './namespaces.ts';
-import type { VmLabPlan, VmLabReport } from './qemu-lab.ts';
+import type { VmLabPlan } from './qemu-lab.ts';
 import { type Contender, type Course, courseResults } from './qemu-results.ts';
 import type { VmMove } from './qemu-run.ts';
 import { type BenchVm, benchVm } from './qemu-vm.ts';
@@ -137,8 +132,8 @@ async function runCourse(course: CourseOptions): Promise<Course> {
     repetitions,
     contenders: contenders.map((each) => each.plan),
   };
-  await runLab(enterA, plan, (report) => {
-    if (report.type === 'done') return;
+  const script = new URL('./qemu-lab.js', import.meta.url);
+  await runLabProcess<RunReport<VmMove>>({ script, enter: enterA, plan }, (report) => {
     const who = `${name}: ${contenders[report.contender]?.name}`;
     const move = report.type === 'moved' ? report.move : null;
     moves[report.contender]?.push(move);
@@ -153,43 +148,11 @@ async function runCourse(course: CourseOptions): Promise<Course> {
   return { name, repetitions, aims, contenders, moves };
 }
 
-function runLab(
-  enter: readonly string[],
-  plan: VmLabPlan,
-  onReport: (report: VmLabReport) => void,
-): Promise<void> {
-  const script = fileURLToPath(new URL('./qemu-lab.js', import.meta.url));
-  const [first, ...rest] = [...enter, process.execPath, script, JSON.stringify(plan)];
-  const child = spawn(first ?? process.execPath, rest, { stdio: ['ignore', 2, 2, 'ipc'] });
-  const ended = new Promise<number | null>((resolve, reject) => {
-    child.on('error', reject);
-    child.on('exit', resolve);
-  });
-  let isDone = false;
-  child.on('message', (report: VmLabReport) => {
-    if (report.type === 'done') isDone = true;
-    onReport(report);
-  });
-  const stop = async (): Promise<void> => {
-    if (child.exitCode === null) child.kill('SIGTERM');
-    await ended;
-  };
-  return cleanedUp(stop, async () => {
-    const code = await ended;
-    if (isDone && code === 0) return;
-    throw new DwcpError('ERR_DWCP_GUEST_FAILED', `the VM's part of the bench ended (${code})`);
-  });
-}
-
 /** VMs outlive their parent, so the benchmark's VMs are found by the folder on their command line. */
 export function killVms(folder: string): void {
   for (const pid of readdirSync('/proc').map(Number).filter(Number.isInteger)) {
     if (pid === process.pid || !commandLine(pid).some((word) => word.includes(`${folder}/`)))
       continue;
-    try {
-      process.kill(pid, 'SIGKILL');
-    } catch {
-      // The process has already exited.
-    }
+    killIfAlive(pid);
   }
 }

@@ -3,6 +3,8 @@ import { setTimeout as delay } from 'node:timers/promises';
 import type { MigrationReceipt } from '../../src/api.ts';
 import { type DemoCluster, startDemoCluster } from '../../src/cli/demo/cluster.ts';
 import { assert } from '../../src/util/assert.ts';
+import { clientOf, linked, onTwoHosts, removeVm } from '../cluster.ts';
+import { until } from '../until.ts';
 
 export type Accident = 'cut' | 'destination' | 'source';
 
@@ -33,7 +35,6 @@ export type ResumeAnswer =
 
 /** The link is cut for longer than its timeout for an unreachable peer. */
 const CUT_MS = 7_000;
-const WITHIN_MS = 60_000;
 const POLL_MS = 50;
 
 class ResumeEnd {
@@ -59,16 +60,13 @@ class ResumeEnd {
     const { memoryBytes, dirtyBytesPerSec } = this.#inside;
     this.#moves += 1;
     const name = `vm${this.#moves}`;
-    await this.#until('a and b find each other', async () => {
-      const { peers } = await this.#client('a').status();
-      return peers.some((peer) => peer.id === 'b' && peer.connected);
-    });
+    await linked(this.#cluster);
     const guest = { memoryBytes, dirtyBytesPerSec, zeroShare: 0 };
-    await this.#client('a').startGuest('memory', name, guest);
+    await clientOf(this.#cluster, 'a').startGuest('memory', name, guest);
     const startedMs = performance.now();
     let strike: Promise<void> | null = null;
     const strikeAt = share * memoryBytes;
-    const ended = this.#client('a')
+    const ended = clientOf(this.#cluster, 'a')
       .migrate(name, { to: 'b' }, ({ ackedBytes }) => {
         if (ackedBytes >= strikeAt) strike ??= this.#strike(accident);
       })
@@ -80,7 +78,7 @@ class ResumeEnd {
     assert(receipt.verified === true, 'the memory that landed is the memory that was frozen');
     assert(receipt.cuts + receipt.restarts > 0, 'it was interrupted and went on');
     const seconds = (performance.now() - startedMs) / 1000;
-    await this.#end(name);
+    await removeVm(this.#cluster, name);
     const { heldPages } = receipt;
     return { writtenBytes: dirtyBytesPerSec * seconds, heldPages };
   }
@@ -103,40 +101,14 @@ class ResumeEnd {
     });
   }
 
-  async #receiptOf(guest: string): Promise<MigrationReceipt> {
-    let receipt: MigrationReceipt | null = null;
-    await this.#until(`"${guest}" is moved`, async () => {
-      const all = await this.#client('a')
+  #receiptOf(guest: string): Promise<MigrationReceipt> {
+    const receipt = async (): Promise<MigrationReceipt | null | undefined> => {
+      const all = await clientOf(this.#cluster, 'a')
         .migrations()
         .catch(() => []);
-      receipt = all.find((each) => each.guest === guest)?.receipt ?? null;
-      return receipt !== null;
-    });
-    assert(receipt !== null, 'a move that completed has a receipt');
-    return receipt;
-  }
-
-  async #end(name: string): Promise<void> {
-    await this.#until(`"${name}" ends`, async () => {
-      const guests = await this.#client('b').guests();
-      const guest = guests.find((each) => each.name === name);
-      if (guest !== undefined) process.kill(guest.pid, 'SIGKILL');
-      return guest === undefined;
-    });
-  }
-
-  async #until(what: string, holds: () => Promise<boolean>): Promise<void> {
-    const untilMs = performance.now() + WITHIN_MS;
-    while (!(await holds())) {
-      assert(performance.now() < untilMs, `not in time: ${what}`);
-      await delay(POLL_MS);
-    }
-  }
-
-  #client(node: string) {
-    const client = this.#cluster.clients.get(node);
-    assert(client !== undefined, `agent ${node} runs`);
-    return client;
+      return all.find((each) => each.guest === guest)?.receipt;
+    };
+    return until(receipt, `the receipt of "${guest}"`, { everyMs: POLL_MS });
   }
 }
 
@@ -147,8 +119,7 @@ function tell(answer: ResumeAnswer): void {
 const inside = JSON.parse(process.argv[2] ?? '') as ResumeInside;
 const { addresses, enterB, windowBytes } = inside;
 const cluster = await startDemoCluster({
-  hosts: { a: addresses.a, b: addresses.b, c: addresses.a },
-  prefix: (node) => (node === 'b' ? enterB : []),
+  ...onTwoHosts(addresses, enterB),
   // No compression, so that link bytes equal page bytes. Small chunks, so that the fault hits close
   // to the chosen percentage.
   settings: { link: { mode: 'datacenter', streams: 4, chunkBytes: '256KiB', windowBytes } },

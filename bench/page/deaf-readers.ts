@@ -9,9 +9,9 @@ import { READERS_MAX } from '../../src/agent/page/live-feed.ts';
 import { assert } from '../../src/util/assert.ts';
 import type { BenchResult, BenchRunOptions } from '../document.ts';
 import { anonymousBytes } from '../endurance/growth.ts';
-import { until } from '../fleet/until.ts';
 import { measureCase, sideResult } from '../harness.ts';
 import { atMost, pairwise } from '../statistics.ts';
+import { SELDOM, until } from '../until.ts';
 import { onStage, type Stage } from './stage.ts';
 
 const MIB = 2 ** 20;
@@ -82,12 +82,16 @@ async function withDeafReaders<T>(stage: Stage, work: (port: number) => Promise<
 async function peakUntilFull(stage: Stage, port: number): Promise<number> {
   const queued: number[] = [];
   let peakBytes = 0;
-  await until('full sockets', async () => {
-    stage.stir();
-    peakBytes = Math.max(peakBytes, anonymousBytes(stage.pid));
-    queued.push(queuedBytes(port));
-    return queued.at(-1) !== 0 && queued.at(-1) === queued.at(-FULL_AFTER_LOOKS);
-  });
+  await until(
+    async () => {
+      stage.stir();
+      peakBytes = Math.max(peakBytes, anonymousBytes(stage.pid));
+      queued.push(queuedBytes(port));
+      return queued.at(-1) !== 0 && queued.at(-1) === queued.at(-FULL_AFTER_LOOKS);
+    },
+    'full sockets',
+    SELDOM,
+  );
   return peakBytes;
 }
 

@@ -4,13 +4,14 @@ import { existsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { type DemoCluster, startDemoCluster } from '../../src/cli/demo/cluster.ts';
-import { freePort } from '../../src/cli/demo/free-ports.ts';
 import type { MemoryPath } from '../../src/ports/hypervisor.ts';
 import type { TransferProfile } from '../../src/ports/transfer-profile.ts';
 import { assert } from '../../src/util/assert.ts';
+import { clientOf, linked, onTwoHosts } from '../cluster.ts';
+import { prepareQemus, type QemuTuning, runs } from '../migration/qemu-alone.ts';
 import type { VmHosts } from '../migration/qemu-run.ts';
-import { clientOf, runs, until } from '../migration/qemu-run.ts';
 import { killVm, launchVm, migrated, restoreVm, type VmHandle } from '../migration/qemu-vm.ts';
+import { until } from '../until.ts';
 import { LoadProcess, type SavedGuest } from './guest.ts';
 
 /** The content that the destination has seen before: nothing, another VM of the same image, or this very VM. */
@@ -97,15 +98,11 @@ export async function moveByQemu(
   return await withSource(options, 'stream', async (source, measured) => {
     const target = await launchVm(vm, folder, `twin-${name}`, more, hosts.enterB);
     try {
-      const uri = `tcp:${hosts.addressB}:${await freePort()}`;
-      for (const { qmp } of [source, target]) await configure(qmp, arm, vm.memoryBytes);
-      const limits = {
-        'max-bandwidth': 0,
-        'downtime-limit': maxDowntimeMs,
-        'avail-switchover-bandwidth': options.rateBitsPerSec / 8,
-      };
-      await source.qmp.ask('migrate-set-parameters', limits);
-      await target.qmp.ask('migrate-incoming', { uri });
+      const uri = await prepareQemus(source.qmp, target.qmp, tuningOf(arm, vm.memoryBytes), {
+        addressB: hosts.addressB,
+        maxDowntimeMs,
+        bytesPerSec: options.rateBitsPerSec / 8,
+      });
       return await measured(async () => {
         await source.qmp.ask('migrate', { uri });
         await migrated(source.qmp, {
@@ -123,28 +120,21 @@ export async function moveByQemu(
   });
 }
 
-async function configure(
-  qmp: VmHandle['qmp'],
-  arm: WanArm & { type: 'qemu' },
-  memoryBytes: number,
-) {
-  const capabilities = [
-    { capability: 'return-path', state: true },
-    { capability: 'xbzrle', state: arm.how === 'xbzrle' },
-    { capability: 'multifd', state: arm.how === 'multifd-zstd' },
-  ];
-  await qmp.ask('migrate-set-capabilities', { capabilities });
+function tuningOf(arm: WanArm & { type: 'qemu' }, memoryBytes: number): QemuTuning {
+  if (arm.how === 'plain') return { capabilities: [] };
   if (arm.how === 'xbzrle') {
     const cacheBytes = 2 ** Math.floor(Math.log2(memoryBytes * arm.cacheShare));
-    await qmp.ask('migrate-set-parameters', { 'xbzrle-cache-size': Math.max(MIB, cacheBytes) });
+    return {
+      capabilities: ['xbzrle'],
+      parameters: { 'xbzrle-cache-size': Math.max(MIB, cacheBytes) },
+    };
   }
-  if (arm.how === 'multifd-zstd') {
-    await qmp.ask('migrate-set-parameters', {
-      'multifd-channels': arm.channels,
-      'multifd-compression': 'zstd',
-      'multifd-zstd-level': arm.level,
-    });
-  }
+  const parameters = {
+    'multifd-channels': arm.channels,
+    'multifd-compression': 'zstd',
+    'multifd-zstd-level': arm.level,
+  };
+  return { capabilities: ['multifd'], parameters };
 }
 
 /** A cluster of its own: nothing is left of earlier moves, in memory or on disk. */
@@ -153,8 +143,7 @@ export async function moveByAgents(options: WanRunOptions, arm: AgentsArm): Prom
   const cluster = await startDemoCluster({
     settings: { qemu: { ...vm.qemu }, link: { mode: 'internet' } },
     settingsOf: (directory, node) => (arm.seen === 'nothing' ? {} : cacheOf(directory, node)),
-    hosts: { a: addressA, b: hosts.addressB, c: addressA },
-    prefix: (node) => (node === 'b' ? hosts.enterB : []),
+    ...onTwoHosts({ a: addressA, b: hosts.addressB }, hosts.enterB),
   });
   try {
     await linked(cluster);
@@ -181,12 +170,12 @@ export function cacheOf(directory: string, node: string): Readonly<Record<string
 /** Waits until the node's content cache has stored the arrived pages. */
 export async function cached(cluster: DemoCluster, node: string): Promise<void> {
   await until(
-    `the content cache of ${node} was not filled`,
     async () => {
       const { contentCache } = await clientOf(cluster, node).status();
       return contentCache !== null && contentCache.storedPages > 0 && !contentCache.isFilling;
     },
-    300_000,
+    `the content cache of ${node} is filled`,
+    { withinMs: 300_000 },
   );
 }
 
@@ -215,13 +204,6 @@ async function moveInCluster(
       const guest = (await b.guests()).find((each) => each.name === name);
       if (guest !== undefined) process.kill(guest.pid, 'SIGKILL');
     }
-  });
-}
-
-async function linked(cluster: DemoCluster): Promise<void> {
-  await until('a and b did not find each other', async () => {
-    const { peers } = await clientOf(cluster, 'a').status();
-    return peers.some((peer) => peer.id === 'b' && peer.connected);
   });
 }
 

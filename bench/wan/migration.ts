@@ -1,13 +1,6 @@
-/**
- * `bench wan-migration`: a Linux guest with a key-value server under load, moved over a WAN by our agents and by
- * QEMU's own ways, from the same saved state each time, in turns. A client on a third host keeps its connection
- * across every move and measures the downtime; the wire's bytes are those of the link.
- */
-import { spawn } from 'node:child_process';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import { linuxMachine } from '../../src/cli/demo/linux-guest.ts';
 import { assert } from '../../src/util/assert.ts';
 import { DwcpError } from '../../src/util/errors.ts';
@@ -24,6 +17,7 @@ import { benchDocument, formatFigure, sideResult } from '../harness.ts';
 import { cleanedUp } from '../interruption.ts';
 import { PROFILES, type WanProfile } from '../lab/profiles.ts';
 import { type Wan, withWan } from '../lab/wan.ts';
+import { runLabProcess } from '../migration/lab-process.ts';
 import { killVms } from '../migration/qemu.ts';
 import { chosen } from '../settings.ts';
 import { atMost, pairwise, summarize } from '../statistics.ts';
@@ -179,7 +173,7 @@ async function runCourse(course: CourseOptions): Promise<Course> {
     addressA: wan.addresses.a,
     hosts: { addressB: wan.addresses.b, enterB: wan.enter.b },
     repetitions: Number(settings.repetitions),
-    arms: contenders.map(({ arm }) => arm),
+    contenders: contenders.map(({ arm }) => arm),
     maxDowntimeMs: Number.parseInt(settings.downtime, 10),
     rateBitsPerSec: wan.shape.rateBitsPerSec,
     guest: {
@@ -193,9 +187,13 @@ async function runCourse(course: CourseOptions): Promise<Course> {
   const moves = contenders.map((): (WanMove | null)[] => []);
   let nonZeroShare = 0;
   const whole = plan.repetitions * contenders.length;
-  await runLab(wan, plan, (report) => {
-    const who = 'arm' in report ? (contenders[report.arm]?.name ?? '') : '';
-    if (report.type === 'saved') {
+  const script = new URL('./migration-lab.js', import.meta.url);
+  const lab = { script, enter: wan.enter.a, plan, detached: true };
+  await runLabProcess<WanLabReport>(lab, (report, reply) => {
+    const who = 'contender' in report ? (contenders[report.contender]?.name ?? '') : '';
+    if (report.type === 'count') {
+      void countLink(wan).then(reply);
+    } else if (report.type === 'saved') {
       nonZeroShare = report.nonZeroShare;
       options.onProgress(
         `${name}: saved, ${formatFigure(100 * nonZeroShare)} % of its pages not zero ` +
@@ -206,10 +204,10 @@ async function runCourse(course: CourseOptions): Promise<Course> {
       options.onShare?.(`move ${done + 1} of ${whole}: ${who}`, report.share);
     } else if (report.type === 'moved') {
       refuseBeyondFloor(who, report.move, wan);
-      moves[report.arm]?.push(report.move);
+      moves[report.contender]?.push(report.move);
       options.onProgress(`${name}: ${who}: ${describeMove(report.move)}`);
     } else if (report.type === 'failed') {
-      moves[report.arm]?.push(null);
+      moves[report.contender]?.push(null);
       options.onProgress(`${name}: ${who}: failed: ${report.error}`);
     }
   });
@@ -237,42 +235,6 @@ function refuseBeyondFloor(who: string, move: WanMove, { shape }: Wan): void {
   const queuedBytes = shape.queueBytes;
   const floorMs = ((move.forwardBytes - queuedBytes) * 8000) / shape.rateBitsPerSec;
   assert(move.totalMs >= floorMs, `${who}: ${move.totalMs} ms, but the link needs ${floorMs} ms`);
-}
-
-function runLab(
-  wan: Wan,
-  plan: WanLabPlan,
-  onReport: (report: WanLabReport) => void,
-): Promise<void> {
-  const script = fileURLToPath(new URL('./migration-lab.js', import.meta.url));
-  const [first = '', ...rest] = [...wan.enter.a, process.execPath, script, JSON.stringify(plan)];
-  const child = spawn(first, rest, { stdio: ['ignore', 2, 2, 'ipc'], detached: true });
-  let isDone = false;
-  let refused: unknown = null;
-  const ended = new Promise<number | null>((resolve, reject) => {
-    child.on('error', reject);
-    child.on('exit', resolve);
-    child.on('message', (report: WanLabReport) => {
-      if (report.type === 'done') isDone = true;
-      if (report.type === 'count') void countLink(wan).then((count) => child.send(count));
-      try {
-        onReport(report);
-      } catch (error) {
-        refused = error;
-        child.kill('SIGTERM');
-      }
-    });
-  });
-  const stop = async (): Promise<void> => {
-    if (child.exitCode === null && child.signalCode === null) child.kill('SIGTERM');
-    await ended;
-  };
-  return cleanedUp(stop, async () => {
-    const code = await ended;
-    if (refused !== null) throw refused;
-    if (isDone && code === 0) return;
-    throw new DwcpError('ERR_DWCP_GUEST_FAILED', `the part of the bench on host a ended (${code})`);
-  });
 }
 
 async function countLink(wan: Wan): Promise<LinkCount> {

@@ -11,7 +11,8 @@ import {
   type VmRules,
 } from '../../../src/ports/placement.ts';
 import { assert } from '../../../src/util/assert.ts';
-import { clientOf, ended, found } from '../agents.ts';
+import { clientOf } from '../../cluster.ts';
+import { ended, found } from '../agents.ts';
 import { Estimates } from './estimates.ts';
 
 export const DESTINATIONS: readonly string[] = ['b', 'c'];

@@ -2,11 +2,11 @@
 import { startDemoCluster } from '../../../src/cli/demo/cluster.ts';
 import { sum } from '../../../src/protocols/placement/schedule/fair-shares.ts';
 import { formatRate } from '../../../src/util/units.ts';
+import { clientOf, linked } from '../../cluster.ts';
 import type { BenchResult } from '../../document.ts';
 import { measureCase } from '../../harness.ts';
 import { cleanedUp } from '../../interruption.ts';
 import { atMost } from '../../statistics.ts';
-import { clientOf, linked } from '../agents.ts';
 import { DESTINATIONS, Evacuations } from './evacuations.ts';
 import type { Star } from './star.ts';
 
