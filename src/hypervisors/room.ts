@@ -58,17 +58,22 @@ export function lacksRoom(
     const wanted = `${formatBytes(wantedBytes)} in huge pages of ${formatBytes(pageBytes)}`;
     const pages = Math.ceil((wantedBytes - pooledBytes) / pageBytes);
     const count = `/sys/kernel/mm/hugepages/hugepages-${pageBytes / 1024}kB/nr_hugepages`;
-    const hint = `Make the number in ${count} larger by ${pages}, or choose another destination.`;
-    return refusal(name, wanted, `${formatBytes(pooledBytes)} of these are free here`, hint);
+    const hint = `Increase ${count} by ${pages} on the destination, or choose another host.`;
+    return refusal(
+      name,
+      wanted,
+      `${formatBytes(pooledBytes)} of these are free on the destination`,
+      hint,
+    );
   }
   const neededBytes = smallPagesBytes(ram);
   const freeBytes = Math.max(0, roomBytes(root));
   if (neededBytes <= freeBytes) return null;
-  const free = `${formatBytes(freeBytes)} are free here and promised to no other guest`;
-  const hint = 'Free memory on this host, or choose another destination.';
+  const free = `${formatBytes(freeBytes)} are free and unreserved on the destination`;
+  const hint = 'Free memory on the destination, or choose another host.';
   const pooledBytes = Math.max(0, ...pools.values());
   const isInPool = pooledBytes >= neededBytes;
-  const pool = ` Its ${formatBytes(pooledBytes)} of free huge pages are for guests that use such pages.`;
+  const pool = ` Its ${formatBytes(pooledBytes)} of free huge pages can be used only by VMs configured for huge pages.`;
   return refusal(name, formatBytes(neededBytes), free, isInPool ? hint + pool : hint);
 }
 

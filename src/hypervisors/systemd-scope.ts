@@ -41,6 +41,6 @@ export function requestScope(
   execFile('busctl', args, { timeout: CALL_WITHIN_MS }, (error, _output, errors) => {
     if (error === null) return done(null);
     const why = error.killed ? 'no answer' : errors.trim() || `busctl: ${error.code}`;
-    done(`systemd made no scope: ${why}`);
+    done(`systemd did not create a scope: ${why}`);
   });
 }

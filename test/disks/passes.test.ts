@@ -118,7 +118,7 @@ test('a write after the last pass is noticed before the fence', async () => {
     await write('write -P 3 7M 4k');
     await copy.run('checkAllSent');
   };
-  await assert.rejects(move('qcow2', 'unknown', written), /written after its guest had stopped/);
+  await assert.rejects(move('qcow2', 'unknown', written), /written to after the VM was paused/);
 });
 
 test("the destination's own medium is never written", async () => {

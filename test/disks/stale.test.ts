@@ -17,8 +17,8 @@ import { MIB, makeQcow2, testQemu } from './images.ts';
 
 const MACHINE = ['-M', 'q35,accel=tcg', '-m', '32M', '-nodefaults', '-display', 'none'];
 const code = 'ERR_DWCP_LOCAL_DISK';
-const LEFT = { code, message: /image\.raw is out of date: "vm1" went on elsewhere under epoch 2/ };
-const ARRIVING = { code, message: /image\.raw is out of date: .* did not arrive whole/ };
+const LEFT = { code, message: /image\.raw is out of date: "vm1" migrated away under epoch 2/ };
+const ARRIVING = { code, message: /image\.raw is out of date: .* was only partly copied/ };
 let dataDir: string;
 let image: string;
 let guests: Guest[];

@@ -59,7 +59,7 @@ function image(name = 'own.raw', content: Buffer = OLD): string {
   return join(folder, name);
 }
 
-/** The VM ran here with this image, and went on elsewhere. */
+/** The VM ran here with this image, and migrated away. */
 function left(file: string, epoch = 2, vm = 'vm1'): string {
   apply(depart([copiedDisk({ file })], { vm, migrationId: 'm', epoch }, files));
   return file;
@@ -75,7 +75,7 @@ describe('a target', () => {
     assert.notEqual(choose({ likeness: '' }).file, disc.target);
     assert.equal(choose(disc).holds, 'unknown');
     utimesSync(disc.target, 1, 1);
-    assert.throws(() => choose(disc), /somebody wrote to it/);
+    assert.throws(() => choose(disc), /it was modified after the VM left/);
   });
 
   it('is a new sparse image, which is gone again when no block came', () => {
@@ -83,7 +83,7 @@ describe('a target', () => {
     apply(claim(target, MIGRATION, files));
     const { size, blocks } = statSync(target.file);
     assert.deepEqual([size, blocks, target.holds], [3 * MIB, 0, 'zeros']);
-    assert.throws(start(target.file), /did not arrive whole/);
+    assert.throws(start(target.file), /was only partly copied/);
     apply(unclaim(target, files));
     assert.ok(!existsSync(target.file));
     assert.deepEqual(store.records.of('vm1'), []);
@@ -123,13 +123,13 @@ describe('a target', () => {
     assert.equal(choose({ sizeBytes: 4 * MIB, recordedEpoch: 2 }).holds, 'zeros');
     apply(claim(choose({ format: 'qcow2' }), MIGRATION, files));
     assert.ok(readFileSync(file).equals(OLD));
-    assert.throws(start(file), /went on elsewhere/);
+    assert.throws(start(file), /migrated away/);
   });
 
   it("is somebody's file only when the operator gives that file up", () => {
     const target = image();
     assert.throws(() => choose({ target }), {
-      message: /no copy that the VM left/,
+      message: /not an earlier copy of this disk/,
       hint: /--overwrite/,
     });
     assert.equal(choose({ target, mayOverwrite: true }).holds, 'unknown');
@@ -138,9 +138,9 @@ describe('a target', () => {
   it('is not an image that was written after the VM left, nor one that the VM never left', () => {
     const file = left(image());
     utimesSync(file, 1, 1);
-    assert.throws(() => choose({}), /somebody wrote to it/);
+    assert.throws(() => choose({}), /it was modified after the VM left/);
     apply(settle('vm1', [file], store));
-    assert.throws(() => choose({}), /writes that are nowhere else/);
+    assert.throws(() => choose({}), /the only copy of some writes/);
   });
 
   const unfit: readonly (readonly [string, () => string])[] = [
@@ -192,7 +192,7 @@ describe('a stale image', () => {
     const file = left(image());
     symlinkSync(file, join(folder, 'link'));
     for (const name of [file, join(folder, 'link'), relative('.', file)]) {
-      assert.throws(start(name), /went on elsewhere under epoch 2/);
+      assert.throws(start(name), /migrated away under epoch 2/);
     }
     assert.doesNotThrow(start(image('own.raw.copy')));
   });
@@ -203,7 +203,7 @@ describe('a stale image', () => {
     apply(claim(target, MIGRATION, files));
     apply(settle('vm1', [target.file], store));
     assert.doesNotThrow(start(target.file));
-    assert.throws(start(file), /went on elsewhere/);
+    assert.throws(start(file), /migrated away/);
   });
 });
 

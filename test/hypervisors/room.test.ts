@@ -85,10 +85,10 @@ test('free huge pages are room for a guest that uses them, and for no other', ()
   assert.equal(capacityBytes(root), 20 * GIB);
   const refusal = lacksRoom('db', SMALL(16), root);
   assert.equal(refusal?.code, 'ERR_DWCP_NO_ROOM');
-  assert.match(refusal.message, /"db" needs 16\.0 GiB, and 4\.0 GiB are free here/);
+  assert.match(refusal.message, /"db" needs 16\.0 GiB, and 4\.0 GiB are free and unreserved/);
   assert.match(
     refusal.hint ?? '',
-    /another destination\. Its 16\.0 GiB of free huge pages are for/,
+    /another host\. Its 16\.0 GiB of free huge pages can be used only/,
   );
 });
 
@@ -96,7 +96,7 @@ test('a guest that lacks huge pages is told how many, and where they are made', 
   const root = plantPool(host(64), { freeGib: 1 });
   const refusal = lacksRoom('db', HUGE(2), root);
   assert.match(refusal?.message ?? '', /2\.0 GiB in huge pages of 2\.0 MiB, and 1\.0 GiB of these/);
-  assert.match(refusal?.hint ?? '', /hugepages-2048kB\/nr_hugepages larger by 512,/);
+  assert.match(refusal?.hint ?? '', /hugepages-2048kB\/nr_hugepages by 512 on/);
   assert.equal(lacksRoom('db', HUGE(2), host(64))?.code, 'ERR_DWCP_NO_ROOM');
 });
 

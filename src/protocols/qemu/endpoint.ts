@@ -1,9 +1,12 @@
-/** A destination QEMU's answer to its source: how memory may travel. The wire keys are shared with earlier releases. */
+/**
+ * A destination QEMU's answer to its source: how memory may be sent. Older releases use the same
+ * wire keys, so they must not change.
+ */
 import type { IncomingEndpoint } from '../../ports/hypervisor.ts';
 
 export interface QemuEndpoint {
   readonly memory: DirectOffer | StreamOffer;
-  /** The hash secrets of the disks that both hosts see, keyed by file. */
+  /** The hash secrets of the disks that both hosts can read, keyed by file. */
   readonly keptDisks: Readonly<Record<string, string>>;
 }
 
@@ -17,7 +20,10 @@ export interface DirectOffer {
 
 export interface StreamOffer {
   readonly path: 'stream';
-  /** The size of the staging area for pages that travel apart. Null when the stream must come whole. */
+  /**
+   * The size of the staging buffer for pages sent separately. Null if QEMU's stream must be sent
+   * unparsed.
+   */
   readonly stagingBytes: number | null;
   /** Why the destination chose this path. Null from an earlier release. */
   readonly reason: string | null;
@@ -54,7 +60,10 @@ export function readEndpoint(endpoint: IncomingEndpoint): QemuEndpoint {
   return { memory: { path: 'stream', ...offer }, keptDisks };
 }
 
-/** The reason may be printed on an operator's terminal. */
+/**
+ * Accepts only short printable ASCII, because a peer's reason may be printed on an operator's
+ * terminal.
+ */
 function isPlainText(text: string): boolean {
   return text.length <= REASON_LENGTH_MAX && /^[ -~]+$/.test(text);
 }

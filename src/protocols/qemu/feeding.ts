@@ -1,10 +1,10 @@
 /**
- * Decides which staged pages a waiting QEMU is fed, and when. A page is fed only after a whole
- * round without a change, so that QEMU does not load hot pages again and again. The first round
- * sends no page twice, so its pages are fed as they land; otherwise the link would wait for QEMU
- * afterwards. When RAM has ended, all remaining pages follow.
+ * Decides which pages of the staging buffer are fed to the destination QEMU, and when. A page is
+ * fed only after a whole round without a change, so that QEMU does not load hot pages repeatedly.
+ * The first round sends no page twice, so its pages are fed as they arrive; otherwise the link
+ * would wait for QEMU afterwards. When the stream's RAM section ends, all remaining pages are fed.
  *
- * A guest has millions of pages: they are moved in whole sets here, never one by one.
+ * A VM has millions of pages, so they are handled as whole sets, never one by one.
  */
 import type { PageSet } from '../../ports/memory.ts';
 
@@ -16,11 +16,13 @@ export interface PagesToFeed {
 }
 
 export class Feeding {
-  /** Pages that never landed. Once a round has ended they are known to be zeros. */
+  /** Pages that were never received. Once a round has ended, they are known to be zeros. */
   readonly #absent: PageSet;
   #zeros: 'coming' | 'due' | 'given' = 'coming';
   #isLost = false;
-  /** Unfed pages by age: landed since the last look, in the interval before, and earlier. */
+  /**
+   * Unfed pages by age: received since the last check, in the interval before that, and earlier.
+   */
   #fresh: PageSet;
   #recent: PageSet;
   #still: PageSet;
@@ -42,8 +44,8 @@ export class Feeding {
   }
 
   /**
-   * Returns the pages that landed before the previous look; null while QEMU is busy or gone. Called
-   * periodically in the first round.
+   * The periodic check during the first round. Returns the pages received before the previous
+   * check; null while QEMU is busy or gone.
    */
   looked(isFeeding: boolean): PagesToFeed | null {
     this.#still.include(this.#recent);
@@ -57,7 +59,7 @@ export class Feeding {
     return this.looked(isFeeding);
   }
 
-  /** Returns all unfed pages. Precondition: no more pages will land. */
+  /** Returns all unfed pages. Precondition: no more pages will arrive. */
   ramEnded(): PagesToFeed {
     this.#zerosAreKnown();
     for (const set of [this.#recent, this.#fresh]) {
@@ -81,7 +83,10 @@ export class Feeding {
     this.#isLost = false;
   }
 
-  /** The work left for QEMU. A zero page counts in full: QEMU reads the page, and shared RAM allocates it then. */
+  /**
+   * The pages that QEMU has yet to load. A zero page counts in full, because QEMU reads it, which
+   * allocates it in shared RAM.
+   */
   unfedPages(): number {
     const pages = this.#still.size() + this.#recent.size() + this.#fresh.size();
     return pages + (this.#zeros === 'given' ? 0 : this.#absent.size());

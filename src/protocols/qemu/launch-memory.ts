@@ -1,4 +1,7 @@
-/** The launch term `memory`: the data path that the source asks for. The wire key is shared with earlier releases. */
+/**
+ * The launch field `memory`: the data path that the source asks for. Older releases use the same
+ * wire key.
+ */
 import type { GuestDescription, MemoryPath } from '../../ports/hypervisor.ts';
 
 export type DataPathName = MemoryPath['dataPath'];
@@ -7,7 +10,7 @@ export function launchMemory(path: DataPathName): GuestDescription['launch'] {
   return { memory: path };
 }
 
-/** Null when the launch names no data path, as that of an earlier release may not. */
+/** Null if the launch description names no data path, as with an older source. */
 export function readLaunchMemory({ memory }: GuestDescription['launch']): DataPathName | null {
   return memory === 'direct' || memory === 'stream' ? memory : null;
 }

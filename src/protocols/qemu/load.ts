@@ -1,6 +1,7 @@
 /**
- * The source's view of the waiting QEMU: its unfed pages and its loading speed. Unfed pages become
- * downtime, so the guest is stopped only once they fit the budget.
+ * The source's estimate of the destination QEMU's backlog: the pages that it has yet to load, and
+ * its loading rate. That backlog adds to the downtime, so the VM is paused only once it fits the
+ * limit.
  */
 export interface LoadReport {
   /** Rounds that had ended when this was measured. */
@@ -11,7 +12,10 @@ export interface LoadReport {
 }
 
 const PAGE_BYTES = 4096;
-/** The rate assumed until the first measurement, lower than that of any QEMU seen. */
+/**
+ * The rate assumed until the first measurement. It is lower than any rate that we have seen QEMU
+ * load at.
+ */
 const UNMEASURED_BYTES_PER_SEC = 100e6;
 
 export class Load {
@@ -34,7 +38,7 @@ export class Load {
     this.#firstRound += covered;
   }
 
-  /** Every round that ended is in the last report. */
+  /** Whether the last report covers every round that has ended. */
   isKnown(): boolean {
     return this.#sent.length === 0;
   }
@@ -51,7 +55,7 @@ export class Load {
     return ((this.unfedPages() * PAGE_BYTES) / rate) * 1000;
   }
 
-  /** May the guest be stopped? */
+  /** Whether the backlog can be loaded within the downtime limit. */
   fits(maxDowntimeMs: number): boolean {
     return this.loadMs() <= maxDowntimeMs;
   }

@@ -37,12 +37,15 @@ export function execute<Tag>(
   return { type: 'execute', tag, command, args };
 }
 
-/** True when QEMU answered and said no. After any other error the command may still have run. */
+/** True if QEMU replied with an error. After any other failure the command may still have run. */
 export function isRefusal(error: unknown): boolean {
   return error instanceof DwcpError && error.code === 'ERR_DWCP_QMP';
 }
 
-/** True when QEMU neither said no nor was merely slow: the connection is gone, and usually the process too. */
+/**
+ * True if the error is neither a refusal nor a timeout: the connection is gone, and usually the
+ * process too.
+ */
 export function isDisconnection(error: DwcpError): boolean {
   return !isRefusal(error) && error.code !== 'ERR_DWCP_TIMEOUT' && error.code !== 'ERR_DWCP_LIMIT';
 }

@@ -9,9 +9,12 @@ const FILTERS: ReadonlySet<unknown> = new Set([
   ...['throttle', 'copy-on-read', 'copy-before-write', 'preallocate', 'compress'],
   ...['blkdebug', 'mirror_top', 'commit_top'],
 ]);
-/** The overlay of `snapshot=on`, whose writes are meant to be lost. */
+/** Matches the temporary overlay of `snapshot=on`, whose writes are meant to be lost. */
 const TEMPORARY = /\/vl\.\w{6}$/;
-/** An image with any other option, such as a secret or another backing file, does not open by its name alone. */
+/**
+ * An image with any other option, such as a secret or a custom backing file, cannot be opened by
+ * its file name alone.
+ */
 const PLAIN_OPTIONS: ReadonlySet<string> = new Set(['driver', 'file', 'filename', 'size']);
 
 export interface ImagePlaces {
@@ -55,7 +58,7 @@ function nameOf(image: Fields): { readonly name: string; readonly isPlain: boole
   return { name, isPlain: false };
 }
 
-/** `first`, and each object that the one before it has under `key`. */
+/** Follows a linked list: `first`, then `first[key]`, and so on. */
 function linked(first: unknown, key: string): readonly Fields[] {
   const all: Fields[] = [];
   for (let each = first; typeof each === 'object' && each !== null; each = fieldsOf(each)[key]) {

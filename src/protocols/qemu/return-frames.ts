@@ -1,6 +1,6 @@
 /**
- * What goes back to the source of a QEMU migration when pages travel apart: the waiting QEMU's own return
- * path, and reports of its load in between.
+ * Frames sent back to the source when pages are sent separately from QEMU's stream. They carry the
+ * destination QEMU's own return path, interleaved with reports on its loading progress.
  *
  *   u8 kind | be16 length | data[length]
  *
@@ -67,7 +67,8 @@ function read(kind: number, bytes: Uint8Array): ReturnFrame {
   if (kind !== 1 || bytes.length !== REPORT_BYTES) {
     throw new DwcpError(
       'ERR_DWCP_PROTOCOL',
-      `QEMU's return path: frame ${kind} of ${bytes.length}`,
+      `QEMU's return path: invalid frame of kind ${kind} and ${bytes.length} bytes`,
+      { hint: 'Run the same release of dwcp on both hosts.' },
     );
   }
   const view = new DataView(bytes.buffer);

@@ -54,7 +54,7 @@ export class ReturnPath {
       checkHeader(type, length);
       const end = at + HEADER_BYTES + length;
       if (end > input.byteLength) break;
-      if (this.loaded) throw protocolError(`type ${type} after it said that the guest is loaded`);
+      if (this.loaded) throw protocolError(`type ${type} after it reported that the VM is loaded`);
       if (type === SHUT) this.shut(view.getUint32(at + HEADER_BYTES));
       const isNews = type !== PONG || this.isNewPong(view.getUint32(at + HEADER_BYTES));
       if (isNews && (!this.loaded || this.isOpen)) passed.push(input.subarray(at, end));
@@ -99,15 +99,13 @@ function checkHeader(type: number, length: number): void {
     throw protocolError(name);
   }
   if (length < bounds[0] || length > bounds[1]) {
-    throw protocolError(
-      `type ${type} of ${length} bytes, allowed are ${bounds[0]} to ${bounds[1]}`,
-    );
+    throw protocolError(`type ${type} of ${length} bytes, expected ${bounds[0]} to ${bounds[1]}`);
   }
 }
 
 function protocolError(what: string): DwcpError {
   return new DwcpError('ERR_DWCP_PROTOCOL', `QEMU's return path: ${what}`, {
-    hint: 'The destination QEMU is damaged or of an unknown version; the guest goes on at its source.',
+    hint: 'The destination QEMU is faulty or of an unsupported version. Check its version and its log.',
   });
 }
 

@@ -13,7 +13,7 @@ export interface MigrationSettings {
 /** The arguments of `announce-self`: five announcements, with growing pauses in milliseconds. */
 export const ANNOUNCE: QmpArguments = { initial: 50, max: 550, rounds: 5, step: 100 };
 
-/** The capabilities that a migration by dwcp may turn on. */
+/** The capabilities that a dwcp migration may turn on. */
 export const OWN_CAPABILITIES = [
   'return-path',
   'events',
@@ -25,7 +25,10 @@ export const OWN_CAPABILITIES = [
   'switchover-ack',
 ] as const;
 
-/** An operator's values of these parameters would change the stream or the time of the switchover. */
+/**
+ * Parameters that dwcp resets, because an operator's values would change the stream or the time of
+ * the switchover.
+ */
 const NEUTRAL_PARAMETERS = { 'tls-creds': '', mode: 'normal', 'avail-switchover-bandwidth': 0 };
 
 /** Every parameter that a migration by dwcp may set. Only these are restored. */
@@ -39,9 +42,9 @@ export const OWN_PARAMETERS: ReadonlySet<string> = new Set([
 export interface MigrationFeatures {
   /** Pages are staged outside QEMU's stream. */
   readonly byPages?: boolean;
-  /** QEMU may slow the guest down once we ask for it. */
+  /** QEMU may throttle the vCPUs when we ask for it. */
   readonly mayThrottle?: boolean;
-  /** Disks are copied, so QEMU must keep them until we say so. */
+  /** Disks are being copied, so QEMU must wait in `pre-switchover` before it gives them up. */
   readonly hasDisks?: boolean;
   /** For a destination that has the RAM in shared files. A source sets the capability at its switchover. */
   readonly isDirect?: boolean;
@@ -74,20 +77,21 @@ export function* prepareMigration(
   const wanted: Record<(typeof OWN_CAPABILITIES)[number], boolean | undefined> = {
     'return-path': true,
     events: true,
-    // The destination takes its disks only when it runs, so an abort leaves them to the source.
+    // The destination locks its disks only when the VM runs, so after an abort the source can still
+    // use them.
     'late-block-activate': side === 'destination',
     'pause-before-switchover': hasDisks,
     'x-ignore-shared': features.isDirect,
     'postcopy-ram': features.mayPostcopy,
     'auto-converge': features.mayThrottle,
-    // QEMU 8.1 and later never pause the VM while this acknowledgement is missing, and dwcp never sends it. QEMU ends
-    // the wait once dwcp pauses the VM.
+    // QEMU 8.1 and later do not pause the VM until the destination acknowledges the switchover.
+    // dwcp never forwards that acknowledgement, and ends the wait by pausing the VM itself.
     'switchover-ack': byPages || hasDisks,
   };
   const found = yield* readSettings();
   const states: Readonly<Record<string, boolean | undefined>> = {
     ...wanted,
-    // The operator's backup bitmaps may go along, but dwcp's own bitmaps of copied disks must not.
+    // The operator's backup bitmaps may migrate, but dwcp's own bitmaps of copied disks must not.
     'dirty-bitmaps': !hasDisks && found.capabilities['dirty-bitmaps'],
   };
   const names = Object.keys(found.capabilities);
@@ -113,8 +117,8 @@ export function* throttleMigration(percent: number): Dialogue<void> {
 }
 
 /**
- * Sets everything that this QEMU accepts. Settings from another host may ask for what this QEMU was built without, and
- * one such setting must not keep dwcp's own values in place.
+ * Applies every setting that this QEMU accepts. Settings from another host may need a feature that
+ * this QEMU lacks, and one refused setting must not leave dwcp's own values in place.
  */
 export function* applySettings({ capabilities, parameters }: MigrationSettings): Dialogue<void> {
   const [hasCapabilities, hasParameters] = yield* offer(

@@ -1,6 +1,12 @@
-/** How large the copies of a guest's RAM are that both hosts keep while its pages travel. */
+/**
+ * The size of the staging buffers in which both hosts keep a copy of the VM's RAM during the
+ * migration.
+ */
 
-/** Firmware, option ROMs, tables and video memory are RAM to QEMU as well; untouched, they cost nothing. */
+/**
+ * Extra space for firmware, option ROMs, ACPI tables and video memory, which QEMU also migrates as
+ * RAM. Untouched pages cost nothing.
+ */
 const BESIDE_RAM_BYTES = 256 * 2 ** 20;
 const PAGE_BYTES = 4096;
 /** The offset of a migration's second transfer id. The first id has 48 bits. */

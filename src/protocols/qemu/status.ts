@@ -1,4 +1,4 @@
-/** QEMU's answers to `query-status` and `query-migrate`. A malformed answer reads as one that says nothing. */
+/** Parses QEMU's replies to `query-status` and `query-migrate`. Malformed fields read as absent. */
 import type { PauseCause } from '../../ports/qemu/process.ts';
 import { fieldsOf } from './answers.ts';
 

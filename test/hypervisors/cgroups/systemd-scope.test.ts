@@ -27,6 +27,6 @@ test('the scope is a transient unit that holds the process, in the slice for VMs
 
 test("systemd's refusal and a missing busctl are reasons, not exceptions", async () => {
   const denied = await request('echo "Call failed: Access denied" >&2; exit 1');
-  assert.equal(denied, 'systemd made no scope: Call failed: Access denied');
-  assert.equal(await request(null), 'systemd made no scope: busctl: ENOENT');
+  assert.equal(denied, 'systemd did not create a scope: Call failed: Access denied');
+  assert.equal(await request(null), 'systemd did not create a scope: busctl: ENOENT');
 });

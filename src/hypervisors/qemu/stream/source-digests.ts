@@ -40,7 +40,7 @@ export class SourceDigests implements MemoryDigests {
     key: DigestKey,
     vm: { readonly hasBalloon: boolean; readonly hasModules: boolean },
   ) {
-    this.uncompared = vm.hasModules ? 'memory modules are compared only on the direct path' : null;
+    this.uncompared = vm.hasModules ? 'memory modules are verified only on the direct path' : null;
     this.#guest = guest;
     this.#key = key;
     // An older destination would mistake the marker of a discarded page for a digest.

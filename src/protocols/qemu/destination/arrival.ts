@@ -106,7 +106,7 @@ function streamEnded(
   // A dying QEMU's stream ends before its exit is noticed.
   if (state.options.isDirect && mayReplace(state, isRepeatable)) return replace(state);
   if (error !== null) return fail(state, `failed (${error.message})`);
-  if (!state.saidLoaded) fail(state, 'closed the stream before the guest was loaded');
+  if (!state.saidLoaded) fail(state, 'closed the stream before the VM was loaded');
 }
 
 function happened(state: ArrivalState, { name, data }: QmpEvent): void {
@@ -129,7 +129,7 @@ function happened(state: ArrivalState, { name, data }: QmpEvent): void {
 
 function loadFailure(answer: Outcome<unknown> | null): Failure {
   const reason: unknown = answer?.ok ? Object(answer.value)['error-desc'] : undefined;
-  return `could not load the guest${typeof reason === 'string' ? ` (${reason})` : ''}`;
+  return `could not load the VM${typeof reason === 'string' ? ` (${reason})` : ''}`;
 }
 
 function noteProgress(state: ArrivalState): void {
@@ -159,10 +159,12 @@ function fail(state: ArrivalState, failure: Failure): void {
 function end(state: ArrivalState, how: Ending): void {
   if (how === 'arrivePaused') state.emit({ type: 'keepDigests' });
   if (how === 'discard' && state.isLoadOpen) {
-    state.answerLoad(new DwcpError('ERR_DWCP_CANCELLED', 'the incoming guest was discarded'));
+    state.answerLoad(new DwcpError('ERR_DWCP_CANCELLED', 'the incoming VM was discarded'));
   }
   if (state.isResumeAsked) {
-    state.answerResume(new DwcpError('ERR_DWCP_CLOSED', 'the agent let go of the incoming guest'));
+    state.answerResume(
+      new DwcpError('ERR_DWCP_CLOSED', 'the agent stopped managing the incoming VM'),
+    );
   }
   state.close();
   // Wait for a replacement QEMU that is still starting, or it would be left as an orphan.

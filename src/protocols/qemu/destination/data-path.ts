@@ -35,7 +35,10 @@ export function chooseDestinationPath(
     ? 'its RAM is not in a shared file at the destination'
     : 'the source did not offer the direct path';
   if (!abilities.hasRoomToStage) {
-    return { kind: 'whole', reason: `${reason}, and no memory is free there to stage pages` };
+    return {
+      kind: 'whole',
+      reason: `${reason}, and the destination has no free memory to buffer pages`,
+    };
   }
   // A source without a digest key identifies its last pages by CRC, which cannot prove that they
   // have arrived.

@@ -191,13 +191,13 @@ export class DiskCopy implements Machine<CopyInput | ProcessInput<CopyTag>, Effe
     const { name } = this.#options.disk;
     const bitmap = bitmaps.find((each) => each.name === passBitmap(this.#pass));
     if (bitmap?.isRecording !== true) {
-      const what = `somebody stopped the dirty bitmap of disk "${name}"`;
+      const what = `another program disabled or removed the dirty bitmap of disk "${name}"`;
       return this.#fail(new DwcpError('ERR_DWCP_GUEST_STATE', what, AGAIN));
     }
     this.unreadBytes = bitmap.dirtyBytes;
     const isClean = bitmap.dirtyBytes === 0;
     if (this.#task === 'checkAllSent' && !isClean) {
-      const what = `disk "${name}" was written after its guest had stopped`;
+      const what = `disk "${name}" was written to after the VM was paused for switchover`;
       return this.#fail(new DwcpError('ERR_DWCP_GUEST_STATE', what, AGAIN));
     }
     if (this.#task === 'checkAllSent' || this.#task === 'measure') return this.#succeed();
@@ -232,8 +232,8 @@ export class DiskCopy implements Machine<CopyInput | ProcessInput<CopyTag>, Effe
     if (this.#deletionPolls <= DELETION_POLLS_MAX) {
       return this.#ask('awaitingDeletion', 'query-block-exports');
     }
-    const what = `QEMU does not end the export of disk "${this.#options.disk.name}"`;
-    return this.#fail(new DwcpError('ERR_DWCP_TIMEOUT', what));
+    const what = `QEMU did not remove the NBD export of disk "${this.#options.disk.name}"`;
+    return this.#fail(new DwcpError('ERR_DWCP_TIMEOUT', what, AGAIN));
   }
 
   #exportEnded(): Effects {

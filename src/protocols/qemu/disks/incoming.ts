@@ -146,7 +146,7 @@ export class IncomingDisks implements Machine<IncomingInput, IncomingEffect> {
     if (!this.#phases.is('loaded', 'arrived')) {
       const error = new DwcpError(
         'ERR_DWCP_PROTOCOL',
-        'the VM cannot run before its disks are whole',
+        'the VM cannot run before its disks are fully copied',
       );
       return [{ type: 'notArrived', outcome: failed(error) }];
     }

@@ -193,7 +193,7 @@ export class OutgoingDisks implements Machine<Input, Effects[number]> {
     const info = migrationInfo(answer);
     if (info.status === 'pre-switchover') return this.#disks('lastPass', 'lastPass');
     if (!isOver(info)) return [{ type: 'setTimer', tag: 'poll', afterMs: POLL_MS }];
-    const what = `QEMU's migration is ${info.status} before the last block was sent`;
+    const what = `QEMU's migration ended (${info.status}) before the last disk block was sent`;
     return this.#fail(new DwcpError('ERR_DWCP_GUEST_FAILED', what));
   }
 

@@ -107,8 +107,8 @@ export function refuseStale(
   const { file, vm, disk, state, epoch, path } = stale;
   const what =
     state === 'left'
-      ? `"${vm}" went on elsewhere under epoch ${epoch}, and its disk "${disk}" with it`
-      : `disk "${disk}" of "${vm}" did not arrive whole`;
+      ? `"${vm}" migrated away under epoch ${epoch} and took its disk "${disk}" along`
+      : `disk "${disk}" of "${vm}" was only partly copied`;
   throw new DwcpError('ERR_DWCP_LOCAL_DISK', `${file} is out of date: ${what}`, {
     hint: `Start the VM where it is now, or migrate it here. If no newer copy is left, remove ${path} to use this image as it is.`,
   });

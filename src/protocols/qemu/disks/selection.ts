@@ -114,7 +114,7 @@ export function describeDisk(
  */
 export function whatCopyLoses({ chain }: BlockNode): string | null {
   if (chain.some(({ isEncrypted }) => isEncrypted)) return 'its copy would not be encrypted';
-  if (chain[0]?.hasDataFile === true) return 'its data are in a file of their own';
+  if (chain[0]?.hasDataFile === true) return 'it has an external data file';
   const snapshots = (chain[0]?.snapshots ?? []).map((name) => `"${name}"`).join(', ');
   if (snapshots === '') return null;
   return `its internal snapshots would be lost (${snapshots}); delvm deletes them`;
@@ -122,7 +122,7 @@ export function whatCopyLoses({ chain }: BlockNode): string | null {
 
 export function notCopied(name: string, why: string): DwcpError {
   return new DwcpError('ERR_DWCP_LOCAL_DISK', `disk "${name}" cannot be copied: ${why}`, {
-    hint: `If both hosts see this disk, say --disk ${name}=shared.`,
+    hint: `If both hosts can access this disk, pass --disk ${name}=shared.`,
   });
 }
 
@@ -154,7 +154,7 @@ function whyNotCopied(
   const loss = whatCopyLoses(node);
   if (loss !== null) return loss;
   if (!isCopiedFormat(format)) return `its format is ${format}, and only raw and qcow2 are copied`;
-  if (files.identityOf(file) === null) return `${file} is no file or device of this host`;
+  if (files.identityOf(file) === null) return `${file} is not a file or device on the source`;
   if (sizeBytes === 0) return 'its size is 0';
   return sizeBytes > DISK_BYTES_MAX ? `its size is above ${formatBytes(DISK_BYTES_MAX)}` : null;
 }
@@ -164,7 +164,7 @@ function whyNotBeside(
   file: string,
   files: ImageFacts,
 ): string | null {
-  if (copied.length === DISKS_MAX) return `a VM takes at most ${DISKS_MAX} disks along`;
+  if (copied.length === DISKS_MAX) return `a migration copies at most ${DISKS_MAX} disks`;
   const same = copied.find(
     ({ medium }) => files.identityOf(medium.file) === files.identityOf(file),
   );

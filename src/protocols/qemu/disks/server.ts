@@ -8,7 +8,7 @@ import { exportsIn, nodesIn } from './block-nodes.ts';
 export function* startServer(path: string, isLeftOver: boolean): Dialogue<void> {
   const other = exportsIn(yield* ask('query-block-exports')).find((id) => !isOurs(id));
   if (other !== undefined) {
-    const what = `QEMU serves a disk to somebody else, as export "${other}"`;
+    const what = `QEMU is serving a disk to another program, as NBD export "${other}"`;
     throw new DwcpError('ERR_DWCP_GUEST_STATE', what, {
       hint: 'Wait until that backup or copy has ended, or end it with block-export-del.',
     });

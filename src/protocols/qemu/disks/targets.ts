@@ -40,7 +40,7 @@ export function proveShared({ file, inode }: SharedDisk, files: ImageFacts): voi
   if (files.inodeOf(file) === inode && files.inspect(file)?.isBusy === true) return;
   const what = `${file} is on a network file system, but the destination does not see the file that the VM has open`;
   throw new DwcpError('ERR_DWCP_LOCAL_DISK', what, {
-    hint: 'Mount the file system there, with locks. Or say what the disk is: --disk NAME=copy or --disk NAME=shared.',
+    hint: 'Mount the file system there, with locks. Or choose explicitly: --disk NAME=copy or --disk NAME=shared.',
   });
 }
 
@@ -69,7 +69,7 @@ export function chooseTargets(disks: readonly IncomingDisk[], arrival: Arrival):
   const taken = new Set(disks.flatMap(({ base }) => (base ? files.placeOf(base.file) : [])));
   for (const { disk, file } of targets.filter(({ hasMedium }) => !hasMedium)) {
     const place = files.placeOf(file);
-    if (taken.has(place)) throw unfit(disk, file, 'another image of this VM lies there');
+    if (taken.has(place)) throw unfit(disk, file, 'another image of this VM uses that path');
     taken.add(place);
   }
   requireSpace(targets, files);
@@ -126,7 +126,7 @@ function holdingOf(
   }
   if (found.isBusy) throw unfit(disk, file, 'a process uses it, or it is mounted');
   if (record !== null && (record.vm !== vm || record.disk !== disk.name)) {
-    const hint = `Name another target. If that disk is history, remove ${record.path}.`;
+    const hint = `Name another target. If that disk is no longer needed, remove ${record.path}.`;
     throw unfit(disk, file, `it is disk "${record.disk}" of "${record.vm}"`, hint);
   }
   if (found.fileBytes === 0 && !found.isDevice) return 'zeros';
@@ -137,7 +137,7 @@ function holdingOf(
     // Never trust an existing qcow2 header on a device: a guest may have written it, and it can
     // name any file of this host.
     if (disk.mayOverwrite) return found.isDevice && disk.format === 'qcow2' ? 'zeros' : 'unknown';
-    const hint = `Name another target. If nobody needs what is in there: --disk ${disk.name}=${file} --overwrite.`;
+    const hint = `Name another target. To overwrite its contents: --disk ${disk.name}=${file} --overwrite.`;
     throw unfit(disk, file, whyForeign, hint);
   }
   if (record?.format !== disk.format || sizeOf(disk, found) !== disk.sizeBytes) return 'zeros';
@@ -149,13 +149,13 @@ function whyNotOurs(
   { isDevice, writtenMs }: FoundImage,
   record: StoredRecord | null,
 ): string | null {
-  if (isDevice) return 'a device does not tell who wrote to it last';
-  if (record === null) return 'it is no copy that the VM left here';
+  if (isDevice) return 'it is a block device, so dwcp cannot tell whose data it holds';
+  if (record === null) return 'the file exists and is not an earlier copy of this disk';
   if (record.state === 'here' && record.isReadOnly !== true) {
-    return 'the VM ran with it and never moved away, so it may hold writes that are nowhere else';
+    return 'the VM ran with it and never migrated away, so it may hold the only copy of some writes';
   }
   const isUntouched = record.writtenMs === 0 || record.writtenMs === writtenMs;
-  return isUntouched ? null : 'somebody wrote to it since the VM left';
+  return isUntouched ? null : 'it was modified after the VM left';
 }
 
 function misfitOf(disk: CopiedDisk, found: FoundImage): string | null {
@@ -165,7 +165,7 @@ function misfitOf(disk: CopiedDisk, found: FoundImage): string | null {
     return `it is too small, with ${found.fileBytes} bytes where the full disk takes ${neededBytes} as ${disk.format}`;
   }
   const format = found.qcow2 === null ? 'raw' : 'qcow2';
-  if (format !== disk.format) return `its format is ${format}, and that of the disk ${disk.format}`;
+  if (format !== disk.format) return `its format is ${format}, but the disk is ${disk.format}`;
   if (format === 'qcow2' && found.qcow2?.snapshots !== 0) return 'it has internal snapshots';
   const sizeBytes = sizeOf(disk, found);
   if (sizeBytes === disk.sizeBytes) return null;
@@ -199,7 +199,7 @@ function requireSpace(targets: readonly Target[], files: ImageFacts): void {
     if (sumBytes <= freeBytes) continue;
     const what = `with disk "${disk.name}" the VM needs ${formatBytes(sumBytes)} in ${directory}, where ${formatBytes(freeBytes)} are free`;
     throw new DwcpError('ERR_DWCP_NO_ROOM', what, {
-      hint: `Free space there, or name another place: --disk ${disk.name}=PATH.`,
+      hint: `Free space there, or choose another path: --disk ${disk.name}=PATH.`,
     });
   }
 }
@@ -210,6 +210,6 @@ function unfit(
   why: string,
   hint = `Name another target: --disk ${name}=PATH.`,
 ): DwcpError {
-  const what = `disk "${name}" cannot land in ${file}: ${why}`;
+  const what = `disk "${name}" cannot be written to ${file}: ${why}`;
   return new DwcpError('ERR_DWCP_LOCAL_DISK', what, { hint });
 }

@@ -1,4 +1,4 @@
-/** Limits and small facts of the disks that a migration copies. */
+/** Limits and helpers for the disks that a migration copies. */
 import type { DiskDescription } from '../../../ports/hypervisor.ts';
 import type { Lane } from '../../../ports/qemu/disk-host.ts';
 import type { CopiedDisk } from '../../../ports/qemu/disk-terms.ts';
@@ -18,7 +18,10 @@ export function pagesOf({ sizeBytes }: DiskDescription): number {
   return Math.ceil(sizeBytes / BLOCK_BYTES);
 }
 
-/** The lane of the disk at `index`. The index after the last disk carries the cue for surveys. */
+/**
+ * The transfer parameters of the disk at `index`. The index after the last disk carries the signal
+ * that starts the surveys.
+ */
 export function laneOf(
   { link, transferId, epoch, digestKey, profile = 'v3' }: Lane,
   index: number,

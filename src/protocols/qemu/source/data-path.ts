@@ -5,7 +5,7 @@ import { stagingBytes } from '../staging.ts';
 
 export interface DataPathFacts {
   readonly copiesDisks: boolean;
-  /** What keeps this QEMU's RAM off the direct path, with the remedy if there is any. Null when nothing does. */
+  /** Why this QEMU cannot use the direct path, with the remedy if there is one. Null if it can. */
   readonly obstacle: string | null;
   /** The flag `direct-memory`. It is evaluated only when nothing else rules out the direct path. */
   readonly isFlagOn: () => boolean;
@@ -23,7 +23,7 @@ export interface PreparedFacts {
   readonly isRaw: boolean;
   /** Memory is compared after the VM has resumed. */
   readonly comparesAfter: boolean;
-  /** This host has room for a second copy of the VM's memory. */
+  /** This host has enough free memory for a second copy of the VM's RAM. */
   readonly hasRoom: boolean;
   /** See {@link awaitsSwitchover}. */
   readonly awaitsSwitchover: boolean;
@@ -46,7 +46,7 @@ export function chooseDataPath(facts: DataPathFacts): DataPath {
     byPages: prepared !== null && !facts.mayPostcopy && stagesPages(prepared),
   });
   if (prepared?.offer.path === 'direct') return DIRECT;
-  if (facts.copiesDisks) return stream('its local disks go along');
+  if (facts.copiesDisks) return stream('its local disks are copied too');
   if (obstacle !== null) return stream(obstacle);
   if (facts.mayPostcopy) return stream("post-copy was allowed, which needs QEMU's own stream");
   if (facts.mayThrottle) return stream("throttling was allowed, which needs QEMU's own stream");
@@ -54,7 +54,10 @@ export function chooseDataPath(facts: DataPathFacts): DataPath {
   return prepared === null ? DIRECT : stream(prepared.offer.reason ?? NOT_OFFERED);
 }
 
-/** Raw pages stay in the stream, which saves a copy, unless they are compared later: only staged pages get digests. */
+/**
+ * Whether to take pages out of QEMU's stream. Unencoded pages stay in the stream, which saves a
+ * copy, unless they are verified after the switchover: only staged pages get digests.
+ */
 function stagesPages(prepared: PreparedFacts): boolean {
   const pays = prepared.comparesAfter || !prepared.isRaw;
   const { offer, memoryBytes } = prepared;

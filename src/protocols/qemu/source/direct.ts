@@ -1,8 +1,12 @@
 /**
- * The source's switchover on the direct path. dwcp's engine copies the shared RAM, and QEMU's stream carries only the
- * devices. Any other order than this one loses writes:
+ * The source's switchover on the direct path. dwcp copies the shared RAM, and QEMU's stream carries
+ * only the device state. Any order other than this one loses writes:
  *
- *   rounds -> QEMU pauses the VM, drains its disks and waits -> last scan, last pages -> devices -> freeze
+ * 1. Pre-copy rounds.
+ * 2. QEMU pauses the VM, drains its disks and waits.
+ * 3. The last dirty scan, and the last pages.
+ * 4. The device state.
+ * 5. Freeze the process.
  */
 import type { RoundReport } from '../../../ports/hypervisor.ts';
 import type { QmpArguments, QmpEvent } from '../../../ports/qemu/process.ts';
@@ -23,7 +27,9 @@ import {
 } from './requests.ts';
 
 const WATCH_EVERY_MS = 5_000;
-/** Set as late as possible, because a `savevm` would leave the shared RAM out as well. */
+/**
+ * Makes QEMU skip the shared RAM. Set as late as possible, because a `savevm` would skip it too.
+ */
 const LEAVE_RAM_OUT = setCapabilities({ 'x-ignore-shared': true, 'pause-before-switchover': true });
 
 /** A phase that waits for an answer is also the tag of that answer. */
@@ -84,7 +90,10 @@ export class DirectSource {
   readonly #phases: Phases<Phase>;
   #isPausedByOperator: boolean;
   #lastRound: RoundReport = { sentPages: 0, remainingBytes: 0, elapsedUs: 1, stopped: true };
-  /** The outcome of the check that runs beside a phase, to spare downtime. Null while it is pending. */
+  /**
+   * The outcome of a check that runs concurrently with a phase to save downtime. Null while it is
+   * pending.
+   */
   #sideCheck: Outcome<unknown> | null = succeeded(undefined);
   /** The current phase has its answer, and waits only for the side check. */
   #awaitsSideCheck = false;
@@ -163,7 +172,7 @@ export class DirectSource {
       case 'continuing':
         this.#phases.enter('sendingDevices');
         return [
-          // QEMU lets go of its disks now, so nobody changes them after this check.
+          // QEMU now inactivates its disks, so they cannot change after this check.
           this.#checkBeside('checkUnchanged'),
           granted('stopAndCopy', { ...this.#lastRound, staysPaused: this.#isPausedByOperator }),
         ];
@@ -225,7 +234,10 @@ export class DirectSource {
     return [execute(phase, command, args)];
   }
 
-  /** Only the wait for QEMU's pause has no answer of its own that would end it. */
+  /**
+   * Handles an asynchronous error. It fails the request only while we wait for QEMU's pause, the
+   * one phase with no pending answer that would end it.
+   */
   #interrupt(error: DwcpError): Effects {
     return this.#isPausing ? this.#fail(error) : [{ type: 'fail', error }];
   }

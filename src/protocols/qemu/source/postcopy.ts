@@ -62,7 +62,10 @@ export class SourcePostcopy {
     return [refused('postcopy', error)];
   }
 
-  /** The destination owns the VM and needs these pages, so giving up on a silent QEMU would lose the VM. */
+  /**
+   * Retries indefinitely. The destination owns the VM and needs these pages, so giving up on an
+   * unresponsive QEMU would lose the VM.
+   */
   #retry(): Effects {
     if (this.#phases.is('serving')) this.#phases.enter('starting');
     return [{ type: 'setTimer', tag: 'startPostcopy', afterMs: RETRY_MS }];

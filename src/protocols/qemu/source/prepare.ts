@@ -5,16 +5,17 @@ import { type MigrationFeatures, prepareMigration, throttleMigration } from '../
 import { isOver, type MigrationInfo, migrationInfo } from '../status.ts';
 
 /**
- * QEMU switches over as soon as the remainder fits its limit, and would spend the whole downtime budget. This low limit
- * keeps QEMU copying until the session, which knows the rates, pauses the VM.
+ * QEMU switches over as soon as the remaining memory fits its downtime limit, which would use the
+ * whole budget. This low limit keeps QEMU copying until dwcp, which knows the link's rates, pauses
+ * the VM.
  */
 const STREAM_LIMIT_MS = 5;
-/** On the direct path the limit covers only the memory that is not shared, such as a screen's. */
+/** On the direct path the limit covers only memory that is not shared, such as video RAM. */
 const DIRECT_LIMIT_MS = 20;
 
 export function refuseOtherMigration(vm: string, info: MigrationInfo): void {
   if (isOver(info)) return;
-  const what = `"${vm}" is already in a migration of its own (${info.status})`;
+  const what = `"${vm}" is already in a QEMU migration that dwcp did not start (${info.status})`;
   throw new DwcpError('ERR_DWCP_GUEST_STATE', what, {
     hint: 'Cancel it with QMP migrate_cancel first.',
   });
@@ -31,7 +32,8 @@ export function* prepareStream(features: MigrationFeatures): Dialogue<void> {
   yield* prepareMigration('source', features);
   if (features.mayThrottle) yield* throttleMigration(0);
   yield* ask('migrate-set-parameters', {
-    // The link's bucket and window hold QEMU back. A second limit would only hide the first.
+    // The link's rate limit and window already apply backpressure to QEMU. A second limit would
+    // only mask the first.
     'max-bandwidth': 0,
     'downtime-limit': STREAM_LIMIT_MS,
     ...(features.mayPostcopy ? { 'max-postcopy-bandwidth': 0 } : {}),

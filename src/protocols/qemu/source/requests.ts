@@ -17,7 +17,10 @@ export type SourceEffect<Tag> =
   | { readonly type: 'fail'; readonly error: DwcpError }
   /** Writes the pause cause into the run directory. Answered like a command. */
   | { readonly type: 'note'; readonly tag: Tag; readonly cause: PauseCause }
-  /** Answered with an error when the VM differs from the one that the destination QEMU was made from. */
+  /**
+   * Answered with an error if the VM has changed since the description from which the destination
+   * QEMU was built.
+   */
   | { readonly type: 'checkUnchanged'; readonly tag: Tag };
 
 export function granted(request: Request, report?: RoundReport): SourceEffect<never> {
@@ -28,7 +31,7 @@ export function refused(request: Request, error: DwcpError): SourceEffect<never>
   return { type: 'done', request, outcome: failed(error) };
 }
 
-/** The note for a migrating VM that dwcp has not paused. */
+/** The pause cause to record for a migrating VM that dwcp has not paused. */
 export function causeWhileMigrating(isPausedByOperator: boolean): PauseCause {
   return isPausedByOperator ? 'own' : 'moving';
 }
@@ -42,10 +45,12 @@ export function migrationStatus({ name, data }: QmpEvent): string | null {
 export function endedEarly(status: string, query: Outcome<unknown>): DwcpError {
   const why = query.ok ? (migrationInfo(query.value).errorText ?? 'no reason given') : '';
   return new DwcpError('ERR_DWCP_GUEST_FAILED', `QEMU's migration ${status}: ${why}`, {
-    hint: 'The VM keeps running here. The log of the destination may say more.',
+    hint: 'Check the log of the agent on the destination, then migrate again.',
   });
 }
 
 export function stillRuns(vm: string): DwcpError {
-  return new DwcpError('ERR_DWCP_GUEST_STATE', `"${vm}" still runs after it was paused`);
+  return new DwcpError('ERR_DWCP_GUEST_STATE', `"${vm}" still runs after it was paused`, {
+    hint: 'Check that no other program resumes the VM, then migrate again.',
+  });
 }

@@ -1,6 +1,7 @@
 /**
- * Whether a QEMU's VM runs on this host outside a switchover. The machine resumes a VM that a migration paused, however
- * long QEMU is silent, and never one that its operator or its guest paused.
+ * Tracks whether a QEMU's VM runs on this host outside a switchover. It resumes a VM that a
+ * migration paused, however long QEMU takes to answer, but never one that its operator or its guest
+ * paused.
  */
 import type { PauseCause } from '../../../ports/qemu/process.ts';
 import { unreachable } from '../../../util/assert.ts';
@@ -14,18 +15,24 @@ const POLL_MS = 10;
 const POLLS_MAX = 1_000;
 const RETRY_MS = 1_000;
 
-/** The steps of taking a VM back. Each is also the tag of the answer or timer that it waits for. */
+/**
+ * The steps of resuming a VM after a migration. Each is also the tag of the answer or timer that it
+ * waits for.
+ */
 export type RunStateTag = 'querying' | 'cancelling' | 'waiting' | 'deciding' | 'resuming';
 
 type Phase =
-  /** The VM lives here, and the run directory says so. */
+  /** No migration controls the VM, and the run directory records that. */
   | 'settled'
-  /** The run directory does not say so yet, because an agent died or the disk was full. */
+  /**
+   * As `settled`, but not recorded in the run directory yet, because an agent died or the disk was
+   * full.
+   */
   | 'unsettled'
   /** An outgoing migration controls the VM. */
   | 'outgoing'
   | RunStateTag
-  /** The process has exited, or this agent has let go of it. */
+  /** The process has exited, or this agent no longer manages it. */
   | 'gone';
 
 const AT_REST = ['settled', 'unsettled', 'outgoing', 'querying', 'gone'] as const;
@@ -42,10 +49,13 @@ const TRANSITIONS: Transitions<Phase> = {
 };
 
 export type RunStateInput =
-  /** No other host may run the VM. `cause` is the run directory's note. */
+  /**
+   * Resumes the VM if a migration paused it. Precondition: no other host may run the VM. `cause` is
+   * the pause cause in the run directory.
+   */
   | { readonly type: 'reclaim'; readonly cause: PauseCause }
   | { readonly type: 'beginOutgoing' }
-  /** An attempt to note that the VM lives here has ended. */
+  /** An attempt to record in the run directory that the VM is settled has finished. */
   | { readonly type: 'noted'; readonly isDone: boolean }
   /** A poll has read the run state. */
   | { readonly type: 'polled'; readonly runs: boolean; readonly cause: PauseCause }
@@ -54,10 +64,10 @@ export type RunStateInput =
 export type RunStateEffect =
   /** Answers every pending `reclaim`. */
   | { readonly type: 'reclaimed'; readonly outcome: Outcome<void> }
-  /** Note that the VM lives here, and answer with `noted`. */
+  /** Records in the run directory that the VM is settled. Answered with `noted`. */
   | { readonly type: 'settle' }
   | { readonly type: 'restoreSettings' }
-  /** An exit that happens while nobody is connected is found only by looking. */
+  /** Checks whether the process has exited, which no event reports while we are disconnected. */
   | { readonly type: 'lookForExit' }
   /** The error is null when dwcp killed the process. */
   | { readonly type: 'reportExit'; readonly error: DwcpError | null };
@@ -81,7 +91,10 @@ export class RunState {
     this.#phases = new Phases(`the run state of "${vm}"`, TRANSITIONS, first);
   }
 
-  /** While this holds, a new migration would be cancelled, and its pause undone. */
+  /**
+   * True while the VM is being resumed. A migration started now would be cancelled, and its pause
+   * undone.
+   */
   get isReclaiming(): boolean {
     return this.#phases.is('querying', 'cancelling', 'waiting', 'deciding', 'resuming');
   }
@@ -100,10 +113,12 @@ export class RunState {
         return this.#rest(input.isDone ? 'settled' : 'unsettled');
       case 'polled':
         if (input.runs && this.#phases.is('unsettled')) return [{ type: 'settle' }];
-        // A VM that its migration paused is restored once the log has said where it runs.
+        // If a migration paused the VM, restore the settings only after the log has said where the
+        // VM runs.
         return input.runs || input.cause === 'own' ? [{ type: 'restoreSettings' }] : [];
       case 'event': {
-        // Post-copy ends long after the VM has arrived.
+        // Try again on each migration event, because post-copy ends long after the VM has resumed
+        // here.
         const isDue = input.event.name === 'MIGRATION' && this.#phases.is('settled');
         return isDue ? [{ type: 'restoreSettings' }] : [];
       }
@@ -156,7 +171,10 @@ export class RunState {
     return this.#finish(succeeded(undefined));
   }
 
-  /** A time-out is not a refusal: a QEMU with a lost destination or slow disks may be silent for minutes. */
+  /**
+   * A timeout is not a refusal: a QEMU with a lost destination or slow disks may not answer for
+   * minutes.
+   */
   #retry(): Effects {
     this.#polls = 0;
     return [...this.#wait(RETRY_MS), { type: 'lookForExit' }];

@@ -11,7 +11,7 @@ import {
   readSettings,
 } from '../settings.ts';
 
-/** The operator's settings, given those in force and those that a migration saved. */
+/** Derives the operator's settings from the current ones and those that a migration saved. */
 export function originalSettings(
   found: MigrationSettings,
   saved: SavedSettings | null,
@@ -19,7 +19,10 @@ export function originalSettings(
   return overlaid(found, saved === 'unknown' ? withoutLeftovers(found) : saved);
 }
 
-/** A destination passes the settings of the VM's `source`, which it will be left with. */
+/**
+ * The settings to restore after the migration. A destination passes the `source`'s settings, which
+ * take precedence.
+ */
 export function settingsToSave(
   found: MigrationSettings,
   saved: SavedSettings | null,
@@ -33,8 +36,9 @@ export function settingsToSave(
 
 export function* restoreSettings(saved: SavedSettings | null): Dialogue<void> {
   const settings = saved === 'unknown' ? withoutLeftovers(yield* readSettings()) : saved;
-  // A destination QEMU announces the VM as soon as it has loaded, even if the migration is then aborted. A VM without a
-  // network has nobody to tell, so the answer is ignored.
+  // Announce the VM on the network again, because a destination QEMU announces it as soon as it has
+  // loaded, even if the migration is then aborted. The result is ignored, since a VM may have no
+  // network.
   yield [command('announce-self', ANNOUNCE)];
   if (settings !== null) yield* applySettings(settings);
 }
@@ -51,7 +55,10 @@ function overlaid(base: MigrationSettings, top: MigrationSettings | null): Migra
   };
 }
 
-/** Every migration by dwcp turns on `return-path` and `events`. Without both, the capabilities are the operator's. */
+/**
+ * Turns off the capabilities that an older dwcp left on. dwcp always enables `return-path` and
+ * `events`, so unless both are on, the capabilities are the operator's.
+ */
 function withoutLeftovers({ capabilities }: MigrationSettings): MigrationSettings {
   const isLeft = capabilities['return-path'] === true && capabilities['events'] === true;
   const names = isLeft ? OWN_CAPABILITIES.filter((name) => name in capabilities) : [];

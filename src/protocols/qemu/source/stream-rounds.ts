@@ -1,4 +1,7 @@
-/** The rounds of a migration by QEMU's stream. QEMU copies without a break, so a round is a stretch of its passes. */
+/**
+ * Pre-copy rounds on QEMU's migration stream. QEMU copies continuously, so a round is one or more
+ * of QEMU's passes over the RAM.
+ */
 import type { RoundReport } from '../../../ports/hypervisor.ts';
 import type { DwcpError, Outcome } from '../../../util/errors.ts';
 import { Phases, type Transitions } from '../../phases.ts';
@@ -13,7 +16,10 @@ const LOAD_SHARE = 0.5;
 const FEED_PAUSE_MS = 50;
 /** The round ends anyway after this many passes that do not shrink the destination's backlog. */
 const FEED_PASSES_MAX = 10;
-/** The least gain of a pass that counts. No share serves, because a large backlog shrinks by a tiny share per pass. */
+/**
+ * The least reduction of the backlog that counts as progress. It is absolute, because a large
+ * backlog shrinks by only a tiny share per pass.
+ */
 const FEED_GAIN_MS = 5;
 
 type Phase = 'unstarted' | 'copying' | 'draining' | 'measuring' | 'awaitingLoad' | 'between';
@@ -33,7 +39,7 @@ export type CarrierEffect =
   | { readonly type: 'setReading'; readonly isReading: boolean }
   /** Answered with `carried` once every byte read from QEMU has reached the destination. */
   | { readonly type: 'drain' }
-  /** Tells the carrier how many pages with contents QEMU wrote in the round. Answered with `measured`. */
+  /** Tells the carrier how many non-zero pages QEMU sent in the round. Answered with `measured`. */
   | { readonly type: 'measure'; readonly pageCount: number }
   /** Answered with `loadKnown`. */
   | { readonly type: 'awaitLoad' };
@@ -70,7 +76,10 @@ export class StreamRounds {
   #vainPasses = 0;
   #leastLoadMs = Infinity;
   #report: RoundReport = { sentPages: 0, remainingBytes: 0, elapsedUs: 1, stopped: false };
-  /** QEMU's counts of pages: all kinds when the last round ended, and those with contents when last measured. */
+  /**
+   * QEMU's page counters: all pages when the last round ended, all pages when last measured, and
+   * non-zero pages when last measured.
+   */
   #pagesBefore = 0;
   #pagesMeasured = 0;
   #normalPagesMeasured = 0;
@@ -167,8 +176,8 @@ export class StreamRounds {
   }
 
   /**
-   * A pass of QEMU ends in the carrier's backlog, so the round is measured only once that backlog has arrived. A slow
-   * link would otherwise count rounds that made no progress.
+   * Stops reading from QEMU and waits until the carrier's backlog has arrived before measuring the
+   * round. On a slow link, rounds that made no progress would otherwise be counted.
    */
   #drain(): Effects {
     const isDue = this.#hasQemuPaused || this.#pass >= this.#endsAtPass;

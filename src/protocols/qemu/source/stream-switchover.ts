@@ -1,6 +1,7 @@
 /**
- * The switchover of a migration by QEMU's stream: pause the VM, let QEMU send the rest, and freeze QEMU before anybody
- * may believe that the VM is elsewhere. For post-copy the VM is only paused, because QEMU must serve its pages.
+ * The switchover on QEMU's migration stream: pause the VM, let QEMU send the rest, and freeze QEMU
+ * before the destination may commit. For post-copy the VM is only paused, because QEMU must serve
+ * its pages.
  */
 import type { QmpArguments } from '../../../ports/qemu/process.ts';
 import { DwcpError, type Outcome } from '../../../util/errors.ts';
@@ -77,7 +78,7 @@ export class StreamSwitchover {
     return this.#isPausedByOperator;
   }
 
-  /** Takes note of a run state that no migration caused. */
+  /** Records a run state that no migration caused. */
   observe(status: string, tag: SwitchoverTag = 'cause'): Effects {
     this.#isPausedByOperator = !isLive(status);
     return [{ type: 'note', tag, cause: causeWhileMigrating(this.#isPausedByOperator) }];
@@ -109,7 +110,8 @@ export class StreamSwitchover {
       case 'checking':
         if (isPausedByMigration(status)) return this.#afterQemuPaused();
         if (!isLive(status)) return this.#leavePaused(status);
-        // The note comes first, so that an agent that dies now leaves a VM that its successor resumes.
+        // Record the cause before pausing, so that if the agent dies now, the next agent resumes
+        // the VM.
         this.#phases.enter('notingPause');
         return [{ type: 'note', tag: 'notingPause', cause: 'stopped' }];
       case 'notingPause':
@@ -151,7 +153,7 @@ export class StreamSwitchover {
   #afterQemuPaused(): Effects {
     if (this.#request !== 'stopForPostcopy') return this.#afterPause();
     const what = `QEMU began the switchover of "${this.#vm}" just as post-copy was to start`;
-    const hint = 'The VM has calmed down: migrate it again.';
+    const hint = 'Its dirty rate has dropped, so migrate it again.';
     return this.#fail(new DwcpError('ERR_DWCP_GUEST_STATE', what, { hint }));
   }
 
@@ -168,7 +170,7 @@ export class StreamSwitchover {
 
   #readyForPostcopy(): Effects {
     if (this.#isPausedByOperator) {
-      const what = `"${this.#vm}" was stopped by somebody else`;
+      const what = `"${this.#vm}" was paused by another program or by its guest`;
       const hint = 'A paused VM needs no post-copy: migrate it again.';
       return this.#fail(new DwcpError('ERR_DWCP_GUEST_STATE', what, { hint }));
     }

@@ -1,6 +1,7 @@
 /**
- * The source of a migration by QEMU's stream. QEMU finds its own dirty pages and writes them into a socket of ours.
- * This machine watches QEMU, and passes each input to the rounds, the switchover or post-copy.
+ * The source of a migration through QEMU's migration stream. QEMU finds its own dirty pages and
+ * writes them to the agent's socket. This machine watches QEMU, and dispatches each input to the
+ * rounds, the switchover or post-copy.
  */
 import type { QmpEvent } from '../../../ports/qemu/process.ts';
 import { assert, unreachable } from '../../../util/assert.ts';
