@@ -194,6 +194,9 @@ class Changes {
           ? new DwcpError(
               'ERR_DWCP_CONFIG',
               `"${self}" is already in a cluster, whose voters are ${voters}`,
+              {
+                hint: 'To join another cluster, remove this host from its current one and empty its data directory.',
+              },
             )
           : null;
     if (refusal !== null) return context.effect(() => done(failed(refusal)));
@@ -251,7 +254,9 @@ class Changes {
     }
     if (change.type === 'remove') {
       const what = `the removal of "${change.host}" is recorded, but the remaining voters have not reached a quorum yet`;
-      return this.#end(failed(new DwcpError('ERR_DWCP_TIMEOUT', what)), context);
+      const hint =
+        'Bring the other voters online. The removal then completes: see "dwcp group list".';
+      return this.#end(failed(new DwcpError('ERR_DWCP_TIMEOUT', what, { hint })), context);
     }
     const host = newcomerOf(change);
     const { ownership } = this.#options;

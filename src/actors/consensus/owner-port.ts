@@ -54,6 +54,7 @@ export class OwnerPort implements Ownership {
         new DwcpError(
           code,
           `this host cannot accept the request: ${told === 'full' ? 'too many are queued' : 'its agent is stopping'}`,
+          { hint: 'Check the agent with "dwcp status", then try again.' },
         ),
       ),
     );

@@ -187,6 +187,7 @@ class Owner {
           new DwcpError(
             code,
             `this host's consensus replica is ${told === 'full' ? 'overloaded' : 'not running'}`,
+            { hint: 'Check the agent with "dwcp status", then try again.' },
           ),
         ),
       );

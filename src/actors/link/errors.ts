@@ -28,6 +28,12 @@ export function lost(peer: string, why: string): DwcpError {
   });
 }
 
+export function protocolViolation(what: string): DwcpError {
+  return new DwcpError('ERR_DWCP_PROTOCOL', what, {
+    hint: 'Check that both hosts run a compatible release of dwcp.',
+  });
+}
+
 /** The link cannot meet a request. */
 export function unsupported(why: string): DwcpError {
   return new DwcpError('ERR_DWCP_UNSUPPORTED', why);

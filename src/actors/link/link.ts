@@ -19,13 +19,20 @@ import { equalBytes, LinkHandshake, refusal } from '../../protocols/link/handsha
 import { KEY_RANDOM_BYTES, wipe } from '../../protocols/link/link-keys.ts';
 import { requiredBy, SEALING_FEATURES } from '../../protocols/link/sealing.ts';
 import { hmacSha256 } from '../../system/hmac.ts';
-import { DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
+import { type DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import { nextBeatUs } from '../host/beat.ts';
 import type { ActorRef, SpawnOptions, Terminated } from '../host/system.ts';
 import { refusesName } from './calls.ts';
 import { CONTENT_CACHE, contentFeatures } from './content.ts';
 import { LinkDialler } from './dialler.ts';
-import { deaf, lost, unreachedBulk, unreachedByPeer, unsupported } from './errors.ts';
+import {
+  deaf,
+  lost,
+  protocolViolation,
+  unreachedBulk,
+  unreachedByPeer,
+  unsupported,
+} from './errors.ts';
 import type { LinkContext, LinkMessage, StreamJoin } from './messages.ts';
 import { LinkModes, MODES_FEATURE } from './modes.ts';
 import { agreedRdma, rdmaFeatures, rdmaRequired } from './rdma.ts';
@@ -411,7 +418,7 @@ class Link {
     const envelope = session.decode(event.frame);
     if (envelope !== null) return this.#onEnvelope(session, envelope, context);
     const message = `${this.#peer} sent a malformed message`;
-    this.#fail(new DwcpError('ERR_DWCP_PROTOCOL', message), context);
+    this.#fail(protocolViolation(message), context);
   }
 
   #onEnvelope(session: LinkSession, envelope: dwcp.IEnvelope, context: LinkContext): void {
@@ -433,7 +440,7 @@ class Link {
     } else if (session.established === null) {
       if (refusesName(envelope.linkCall, session.channel, this.#options.links)) return;
       const message = `${this.#peer} sent a message before the handshake`;
-      this.#fail(new DwcpError('ERR_DWCP_PROTOCOL', message), context);
+      this.#fail(protocolViolation(message), context);
     } else {
       this.#reportEnvelope(session, envelope, context);
     }

@@ -42,7 +42,6 @@ export interface LinkModesOptions {
   readonly onBroken: (error: DwcpError, context: LinkContext) => void;
 }
 
-/** The parts of an established session. */
 interface Carrying {
   readonly bulk: BulkLink;
   readonly streams: LinkStreams;
@@ -56,10 +55,7 @@ const TIMEOUT_US = 10_000_000;
 /** The interval and the time limit for polling the effect of a change. */
 const LOOK_US = 20_000;
 const LOOKS_END_US = 10_000_000;
-/**
- * The stall is reported after this time at the latest, because a side that sends nothing never sees
- * the change take effect.
- */
+/** Report the stall by then, since an idle sender never sees the change take effect. */
 const STALL_TOLD_US = 1_000_000;
 const ASSUMED: LinkMode = 'datacenter';
 
@@ -180,8 +176,7 @@ export class LinkModes {
     const facts = bulk.pathFacts();
     const pingUs = takePingUs();
     const sample = this.#meter.sample({ nowUs, facts, pingUs, limitBytesPerSec: this.#limit });
-    // On a slow path an interval may pass without an acknowledgement even though all streams are
-    // busy.
+    // On a slow path, even busy streams may go a whole interval without an acknowledgement.
     const isIdle =
       sample !== null && sample.bytesPerSec.least === null && sample.lossShare === null;
     const nextUs = isIdle ? nextBeatUs(nowUs, IDLE_SAMPLE_US) : nowUs + BUSY_SAMPLE_US;
@@ -335,8 +330,7 @@ export class LinkModes {
     const goesOn = !isEffective && passedUs < LOOKS_END_US;
     this.#isLooked = !goesOn;
     if (goesOn) {
-      // An overloaded host changes mode on all its idle links at once, and fast polling would add
-      // load.
+      // Poll idle links slowly: an overloaded host changes the mode of all of them at once.
       context.setTimer('mode-look', nowUs + (isIdle ? IDLE_SAMPLE_US : LOOK_US), {
         type: 'mode',
         what: 'look',
@@ -373,10 +367,7 @@ export class LinkModes {
     }
   }
 
-  /**
-   * If the kernel rejects the congestion control algorithm, falls back to `cubic`, which it always
-   * has.
-   */
+  /** Falls back to `cubic`, which is always available, if the kernel rejects the algorithm. */
   #tune(bulk: BulkLink, settings: LinkSettings): string | null {
     const { congestionControl, unreadTimeoutMs } = settings;
     const { chunkBytes } = this.#chunks;

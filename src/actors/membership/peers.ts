@@ -134,7 +134,7 @@ export class PeerBook {
     this.open(id);
   }
 
-  /** Takes the group's hosts from the log. */
+  /** Updates the book from the host table in the log. */
   hostsAre(hosts: readonly GroupHost[], wereDismissed: (host: string) => boolean): void {
     const changed = hosts.filter(({ host: id, address, seat }) => {
       // The log has an empty address for a host that has not announced one.

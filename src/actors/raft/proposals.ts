@@ -201,8 +201,7 @@ export class ReplicaProposals {
     return this.#oldest;
   }
 
-  // ---- outcomes
-  // ----------------------------------------------------------------------------------
+  // ---- outcomes ---------------------------------------------------------------------------------
 
   /** The request with these bytes; null for another host's request or an abandoned request. */
   requestOf(data: Uint8Array): number | null {

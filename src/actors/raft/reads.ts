@@ -41,6 +41,7 @@ export class ReplicaReads {
         new DwcpError(
           'ERR_DWCP_LIMIT',
           `too many reads (${this.count}) are waiting for the cluster`,
+          { hint: 'Try again when some of them have completed.' },
         ),
       ),
     );

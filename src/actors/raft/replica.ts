@@ -35,6 +35,7 @@ import { deadlineUs, makeNonce, ReplicaProposals } from './proposals.ts';
 import { ReplicaReads } from './reads.ts';
 import { ReplicaRetirement } from './retirement.ts';
 import { ReplicaSeats, SEATING_REQUEST } from './seats.ts';
+import { readOrVerifySnapshot } from './snapshot-reads.ts';
 import { haltedError, ReplicaView } from './status.ts';
 import { ReplicaTransfer } from './transfer.ts';
 import { encodeProposals, encodeRaftMessage, encodeRejections } from './wire.ts';
@@ -243,7 +244,11 @@ class Replica {
     const id = this.#numbers.idOf(to);
     if (id === undefined) {
       return done(
-        failed(new DwcpError('ERR_DWCP_PEER_UNKNOWN', `${to} is not a member of the cluster`)),
+        failed(
+          new DwcpError('ERR_DWCP_PEER_UNKNOWN', `${to} is not a member of the cluster`, {
+            hint: 'Name one of the voters.',
+          }),
+        ),
       );
     }
     if (!this.#transfer.begin(to, this.#phase === 'running', done)) return;
@@ -371,7 +376,7 @@ class Replica {
         return this.#machine.work(effect);
       case 'readSnapshot':
       case 'verifySnapshot':
-        return this.#askLog(effect);
+        return readOrVerifySnapshot(this.#options.log.log, effect, this.#turn);
       case 'setTimer':
         return this.#turn.setTimer(effect.id, effect.atUs, TIMERS[effect.id]);
       case 'cancelTimer':
@@ -411,32 +416,6 @@ class Replica {
     if (token !== null) this.#step({ type: 'persisted', token });
   }
 
-  #askLog(effect: Extract<Effect, { type: 'readSnapshot' | 'verifySnapshot' }>): void {
-    const { log } = this.#options.log;
-    const { snapshot } = effect;
-    const { index, digest } = snapshot;
-    if (effect.type === 'verifySnapshot') {
-      const done = this.#turn.completion<boolean>((outcome) => ({
-        type: 'input',
-        input: { type: 'snapshotVerified', digest, ok: outcome.ok && outcome.value },
-      }));
-      return log.verifySnapshot(snapshot, done);
-    }
-    const { to, offset, lengthBytes } = effect;
-    const done = this.#turn.completion<Uint8Array>((outcome) => ({
-      type: 'input',
-      input: {
-        type: 'snapshotRead',
-        to,
-        index,
-        digest,
-        offset,
-        data: outcome.ok ? outcome.value : null,
-      },
-    }));
-    log.readSnapshot(snapshot, offset, lengthBytes, done);
-  }
-
   #roleChanged({ role, term, leader, reason }: Extract<Effect, { type: 'roleChanged' }>): void {
     this.#leader = leader;
     this.#proposals.sendAgain();
@@ -469,7 +448,9 @@ class Replica {
     if (!outcome.ok) return this.#fail(outcome.error);
     if (!this.#machine.restored(snapshot, outcome.value)) {
       const message = `the file of snapshot ${snapshot.index} does not match its digest`;
-      return this.#fail(new DwcpError('ERR_DWCP_CORRUPT', message));
+      return this.#fail(
+        new DwcpError('ERR_DWCP_CORRUPT', message, { hint: 'Check the disk for errors.' }),
+      );
     }
     if (this.#phase === 'loading') this.#run();
   }
@@ -494,8 +475,7 @@ class Replica {
     this.#tellHosts(this.#numbers.members());
   }
 
-  // ---- configuration changes
-  // ---------------------------------------------------------------------
+  // ---- configuration changes --------------------------------------------------------------------
 
   #seatSoon(): void {
     if (this.#seats === null || this.#leader !== this.#id) return;
@@ -514,13 +494,9 @@ class Replica {
     for (const peer of peers) if (peer !== this.#options.self) this.#options.send(peer, telling);
   }
 
-  // ---- batching, timeouts, halting
-  // ---------------------------------------------------------------
+  // ---- batching, timeouts, halting --------------------------------------------------------------
 
-  /**
-   * Runs after each message. Schedules a flush if anything is ready, and a tick if requests are
-   * pending.
-   */
+  /** After each message, schedules a flush if output is ready, and a tick if requests wait. */
   #plan(context: ReplicaContext): void {
     const isReady = this.#batch.count > 0 || (this.#leader !== null && this.#proposals.isReady);
     if ((isReady || this.#outbox.holds || this.#feed.hasNews) && !this.#flushAsked) {

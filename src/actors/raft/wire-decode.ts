@@ -44,9 +44,7 @@ const FOLLOWED_BYTES_MAX = 256 << 20;
 const GROUP = /^[A-Za-z0-9._-]{1,64}$/;
 const DIGEST = /^[0-9a-f]{64}$/;
 
-/**
- * Returns null for an envelope without a Raft payload, and `ERR_DWCP_PROTOCOL` for an invalid one.
- */
+/** Null for an envelope without a Raft payload, and `ERR_DWCP_PROTOCOL` for an invalid one. */
 export function decodeRaft(
   envelope: dwcp.IEnvelope,
   address: RaftAddress,
@@ -78,10 +76,8 @@ function decode(envelope: dwcp.IEnvelope, address: RaftAddress): RaftPayload | n
 }
 
 function checkGroup(group: string | null | undefined, address: RaftAddress): void {
-  check(
-    group === address.group,
-    () => `a message for another cluster, "${String(group).slice(0, 64)}"`,
-  );
+  const what = (): string => `a message for another cluster, "${String(group).slice(0, 64)}"`;
+  check(group === address.group, what);
 }
 
 function decodeMessage(wire: dwcp.IRaftMessage, address: RaftAddress): Message {
@@ -236,10 +232,7 @@ function decodeNews(wire: dwcp.IRaftFollowed, term: number): Followed {
   check(sizeBytes <= FOLLOWED_BYTES_MAX, () => `a snapshot of ${sizeBytes} bytes`);
   const offset = integer(state.offset, 'offset');
   const data = state.data ?? new Uint8Array();
-  check(
-    offset + data.length <= sizeBytes,
-    () => `${data.length} bytes of a snapshot at offset ${offset}`,
-  );
+  check(offset + data.length <= sizeBytes, () => `a chunk of ${data.length} bytes at ${offset}`);
   const index = integer(state.index, 'index', 1);
   const snapshot = {
     index,
@@ -295,10 +288,7 @@ function decodeAppendReply(wire: dwcp.IRaftAppendReply, addressed: Addressed): M
   const round = integer(wire.round, 'round');
   const matchIndex = wire.matchIndex == null ? null : integer(wire.matchIndex, 'matchIndex');
   const refusal = wire.refused ?? null;
-  check(
-    matchIndex === null || refusal === null,
-    () => 'an append reply that both accepts and rejects',
-  );
+  check(matchIndex === null || refusal === null, () => 'a reply that both accepts and rejects');
   if (refusal === null) {
     return { type: 'appendReply', ...addressed, round, matchIndex, refused: null };
   }
@@ -375,10 +365,7 @@ function decodeRejections(wire: dwcp.IRaftRejections): RaftPayload {
   return { type: 'rejections', leader: leader === 0 ? null : leader, rejections };
 }
 
-/**
- * Validates a log position. Index and term are 0 only together, and the term is at most the
- * message's.
- */
+/** A valid position has index and term 0 only together, and a term at most the message's. */
 function position(
   wire: { readonly index?: number | null; readonly term?: number | null } | null | undefined,
   messageTerm: number,

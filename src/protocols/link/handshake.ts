@@ -4,9 +4,10 @@ import { DwcpError } from '../../util/errors.ts';
 import { KEY_RANDOM_BYTES, type Sealing } from './link-keys.ts';
 import { agreedKeyBits } from './sealing.ts';
 
-/** Versions spoken by this build. */
+/** The protocol versions that this build supports. */
 const VERSION_MIN = 1;
 const VERSION_MAX = 1;
+const INCOMPATIBLE = { hint: 'Check that both hosts run a compatible release of dwcp.' };
 
 export interface HandshakeOptions {
   readonly nodeId: string;
@@ -139,6 +140,7 @@ export class LinkHandshake {
       return new DwcpError(
         'ERR_DWCP_IDENTITY',
         `the peer's certificate is for ${peer}, but it identifies itself as ${hello.node}`,
+        { hint: 'Give the peer a certificate that was issued for its own name.' },
       );
     }
     const unknown = (hello.requiredFeatures ?? []).find((feature) => !features.includes(feature));
@@ -158,6 +160,7 @@ export class LinkHandshake {
       return new DwcpError(
         'ERR_DWCP_PROTOCOL',
         `the handshake from ${peer} lacks a 16-byte incarnation`,
+        INCOMPATIBLE,
       );
     }
     const random = this.#sealing(hello)?.peerRandom;
@@ -166,6 +169,7 @@ export class LinkHandshake {
       return new DwcpError(
         'ERR_DWCP_PROTOCOL',
         `the handshake from ${peer} lacks the ${wanted} for key derivation`,
+        INCOMPATIBLE,
       );
     }
     return this.#options.objectionTo?.(hello.introduction ?? new Uint8Array()) ?? null;
@@ -185,6 +189,7 @@ function secondHello(peer: string): DwcpError {
   return new DwcpError(
     'ERR_DWCP_PROTOCOL',
     `${peer} sent a second handshake on the same connection`,
+    INCOMPATIBLE,
   );
 }
 

@@ -39,7 +39,7 @@ export function makeJoin(key: JoinKey, challenge: Uint8Array, request: JoinReque
   return dwcp.StreamJoin.encode({ node, linkId, streamIndex, nonce, mac }).finish();
 }
 
-/** The node that a join claims to come from, unverified; null for a malformed join. */
+/** The host that a join claims to come from, unverified; null for a malformed join. */
 export function claimedNode(message: Uint8Array): string | null {
   try {
     return dwcp.StreamJoin.decode(message).node ?? null;

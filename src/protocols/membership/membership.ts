@@ -157,8 +157,7 @@ export class Membership {
     return { member, health, incarnation, proof };
   }
 
-  // ---- neighbours
-  // --------------------------------------------------------------------------------
+  // ---- neighbours -------------------------------------------------------------------------------
 
   #hostsAre(rings: Rings): void {
     const wasIn = this.#rings.hosts.has(this.#self);
@@ -202,8 +201,7 @@ export class Membership {
     if (!this.#hasTable) this.#sendTable(peer, true);
   }
 
-  // ---- probing
-  // -----------------------------------------------------------------------------------
+  // ---- probing ----------------------------------------------------------------------------------
 
   get #intervalUs(): number {
     return INTERVAL_US * (this.#unwell + 1);
@@ -322,8 +320,7 @@ export class Membership {
     this.#unwell = Math.min(UNWELL_MAX, Math.max(0, this.#unwell + worse));
   }
 
-  // ---- receiving
-  // ---------------------------------------------------------------------------------
+  // ---- receiving --------------------------------------------------------------------------------
 
   #hear(from: string, message: MembershipMessage): void {
     this.#heardUs = this.#nowUs;
@@ -444,8 +441,7 @@ export class Membership {
     this.#tellOfSelf();
   }
 
-  // ---- gossip
-  // ------------------------------------------------------------------------------------
+  // ---- gossip -----------------------------------------------------------------------------------
 
   #tellOfSelf(): void {
     this.#tell(this.#about(this.#self, 'alive'), null);

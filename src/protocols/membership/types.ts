@@ -50,7 +50,7 @@ interface Asked {
 
 export type MembershipInput = {
   readonly nowUs: number;
-} /** All hosts of the group, as its log has them. */ & (
+} & ( // `hosts`: all hosts of the cluster, according to the log.
   | { readonly type: 'hosts'; readonly rings: Rings }
   | { readonly type: 'heard'; readonly from: string; readonly message: MembershipMessage }
   | { readonly type: 'linkUp' | 'linkDown'; readonly peer: string }

@@ -51,7 +51,7 @@ export interface Checkpoint {
   readonly chunks: readonly Digest[];
 }
 
-/** The checkpoint that replaces everything older. No certificate means the group's initial, empty state. */
+/** The checkpoint that replaces everything older. No certificate means the initial, empty state. */
 export interface Stable {
   readonly certificate: Certificate | null;
   readonly state: Uint8Array;

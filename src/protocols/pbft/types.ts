@@ -193,7 +193,7 @@ export type Offence =
   | 'invalid new view'
   | 'proposal against the new view';
 
-/** The group's replicated state machine. Deterministic: no clock, randomness or host state. */
+/** The replicated state machine. Deterministic: no clock, randomness or host state. */
 export interface PbftApplication {
   /** Must not throw. `author` is the host that signed the command. */
   execute(command: Uint8Array, author: MemberId): Uint8Array;

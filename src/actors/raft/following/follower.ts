@@ -222,8 +222,7 @@ class Follower {
     this.#leave(context);
   }
 
-  // ---- serving other followers
-  // -------------------------------------------------------------------
+  // ---- serving other followers ------------------------------------------------------------------
 
   /** Serves the log only to hosts that joined later, so followers can never form a cycle. */
   #serve(peer: string, envelope: dwcp.IEnvelope, context: FollowerContext): void {
@@ -256,8 +255,7 @@ class Follower {
     this.#feed.asked(peer, envelope.raftFollow, context.nowUs());
   }
 
-  // ---- polling
-  // -----------------------------------------------------------------------------------
+  // ---- polling ----------------------------------------------------------------------------------
 
   #tick(context: FollowerContext): void {
     const nowUs = context.nowUs();
@@ -314,8 +312,7 @@ class Follower {
     }
   }
 
-  // ---- status
-  // ------------------------------------------------------------------------------------
+  // ---- status -----------------------------------------------------------------------------------
 
   #tellStatus(): void {
     const status = this.#status();

@@ -44,7 +44,7 @@ export function resendWhereSilent(state: ReplicaState, peer: Progress): void {
   else if (peer.state === 'probe' && !sendAppend(state, peer)) sendEmpty(state, peer);
 }
 
-/** Sends one message with entries; false when there is none to send, or no room. */
+/** Sends one append. Returns false if there are no entries to send or the window is full. */
 function sendAppend(state: ReplicaState, peer: Progress): boolean {
   const { log, limits } = state;
   if (peer.isPaused || peer.nextIndex > log.lastIndex) return false;
