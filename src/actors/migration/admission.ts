@@ -29,7 +29,9 @@ export class Admission {
     if (managed === undefined) return unknownGuest(guestName);
     if (managed.migrationId !== null) {
       const what = `"${guestName}" is already in migration ${managed.migrationId}`;
-      return new DwcpError('ERR_DWCP_GUEST_STATE', what);
+      return new DwcpError('ERR_DWCP_GUEST_STATE', what, {
+        hint: 'Wait for it to end, or cancel it. See its progress with: dwcp migrations',
+      });
     }
     if (to === this.#options.id) {
       return new DwcpError('ERR_DWCP_PEER_UNREACHABLE', `"${guestName}" is already on "${to}"`, {
@@ -61,7 +63,9 @@ export class Admission {
     if (pid !== undefined) return mayRun(guestName, id, pid);
     if (this.#guests.get(guestName) === undefined) return null;
     const what = `"${id}" already has a VM named "${guestName}"`;
-    return new DwcpError('ERR_DWCP_GUEST_STATE', what);
+    return new DwcpError('ERR_DWCP_GUEST_STATE', what, {
+      hint: `Choose another destination, or check that VM on ${id} with: dwcp vm list`,
+    });
   }
 
   /** Incoming and outgoing migrations count against the same limit. */

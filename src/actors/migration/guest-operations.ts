@@ -1,6 +1,8 @@
 /** Migration steps that take more than one call, or that not every kind of VM supports. */
 import type { Guest, OutgoingMigration } from '../../ports/hypervisor.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
+import { postcopyInterrupted, sourceGone } from './session-errors.ts';
+import type { SourceSessionOptions } from './source-options.ts';
 
 export function compareReceived(
   outgoing: OutgoingMigration,
@@ -34,4 +36,18 @@ export function resumeLeft(guest: Guest, done: Completion<Guest>): void {
       unlessRunning(() => done(woken));
     }),
   );
+}
+
+/** After an agent restart there is no outgoing migration, and only QEMU knows how far post-copy got. */
+export function runPostcopy(
+  outgoing: OutgoingMigration | null,
+  { guest, terms, from }: SourceSessionOptions,
+  done: Completion<void>,
+): void {
+  if (outgoing?.postcopy !== undefined) return outgoing.postcopy(done);
+  if (guest?.hasLeft === undefined) return done(failed(sourceGone(terms.guestName)));
+  guest.hasLeft((left) => {
+    if (!left.ok) return done(left);
+    done(left.value ? succeeded(undefined) : failed(postcopyInterrupted(from)));
+  });
 }

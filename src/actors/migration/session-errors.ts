@@ -41,3 +41,17 @@ export function sourceGone(vm: string): DwcpError {
     hint: 'Its memory on this host is lost. Check whether it runs at the destination; if not, start it again.',
   });
 }
+
+export function postcopyInterrupted(from: string): DwcpError {
+  return new DwcpError(
+    'ERR_DWCP_CLOSED',
+    `the agent of ${from} restarted in the middle of post-copy`,
+  );
+}
+
+export function fixedProfile(): DwcpError {
+  return new DwcpError(
+    'ERR_DWCP_UNSUPPORTED',
+    'profile v1 cannot add streams or change its encoding',
+  );
+}

@@ -23,11 +23,17 @@ import {
 import type { FrozenCopy } from '../../protocols/ownership/claim.ts';
 import type { VmHistory } from '../../protocols/ownership/history/types.ts';
 import { assert } from '../../util/assert.ts';
-import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
+import {
+  type Completion,
+  type DwcpError,
+  failed,
+  type Outcome,
+  succeeded,
+} from '../../util/errors.ts';
 import type { ActorContext } from '../host/system.ts';
-import { compareReceived, stopForPostcopy } from './guest-operations.ts';
+import { compareReceived, runPostcopy, stopForPostcopy } from './guest-operations.ts';
 import { OpenEnd } from './open-end.ts';
-import { linkDown, returnPathGap, sourceGone } from './session-errors.ts';
+import { fixedProfile, linkDown, returnPathGap, sourceGone } from './session-errors.ts';
 import { type LinkNews, MigrationShell, type SessionCommand, tooLate } from './shell.ts';
 import type { SourceSessionOptions } from './source-options.ts';
 import { SourceReport } from './source-report.ts';
@@ -244,7 +250,7 @@ export class SourceSession {
       }
       case 'postcopy': {
         const whole = done('postcopy');
-        return context.effect(() => this.#postcopy(whole));
+        return context.effect(() => runPostcopy(this.#outgoing, this.#options, whole));
       }
       case 'digests': {
         const { firstPage, pageCount } = effect;
@@ -320,10 +326,8 @@ export class SourceSession {
     if (help.type === 'throttle') {
       return context.effect(() => opened(outgoing).throttle(help.percent, done));
     }
-    if (this.#options.asked?.profile === 'v1') {
-      const what = 'profile v1 cannot add streams or change its encoding';
-      return context.effect(() => done(failed(new DwcpError('ERR_DWCP_UNSUPPORTED', what))));
-    }
+    if (this.#options.asked?.profile === 'v1')
+      return context.effect(() => done(failed(fixedProfile())));
     const told = link?.tell({ type: 'press', migrationId, what: help.type, done });
     if (told === 'accepted') return;
     context.effect(() => done(failed(linkDown(this.#options.to))));
@@ -335,23 +339,7 @@ export class SourceSession {
     done(failed(sourceGone(this.#options.terms.guestName)));
   }
 
-  /** After an agent restart only QEMU knows how far post-copy got. */
-  #postcopy(done: Completion<void>): void {
-    const { guest } = this.#options;
-    if (this.#outgoing?.postcopy !== undefined) return this.#outgoing.postcopy(done);
-    if (guest?.hasLeft === undefined)
-      return done(failed(sourceGone(this.#options.terms.guestName)));
-    guest.hasLeft((left) => {
-      if (!left.ok) return done(left);
-      const what = `the agent of ${this.#options.from} restarted in the middle of post-copy`;
-      done(left.value ? succeeded(undefined) : failed(new DwcpError('ERR_DWCP_CLOSED', what)));
-    });
-  }
-
-  /**
-   * Kills the source VM. After an agent restart there is no outgoing migration, so the frozen
-   * process is killed directly.
-   */
+  /** After an agent restart there is no outgoing migration, so the frozen VM is killed directly. */
   #destroySource(done: Completion<void>): void {
     if (this.#outgoing !== null) return this.#outgoing.destroySource(done);
     if (this.#options.guest !== null) return this.#options.guest.kill(done);

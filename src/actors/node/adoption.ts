@@ -221,7 +221,9 @@ function entryOf(
 }
 
 function guestState(message: string): DwcpError {
-  return new DwcpError('ERR_DWCP_GUEST_STATE', message);
+  return new DwcpError('ERR_DWCP_GUEST_STATE', message, {
+    hint: 'See the state of the VM with: dwcp vm list',
+  });
 }
 
 function unrecorded(vm: string, host: string): DwcpError {
