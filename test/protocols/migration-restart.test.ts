@@ -138,3 +138,23 @@ describe('a QEMU whose agent dies in the middle of the rounds', () => {
     }
   });
 });
+
+describe('a destination whose VM fails to resume', () => {
+  const OK = succeeded(undefined);
+  const by = { type: 'migrated', migrationId: 'm1', from: 'a' } as const;
+  const vm = { vm: TERMS.guestName, owner: 'b', epoch: TERMS.epoch, by, migration: null };
+
+  it('destroys its copy before it tells the source, which may then resume its own', () => {
+    const step = receiving();
+    step({ type: 'message', message: { type: 'copied' } });
+    step({ type: 'loaded', outcome: OK });
+    step({ type: 'message', message: { type: 'fenced', epoch: TERMS.epoch, postcopy: false } });
+    step({ type: 'stored', token: 'arrival', outcome: OK });
+    const committed = succeeded({ ok: true, vm } as const);
+    assert.ok(step({ type: 'proposed', token: 'commit', outcome: committed }).includes('resume'));
+    const full = new DwcpError('ERR_DWCP_STORAGE', 'ENOSPC');
+    const effects = step({ type: 'resumed', outcome: { ok: false, error: full } });
+    assert.ok(effects.includes('discard') && !effects.includes('migrationFailed'));
+    assert.deepEqual(step({ type: 'discarded', outcome: OK }), ['migrationFailed', 'forget']);
+  });
+});

@@ -145,6 +145,8 @@ function resume(state: DestinationState, vm: VmOwnership | null): void {
 
 export function resumed(state: DestinationState, outcome: Outcome<GuestReference>): void {
   if (state.phase !== 'resuming') return;
+  const hasNeverRun = state.options.begin.type !== 'arrived' && !state.isPostcopy;
+  if (!outcome.ok && hasNeverRun) return discardUnresumed(state, outcome.error);
   state.enter('committed', 'the VM runs here');
   if (!outcome.ok) {
     // The source still has its frozen copy, so an operator can claim the VM back to the source.
@@ -161,6 +163,16 @@ export function resumed(state: DestinationState, outcome: Outcome<GuestReference
     record: { kind: 'guest', value: { reference: outcome.value, epoch } },
   });
   sayRuns(state);
+}
+
+/**
+ * Destroys a copy that failed to resume, before the source hears of the failure. The source takes
+ * that news as proof that the VM never runs here, and a restarted agent would resume a live copy.
+ */
+function discardUnresumed(state: DestinationState, error: DwcpError): void {
+  state.failure = error;
+  state.resumeFailed = true;
+  beginDiscard(state, error.message);
 }
 
 /**

@@ -58,6 +58,11 @@ export function afterDiscard(state: DestinationState, outcome: Outcome<void>): v
   if (!outcome.ok) state.note('discard failed', outcome.error.message);
   const error = state.failure ?? new DwcpError('ERR_DWCP_CANCELLED', state.reason);
   state.failure = error;
+  if (state.resumeFailed) {
+    // While the copy exists, nobody can promise that it will never run.
+    const told = outcome.ok ? error : new DwcpError('ERR_DWCP_OUTCOME_UNKNOWN', error.message);
+    state.send({ type: 'migrationFailed', error: told });
+  }
   if (state.hasArrivalRecord) return forgetArrival(state);
   finish(state, { type: 'refused', error });
 }
