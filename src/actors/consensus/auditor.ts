@@ -131,7 +131,7 @@ class Auditor {
     const { host, log, report } = this.#options;
     log.disagreeing = this.#core.disagreeing;
     for (const effect of effects) {
-      // `what: 'different'` is logged as an error.
+      // The agent logs any report with `what: 'different'` at error level.
       if (effect.type === 'mismatch') {
         const fields = { what: 'different', peer: effect.peer, ...effect.at };
         report(fields, `the replicated state of "${effect.peer}" differs from this host's`);

@@ -95,7 +95,7 @@ export function spawnChanges(
   });
 }
 
-/** Sorted by name. */
+/** The cluster's hosts, sorted by name. */
 export function membersOf({
   self,
   log,
@@ -273,7 +273,7 @@ class Changes {
     context.effect(() => done?.(outcome));
   }
 
-  /** The check uses only this host's view; the log and the leader check again. */
+  /** Checks a change against this host's view only. The log and the leader check it again. */
   #refusal(change: SeatChange): DwcpError | null {
     const members = membersOf(this.#options);
     const { leader, problem } = this.#options.log.group();

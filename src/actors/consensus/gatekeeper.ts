@@ -40,7 +40,7 @@ export interface GatekeeperOptions extends Pick<EngineWiring, 'send'> {
 }
 
 interface Peer {
-  /** Null for an older release. */
+  /** Null if the peer runs an older release, which sends no introduction. */
   readonly introduction: IntroducedHost | null;
   readonly refusal: DwcpError | null;
 }

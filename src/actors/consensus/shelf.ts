@@ -50,7 +50,7 @@ export class Shelf<T> {
     return this.#values.get(document) ?? null;
   }
 
-  /** Sorted by name. */
+  /** All valid documents of this kind, sorted by name. */
   all(): ReadonlyMap<string, T> {
     const { prefix } = this.#kind;
     const keys = [...this.#parts.applied.machine.documents.byKey.keys()];

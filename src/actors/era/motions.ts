@@ -15,7 +15,7 @@ import { word } from '../../util/input/number.ts';
 import { hasLastCopies, stillAlive, stillNeeded, unknownHost } from '../consensus/change-errors.ts';
 import { tooFewVoters } from '../pbft/status.ts';
 
-/** A motion whose keys are not collected yet. */
+/** A motion before the hosts' voting keys have been collected. */
 export type Draft = Omit<Motion, 'cards'>;
 
 export type EraChange = Exclude<GroupChange, { readonly type: 'vouch' | 'withdraw' }>;

@@ -27,7 +27,7 @@ export function keepEra(
   );
 }
 
-/** The chain is empty in the first era. */
+/** Reads the stored era. In the first era, its certificate chain is empty. */
 export function readEra(storage: Storage, done: Completion<EraRecord>): void {
   storage.list(KEY, (listed) => {
     if (!listed.ok) return done(listed);

@@ -67,7 +67,7 @@ export type StewardMessage =
 interface UnderWay {
   readonly draft: Draft;
   readonly why: string;
-  /** The era that is to end. */
+  /** The era that this change will end. */
   readonly era: number;
   readonly untilUs: number;
   readonly done: Completion<void>;

@@ -105,7 +105,7 @@ export class EngineSwitch implements ActorRef<ReplicaCommand> {
       stop: (ref) => actors.stop(ref),
       spawn: (options) => {
         const ref = actors.spawn({ ...options, name: `${options.name}.${era}` });
-        // A learner's log may open after its era has ended.
+        // A learner's log may finish opening after its era has ended. Stop such an actor at once.
         if (era === this.#era.regime.era) this.#stops.push(() => actors.stop(ref));
         else actors.stop(ref);
         return ref;

@@ -88,7 +88,7 @@ function nameTaken(name: string, by: string): DwcpError {
   });
 }
 
-/** Null for anything but a call. */
+/** Decodes a frame. Returns null if it is not a call. */
 function callIn(frame: Uint8Array): dwcp.ILinkCall | null {
   try {
     return dwcp.Envelope.decode(frame).linkCall ?? null;

@@ -9,7 +9,7 @@ export type LinkMessage =
   | LinkCommand
   | { readonly type: 'dial' }
   | { readonly type: 'dialled'; readonly outcome: Outcome<ControlChannel> }
-  /** On `full` the transport closes the channel; the peer dials again. */
+  /** If the link's mailbox is full, the transport closes the channel and the peer dials again. */
   | { readonly type: 'accepted'; readonly channel: ControlChannel }
   | { readonly type: 'control'; readonly session: number; readonly event: ControlEvent }
   | StreamJoin
@@ -32,7 +32,7 @@ export type LinkMessage =
   | { readonly type: 'mode'; readonly what: 'sample' | 'late' | 'look' }
   | { readonly type: 'flush' };
 
-/** On `full` the transport closes the stream; the peer dials again. */
+/** If the link's mailbox is full, the transport closes the stream and the peer dials again. */
 export interface StreamJoin {
   readonly type: 'join';
   readonly inbox: BulkInbox;

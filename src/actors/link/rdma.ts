@@ -13,7 +13,7 @@ const RDMA_DIRECT_FEATURE = 'rdma-direct';
 export interface RdmaPlan {
   /** Both values use RDMA where available. `rdma` also reports why RDMA is unavailable. */
   readonly transport: 'auto' | 'rdma';
-  /** A link without RDMA is refused. */
+  /** If true, a link that cannot use RDMA is refused. */
   readonly isRequired: boolean;
   /** The reason why this host has no RDMA, or null. */
   readonly absent: string | null;

@@ -1,6 +1,6 @@
 /**
- * The messages between a host's actors. Links report to the node; the node routes envelopes
- * to migration sessions and gives them the link's bulk half.
+ * The messages between links and the node actor. Links report to the node actor, which routes
+ * envelopes to migration sessions and gives them the link's bulk transport.
  */
 import type { dwcp } from '#wire';
 import type { LinkMode, LinkModeChange } from '../../api.ts';

@@ -30,7 +30,7 @@ export interface LinksOptions {
   /** The mode of links that no operator pinned. */
   readonly mode: ModePolicy;
   readonly modeRules?: ModeRules;
-  /** Absent or null: TCP carries everything. */
+  /** If absent or null, all traffic uses TCP. */
   readonly rdma?: RdmaPlan | null;
   readonly report: ActorRef<LinkReport>;
   readonly random: Random;

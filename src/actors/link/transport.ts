@@ -83,7 +83,7 @@ class Transport {
 
   constructor(options: LinksOptions) {
     this.#control = new OwnedControl(options.control);
-    // Links dial through it as well, so that the sockets have one owner.
+    // Links dial through the same wrapper, so that it can close all sockets on shutdown.
     this.#options = { ...options, control: this.#control };
     this.#calls = new LinkCalls(this.#options);
   }

@@ -72,7 +72,7 @@ function statementIn(wire: dwcp.IMemberStatement): Statement | null {
   return isName(accuser) ? { ...statement, accuser } : null;
 }
 
-/** The bytes are copied: a view would keep its whole frame alive. */
+/** Copies the bytes, because a subarray would keep its whole frame in memory. */
 function proofIn(bytes: Uint8Array | null | undefined): Uint8Array | null {
   return bytes && bytes.length > 0 && bytes.length <= PROOF_BYTES_MAX
     ? new Uint8Array(bytes)

@@ -25,7 +25,7 @@ import { timingFor } from './options.ts';
 import { spawnReplica } from './replica.ts';
 
 export interface RaftParts extends EngineParts {
-  /** The replica closes the log. */
+  /** Opens the Raft log. The replica that uses the log closes it. */
   readonly openRaftLog: OpenRaftLog;
 }
 

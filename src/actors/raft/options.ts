@@ -34,7 +34,7 @@ export interface ReplicaOptions {
   readonly timing?: Partial<RaftTiming>;
   readonly limits?: Partial<RaftLimits>;
   readonly proposals?: Partial<ProposalLimits>;
-  /** After role, term, leader, voters or phase changed. */
+  /** Called when the role, term, leader, voters or phase change. */
   readonly onStatus?: (status: ReplicaStatus) => void;
   /** Called after the application has applied committed entries or restored a snapshot. */
   readonly onApplied?: (appliedIndex: number) => void;

@@ -13,7 +13,7 @@ export class ReplicaOutbox {
     this.#transmit = transmit;
   }
 
-  /** Something waits for {@link release}. */
+  /** Whether any delayed message is waiting for {@link release}. */
   get holds(): boolean {
     return this.#held.size > 0;
   }

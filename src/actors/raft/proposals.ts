@@ -54,7 +54,7 @@ export class ReplicaProposals {
   #sequence = 0;
   #waiting: Proposal[] = [];
   #waitingHead = 0;
-  /** By sequence, ascending. */
+  /** The proposals in flight, in ascending order of sequence number. */
   readonly #inflight = new Map<number, Proposal>();
   #inflightBytes = 0;
   /** No lower sequence number is in flight. */
@@ -354,7 +354,7 @@ function tooLarge(bytes: number, most: number): DwcpError {
   );
 }
 
-/** Null waits for ever. */
+/** Converts a timeout to a deadline. Null means no deadline. */
 export function deadlineUs(timeoutMs: number | null, nowUs: number): number | null {
   return timeoutMs === null ? null : nowUs + Math.ceil(timeoutMs * 1000);
 }

@@ -44,7 +44,9 @@ function versionIn({ host, version }: dwcp.IRecordVersion): RecordVersion {
   return { host: host ?? '', version: version ?? 0 };
 }
 
-/** The bytes are copied: a view would keep its whole frame alive for as long as the record. */
+/**
+ * Copies the bytes, because a subarray would keep its whole frame in memory as long as the record.
+ */
 function recordIn(wire: dwcp.ISignedRecord): TravellingRecord | null {
   const [body, proof] = [new Uint8Array(wire.body ?? []), new Uint8Array(wire.proof ?? [])];
   const record = { ...versionIn(wire), body, proof, ageMs: wire.ageMs ?? 0 };

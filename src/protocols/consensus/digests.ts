@@ -25,7 +25,7 @@ export type DigestEffect =
   /** Emitted once per peer, and not again until that peer's digest has matched in between. */
   | { readonly type: 'mismatch'; readonly peer: string; readonly at: LogPoint }
   | { readonly type: 'outvoted'; readonly at: LogPoint }
-  /** A majority agrees with this host again, at the index of the difference or later. */
+  /** A majority agrees with this host again, at or after the index where it diverged. */
   | { readonly type: 'agreed' };
 
 /**

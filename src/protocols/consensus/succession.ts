@@ -1,10 +1,11 @@
 /**
- * The succession of eras, as one host goes through it.
+ * Moves one host from an era (a period with one log and one consensus engine) to the next:
  *
- *   applies the last entry -> signs the hand-over -> hears a quorum of equal hand-overs ---> enters the next era
- *   was away -> hears the chain of certificates -> fetches the state that the last names --^
+ *   online:   applies the last entry -> signs the hand-over -> gets a quorum of matching ones
+ *   offline:  receives the chain of certificates -> fetches the state that the last one names
  *
- * The old engine runs until the host enters: others may need it to apply the last entry. Every message may be lost.
+ * Either way it then enters the next era. The old engine runs until then, because other hosts may
+ * need it in order to apply the last entry. Any message may be lost.
  */
 import { dwcp } from '#wire';
 import { isEqual } from '../../util/equal-bytes.ts';

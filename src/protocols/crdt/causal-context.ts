@@ -42,7 +42,7 @@ export class CausalContext {
     this.#ranges.set(replica, [...before, Object.freeze(joined), ...after]);
   }
 
-  /** Equal contexts give equal lists. */
+  /** The ranges in canonical order, so that equal contexts give equal lists. */
   ranges(): readonly DotRange[] {
     return [...this.#ranges.keys()].sort().flatMap((replica) => this.#of(replica));
   }

@@ -7,7 +7,7 @@ import { Counter, Field, List, OrSet, Register } from './fields.ts';
  * same key are independent of each other.
  */
 export class OrMap extends Field {
-  /** Sorted. */
+  /** The keys, sorted. */
   get keys(): readonly string[] {
     const keys = this.store.under(this.path).flatMap(({ path }) => path[this.path.length] ?? []);
     return [...new Set(keys)].sort();

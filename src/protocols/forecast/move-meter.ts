@@ -13,7 +13,7 @@ export interface MoveSample extends TransferProgress {
 }
 
 export interface GuestProfile {
-  /** Memory that is not zero. */
+  /** The bytes of memory that are not in zero pages. */
   readonly filledBytes: number;
   /** The compression ratio: bytes of memory per byte on the wire. At least 1. */
   readonly codecGain: number;

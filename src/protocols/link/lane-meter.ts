@@ -10,7 +10,7 @@ import type { ClimberInput, LaneSample } from './climber.ts';
  */
 export interface KnownLane {
   readonly lane: number;
-  /** Null before its first join. */
+  /** The stream's id, or null until it has first joined the link. */
   readonly stream: number | null;
 }
 
@@ -35,7 +35,7 @@ export class LaneMeter {
     return this.#sampledUs - this.#carriedUs >= IDLE_AFTER_US;
   }
 
-  /** Returns null while a lane connects: the interval fits neither the old nor the new count. */
+  /** Returns null while a lane is connecting, because the sample would mix two stream counts. */
   sample(
     nowUs: number,
     known: readonly KnownLane[],

@@ -120,7 +120,7 @@ export function classify(
   const isNotFar = rttUs.most !== null && rttUs.most <= farUs;
   if (!isNotNear) return null;
   if (isNotFar && isWide) return 'hybrid';
-  // The round trip rules out `datacenter`. Either of the other modes may stay.
+  // The round-trip time rules out `datacenter`, but fits both other modes.
   return current === 'datacenter' ? 'hybrid' : null;
 }
 

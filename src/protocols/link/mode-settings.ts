@@ -66,8 +66,8 @@ const SETTINGS: Readonly<Record<LinkMode, LinkSettings>> = {
     streams: { start: 2, min: 2, max: 128 },
     // Loss says little about congestion on a long path. BBR follows the delivery rate instead.
     congestionControl: 'bbr',
-    // Small chunks limit the resend after a broken stream and the wait of the next chunk. Tiny
-    // chunks encode badly: groups of 16 KiB take a quarter more bytes.
+    // Small chunks reduce both the resend after a broken stream and head-of-line blocking. Much
+    // smaller ones compress badly: at 16 KiB they take a quarter more bytes.
     chunk: { startBytes: 256 * KIB, minBytes: 256 * KIB, maxBytes: MIB },
     codec: { kind: 'adaptive' },
     // Long enough for a routing change to settle, after which the streams simply continue.

@@ -19,7 +19,7 @@ export interface SendPlan {
 
 /** Smaller transfers go raw while the rate is unknown. */
 const SMALL_BYTES = 2 ** 20;
-/** The delay of the first encoded chunk: workers start, and samples are tried. */
+/** The start-up cost of encoding: starting worker threads and sampling the data. */
 const ENCODE_START_SEC = 0.005;
 /**
  * One core's encoding speed, and the fraction of the size that remains. Both are conservative, so

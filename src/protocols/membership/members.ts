@@ -1,4 +1,4 @@
-/** This host's view of every other host. */
+/** This host's SWIM member table: the health and incarnation of each host. */
 import { countHash } from './name-hash.ts';
 import type { Suspicion } from './suspicion.ts';
 import type { Health, Statement } from './types.ts';
@@ -11,7 +11,7 @@ export interface Member {
 }
 
 const STRENGTH: Readonly<Record<Health, number>> = { alive: 0, suspect: 1, dead: 2 };
-/** A member without any statement counts as alive, because the member was alive when joining. */
+/** A member that we have no update about counts as alive, because it was alive when it joined. */
 const UNHEARD: Member = { health: 'alive', incarnation: 0, proof: null, suspicion: null };
 
 export class Members {
@@ -59,7 +59,7 @@ export class Members {
     }
   }
 
-  /** The whole table as statements, for a host that has just arrived. */
+  /** The whole table as a list of updates, for a full state exchange. */
   statements(): readonly Statement[] {
     return [...this.#members].map(([member, { health, incarnation, proof }]) => {
       // Suspicions are left out here. They are gossiped separately, together with their accuser.

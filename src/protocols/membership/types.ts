@@ -1,4 +1,4 @@
-/** Statements about hosts, and the inputs and effects of the membership core. */
+/** The updates, messages, inputs and effects of the SWIM core. */
 import type { HostHealth } from '../../ports/group/group.ts';
 import type { Rings } from './rings.ts';
 
@@ -62,7 +62,7 @@ export type MembershipInput = {
 export type MembershipTimer = 'probe' | 'news';
 
 export type MembershipEffect =
-  /** May be lost. */
+  /** The message may be lost. */
   | { readonly type: 'send'; readonly to: string; readonly message: MembershipMessage }
   | { readonly type: 'setTimer'; readonly timer: MembershipTimer; readonly atUs: number }
   | {

@@ -24,7 +24,7 @@ const readBatches = new WeakMap<
   { domain: Domain; requests: readonly BatchedRequest[] | null }
 >();
 
-/** Null when the batch holds anything but requests. */
+/** Returns null if the batch is malformed or contains anything but requests. */
 export function decodeBatch(domain: Domain, bytes: Uint8Array): readonly BatchedRequest[] | null {
   const known = readBatches.get(bytes);
   if (known?.domain === domain) return known.requests;

@@ -14,7 +14,7 @@ const KNOWN_BYTES_MAX = 4 << 20;
 interface Question {
   readonly from: MemberId;
   readonly unknown: readonly SignatureCheck[];
-  /** Gets the checks that failed. */
+  /** Called with the signatures that failed verification. */
   readonly then: (forged: readonly SignatureCheck[]) => void;
 }
 

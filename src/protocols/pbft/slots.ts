@@ -15,7 +15,7 @@ export class Slot {
    * The proposal accepted in the highest view. The signature is null while our own is being signed.
    */
   accepted: { readonly vote: Vote; readonly signature: Uint8Array | null } | null = null;
-  /** The certificate of the highest view. */
+  /** The prepared certificate from the highest view. */
   prepared: Certificate | null = null;
   committed: Certificate | null = null;
   readonly prepares: Map<MemberId, GivenVote> = new Map();

@@ -103,7 +103,7 @@ function decode(domain: Domain, bytes: Uint8Array): Statement | null {
   }
 }
 
-/** The domain that a statement claims; null for bytes that are no statement. */
+/** The domain that a statement claims, or null if the bytes cannot be decoded. */
 export function domainIn(bytes: Uint8Array): Domain | null {
   try {
     const { group, epoch } = dwcp.PbftStatement.decode(bytes);

@@ -131,7 +131,7 @@ export type Input =
   | { readonly type: 'start' }
   | { readonly type: 'message'; readonly from: MemberId; readonly message: Message }
   | { readonly type: 'signed'; readonly id: number; readonly signature: Uint8Array }
-  /** One answer for each check, in their order. */
+  /** One result per signature check, in the same order. */
   | { readonly type: 'verified'; readonly id: number; readonly valid: readonly boolean[] }
   | { readonly type: 'persisted'; readonly token: number }
   | { readonly type: 'persistFailed'; readonly reason: string }
@@ -197,7 +197,7 @@ export type Offence =
 export interface PbftApplication {
   /** Must not throw. `author` is the host that signed the command. */
   execute(command: Uint8Array, author: MemberId): Uint8Array;
-  /** The same bytes for the same state on every member. */
+  /** Must return identical bytes for the same state on every replica. */
   encode(): Uint8Array;
   restore(bytes: Uint8Array): void;
 }

@@ -1,13 +1,13 @@
 /**
- * Raft, without input and output (Ongaro and Ousterhout 2014; Ongaro's thesis, chapters 3 to 6).
- * One replica is one machine: an input goes in, effects come out, in the order they must be begun.
+ * Raft as a pure state machine (Ongaro and Ousterhout 2014; Ongaro's thesis, chapters 3 to 6). Each
+ * input returns effects, which must be started in order.
  *
- *   election     pre-vote, votes, protection of a living leader
- *   replication  probe, stream, window        commit     counting, membership's next step
- *   follower     append, refuse, commit       leader     answers
- *   heartbeat    rounds, check-quorum         read-index guarantees of reads
- *   snapshot-*   offers, chunks, install      compaction the kept tail
- *   succession   hand-over                    disk-queue what is durable when
+ * - election: pre-vote, voting, leader stickiness
+ * - replication/: appends, flow control, commit, heartbeats, check-quorum
+ * - reads/: read index and leases
+ * - snapshots/: transfer, installation, log compaction
+ * - configuration/: quorums and membership changes
+ * - disk-queue: which writes are durable, and which messages wait for them
  */
 import { applied } from './apply.ts';
 import { durable } from './durable.ts';

@@ -163,7 +163,7 @@ export interface AppendReply extends Addressed {
 
 export interface Heartbeat extends Addressed {
   readonly type: 'heartbeat';
-  /** Never above what this follower is known to hold. */
+  /** Capped at this follower's `matchIndex`. */
   readonly commit: LogIndex;
   readonly round: number;
 }

@@ -23,7 +23,10 @@ export type RolloutEffect =
 
 export class RolloutCore {
   readonly #self: string;
-  /** Hosts share no clock, so a soak counts from when this host saw the revision. A restart only makes a soak longer. */
+  /**
+   * Hosts share no clock, so a step's soak period counts from when this host first saw the
+   * revision. A restart can only lengthen it.
+   */
   readonly #seen = new Map<Flag, { readonly revision: number; readonly sinceUs: number }>();
 
   constructor(self: string) {

@@ -68,7 +68,7 @@ export class RecordTable {
     }
   }
 
-  /** A sum for each bucket. A host's name decides its bucket. */
+  /** One checksum per bucket. A host's bucket is determined by the hash of its name. */
   digest(bucketCount: number): readonly number[] {
     if (this.#sums.length !== bucketCount) {
       this.#sums = new Array<number>(bucketCount).fill(0);

@@ -97,7 +97,7 @@ export function takeViewStatus(state: PbftState, from: MemberId, viewStatus: Vie
     send(state, from, { type: 'stable', certificate, chunks });
   }
   if (viewStatus.executed < state.low) return;
-  // A member that still advances has messages in flight, which need no resending.
+  // If the peer is still making progress, its messages are probably in flight, so don't resend.
   if (before !== undefined && before.executed !== viewStatus.executed) return;
   const first = viewStatus.executed + 1;
   for (let sequence = first; sequence < first + SENT_AT_ONCE; sequence += 1) {

@@ -35,7 +35,7 @@ export function takeCheckpointVote(
   signature: Uint8Array,
 ): void {
   const { sequence, digest } = vote;
-  // A member that lags further behind gets the certificate instead.
+  // Ignore votes far outside the window. If we lag that much, a peer will send us the certificate.
   if (sequence <= state.low || sequence > state.low + 2 * state.limits.window) return;
   let votes = state.checkpointVotes.get(sequence);
   if (votes === undefined) {

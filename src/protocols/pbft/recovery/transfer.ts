@@ -15,7 +15,7 @@ export interface Transfer {
   readonly received: Map<Digest, Uint8Array>;
   /** Our own state differs from the quorum's, so execution stops until the transfer completes. */
   readonly isOfDamagedState: boolean;
-  /** The member being asked. Another member is asked after a while without an answer. */
+  /** The replica that chunks are fetched from. Each retry moves on to the next one. */
   source: MemberId;
 }
 
@@ -61,7 +61,7 @@ function goOn(state: PbftState, { chunks, received, certificate, source }: Trans
     return state.emit({ type: 'send', to: source, message });
   }
   state.transfer = null;
-  // The member may have caught up meanwhile, and its application must not go back.
+  // This replica may have caught up by itself in the meantime, and must not roll its state back.
   if (adoptStable(state, certificate)) return;
   const bytes = joined(chunks.flatMap((digest) => received.get(digest) ?? []));
   state.machine.restore(bytes);

@@ -67,7 +67,7 @@ export function takeViewChange(state: PbftState, taken: SignedViewChange): void 
 function considerViews(state: PbftState): void {
   if (state.active) return;
   const all = [...state.viewChanges.values()];
-  // A member in a later view has left the previous view, too.
+  // A replica that is already in a later view counts too, since it has also left the old one.
   const gone = all.filter(({ viewChange }) => viewChange.view >= state.view);
   if (gone.length >= state.quorum && state.timedView < state.view) {
     state.timedView = state.view;

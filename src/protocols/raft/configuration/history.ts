@@ -11,7 +11,7 @@ interface Since {
 }
 
 export class ConfigurationHistory {
-  /** Ascending, never empty; the first one is the snapshot's. */
+  /** Sorted by index and never empty. The first one comes from the snapshot. */
   #history: Since[];
 
   constructor(index: LogIndex, configuration: Configuration) {

@@ -1,8 +1,8 @@
 /**
- * What the leader does next so that the core's configuration comes to be what the table of hosts says: one step at a
- * time, each of them safe to repeat, so that another leader may go on at any point.
+ * Chooses the leader's next step in making the Raft configuration match the host table. Every step
+ * is idempotent, so a new leader can continue at any point. A promotion goes:
  *
- *   learner in the table -> learner in the core -> holds the log -> voter in the table -> voter in the core
+ *   learner in the table -> Raft learner -> caught up -> voter in the table -> Raft voter
  */
 
 import { hasMajority } from '../../consensus/quorum.ts';

@@ -21,7 +21,8 @@ export function appendRequest(state: ReplicaState, message: AppendRequest): void
   const { log } = state;
   const { previousIndex, previousTerm, entries } = message;
   if (previousIndex < state.commit) {
-    // Committed entries are equal everywhere, so the leader may go on after the commit index.
+    // Committed entries match on all replicas, so tell the leader to continue from our commit
+    // index.
     return acknowledge(state, message, state.commit);
   }
   if (!log.matches(previousIndex, previousTerm)) return refuse(state, message);

@@ -55,7 +55,7 @@ function refused(
   refusal: NonNullable<AppendReply['refused']>,
 ): void {
   const { previousIndex, hintIndex, hintTerm, damaged } = refusal;
-  // A damaged follower's earlier acknowledgements are void. Entries count again once acknowledged.
+  // A follower with a corrupt log has lost entries that it acknowledged, so lower its `matchIndex`.
   if (damaged) peer.matchIndex = Math.min(peer.matchIndex, hintIndex);
   if (peer.state === 'snapshot' || previousIndex <= peer.matchIndex) return;
   if (peer.state === 'probe' && previousIndex !== peer.nextIndex - 1) return;

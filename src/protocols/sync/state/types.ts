@@ -69,7 +69,7 @@ export type StateEffect =
   | { readonly type: 'needLink'; readonly peer: string }
   | { readonly type: 'setTimer'; readonly atUs: number }
   | { readonly type: 'begin' | 'commit' | 'arrived'; readonly manifest: StateManifest }
-  /** Each `land` and each `serve` is followed by one `close`. */
+  /** `land` receives a chunk and `serve` sends one. Each is followed by exactly one `close`. */
   | { readonly type: 'land' | 'verify' | 'serve' | 'close'; readonly transfer: ChunkTransfer }
   | { readonly type: 'refused'; readonly peer: string; readonly error: DwcpError }
   | { readonly type: 'progress'; readonly name: string; readonly progress: StateProgress }
