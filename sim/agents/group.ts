@@ -5,7 +5,7 @@
 import { createHash } from 'node:crypto';
 import { dwcp } from '#wire';
 import type { ReplicaStatus } from '../../src/actors/consensus/messages.ts';
-import { beginLife } from '../../src/actors/consensus/owner-records.ts';
+import { beginBoot } from '../../src/actors/consensus/owner-records.ts';
 import { type SpawnedOwner, spawnOwner } from '../../src/actors/consensus/spawn-owner.ts';
 import type { ReplicaOptions } from '../../src/actors/raft/options.ts';
 import { SESSION_LIMITS } from '../../src/actors/raft/proposals.ts';
@@ -91,15 +91,15 @@ export class SimGroup {
     const random = randomOf(host);
     const storage = new DiskStorage(host.disk);
     const isOver = (): boolean => host.incarnation !== incarnation;
-    beginLife({ host: host.name, storage, random, voters: this.#names }, (life) => {
+    beginBoot({ host: host.name, storage, random, voters: this.#names }, (boot) => {
       if (isOver()) return;
-      if (!life.ok) return this.#failed(host, life.error);
+      if (!boot.ok) return this.#failed(host, boot.error);
       const identity = { group: GROUP, replica: host.index + 1 };
       const founding = founder(this.#names.map((_, index) => index + 1));
       const opened: Completion<ReplicaOptions['log']> = (log) => {
         if (isOver()) return;
         if (!log.ok) return this.#failed(host, log.error);
-        const options = { host, random, storage, life: life.value, log: log.value };
+        const options = { host, random, storage, boot: boot.value, log: log.value };
         this.#start(options);
       };
       openRaftLog(host.disk, identity, founding, sha256, opened, {
@@ -112,10 +112,10 @@ export class SimGroup {
     readonly host: SimHost;
     readonly random: Random;
     readonly storage: DiskStorage;
-    readonly life: Parameters<typeof spawnOwner>[1]['life'];
+    readonly boot: Parameters<typeof spawnOwner>[1]['boot'];
     readonly log: ReplicaOptions['log'];
   }): void {
-    const { host, random, storage, life } = options;
+    const { host, random, storage, boot } = options;
     const { name, incarnation } = host;
     const { tamper, tamperLog, ...replicaOptions } = this.#options;
     const { restored } = options.log;
@@ -137,7 +137,7 @@ export class SimGroup {
       host: name,
       voters: this.#names,
       dataDir: `/data/${name}`,
-      life,
+      boot,
       storage,
       spawnReplica: (hooks) => {
         application = hooks.application;

@@ -12,7 +12,7 @@ export class Epochs {
   }
 
   /** Takes the changes in the order in which one life of one host learns them. */
-  changed(life: string, vm: string, now: VmOwnership | null): void {
+  changed(boot: string, vm: string, now: VmOwnership | null): void {
     if (now === null) return;
     const { owner, epoch } = now;
     const key = `${vm}@${epoch}`;
@@ -21,10 +21,10 @@ export class Epochs {
     else if (known !== owner) {
       this.#finding ??= { message: `epoch ${epoch} of ${vm} belongs to ${known} and to ${owner}` };
     }
-    const seen = `${life} ${vm}`;
+    const seen = `${boot} ${vm}`;
     const newest = this.#newest.get(seen) ?? 0;
     if (epoch < newest) {
-      this.#finding ??= { message: `${life} saw ${vm} go from epoch ${newest} to ${epoch}` };
+      this.#finding ??= { message: `${boot} saw ${vm} go from epoch ${newest} to ${epoch}` };
     }
     this.#newest.set(seen, Math.max(newest, epoch));
   }

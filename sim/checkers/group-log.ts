@@ -5,7 +5,7 @@
 import type { Finding } from '../world/violation.ts';
 
 /** One life of one member. */
-interface Life {
+interface Boot {
   executed: number;
   commit: number;
 }
@@ -16,26 +16,26 @@ export class GroupLog {
   #finding: Finding | null = null;
   readonly #commands = new Map<number, string>();
   readonly #leaders = new Map<number, string>();
-  readonly #lives = new Map<string, Life>();
+  readonly #boots = new Map<string, Boot>();
 
   look(): Finding | null {
     return this.#finding;
   }
 
-  executed(member: string, life: number, index: number, command: Uint8Array): void {
+  executed(member: string, bootCount: number, index: number, command: Uint8Array): void {
     const known = this.#commands.get(index);
     const bytes = Buffer.from(command).toString('latin1');
     if (known === undefined) this.#commands.set(index, bytes);
     else if (known !== bytes) this.#found(`${member} executed another command at ${index}`);
-    const mine = this.#life(member, life);
+    const mine = this.#boot(member, bootCount);
     if (index <= mine.executed) this.#found(`${member} executed ${index} after ${mine.executed}`);
     mine.executed = index;
     this.highestExecuted = Math.max(this.highestExecuted, index);
   }
 
   /** The state at an index came as a snapshot. */
-  restored(member: string, life: number): void {
-    this.#life(member, life);
+  restored(member: string, bootCount: number): void {
+    this.#boot(member, bootCount);
   }
 
   leads(member: string, term: number): void {
@@ -44,20 +44,20 @@ export class GroupLog {
     else if (known !== member) this.#found(`${known} and ${member} both lead in term ${term}`);
   }
 
-  committed(member: string, life: number, commitIndex: number): void {
-    const mine = this.#life(member, life);
+  committed(member: string, bootCount: number, commitIndex: number): void {
+    const mine = this.#boot(member, bootCount);
     if (commitIndex < mine.commit) {
       this.#found(`the commit of ${member} went from ${mine.commit} back to ${commitIndex}`);
     }
     mine.commit = commitIndex;
   }
 
-  #life(member: string, life: number): Life {
-    const key = `${member}#${life}`;
-    let known = this.#lives.get(key);
+  #boot(member: string, bootCount: number): Boot {
+    const key = `${member}#${bootCount}`;
+    let known = this.#boots.get(key);
     if (known === undefined) {
       known = { executed: 0, commit: 0 };
-      this.#lives.set(key, known);
+      this.#boots.set(key, known);
     }
     return known;
   }

@@ -1,6 +1,6 @@
 /** A fleet: the shipped cores of membership and records on each of many hosts, which join, leave, crash and come back. */
 import type { Notary } from '../../src/ports/group/notary.ts';
-import { INCARNATIONS_PER_LIFE } from '../../src/protocols/membership/incarnation.ts';
+import { INCARNATIONS_PER_BOOT } from '../../src/protocols/membership/incarnation.ts';
 import { INTERVAL_US, Membership } from '../../src/protocols/membership/membership.ts';
 import { Rings } from '../../src/protocols/membership/rings.ts';
 import type {
@@ -58,7 +58,7 @@ export class Fleet {
   readonly #options: FleetOptions;
   readonly #cores = new Map<string, Membership>();
   /** How often each host has started on its present disk. */
-  readonly #lives = new Map<string, number>();
+  readonly #boots = new Map<string, number>();
   /** The rings as the log has them now. */
   #rings: Rings;
 
@@ -86,15 +86,15 @@ export class Fleet {
 
   boot(host: SimHost): void {
     const { name } = host;
-    const life = this.#nextLife(host);
+    const bootCount = this.#nextBootCount(host);
     if (!this.#options.isSteady) this.replicas.boot(host);
     const notary = this.#options.notaryOf(name);
     if (this.world.hosts.length <= this.#options.recordHostsMax)
-      this.records.boot(host, notary, life);
+      this.records.boot(host, notary, bootCount);
     const core = this.#options.make({
       notary,
       self: name,
-      incarnation: (life - 1) * INCARNATIONS_PER_LIFE,
+      incarnation: (bootCount - 1) * INCARNATIONS_PER_BOOT,
       random: host.random('membership'),
     });
     this.#cores.set(name, core);
@@ -117,14 +117,14 @@ export class Fleet {
     hostsAre(this.#rings);
   }
 
-  #nextLife(host: SimHost): number {
-    const before = this.#lives.get(host.name) ?? 0;
+  #nextBootCount(host: SimHost): number {
+    const before = this.#boots.get(host.name) ?? 0;
     const isReplaced =
       before > 0 && !this.#options.isSteady && host.random('replaced').below(REPLACED_SHARE) === 0;
     this.world.sometimes('a host was replaced', isReplaced);
-    const life = isReplaced ? 1 : before + 1;
-    this.#lives.set(host.name, life);
-    return life;
+    const bootCount = isReplaced ? 1 : before + 1;
+    this.#boots.set(host.name, bootCount);
+    return bootCount;
   }
 
   #perform(

@@ -22,10 +22,10 @@ export class FleetRecords {
     this.#options = options;
   }
 
-  boot(host: SimHost, notary: Notary, life: number): void {
+  boot(host: SimHost, notary: Notary, bootCount: number): void {
     const { name: self } = host;
     const random = host.random('records');
-    const core = new Records({ self, life, notary, random });
+    const core = new Records({ self, bootCount, notary, random });
     this.cores.set(self, core);
     host.on<RecordMessage>('records', (message, from) =>
       this.step(host, { type: 'heard', from, message }),

@@ -59,7 +59,7 @@ export class Journal implements PbftApplication {
 export interface Core {
   readonly index: number;
   readonly member: MemberId;
-  life: number;
+  bootCount: number;
   isUp: boolean;
   pbft: Pbft;
   journal: Journal;
@@ -95,7 +95,7 @@ export class PbftGroup {
     this.random = new Xoshiro(`pbft group ${options.seed}`);
     this.lossPermyriad = options.lossPermyriad ?? 0;
     this.cores = options.cores.map((member, index) => {
-      const core = { index, member, life: 0, isUp: false, records: [] } as unknown as Core;
+      const core = { index, member, bootCount: 0, isUp: false, records: [] } as unknown as Core;
       return Object.assign(core, {
         answers: new Map(),
         convictions: [],
@@ -115,7 +115,7 @@ export class PbftGroup {
 
   start(core: Core): void {
     const { members, timing, limits, mutate } = this.#options;
-    core.life += 1;
+    core.bootCount += 1;
     core.isUp = true;
     core.journal = new Journal();
     core.timers = new Map();
@@ -124,7 +124,7 @@ export class PbftGroup {
       members,
       listeners: Math.max(members, ...this.#options.cores) - members,
       domain: DOMAIN,
-      life: core.life,
+      bootCount: core.bootCount,
       digest: sha256,
       application: core.journal,
       restored: core.records,
@@ -238,9 +238,9 @@ export class PbftGroup {
 
   /** Unless this life is over by then. */
   #at(atUs: number, core: Core, run: () => void): void {
-    const { life } = core;
+    const { bootCount } = core;
     this.#push(atUs, () => {
-      if (core.isUp && core.life === life) run();
+      if (core.isUp && core.bootCount === bootCount) run();
     });
   }
 

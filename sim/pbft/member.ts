@@ -40,13 +40,13 @@ export class PbftMember {
     this.#store = store;
     this.id = host.index + 1;
     this.side = side;
-    store.life += 1;
+    store.bootCount += 1;
     const { timing, limits, members } = cluster;
     const pbft = createPbft({
       self: this.id,
       members,
       domain: DOMAIN,
-      life: store.life,
+      bootCount: store.bootCount,
       digest: sha256,
       application: new PbftKv(),
       restored: store.records,

@@ -90,7 +90,7 @@ function openKeys(
       storage.put(KEY, new TextEncoder().encode(JSON.stringify(kept)), then);
     const keys: OpenedKeys = {
       keyring: keyringOf(kept, keep),
-      life: host.incarnation + 1,
+      bootCount: host.incarnation + 1,
       tampered: (_, body) => [body],
     };
     keep((outcome) => done(outcome.ok ? succeeded(keys) : outcome));

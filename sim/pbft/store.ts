@@ -7,7 +7,7 @@ type Persist = Extract<Effect, { readonly type: 'persist' }>;
 
 export class PbftStore {
   records: readonly PbftRecord[] = [];
-  life = 0;
+  bootCount = 0;
   readonly #pending: Persist[] = [];
 
   get pending(): number {

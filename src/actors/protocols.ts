@@ -44,7 +44,7 @@ export interface ProtocolParts {
 /** A protocol's view of the cluster's hosts, as recorded in the replicated log. */
 export interface ProtocolGroup {
   /** How often this host's agent has started. The count is stored durably. */
-  readonly life: number;
+  readonly bootCount: number;
   /** Empty until this host knows its cluster. */
   readonly hosts: () => readonly string[];
   readonly onHosts: (listener: () => void) => void;

@@ -3,8 +3,8 @@ import { describe, it } from 'node:test';
 import type { ReplicaHooks } from '../../src/actors/consensus/applied-log.ts';
 import type { ReplicaStatus } from '../../src/actors/consensus/messages.ts';
 import {
-  beginLife,
-  type OwnerLife,
+  beginBoot,
+  type OwnerBoot,
   type OwnerPlace,
 } from '../../src/actors/consensus/owner-records.ts';
 import { type SpawnedOwner, spawnOwner } from '../../src/actors/consensus/spawn-owner.ts';
@@ -70,11 +70,11 @@ interface TestOwner extends SpawnedOwner {
 const begin = (
   storage: Storage,
   voters: readonly string[] = VOTERS,
-): Promise<OwnerLife & OwnerPlace> =>
-  promised((done) => beginLife({ host: 'a', storage, random: systemRandom(), voters }, done));
+): Promise<OwnerBoot & OwnerPlace> =>
+  promised((done) => beginBoot({ host: 'a', storage, random: systemRandom(), voters }, done));
 
 async function startOwner(storage: Storage = new MemoryStorage(setImmediate)): Promise<TestOwner> {
-  const life = await begin(storage);
+  const boot = await begin(storage);
   const host = createNactHost({ clock: systemClock() });
   const held = new HeldReplica();
   const halted: DwcpError[] = [];
@@ -82,7 +82,7 @@ async function startOwner(storage: Storage = new MemoryStorage(setImmediate)): P
     host: 'a',
     voters: VOTERS,
     dataDir: '/data/a',
-    life,
+    boot,
     storage,
     spawnReplica: held.spawn,
     onHalt: (error) => void halted.push(error),
@@ -173,7 +173,7 @@ describe('the owner', () => {
     for (let start = 0; start < 3; start += 1) {
       const owner = await startOwner(storage);
       const waiting = propose(owner, register);
-      const other: OwnershipCommand = { type: 'begin', host: 'a', life: 1, nonce: 'original' };
+      const other: OwnershipCommand = { type: 'begin', host: 'a', boot: 1, nonce: 'original' };
       owner.held.execute(encodeCommand(other));
       await owner.held.applyNext();
       await until(() => owner.halted.length > 0, 'halted');
@@ -188,7 +188,7 @@ describe('the owner', () => {
   it('halts when a copy of its data directory begins a later life', async () => {
     const owner = await startOwner();
     await owner.held.applyNext();
-    owner.held.execute(encodeCommand({ type: 'begin', host: 'a', life: 2, nonce: 'copy' }));
+    owner.held.execute(encodeCommand({ type: 'begin', host: 'a', boot: 2, nonce: 'copy' }));
     await until(() => owner.halted.length > 0, 'halted');
     const answer = await propose(owner, register);
     assert.equal(answer.ok ? 'ok' : answer.error.code, 'ERR_DWCP_STORAGE');
@@ -239,7 +239,7 @@ describe('what an owner remembers', () => {
   it('is one life more at every start, with another nonce', async () => {
     const storage = new MemoryStorage(setImmediate);
     const [first, second] = [await begin(storage), await begin(storage)];
-    assert.deepEqual([first.life, second.life], [1, 2]);
+    assert.deepEqual([first.boot, second.boot], [1, 2]);
     assert.notEqual(first.nonce, second.nonce);
   });
 

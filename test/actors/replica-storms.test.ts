@@ -62,7 +62,7 @@ for (const log of LOGS)
       answer(cutOff);
       world.run(SECOND_US);
       world.assertSame();
-      assert.equal(world.life(away).application.commands.length, 102);
+      assert.equal(world.boot(away).application.commands.length, 102);
       world.end();
     });
   });
@@ -90,7 +90,7 @@ function stormy(log: LogKind, seed: number): void {
   );
   world.run(3 * SECOND_US);
   world.assertSame();
-  const [list] = [...world.lives.values()].map(({ application }) => application.commands);
+  const [list] = [...world.boots.values()].map(({ application }) => application.commands);
   for (const one of proposed.filter(({ outcome }) => outcome?.ok === true)) {
     assert.ok(list?.includes(one.text), `${one.text} was answered, so it is there`);
   }

@@ -44,7 +44,7 @@ export class Recorder implements Application {
 }
 
 /** One life of a replica. */
-export interface Life {
+export interface Boot {
   readonly ref: ActorRef<ReplicaMessage>;
   readonly application: Recorder;
   readonly reports: string[];
@@ -65,7 +65,7 @@ interface WorldOptions extends Overrides {
 export class ReplicaWorld {
   readonly world: World;
   readonly names: readonly string[];
-  readonly lives: Map<string, Life> = new Map();
+  readonly boots: Map<string, Boot> = new Map();
   /** Frames may be looked at, changed or swallowed (null) on their way. */
   onFrame: (from: string, to: string, frame: Uint8Array) => Uint8Array | null = (_f, _t, frame) =>
     frame;
@@ -79,17 +79,17 @@ export class ReplicaWorld {
     this.#overrides = overrides;
     this.#log = log;
     for (const name of this.names) this.boot(name);
-    this.await('all run', () => this.lives.size === hosts);
+    this.await('all run', () => this.boots.size === hosts);
   }
 
   host(name: string): SimHost {
     return this.world.hostNamed(name);
   }
 
-  life(name: string): Life {
-    const life = this.lives.get(name);
-    assert.ok(life, `${name} runs`);
-    return life;
+  boot(name: string): Boot {
+    const boot = this.boots.get(name);
+    assert.ok(boot, `${name} runs`);
+    return boot;
   }
 
   boot(name: string): void {
@@ -133,14 +133,14 @@ export class ReplicaWorld {
         if (frame !== null) host.send(`${peer}/replica`, frame);
       },
       onApplied: (index) => {
-        life.appliedIndex = index;
+        boot.appliedIndex = index;
       },
       onStatus: (status) => statuses.push(status),
       report: (_fields, message) => reports.push(message),
       ...this.#overrides,
     });
-    const life: Life = { ref, application, reports, statuses, appliedIndex: 0 };
-    this.lives.set(name, life);
+    const boot: Boot = { ref, application, reports, statuses, appliedIndex: 0 };
+    this.boots.set(name, boot);
     host.on<Uint8Array>('replica', (frame, from) => {
       ref.tell({ type: 'envelope', peer: from, envelope: dwcp.Envelope.decode(frame) });
     });
@@ -149,13 +149,13 @@ export class ReplicaWorld {
   crash(name: string): void {
     this.host(name).crash();
     this.#stores.get(name)?.crash(this.host(name).random('raft-disk'));
-    this.lives.delete(name);
+    this.boots.delete(name);
   }
 
   restart(name: string): void {
     this.host(name).restart();
     this.boot(name);
-    this.await(`${name} runs`, () => this.lives.has(name));
+    this.await(`${name} runs`, () => this.boots.has(name));
   }
 
   run(forUs: number, until: (() => boolean) | null = null): void {
@@ -171,7 +171,7 @@ export class ReplicaWorld {
 
   status(name: string): ReplicaStatus {
     let status: ReplicaStatus | null = null;
-    this.life(name).ref.tell({
+    this.boot(name).ref.tell({
       type: 'status',
       done: (outcome) => {
         if (outcome.ok) status = outcome.value;
@@ -186,9 +186,9 @@ export class ReplicaWorld {
   leader(): string {
     let leader: string | null = null;
     this.await('a leader that all know', () => {
-      const seen = [...this.lives.values()].map(({ statuses }) => statuses.at(-1)?.leader ?? null);
+      const seen = [...this.boots.values()].map(({ statuses }) => statuses.at(-1)?.leader ?? null);
       leader = seen.every((each) => each === seen[0]) ? (seen[0] ?? null) : null;
-      return leader !== null && this.lives.has(leader);
+      return leader !== null && this.boots.has(leader);
     });
     assert.ok(leader);
     return leader;
@@ -196,15 +196,15 @@ export class ReplicaWorld {
 
   follower(): string {
     const leader = this.leader();
-    const name = [...this.lives.keys()].find((each) => each !== leader);
+    const name = [...this.boots.keys()].find((each) => each !== leader);
     assert.ok(name);
     return name;
   }
 
   propose(name: string, text: string, timeoutMs: number | null = null): Proposed {
-    const life = this.life(name);
-    const proposed: Proposed = { text, outcome: null, isLost: () => this.lives.get(name) !== life };
-    const told = life.ref.tell({
+    const boot = this.boot(name);
+    const proposed: Proposed = { text, outcome: null, isLost: () => this.boots.get(name) !== boot };
+    const told = boot.ref.tell({
       type: 'propose',
       command: new TextEncoder().encode(text),
       timeoutMs,
@@ -221,7 +221,7 @@ export class ReplicaWorld {
 
   /** All hosts have the same commands, each once. */
   assertSame(): void {
-    const lists = [...this.lives.values()].map(({ application }) => application.commands);
+    const lists = [...this.boots.values()].map(({ application }) => application.commands);
     const longest = lists.reduce((a, b) => (b.length > a.length ? b : a), []);
     assert.equal(new Set(longest).size, longest.length, 'each command ran once');
     for (const list of lists) assert.deepEqual(list, longest.slice(0, list.length));

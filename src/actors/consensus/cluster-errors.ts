@@ -30,7 +30,7 @@ export function earlierCluster(peer: string): DwcpError {
 }
 
 export function outdatedDirectory(host: string, dataDir: string, witness: Witness): DwcpError {
-  const what = `the data directory ${dataDir} is a copy, or was emptied: "${witness.peer}" has seen start ${witness.start.life} of "${host}", which this directory has no record of`;
+  const what = `the data directory ${dataDir} is a copy, or was emptied: "${witness.peer}" has seen start ${witness.start.bootCount} of "${host}", which this directory has no record of`;
   return new DwcpError('ERR_DWCP_STORAGE', what, {
     hint: `Voting with it is unsafe. Use the data directory that ran last. If that is lost, run "dwcp group remove ${host}" on another host, then on ${host} ${JOIN_AGAIN}. Under PBFT, start it with an empty directory and run "dwcp group add ${host}".`,
   });

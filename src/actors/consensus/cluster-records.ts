@@ -13,6 +13,12 @@ export interface ClusterMemory {
   readonly outvotedAt: LogPoint | null;
 }
 
+/** A `PastStart` as stored, where the boot count is named `life`. */
+interface StoredStart {
+  readonly life: number;
+  readonly nonce: string;
+}
+
 const DIRECTORY_KEY = 'owner/directory';
 const CLUSTER_KEY = 'owner/cluster';
 const OUTVOTED_KEY = 'owner/outvoted';
@@ -34,12 +40,13 @@ export function readClusterMemory(records: Records, newId: () => string): Cluste
   if (outvotedAt !== null && !Number.isSafeInteger(outvotedAt.era + outvotedAt.index)) {
     throw damaged(OUTVOTED_KEY);
   }
-  return { known: { ...known, directoryId: id }, history, outvotedAt };
+  const starts = history.map(({ life, nonce }) => ({ bootCount: life, nonce }));
+  return { known: { ...known, directoryId: id }, history: starts, outvotedAt };
 }
 
 /** Records a start. If the log rejected the previous start, this one reuses its boot count. */
 export function withStart(memory: ClusterMemory, start: PastStart): ClusterMemory {
-  const earlier = memory.history.filter(({ life }) => life < start.life);
+  const earlier = memory.history.filter(({ bootCount }) => bootCount < start.bootCount);
   return { ...memory, history: [...earlier, start].slice(-HISTORY_MAX) };
 }
 
@@ -48,7 +55,8 @@ export function keepDirectory(
   { known, history }: ClusterMemory,
   done: Completion<void>,
 ): void {
-  storage.put(DIRECTORY_KEY, encode({ id: known.directoryId, history }), done);
+  const stored = history.map(({ bootCount, nonce }): StoredStart => ({ life: bootCount, nonce }));
+  storage.put(DIRECTORY_KEY, encode({ id: known.directoryId, history: stored }), done);
 }
 
 export function keepOutvoted(storage: Storage, at: LogPoint | null, done: Completion<void>): void {
@@ -82,8 +90,8 @@ export class IntroductionKeeper {
   }
 }
 
-function isHistory(value: unknown): value is readonly PastStart[] {
-  const isStart = (each: Partial<PastStart> | null): boolean =>
+function isHistory(value: unknown): value is readonly StoredStart[] {
+  const isStart = (each: Partial<StoredStart> | null): boolean =>
     Number.isSafeInteger(each?.life) && typeof each?.nonce === 'string';
   return Array.isArray(value) && value.every(isStart);
 }

@@ -11,7 +11,8 @@ import { isIdentity } from '../../protocols/ownership/upgrade.ts';
 const TEXT_MAX = 255;
 
 export function encodeIntroduction({ identity, directoryId, starts }: Introduction): Uint8Array {
-  const wire = { identity: identity ?? '', directoryId, starts: [...starts] };
+  const wireStarts = starts.map(({ bootCount, ...start }) => ({ ...start, life: bootCount }));
+  const wire = { identity: identity ?? '', directoryId, starts: wireStarts };
   return dwcp.Introduction.encode(wire).finish();
 }
 
@@ -26,7 +27,7 @@ export function decodeIntroduction(bytes: Uint8Array): Introduction | null {
       host: host ?? '',
       number: Number(number),
       era: Number(era),
-      life: Number(life),
+      bootCount: Number(life),
       nonce: nonce ?? '',
     }),
   );

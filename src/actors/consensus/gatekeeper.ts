@@ -99,7 +99,7 @@ export class Gatekeeper implements LinkGuard, ActorRef<PeerNews> {
     const { machine } = this.#log;
     for (const [peer, { introduction, refusal }] of this.#peers) {
       if (introduction === null) continue;
-      if (machine.lifeOf(peer) !== null || startOf(this.#known, peer) !== null) continue;
+      if (machine.bootOf(peer) !== null || startOf(this.#known, peer) !== null) continue;
       const { founders } = machine.hosts;
       const sharesFounder = founders.some((each) => startOf(introduction, each) !== null);
       const knewThisHost = isOtherDirectory(startOf(introduction, host), start.directoryId);
@@ -146,8 +146,8 @@ export class Gatekeeper implements LinkGuard, ActorRef<PeerNews> {
   #learn({ machine }: AppliedLog): void {
     const era = machine.charter.era.number;
     const starts = this.#watched.flatMap((host): KnownStart[] => {
-      const [life, number] = [machine.lifeOf(host), machine.hosts.get(host)?.number];
-      return life === null || number === undefined ? [] : [{ host, number, era, ...life }];
+      const [boot, number] = [machine.bootOf(host), machine.hosts.get(host)?.number];
+      return boot === null || number === undefined ? [] : [{ host, number, era, ...boot }];
     });
     const before = this.#known;
     this.#known = withNews(before, machine.upgrade.identity, starts);

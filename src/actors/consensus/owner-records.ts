@@ -15,8 +15,8 @@ import {
 import { damaged, encode, Records } from './record-fields.ts';
 
 /** One start of the agent; see `begin` in `protocols/ownership/types.ts`. */
-export interface OwnerLife {
-  readonly life: number;
+export interface OwnerBoot {
+  readonly bootCount: number;
   readonly nonce: string;
 }
 
@@ -54,7 +54,7 @@ const FOUNDERS_KEY = 'owner/founders';
 const JOINED_KEY = 'owner/joined';
 const SEAT_KEY = 'owner/seat';
 const DISMISSED_KEY = 'owner/dismissed';
-const LIFE_KEY = 'owner/life';
+const BOOT_KEY = 'owner/life';
 /** Written in place of the initial voters, so that older releases fail to parse the record. */
 const FORMAT_3 = 'data format 3';
 
@@ -69,29 +69,29 @@ export interface OwnerRecordsOptions {
 }
 
 /** Durably increments the boot count. Fails if this host was removed from its cluster. */
-export function beginLife(
+export function beginBoot(
   options: OwnerRecordsOptions,
-  done: Completion<OwnerLife & OwnerPlace>,
+  done: Completion<OwnerBoot & OwnerPlace>,
 ): void {
   const { storage, random, host, voters } = options;
   storage.list('owner/', (listed) => {
     if (!listed.ok) return done(listed);
     const remembered = read(new Records(listed.value), options);
     if (!remembered.ok) return done(remembered);
-    const { life, isDismissed, ...place } = remembered.value;
+    const { bootCount, isDismissed, ...place } = remembered.value;
     if (isDismissed) return done(failed(dismissed(host)));
     if (place.founders === null && voters !== null) {
       return storage.put(FOUNDERS_KEY, encode({ voters }), (kept) => {
-        if (kept.ok) beginLife(options, done);
+        if (kept.ok) beginBoot(options, done);
         else done(kept);
       });
     }
     const nonce = nonceOf(place.cluster.known.directoryId, hex(random.bytes(NONCE_BYTES)));
-    const next = { life: life + 1, nonce };
+    const next = { bootCount: bootCount + 1, nonce };
     const cluster = withStart(place.cluster, next);
     keepDirectory(storage, cluster, (noted) => {
       if (!noted.ok) return done(noted);
-      keepLife(storage, next, (kept) => {
+      keepBoot(storage, next, (kept) => {
         done(kept.ok ? succeeded({ ...next, ...place, cluster }) : kept);
       });
     });
@@ -102,12 +102,12 @@ export function beginLife(
  * Undoes the boot count increment of a start that the log rejected. Otherwise a copied data
  * directory that is started often enough would overtake the original's count.
  */
-export function takeBackLife(
+export function undoBoot(
   storage: Storage,
-  { life, nonce }: OwnerLife,
+  { bootCount, nonce }: OwnerBoot,
   done: Completion<void>,
 ): void {
-  keepLife(storage, { life: life - 1, nonce }, done);
+  keepBoot(storage, { bootCount: bootCount - 1, nonce }, done);
 }
 
 /** Stores the initial voters that a joining host has learned from the cluster. */
@@ -142,12 +142,12 @@ export function keepDismissed(storage: Storage, done: Completion<void>): void {
   storage.put(DISMISSED_KEY, encode({}), done);
 }
 
-function keepLife(storage: Storage, { life, nonce }: OwnerLife, done: Completion<void>): void {
-  storage.put(LIFE_KEY, encode({ life, nonce }), done);
+function keepBoot(storage: Storage, { bootCount, nonce }: OwnerBoot, done: Completion<void>): void {
+  storage.put(BOOT_KEY, encode({ life: bootCount, nonce }), done);
 }
 
 interface Remembered extends OwnerPlace {
-  readonly life: number;
+  readonly bootCount: number;
   readonly isDismissed: boolean;
 }
 
@@ -155,10 +155,10 @@ function read(records: Records, { host, random }: OwnerRecordsOptions): Outcome<
   try {
     const { voters, founders: moved, isHeard } = records.fields(FOUNDERS_KEY) ?? {};
     const founders = (voters === FORMAT_3 ? moved : voters) ?? null;
-    const life = records.fields(LIFE_KEY)?.['life'] ?? 0;
+    const bootCount = records.fields(BOOT_KEY)?.['life'] ?? 0;
     const seat = records.fields(SEAT_KEY);
     if (founders !== null && !isNames(founders)) throw damaged(FOUNDERS_KEY);
-    if (!Number.isSafeInteger(life) || Number(life) < 0) throw damaged(LIFE_KEY);
+    if (!Number.isSafeInteger(bootCount) || Number(bootCount) < 0) throw damaged(BOOT_KEY);
     if (seat !== null && !isSeat(seat)) throw damaged(SEAT_KEY);
     const joined = records.fields(JOINED_KEY);
     const hasJoined = joined !== null;
@@ -166,7 +166,7 @@ function read(records: Records, { host, random }: OwnerRecordsOptions): Outcome<
     const isFounder = founders?.includes(host) === true && !hasJoined && isHeard !== true;
     return succeeded({
       founders,
-      life: Number(life),
+      bootCount: Number(bootCount),
       seat,
       isFounder,
       isJoined: isFounder || hasJoined,

@@ -13,12 +13,12 @@ import { assert } from '../../util/assert.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import type { ActorContext, ActorRef, SpawnOptions } from '../host/system.ts';
 import type { ReplicaCommand } from './messages.ts';
-import { dismissed, type OwnerLife, takeBackLife } from './owner-records.ts';
+import { dismissed, type OwnerBoot, undoBoot } from './owner-records.ts';
 
 export interface OwnerOptions {
   readonly host: string;
   readonly dataDir: string;
-  readonly life: OwnerLife;
+  readonly boot: OwnerBoot;
   readonly isJoined: boolean;
   /** Persists that the log has accepted this host's join. */
   readonly keepJoined: (done: Completion<void>) => void;
@@ -107,9 +107,9 @@ class Owner {
 
   constructor(options: OwnerOptions, context: Context) {
     this.#options = options;
-    const { host, life } = options;
-    const { life: number, nonce } = life;
-    const command: OwnershipCommand = { type: 'begin', host, life: number, nonce };
+    const { host, boot } = options;
+    const { bootCount, nonce } = boot;
+    const command: OwnershipCommand = { type: 'begin', host, bootCount, nonce };
     const proposal = { id: 0, deadlineUs: null, done: () => {} };
     this.#begin = { ...proposal, command };
     this.#join = { ...proposal, command: { type: 'join', host } };
@@ -258,8 +258,8 @@ class Owner {
   }
 
   #upgrade(done: () => void, context: Context): void {
-    const { host, life } = this.#options;
-    const command = { type: 'upgrade', host, identity: identityFrom(life.nonce) } as const;
+    const { host, boot } = this.#options;
+    const command = { type: 'upgrade', host, identity: identityFrom(boot.nonce) } as const;
     this.#proposals += 1;
     this.#send({ id: this.#proposals, command, deadlineUs: null, done }, context);
   }
@@ -274,9 +274,9 @@ class Owner {
   }
 
   #takeBack(error: DwcpError, context: Context): void {
-    const { storage, life } = this.#options;
+    const { storage, boot } = this.#options;
     const tookBack = context.completion<void>(() => ({ type: 'tookBack', error }));
-    context.effect(() => takeBackLife(storage, life, tookBack));
+    context.effect(() => undoBoot(storage, boot, tookBack));
   }
 
   #end(error: DwcpError, context: Context): void {
@@ -327,10 +327,10 @@ function betweenEras(): DwcpError {
   );
 }
 
-function cloned({ host, dataDir, life }: OwnerOptions): DwcpError {
+function cloned({ host, dataDir, boot }: OwnerOptions): DwcpError {
   return new DwcpError(
     'ERR_DWCP_STORAGE',
-    `the data directory ${dataDir} is a copy: another directory of "${host}" was used for start ${life.life} or a later one`,
+    `the data directory ${dataDir} is a copy: another directory of "${host}" was used for start ${boot.bootCount} or a later one`,
     {
       hint: 'Run the agent on the data directory that ran last. A restored copy could start a VM that already runs elsewhere.',
     },

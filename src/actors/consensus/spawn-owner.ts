@@ -10,7 +10,7 @@ import type { EngineParts } from './engine.ts';
 import type { ReplicaCommand } from './messages.ts';
 import { type OwnerMessage, ownerActor } from './owner.ts';
 import { type ClusterGate, OwnerPort } from './owner-port.ts';
-import { dismissed, keepJoined, type LogPosition, type OwnerLife } from './owner-records.ts';
+import { dismissed, keepJoined, type LogPosition, type OwnerBoot } from './owner-records.ts';
 import { UpgradeWatch } from './upgrade-watch.ts';
 
 export interface SpawnOwnerOptions extends Pick<EngineParts, 'flags'> {
@@ -18,7 +18,7 @@ export interface SpawnOwnerOptions extends Pick<EngineParts, 'flags'> {
   /** The initial voters. Empty until this host has learned about its cluster. */
   readonly voters: readonly string[];
   readonly dataDir: string;
-  readonly life: OwnerLife;
+  readonly boot: OwnerBoot;
   /** False if the log does not know this host yet. It then proposes `join` before `begin`. */
   readonly isJoined?: boolean;
   readonly joinedAt?: LogPosition | null;
@@ -48,7 +48,7 @@ export interface SpawnedOwner {
 }
 
 export function spawnOwner(spawner: Spawner, options: SpawnOwnerOptions): SpawnedOwner {
-  const { host, voters, dataDir, life, storage, beginning = { founders: voters } } = options;
+  const { host, voters, dataDir, boot, storage, beginning = { founders: voters } } = options;
   let { isJoined = true, joinedAt = null } = options;
   let owner: ActorRef<OwnerMessage> | null = null;
   let isHalted = false;
@@ -79,9 +79,9 @@ export function spawnOwner(spawner: Spawner, options: SpawnOwnerOptions): Spawne
     if (status?.phase === 'halted') return onHalt(diskFailed(dataDir, status.problem));
     const { machine } = log;
     if (isHalted || !isAboutThisHost()) return;
-    const known = machine.lifeOf(host);
+    const known = machine.bootOf(host);
     // If the owner's mailbox is full, this is repeated after the next entry.
-    if (known !== null && known.life > life.life) owner?.tell({ type: 'superseded' });
+    if (known !== null && known.bootCount > boot.bootCount) owner?.tell({ type: 'superseded' });
     lookForDeparture();
     upgrade.look();
   });
@@ -101,7 +101,7 @@ export function spawnOwner(spawner: Spawner, options: SpawnOwnerOptions): Spawne
     joinedAt = position();
     keepJoined(storage, joinedAt, done);
   };
-  const parts = { host, dataDir, life, isJoined, storage, replica, onBegun, onDismissed, onHalt };
+  const parts = { host, dataDir, boot, isJoined, storage, replica, onBegun, onDismissed, onHalt };
   const actor = spawner.spawn(
     ownerActor({ ...parts, keepJoined: joined, expectsUpgrade: () => upgrade.isExpected }),
   );

@@ -9,8 +9,8 @@ import { type Completion, failed, succeeded } from '../../util/errors.ts';
 import { type Beginning, firstState } from '../consensus/applied-log.ts';
 import type { Engine, OpenedEngine } from '../consensus/engine.ts';
 import {
-  beginLife,
-  type OwnerLife,
+  beginBoot,
+  type OwnerBoot,
   type OwnerPlace,
   type OwnerSeat,
 } from '../consensus/owner-records.ts';
@@ -38,7 +38,7 @@ export interface OpenedEra {
 }
 
 export interface OpenedGroup {
-  readonly life: OwnerLife & OwnerPlace;
+  readonly boot: OwnerBoot & OwnerPlace;
   readonly era: OpenedEra;
 }
 
@@ -58,9 +58,9 @@ export function openGroup(
     const refusal = handOver === undefined && engine === 'pbft' ? tooFewVoters(voters) : null;
     if (refusal !== null) return done(failed(refusal));
     const isFounder = handOver === undefined && voters.includes(parts.host);
-    beginLife({ ...parts, voters: isFounder ? voters : null }, (life) => {
-      if (!life.ok) return done(life);
-      const { founders, seat } = life.value;
+    beginBoot({ ...parts, voters: isFounder ? voters : null }, (boot) => {
+      if (!boot.ok) return done(boot);
+      const { founders, seat } = boot.value;
       const regime = handOver ?? {
         era: 1,
         engine,
@@ -69,11 +69,11 @@ export function openGroup(
       };
       // A host that joined under a removed initial voter's name must not take over that voter's
       // number.
-      const isNamesake = regime.era === 1 && !life.value.isFounder;
+      const isNamesake = regime.era === 1 && !boot.value.isFounder;
       const namesake = isNamesake ? founderNumbers(regime.founders).get(parts.host) : undefined;
       const own = { ...record.value, namesake: namesake ?? record.value.namesake };
       openEra(parts, own, regime, (seat?.era ?? 1) === regime.era ? seat : null, (era) => {
-        done(era.ok ? succeeded({ life: life.value, era: era.value }) : era);
+        done(era.ok ? succeeded({ boot: boot.value, era: era.value }) : era);
       });
     });
   });

@@ -39,8 +39,8 @@ export interface SpawnedGroup {
 }
 
 export function spawnGroup(actors: ActorHost, options: SpawnGroupOptions): SpawnedGroup {
-  const { host, life, era, electionMs, send, report, onHalt } = options;
-  const { known, history, outvotedAt } = life.cluster;
+  const { host, boot, era, electionMs, send, report, onHalt } = options;
+  const { known, history, outvotedAt } = boot.cluster;
   const keeper = new IntroductionKeeper(options.storage, ({ code, message }) =>
     report({ code }, message),
   );
@@ -48,7 +48,7 @@ export function spawnGroup(actors: ActorHost, options: SpawnGroupOptions): Spawn
     host,
     send,
     known,
-    start: { directoryId: known.directoryId, life: life.life, history },
+    start: { directoryId: known.directoryId, bootCount: boot.bootCount, history },
     keep: (news) => keeper.keep(news),
     seat: () => engines.seat,
     onOutdated: (witness) => {
@@ -58,7 +58,7 @@ export function spawnGroup(actors: ActorHost, options: SpawnGroupOptions): Spawn
   });
   const engines: EngineSwitch = new EngineSwitch(era, {
     actors,
-    nonce: life.nonce,
+    nonce: boot.nonce,
     mayVote: () => gate.mayVote,
     electionMs,
     send,
@@ -72,8 +72,8 @@ export function spawnGroup(actors: ActorHost, options: SpawnGroupOptions): Spawn
     gate,
     voters: era.regime.founders,
     beginning: era.beginning,
-    isJoined: life.isJoined,
-    joinedAt: life.joinedAt,
+    isJoined: boot.isJoined,
+    joinedAt: boot.joinedAt,
     isOfNamesake: (machine) => engines.isOfNamesake(machine),
     spawnReplica: (_, log) => engines.start(log),
   });

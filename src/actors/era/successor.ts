@@ -25,7 +25,7 @@ export const ERA_PATH = 'era';
 export interface SuccessorOptions
   extends EraParts,
     Pick<EngineWiring, 'send' | 'report' | 'onHalt'> {
-  readonly life: OpenedGroup['life'];
+  readonly boot: OpenedGroup['boot'];
   readonly log: AppliedLog;
   readonly engines: EngineSwitch;
 }
@@ -170,16 +170,16 @@ class Successor {
    * of its name in the state must belong to an earlier host.
    */
   #namesakeIn(founders: readonly string[], lastState: Uint8Array): number | null {
-    const { host, life, log } = this.#options;
+    const { host, boot, log } = this.#options;
     const first = firstState({ founders, lastState });
     const hasBegun = [first, log.machine].some(
-      (machine) => machine.lifeOf(host)?.nonce === life.nonce,
+      (machine) => machine.bootOf(host)?.nonce === boot.nonce,
     );
     const hasPast =
-      first.lifeOf(host) !== null ||
+      first.bootOf(host) !== null ||
       first.hosts.wasDismissed(host) ||
       (first.charter.era.engine === 'raft' && this.#hadOtherKey(founders, lastState));
-    return hasPast && !hasBegun && !life.isJoined ? first.hosts.numberOf(host) : null;
+    return hasPast && !hasBegun && !boot.isJoined ? first.hosts.numberOf(host) : null;
   }
 
   /**

@@ -2,7 +2,7 @@
  * Runs SWIM failure detection, which tracks the cluster's hosts that are alive from this host's
  * view.
  */
-import { INCARNATIONS_PER_LIFE } from '../../protocols/membership/incarnation.ts';
+import { INCARNATIONS_PER_BOOT } from '../../protocols/membership/incarnation.ts';
 import { Membership } from '../../protocols/membership/membership.ts';
 import { Rings } from '../../protocols/membership/rings.ts';
 import type {
@@ -48,7 +48,7 @@ class MembershipRoom {
     this.#core = new Membership({
       self,
       notary,
-      incarnation: group.life * INCARNATIONS_PER_LIFE,
+      incarnation: group.bootCount * INCARNATIONS_PER_BOOT,
       random: random.stream('membership'),
     });
   }

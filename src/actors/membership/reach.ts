@@ -54,7 +54,7 @@ export class Reach {
   /** Always false under PBFT, where the voters consent to each host and may accept a name again. */
   isNameTaken(peer: string): boolean {
     const { machine } = this.#parts.log;
-    return machine.charter.era.engine === 'raft' && machine.lifeOf(peer) !== null;
+    return machine.charter.era.engine === 'raft' && machine.bootOf(peer) !== null;
   }
 
   /**

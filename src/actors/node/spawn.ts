@@ -175,7 +175,7 @@ function spawnActors(
     view.silent.set(reference.name, reference.pid);
   }
   const links = new PeerLinks();
-  const { life } = opened.group.life;
+  const { bootCount } = opened.group.boot;
   const wired = { ...parts, flags: view.flags };
   const { ownership, routes, steward, log, guard } = joinGroup(
     host,
@@ -206,7 +206,7 @@ function spawnActors(
     const { random, storage, notary, figures } = parts;
     const shared = { self: options.id, random, storage, ownership, view, notary, figures };
     const group = {
-      life,
+      bootCount,
       hosts: () => log.machine.hosts.list().map(({ host }) => host),
       onHosts: (listener: () => void) => void log.hostListeners.push(listener),
       needLink: (peer: string) => void reach.use(peer),

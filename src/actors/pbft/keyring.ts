@@ -15,7 +15,7 @@ import type { Keyring } from './options.ts';
 const KEY = 'voter/key';
 const CARD = 'voter/card';
 const FOUNDERS = 'voter/founders';
-const LIFE = 'voter/life';
+const BOOT_COUNT_KEY = 'voter/life';
 /** The size limit of one certified key. Correct hosts must be able to forward many in one frame. */
 const CARD_BYTES_MAX = 4096;
 
@@ -23,7 +23,7 @@ export interface OpenedKeyring {
   readonly keyring: Keyring;
   readonly privateKey: KeyObject;
   /** The boot count: one more than at the previous start on this data directory. */
-  readonly life: number;
+  readonly bootCount: number;
 }
 
 export async function openKeyring(
@@ -37,7 +37,7 @@ export async function openKeyring(
   const texts = new Map(records.map(({ key, value }) => [key, new TextDecoder().decode(value)]));
   const put = (key: string, text: string): Promise<void> =>
     promised<void>((done) => storage.put(key, new TextEncoder().encode(text), done));
-  const life = Number(texts.get(LIFE) ?? 0) + 1;
+  const bootCount = Number(texts.get(BOOT_COUNT_KEY) ?? 0) + 1;
   const founders = JSON.parse(texts.get(FOUNDERS) ?? 'null') as readonly VoterCard[] | null;
   const stored = texts.get(KEY);
   const privateKey =
@@ -45,7 +45,7 @@ export async function openKeyring(
   if (stored === undefined) {
     await put(KEY, `${privateKey.export({ format: 'pem', type: 'pkcs8' })}`);
   }
-  await put(LIFE, `${life}`);
+  await put(BOOT_COUNT_KEY, `${bootCount}`);
   // Reuse the stored certified key. Signing again would give different bytes, and motions match
   // only if their keys are identical.
   const kept = JSON.parse(texts.get(CARD) ?? 'null') as VoterCard | null;
@@ -55,7 +55,7 @@ export async function openKeyring(
   const own = isCurrent ? kept : issueCard(identity, group, publicKey);
   if (!isCurrent) await put(CARD, JSON.stringify(own));
   const keyring = keyringOf({ storage, identity, own, founders, privateKey });
-  return { keyring, privateKey, life };
+  return { keyring, privateKey, bootCount };
 }
 
 interface KeyringParts {

@@ -18,7 +18,7 @@ export interface PbftReplicaOptions {
    */
   readonly era?: Pick<Era, 'number' | 'cards'>;
   /** The boot count. Must be higher than at any earlier start on this data directory. */
-  readonly life: number;
+  readonly bootCount: number;
   readonly log: OpenedPbftLog;
   readonly keyring: Keyring;
   /** Lower-case hex of SHA-256. */
@@ -49,7 +49,7 @@ export interface PbftParts {
   readonly dateMs: () => number;
 }
 
-export interface OpenedKeys extends Pick<PbftReplicaOptions, 'keyring' | 'life'> {
+export interface OpenedKeys extends Pick<PbftReplicaOptions, 'keyring' | 'bootCount'> {
   /** The messages to send to `peer`: just `body`, except when demonstrating a Byzantine host. */
   readonly tampered: (peer: string, body: Uint8Array) => readonly Uint8Array[];
 }

@@ -176,7 +176,8 @@ class PbftReplica {
   }
 
   #run(founders: readonly VoterCard[], listeners: readonly VoterCard[], context: Context): void {
-    const { group, self, life, log, keyring, digest, application, timing, limits } = this.#options;
+    const { group, self, bootCount, log, keyring, digest, application, timing, limits } =
+      this.#options;
     const { checkpointEvery, window } = checkedLimits(limits);
     const era = this.#options.era?.number ?? 1;
     const genesis = { group, era, founders, checkpointEvery, window };
@@ -186,7 +187,7 @@ class PbftReplica {
       members: founders.length,
       listeners: listeners.length,
       domain,
-      life,
+      bootCount,
       digest,
       application: {
         execute: (command, author) => application.execute(command, this.#hostOf(author)),

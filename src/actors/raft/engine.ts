@@ -153,7 +153,7 @@ class Following {
     if (own.number === this.#options.namesake) return;
     // Until the log accepts this start, the promotion may be meant for a since-wiped data
     // directory.
-    if (machine.lifeOf(own.host)?.nonce !== this.#options.nonce) return;
+    if (machine.bootOf(own.host)?.nonce !== this.#options.nonce) return;
     this.#hasReplica = true;
     const { storage, digest, openRaftLog, onHalt } = this.#options;
     const { number } = own;

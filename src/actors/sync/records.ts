@@ -36,7 +36,12 @@ class RecordRoom {
   constructor(parts: ProtocolParts, context: Context) {
     const { self, group, notary, random, view } = parts;
     this.#parts = parts;
-    this.#core = new Records({ self, notary, life: group.life, random: random.stream('records') });
+    this.#core = new Records({
+      self,
+      notary,
+      bootCount: group.bootCount,
+      random: random.stream('records'),
+    });
     view.recordOf = (host) => this.#recordOf(host, context.nowUs());
     context.setTimer('round', context.nowUs(), { type: 'round' });
   }

@@ -20,7 +20,7 @@ interface Patch {
 
 export class LiveFeed {
   /** Identifies this process in event ids, because revisions restart with each process. */
-  readonly #life: string = `${Date.now().toString(36)}${process.pid.toString(36)}`;
+  readonly #bootId: string = `${Date.now().toString(36)}${process.pid.toString(36)}`;
   readonly #read: () => Documents;
   /** The connected clients. One that is behind gets no events until its socket drains. */
   readonly #readers = new Map<ServerResponse, { isBehind: boolean }>();
@@ -123,7 +123,9 @@ export class LiveFeed {
 
   #event(type: string, entries: readonly (readonly [string, string])[]): Buffer {
     const data = entries.map(([name, text]) => `${JSON.stringify(name)}:${text}`).join();
-    return Buffer.from(`id: ${this.#life}-${this.#revision}\nevent: ${type}\ndata: {${data}}\n\n`);
+    return Buffer.from(
+      `id: ${this.#bootId}-${this.#revision}\nevent: ${type}\ndata: {${data}}\n\n`,
+    );
   }
 
   /**
@@ -131,8 +133,8 @@ export class LiveFeed {
    * `lastId` comes from an earlier agent process.
    */
   #missedSince(lastId: string | undefined): Buffer | null {
-    const [life, revision] = (lastId ?? '').split('-');
-    if (life !== this.#life || !/^\d+$/.test(revision ?? '')) return null;
+    const [boot, revision] = (lastId ?? '').split('-');
+    if (boot !== this.#bootId || !/^\d+$/.test(revision ?? '')) return null;
     const missed = this.#patches.filter((patch) => patch.revision > Number(revision));
     const isWhole = missed.length === this.#revision - Number(revision);
     return isWhole ? Buffer.concat([RETRY, ...missed.map(({ event }) => event)]) : null;

@@ -14,7 +14,7 @@ import { addConnectionOptions, type ConnectionOptions, withAgent } from '../agen
 import { describeSlowDataPaths } from '../data-paths.ts';
 import { withFaults } from '../migration-faults.ts';
 import { addCommand, formatTable, printResult } from '../output.ts';
-import { addLifeCommands, listDefined } from '../vm-life.ts';
+import { addLifecycleCommands, listDefined } from '../vm-lifecycle.ts';
 import { addSetCommand } from './placement/vm-set.ts';
 
 interface ListOptions extends ConnectionOptions {
@@ -25,7 +25,7 @@ export function addVmCommands(program: Command): void {
   const vm = program.command('vm').description('define, start, stop, adopt and list VMs');
   vm.addHelpText('after', '\nExample:\n  dwcp vm list --config agent.yaml');
   addListCommand(vm);
-  addLifeCommands(vm);
+  addLifecycleCommands(vm);
   addAdoptCommand(vm);
   addReleaseCommand(vm);
   addClaimCommand(vm);

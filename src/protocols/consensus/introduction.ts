@@ -16,7 +16,7 @@ export interface KnownStart {
    */
   readonly number: number;
   readonly era: number;
-  readonly life: number;
+  readonly bootCount: number;
   readonly nonce: string;
 }
 
@@ -87,6 +87,7 @@ export function isOtherDirectory(start: KnownStart | null, directoryId: string |
 
 function isNewer(start: KnownStart, known: KnownStart | null): boolean {
   if (known === null) return true;
-  const order = start.era - known.era || start.number - known.number || start.life - known.life;
+  const order =
+    start.era - known.era || start.number - known.number || start.bootCount - known.bootCount;
   return order > 0;
 }

@@ -13,13 +13,13 @@ import { isOtherDirectory, type KnownStart } from './introduction.ts';
 import { weakQuorumOf } from './quorum.ts';
 
 export interface PastStart {
-  readonly life: number;
+  readonly bootCount: number;
   readonly nonce: string;
 }
 
 export interface OwnStart {
   readonly directoryId: string;
-  readonly life: number;
+  readonly bootCount: number;
   /** The most recent starts on this data directory, including the current one. */
   readonly history: readonly PastStart[];
 }
@@ -74,8 +74,10 @@ export function startVerdict(
  * overtakes the count in the log.
  */
 function isForgotten(start: KnownStart, own: OwnStart): boolean {
-  if (start.life > own.life || isOtherDirectory(start, own.directoryId)) return true;
-  return own.history.some(({ life, nonce }) => life === start.life && nonce !== start.nonce);
+  if (start.bootCount > own.bootCount || isOtherDirectory(start, own.directoryId)) return true;
+  return own.history.some(
+    ({ bootCount, nonce }) => bootCount === start.bootCount && nonce !== start.nonce,
+  );
 }
 
 /**

@@ -6,7 +6,7 @@ import type { Notary } from '../../ports/group/notary.ts';
 import type { Statement } from './types.ts';
 
 /** Each refutation raises the incarnation by one. A restart jumps to the next multiple of this. */
-export const INCARNATIONS_PER_LIFE: number = 2 ** 20;
+export const INCARNATIONS_PER_BOOT: number = 2 ** 20;
 
 const encoder = new TextEncoder();
 

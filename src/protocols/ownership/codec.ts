@@ -91,7 +91,7 @@ export function encodeCommand(command: OwnershipCommand): Uint8Array {
       writer.name(command.vm).number(command.epoch);
       return writer.name(command.host).name(command.operator).finish();
     case 'begin':
-      return writer.name(command.host).number(command.life).name(command.nonce).finish();
+      return writer.name(command.host).number(command.bootCount).name(command.nonce).finish();
     case 'join':
     case 'barrier':
       return writer.name(command.host).finish();
@@ -153,7 +153,7 @@ function readCommand(reader: ByteReader): OwnershipCommand | null {
     case 'claim':
       return { type, vm: name(), epoch: reader.number(), host: name(), operator: name() };
     case 'begin':
-      return { type, host: name(), life: reader.number(), nonce: name() };
+      return { type, host: name(), bootCount: reader.number(), nonce: name() };
     case 'join':
     case 'barrier':
       return { type, host: name() };

@@ -36,8 +36,8 @@ const OWNERSHIP_LIMITS: OwnershipLimits = { vms: 4096, hosts: 4096 };
 const WITH_HOSTS = 2 ** 52;
 
 /** The log's record of one host's data directory. */
-export interface HostLife {
-  readonly life: number;
+export interface HostBoot {
+  readonly bootCount: number;
   readonly nonce: string;
 }
 
@@ -69,7 +69,7 @@ export class OwnershipMachine implements Application {
   readonly upgrade: Upgrade;
   readonly histories: VmHistories;
   #vms: Map<string, VmRecord> = new Map();
-  #lives: Map<string, HostLife> = new Map();
+  #boots: Map<string, HostBoot> = new Map();
   /**
    * The highest epoch of any unregistered VM. A new VM starts above it, so a reused name never
    * repeats an epoch.
@@ -85,7 +85,7 @@ export class OwnershipMachine implements Application {
     this.testimonies = new Testimonies(this.hosts);
     this.documents = new Documents(this.hosts, this.charter);
     this.upgrade = new Upgrade(() =>
-      this.hosts.list().map(({ host }) => [host, this.lifeOf(host)?.nonce ?? null]),
+      this.hosts.list().map(({ host }) => [host, this.bootOf(host)?.nonce ?? null]),
     );
     this.histories = new VmHistories(
       (vm) => this.#vms.has(vm) || this.documents.byKey.has(DEFINITION_PREFIX + vm),
@@ -115,8 +115,8 @@ export class OwnershipMachine implements Application {
     return this.#epochGone;
   }
 
-  lifeOf(host: string): HostLife | null {
-    return this.#lives.get(host) ?? null;
+  bootOf(host: string): HostBoot | null {
+    return this.#boots.get(host) ?? null;
   }
 
   /**
@@ -127,7 +127,7 @@ export class OwnershipMachine implements Application {
     const { number, engine } = this.charter.era;
     if (number > 1 || engine === 'pbft') return [];
     const founders = this.hosts.founders.filter((host) => this.hosts.has(host));
-    return founders.filter((host) => !this.lifeOf(host)?.nonce.startsWith(UPGRADED_MARK));
+    return founders.filter((host) => !this.bootOf(host)?.nonce.startsWith(UPGRADED_MARK));
   }
 
   /**
@@ -135,7 +135,7 @@ export class OwnershipMachine implements Application {
    */
   outdatedBy(command: HostCommand | null): readonly string[] {
     const leaving = command?.type === 'dismiss' ? command.host : null;
-    return this.notUpgraded().filter((host) => this.#lives.has(host) && host !== leaving);
+    return this.notUpgraded().filter((host) => this.#boots.has(host) && host !== leaving);
   }
 
   /** Bytes that do not decode to a command change nothing, and are refused with `unknownVm`. */
@@ -181,7 +181,7 @@ export class OwnershipMachine implements Application {
   beginEra(lastState: Uint8Array): void {
     this.restore(lastState);
     // A host that is added again has lost its data directory, so its boot count starts over.
-    this.#lives.delete(this.charter.carried?.adds ?? '');
+    this.#boots.delete(this.charter.carried?.adds ?? '');
     this.charter.beginNextEra();
     this.#forgetDismissed();
   }
@@ -190,7 +190,7 @@ export class OwnershipMachine implements Application {
    * Forgets the boot counts of removed hosts: one that rejoins starts with an empty data directory.
    */
   #forgetDismissed(): void {
-    for (const host of this.#lives.keys()) if (!this.hosts.has(host)) this.#lives.delete(host);
+    for (const host of this.#boots.keys()) if (!this.hosts.has(host)) this.#boots.delete(host);
   }
 
   /** The VMs that this host owns or is receiving. */
@@ -266,18 +266,18 @@ export class OwnershipMachine implements Application {
    * as its original, so whichever starts second is refused. A directory restored from an old backup
    * has too low a count.
    */
-  #begin({ host, life, nonce }: BeginCommand): OwnershipAnswer {
-    const known = this.#lives.get(host);
-    const isRepeated = known?.life === life && known.nonce === nonce;
+  #begin({ host, bootCount, nonce }: BeginCommand): OwnershipAnswer {
+    const known = this.#boots.get(host);
+    const isRepeated = known?.bootCount === bootCount && known.nonce === nonce;
     if (isRepeated) return { ok: true, vm: null };
-    const isStale = known !== undefined && life <= known.life;
+    const isStale = known !== undefined && bootCount <= known.bootCount;
     if (isStale || !this.upgrade.admits(nonce, known?.nonce ?? null)) {
       return { ok: false, code: 'clonedDirectory', vm: null };
     }
-    if (known === undefined && this.#lives.size >= this.#limits.hosts) {
+    if (known === undefined && this.#boots.size >= this.#limits.hosts) {
       return { ok: false, code: 'full', vm: null };
     }
-    this.#lives.set(host, { life, nonce });
+    this.#boots.set(host, { bootCount, nonce });
     this.histories.hostStarted(host);
     // A host that starts is no longer fenced, so drop the voters' statements that it is.
     this.testimonies.forget(({ type, vm }) => type === 'vouch' && this.get(vm)?.owner === host);
@@ -287,9 +287,9 @@ export class OwnershipMachine implements Application {
   encode(): Uint8Array {
     const writer = new ByteWriter();
     if (!this.hosts.isFounding) this.hosts.write(writer.number(WITH_HOSTS));
-    writer.number(this.#epochGone).number(this.#lives.size);
-    for (const [host, { life, nonce }] of sorted(this.#lives)) {
-      writer.name(host).number(life).name(nonce);
+    writer.number(this.#epochGone).number(this.#boots.size);
+    for (const [host, { bootCount, nonce }] of sorted(this.#boots)) {
+      writer.name(host).number(bootCount).name(nonce);
     }
     writer.number(this.#vms.size);
     for (const [, { state, aborted }] of sorted(this.#vms)) {
@@ -317,13 +317,13 @@ export class OwnershipMachine implements Application {
     const reader = new ByteReader(bytes);
     const before = this.#vms;
     this.#vms = new Map();
-    this.#lives = new Map();
+    this.#boots = new Map();
     const first = reader.number();
     if (first === WITH_HOSTS) this.hosts.read(reader);
     else this.hosts.found();
     this.#epochGone = first === WITH_HOSTS ? reader.number() : first;
     for (let left = reader.number(); left > 0 && !reader.isDamaged; left -= 1) {
-      this.#lives.set(reader.name(), { life: reader.number(), nonce: reader.name() });
+      this.#boots.set(reader.name(), { bootCount: reader.number(), nonce: reader.name() });
     }
     for (let left = reader.number(); left > 0 && !reader.isDamaged; left -= 1) {
       const state = readVm(reader);

@@ -239,7 +239,7 @@ export type OwnershipCommand =
   | {
       readonly type: 'begin';
       readonly host: string;
-      readonly life: number;
+      readonly bootCount: number;
       readonly nonce: string;
     };
 

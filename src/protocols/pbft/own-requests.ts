@@ -14,7 +14,7 @@ interface Outstanding {
 }
 
 /** The request numbers reserved for each start of the agent. More than one run will ever use. */
-const PER_LIFE = 2 ** 28;
+const PER_BOOT = 2 ** 28;
 
 export class OwnRequests {
   readonly #bytesMax: number;
@@ -22,9 +22,12 @@ export class OwnRequests {
   #number: number;
   outstanding: Outstanding | null = null;
 
-  constructor(life: number, bytesMax: number) {
-    assert(Number.isSafeInteger(life) && life > 0 && life < 2 ** 20, 'the boot count is in range');
-    this.#number = life * PER_LIFE;
+  constructor(bootCount: number, bytesMax: number) {
+    assert(
+      Number.isSafeInteger(bootCount) && bootCount > 0 && bootCount < 2 ** 20,
+      'the boot count is in range',
+    );
+    this.#number = bootCount * PER_BOOT;
     this.#bytesMax = bytesMax;
   }
 

@@ -160,7 +160,7 @@ export class PbftState {
     const { checkpointEvery, window } = this.limits;
     this.rules = { domain, members, checkpointEvery, window };
     // On the first start this key has signed nothing yet, so there is no rollback to detect.
-    this.isRecollecting = options.life > 1 && !this.isListener;
+    this.isRecollecting = options.bootCount > 1 && !this.isListener;
     this.quorum = quorumOf(members);
     this.weakQuorum = weakQuorumOf(members);
     this.digest = digest;
@@ -171,7 +171,7 @@ export class PbftState {
     const emit = (effect: Effect): void => this.emit(effect);
     this.gate = new Gate(this.limits.uncheckedPerMember, emit);
     this.sayings = new Sayings((id, statement) => emit({ type: 'sign', id, statement }));
-    this.own = new OwnRequests(options.life, this.limits.requestBytes);
+    this.own = new OwnRequests(options.bootCount, this.limits.requestBytes);
     this.stable = { certificate: null, state: this.machine.encode(), chunks: [] };
   }
 

@@ -234,7 +234,7 @@ export interface PbftOptions {
   /**
    * The boot count. It must increase with each start, because request numbers are derived from it.
    */
-  readonly life: number;
+  readonly bootCount: number;
   readonly digest: (bytes: Uint8Array) => Digest;
   readonly application: PbftApplication;
   /** The records, as persisted. */

@@ -17,7 +17,7 @@ import type { RecordEffect, RecordInput, RecordMessage, TravellingRecord } from 
 export interface RecordsOptions {
   readonly self: string;
   /** How often this host has started. */
-  readonly life: number;
+  readonly bootCount: number;
   readonly notary: Notary;
   readonly random: RandomStream;
 }
@@ -28,7 +28,7 @@ export const ROUND_US = 2_000_000;
 export const RECORDS_MAX = 64;
 export const BUCKETS_MAX = 1_024;
 
-const VERSIONS_PER_LIFE = 2 ** 28;
+const VERSIONS_PER_BOOT = 2 ** 28;
 const RENEWAL_MIN_US = 10_000_000;
 const RENEWAL_PER_HOST_US = 1_000_000;
 const NEWS_PER_RENEWAL = 10;
@@ -58,7 +58,7 @@ export class Records {
 
   constructor(options: RecordsOptions) {
     this.#options = options;
-    this.#version = options.life * VERSIONS_PER_LIFE;
+    this.#version = options.bootCount * VERSIONS_PER_BOOT;
   }
 
   get(host: string): HeldRecord | null {

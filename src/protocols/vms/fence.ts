@@ -92,7 +92,8 @@ export class Fence<Asker> {
     const dead = isBlind ? [] : deadHosts();
     const effects = [...this.#deaths.values()]
       .filter(
-        ({ host, bootCount }) => !dead.includes(host) || log().lifeOf(host)?.life !== bootCount,
+        ({ host, bootCount }) =>
+          !dead.includes(host) || log().bootOf(host)?.bootCount !== bootCount,
       )
       .flatMap((death) => this.#returned(death));
     for (const host of dead) if (!this.#deaths.has(host)) this.#died(host);
@@ -103,7 +104,7 @@ export class Fence<Asker> {
     this.#deaths.set(host, {
       host,
       phases: new Phases<Phase>('fencing', TRANSITIONS, 'dead'),
-      bootCount: this.#known.log().lifeOf(host)?.life,
+      bootCount: this.#known.log().bootOf(host)?.bootCount,
       dueUs: this.#afterPause(),
       run: 0,
       vms: [],

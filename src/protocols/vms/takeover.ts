@@ -136,7 +136,7 @@ export class Vouch extends Procedure<VouchPhase, void> {
 }
 
 function hasReturned({ owner, bootCount }: FenceProof, { log }: HostKnowledge): boolean {
-  return log().lifeOf(owner)?.life !== bootCount;
+  return log().bootOf(owner)?.bootCount !== bootCount;
 }
 
 function oldProcess(vm: string, host: string): DwcpError {

@@ -72,7 +72,7 @@ export class DurableRaftLog implements RaftLog {
    * page cache, if a killed process never synced them or a failed sync marked them clean. If the
    * newest segment ends in damage, it is left as it is and a new segment is started.
    */
-  beginLife({ lastBatch, isTailDamaged, partial }: Recovered, done: Completion<void>): void {
+  beginBoot({ lastBatch, isTailDamaged, partial }: Recovered, done: Completion<void>): void {
     const { term, vote } = this.#vote;
     const work: Step[] = [...this.#voteSteps({ term, vote })];
     if (lastBatch !== null) {

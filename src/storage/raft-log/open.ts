@@ -32,7 +32,7 @@ export function openRaftLog(
     if (recovered === null) return found(disk, identity, founding, digest, chosen, done);
     const log = logOf(disk, identity, digest, chosen, recovered);
     const opened = { log, restored: restoredOf(recovered) };
-    log.beginLife(recovered, (ready) => done(ready.ok ? succeeded(opened) : ready));
+    log.beginBoot(recovered, (ready) => done(ready.ok ? succeeded(opened) : ready));
   });
 }
 

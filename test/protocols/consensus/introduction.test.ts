@@ -22,7 +22,7 @@ function start(directory: string, more: Partial<KnownStart> = {}): KnownStart {
     host,
     number: 'abcd'.indexOf(host) + 1,
     era: 1,
-    life: 1,
+    bootCount: 1,
     nonce: nonceOf(directory, '1'),
     ...more,
   };
@@ -68,10 +68,10 @@ describe('two hosts', () => {
 });
 
 describe('an introduction', () => {
-  const known = on('a1', X, start('b1', { life: 4 }));
+  const known = on('a1', X, start('b1', { bootCount: 4 }));
 
   it('does not go back while old entries are applied again', () => {
-    assert.equal(withNews(known, null, [start('b1', { life: 3 })]), known);
+    assert.equal(withNews(known, null, [start('b1', { bootCount: 3 })]), known);
     const again = start('b2', { number: 5 });
     assert.deepEqual(withNews(known, null, [again]).starts, [again]);
   });
@@ -87,13 +87,13 @@ describe('an introduction', () => {
 });
 
 describe('the start of a voter', () => {
-  const history = [2, 3].map((life) => ({ life, nonce: nonceOf('a1', `${life}`) }));
+  const history = [2, 3].map((bootCount) => ({ bootCount, nonce: nonceOf('a1', `${bootCount}`) }));
   const raft: OwnSeat = { number: 1, era: 2, engine: 'raft', voters: ['a', 'b', 'c', 'd'] };
   const pbft: OwnSeat = { ...raft, engine: 'pbft' };
   const verdict = (seat: OwnSeat, peers: string, directory: string, more: Partial<KnownStart>) => {
     const known = start(directory, { era: 2, ...more });
     const witnesses = [...peers].map((peer) => ({ peer, start: known }));
-    return startVerdict({ directoryId: 'a1', life: 3, history }, seat, witnesses).type;
+    return startVerdict({ directoryId: 'a1', bootCount: 3, history }, seat, witnesses).type;
   };
 
   it('is sound with no witness, and with one that knows any of its own starts', () => {
@@ -103,8 +103,8 @@ describe('the start of a voter', () => {
 
   it('ends on another directory, and on a start that it does not remember', () => {
     assert.equal(verdict(raft, 'b', 'a0', {}), 'halt');
-    assert.equal(verdict(raft, 'b', 'a1', { life: 4 }), 'halt');
-    assert.equal(verdict(raft, 'b', 'a1', { life: 2, nonce: nonceOf('a1', 'other') }), 'halt');
+    assert.equal(verdict(raft, 'b', 'a1', { bootCount: 4 }), 'halt');
+    assert.equal(verdict(raft, 'b', 'a1', { bootCount: 2, nonce: nonceOf('a1', 'other') }), 'halt');
   });
 
   it('is not judged by what is known of an earlier host of its name, and waits for a later era', () => {
@@ -114,8 +114,8 @@ describe('the start of a voter', () => {
   });
 
   it('under PBFT ends only on the word of more voters than may lie, and not for a new key', () => {
-    assert.equal(verdict(pbft, 'bxy', 'a1', { life: 4 }), 'vote');
-    assert.equal(verdict(pbft, 'bc', 'a1', { life: 4 }), 'halt');
+    assert.equal(verdict(pbft, 'bxy', 'a1', { bootCount: 4 }), 'vote');
+    assert.equal(verdict(pbft, 'bc', 'a1', { bootCount: 4 }), 'halt');
     assert.equal(verdict(pbft, 'bcd', 'a0', {}), 'vote');
   });
 });

@@ -55,7 +55,7 @@ test('a claim needs the word of another voter, for this claimant, since the owne
     return log.says('b', { type: 'claim', ...VM, host: 'b', operator: 'ada' });
   };
   log.says('d', { type: 'vouch', ...VM, host: 'd', inFavourOf: 'b' });
-  log.says('a', { type: 'begin', host: 'a', life: 2, nonce: 'x' });
+  log.says('a', { type: 'begin', host: 'a', bootCount: 2, nonce: 'x' });
   assert.deepEqual(
     [claimAfter('b', 'b'), claimAfter('c', 'd'), claimAfter('c', 'b')],
     ['notVouched', 'notVouched', 'ok'],

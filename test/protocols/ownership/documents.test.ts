@@ -14,7 +14,7 @@ const HOSTS = ['a', 'b', 'c', 'd'];
 function founded(engine: EngineName, upgraded = HOSTS): OwnershipMachine {
   const machine = new OwnershipMachine({ engine, founders: HOSTS });
   for (const host of upgraded)
-    machine.apply({ type: 'begin', host, life: 1, nonce: UPGRADED_MARK });
+    machine.apply({ type: 'begin', host, bootCount: 1, nonce: UPGRADED_MARK });
   return machine;
 }
 
@@ -29,14 +29,14 @@ function answers(machine: OwnershipMachine, ...commands: readonly OwnershipComma
 
 test('until every founder is upgraded, a document is to the log what unknown bytes are', () => {
   const machine = founded('raft', ['a', 'b']);
-  machine.apply({ type: 'begin', host: 'c', life: 1, nonce: 'c0ffee' });
+  machine.apply({ type: 'begin', host: 'c', bootCount: 1, nonce: 'c0ffee' });
   assert.deepEqual(machine.notUpgraded(), ['c', 'd']);
   const before = machine.encode();
   for (const command of [put('a', 0, 'x'), { type: 'barrier', host: 'a' } as const]) {
     assert.deepEqual(machine.execute(encodeCommand(command)), machine.execute(Uint8Array.of(200)));
   }
   assert.deepEqual(machine.encode(), before);
-  machine.apply({ type: 'begin', host: 'c', life: 2, nonce: UPGRADED_MARK });
+  machine.apply({ type: 'begin', host: 'c', bootCount: 2, nonce: UPGRADED_MARK });
   machine.apply({ type: 'dismiss', host: 'd', isFenced: false });
   assert.equal(answers(machine, put('a', 0, 'x')), 'ok');
   machine.restore(before);
@@ -45,7 +45,7 @@ test('until every founder is upgraded, a document is to the log what unknown byt
 
 test('beside a host of the first version no other host leaves, but that host may', () => {
   const machine = founded('raft', ['a', 'b', 'c']);
-  machine.apply({ type: 'begin', host: 'd', life: 1, nonce: 'c0ffee' });
+  machine.apply({ type: 'begin', host: 'd', bootCount: 1, nonce: 'c0ffee' });
   const dismiss = (host: string) => ({ type: 'dismiss', host, isFenced: false }) as const;
   assert.equal(answers(machine, dismiss('c'), dismiss('d'), dismiss('c')), 'unknownVm ok ok');
 });

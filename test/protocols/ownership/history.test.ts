@@ -83,7 +83,7 @@ test('a claim that names no host is ambiguous until the host of the last claim h
     return claimRefusal({ ...facts, history: historyOf(log) });
   };
   assert.deepEqual(refusal(), { type: 'ambiguous', absent: 'a' });
-  log.must({ type: 'begin', host: 'a', life: 2, nonce: nonceOf('a', '2') });
+  log.must({ type: 'begin', host: 'a', bootCount: 2, nonce: nonceOf('a', '2') });
   assert.equal(refusal(), null);
 });
 

@@ -84,7 +84,7 @@ describe('the hosts of a group', () => {
     const late: readonly OwnershipCommand[] = [
       { type: 'register', vm: 'vm2', host: 'c' },
       { type: 'claim', vm: 'vm1', epoch: 1, host: 'c', operator: 'olga' },
-      { type: 'begin', host: 'c', life: 9, nonce: 'x' },
+      { type: 'begin', host: 'c', bootCount: 9, nonce: 'x' },
       { type: 'prepare', vm: 'vm1', epoch: 1, migrationId: 'm1', from: 'a', to: 'c' },
       learner('c'),
     ];

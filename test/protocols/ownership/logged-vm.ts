@@ -20,7 +20,7 @@ export class LoggedVm {
   constructor(engine: EngineName = 'raft', isUpgraded = true) {
     this.machine = new OwnershipMachine({ founders: HOSTS, engine });
     for (const host of HOSTS)
-      this.must({ type: 'begin', host, life: 1, nonce: nonceOf(host, '1') });
+      this.must({ type: 'begin', host, bootCount: 1, nonce: nonceOf(host, '1') });
     if (isUpgraded) this.upgrade();
   }
 

@@ -123,7 +123,7 @@ describe('a VM in the ownership log', () => {
       [register, prepare, abort],
       [register, claim],
       [register, { type: 'unregister', vm: 'vm1', host: 'a', epoch: 1 }],
-      [{ type: 'begin', host: 'a', life: 1, nonce: 'n' }],
+      [{ type: 'begin', host: 'a', bootCount: 1, nonce: 'n' }],
     ] satisfies OwnershipCommand[][]) {
       const machine = after(...history.slice(0, -1));
       const last = history.at(-1);
@@ -162,15 +162,15 @@ describe('a VM in the ownership log', () => {
 });
 
 describe('a data directory in the ownership log', () => {
-  const begin = (life: number, nonce: string): OwnershipCommand => ({
+  const begin = (bootCount: number, nonce: string): OwnershipCommand => ({
     type: 'begin',
     host: 'a',
-    life,
+    bootCount,
     nonce,
   });
 
   it('begins one life after the other', () => {
-    assert.deepEqual(after(begin(1, 'x'), begin(2, 'y')).lifeOf('a'), { life: 2, nonce: 'y' });
+    assert.deepEqual(after(begin(1, 'x'), begin(2, 'y')).bootOf('a'), { bootCount: 2, nonce: 'y' });
   });
 
   it('is refused as a copy when another one began that life, or a later one', () => {
@@ -184,10 +184,10 @@ describe('the tables of the ownership log', () => {
   it('refuse what is more than they hold, and keep what they have', () => {
     const machine = new OwnershipMachine({ limits: { vms: 1, hosts: 1 } });
     machine.apply(register);
-    machine.apply({ type: 'begin', host: 'a', life: 1, nonce: 'x' });
+    machine.apply({ type: 'begin', host: 'a', bootCount: 1, nonce: 'x' });
     assert.equal(refusal(machine, { ...register, vm: 'vm2' } as OwnershipCommand), 'full');
-    assert.equal(refusal(machine, { type: 'begin', host: 'b', life: 1, nonce: 'x' }), 'full');
-    assert.equal(machine.apply({ type: 'begin', host: 'a', life: 2, nonce: 'y' }).ok, true);
+    assert.equal(refusal(machine, { type: 'begin', host: 'b', bootCount: 1, nonce: 'x' }), 'full');
+    assert.equal(machine.apply({ type: 'begin', host: 'a', bootCount: 2, nonce: 'y' }).ok, true);
   });
 
   it('tell of every change in order, of refusals nothing, and of a snapshot what it changed', () => {

@@ -27,7 +27,7 @@ const command: fc.Arbitrary<OwnershipCommand> = fc.oneof(
   fc.record({
     type: of('begin'),
     host,
-    life: fc.integer({ min: 1, max: 4 }),
+    bootCount: fc.integer({ min: 1, max: 4 }),
     nonce: fc.constantFrom('x', 'y'),
   }),
 );

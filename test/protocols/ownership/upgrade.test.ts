@@ -17,8 +17,8 @@ function begun(hosts: readonly string[], engine: EngineName = 'raft'): Ownership
   return machine;
 }
 
-function begin(machine: OwnershipMachine, host: string, life: number, nonce: string): boolean {
-  return machine.apply({ type: 'begin', host, life, nonce }).ok;
+function begin(machine: OwnershipMachine, host: string, bootCount: number, nonce: string): boolean {
+  return machine.apply({ type: 'begin', host, bootCount, nonce }).ok;
 }
 
 function assertIgnored(machine: OwnershipMachine, execute = machine.execute.bind(machine)): void {

@@ -53,7 +53,7 @@ export class Checkers {
     }
   }
 
-  newLife(id: number): void {
+  newBoot(id: number): void {
     this.#lastCommit.delete(id);
   }
 

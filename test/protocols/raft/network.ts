@@ -64,8 +64,10 @@ export class Network {
   #requestId = 0;
   /** Highest index that some client was told about. */
   acknowledgedIndex = 0;
-  readonly #proposals: Map<number, { host: number; life: number; index: number; term: number }> =
-    new Map();
+  readonly #proposals: Map<
+    number,
+    { host: number; bootCount: number; index: number; term: number }
+  > = new Map();
   readonly #reads: Map<number, number> = new Map();
   readonly answers: Effect[] = [];
 
@@ -109,7 +111,7 @@ export class Network {
   boot(id: number): void {
     const host = this.host(id);
     host.boot();
-    this.checkers.newLife(id);
+    this.checkers.newBoot(id);
     this.input(id, { type: 'start' });
   }
 
@@ -220,14 +222,14 @@ export class Network {
 
   /** A crash of the host cancels `run`. */
   #laterOn(host: TestHost, delayUs: number, run: () => void): void {
-    const { life } = host;
+    const { bootCount } = host;
     this.later(delayUs, () => {
-      if (host.raft !== null && host.life === life) run();
+      if (host.raft !== null && host.bootCount === bootCount) run();
     });
   }
 
   #perform(host: TestHost, effect: Effect): void {
-    const { id, life } = host;
+    const { id, bootCount } = host;
     this.seen.set(effect.type, (this.seen.get(effect.type) ?? 0) + 1);
     switch (effect.type) {
       case 'persist':
@@ -276,7 +278,7 @@ export class Network {
         return;
       case 'proposed': {
         const { requestId, index, term } = effect;
-        this.#proposals.set(requestId, { host: id, life, index, term });
+        this.#proposals.set(requestId, { host: id, bootCount, index, term });
         this.answers.push(effect);
         return;
       }
@@ -334,7 +336,7 @@ export class Network {
   /** The client hears of its command when the host that took it has applied it. */
   #acknowledge(host: TestHost, index: number, term: number): void {
     for (const [requestId, proposal] of this.#proposals) {
-      if (proposal.host !== host.id || proposal.life !== host.life) continue;
+      if (proposal.host !== host.id || proposal.bootCount !== host.bootCount) continue;
       if (proposal.index !== index) continue;
       if (proposal.term === term) this.acknowledgedIndex = Math.max(this.acknowledgedIndex, index);
       this.#proposals.delete(requestId);
@@ -342,10 +344,11 @@ export class Network {
   }
 
   #setTimer(host: TestHost, id: 'election' | 'heartbeat', atUs: number): void {
-    const { life } = host;
+    const { bootCount } = host;
     host.timers.set(id, atUs);
     const fire = (): void => {
-      if (host.raft === null || host.life !== life || host.timers.get(id) !== atUs) return;
+      if (host.raft === null || host.bootCount !== bootCount || host.timers.get(id) !== atUs)
+        return;
       const leftUs = atUs - this.#clock(host.id, this.timeUs);
       if (leftUs > 0) {
         this.later(leftUs, fire);

@@ -38,7 +38,7 @@ export class TestHost implements Observed {
   readonly #options: HostOptions;
   readonly #random: { below(bound: number): number };
   raft: Raft | null = null;
-  life = 0;
+  bootCount = 0;
   /** Sends that wait for a token. */
   held: Send[] = [];
   /** apply, restore, takeSnapshot: strictly in order. */
@@ -67,7 +67,7 @@ export class TestHost implements Observed {
     this.#written.set(base.index, base.term);
     this.firstIndex = base.index + 1;
     this.machine = this.#load(restored.snapshot);
-    this.life += 1;
+    this.bootCount += 1;
     const raft = createRaft({ id, restored, random: this.#random, limits, timing });
     this.raft = mutate(raft, id);
     return this.raft;

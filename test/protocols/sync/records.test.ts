@@ -21,9 +21,9 @@ class Row {
     for (const host of 'abc') this.start(host, 5);
   }
 
-  start(self: string, life: number): void {
+  start(self: string, bootCount: number): void {
     const random = { below: (count: number) => count - 1 };
-    this.cores.set(self, new Records({ self, life, random, notary: simNotary(self) }));
+    this.cores.set(self, new Records({ self, bootCount, random, notary: simNotary(self) }));
     this.step(self, { type: 'hosts', hosts: new Set('abc') });
     this.step(self, { type: 'peers', peers: self === 'b' ? [] : ['b'] });
   }

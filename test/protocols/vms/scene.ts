@@ -56,8 +56,8 @@ export class Scene {
   }
 
   restartAgent(host: string): void {
-    const life = (this.log.lifeOf(host)?.life ?? 0) + 1;
-    assert.ok(this.log.apply({ type: 'begin', host, life, nonce: '' }).ok);
+    const bootCount = (this.log.bootOf(host)?.bootCount ?? 0) + 1;
+    assert.ok(this.log.apply({ type: 'begin', host, bootCount, nonce: '' }).ok);
   }
 }
 

@@ -18,7 +18,7 @@ interface DefineOptions extends ConnectionOptions {
   readonly dirtyRate?: string;
 }
 
-export function addLifeCommands(vm: Command): void {
+export function addLifecycleCommands(vm: Command): void {
   addDefineCommand(vm);
   addUndefineCommand(vm);
   addStartCommand(vm);
