@@ -9,7 +9,7 @@ import { simNotary } from '../../sim/fleet/notary.ts';
 import { SteadyFleet } from '../../sim/fleet/steady-fleet.ts';
 import { encodeMembership } from '../../src/actors/membership/wire.ts';
 import { encodeRecords, encodeReport } from '../../src/actors/sync/record-wire.ts';
-import { capacityBytes } from '../../src/hypervisors/room.ts';
+import { capacityBytes } from '../../src/hypervisors/free-memory.ts';
 import { createAuthority, issueNode } from '../../src/identity/authority.ts';
 import { Credentials } from '../../src/identity/credentials.ts';
 import { CertificateNotary } from '../../src/identity/notary.ts';

@@ -17,6 +17,7 @@ import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../
 import { accept } from '../util/input/form.ts';
 import { type Range, real, whole } from '../util/input/number.ts';
 import { leaveOurGroup } from './control-group.ts';
+import { lacksMemory } from './free-memory.ts';
 import type { MemoryGuest } from './memory/guest.ts';
 import {
   type GuestFile,
@@ -30,7 +31,6 @@ import {
 import { PAGE_BYTES } from './memory/memory.ts';
 import { openFrozenGuest, openGuest } from './memory/process.ts';
 import { allThreadsStopped, isAlive, kill, readStartTicks } from './process-fence.ts';
-import { lacksRoom } from './room.ts';
 
 // The path is relative to dist/src/hypervisors.
 const BINARY = fileURLToPath(new URL('../../../native/build/Release/dwcp-guest', import.meta.url));
@@ -182,7 +182,7 @@ function preflight(description: GuestDescription): DwcpError | null {
     const message = `architecture ${architecture} of "${description.name}" is not the ${process.arch} of this host`;
     return new DwcpError('ERR_DWCP_INCOMPATIBLE', message, { hint: 'Choose another destination.' });
   }
-  return lacksRoom(description.name, [{ sizeBytes: description.memoryBytes, hugePageBytes: 0 }]);
+  return lacksMemory(description.name, [{ sizeBytes: description.memoryBytes, hugePageBytes: 0 }]);
 }
 
 interface LaunchOptions {

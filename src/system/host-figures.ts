@@ -4,7 +4,7 @@ import { availableParallelism, loadavg, release, totalmem } from 'node:os';
 import type { HostFigures } from '../ports/group/host-record.ts';
 
 /** Free memory is cached, because computing it scans all processes of the host. */
-const ROOM_LASTS_MS = 10_000;
+const FREE_MEMORY_CACHE_MS = 10_000;
 
 /** Versions are read once: an upgrade replaces the files under a running agent. */
 export function hostFigures(roomBytes: () => number): () => HostFigures {
@@ -12,9 +12,9 @@ export function hostFigures(roomBytes: () => number): () => HostFigures {
   const { version } = JSON.parse(manifest) as { version: string };
   const versions = { dwcp: version, node: process.versions.node, kernel: release() };
   let room = { bytes: 0, untilMs: 0 };
-  const recentRoomBytes = (): number => {
+  const recentFreeBytes = (): number => {
     const nowMs = performance.now();
-    if (nowMs >= room.untilMs) room = { bytes: roomBytes(), untilMs: nowMs + ROOM_LASTS_MS };
+    if (nowMs >= room.untilMs) room = { bytes: roomBytes(), untilMs: nowMs + FREE_MEMORY_CACHE_MS };
     return room.bytes;
   };
   return () => ({
@@ -22,7 +22,7 @@ export function hostFigures(roomBytes: () => number): () => HostFigures {
     load: loadavg()[0] ?? 0,
     memoryBytes: totalmem(),
     // Capped, because on-demand huge pages are counted twice: in their pool and in free memory.
-    roomBytes: Math.min(recentRoomBytes(), totalmem()),
+    roomBytes: Math.min(recentFreeBytes(), totalmem()),
     versions,
   });
 }

@@ -7,9 +7,9 @@ import {
 import type { ActorContext } from '../host/system.ts';
 import { lost } from '../link/errors.ts';
 import type { PeerLinks, PeerNews } from '../router.ts';
+import type { HostsNews } from './actor-body.ts';
 import type { LinkNeeds, LinkNeedsParts } from './link-needs.ts';
 import { followReferral, referralFor } from './referral.ts';
-import type { HostsNews } from './room.ts';
 import { Strangers } from './strangers.ts';
 
 export type KeeperNews =

@@ -13,7 +13,7 @@ import type {
 import type { ActorContext } from '../host/system.ts';
 import type { Protocol, ProtocolParts } from '../protocols.ts';
 import type { PeerNews } from '../router.ts';
-import { type HostsNews, spawnRoom } from './room.ts';
+import { type HostsNews, spawnBody } from './actor-body.ts';
 import { decodeMembership, encodeMembership } from './wire.ts';
 
 type MembershipNews =
@@ -27,18 +27,18 @@ type Context = ActorContext<MembershipNews>;
 export const membershipProtocol: Protocol = {
   prefix: 'membership',
   spawn: (host, parts) => {
-    const actor = spawnRoom<MembershipNews>(
+    const actor = spawnBody<MembershipNews>(
       host,
       'membership',
       parts.group,
-      () => new MembershipRoom(parts),
+      () => new MembershipActor(parts),
     );
     parts.notary.onRenewed(() => actor.tell({ type: 'renewed' }));
     return actor;
   },
 };
 
-class MembershipRoom {
+class MembershipActor {
   readonly #parts: ProtocolParts;
   readonly #core: Membership;
 

@@ -2,10 +2,10 @@
 import { assert } from '../../util/assert.ts';
 import type { ActorHost, ActorRef } from '../host/system.ts';
 import type { PeerLinks, PeerNews } from '../router.ts';
+import { spawnBody } from './actor-body.ts';
 import { KEEP, type KeeperNews, LinkKeeper } from './link-keeper.ts';
 import { LinkNeeds, type LinkNeedsParts } from './link-needs.ts';
 import { LogGate } from './log-gate.ts';
-import { spawnRoom } from './room.ts';
 
 type Routes = Readonly<Record<string, ActorRef<PeerNews>>>;
 
@@ -42,7 +42,7 @@ export class Reach {
       onLooked: () => gate.reconsider(),
     });
     const onHosts = (listener: () => void): void => void parts.log.hostListeners.push(listener);
-    this.#keeper = spawnRoom<KeeperNews>(host, 'link-keeper', { onHosts }, () => keeper);
+    this.#keeper = spawnBody<KeeperNews>(host, 'link-keeper', { onHosts }, () => keeper);
     this.routes = { ...parts.routes, replica: gate, [KEEP]: this.#keeper };
   }
 

@@ -2,10 +2,10 @@
 
 import type { StartNodeOptions } from '../../api.ts';
 import { sharedGroup } from '../../hypervisors/control-group.ts';
+import { capacityBytes } from '../../hypervisors/free-memory.ts';
 import { hostMachine, qemuProbe } from '../../hypervisors/host-machine.ts';
 import { memoryHypervisor } from '../../hypervisors/memory-guest.ts';
 import { DEFAULT_QEMU, qemuHypervisor } from '../../hypervisors/qemu-guest.ts';
-import { capacityBytes } from '../../hypervisors/room.ts';
 import type { RaftLog } from '../../ports/group/raft-log.ts';
 import type { GuestKind, Hypervisor } from '../../ports/hypervisor.ts';
 import { openEraDisk } from '../../storage/era-disk.ts';

@@ -91,7 +91,7 @@ function spawnOwnReplica(
       send,
       report,
       ...hooks,
-      seating: hooks.application,
+      reconfiguration: hooks.application,
       ...(seat === null ? {} : { number: seat.number, numbers: seat.hosts }),
     });
   const { carrier } = log;

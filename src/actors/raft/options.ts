@@ -22,7 +22,7 @@ export interface ReplicaOptions {
    * The state machine whose host table defines the voters. If absent, `members` are the fixed
    * voters.
    */
-  readonly seating?: OwnershipMachine;
+  readonly reconfiguration?: OwnershipMachine;
   /** Closed when the actor stops. */
   readonly log: OpenedRaftLog;
   readonly digest: SnapshotDigest;

@@ -33,8 +33,8 @@ import { PROPOSAL_LIMITS, REPLICA_LIMITS, REPLICA_TIMING, type ReplicaOptions } 
 import { ReplicaOutbox } from './outbox.ts';
 import { deadlineUs, makeNonce, ReplicaProposals } from './proposals.ts';
 import { ReplicaReads } from './reads.ts';
+import { RECONFIGURATION_REQUEST, Reconfigurer } from './reconfigurer.ts';
 import { ReplicaRetirement } from './retirement.ts';
-import { ReplicaSeats, SEATING_REQUEST } from './seats.ts';
 import { readOrVerifySnapshot } from './snapshot-reads.ts';
 import { haltedError, ReplicaView } from './status.ts';
 import { ReplicaTransfer } from './transfer.ts';
@@ -96,7 +96,7 @@ class Replica {
   readonly #feed: ReplicaFeed;
   readonly #retirement: ReplicaRetirement;
   /** Drives configuration changes. Null if the membership is fixed. */
-  readonly #seats: ReplicaSeats | null;
+  readonly #reconfigurer: Reconfigurer | null;
   readonly #retryUs: number;
   readonly #messageBytes: number;
   readonly #inputs: Input[] = [];
@@ -116,8 +116,8 @@ class Replica {
       `the group name is valid, got ${options.group}`,
     );
     this.#options = options;
-    const { seating } = options;
-    this.#numbers = new ReplicaNumbers(options.members, seating?.hosts ?? null);
+    const { reconfiguration } = options;
+    this.#numbers = new ReplicaNumbers(options.members, reconfiguration?.hosts ?? null);
     this.#numbers.told(options.numbers ?? []);
     const id = options.number ?? this.#numbers.idOf(options.self);
     assert(id !== undefined, `${options.self} is a member of its group`);
@@ -151,7 +151,10 @@ class Replica {
     const status = { status: this.#raft.status, leader: () => this.#leaderName() };
     this.#feed = new ReplicaFeed({ ...options, ...status, encode }, snapshot.index);
     const parts = { raft: this.#raft, proposals: this.#proposals, electionUs: timing.electionUs };
-    this.#seats = seating === undefined ? null : new ReplicaSeats({ ...parts, machine: seating });
+    this.#reconfigurer =
+      reconfiguration === undefined
+        ? null
+        : new Reconfigurer({ ...parts, machine: reconfiguration });
   }
 
   start(context: ReplicaContext): void {
@@ -382,10 +385,10 @@ class Replica {
       case 'cancelTimer':
         return this.#turn.cancelTimer(effect.id);
       case 'proposed':
-        if (effect.requestId !== SEATING_REQUEST) this.#batch.accepted(effect.requestId);
+        if (effect.requestId !== RECONFIGURATION_REQUEST) this.#batch.accepted(effect.requestId);
         return;
       case 'proposalRejected':
-        if (effect.requestId === SEATING_REQUEST) return;
+        if (effect.requestId === RECONFIGURATION_REQUEST) return;
         return this.#batch.rejected(effect.requestId, effect.code);
       case 'readReady': {
         const { requestId, index, guarantee } = effect;
@@ -470,7 +473,7 @@ class Replica {
     if (this.#phase === 'running') this.#step({ type: 'applied', index });
     this.#options.onApplied?.(index);
     if (this.#phase === 'running' && this.#retirement.applied()) this.#tellStatus();
-    if (this.#seats?.takeChange() !== true) return;
+    if (this.#reconfigurer?.takeChange() !== true) return;
     this.#seatSoon();
     this.#tellHosts(this.#numbers.members());
   }
@@ -478,12 +481,12 @@ class Replica {
   // ---- configuration changes --------------------------------------------------------------------
 
   #seatSoon(): void {
-    if (this.#seats === null || this.#leader !== this.#id) return;
+    if (this.#reconfigurer === null || this.#leader !== this.#id) return;
     this.#turn.setTimer('seats', this.#turn.nowUs(), { type: 'seats' });
   }
 
   #seat(context: ReplicaContext): void {
-    const { input = null, againUs = null } = this.#seats?.look(context.nowUs()) ?? {};
+    const { input = null, againUs = null } = this.#reconfigurer?.look(context.nowUs()) ?? {};
     if (input !== null) this.#step(input);
     if (againUs !== null) context.setTimer('seats', againUs, { type: 'seats' });
   }

@@ -48,9 +48,10 @@ export class ReplicaRetirement {
    * message from it, because it may have been offline and missed the notice.
    */
   release(id: number): void {
-    const { seating, group, send, self } = this.#options;
-    const host = seating?.hosts.hostOf(id) ?? null;
-    if (host === null || host === self || seating?.hosts.wasDismissed(host) !== true) return;
+    const { reconfiguration, group, send, self } = this.#options;
+    const host = reconfiguration?.hosts.hostOf(id) ?? null;
+    if (host === null || host === self || reconfiguration?.hosts.wasDismissed(host) !== true)
+      return;
     if (!isOut(this.#status(), id)) return;
     const path = replicaPath(group);
     send(host, { from: path, to: path, raftHosts: { group, released: id } });

@@ -6,7 +6,7 @@ import type { HostRecord } from '../../ports/group/host-record.ts';
 import type { RecordInput } from '../../protocols/sync/record-types.ts';
 import { Records, ROUND_US } from '../../protocols/sync/records.ts';
 import type { ActorContext } from '../host/system.ts';
-import { type HostsNews, spawnRoom } from '../membership/room.ts';
+import { type HostsNews, spawnBody } from '../membership/actor-body.ts';
 import type { Protocol, ProtocolParts } from '../protocols.ts';
 import type { PeerNews } from '../router.ts';
 import { isNews, looksWrong, ownReport } from './own-report.ts';
@@ -18,15 +18,15 @@ type Context = ActorContext<RecordNews>;
 export const recordsProtocol: Protocol = {
   prefix: 'records',
   spawn: (host, parts) =>
-    spawnRoom<RecordNews>(
+    spawnBody<RecordNews>(
       host,
       'records',
       parts.group,
-      (context) => new RecordRoom(parts, context),
+      (context) => new RecordActor(parts, context),
     ),
 };
 
-class RecordRoom {
+class RecordActor {
   readonly #parts: ProtocolParts;
   readonly #core: Records;
   readonly #peers = new Set<string>();

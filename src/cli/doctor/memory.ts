@@ -18,7 +18,7 @@ export function probeMemory(host: DoctorHost): readonly Finding[] {
   return [
     probeDirtyTracking(host),
     probeDirectPath(host),
-    ...[probeRoom(host), probeHugePages(host), probeLockedMemory(host)],
+    ...[probeFreeMemory(host), probeHugePages(host), probeLockedMemory(host)],
   ];
 }
 
@@ -63,7 +63,7 @@ function refusalOf(host: DoctorHost, backend: KernelTracking): Error | null {
   }
 }
 
-function probeRoom(host: DoctorHost): Finding {
+function probeFreeMemory(host: DoctorHost): Finding {
   const available = meminfoBytes(host, 'MemAvailable');
   const value = `${formatBytes(available)} available of ${formatBytes(meminfoBytes(host, 'MemTotal'))}`;
   return available >= MEMORY_WANTED_BYTES

@@ -23,9 +23,9 @@ import { OpenCalls } from '../../../util/open-calls.ts';
 import { complete } from '../../../util/promised.ts';
 import { formatBytes } from '../../../util/units.ts';
 import type { ActorRef } from '../../host/system.ts';
-import { spawnRoom } from '../../membership/room.ts';
+import { spawnBody } from '../../membership/actor-body.ts';
 import type { Protocol, ProtocolParts } from '../../protocols.ts';
-import { type StateNews, StateRoom, type StateSpace } from './room.ts';
+import { StateActor, type StateNews, type StateSpace } from './actor.ts';
 
 const BYTES_MAX = STATE_LIMITS.chunks * STATE_LIMITS.chunkBytes;
 
@@ -42,11 +42,11 @@ export class StateFace implements SharedState {
     this.protocol = {
       prefix: space,
       spawn: (host, parts) => {
-        const actor = spawnRoom<StateNews>(
+        const actor = spawnBody<StateNews>(
           host,
           space,
           parts.group,
-          () => new StateRoom(parts, this.#shelf, space),
+          () => new StateActor(parts, this.#shelf, space),
         );
         this.#spawned = { actor, parts };
         return actor;

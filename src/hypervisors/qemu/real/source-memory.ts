@@ -3,8 +3,8 @@ import type { SourceMemory, TrackedRam } from '../../../ports/qemu/guest.ts';
 import { migrationInfo } from '../../../protocols/qemu/status.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { complete } from '../../../util/promised.ts';
+import { freeMemoryBytes, reserveMemory } from '../../free-memory.ts';
 import { nativePageHost } from '../../memory/page-host.ts';
-import { reserveMemory, roomBytes } from '../../room.ts';
 import { readRamBlocks } from '../checks/ram-blocks.ts';
 import { findRam, holesOf, trackRam } from '../direct/ram-files.ts';
 import { readDiskTerms, readOffers } from '../disk-terms.ts';
@@ -21,7 +21,7 @@ export function sourceMemory(process: RealQemuProcess, memoryBytes: number): Sou
     trackRam: (done) => complete(async () => track(await process.qmp(), pid), done),
     openDigests: (key, done) =>
       complete(async () => SourceDigests.of({ pid, memoryBytes }, await process.qmp(), key), done),
-    hasRoomToStage: () => roomBytes() > memoryBytes,
+    hasRoomToStage: () => freeMemoryBytes() > memoryBytes,
     reserveStaging: () => reserveMemory(memoryBytes),
     openPageCarrier: (options, key) => new PageCarrier(options, memoryBytes, key),
     shareKeptDisks: (options, done) =>

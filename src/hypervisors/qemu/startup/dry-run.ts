@@ -1,7 +1,7 @@
 /** The destination's part of a dry run. Only QEMU knows which files and devices a VM needs, so one is started and killed. */
 import type { GuestDescription } from '../../../ports/hypervisor.ts';
 import { promised } from '../../../util/promised.ts';
-import { lacksRoom } from '../../room.ts';
+import { lacksMemory } from '../../free-memory.ts';
 import { checkTargets } from '../disks/check-targets.ts';
 import { startDestination, type WaitingQemu } from '../incoming/start.ts';
 import { readDestinationTerms } from '../launch/destination-terms.ts';
@@ -20,7 +20,7 @@ export async function checkDestination(
   mayPostcopy: boolean,
 ): Promise<void> {
   const { args } = readDestinationTerms(description.launch);
-  const refusal = lacksRoom(description.name, ramParts(args, null));
+  const refusal = lacksMemory(description.name, ramParts(args, null));
   if (refusal !== null) throw refusal;
   await checkTargets(host.dataDir, description);
   const runDirectory = makeRunDirectory(host.dataDir);

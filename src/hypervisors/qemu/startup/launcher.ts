@@ -4,8 +4,8 @@ import type { Guest, GuestReference, IncomingOptions } from '../../../ports/hype
 import type { DestinationSlot, QemuLauncher, RunDirectory } from '../../../ports/qemu/launch.ts';
 import { type Completion, DwcpError } from '../../../util/errors.ts';
 import { complete } from '../../../util/promised.ts';
+import { lacksMemory } from '../../free-memory.ts';
 import { readStartTicks } from '../../process-fence.ts';
-import { lacksRoom } from '../../room.ts';
 import { attempt } from '../../steps.ts';
 import { readDestinationTerms } from '../launch/destination-terms.ts';
 import { ramParts } from '../ram-words.ts';
@@ -58,7 +58,7 @@ export class RealLauncher implements QemuLauncher {
     const terms = readDestinationTerms(description.launch);
     // A replacement QEMU reuses its predecessor's memory, so it needs no check for free memory.
     const refusal =
-      former === null ? lacksRoom(description.name, ramParts(terms.args, null)) : null;
+      former === null ? lacksMemory(description.name, ramParts(terms.args, null)) : null;
     if (refusal !== null) throw refusal;
     const runDirectory = makeRunDirectory(host.dataDir);
     try {

@@ -17,7 +17,7 @@ import type {
 import { assert } from '../../../util/assert.ts';
 import type { Completion } from '../../../util/errors.ts';
 import { complete, promised } from '../../../util/promised.ts';
-import { reserveMemory, roomBytes, smallPagesBytes } from '../../room.ts';
+import { freeMemoryBytes, reserveMemory, smallPagesBytes } from '../../free-memory.ts';
 import { openRamDigests, type RamDigests } from '../digests/ram-digests.ts';
 import { OwnRam } from '../direct/own-ram.ts';
 import { destinationRam, findRam, type RamFile } from '../direct/ram-files.ts';
@@ -78,7 +78,7 @@ export class RealSlot implements DestinationSlot {
         streamPath: join(runDirectory, 'in'),
         hasSharedRam: 'files' in ram,
         // Staging needs a second copy of the RAM; QEMU's own copy is already counted.
-        hasRoomToStage: roomBytes() > description.memoryBytes,
+        hasRoomToStage: freeMemoryBytes() > description.memoryBytes,
         connectNetworks: (connected) =>
           complete(() => connectTaps(qmp, pid, terms.taps), connected),
       };

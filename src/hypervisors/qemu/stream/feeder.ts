@@ -21,7 +21,7 @@ import { Feeding, type PagesToFeed } from '../../../protocols/qemu/feeding.ts';
 import { encodeReport, encodeReturn } from '../../../protocols/qemu/return-frames.ts';
 import { pagesTransferId, stagingBytes } from '../../../protocols/qemu/staging.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import { reserveMemory } from '../../room.ts';
+import { reserveMemory } from '../../free-memory.ts';
 import { POSTCOPY_WINDOW_BYTES, WINDOW_BYTES } from '../carrier.ts';
 import type { LandedDigests } from '../digests/landed-digests.ts';
 import { PAGE_BYTES } from '../memory.ts';
@@ -34,7 +34,7 @@ const LAST_PAGES_POLL_MS = 1;
 export class QemuFeeder implements Feeder {
   readonly #options: FeederOptions;
   readonly #staging: NativeRegion;
-  readonly #releaseRoom: () => void;
+  readonly #releaseMemory: () => void;
   readonly #target: NativeQemuTarget;
   readonly #pages: PageReceiver;
   readonly #control: ByteReceiver;
@@ -89,7 +89,7 @@ export class QemuFeeder implements Feeder {
       this.#staging.close();
       throw error;
     }
-    this.#releaseRoom = reserveMemory(options.mayStage ? sizeBytes : 0);
+    this.#releaseMemory = reserveMemory(options.mayStage ? sizeBytes : 0);
   }
 
   /** Sends return-path bytes to the source, framed if pages are sent separately. */
@@ -128,7 +128,7 @@ export class QemuFeeder implements Feeder {
     this.#pages.close();
     this.#target.close();
     this.#staging.close();
-    this.#releaseRoom();
+    this.#releaseMemory();
   }
 
   #tell(event: ByteReceiveEvent): void {

@@ -19,7 +19,7 @@ import { Load } from '../../../protocols/qemu/load.ts';
 import { ReturnFrames } from '../../../protocols/qemu/return-frames.ts';
 import { pagesTransferId, stagingBytes } from '../../../protocols/qemu/staging.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import { reserveMemory } from '../../room.ts';
+import { reserveMemory } from '../../free-memory.ts';
 import { WINDOW_BYTES } from '../carrier.ts';
 import { PAGE_BYTES } from '../memory.ts';
 
@@ -39,7 +39,7 @@ const SILENT_MS = 2_000;
 
 export class PageCarrier implements Carrier {
   readonly #shadow: NativeRegion;
-  readonly #releaseRoom: () => void;
+  readonly #releaseMemory: () => void;
   readonly #dirty: NativePageSet;
   readonly #pages: PageSender;
   readonly #control: ByteSender;
@@ -92,7 +92,7 @@ export class PageCarrier implements Carrier {
       this.#shadow.close();
       throw error;
     }
-    this.#releaseRoom = reserveMemory(sizeBytes);
+    this.#releaseMemory = reserveMemory(sizeBytes);
   }
 
   counters(): Carried {
@@ -166,7 +166,7 @@ export class PageCarrier implements Carrier {
     this.#control.close();
     this.#pages.close();
     this.#shadow.close();
-    this.#releaseRoom();
+    this.#releaseMemory();
   }
 
   #happened(event: QemuSourceEvent): void {

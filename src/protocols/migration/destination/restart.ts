@@ -25,7 +25,7 @@ export function restartArrival(state: DestinationState): void {
   state.isRestartAsked = true;
   // The destination QEMU may have loaded part of the previous stream, so it is replaced.
   if (state.phase !== 'preparing') clear(state);
-  makeRoom(state);
+  discardFormer(state);
 }
 
 /** Called when the previous attempt's destination QEMU has been removed. */
@@ -33,10 +33,10 @@ export function cleared(state: DestinationState, outcome: Outcome<void>): void {
   state.busy = null;
   if (state.wantDiscard) return afterDiscard(state, outcome);
   if (!outcome.ok) return fail(state, outcome.error);
-  makeRoom(state);
+  discardFormer(state);
 }
 
-function makeRoom(state: DestinationState): void {
+function discardFormer(state: DestinationState): void {
   if (!state.isRestartAsked || state.busy !== null || state.terms === null) return;
   state.isRestartAsked = false;
   prepare(state, state.terms);

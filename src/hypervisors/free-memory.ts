@@ -27,7 +27,7 @@ export function reserveMemory(bytes: number): () => void {
  * The free memory that no VM or reservation is entitled to, excluding huge pages. Negative if the
  * host is overcommitted.
  */
-export function roomBytes(root: string = '/'): number {
+export function freeMemoryBytes(root: string = '/'): number {
   // The part of a reservation that is in use has already been subtracted from `availableBytes`.
   const unfilledBytes = Math.max(0, reservedBytes - ownBytes());
   return availableBytes(root) - unfilledBytes - untouchedBytes(root);
@@ -36,7 +36,7 @@ export function roomBytes(root: string = '/'): number {
 /** The free, unreserved memory, including free huge pages. */
 export function capacityBytes(root: string = '/'): number {
   const pooled = hugePages(root).reduce((sum, { freeBytes }) => sum + freeBytes, 0);
-  return Math.max(0, roomBytes(root)) + pooled;
+  return Math.max(0, freeMemoryBytes(root)) + pooled;
 }
 
 /** The bytes of a guest's RAM that are not in huge pages. */
@@ -45,7 +45,7 @@ export function smallPagesBytes(ram: readonly RamPart[]): number {
 }
 
 /** An `ERR_DWCP_NO_ROOM` error when the RAM does not fit on this host, else null. */
-export function lacksRoom(
+export function lacksMemory(
   name: string,
   ram: readonly RamPart[],
   root: string = '/',
@@ -67,7 +67,7 @@ export function lacksRoom(
     );
   }
   const neededBytes = smallPagesBytes(ram);
-  const freeBytes = Math.max(0, roomBytes(root));
+  const freeBytes = Math.max(0, freeMemoryBytes(root));
   if (neededBytes <= freeBytes) return null;
   const free = `${formatBytes(freeBytes)} are free and unreserved on the destination`;
   const hint = 'Free memory on the destination, or choose another host.';

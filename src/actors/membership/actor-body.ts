@@ -7,28 +7,28 @@ export interface HostsNews {
   readonly type: 'hosts';
 }
 
-export interface Room<M> {
+export interface ActorBody<M> {
   receive(news: M, context: ActorContext<M>): void;
   close?(): void;
 }
 
 const MAILBOX_LIMIT = 4_096;
 
-export function spawnRoom<M>(
+export function spawnBody<M>(
   host: ActorHost,
   name: string,
   group: Pick<ProtocolGroup, 'onHosts'>,
-  open: (context: ActorContext<M | HostsNews>) => Room<M | HostsNews>,
+  open: (context: ActorContext<M | HostsNews>) => ActorBody<M | HostsNews>,
 ): ActorRef<M | HostsNews> {
-  const actor = host.spawn<Room<M | HostsNews>, M | HostsNews>({
+  const actor = host.spawn<ActorBody<M | HostsNews>, M | HostsNews>({
     name,
     mailboxLimit: MAILBOX_LIMIT,
     initialState: open,
-    behavior: (room, news, context) => {
-      room.receive(news, context);
-      return room;
+    behavior: (body, news, context) => {
+      body.receive(news, context);
+      return body;
     },
-    onStop: (room) => room.close?.(),
+    onStop: (body) => body.close?.(),
   });
   // If the mailbox is full, the actor picks up this change together with the next one.
   group.onHosts(() => actor.tell({ type: 'hosts' }));

@@ -1,14 +1,14 @@
 /** On the leader, changes the Raft configuration step by step until it matches the host table. */
 import { encodeCommand } from '../../protocols/ownership/codec.ts';
 import type { OwnershipMachine } from '../../protocols/ownership/machine.ts';
-import { nextSeating } from '../../protocols/raft/configuration/seating.ts';
+import { nextReconfiguration } from '../../protocols/raft/configuration/reconfiguration.ts';
 import type { Input, Raft } from '../../protocols/raft/types.ts';
 import type { ReplicaProposals } from './proposals.ts';
 
 /**
  * The request id of configuration changes. The reply is ignored, as the next check sees the result.
  */
-export const SEATING_REQUEST = -1;
+export const RECONFIGURATION_REQUEST = -1;
 
 /** The check interval while a change is in progress. */
 const LOOK_EVERY_US = 100_000;
@@ -16,19 +16,19 @@ const TIMEOUT_US = 5_000_000;
 /** A peer counts as down after this many election timeouts, the longest that a follower waits. */
 const HEARD_WITHIN_ELECTIONS = 2;
 
-export interface ReplicaSeatsOptions {
+export interface ReconfigurerOptions {
   readonly machine: OwnershipMachine;
   readonly raft: Raft;
   readonly proposals: ReplicaProposals;
   readonly electionUs: number;
 }
 
-export class ReplicaSeats {
-  readonly #options: ReplicaSeatsOptions;
+export class Reconfigurer {
+  readonly #options: ReconfigurerOptions;
   #isAsked = false;
   #seenVersion: number;
 
-  constructor(options: ReplicaSeatsOptions) {
+  constructor(options: ReconfigurerOptions) {
     this.#options = options;
     this.#seenVersion = options.machine.hosts.version;
   }
@@ -49,11 +49,11 @@ export class ReplicaSeats {
     const status = raft.status();
     if (status.role !== 'leader') return { input: null, againUs: null };
     const againUs = nowUs + LOOK_EVERY_US;
-    const step = nextSeating(machine, status, nowUs - HEARD_WITHIN_ELECTIONS * electionUs);
+    const step = nextReconfiguration(machine, status, nowUs - HEARD_WITHIN_ELECTIONS * electionUs);
     if (step.type === 'settled') return { input: null, againUs: null };
     if (step.type === 'changeConfiguration') {
       const { mode, changes } = step;
-      const requestId = SEATING_REQUEST;
+      const requestId = RECONFIGURATION_REQUEST;
       const input = { type: step.type, requestId, mode, changes, autoLeave: true } as const;
       return { input, againUs };
     }

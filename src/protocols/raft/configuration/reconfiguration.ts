@@ -11,7 +11,7 @@ import type { GroupHost, HostCommand } from '../../ownership/types.ts';
 import type { ConfigurationChange, ConfigurationMode, RaftStatus } from '../types.ts';
 import { isJoint } from './configuration.ts';
 
-export type SeatingStep =
+export type ReconfigurationStep =
   | {
       readonly type: 'changeConfiguration';
       readonly mode: ConfigurationMode;
@@ -26,11 +26,11 @@ export type SeatingStep =
 const BEHIND_MAX = 128;
 
 /** A peer that has not been heard from since `heardSinceUs` is considered down. */
-export function nextSeating(
+export function nextReconfiguration(
   machine: OwnershipMachine,
   raft: RaftStatus,
   heardSinceUs: number,
-): SeatingStep {
+): ReconfigurationStep {
   const { configuration, configurationIndex, commitIndex } = raft;
   if (isJoint(configuration) || configurationIndex > commitIndex) return { type: 'wait' };
   const hosts = machine.hosts.list();
@@ -54,7 +54,7 @@ function changed(
   hosts: readonly GroupHost[],
   changes: readonly ConfigurationChange[],
   isAlive: (number: number) => boolean,
-): SeatingStep {
+): ReconfigurationStep {
   const learnersOnly = changes.every(({ op }) => op === 'addLearner');
   if (learnersOnly) return { type: 'changeConfiguration', mode: 'simple', changes };
   // A configuration without a live quorum could commit nothing until the missing hosts return.

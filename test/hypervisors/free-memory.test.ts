@@ -3,7 +3,12 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { afterEach, test } from 'node:test';
-import { capacityBytes, lacksRoom, reserveMemory, roomBytes } from '../../src/hypervisors/room.ts';
+import {
+  capacityBytes,
+  freeMemoryBytes,
+  lacksMemory,
+  reserveMemory,
+} from '../../src/hypervisors/free-memory.ts';
 
 const GIB = 2 ** 30;
 const KIB_PER_GIB = 2 ** 20;
@@ -68,7 +73,7 @@ test('what any VM of the host was promised and has not touched is no room, whoev
     { words: ['/opt/dwcp/dwcp-guest', '--name', 'x', '--size', String(6 * GIB)], touchedGib: 5 },
     { words: ['grep', '-m', '50000', 'qemu-system-x86_64'], touchedGib: 0 },
   ]);
-  assert.equal(roomBytes(root), (100 - 5 - 0 - 5 - 1) * GIB);
+  assert.equal(freeMemoryBytes(root), (100 - 5 - 0 - 5 - 1) * GIB);
 });
 
 test('VMs with huge pages take those, and no other memory', () => {
@@ -76,14 +81,14 @@ test('VMs with huge pages take those, and no other memory', () => {
   const words = ['qemu-system-x86_64', '-m', '8G', '-object', backend];
   const machine = ['-machine', 'q35,memory-backend=ram'];
   const root = host(4, [{ words: [...words, ...machine], touchedGib: 0 }]);
-  assert.equal(roomBytes(root), 4 * GIB);
+  assert.equal(freeMemoryBytes(root), 4 * GIB);
 });
 
 test('free huge pages are room for a guest that uses them, and for no other', () => {
   const root = plantPool(host(4), { freeGib: 20, reservedGib: 4 });
-  assert.equal(lacksRoom('db', HUGE(16), root), null);
+  assert.equal(lacksMemory('db', HUGE(16), root), null);
   assert.equal(capacityBytes(root), 20 * GIB);
-  const refusal = lacksRoom('db', SMALL(16), root);
+  const refusal = lacksMemory('db', SMALL(16), root);
   assert.equal(refusal?.code, 'ERR_DWCP_NO_ROOM');
   assert.match(refusal.message, /"db" needs 16\.0 GiB, and 4\.0 GiB are free and unreserved/);
   assert.match(
@@ -94,24 +99,24 @@ test('free huge pages are room for a guest that uses them, and for no other', ()
 
 test('a guest that lacks huge pages is told how many, and where they are made', () => {
   const root = plantPool(host(64), { freeGib: 1 });
-  const refusal = lacksRoom('db', HUGE(2), root);
+  const refusal = lacksMemory('db', HUGE(2), root);
   assert.match(refusal?.message ?? '', /2\.0 GiB in huge pages of 2\.0 MiB, and 1\.0 GiB of these/);
   assert.match(refusal?.hint ?? '', /hugepages-2048kB\/nr_hugepages by 512 on/);
-  assert.equal(lacksRoom('db', HUGE(2), host(64))?.code, 'ERR_DWCP_NO_ROOM');
+  assert.equal(lacksMemory('db', HUGE(2), host(64))?.code, 'ERR_DWCP_NO_ROOM');
 });
 
 test('a kernel that makes huge pages when they are asked for has room for them', () => {
   const root = plantPool(host(64), { freeGib: 0, onDemandGib: 8 });
-  assert.equal(lacksRoom('db', HUGE(8), root), null);
+  assert.equal(lacksMemory('db', HUGE(8), root), null);
 });
 
 test('what a migration is about to fill is no room, until it lets go of it', () => {
   const root = host(100);
   const release = reserveMemory(50 * GIB);
-  const reservedBytes = 100 * GIB - roomBytes(root);
+  const reservedBytes = 100 * GIB - freeMemoryBytes(root);
   release();
   release();
   // What this process has filled may be of it.
   assert.ok(reservedBytes > 49 * GIB && reservedBytes <= 50 * GIB);
-  assert.equal(roomBytes(root), 100 * GIB);
+  assert.equal(freeMemoryBytes(root), 100 * GIB);
 });

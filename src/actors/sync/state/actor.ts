@@ -15,7 +15,7 @@ import type { StateEffect, StateInput } from '../../../protocols/sync/state/type
 import { assert } from '../../../util/assert.ts';
 import type { Completion } from '../../../util/errors.ts';
 import type { ActorContext } from '../../host/system.ts';
-import type { HostsNews } from '../../membership/room.ts';
+import type { HostsNews } from '../../membership/actor-body.ts';
 import type { ProtocolParts } from '../../protocols.ts';
 import type { PeerNews } from '../../router.ts';
 import { decodeState, encodeState } from './wire.ts';
@@ -44,7 +44,7 @@ export type StateSpace = 'state' | 'catch-up';
 
 type Context = ActorContext<StateNews>;
 
-export class StateRoom {
+export class StateActor {
   readonly #parts: ProtocolParts;
   readonly #shelf: StateShelf;
   readonly #space: StateSpace;
