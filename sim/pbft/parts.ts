@@ -1,6 +1,6 @@
 /** The PBFT parts of a whole agent on a simulated host: the shipped log on its disk, and keys that cost no time. */
 import type { Keyring, OpenedKeys, PbftParts } from '../../src/actors/pbft/options.ts';
-import type { VoterCard } from '../../src/ports/group/signatures.ts';
+import type { VoterKey } from '../../src/ports/group/signatures.ts';
 import type { Storage } from '../../src/ports/storage.ts';
 import type { Signer } from '../../src/protocols/consensus/hand-over.ts';
 import { openPbftLogOfEra } from '../../src/storage/pbft-log/open.ts';
@@ -11,8 +11,8 @@ import { isSimulatedSignature, simulatedSignature } from './signing.ts';
 const KEY = 'voter/keys';
 
 interface Kept {
-  readonly own: VoterCard;
-  founders: readonly VoterCard[] | null;
+  readonly own: VoterKey;
+  founders: readonly VoterKey[] | null;
 }
 
 /** `onError` is called when the disk refuses the log. */
@@ -54,19 +54,19 @@ export function simPbftParts(host: SimHost, storage: Storage, onError: () => voi
 }
 
 /** A simulated key is the number of its secret. */
-export function simulatedCard(nodeId: string, secret: number, group: string = ''): VoterCard {
+export function simulatedVoterKey(nodeId: string, secret: number, group: string = ''): VoterKey {
   return { group, nodeId, publicKey: `${secret}`, certificatePem: nodeId, signature: '' };
 }
 
-export function simulatedSigner(own: VoterCard): Signer {
+export function simulatedSigner(own: VoterKey): Signer {
   return {
     sign: (statement) => ({
-      card: own,
+      voterKey: own,
       signature: simulatedSignature(Number(own.publicKey), statement),
     }),
-    isSigned: (statement, { card, signature }) =>
-      card.certificatePem === card.nodeId &&
-      isSimulatedSignature({ member: Number(card.publicKey), statement, signature }),
+    isSigned: (statement, { voterKey, signature }) =>
+      voterKey.certificatePem === voterKey.nodeId &&
+      isSimulatedSignature({ member: Number(voterKey.publicKey), statement, signature }),
   };
 }
 
@@ -82,7 +82,7 @@ function openKeys(
     const kept: Kept =
       record === undefined
         ? {
-            own: simulatedCard(host.name, host.incarnation * 1000 + host.index, group),
+            own: simulatedVoterKey(host.name, host.incarnation * 1000 + host.index, group),
             founders: null,
           }
         : JSON.parse(new TextDecoder().decode(record.value));
@@ -106,16 +106,16 @@ function keyringOf(kept: Kept, keep: (done: Completion<void>) => void): Keyring 
       return kept.founders;
     },
     problemOf: () => null,
-    found: (cards, done) => {
-      kept.founders = cards;
+    found: (voterKeys, done) => {
+      kept.founders = voterKeys;
       keep(done);
     },
-    signatures: (cards) => ({
+    signatures: (voterKeys) => ({
       sign: (statement, done) => done(succeeded(signer.sign(statement).signature)),
       verify: (checks, done) => {
         const valid = checks.map(({ member, statement, signature }) => {
-          const card = cards[member - 1];
-          return card !== undefined && signer.isSigned(statement, { card, signature });
+          const voterKey = voterKeys[member - 1];
+          return voterKey !== undefined && signer.isSigned(statement, { voterKey, signature });
         });
         done(succeeded(valid));
       },

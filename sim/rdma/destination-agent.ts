@@ -5,7 +5,6 @@ import type { RdmaWatch } from '../checkers/rdma/watch.ts';
 import type { SimTcp } from '../transport/tcp.ts';
 import type { TcpEnd, TcpEvent } from '../transport/tcp-end.ts';
 import type { SimHost } from '../world/host.ts';
-import type { RdmaCard } from './card.ts';
 import {
   CHUNK_BYTES,
   type Chunk,
@@ -16,6 +15,7 @@ import {
   type ToSource,
 } from './messages.ts';
 import type { RdmaMove } from './move.ts';
+import type { RdmaNic } from './nic.ts';
 import type { QueuePair } from './queue-pair.ts';
 import type { RdmaRegion } from './region.ts';
 
@@ -23,7 +23,7 @@ const COMMIT_US: readonly [number, number] = [500, 5_000];
 
 export interface DestinationSurroundings {
   readonly tcp: SimTcp;
-  readonly card: RdmaCard;
+  readonly nic: RdmaNic;
   readonly watch: RdmaWatch;
   readonly moveOf: (number: number) => RdmaMove;
   readonly resumed: (move: RdmaMove) => void;
@@ -87,7 +87,7 @@ class DestinationSession {
     const windowBytes = slots * CHUNK_BYTES;
     this.#core = new LinkReceiveCore(windowBytes, move.destination.pageCount);
     around.watch.opens(this.#number, move.destination, slots);
-    this.#key = around.card.register(move.destination, this.#number);
+    this.#key = around.nic.register(move.destination, this.#number);
     if (move.isCommitted) {
       this.#say({ type: 'committed' });
       return;
@@ -135,7 +135,7 @@ class DestinationSession {
   #grant(): Grant {
     this.#paths += 1;
     const path = this.#paths;
-    const pair = this.#around.card.queuePair();
+    const pair = this.#around.nic.queuePair();
     pair.onEvent = (event) => {
       if (event.type !== 'rung') return this.#destroy(path);
       pair.postReceive();
@@ -144,7 +144,7 @@ class DestinationSession {
     pair.toInit();
     this.#pairs.set(path, pair);
     if (!this.#key.isRegistered) {
-      this.#key = this.#around.card.register(this.#move.destination, this.#number);
+      this.#key = this.#around.nic.register(this.#move.destination, this.#number);
     }
     // Few receives, so that a source sometimes finds none.
     for (let left = this.#host.random('session').between(1, 4); left > 0; left -= 1)
@@ -184,13 +184,13 @@ class DestinationSession {
   #destroy(path: number): void {
     const pair = this.#pairs.get(path);
     if (pair === undefined || pair.isDestroyed) return;
-    this.#around.card.destroy(pair, () => this.#pairs.delete(path));
+    this.#around.nic.destroy(pair, () => this.#pairs.delete(path));
     this.#say({ type: 'closed', path });
   }
 
   /** The key goes, and the queue pairs may stay: the order of `PageReceiver::Revoke`. */
   #revoke(done: () => void): void {
-    this.#around.card.deregister(this.#key, () => {
+    this.#around.nic.deregister(this.#key, () => {
       this.#around.watch.writes.revoked(this.#number);
       done();
     });

@@ -39,7 +39,7 @@ export type QueuePairEvent =
   | { readonly type: 'flushed' };
 
 /** The checkers' view of a card. */
-export interface CardObserver {
+export interface NicObserver {
   /** Memory is read by a card. */
   left(region: RdmaRegion): void;
   placed(region: RdmaRegion, page: number, version: number, seq: number): void;
@@ -77,7 +77,7 @@ export class QueuePair {
   readonly host: SimHost;
   state: QueuePairState = 'RESET';
   onEvent: ((event: QueuePairEvent) => void) | null = null;
-  readonly #observer: CardObserver;
+  readonly #observer: NicObserver;
   readonly #wire: Wire;
   #peer: QueuePair | null = null;
   /** Posted and not completed, oldest first; the first `#onWire` of them left. */
@@ -96,7 +96,7 @@ export class QueuePair {
   /** True once the process has ended or released the queue pair. */
   isDestroyed = false;
 
-  constructor(host: SimHost, number: number, observer: CardObserver, wire: Wire) {
+  constructor(host: SimHost, number: number, observer: NicObserver, wire: Wire) {
     this.#wire = wire;
     this.host = host;
     this.number = number;

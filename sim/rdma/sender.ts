@@ -5,7 +5,6 @@
 import { HeldPaths, LinkSendCore, PageBatches } from '../../src/native.ts';
 import { assert } from '../../src/util/assert.ts';
 import type { RdmaWatch } from '../checkers/rdma/watch.ts';
-import type { RdmaCard } from './card.ts';
 import {
   CHUNK_BYTES,
   type Chunk,
@@ -14,6 +13,7 @@ import {
   type ToDestination,
   type ToSource,
 } from './messages.ts';
+import type { RdmaNic } from './nic.ts';
 import type { QueuePair } from './queue-pair.ts';
 import type { RdmaRegion } from './region.ts';
 
@@ -21,7 +21,7 @@ const TCP_PATH = 0;
 const TICK_US = 20_000;
 
 export interface SenderSurroundings {
-  readonly card: RdmaCard;
+  readonly nic: RdmaNic;
   readonly region: RdmaRegion;
   readonly watch: RdmaWatch;
   readonly windowBytes: number;
@@ -62,7 +62,7 @@ export class RdmaSender {
   }
 
   open({ path, pair: theirs, key }: Grant): void {
-    const pair = this.#around.card.queuePair();
+    const pair = this.#around.nic.queuePair();
     pair.onEvent = (event) => {
       if (event.type !== 'completed' || event.status !== 'ok') return this.#down(path);
       const { seq } = event.work;
@@ -95,12 +95,12 @@ export class RdmaSender {
 
   /** The queue pairs go first, because their card may still read the region. */
   close(): void {
-    const { card, region } = this.#around;
+    const { nic, region } = this.#around;
     this.#isClosed = true;
     this.#sometimes('a session ended with work outstanding', this.#staged.size > 0);
-    for (const { pair } of this.#paths.values()) card.destroy(pair, () => {});
+    for (const { pair } of this.#paths.values()) nic.destroy(pair, () => {});
     this.#paths.clear();
-    card.deregister(region, () => {});
+    nic.deregister(region, () => {});
   }
 
   #acked({ ack, refused }: ToSource & { readonly type: 'ack' }): void {
@@ -119,7 +119,7 @@ export class RdmaSender {
     const ours = this.#paths.get(path);
     if (ours === undefined) return;
     this.#paths.delete(path);
-    this.#around.card.destroy(ours.pair, () => {});
+    this.#around.nic.destroy(ours.pair, () => {});
     this.#core.streamDown(path);
     if (this.#core.holdsBack(path)) this.#held.hold(path);
     this.#around.pathLost();
@@ -128,7 +128,7 @@ export class RdmaSender {
 
   #tick(): void {
     if (this.#isClosed) return;
-    const { host } = this.#around.card;
+    const { host } = this.#around.nic;
     const due = (): number | null => this.#held.nextAsk(host.world.nowUs);
     for (let path = due(); path !== null; path = due()) this.#around.say({ type: 'pathAsk', path });
     host.after(TICK_US, 'tick', () => this.#tick());
@@ -181,7 +181,7 @@ export class RdmaSender {
   }
 
   #sometimes(label: string, hit: boolean): void {
-    this.#around.card.host.world.sometimes(label, hit);
+    this.#around.nic.host.world.sometimes(label, hit);
   }
 }
 

@@ -4,7 +4,6 @@ import type { RdmaWatch } from '../checkers/rdma/watch.ts';
 import type { SimTcp } from '../transport/tcp.ts';
 import type { TcpEnd, TcpEvent } from '../transport/tcp-end.ts';
 import type { SimHost } from '../world/host.ts';
-import type { RdmaCard } from './card.ts';
 import {
   CHUNK_BYTES,
   CONTROL_PORT,
@@ -13,6 +12,7 @@ import {
   type ToSource,
 } from './messages.ts';
 import type { RdmaMove } from './move.ts';
+import type { RdmaNic } from './nic.ts';
 import { RdmaSender } from './sender.ts';
 
 const REDIAL_US = 30_000;
@@ -25,7 +25,7 @@ const OVERLAP_PERMYRIAD = 3_000;
 
 export interface SourceSurroundings {
   readonly tcp: SimTcp;
-  readonly card: RdmaCard;
+  readonly nic: RdmaNic;
   readonly watch: RdmaWatch;
   /** The current move, which changes after a commit. */
   readonly move: () => RdmaMove;
@@ -103,13 +103,13 @@ class SourceSession {
   }
 
   #welcomed({ session, windowBytes, grants }: ToSource & { readonly type: 'welcome' }): void {
-    const { card, watch } = this.#around;
+    const { nic, watch } = this.#around;
     watch.landings.begins();
     this.#sender = new RdmaSender({
-      card,
+      nic,
       watch,
       windowBytes,
-      region: card.register(this.#move.source, session),
+      region: nic.register(this.#move.source, session),
       say: (message) => this.#say(message),
       batchLanded: () => this.#roundLanded(),
       pathLost: () => this.#reopenLater(),

@@ -4,10 +4,10 @@
  */
 import { checkers } from '../checkers/checkers.ts';
 import { RdmaWatch } from '../checkers/rdma/watch.ts';
-import { RdmaCard } from '../rdma/card.ts';
 import { DestinationAgent } from '../rdma/destination-agent.ts';
 import type { VersionedMemory } from '../rdma/memory.ts';
 import { RdmaMove } from '../rdma/move.ts';
+import { RdmaNic } from '../rdma/nic.ts';
 import { SourceAgent } from '../rdma/source-agent.ts';
 import { SimTcp } from '../transport/tcp.ts';
 import type { Fault, FaultKind } from '../world/fault-plan.ts';
@@ -30,7 +30,7 @@ class RdmaRun {
   readonly watch: RdmaWatch = new RdmaWatch();
   readonly #world: World;
   readonly #tcp: SimTcp;
-  readonly #cards: readonly RdmaCard[];
+  readonly #nics: readonly RdmaNic[];
   readonly #moves: RdmaMove[] = [];
   #sessions = 0;
   #version = 0;
@@ -40,7 +40,7 @@ class RdmaRun {
   constructor(world: World) {
     this.#world = world;
     this.#tcp = new SimTcp(world);
-    this.#cards = world.hosts.map((host) => new RdmaCard(host, this.watch));
+    this.#nics = world.hosts.map((host) => new RdmaNic(host, this.watch));
     this.#nextMove();
     world.faultHandlers.set('reset', (fault) => this.#breakPair(fault));
     world.faultHandlers.set('guest-kill', (fault) => this.#revokeKey(fault));
@@ -49,11 +49,11 @@ class RdmaRun {
   boot(host: SimHost): void {
     const { watch } = this;
     const tcp = this.#tcp;
-    const card = this.#cards[host.index] as RdmaCard;
+    const nic = this.#nics[host.index] as RdmaNic;
     if (host.index === 0) {
       new SourceAgent(host, {
         tcp,
-        card,
+        nic,
         watch,
         move: () => this.#moves.at(-1) as RdmaMove,
         committed: (move) => this.#committed(move),
@@ -62,7 +62,7 @@ class RdmaRun {
     }
     new DestinationAgent(host, {
       tcp,
-      card,
+      nic,
       watch,
       moveOf: (number) => this.#moves[number] as RdmaMove,
       resumed: ({ destination }) => this.#runs(destination),
@@ -123,7 +123,7 @@ class RdmaRun {
     if (fault.kind !== 'reset') return false;
     const host = this.#world.hostAt(fault.from);
     const random = host.random('card');
-    const pair = this.#cards[host.index]?.anyOf((count) => random.below(count)) ?? null;
+    const pair = this.#nics[host.index]?.anyOf((count) => random.below(count)) ?? null;
     pair?.breaks();
     return pair !== null;
   }
@@ -131,10 +131,10 @@ class RdmaRun {
   /** A key of the destination becomes invalid under way. */
   #revokeKey(fault: Fault): boolean {
     if (fault.kind !== 'guest-kill') return false;
-    const card = this.#cards[1] as RdmaCard;
-    const random = card.host.random('card');
-    const region = card.anyRegion((count) => random.below(count));
-    if (region !== null) card.deregister(region, () => {});
+    const nic = this.#nics[1] as RdmaNic;
+    const random = nic.host.random('card');
+    const region = nic.anyRegion((count) => random.below(count));
+    if (region !== null) nic.deregister(region, () => {});
     return region !== null;
   }
 }

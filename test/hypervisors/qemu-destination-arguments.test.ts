@@ -109,8 +109,8 @@ test('a destination QEMU has what was plugged, ejected and snapshotted while its
     );
   await qmp.ask('device_add', { driver: slot?.type, id: 'cpu1', ...slot?.props });
   await qmp.ask('netdev_add', { type: 'user', id: 'n1' });
-  const card = { driver: 'virtio-net-pci', id: 'card', netdev: 'n1', bus: 'p2', romfile: '' };
-  await qmp.ask('device_add', card);
+  const nic = { driver: 'virtio-net-pci', id: 'card', netdev: 'n1', bus: 'p2', romfile: '' };
+  await qmp.ask('device_add', nic);
   await qmp.ask('blockdev-add', { driver: 'null-co', 'node-name': 'nothing', 'read-zeroes': true });
   const { difference, text } = await destinationOf('destination', vm, words);
   assert.equal(difference, null);
@@ -126,11 +126,11 @@ test('a destination QEMU has devices of every common kind that were plugged in',
   ];
   const vm = await start('kinds', words);
   const [, qmp] = vm;
-  const cards = ['balloon', 'rng', 'serial', 'keyboard', 'net', 'scsi'].map(
+  const devices = ['balloon', 'rng', 'serial', 'keyboard', 'net', 'scsi'].map(
     (n) => `virtio-${n}-pci`,
   );
   const others = ['usb-tablet', 'usb-kbd', 'usb-hub', 'i6300esb', 'nec-usb-xhci', 'e1000'];
-  for (const driver of [...cards, ...others]) {
+  for (const driver of [...devices, ...others]) {
     await qmp.ask('device_add', { driver, id: `${driver}-1` });
   }
   const { difference } = await destinationOf('same-kinds', vm, words);

@@ -3,8 +3,8 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { RdmaPaths } from '../../sim/checkers/rdma/paths.ts';
 import { calmPlan, checkDeterminism, type SimHost, simulate, World } from '../../sim/index.ts';
-import { RdmaCard } from '../../sim/rdma/card.ts';
 import { VersionedMemory } from '../../sim/rdma/memory.ts';
+import { RdmaNic } from '../../sim/rdma/nic.ts';
 import { QueuePair, type QueuePairEvent, type Work } from '../../sim/rdma/queue-pair.ts';
 import {
   flushes,
@@ -218,7 +218,7 @@ test('a sender that ignores its credit is caught', () => {
 });
 
 test('a region that is given back while its card has work is caught', () => {
-  assertCaught('rdma-regions', /given back/, RdmaCard.prototype, 'destroy', () => () => {});
+  assertCaught('rdma-regions', /given back/, RdmaNic.prototype, 'destroy', () => () => {});
 });
 
 test('a chunk that goes another way at once when its own end failed is caught, by each who looks', () => {
@@ -241,11 +241,11 @@ test('a round that does not wait for the card of the round before is caught', ()
 });
 
 test('a key that outlives its session is caught by a late write', () => {
-  muted(RdmaCard.prototype, 'destroy', () => {
+  muted(RdmaNic.prototype, 'destroy', () => {
     assertCaught(
       'rdma-writes',
       /after it was revoked/,
-      RdmaCard.prototype,
+      RdmaNic.prototype,
       'deregister',
       () => (_key, done) => done(),
     );

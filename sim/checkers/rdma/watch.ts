@@ -2,7 +2,7 @@
 
 import type { VersionedMemory } from '../../rdma/memory.ts';
 import type { Chunk } from '../../rdma/messages.ts';
-import type { CardObserver } from '../../rdma/queue-pair.ts';
+import type { NicObserver } from '../../rdma/queue-pair.ts';
 import type { RdmaRegion } from '../../rdma/region.ts';
 import { RdmaCredits } from './credits.ts';
 import { RdmaLandings } from './landings.ts';
@@ -10,7 +10,7 @@ import { RdmaPaths } from './paths.ts';
 import { RdmaRegions } from './regions.ts';
 import { RdmaWrites } from './writes.ts';
 
-export class RdmaWatch implements CardObserver {
+export class RdmaWatch implements NicObserver {
   readonly landings: RdmaLandings = new RdmaLandings();
   readonly writes: RdmaWrites = new RdmaWrites();
   readonly paths: RdmaPaths = new RdmaPaths();

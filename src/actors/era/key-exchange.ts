@@ -3,8 +3,8 @@
  * This doubles as a dry run of the change: a host that replies is up, connected, and supports eras.
  */
 import { dwcp } from '#wire';
-import type { VoterCard } from '../../ports/group/signatures.ts';
-import { cardFromWire } from '../../protocols/consensus/hand-over.ts';
+import type { VoterKey } from '../../ports/group/signatures.ts';
+import { voterKeyFromWire } from '../../protocols/consensus/hand-over.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import { type EngineWiring, groupOf } from '../consensus/engine.ts';
 import type { ActorContext, SpawnOptions } from '../host/system.ts';
@@ -25,7 +25,7 @@ interface Collect {
   readonly type: 'collect';
   readonly hosts: readonly string[];
   readonly newcomer: string | null;
-  readonly done: Completion<readonly VoterCard[]>;
+  readonly done: Completion<readonly VoterKey[]>;
 }
 
 export type KeyExchangeMessage =
@@ -61,7 +61,7 @@ class KeyExchange {
   readonly #askers = new Set<string>();
   #asked:
     | (Collect & {
-        readonly heard: Map<string, VoterCard>;
+        readonly heard: Map<string, VoterKey>;
         readonly untilUs: number;
         againUs: number;
       })
@@ -100,29 +100,29 @@ class KeyExchange {
   #hear(peer: string, body: Uint8Array): void {
     if (body.length === 0) return void this.#askers.add(peer);
     if (typeof this.#keyring === 'string' || !this.#asked?.hosts.includes(peer)) return;
-    const card = decodeCard(body);
-    if (card?.nodeId === peer && this.#keyring.problemOf(card) === null)
-      this.#asked.heard.set(peer, card);
+    const voterKey = decodeVoterKey(body);
+    if (voterKey?.nodeId === peer && this.#keyring.problemOf(voterKey) === null)
+      this.#asked.heard.set(peer, voterKey);
   }
 
   #collect({ own, founders }: Keyring, context: Context): void {
     const asked = this.#asked;
     if (asked === null) return;
     const { era } = this.#options.log.machine.charter;
-    const ofEra = era.number === 1 ? (founders ?? []) : era.cards;
+    const ofEra = era.number === 1 ? (founders ?? []) : era.voterKeys;
     const known = [
       ...ofEra.filter(({ nodeId }) => nodeId !== asked.newcomer),
       own,
       ...asked.heard.values(),
     ];
-    const cards = asked.hosts.map((host) => known.find(({ nodeId }) => nodeId === host));
-    const missing = asked.hosts.filter((_, at) => cards[at] === undefined);
+    const voterKeys = asked.hosts.map((host) => known.find(({ nodeId }) => nodeId === host));
+    const missing = asked.hosts.filter((_, at) => voterKeys[at] === undefined);
     const nowUs = context.nowUs();
     if (missing.length === 0 || nowUs >= asked.untilUs) {
       this.#asked = null;
       return asked.done(
         missing.length === 0
-          ? succeeded(cards.filter((card) => card !== undefined))
+          ? succeeded(voterKeys.filter((voterKey) => voterKey !== undefined))
           : failed(noKeys(missing)),
       );
     }
@@ -138,9 +138,9 @@ class KeyExchange {
   }
 }
 
-function decodeCard(body: Uint8Array): VoterCard | null {
+function decodeVoterKey(body: Uint8Array): VoterKey | null {
   try {
-    return cardFromWire(dwcp.PbftCard.decode(body));
+    return voterKeyFromWire(dwcp.PbftCard.decode(body));
   } catch {
     return null;
   }

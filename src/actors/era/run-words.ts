@@ -6,9 +6,9 @@
 import { dwcp } from '#wire';
 import type { RunWords } from '../../ports/group/ownership.ts';
 import {
-  cardFromWire,
   type HostSignature,
   type Signer,
+  voterKeyFromWire,
 } from '../../protocols/consensus/hand-over.ts';
 import { type EngineParts, type EngineWiring, groupOf } from '../consensus/engine.ts';
 import type { PbftParts } from '../pbft/options.ts';
@@ -48,11 +48,11 @@ export class SignedRunWords implements RunWords {
     if (!this.#isWary) return true;
     const claim = this.#claimOf(migrationId);
     const signed = word && decode(word);
-    if (claim === null || signed?.card.nodeId !== claim.host) return false;
+    if (claim === null || signed?.voterKey.nodeId !== claim.host) return false;
     if (!this.#signer?.isSigned(new TextEncoder().encode(claim.text), signed)) return false;
     const signature = Buffer.from(signed.signature).toString('base64');
     this.#options.report(
-      { statement: claim.text, card: signed.card, signature },
+      { statement: claim.text, voterKey: signed.voterKey, signature },
       `${claim.host} sent a signed confirmation that it runs the VM`,
     );
     return true;
@@ -93,8 +93,8 @@ export class SignedRunWords implements RunWords {
 
 function decode(word: Uint8Array): HostSignature | null {
   try {
-    const { card, signature } = dwcp.EraSignature.decode(word);
-    return { card: cardFromWire(card ?? {}), signature: Uint8Array.from(signature) };
+    const { voterKey, signature } = dwcp.EraSignature.decode(word);
+    return { voterKey: voterKeyFromWire(voterKey ?? {}), signature: Uint8Array.from(signature) };
   } catch {
     return null;
   }

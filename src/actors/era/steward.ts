@@ -5,7 +5,7 @@
  *   idle -> collects keys -> proposes consent -> (enough consents) waits for the new era -> idle
  */
 import type { GroupChange } from '../../ports/group/group.ts';
-import type { VoterCard } from '../../ports/group/signatures.ts';
+import type { VoterKey } from '../../ports/group/signatures.ts';
 import { Reputation, reasonToDistrust } from '../../protocols/consensus/reputation.ts';
 import type { OwnershipAnswer, OwnershipCommand } from '../../protocols/ownership/types.ts';
 import {
@@ -60,7 +60,7 @@ export type StewardMessage =
   | { readonly type: 'change'; readonly change: GroupChange; readonly done: Completion<void> }
   | { readonly type: 'suspected'; readonly host: string; readonly reason: string }
   | { readonly type: 'convicted'; readonly convictions: Convictions }
-  | { readonly type: 'collected'; readonly outcome: Outcome<readonly VoterCard[]> }
+  | { readonly type: 'collected'; readonly outcome: Outcome<readonly VoterKey[]> }
   | { readonly type: 'answered'; readonly outcome: Outcome<void> }
   | { readonly type: 'look' | 'lookForOwnEnd' | 'review' };
 
@@ -172,7 +172,7 @@ class Steward {
       era: machine.charter.era.number,
       untilUs: context.nowUs() + WATCH_US,
     };
-    const collected = context.completion<readonly VoterCard[]>((outcome) => ({
+    const collected = context.completion<readonly VoterKey[]>((outcome) => ({
       type: 'collected',
       outcome,
     }));
@@ -195,13 +195,13 @@ class Steward {
     return refusalOf(draft, log.machine, (other) => other === host || links.has(other));
   }
 
-  #consent(cards: readonly VoterCard[], context: Context): void {
+  #consent(voterKeys: readonly VoterKey[], context: Context): void {
     if (this.#underWay === null) return;
     const { draft, era, why } = this.#underWay;
     const { host, pbft } = this.#options;
     const answered = context.completion<void>((outcome) => ({ type: 'answered', outcome }));
     this.#propose(
-      { type: 'consent', era, host, why, atMs: pbft.dateMs(), motion: { ...draft, cards } },
+      { type: 'consent', era, host, why, atMs: pbft.dateMs(), motion: { ...draft, voterKeys } },
       answered,
     );
     this.#lookForOwnEnd(context);

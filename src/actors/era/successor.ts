@@ -189,8 +189,10 @@ class Successor {
   #hadOtherKey(founders: readonly string[], lastState: Uint8Array): boolean {
     const ended = new OwnershipMachine({ founders });
     ended.restore(lastState);
-    const card = ended.charter.era.cards.find(({ nodeId }) => nodeId === this.#options.host);
-    return card !== undefined && card.publicKey !== this.#running?.signer.own.publicKey;
+    const voterKey = ended.charter.era.voterKeys.find(
+      ({ nodeId }) => nodeId === this.#options.host,
+    );
+    return voterKey !== undefined && voterKey.publicKey !== this.#running?.signer.own.publicKey;
   }
 
   #entered(era: OpenedEra, context: Context): void {

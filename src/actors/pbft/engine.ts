@@ -31,7 +31,9 @@ export const pbftEngine: Engine<{ readonly pbft: PbftParts }> = (parts, place, d
     const isInside =
       era.number === 1
         ? place.founders.includes(host)
-        : era.cards.some((card) => card.nodeId === host && card.publicKey === publicKey);
+        : era.voterKeys.some(
+            (voterKey) => voterKey.nodeId === host && voterKey.publicKey === publicKey,
+          );
     if (!isInside) return done(succeeded(outside(parts, place)));
     pbft.openLog(era.number, (log) => {
       done(log.ok ? succeeded(inside(parts, place, keys.value, log.value)) : log);

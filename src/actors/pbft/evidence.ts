@@ -2,8 +2,8 @@
  * Stores proof of a faulty host as a JSON document that anyone with the CA certificate can verify.
  */
 import { z } from 'zod';
-import { checkCard } from '../../identity/voter-card.ts';
-import type { VoterCard } from '../../ports/group/signatures.ts';
+import { checkVoterKey } from '../../identity/voter-key.ts';
+import type { VoterKey } from '../../ports/group/signatures.ts';
 import type { Storage } from '../../ports/storage.ts';
 import { NULL_BATCH } from '../../protocols/pbft/batch.ts';
 import { judge } from '../../protocols/pbft/evidence/evidence.ts';
@@ -32,7 +32,7 @@ export interface EvidenceDocument {
   }[];
 }
 
-const cardSchema: z.ZodType<VoterCard> = z.strictObject({
+const voterKeySchema: z.ZodType<VoterKey> = z.strictObject({
   group: z.string(),
   nodeId: z.string(),
   publicKey: z.string(),
@@ -47,7 +47,7 @@ const evidenceSchema: z.ZodType<EvidenceDocument> = z.strictObject({
   genesis: z.strictObject({
     group: z.string(),
     era: z.number().int().positive().default(1),
-    founders: z.array(cardSchema).min(4).max(64),
+    founders: z.array(voterKeySchema).min(4).max(64),
     checkpointEvery: z.number().int().positive(),
     window: z.number().int().positive(),
   }),
@@ -110,7 +110,7 @@ export interface Verdict {
 export function checkEvidence(text: string, authorityPem: string): Verdict {
   const { genesis, accused, offence, proof } = parseEvidence(text);
   const { group, founders } = genesis;
-  for (const card of founders) checkCard(card, authorityPem);
+  for (const voterKey of founders) checkVoterKey(voterKey, authorityPem);
   const names = founders.map(({ nodeId }) => nodeId);
   if (names.some((name, at) => at > 0 && name <= (names[at - 1] ?? ''))) {
     throw worthless('its voters are not sorted by name');

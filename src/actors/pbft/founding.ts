@@ -4,70 +4,70 @@
  * is detected before either is used.
  */
 import { dwcp } from '#wire';
-import type { VoterCard } from '../../ports/group/signatures.ts';
-import { cardFromWire } from '../../protocols/consensus/hand-over.ts';
+import type { VoterKey } from '../../ports/group/signatures.ts';
+import { voterKeyFromWire } from '../../protocols/consensus/hand-over.ts';
 import type { Genesis } from './options.ts';
 
 export interface FoundingOptions {
   readonly group: string;
   /** The members' names. */
   readonly members: readonly string[];
-  readonly problemOf: (card: VoterCard) => string | null;
+  readonly problemOf: (voterKey: VoterKey) => string | null;
 }
 
 export class Founding {
   readonly #options: FoundingOptions;
-  readonly #cards = new Map<string, VoterCard>();
+  readonly #voterKeys = new Map<string, VoterKey>();
   readonly #self: string;
   /** The other replicas know this host by a key that it no longer has. */
   isKeyLost = false;
 
-  constructor(options: FoundingOptions, own: VoterCard) {
+  constructor(options: FoundingOptions, own: VoterKey) {
     this.#options = options;
     this.#self = own.nodeId;
-    this.#cards.set(own.nodeId, own);
+    this.#voterKeys.set(own.nodeId, own);
   }
 
   /** The certified keys of all replicas, sorted by host name. Null while any is missing. */
-  get founders(): readonly VoterCard[] | null {
-    const cards = this.#options.members.flatMap((member) => this.#cards.get(member) ?? []);
-    return !this.isKeyLost && cards.length === this.#options.members.length ? cards : null;
+  get founders(): readonly VoterKey[] | null {
+    const voterKeys = this.#options.members.flatMap((member) => this.#voterKeys.get(member) ?? []);
+    return !this.isKeyLost && voterKeys.length === this.#options.members.length ? voterKeys : null;
   }
 
   get missing(): readonly string[] {
-    return this.#options.members.filter((member) => !this.#cards.has(member));
+    return this.#options.members.filter((member) => !this.#voterKeys.has(member));
   }
 
   encode(): Uint8Array {
-    return encodeCards(this.#options.group, [...this.#cards.values()]);
+    return encodeVoterKeys(this.#options.group, [...this.#voterKeys.values()]);
   }
 
   /** Adds a peer's keys. Returns the first problem with them, or null. */
-  take(cards: readonly VoterCard[]): string | null {
-    for (const card of cards) {
+  take(voterKeys: readonly VoterKey[]): string | null {
+    for (const voterKey of voterKeys) {
       const { group, members, problemOf } = this.#options;
-      if (card.group !== group || !members.includes(card.nodeId)) continue;
-      const known = this.#cards.get(card.nodeId);
-      if (known?.publicKey === card.publicKey) continue;
-      const problem = problemOf(card);
+      if (voterKey.group !== group || !members.includes(voterKey.nodeId)) continue;
+      const known = this.#voterKeys.get(voterKey.nodeId);
+      if (known?.publicKey === voterKey.publicKey) continue;
+      const problem = problemOf(voterKey);
       if (problem !== null) return problem;
-      this.isKeyLost ||= card.nodeId === this.#self;
+      this.isKeyLost ||= voterKey.nodeId === this.#self;
       if (known !== undefined)
-        return `${card.nodeId} presented two different voting keys, so the cluster cannot bootstrap`;
-      this.#cards.set(card.nodeId, card);
+        return `${voterKey.nodeId} presented two different voting keys, so the cluster cannot bootstrap`;
+      this.#voterKeys.set(voterKey.nodeId, voterKey);
     }
     return null;
   }
 }
 
-export function encodeCards(group: string, cards: readonly VoterCard[]): Uint8Array {
-  return dwcp.PbftMessage.encode({ group, cards: { cards: [...cards] } }).finish();
+export function encodeVoterKeys(group: string, voterKeys: readonly VoterKey[]): Uint8Array {
+  return dwcp.PbftMessage.encode({ group, voterKeys: { voterKeys: [...voterKeys] } }).finish();
 }
 
 /** Returns null for any other kind of message. */
-export function decodeCards(bytes: Uint8Array): readonly VoterCard[] | null {
+export function decodeVoterKeys(bytes: Uint8Array): readonly VoterKey[] | null {
   try {
-    return dwcp.PbftMessage.decode(bytes).cards?.cards?.map(cardFromWire) ?? null;
+    return dwcp.PbftMessage.decode(bytes).voterKeys?.voterKeys?.map(voterKeyFromWire) ?? null;
   } catch {
     return null;
   }

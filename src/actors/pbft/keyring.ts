@@ -4,8 +4,8 @@
  */
 import { createPrivateKey, generateKeyPairSync, type KeyObject, sign } from 'node:crypto';
 import type { NodeIdentity } from '../../identity/authority.ts';
-import { checkCard, issueCard } from '../../identity/voter-card.ts';
-import type { VoterCard } from '../../ports/group/signatures.ts';
+import { checkVoterKey, issueVoterKey } from '../../identity/voter-key.ts';
+import type { VoterKey } from '../../ports/group/signatures.ts';
 import type { Storage } from '../../ports/storage.ts';
 import { ed25519, isSignedBy, rawPublicKey } from '../../system/ed25519.ts';
 import { DwcpError } from '../../util/errors.ts';
@@ -13,11 +13,11 @@ import { promised } from '../../util/promised.ts';
 import type { Keyring } from './options.ts';
 
 const KEY = 'voter/key';
-const CARD = 'voter/card';
+const OWN_KEY = 'voter/card';
 const FOUNDERS = 'voter/founders';
 const BOOT_COUNT_KEY = 'voter/life';
 /** The size limit of one certified key. Correct hosts must be able to forward many in one frame. */
-const CARD_BYTES_MAX = 4096;
+const VOTER_KEY_BYTES_MAX = 4096;
 
 export interface OpenedKeyring {
   readonly keyring: Keyring;
@@ -38,7 +38,7 @@ export async function openKeyring(
   const put = (key: string, text: string): Promise<void> =>
     promised<void>((done) => storage.put(key, new TextEncoder().encode(text), done));
   const bootCount = Number(texts.get(BOOT_COUNT_KEY) ?? 0) + 1;
-  const founders = JSON.parse(texts.get(FOUNDERS) ?? 'null') as readonly VoterCard[] | null;
+  const founders = JSON.parse(texts.get(FOUNDERS) ?? 'null') as readonly VoterKey[] | null;
   const stored = texts.get(KEY);
   const privateKey =
     stored === undefined ? generateKeyPairSync('ed25519').privateKey : createPrivateKey(stored);
@@ -48,12 +48,12 @@ export async function openKeyring(
   await put(BOOT_COUNT_KEY, `${bootCount}`);
   // Reuse the stored certified key. Signing again would give different bytes, and motions match
   // only if their keys are identical.
-  const kept = JSON.parse(texts.get(CARD) ?? 'null') as VoterCard | null;
+  const kept = JSON.parse(texts.get(OWN_KEY) ?? 'null') as VoterKey | null;
   const publicKey = Buffer.from(rawPublicKey(privateKey)).toString('hex');
   const isCurrent =
     kept?.certificatePem === identity.certificatePem && kept.publicKey === publicKey;
-  const own = isCurrent ? kept : issueCard(identity, group, publicKey);
-  if (!isCurrent) await put(CARD, JSON.stringify(own));
+  const own = isCurrent ? kept : issueVoterKey(identity, group, publicKey);
+  if (!isCurrent) await put(OWN_KEY, JSON.stringify(own));
   const keyring = keyringOf({ storage, identity, own, founders, privateKey });
   return { keyring, privateKey, bootCount };
 }
@@ -61,17 +61,17 @@ export async function openKeyring(
 interface KeyringParts {
   readonly storage: Storage;
   readonly identity: NodeIdentity;
-  readonly own: VoterCard;
-  readonly founders: readonly VoterCard[] | null;
+  readonly own: VoterKey;
+  readonly founders: readonly VoterKey[] | null;
   readonly privateKey: KeyObject;
 }
 
 function keyringOf({ storage, identity, own, founders, privateKey }: KeyringParts): Keyring {
-  const problemOf = (card: VoterCard): string | null => {
-    if (new TextEncoder().encode(JSON.stringify(card)).length > CARD_BYTES_MAX)
+  const problemOf = (voterKey: VoterKey): string | null => {
+    if (new TextEncoder().encode(JSON.stringify(voterKey)).length > VOTER_KEY_BYTES_MAX)
       return 'a voting key is too large';
     try {
-      checkCard(card, identity.authorityPem);
+      checkVoterKey(voterKey, identity.authorityPem);
       return null;
     } catch (error) {
       if (error instanceof DwcpError) return error.message;
@@ -85,20 +85,20 @@ function keyringOf({ storage, identity, own, founders, privateKey }: KeyringPart
       return known;
     },
     problemOf,
-    sign: (statement) => ({ card: own, signature: sign(null, statement, privateKey) }),
-    isSigned: (statement, { card, signature }) =>
-      problemOf(card) === null &&
-      isSignedBy(publicKeysOf([card]), { member: 1, statement, signature }),
-    found: (cards, done) => {
-      known = cards;
-      storage.put(FOUNDERS, new TextEncoder().encode(JSON.stringify(cards)), done);
+    sign: (statement) => ({ voterKey: own, signature: sign(null, statement, privateKey) }),
+    isSigned: (statement, { voterKey, signature }) =>
+      problemOf(voterKey) === null &&
+      isSignedBy(publicKeysOf([voterKey]), { member: 1, statement, signature }),
+    found: (voterKeys, done) => {
+      known = voterKeys;
+      storage.put(FOUNDERS, new TextEncoder().encode(JSON.stringify(voterKeys)), done);
     },
-    signatures: (cards) => ed25519({ privateKey, publicKeys: publicKeysOf(cards) }),
+    signatures: (voterKeys) => ed25519({ privateKey, publicKeys: publicKeysOf(voterKeys) }),
   };
 }
 
-export function publicKeysOf(cards: readonly VoterCard[]): readonly Uint8Array[] {
-  return cards.map(({ publicKey }) => new Uint8Array(Buffer.from(publicKey, 'hex')));
+export function publicKeysOf(voterKeys: readonly VoterKey[]): readonly Uint8Array[] {
+  return voterKeys.map(({ publicKey }) => new Uint8Array(Buffer.from(publicKey, 'hex')));
 }
 
 /**
@@ -106,16 +106,17 @@ export function publicKeysOf(cards: readonly VoterCard[]): readonly Uint8Array[]
  * `members` must be sorted by name.
  */
 export function refuseOtherGroup(
-  { founders: cards }: Keyring,
+  { founders: voterKeys }: Keyring,
   group: string,
   members: readonly string[],
 ): void {
-  if (cards === null) return;
-  const names = cards.map(({ nodeId }) => nodeId);
-  if (names.join() === members.join() && cards.every((card) => card.group === group)) return;
+  if (voterKeys === null) return;
+  const names = voterKeys.map(({ nodeId }) => nodeId);
+  if (names.join() === members.join() && voterKeys.every((voterKey) => voterKey.group === group))
+    return;
   throw new DwcpError(
     'ERR_DWCP_CONFIG',
-    `this data directory belongs to cluster "${cards[0]?.group}" of ${names.join(', ')}, not to "${group}" of ${members.join(', ')}`,
+    `this data directory belongs to cluster "${voterKeys[0]?.group}" of ${names.join(', ')}, not to "${group}" of ${members.join(', ')}`,
     {
       hint: 'Configure the original name and members, or bootstrap a new cluster with empty data directories.',
     },

@@ -1,5 +1,5 @@
 import type { OpenedPbftLog } from '../../ports/group/pbft-log.ts';
-import type { Signatures, VoterCard } from '../../ports/group/signatures.ts';
+import type { Signatures, VoterKey } from '../../ports/group/signatures.ts';
 import type { AuthoredApplication } from '../../protocols/consensus/application.ts';
 import type { Signer } from '../../protocols/consensus/hand-over.ts';
 import type { Era } from '../../protocols/ownership/types.ts';
@@ -57,13 +57,13 @@ export interface OpenedKeys extends Pick<PbftReplicaOptions, 'keyring' | 'bootCo
 /** This host's voting key, and the other hosts' keys that it knows. */
 export interface Keyring extends Signer {
   /** This host's certified public key. */
-  readonly own: VoterCard;
+  readonly own: VoterKey;
   /** The initial voters' keys, sorted by name, or null until known. They never change. */
-  readonly founders: readonly VoterCard[] | null;
+  readonly founders: readonly VoterKey[] | null;
   /** Why the key is not validly certified for its host, or null if it is. */
-  problemOf(card: VoterCard): string | null;
-  found(cards: readonly VoterCard[], done: Completion<void>): void;
-  signatures(cards: readonly VoterCard[]): Signatures;
+  problemOf(voterKey: VoterKey): string | null;
+  found(voterKeys: readonly VoterKey[], done: Completion<void>): void;
+  signatures(voterKeys: readonly VoterKey[]): Signatures;
 }
 
 /** The fixed parameters of an era: the group's name, the voters' keys, and the protocol limits. */
@@ -71,7 +71,7 @@ export interface Genesis {
   readonly group: string;
   readonly era: number;
   /** The keys of the era's voters, sorted by name. */
-  readonly founders: readonly VoterCard[];
+  readonly founders: readonly VoterKey[];
   readonly checkpointEvery: number;
   readonly window: number;
 }

@@ -6,7 +6,7 @@
  * The file is long because one class holds the running core, and handles every message and effect.
  */
 
-import type { Signatures, VoterCard } from '../../ports/group/signatures.ts';
+import type { Signatures, VoterKey } from '../../ports/group/signatures.ts';
 import { checkedLimits } from '../../protocols/pbft/limits.ts';
 import { createPbft } from '../../protocols/pbft/pbft.ts';
 import type { Conviction, Effect, Input, Message, Pbft } from '../../protocols/pbft/types.ts';
@@ -15,7 +15,7 @@ import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../
 import { noQuorum, type ReplicaCommand, type ReplicaStatus } from '../consensus/messages.ts';
 import type { ActorContext, ActorRef, Spawner, SpawnOptions } from '../host/system.ts';
 import { diskFailed, noHandOver, stuck, wentBack } from './errors.ts';
-import { decodeCards, encodeCards, Founding, genesisDigest } from './founding.ts';
+import { decodeVoterKeys, encodeVoterKeys, Founding, genesisDigest } from './founding.ts';
 import type { PbftReplicaMessage } from './messages.ts';
 import type { Genesis, PbftReplicaOptions } from './options.ts';
 import { PbftProposals } from './proposals.ts';
@@ -86,13 +86,13 @@ class PbftReplica {
     this.#options = options;
     this.#proposals = new PbftProposals(checkedLimits(options.limits).batchBytes);
     this.#voters = [...members].sort();
-    const votes = ({ nodeId }: VoterCard): boolean => members.includes(nodeId);
-    const listeners = era?.cards.filter((card) => !votes(card)) ?? [];
+    const votes = ({ nodeId }: VoterKey): boolean => members.includes(nodeId);
+    const listeners = era?.voterKeys.filter((voterKey) => !votes(voterKey)) ?? [];
     this.#hosts = [...this.#voters, ...listeners.map(({ nodeId }) => nodeId)];
     this.#ids = new Map(this.#hosts.map((host, at) => [host, at + 1]));
-    const problemOf = (card: VoterCard): string | null => keyring.problemOf(card);
+    const problemOf = (voterKey: VoterKey): string | null => keyring.problemOf(voterKey);
     this.#founding = new Founding({ group, members: this.#hosts, problemOf }, keyring.own);
-    const founders = era?.cards.filter(votes) ?? keyring.founders;
+    const founders = era?.voterKeys.filter(votes) ?? keyring.founders;
     if (founders !== null) this.#run(founders, listeners, context);
     else this.#introduce(context);
   }
@@ -136,9 +136,9 @@ class PbftReplica {
 
   #introduce(context: Context): void {
     this.#tellStatus();
-    const cards = this.#founding.encode();
+    const voterKeys = this.#founding.encode();
     for (const host of this.#hosts) {
-      if (host !== this.#options.self) this.#options.send(host, cards);
+      if (host !== this.#options.self) this.#options.send(host, voterKeys);
     }
     context.setTimer('introduce', context.nowUs() + INTRODUCE_US, {
       type: 'timer',
@@ -146,15 +146,15 @@ class PbftReplica {
     });
   }
 
-  #takeCards(peer: string, cards: readonly VoterCard[], context: Context): void {
+  #takeVoterKeys(peer: string, voterKeys: readonly VoterKey[], context: Context): void {
     if (this.#running !== null) {
       // A peer that lacks some keys has not bootstrapped yet, or has lost its state.
       const { founders } = this.#running.genesis;
-      const isComplete = cards.length === founders.length;
-      if (!isComplete) this.#options.send(peer, encodeCards(this.#options.group, founders));
+      const isComplete = voterKeys.length === founders.length;
+      if (!isComplete) this.#options.send(peer, encodeVoterKeys(this.#options.group, founders));
       return;
     }
-    const problem = this.#founding.take(cards);
+    const problem = this.#founding.take(voterKeys);
     if (problem !== null) this.#refuse(peer, problem);
     const { founders } = this.#founding;
     if (founders === null || this.#isFounded) return;
@@ -175,7 +175,7 @@ class PbftReplica {
     this.#run(founders, [], context);
   }
 
-  #run(founders: readonly VoterCard[], listeners: readonly VoterCard[], context: Context): void {
+  #run(founders: readonly VoterKey[], listeners: readonly VoterKey[], context: Context): void {
     const { group, self, bootCount, log, keyring, digest, application, timing, limits } =
       this.#options;
     const { checkpointEvery, window } = checkedLimits(limits);
@@ -280,8 +280,8 @@ class PbftReplica {
     if (!this.#linked.has(peer)) this.#linkUp(peer, context);
     const message = decodeMessage(this.#options.group, bytes);
     if (message !== null) return this.#step({ type: 'message', from, message }, context);
-    const cards = decodeCards(bytes);
-    if (cards !== null) return this.#takeCards(peer, cards, context);
+    const voterKeys = decodeVoterKeys(bytes);
+    if (voterKeys !== null) return this.#takeVoterKeys(peer, voterKeys, context);
     this.#options.onSuspicion?.(peer, 'unreadable messages');
     this.#refuse(peer, 'it is malformed or belongs to another cluster');
   }

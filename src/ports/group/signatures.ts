@@ -9,7 +9,7 @@ export interface SignatureCheck {
 }
 
 /** A host's voting key, signed with the key of its certificate. */
-export interface VoterCard {
+export interface VoterKey {
   readonly group: string;
   readonly nodeId: string;
   /** Ed25519, raw, in hex. */

@@ -3,7 +3,7 @@
  * consensus engine). Matching hand-overs from a quorum of voters start the next era.
  */
 import { dwcp } from '#wire';
-import type { VoterCard } from '../../ports/group/signatures.ts';
+import type { VoterKey } from '../../ports/group/signatures.ts';
 import type { EngineName } from '../ownership/types.ts';
 import { MEMBERS_MIN, quorumOf } from './quorum.ts';
 
@@ -32,7 +32,7 @@ export interface HandOver extends Regime {
 }
 
 export interface HostSignature {
-  readonly card: VoterCard;
+  readonly voterKey: VoterKey;
   readonly signature: Uint8Array;
 }
 
@@ -74,9 +74,9 @@ export function provenPart(
   const voters = new Set(regime.engine === 'raft' ? handOver.signers : regime.voters);
   if (!isOurs || handOver.era <= regime.era || voters.size < MEMBERS_MIN) return null;
   const valid = [...new Set(handOver.signers.slice(0, PBFT_HOSTS_MAX))]
-    .flatMap((name) => signatures.find(({ card }) => card.nodeId === name) ?? [])
+    .flatMap((name) => signatures.find(({ voterKey }) => voterKey.nodeId === name) ?? [])
     .filter((signature) => signer.isSigned(statement, signature));
-  const known = valid.filter(({ card }) => voters.has(card.nodeId));
+  const known = valid.filter(({ voterKey }) => voters.has(voterKey.nodeId));
   return known.length >= quorumOf(voters.size) ? { ...certificate, signatures: valid } : null;
 }
 
@@ -87,8 +87,8 @@ export function certificateToWire({ statement, signatures }: EraCertificate): dw
 /** Returns null if the statement is not a hand-over. Does not verify the signatures. */
 export function certificateFromWire(wire: dwcp.IEraCertificate): EraCertificate | null {
   const statement = wire.statement ?? new Uint8Array();
-  const signatures = (wire.signatures ?? []).map(({ card, signature }) => ({
-    card: cardFromWire(card ?? {}),
+  const signatures = (wire.signatures ?? []).map(({ voterKey, signature }) => ({
+    voterKey: voterKeyFromWire(voterKey ?? {}),
     signature: Uint8Array.from(signature ?? []),
   }));
   try {
@@ -110,7 +110,7 @@ export function chainFromWire({ certificates }: dwcp.IEraChain): readonly EraCer
   return (certificates ?? []).flatMap((wire) => certificateFromWire(wire) ?? []);
 }
 
-export function cardFromWire(wire: dwcp.IPbftCard): VoterCard {
+export function voterKeyFromWire(wire: dwcp.IPbftCard): VoterKey {
   return {
     group: wire.group ?? '',
     nodeId: wire.nodeId ?? '',

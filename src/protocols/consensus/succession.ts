@@ -152,7 +152,7 @@ export class Succession {
   #takeWord(name: string, word: EraCertificate | null): void {
     const peer = this.#peer(name);
     const signature = word?.signatures[0];
-    if (peer.word !== null || word === null || signature?.card.nodeId !== name) return;
+    if (peer.word !== null || word === null || signature?.voterKey.nodeId !== name) return;
     if (!this.#options.signer.isSigned(word.statement, signature)) return;
     peer.word = { ...word, signatures: [signature] };
     this.#countWords();

@@ -33,7 +33,7 @@ export class Charter {
   #carried: Consent | null = null;
 
   constructor(engine: EngineName, hosts: HostTable) {
-    this.#first = { number: 1, engine, sinceMs: 0, why: 'the group was founded so', cards: [] };
+    this.#first = { number: 1, engine, sinceMs: 0, why: 'the group was founded so', voterKeys: [] };
     this.#era = this.#first;
     this.#hosts = hosts;
   }
@@ -77,14 +77,14 @@ export class Charter {
   beginNextEra(): void {
     if (this.#carried === null) return;
     const { motion, atMs: sinceMs, why } = this.#carried;
-    const { engine, cards } = motion;
+    const { engine, voterKeys } = motion;
     this.#hosts.reseat(motion);
-    this.#era = { number: this.#era.number + 1, engine, sinceMs, why, cards };
+    this.#era = { number: this.#era.number + 1, engine, sinceMs, why, voterKeys };
     this.#count([]);
   }
 
   #refusal({ host, motion }: Consent, isInUse: (host: string) => boolean): OwnershipRefusal | null {
-    const { engine, adds, removes, cards } = motion;
+    const { engine, adds, removes, voterKeys } = motion;
     const hosts = this.#hosts.list();
     const voters = this.#hosts.voters();
     if (this.#era.engine === 'pbft' && !voters.includes(host)) return 'otherSeat';
@@ -94,13 +94,14 @@ export class Charter {
     // an era.
     const isReseating = adds !== null || removes !== null;
     if (isReseating !== (engine === this.#era.engine)) return 'unfitMotion';
-    if (engine === 'raft') return isReseating || cards.length > 0 ? 'unfitMotion' : null;
+    if (engine === 'raft') return isReseating || voterKeys.length > 0 ? 'unfitMotion' : null;
     const names = namesAfter(
       hosts.map((each) => each.host),
       motion,
     );
     const hasKeys =
-      names.length === cards.length && cards.every(({ nodeId }, at) => nodeId === names[at]);
+      names.length === voterKeys.length &&
+      voterKeys.every(({ nodeId }, at) => nodeId === names[at]);
     return hasKeys && namesAfter(voters, motion).length >= MEMBERS_MIN ? null : 'unfitMotion';
   }
 

@@ -1,5 +1,5 @@
 /** The binary encoding of eras, motions and testimonies, with the conventions of `codec.ts`. */
-import type { VoterCard } from '../../ports/group/signatures.ts';
+import type { VoterKey } from '../../ports/group/signatures.ts';
 import type { ByteReader, ByteWriter } from './bytes.ts';
 import type { Consent, EngineName, Era, Motion, Testimony } from './types.ts';
 
@@ -66,20 +66,23 @@ export function readTestimony(reader: ByteReader, type: Testimony['type']): Test
 
 type KeyedEngine = Pick<Era, 'engine' | 'cards'>;
 
-function writeEngine(writer: ByteWriter, { engine, cards }: KeyedEngine): ByteWriter {
-  return writer.byte(ENGINES.indexOf(engine)).list(cards, (card) => {
-    const { group, nodeId, publicKey, certificatePem, signature } = card;
+function writeEngine(writer: ByteWriter, { engine, voterKeys }: KeyedEngine): ByteWriter {
+  return writer.byte(ENGINES.indexOf(engine)).list(voterKeys, (voterKey) => {
+    const { group, nodeId, publicKey, certificatePem, signature } = voterKey;
     for (const text of [group, nodeId, publicKey, certificatePem, signature]) writer.document(text);
   });
 }
 
 function readEngine(reader: ByteReader): KeyedEngine {
-  const readCard = (): VoterCard => ({
+  const readVoterKey = (): VoterKey => ({
     group: reader.document(),
     nodeId: reader.document(),
     publicKey: reader.document(),
     certificatePem: reader.document(),
     signature: reader.document(),
   });
-  return { engine: ENGINES[reader.byte()] ?? reader.damaged('raft'), cards: reader.list(readCard) };
+  return {
+    engine: ENGINES[reader.byte()] ?? reader.damaged('raft'),
+    voterKeys: reader.list(readVoterKey),
+  };
 }

@@ -6,7 +6,7 @@
  * nothing. No command depends on a clock. A host loses a VM only through a migration for which it
  * froze that VM, or through an operator's claim.
  */
-import type { VoterCard } from '../../ports/group/signatures.ts';
+import type { VoterKey } from '../../ports/group/signatures.ts';
 import type { RanCommand } from './history/types.ts';
 
 /** Hosts are named by node id; `epoch` grows by one with every change of the owner. */
@@ -94,7 +94,7 @@ export interface Era {
    * The keys of all hosts, sorted by name. Empty under Raft, and in the first era, where the
    * initial voters exchange keys directly.
    */
-  readonly cards: readonly VoterCard[];
+  readonly voterKeys: readonly VoterKey[];
 }
 
 /** A proposal for the next era. Only consents to identical motions are counted together. */

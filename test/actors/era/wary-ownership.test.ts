@@ -1,7 +1,7 @@
 /** Source and destination before one log, in which commands run when the test says so. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { simulatedCard } from '../../../sim/pbft/parts.ts';
+import { simulatedVoterKey } from '../../../sim/pbft/parts.ts';
 import { AppliedLog } from '../../../src/actors/consensus/applied-log.ts';
 import { WaryOwnership } from '../../../src/actors/era/wary-ownership.ts';
 import type { Ownership } from '../../../src/ports/group/ownership.ts';
@@ -68,8 +68,8 @@ test('a fence costs Raft no entry, and is logged when PBFT takes over before the
   const { log, queue, source, commit, run } = prepared('raft');
   source.fenced('m1');
   assert.equal(queue.length, 0);
-  const cards = founders.map((host, at) => simulatedCard(host, at));
-  const motion = { engine: 'pbft', adds: null, removes: null, cards } as const;
+  const voterKeys = founders.map((host, at) => simulatedVoterKey(host, at));
+  const motion = { engine: 'pbft', adds: null, removes: null, voterKeys } as const;
   log.machine.apply({ type: 'consent', era: 1, host: 'c', motion, atMs: 1, why: '' });
   log.beginEra({ founders, lastState: log.machine.encode() });
   commit();

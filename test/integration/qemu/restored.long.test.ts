@@ -19,7 +19,7 @@ import { folder, GUEST, NOISY, qemu, qemuFolders, states } from './hosts.ts';
 type Host = 'a' | 'b';
 
 /** The dump shows what the VM sends. */
-const CARD = [
+const NIC = [
   ...['-netdev', 'user,id=n,restrict=on', '-device', 'virtio-net-pci,netdev=n,romfile='],
   ...['-object', 'filter-dump,id=dump,netdev=n,file=@RUN@/frames'],
 ];
@@ -67,7 +67,7 @@ async function start(args: readonly string[]): Promise<void> {
   count += 1;
   vm = `vm${count}`;
   await ready(cluster);
-  await client('a').startGuest('qemu', vm, { args: [...args, ...OPERATORS_MONITOR, ...CARD] });
+  await client('a').startGuest('qemu', vm, { args: [...args, ...OPERATORS_MONITOR, ...NIC] });
 }
 
 /** Resolves with the settings that the VM must keep. */

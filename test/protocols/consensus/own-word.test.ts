@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { simulatedCard } from '../../../sim/pbft/parts.ts';
+import { simulatedVoterKey } from '../../../sim/pbft/parts.ts';
 import { OwnWord } from '../../../src/protocols/consensus/own-word.ts';
 import { decodeAnswer, encodeCommand } from '../../../src/protocols/ownership/codec.ts';
 import { OwnershipMachine } from '../../../src/protocols/ownership/machine.ts';
@@ -8,7 +8,7 @@ import type { Motion, OwnershipCommand } from '../../../src/protocols/ownership/
 
 const FOUNDING = { engine: 'pbft', founders: ['a', 'b', 'c', 'd'] } as const;
 const VM = { vm: 'vm1', epoch: 1 } as const;
-const TO_RAFT: Motion = { engine: 'raft', adds: null, removes: null, cards: [] };
+const TO_RAFT: Motion = { engine: 'raft', adds: null, removes: null, voterKeys: [] };
 
 /** Every command meets a machine that was restored, so whatever a checkpoint forgets shows. */
 class Log {
@@ -64,13 +64,13 @@ test('a claim needs the word of another voter, for this claimant, since the owne
 
 test('an era ends with a quorum of equal consents, and nothing changes its state afterwards', () => {
   const log = new Log();
-  const cards = [...'abcde'].map((host, at) => simulatedCard(host, at));
-  const adding: Motion = { engine: 'pbft', adds: 'e', removes: null, cards };
-  assert.equal(log.consents('d', { ...adding, cards: cards.slice(1) }), 'unfitMotion');
+  const voterKeys = [...'abcde'].map((host, at) => simulatedVoterKey(host, at));
+  const adding: Motion = { engine: 'pbft', adds: 'e', removes: null, voterKeys };
+  assert.equal(log.consents('d', { ...adding, voterKeys: voterKeys.slice(1) }), 'unfitMotion');
   for (const host of ['a', 'a', 'b']) log.consents(host, adding);
   log.consents('c', adding, 'a');
   log.consents('c', TO_RAFT);
-  log.consents('d', { ...adding, cards: cards.with(4, simulatedCard('e', 99)) });
+  log.consents('d', { ...adding, voterKeys: voterKeys.with(4, simulatedVoterKey('e', 99)) });
   assert.equal(log.machine.charter.carried, null);
   log.consents('c', adding);
   const last = log.machine.encode();
@@ -86,7 +86,7 @@ test('an era ends with a quorum of equal consents, and nothing changes its state
     engine: 'pbft',
     sinceMs: 7,
     why: 'so',
-    cards,
+    voterKeys,
   });
   assert.deepEqual(log.machine.hosts.voters(), [...'abcde']);
 });

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { dwcp } from '#wire';
-import { simulatedCard, simulatedSigner } from '../../../sim/pbft/parts.ts';
+import { simulatedSigner, simulatedVoterKey } from '../../../sim/pbft/parts.ts';
 import { sha256 } from '../../../sim/pbft/signing.ts';
 import {
   certificateToWire,
@@ -28,7 +28,7 @@ const NEXT: HandOver = {
   stateBytes: STATE.length,
 };
 
-const signerOf = (host: string) => simulatedSigner(simulatedCard(host, host.charCodeAt(0)));
+const signerOf = (host: string) => simulatedSigner(simulatedVoterKey(host, host.charCodeAt(0)));
 
 function certificate(hosts: string, change: Partial<HandOver> = {}): EraCertificate {
   const word = signHandOver({ ...NEXT, ...change }, signerOf('a'));

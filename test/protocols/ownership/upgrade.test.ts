@@ -54,7 +54,7 @@ test('older releases take a nonce of this format for one that knows documents', 
 test('an upgrade in the name of another host, or behind the end of an era, is an unknown command', () => {
   const wary = begun(FOUNDERS, 'pbft');
   assertIgnored(wary, (bytes) => new OwnWord(wary).execute(bytes, 'b'));
-  const motion = { engine: 'raft', cards: [], adds: null, removes: null } as const;
+  const motion = { engine: 'raft', voterKeys: [], adds: null, removes: null } as const;
   for (const host of FOUNDERS)
     wary.apply({ type: 'consent', era: 1, host, atMs: 0, why: '', motion });
   assert.notEqual(wary.charter.carried, null);

@@ -2,18 +2,18 @@
 import { assert } from '../../src/util/assert.ts';
 import type { SimHost } from '../world/host.ts';
 import type { VersionedMemory } from './memory.ts';
-import { type CardObserver, QueuePair, type Wire } from './queue-pair.ts';
+import { type NicObserver, QueuePair, type Wire } from './queue-pair.ts';
 import type { RdmaRegion } from './region.ts';
 
-export class RdmaCard {
+export class RdmaNic {
   readonly host: SimHost;
-  readonly #observer: CardObserver;
+  readonly #observer: NicObserver;
   readonly #wire: Wire = { lastArrivalUs: 0 };
   readonly #queuePairs = new Set<QueuePair>();
   readonly #regions = new Set<RdmaRegion>();
   #numbers = 0;
 
-  constructor(host: SimHost, observer: CardObserver) {
+  constructor(host: SimHost, observer: NicObserver) {
     this.host = host;
     this.#observer = observer;
     host.whenCrashed(() => {

@@ -3,18 +3,18 @@
  * is then enough to trace a vote to a node.
  */
 import { createPublicKey, sign, verify, X509Certificate } from 'node:crypto';
-import type { VoterCard } from '../ports/group/signatures.ts';
+import type { VoterKey } from '../ports/group/signatures.ts';
 import { DwcpError } from '../util/errors.ts';
 import type { NodeIdentity } from './authority.ts';
 import { nodeIdOf } from './node-id.ts';
 
-type Claim = Pick<VoterCard, 'group' | 'nodeId' | 'publicKey'>;
+type Claim = Pick<VoterKey, 'group' | 'nodeId' | 'publicKey'>;
 
 function signedText({ group, nodeId, publicKey }: Claim): Uint8Array {
   return new TextEncoder().encode(['dwcp-voter-1', group, nodeId, publicKey].join('\n'));
 }
 
-export function issueCard(identity: NodeIdentity, group: string, publicKey: string): VoterCard {
+export function issueVoterKey(identity: NodeIdentity, group: string, publicKey: string): VoterKey {
   const { nodeId, certificatePem, privateKeyPem } = identity;
   const claim = { group, nodeId, publicKey };
   const signature = sign('sha256', signedText(claim), privateKeyPem).toString('base64');
@@ -25,24 +25,24 @@ export function issueCard(identity: NodeIdentity, group: string, publicKey: stri
  * Throws `ERR_DWCP_IDENTITY` unless the CA signed the node's certificate and the node signed the
  * voting key.
  */
-export function checkCard(card: VoterCard, authorityPem: string): void {
-  const why = problemOf(card, authorityPem);
+export function checkVoterKey(voterKey: VoterKey, authorityPem: string): void {
+  const why = problemOf(voterKey, authorityPem);
   if (why === null) return;
-  throw new DwcpError('ERR_DWCP_IDENTITY', `the voting key of "${card.nodeId}": ${why}`, {
+  throw new DwcpError('ERR_DWCP_IDENTITY', `the voting key of "${voterKey.nodeId}": ${why}`, {
     hint: 'All hosts of a cluster need certificates from the same CA.',
   });
 }
 
-function problemOf(card: VoterCard, authorityPem: string): string | null {
+function problemOf(voterKey: VoterKey, authorityPem: string): string | null {
   try {
-    const certificate = new X509Certificate(card.certificatePem);
-    if (!/^[0-9a-f]{64}$/.test(card.publicKey)) return 'not an Ed25519 key';
+    const certificate = new X509Certificate(voterKey.certificatePem);
+    if (!/^[0-9a-f]{64}$/.test(voterKey.publicKey)) return 'not an Ed25519 key';
     // The dates are not checked, because old signatures must stay verifiable after expiry.
     if (!certificate.verify(createPublicKey(authorityPem)))
       return 'its certificate is from another CA';
-    if (nodeIdOf(certificate) !== card.nodeId) return 'its certificate belongs to another node';
-    const signature = Buffer.from(card.signature, 'base64');
-    const isSigned = verify('sha256', signedText(card), certificate.publicKey, signature);
+    if (nodeIdOf(certificate) !== voterKey.nodeId) return 'its certificate belongs to another node';
+    const signature = Buffer.from(voterKey.signature, 'base64');
+    const isSigned = verify('sha256', signedText(voterKey), certificate.publicKey, signature);
     return isSigned ? null : 'not signed by that node';
   } catch (error) {
     return error instanceof Error ? error.message : String(error);
