@@ -21,10 +21,10 @@ export async function measureReplacements(
   guests: Wanderers,
 ): Promise<BenchResult> {
   const { voters, leader } = (await client('host-0').status()).group;
-  const heirs = guests.hosts.filter((host) => !voters.includes(host));
+  const targets = guests.hosts.filter((host) => !voters.includes(host));
   const victims = voters
     .toSorted((a, b) => Number(b === leader) - Number(a === leader))
-    .slice(0, heirs.length);
+    .slice(0, targets.length);
   guests.hosts = guests.hosts.filter((host) => !victims.includes(host));
   await guests.moveWhile(() => false);
   const timesMs: number[] = [];
@@ -32,7 +32,7 @@ export async function measureReplacements(
   const replaceAll = async (): Promise<void> => {
     for (const [at, host] of victims.entries()) {
       await cluster.crash(host);
-      timesMs.push(await replace(host, heirs[at] ?? '', client));
+      timesMs.push(await replace(host, targets[at] ?? '', client));
     }
   };
   const [moves] = await Promise.all([

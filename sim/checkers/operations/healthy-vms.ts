@@ -16,7 +16,7 @@ const REFUSALS: readonly string[] = [
 export class HealthyVms {
   readonly #site: Site;
   /** By VM, the copy that took over from one that ended without having run since, as when a paused VM migrates. */
-  readonly #heirs = new Map<string, Copy>();
+  readonly #targets = new Map<string, Copy>();
   /** Copies that an agent may end. */
   readonly #doomed = new Set<Copy>();
   /** Booted copies without a stored record. The start has not succeeded, and may be taken back. */
@@ -33,7 +33,7 @@ export class HealthyVms {
     const { journal, copies, world } = site;
     journal.on('booting', (host, { vm }) => {
       this.#booting.add(`${host.name} ${vm}`);
-      this.#heirs.delete(vm);
+      this.#targets.delete(vm);
     });
     journal.on('copyStarted', (host, { copy }) => {
       if (this.#booting.delete(`${host.name} ${copy.process.vm}`)) this.#unrecorded.add(copy);
@@ -81,12 +81,12 @@ export class HealthyVms {
       return;
     }
     const { last } = agents.log.vm(process.vm);
-    const isHeir =
-      this.#heirs.get(process.vm) === copy && !others.some((each) => each.process === last);
-    if (last !== process && !isHeir) return;
+    const isTarget =
+      this.#targets.get(process.vm) === copy && !others.some((each) => each.process === last);
+    if (last !== process && !isTarget) return;
     const successor = others.find((other) => other.process.instance > process.instance);
     if (successor !== undefined && !copies.wasExecuting(copy))
-      return void this.#heirs.set(process.vm, successor);
+      return void this.#targets.set(process.vm, successor);
     world.violate(
       'healthy-vms',
       `the agent of ${host.name} ended ${process.vm}, which nobody had stopped or fenced`,

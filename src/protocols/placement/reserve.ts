@@ -26,7 +26,7 @@ export function uncoveredHosts(evaluator: Evaluator, terms: ReserveTerms): reado
     capacity.map((amount, resource) => amount - evaluator.loads.load(host, resource)),
   );
   // With the emptiest hosts first, most VMs find their place at the first try.
-  const refuges = [...hosts.keys()].sort((a, b) => (free[b]?.[0] ?? 0) - (free[a]?.[0] ?? 0));
+  const targets = [...hosts.keys()].sort((a, b) => (free[b]?.[0] ?? 0) - (free[a]?.[0] ?? 0));
   return terms.protectedHosts.filter((lost) => {
     const homeless = residents[lost] ?? [];
     homeless.sort((a, b) => (needsOf(b)[0] ?? 0) - (needsOf(a)[0] ?? 0));
@@ -34,7 +34,7 @@ export function uncoveredHosts(evaluator: Evaluator, terms: ReserveTerms): reado
     const fitFrom = (at: number): boolean => {
       const vm = homeless[at];
       if (vm === undefined) return true;
-      return refuges.some((host) => {
+      return targets.some((host) => {
         if (host === lost || retreats > RETREATS_MAX || !terms.mayRestart(vm, host)) return false;
         const room = free[host] ?? [];
         const rest = room.map((amount, resource) => amount - (needsOf(vm)[resource] ?? 0));

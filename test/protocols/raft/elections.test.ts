@@ -70,21 +70,21 @@ test('a leader whose disk stalls hands over and steps down', () => {
 
 test('leadership goes where it is sent, without an election time-out between', () => {
   const { network, leader } = withLeader();
-  const [heir] = followersOf(network, leader);
-  assert.ok(heir !== undefined);
+  const [successor] = followersOf(network, leader);
+  assert.ok(successor !== undefined);
   const from = network.timeUs;
-  network.input(leader.id, { type: 'transferLeadership', to: heir.id });
+  network.input(leader.id, { type: 'transferLeadership', to: successor.id });
   assert.equal(
     network.propose(leader.id, Uint8Array.of(1)) > 0 && network.answers.at(-1)?.type,
     'proposalRejected',
   );
-  assert.ok(network.run(SECOND, () => network.leader === heir));
+  assert.ok(network.run(SECOND, () => network.leader === successor));
   assert.ok(network.timeUs - from < 10_000, `${network.timeUs - from} us`);
   network.run(SECOND);
   const ended = network.answers.find(({ type }) => type === 'transferEnded');
   assert.deepEqual(ended, {
     type: 'transferEnded',
-    to: heir.id,
+    to: successor.id,
     ok: true,
     reason: 'it is the leader now',
   });

@@ -65,11 +65,11 @@ test('a lease ends with the last confirmed round: later it is a linearizable rea
 
 test('a lease is never used again in a term once leadership was handed over', () => {
   const { network, leader } = withLeader();
-  const [heir] = followersOf(network, leader);
-  assert.ok(heir !== undefined);
+  const [successor] = followersOf(network, leader);
+  assert.ok(successor !== undefined);
   // The hand-over is on its way for ever: it may still arrive.
-  network.cut.add(`${leader.id}>${heir.id}`);
-  network.input(leader.id, { type: 'transferLeadership', to: heir.id });
+  network.cut.add(`${leader.id}>${successor.id}`);
+  network.input(leader.id, { type: 'transferLeadership', to: successor.id });
   const read = network.read(leader.id, { maxDriftPpm: 0 });
   assert.notEqual(guaranteeOf(network, read), 'lease');
   network.run(20_000);
