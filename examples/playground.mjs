@@ -24,8 +24,8 @@ export class Playground {
    * `hosts` bootstrap the cluster, and `joining` join it later. Each host uses three ports, counted
    * from `port`.
    */
-  constructor({ folder, port, hosts: founders, joining = [] }) {
-    const hosts = [...founders, ...joining];
+  constructor({ folder, port, hosts: initialVoters, joining = [] }) {
+    const hosts = [...initialVoters, ...joining];
     this.folder = resolve(folder);
     this.#port = port;
     this.#hosts = hosts;

@@ -16,10 +16,10 @@ export function openMemberLog(
   voters: number,
 ): Promise<OpenedRaftLog> {
   const disk = new NodeDisk(dataDir);
-  return promised((done) => openRaftLog(disk, identity, founding(voters), sha256, done));
+  return promised((done) => openRaftLog(disk, identity, initialState(voters), sha256, done));
 }
 
-function founding(count: number): Restored {
+function initialState(count: number): Restored {
   const none: ReadonlySet<number> = new Set();
   const voters = new Set(Array.from({ length: count }, (_, index) => index + 1));
   const others = { votersOutgoing: none, learners: none, learnersNext: none, autoLeave: false };

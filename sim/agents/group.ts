@@ -95,14 +95,14 @@ export class SimGroup {
       if (isOver()) return;
       if (!boot.ok) return this.#failed(host, boot.error);
       const identity = { group: GROUP, replica: host.index + 1 };
-      const founding = founder(this.#names.map((_, index) => index + 1));
+      const initialState = founder(this.#names.map((_, index) => index + 1));
       const opened: Completion<ReplicaOptions['log']> = (log) => {
         if (isOver()) return;
         if (!log.ok) return this.#failed(host, log.error);
         const options = { host, random, storage, boot: boot.value, log: log.value };
         this.#start(options);
       };
-      openRaftLog(host.disk, identity, founding, sha256, opened, {
+      openRaftLog(host.disk, identity, initialState, sha256, opened, {
         segmentBytes: this.#segmentBytes,
       });
     });

@@ -56,7 +56,7 @@ export function tellingStorage(host: SimHost, { fails, onError, onStep }: Storag
 }
 
 export function tellingLogs({ disk }: SimHost, onError: () => void): OpenRaftLog {
-  return (era, identity, founding, done) => {
+  return (era, identity, initialState, done) => {
     const opened: typeof done = (outcome) => {
       if (!outcome.ok) onError();
       done(
@@ -66,7 +66,7 @@ export function tellingLogs({ disk }: SimHost, onError: () => void): OpenRaftLog
       );
     };
     openEraDisk(disk, era, 'raft', (own) =>
-      own.ok ? openRaftLog(own.value, identity, founding, sha256, opened) : opened(own),
+      own.ok ? openRaftLog(own.value, identity, initialState, sha256, opened) : opened(own),
     );
   };
 }

@@ -12,7 +12,7 @@ const KEY = 'voter/keys';
 
 interface Kept {
   readonly own: VoterKey;
-  founders: readonly VoterKey[] | null;
+  initialVoters: readonly VoterKey[] | null;
 }
 
 /** `onError` is called when the disk refuses the log. */
@@ -83,7 +83,7 @@ function openKeys(
       record === undefined
         ? {
             own: simulatedVoterKey(host.name, host.incarnation * 1000 + host.index, group),
-            founders: null,
+            initialVoters: null,
           }
         : JSON.parse(new TextDecoder().decode(record.value));
     const keep = (then: Completion<void>): void =>
@@ -102,12 +102,12 @@ function keyringOf(kept: Kept, keep: (done: Completion<void>) => void): Keyring 
   return {
     ...signer,
     own: kept.own,
-    get founders() {
-      return kept.founders;
+    get initialVoters() {
+      return kept.initialVoters;
     },
     problemOf: () => null,
-    found: (voterKeys, done) => {
-      kept.founders = voterKeys;
+    bootstrap: (voterKeys, done) => {
+      kept.initialVoters = voterKeys;
       keep(done);
     },
     signatures: (voterKeys) => ({

@@ -92,7 +92,7 @@ export class RaftCluster {
     const id = host.index + 1;
     let store = this.#stores.get(id);
     if (store === undefined) {
-      store = new RaftStore(this.#founding());
+      store = new RaftStore(this.#bootstrap());
       this.#stores.set(id, store);
     } else {
       store.crash(host.random('raft-disk'));
@@ -281,7 +281,7 @@ export class RaftCluster {
     this.#act(replica, random);
   }
 
-  #founding(): Restored {
+  #bootstrap(): Restored {
     const voters = new Set(this.#world.hosts.map(({ index }) => index + 1));
     const none: ReadonlySet<number> = new Set();
     const others = { votersOutgoing: none, learners: none, learnersNext: none, autoLeave: false };

@@ -28,11 +28,11 @@ export class RaftStore {
   readonly #files = new Map<string, Uint8Array>();
   readonly #pending: StoreWrite[] = [];
 
-  constructor(founding: Restored) {
-    this.#hardState = founding.hardState;
-    this.#snapshot = founding.snapshot;
-    this.#compacted = founding.compacted;
-    this.#entries = [...founding.entries];
+  constructor(initialState: Restored) {
+    this.#hardState = initialState.hardState;
+    this.#snapshot = initialState.snapshot;
+    this.#compacted = initialState.compacted;
+    this.#entries = [...initialState.entries];
   }
 
   /** The newest written state, durable or not. After a crash, the state that survived. */

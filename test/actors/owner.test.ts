@@ -173,7 +173,7 @@ describe('the owner', () => {
     for (let start = 0; start < 3; start += 1) {
       const owner = await startOwner(storage);
       const waiting = propose(owner, register);
-      const other: OwnershipCommand = { type: 'begin', host: 'a', boot: 1, nonce: 'original' };
+      const other: OwnershipCommand = { type: 'begin', host: 'a', bootCount: 1, nonce: 'original' };
       owner.held.execute(encodeCommand(other));
       await owner.held.applyNext();
       await until(() => owner.halted.length > 0, 'halted');
@@ -188,7 +188,7 @@ describe('the owner', () => {
   it('halts when a copy of its data directory begins a later life', async () => {
     const owner = await startOwner();
     await owner.held.applyNext();
-    owner.held.execute(encodeCommand({ type: 'begin', host: 'a', boot: 2, nonce: 'copy' }));
+    owner.held.execute(encodeCommand({ type: 'begin', host: 'a', bootCount: 2, nonce: 'copy' }));
     await until(() => owner.halted.length > 0, 'halted');
     const answer = await propose(owner, register);
     assert.equal(answer.ok ? 'ok' : answer.error.code, 'ERR_DWCP_STORAGE');
@@ -239,17 +239,17 @@ describe('what an owner remembers', () => {
   it('is one life more at every start, with another nonce', async () => {
     const storage = new MemoryStorage(setImmediate);
     const [first, second] = [await begin(storage), await begin(storage)];
-    assert.deepEqual([first.boot, second.boot], [1, 2]);
+    assert.deepEqual([first.bootCount, second.bootCount], [1, 2]);
     assert.notEqual(first.nonce, second.nonce);
   });
 
   it('is the group it was founded with, whatever it is told later', async () => {
     const storage = new MemoryStorage(setImmediate);
     await begin(storage);
-    const { founders, isJoined, seat } = await begin(storage, ['a', 'b']);
+    const { initialVoters, isJoined, seat } = await begin(storage, ['a', 'b']);
     assert.deepEqual(
-      { founders, isJoined, seat },
-      { founders: VOTERS, isJoined: true, seat: null },
+      { initialVoters, isJoined, seat },
+      { initialVoters: VOTERS, isJoined: true, seat: null },
     );
   });
 

@@ -20,7 +20,7 @@ const TIMEOUT_MS = 20_000;
 describe('four hosts that do not trust each other, over TLS links, with their logs in files', () => {
   const machines = new Map<string, OwnershipMachine>();
   const { placeOf, memberOf, start, stop } = realGroup(NAMES, (name, place) => {
-    const machine = new OwnershipMachine({ engine: 'pbft', founders: NAMES });
+    const machine = new OwnershipMachine({ engine: 'pbft', initialVoters: NAMES });
     machines.set(name, machine);
     return startPbft({ ...place, application: new OwnWord(machine) });
   });
@@ -80,7 +80,7 @@ describe('four hosts, one of which lies', () => {
   const { placeOf, memberOf } = realGroup(NAMES, (name, place) =>
     startPbft({
       ...place,
-      application: new OwnWord(new OwnershipMachine({ engine: 'pbft', founders: NAMES })),
+      application: new OwnWord(new OwnershipMachine({ engine: 'pbft', initialVoters: NAMES })),
       ...(name === 'a' ? { tamper: equivocator('g', 1, ['b']) } : {}),
       onEvidence: (evidence) => found.push(evidence),
     }),

@@ -62,7 +62,7 @@ for (const log of LOGS)
       answer(cutOff);
       world.run(SECOND_US);
       world.assertSame();
-      assert.equal(world.boot(away).application.commands.length, 102);
+      assert.equal(world.bootOf(away).application.commands.length, 102);
       world.end();
     });
   });

@@ -86,7 +86,7 @@ export class ReplicaWorld {
     return this.world.hostNamed(name);
   }
 
-  boot(name: string): Boot {
+  bootOf(name: string): Boot {
     const boot = this.boots.get(name);
     assert.ok(boot, `${name} runs`);
     return boot;
@@ -94,18 +94,18 @@ export class ReplicaWorld {
 
   boot(name: string): void {
     const host = this.host(name);
-    const founding = founder(this.names.map((_, index) => index + 1));
+    const initialState = founder(this.names.map((_, index) => index + 1));
     if (this.#log === 'durable') {
       const identity = { group: GROUP, replica: this.names.indexOf(name) + 1 };
       const { incarnation } = host;
-      openRaftLog(host.disk, identity, founding, sha256, (outcome) => {
+      openRaftLog(host.disk, identity, initialState, sha256, (outcome) => {
         if (host.incarnation !== incarnation) return;
         assert.ok(outcome.ok, outcome.ok ? '' : outcome.error.message);
         this.#start(name, outcome.value);
       });
       return;
     }
-    const store = this.#stores.get(name) ?? new RaftStore(founding);
+    const store = this.#stores.get(name) ?? new RaftStore(initialState);
     this.#stores.set(name, store);
     host.disk.writeAt(FILE, 0, new Uint8Array(1), () => {});
     const log = new MemoryRaftLog(store, sha256, (done) => host.disk.fdatasync(FILE, done));
@@ -171,7 +171,7 @@ export class ReplicaWorld {
 
   status(name: string): ReplicaStatus {
     let status: ReplicaStatus | null = null;
-    this.boot(name).ref.tell({
+    this.bootOf(name).ref.tell({
       type: 'status',
       done: (outcome) => {
         if (outcome.ok) status = outcome.value;
@@ -202,7 +202,7 @@ export class ReplicaWorld {
   }
 
   propose(name: string, text: string, timeoutMs: number | null = null): Proposed {
-    const boot = this.boot(name);
+    const boot = this.bootOf(name);
     const proposed: Proposed = { text, outcome: null, isLost: () => this.boots.get(name) !== boot };
     const told = boot.ref.tell({
       type: 'propose',

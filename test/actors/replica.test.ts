@@ -36,7 +36,7 @@ describe('a replica', () => {
     const follower = world.follower();
     const proposed = world.propose(follower, 'x');
     world.await('the answer', () => answered([proposed]));
-    assert.deepEqual(world.bootCount(follower).application.commands, ['x']);
+    assert.deepEqual(world.bootOf(follower).application.commands, ['x']);
     world.end();
   });
 
@@ -176,9 +176,9 @@ describe('reads of a replica', () => {
         const done = (given: Outcome<ReadPoint>): void => {
           outcome = given;
           if (guarantee.kind === 'stale') return;
-          assert.deepEqual(world.bootCount(name).application.commands, ['x']);
+          assert.deepEqual(world.bootOf(name).application.commands, ['x']);
         };
-        world.bootCount(name).ref.tell({ type: 'read', guarantee, timeoutMs: 1_000, done });
+        world.bootOf(name).ref.tell({ type: 'read', guarantee, timeoutMs: 1_000, done });
         world.await('the read', () => outcome !== null);
         assert.ok((outcome as unknown as Outcome<ReadPoint>).ok);
       }
@@ -192,7 +192,7 @@ describe('reads of a replica', () => {
     const guarantee = { kind: 'linearizable' } as const;
     const read = (timeoutMs: number | null): void => {
       const done = (outcome: Outcome<ReadPoint>): void => void outcomes.push(outcome);
-      world.bootCount('host-0').ref.tell({ type: 'read', guarantee, timeoutMs, done });
+      world.bootOf('host-0').ref.tell({ type: 'read', guarantee, timeoutMs, done });
     };
     read(null);
     world.await('the read', () => outcomes.length === 1);
@@ -216,7 +216,7 @@ describe('leadership', () => {
     const outcomes: Outcome<void>[] = [];
     const ask = (name: string): void => {
       const done = (outcome: Outcome<void>): void => void outcomes.push(outcome);
-      world.bootCount(name).ref.tell({ type: 'transferLeadership', to, done });
+      world.bootOf(name).ref.tell({ type: 'transferLeadership', to, done });
     };
     ask(to);
     ask(leader);
@@ -257,14 +257,14 @@ describe('what a replica refuses', () => {
     const world = new ReplicaWorld(3);
     const leader = world.leader();
     const strange = (envelope: dwcp.IEnvelope): void => {
-      world.bootCount(leader).ref.tell({ type: 'envelope', peer: world.follower(), envelope });
+      world.bootOf(leader).ref.tell({ type: 'envelope', peer: world.follower(), envelope });
     };
     for (let time = 0; time < 3; time += 1) {
       strange({ raftMessage: { group: 'others', from: 1, to: 2, term: 3, voteReply: true } });
       strange({ raftProposals: { group: 'others', proposals: [] } });
     }
     world.run(SECOND_US);
-    const refused = world.bootCount(leader).reports.filter((text) => text.includes('refused'));
+    const refused = world.bootOf(leader).reports.filter((text) => text.includes('refused'));
     assert.equal(refused.length, 1);
     assert.match(refused[0] ?? '', /a message for another cluster, "others"/);
     assert.equal(world.status(leader).group, GROUP);
@@ -286,7 +286,7 @@ describe('what a replica refuses', () => {
     ];
     for (const lie of lies) {
       const raftMessage = { group: GROUP, from: id(liar), to: id(leader), term, ...lie };
-      world.bootCount(leader).ref.tell({ type: 'envelope', peer: liar, envelope: { raftMessage } });
+      world.bootOf(leader).ref.tell({ type: 'envelope', peer: liar, envelope: { raftMessage } });
     }
     const proposed = world.propose(leader, 'still here');
     world.await('the answer', () => answered([proposed]));

@@ -13,7 +13,7 @@ const TO_PBFT = { type: 'consensus', engine: 'pbft' } as const;
 const TO_RAFT = { type: 'consensus', engine: 'raft' } as const;
 
 class Eras extends Group {
-  static founded(hosts: readonly string[], settings: object = {}): Eras {
+  static bootstrapped(hosts: readonly string[], settings: object = {}): Eras {
     const group = new Eras(hosts, FOUR, [], { group: () => settings });
     group.reaches(1, FOUR);
     return group;
@@ -57,7 +57,7 @@ class Eras extends Group {
 }
 
 test('one host takes a group to PBFT, a quorum takes it back, and hosts that were away follow', () => {
-  const group = Eras.founded(FIVE);
+  const group = Eras.bootstrapped(FIVE);
   group.adopts('e', 'vm1');
   group.consents(['b'], { ...TO_PBFT, why: 'a partner joins' });
   group.reaches(2, FIVE);
@@ -79,7 +79,7 @@ test('one host takes a group to PBFT, a quorum takes it back, and hosts that wer
 });
 
 test('nothing changes while a host shows no key, or too few hosts vote', () => {
-  const group = Eras.founded(FOUR);
+  const group = Eras.bootstrapped(FOUR);
   group.host('d').crash();
   group.adopts('a', 'vm1');
   assert.equal(refusal(group.change('a', TO_PBFT)), 'ERR_DWCP_PEER_UNREACHABLE');
@@ -90,7 +90,7 @@ test('nothing changes while a host shows no key, or too few hosts vote', () => {
 });
 
 test("a dead primary is suspected, its VM is claimed on a second host's word, and a new host takes its vote", () => {
-  const group = Eras.founded(FIVE, { consensus: 'pbft', quarantineAt: 1 });
+  const group = Eras.bootstrapped(FIVE, { consensus: 'pbft', quarantineAt: 1 });
   group.adopts('a', 'vm1');
   const primary = group.node('a').ownership.group().leader;
   assert.equal(primary, 'a');
@@ -125,7 +125,7 @@ test("a dead primary is suspected, its VM is claimed on a second host's word, an
 });
 
 test('a host that lost its data directory has no say until the voters take its new key', () => {
-  const group = Eras.founded(FOUR, { consensus: 'pbft' });
+  const group = Eras.bootstrapped(FOUR, { consensus: 'pbft' });
   for (const era of [2, 3]) {
     group.startsEmpty('d');
     const asks = (): boolean =>
@@ -153,7 +153,7 @@ test('a host that trusts nobody takes its group to PBFT, and consents to no way 
 });
 
 test('kept evidence against a host of the group takes it to PBFT', () => {
-  const group = Eras.founded(FOUR);
+  const group = Eras.bootstrapped(FOUR);
   const a = group.host('a');
   new DiskStorage(a.disk).put('evidence/d.two-commits', new Uint8Array(), () =>
     group.agents.restart(a),
@@ -188,7 +188,7 @@ test('a host joins by an address in a later era, although a removed host had its
 });
 
 test('a host that got its vote under PBFT and was removed under Raft joins again with an empty directory', () => {
-  const group = Eras.founded(FIVE);
+  const group = Eras.bootstrapped(FIVE);
   group.adopts('e', 'vm1');
   assert.equal(refusal(group.change('a', TO_PBFT)), 'done');
   group.reaches(2, FIVE);

@@ -207,15 +207,15 @@ test('a crash drops what the disk was asked for', () => {
 
 test('a log that ends before what it said is durable is told, unless it says so itself', () => {
   const recovery = new LogRecovery();
-  const founding = founder([1]);
+  const initialState = founder([1]);
   const opened = (entries: Restored['entries'], damagedIndex: number | null = null) =>
-    recovery.opened('host-0', { ...founding, entries, damagedIndex });
+    recovery.opened('host-0', { ...initialState, entries, damagedIndex });
   const entry = (index: number, term: number) => ({ kind: 'noop', index, term }) as const;
   const log = recovery.watched('host-0', {
     ...({} as RaftLog),
     write: (_, done) => done({ ok: true, value: undefined }),
   });
-  const { hardState } = founding;
+  const { hardState } = initialState;
   const entries = [entry(1, 1), entry(2, 3)];
   assert.equal(opened([]), null);
   log.write({ type: 'persist', token: 1, hardState, snapshot: null, entries }, () => {});

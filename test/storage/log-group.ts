@@ -5,7 +5,7 @@ import type { OpenedRaftLog } from '../../src/ports/group/raft-log.ts';
 import { createRaft } from '../../src/protocols/raft/raft.ts';
 import type { Effect, Input, Message, Raft, Send } from '../../src/protocols/raft/types.ts';
 import { openRaftLog } from '../../src/storage/raft-log/open.ts';
-import { digestOf, founding, small } from './log-rig.ts';
+import { digestOf, initialState, small } from './log-rig.ts';
 
 /** One life of one member. It ends with the host's. */
 class Member {
@@ -32,7 +32,7 @@ class Member {
     openRaftLog(
       host.disk,
       identity,
-      founding,
+      initialState,
       digestOf,
       (outcome) => {
         if (outcome.ok) this.#start(outcome.value);

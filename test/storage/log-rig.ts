@@ -17,7 +17,7 @@ import type { RaftLogOptions } from '../../src/storage/raft-log/options.ts';
 import type { Completion, DwcpError } from '../../src/util/errors.ts';
 
 export const identity: RaftLogIdentity = { group: 'owners', replica: 2 };
-export const founding: Restored = founder([1, 2, 3]);
+export const initialState: Restored = founder([1, 2, 3]);
 /** Small, so that a few writes fill segments. */
 export const small: RaftLogOptions = {
   segmentBytes: 3072,
@@ -54,7 +54,7 @@ export function open(
   who: RaftLogIdentity = identity,
 ): Result<OpenLog> {
   const result = ask<{ log: RaftLog; restored: Restored }>(run, (done) =>
-    openRaftLog(disk, who, founding, digestOf, done, options),
+    openRaftLog(disk, who, initialState, digestOf, done, options),
   );
   if (result instanceof Error) return result;
   const { log, restored } = result;
@@ -84,6 +84,6 @@ export function print(entries: readonly Entry[]): string {
 }
 
 export function snapshotOf(index: number, term: number, data: Uint8Array): Snapshot {
-  const { configuration } = founding.snapshot;
+  const { configuration } = initialState.snapshot;
   return { index, term, configuration, sizeBytes: data.length, digest: digestOf(data) };
 }

@@ -12,7 +12,15 @@ import type { Entry, HardState, Restored, Snapshot } from '../../src/protocols/r
 import { NodeDisk } from '../../src/storage/node-disk.ts';
 import { openRaftLog } from '../../src/storage/raft-log/open.ts';
 import type { Completion } from '../../src/util/errors.ts';
-import { command, digestOf, founding, identity, persist, small, snapshotOf } from './log-rig.ts';
+import {
+  command,
+  digestOf,
+  identity,
+  initialState,
+  persist,
+  small,
+  snapshotOf,
+} from './log-rig.ts';
 
 /** Each is a number or two, so that shrinking makes it small. */
 type Act =
@@ -45,7 +53,7 @@ const acts: fc.Arbitrary<readonly Act[]> = fc.array(
 class Model {
   hardState: HardState = { term: 1, vote: null, commit: 0 };
   entries: Entry[] = [];
-  snapshot: Snapshot = founding.snapshot;
+  snapshot: Snapshot = initialState.snapshot;
   compacted: Restored['compacted'] = null;
 
   get last(): { readonly index: number; readonly term: number } {
@@ -71,7 +79,7 @@ async function play(
   let opened: OpenedRaftLog | null = null;
   const open = async (): Promise<OpenedRaftLog> => {
     opened ??= await ask<OpenedRaftLog>((done) =>
-      openRaftLog(disk, identity, founding, digestOf, done, small),
+      openRaftLog(disk, identity, initialState, digestOf, done, small),
     );
     return opened;
   };

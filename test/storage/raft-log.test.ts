@@ -6,7 +6,7 @@ import type { Entry, Restored } from '../../src/protocols/raft/types.ts';
 import {
   ask,
   command,
-  founding,
+  initialState,
   type OpenLog,
   open,
   opened,
@@ -33,8 +33,8 @@ function again(disk: TestDisk): Restored {
 
 test('a new log starts from the founding state, however often it is opened', () => {
   const { disk, log } = fresh();
-  assert.deepEqual(log.restored, founding);
-  assert.deepEqual(again(disk), founding);
+  assert.deepEqual(log.restored, initialState);
+  assert.deepEqual(again(disk), initialState);
 });
 
 test('every kind of entry, the term, the vote and the commit come back', () => {

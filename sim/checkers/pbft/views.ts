@@ -21,7 +21,7 @@ export class Views implements Observer {
   readonly #pbft: Pbft;
   /** By view, the VIEW-CHANGEs in the NEW-VIEW that the member wrote down; none for the view that this life began in. */
   readonly #entered = new Map<number, readonly ViewChange[]>();
-  #founded = 0;
+  #bootstrapped = 0;
 
   constructor(facts: PbftFacts, pbft: Pbft) {
     this.#facts = facts;
@@ -47,8 +47,8 @@ export class Views implements Observer {
   signs(body: Body): string | null {
     if (body.type === 'prePrepare' || body.type === 'prepare') return this.#accepts(body.vote);
     if (body.type !== 'newView') return null;
-    if (body.view <= this.#founded) return `founds view ${body.view} again`;
-    this.#founded = body.view;
+    if (body.view <= this.#bootstrapped) return `founds view ${body.view} again`;
+    this.#bootstrapped = body.view;
     return null;
   }
 

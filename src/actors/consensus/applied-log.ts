@@ -25,7 +25,7 @@ export type OwnershipListener = (vm: string, now: VmOwnership | null) => void;
 
 /** The initial state of an era's log. */
 export interface Beginning {
-  readonly founders: readonly string[];
+  readonly initialVoters: readonly string[];
   /** The engine of the first era; default `raft`. */
   readonly engine?: EngineName;
   /** The final state of the previous era. Absent in the first era. */
@@ -107,7 +107,7 @@ export class AppliedLog {
   }
 
   get #now(): Reading {
-    this.#reading ??= this.#begin(this.#beginning.founders);
+    this.#reading ??= this.#begin(this.#beginning.initialVoters);
     return this.#reading;
   }
 
@@ -120,11 +120,11 @@ export class AppliedLog {
    * Hooks for a new replica, which becomes active once it has caught up and `mayTakeOver` agrees.
    */
   successor(
-    founders: readonly string[],
+    initialVoters: readonly string[],
     mayTakeOver: (machine: OwnershipMachine) => boolean,
     onTakeOver: () => void,
   ): AppliedHooks {
-    const next = this.#begin(founders);
+    const next = this.#begin(initialVoters);
     return this.#hooksOf(next, () => {
       const before = this.#now;
       if (before === next || next.appliedIndex < before.appliedIndex) return;
@@ -139,7 +139,7 @@ export class AppliedLog {
   beginEra(beginning: Beginning): void {
     const before = this.machine;
     this.#beginning = beginning;
-    this.#reading = this.#begin(beginning.founders);
+    this.#reading = this.#begin(beginning.initialVoters);
     this.#hostsVersion = -1;
     this.#tellAll(before.list());
     this.hooks().onApplied(0);
@@ -172,9 +172,9 @@ export class AppliedLog {
     };
   }
 
-  #begin(founders: readonly string[]): Reading {
+  #begin(initialVoters: readonly string[]): Reading {
     let reading: Reading | undefined;
-    const machine = firstState({ ...this.#beginning, founders }, (vm, now) => {
+    const machine = firstState({ ...this.#beginning, initialVoters }, (vm, now) => {
       if (this.#reading === reading) this.#tell(vm, now);
     });
     reading = { machine, appliedIndex: 0, status: null };

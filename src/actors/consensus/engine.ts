@@ -47,7 +47,7 @@ export interface EngineParts {
 /** What a host knows about its own position when an era begins. */
 export interface EraPlace {
   /** The cluster's initial voters. Empty until this host has learned about its cluster. */
-  readonly founders: readonly string[];
+  readonly initialVoters: readonly string[];
   /** The first state of the era. */
   readonly first: OwnershipMachine;
   /** The number of an earlier host with the same name, if `first` contains one. */
@@ -86,7 +86,7 @@ const GROUP_DIGITS = 16;
  * voters' names, so a second bootstrap gets the same name. `protocols/consensus/introduction.ts`
  * keeps such clusters apart.
  */
-export function groupOf(founders: readonly string[], digest: SnapshotDigest): string {
-  const name = digest(new TextEncoder().encode(founders.join('\n')));
+export function groupOf(initialVoters: readonly string[], digest: SnapshotDigest): string {
+  const name = digest(new TextEncoder().encode(initialVoters.join('\n')));
   return `owners-${name.slice(0, GROUP_DIGITS)}`;
 }

@@ -100,10 +100,10 @@ export class Gatekeeper implements LinkGuard, ActorRef<PeerNews> {
     for (const [peer, { introduction, refusal }] of this.#peers) {
       if (introduction === null) continue;
       if (machine.bootOf(peer) !== null || startOf(this.#known, peer) !== null) continue;
-      const { founders } = machine.hosts;
-      const sharesFounder = founders.some((each) => startOf(introduction, each) !== null);
+      const { initialVoters } = machine.hosts;
+      const sharesInitialVoter = initialVoters.some((each) => startOf(introduction, each) !== null);
       const knewThisHost = isOtherDirectory(startOf(introduction, host), start.directoryId);
-      if (sharesFounder && (refusal !== null || knewThisHost)) return earlierCluster(peer);
+      if (sharesInitialVoter && (refusal !== null || knewThisHost)) return earlierCluster(peer);
     }
     return null;
   }
@@ -139,7 +139,7 @@ export class Gatekeeper implements LinkGuard, ActorRef<PeerNews> {
     const { hosts } = log.machine;
     const seated = hosts.list().flatMap(({ host, seat }) => (seat === 'none' ? [] : host));
     const former = this.#known.starts.map(({ host }) => host);
-    this.#watched = [...new Set([...hosts.founders, ...seated, ...former])];
+    this.#watched = [...new Set([...hosts.initialVoters, ...seated, ...former])];
     this.#learn(log);
   }
 

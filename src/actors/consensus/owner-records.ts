@@ -22,12 +22,12 @@ export interface OwnerBoot {
 
 export interface OwnerPlace {
   /** The initial voters. Null until this host has learned about its cluster. */
-  readonly founders: readonly string[] | null;
+  readonly initialVoters: readonly string[] | null;
   /**
    * This data directory took part in the bootstrap. The name alone does not tell, because a host
    * that joined later may reuse an initial voter's name.
    */
-  readonly isFounder: boolean;
+  readonly isInitialVoter: boolean;
   /** This host is an initial voter, or the log has accepted its join. */
   readonly isJoined: boolean;
   /** The log position of the join. Null for an initial voter, or if an older release joined. */
@@ -50,7 +50,7 @@ export interface OwnerSeat {
   readonly hosts: readonly { readonly host: string; readonly number: number }[];
 }
 
-const FOUNDERS_KEY = 'owner/founders';
+const INITIAL_VOTERS_KEY = 'owner/founders';
 const JOINED_KEY = 'owner/joined';
 const SEAT_KEY = 'owner/seat';
 const DISMISSED_KEY = 'owner/dismissed';
@@ -80,8 +80,8 @@ export function beginBoot(
     if (!remembered.ok) return done(remembered);
     const { bootCount, isDismissed, ...place } = remembered.value;
     if (isDismissed) return done(failed(dismissed(host)));
-    if (place.founders === null && voters !== null) {
-      return storage.put(FOUNDERS_KEY, encode({ voters }), (kept) => {
+    if (place.initialVoters === null && voters !== null) {
+      return storage.put(INITIAL_VOTERS_KEY, encode({ voters }), (kept) => {
         if (kept.ok) beginBoot(options, done);
         else done(kept);
       });
@@ -111,22 +111,22 @@ export function undoBoot(
 }
 
 /** Stores the initial voters that a joining host has learned from the cluster. */
-export function keepFounders(
+export function keepInitialVoters(
   storage: Storage,
   voters: readonly string[],
   done: Completion<void>,
 ): void {
-  storage.put(FOUNDERS_KEY, encode({ voters, isHeard: true }), done);
+  storage.put(INITIAL_VOTERS_KEY, encode({ voters, isHeard: true }), done);
 }
 
 /** Makes a record unreadable for older releases, so that they refuse to start instead of misreading the log. */
 export function barOlderReleases(storage: Storage, done: Completion<void>): void {
-  storage.list(FOUNDERS_KEY, (listed) => {
+  storage.list(INITIAL_VOTERS_KEY, (listed) => {
     if (!listed.ok) return done(listed);
     // The record cannot be corrupt: it was parsed at startup, or we have written it since.
-    const { voters, ...rest } = new Records(listed.value).fields(FOUNDERS_KEY) ?? {};
+    const { voters, ...rest } = new Records(listed.value).fields(INITIAL_VOTERS_KEY) ?? {};
     if (voters === FORMAT_3) return done(succeeded(undefined));
-    storage.put(FOUNDERS_KEY, encode({ ...rest, voters: FORMAT_3, founders: voters }), done);
+    storage.put(INITIAL_VOTERS_KEY, encode({ ...rest, voters: FORMAT_3, founders: voters }), done);
   });
 }
 
@@ -153,23 +153,23 @@ interface Remembered extends OwnerPlace {
 
 function read(records: Records, { host, random }: OwnerRecordsOptions): Outcome<Remembered> {
   try {
-    const { voters, founders: moved, isHeard } = records.fields(FOUNDERS_KEY) ?? {};
-    const founders = (voters === FORMAT_3 ? moved : voters) ?? null;
+    const { voters, founders: moved, isHeard } = records.fields(INITIAL_VOTERS_KEY) ?? {};
+    const initialVoters = (voters === FORMAT_3 ? moved : voters) ?? null;
     const bootCount = records.fields(BOOT_KEY)?.['life'] ?? 0;
     const seat = records.fields(SEAT_KEY);
-    if (founders !== null && !isNames(founders)) throw damaged(FOUNDERS_KEY);
+    if (initialVoters !== null && !isNames(initialVoters)) throw damaged(INITIAL_VOTERS_KEY);
     if (!Number.isSafeInteger(bootCount) || Number(bootCount) < 0) throw damaged(BOOT_KEY);
     if (seat !== null && !isSeat(seat)) throw damaged(SEAT_KEY);
     const joined = records.fields(JOINED_KEY);
     const hasJoined = joined !== null;
     const { era, index } = joined ?? {};
-    const isFounder = founders?.includes(host) === true && !hasJoined && isHeard !== true;
+    const isInitialVoter = initialVoters?.includes(host) === true && !hasJoined && isHeard !== true;
     return succeeded({
-      founders,
+      initialVoters,
       bootCount: Number(bootCount),
       seat,
-      isFounder,
-      isJoined: isFounder || hasJoined,
+      isInitialVoter,
+      isJoined: isInitialVoter || hasJoined,
       joinedAt: typeof era === 'number' && typeof index === 'number' ? { era, index } : null,
       isDismissed: records.fields(DISMISSED_KEY) !== null,
       cluster: readClusterMemory(records, () => hex(random.bytes(DIRECTORY_ID_BYTES))),

@@ -48,7 +48,7 @@ export interface SpawnedOwner {
 }
 
 export function spawnOwner(spawner: Spawner, options: SpawnOwnerOptions): SpawnedOwner {
-  const { host, voters, dataDir, boot, storage, beginning = { founders: voters } } = options;
+  const { host, voters, dataDir, boot, storage, beginning = { initialVoters: voters } } = options;
   let { isJoined = true, joinedAt = null } = options;
   let owner: ActorRef<OwnerMessage> | null = null;
   let isHalted = false;

@@ -94,7 +94,7 @@ class KeyExchange {
     const { pbft, log, digest } = this.#options;
     this.#keyring = 'opening';
     const done = context.completion<OpenedKeys>((outcome) => ({ type: 'keys', outcome }));
-    pbft.openKeys(groupOf(log.machine.hosts.founders, digest), done);
+    pbft.openKeys(groupOf(log.machine.hosts.initialVoters, digest), done);
   }
 
   #hear(peer: string, body: Uint8Array): void {
@@ -105,11 +105,11 @@ class KeyExchange {
       this.#asked.heard.set(peer, voterKey);
   }
 
-  #collect({ own, founders }: Keyring, context: Context): void {
+  #collect({ own, initialVoters }: Keyring, context: Context): void {
     const asked = this.#asked;
     if (asked === null) return;
     const { era } = this.#options.log.machine.charter;
-    const ofEra = era.number === 1 ? (founders ?? []) : era.voterKeys;
+    const ofEra = era.number === 1 ? (initialVoters ?? []) : era.voterKeys;
     const known = [
       ...ofEra.filter(({ nodeId }) => nodeId !== asked.newcomer),
       own,

@@ -16,7 +16,7 @@ import { hasLastCopies, stillAlive, stillNeeded, unknownHost } from '../consensu
 import { tooFewVoters } from '../pbft/status.ts';
 
 /** A motion before the hosts' voting keys have been collected. */
-export type Draft = Omit<Motion, 'cards'>;
+export type Draft = Omit<Motion, 'voterKeys'>;
 
 export type EraChange = Exclude<GroupChange, { readonly type: 'vouch' | 'withdraw' }>;
 

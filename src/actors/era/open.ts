@@ -3,7 +3,7 @@
  * engine.
  */
 import type { Regime } from '../../protocols/consensus/hand-over.ts';
-import { founderNumbers } from '../../protocols/ownership/hosts.ts';
+import { initialVoterNumbers } from '../../protocols/ownership/hosts.ts';
 import type { EngineName } from '../../protocols/ownership/types.ts';
 import { type Completion, failed, succeeded } from '../../util/errors.ts';
 import { type Beginning, firstState } from '../consensus/applied-log.ts';
@@ -57,20 +57,22 @@ export function openGroup(
     const handOver = record.value.chain.at(-1)?.handOver;
     const refusal = handOver === undefined && engine === 'pbft' ? tooFewVoters(voters) : null;
     if (refusal !== null) return done(failed(refusal));
-    const isFounder = handOver === undefined && voters.includes(parts.host);
-    beginBoot({ ...parts, voters: isFounder ? voters : null }, (boot) => {
+    const isInitialVoter = handOver === undefined && voters.includes(parts.host);
+    beginBoot({ ...parts, voters: isInitialVoter ? voters : null }, (boot) => {
       if (!boot.ok) return done(boot);
-      const { founders, seat } = boot.value;
+      const { initialVoters, seat } = boot.value;
       const regime = handOver ?? {
         era: 1,
         engine,
-        founders: founders ?? [],
-        voters: founders ?? voters,
+        initialVoters: initialVoters ?? [],
+        voters: initialVoters ?? voters,
       };
       // A host that joined under a removed initial voter's name must not take over that voter's
       // number.
-      const isNamesake = regime.era === 1 && !boot.value.isFounder;
-      const namesake = isNamesake ? founderNumbers(regime.founders).get(parts.host) : undefined;
+      const isNamesake = regime.era === 1 && !boot.value.isInitialVoter;
+      const namesake = isNamesake
+        ? initialVoterNumbers(regime.initialVoters).get(parts.host)
+        : undefined;
       const own = { ...record.value, namesake: namesake ?? record.value.namesake };
       openEra(parts, own, regime, (seat?.era ?? 1) === regime.era ? seat : null, (era) => {
         done(era.ok ? succeeded({ boot: boot.value, era: era.value }) : era);
@@ -86,9 +88,10 @@ export function openEra(
   seat: OwnerSeat | null,
   done: Completion<OpenedEra>,
 ): void {
-  const { founders, engine } = regime;
-  const beginning = regime.era === 1 ? { founders, engine } : { founders, lastState: record.state };
-  const place = { founders, first: firstState(beginning), namesake: record.namesake, seat };
+  const { initialVoters, engine } = regime;
+  const beginning =
+    regime.era === 1 ? { initialVoters, engine } : { initialVoters, lastState: record.state };
+  const place = { initialVoters, first: firstState(beginning), namesake: record.namesake, seat };
   ENGINES[engine](parts, place, (opened) => {
     done(opened.ok ? succeeded({ record, regime, beginning, engine: opened.value }) : opened);
   });

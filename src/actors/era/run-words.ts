@@ -8,6 +8,7 @@ import type { RunWords } from '../../ports/group/ownership.ts';
 import {
   type HostSignature,
   type Signer,
+  signatureToWire,
   voterKeyFromWire,
 } from '../../protocols/consensus/hand-over.ts';
 import { type EngineParts, type EngineWiring, groupOf } from '../consensus/engine.ts';
@@ -41,7 +42,7 @@ export class SignedRunWords implements RunWords {
   sign(migrationId: string): Uint8Array | null {
     const claim = this.#isWary ? this.#claimOf(migrationId) : null;
     const signed = claim && this.#signer?.sign(new TextEncoder().encode(claim.text));
-    return signed ? dwcp.EraSignature.encode(signed).finish() : null;
+    return signed ? dwcp.EraSignature.encode(signatureToWire(signed)).finish() : null;
   }
 
   accept(migrationId: string, word: Uint8Array | null): boolean {
@@ -63,7 +64,7 @@ export class SignedRunWords implements RunWords {
   }
 
   get #group(): string {
-    return groupOf(this.#options.log.machine.hosts.founders, this.#options.digest);
+    return groupOf(this.#options.log.machine.hosts.initialVoters, this.#options.digest);
   }
 
   /**
@@ -93,8 +94,8 @@ export class SignedRunWords implements RunWords {
 
 function decode(word: Uint8Array): HostSignature | null {
   try {
-    const { voterKey, signature } = dwcp.EraSignature.decode(word);
-    return { voterKey: voterKeyFromWire(voterKey ?? {}), signature: Uint8Array.from(signature) };
+    const { card, signature } = dwcp.EraSignature.decode(word);
+    return { voterKey: voterKeyFromWire(card ?? {}), signature: Uint8Array.from(signature) };
   } catch {
     return null;
   }

@@ -70,7 +70,7 @@ export function spawnGroup(actors: ActorHost, options: SpawnGroupOptions): Spawn
   const owner = spawnOwner(actors, {
     ...options,
     gate,
-    voters: era.regime.founders,
+    voters: era.regime.initialVoters,
     beginning: era.beginning,
     isJoined: boot.isJoined,
     joinedAt: boot.joinedAt,

@@ -112,7 +112,7 @@ class Successor {
     this.#isWoken = true;
     const { pbft, log, digest } = this.#options;
     const done = context.completion<OpenedKeys>((outcome) => ({ type: 'keys', outcome }));
-    pbft.openKeys(groupOf(log.machine.hosts.founders, digest), done);
+    pbft.openKeys(groupOf(log.machine.hosts.initialVoters, digest), done);
   }
 
   #run(signer: Keyring, context: Context): void {
@@ -131,7 +131,7 @@ class Successor {
     if (charter.carried === null) return;
     const state = log.machine.encode();
     const handOver = {
-      founders: hosts.founders,
+      initialVoters: hosts.initialVoters,
       era: charter.era.number + 1,
       engine: charter.carried.engine,
       voters: namesAfter(hosts.voters(), charter.carried),
@@ -157,7 +157,10 @@ class Successor {
   #enter(heritage: Heritage, context: Context): void {
     const regime = heritage.chain.at(-1)?.handOver;
     assert(regime !== undefined, 'entering an era needs a certificate');
-    const record = { ...heritage, namesake: this.#namesakeIn(regime.founders, heritage.state) };
+    const record = {
+      ...heritage,
+      namesake: this.#namesakeIn(regime.initialVoters, heritage.state),
+    };
     const opened = context.completion<OpenedEra>((outcome) => ({ type: 'opened', outcome }));
     keepEra(this.#options.storage, record, (kept) => {
       if (kept.ok) openEra(this.#options, record, regime, null, opened);
@@ -169,16 +172,16 @@ class Successor {
    * The number of an earlier host with our name, or null. If this host has never joined, any record
    * of its name in the state must belong to an earlier host.
    */
-  #namesakeIn(founders: readonly string[], lastState: Uint8Array): number | null {
+  #namesakeIn(initialVoters: readonly string[], lastState: Uint8Array): number | null {
     const { host, boot, log } = this.#options;
-    const first = firstState({ founders, lastState });
+    const first = firstState({ initialVoters, lastState });
     const hasBegun = [first, log.machine].some(
       (machine) => machine.bootOf(host)?.nonce === boot.nonce,
     );
     const hasPast =
       first.bootOf(host) !== null ||
       first.hosts.wasDismissed(host) ||
-      (first.charter.era.engine === 'raft' && this.#hadOtherKey(founders, lastState));
+      (first.charter.era.engine === 'raft' && this.#hadOtherKey(initialVoters, lastState));
     return hasPast && !hasBegun && !boot.isJoined ? first.hosts.numberOf(host) : null;
   }
 
@@ -186,8 +189,8 @@ class Successor {
    * The log records no start for a host that became a voter under PBFT and has not restarted since.
    * Such a host can be recognized only by its key.
    */
-  #hadOtherKey(founders: readonly string[], lastState: Uint8Array): boolean {
-    const ended = new OwnershipMachine({ founders });
+  #hadOtherKey(initialVoters: readonly string[], lastState: Uint8Array): boolean {
+    const ended = new OwnershipMachine({ initialVoters });
     ended.restore(lastState);
     const voterKey = ended.charter.era.voterKeys.find(
       ({ nodeId }) => nodeId === this.#options.host,

@@ -132,7 +132,7 @@ export class LinkNeeds {
   #voters(): readonly string[] {
     const { log, peers } = this.#parts;
     const { hosts } = log.machine;
-    const remembered = hosts.isFounding ? peers.seated() : [];
+    const remembered = hosts.isBootstrapping ? peers.seated() : [];
     if (remembered.length > 0) return remembered;
     const seated = hosts.list().flatMap(({ host, seat }) => (seat === 'none' ? [] : [host]));
     return [...seated, ...(log.status?.voters ?? []).filter((host) => hosts.wasDismissed(host))];

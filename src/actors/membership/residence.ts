@@ -31,7 +31,7 @@ export class Residence {
   look(): void {
     const { self, log, ownership, peers } = this.#parts;
     const { hosts } = log.machine;
-    if (hosts.isFounding) return;
+    if (hosts.isBootstrapping) return;
     peers.hostsAre(hosts.list(), (host) => hosts.wasDismissed(host) && !log.mayNeedVoteOf(host));
     const { own } = peers;
     const known = hosts.get(self);

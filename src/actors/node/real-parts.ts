@@ -72,10 +72,10 @@ function raftLogIn(dataDir: string): NodeRaftLog {
   const disk = new NodeDisk(dataDir);
   let log: RaftLog | null = null;
   return {
-    open: (era, identity, founding, done) => {
+    open: (era, identity, initialState, done) => {
       openEraDisk(disk, era, 'raft', (own) => {
         if (!own.ok) return done(own);
-        openRaftLog(own.value, identity, founding, sha256Hex, (opened) => {
+        openRaftLog(own.value, identity, initialState, sha256Hex, (opened) => {
           if (opened.ok) ({ log } = opened.value);
           done(opened);
         });

@@ -25,12 +25,12 @@ const PATH = 'replica/pbft';
 export const pbftEngine: Engine<{ readonly pbft: PbftParts }> = (parts, place, done) => {
   const { host, pbft, digest } = parts;
   const { era } = place.first.charter;
-  pbft.openKeys(groupOf(place.founders, digest), (keys) => {
+  pbft.openKeys(groupOf(place.initialVoters, digest), (keys) => {
     if (!keys.ok) return done(keys);
     const { publicKey } = keys.value.keyring.own;
     const isInside =
       era.number === 1
-        ? place.founders.includes(host)
+        ? place.initialVoters.includes(host)
         : era.voterKeys.some(
             (voterKey) => voterKey.nodeId === host && voterKey.publicKey === publicKey,
           );
@@ -43,7 +43,7 @@ export const pbftEngine: Engine<{ readonly pbft: PbftParts }> = (parts, place, d
 
 function inside(
   { host, digest, storage }: EngineParts,
-  { founders, first }: EraPlace,
+  { initialVoters, first }: EraPlace,
   { tampered, ...keys }: OpenedKeys,
   log: OpenedPbftLog,
 ): OpenedEngine {
@@ -65,7 +65,7 @@ function inside(
         ...applied.hooks(),
         ...keys,
         ...(era.number === 1 ? {} : { era }),
-        group: groupOf(founders, digest),
+        group: groupOf(initialVoters, digest),
         self: host,
         members: first.hosts.voters(),
         application: new OwnWord(applied.machine),
@@ -86,10 +86,10 @@ function inside(
 /** The engine for a host that is not part of this era: it is new, lost its key, or was removed. */
 function outside(
   { host, digest }: EngineParts,
-  { founders, first, namesake }: EraPlace,
+  { initialVoters, first, namesake }: EraPlace,
 ): OpenedEngine {
   const status = pbftStatus({
-    group: groupOf(founders, digest),
+    group: groupOf(initialVoters, digest),
     self: host,
     voters: first.hosts.voters(),
     status: null,

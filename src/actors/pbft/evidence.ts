@@ -12,7 +12,7 @@ import type { Body, Domain, Signed } from '../../protocols/pbft/types.ts';
 import { isSignedBy } from '../../system/ed25519.ts';
 import { sha256Hex } from '../../system/sha256.ts';
 import { type Completion, DwcpError, succeeded } from '../../util/errors.ts';
-import { genesisDigest } from './founding.ts';
+import { genesisDigest } from './bootstrap.ts';
 import { publicKeysOf } from './keyring.ts';
 import type { Evidence, Genesis } from './options.ts';
 
@@ -109,17 +109,17 @@ export interface Verdict {
  */
 export function checkEvidence(text: string, authorityPem: string): Verdict {
   const { genesis, accused, offence, proof } = parseEvidence(text);
-  const { group, founders } = genesis;
-  for (const voterKey of founders) checkVoterKey(voterKey, authorityPem);
-  const names = founders.map(({ nodeId }) => nodeId);
+  const { group, founders: initialVoters } = genesis;
+  for (const voterKey of initialVoters) checkVoterKey(voterKey, authorityPem);
+  const names = initialVoters.map(({ nodeId }) => nodeId);
   if (names.some((name, at) => at > 0 && name <= (names[at - 1] ?? ''))) {
     throw worthless('its voters are not sorted by name');
   }
-  const publicKeys = publicKeysOf(founders);
+  const publicKeys = publicKeysOf(initialVoters);
   const conviction = judge(
     {
       domain: domainOf(genesis),
-      members: founders.length,
+      members: initialVoters.length,
       checkpointEvery: genesis.checkpointEvery,
       window: genesis.window,
       nullDigest: sha256Hex(NULL_BATCH),

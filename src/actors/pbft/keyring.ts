@@ -14,7 +14,7 @@ import type { Keyring } from './options.ts';
 
 const KEY = 'voter/key';
 const OWN_KEY = 'voter/card';
-const FOUNDERS = 'voter/founders';
+const INITIAL_VOTERS = 'voter/founders';
 const BOOT_COUNT_KEY = 'voter/life';
 /** The size limit of one certified key. Correct hosts must be able to forward many in one frame. */
 const VOTER_KEY_BYTES_MAX = 4096;
@@ -38,7 +38,9 @@ export async function openKeyring(
   const put = (key: string, text: string): Promise<void> =>
     promised<void>((done) => storage.put(key, new TextEncoder().encode(text), done));
   const bootCount = Number(texts.get(BOOT_COUNT_KEY) ?? 0) + 1;
-  const founders = JSON.parse(texts.get(FOUNDERS) ?? 'null') as readonly VoterKey[] | null;
+  const initialVoters = JSON.parse(texts.get(INITIAL_VOTERS) ?? 'null') as
+    | readonly VoterKey[]
+    | null;
   const stored = texts.get(KEY);
   const privateKey =
     stored === undefined ? generateKeyPairSync('ed25519').privateKey : createPrivateKey(stored);
@@ -54,7 +56,7 @@ export async function openKeyring(
     kept?.certificatePem === identity.certificatePem && kept.publicKey === publicKey;
   const own = isCurrent ? kept : issueVoterKey(identity, group, publicKey);
   if (!isCurrent) await put(OWN_KEY, JSON.stringify(own));
-  const keyring = keyringOf({ storage, identity, own, founders, privateKey });
+  const keyring = keyringOf({ storage, identity, own, initialVoters, privateKey });
   return { keyring, privateKey, bootCount };
 }
 
@@ -62,11 +64,11 @@ interface KeyringParts {
   readonly storage: Storage;
   readonly identity: NodeIdentity;
   readonly own: VoterKey;
-  readonly founders: readonly VoterKey[] | null;
+  readonly initialVoters: readonly VoterKey[] | null;
   readonly privateKey: KeyObject;
 }
 
-function keyringOf({ storage, identity, own, founders, privateKey }: KeyringParts): Keyring {
+function keyringOf({ storage, identity, own, initialVoters, privateKey }: KeyringParts): Keyring {
   const problemOf = (voterKey: VoterKey): string | null => {
     if (new TextEncoder().encode(JSON.stringify(voterKey)).length > VOTER_KEY_BYTES_MAX)
       return 'a voting key is too large';
@@ -78,10 +80,10 @@ function keyringOf({ storage, identity, own, founders, privateKey }: KeyringPart
       throw error;
     }
   };
-  let known = founders;
+  let known = initialVoters;
   return {
     own,
-    get founders() {
+    get initialVoters() {
       return known;
     },
     problemOf,
@@ -89,9 +91,9 @@ function keyringOf({ storage, identity, own, founders, privateKey }: KeyringPart
     isSigned: (statement, { voterKey, signature }) =>
       problemOf(voterKey) === null &&
       isSignedBy(publicKeysOf([voterKey]), { member: 1, statement, signature }),
-    found: (voterKeys, done) => {
+    bootstrap: (voterKeys, done) => {
       known = voterKeys;
-      storage.put(FOUNDERS, new TextEncoder().encode(JSON.stringify(voterKeys)), done);
+      storage.put(INITIAL_VOTERS, new TextEncoder().encode(JSON.stringify(voterKeys)), done);
     },
     signatures: (voterKeys) => ed25519({ privateKey, publicKeys: publicKeysOf(voterKeys) }),
   };
@@ -106,7 +108,7 @@ export function publicKeysOf(voterKeys: readonly VoterKey[]): readonly Uint8Arra
  * `members` must be sorted by name.
  */
 export function refuseOtherGroup(
-  { founders: voterKeys }: Keyring,
+  { initialVoters: voterKeys }: Keyring,
   group: string,
   members: readonly string[],
 ): void {

@@ -13,4 +13,4 @@ export type PbftReplicaMessage =
    */
   | { readonly type: 'flush' }
   /** The initial voters' keys have been persisted. */
-  | { readonly type: 'founded'; readonly outcome: Outcome<void> };
+  | { readonly type: 'bootstrapped'; readonly outcome: Outcome<void> };

@@ -16,7 +16,7 @@ export interface PbftReplicaOptions {
   /**
    * Set after the first era, when the keys come from the log. `cards` includes non-voters' keys.
    */
-  readonly era?: Pick<Era, 'number' | 'cards'>;
+  readonly era?: Pick<Era, 'number' | 'voterKeys'>;
   /** The boot count. Must be higher than at any earlier start on this data directory. */
   readonly bootCount: number;
   readonly log: OpenedPbftLog;
@@ -59,10 +59,10 @@ export interface Keyring extends Signer {
   /** This host's certified public key. */
   readonly own: VoterKey;
   /** The initial voters' keys, sorted by name, or null until known. They never change. */
-  readonly founders: readonly VoterKey[] | null;
+  readonly initialVoters: readonly VoterKey[] | null;
   /** Why the key is not validly certified for its host, or null if it is. */
   problemOf(voterKey: VoterKey): string | null;
-  found(voterKeys: readonly VoterKey[], done: Completion<void>): void;
+  bootstrap(voterKeys: readonly VoterKey[], done: Completion<void>): void;
   signatures(voterKeys: readonly VoterKey[]): Signatures;
 }
 
@@ -70,7 +70,7 @@ export interface Keyring extends Signer {
 export interface Genesis {
   readonly group: string;
   readonly era: number;
-  /** The keys of the era's voters, sorted by name. */
+  /** The keys of the era's voters, sorted by name. Evidence files store them under this name. */
   readonly founders: readonly VoterKey[];
   readonly checkpointEvery: number;
   readonly window: number;

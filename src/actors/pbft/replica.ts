@@ -14,8 +14,8 @@ import { assert } from '../../util/assert.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import { noQuorum, type ReplicaCommand, type ReplicaStatus } from '../consensus/messages.ts';
 import type { ActorContext, ActorRef, Spawner, SpawnOptions } from '../host/system.ts';
+import { Bootstrap, decodeVoterKeys, encodeVoterKeys, genesisDigest } from './bootstrap.ts';
 import { diskFailed, noHandOver, stuck, wentBack } from './errors.ts';
-import { decodeVoterKeys, encodeVoterKeys, Founding, genesisDigest } from './founding.ts';
 import type { PbftReplicaMessage } from './messages.ts';
 import type { Genesis, PbftReplicaOptions } from './options.ts';
 import { PbftProposals } from './proposals.ts';
@@ -69,11 +69,11 @@ class PbftReplica {
   /** The voters, followed by the non-voters. */
   readonly #hosts: readonly string[];
   readonly #linked = new Set<string>();
-  readonly #founding: Founding;
+  readonly #bootstrap: Bootstrap;
   readonly #proposals: PbftProposals;
   readonly #refused = new Set<string>();
   #running: Running | null = null;
-  #isFounded = false;
+  #isBootstrapped = false;
   #isWatching = false;
   #isFlushing = false;
   /** Caches the last encoding, so that a broadcast is encoded only once. */
@@ -91,9 +91,9 @@ class PbftReplica {
     this.#hosts = [...this.#voters, ...listeners.map(({ nodeId }) => nodeId)];
     this.#ids = new Map(this.#hosts.map((host, at) => [host, at + 1]));
     const problemOf = (voterKey: VoterKey): string | null => keyring.problemOf(voterKey);
-    this.#founding = new Founding({ group, members: this.#hosts, problemOf }, keyring.own);
-    const founders = era?.voterKeys.filter(votes) ?? keyring.founders;
-    if (founders !== null) this.#run(founders, listeners, context);
+    this.#bootstrap = new Bootstrap({ group, members: this.#hosts, problemOf }, keyring.own);
+    const initialVoters = era?.voterKeys.filter(votes) ?? keyring.initialVoters;
+    if (initialVoters !== null) this.#run(initialVoters, listeners, context);
     else this.#introduce(context);
   }
 
@@ -120,8 +120,8 @@ class PbftReplica {
         return this.#answered(message.input, context);
       case 'flush':
         return this.#flush(context);
-      case 'founded':
-        return this.#founded(message.outcome, context);
+      case 'bootstrapped':
+        return this.#bootstrapped(message.outcome, context);
     }
   }
 
@@ -136,7 +136,7 @@ class PbftReplica {
 
   #introduce(context: Context): void {
     this.#tellStatus();
-    const voterKeys = this.#founding.encode();
+    const voterKeys = this.#bootstrap.encode();
     for (const host of this.#hosts) {
       if (host !== this.#options.self) this.#options.send(host, voterKeys);
     }
@@ -149,42 +149,43 @@ class PbftReplica {
   #takeVoterKeys(peer: string, voterKeys: readonly VoterKey[], context: Context): void {
     if (this.#running !== null) {
       // A peer that lacks some keys has not bootstrapped yet, or has lost its state.
-      const { founders } = this.#running.genesis;
-      const isComplete = voterKeys.length === founders.length;
-      if (!isComplete) this.#options.send(peer, encodeVoterKeys(this.#options.group, founders));
+      const { founders: initialVoters } = this.#running.genesis;
+      const isComplete = voterKeys.length === initialVoters.length;
+      if (!isComplete)
+        this.#options.send(peer, encodeVoterKeys(this.#options.group, initialVoters));
       return;
     }
-    const problem = this.#founding.take(voterKeys);
+    const problem = this.#bootstrap.take(voterKeys);
     if (problem !== null) this.#refuse(peer, problem);
-    const { founders } = this.#founding;
-    if (founders === null || this.#isFounded) return;
-    this.#isFounded = true;
-    const done = context.completion<void>((outcome) => ({ type: 'founded', outcome }));
-    this.#options.keyring.found(founders, done);
+    const { initialVoters } = this.#bootstrap;
+    if (initialVoters === null || this.#isBootstrapped) return;
+    this.#isBootstrapped = true;
+    const done = context.completion<void>((outcome) => ({ type: 'bootstrapped', outcome }));
+    this.#options.keyring.bootstrap(initialVoters, done);
   }
 
-  #founded(outcome: Outcome<void>, context: Context): void {
-    const { founders } = this.#founding;
+  #bootstrapped(outcome: Outcome<void>, context: Context): void {
+    const { initialVoters } = this.#bootstrap;
     if (!outcome.ok) return this.#halted(diskFailed(outcome.error.message));
-    assert(founders !== null, 'the persisted initial voters are known');
+    assert(initialVoters !== null, 'the persisted initial voters are known');
     context.cancelTimer('introduce');
     // A peer may still be waiting for the last key.
     for (const host of this.#hosts) {
-      if (host !== this.#options.self) this.#options.send(host, this.#founding.encode());
+      if (host !== this.#options.self) this.#options.send(host, this.#bootstrap.encode());
     }
-    this.#run(founders, [], context);
+    this.#run(initialVoters, [], context);
   }
 
-  #run(founders: readonly VoterKey[], listeners: readonly VoterKey[], context: Context): void {
+  #run(initialVoters: readonly VoterKey[], listeners: readonly VoterKey[], context: Context): void {
     const { group, self, bootCount, log, keyring, digest, application, timing, limits } =
       this.#options;
     const { checkpointEvery, window } = checkedLimits(limits);
     const era = this.#options.era?.number ?? 1;
-    const genesis = { group, era, founders, checkpointEvery, window };
+    const genesis = { group, era, founders: initialVoters, checkpointEvery, window };
     const domain = { group: genesisDigest(digest, genesis), epoch: era };
     const pbft = createPbft({
       self: this.#ids.get(self) ?? 0,
-      members: founders.length,
+      members: initialVoters.length,
       listeners: listeners.length,
       domain,
       bootCount,
@@ -198,7 +199,11 @@ class PbftReplica {
       ...(timing === undefined ? {} : { timing }),
       ...(limits === undefined ? {} : { limits }),
     });
-    this.#running = { pbft, genesis, signatures: keyring.signatures([...founders, ...listeners]) };
+    this.#running = {
+      pbft,
+      genesis,
+      signatures: keyring.signatures([...initialVoters, ...listeners]),
+    };
     this.#step({ type: 'start' }, context);
     this.#flush(context);
     this.#options.onApplied?.(pbft.status().executed);
@@ -269,7 +274,7 @@ class PbftReplica {
     this.#linked.add(peer);
     this.#tellStatus();
     if (this.#running !== null) return this.#step({ type: 'linkUp', member }, context);
-    this.#options.send(peer, this.#founding.encode());
+    this.#options.send(peer, this.#bootstrap.encode());
   }
 
   #onEnvelope({ peer, envelope }: Told<'envelope'>, context: Context): void {
@@ -405,9 +410,9 @@ class PbftReplica {
       status: this.#running?.pbft.status() ?? null,
       missing:
         this.#running === null
-          ? this.#founding.missing
+          ? this.#bootstrap.missing
           : this.#voters.filter((host) => host !== self && !this.#linked.has(host)),
-      isOutside: this.#founding.isKeyLost,
+      isOutside: this.#bootstrap.isKeyLost,
       haltedBy: this.#haltedBy?.message ?? null,
     });
   }

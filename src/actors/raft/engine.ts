@@ -15,7 +15,7 @@ import {
   groupOf,
   type OpenedEngine,
 } from '../consensus/engine.ts';
-import { keepFounders, keepSeat, type OwnerSeat } from '../consensus/owner-records.ts';
+import { keepInitialVoters, keepSeat, type OwnerSeat } from '../consensus/owner-records.ts';
 import type { ActorRef } from '../host/system.ts';
 import { SnapshotCourier } from './courier.ts';
 import { followerActor } from './following/follower.ts';
@@ -32,13 +32,13 @@ export interface RaftParts extends EngineParts {
 type RaftOptions = RaftParts & EraPlace & EngineWiring;
 
 export const raftEngine: Engine<RaftParts> = (parts, place, done) => {
-  const { founders, first, namesake, seat } = place;
+  const { initialVoters, first, namesake, seat } = place;
   const voters = first.hosts.list().filter((host) => host.seat === 'voter');
   const own = seat ?? voters.find(({ host, number }) => host === parts.host && number !== namesake);
   if (own === undefined) return done(succeeded(following(parts, place, null)));
-  const identity = { group: groupOf(founders, parts.digest), replica: own.number };
-  const founding = seat === null ? founder(voters.map(({ number }) => number)) : joiner();
-  parts.openRaftLog(first.charter.era.number, identity, founding, (opened) => {
+  const identity = { group: groupOf(initialVoters, parts.digest), replica: own.number };
+  const initialState = seat === null ? founder(voters.map(({ number }) => number)) : joiner();
+  parts.openRaftLog(first.charter.era.number, identity, initialState, (opened) => {
     if (!opened.ok) return done(opened);
     const log = opened.value;
     if (seat !== null && !hasVote(log.restored, seat.number))
@@ -47,7 +47,13 @@ export const raftEngine: Engine<RaftParts> = (parts, place, done) => {
       number: own.number,
       isOfNamesake: ({ hosts }) => hosts.numberOf(parts.host) !== own.number,
       spawn: (wiring) =>
-        spawnOwnReplica({ ...parts, ...place, ...wiring }, founders, seat, log, wiring.log.hooks()),
+        spawnOwnReplica(
+          { ...parts, ...place, ...wiring },
+          initialVoters,
+          seat,
+          log,
+          wiring.log.hooks(),
+        ),
     };
     done(succeeded(voting));
   });
@@ -72,18 +78,18 @@ function hasVote({ snapshot, entries }: Restored, number: number): boolean {
 
 function spawnOwnReplica(
   options: RaftOptions,
-  founders: readonly string[],
+  initialVoters: readonly string[],
   seat: OwnerSeat | null,
   log: OpenedRaftLog,
   hooks: AppliedHooks,
 ): ActorRef<ReplicaMessage> {
   const { digest, random, electionMs, report } = options;
-  const group = groupOf(founders, digest);
+  const group = groupOf(initialVoters, digest);
   const spawn = (send: RaftOptions['send']): ActorRef<ReplicaMessage> =>
     spawnReplica(options.actors, {
       group,
       self: options.host,
-      members: founders,
+      members: initialVoters,
       log,
       digest,
       random,
@@ -107,14 +113,14 @@ function spawnOwnReplica(
 class Following {
   readonly member: Member;
   readonly #options: RaftOptions;
-  #founders: readonly string[];
+  #initialVoters: readonly string[];
   /** The replica's log is open or being opened. This happens at most once. */
   #hasReplica = false;
 
   constructor(options: RaftOptions, log: OpenedRaftLog | null) {
     this.#options = options;
-    const { founders, seat } = options;
-    this.#founders = founders;
+    const { initialVoters, seat } = options;
+    this.#initialVoters = initialVoters;
     const { digest, random, send, report } = options;
     const hooks = options.log.hooks();
     const follower = followerActor({
@@ -124,8 +130,8 @@ class Following {
       send,
       report,
       application: hooks.application,
-      group: founders.length === 0 ? null : groupOf(founders, digest),
-      onFounders: (named) => this.#heardOf(named),
+      group: initialVoters.length === 0 ? null : groupOf(initialVoters, digest),
+      onInitialVoters: (named) => this.#heardOf(named),
       onStatus: hooks.onStatus,
       onApplied: (index) => {
         hooks.onApplied(index);
@@ -136,11 +142,11 @@ class Following {
     if (log !== null && seat !== null) this.#learn(seat, log);
   }
 
-  #heardOf(founders: readonly string[]): void {
-    if (this.#founders.length > 0) return;
-    this.#founders = founders;
-    this.#options.log.machine.hosts.foundedBy(founders);
-    keepFounders(this.#options.storage, founders, (kept) => {
+  #heardOf(initialVoters: readonly string[]): void {
+    if (this.#initialVoters.length > 0) return;
+    this.#initialVoters = initialVoters;
+    this.#options.log.machine.hosts.bootstrapWith(initialVoters);
+    keepInitialVoters(this.#options.storage, initialVoters, (kept) => {
       if (!kept.ok) this.#options.onHalt(kept.error);
     });
   }
@@ -165,7 +171,7 @@ class Following {
     };
     keepSeat(storage, seat, (kept) => {
       if (!kept.ok) return onHalt(kept.error);
-      const identity = { group: groupOf(this.#founders, digest), replica: number };
+      const identity = { group: groupOf(this.#initialVoters, digest), replica: number };
       openRaftLog(era, identity, joiner(), (log) => {
         if (log.ok) this.#learn(seat, log.value);
         else onHalt(log.error);
@@ -177,11 +183,11 @@ class Following {
     this.#hasReplica = true;
     const { host } = this.#options;
     const hooks = this.#options.log.successor(
-      this.#founders,
+      this.#initialVoters,
       ({ hosts }) => hosts.get(host)?.seat === 'voter' && hosts.numberOf(host) === seat.number,
       () => this.#options.actors.stop(this.member.votes()),
     );
-    const replica = spawnOwnReplica(this.#options, this.#founders, seat, log, hooks);
+    const replica = spawnOwnReplica(this.#options, this.#initialVoters, seat, log, hooks);
     this.member.learns(replica);
   }
 }

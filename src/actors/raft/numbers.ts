@@ -5,7 +5,7 @@
  */
 import type { dwcp } from '#wire';
 import type { HostTable } from '../../protocols/ownership/hosts.ts';
-import { founderNumbers } from '../../protocols/ownership/hosts.ts';
+import { initialVoterNumbers } from '../../protocols/ownership/hosts.ts';
 import { replicaPath } from './wire.ts';
 
 const TOLD_MAX = 1024;
@@ -18,7 +18,7 @@ export class ReplicaNumbers {
 
   /** Without a host table, the membership is fixed. */
   constructor(members: readonly string[], hosts: HostTable | null) {
-    this.#members = founderNumbers(members);
+    this.#members = initialVoterNumbers(members);
     this.#hosts = hosts;
   }
 
@@ -65,7 +65,7 @@ export class ReplicaNumbers {
    */
   telling(group: string, appliedIndex: number): dwcp.IEnvelope | null {
     const table = this.#hosts;
-    if (table === null || table.isFounding) return null;
+    if (table === null || table.isBootstrapping) return null;
     const hosts = table.list().filter(({ seat }) => seat !== 'none');
     const path = replicaPath(group);
     return { from: path, to: path, raftHosts: { group, appliedIndex, hosts: [...hosts] } };

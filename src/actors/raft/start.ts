@@ -3,7 +3,7 @@
  */
 import type { OpenedRaftLog } from '../../ports/group/raft-log.ts';
 import type { Application } from '../../protocols/consensus/application.ts';
-import { founderNumbers } from '../../protocols/ownership/hosts.ts';
+import { initialVoterNumbers } from '../../protocols/ownership/hosts.ts';
 import { founder } from '../../protocols/raft/fresh.ts';
 import { openRaftLog } from '../../storage/raft-log/open.ts';
 import { systemRandom } from '../../system/random.ts';
@@ -28,7 +28,7 @@ export type StartedReplica = StandaloneMember;
 export function startReplica(options: StartReplicaOptions): Promise<StartedReplica> {
   const self = options.identity.nodeId;
   return startStandalone(options, async ({ host, disk, links, members }) => {
-    const numbers = founderNumbers(members);
+    const numbers = initialVoterNumbers(members);
     const owner = { group: options.group, replica: numbers.get(self) ?? 0 };
     const log = await promised<OpenedRaftLog>((done) =>
       openRaftLog(disk, owner, founder(numbers.values()), sha256Hex, done),

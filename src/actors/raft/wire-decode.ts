@@ -219,9 +219,10 @@ export function decodeFollowed(
 }
 
 function decodeNews(wire: dwcp.IRaftFollowed, term: number): Followed {
-  const { entries, state, founders = [] } = wire;
-  check((founders?.length ?? 0) <= MEMBERS_MAX, () => 'too many initial voters');
-  if (founders && founders.length > 0) return { type: 'founders', founders };
+  const { entries, state, founders: initialVoters = [] } = wire;
+  check((initialVoters?.length ?? 0) <= MEMBERS_MAX, () => 'too many initial voters');
+  if (initialVoters && initialVoters.length > 0)
+    return { type: 'founders', founders: initialVoters };
   if (entries) {
     const index = integer(entries.previousIndex, 'index');
     const previous = { index, term: 0 };

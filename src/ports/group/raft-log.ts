@@ -70,6 +70,6 @@ export type OpenRaftLog = (
   era: number,
   identity: RaftLogIdentity,
   /** The state from which an empty log starts. */
-  founding: Restored,
+  initialState: Restored,
   done: Completion<OpenedRaftLog>,
 ) => void;

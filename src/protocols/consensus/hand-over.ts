@@ -21,7 +21,7 @@ export interface Regime {
   readonly engine: EngineName;
   readonly voters: readonly string[];
   /** The cluster's initial voters. Empty until this host has learned about its cluster. */
-  readonly founders: readonly string[];
+  readonly initialVoters: readonly string[];
 }
 
 /** Describes the era that begins. See `EraHandOver` in `proto/era.proto`. */
@@ -51,8 +51,8 @@ export interface Signer {
 }
 
 export function signHandOver(handOver: HandOver, signer: Signer): EraCertificate {
-  const { founders, voters, signers } = handOver;
-  const lists = { founders: [...founders], voters: [...voters], signers: [...signers] };
+  const { initialVoters, voters, signers } = handOver;
+  const lists = { founders: [...initialVoters], voters: [...voters], signers: [...signers] };
   const statement = dwcp.EraHandOver.encode({ ...handOver, ...lists, domain: DOMAIN }).finish();
   return { handOver, statement, signatures: [signer.sign(statement)] };
 }
@@ -70,7 +70,8 @@ export function provenPart(
 ): EraCertificate | null {
   const { handOver, statement, signatures } = certificate;
   const isOurs =
-    regime.founders.length === 0 || regime.founders.join() === handOver.founders.join();
+    regime.initialVoters.length === 0 ||
+    regime.initialVoters.join() === handOver.initialVoters.join();
   const voters = new Set(regime.engine === 'raft' ? handOver.signers : regime.voters);
   if (!isOurs || handOver.era <= regime.era || voters.size < MEMBERS_MIN) return null;
   const valid = [...new Set(handOver.signers.slice(0, PBFT_HOSTS_MAX))]
@@ -81,21 +82,33 @@ export function provenPart(
 }
 
 export function certificateToWire({ statement, signatures }: EraCertificate): dwcp.IEraCertificate {
-  return { statement, signatures: [...signatures] };
+  return { statement, signatures: signatures.map(signatureToWire) };
+}
+
+export function signatureToWire({ voterKey, signature }: HostSignature): dwcp.IEraSignature {
+  return { card: voterKey, signature };
 }
 
 /** Returns null if the statement is not a hand-over. Does not verify the signatures. */
 export function certificateFromWire(wire: dwcp.IEraCertificate): EraCertificate | null {
   const statement = wire.statement ?? new Uint8Array();
-  const signatures = (wire.signatures ?? []).map(({ voterKey, signature }) => ({
-    voterKey: voterKeyFromWire(voterKey ?? {}),
+  const signatures = (wire.signatures ?? []).map(({ card, signature }) => ({
+    voterKey: voterKeyFromWire(card ?? {}),
     signature: Uint8Array.from(signature ?? []),
   }));
   try {
-    const { domain, era, engine, founders, voters, signers, digest, stateBytes } =
-      dwcp.EraHandOver.decode(statement);
+    const {
+      domain,
+      era,
+      engine,
+      founders: initialVoters,
+      voters,
+      signers,
+      digest,
+      stateBytes,
+    } = dwcp.EraHandOver.decode(statement);
     if (domain !== DOMAIN || (engine !== 'raft' && engine !== 'pbft')) return null;
-    const handOver: HandOver = { era, engine, founders, voters, signers, digest, stateBytes };
+    const handOver: HandOver = { era, engine, initialVoters, voters, signers, digest, stateBytes };
     return { handOver, statement, signatures };
   } catch {
     return null;

@@ -56,7 +56,7 @@ export class Charter {
   }
 
   /** True if nothing has changed since bootstrap, so that snapshots can omit the charter. */
-  get isFounding(): boolean {
+  get isBootstrapping(): boolean {
     return this.#era.number === 1 && this.#consents.length === 0;
   }
 

@@ -64,7 +64,7 @@ export function readTestimony(reader: ByteReader, type: Testimony['type']): Test
   };
 }
 
-type KeyedEngine = Pick<Era, 'engine' | 'cards'>;
+type KeyedEngine = Pick<Era, 'engine' | 'voterKeys'>;
 
 function writeEngine(writer: ByteWriter, { engine, voterKeys }: KeyedEngine): ByteWriter {
   return writer.byte(ENGINES.indexOf(engine)).list(voterKeys, (voterKey) => {

@@ -17,8 +17,8 @@ import type { GroupHost, HostCommand, Motion, OwnershipRefusal } from './types.t
 const DISMISSED_KEPT_MAX = 64;
 
 /** Numbers the initial voters from 1, in the order of their names (by UTF-16 code units). */
-export function founderNumbers(founders: readonly string[]): ReadonlyMap<string, number> {
-  const sorted = [...founders].sort((a, b) => (a < b ? -1 : 1));
+export function initialVoterNumbers(initialVoters: readonly string[]): ReadonlyMap<string, number> {
+  const sorted = [...initialVoters].sort((a, b) => (a < b ? -1 : 1));
   return new Map(sorted.map((host, at) => [host, at + 1]));
 }
 
@@ -27,17 +27,17 @@ function newHost(host: string, number: number): GroupHost {
 }
 
 export class HostTable {
-  #founders: readonly string[];
+  #initialVoters: readonly string[];
   readonly #hostsMax: number;
   #hosts = new Map<string, GroupHost>();
   #dismissed: readonly (readonly [host: string, number: number])[] = [];
   #nextNumber = 1;
   /** True if nothing has changed since bootstrap, so that snapshots can omit the table. */
-  #isFounding = true;
+  #isBootstrapping = true;
   #version = 0;
 
-  constructor(founders: readonly string[], hostsMax: number) {
-    this.#founders = founders;
+  constructor(initialVoters: readonly string[], hostsMax: number) {
+    this.#initialVoters = initialVoters;
     this.#hostsMax = hostsMax;
     this.found();
   }
@@ -47,17 +47,17 @@ export class HostTable {
     return this.#version;
   }
 
-  get founders(): readonly string[] {
-    return this.#founders;
+  get initialVoters(): readonly string[] {
+    return this.#initialVoters;
   }
 
-  get isFounding(): boolean {
-    return this.#isFounding;
+  get isBootstrapping(): boolean {
+    return this.#isBootstrapping;
   }
 
   /** If no initial voters were configured, every host counts as a member. */
   has(host: string): boolean {
-    return this.#founders.length === 0 || this.#hosts.has(host);
+    return this.#initialVoters.length === 0 || this.#hosts.has(host);
   }
 
   get(host: string): GroupHost | null {
@@ -191,23 +191,23 @@ export class HostTable {
   }
 
   #changed(): void {
-    this.#isFounding = false;
+    this.#isBootstrapping = false;
     this.#version += 1;
   }
 
   /** Sets the initial voters on a host that learns them only after it started. */
-  foundedBy(founders: readonly string[]): void {
-    this.#founders = founders;
+  bootstrapWith(initialVoters: readonly string[]): void {
+    this.#initialVoters = initialVoters;
     this.found();
   }
 
   /** Resets the table to the initial voters. */
   found(): void {
-    const numbers = founderNumbers(this.#founders);
+    const numbers = initialVoterNumbers(this.#initialVoters);
     this.#hosts = new Map([...numbers].map(([host, number]) => [host, newHost(host, number)]));
     this.#dismissed = [];
-    this.#nextNumber = this.#founders.length + 1;
-    this.#isFounding = true;
+    this.#nextNumber = this.#initialVoters.length + 1;
+    this.#isBootstrapping = true;
     this.#version += 1;
   }
 

@@ -46,7 +46,7 @@ export interface OwnershipMachineOptions {
   /** The engine with which the cluster was bootstrapped; default `raft`. */
   readonly engine?: EngineName;
   /** The initial voters, the same on every replica. If absent, every host counts as a member. */
-  readonly founders?: readonly string[];
+  readonly initialVoters?: readonly string[];
   /**
    * Called after each change, in log order. A snapshot's changes are reported in the order of VM
    * names.
@@ -80,7 +80,7 @@ export class OwnershipMachine implements Application {
     this.#limits = options.limits ?? OWNERSHIP_LIMITS;
     this.#onChange = options.onChange ?? (() => {});
     this.#onHosts = options.onHosts ?? (() => {});
-    this.hosts = new HostTable(options.founders ?? [], this.#limits.hosts);
+    this.hosts = new HostTable(options.initialVoters ?? [], this.#limits.hosts);
     this.charter = new Charter(options.engine ?? 'raft', this.hosts);
     this.testimonies = new Testimonies(this.hosts);
     this.documents = new Documents(this.hosts, this.charter);
@@ -126,8 +126,8 @@ export class OwnershipMachine implements Application {
   notUpgraded(): readonly string[] {
     const { number, engine } = this.charter.era;
     if (number > 1 || engine === 'pbft') return [];
-    const founders = this.hosts.founders.filter((host) => this.hosts.has(host));
-    return founders.filter((host) => !this.bootOf(host)?.nonce.startsWith(UPGRADED_MARK));
+    const initialVoters = this.hosts.initialVoters.filter((host) => this.hosts.has(host));
+    return initialVoters.filter((host) => !this.bootOf(host)?.nonce.startsWith(UPGRADED_MARK));
   }
 
   /**
@@ -286,7 +286,7 @@ export class OwnershipMachine implements Application {
 
   encode(): Uint8Array {
     const writer = new ByteWriter();
-    if (!this.hosts.isFounding) this.hosts.write(writer.number(WITH_HOSTS));
+    if (!this.hosts.isBootstrapping) this.hosts.write(writer.number(WITH_HOSTS));
     writer.number(this.#epochGone).number(this.#boots.size);
     for (const [host, { bootCount, nonce }] of sorted(this.#boots)) {
       writer.name(host).number(bootCount).name(nonce);
@@ -300,7 +300,7 @@ export class OwnershipMachine implements Application {
     // Trailing sections are omitted while unused, because an older release can read a snapshot only
     // if it ends before the first section unknown to that release.
     const hasDocuments = this.isUpgraded || !this.documents.isUnused;
-    if (hasDocuments || !this.charter.isFounding || !this.testimonies.isEmpty) {
+    if (hasDocuments || !this.charter.isBootstrapping || !this.testimonies.isEmpty) {
       this.charter.write(writer);
       this.testimonies.write(writer);
     }

@@ -98,7 +98,7 @@ export interface Era {
 }
 
 /** A proposal for the next era. Only consents to identical motions are counted together. */
-export interface Motion extends Pick<Era, 'engine' | 'cards'> {
+export interface Motion extends Pick<Era, 'engine' | 'voterKeys'> {
   /** The host that gets a vote. */
   readonly adds: string | null;
   readonly removes: ReplacedHost | null;

@@ -30,8 +30,8 @@ export function signed(state: PbftState, id: number, signature: Uint8Array): voi
   if (saying.body.type === 'newView') {
     // Persist it first. Signing a different NEW-VIEW for this view after a crash would be
     // equivocation.
-    state.founding = { statement: saying.statement, signature };
-    state.persist({ type: 'entered', newView: state.founding });
+    state.enteredBy = { statement: saying.statement, signature };
+    state.persist({ type: 'entered', newView: state.enteredBy });
     saying.token = state.tokenOfStep;
   }
   publish(state);

@@ -106,7 +106,7 @@ export class PbftState {
   readonly viewChanges: Map<MemberId, SignedViewChange> = new Map();
   newViewSaidFor = 0;
   /** Our own NEW-VIEW while it is persisted but not yet sent. A checkpoint must keep it on disk. */
-  founding: Signed | null = null;
+  enteredBy: Signed | null = null;
   /** The view whose NEW-VIEW timer has been started. */
   timedView = 0;
   /** The number of consecutive views in which nothing executed. */

@@ -19,7 +19,7 @@ import { type StoredVote, writeVote } from './vote-file.ts';
 export function openRaftLog(
   disk: Disk,
   identity: RaftLogIdentity,
-  founding: Restored,
+  initialState: Restored,
   digest: SnapshotDigest,
   done: Completion<OpenedRaftLog>,
   options: Partial<RaftLogOptions> = {},
@@ -29,7 +29,7 @@ export function openRaftLog(
   recover(disk, identity, digest, (outcome) => {
     if (!outcome.ok) return done(outcome);
     const recovered = outcome.value;
-    if (recovered === null) return found(disk, identity, founding, digest, chosen, done);
+    if (recovered === null) return found(disk, identity, initialState, digest, chosen, done);
     const log = logOf(disk, identity, digest, chosen, recovered);
     const opened = { log, restored: restoredOf(recovered) };
     log.beginBoot(recovered, (ready) => done(ready.ok ? succeeded(opened) : ready));
@@ -43,15 +43,15 @@ export function openRaftLog(
 function found(
   disk: Disk,
   identity: RaftLogIdentity,
-  founding: Restored,
+  initialState: Restored,
   digest: SnapshotDigest,
   options: RaftLogOptions,
   done: Completion<OpenedRaftLog>,
 ): void {
-  const { term, vote, commit } = founding.hardState;
-  assert(founding.entries.length === 0 && term === 0, 'a new log starts empty');
+  const { term, vote, commit } = initialState.hardState;
+  assert(initialState.entries.length === 0 && term === 0, 'a new log starts empty');
   const stored: StoredVote = { sequence: 1, term, vote, newestSegment: 0, damaged: false };
-  const { snapshot } = founding;
+  const { snapshot } = initialState;
   const last = { index: snapshot.index, term: snapshot.term };
   const summary = { last, commit, snapshot, compacted: null, lostEnd: null };
   const before = { sequence: 0, offset: 0, fileBytes: 0, nextBatch: 1 };

@@ -8,11 +8,11 @@ import type { Ownership } from '../../../src/ports/group/ownership.ts';
 import type { EngineName } from '../../../src/protocols/ownership/types.ts';
 import { succeeded } from '../../../src/util/errors.ts';
 
-const founders = [...'abcd'];
+const initialVoters = [...'abcd'];
 const MOVE = { vm: 'vm1', epoch: 1, migrationId: 'm1' } as const;
 
 function prepared(engine: EngineName) {
-  const log = new AppliedLog({ founders, engine }, () => {});
+  const log = new AppliedLog({ initialVoters, engine }, () => {});
   const queue: (() => void)[] = [];
   const inner: Ownership = {
     propose: (command, _, done) => queue.push(() => done(succeeded(log.machine.apply(command)))),
@@ -68,10 +68,10 @@ test('a fence costs Raft no entry, and is logged when PBFT takes over before the
   const { log, queue, source, commit, run } = prepared('raft');
   source.fenced('m1');
   assert.equal(queue.length, 0);
-  const voterKeys = founders.map((host, at) => simulatedVoterKey(host, at));
+  const voterKeys = initialVoters.map((host, at) => simulatedVoterKey(host, at));
   const motion = { engine: 'pbft', adds: null, removes: null, voterKeys } as const;
   log.machine.apply({ type: 'consent', era: 1, host: 'c', motion, atMs: 1, why: '' });
-  log.beginEra({ founders, lastState: log.machine.encode() });
+  log.beginEra({ initialVoters, lastState: log.machine.encode() });
   commit();
   assert.deepEqual(run(), ['b']);
 });

@@ -6,13 +6,13 @@ import { decodeAnswer, encodeCommand } from '../../../src/protocols/ownership/co
 import { OwnershipMachine } from '../../../src/protocols/ownership/machine.ts';
 import type { Motion, OwnershipCommand } from '../../../src/protocols/ownership/types.ts';
 
-const FOUNDING = { engine: 'pbft', founders: ['a', 'b', 'c', 'd'] } as const;
+const BOOTSTRAP = { engine: 'pbft', initialVoters: ['a', 'b', 'c', 'd'] } as const;
 const VM = { vm: 'vm1', epoch: 1 } as const;
 const TO_RAFT: Motion = { engine: 'raft', adds: null, removes: null, voterKeys: [] };
 
 /** Every command meets a machine that was restored, so whatever a checkpoint forgets shows. */
 class Log {
-  machine = new OwnershipMachine(FOUNDING);
+  machine = new OwnershipMachine(BOOTSTRAP);
 
   constructor() {
     this.says('a', { type: 'register', vm: 'vm1', host: 'a' });
@@ -20,7 +20,7 @@ class Log {
 
   says(author: string, command: OwnershipCommand): string | undefined {
     const state = this.machine.encode();
-    this.machine = new OwnershipMachine(FOUNDING);
+    this.machine = new OwnershipMachine(BOOTSTRAP);
     this.machine.restore(state);
     const answer = decodeAnswer(new OwnWord(this.machine).execute(encodeCommand(command), author));
     return answer?.ok ? 'ok' : answer?.code;

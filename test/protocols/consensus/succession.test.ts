@@ -17,7 +17,7 @@ import {
 } from '../../../src/protocols/consensus/succession.ts';
 
 const VOTERS = [...'abcd'];
-const FIRST: Regime = { era: 1, engine: 'pbft', voters: VOTERS, founders: VOTERS };
+const FIRST: Regime = { era: 1, engine: 'pbft', voters: VOTERS, initialVoters: VOTERS };
 /** Three chunks. */
 const STATE = new Uint8Array(300_000).map((_, at) => at % 251);
 const NEXT: HandOver = {
@@ -88,7 +88,7 @@ test('a host that was away believes no certificate and no state that a minority 
     'too few': certificate('cd'),
     'one voter three times': certificate('ddd', { signers: [...'dddd'] }),
     strangers: certificate('dxyz', { signers: [...'dxyz'] }),
-    'another group': certificate('bcd', { founders: [...'abcx'] }),
+    'another group': certificate('bcd', { initialVoters: [...'abcx'] }),
     'another statement': {
       ...certificate('bcd'),
       statement: certificate('', { engine: 'raft' }).statement,

@@ -11,8 +11,8 @@ import {
 
 const HOSTS = ['a', 'b', 'c', 'd'];
 
-function founded(engine: EngineName, upgraded = HOSTS): OwnershipMachine {
-  const machine = new OwnershipMachine({ engine, founders: HOSTS });
+function bootstrapped(engine: EngineName, upgraded = HOSTS): OwnershipMachine {
+  const machine = new OwnershipMachine({ engine, initialVoters: HOSTS });
   for (const host of upgraded)
     machine.apply({ type: 'begin', host, bootCount: 1, nonce: UPGRADED_MARK });
   return machine;
@@ -28,7 +28,7 @@ function answers(machine: OwnershipMachine, ...commands: readonly OwnershipComma
 }
 
 test('until every founder is upgraded, a document is to the log what unknown bytes are', () => {
-  const machine = founded('raft', ['a', 'b']);
+  const machine = bootstrapped('raft', ['a', 'b']);
   machine.apply({ type: 'begin', host: 'c', bootCount: 1, nonce: 'c0ffee' });
   assert.deepEqual(machine.notUpgraded(), ['c', 'd']);
   const before = machine.encode();
@@ -44,14 +44,14 @@ test('until every founder is upgraded, a document is to the log what unknown byt
 });
 
 test('beside a host of the first version no other host leaves, but that host may', () => {
-  const machine = founded('raft', ['a', 'b', 'c']);
+  const machine = bootstrapped('raft', ['a', 'b', 'c']);
   machine.apply({ type: 'begin', host: 'd', bootCount: 1, nonce: 'c0ffee' });
   const dismiss = (host: string) => ({ type: 'dismiss', host, isFenced: false }) as const;
   assert.equal(answers(machine, dismiss('c'), dismiss('d'), dismiss('c')), 'unknownVm ok ok');
 });
 
 test('of two changes to one revision the first wins, and notes belong to their revision', () => {
-  const machine = founded('raft');
+  const machine = bootstrapped('raft');
   const note = { type: 'annotate', host: 'a', key: 'k', revision: 1, note: 'n' } as const;
   assert.equal(answers(machine, put('a', 0, 'x'), put('b', 0, 'y')), 'ok otherRevision');
   assert.equal(answers(machine, note, note, put('a', 0, 'x')), 'ok ok ok');
@@ -60,7 +60,7 @@ test('of two changes to one revision the first wins, and notes belong to their r
 });
 
 test('under PBFT no single voter writes or removes a document', () => {
-  const machine = founded('pbft');
+  const machine = bootstrapped('pbft');
   answers(machine, put('a', 0, 'x'), put('a', 0, 'x'), put('b', 0, 'y'));
   assert.equal(machine.documents.byKey.size, 0);
   assert.equal(answers(machine, put('c', 0, 'x')), 'ok');
@@ -69,7 +69,7 @@ test('under PBFT no single voter writes or removes a document', () => {
 
 test('documents are bounded, and a voter crowds out only its own drafts', () => {
   const flood = Array.from({ length: 150 }, (_, at) => put('d', 0, 'x'.repeat(60_000), `${at}`));
-  const [raft, pbft] = [founded('raft'), founded('pbft')];
+  const [raft, pbft] = [bootstrapped('raft'), bootstrapped('pbft')];
   assert.match(answers(raft, ...flood, put('a', 1, null, '0'), ...flood.slice(-1)), /full ok ok$/);
   assert.match(answers(pbft, put('a', 0, 'x'), ...flood, put('b', 0, 'x')), /notVouched ok$/);
   assert.ok(pbft.encode().length < 300_000);
@@ -86,9 +86,9 @@ test('a replica that is restored before every entry stays equal to a replica tha
   });
   const engines = fc.constantFrom('raft', 'pbft');
   const property = fc.property(engines, fc.array(command, { minLength: 30 }), (engine, log) => {
-    const steady = founded(engine);
+    const steady = bootstrapped(engine);
     for (const entry of log) {
-      const restored = founded(engine);
+      const restored = bootstrapped(engine);
       restored.restore(steady.encode());
       assert.equal(answers(restored, entry), answers(steady, entry));
       assert.deepEqual(restored.documents.byKey, steady.documents.byKey);

@@ -18,8 +18,8 @@ const dismiss = (host: string, isFenced = false): OwnershipCommand => {
 };
 const register: OwnershipCommand = { type: 'register', vm: 'vm1', host: 'a' };
 
-function founded(...commands: readonly OwnershipCommand[]): OwnershipMachine {
-  const machine = new OwnershipMachine({ founders: ['a', 'b', 'c'] });
+function bootstrapped(...commands: readonly OwnershipCommand[]): OwnershipMachine {
+  const machine = new OwnershipMachine({ initialVoters: ['a', 'b', 'c'] });
   for (const command of commands) {
     assert.deepEqual(decodeCommand(encodeCommand(command)), command);
     assert.deepEqual(machine.apply(command), machine.apply(command), 'a repeated command');
@@ -41,18 +41,18 @@ function seats({ hosts }: OwnershipMachine): string {
 
 describe('the hosts of a group', () => {
   it('are its founders, by their places, and written as the first version wrote them', () => {
-    const machine = founded(register);
+    const machine = bootstrapped(register);
     assert.equal(seats(machine), 'a1 voter, b2 voter, c3 voter');
     const first = new OwnershipMachine();
     first.apply(register);
     assert.deepEqual(machine.encode(), first.encode());
-    const opened = new OwnershipMachine({ founders: ['a', 'b', 'c'] });
+    const opened = new OwnershipMachine({ initialVoters: ['a', 'b', 'c'] });
     opened.restore(first.encode());
     assert.equal(seats(opened), 'a1 voter, b2 voter, c3 voter');
   });
 
   it('join without a vote, learn, and vote, under a number that nobody had', () => {
-    const machine = founded({ type: 'join', host: 'd' });
+    const machine = bootstrapped({ type: 'join', host: 'd' });
     assert.equal(refusal(machine, vote('d')), 'otherSeat');
     assert.equal(seats(machine), 'a1 voter, b2 voter, c3 voter, d4 none');
     machine.apply(learner('d'));
@@ -63,7 +63,7 @@ describe('the hosts of a group', () => {
   });
 
   it('are needed while they own a VM or await one, unless they are fenced', () => {
-    const machine = founded(register, {
+    const machine = bootstrapped(register, {
       type: 'prepare',
       vm: 'vm1',
       epoch: 1,
@@ -79,7 +79,7 @@ describe('the hosts of a group', () => {
   });
 
   it('have no word any more once they are dismissed, and nothing is given to them', () => {
-    const machine = founded(register, dismiss('c'));
+    const machine = bootstrapped(register, dismiss('c'));
     const before = machine.encode();
     const late: readonly OwnershipCommand[] = [
       { type: 'register', vm: 'vm2', host: 'c' },
@@ -94,7 +94,7 @@ describe('the hosts of a group', () => {
   });
 
   it('swap a vote in one entry, and never give up the last one', () => {
-    const machine = founded({ type: 'join', host: 'd' }, learner('d', 'a'), vote('d'));
+    const machine = bootstrapped({ type: 'join', host: 'd' }, learner('d', 'a'), vote('d'));
     assert.equal(seats(machine), 'b2 voter, c3 voter, d4 voter');
     machine.apply(dismiss('b'));
     machine.apply(dismiss('c'));
@@ -102,8 +102,8 @@ describe('the hosts of a group', () => {
   });
 
   it('are the same after a snapshot', () => {
-    const machine = founded({ type: 'join', host: 'd' }, learner('d', 'b'), dismiss('c'));
-    const restored = new OwnershipMachine({ founders: ['a', 'b', 'c'] });
+    const machine = bootstrapped({ type: 'join', host: 'd' }, learner('d', 'b'), dismiss('c'));
+    const restored = new OwnershipMachine({ initialVoters: ['a', 'b', 'c'] });
     restored.restore(machine.encode());
     assert.deepEqual(restored.hosts.list(), machine.hosts.list());
     assert.deepEqual(restored.encode(), machine.encode());

@@ -18,7 +18,7 @@ export class LoggedVm {
   #migrations = 0;
 
   constructor(engine: EngineName = 'raft', isUpgraded = true) {
-    this.machine = new OwnershipMachine({ founders: HOSTS, engine });
+    this.machine = new OwnershipMachine({ initialVoters: HOSTS, engine });
     for (const host of HOSTS)
       this.must({ type: 'begin', host, bootCount: 1, nonce: nonceOf(host, '1') });
     if (isUpgraded) this.upgrade();

@@ -6,13 +6,13 @@ import { OwnershipMachine } from '../../../src/protocols/ownership/machine.ts';
 import { type EngineName, UPGRADED_MARK } from '../../../src/protocols/ownership/types.ts';
 import { nonceOf } from '../../../src/protocols/ownership/upgrade.ts';
 
-const FOUNDERS = ['a', 'b', 'c', 'd'];
+const INITIAL_VOTERS = ['a', 'b', 'c', 'd'];
 const IDENTITY = 'ab'.repeat(16);
 const UPGRADE = { type: 'upgrade', host: 'a', identity: IDENTITY } as const;
 const NO_COMMAND = Uint8Array.of(254);
 
 function begun(hosts: readonly string[], engine: EngineName = 'raft'): OwnershipMachine {
-  const machine = new OwnershipMachine({ founders: FOUNDERS, engine });
+  const machine = new OwnershipMachine({ initialVoters: INITIAL_VOTERS, engine });
   for (const host of hosts) begin(machine, host, 1, nonceOf(host, '1'));
   return machine;
 }
@@ -40,7 +40,7 @@ test('the upgrade waits for a voter that never started, and for one of an older 
 });
 
 test('the upgrade waits for a host that joined and never started, and for one that went back', () => {
-  const machine = begun(FOUNDERS);
+  const machine = begun(INITIAL_VOTERS);
   machine.apply({ type: 'join', host: 'e' });
   begin(machine, 'b', 2, `${UPGRADED_MARK}3f`);
   assert.deepEqual(machine.upgrade.waitsFor(), ['b', 'e']);
@@ -48,21 +48,21 @@ test('the upgrade waits for a host that joined and never started, and for one th
 });
 
 test('older releases take a nonce of this format for one that knows documents', () => {
-  assert.deepEqual(begun(FOUNDERS).notUpgraded(), []);
+  assert.deepEqual(begun(INITIAL_VOTERS).notUpgraded(), []);
 });
 
 test('an upgrade in the name of another host, or behind the end of an era, is an unknown command', () => {
-  const wary = begun(FOUNDERS, 'pbft');
+  const wary = begun(INITIAL_VOTERS, 'pbft');
   assertIgnored(wary, (bytes) => new OwnWord(wary).execute(bytes, 'b'));
   const motion = { engine: 'raft', voterKeys: [], adds: null, removes: null } as const;
-  for (const host of FOUNDERS)
+  for (const host of INITIAL_VOTERS)
     wary.apply({ type: 'consent', era: 1, host, atMs: 0, why: '', motion });
   assert.notEqual(wary.charter.carried, null);
   assertIgnored(wary);
 });
 
 test('the first identity stays, through a snapshot too, and a malformed one is ignored', () => {
-  const machine = begun(FOUNDERS);
+  const machine = begun(INITIAL_VOTERS);
   const before = machine.encode();
   assert.equal(machine.apply({ ...UPGRADE, identity: 'x' }).ok, false);
   machine.apply(UPGRADE);
@@ -76,7 +76,7 @@ test('the first identity stays, through a snapshot too, and a malformed one is i
 });
 
 test('after the upgrade a host starts neither with an older release nor on another directory', () => {
-  const machine = begun(FOUNDERS);
+  const machine = begun(INITIAL_VOTERS);
   machine.apply(UPGRADE);
   assert.equal(begin(machine, 'a', 9, `${UPGRADED_MARK}3f`), false);
   assert.equal(begin(machine, 'a', 9, nonceOf('emptied', '9')), false);

@@ -37,7 +37,7 @@ export interface FollowerOptions {
   readonly send: (peer: string, envelope: dwcp.IEnvelope) => void;
   readonly application: OwnershipMachine;
   /** Reports the initial voters, before the application receives its first snapshot. */
-  readonly onFounders: (founders: readonly string[]) => void;
+  readonly onInitialVoters: (initialVoters: readonly string[]) => void;
   readonly onStatus: (status: ReplicaStatus) => void;
   readonly onApplied: (appliedIndex: number) => void;
   readonly report?: (fields: Readonly<Record<string, unknown>>, message: string) => void;
@@ -158,7 +158,7 @@ class Follower {
   /** Returns true if the message made progress, so the source should be asked for more. */
   #take(followed: Followed): boolean {
     if (followed.type === 'founders') {
-      this.#machine ??= this.#found(followed.founders);
+      this.#machine ??= this.#bootstrap(followed.founders);
       return true;
     }
     const machine = this.#machine;
@@ -198,9 +198,9 @@ class Follower {
     return false;
   }
 
-  #found(founders: readonly string[]): ReplicaMachine {
+  #bootstrap(initialVoters: readonly string[]): ReplicaMachine {
     this.#group = this.#header?.group ?? '';
-    this.#options.onFounders(founders);
+    this.#options.onInitialVoters(initialVoters);
     return this.#newMachine();
   }
 
@@ -243,7 +243,7 @@ class Follower {
     this.#feed ??= new ReplicaFeed(
       {
         group,
-        members: hosts.founders,
+        members: hosts.initialVoters,
         digest,
         send,
         encode: () => machine.encode(),

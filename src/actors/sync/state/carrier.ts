@@ -16,8 +16,8 @@ export class StateCarrier implements SnapshotCarrier {
 
   /** Wraps `open`, so that every log that it opens uses this carrier. */
   serving(open: OpenRaftLog): OpenRaftLog {
-    return (era, identity, founding, done) =>
-      open(era, identity, founding, (opened) =>
+    return (era, identity, initialState, done) =>
+      open(era, identity, initialState, (opened) =>
         done(opened.ok ? succeeded({ ...opened.value, carrier: this }) : opened),
       );
   }

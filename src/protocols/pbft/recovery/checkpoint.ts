@@ -97,7 +97,7 @@ function recordsOf(state: PbftState): readonly PbftRecord[] {
   const records: PbftRecord[] = [{ type: 'stable', certificate, state: bytes }];
   if (state.newView !== null) records.push({ type: 'entered', newView: state.newView });
   if (!state.active) records.push({ type: 'closed', view: state.view });
-  if (state.founding !== null) records.push({ type: 'entered', newView: state.founding });
+  if (state.enteredBy !== null) records.push({ type: 'entered', newView: state.enteredBy });
   state.recorded.clear();
   for (const [, { accepted, prepared }] of state.slots.list()) {
     for (const { vote } of [accepted, prepared].filter((each) => each !== null)) {

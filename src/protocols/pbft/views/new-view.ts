@@ -19,10 +19,10 @@ export function takeNewView(
   if (view < state.view || (view === state.view && state.active)) return;
   if (!enter(state, view, viewChanges, signed)) return;
   // Our own NEW-VIEW is already on disk.
-  if (state.founding?.statement !== signed.statement) {
+  if (state.enteredBy?.statement !== signed.statement) {
     state.persist({ type: 'entered', newView: signed });
   }
-  state.founding = null;
+  state.enteredBy = null;
   state.emit({ type: 'cancelTimer', id: 'view' });
   state.emit({ type: 'viewChanged', view, reason: 'a new view began' });
   const stable = state.order?.stable ?? null;

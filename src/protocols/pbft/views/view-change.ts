@@ -22,7 +22,7 @@ export function leaveView(state: PbftState, view: number, reason: string): void 
   if (state.failedViews >= state.members && state.pending.size > 0) state.stuck = whyStuck(state);
   state.view = view;
   state.active = false;
-  state.founding = null;
+  state.enteredBy = null;
   state.waitingFor = null;
   state.emit({ type: 'cancelTimer', id: 'view' });
   state.persist({ type: 'closed', view });

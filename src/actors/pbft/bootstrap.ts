@@ -8,28 +8,28 @@ import type { VoterKey } from '../../ports/group/signatures.ts';
 import { voterKeyFromWire } from '../../protocols/consensus/hand-over.ts';
 import type { Genesis } from './options.ts';
 
-export interface FoundingOptions {
+export interface BootstrapOptions {
   readonly group: string;
   /** The members' names. */
   readonly members: readonly string[];
   readonly problemOf: (voterKey: VoterKey) => string | null;
 }
 
-export class Founding {
-  readonly #options: FoundingOptions;
+export class Bootstrap {
+  readonly #options: BootstrapOptions;
   readonly #voterKeys = new Map<string, VoterKey>();
   readonly #self: string;
   /** The other replicas know this host by a key that it no longer has. */
   isKeyLost = false;
 
-  constructor(options: FoundingOptions, own: VoterKey) {
+  constructor(options: BootstrapOptions, own: VoterKey) {
     this.#options = options;
     this.#self = own.nodeId;
     this.#voterKeys.set(own.nodeId, own);
   }
 
   /** The certified keys of all replicas, sorted by host name. Null while any is missing. */
-  get founders(): readonly VoterKey[] | null {
+  get initialVoters(): readonly VoterKey[] | null {
     const voterKeys = this.#options.members.flatMap((member) => this.#voterKeys.get(member) ?? []);
     return !this.isKeyLost && voterKeys.length === this.#options.members.length ? voterKeys : null;
   }
@@ -61,13 +61,13 @@ export class Founding {
 }
 
 export function encodeVoterKeys(group: string, voterKeys: readonly VoterKey[]): Uint8Array {
-  return dwcp.PbftMessage.encode({ group, voterKeys: { voterKeys: [...voterKeys] } }).finish();
+  return dwcp.PbftMessage.encode({ group, cards: { cards: [...voterKeys] } }).finish();
 }
 
 /** Returns null for any other kind of message. */
 export function decodeVoterKeys(bytes: Uint8Array): readonly VoterKey[] | null {
   try {
-    return dwcp.PbftMessage.decode(bytes).voterKeys?.voterKeys?.map(voterKeyFromWire) ?? null;
+    return dwcp.PbftMessage.decode(bytes).cards?.cards?.map(voterKeyFromWire) ?? null;
   } catch {
     return null;
   }
@@ -76,9 +76,9 @@ export function decodeVoterKeys(bytes: Uint8Array): readonly VoterKey[] | null {
 /** A digest of the cluster's name, keys and parameters. Every signed statement includes it. */
 export function genesisDigest(
   digest: (data: Uint8Array) => string,
-  { group, founders, checkpointEvery, window }: Genesis,
+  { group, founders: initialVoters, checkpointEvery, window }: Genesis,
 ): string {
-  const lines = founders.map(({ nodeId, publicKey }) => `${nodeId} ${publicKey}`);
+  const lines = initialVoters.map(({ nodeId, publicKey }) => `${nodeId} ${publicKey}`);
   const text = [group, `${checkpointEvery} ${window}`, ...lines].join('\n');
   return digest(new TextEncoder().encode(text));
 }
