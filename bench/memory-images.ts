@@ -52,7 +52,7 @@ export async function memoryImage({ folder, kind, memoryBytes }: ImagePlan): Pro
   const vm: SavedVm = {
     qemu: machine.qemu,
     args: [
-      ...machine.args.map((word) => word.replace('file:@RUN@/serial', 'file:@SERIAL@')),
+      ...machine.args.map((arg) => arg.replace('file:@RUN@/serial', 'file:@SERIAL@')),
       ...['-netdev', `user,id=net0,hostfwd=${forward}`],
       ...['-device', 'virtio-net-pci,netdev=net0,romfile='],
     ],
@@ -133,11 +133,11 @@ async function compile(client: GuestClient, folder: string): Promise<void> {
   for (const path of [compiler, join(folder, 'program.ii'), ...libraries]) await send(client, path);
   const loader = libraries.map((path) => basename(path)).find((name) => name.startsWith('ld-'));
   assert(loader !== undefined, 'a compiler has a loader');
-  const words = [
+  const argv = [
     ...[`/files/${loader}`, '--library-path', '/files', '/files/cc1plus', '-quiet', '-O2'],
     ...['/files/program.ii', '-o', '/files/program.s'],
   ];
-  await client.ask('run', '', Buffer.from(words.join('\0')));
+  await client.ask('run', '', Buffer.from(argv.join('\0')));
   await until(
     async () => {
       const { value } = await client.ask('memory');

@@ -38,14 +38,14 @@ try {
   await stop();
 }
 
-function run(host, ...words) {
-  console.log(`${host}$ npx dwcp ${words.join(' ')}`);
-  console.log(ask(host, ...words));
+function run(host, ...args) {
+  console.log(`${host}$ npx dwcp ${args.join(' ')}`);
+  console.log(ask(host, ...args));
 }
 
-function ask(host, ...words) {
+function ask(host, ...args) {
   const config = ['--config', playground.configOf(host)];
-  return execFileSync(dwcp, [...words, ...config], { encoding: 'utf8' });
+  return execFileSync(dwcp, [...args, ...config], { encoding: 'utf8' });
 }
 
 function status() {

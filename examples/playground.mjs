@@ -127,7 +127,7 @@ export class Playground {
   startVm() {
     const { kernel, initrd } = buildLinuxGuest('counter');
     const memory = 'memory-backend-memfd,id=ram0,size=256M,share=on';
-    const words = [
+    const args = [
       ...[...this.#qemu.args, '-machine', 'q35,memory-backend=ram0', '-object', memory],
       ...['-m', '256M', '-cpu', 'max', '-nodefaults', '-display', 'none'],
       ...['-qmp', `unix:${this.qmp},server=on,wait=off`],
@@ -136,7 +136,7 @@ export class Playground {
       ...['-append', 'console=ttyS0 panic=-1 quiet dwcp.dirty=1048576 dwcp.fill=80'],
     ];
     const env = { ...process.env, ...this.#qemu.env };
-    spawn(this.#qemu.binary, words, { env, stdio: 'ignore', detached: true }).unref();
+    spawn(this.#qemu.binary, args, { env, stdio: 'ignore', detached: true }).unref();
   }
 
   /**
@@ -148,9 +148,9 @@ export class Playground {
     for (const { agent } of agents) agent.kill();
     await Promise.all(agents.map(({ ended }) => ended));
     for (const pid of readdirSync('/proc').filter((name) => /^\d+$/.test(name))) {
-      const [program, ...words] = commandLine(pid).split('\0');
+      const [program, ...args] = commandLine(pid).split('\0');
       const isGuest = program === this.#qemu.binary || program.endsWith('/dwcp-guest');
-      if (isGuest && words.join(' ').includes(`${this.folder}/`)) process.kill(Number(pid));
+      if (isGuest && args.join(' ').includes(`${this.folder}/`)) process.kill(Number(pid));
     }
     rmSync(this.folder, { recursive: true, maxRetries: 10 });
     return agents.every(({ agent }) => agent.exitCode === 0);

@@ -25,7 +25,7 @@ const isMuseum = process.argv.includes('--mistakes');
 const planted = isKvm ? 'test/planted/kvm' : 'test/planted';
 const folder = join(root, isMuseum ? 'sim/museum/mistakes' : planted);
 const limitMs = isKvm ? 3_600_000 : 300_000;
-const wanted = process.argv.slice(2).filter((word) => !word.startsWith('--'));
+const wanted = process.argv.slice(2).filter((arg) => !arg.startsWith('--'));
 const patches = readdirSync(folder)
   .filter((name) => name.endsWith('.patch'))
   .filter((name) => !isMuseum || readFileSync(join(folder, name), 'utf8').startsWith('test: '))

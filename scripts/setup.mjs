@@ -176,8 +176,8 @@ function setUpInstalled() {
 
 /** Loads the addon in a child process, because one built for another platform could crash this process. */
 function addonLoads() {
-  const words = ['--eval', 'require(process.argv[1])', join(root, ADDON)];
-  return spawnSync(process.execPath, words, { stdio: 'ignore' }).status === 0;
+  const args = ['--eval', 'require(process.argv[1])', join(root, ADDON)];
+  return spawnSync(process.execPath, args, { stdio: 'ignore' }).status === 0;
 }
 
 function setUpBenches() {
@@ -246,8 +246,8 @@ function buildLab() {
 /** Downloads or builds QEMU and these Linux guests, unless they are already there. */
 function fetchGuests(names) {
   const guests = names.map((name) => ['scripts/guests/linux.mjs', name]);
-  for (const words of [['scripts/qemu.mjs'], ...guests]) {
-    const { status } = spawnSync(process.execPath, words, {
+  for (const args of [['scripts/qemu.mjs'], ...guests]) {
+    const { status } = spawnSync(process.execPath, args, {
       cwd: root,
       stdio: ['ignore', 'ignore', 'inherit'],
     });

@@ -18,9 +18,9 @@ const SLOW_MACHINE = 3;
 
 const root = dirname(dirname(fileURLToPath(import.meta.url)));
 const wanted = process.argv.slice(2);
-const take = (flag, words = 1) => {
+const take = (flag, count = 1) => {
   const at = wanted.indexOf(flag);
-  return at < 0 ? null : wanted.splice(at, words).at(-1);
+  return at < 0 ? null : wanted.splice(at, count).at(-1);
 };
 const name = take('--name', 2);
 const isQuick = take('--quick') !== null;

@@ -41,7 +41,7 @@ export async function moveByMirror(plan: DiskPlan): Promise<DiskMove> {
 
 function launch(plan: DiskPlan, side: 'a' | 'b', image: string): Promise<VmHandle> {
   const folder = join(plan.folder, 'qemu-guests');
-  const args = argumentsWith(plan, image).map((word) => word.replace('@RUN@', join(folder, side)));
+  const args = argumentsWith(plan, image).map((arg) => arg.replace('@RUN@', join(folder, side)));
   const vm = { qemu: plan.guest.qemu, args, statePath: '', memoryBytes: 0 };
   if (side === 'a') return launchVm(vm, folder, side, []);
   return launchVm(vm, folder, side, ['-S', '-incoming', 'defer'], plan.enter.b);

@@ -22,10 +22,10 @@ function profileOf(name: string): WanProfile {
 }
 
 /** The link program validates the keys and values. */
-function changeOf(words: readonly string[]): Partial<WanShape> {
+function changeOf(args: readonly string[]): Partial<WanShape> {
   return Object.fromEntries(
-    words.map((word) => {
-      const [key = '', value = ''] = word.split('=');
+    args.map((arg) => {
+      const [key = '', value = ''] = arg.split('=');
       return [key, Number(value)];
     }),
   ) as Partial<WanShape>;
@@ -53,9 +53,9 @@ async function converse(wan: Wan): Promise<number> {
   console.error(`host a: ip netns exec ${wan.a} ...   ${wan.addresses.a}`);
   console.error(`host b: ip netns exec ${wan.b} ...   ${wan.addresses.b}`);
   for await (const line of createInterface({ input: process.stdin })) {
-    const [verb, ...words] = line.trim().split(/\s+/);
+    const [verb, ...args] = line.trim().split(/\s+/);
     try {
-      if (verb === 'set') await wan.set(changeOf(words));
+      if (verb === 'set') await wan.set(changeOf(args));
       else if (verb === 'stats') console.log(JSON.stringify(await wan.stats()));
       else console.error('commands are: set KEY=VALUE..., stats; end of input ends the link');
     } catch (error) {

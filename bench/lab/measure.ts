@@ -139,15 +139,8 @@ interface UdpReport {
 async function udp(wan: Wan, plan: UdpRun): Promise<UdpReport> {
   const { seconds, payloadBytes, bitsPerSec } = plan;
   const flags = ['-u', '-J', '-t', `${seconds}`, '-l', `${payloadBytes}`, '-b', `${bitsPerSec}`];
-  const words = [
-    ...flags,
-    '-w',
-    `${socketBytes()}`,
-    '-i',
-    `${INTERVAL_SEC}`,
-    '--get-server-output',
-  ];
-  const client = [...wan.enter.a, ...EAGER, 'iperf3', '-c', wan.addresses.b, ...words];
+  const argv = [...flags, '-w', `${socketBytes()}`, '-i', `${INTERVAL_SEC}`, '--get-server-output'];
+  const client = [...wan.enter.a, ...EAGER, 'iperf3', '-c', wan.addresses.b, ...argv];
   const said = await untilGreeted(() =>
     withServer(wan, ['-J', '-i', `${INTERVAL_SEC}`], () => run(client)),
   );
@@ -217,8 +210,8 @@ async function listening(pid: number): Promise<void> {
   }
 }
 
-export async function run(words: readonly string[]): Promise<string> {
-  const [command = '', ...args] = words;
+export async function run(argv: readonly string[]): Promise<string> {
+  const [command = '', ...args] = argv;
   try {
     return (await promisify(execFile)(command, args, { maxBuffer: 2 ** 26 })).stdout;
   } catch (cause) {
@@ -226,7 +219,7 @@ export async function run(words: readonly string[]): Promise<string> {
     const { stdout, stderr } = cause as { readonly stdout?: string; readonly stderr?: string };
     if (stdout?.includes('packets transmitted') === true) return stdout;
     const said = `${stderr || stdout || cause}`.slice(-SAID_MAX);
-    throw new DwcpError('ERR_DWCP_UNSUPPORTED', `${words.join(' ')}: ${said}`, {
+    throw new DwcpError('ERR_DWCP_UNSUPPORTED', `${argv.join(' ')}: ${said}`, {
       hint: HINT,
       cause,
     });

@@ -113,7 +113,7 @@ const HINT =
 
 export async function startWan({ profile, seed = 1 }: WanOptions): Promise<Wan> {
   const shape = typeof profile === 'string' ? PROFILES[profile] : profile;
-  const program = new LinkProgram([`seed=${seed}`, ...words(shape)]);
+  const program = new LinkProgram([`seed=${seed}`, ...argv(shape)]);
   const ready = await program.next();
   if (ready.type !== 'ready') throw unexpected(ready);
   const ask = async (command: string): Promise<Said> => {
@@ -131,7 +131,7 @@ export async function startWan({ profile, seed = 1 }: WanOptions): Promise<Wan> 
     realtime: ready.realtime,
     set: async (change, direction) => {
       await ask(
-        ['set', ...(direction === undefined ? [] : [direction]), ...words(change)].join(' '),
+        ['set', ...(direction === undefined ? [] : [direction]), ...argv(change)].join(' '),
       );
     },
     stats: async () => {
@@ -152,7 +152,7 @@ export async function withWan<T>(options: WanOptions, work: (wan: Wan) => Promis
   );
 }
 
-function words(shape: Partial<WanShape>): string[] {
+function argv(shape: Partial<WanShape>): string[] {
   return Object.entries(shape).map(([key, value]) => `${key}=${Number(value)}`);
 }
 

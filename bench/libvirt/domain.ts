@@ -74,7 +74,7 @@ function emulator(folder: string): string {
   return file;
 }
 
-function script<T>(path: string, ...words: readonly string[]): T {
+function script<T>(path: string, ...args: readonly string[]): T {
   const file = join(checkout, 'scripts', path);
-  return JSON.parse(execFileSync(process.execPath, [file, ...words], { encoding: 'utf8' })) as T;
+  return JSON.parse(execFileSync(process.execPath, [file, ...args], { encoding: 'utf8' })) as T;
 }

@@ -50,11 +50,11 @@ export class LibvirtHost {
     this.lastPort = this.firstPort + PORTS_PER_HOST - 1;
     mkdirSync(folder, { recursive: true });
     const script = join(checkout, 'bench/libvirt/host.sh');
-    const [command = '', ...words] = [
+    const [command = '', ...args] = [
       ...[...plan.enterNetwork, 'unshare', '-m', '-u', 'sh', script],
       ...[name, folder, address, this.loopback, `${this.firstPort}`, `${this.lastPort}`],
     ];
-    this.#daemon = spawn(command, words, { stdio: ['ignore', 'pipe', 'inherit'] });
+    this.#daemon = spawn(command, args, { stdio: ['ignore', 'pipe', 'inherit'] });
   }
 
   /**
@@ -77,17 +77,17 @@ export class LibvirtHost {
   }
 
   /** Runs a command on this host. Resolves with its output, or rejects with its error output. */
-  async run(...words: readonly string[]): Promise<string> {
-    return (await run('nsenter', this.#inside(words))).stdout.trim();
+  async run(...args: readonly string[]): Promise<string> {
+    return (await run('nsenter', this.#inside(args))).stdout.trim();
   }
 
-  virsh(...words: readonly string[]): Promise<string> {
-    return this.run('virsh', '--keepalive-interval', '0', '-c', 'qemu:///system', ...words);
+  virsh(...args: readonly string[]): Promise<string> {
+    return this.run('virsh', '--keepalive-interval', '0', '-c', 'qemu:///system', ...args);
   }
 
   /** Resolves once the relay has a link to the peer's relay. */
   async startRelay(peer: LibvirtHost, options: readonly string[] = []): Promise<void> {
-    const words = [
+    const args = [
       ...[...DWCP, 'relay', '--identity', this.plan.certFile, ...options],
       ...['--listen', `${this.plan.address}:${RELAY_PORT}`],
       ...['--peer', `${peer.plan.name}=${peer.plan.address}:${RELAY_PORT}`],
@@ -96,7 +96,7 @@ export class LibvirtHost {
       // A long timeout, so that a busy machine is not mistaken for an unreachable peer.
       ...['--handshake-timeout', '30'],
     ];
-    const relay = spawn('nsenter', this.#inside(words), { stdio: ['ignore', 'ignore', 'pipe'] });
+    const relay = spawn('nsenter', this.#inside(args), { stdio: ['ignore', 'ignore', 'pipe'] });
     const log: RelayLine[] = [];
     createInterface(relay.stderr).on('line', (line) => {
       log.push(/^\{.*\}$/.test(line) ? (JSON.parse(line) as RelayLine) : { msg: line });
@@ -132,8 +132,8 @@ export class LibvirtHost {
     ];
   }
 
-  #inside(words: readonly string[]): string[] {
-    return ['-t', `${this.#daemon.pid}`, '-m', '-n', '-u', ...words];
+  #inside(args: readonly string[]): string[] {
+    return ['-t', `${this.#daemon.pid}`, '-m', '-n', '-u', ...args];
   }
 }
 

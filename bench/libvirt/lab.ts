@@ -120,7 +120,13 @@ export class LibvirtLab {
     try {
       const [bytesBefore, beganMs] = [await this.linkBytes(), performance.now()];
       const error = await source
-        .virsh('migrate', '--live', '--copy-storage-all', ...flags, ...wordsOf(way, destination))
+        .virsh(
+          'migrate',
+          '--live',
+          '--copy-storage-all',
+          ...flags,
+          ...argumentsOf(way, destination),
+        )
         .then(
           () => null,
           (failure: { stderr: string }) => failure.stderr.trim(),
@@ -169,11 +175,11 @@ export class LibvirtLab {
     assert.equal(await this.destination.virsh('list', '--name'), '', 'the VM is on both hosts');
     await countsOn(this.source);
     for (const host of [this.source, this.destination])
-      assert.equal(/BAD.*/.exec(wordsOn(host))?.[0], undefined);
+      assert.equal(/BAD.*/.exec(serialOutputOf(host))?.[0], undefined);
   }
 }
 
-function wordsOf(way: Way, { plan, sockets, loopback, firstPort }: LibvirtHost): string[] {
+function argumentsOf(way: Way, { plan, sockets, loopback, firstPort }: LibvirtHost): string[] {
   const uris = (memory: string, disks: string): string[] => [
     '--migrateuri',
     memory,
@@ -195,7 +201,7 @@ function wordsOf(way: Way, { plan, sockets, loopback, firstPort }: LibvirtHost):
 }
 
 async function countsOn(host: LibvirtHost): Promise<void> {
-  const ticks = (): number => wordsOn(host).split('tick ').length;
+  const ticks = (): number => serialOutputOf(host).split('tick ').length;
   const wanted = ticks() + CHECKED_TICKS;
   await until(() => ticks() >= wanted, `the guest counts on ${host.plan.name}`, {
     withinMs: 300_000,
@@ -205,4 +211,4 @@ async function countsOn(host: LibvirtHost): Promise<void> {
 export const imageOf = ({ plan }: LibvirtHost): string => join(plan.folder, `lib/${VM}.raw`);
 const cacheOf = ({ plan }: LibvirtHost): string => join(plan.folder, 'pages');
 const serialOf = ({ plan }: LibvirtHost): string => join(plan.folder, `log/${VM}.serial`);
-const wordsOn = (host: LibvirtHost): string => readFileSync(serialOf(host), 'latin1');
+const serialOutputOf = (host: LibvirtHost): string => readFileSync(serialOf(host), 'latin1');

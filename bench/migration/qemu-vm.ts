@@ -58,7 +58,7 @@ export async function benchVm(
 ): Promise<BenchVm> {
   const { qemu, args: plain } = await linuxGuest(options);
   const pages = options.hasHugePages ? ',hugetlb=on,hugetlbsize=2M' : '';
-  const all = plain.map((word) => (word.startsWith('memory-backend-memfd') ? word + pages : word));
+  const all = plain.map((arg) => (arg.startsWith('memory-backend-memfd') ? arg + pages : arg));
   const serial = all.indexOf('file:@RUN@/serial');
   assert(serial > 0, 'the Linux guest writes its serial port to a file');
   const args = [
@@ -110,7 +110,7 @@ export async function launchVm(
 ): Promise<VmHandle> {
   const run = name.replace(/^twin-/, '');
   const serial = join(serialFolderOf(folder, run), 'qemu-guests', 'vm', 'serial');
-  const args = [...vm.args.map((word) => word.replaceAll('@SERIAL@', serial)), ...more];
+  const args = [...vm.args.map((arg) => arg.replaceAll('@SERIAL@', serial)), ...more];
   const runDirectory = join(folder, name);
   const running = await (enter.length > 0
     ? launchOn(enter, vm.qemu, args, runDirectory)
@@ -138,9 +138,9 @@ async function launchOn(
   runDirectory: string,
 ): Promise<RunningQemu> {
   mkdirSync(runDirectory, { recursive: true });
-  const words = [...rest, qemu.binary, ...qemu.args, ...args, '-qmp', qmpArgument(runDirectory)];
+  const argv = [...rest, qemu.binary, ...qemu.args, ...args, '-qmp', qmpArgument(runDirectory)];
   const env = { ...process.env, ...qemu.env };
-  const { pid = 0 } = spawn(first, words, { detached: true, stdio: 'ignore', env });
+  const { pid = 0 } = spawn(first, argv, { detached: true, stdio: 'ignore', env });
   const qmpPath = join(runDirectory, 'qmp');
   const deadlineMs = performance.now() + STARTED_WITHIN_MS;
   for (;;) {
@@ -221,7 +221,7 @@ function ramFor(dataPath: MemoryPath['dataPath']): OwnRamUse | null {
 function forStream(vm: BenchVm): SavedVm {
   if (!vm.isSparse) return vm;
   const shared = /^memory-backend-memfd(.*),share=on/;
-  return { ...vm, args: vm.args.map((word) => word.replace(shared, 'memory-backend-ram$1')) };
+  return { ...vm, args: vm.args.map((arg) => arg.replace(shared, 'memory-backend-ram$1')) };
 }
 
 export async function killVm({ process }: RunningQemu): Promise<void> {

@@ -151,7 +151,7 @@ async function runCourse(course: CourseOptions): Promise<Course> {
 /** VMs outlive their parent, so the benchmark's VMs are found by the folder on their command line. */
 export function killVms(folder: string): void {
   for (const pid of readdirSync('/proc').map(Number).filter(Number.isInteger)) {
-    if (pid === process.pid || !commandLine(pid).some((word) => word.includes(`${folder}/`)))
+    if (pid === process.pid || !commandLine(pid).some((arg) => arg.includes(`${folder}/`)))
       continue;
     killIfAlive(pid);
   }

@@ -49,8 +49,8 @@ async function operate(
   course: Course,
   onProgress: BenchRunOptions['onProgress'],
 ): Promise<readonly BenchResult[]> {
-  const [enter = '', ...words] = course.star.enter['a'] ?? [];
-  const command = [...words, process.execPath, OPERATOR, JSON.stringify(course)];
+  const [enter = '', ...args] = course.star.enter['a'] ?? [];
+  const command = [...args, process.execPath, OPERATOR, JSON.stringify(course)];
   const child = spawn(enter, command, { stdio: ['ignore', 2, 2, 'ipc'], detached: true });
   const results: BenchResult[] = [];
   child.on('message', (report: Report) =>

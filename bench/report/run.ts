@@ -34,10 +34,10 @@ async function runEntry(
   onLine: (line: string) => void,
 ): Promise<Section> {
   const startedMs = performance.now();
-  const size = quick ? ['--quick', ...quickSettings.flatMap((word) => ['--set', word])] : [];
-  const words = [join(checkout, 'bin/dwcp.js'), 'bench', bench, '--json', ...size];
+  const size = quick ? ['--quick', ...quickSettings.flatMap((arg) => ['--set', arg])] : [];
+  const args = [join(checkout, 'bin/dwcp.js'), 'bench', bench, '--json', ...size];
   const env = { ...process.env, DWCP_NO_SETUP: '1' };
-  const child = spawn(process.execPath, words, { stdio: ['ignore', 'pipe', 'pipe'], env });
+  const child = spawn(process.execPath, args, { stdio: ['ignore', 'pipe', 'pipe'], env });
   let lastLine = '';
   createInterface(child.stderr).on('line', (line) => {
     lastLine = line;

@@ -16,7 +16,7 @@ export function said(member: MemberId, body: Body, beside: Partial<Said> = {}): 
 }
 
 /** The statement that the member makes in its own name; null for any other message. */
-export function ownWord(member: MemberId, message: Message): Statement | null {
+export function ownStatement(member: MemberId, message: Message): Statement | null {
   if (message.type !== 'said') return null;
   const statement = decodeStatement(DOMAIN, message.signed.statement);
   return statement?.member === member ? statement : null;
@@ -25,7 +25,7 @@ export function ownWord(member: MemberId, message: Message): Statement | null {
 /** Tells one half of the group that nothing happens where the other half hears of requests. */
 export function equivocating(liar: MemberId): Forge {
   return (from, to, message) => {
-    const word = from.member === liar ? ownWord(liar, message) : null;
+    const word = from.member === liar ? ownStatement(liar, message) : null;
     if (word === null || !('vote' in word.body) || word.body.type === 'checkpoint') return null;
     if (to.member % 2 === 0) return null;
     const vote = { ...word.body.vote, digest: NULL_DIGEST };

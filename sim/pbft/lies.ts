@@ -3,7 +3,7 @@ import { dwcp } from '#wire';
 import { NULL_BATCH } from '../../src/protocols/pbft/batch.ts';
 import type { Body, Certificate, MemberId, Message } from '../../src/protocols/pbft/types.ts';
 import type { LabelledStream } from '../world/decisions.ts';
-import { ownWord, said } from './liars.ts';
+import { ownStatement, said } from './liars.ts';
 import { sha256, simulatedSignature } from './signing.ts';
 
 export interface Lie {
@@ -28,7 +28,7 @@ const nothing: Told = { messages: [], delayUs: 0 };
 const hoards = new WeakMap<LabelledStream, Map<number, Certificate>>();
 
 function changed(self: MemberId, message: Message, change: (body: Body) => Body | null): Told {
-  const word = ownWord(self, message);
+  const word = ownStatement(self, message);
   const body = word === null ? null : change(word.body);
   return body === null ? asIs(message) : { messages: [said(self, body)], delayUs: 0 };
 }
@@ -54,7 +54,7 @@ export const LIES: Readonly<Record<string, Lie>> = {
   fickle: {
     hasTwin: false,
     tell: (_random, self, _to, message) => {
-      const body = ownWord(self, message)?.body;
+      const body = ownStatement(self, message)?.body;
       if (body?.type !== 'prePrepare') return asIs(message);
       return withMore(
         message,
@@ -66,7 +66,7 @@ export const LIES: Readonly<Record<string, Lie>> = {
   slow: {
     hasTwin: false,
     tell: (_random, self, _to, message) => {
-      const isProposal = ownWord(self, message)?.body.type === 'prePrepare';
+      const isProposal = ownStatement(self, message)?.body.type === 'prePrepare';
       return { messages: [message], delayUs: isProposal ? 250_000 : 0 };
     },
   },
@@ -91,7 +91,7 @@ export const LIES: Readonly<Record<string, Lie>> = {
   stuffing: {
     hasTwin: false,
     tell: (_random, self, to, message) => {
-      const body = ownWord(self, message)?.body;
+      const body = ownStatement(self, message)?.body;
       if (body?.type === 'prePrepare')
         return withMore(said(self, { ...body, type: 'prepare' }), message);
       if (body?.type !== 'prepare' || to % 2 === 0) return asIs(message);
@@ -135,7 +135,7 @@ export const LIES: Readonly<Record<string, Lie>> = {
   hoarding: {
     hasTwin: false,
     tell: (random, self, _to, message) => {
-      const type = ownWord(self, message)?.body.type;
+      const type = ownStatement(self, message)?.body.type;
       if (type === 'prepare' || type === 'commit') return nothing;
       return changed(self, message, (body) => {
         if (body.type !== 'viewChange') return null;
@@ -164,7 +164,11 @@ export const LIES: Readonly<Record<string, Lie>> = {
   mutating: {
     hasTwin: false,
     tell: (random, self, _to, message) => {
-      if (ownWord(self, message) === null || message.type !== 'said' || !random.chance(1_000)) {
+      if (
+        ownStatement(self, message) === null ||
+        message.type !== 'said' ||
+        !random.chance(1_000)
+      ) {
         return asIs(message);
       }
       const wire = dwcp.PbftStatement.decode(message.signed.statement);

@@ -18,15 +18,15 @@ export function addDiskOptions(command: Command): void {
   const choice = 'for one disk: copy, shared, or its path at the destination; may be repeated';
   command
     .addOption(new Option('--disks <policy>', policy).choices([...DISK_POLICIES]).default('shared'))
-    .option('--disk <name=choice>', choice, (word, before: string[] = []) => [...before, word])
+    .option('--disk <name=choice>', choice, (arg, before: string[] = []) => [...before, arg])
     .option('--overwrite', 'allow overwriting the destination paths given with --disk');
 }
 
 export function diskWishes({ disks, disk = [], overwrite = false }: DiskOptions): DiskWishes {
   const choices = new Map<string, string>();
-  for (const word of disk) {
-    const [, name = '', choice = ''] = /^([^=]+)=(.*)$/s.exec(word) ?? [];
-    if (!isDiskChoice(choice)) throw wrong(`--disk cannot be "${word}"`);
+  for (const arg of disk) {
+    const [, name = '', choice = ''] = /^([^=]+)=(.*)$/s.exec(arg) ?? [];
+    if (!isDiskChoice(choice)) throw wrong(`--disk cannot be "${arg}"`);
     if (choices.has(name)) throw wrong(`--disk names "${name}" twice`);
     choices.set(name, choice);
   }

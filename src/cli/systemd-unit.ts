@@ -8,7 +8,7 @@ export interface ServiceFiles {
 }
 
 export function systemdUnit({ node, program, config }: ServiceFiles): string {
-  const command = [node, program, 'agent', '--config', config].map(word).join(' ');
+  const command = [node, program, 'agent', '--config', config].map(arg).join(' ');
   return `# /etc/systemd/system/dwcp.service, printed by: dwcp service
 [Unit]
 Description=dwcp host agent
@@ -37,7 +37,7 @@ WantedBy=multi-user.target
  * Quotes one argument for `ExecStart`, so that systemd does not interpret quotes, `%` specifiers or
  * `$` variables in it.
  */
-function word(text: string): string {
+function arg(text: string): string {
   const escaped = text.replace(/["\\]/g, '\\$&').replaceAll('%', '%%').replaceAll('$', '$$$$');
   return /^[\w./:%@+=-]+$/.test(escaped) ? escaped : `"${escaped}"`;
 }

@@ -5,7 +5,7 @@
 import { type Command, Option } from 'commander';
 import type { DefinedVm, StopOptions, VmSpec } from '../ports/vms.ts';
 import { DwcpError } from '../util/errors.ts';
-import { shellWord } from '../util/input/name.ts';
+import { shellQuote } from '../util/input/name.ts';
 import { formatBytes, parseBytes } from '../util/units.ts';
 import { addConnectionOptions, type ConnectionOptions, withAgent } from './agent-connection.ts';
 import { addCommand, formatTable, printResult } from './output.ts';
@@ -62,7 +62,7 @@ function addDefineCommand(parent: Command): void {
       printResult(
         options,
         { vm, spec },
-        `${vm} is defined; start it with: dwcp vm start ${shellWord(vm)}`,
+        `${vm} is defined; start it with: dwcp vm start ${shellQuote(vm)}`,
       );
     },
   );

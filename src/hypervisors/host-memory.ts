@@ -7,7 +7,7 @@ import { readdirSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { textOf } from './qemu/find-process.ts';
 import { filledBytes } from './qemu/memory.ts';
-import { ramParts } from './qemu/ram-words.ts';
+import { ramParts } from './qemu/ram-arguments.ts';
 
 export interface HugePages {
   readonly pageBytes: number;
@@ -44,10 +44,10 @@ export function hugePages(root: string): readonly HugePages[] {
 export function untouchedBytes(root: string): number {
   const pids = namesIn(join(root, 'proc')).map(Number).filter(Number.isInteger);
   return pids.reduce((sum, pid) => {
-    const words = textOf(join(root, 'proc', String(pid), 'cmdline'))
+    const args = textOf(join(root, 'proc', String(pid), 'cmdline'))
       .split('\0')
       .slice(0, -1);
-    const promisedBytes = promised(words, pid);
+    const promisedBytes = promised(args, pid);
     if (promisedBytes === 0) return sum;
     // Pages written into a shared RAM file take memory before they appear in the VM's RSS.
     const touchedBytes = Math.max(residentBytes(root, pid), filledBytes(pid, root));
@@ -55,11 +55,11 @@ export function untouchedBytes(root: string): number {
   }, 0);
 }
 
-function promised([program = '', ...words]: readonly string[], pid: number): number {
+function promised([program = '', ...args]: readonly string[], pid: number): number {
   const name = basename(program);
-  if (name === MEMORY_GUEST) return Number(words[words.indexOf('--size') + 1]) || 0;
+  if (name === MEMORY_GUEST) return Number(args[args.indexOf('--size') + 1]) || 0;
   if (!QEMU.test(name)) return 0;
-  const small = ramParts(words, pid).filter(({ hugePageBytes }) => hugePageBytes === 0);
+  const small = ramParts(args, pid).filter(({ hugePageBytes }) => hugePageBytes === 0);
   return small.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);
 }
 

@@ -17,7 +17,7 @@ import { QemuHypervisor } from './qemu/incoming/hypervisor.ts';
 import { DEFAULT_QEMU, launchQemu } from './qemu/launch.ts';
 import { portableArguments } from './qemu/launch-arguments.ts';
 import { readMonitors } from './qemu/monitors.ts';
-import { withHugePagesSaid } from './qemu/ram-words.ts';
+import { withHugePagesSaid } from './qemu/ram-arguments.ts';
 import { awaitStarted } from './qemu/ready.ts';
 import {
   findRecord,
@@ -137,8 +137,8 @@ function running(
     const { args, monitors = [] } = released;
     return { qmpPath, process, args, monitors };
   }
-  const words = commandLine(pid).slice(1);
-  const monitors = readMonitors(readCommandLine(words), folderOf(pid), qmpPath);
-  const args = portableArguments(withHugePagesSaid(words, pid), null);
+  const argv = commandLine(pid).slice(1);
+  const monitors = readMonitors(readCommandLine(argv), folderOf(pid), qmpPath);
+  const args = portableArguments(withHugePagesSaid(argv, pid), null);
   return { qmpPath, process, args, monitors };
 }

@@ -7,7 +7,7 @@ import type { Evidence } from '../../src/actors/pbft/options.ts';
 import { startPbft } from '../../src/actors/pbft/start.ts';
 import { equivocator } from '../../src/cli/demo/equivocator.ts';
 import { createAuthority } from '../../src/identity/authority.ts';
-import { OwnWord } from '../../src/protocols/consensus/own-word.ts';
+import { AuthorCheck } from '../../src/protocols/consensus/author-check.ts';
 import { decodeAnswer, encodeCommand } from '../../src/protocols/ownership/codec.ts';
 import { OwnershipMachine } from '../../src/protocols/ownership/machine.ts';
 import type { OwnershipAnswer, OwnershipCommand } from '../../src/protocols/ownership/types.ts';
@@ -22,7 +22,7 @@ describe('four hosts that do not trust each other, over TLS links, with their lo
   const { placeOf, memberOf, start, stop } = realGroup(NAMES, (name, place) => {
     const machine = new OwnershipMachine({ engine: 'pbft', initialVoters: NAMES });
     machines.set(name, machine);
-    return startPbft({ ...place, application: new OwnWord(machine) });
+    return startPbft({ ...place, application: new AuthorCheck(machine) });
   });
 
   async function propose(name: string, command: OwnershipCommand): Promise<OwnershipAnswer> {
@@ -80,7 +80,7 @@ describe('four hosts, one of which lies', () => {
   const { placeOf, memberOf } = realGroup(NAMES, (name, place) =>
     startPbft({
       ...place,
-      application: new OwnWord(new OwnershipMachine({ engine: 'pbft', initialVoters: NAMES })),
+      application: new AuthorCheck(new OwnershipMachine({ engine: 'pbft', initialVoters: NAMES })),
       ...(name === 'a' ? { tamper: equivocator('g', 1, ['b']) } : {}),
       onEvidence: (evidence) => found.push(evidence),
     }),

@@ -9,8 +9,8 @@ import { fileURLToPath } from 'node:url';
 const checkout = fileURLToPath(new URL('../../../', import.meta.url));
 const monitoring = join(checkout, 'monitoring');
 
-function run(...words: readonly string[]): string {
-  const { status, stdout, stderr } = spawnSync(process.execPath, words, {
+function run(...args: readonly string[]): string {
+  const { status, stdout, stderr } = spawnSync(process.execPath, args, {
     cwd: checkout,
     encoding: 'utf8',
   });

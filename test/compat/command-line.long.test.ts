@@ -148,8 +148,8 @@ test('migrate takes all its words, and prints progress and then the receipt', as
 
 test('a running move is limited and cancelled, and its migrate ends with the code for that', async () => {
   await group.guest('host-a', 'slow', { memoryBytes: 64 * 2 ** 20 });
-  const words = ['migrate', 'slow', '--to', 'host-c', '--max-bandwidth', '1MiB/s'] as const;
-  const moving = group.ask('host-a', ...words);
+  const args = ['migrate', 'slow', '--to', 'host-c', '--max-bandwidth', '1MiB/s'] as const;
+  const moving = group.ask('host-a', ...args);
   const id = await until(async () => {
     const { documents } = await group.ask('host-a', 'migrations');
     const moves = documents[0] as { guest: string; phase: string; migrationId: string }[];

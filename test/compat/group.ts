@@ -61,39 +61,32 @@ export class Group {
   }
 
   /** In the group's folder, which has the authority's; never rejects. */
-  dwcp(...words: readonly string[]): Promise<Reply> {
-    return this.#run(DWCP, words);
+  dwcp(...args: readonly string[]): Promise<Reply> {
+    return this.#run(DWCP, args);
   }
 
-  #run(program: string, words: readonly string[]): Promise<Reply> {
+  #run(program: string, args: readonly string[]): Promise<Reply> {
     const options = { cwd: this.folder, timeout: ENDED_WITHIN_MS, env: environment() };
     return new Promise((resolve) => {
-      execFile(
-        process.execPath,
-        [program, ...words, '--json'],
-        options,
-        (error, stdout, stderr) => {
-          const documents = stdout.split('\n').flatMap((line) => {
-            return line.startsWith('{') || line.startsWith('[')
-              ? [JSON.parse(line) as unknown]
-              : [];
-          });
-          resolve({ status: error === null ? 0 : Number(error.code), stderr, documents });
-        },
-      );
+      execFile(process.execPath, [program, ...args, '--json'], options, (error, stdout, stderr) => {
+        const documents = stdout.split('\n').flatMap((line) => {
+          return line.startsWith('{') || line.startsWith('[') ? [JSON.parse(line) as unknown] : [];
+        });
+        resolve({ status: error === null ? 0 : Number(error.code), stderr, documents });
+      });
     });
   }
 
   /** The agent of `host`. */
-  ask(host: Host, ...words: readonly string[]): Promise<Reply> {
-    return this.dwcp(...words, '--config', `${host}.yaml`);
+  ask(host: Host, ...args: readonly string[]): Promise<Reply> {
+    return this.dwcp(...args, '--config', `${host}.yaml`);
   }
 
   /** Resolves with what the agent printed when it was ready; `program` may be that of the release. */
   async start(host: Host, program: string = DWCP): Promise<unknown> {
-    const words = [program, 'agent', '--json', '--config', `${host}.yaml`];
+    const args = [program, 'agent', '--json', '--config', `${host}.yaml`];
     const stdio = ['ignore', 'pipe', 'inherit'] as const;
-    const agent = spawn(process.execPath, words, {
+    const agent = spawn(process.execPath, args, {
       cwd: this.folder,
       env: environment(),
       stdio: [...stdio],
@@ -176,8 +169,8 @@ export class Group {
     // Guests outlive agents, and name the folder on their command line.
     for (const entry of readdirSync('/proc').filter((name) => /^\d+$/.test(name))) {
       try {
-        const words = readFileSync(`/proc/${entry}/cmdline`, 'utf8');
-        if (words.includes(`${this.folder}/`)) process.kill(Number(entry), 'SIGKILL');
+        const args = readFileSync(`/proc/${entry}/cmdline`, 'utf8');
+        if (args.includes(`${this.folder}/`)) process.kill(Number(entry), 'SIGKILL');
       } catch {
         // The process ended meanwhile.
       }

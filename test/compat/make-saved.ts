@@ -37,8 +37,8 @@ try {
     `${JSON.stringify({ owners, log, cachedPages: contentCache?.pages }, null, 2)}\n`,
   );
   const folders = ['data', 'cache-host-b', 'dwcp-keys', 'content.secret', 'revoked'];
-  const words = ['-C', group.folder, '--exclude=*.sock', '-Sczf', `${SAVED}snapshot.tar.gz`];
-  execFileSync('tar', [...words, ...folders]);
+  const args = ['-C', group.folder, '--exclude=*.sock', '-Sczf', `${SAVED}snapshot.tar.gz`];
+  execFileSync('tar', [...args, ...folders]);
 } finally {
   await group.close();
 }

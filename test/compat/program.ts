@@ -136,10 +136,10 @@ function describeReceipt(receipt: MigrationReceipt): string {
     ...[restarts, heldPages, zeroPages, rawPages, duplicatePages, deltaPages, compressedPages],
   ];
   const { migrationId, guest, from, to, steps, postcopy, transport, transportFallback } = receipt;
-  const words: readonly string[] = [migrationId, guest, from, to, ...steps];
+  const args: readonly string[] = [migrationId, guest, from, to, ...steps];
   const carrier: 'tcp' | 'rdma' | null = transport;
   const isVerified: boolean | null = receipt.verified;
-  return [...figures, ...words, postcopy === true, carrier, transportFallback, isVerified].join();
+  return [...figures, ...args, postcopy === true, carrier, transportFallback, isVerified].join();
 }
 
 export function look(node: DwcpNode): readonly unknown[] {

@@ -65,8 +65,8 @@ test("a QEMU guest moves from the release to this checkout and back, within QEMU
   await watch.ready();
 
   const move = async (from: Host, to: Host): Promise<Record<string, unknown>> => {
-    const words = ['migrate', 'counter', '--to', to, '--max-downtime', '5000'];
-    const { status, stderr, documents } = await group.ask(from, ...words);
+    const args = ['migrate', 'counter', '--to', to, '--max-downtime', '5000'];
+    const { status, stderr, documents } = await group.ask(from, ...args);
     assert.equal(status, 0, stderr);
     const { receipt } = documents.at(-1) as { readonly receipt: Record<string, unknown> };
     assert.deepEqual([receipt['comparedPages'], receipt['differentPages']], [PAGES, 0]);
@@ -84,8 +84,8 @@ test('a cluster of 35eca741 is upgraded host by host under running VMs, and cann
   if (typeof program !== 'string') return context.skip(program.whyNot);
   const group = await Group.fresh();
   context.after(() => group.close());
-  const must = async (host: Host, ...words: readonly string[]): Promise<unknown> => {
-    const { status, stderr, documents } = await group.ask(host, ...words);
+  const must = async (host: Host, ...args: readonly string[]): Promise<unknown> => {
+    const { status, stderr, documents } = await group.ask(host, ...args);
     assert.equal(status, 0, stderr);
     return documents.at(-1);
   };

@@ -346,7 +346,7 @@ export function actorHostConformance(name: string, makeArm: () => ActorHostArm):
     on('nothing is printed when an actor crashes', async (arm) => {
       const printed: unknown[] = [];
       const log = console.log;
-      console.log = (...words: unknown[]) => printed.push(words);
+      console.log = (...args: unknown[]) => printed.push(args);
       try {
         const ref = spawn<string>(arm, () => {
           throw new Error('quiet');

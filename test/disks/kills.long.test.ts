@@ -12,8 +12,8 @@ test('a guest finds every block of its disk after agents died past the fence', a
     stdout: string;
     output: string;
   }>((resolve) => {
-    const words = [KILLS, '18', '19', 'raw'];
-    const child = execFile(process.execPath, words, { signal: t.signal }, (_, stdout, stderr) =>
+    const args = [KILLS, '18', '19', 'raw'];
+    const child = execFile(process.execPath, args, { signal: t.signal }, (_, stdout, stderr) =>
       resolve({ exitCode: child.exitCode, stdout, output: stdout + stderr }),
     );
   });

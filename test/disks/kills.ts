@@ -113,8 +113,8 @@ async function moveWithFault(home: string, draw: Draw): Promise<string> {
   await until(hasFailed, step).catch(async () =>
     assert.fail(`never ${step}: ${describe(await moving)}`),
   );
-  for (const { pid, words } of isQemu ? qemusOf(to) : []) {
-    if (words.includes('dwcp-image') === (victim === 'image server')) process.kill(pid, 'SIGKILL');
+  for (const { pid, args } of isQemu ? qemusOf(to) : []) {
+    if (args.includes('dwcp-image') === (victim === 'image server')) process.kill(pid, 'SIGKILL');
   }
   const agents: Record<string, string[]> = {
     source: [home],
@@ -173,7 +173,7 @@ async function isCalm(): Promise<boolean> {
 
 function qemusOf(node: string): ReturnType<typeof guestProcesses> {
   const socket = `unix:${join(cluster.directory, node)}/`;
-  return guestProcesses('qemu-system').filter(({ words }) =>
-    words.some((word) => word.startsWith(socket)),
+  return guestProcesses('qemu-system').filter(({ args }) =>
+    args.some((arg) => arg.startsWith(socket)),
   );
 }

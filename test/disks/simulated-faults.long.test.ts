@@ -11,8 +11,8 @@ import { assertFound, planted } from '../sim/planted.ts';
 
 const small = { timing: { chaosUs: 4_000_000 }, workload: { operations: 100 } };
 const run = (seed: number) => simulate(migrationScenario({ hasDisk: true }), { seed, ...small });
-const finds = (words: RegExp) => () =>
-  assertFound({ checker: 'guest-writes', words, seeds: 20, run });
+const finds = (pattern: RegExp) => () =>
+  assertFound({ checker: 'guest-writes', pattern, seeds: 20, run });
 
 test('a torn round that is taken for the last pass is caught', () => {
   const { run: real } = DiskSender.prototype;
@@ -37,7 +37,7 @@ test('an image that is left without a stale mark is caught', () => {
     if (record.state !== 'left') write.call(this, record);
   };
   const found = () =>
-    assertFound({ checker: 'image-records', words: /not marked/, seeds: 20, run });
+    assertFound({ checker: 'image-records', pattern: /not marked/, seeds: 20, run });
   planted(SimImageRecords.prototype, 'write', () => forgetful, found);
 });
 

@@ -39,7 +39,7 @@ afterEach(async () => {
 /** The QEMUs that have a drive in this test's folder. */
 function qemus(): readonly ProcessIdentity[] {
   return guestProcesses('qemu-system')
-    .filter(({ words }) => words.some((word) => word.includes(`file=${dataDir}/`)))
+    .filter(({ args }) => args.some((arg) => arg.includes(`file=${dataDir}/`)))
     .map(({ pid }) => ({ pid, startTicks: readStartTicks(pid) ?? 0 }));
 }
 

@@ -281,8 +281,8 @@ describe('what is said of disks', () => {
   it('is read from the command line, or refused there', () => {
     const wishes = (...disk: string[]) => diskWishes({ disks: 'auto', disk, overwrite: true });
     assert.deepEqual(wishes('a=shared', 'b=/x=y').diskChoices, { a: 'shared', b: '/x=y' });
-    for (const words of [['a'], ['a=relative'], ['a=/x', 'a=/y'], ['a=copy']]) {
-      assert.throws(() => wishes(...words), { code: 'ERR_DWCP_USAGE' });
+    for (const args of [['a'], ['a=relative'], ['a=/x', 'a=/y'], ['a=copy']]) {
+      assert.throws(() => wishes(...args), { code: 'ERR_DWCP_USAGE' });
     }
   });
 });

@@ -27,10 +27,10 @@ test('the three hosts of the example move their VM, and leave nothing', async (c
   try {
     await Promise.race([once(example.stdout, 'data'), ended]);
     assert.equal(example.exitCode, null);
-    const dwcp = (...words: readonly string[]) => {
+    const dwcp = (...args: readonly string[]) => {
       const config = ['--json', '--config', join(folder, 'host-a.yaml')];
       const bin = join(checkout, 'bin/dwcp.js');
-      return execFileSync(process.execPath, [bin, ...words, ...config], { env, encoding: 'utf8' });
+      return execFileSync(process.execPath, [bin, ...args, ...config], { env, encoding: 'utf8' });
     };
     // The example waits for its agents only.
     await until(() => existsSync(join(folder, 'vm1.qmp')), 'QEMU listens');

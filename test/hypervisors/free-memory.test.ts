@@ -22,7 +22,7 @@ afterEach(() => {
 });
 
 interface Process {
-  readonly words: readonly string[];
+  readonly args: readonly string[];
   readonly touchedGib: number;
 }
 
@@ -32,8 +32,8 @@ function host(freeGib: number, processes: readonly Process[] = []): string {
   hosts.push(root);
   const meminfo = `MemTotal: 999999999 kB\nMemAvailable: ${freeGib * KIB_PER_GIB} kB\n`;
   plant(root, 'proc/meminfo', meminfo);
-  for (const [index, { words, touchedGib }] of processes.entries()) {
-    plant(root, `proc/${index + 1}/cmdline`, `${words.join('\0')}\0`);
+  for (const [index, { args, touchedGib }] of processes.entries()) {
+    plant(root, `proc/${index + 1}/cmdline`, `${args.join('\0')}\0`);
     plant(root, `proc/${index + 1}/status`, `VmRSS:\t${touchedGib * KIB_PER_GIB} kB\n`);
   }
   return root;
@@ -67,20 +67,20 @@ test('what any VM of the host was promised and has not touched is no room, whoev
     ...['-device', 'pc-dimm,memdev=m0'],
   ];
   const root = host(100, [
-    { words: ['/usr/bin/qemu-system-x86_64', ...managed], touchedGib: 3 },
-    { words: ['/usr/bin/kvm', '-id', '100', '-m', '4096'], touchedGib: 4 },
-    { words: ['/usr/libexec/qemu-kvm', ...modules], touchedGib: 0 },
-    { words: ['/opt/dwcp/dwcp-guest', '--name', 'x', '--size', String(6 * GIB)], touchedGib: 5 },
-    { words: ['grep', '-m', '50000', 'qemu-system-x86_64'], touchedGib: 0 },
+    { args: ['/usr/bin/qemu-system-x86_64', ...managed], touchedGib: 3 },
+    { args: ['/usr/bin/kvm', '-id', '100', '-m', '4096'], touchedGib: 4 },
+    { args: ['/usr/libexec/qemu-kvm', ...modules], touchedGib: 0 },
+    { args: ['/opt/dwcp/dwcp-guest', '--name', 'x', '--size', String(6 * GIB)], touchedGib: 5 },
+    { args: ['grep', '-m', '50000', 'qemu-system-x86_64'], touchedGib: 0 },
   ]);
   assert.equal(freeMemoryBytes(root), (100 - 5 - 0 - 5 - 1) * GIB);
 });
 
 test('VMs with huge pages take those, and no other memory', () => {
   const backend = 'memory-backend-memfd,id=ram,size=8G,share=on,hugetlb=on,hugetlbsize=2M';
-  const words = ['qemu-system-x86_64', '-m', '8G', '-object', backend];
+  const args = ['qemu-system-x86_64', '-m', '8G', '-object', backend];
   const machine = ['-machine', 'q35,memory-backend=ram'];
-  const root = host(4, [{ words: [...words, ...machine], touchedGib: 0 }]);
+  const root = host(4, [{ args: [...args, ...machine], touchedGib: 0 }]);
   assert.equal(freeMemoryBytes(root), 4 * GIB);
 });
 

@@ -2,18 +2,18 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { withEmptyScripts } from '../../src/hypervisors/qemu/launch/tap-links.ts';
 import {
+  checkArguments,
   checkPeerArguments,
-  checkWords,
   portableArguments,
 } from '../../src/hypervisors/qemu/launch-arguments.ts';
 
 test('what belongs to one process on one host does not travel, and its folder becomes a name', () => {
-  const words = [
+  const args = [
     ...['-machine', 'q35', '-S', '-incoming', 'defer', '-qmp', 'unix:/run/x/qmp,server=on'],
     ...['--monitor', 'stdio', '-daemonize', '-pidfile', '/run/x/pid', '-L', '/usr/share/qemu'],
     ...['-serial', 'file:/run/x/serial', '-sandbox', 'on', '-m', '64M'],
   ];
-  assert.deepEqual(portableArguments(words, '/run/x'), [
+  assert.deepEqual(portableArguments(args, '/run/x'), [
     ...['-machine', 'q35', '-serial', 'file:@RUN@/serial', '-m', '64M'],
   ]);
 });
@@ -39,11 +39,11 @@ test('a source that asks the destination to run a program or to drop its guard i
     ['-daemonize'],
   ];
   for (const args of hostile) {
-    const check = (): unknown => checkPeerArguments(checkWords(args));
+    const check = (): unknown => checkPeerArguments(checkArguments(args));
     assert.throws(check, { code: 'ERR_DWCP_PROTOCOL' }, String(args));
   }
   const honest = ['-machine', 'q35', '-netdev', 'tap,id=n,script=no,downscript=no', '-m', '1G'];
-  assert.deepEqual(checkPeerArguments(checkWords(honest)), honest);
+  assert.deepEqual(checkPeerArguments(checkArguments(honest)), honest);
 });
 
 test('a monitor takes its chardev along in every spelling, unless a device shares that chardev', () => {

@@ -34,8 +34,8 @@ const VM: VmDefinition = {
 };
 
 test('a command line is read and written back, whatever its values look like', () => {
-  const words = ['-S', '-machine', 'q35', '-drive', 'file=a,,b=c,format=raw', '-append', 'a b=c'];
-  assert.deepEqual(writeCommandLine(readCommandLine(words)), words);
+  const args = ['-S', '-machine', 'q35', '-drive', 'file=a,,b=c,format=raw', '-append', 'a b=c'];
+  assert.deepEqual(writeCommandLine(readCommandLine(args)), args);
   assert.deepEqual(writeCommandLine(readCommandLine(['--usb', 'disk.img'])), [
     ...['-usb', '-hda', 'disk.img'],
   ]);
@@ -55,23 +55,23 @@ test('a drive that the command line leaves without a name is found under the one
     medium: file === null ? null : medium(file),
   });
   const now = (
-    words: string,
+    args: string,
     machine: string,
     ...drives: readonly VmDefinition['drives'][number][]
   ) => {
     const vm = { ...VM, machine, drives };
-    return writeCommandLine(withDrives(readCommandLine(words.split(' ')), vm, '/vm')).join(' ');
+    return writeCommandLine(withDrives(readCommandLine(args.split(' ')), vm, '/vm')).join(' ');
   };
   const changed = '-drive index=0,media=disk,file=/vm/over.qcow2,format=raw';
-  const words = '-hda a.raw -drive file=/vm/b.raw,cache=none -cdrom /vm/c.iso';
+  const args = '-hda a.raw -drive file=/vm/b.raw,cache=none -cdrom /vm/c.iso';
   const onQ35 = [drive('ide0-hd0', '/vm/over.qcow2'), drive('ide1-hd0', '/vm/b.raw')];
   assert.equal(
-    now(words, 'pc-q35-10.0', ...onQ35, drive('ide2-cd0', null)),
+    now(args, 'pc-q35-10.0', ...onQ35, drive('ide2-cd0', null)),
     `${changed} -drive file=/vm/b.raw,cache=none -drive index=2,media=cdrom`,
   );
   const onPc = [drive('ide0-hd0', '/vm/over.qcow2'), drive('ide0-hd1', '/vm/new.raw')];
   assert.equal(
-    now(words, 'pc-i440fx-10.0', ...onPc, drive('ide1-cd0', '/vm/c.iso')),
+    now(args, 'pc-i440fx-10.0', ...onPc, drive('ide1-cd0', '/vm/c.iso')),
     `${changed} -drive cache=none,file=/vm/new.raw,format=raw -cdrom /vm/c.iso`,
   );
   // A default drive that somebody put a disc into, and a disk that was unplugged.

@@ -38,8 +38,8 @@ function image(name: string): string {
   return path;
 }
 
-async function start(name: string, words: readonly string[]): Promise<[RunningQemu, Qmp]> {
-  const running = await launchQemu(qemu, words, join(folder, name), folder);
+async function start(name: string, argv: readonly string[]): Promise<[RunningQemu, Qmp]> {
+  const running = await launchQemu(qemu, argv, join(folder, name), folder);
   started.push(running);
   return [running, await openQmp({ path: running.qmpPath, onEvent: () => {}, onClose: () => {} })];
 }
@@ -48,13 +48,13 @@ async function start(name: string, words: readonly string[]): Promise<[RunningQe
 async function destinationOf(
   name: string,
   [running, qmp]: readonly [RunningQemu, Qmp],
-  words: readonly string[],
+  argv: readonly string[],
 ): Promise<{ readonly difference: string | null; readonly text: string }> {
   const place = folderOf(running.process.pid);
   const vm = await readDefinition(qmp, place);
   const { pid } = running.process;
   const networks = await readNetworks(qmp);
-  const args = await destinationArguments({ qmp, vm, words, folder: place, networks, pid });
+  const args = await destinationArguments({ qmp, vm, args: argv, folder: place, networks, pid });
   const [destination, itsQmp] = await start(name, [...args, '-incoming', 'defer']);
   const found = await readDefinition(itsQmp, folderOf(destination.process.pid));
   itsQmp.close();
@@ -63,7 +63,7 @@ async function destinationOf(
 
 test('a destination QEMU has what was plugged, ejected and snapshotted while its VM ran', async () => {
   const [first, second, third] = [image('first.raw'), image('second.raw'), image('third.raw')];
-  const words = [
+  const argv = [
     ...[...MACHINE, '-drive', `file=${first},format=raw,if=none,id=d0`],
     ...['-device', 'virtio-blk-pci,drive=d0', '-cdrom', image('install.iso')],
     ...['-blockdev', `driver=raw,node-name=n0,file.driver=file,file.filename=${second}`],
@@ -72,7 +72,7 @@ test('a destination QEMU has what was plugged, ejected and snapshotted while its
     ...['-device', 'pcie-root-port,id=p2,chassis=3'],
   ];
   image('relative.raw');
-  const vm = await start('source', words);
+  const vm = await start('source', argv);
   const [, qmp] = vm;
   const snapshot = { format: 'qcow2', mode: 'absolute-paths' };
   const overlay = (name: string): string => join(folder, name);
@@ -112,7 +112,7 @@ test('a destination QEMU has what was plugged, ejected and snapshotted while its
   const nic = { driver: 'virtio-net-pci', id: 'card', netdev: 'n1', bus: 'p2', romfile: '' };
   await qmp.ask('device_add', nic);
   await qmp.ask('blockdev-add', { driver: 'null-co', 'node-name': 'nothing', 'read-zeroes': true });
-  const { difference, text } = await destinationOf('destination', vm, words);
+  const { difference, text } = await destinationOf('destination', vm, argv);
   assert.equal(difference, null);
   assert.match(text, /-machine type=pc-q35-\d/);
   assert.match(text, new RegExp(`file=${join(folder, 'relative.raw')}`));
@@ -120,11 +120,11 @@ test('a destination QEMU has what was plugged, ejected and snapshotted while its
 });
 
 test('a destination QEMU has devices of every common kind that were plugged in', async () => {
-  const words = [
+  const argv = [
     ...['-machine', 'pc', '-accel', 'tcg,tb-size=32', '-m', '64M', '-nodefaults'],
     ...['-display', 'none', '-S', '-device', 'qemu-xhci,id=usb,p2=8,p3=8'],
   ];
-  const vm = await start('kinds', words);
+  const vm = await start('kinds', argv);
   const [, qmp] = vm;
   const devices = ['balloon', 'rng', 'serial', 'keyboard', 'net', 'scsi'].map(
     (n) => `virtio-${n}-pci`,
@@ -133,7 +133,7 @@ test('a destination QEMU has devices of every common kind that were plugged in',
   for (const driver of [...devices, ...others]) {
     await qmp.ask('device_add', { driver, id: `${driver}-1` });
   }
-  const { difference } = await destinationOf('same-kinds', vm, words);
+  const { difference } = await destinationOf('same-kinds', vm, argv);
   assert.equal(difference, null);
   qmp.close();
 });
@@ -158,12 +158,12 @@ test('a destination QEMU has the memory that was plugged in, in the same slots a
 });
 
 test('what was plugged in and no word can stand for is refused by name', async () => {
-  const words = ['-machine', 'nvdimm=on'];
-  const vm = await start('module', [...MACHINE, ...words]);
+  const argv = ['-machine', 'nvdimm=on'];
+  const vm = await start('module', [...MACHINE, ...argv]);
   const [, qmp] = vm;
   await qmp.ask('object-add', { 'qom-type': 'memory-backend-ram', id: 'm1', size: 2 ** 27 });
   await qmp.ask('device_add', { driver: 'nvdimm', id: 'stick1', memdev: 'm1' });
-  await assert.rejects(destinationOf('none', vm, [...MACHINE, ...words]), {
+  await assert.rejects(destinationOf('none', vm, [...MACHINE, ...argv]), {
     code: 'ERR_DWCP_UNSUPPORTED',
     message: /stick1/,
   });
@@ -173,14 +173,14 @@ test('what was plugged in and no word can stand for is refused by name', async (
 test('devices keep their places when a neighbour was unplugged', async () => {
   const devices = ['qemu-xhci', 'usb-tablet,id=t0', 'usb-tablet,id=t1'];
   devices.push('virtio-scsi-pci,id=scsi', 'scsi-cd,id=c0', 'scsi-cd,id=c1');
-  const words = [...MACHINE, ...devices.flatMap((device) => ['-device', device])];
-  const vm = await start('gaps', words);
+  const argv = [...MACHINE, ...devices.flatMap((device) => ['-device', device])];
+  const vm = await start('gaps', argv);
   const [, qmp] = vm;
   for (const id of ['t0', 'c0']) await qmp.ask('device_del', { id });
   // QEMU frees a device's drive a little later.
   const hasDrive = async () => JSON.stringify(await qmp.ask('query-block')).includes('"c0"');
   await until(async () => !(await hasDrive()), 'the drive is freed');
-  const { difference, text } = await destinationOf('same-gaps', vm, words).finally(() =>
+  const { difference, text } = await destinationOf('same-gaps', vm, argv).finally(() =>
     qmp.close(),
   );
   assert.equal(difference, null);
@@ -191,8 +191,8 @@ test('devices keep their places when a neighbour was unplugged', async () => {
 
 test('a destination QEMU drops the page cache of a disk, also where its VM was spared that', async () => {
   const drive = `file=${image('copied.raw')},format=raw,if=virtio`;
-  const words = [...MACHINE, '-drive', `${drive},file.drop-cache=off`];
-  const { difference, text } = await destinationOf('dropping', await start('spared', words), words);
+  const argv = [...MACHINE, '-drive', `${drive},file.drop-cache=off`];
+  const { difference, text } = await destinationOf('dropping', await start('spared', argv), argv);
   assert.equal(difference, null);
   assert.ok(text.includes(drive), text);
   assert.doesNotMatch(text, /drop-cache/);
@@ -201,10 +201,10 @@ test('a destination QEMU drops the page cache of a disk, also where its VM was s
 test('the generation id stays, however the vmgenid device was written', async () => {
   const devices = ['vmgenid', 'vmgenid,guid=auto,id=g', '{"driver":"vmgenid","guid":"auto"}'];
   for (const [index, device] of devices.entries()) {
-    const words = [...MACHINE, '-device', device];
-    const vm = await start(`generation-${index}`, words);
+    const argv = [...MACHINE, '-device', device];
+    const vm = await start(`generation-${index}`, argv);
     const { guid } = await vm[1].ask<{ readonly guid: string }>('query-vm-generation-id');
-    await destinationOf(`same-generation-${index}`, vm, words);
+    await destinationOf(`same-generation-${index}`, vm, argv);
     vm[1].close();
     const path = started.at(-1)?.qmpPath ?? '';
     const destination = await openQmp({ path, onEvent: () => {}, onClose: () => {} });

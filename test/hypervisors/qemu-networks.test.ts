@@ -8,7 +8,7 @@ import {
   readNetworks,
 } from '../../src/hypervisors/qemu/launch/networks.ts';
 import { plainTaps } from '../../src/hypervisors/qemu/launch/tap-links.ts';
-import { asMonitors, monitorWords, readMonitors } from '../../src/hypervisors/qemu/monitors.ts';
+import { asMonitors, monitorArguments, readMonitors } from '../../src/hypervisors/qemu/monitors.ts';
 import type { Qmp } from '../../src/hypervisors/qemu/qmp.ts';
 
 /** As QEMU 10 says it. */
@@ -47,8 +47,8 @@ test('networks are known by their ids, or by their turn where QEMU made the id u
 });
 
 test('no script, helper or open file of the source is asked for by a destination QEMU', () => {
-  const plain = (...words: readonly string[]): string =>
-    writeCommandLine(plainTaps(readCommandLine(words))).join(' ');
+  const plain = (...args: readonly string[]): string =>
+    writeCommandLine(plainTaps(readCommandLine(args))).join(' ');
   const none = 'type=tap,script=no,downscript=no';
   assert.equal(plain('-netdev', 'tap,id=n,script=/x/up'), `-netdev id=n,${none}`);
   assert.equal(plain('-nic', 'bridge,br=br0,helper=/x,model=e1000e'), `-nic model=e1000e,${none}`);
@@ -65,14 +65,14 @@ test('no script, helper or open file of the source is asked for by a destination
 });
 
 test('monitors on sockets go with a VM, but the one of its agent', () => {
-  const words = [
+  const args = [
     ...['-qmp', 'unix:/run/agent.qmp,server=on,wait=off', '-monitor', 'unix:vm.mon,server,nowait'],
     ...['-chardev', 'socket,id=c,path=@RUN@/op,server=on', '-mon', 'chardev=c,mode=control'],
     ...['-chardev', 'socket,id=d,path=/d,server=on', '-object', 'monitor-qmp,id=m,chardev=d'],
     ...['-qmp', 'unix:/run/agent.qmp.ready'],
     ...['-monitor', 'stdio', '-qmp', 'tcp:127.0.0.1:4444,server=on'],
   ];
-  const monitors = readMonitors(readCommandLine(words), '/vm', '/run/agent.qmp');
+  const monitors = readMonitors(readCommandLine(args), '/vm', '/run/agent.qmp');
   assert.deepEqual(monitors, [
     { path: '/vm/vm.mon', isControl: false },
     { path: '@RUN@/op', isControl: true },
@@ -80,8 +80,8 @@ test('monitors on sockets go with a VM, but the one of its agent', () => {
   ]);
   assert.deepEqual(asMonitors(monitors), monitors);
   assert.deepEqual(asMonitors([{ path: 7 }]), []);
-  const [, first, , , , second] = monitorWords(monitors);
+  const [, first, , , , second] = monitorArguments(monitors);
   assert.match(first ?? '', /path=@RUN@\/monitor-0,server=on,wait=off$/);
   assert.match(second ?? '', /path=@RUN@\/op,/);
-  assert.ok(!monitorWords(monitors).includes('-mon'), 'QEMU 11.1 deprecates -mon');
+  assert.ok(!monitorArguments(monitors).includes('-mon'), 'QEMU 11.1 deprecates -mon');
 });

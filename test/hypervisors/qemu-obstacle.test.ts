@@ -31,8 +31,8 @@ async function start(t: TestContext, paths: readonly string[], share: string = '
     ...['-numa', `node,memdev=n${at}`],
   ]);
   const machine = ['-M', 'q35', '-accel', 'tcg,tb-size=8', '-m', `${16 * paths.length}M`];
-  const words = [...machine, '-nodefaults', '-display', 'none', '-S', ...nodes];
-  const { process, qmpPath } = await launchQemu(qemu, words, scratch(t));
+  const args = [...machine, '-nodefaults', '-display', 'none', '-S', ...nodes];
+  const { process, qmpPath } = await launchQemu(qemu, args, scratch(t));
   t.after(() => kill(process));
   const qmp = await openQmp({ path: qmpPath, onEvent: () => {}, onClose: () => {} });
   t.after(() => qmp.close());

@@ -34,10 +34,10 @@ function clientOf(node: string) {
 }
 
 /** On the agent of `node`, one document a line. */
-async function dwcp(node: string, ...words: readonly string[]): Promise<readonly Plan[]> {
+async function dwcp(node: string, ...args: readonly string[]): Promise<readonly Plan[]> {
   const config = join(cluster.directory, `${node}.yaml`);
   const env = { ...process.env, DWCP_NO_SETUP: '1' };
-  const all = [bin, ...words, '--json', '--config', config];
+  const all = [bin, ...args, '--json', '--config', config];
   const { stdout } = await run(process.execPath, all, { env });
   const documents = stdout.trim().split('\n');
   return documents.map((line) => (JSON.parse(line) as { plan: Plan }).plan);

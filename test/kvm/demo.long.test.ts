@@ -11,10 +11,10 @@ const noKvm = await whyNoKvm(await demoQemu());
 const skip = noKvm !== null && `no usable KVM: ${noKvm}`;
 
 test('the demo migrates a VM under KVM on the direct path, with no setting', { skip }, async () => {
-  const words = ['demo', '--guest', 'qemu', '--size', '128MiB', '--json'];
+  const args = ['demo', '--guest', 'qemu', '--size', '128MiB', '--json'];
   const { stdout } = await promisify(execFile)(
     process.execPath,
-    [join(checkout, 'bin/dwcp.js'), ...words],
+    [join(checkout, 'bin/dwcp.js'), ...args],
     { env: { ...process.env, DWCP_NO_SETUP: '1' } },
   );
   const { accel, memory, verified } = JSON.parse(stdout) as Record<string, unknown>;

@@ -7,15 +7,15 @@ export function namespacesLeft(owner: number): readonly string[] {
 }
 
 /** Ids of processes whose command line has `word` as one of its words. */
-export function processesWith(word: string): readonly number[] {
+export function processesWith(arg: string): readonly number[] {
   return readdirSync('/proc')
     .map(Number)
-    .filter((pid) => Number.isInteger(pid) && pid !== process.pid && hasWord(pid, word));
+    .filter((pid) => Number.isInteger(pid) && pid !== process.pid && hasArgument(pid, arg));
 }
 
-function hasWord(pid: number, word: string): boolean {
+function hasArgument(pid: number, arg: string): boolean {
   try {
-    return readFileSync(`/proc/${pid}/cmdline`, 'utf8').split('\0').includes(word);
+    return readFileSync(`/proc/${pid}/cmdline`, 'utf8').split('\0').includes(arg);
   } catch {
     return false; // It ended meanwhile.
   }

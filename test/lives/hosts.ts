@@ -4,7 +4,7 @@ import { mkdirSync, truncateSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { AdminClient } from '../../src/agent/admin-client.ts';
 import type { DemoCluster } from '../../src/cli/demo/cluster.ts';
-import { lastWords } from '../../src/hypervisors/qemu/launch.ts';
+import { stderrTail } from '../../src/hypervisors/qemu/launch.ts';
 import { runDirectories } from '../../src/hypervisors/qemu/run-directory.ts';
 import type { QemuBinary } from '../../src/ports/qemu/host.ts';
 import { ready, startCluster } from '../util/cluster.ts';
@@ -100,10 +100,10 @@ export class Hosts {
   }
 
   /** Of each QEMU that said something and is not forgotten. */
-  lastWords(): readonly string[] {
+  stderrTail(): readonly string[] {
     return this.all.flatMap(({ id, dataDir }) => {
-      const words = runDirectories(dataDir).map(lastWords);
-      return words.filter((text) => text !== '').map((text) => `a QEMU of ${id} said: ${text}`);
+      const tails = runDirectories(dataDir).map(stderrTail);
+      return tails.filter((text) => text !== '').map((text) => `a QEMU of ${id} said: ${text}`);
     });
   }
 

@@ -58,7 +58,7 @@ async function live(seed: number, hosts: Hosts): Promise<LifeReport> {
     await Promise.race([life.live(), stuck()]);
   } catch (error) {
     fault = error instanceof Error ? error.message : String(error);
-    life.story.push(...hosts.lastWords());
+    life.story.push(...hosts.stderrTail());
   }
   for (const pid of processesOf(life.name)) process.kill(pid, 'SIGKILL');
   return { seed, fault, story: life.story, seconds: (performance.now() - startedMs) / 1000 };

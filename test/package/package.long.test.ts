@@ -92,10 +92,10 @@ test('what is built runs on a host that has nothing but its C library', () => {
 });
 
 test('an example runs by the name that the documents give it', () => {
-  const words = ['sim', 'run', 'dist/examples/simulate.js', '--seed', '12', '--json'];
+  const args = ['sim', 'run', 'dist/examples/simulate.js', '--seed', '12', '--json'];
   const { stdout, status } = spawnSync(
     process.execPath,
-    [join(installed, 'bin/dwcp.js'), ...words],
+    [join(installed, 'bin/dwcp.js'), ...args],
     {
       cwd: project,
       encoding: 'utf8',

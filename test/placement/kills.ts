@@ -106,7 +106,7 @@ async function copies(census: MemoryCensus) {
   const seen = await census.take();
   const processes = [...guestProcesses('dwcp-guest')];
   return seen.map((copy) => {
-    const words = processes.find(({ pid }) => pid === copy.pid)?.words ?? [];
-    return { ...copy, vm: words[words.indexOf('--name') + 1] };
+    const args = processes.find(({ pid }) => pid === copy.pid)?.args ?? [];
+    return { ...copy, vm: args[args.indexOf('--name') + 1] };
   });
 }

@@ -40,7 +40,7 @@ function sourceAfter(...inputs: SourceInput[]): SourceMachine {
 }
 
 /** The power failed after the commit, and before the VM had a record of its own. */
-function wordOfRestartedDestination(): MigrationMessage {
+function answerOfRestartedDestination(): MigrationMessage {
   const record = { ...NAME, from: 'a', reference: REFERENCE, postcopy: false };
   const begin = { type: 'arrived', record, isAlive: false } as const;
   const destination = new DestinationMachine({ migrationId: 'm1', self: 'b', from: 'a', begin });
@@ -50,7 +50,7 @@ function wordOfRestartedDestination(): MigrationMessage {
 }
 
 test('a destination that no longer runs the VM allows a claim, but does not prove that the VM never ran', () => {
-  const restarted = { type: 'message', message: wordOfRestartedDestination() } as const;
+  const restarted = { type: 'message', message: answerOfRestartedDestination() } as const;
   for (const word of [restarted, failure('ERR_DWCP_MIGRATION_UNKNOWN')]) {
     const { copy } = sourceAfter(COMMITTED, word);
     assert.equal(

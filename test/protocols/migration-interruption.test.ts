@@ -87,7 +87,7 @@ describe('a cut before fenced was sent', () => {
 });
 
 describe('the return path over a cut', () => {
-  const word = (text: string): Uint8Array => new TextEncoder().encode(text);
+  const attestation = (text: string): Uint8Array => new TextEncoder().encode(text);
 
   it('carries each byte once and in order, whatever was lost and said again', () => {
     const log = new ReturnLog();
@@ -98,11 +98,11 @@ describe('the return path over a cut', () => {
       assert.ok(data !== null, 'no hole');
       heard.push(new TextDecoder().decode(data));
     };
-    const first = log.say(word('one '));
+    const first = log.say(attestation('one '));
     assert.ok(first !== null);
     take(first);
-    log.say(word('two '));
-    log.say(word('three'));
+    log.say(attestation('two '));
+    log.say(attestation('three'));
     assert.ok(log.taken(reader.takenBytes));
     for (const piece of log.untaken()) take(piece);
     for (const piece of log.untaken()) take(piece);
@@ -111,7 +111,7 @@ describe('the return path over a cut', () => {
 
   it('refuses a hole, what was never said, and a guest that never ends', () => {
     const reader = new ReturnReader();
-    assert.equal(reader.take({ offset: 1, data: word('x') }), null);
+    assert.equal(reader.take({ offset: 1, data: attestation('x') }), null);
     const log = new ReturnLog();
     assert.equal(log.taken(1), false);
     const piece = new Uint8Array(65_536);

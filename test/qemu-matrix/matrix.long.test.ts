@@ -23,9 +23,9 @@ const NOISE_BYTES = 3 * BYTES_PER_SEC;
  * `size`: without KVM, QEMU 7.2 loses writes from its own stream unless its RAM ends within a word of its dirty bitmap.
  */
 const RELEASES = [
-  { words: ['--suite', 'bookworm'], size: '262152K' },
-  { words: [], size: '256M' },
-  { words: ['--suite', 'sid'], size: '256M' },
+  { args: ['--suite', 'bookworm'], size: '262152K' },
+  { args: [], size: '256M' },
+  { args: ['--suite', 'sid'], size: '256M' },
 ];
 const MEMORIES = [
   { memory: 'private', backend: 'memory-backend-ram', dataPath: 'stream' },
@@ -38,8 +38,8 @@ const [firmware, noise] = [join(folder, 'counter.bin'), join(folder, 'noise.bin'
 execFileSync('node', ['scripts/guests/counter.mjs', firmware]);
 writeFileSync(noise, randomBytes(NOISE_BYTES));
 
-for (const { words, size } of RELEASES) {
-  const found = execFileSync('node', ['scripts/qemu.mjs', ...words], { encoding: 'utf8' });
+for (const { args, size } of RELEASES) {
+  const found = execFileSync('node', ['scripts/qemu.mjs', ...args], { encoding: 'utf8' });
   const { version, ...qemu } = JSON.parse(found) as QemuBinary & { version: string };
   for (const { memory, backend, dataPath } of MEMORIES) {
     for (const mode of ['datacenter', 'hybrid', 'internet']) {

@@ -19,15 +19,15 @@ test('its port is active, with the largest MTU', { timeout }, async () => {
 
 test('the connection manager joins two queue pairs that read and write', { timeout }, async () => {
   const { address } = labDevice();
-  const words = ['-a', address, '-C', TURNS];
-  const server = spawn('rping', ['-s', ...words], { stdio: ['ignore', 'pipe', 'inherit'] });
+  const args = ['-a', address, '-C', TURNS];
+  const server = spawn('rping', ['-s', ...args], { stdio: ['ignore', 'pipe', 'inherit'] });
   const ended = once(server, 'exit');
   try {
     await until(async () => {
       assert.equal(server.exitCode, null, 'rping ended before it listened');
       return (await run('rdma', ['resource', 'show', 'cm_id'])).stdout.includes('LISTEN');
     }, 'rping listens');
-    const { stdout } = await run('rping', ['-c', '-I', address, ...words, '-v']);
+    const { stdout } = await run('rping', ['-c', '-I', address, ...args, '-v']);
     assert.equal(stdout.match(/ping data: rdma-ping-/g)?.length, Number(TURNS));
     await ended;
   } finally {

@@ -28,8 +28,8 @@ function checkoutWith(files: Readonly<Record<string, string>>): string {
   return root;
 }
 
-function run(cwd: string, words: readonly string[], env: Readonly<Record<string, string>> = {}) {
-  const [command = '', ...args] = words;
+function run(cwd: string, argv: readonly string[], env: Readonly<Record<string, string>> = {}) {
+  const [command = '', ...args] = argv;
   const { status, stdout, stderr } = spawnSync(command, args, {
     cwd,
     encoding: 'utf8',
@@ -40,12 +40,12 @@ function run(cwd: string, words: readonly string[], env: Readonly<Record<string,
 }
 
 /** Runs .ci/run with stand-ins for node and npm, which fail when their words match `failing`. */
-function gate(failing: string, ...words: readonly string[]) {
+function gate(failing: string, ...argv: readonly string[]) {
   const program = `#!/bin/sh\necho "ran $* with $DWCP_ALLOWED_SKIPS"\ncase "$*" in ${failing}) exit 3; esac\n`;
   return run(checkoutWith({ 'bin/node': program, 'bin/npm': program }), [
     'bash',
     '.ci/run',
-    ...words,
+    ...argv,
   ]);
 }
 
@@ -118,8 +118,8 @@ test('a skipped test is red unless the list names it, its cause and a reason', (
 });
 
 test('every long test is in the gate, unless the list moves it to the full run', () => {
-  const listed = (...words: readonly string[]): readonly string[] =>
-    run(checkout, [process.execPath, 'scripts/test.mjs', '--list', ...words])
+  const listed = (...argv: readonly string[]): readonly string[] =>
+    run(checkout, [process.execPath, 'scripts/test.mjs', '--list', ...argv])
       .said.trim()
       .split('\n');
   const list = '.ci/full-only.json';

@@ -5,17 +5,17 @@ import type { Violation } from '../../sim/world/violation.ts';
 export interface Hunt {
   readonly checker: string;
   /** Of its message; default any. */
-  readonly words?: RegExp;
+  readonly pattern?: RegExp;
   /** From 1 on, until it is found. */
   readonly seeds: number;
   readonly run: (seed: number) => { readonly violation: Violation | null };
 }
 
-export function assertFound({ checker, words = /^/, seeds, run }: Hunt): void {
+export function assertFound({ checker, pattern = /^/, seeds, run }: Hunt): void {
   const others = new Set<string>();
   for (let seed = 1; seed <= seeds; seed += 1) {
     const { violation } = run(seed);
-    if (violation?.checker === checker && words.test(violation.message)) return;
+    if (violation?.checker === checker && pattern.test(violation.message)) return;
     if (violation !== null) others.add(`${violation.checker}: ${violation.message}`);
   }
   assert.fail(`${checker} found nothing in ${seeds} seeds; others: ${[...others].join('; ')}`);

@@ -183,13 +183,13 @@ test('clean seeds find nothing, guests move, and a seed is the same run twice', 
 /** Plants a bug for as long as it takes to be found by this checker, in these words. */
 function assertCaught<T extends object, K extends keyof T>(
   checker: string,
-  words: RegExp,
+  pattern: RegExp,
   owner: T,
   method: K,
   make: (original: T[K]) => T[K],
 ): void {
   const run = (seed: number) => simulate(rdmaScenario(), { seed });
-  planted(owner, method, make, () => assertFound({ checker, words, seeds: SEEDS, run }));
+  planted(owner, method, make, () => assertFound({ checker, pattern, seeds: SEEDS, run }));
 }
 
 /** For checkers that see a bug before the one that is meant to. */
@@ -222,8 +222,8 @@ test('a region that is given back while its card has work is caught', () => {
 });
 
 test('a chunk that goes another way at once when its own end failed is caught, by each who looks', () => {
-  const plant = (checker: string, words: RegExp): void =>
-    assertCaught(checker, words, LinkSendCore.prototype, 'bind', () => () => {});
+  const plant = (checker: string, pattern: RegExp): void =>
+    assertCaught(checker, pattern, LinkSendCore.prototype, 'bind', () => () => {});
   plant('rdma-paths', /after its own copy/);
   muted(RdmaPaths.prototype, 'placed', () => plant('rdma-writes', /over something newer/));
 });

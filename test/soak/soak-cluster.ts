@@ -83,7 +83,7 @@ export class SoakCluster {
   /** Of the agent; null while it is down. */
   pidOf(host: Host): number | null {
     const config = join(this.#cluster.directory, `${host}.yaml`);
-    const found = guestProcesses('failpoint-agent').find(({ words }) => words.includes(config));
+    const found = guestProcesses('failpoint-agent').find(({ args }) => args.includes(config));
     return found?.pid ?? null;
   }
 

@@ -54,8 +54,8 @@ export class MemoryWitness implements Witness {
   /** Its control socket lies in the data directory of its node. */
   #note(instance: string, pid: string): void {
     try {
-      const words = readFileSync(`/proc/${pid}/cmdline`, 'utf8');
-      const node = /\/([abc])\/data\//.exec(words)?.[1];
+      const args = readFileSync(`/proc/${pid}/cmdline`, 'utf8');
+      const node = /\/([abc])\/data\//.exec(args)?.[1];
       if (node !== undefined) this.#nodes.set(instance, node);
     } catch {
       // It ended meanwhile, so nothing will be asked of its node.

@@ -12,8 +12,8 @@ test('every planted fault still applies, also those that are run only by hand', 
   );
   assert.ok(patches.length > 0);
   const stale = patches.filter((name) => {
-    const words = ['-p1', '--fuzz=0', '--dry-run', '--force', '-i', join(folder, name)];
-    return spawnSync('patch', words, { cwd: checkout }).status !== 0;
+    const args = ['-p1', '--fuzz=0', '--dry-run', '--force', '-i', join(folder, name)];
+    return spawnSync('patch', args, { cwd: checkout }).status !== 0;
   });
   assert.deepEqual(stale, []);
 });

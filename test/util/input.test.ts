@@ -3,7 +3,7 @@ import { test } from 'node:test';
 import fc from 'fast-check';
 import { address, formatAddress } from '../../src/util/input/address.ts';
 import { accept, listOf, shown } from '../../src/util/input/form.ts';
-import { guestName, nodeId, shellWord } from '../../src/util/input/name.ts';
+import { guestName, nodeId, shellQuote } from '../../src/util/input/name.ts';
 import { flag, whole, word } from '../../src/util/input/number.ts';
 
 test('guests may be called what libvirt and Proxmox let them be called', () => {
@@ -81,6 +81,6 @@ test('no value whatsoever makes a form throw, and none makes a refusal long', ()
 });
 
 test('a name in a command that is to be typed is one word of the shell', () => {
-  const typed = ["it's", 'Web Server 01', 'vm1', '-x'].map(shellWord);
+  const typed = ["it's", 'Web Server 01', 'vm1', '-x'].map(shellQuote);
   assert.deepEqual(typed, ["'it'\\''s'", "'Web Server 01'", 'vm1', "'-x'"]);
 });

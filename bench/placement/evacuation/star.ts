@@ -27,8 +27,8 @@ export function withStar<T>(profile: WanShape, work: (star: Star) => Promise<T>)
       ip('-n', toB.a, 'route', 'add', ADDRESS_C, 'dev', 'wan-c', 'src', toB.addresses.a);
       ip('-n', toC.b, 'address', 'flush', 'dev', 'wan');
       ip('-n', toC.b, 'address', 'add', `${ADDRESS_C}/24`, 'dev', 'wan');
-      const [enter = '', ...words] = toB.enter.a;
-      execFileSync(enter, [...words, 'sh', '-c', 'echo 1 > /proc/sys/net/ipv4/ip_forward']);
+      const [enter = '', ...args] = toB.enter.a;
+      execFileSync(enter, [...args, 'sh', '-c', 'echo 1 > /proc/sys/net/ipv4/ip_forward']);
       return work({
         addresses: { ...toB.addresses, c: ADDRESS_C },
         enter: { ...toB.enter, c: toC.enter.b },

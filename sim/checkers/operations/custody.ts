@@ -25,8 +25,8 @@ export class Custody {
     journal.on('directoryReplaced', (host) => this.#recorded.delete(host));
     journal.on('answered', (host, { call: { command }, outcome }) => {
       if (command.type !== 'start' || outcome.ok) return;
-      const asksForWord = outcome.error.hint?.includes('--already-off') === true;
-      if (!asksForWord || site.copies.of(command.vm).length > 0) return;
+      const asksForConfirmation = outcome.error.hint?.includes('--already-off') === true;
+      if (!asksForConfirmation || site.copies.of(command.vm).length > 0) return;
       if (!this.#isKnown(host, command.vm)) return;
       world.violate(
         'custody',

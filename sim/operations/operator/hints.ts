@@ -11,8 +11,8 @@ export function printed(outcome: Outcome<unknown>): string {
 }
 
 /** The host whose name follows `words` in the error. */
-export function hostAfter(op: Operator, words: string, outcome: Outcome<unknown>): SimHost | null {
-  const name = new RegExp(`${words} "?(host-\\d+)`).exec(printed(outcome))?.[1];
+export function hostAfter(op: Operator, text: string, outcome: Outcome<unknown>): SimHost | null {
+  const name = new RegExp(`${text} "?(host-\\d+)`).exec(printed(outcome))?.[1];
   return name === undefined ? null : op.site.world.hostNamed(name);
 }
 

@@ -37,10 +37,10 @@ export function draftOf(change: EraChange): Draft {
 }
 
 /** The arguments of the `dwcp group` command that consents to this motion. */
-export function wordsOf({ engine, adds, removes }: Draft): string {
+export function describeMotion({ engine, adds, removes }: Draft): string {
   if (removes === null) return adds === null ? `consensus ${engine}` : `add ${adds}`;
-  const words = adds === null ? `remove ${removes.host}` : `replace ${removes.host} ${adds}`;
-  return removes.isFenced ? `${words} --host-is-fenced` : words;
+  const text = adds === null ? `remove ${removes.host}` : `replace ${removes.host} ${adds}`;
+  return removes.isFenced ? `${text} --host-is-fenced` : text;
 }
 
 /** The hosts whose keys the motion carries. */
@@ -110,6 +110,6 @@ export function consentMissing(
   const others = hosts.voters().filter((voter) => !backing.some(({ host }) => host === voter));
   const what = `the consent of ${self} is recorded, but the change has only ${backing.length} of the ${charter.consentsNeeded} that it needs`;
   return new DwcpError('ERR_DWCP_CONSENT', what, {
-    hint: `On ${charter.consentsNeeded - backing.length} of ${others.join(', ')} run: dwcp group ${wordsOf(backing[0].motion)}`,
+    hint: `On ${charter.consentsNeeded - backing.length} of ${others.join(', ')} run: dwcp group ${describeMotion(backing[0].motion)}`,
   });
 }

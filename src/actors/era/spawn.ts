@@ -15,7 +15,7 @@ import type { LinkGuard } from '../link/spawn.ts';
 import type { PeerNews } from '../router.ts';
 import { KEYS_PATH, keyExchangeActor } from './key-exchange.ts';
 import type { EraParts, OpenedGroup } from './open.ts';
-import { SignedRunWords } from './run-words.ts';
+import { SignedRunAttestations } from './run-attestations.ts';
 import { type StewardMessage, type StewardOptions, stewardActor } from './steward.ts';
 import { ERA_PATH, successorActor } from './successor.ts';
 import { EngineSwitch } from './switch.ts';
@@ -85,7 +85,7 @@ export function spawnGroup(actors: ActorHost, options: SpawnGroupOptions): Spawn
     host,
     owner.ownership,
     log,
-    new SignedRunWords({ ...options, log }),
+    new SignedRunAttestations({ ...options, log }),
   );
   const successor = actors.spawn(successorActor({ ...options, log, engines }));
   const keys = actors.spawn(keyExchangeActor({ ...options, log }));

@@ -30,12 +30,12 @@ import type { KeyExchangeMessage } from './key-exchange.ts';
 import {
   consentMissing,
   type Draft,
+  describeMotion,
   draftOf,
   type EraChange,
   isInForce,
   keyedHosts,
   refusalOf,
-  wordsOf,
 } from './motions.ts';
 import type { EraParts } from './open.ts';
 import type { WaryOwnership } from './wary-ownership.ts';
@@ -164,7 +164,8 @@ class Steward {
     const refusal = this.#refusal(draft);
     if (refusal !== null) return done(failed(refusal));
     const why =
-      (change.type === 'consensus' && change.why) || `"dwcp group ${wordsOf(draft)}" on ${host}`;
+      (change.type === 'consensus' && change.why) ||
+      `"dwcp group ${describeMotion(draft)}" on ${host}`;
     this.#underWay = {
       draft,
       why,
@@ -189,7 +190,7 @@ class Steward {
     const { host, log, links, trust, ownership } = this.#options;
     const distrust = reasonToDistrust(host, trust, ownership.reputes);
     if (draft.engine === 'raft' && distrust !== null) return distrusting(distrust);
-    if (this.#underWay !== null) return busy(wordsOf(this.#underWay.draft));
+    if (this.#underWay !== null) return busy(describeMotion(this.#underWay.draft));
     const { leader, problem } = log.group();
     if (leader === null) return leaderless(problem);
     return refusalOf(draft, log.machine, (other) => other === host || links.has(other));

@@ -4,7 +4,7 @@
  * waits for that entry, and no VM may migrate to a quarantined host.
  */
 import type { HostRepute } from '../../ports/group/group.ts';
-import type { GroupView, Ownership, RunWords } from '../../ports/group/ownership.ts';
+import type { GroupView, Ownership, RunAttestations } from '../../ports/group/ownership.ts';
 import type { VmHistory } from '../../protocols/ownership/history/types.ts';
 import type {
   OwnershipAnswer,
@@ -13,7 +13,7 @@ import type {
 } from '../../protocols/ownership/types.ts';
 import { type Completion, DwcpError, failed } from '../../util/errors.ts';
 import type { AppliedLog, OwnershipListener } from '../consensus/applied-log.ts';
-import { wordsOf } from './motions.ts';
+import { describeMotion } from './motions.ts';
 
 /** Far more than a host's concurrent migrations. */
 const FENCES_MAX = 1024;
@@ -27,7 +27,7 @@ interface WaitingCommit {
 export class WaryOwnership implements Ownership {
   /** The other hosts' reputations, kept up to date by the actor in `steward.ts`. */
   reputes: readonly HostRepute[] = [];
-  readonly runWords: RunWords | undefined;
+  readonly runAttestations: RunAttestations | undefined;
   readonly #self: string;
   readonly #inner: Ownership;
   readonly #log: AppliedLog;
@@ -39,8 +39,8 @@ export class WaryOwnership implements Ownership {
   /** The set holds at most one commit for each migration that this host receives. */
   readonly #commits = new Set<WaitingCommit>();
 
-  constructor(self: string, inner: Ownership, log: AppliedLog, runWords?: RunWords) {
-    this.runWords = runWords;
+  constructor(self: string, inner: Ownership, log: AppliedLog, runAttestations?: RunAttestations) {
+    this.runAttestations = runAttestations;
     this.#self = self;
     this.#inner = inner;
     this.#log = log;
@@ -101,7 +101,7 @@ export class WaryOwnership implements Ownership {
     const { era, backings, consentsNeeded: needed } = this.#log.machine.charter;
     const { engine, number, sinceMs, why } = era;
     const motions = backings.map((backing) => ({
-      what: wordsOf(backing[0].motion),
+      what: describeMotion(backing[0].motion),
       by: backing.map(({ host }) => host),
       needed,
     }));

@@ -147,7 +147,7 @@ export class NodeInbox {
   #send(peer: string, migrationId: string, message: MigrationMessage, context: NodeContext): void {
     const envelope = encodeMessage(migrationId, message);
     if (envelope.resumed)
-      envelope.resumed.word = this.#options.ownership.runWords?.sign(migrationId) ?? null;
+      envelope.resumed.word = this.#options.ownership.runAttestations?.sign(migrationId) ?? null;
     context.effect(() => this.#parts.links.send(peer, envelope));
   }
 }

@@ -90,8 +90,8 @@ export class MigrationShell<M> {
           return { type: 'message', message: { type: 'migrationFailed', error: decoded.error } };
         }
         const { resumed } = command.envelope;
-        const { runWords } = this.#parts.ownership;
-        if (resumed && runWords?.accept(this.migrationId, resumed.word ?? null) === false)
+        const { runAttestations } = this.#parts.ownership;
+        if (resumed && runAttestations?.accept(this.migrationId, resumed.word ?? null) === false)
           return null;
         return decoded.value === null ? null : { type: 'message', message: decoded.value };
       }
@@ -132,7 +132,8 @@ export class MigrationShell<M> {
         }
         const envelope = encodeMessage(this.migrationId, effect.message);
         if (envelope.resumed)
-          envelope.resumed.word = this.#parts.ownership.runWords?.sign(this.migrationId) ?? null;
+          envelope.resumed.word =
+            this.#parts.ownership.runAttestations?.sign(this.migrationId) ?? null;
         return context.effect(() => this.sendEnvelope(envelope));
       }
       case 'propose': {

@@ -8,7 +8,7 @@ import type { Guest } from '../../ports/hypervisor.ts';
 import { type StartVerdict, startVerdict } from '../../protocols/ownership/custody.ts';
 import type { OwnershipAnswer, VmOwnership } from '../../protocols/ownership/types.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
-import { shellWord } from '../../util/input/name.ts';
+import { shellQuote } from '../../util/input/name.ts';
 import type { ActorRef } from '../host/system.ts';
 import { mayRun } from '../migration/admission.ts';
 import type { OffNotes } from './custody/off-notes.ts';
@@ -205,7 +205,7 @@ function entryOf(
   if (owner !== undefined && owner !== host) {
     return failed(
       new DwcpError('ERR_DWCP_NOT_OWNER', `the VM "${name}" is owned by "${owner}"`, {
-        hint: `Choose another name, or migrate the VM from "${owner}". If that host is dead and powered off: dwcp vm claim ${shellWord(name)} --host-is-fenced`,
+        hint: `Choose another name, or migrate the VM from "${owner}". If that host is dead and powered off: dwcp vm claim ${shellQuote(name)} --host-is-fenced`,
       }),
     );
   }
@@ -229,7 +229,7 @@ function guestState(message: string): DwcpError {
 function unrecorded(vm: string, host: string): DwcpError {
   const what = `"${vm}" may still run on "${host}": that host owns it, but its agent has no record of the process`;
   return new DwcpError('ERR_DWCP_GUEST_STATE', what, {
-    hint: `This happens after a data directory was emptied or restored. Look for the process on ${host}, and adopt or kill it. Once no process is left: dwcp vm stop ${shellWord(vm)} --already-off`,
+    hint: `This happens after a data directory was emptied or restored. Look for the process on ${host}, and adopt or kill it. Once no process is left: dwcp vm stop ${shellQuote(vm)} --already-off`,
   });
 }
 
@@ -237,7 +237,7 @@ function leftRunning({ reference }: Guest, cause: DwcpError, unkilled: DwcpError
   const { name, pid } = reference;
   const what = `${cause.message}; the process of "${name}" (pid ${pid}) could not be killed: ${unkilled.message}`;
   return new DwcpError(cause.code, what, {
-    hint: `Kill that process, and then run: dwcp vm stop ${shellWord(name)} --already-off`,
+    hint: `Kill that process, and then run: dwcp vm stop ${shellQuote(name)} --already-off`,
     cause,
   });
 }

@@ -2,7 +2,7 @@
  * PBFT as an era's engine. It replicates the same ownership state among mutually distrusting hosts.
  */
 import type { OpenedPbftLog } from '../../ports/group/pbft-log.ts';
-import { OwnWord } from '../../protocols/consensus/own-word.ts';
+import { AuthorCheck } from '../../protocols/consensus/author-check.ts';
 import { succeeded } from '../../util/errors.ts';
 import {
   type Engine,
@@ -68,7 +68,7 @@ function inside(
         group: groupOf(initialVoters, digest),
         self: host,
         members: first.hosts.voters(),
-        application: new OwnWord(applied.machine),
+        application: new AuthorCheck(applied.machine),
         timing: { requestUs: electionMs * 1000 * REQUEST_PER_ELECTION },
         log,
         digest,

@@ -76,12 +76,12 @@ function refuseForeignOptions(name: string, options: BenchCommandOptions): void 
   });
 }
 
-function settingsOf(words: readonly string[]): ReadonlyMap<string, string> {
+function settingsOf(args: readonly string[]): ReadonlyMap<string, string> {
   return new Map(
-    words.map((word) => {
-      const at = word.indexOf('=');
-      if (at < 1) throw new DwcpError('ERR_DWCP_USAGE', `--set takes KEY=VALUE, not "${word}"`);
-      return [word.slice(0, at), word.slice(at + 1)];
+    args.map((arg) => {
+      const at = arg.indexOf('=');
+      if (at < 1) throw new DwcpError('ERR_DWCP_USAGE', `--set takes KEY=VALUE, not "${arg}"`);
+      return [arg.slice(0, at), arg.slice(at + 1)];
     }),
   );
 }

@@ -215,8 +215,8 @@ interface Spawn {
 function spawnAgent({ program, prefix, config, flags, environment }: Spawn): Agent {
   // The operator's DWCP_ variables are dropped, because they would override the demo's configuration.
   const clean = Object.entries(process.env).filter(([name]) => !name.startsWith('DWCP_'));
-  const words = ['agent', '--json', '--config', config, ...flags];
-  const command = [...prefix, process.execPath, program, ...words];
+  const args = ['agent', '--json', '--config', config, ...flags];
+  const command = [...prefix, process.execPath, program, ...args];
   const [first = process.execPath, ...rest] = command;
   const child = spawn(first, rest, {
     env: { ...Object.fromEntries(clean), DWCP_NO_SETUP: '1', ...environment },
@@ -279,8 +279,8 @@ function killLeftovers(directory: string): void {
     const pid = Number(entry);
     if (!Number.isInteger(pid) || pid === process.pid) continue;
     try {
-      const words = readFileSync(`/proc/${entry}/cmdline`, 'utf8');
-      if (words.includes(`${directory}/`)) process.kill(pid, 'SIGKILL');
+      const args = readFileSync(`/proc/${entry}/cmdline`, 'utf8');
+      if (args.includes(`${directory}/`)) process.kill(pid, 'SIGKILL');
     } catch {
       // The process has ended or cannot be inspected.
     }

@@ -36,7 +36,7 @@ export async function demo(options: DemoCommandOptions): Promise<void> {
     if (options.size === undefined)
       say(`internet mode: the VM has ${size}; change that with --size`);
     if (options.dirtyRate === undefined) say(`internet mode: the guest writes ${dirtyRate}`);
-    const ran = await demoOnWan(wordsOf(wanted, options));
+    const ran = await demoOnWan(argumentsOf(wanted, options));
     if ('exitCode' in ran) {
       process.exitCode = ran.exitCode;
       return;
@@ -48,7 +48,7 @@ export async function demo(options: DemoCommandOptions): Promise<void> {
 }
 
 /** The arguments that repeat this demo inside the WAN's namespace. */
-function wordsOf(
+function argumentsOf(
   { transport, allowPostcopy, disk, electionMs, isTrusting, ...wanted }: Wanted,
   { json, requireTransport }: DemoCommandOptions,
 ) {

@@ -48,7 +48,7 @@ export function pathInside(json: string): DemoPath {
 
 /** Reruns the demo inside a WAN. Resolves with the exit code, or with the reason why no WAN could be made. */
 export async function demoOnWan(
-  words: readonly string[],
+  args: readonly string[],
 ): Promise<{ readonly exitCode: number } | { readonly whyNot: string }> {
   if (process.getuid?.() !== 0) return { whyNot: 'a WAN between network namespaces needs root' };
   // Imported on demand, like the rest of the benchmark code.
@@ -57,7 +57,7 @@ export async function demoOnWan(
   try {
     return await withWan({ profile: PROFILE }, async (wan) => {
       hasBegun = true;
-      return { exitCode: await runInside(wan, words) };
+      return { exitCode: await runInside(wan, args) };
     });
   } catch (error) {
     if (hasBegun || !(error instanceof DwcpError)) throw error;
@@ -65,7 +65,7 @@ export async function demoOnWan(
   }
 }
 
-async function runInside(wan: Wan, words: readonly string[]): Promise<number> {
+async function runInside(wan: Wan, args: readonly string[]): Promise<number> {
   const { cleanedUp } = await import('../../../bench/interruption.ts');
   const { shape, addresses, enter } = wan;
   const rate = `${shape.rateBitsPerSec / MBIT} Mbit/s`;
@@ -73,7 +73,7 @@ async function runInside(wan: Wan, words: readonly string[]): Promise<number> {
   const inside: Inside = { describe, addresses, enterB: enter.b };
   const program = process.argv[1];
   assert(program !== undefined, 'a command line runs a program');
-  const own = [process.execPath, program, 'demo', ...words, '--inside', JSON.stringify(inside)];
+  const own = [process.execPath, program, 'demo', ...args, '--inside', JSON.stringify(inside)];
   const [first = '', ...rest] = [...enter.a, ...own];
   const child = spawn(first, rest, {
     stdio: 'inherit',

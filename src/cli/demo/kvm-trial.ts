@@ -51,7 +51,7 @@ interface Boot {
 
 /** Settles only after QEMU has exited. */
 function boot({ qemu, args, sign, withinMs, signal }: Boot): Promise<string | null> {
-  const toPipe = args.map((word, at) => (args[at - 1] === '-serial' ? 'stdio' : word));
+  const toPipe = args.map((arg, at) => (args[at - 1] === '-serial' ? 'stdio' : arg));
   const child = spawn(qemu.binary, [...qemu.args, ...toPipe], {
     env: { ...process.env, ...qemu.env },
     stdio: ['ignore', 'pipe', 'pipe'],

@@ -77,20 +77,16 @@ export async function demoQemu(): Promise<QemuBinary> {
   return { binary, args, env };
 }
 
-async function script<T>(name: string, ...words: readonly string[]): Promise<T> {
-  return JSON.parse(await runScript(name, ...words)) as T;
+async function script<T>(name: string, ...args: readonly string[]): Promise<T> {
+  return JSON.parse(await runScript(name, ...args)) as T;
 }
 
 /** Runs one of this package's scripts, and resolves with its output. */
-export async function runScript(name: string, ...words: readonly string[]): Promise<string> {
+export async function runScript(name: string, ...args: readonly string[]): Promise<string> {
   try {
-    const { stdout } = await promisify(execFile)(
-      process.execPath,
-      [`${SCRIPTS}${name}`, ...words],
-      {
-        timeout: FETCH_WITHIN_MS,
-      },
-    );
+    const { stdout } = await promisify(execFile)(process.execPath, [`${SCRIPTS}${name}`, ...args], {
+      timeout: FETCH_WITHIN_MS,
+    });
     return stdout;
   } catch (cause) {
     const said = (cause as { readonly stderr?: string }).stderr?.trim() || String(cause);

@@ -25,7 +25,7 @@ const SEARCH_INTERVAL_MS = 10;
 const READY_WITHIN_MS = 120_000;
 const READ_BYTES = 64 * 1024;
 /** Enough bytes to hold a kernel panic. */
-const LAST_WORDS_BYTES = 3000;
+const STDERR_TAIL_BYTES = 3000;
 const LINE_BYTES_MAX = 4096;
 
 export class TickWatch {
@@ -33,7 +33,7 @@ export class TickWatch {
   readonly #search: NodeJS.Timeout;
   readonly #readers = new Map<string, SerialReader>();
   #text = '';
-  #lastWords = '';
+  #lastOutput = '';
   #count: number | null = null;
   #lastAtMs = 0;
   #longestGapMs = 0;
@@ -54,7 +54,7 @@ export class TickWatch {
           'ERR_DWCP_GUEST_FAILED',
           'the guest did not boot: its counter never appeared on the serial port',
           {
-            hint: `Try --accel tcg, or run "dwcp doctor". The last serial output was: ${this.#lastWords}`,
+            hint: `Try --accel tcg, or run "dwcp doctor". The last serial output was: ${this.#lastOutput}`,
           },
         );
       }
@@ -113,7 +113,7 @@ export class TickWatch {
 
   #read(text: string): void {
     const atMs = performance.now();
-    this.#lastWords = (this.#lastWords + text).slice(-LAST_WORDS_BYTES);
+    this.#lastOutput = (this.#lastOutput + text).slice(-STDERR_TAIL_BYTES);
     const lines = (this.#text + text).split('\n');
     this.#text = (lines.pop() ?? '').slice(-LINE_BYTES_MAX);
     for (const line of lines) this.#line(line.replace('\r', ''), atMs);

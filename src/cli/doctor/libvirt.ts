@@ -14,8 +14,8 @@ const KEEPALIVE_COUNT = 5;
 type Conf = ReadonlyMap<string, string>;
 
 export function probeLibvirt(host: DoctorHost): readonly Finding[] {
-  const relayWords = wordsOfRelays(host);
-  const found = [probeDaemon(host), probeRelay(relayWords)];
+  const relayArguments = relayCommandLines(host);
+  const found = [probeDaemon(host), probeRelay(relayArguments)];
   if (host.readText(QEMU_CONF) === null && host.access(QEMU_CONF) === 'denied') {
     return [
       ...found,
@@ -29,7 +29,7 @@ export function probeLibvirt(host: DoctorHost): readonly Finding[] {
   const qemu = confOf(host, QEMU_CONF);
   return [
     ...found,
-    probeAddress(qemu, relayWords),
+    probeAddress(qemu, relayArguments),
     probeTls(qemu),
     probeKeepalive(confOf(host, DAEMON_CONF)),
   ];
@@ -54,13 +54,13 @@ function probeDaemon(host: DoctorHost): Finding {
   return missing('libvirt', why, 'systemctl start libvirtd (or virtqemud)', true);
 }
 
-function probeRelay(words: readonly string[]): Finding {
-  if (words.length === 0) return missing('relay', 'none runs on this host', 'dwcp relay --help');
-  const list = (option: string): string => valuesOf(words, option).join(' ') || 'nothing';
+function probeRelay(args: readonly string[]): Finding {
+  if (args.length === 0) return missing('relay', 'none runs on this host', 'dwcp relay --help');
+  const list = (option: string): string => valuesOf(args, option).join(' ') || 'nothing';
   return fine('relay', `forwards ${list('--forward')}; accepts ${list('--accept')}`);
 }
 
-function probeAddress(qemu: Conf, relayWords: readonly string[]): Finding {
+function probeAddress(qemu: Conf, relayArguments: readonly string[]): Finding {
   const name = 'migration address';
   const [told = '', address = ''] = [qemu.get('migration_host'), qemu.get('migration_address')];
   if (!told.startsWith('127.') || !address.startsWith('127.')) {
@@ -72,7 +72,7 @@ function probeAddress(qemu: Conf, relayWords: readonly string[]): Finding {
   }
   const range = `${address}:${qemu.get('migration_port_min') ?? PORT_MIN}-${qemu.get('migration_port_max') ?? PORT_MAX}`;
   const accepted = new Set(
-    valuesOf(relayWords, '--accept')
+    valuesOf(relayArguments, '--accept')
       .flatMap((text) => parsePlaces(text) ?? [])
       .map(placeName),
   );
@@ -118,7 +118,7 @@ function confOf(host: DoctorHost, path: string): Conf {
  * The arguments of all relay processes on this host as one list, with `--option=value` split in
  * two.
  */
-function wordsOfRelays(host: DoctorHost): readonly string[] {
+function relayCommandLines(host: DoctorHost): readonly string[] {
   return host
     .names('/proc')
     .filter((name) => /^\d+$/.test(name))
@@ -127,6 +127,6 @@ function wordsOfRelays(host: DoctorHost): readonly string[] {
     .flatMap((line) => line.replace(/(\0--[\w-]+)=/g, '$1\0').split('\0'));
 }
 
-function valuesOf(words: readonly string[], option: string): readonly string[] {
-  return [...new Set(words.filter((_, index) => words[index - 1] === option))];
+function valuesOf(args: readonly string[], option: string): readonly string[] {
+  return [...new Set(args.filter((_, index) => args[index - 1] === option))];
 }

@@ -4,7 +4,7 @@
  */
 
 import { trackingFix, trackingProblem } from '../../hypervisors/qemu/direct/host-tracking.ts';
-import { SHARED_RAM } from '../../hypervisors/qemu/ram-words.ts';
+import { SHARED_RAM } from '../../hypervisors/qemu/ram-arguments.ts';
 import type { KernelTracking } from '../../ports/memory.ts';
 import { formatBytes } from '../../util/units.ts';
 import { type Finding, fine, warning } from './finding.ts';

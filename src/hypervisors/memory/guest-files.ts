@@ -93,8 +93,8 @@ export function listGuestFiles(dataDir: string): readonly FoundGuest[] {
 export function listUnfiledGuests(dataDir: string): readonly FoundGuest[] {
   const directory = guestDirectory(dataDir);
   return allPids().flatMap((pid) => {
-    const words = commandLine(pid);
-    const socketPath = words[words.lastIndexOf('--socket') + 1] ?? '';
+    const args = commandLine(pid);
+    const socketPath = args[args.lastIndexOf('--socket') + 1] ?? '';
     // For another agent's guest the same path may name another directory, so check that the socket
     // exists here.
     const isOurs = dirname(socketPath) === directory && existsSync(socketPath);

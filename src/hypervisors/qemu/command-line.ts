@@ -16,15 +16,15 @@ const FLAGS: ReadonlySet<string> = new Set([
   ...['perfmap', 'jitdump'],
 ]);
 
-export function readCommandLine(words: readonly string[]): readonly CommandOption[] {
+export function readCommandLine(args: readonly string[]): readonly CommandOption[] {
   const options: CommandOption[] = [];
-  for (let at = 0; at < words.length; at += 1) {
-    const word = words[at] ?? '';
+  for (let at = 0; at < args.length; at += 1) {
+    const arg = args[at] ?? '';
     // A bare argument is the image of the first disk.
-    if (!word.startsWith('-')) options.push({ name: 'hda', value: word });
+    if (!arg.startsWith('-')) options.push({ name: 'hda', value: arg });
     else {
-      const name = word.replace(/^--?/, '');
-      const value = FLAGS.has(name) ? null : (words[at + 1] ?? null);
+      const name = arg.replace(/^--?/, '');
+      const value = FLAGS.has(name) ? null : (args[at + 1] ?? null);
       options.push({ name, value });
       if (value !== null) at += 1;
     }

@@ -13,13 +13,13 @@ export function commandLine(pid: number): readonly string[] {
  */
 export function folderOf(pid: number): string {
   const folder = linkOf(`/proc/${pid}/cwd`);
-  if (!commandLine(pid).some((word) => /^--?daemonize$/.test(word))) return folder;
+  if (!commandLine(pid).some((arg) => /^--?daemonize$/.test(arg))) return folder;
   return /(?:^|\0)PWD=([^\0]+)/.exec(textOf(`/proc/${pid}/environ`))?.[1] ?? folder;
 }
 
 /** The processes that have exactly this argument on their command line. */
-export function processesWith(word: string): readonly number[] {
-  return allPids().filter((pid) => commandLine(pid).includes(word));
+export function processesWith(arg: string): readonly number[] {
+  return allPids().filter((pid) => commandLine(pid).includes(arg));
 }
 
 /**

@@ -29,8 +29,8 @@ const RUNS_PROGRAMS =
   /(?:^|[,=-])(?:exec:|cmd:)|(?:^|,)(?:down)?script=(?!(?:no)?(?:,|$))|(?:^|,)helper=/;
 
 /** The arguments of a running QEMU that a QEMU on another host needs. */
-export function portableArguments(words: readonly string[], runDirectory: string | null): string[] {
-  const options = readCommandLine(words);
+export function portableArguments(args: readonly string[], runDirectory: string | null): string[] {
+  const options = readCommandLine(args);
   const monitors = new Set(options.flatMap((option) => chardevMonitorOf(option)?.chardev ?? []));
   const kept = options.flatMap((option) => {
     const { name, value } = option;
@@ -43,7 +43,7 @@ export function portableArguments(words: readonly string[], runDirectory: string
   });
   const written = writeCommandLine(kept);
   if (runDirectory === null) return written;
-  return written.map((word) => word.replaceAll(runDirectory, RUN_DIRECTORY));
+  return written.map((arg) => arg.replaceAll(runDirectory, RUN_DIRECTORY));
 }
 
 /** A monitor on a `-chardev`, in any of QEMU's three spellings. Null for every other option. */
@@ -65,34 +65,34 @@ export function chardevMonitorOf({
 }
 
 /** Throws `ERR_DWCP_PROTOCOL` unless the arguments are a list of strings within the size limits. */
-export function checkWords(words: unknown): readonly string[] {
-  if (!Array.isArray(words) || words.length > ARGUMENTS_MAX) {
+export function checkArguments(args: unknown): readonly string[] {
+  if (!Array.isArray(args) || args.length > ARGUMENTS_MAX) {
     throw refused(`launch arguments must be a list of at most ${ARGUMENTS_MAX} strings`);
   }
-  return words.map((word: unknown) => {
-    if (typeof word === 'string' && word.length <= ARGUMENT_BYTES_MAX && !word.includes('\0')) {
-      return word;
+  return args.map((arg: unknown) => {
+    if (typeof arg === 'string' && arg.length <= ARGUMENT_BYTES_MAX && !arg.includes('\0')) {
+      return arg;
     }
     throw refused('a launch argument is not a string, or is too long');
   });
 }
 
 /** Throws `ERR_DWCP_PROTOCOL` for a per-process option or a value that would start a program. */
-export function checkPeerArguments(words: readonly string[]): readonly string[] {
-  for (const [at, word] of words.entries()) {
-    const option = { name: optionName(words[at - 1] ?? ''), value: word };
+export function checkPeerArguments(args: readonly string[]): readonly string[] {
+  for (const [at, arg] of args.entries()) {
+    const option = { name: optionName(args[at - 1] ?? ''), value: arg };
     const isMonitor = chardevMonitorOf(option) !== null;
-    if (!OWN_OPTIONS.has(optionName(word)) && !RUNS_PROGRAMS.test(word) && !isMonitor) continue;
+    if (!OWN_OPTIONS.has(optionName(arg)) && !RUNS_PROGRAMS.test(arg) && !isMonitor) continue;
     throw refused(
-      `the destination does not accept the argument "${word.slice(0, 80)}" from another host`,
+      `the destination does not accept the argument "${arg.slice(0, 80)}" from another host`,
     );
   }
-  return words;
+  return args;
 }
 
 /** QEMU accepts both `-option` and `--option`. An argument without a dash is a value. */
-function optionName(word: string): string {
-  return word.startsWith('-') ? word.replace(/^--?/, '') : '';
+function optionName(arg: string): string {
+  return arg.startsWith('-') ? arg.replace(/^--?/, '') : '';
 }
 
 function refused(what: string): DwcpError {

@@ -56,7 +56,7 @@ export async function launchQemu(
   const pid = await spawnUntil(ready.answered, start).finally(ready.close);
   const startTicks = readStartTicks(pid);
   if (startTicks === null) {
-    throw new DwcpError('ERR_DWCP_GUEST_FAILED', `QEMU did not start: ${lastWords(runDirectory)}`);
+    throw new DwcpError('ERR_DWCP_GUEST_FAILED', `QEMU did not start: ${stderrTail(runDirectory)}`);
   }
   return { process: { pid, startTicks }, qmpPath };
 }
@@ -73,9 +73,9 @@ interface Start {
 async function spawnUntil(isReady: Promise<void>, start: Start): Promise<number> {
   const { command, env, runDirectory, folder, inherited } = start;
   const log = openSync(join(runDirectory, 'log'), 'w', 0o600);
-  const isGated = command.some((word) => word.includes('prealloc'));
-  const [program = '', ...words] = isGated ? [...GATE, ...command] : command;
-  const child = spawn(program, words, {
+  const isGated = command.some((arg) => arg.includes('prealloc'));
+  const [program = '', ...args] = isGated ? [...GATE, ...command] : command;
+  const child = spawn(program, args, {
     detached: true,
     ...(existsSync(folder) ? { cwd: folder } : {}),
     stdio: [isGated ? 'pipe' : 'ignore', log, log, ...inherited],
@@ -89,7 +89,7 @@ async function spawnUntil(isReady: Promise<void>, start: Start): Promise<number>
     timer = setTimeout(() => resolve(notStarted(runDirectory)), START_WITHIN_MS);
     child.on('error', missing);
     child.on('exit', (status) => {
-      if (isGated && CANNOT_RUN.includes(status ?? 0)) missing(new Error(lastWords(runDirectory)));
+      if (isGated && CANNOT_RUN.includes(status ?? 0)) missing(new Error(stderrTail(runDirectory)));
       else resolve(notStarted(runDirectory));
     });
   });
@@ -105,7 +105,7 @@ async function spawnUntil(isReady: Promise<void>, start: Start): Promise<number>
 }
 
 function notStarted(runDirectory: string): DwcpError {
-  const why = lastWords(runDirectory) || 'it never answered, and its log is empty';
+  const why = stderrTail(runDirectory) || 'it never answered, and its log is empty';
   return new DwcpError('ERR_DWCP_GUEST_FAILED', `QEMU did not start: ${why}`, {
     hint: 'This host may lack a device, a file or a permission that the VM needs.',
   });
@@ -130,7 +130,7 @@ export async function endedBy(
 
 /** The tail of QEMU's log as a suffix for an error message. Empty when the log is empty. */
 export function asSaid(runDirectory: string): string {
-  const said = lastWords(runDirectory);
+  const said = stderrTail(runDirectory);
   return said === '' ? '' : `: ${said}`;
 }
 
@@ -143,7 +143,7 @@ export function qmpArgument(runDirectory: string): string {
 }
 
 /** The tail of QEMU's log. Empty when the log is empty or missing. */
-export function lastWords(runDirectory: string): string {
+export function stderrTail(runDirectory: string): string {
   try {
     return readFileSync(join(runDirectory, 'log'), 'utf8').trim().slice(-LOG_BYTES_SHOWN);
   } catch {

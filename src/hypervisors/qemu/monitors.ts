@@ -65,7 +65,7 @@ export function asMonitors(value: unknown): readonly Monitor[] {
 }
 
 /** A destination's monitors listen in its run directory, because a source on this host may still use their paths. */
-export function monitorWords(monitors: readonly Monitor[]): readonly string[] {
+export function monitorArguments(monitors: readonly Monitor[]): readonly string[] {
   return monitors.flatMap((monitor, index) => {
     const socket = {
       backend: 'socket',

@@ -6,7 +6,7 @@ import type { PauseCause, QemuProcess, QmpArguments, QmpEvent } from '../../port
 import { type Completion, DwcpError, failed } from '../../util/errors.ts';
 import { complete, guestError, promised } from '../../util/promised.ts';
 import * as fence from '../process-fence.ts';
-import { asSaid, lastWords, openQmp } from './launch.ts';
+import { asSaid, openQmp, stderrTail } from './launch.ts';
 import type { Qmp, QmpListener } from './qmp.ts';
 import { removeRunDirectory } from './run-directory.ts';
 
@@ -114,7 +114,7 @@ export class RealQemuProcess implements QemuProcess {
   }
 
   lastOutput(): string {
-    return lastWords(this.runDirectory);
+    return stderrTail(this.runDirectory);
   }
 
   /**

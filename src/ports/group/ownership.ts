@@ -28,7 +28,7 @@ export interface Ownership {
    * after that report is in its log.
    */
   fenced?(migrationId: string): void;
-  readonly runWords?: RunWords | undefined;
+  readonly runAttestations?: RunAttestations | undefined;
   /**
    * The state that this host has applied. It may be stale, so use it only to show status or to
    * refuse a request.
@@ -56,12 +56,12 @@ export interface Ownership {
  * Signs and verifies a destination's statement that a migrated VM runs there. A PBFT cluster
  * requires the signature.
  */
-export interface RunWords {
+export interface RunAttestations {
   sign(migrationId: string): Uint8Array | null;
   /**
    * Verifies the statement. If this returns false, the source keeps its frozen copy and asks again.
    */
-  accept(migrationId: string, word: Uint8Array | null): boolean;
+  accept(migrationId: string, attestation: Uint8Array | null): boolean;
 }
 
 /**

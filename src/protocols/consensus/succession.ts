@@ -109,7 +109,7 @@ export class Succession {
           state: input.state,
         };
         this.#remindAll();
-        return this.#countWords();
+        return this.#countCertificates();
       case 'message':
         return this.#hear(input.peer, input.message);
       case 'linkUp':
@@ -134,7 +134,7 @@ export class Succession {
 
   #hear(name: string, message: dwcp.EraMessage): void {
     const { regime, heritage } = this.#options;
-    const { era, word, chain, fetch, chunk } = message;
+    const { era, word: certificate, chain, fetch, chunk } = message;
     this.#peer(name).era = era;
     if (message.asks) return this.#send(name, {});
     if (chain) return this.#takeChain(name, chainFromWire(chain));
@@ -146,25 +146,28 @@ export class Succession {
     }
     const missed = heritage.chain.filter(({ handOver }) => handOver.era > era);
     if (missed.length > 0) return this.#send(name, { chain: chainToWire(missed) });
-    if (word && era === regime.era) this.#takeWord(name, certificateFromWire(word));
+    if (certificate && era === regime.era)
+      this.#takeCertificate(name, certificateFromWire(certificate));
   }
 
-  #takeWord(name: string, word: EraCertificate | null): void {
+  #takeCertificate(name: string, certificate: EraCertificate | null): void {
     const peer = this.#peer(name);
-    const signature = word?.signatures[0];
-    if (peer.word !== null || word === null || signature?.voterKey.nodeId !== name) return;
-    if (!this.#options.signer.isSigned(word.statement, signature)) return;
-    peer.word = { ...word, signatures: [signature] };
-    this.#countWords();
+    const signature = certificate?.signatures[0];
+    if (peer.word !== null || certificate === null || signature?.voterKey.nodeId !== name) return;
+    if (!this.#options.signer.isSigned(certificate.statement, signature)) return;
+    peer.word = { ...certificate, signatures: [signature] };
+    this.#countCertificates();
   }
 
-  #countWords(): void {
+  #countCertificates(): void {
     if (this.#ended === null) return;
     const { word: own, state } = this.#ended;
     const { signers } = own.handOver;
     const signatures = signers.flatMap((name) => {
-      const word = name === this.#options.self ? own : this.#peers.get(name)?.word;
-      return word && isEqual(word.statement, own.statement) ? word.signatures : [];
+      const certificate = name === this.#options.self ? own : this.#peers.get(name)?.word;
+      return certificate && isEqual(certificate.statement, own.statement)
+        ? certificate.signatures
+        : [];
     });
     if (signatures.length >= quorumOf(signers.length)) this.#enter([{ ...own, signatures }], state);
   }

@@ -82,8 +82,12 @@ function perform(
 
 /** Runs after every input, and does all work that has become possible. */
 function goOn(state: PbftState): void {
-  for (let word = state.ownWords.shift(); word !== undefined; word = state.ownWords.shift()) {
-    take(state, state.self, word.body, word.said);
+  for (
+    let signed = state.ownStatements.shift();
+    signed !== undefined;
+    signed = state.ownStatements.shift()
+  ) {
+    take(state, state.self, signed.body, signed.said);
   }
   executeCommitted(state);
   const request = state.own.take();

@@ -72,7 +72,7 @@ function hear(state: PbftState, from: MemberId, said: Said): void {
     // A forged signature proves nothing against the replica that it names.
     if (forged.includes(outer)) return;
     if (!sound || forged.length > 0) return accuse(state, [signed], forged);
-    state.lastWords.heard(member, body, signed);
+    state.lastStatements.heard(member, body, signed);
     const contradicted = state.witness.heard(member, body, signed);
     if (contradicted !== null) accuse(state, [contradicted, signed]);
     suspectProposal(state, from, body, said);

@@ -50,7 +50,7 @@ function publish(state: PbftState): void {
     const { batch, proposalSignature } = beside;
     const said: Said = { type: 'said', signed: { statement, signature }, batch, proposalSignature };
     state.sendToOthers(said);
-    state.ownWords.push({ body, said });
+    state.ownStatements.push({ body, said });
   }
 }
 

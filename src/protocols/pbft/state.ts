@@ -11,7 +11,7 @@ import { checkedLimits, PBFT_TIMING } from './limits.ts';
 import { PbftMachine } from './machine.ts';
 import { OwnRequests } from './own-requests.ts';
 import { primaryOf } from './primary.ts';
-import { LastWords } from './recovery/last-words.ts';
+import { LastStatements } from './recovery/last-statements.ts';
 import type { Transfer } from './recovery/transfer.ts';
 import { Sayings } from './sayings.ts';
 import { type GivenVote, type Slot, Slots } from './slots.ts';
@@ -83,7 +83,7 @@ export class PbftState {
   readonly gate: Gate;
   readonly sayings: Sayings;
   /** Our own broadcast statements, which this replica processes at the end of the step. */
-  readonly ownWords: { readonly body: Body; readonly said: Said }[] = [];
+  readonly ownStatements: { readonly body: Body; readonly said: Said }[] = [];
   nowUs = 0;
   halted: string | null = null;
 
@@ -93,7 +93,7 @@ export class PbftState {
    */
   isRecollecting: boolean;
   readonly remindedBy: Set<MemberId> = new Set();
-  readonly lastWords: LastWords = new LastWords();
+  readonly lastStatements: LastStatements = new LastStatements();
 
   // the view
   view = 1;

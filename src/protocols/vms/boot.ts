@@ -5,7 +5,7 @@
  */
 import type { VmSpec } from '../../ports/vms.ts';
 import { DwcpError } from '../../util/errors.ts';
-import { shellWord } from '../../util/input/name.ts';
+import { shellQuote } from '../../util/input/name.ts';
 import type { BootAction, HostKnowledge } from './procedure.ts';
 
 /** `spec` must have been derived from the current state of `known`. */
@@ -24,6 +24,6 @@ export function refusalToOpen(
   if (known.bootVersion(vm) === version) return null;
   const what = `the definition or the disks of "${vm}" changed while "${known.self}" was starting it`;
   return new DwcpError('ERR_DWCP_GUEST_STATE', what, {
-    hint: `Nothing was started. Try again: dwcp vm start ${shellWord(vm)}`,
+    hint: `Nothing was started. Try again: dwcp vm start ${shellQuote(vm)}`,
   });
 }

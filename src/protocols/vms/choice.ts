@@ -1,6 +1,6 @@
 /** Whether a VM may start at all, and on which host. */
 import { DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
-import { shellWord } from '../../util/input/name.ts';
+import { shellQuote } from '../../util/input/name.ts';
 import { type Cluster, hostOf, hostOfVm, type VmFacts } from '../placement/cluster.ts';
 import { conflict } from '../placement/conflict.ts';
 import { verdictsOnStart } from '../placement/verdicts.ts';
@@ -25,7 +25,7 @@ export function secondCopy(vm: string, owner: string | null, cluster: Cluster): 
   if (owner === null || hostOf(cluster, owner) !== undefined) return null;
   const what = `"${vm}" may still run on "${owner}", which does not answer`;
   return new DwcpError('ERR_DWCP_NOT_OWNER', what, {
-    hint: `Make sure that the host is off, and then: dwcp vm claim ${shellWord(vm)} --host-is-fenced --from ${owner}`,
+    hint: `Make sure that the host is off, and then: dwcp vm claim ${shellQuote(vm)} --host-is-fenced --from ${owner}`,
   });
 }
 

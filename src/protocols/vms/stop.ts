@@ -2,7 +2,7 @@
 import type { StopOptions, VmPlace } from '../../ports/vms.ts';
 import { assert } from '../../util/assert.ts';
 import { DwcpError } from '../../util/errors.ts';
-import { shellWord } from '../../util/input/name.ts';
+import { shellQuote } from '../../util/input/name.ts';
 import { secondCopy } from './choice.ts';
 import { APPLIED_WITHIN_MS, notApplied, unknownVm } from './errors.ts';
 import {
@@ -91,6 +91,6 @@ export class Stop extends Procedure<Phase, VmPlace> {
 
 function stillOn(vm: string): DwcpError {
   const what = `"${vm}" was asked to power off, and has not done so within ${APPLIED_WITHIN_MS / 1000} s`;
-  const hint = `Give the guest more time, or end its process: dwcp vm stop ${shellWord(vm)} --force`;
+  const hint = `Give the guest more time, or end its process: dwcp vm stop ${shellQuote(vm)} --force`;
   return new DwcpError('ERR_DWCP_TIMEOUT', what, { hint });
 }

@@ -51,7 +51,7 @@ export const argument: Form<string> = {
 };
 
 /** Quotes a name for a shell where necessary. */
-export function shellWord(name: string): string {
+export function shellQuote(name: string): string {
   return /^[A-Za-z0-9._-]+$/.test(name) && !name.startsWith('-')
     ? name
     : `'${name.replaceAll("'", "'\\''")}'`;

@@ -23,8 +23,8 @@ interface InternetDemo {
 
 /** Once the guest moves. `sizeBytes` is on the command lines of this demo and of no other process. */
 async function startDemo(sizeBytes: number): Promise<InternetDemo> {
-  const words = ['demo', '--mode', 'internet', '--json', '--size', `${sizeBytes}`];
-  const demo = spawn(process.execPath, [DWCP, ...words, '--dirty-rate', '128KiB/s'], {
+  const args = ['demo', '--mode', 'internet', '--json', '--size', `${sizeBytes}`];
+  const demo = spawn(process.execPath, [DWCP, ...args, '--dirty-rate', '128KiB/s'], {
     env: { ...process.env, DWCP_NO_SETUP: '1' },
     stdio: ['ignore', 'pipe', 'pipe'],
   });

@@ -13,8 +13,8 @@ test('a VM moves among hosts of which one lies, and the liar is proven guilty', 
   timeout: 300_000,
 }, async () => {
   const sizes = ['--size', '64MiB', '--dirty-rate', '40MiB/s', '--election-ms', '1000'];
-  const words = [DWCP, 'demo', '--trust', 'none', '--json', ...sizes];
-  const { stdout } = await run(process.execPath, words, { env: environment });
+  const args = [DWCP, 'demo', '--trust', 'none', '--json', ...sizes];
+  const { stdout } = await run(process.execPath, args, { env: environment });
   const document = JSON.parse(stdout) as {
     readonly accused: string;
     readonly evidence: { readonly file: string; readonly caFile: string };

@@ -20,8 +20,8 @@ export class MemoryCensus implements Census {
 
   async take(): Promise<readonly SeenGuest[]> {
     const seen: SeenGuest[] = [];
-    for (const { pid, words } of guestProcesses('dwcp-guest')) {
-      const socketPath = words[words.indexOf('--socket') + 1] ?? '';
+    for (const { pid, args } of guestProcesses('dwcp-guest')) {
+      const socketPath = args[args.indexOf('--socket') + 1] ?? '';
       if (!socketPath.startsWith(`${this.#directory}/`)) continue;
       const node = socketPath.slice(this.#directory.length + 1).split('/')[0] ?? '';
       const state = await stateOf(pid, socketPath);

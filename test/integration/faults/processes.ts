@@ -5,7 +5,7 @@ import { allThreadsStopped, readStartTicks } from '../../../src/hypervisors/proc
 
 export interface FoundProcess {
   readonly pid: number;
-  readonly words: readonly string[];
+  readonly args: readonly string[];
 }
 
 /** Those whose program is called so, or starts with it. */
@@ -14,8 +14,8 @@ export function guestProcesses(program: string): readonly FoundProcess[] {
     const pid = Number(entry);
     if (!Number.isInteger(pid)) return [];
     try {
-      const words = readFileSync(`/proc/${pid}/cmdline`, 'utf8').split('\0');
-      return words.some((word) => basename(word).startsWith(program)) ? [{ pid, words }] : [];
+      const args = readFileSync(`/proc/${pid}/cmdline`, 'utf8').split('\0');
+      return args.some((arg) => basename(arg).startsWith(program)) ? [{ pid, args: args }] : [];
     } catch {
       return []; // It ended meanwhile.
     }

@@ -15,8 +15,8 @@ export class QemuCensus implements Census {
   }
 
   async take(): Promise<readonly SeenGuest[]> {
-    return guestProcesses('qemu-system').flatMap(({ pid, words }) => {
-      const qmp = words.find((word) => word.startsWith(`unix:${this.#directory}/`));
+    return guestProcesses('qemu-system').flatMap(({ pid, args }) => {
+      const qmp = args.find((arg) => arg.startsWith(`unix:${this.#directory}/`));
       const socketPath = qmp?.slice('unix:'.length).split(',')[0];
       if (socketPath === undefined) return [];
       const node = socketPath.slice(this.#directory.length + 1).split('/')[0] ?? '';

@@ -11,8 +11,8 @@ import { countsOn, folder, type Hosts, LOUD, start, withHosts } from './hosts.ts
 
 const CAUSE = 'cannot track the writes of this QEMU: .*PTRACE_SEIZE';
 
-async function dwcp({ cluster }: Hosts, host: string, ...words: string[]): Promise<string> {
-  const args = ['bin/dwcp.js', ...words, '--config', join(cluster.directory, `${host}.yaml`)];
+async function dwcp({ cluster }: Hosts, host: string, ...argv: string[]): Promise<string> {
+  const args = ['bin/dwcp.js', ...argv, '--config', join(cluster.directory, `${host}.yaml`)];
   const env = { ...process.env, DWCP_NO_SETUP: '1' };
   return (await promisify(execFile)(process.execPath, args, { env })).stdout;
 }
@@ -40,9 +40,9 @@ test('a QEMU that may not be traced takes the stream, and list, status and recei
     await once(tracer, 'exit');
     const [listed] = JSON.parse(await dwcp(hosts, 'a', 'vm', 'list', '--json')) as GuestStatus[];
     assert.match(`${listed?.memory} ${listed?.memoryReason}`, new RegExp(`^stream ${CAUSE}`));
-    for (const words of [['vm', 'list'], ['status']]) {
+    for (const argv of [['vm', 'list'], ['status']]) {
       const line = new RegExp(`^vm will migrate through QEMU's migration stream: ${CAUSE}`, 'm');
-      assert.match(await dwcp(hosts, 'a', ...words), line);
+      assert.match(await dwcp(hosts, 'a', ...argv), line);
     }
     await a.setMaxBandwidth('b', 0);
     assert.match(

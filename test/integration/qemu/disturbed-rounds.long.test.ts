@@ -115,7 +115,7 @@ test('a RAM file that is truncated during its move fails the move by name, and t
     const backend = `memory-backend-file,mem-path=${file}`;
     await start(
       hosts,
-      LOUD.map((word) => word.replace('memory-backend-memfd', backend)),
+      LOUD.map((arg) => arg.replace('memory-backend-memfd', backend)),
     );
     const { moving } = await endlessMove(hosts.a);
     // The guest never touches the noise in its upper memory.

@@ -79,8 +79,8 @@ export async function start(
   else {
     // Its destination QEMUs have the same file, by the name that it has here.
     const serial = ['-chardev', 'file,id=serial,path=@RUN@/serial,append=on'];
-    const words = args.map((word) => word.replace('file:@RUN@/serial', 'chardev:serial'));
-    const { qmpPath } = await launchQemu(qemu, [...serial, ...words], operatorsGuest(cluster));
+    const argv = args.map((arg) => arg.replace('file:@RUN@/serial', 'chardev:serial'));
+    const { qmpPath } = await launchQemu(qemu, [...serial, ...argv], operatorsGuest(cluster));
     await a.startGuest('qemu', 'vm', { qmpPath });
   }
   await watch.ready();

@@ -14,7 +14,7 @@ test('a VM with more video memory than RAM takes the direct path', () =>
 test('a VM with a large memory module migrates when post-copy is allowed, and only its base RAM is compared', () =>
   withHosts(async (hosts) => {
     await start(hosts, [
-      ...GUEST.map((word) => (word === '64M' ? '64M,slots=1,maxmem=1G' : word)),
+      ...GUEST.map((arg) => (arg === '64M' ? '64M,slots=1,maxmem=1G' : arg)),
       ...['-object', 'memory-backend-memfd,id=mem1,size=260M,share=on'],
       ...['-device', 'pc-dimm,memdev=mem1'],
     ]);

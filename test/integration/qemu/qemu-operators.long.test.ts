@@ -20,7 +20,7 @@ writeFileSync(join(folder, 'disk.raw'), '');
 truncateSync(join(folder, 'disk.raw'), 2 ** 20);
 
 /** Every other path is relative to the folder in which it was started. */
-const wordsWith = (disk: string): readonly string[] => [
+const argumentsWith = (disk: string): readonly string[] => [
   ...[
     '-machine',
     'q35,memory-backend=ram0',
@@ -55,7 +55,7 @@ after(async () => {
 });
 
 async function startVm(disk: string): Promise<void> {
-  const qemu = spawn(binary, [...args, ...wordsWith(disk)], {
+  const qemu = spawn(binary, [...args, ...argumentsWith(disk)], {
     cwd: folder,
     stdio: 'ignore',
     env: { ...process.env, ...env, PWD: folder },
@@ -116,8 +116,8 @@ test('one that is released runs on without its agent, is not ended by the next, 
   await cluster.restart('b');
   await ready(cluster);
   assert.equal(await statusBy(join(folder, 'own.qmp')), 'running');
-  const word = commandLine(pid).find((each) => each.includes('/qmp,server=on')) ?? '';
-  const qmpPath = /^unix:([^,]+)/.exec(word)?.[1] ?? '';
+  const arg = commandLine(pid).find((each) => each.includes('/qmp,server=on')) ?? '';
+  const qmpPath = /^unix:([^,]+)/.exec(arg)?.[1] ?? '';
   await b.startGuest('qemu', 'vm', { qmpPath, sharedDisks: [join(folder, 'disk.raw')] });
   await b.migrate('vm', { to: 'a' }, () => {});
   assert.equal((await a.guests())[0]?.state, 'running');

@@ -30,7 +30,7 @@ async function reader() {
   const { qemu, args } = await linuxMachine('reader', MEMORY_BYTES, '');
   return {
     qemu,
-    args: args.map((word, at) => (args[at - 1] === '-accel' ? (ACCEL ?? word) : word)),
+    args: args.map((arg, at) => (args[at - 1] === '-accel' ? (ACCEL ?? arg) : arg)),
   };
 }
 

@@ -87,11 +87,11 @@ async function end(client: AdminClient, host: 0 | 1): Promise<void> {
 }
 
 test('one that was paused, or never let run, arrives so, moves on, and runs when its operator says so', async () => {
-  for (const [vm, words] of [
+  for (const [vm, args] of [
     ['fresh', ['-S']],
     ['held', []],
   ] as const) {
-    await a.startGuest('qemu', vm, { args: [...GUEST, ...DISK, ...words], sharedDisks: [disk] });
+    await a.startGuest('qemu', vm, { args: [...GUEST, ...DISK, ...args], sharedDisks: [disk] });
     if (vm === 'held') await tell(dirOf(0), 'stop');
     const before = await statusOf(dirOf(0));
     await a.migrate(vm, { to: 'b' }, () => {});

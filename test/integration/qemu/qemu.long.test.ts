@@ -55,7 +55,7 @@ test('memory that a guest never touched takes none at its destination, and is co
   withHosts(async (hosts) => {
     await start(
       hosts,
-      NOISY.map((word) => word.replace(/64M(?=,|$)/, '1G')),
+      NOISY.map((arg) => arg.replace(/64M(?=,|$)/, '1G')),
     );
     const receipt = await hosts.a.migrate('vm', { to: 'b' }, () => {});
     assert.deepEqual([receipt.comparedPages, receipt.differentPages], [16 * PAGES, 0]);

@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { hugePages } from '../../../src/hypervisors/host-memory.ts';
 import { filledBytes, sharedFiles } from '../../../src/hypervisors/qemu/memory.ts';
-import { HUGETLBFS } from '../../../src/hypervisors/qemu/ram-words.ts';
+import { HUGETLBFS } from '../../../src/hypervisors/qemu/ram-arguments.ts';
 import { until } from '../../util/until.ts';
 import {
   countsOn,
@@ -27,7 +27,7 @@ const hasPool = hugePages('/').some(
 );
 
 function backedBy(backend: string): readonly string[] {
-  return LOUD.map((word) => word.replace('memory-backend-memfd', backend));
+  return LOUD.map((arg) => arg.replace('memory-backend-memfd', backend));
 }
 
 function smallTmpfs(t: TestContext, sizeBytes: number): string {

@@ -61,8 +61,8 @@ function wishOf(lab: Lab, args: readonly string[]): Wish {
 }
 
 function machineOf({ guest, hardware, bootsMax }: Lab, memoryMib: number): Machine {
-  const script = <T>(...words: readonly string[]): T => {
-    const [path = '', ...args] = words;
+  const script = <T>(...argv: readonly string[]): T => {
+    const [path = '', ...args] = argv;
     const said = execFileSync(process.execPath, [join(checkout, 'scripts', path), ...args], {
       encoding: 'utf8',
       stdio: ['ignore', 'pipe', 'inherit'],

@@ -15,10 +15,8 @@ const MIGRATIONS = Number(process.env['DWCP_KVM_MIGRATIONS'] ?? 10);
 const MEMORY_MIB = 128;
 const PAGES = MEMORY_MIB * 256;
 
-function script<T>(...words: readonly string[]): T {
-  return JSON.parse(
-    execFileSync(process.execPath, words, { cwd: checkout, encoding: 'utf8' }),
-  ) as T;
+function script<T>(...args: readonly string[]): T {
+  return JSON.parse(execFileSync(process.execPath, args, { cwd: checkout, encoding: 'utf8' })) as T;
 }
 
 function planned(): Plan {

@@ -43,8 +43,8 @@ function startLab(limitSec: number, script: string): RunningLab {
 
 function qemusOf({ exchange }: RunningLab): readonly number[] {
   const path = exchange.replaceAll(',', ',,');
-  const word = `local,id=exchange,path=${path},security_model=none,multidevs=remap`;
-  return processesWith(word);
+  const arg = `local,id=exchange,path=${path},security_model=none,multidevs=remap`;
+  return processesWith(arg);
 }
 
 async function assertNothingLeft(lab: RunningLab): Promise<void> {

@@ -31,8 +31,11 @@ const NEXT: HandOver = {
 const signerOf = (host: string) => simulatedSigner(simulatedVoterKey(host, host.charCodeAt(0)));
 
 function certificate(hosts: string, change: Partial<HandOver> = {}): EraCertificate {
-  const word = signHandOver({ ...NEXT, ...change }, signerOf('a'));
-  return { ...word, signatures: [...hosts].map((host) => signerOf(host).sign(word.statement)) };
+  const certificate = signHandOver({ ...NEXT, ...change }, signerOf('a'));
+  return {
+    ...certificate,
+    signatures: [...hosts].map((host) => signerOf(host).sign(certificate.statement)),
+  };
 }
 
 function host(chain: readonly EraCertificate[] = [], state: Uint8Array = STATE): Succession {
@@ -65,8 +68,8 @@ function follow(other: Succession): Heritage | null {
 test('a host enters the next era with a quorum of voters that signed the same state', () => {
   const core = host();
   core.step({ type: 'ended', handOver: NEXT, state: STATE, nowUs: 0 });
-  const enters = (peer: string, word: EraCertificate): boolean =>
-    tell(core, peer, { era: 1, word: certificateToWire(word) }).some(
+  const enters = (peer: string, certificate: EraCertificate): boolean =>
+    tell(core, peer, { era: 1, word: certificateToWire(certificate) }).some(
       ({ type }) => type === 'enter',
     );
   assert.equal(enters('b', certificate('b')), false);

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { OwnWord } from '../../../src/protocols/consensus/own-word.ts';
+import { AuthorCheck } from '../../../src/protocols/consensus/author-check.ts';
 import { encodeCommand } from '../../../src/protocols/ownership/codec.ts';
 import { OwnershipMachine } from '../../../src/protocols/ownership/machine.ts';
 import { type EngineName, UPGRADED_MARK } from '../../../src/protocols/ownership/types.ts';
@@ -53,7 +53,7 @@ test('older releases take a nonce of this format for one that knows documents', 
 
 test('an upgrade in the name of another host, or behind the end of an era, is an unknown command', () => {
   const wary = begun(INITIAL_VOTERS, 'pbft');
-  assertIgnored(wary, (bytes) => new OwnWord(wary).execute(bytes, 'b'));
+  assertIgnored(wary, (bytes) => new AuthorCheck(wary).execute(bytes, 'b'));
   const motion = { engine: 'raft', voterKeys: [], adds: null, removes: null } as const;
   for (const host of INITIAL_VOTERS)
     wary.apply({ type: 'consent', era: 1, host, atMs: 0, why: '', motion });

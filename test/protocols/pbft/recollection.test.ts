@@ -42,11 +42,11 @@ for (const [what, member, batches, restarted] of [
 
 test('a forged reminder stops nobody', () => {
   const { statement } = said(4, { type: 'viewChange', view: 9, stable: null, prepared: [] }).signed;
-  const word = { statement, signature: new Uint8Array(64) };
+  const signed = { statement, signature: new Uint8Array(64) };
   const group = new PbftGroup(FOUR);
   const core = group.core(4);
   group.start(core);
-  group.step(core, { type: 'message', from: 2, message: { type: 'reminder', word } });
+  group.step(core, { type: 'message', from: 2, message: { type: 'reminder', word: signed } });
   order(group, 1);
   assert.equal(core.pbft.status().halted, null);
 });

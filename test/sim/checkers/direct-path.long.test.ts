@@ -12,8 +12,8 @@ type Execute = SimQemuProcess['execute'];
 const small = { hosts: 3, timing: { chaosUs: 10_000_000 }, workload: { operations: 200 } };
 const run = (seed: number) =>
   simulate(migrationScenario({ hasSharedRam: true }), { seed, ...small });
-const finds = (checker: string, words: RegExp) => () =>
-  assertFound({ checker, words, seeds: 20, run });
+const finds = (checker: string, pattern: RegExp) => () =>
+  assertFound({ checker, pattern, seeds: 20, run });
 
 test('shared RAM moves under faults, and outlives destination QEMUs and agents', () => {
   const unseen = new Set([

@@ -70,7 +70,7 @@ test('an agent that takes a time-out for a refusal leaves a VM paused, and is ca
       const hasFailed = input.type === 'answer' && !input.outcome.ok;
       return step.call(this, hasFailed ? { ...input, outcome: refusal } : input);
     };
-  const hunt = { checker: 'progress', words: /runs nowhere/, seeds: SEEDS, run };
+  const hunt = { checker: 'progress', pattern: /runs nowhere/, seeds: SEEDS, run };
   planted(RunState.prototype, 'step', impatient, () => silentAt('stop', () => assertFound(hunt)));
 });
 

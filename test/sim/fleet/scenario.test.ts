@@ -107,10 +107,10 @@ describe('the scenario of a fleet', () => {
             Buffer.from(text).includes(what) || simNotary(self).isSignedBy(host, text, proof),
         }),
       });
-      const words = new RegExp(what);
+      const pattern = new RegExp(what);
       assertFound({
         checker: 'forgeries',
-        words,
+        pattern,
         seeds: 3,
         run: (seed) => simulate(scenario, { seed, hosts: HOSTS }),
       });

@@ -2,11 +2,11 @@
 import type { ClaimRefusal } from '../../../protocols/ownership/claim.ts';
 import type { VmOwnership } from '../../../protocols/ownership/types.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import { shellWord } from '../../../util/input/name.ts';
+import { shellQuote } from '../../../util/input/name.ts';
 import { nothingToClaim } from '../../migration/shell.ts';
 
 export function claimError(refusal: ClaimRefusal, { vm, owner }: VmOwnership): DwcpError {
-  const named = `dwcp vm claim ${shellWord(vm)} --from ${owner} --host-is-fenced`;
+  const named = `dwcp vm claim ${shellQuote(vm)} --from ${owner} --host-is-fenced`;
   const ifOff = `The VM may run there. Only if "${owner}" is off too: ${named}`;
   const refused = (what: string, hint: string): DwcpError =>
     new DwcpError('ERR_DWCP_NOT_OWNER', what, { hint });

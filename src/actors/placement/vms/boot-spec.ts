@@ -8,7 +8,7 @@ import {
 } from '../../../protocols/ownership/history/current-disks.ts';
 import type { OwnershipMachine } from '../../../protocols/ownership/machine.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import { shellWord } from '../../../util/input/name.ts';
+import { shellQuote } from '../../../util/input/name.ts';
 import { acceptSpec, checkImages, type Definition, topFilesOf } from './definition.ts';
 
 /** What a host knows about where the current disks of VMs are. */
@@ -155,7 +155,7 @@ function lastEpoch(vm: string, host: string, { self, machine, lastImageEpoch }: 
 }
 
 function notCurrent(vm: string, what: string, firstRemedy?: string): DwcpError {
-  const define = `dwcp vm define ${shellWord(vm)} --disks-are-current`;
+  const define = `dwcp vm define ${shellQuote(vm)} --disks-are-current`;
   const remedy = `To choose its files yourself, or to discard the later writes, define the VM again: ${define} ...`;
   return new DwcpError('ERR_DWCP_LOCAL_DISK', what, {
     hint: firstRemedy === undefined ? remedy : `${firstRemedy} ${remedy}`,

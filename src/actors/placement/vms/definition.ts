@@ -8,12 +8,12 @@ import {
 import { driveSettings } from '../../../hypervisors/qemu/launch/drive-names.ts';
 import { backingFilesIn } from '../../../hypervisors/qemu/launch/replace-image.ts';
 import { checkPeerArguments } from '../../../hypervisors/qemu/launch-arguments.ts';
-import { ramParts } from '../../../hypervisors/qemu/ram-words.ts';
+import { ramParts } from '../../../hypervisors/qemu/ram-arguments.ts';
 import type { VmSpec } from '../../../ports/vms.ts';
 import { DEFINITION_PREFIX } from '../../../protocols/ownership/types.ts';
 import { EMPTY_VM, type VmFacts } from '../../../protocols/placement/cluster.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import { shellWord } from '../../../util/input/name.ts';
+import { shellQuote } from '../../../util/input/name.ts';
 import type { DocumentKind } from '../../consensus/shelf.ts';
 import { amount, checked, name, text } from '../schemas.ts';
 
@@ -65,7 +65,7 @@ export const DEFINITIONS: DocumentKind<Definition> = {
 export function acceptSpec(said: unknown): VmSpec {
   const spec = checked(specSchema, said, 'the definition', HINT);
   if (spec.kind === 'memory') return spec;
-  for (const word of spec.args) refuseUnportable(word);
+  for (const arg of spec.args) refuseUnportable(arg);
   for (const file of readCommandLine(spec.args).flatMap(writtenFiles)) {
     if (!/^(?:\/|[\w+]+:)/.test(file)) {
       const hint = 'Name every disk by its full path.';
@@ -77,7 +77,7 @@ export function acceptSpec(said: unknown): VmSpec {
     }
     if (spec.sharedDisks.includes(file) || spec.localDisks.includes(file)) continue;
     throw new DwcpError('ERR_DWCP_LOCAL_DISK', `the VM writes to ${file}, which is not declared`, {
-      hint: `Add --shared-disk ${shellWord(file)} if every host sees that disk, and --local-disk otherwise.`,
+      hint: `Add --shared-disk ${shellQuote(file)} if every host sees that disk, and --local-disk otherwise.`,
     });
   }
   return spec;
@@ -118,17 +118,17 @@ export function checkImages(vm: string, { images }: Definition, host: string, ep
     images.host === host
       ? `the local disks of "${vm}" on "${host}" may be out of date: the VM changed hosts under epoch ${epoch}`
       : `the local disks of "${vm}" are on "${images.host}", not on "${host}"`;
-  const hint = `Define the VM again on the host that has its current images: dwcp vm define ${shellWord(vm)} ...`;
+  const hint = `Define the VM again on the host that has its current images: dwcp vm define ${shellQuote(vm)} ...`;
   throw new DwcpError('ERR_DWCP_LOCAL_DISK', what, { hint });
 }
 
-function refuseUnportable(word: string): void {
+function refuseUnportable(arg: string): void {
   try {
-    checkPeerArguments([word]);
+    checkPeerArguments([arg]);
   } catch (cause) {
     throw new DwcpError(
       'ERR_DWCP_USAGE',
-      `the QEMU argument "${word}" is not allowed in a definition`,
+      `the QEMU argument "${arg}" is not allowed in a definition`,
       {
         hint: 'Omit monitors, -daemonize and any option that makes QEMU run a program.',
         cause,

@@ -10,9 +10,9 @@ const command: Form<readonly string[]> = {
     'a list of a program and its arguments that has @HOST@ in it, such as [/etc/dwcp/power-off, "@HOST@"]',
   read: (value) => {
     if (!Array.isArray(value)) return null;
-    const words = value.flatMap((word) => argument.read(word) ?? []);
-    const namesHost = words.length === 0 || words.some((word) => word.includes('@HOST@'));
-    return words.length === value.length && words[0] !== '' && namesHost ? words : null;
+    const args = value.flatMap((arg) => argument.read(arg) ?? []);
+    const namesHost = args.length === 0 || args.some((arg) => arg.includes('@HOST@'));
+    return args.length === value.length && args[0] !== '' && namesHost ? args : null;
   },
 };
 

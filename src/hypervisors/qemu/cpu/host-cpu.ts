@@ -43,7 +43,7 @@ function probe(
   accelerator: string,
   models: readonly string[],
 ): Promise<Record<string, readonly string[]>> {
-  const words = [...qemu.args, '-machine', 'none', '-accel', accelerator, '-nodefaults'];
+  const args = [...qemu.args, '-machine', 'none', '-accel', accelerator, '-nodefaults'];
   const options = { env: { ...process.env, ...qemu.env }, timeout: PROBE_WITHIN_MS };
   // Without `migratable` the answer lacks features that a guest may still be given by name, such as `invtsc`.
   const queries = models.map((name) => ({
@@ -54,7 +54,7 @@ function probe(
   const commands = [{ execute: 'qmp_capabilities' }, ...queries, { execute: 'quit' }];
   const widths = accelerator === 'kvm' ? hostWidths() : [];
   return new Promise((resolve) => {
-    const all = [...words, '-display', 'none', '-qmp', 'stdio'];
+    const all = [...args, '-display', 'none', '-qmp', 'stdio'];
     const child = execFile(qemu.binary, all, options, (error, stdout) => {
       const found = models.flatMap((model) => {
         const kind = kindOf(accelerator, model);

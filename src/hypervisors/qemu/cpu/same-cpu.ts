@@ -4,13 +4,13 @@
  * back.
  */
 import { DwcpError } from '../../../util/errors.ts';
-import { shellWord } from '../../../util/input/name.ts';
+import { shellQuote } from '../../../util/input/name.ts';
 import { readCommandLine, Settings, writeCommandLine } from '../command-line.ts';
 import type { GuestCpu } from './guest-cpu.ts';
 
 /** Throws `ERR_DWCP_INCOMPATIBLE` when the destination's CPU, `found`, lacks anything of the source's. */
 export function refuseLesserCpu(vm: string, wanted: GuestCpu, found: GuestCpu): void {
-  const hint = `Choose a host that has them (see: dwcp explain ${shellWord(vm)}), or restart the VM with a -cpu model that both hosts provide.`;
+  const hint = `Choose a host that has them (see: dwcp explain ${shellQuote(vm)}), or restart the VM with a -cpu model that both hosts provide.`;
   const missing = without(wanted.features, found.features);
   if (missing.length > 0) {
     const what = `the destination lacks CPU features that "${vm}" has: ${missing.join(', ')}`;

@@ -5,7 +5,7 @@
 import { DwcpError } from '../../../util/errors.ts';
 import { acceleratorOf } from '../accelerator.ts';
 import type { Qmp } from '../qmp.ts';
-import { SHARED_RAM } from '../ram-words.ts';
+import { SHARED_RAM } from '../ram-arguments.ts';
 import { thisTrackingHost, trackingProblem } from './host-tracking.ts';
 import { otherWriter } from './other-writers.ts';
 import { type FoundRam, type RamFile, trackRam } from './ram-files.ts';

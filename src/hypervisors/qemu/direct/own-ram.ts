@@ -12,7 +12,7 @@ import {
   Settings,
   writeCommandLine,
 } from '../command-line.ts';
-import { DESCRIPTORS, isBackend, memdevs, partOf, type RamPart, sizeOf } from '../ram-words.ts';
+import { DESCRIPTORS, isBackend, memdevs, partOf, type RamPart, sizeOf } from '../ram-arguments.ts';
 
 /** The first inherited descriptor follows stdin, stdout and stderr. */
 const INHERITED_FD = 3;

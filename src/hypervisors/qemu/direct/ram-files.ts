@@ -16,7 +16,7 @@ import { nativePageHost } from '../../memory/page-host.ts';
 import { descriptorLinks, folderOf } from '../find-process.ts';
 import { deviceName, type MappedFile, PAGE_BYTES, sharedFiles } from '../memory.ts';
 import type { Qmp } from '../qmp.ts';
-import { HUGETLBFS } from '../ram-words.ts';
+import { HUGETLBFS } from '../ram-arguments.ts';
 
 export interface RamFile extends MappedFile {
   /** The id of QEMU's backend object. The destination uses the same id. */

@@ -14,7 +14,7 @@ import { asDefinition, type DriveDefinition } from '../definition.ts';
 import { nodeSettings, withoutUnusedNodes } from '../launch/block-nodes.ts';
 import { driveSettings } from '../launch/drive-names.ts';
 import { DROP_CACHE } from '../launch/page-cache.ts';
-import { checkWords } from '../launch-arguments.ts';
+import { checkArguments } from '../launch-arguments.ts';
 
 export interface PlacedImage {
   readonly sourceFile: string;
@@ -39,7 +39,7 @@ export function withImages(launch: Launch, images: readonly PlacedImage[]): Laun
       'ERR_DWCP_PROTOCOL',
       'the source sent disks without the definition of their VM',
     );
-  const before = readCommandLine(checkWords(launch['args']));
+  const before = readCommandLine(checkArguments(launch['args']));
   const options = before.map((option) => placedOption(option, before, images));
   const drives = vm.drives.map((drive) => placedDrive(drive, images));
   return { ...launch, args: writeCommandLine(withoutUnusedNodes(options)), vm: { ...vm, drives } };

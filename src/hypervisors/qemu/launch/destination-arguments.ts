@@ -32,7 +32,7 @@ export interface ArgumentParts {
   readonly qmp: Qmp;
   readonly vm: VmDefinition;
   /** The arguments that started the VM. */
-  readonly words: readonly string[];
+  readonly args: readonly string[];
   /** The directory against which relative paths resolve. */
   readonly folder: string;
   readonly networks: readonly Network[];
@@ -40,10 +40,10 @@ export interface ArgumentParts {
 }
 
 export async function destinationArguments(parts: ArgumentParts): Promise<string[]> {
-  const { qmp, vm, words, folder } = parts;
+  const { qmp, vm, args, folder } = parts;
   const plugged: DeviceDefinition[] = [];
   for (const device of vm.devices) if (await isPlugged(qmp, device)) plugged.push(device);
-  const typed = readCommandLine(words).map(droppingCache);
+  const typed = readCommandLine(args).map(droppingCache);
   const left = withoutUnplugged(typed, vm, plugged);
   const began = left.length < typed.length ? await withPlaces(qmp, left, vm) : left;
   const added: PluggedDevice[] = [];

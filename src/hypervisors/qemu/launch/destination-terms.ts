@@ -6,7 +6,7 @@ import { asRamBlocks, type RamBlocks } from '../checks/ram-blocks.ts';
 import { readCommandLine, writeCommandLine } from '../command-line.ts';
 import { asGuestCpu, type GuestCpu } from '../cpu/guest-cpu.ts';
 import { asDefinition, differenceBetween, type VmDefinition } from '../definition.ts';
-import { checkPeerArguments, checkWords } from '../launch-arguments.ts';
+import { checkArguments, checkPeerArguments } from '../launch-arguments.ts';
 import { asMonitors, type Monitor } from '../monitors.ts';
 import { asTapLinks, type TapLink } from './networks.ts';
 import { type MigrationSettings, settingsSchema } from './settings-schema.ts';
@@ -34,10 +34,10 @@ export interface DestinationTerms {
 }
 
 export function readDestinationTerms(launch: Readonly<Record<string, unknown>>): DestinationTerms {
-  const words = checkWords(launch['args']);
+  const argv = checkArguments(launch['args']);
   const taps = asTapLinks(launch['taps']);
   // `taps` replaces the source's scripts. Without `taps` the scripts stay, and `checkPeerArguments` refuses them.
-  const args = taps === null ? words : writeCommandLine(plainTaps(readCommandLine(words)));
+  const args = taps === null ? argv : writeCommandLine(plainTaps(readCommandLine(argv)));
   const { folder, sharedDisks } = launch;
   return {
     args: checkPeerArguments(args),

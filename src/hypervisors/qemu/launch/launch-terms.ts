@@ -21,7 +21,7 @@ export interface LaunchTerms extends Readonly<Record<string, unknown>> {
 export async function describeLaunch(
   qmp: Qmp,
   pid: number,
-  { args: words, sharedDisks, monitors = [] }: QemuRecord,
+  { args: argv, sharedDisks, monitors = [] }: QemuRecord,
 ): Promise<LaunchTerms> {
   const folder = folderOf(pid);
   const [vm, networks, ramBlocks] = await Promise.all([
@@ -29,7 +29,7 @@ export async function describeLaunch(
     readNetworks(qmp),
     readRamBlocks(qmp),
   ]);
-  const args = await destinationArguments({ qmp, vm, words, folder, networks, pid });
+  const args = await destinationArguments({ qmp, vm, words: argv, folder, networks, pid });
   const shared = sharedDisks.map((disk) => placed(disk, folder));
   return {
     args: portableArguments(args, null),

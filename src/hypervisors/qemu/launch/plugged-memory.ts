@@ -17,7 +17,7 @@ export async function backendOption(qmp: Qmp, id: string, type: string): Promise
     qmp.ask('qom-get', { path, property }).catch(() => null),
   );
   const values = await Promise.all(asked);
-  const known = SETTINGS.map((name, index) => [name, wordFor(values[index])] as const);
+  const known = SETTINGS.map((name, index) => [name, optionValueOf(values[index])] as const);
   const settings = Object.fromEntries(known.filter(([, value]) => value !== null));
   // QEMU accepts `hugetlbsize` only with `hugetlb=on`.
   if (settings['hugetlb'] !== 'on') delete settings['hugetlbsize'];
@@ -25,7 +25,7 @@ export async function backendOption(qmp: Qmp, id: string, type: string): Promise
   return { name: 'object', value: String(value) };
 }
 
-function wordFor(value: unknown): string | null {
+function optionValueOf(value: unknown): string | null {
   if (typeof value === 'boolean') return value ? 'on' : 'off';
   return typeof value === 'number' || (typeof value === 'string' && value !== '')
     ? String(value)

@@ -44,11 +44,11 @@ export function plainTaps(options: readonly CommandOption[]): readonly CommandOp
  * from a peer.
  */
 export function withEmptyScripts(args: readonly string[]): readonly string[] {
-  return args.map((word, at) => {
-    if (!/^--?(?:netdev|nic|net)$/.test(args[at - 1] ?? '')) return word;
-    const settings = Settings.read(word, 'type');
+  return args.map((arg, at) => {
+    if (!/^--?(?:netdev|nic|net)$/.test(args[at - 1] ?? '')) return arg;
+    const settings = Settings.read(arg, 'type');
     const keys = ['script', 'downscript'].filter((key) => settings.get(key) === 'no');
-    if (keys.length === 0) return word;
+    if (keys.length === 0) return arg;
     return String(settings.with(Object.fromEntries(keys.map((key) => [key, '']))));
   });
 }

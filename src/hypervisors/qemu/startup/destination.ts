@@ -17,7 +17,7 @@ import {
 } from '../launch/destination-terms.ts';
 import { withEmptyScripts } from '../launch/tap-links.ts';
 import { launchQemu } from '../launch.ts';
-import { monitorWords } from '../monitors.ts';
+import { monitorArguments } from '../monitors.ts';
 import type { RealQemuGuest } from '../real/guest.ts';
 import { killAll, manage } from './managed.ts';
 
@@ -87,7 +87,7 @@ export class DestinationQemu {
     const all = [
       ...withEmptyScripts(ram.args),
       ...this.#masks,
-      ...monitorWords(monitors),
+      ...monitorArguments(monitors),
       ...waiting,
     ];
     const started = await launchQemu(qemu, all, runDirectory, folder, ram.descriptors);

@@ -6,7 +6,7 @@ import { checkTargets } from '../disks/check-targets.ts';
 import { startDestination, type WaitingQemu } from '../incoming/start.ts';
 import { readDestinationTerms } from '../launch/destination-terms.ts';
 import { checkTaps } from '../launch/tap-links.ts';
-import { ramParts } from '../ram-words.ts';
+import { ramParts } from '../ram-arguments.ts';
 import { makeRunDirectory, removeRunDirectory } from '../run-directory.ts';
 import type { QemuHost } from './destination.ts';
 import { killAll } from './managed.ts';

@@ -8,7 +8,7 @@ import { lacksMemory } from '../../free-memory.ts';
 import { readStartTicks } from '../../process-fence.ts';
 import { attempt } from '../../steps.ts';
 import { readDestinationTerms } from '../launch/destination-terms.ts';
-import { ramParts } from '../ram-words.ts';
+import { ramParts } from '../ram-arguments.ts';
 import { markUnrestored } from '../real/files.ts';
 import { RealQemuGuest } from '../real/guest.ts';
 import {

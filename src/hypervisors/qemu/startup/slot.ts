@@ -25,7 +25,7 @@ import { isTouchedBy } from '../direct/touched-pages.ts';
 import { KeptDisks } from '../kept-disks.ts';
 import type { DestinationTerms } from '../launch/destination-terms.ts';
 import { connectTaps } from '../launch/tap-links.ts';
-import { ramParts } from '../ram-words.ts';
+import { ramParts } from '../ram-arguments.ts';
 import { removeRunDirectory } from '../run-directory.ts';
 import { QemuFeeder } from '../stream/feeder.ts';
 import { DestinationQemu, type QemuHost } from './destination.ts';

@@ -4,7 +4,7 @@
  * ran, but the destination may have died before reporting it.
  */
 import { DwcpError } from '../../../util/errors.ts';
-import { shellWord } from '../../../util/input/name.ts';
+import { shellQuote } from '../../../util/input/name.ts';
 import type { SourceState } from './state.ts';
 
 /**
@@ -43,7 +43,7 @@ export function awaitChoice(state: SourceState): void {
 }
 
 export function undecidedCopy(vm: string): DwcpError {
-  const claim = `dwcp vm claim ${shellWord(vm)} --host-is-fenced`;
+  const claim = `dwcp vm claim ${shellQuote(vm)} --host-is-fenced`;
   const what = `the copy of "${vm}" stays frozen: it is unknown whether the VM ran at its destination and wrote to its disks`;
   return new DwcpError('ERR_DWCP_OUTCOME_UNKNOWN', what, {
     hint: `To boot it from its disks: ${claim} --discard-copy, then start it. Only if it never ran there: ${claim} --resume-copy`,

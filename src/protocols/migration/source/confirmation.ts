@@ -1,6 +1,6 @@
 /** After the commit: the source asks until the destination confirms that the guest runs. */
 import { DwcpError } from '../../../util/errors.ts';
-import { shellWord } from '../../../util/input/name.ts';
+import { shellQuote } from '../../../util/input/name.ts';
 import { OUTCOME_TIMEOUT_US, type SourceState } from './state.ts';
 
 /** The retry interval after the log refused a proposal or the peer did not answer. */
@@ -20,7 +20,7 @@ export function unconfirmed(state: SourceState, why: string): void {
   const { terms, to } = state.options;
   const { guestName, epoch } = terms;
   const message = `${to} owns "${guestName}" under epoch ${epoch} but has not confirmed that it runs there: ${why}`;
-  const hint = `The source copy stays frozen until ${to} answers. If you are certain that this host is dead or powered off, run: dwcp vm claim ${shellWord(guestName)} --host-is-fenced --from ${to}`;
+  const hint = `The source copy stays frozen until ${to} answers. If you are certain that this host is dead or powered off, run: dwcp vm claim ${shellQuote(guestName)} --host-is-fenced --from ${to}`;
   state.failure = new DwcpError('ERR_DWCP_OUTCOME_UNKNOWN', message, { hint });
   // The reason includes the hint, because watchers see no error until a migration has failed.
   state.enter('unconfirmed', `${message}. ${hint}`);

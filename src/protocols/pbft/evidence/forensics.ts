@@ -27,17 +27,21 @@ export function culprits(
   const [older, newer] = first.vote.view <= second.vote.view ? [first, second] : [second, first];
   const words = [
     ...certificateChecks(court, newer, 'commit'),
-    ...newViews.flatMap((newView) => wordsAgainst(court, older.vote, newView)),
+    ...newViews.flatMap((newView) => statementsAgainst(court, older.vote, newView)),
   ];
   return certificateChecks(court, older, 'commit').flatMap((commit) =>
     words
       .filter(({ member }) => member === commit.member)
-      .flatMap((word) => judge(court, [commit, word]) ?? []),
+      .flatMap((signed) => judge(court, [commit, signed]) ?? []),
   );
 }
 
 /** The VIEW-CHANGEs in a later NEW-VIEW, and the votes in them that conflict with `committed`. */
-function wordsAgainst(court: Court, committed: Vote, newView: Signed): readonly SignatureCheck[] {
+function statementsAgainst(
+  court: Court,
+  committed: Vote,
+  newView: Signed,
+): readonly SignatureCheck[] {
   const body = decodeStatement(court.domain, newView.statement)?.body;
   if (body?.type !== 'newView' || body.view <= committed.view) return [];
   const viewChanges = viewChangesIn(body.view, body.viewChanges, court) ?? [];

@@ -13,15 +13,19 @@ import { sendViewStatus } from './catch-up.ts';
 import { sayAgain } from './restore.ts';
 
 export function remind(state: PbftState, to: MemberId): void {
-  state.emit({ type: 'send', to, message: { type: 'reminder', word: state.lastWords.of(to) } });
+  state.emit({
+    type: 'send',
+    to,
+    message: { type: 'reminder', word: state.lastStatements.of(to) },
+  });
 }
 
-export function takeReminder(state: PbftState, from: MemberId, word: Signed | null): void {
+export function takeReminder(state: PbftState, from: MemberId, signed: Signed | null): void {
   if (!state.isRecollecting || from > state.members) return;
-  const statement = word && decodeStatement(state.rules.domain, word.statement);
+  const statement = signed && decodeStatement(state.rules.domain, signed.statement);
   const forgotten = statement?.member === state.self ? forgottenIn(state, statement.body) : null;
-  if (word === null || forgotten === null) return count(state, from);
-  state.gate.ask(from, [checkOf(state.self, word)], (forged) => {
+  if (signed === null || forgotten === null) return count(state, from);
+  state.gate.ask(from, [checkOf(state.self, signed)], (forged) => {
     if (forged.length > 0) return;
     state.halted = `it signed ${forgotten}, which its disk has no record of`;
     state.emit({ type: 'forgot', what: forgotten, witness: from });

@@ -44,8 +44,8 @@ function takeRecord(state: PbftState, record: PbftRecord): void {
       const { certificate } = record;
       const { vote } = certificate;
       state.slotAt(vote.sequence).prepared = certificate;
-      for (const word of certificateChecks(state.rules, certificate, 'prepare')) {
-        state.lastWords.heard(word.member, { type: 'prepare', vote }, word);
+      for (const signed of certificateChecks(state.rules, certificate, 'prepare')) {
+        state.lastStatements.heard(signed.member, { type: 'prepare', vote }, signed);
       }
       return;
     }

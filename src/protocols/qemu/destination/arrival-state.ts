@@ -90,12 +90,12 @@ export class ArrivalState {
    * loading from the stream (`stillLoads`).
    */
   giveUp(failure: Failure, stillLoads = false): void {
-    const isLastWord = this.isResumeAsked && !stillLoads;
+    const isFinal = this.isResumeAsked && !stillLoads;
     this.phase.enter('failed');
     this.hasGivenUp = true;
     this.answerResume(failure);
     this.report(failure);
-    if (isLastWord) this.close();
+    if (isFinal) this.close();
   }
 
   /** Frees the migration's transfers and RAM files. The QEMU process is not touched. */

@@ -12,7 +12,7 @@ import type { AuthoredApplication } from './application.ts';
 /** Matches the reply of an older release that cannot decode the command, for any author. */
 const UNKNOWN_COMMAND = { ok: false, code: 'unknownVm', vm: null } as const;
 
-export class OwnWord implements AuthoredApplication {
+export class AuthorCheck implements AuthoredApplication {
   readonly #machine: OwnershipMachine;
 
   constructor(machine: OwnershipMachine) {

@@ -25,8 +25,8 @@ const MIB = 2 ** 20;
 const DEFAULT_BYTES = 128 * MIB;
 
 /** `pid` is the running QEMU's, or null before the start. */
-export function ramParts(words: readonly string[], pid: number | null): readonly RamPart[] {
-  const options = readCommandLine(words);
+export function ramParts(args: readonly string[], pid: number | null): readonly RamPart[] {
+  const options = readCommandLine(args);
   const { machine, modules } = memdevs(options);
   const partsOf = (ids: readonly string[]): readonly RamPart[] => {
     const backends = options.filter(isBackend);
@@ -45,9 +45,9 @@ export function ramParts(words: readonly string[], pid: number | null): readonly
  * Rewrites a running QEMU's arguments to state the huge page size of each inherited RAM file, which
  * no other host could look up.
  */
-export function withHugePagesSaid(words: readonly string[], pid: number): readonly string[] {
-  if (!words.some((word) => word.includes(DESCRIPTORS))) return words;
-  const said = readCommandLine(words).map((option) => {
+export function withHugePagesSaid(args: readonly string[], pid: number): readonly string[] {
+  if (!args.some((arg) => arg.includes(DESCRIPTORS))) return args;
+  const said = readCommandLine(args).map((option) => {
     if (!isBackend(option)) return option;
     const settings = Settings.read(option.value ?? '', 'qom-type');
     const path = settings.get('mem-path');

@@ -11,15 +11,15 @@ test("a source hears that a VM runs only over its destination's signature for th
   const group = new Group(FOUR, FOUR, [], { group: () => ({ consensus: 'pbft' }) });
   group.until(() => FOUR.every((name) => group.runs(name)), 'all run');
   const { ownership } = group.node('a');
-  const words = new Map<string, Uint8Array | null>();
+  const attestations = new Map<string, Uint8Array | null>();
   const parts = {
     ownership,
     storage: new DiskStorage(group.host('a').disk),
     insist: () => {},
     log: () => {},
   };
-  const isHeard = (word: Uint8Array | null = null): boolean => {
-    const envelope = { resumed: { migrationId: 'm2', word } };
+  const isHeard = (attestation: Uint8Array | null = null): boolean => {
+    const envelope = { resumed: { migrationId: 'm2', word: attestation } };
     return new MigrationShell('m2', null, parts).translate({ type: 'envelope', envelope }) !== null;
   };
   for (const migrationId of ['m1', 'm2']) {
@@ -39,15 +39,15 @@ test("a source hears that a VM runs only over its destination's signature for th
       FOUR.every((name) => group.node(name).ownership.get(vm)?.migration),
     );
     for (const name of ['b', 'c']) {
-      words.set(
+      attestations.set(
         `${name} ${migrationId}`,
-        group.node(name).ownership.runWords?.sign(migrationId) ?? assert.fail(),
+        group.node(name).ownership.runAttestations?.sign(migrationId) ?? assert.fail(),
       );
     }
   }
-  words.set('nothing', null).set('garbage', Uint8Array.of(255));
+  attestations.set('nothing', null).set('garbage', Uint8Array.of(255));
   assert.deepEqual(
-    [...words].filter(([, word]) => isHeard(word)).map(([name]) => name),
+    [...attestations].filter(([, attestation]) => isHeard(attestation)).map(([name]) => name),
     ['b m2'],
   );
 });

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { simulatedVoterKey } from '../../../sim/pbft/parts.ts';
-import { OwnWord } from '../../../src/protocols/consensus/own-word.ts';
+import { AuthorCheck } from '../../../src/protocols/consensus/author-check.ts';
 import { decodeAnswer, encodeCommand } from '../../../src/protocols/ownership/codec.ts';
 import { OwnershipMachine } from '../../../src/protocols/ownership/machine.ts';
 import type { Motion, OwnershipCommand } from '../../../src/protocols/ownership/types.ts';
@@ -22,7 +22,9 @@ class Log {
     const state = this.machine.encode();
     this.machine = new OwnershipMachine(BOOTSTRAP);
     this.machine.restore(state);
-    const answer = decodeAnswer(new OwnWord(this.machine).execute(encodeCommand(command), author));
+    const answer = decodeAnswer(
+      new AuthorCheck(this.machine).execute(encodeCommand(command), author),
+    );
     return answer?.ok ? 'ok' : answer?.code;
   }
 

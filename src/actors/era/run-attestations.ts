@@ -4,7 +4,7 @@
  * later. Under Raft the authenticated link is enough.
  */
 import { dwcp } from '#wire';
-import type { RunWords } from '../../ports/group/ownership.ts';
+import type { RunAttestations } from '../../ports/group/ownership.ts';
 import {
   type HostSignature,
   type Signer,
@@ -14,7 +14,7 @@ import {
 import { type EngineParts, type EngineWiring, groupOf } from '../consensus/engine.ts';
 import type { PbftParts } from '../pbft/options.ts';
 
-interface RunWordsOptions
+interface RunAttestationsOptions
   extends Pick<EngineParts, 'digest'>,
     Pick<EngineWiring, 'log' | 'report'> {
   readonly pbft: Pick<PbftParts, 'openKeys'>;
@@ -22,12 +22,12 @@ interface RunWordsOptions
 
 const DOMAIN = 'dwcp-runs-1';
 
-export class SignedRunWords implements RunWords {
-  readonly #options: RunWordsOptions;
+export class SignedRunAttestations implements RunAttestations {
+  readonly #options: RunAttestationsOptions;
   /** Null until the voting keys have been loaded, which happens in the first PBFT era. */
   #signer: Signer | null = null;
 
-  constructor(options: RunWordsOptions) {
+  constructor(options: RunAttestationsOptions) {
     this.#options = options;
     // A migration's log entries are applied before its confirmation is needed, so load the keys
     // here.
@@ -45,10 +45,10 @@ export class SignedRunWords implements RunWords {
     return signed ? dwcp.EraSignature.encode(signatureToWire(signed)).finish() : null;
   }
 
-  accept(migrationId: string, word: Uint8Array | null): boolean {
+  accept(migrationId: string, attestation: Uint8Array | null): boolean {
     if (!this.#isWary) return true;
     const claim = this.#claimOf(migrationId);
-    const signed = word && decode(word);
+    const signed = attestation && decode(attestation);
     if (claim === null || signed?.voterKey.nodeId !== claim.host) return false;
     if (!this.#signer?.isSigned(new TextEncoder().encode(claim.text), signed)) return false;
     const signature = Buffer.from(signed.signature).toString('base64');
@@ -92,9 +92,9 @@ export class SignedRunWords implements RunWords {
   }
 }
 
-function decode(word: Uint8Array): HostSignature | null {
+function decode(attestation: Uint8Array): HostSignature | null {
   try {
-    const { card, signature } = dwcp.EraSignature.decode(word);
+    const { card, signature } = dwcp.EraSignature.decode(attestation);
     return { voterKey: voterKeyFromWire(card ?? {}), signature: Uint8Array.from(signature) };
   } catch {
     return null;
