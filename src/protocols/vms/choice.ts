@@ -19,7 +19,7 @@ export function secondCopy(vm: string, owner: string | null, cluster: Cluster): 
   const running = hostOfVm(cluster, vm);
   if (running !== undefined) {
     return new DwcpError('ERR_DWCP_GUEST_STATE', `"${vm}" runs on "${running.name}" already`, {
-      hint: `To move it, use dwcp migrate. To stop it: dwcp vm stop ${shellWord(vm)}`,
+      hint: `To move it, use dwcp migrate. To stop it: dwcp vm stop ${shellQuote(vm)}`,
     });
   }
   if (owner === null || hostOf(cluster, owner) !== undefined) return null;

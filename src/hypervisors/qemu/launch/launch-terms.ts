@@ -29,7 +29,7 @@ export async function describeLaunch(
     readNetworks(qmp),
     readRamBlocks(qmp),
   ]);
-  const args = await destinationArguments({ qmp, vm, words: argv, folder, networks, pid });
+  const args = await destinationArguments({ qmp, vm, args: argv, folder, networks, pid });
   const shared = sharedDisks.map((disk) => placed(disk, folder));
   return {
     args: portableArguments(args, null),
