@@ -5,7 +5,7 @@ import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { promisify } from 'node:util';
-import type { CarriageCounters } from '../../src/actors/relay/carriage.ts';
+import type { RelayCounters } from '../../src/actors/relay/relayed-connection.ts';
 import { checkout } from '../harness.ts';
 import { until } from '../until.ts';
 
@@ -23,7 +23,7 @@ export interface HostPlan {
   readonly enterNetwork: readonly string[];
 }
 
-export interface RelayLine extends Partial<CarriageCounters> {
+export interface RelayLine extends Partial<RelayCounters> {
   readonly msg: string;
   readonly reason?: string | null;
 }

@@ -1,8 +1,8 @@
 /** Simulated hosts have no RDMA device. */
-import { type BulkRdmaCounters, NO_RDMA_COUNTERS, type RdmaWish } from '../../src/ports/rdma.ts';
+import { type BulkRdmaCounters, NO_RDMA_COUNTERS, type RdmaPolicy } from '../../src/ports/rdma.ts';
 
 /** The counters that a link reports on a machine without a device. */
-export function withoutDevice(wish: RdmaWish, why: string): BulkRdmaCounters {
+export function withoutDevice(wish: RdmaPolicy, why: string): BulkRdmaCounters {
   if (wish === 'off') {
     return why === '' ? NO_RDMA_COUNTERS : { ...NO_RDMA_COUNTERS, fallbacks: 1, fallback: why };
   }

@@ -85,7 +85,7 @@ export function filesOpenIn(pid: number): readonly string[] | null {
  * A hash of the file's size and of sampled blocks. Files with the same hash are probably copies,
  * and the migration later compares every page. Null if the file cannot be read.
  */
-export async function likenessOf(file: string): Promise<string | null> {
+export async function fingerprintOfImage(file: string): Promise<string | null> {
   const handle = identityOf(file) === null ? null : await open(file, 'r').catch(() => null);
   if (handle === null) return null;
   try {

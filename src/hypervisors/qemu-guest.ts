@@ -17,7 +17,7 @@ import { QemuHypervisor } from './qemu/incoming/hypervisor.ts';
 import { DEFAULT_QEMU, launchQemu } from './qemu/launch.ts';
 import { portableArguments } from './qemu/launch-arguments.ts';
 import { readMonitors } from './qemu/monitors.ts';
-import { withHugePagesSaid } from './qemu/ram-arguments.ts';
+import { withExplicitHugePages } from './qemu/ram-arguments.ts';
 import { awaitStarted } from './qemu/ready.ts';
 import {
   findRecord,
@@ -139,6 +139,6 @@ function running(
   }
   const argv = commandLine(pid).slice(1);
   const monitors = readMonitors(readCommandLine(argv), folderOf(pid), qmpPath);
-  const args = portableArguments(withHugePagesSaid(argv, pid), null);
+  const args = portableArguments(withExplicitHugePages(argv, pid), null);
   return { qmpPath, process, args, monitors };
 }

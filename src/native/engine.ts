@@ -3,7 +3,7 @@
  * names. See `native/binding/engine/engine_wrap.h`.
  */
 import type { PageSet, Region } from '../ports/memory.ts';
-import type { RdmaWish } from '../ports/rdma.ts';
+import type { RdmaPolicy } from '../ports/rdma.ts';
 import type {
   BulkLinkCounters,
   BulkLinkLanes,
@@ -68,7 +68,7 @@ export interface NativeEngine {
     receiveSecret: Uint8Array,
     bytesPerKey: number,
   ): boolean;
-  setRdma(link: number, wish: RdmaWish, why: string, isZeroCopy: boolean): void;
+  setRdma(link: number, wish: RdmaPolicy, why: string, isZeroCopy: boolean): void;
   setMaxBandwidth(link: number, bytesPerSec: number): void;
   setCodecPolicy(
     link: number,

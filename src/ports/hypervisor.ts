@@ -94,7 +94,7 @@ export interface Guest extends Partial<PostcopyGuest> {
    */
   readonly needs?: GuestNeeds;
   /** The guest's current description, with the disks to copy. Absent when `description` cannot change. */
-  describe?(wishes: MoveWishes, done: Completion<GuestDescription>): void;
+  describe?(wishes: MigrationRequestOptions, done: Completion<GuestDescription>): void;
   /** Called once when the process is gone. */
   onExit(listener: (error: DwcpError | null) => void): void;
   state(done: Completion<GuestState>): void;

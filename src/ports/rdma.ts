@@ -1,5 +1,5 @@
 /** Whether RDMA queue pairs should carry the streams of a link. */
-export type RdmaWish = 'off' | 'prefer' | 'require';
+export type RdmaPolicy = 'off' | 'prefer' | 'require';
 
 /**
  * Totals over a link's queue pairs, closed pairs included. The stream counts are current values.

@@ -8,7 +8,7 @@
  */
 import type { DwcpError, Outcome } from '../util/errors.ts';
 import type { ContentCacheCounters } from './content-cache.ts';
-import type { BulkRdmaCounters, RdmaWish } from './rdma.ts';
+import type { BulkRdmaCounters, RdmaPolicy } from './rdma.ts';
 import type { HostPort, RefusedConnections } from './transport/control.ts';
 import type {
   ByteReceiveEvent,
@@ -143,7 +143,7 @@ export interface BulkLink {
    * that both sides support zero-copy writes from region to region. Such writes also need an
    * unencrypted link and a transfer that allows them at both ends.
    */
-  setRdma(wish: RdmaWish, why: string, isZeroCopy?: boolean): void;
+  setRdma(wish: RdmaPolicy, why: string, isZeroCopy?: boolean): void;
   /** One token bucket for all that this link sends; 0 is unlimited. Takes effect at once. */
   setMaxBandwidth(bytesPerSec: number): void;
   /** Sets the encoding from the next chunk on. Chunks already built stay unchanged. The initial policy is `raw`. */

@@ -97,7 +97,7 @@ export class NativeBulkLink implements BulkLink {
     this.peer = peer;
   }
 
-  setRdma(wish: RdmaWish, why: string, isZeroCopy = false): void {
+  setRdma(wish: RdmaPolicy, why: string, isZeroCopy = false): void {
     this.#engine.setRdma(this.id, wish, why, isZeroCopy);
   }
 

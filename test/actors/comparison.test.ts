@@ -3,8 +3,8 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { comparisonOf, differenceIn } from '../../src/actors/migration/comparison.ts';
 import { NodeView } from '../../src/actors/node/view.ts';
-import { MoveHistory } from '../../src/actors/placement/move-history.ts';
-import { type MoveEnded, OrderedMoves } from '../../src/actors/placement/ordered-moves.ts';
+import { MigrationHistory } from '../../src/actors/placement/migration-history.ts';
+import { type MigrationEnded, OrderedMoves } from '../../src/actors/placement/ordered-moves.ts';
 import { receiptFromWire } from '../../src/agent/admin-wire.ts';
 import { runAndFollow } from '../../src/cli/follow-plan.ts';
 import { PlanRun } from '../../src/protocols/placement/plans/plan-run.ts';
@@ -56,10 +56,10 @@ test('a plan fails when one of its VMs arrived different', async () => {
   const source = {
     ownership: { get: () => null },
     view: new NodeView(),
-    history: new MoveHistory(),
+    history: new MigrationHistory(),
   };
   const moves = new OrderedMoves({ self: 'a', random: systemRandom(), ...source } as never);
-  const ends: ((outcome: unknown) => MoveEnded)[] = [];
+  const ends: ((outcome: unknown) => MigrationEnded)[] = [];
   const context = {
     completion: (end: (typeof ends)[0]) => ends.push(end),
     effect: () => {},

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { type AcceleratorWish, chooseAccelerator } from '../../src/cli/demo/accelerator.ts';
+import { chooseAccelerator, type RequestedAccelerator } from '../../src/cli/demo/accelerator.ts';
 import { whyNoKvm } from '../../src/cli/demo/kvm-trial.ts';
 
 const MACHINES = {
@@ -9,7 +9,7 @@ const MACHINES = {
   none: { firmware: async () => 'no such file', linux: () => assert.fail('Linux was tried') },
 };
 
-async function chosen(machine: keyof typeof MACHINES, wish: Partial<AcceleratorWish>) {
+async function chosen(machine: keyof typeof MACHINES, wish: Partial<RequestedAccelerator>) {
   const whole = { accel: 'auto', prefersLinux: false, ...wish } as const;
   const { accel, system, accelReason } = await chooseAccelerator(whole, MACHINES[machine]);
   return `${system} under ${accel}: ${accelReason}`;

@@ -13,7 +13,7 @@ import {
 import { tmpdir } from 'node:os';
 import { join, relative } from 'node:path';
 import { afterEach, beforeEach, describe, it } from 'node:test';
-import { diskWishes } from '../../src/cli/disk-options.ts';
+import { diskOptions } from '../../src/cli/disk-options.ts';
 import { readCommandLine, writeCommandLine } from '../../src/hypervisors/qemu/command-line.ts';
 import { withoutSizeLimit } from '../../src/hypervisors/qemu/definition.ts';
 import { readDiskTerms, readOffers } from '../../src/hypervisors/qemu/disk-terms.ts';
@@ -23,7 +23,7 @@ import { ImageRecords } from '../../src/hypervisors/qemu/disks/images/records.ts
 import { refuseStaleArguments } from '../../src/hypervisors/qemu/disks/images/stale.ts';
 import { withImages } from '../../src/hypervisors/qemu/disks/placed-images.ts';
 import { droppingCache } from '../../src/hypervisors/qemu/launch/page-cache.ts';
-import type { ImageStore, Likenesses, Target } from '../../src/ports/qemu/disk-images.ts';
+import type { ImageFingerprints, ImageStore, Target } from '../../src/ports/qemu/disk-images.ts';
 import type { CopiedDisk } from '../../src/ports/qemu/disk-terms.ts';
 import {
   claim,
@@ -175,7 +175,7 @@ describe('a target', () => {
 
   it('lies over a base only if this host has that base, and no move may write it', async () => {
     const file = image();
-    const sample = () => promised<Likenesses>((done) => files.sample([file], done));
+    const sample = () => promised<ImageFingerprints>((done) => files.sample([file], done));
     const base = { file, format: 'raw', likeness: (await sample()).get(file) ?? '' };
     const found = async () =>
       lookFor(copiedDisk({ bases: [base] }), await sample(), store.records).base;
@@ -279,7 +279,7 @@ describe('what is said of disks', () => {
   });
 
   it('is read from the command line, or refused there', () => {
-    const wishes = (...disk: string[]) => diskWishes({ disks: 'auto', disk, overwrite: true });
+    const wishes = (...disk: string[]) => diskOptions({ disks: 'auto', disk, overwrite: true });
     assert.deepEqual(wishes('a=shared', 'b=/x=y').diskChoices, { a: 'shared', b: '/x=y' });
     for (const args of [['a'], ['a=relative'], ['a=/x', 'a=/y'], ['a=copy']]) {
       assert.throws(() => wishes(...args), { code: 'ERR_DWCP_USAGE' });

@@ -3,10 +3,10 @@ import assert from 'node:assert/strict';
 import { existsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, mock, test } from 'node:test';
-import { WaryOwnership } from '../../src/actors/era/wary-ownership.ts';
+import { VerifyingOwnership } from '../../src/actors/era/verifying-ownership.ts';
 import { ReplicaDisk } from '../../src/actors/raft/disk.ts';
 import { StateCarrier } from '../../src/actors/sync/state/carrier.ts';
-import { StateFace } from '../../src/actors/sync/state/face.ts';
+import { StateFacade } from '../../src/actors/sync/state/facade.ts';
 import type { OpenRaftLog } from '../../src/ports/group/raft-log.ts';
 import type { StateName } from '../../src/ports/group/shared-state.ts';
 import { DEFAULT_LIMITS } from '../../src/protocols/raft/limits.ts';
@@ -22,9 +22,9 @@ const shelfOf = (name: string) => join(fleet.directory, name, 'data/catch-up');
 before(async () => {
   const a = await fleet.start('a');
   // No call of the API fills a log without starting as many guests.
-  const asked = mock.method(WaryOwnership.prototype, 'group');
+  const asked = mock.method(VerifyingOwnership.prototype, 'group');
   a.group();
-  const ownership = asked.mock.calls[0]?.this as WaryOwnership;
+  const ownership = asked.mock.calls[0]?.this as VerifyingOwnership;
   asked.mock.restore();
   for (let at = 0; at <= DEFAULT_LIMITS.snapshotEveryEntries; at += AT_ONCE) {
     const vms = Array.from({ length: AT_ONCE }, (_, more) =>
@@ -55,7 +55,7 @@ async function giveVote(host: string): Promise<void> {
 }
 
 test('a snapshot comes as bulk state, compressed, and leaves no file behind', async (context) => {
-  const published = context.mock.method(StateFace.prototype, 'publish');
+  const published = context.mock.method(StateFacade.prototype, 'publish');
   const written = context.mock.method(ReplicaDisk.prototype, 'write');
   await fleet.start('b');
   await giveVote('b');
@@ -73,11 +73,11 @@ test('a snapshot comes as bulk state, compressed, and leaves no file behind', as
 });
 
 test('bytes that are not the snapshot are dropped, and chunks follow', async (context) => {
-  const { read } = StateFace.prototype;
+  const { read } = StateFacade.prototype;
   const spoiled = context.mock.method(
-    StateFace.prototype,
+    StateFacade.prototype,
     'read',
-    async function (this: StateFace, state: StateName) {
+    async function (this: StateFacade, state: StateName) {
       return (await read.call(this, state))?.fill(0, 100, 200) ?? null;
     },
   );
@@ -87,7 +87,7 @@ test('bytes that are not the snapshot are dropped, and chunks follow', async (co
 });
 
 test('a host that cannot store bulk state gets chunks', async (context) => {
-  const published = context.mock.method(StateFace.prototype, 'publish');
+  const published = context.mock.method(StateFacade.prototype, 'publish');
   await fleet.start('d');
   writeFileSync(shelfOf('d'), 'no folder');
   await giveVote('d');
@@ -97,7 +97,7 @@ test('a host that cannot store bulk state gets chunks', async (context) => {
 });
 
 test('a host that knows no bulk state gets chunks, as the first release does', async (context) => {
-  const published = context.mock.method(StateFace.prototype, 'publish');
+  const published = context.mock.method(StateFacade.prototype, 'publish');
   context.mock.method(StateCarrier.prototype, 'serving', (open: OpenRaftLog) => open);
   await fleet.start('e');
   await giveVote('e');

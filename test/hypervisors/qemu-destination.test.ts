@@ -4,7 +4,6 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
 import { kill } from '../../src/hypervisors/process-fence.ts';
-import { converse } from '../../src/hypervisors/qemu/converse.ts';
 import {
   asGuestCpu,
   type GuestCpu,
@@ -20,6 +19,7 @@ import { readDestinationTerms } from '../../src/hypervisors/qemu/launch/destinat
 import { checkTaps } from '../../src/hypervisors/qemu/launch/tap-links.ts';
 import { launchQemu, openQmp } from '../../src/hypervisors/qemu/launch.ts';
 import type { Qmp } from '../../src/hypervisors/qemu/qmp.ts';
+import { runDialogue } from '../../src/hypervisors/qemu/run-dialogue.ts';
 import type { Dialogue } from '../../src/protocols/qemu/dialogue.ts';
 import { applySettings, readSettings } from '../../src/protocols/qemu/settings.ts';
 import { promised } from '../../src/util/promised.ts';
@@ -109,7 +109,8 @@ test('a QEMU that does not run leaves the features unknown', async () => {
 
 test('a setting that this QEMU refuses does not keep the others from being restored', () =>
   withQemu([], async (qmp) => {
-    const run = <T>(dialogue: Dialogue<T>) => promised<T>((done) => converse(qmp, dialogue, done));
+    const run = <T>(dialogue: Dialogue<T>) =>
+      promised<T>((done) => runDialogue(qmp, dialogue, done));
     const found = await run(readSettings());
     await run(applySettings({ capabilities: { 'x-ignore-shared': true }, parameters: {} }));
     // Preemption needs post-copy, which is off.

@@ -14,11 +14,11 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
 import { freeze, isAlive } from '../../src/hypervisors/process-fence.ts';
-import { converse } from '../../src/hypervisors/qemu/converse.ts';
 import { readDrives } from '../../src/hypervisors/qemu/inventory.ts';
 import { launchQemu, openQmp, type RunningQemu } from '../../src/hypervisors/qemu/launch.ts';
 import { checkDisks, describeMachine } from '../../src/hypervisors/qemu/preflight.ts';
 import type { Qmp } from '../../src/hypervisors/qemu/qmp.ts';
+import { runDialogue } from '../../src/hypervisors/qemu/run-dialogue.ts';
 import type { QemuBinary } from '../../src/ports/qemu/host.ts';
 import { ReturnPath } from '../../src/protocols/qemu/return-path.ts';
 import { prepareMigration, throttleMigration } from '../../src/protocols/qemu/settings.ts';
@@ -152,8 +152,10 @@ test('QEMU slows its guest down when it is told to, not before, and no longer th
   await until(() => ticks('slow').length > 20, 'the guest counts');
   const qmp = await open(running);
   t.after(() => qmp.close());
-  await promised((done) => converse(qmp, prepareMigration('source', { mayThrottle: true }), done));
-  await promised((done) => converse(qmp, throttleMigration(0), done));
+  await promised((done) =>
+    runDialogue(qmp, prepareMigration('source', { mayThrottle: true }), done),
+  );
+  await promised((done) => runDialogue(qmp, throttleMigration(0), done));
   // Never done: what its guest dirties is more than it may leave over.
   await qmp.ask('migrate-set-parameters', { 'max-bandwidth': 400_000, 'downtime-limit': 1 });
   const sink = createServer((near) => void near.resume().on('error', () => {}));
@@ -168,7 +170,7 @@ test('QEMU slows its guest down when it is told to, not before, and no longer th
   await new Promise((resolve) => setTimeout(resolve, 4000));
   assert.equal(await status(qmp), 'active');
   assert.ok((await throttled()) <= 1, `${await throttled()} % before anybody asked`);
-  await promised((done) => converse(qmp, throttleMigration(60), done));
+  await promised((done) => runDialogue(qmp, throttleMigration(60), done));
   await until(async () => (await throttled()) === 60, 'a throttle of 60 %', {
     withinMs: 180_000,
     seen: throttled,

@@ -8,7 +8,7 @@ export interface Act {
   /** The VM between the commands of the act, where that is a third state. */
   readonly halfway?: (vm: VmModel) => VmModel;
   /** The act can deadlock a QEMU whose migration begins: see docs/limits.md. */
-  readonly isUnsafeInMove?: true;
+  readonly isUnsafeInMigration?: true;
   readonly perform: (qmp: Qmp, after: VmModel) => Promise<unknown>;
 }
 
@@ -58,7 +58,7 @@ export const ACTS: readonly Act[] = [
   },
   {
     name: 'plug memory',
-    isUnsafeInMove: true,
+    isUnsafeInMigration: true,
     after: (vm) => plugged(vm, MODULES),
     perform: async (qmp, { devices }) => {
       for (const id of devices.filter((device) => MODULES.includes(device))) {

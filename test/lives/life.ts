@@ -161,7 +161,7 @@ export class Life {
   async #actInMidst(act: Act): Promise<void> {
     const before = this.#model;
     const after = act.after(before, this.#files);
-    if (after === null || act.isUnsafeInMove) return;
+    if (after === null || act.isUnsafeInMigration) return;
     this.#tell(`meanwhile: ${act.name}`);
     const { dataDir } = this.#host;
     await withMonitor(dataDir, this.name, (qmp) => act.perform(qmp, after)).catch((error) => {
@@ -180,7 +180,7 @@ export class Life {
   async #settled(): Promise<void> {
     await until(
       async () => {
-        if (this.#hosts.all.some((host) => hasMoveRecord(host, this.name))) return false;
+        if (this.#hosts.all.some((host) => hasMigrationRecord(host, this.name))) return false;
         const asked = this.#hosts.all.map(({ client }) => client.guests().catch(() => null));
         const lists = await Promise.all(asked);
         // An agent is dead just now.
@@ -238,7 +238,7 @@ export class Life {
 }
 
 /** A restarted agent goes on with a recorded move, but at first lists the guest without that move. */
-function hasMoveRecord({ dataDir }: Host, vm: string): boolean {
+function hasMigrationRecord({ dataDir }: Host, vm: string): boolean {
   return ['waiting', 'outgoing'].some((kind) => {
     const folder = join(dataDir, kind);
     const names = existsSync(folder) ? readdirSync(folder) : [];

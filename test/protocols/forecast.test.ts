@@ -5,7 +5,7 @@ import { NO_TRANSFER } from '../../src/actors/migration/progress.ts';
 import { Confidence } from '../../src/protocols/forecast/confidence.ts';
 import { evenly, moveMs, timeLeftMs } from '../../src/protocols/forecast/duration.ts';
 import { HORIZON, LinkForecaster } from '../../src/protocols/forecast/link-forecast.ts';
-import { MoveMeter } from '../../src/protocols/forecast/move-meter.ts';
+import { MigrationMeter } from '../../src/protocols/forecast/migration-meter.ts';
 import { Ar1 } from '../../src/protocols/forecast/predictors.ts';
 import { seededStream } from '../../src/util/seeded-stream.ts';
 
@@ -87,9 +87,9 @@ test('three samples far outside all before are a drift, and an outlier is none',
 });
 
 test('a move tells a hot set from even writing, and a limit from the rate of its link', () => {
-  const metered = (secondRate: number, maxBandwidth: number): MoveMeter => {
+  const metered = (secondRate: number, maxBandwidth: number): MigrationMeter => {
     const sample = { ...NO_TRANSFER, totalBytes: 100 * MB, wireBytes: 110 * MB, maxBandwidth };
-    const meter = new MoveMeter({ ...sample, nowUs: 0, isCopying: true });
+    const meter = new MigrationMeter({ ...sample, nowUs: 0, isCopying: true });
     meter.add({ ...sample, nowUs: 10e6, isCopying: true, dirtyBytesPerSec: MB });
     meter.add({ ...sample, nowUs: 11e6, isCopying: false, dirtyBytesPerSec: secondRate });
     return meter;

@@ -9,9 +9,9 @@ import {
 } from '../../src/protocols/link/handshake.ts';
 import { type KeyInput, linkSecrets } from '../../src/protocols/link/link-keys.ts';
 import {
+  type EncryptionPolicy,
   requiredBy,
   SEALING_FEATURES,
-  type SealingWish,
 } from '../../src/protocols/link/sealing.ts';
 import {
   checkAccept,
@@ -150,7 +150,7 @@ test('no join survives a flipped bit, another challenge, another peer or another
 });
 
 test('what either side wants sealed is sealed, with the longer key; nothing is when neither wants it', () => {
-  const agreed = (ours: SealingWish, theirs: SealingWish): number | null => {
+  const agreed = (ours: EncryptionPolicy, theirs: EncryptionPolicy): number | null => {
     const effect = judge(
       {
         requiredFeatures: [...requiredBy(theirs)],

@@ -6,7 +6,7 @@ import { test } from 'node:test';
 import { pino } from 'pino';
 import { NodeView } from '../../src/actors/node/view.ts';
 import { LinkRates } from '../../src/actors/placement/link-rates.ts';
-import { MoveHistory } from '../../src/actors/placement/move-history.ts';
+import { MigrationHistory } from '../../src/actors/placement/migration-history.ts';
 import { NodeFlags } from '../../src/actors/rollout/flags.ts';
 import { acceptOrder, ROLLOUTS } from '../../src/actors/rollout/forms.ts';
 import { followFlagsFile } from '../../src/agent/rollout/flags-file.ts';
@@ -14,7 +14,11 @@ import type { FlagRule } from '../../src/ports/rollout.ts';
 import { bucketOf } from '../../src/protocols/rollout/buckets.ts';
 import { evaluate } from '../../src/protocols/rollout/evaluation.ts';
 import { DEFAULT_TERMS, obey } from '../../src/protocols/rollout/orders.ts';
-import { type Rollout, type SeenMove, withMoves } from '../../src/protocols/rollout/rollout.ts';
+import {
+  type Rollout,
+  type SeenMigration,
+  withMoves,
+} from '../../src/protocols/rollout/rollout.ts';
 import { judge } from '../../src/protocols/rollout/verdict.ts';
 import { OpenCalls } from '../../src/util/open-calls.ts';
 import { seededStream } from '../../src/util/seeded-stream.ts';
@@ -32,7 +36,7 @@ function started(): Rollout {
 }
 
 /** Times spread by a tenth to either side. */
-function movesOf(count: number, factor: number, failures = 0): readonly SeenMove[] {
+function movesOf(count: number, factor: number, failures = 0): readonly SeenMigration[] {
   const random = seededStream(1);
   return Array.from({ length: count }).flatMap((_, at) => {
     const ms = 900 + random.below(200);
@@ -95,7 +99,7 @@ test('a roll-out is read from the log whole, and an impossible roll-out not at a
 
 test('a forecast counts only while the flag for prediction is on', () => {
   const view = new NodeView();
-  const rates = new LinkRates(view, new MoveHistory(), 0);
+  const rates = new LinkRates(view, new MigrationHistory(), 0);
   const forecast = { bytesPerSec: 7, by: 'ewma', within80: null, within90: null } as const;
   rates.forecasts = () => [{ peer: 'b', samples: 1, forecast }];
   assert.equal(rates.expected('b'), 7);

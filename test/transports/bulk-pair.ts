@@ -9,7 +9,7 @@ import {
   type NativeRegion,
 } from '../../src/native.ts';
 import type { PageSet, Region } from '../../src/ports/memory.ts';
-import type { RdmaWish } from '../../src/ports/rdma.ts';
+import type { RdmaPolicy } from '../../src/ports/rdma.ts';
 import type {
   BulkKeys,
   BulkLink,
@@ -47,7 +47,7 @@ export interface PairOptions {
   readonly ioThreads?: number;
   /** Where the target listens; loopback unless it says else. */
   readonly host?: string;
-  readonly rdma?: RdmaWish;
+  readonly rdma?: RdmaPolicy;
   /** Cards may write from region to region. */
   readonly direct?: boolean;
   /** Those of the source; the target gets them the other way round. */

@@ -2,7 +2,7 @@
  * Compares the estimated durations of migrations with the real ones. Plans estimate before a
  * migration, and the web UI during it.
  */
-import { MoveTeller } from '../../../src/agent/page/move-story.ts';
+import { MigrationStoryBuilder } from '../../../src/agent/page/migration-story.ts';
 import type { MigrationProgress, MigrationReceipt } from '../../../src/api.ts';
 import type { Interval, PlannedMove } from '../../../src/ports/placement.ts';
 import type { BenchResult } from '../../document.ts';
@@ -46,7 +46,7 @@ export class Estimates {
   async watch<T>(
     move: (onProgress: (progress: MigrationProgress) => void) => Promise<T>,
   ): Promise<T> {
-    const teller = new MoveTeller();
+    const teller = new MigrationStoryBuilder();
     let shown: Interval | undefined;
     const receipt = await move((progress) => {
       const status = { ...progress, ...UNDER_WAY };

@@ -34,7 +34,7 @@ export function simImageFiles(guests: HostGuests): ImageFiles {
     sample: (files, done) =>
       guests.answer(done, () => {
         const images = files.flatMap((file) => storage.find(file) ?? []);
-        return succeeded(new Map(images.map((image) => [image.path, likenessOf(image)])));
+        return succeeded(new Map(images.map((image) => [image.path, fingerprintOfImage(image)])));
       }),
     create: (path) => {
       if (storage.find(path) === null) storage.create({ path, format: 'raw', pageCount: 0 });
@@ -53,6 +53,6 @@ export function existing(storage: HostStorage, file: string): SimImage {
 }
 
 /** Like the real samples, this one misses most differences. */
-function likenessOf(image: SimImage): string {
+function fingerprintOfImage(image: SimImage): string {
   return `${image.pageCount} ${image.hashes(0, Math.min(1, image.pageCount)).join()}`;
 }

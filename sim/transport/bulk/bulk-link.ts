@@ -3,7 +3,7 @@
  * The file is long because the port `BulkLink` has twenty methods over one state.
  */
 import { isReplay, PacingBucket } from '../../../src/native.ts';
-import { NO_RDMA_COUNTERS, type RdmaWish } from '../../../src/ports/rdma.ts';
+import { NO_RDMA_COUNTERS, type RdmaPolicy } from '../../../src/ports/rdma.ts';
 import type {
   BulkKeys,
   BulkLink,
@@ -153,7 +153,7 @@ export class SimBulkLink implements BulkLink {
   // ---- the port -----------------------------------------------------------------------------------
 
   /** A simulated host has no RDMA device, so its streams fall back to TCP. */
-  setRdma(wish: RdmaWish, why: string): void {
+  setRdma(wish: RdmaPolicy, why: string): void {
     this.#rdma = withoutDevice(wish, why);
   }
 

@@ -5,10 +5,10 @@
 import { dwcp } from '#wire';
 import type { Storage } from '../../ports/storage.ts';
 import { chainFromWire, chainToWire } from '../../protocols/consensus/hand-over.ts';
-import type { Heritage } from '../../protocols/consensus/succession.ts';
+import type { InheritedState } from '../../protocols/consensus/succession.ts';
 import { type Completion, succeeded } from '../../util/errors.ts';
 
-export interface EraRecord extends Heritage {
+export interface EraRecord extends InheritedState {
   /** The number of an earlier host with the same name, if the state contains one. */
   readonly namesake: number | null;
 }

@@ -32,7 +32,7 @@ export class SignedRunAttestations implements RunAttestations {
     // A migration's log entries are applied before its confirmation is needed, so load the keys
     // here.
     options.log.entryListeners.push(() => {
-      if (this.#signer !== null || !this.#isWary) return;
+      if (this.#signer !== null || !this.#isVerifying) return;
       options.pbft.openKeys(this.#group, (keys) => {
         if (keys.ok) this.#signer = keys.value.keyring;
       });
@@ -40,13 +40,13 @@ export class SignedRunAttestations implements RunAttestations {
   }
 
   sign(migrationId: string): Uint8Array | null {
-    const claim = this.#isWary ? this.#claimOf(migrationId) : null;
+    const claim = this.#isVerifying ? this.#claimOf(migrationId) : null;
     const signed = claim && this.#signer?.sign(new TextEncoder().encode(claim.text));
     return signed ? dwcp.EraSignature.encode(signatureToWire(signed)).finish() : null;
   }
 
   accept(migrationId: string, attestation: Uint8Array | null): boolean {
-    if (!this.#isWary) return true;
+    if (!this.#isVerifying) return true;
     const claim = this.#claimOf(migrationId);
     const signed = attestation && decode(attestation);
     if (claim === null || signed?.voterKey.nodeId !== claim.host) return false;
@@ -59,7 +59,7 @@ export class SignedRunAttestations implements RunAttestations {
     return true;
   }
 
-  get #isWary(): boolean {
+  get #isVerifying(): boolean {
     return this.#options.log.machine.charter.era.engine === 'pbft';
   }
 

@@ -19,7 +19,7 @@ import { SignedRunAttestations } from './run-attestations.ts';
 import { type StewardMessage, type StewardOptions, stewardActor } from './steward.ts';
 import { ERA_PATH, successorActor } from './successor.ts';
 import { EngineSwitch } from './switch.ts';
-import { WaryOwnership } from './wary-ownership.ts';
+import { VerifyingOwnership } from './verifying-ownership.ts';
 
 export interface SpawnGroupOptions
   extends EraParts,
@@ -81,7 +81,7 @@ export function spawnGroup(actors: ActorHost, options: SpawnGroupOptions): Spawn
   log.setOutvoted(outvotedAt);
   gate.watch(log);
   const auditor = actors.spawn(auditorActor({ ...options, log }));
-  const ownership = new WaryOwnership(
+  const ownership = new VerifyingOwnership(
     host,
     owner.ownership,
     log,

@@ -38,14 +38,14 @@ import {
   refusalOf,
 } from './motions.ts';
 import type { EraParts } from './open.ts';
-import type { WaryOwnership } from './wary-ownership.ts';
+import type { VerifyingOwnership } from './verifying-ownership.ts';
 
 export interface StewardOptions
   extends Pick<EraParts, 'host' | 'storage' | 'pbft'>,
     Pick<EngineWiring, 'log' | 'report'> {
   readonly trust: 'all' | 'none';
   readonly quarantineAt: number;
-  readonly ownership: WaryOwnership;
+  readonly ownership: VerifyingOwnership;
   readonly keys: ActorRef<KeyExchangeMessage>;
   readonly links: ReadonlySet<string>;
 }

@@ -3,7 +3,7 @@
  */
 import { dwcp } from '#wire';
 import {
-  type Heritage,
+  type InheritedState,
   Succession,
   type SuccessionInput,
 } from '../../protocols/consensus/succession.ts';
@@ -117,8 +117,11 @@ class Successor {
 
   #run(signer: Keyring, context: Context): void {
     const { host: self, engines, digest } = this.#options;
-    const { regime, record: heritage } = engines.era;
-    this.#running = { signer, core: new Succession({ self, regime, heritage, signer, digest }) };
+    const { regime, record: inherited } = engines.era;
+    this.#running = {
+      signer,
+      core: new Succession({ self, regime, heritage: inherited, signer, digest }),
+    };
     for (const peer of engines.links) this.#step({ type: 'linkUp', peer }, context);
     for (const input of this.#early.values()) this.#step(input, context);
     this.#early.clear();
@@ -154,12 +157,12 @@ class Successor {
     }
   }
 
-  #enter(heritage: Heritage, context: Context): void {
-    const regime = heritage.chain.at(-1)?.handOver;
+  #enter(inherited: InheritedState, context: Context): void {
+    const regime = inherited.chain.at(-1)?.handOver;
     assert(regime !== undefined, 'entering an era needs a certificate');
     const record = {
-      ...heritage,
-      namesake: this.#namesakeIn(regime.initialVoters, heritage.state),
+      ...inherited,
+      namesake: this.#namesakeIn(regime.initialVoters, inherited.state),
     };
     const opened = context.completion<OpenedEra>((outcome) => ({ type: 'opened', outcome }));
     keepEra(this.#options.storage, record, (kept) => {

@@ -1,7 +1,7 @@
 /**
  * Decides whether a link uses RDMA, from the configuration, the local devices and the peer's offer.
  */
-import type { RdmaWish } from '../../ports/rdma.ts';
+import type { RdmaPolicy } from '../../ports/rdma.ts';
 import type { BulkLinkCounters } from '../../ports/transport.ts';
 import type { LinkAgreement } from '../../protocols/link/handshake.ts';
 import { DwcpError } from '../../util/errors.ts';
@@ -57,7 +57,7 @@ export function agreedRdma(
   plan: RdmaPlan | null,
   peer: string,
   { features }: LinkAgreement,
-): { readonly wish: RdmaWish; readonly why: string; readonly isZeroCopy: boolean } {
+): { readonly wish: RdmaPolicy; readonly why: string; readonly isZeroCopy: boolean } {
   if (plan !== null && features.includes(RDMA_FEATURE)) {
     const isZeroCopy = features.includes(RDMA_DIRECT_FEATURE);
     return { wish: plan.isRequired ? 'require' : 'prefer', why: '', isZeroCopy };

@@ -6,7 +6,7 @@ import { type Cipher, DEFAULT_CIPHER } from '../../ports/encryption.ts';
 import type { BulkKeys } from '../../ports/transport.ts';
 import type { LinkAgreement } from '../../protocols/link/handshake.ts';
 import { linkSecrets } from '../../protocols/link/link-keys.ts';
-import type { SealingWish } from '../../protocols/link/sealing.ts';
+import type { EncryptionPolicy } from '../../protocols/link/sealing.ts';
 import { hmacSha256 } from '../../system/hmac.ts';
 
 interface Trust {
@@ -14,10 +14,10 @@ interface Trust {
   readonly cipher?: Cipher;
 }
 
-export function sealingWish(
+export function encryptionPolicy(
   { encryption = 'on', cipher = DEFAULT_CIPHER }: Trust,
   { trustedNetwork = encryption === 'off' }: { readonly trustedNetwork?: boolean | undefined },
-): SealingWish {
+): EncryptionPolicy {
   return trustedNetwork ? 'off' : cipher;
 }
 

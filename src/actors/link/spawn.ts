@@ -7,7 +7,7 @@ import type {
 } from '../../ports/transport.ts';
 import type { ModeLimits, ModePolicy } from '../../protocols/link/mode-governor.ts';
 import type { ModeThresholds } from '../../protocols/link/mode-judge.ts';
-import type { SealingWish } from '../../protocols/link/sealing.ts';
+import type { EncryptionPolicy } from '../../protocols/link/sealing.ts';
 import type { DwcpError, Outcome } from '../../util/errors.ts';
 import type { ActorRef, Spawner } from '../host/system.ts';
 import type { RdmaPlan } from './rdma.ts';
@@ -74,7 +74,7 @@ export interface PeerOptions {
   /** The address of the peer's control listener. */
   readonly address: HostPort;
   /** The cipher that this host wants for bulk frames with this peer. Defaults to `aes-128-gcm`. */
-  readonly sealing?: SealingWish;
+  readonly sealing?: EncryptionPolicy;
 }
 
 export interface ListeningPorts {

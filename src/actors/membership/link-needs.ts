@@ -55,7 +55,7 @@ export class LinkNeeds {
   }
 
   /** Under PBFT no single voter is trusted as a source, so hosts keep all their links. */
-  get #isWary(): boolean {
+  get #isVerifying(): boolean {
     const { era, carried } = this.#parts.log.machine.charter;
     return era.engine === 'pbft' || carried?.engine === 'pbft';
   }
@@ -68,7 +68,7 @@ export class LinkNeeds {
   }
 
   mayBringLog(peer: string): boolean {
-    if (this.#parts.peers.isConfigured(peer) || this.isSeated || this.#isWary) return true;
+    if (this.#parts.peers.isConfigured(peer) || this.isSeated || this.#isVerifying) return true;
     const voters = this.#voters();
     return voters.length === 0 || voters.includes(peer) || this.#sources.includes(peer);
   }
@@ -78,7 +78,7 @@ export class LinkNeeds {
     const { peers, view } = this.#parts;
     return peers
       .list()
-      .filter(({ id }) => view.unwell.get(id) !== 'dead')
+      .filter(({ id }) => view.unhealthy.get(id) !== 'dead')
       .map(({ id }) => ({ id, roomBytes: view.recordOf(id)?.roomBytes ?? 0 }))
       .sort((a, b) => b.roomBytes - a.roomBytes)
       .slice(0, IN_USE_MAX)
@@ -109,7 +109,7 @@ export class LinkNeeds {
     const needed = new Set([...this.neighbours, ...this.#sources, ...inUse]);
     return new Set(
       peers.filter(
-        (peer) => !book.isLarge || this.#isWary || book.isConfigured(peer) || needed.has(peer),
+        (peer) => !book.isLarge || this.#isVerifying || book.isConfigured(peer) || needed.has(peer),
       ),
     );
   }

@@ -64,7 +64,9 @@ export class Reach {
   isIdle(peer: string): boolean {
     const { peers, view } = this.#parts;
     if (!peers.isOnDemand(peer) || view.links.has(peer)) return false;
-    return view.unwell.get(peer) !== 'dead' && (peers.isClosed(peer) || !view.problems.has(peer));
+    return (
+      view.unhealthy.get(peer) !== 'dead' && (peers.isClosed(peer) || !view.problems.has(peer))
+    );
   }
 
   /**

@@ -35,7 +35,7 @@ const STARTING_US = 10_000_000;
  */
 type Stage = 'waiting' | 'running' | 'refused';
 
-interface QueuedMove {
+interface QueuedMigration {
   command: MigrateCommand;
   stage: Stage;
   /** The position in the queue; earlier requests have smaller numbers. */
@@ -53,7 +53,7 @@ interface QueuedMove {
   isEarly: boolean;
 }
 
-export interface MoveQueueParts {
+export interface MigrationQueueParts {
   readonly options: NodeActorOptions;
   readonly startedAtUs: number;
   readonly admission: Admission;
@@ -63,14 +63,14 @@ export interface MoveQueueParts {
   readonly begin: (command: MigrateCommand, context: NodeContext) => void;
 }
 
-export class MoveQueue {
-  readonly #parts: MoveQueueParts;
-  readonly #moves = new Map<string, QueuedMove>();
+export class MigrationQueue {
+  readonly #parts: MigrationQueueParts;
+  readonly #moves = new Map<string, QueuedMigration>();
   /** Destinations that are at their migration limit, each with the time to ask it again. */
   readonly #full = new Map<string, number>();
   #nextPlace = 0;
 
-  constructor(parts: MoveQueueParts) {
+  constructor(parts: MigrationQueueParts) {
     this.#parts = parts;
   }
 
@@ -202,10 +202,10 @@ export class MoveQueue {
     context.effect(() => move.command.done(failed(error)));
   }
 
-  #add(command: MigrateCommand): QueuedMove {
+  #add(command: MigrateCommand): QueuedMigration {
     const place = this.#nextPlace;
     this.#nextPlace += 1;
-    const move: QueuedMove = {
+    const move: QueuedMigration = {
       command,
       stage: 'waiting',
       place,
@@ -218,7 +218,7 @@ export class MoveQueue {
     return move;
   }
 
-  #waiting(): readonly QueuedMove[] {
+  #waiting(): readonly QueuedMigration[] {
     return [...this.#moves.values()].filter(({ stage }) => stage === 'waiting');
   }
 
@@ -235,7 +235,7 @@ export class MoveQueue {
    * Why the migration cannot begin now. One that was queued also keeps waiting while the cluster
    * has no leader.
    */
-  #refusal({ command, isShown }: QueuedMove): DwcpError | null {
+  #refusal({ command, isShown }: QueuedMigration): DwcpError | null {
     const { guestName, options } = command;
     const refusal = this.#parts.admission.refusalToSend(guestName, options.to);
     const { leader, problem } = this.#parts.options.ownership.group();
@@ -256,7 +256,7 @@ export class MoveQueue {
    * Whether the refusal may be temporary. A queued migration survives any link outage that a
    * running migration would survive.
    */
-  #mayPass({ code }: DwcpError, move: QueuedMove, context: NodeContext): boolean {
+  #mayPass({ code }: DwcpError, move: QueuedMigration, context: NodeContext): boolean {
     const { view, resumeGraceMs } = this.#parts.options;
     // The VM is in another migration, or does not respond yet.
     if (code === 'ERR_DWCP_GUEST_STATE' || view.silent.has(move.command.guestName)) return true;
@@ -283,12 +283,12 @@ export class MoveQueue {
     return context.nowUs() < this.#parts.startedAtUs + STARTING_US;
   }
 
-  #wait(move: QueuedMove, context: NodeContext): void {
+  #wait(move: QueuedMigration, context: NodeContext): void {
     this.#show(move, 'preflight', null, context);
     this.#store(move, context);
   }
 
-  #store({ command, place, attempt }: QueuedMove, context: NodeContext): void {
+  #store({ command, place, attempt }: QueuedMigration, context: NodeContext): void {
     const { options } = this.#parts;
     const record = encodeWaiting({ ...command, place, attempt });
     context.effect(() => {
@@ -298,14 +298,14 @@ export class MoveQueue {
     });
   }
 
-  #forget({ isShown, command }: QueuedMove, context: NodeContext): void {
+  #forget({ isShown, command }: QueuedMigration, context: NodeContext): void {
     if (!isShown) return;
     const { storage } = this.#parts.options;
     context.effect(() => storage.remove(waitingKey(command.migrationId), () => {}));
   }
 
   #show(
-    move: QueuedMove,
+    move: QueuedMigration,
     phase: MigrationPhase,
     error: DwcpError | null,
     context: NodeContext,

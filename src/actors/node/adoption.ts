@@ -90,19 +90,19 @@ export class Adoption {
 
   /**
    * Frees the name of a VM that this host owns but does not run, so that another host may start it.
-   * With `isSaidOff` the operator asserts that the VM has no process here, even if this host cannot
+   * With `isConfirmedOff` the operator asserts that the VM has no process here, even if this host cannot
    * confirm that.
    */
-  giveUp(vm: string, isSaidOff: boolean, done: Completion<unknown>): void {
+  giveUp(vm: string, isConfirmedOff: boolean, done: Completion<unknown>): void {
     const { host, ownership, view } = this.#parts;
     const logged = ownership.get(vm);
     const mayBeHere = this.#names.has(vm) || view.guests.has(vm) || view.silent.has(vm);
     if (logged === null) return done(succeeded(null));
     const verdict = this.#verdict(logged);
-    if (mayBeHere || verdict === 'migrating' || (isSaidOff && this.#isArriving(vm))) {
+    if (mayBeHere || verdict === 'migrating' || (isConfirmedOff && this.#isArriving(vm))) {
       return done(failed(guestState(`"${vm}" may already be running on "${host}"`)));
     }
-    if (verdict === 'mayRun' && !isSaidOff && logged.owner === host) {
+    if (verdict === 'mayRun' && !isConfirmedOff && logged.owner === host) {
       return done(failed(unrecorded(vm, host)));
     }
     // Block starts until the log answers: the pending `unregister` would remove the new VM's entry.

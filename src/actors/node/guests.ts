@@ -34,7 +34,7 @@ export interface ManagedGuest {
    * Ownership was confirmed during a migration, so the VM may still have to be resumed if the
    * migration fails.
    */
-  isUnwoken: boolean;
+  needsResume: boolean;
 }
 
 const POLL_INTERVAL_US = 200_000;
@@ -191,7 +191,7 @@ export class GuestTable {
   #track(guest: Guest, epoch: number, state: GuestState, context: NodeContext): void {
     const { name } = guest.reference;
     this.#options.view.machines.set(name, guest.description.machine);
-    const idle = { migrationId: null, isGone: false, isUnwoken: false };
+    const idle = { migrationId: null, isGone: false, needsResume: false };
     this.#guests.set(name, { guest, epoch, recordedEpoch: epoch, ...idle });
     context.effect(() => this.#options.offNotes.drop(name));
     const exited = context.listener<null>(() => ({ type: 'guestExited', guest }));
@@ -234,8 +234,8 @@ export class GuestTable {
     const managed = this.#guests.get(name);
     if (managed === undefined) return;
     managed.epoch = epoch;
-    managed.isUnwoken = managed.migrationId !== null;
-    if (managed.isUnwoken) return;
+    managed.needsResume = managed.migrationId !== null;
+    if (managed.needsResume) return;
     this.#recordEpoch(managed, context);
     const { guest } = managed;
     // If the state cannot be read, assume that the VM may be paused.
@@ -252,8 +252,8 @@ export class GuestTable {
   #resumeConfirmed(guest: Guest, context: NodeContext): void {
     const managed = this.#guests.get(guest.reference.name);
     if (managed?.guest !== guest) return;
-    managed.isUnwoken = managed.migrationId !== null;
-    if (managed.isUnwoken) return;
+    managed.needsResume = managed.migrationId !== null;
+    if (managed.needsResume) return;
     context.effect(() =>
       guest.unfence((outcome) => {
         if (!outcome.ok) reportFault(this.#options, outcome.error);

@@ -7,7 +7,7 @@ import { Admission } from '../migration/admission.ts';
 import { DryRuns } from '../migration/dry-run.ts';
 import { NodeInbox } from '../migration/inbox.ts';
 import { askedId } from '../migration/new-id.ts';
-import { MoveQueue } from '../migration/queue.ts';
+import { MigrationQueue } from '../migration/queue.ts';
 import { SessionTable } from '../migration/sessions.ts';
 import { DEFAULT_MAX_DOWNTIME_MS } from '../migration/terms.ts';
 import { BandwidthTable } from './bandwidth.ts';
@@ -48,7 +48,7 @@ export class NodeState {
   readonly #sessions: SessionTable;
   readonly #operations: Operations;
   readonly #claims: Claims;
-  readonly #queue: MoveQueue;
+  readonly #queue: MigrationQueue;
   readonly #dryRuns: DryRuns;
   readonly #inbox: NodeInbox;
   readonly #ownership: NodeOwnership;
@@ -74,7 +74,7 @@ export class NodeState {
     this.#bandwidth = bandwidth;
     this.#modes = new ModeTable(options, links, context);
     this.#ownership = new NodeOwnership(options, guests, sessions, context);
-    const queue = new MoveQueue({
+    const queue = new MigrationQueue({
       options,
       startedAtUs: context.nowUs(),
       admission,
@@ -231,7 +231,7 @@ export class NodeState {
   }
 
   #migrate(command: MigrateCommand, context: NodeContext): void {
-    const refusal = this.#ownership.refusalToMove();
+    const refusal = this.#ownership.refusalToMigrate();
     if (refusal !== null) return context.effect(() => command.done(failed(refusal)));
     // Report the VM's images now: if a snapshot was just taken, the destination might die before it
     // can report it.
@@ -260,7 +260,7 @@ export class NodeState {
     if (managed === undefined) return;
     // The VM may have been paused ever since the agent crashed. The log decides whether it may
     // resume.
-    const mayBePaused = session.isResumed || managed.isUnwoken;
+    const mayBePaused = session.isResumed || managed.needsResume;
     if (mayBePaused) this.#ownership.confirm(managed.guest, context);
   }
 

@@ -3,7 +3,7 @@ import type { Guest, GuestDescription } from '../../ports/hypervisor.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
 import { type Admission, unknownGuest } from '../migration/admission.ts';
 import { newDigestKey } from '../migration/new-id.ts';
-import type { MoveQueue } from '../migration/queue.ts';
+import type { MigrationQueue } from '../migration/queue.ts';
 import type { SessionTable } from '../migration/sessions.ts';
 import { tooLate } from '../migration/shell.ts';
 import { bytesOf, describeFor, termsOf } from '../migration/terms.ts';
@@ -18,7 +18,7 @@ export interface OperationParts {
   readonly guests: GuestTable;
   readonly sessions: SessionTable;
   readonly admission: Admission;
-  readonly queue: MoveQueue;
+  readonly queue: MigrationQueue;
   readonly bandwidth: BandwidthTable;
   readonly links: LinkTable;
   /** The default bandwidth limit of a migration, in bytes per second; 0 is unlimited. */

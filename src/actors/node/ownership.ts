@@ -77,7 +77,7 @@ export class NodeOwnership {
    * Refuses a new migration if too many aborts are pending, since it might add another. Null
    * otherwise.
    */
-  refusalToMove(): DwcpError | null {
+  refusalToMigrate(): DwcpError | null {
     if (this.#insisted.size < INSISTED_MAX) return null;
     const what = `${this.#insisted.size} aborted migrations are waiting for a quorum`;
     return new DwcpError('ERR_DWCP_NO_QUORUM', what, {

@@ -44,9 +44,9 @@ import { type CallOptions, OpenCalls, whenGivenUp } from '../../util/open-calls.
 import { complete } from '../../util/promised.ts';
 import type { ListeningPorts } from '../link/spawn.ts';
 import { newMigrationId } from '../migration/new-id.ts';
-import { PlacementFace } from '../placement/face.ts';
+import { PlacementFacade } from '../placement/facade.ts';
 import type { LinkForecasts } from '../placement/link-forecasts.ts';
-import { VmsFace } from '../placement/vms/face.ts';
+import { VmsFacade } from '../placement/vms/facade.ts';
 import type { NodeFlags } from '../rollout/flags.ts';
 import { acceptBandwidth, acceptGuestName, acceptMigrateOptions, linkMode } from './limits.ts';
 import type { NodeMessage } from './node.ts';
@@ -89,8 +89,8 @@ export class RunningNode implements DwcpNode {
     this.state = state;
     this.id = options.id;
     this.address = node.ports;
-    this.placement = new PlacementFace(node, parts.forecasts, this.#calls);
-    this.vms = new VmsFace(node.commands, this.#calls);
+    this.placement = new PlacementFacade(node, parts.forecasts, this.#calls);
+    this.vms = new VmsFacade(node.commands, this.#calls);
     this.events$ = node.view.events$.asObservable();
     this.flags = flags.face(this.#calls);
     this.#options = options;

@@ -29,7 +29,7 @@ import { type SpawnedGroup, spawnGroup } from '../era/spawn.ts';
 import type { ActorHost, ActorRef } from '../host/system.ts';
 import type { RdmaPlan } from '../link/rdma.ts';
 import type { LinkReport } from '../link/reports.ts';
-import { sealingWish } from '../link/seal.ts';
+import { encryptionPolicy } from '../link/seal.ts';
 import {
   type ListeningPorts,
   type ModeRules,
@@ -243,7 +243,7 @@ function spawnActors(
   });
   const residence = new Residence({ self: options.id, log, ownership, peers });
   const isConnected = (peer: string): boolean => view.links.has(peer) || reach.isIdle(peer);
-  const healthOf = (host: string): HostHealth => view.unwell.get(host) ?? 'alive';
+  const healthOf = (host: string): HostHealth => view.unhealthy.get(host) ?? 'alive';
   const call = (address: HostPort, done: Completion<string>): void => peers.call(address, done);
   const group = { self: options.id, log, ownership, steward, isConnected, healthOf, call };
   const changes = spawnChanges(host, group);
@@ -372,7 +372,7 @@ function linksOptions(
 
 function linkTo(options: SpawnNodeOptions, peer: PeerAddress): PeerOptions {
   const { id, host, port } = peer;
-  return { id, address: { host, port }, sealing: sealingWish(options, peer) };
+  return { id, address: { host, port }, sealing: encryptionPolicy(options, peer) };
 }
 
 function rulesOf(said: Partial<LinkModeRules> = {}): ModeRules {

@@ -22,14 +22,14 @@ import { promised } from '../../util/promised.ts';
 import { createNactHost } from '../host/nact-host.ts';
 import type { ActorHost } from '../host/system.ts';
 import { rdmaPlan } from '../link/rdma.ts';
-import { sealingWish } from '../link/seal.ts';
+import { encryptionPolicy } from '../link/seal.ts';
 import type { PbftParts } from '../pbft/options.ts';
 import { forecastActor, LinkForecasts } from '../placement/link-forecasts.ts';
 import type { HostCapacity } from '../placement/own-facts.ts';
 import { PROTOCOLS } from '../protocols.ts';
 import { NodeFlags } from '../rollout/flags.ts';
 import { StateCarrier } from '../sync/state/carrier.ts';
-import { StateFace } from '../sync/state/face.ts';
+import { StateFacade } from '../sync/state/facade.ts';
 import { acceptNodeOptions } from './limits.ts';
 import type { Hypervisors } from './recovery.ts';
 import { RunningNode } from './running-node.ts';
@@ -91,7 +91,7 @@ export async function startNodeFrom(said: StartNodeOptions, parts: NodeParts): P
   warnOfTrust(options);
   const raftLog = parts.makeRaftLog(options.dataDir);
   const pbft = parts.makePbft(options.dataDir);
-  const state = new StateFace(options.dataDir);
+  const state = new StateFacade(options.dataDir);
   const carrier = new StateCarrier(options.dataDir);
   const halt = new HaltSignal();
   const close = async (): Promise<void> => {
@@ -150,7 +150,7 @@ export async function startNodeFrom(said: StartNodeOptions, parts: NodeParts): P
 
 /** Trusted networks are logged once, so that an operator sees which links may be unencrypted. */
 function warnOfTrust(options: StartNodeOptions): void {
-  const trusted = options.peers.filter((peer) => sealingWish(options, peer) === 'off');
+  const trusted = options.peers.filter((peer) => encryptionPolicy(options, peer) === 'off');
   if (trusted.length === 0) return;
   const declared = 'the network to these peers was declared trusted: VM memory travels unencrypted';
   const peers = trusted.map(({ id }) => id);

@@ -49,7 +49,7 @@ export class NodeView {
   readonly migrations: Map<string, MigrationStatus> = new Map();
   readonly flags: FlagChoices = new FlagChoices();
   /** The health of suspect and dead hosts. All other hosts are alive. */
-  readonly unwell: Map<string, HostHealth> = new Map();
+  readonly unhealthy: Map<string, HostHealth> = new Map();
   /** A host's latest self-report. Null until a report arrives. */
   recordOf: (host: string) => HostRecord | null = () => null;
   readonly events$: Subject<NodeEvent> = new Subject();
@@ -74,14 +74,15 @@ export class NodeView {
   }
 
   showMember(host: string, health: HostHealth): void {
-    if (health === 'alive') this.unwell.delete(host);
-    else this.unwell.set(host, health);
+    if (health === 'alive') this.unhealthy.delete(host);
+    else this.unhealthy.set(host, health);
     this.events$.next({ type: 'member', host, health });
   }
 
   /** Forgets the health of hosts that left the cluster. */
   membersAre(hosts: readonly string[]): void {
-    for (const host of this.unwell.keys()) if (!hosts.includes(host)) this.unwell.delete(host);
+    for (const host of this.unhealthy.keys())
+      if (!hosts.includes(host)) this.unhealthy.delete(host);
   }
 
   showLeader({ leader, term }: GroupView): void {

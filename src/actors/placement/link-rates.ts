@@ -5,7 +5,7 @@
 import type { PeerForecast } from '../../ports/placement.ts';
 import type { LinkRate } from '../../protocols/placement/cluster.ts';
 import type { NodeView } from '../node/view.ts';
-import type { MoveHistory } from './move-history.ts';
+import type { MigrationHistory } from './migration-history.ts';
 
 const MOVES_CONSIDERED = 5;
 /**
@@ -17,7 +17,7 @@ export class LinkRates {
   /** Set by a node that samples its links. */
   forecasts: () => readonly PeerForecast[] = () => [];
   readonly #view: NodeView;
-  readonly #history: MoveHistory;
+  readonly #history: MigrationHistory;
   readonly #migrationBandwidth: number;
   /**
    * Each link's configured limit. It is read only while the link is idle, because during a
@@ -25,7 +25,7 @@ export class LinkRates {
    */
   readonly #limits = new Map<string, number>();
 
-  constructor(view: NodeView, history: MoveHistory, migrationBandwidth: number) {
+  constructor(view: NodeView, history: MigrationHistory, migrationBandwidth: number) {
     this.#view = view;
     this.#history = history;
     this.#migrationBandwidth = migrationBandwidth;

@@ -20,9 +20,9 @@ import { faultOf } from '../migration/progress.ts';
 import type { NodeMessage } from '../node/messages.ts';
 import type { NodeView } from '../node/view.ts';
 import { lowestLimit } from './link-rates.ts';
-import type { MoveHistory } from './move-history.ts';
+import type { MigrationHistory } from './migration-history.ts';
 
-export type MoveEnded = Extract<OrderInput, { readonly type: 'ended' }>;
+export type MigrationEnded = Extract<OrderInput, { readonly type: 'ended' }>;
 
 export interface OrderedMovesParts {
   readonly self: string;
@@ -30,7 +30,7 @@ export interface OrderedMovesParts {
   readonly ownership: Ownership;
   readonly view: NodeView;
   readonly random: Random;
-  readonly history: MoveHistory;
+  readonly history: MigrationHistory;
   /** The configured bandwidth limit per migration, which a plan cannot exceed; 0 is unlimited. */
   readonly migrationBandwidth: number;
 }
@@ -51,13 +51,13 @@ export class OrderedMoves {
   }
 
   /** Returns the report for the planner. */
-  step<M>(input: OrderInput, context: ActorContext<M | MoveEnded>): MoveReport {
+  step<M>(input: OrderInput, context: ActorContext<M | MigrationEnded>): MoveReport {
     const { effects, report } = this.#orders.step(input);
     for (const effect of effects) this.#perform(effect, input, context);
     return report;
   }
 
-  #perform<M>(effect: OrderEffect, order: Order, context: ActorContext<M | MoveEnded>): void {
+  #perform<M>(effect: OrderEffect, order: Order, context: ActorContext<M | MigrationEnded>): void {
     if (effect.type === 'migrate') return this.#migrate(order, context);
     const { node, history, migrationBandwidth } = this.#parts;
     const { operator, planId, maxBandwidth } = order.move;
@@ -74,7 +74,7 @@ export class OrderedMoves {
     }
   }
 
-  #migrate<M>({ move, planner }: Order, context: ActorContext<M | MoveEnded>): void {
+  #migrate<M>({ move, planner }: Order, context: ActorContext<M | MigrationEnded>): void {
     const done = context.completion<MigrationReceipt>((ended) => {
       const outcome = ended.ok ? succeeded(faultOf(differenceIn(ended.value))) : ended;
       return { type: 'ended', move, planner, outcome };

@@ -7,7 +7,7 @@ import type { HostFacts, VmFacts } from '../../protocols/placement/cluster.ts';
 import type { PlanTable } from '../../protocols/placement/plans/plan-table.ts';
 import type { NodeView } from '../node/view.ts';
 import type { LinkRates } from './link-rates.ts';
-import type { MoveHistory } from './move-history.ts';
+import type { MigrationHistory } from './migration-history.ts';
 
 export interface HostCapacity {
   /** Memory that is still available for VMs. */
@@ -27,7 +27,7 @@ export interface OwnFactsParts {
   readonly gauge: (nowUs: number) => Pick<HostFacts, 'memoryBytes' | 'machine'>;
   readonly probe: QemuProbe | undefined;
   readonly plans: PlanTable;
-  readonly history: MoveHistory;
+  readonly history: MigrationHistory;
   readonly rates: LinkRates;
 }
 

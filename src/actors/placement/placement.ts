@@ -22,7 +22,7 @@ import type { ActorContext, SpawnOptions } from '../host/system.ts';
 import { randomHex } from '../migration/new-id.ts';
 import type { PeerNews } from '../router.ts';
 import { HostTable } from './hosts.ts';
-import { type MoveEnded, OrderedMoves, type OrderedMovesParts } from './ordered-moves.ts';
+import { type MigrationEnded, OrderedMoves, type OrderedMovesParts } from './ordered-moves.ts';
 import { PlanRecords } from './plan-records.ts';
 import { decodePlacement, encodePlacement, type PlacementMessage } from './wire.ts';
 
@@ -50,7 +50,7 @@ export type PlacementCommand =
 export type PlacementNews =
   | PeerNews
   | PlacementCommand
-  | MoveEnded
+  | MigrationEnded
   | { readonly type: 'solved'; readonly question: Proposing; readonly planned: PlannedSteps }
   /**
    * A plan was written to disk. Starting or stopping a plan is acknowledged only then, so that a

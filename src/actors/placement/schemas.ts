@@ -9,7 +9,7 @@ import {
   type PlanGoal,
   RATE_BASES,
 } from '../../ports/placement.ts';
-import type { HostFacts, MoveFacts } from '../../protocols/placement/cluster.ts';
+import type { HostFacts, MigrationFacts } from '../../protocols/placement/cluster.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { guestName } from '../../util/input/name.ts';
 import { cpuFromWire } from './cpu-bits.ts';
@@ -83,7 +83,7 @@ const groupMove = z.object({
 
 export const groupMoveSchema: z.ZodType<GroupMove> = groupMove;
 
-const moveFacts: z.ZodType<MoveFacts> = groupMove.extend({
+const migrationFacts: z.ZodType<MigrationFacts> = groupMove.extend({
   profile: orNull(
     z.object({
       filledBytes: amount,
@@ -132,7 +132,7 @@ const hostReply = z.object({
   cpuFeatures: wordLists,
   plans: listOf(z.object({ id: name, leaving: listOf(name), into: listOf(name) })),
   links: listOf(linkRate),
-  moves: listOf(moveFacts),
+  moves: listOf(migrationFacts),
 });
 
 export const hostReplySchema: z.ZodType<Omit<HostFacts, 'name'>> = hostReply.transform((host) => ({

@@ -7,7 +7,7 @@ import type { ActorHost, ActorRef } from '../host/system.ts';
 import type { PeerLinks, Router } from '../router.ts';
 import { capacityGauge } from './capacity-gauge.ts';
 import { LinkRates } from './link-rates.ts';
-import { MoveHistory } from './move-history.ts';
+import { MigrationHistory } from './migration-history.ts';
 import { type HostCapacity, type OwnFactsParts, ownFacts } from './own-facts.ts';
 import { type PlacementNews, type PlacementOptions, placementActor } from './placement.ts';
 import { RULES } from './rules-json.ts';
@@ -31,7 +31,7 @@ export interface SpawnedPlacement {
   readonly actor: ActorRef<PlacementNews>;
   readonly plans: PlanTable;
   readonly rules: Shelf<VmRules>;
-  readonly history: MoveHistory;
+  readonly history: MigrationHistory;
   readonly rates: LinkRates;
 }
 
@@ -42,7 +42,7 @@ export function spawnPlacement(host: ActorHost, parts: PlacementParts): SpawnedP
   const { migrationBandwidth = 0 } = options;
   const plans = new PlanTable();
   const rules = new Shelf(parts, RULES);
-  const history = new MoveHistory();
+  const history = new MigrationHistory();
   const rates = new LinkRates(parts.view, history, migrationBandwidth);
   const limits = { ...NO_LIMITS, ...options.placement };
   const movesMax = options.maxConcurrentMigrations ?? NODE_DEFAULTS.maxConcurrentMigrations;

@@ -14,7 +14,7 @@ import { assert } from '../../util/assert.ts';
 import { DwcpError, type Outcome } from '../../util/errors.ts';
 import type { ActorContext, SpawnOptions } from '../host/system.ts';
 import type { PeerNews } from '../router.ts';
-import { Carriage } from './carriage.ts';
+import { RelayedConnection } from './relayed-connection.ts';
 import { decodeRelay, encodeRelay } from './wire.ts';
 
 export interface RelayOptions {
@@ -65,7 +65,7 @@ export class Relay {
   readonly #options: RelayOptions;
   readonly #core: RelayCore;
   readonly #links = new Map<string, BulkLink>();
-  readonly #carriages = new Map<string, Carriage>();
+  readonly #carriages = new Map<string, RelayedConnection>();
 
   constructor(options: RelayOptions) {
     this.#options = options;
@@ -131,7 +131,7 @@ export class Relay {
   }
 
   #hold(carried: Carried, local: LocalConnection, beganHere: boolean, context: Context): void {
-    const carriage = new Carriage({
+    const carriage = new RelayedConnection({
       local,
       beganHere,
       transferId: carried.connection,

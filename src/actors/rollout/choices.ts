@@ -4,7 +4,7 @@
  */
 import type { MigrationStatus } from '../../api.ts';
 import type { Flag } from '../../ports/rollout.ts';
-import type { SeenMove } from '../../protocols/rollout/rollout.ts';
+import type { SeenMigration } from '../../protocols/rollout/rollout.ts';
 
 /**
  * More than can be queued or running at once. A bound is needed as a refused migration never ends.
@@ -15,7 +15,7 @@ const GIB = 2 ** 30;
 export interface Moved {
   readonly type: 'moved';
   readonly flag: Flag;
-  readonly move: SeenMove;
+  readonly move: SeenMigration;
 }
 
 export class FlagChoices {

@@ -13,7 +13,7 @@ import {
   isOpen,
   MOVES_MAX,
   type Rollout,
-  type SeenMove,
+  type SeenMigration,
 } from '../../protocols/rollout/rollout.ts';
 import { DwcpError, type ErrorCode } from '../../util/errors.ts';
 import { readJson } from '../../util/input/json.ts';
@@ -90,7 +90,7 @@ export function acceptOrder(value: unknown): RolloutOrder {
   return accept(order, value, 'ERR_DWCP_USAGE', 'See: dwcp rollout start --help');
 }
 
-export function readMove(note: string): SeenMove | null {
+export function readMove(note: string): SeenMigration | null {
   return move.safeParse(readJson(note)).data ?? null;
 }
 

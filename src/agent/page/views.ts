@@ -1,7 +1,7 @@
 /** The data behind the web UI. Each view is a list of documents with stable names. */
 import type { DwcpNode, GroupMember, MigrationStatus, PeerStatus } from '../../api.ts';
 import type { PageAction } from './actions.ts';
-import { type MoveStory, MoveTeller } from './move-story.ts';
+import { type MigrationStory, MigrationStoryBuilder } from './migration-story.ts';
 
 export const VIEWS = ['moves', 'vms', 'hosts', 'group'] as const;
 export type View = (typeof VIEWS)[number];
@@ -11,12 +11,12 @@ export type Documents = ReadonlyMap<string, object>;
 
 const ENDED: ReadonlySet<string> = new Set(['completed', 'failed', 'cancelled', 'outcomeUnknown']);
 /** How many of the most recently finished migrations are shown. */
-const ENDED_MOVES_MAX = 100;
+const ENDED_MIGRATIONS_MAX = 100;
 
 export class Views {
   readonly #node: DwcpNode;
   readonly #actions: readonly PageAction[];
-  #tellers = new Map<string, MoveTeller>();
+  #tellers = new Map<string, MigrationStoryBuilder>();
 
   constructor(node: DwcpNode, actions: readonly PageAction[]) {
     this.#actions = actions;
@@ -44,11 +44,11 @@ export class Views {
   #moves(nowMs: number): readonly (readonly [string, object])[] {
     const all = this.#node.migrations();
     const running = all.filter(({ phase }) => !ENDED.has(phase));
-    const ended = all.filter(({ phase }) => ENDED.has(phase)).slice(-ENDED_MOVES_MAX);
-    const tellers = new Map<string, MoveTeller>();
+    const ended = all.filter(({ phase }) => ENDED.has(phase)).slice(-ENDED_MIGRATIONS_MAX);
+    const tellers = new Map<string, MigrationStoryBuilder>();
     const moves = [...running, ...ended.reverse()].map((move) => {
       const name = `${move.migrationId}-${move.side}`;
-      const teller = this.#tellers.get(name) ?? new MoveTeller();
+      const teller = this.#tellers.get(name) ?? new MigrationStoryBuilder();
       tellers.set(name, teller);
       return [name, moveDocument(move, teller.tell(move, nowMs))] as const;
     });
@@ -96,7 +96,7 @@ export class Views {
   }
 }
 
-function moveDocument(move: MigrationStatus, story: MoveStory): object {
+function moveDocument(move: MigrationStatus, story: MigrationStory): object {
   const { migrationId, guest, from, to, side, phase, round, reason, error } = move;
   const { remainingBytes, totalBytes, dirtyBytesPerSec, goodputBytesPerSec, maxBandwidth } = move;
   return {
@@ -128,8 +128,8 @@ function ofGuest(guest: ReturnType<DwcpNode['guests']>[number] | undefined): obj
 function ofMember(member: GroupMember | undefined): object {
   const { vote = null, health = null, address = null, vms, record = null } = member ?? {};
   // Omit the age: it changes with every sample, and would put every host into every patch.
-  const ageless = record && { ...record, ageMs: undefined };
-  return { vote, health, address, vms: vms?.length ?? null, record: ageless };
+  const withoutAge = record && { ...record, ageMs: undefined };
+  return { vote, health, address, vms: vms?.length ?? null, record: withoutAge };
 }
 
 function linkDocument(peer: PeerStatus): object {

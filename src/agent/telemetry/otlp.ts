@@ -4,7 +4,7 @@
  */
 import type { Logger } from 'pino';
 import type { DwcpNode } from '../../api.ts';
-import { MoveSpans, type Span } from './spans.ts';
+import { MigrationSpans, type Span } from './spans.ts';
 
 const SEND_EVERY_MS = 2000;
 const ANSWER_WITHIN_MS = 2000;
@@ -30,7 +30,7 @@ export class TraceExport {
     this.#url = new URL(endpoint);
     if (this.#url.pathname === '/') this.#url.pathname = '/v1/traces';
     this.#logger = logger;
-    const spans = new MoveSpans();
+    const spans = new MigrationSpans();
     const subscription = node.events$.subscribe((event) => {
       if (event.type !== 'migration') return;
       const ended = spans.see(event.status, Date.now());

@@ -25,17 +25,17 @@ export interface Span {
   readonly error: string | null;
 }
 
-interface OpenMove {
+interface OpenMigration {
   readonly startMs: number;
   readonly stage: string;
   readonly stageStartMs: number;
 }
 
-export class MoveSpans {
+export class MigrationSpans {
   /**
    * A finished migration stays in the map as null, because its final status may be reported twice.
    */
-  readonly #moves = new Map<string, OpenMove | null>();
+  readonly #moves = new Map<string, OpenMigration | null>();
 
   /** Records a status update, and returns the spans that it ends. */
   see(status: MigrationStatus, nowMs: number): readonly Span[] {
@@ -59,14 +59,14 @@ export class MoveSpans {
     return [...(open === undefined ? [] : [stageSpan(whole, open)]), ...(isEnd ? [whole] : [])];
   }
 
-  #remember(migrationId: string, move: OpenMove | null): void {
+  #remember(migrationId: string, move: OpenMigration | null): void {
     this.#moves.set(migrationId, move);
     const [oldest = ''] = this.#moves.keys();
     if (this.#moves.size > REMEMBERED_MAX) this.#moves.delete(oldest);
   }
 }
 
-function stageSpan(whole: Span, { stage: name, stageStartMs: startMs }: OpenMove): Span {
+function stageSpan(whole: Span, { stage: name, stageStartMs: startMs }: OpenMigration): Span {
   const ids = { spanId: randomBytes(8).toString('hex'), parentSpanId: whole.spanId };
   return { ...whole, ...ids, name, startMs, attributes: {}, error: null };
 }

@@ -10,7 +10,7 @@ export interface AcceleratorChoice {
   readonly accelReason: string | null;
 }
 
-export interface AcceleratorWish {
+export interface RequestedAccelerator {
   readonly accel: Accelerator | 'auto';
   readonly disk?: boolean;
   /**
@@ -28,7 +28,7 @@ export interface KvmTrials {
 
 /** Throws `ERR_DWCP_UNSUPPORTED` if `kvm` was requested and is not usable. */
 export async function chooseAccelerator(
-  { accel, disk = false, prefersLinux }: AcceleratorWish,
+  { accel, disk = false, prefersLinux }: RequestedAccelerator,
   trials: KvmTrials,
 ): Promise<AcceleratorChoice> {
   if (accel === 'tcg') return { accel, system: 'linux', accelReason: null };

@@ -13,9 +13,9 @@ import { showMigration } from '../migration-display.ts';
 import { type JsonOption, printResult } from '../output.ts';
 import {
   type AcceleratorChoice,
-  type AcceleratorWish,
   chooseAccelerator,
   describeAccelerator,
+  type RequestedAccelerator,
 } from './accelerator.ts';
 import { type Accusation, accusationIn, WITH_LIAR } from './accusation.ts';
 import { type DemoCluster, startDemoCluster } from './cluster.ts';
@@ -160,7 +160,7 @@ async function demoOver(
 /** The built-in test VM is not a QEMU, so it has no accelerator. */
 const NO_VM = { accel: null, system: null, accelReason: null } as const;
 
-type Wanted = AcceleratorWish &
+type Wanted = RequestedAccelerator &
   Pick<
     DemoOptions,
     'guest' | 'mode' | 'profile' | 'memoryBytes' | 'dirtyBytesPerSec' | 'allowPostcopy' | 'disk'

@@ -45,7 +45,7 @@ export function ramParts(args: readonly string[], pid: number | null): readonly 
  * Rewrites a running QEMU's arguments to state the huge page size of each inherited RAM file, which
  * no other host could look up.
  */
-export function withHugePagesSaid(args: readonly string[], pid: number): readonly string[] {
+export function withExplicitHugePages(args: readonly string[], pid: number): readonly string[] {
   if (!args.some((arg) => arg.includes(DESCRIPTORS))) return args;
   const said = readCommandLine(args).map((option) => {
     if (!isBackend(option)) return option;

@@ -40,10 +40,10 @@ export interface ImageFacts {
 }
 
 /** A hash of samples for each readable file. Files with equal hashes are probably copies of each other. */
-export type Likenesses = ReadonlyMap<string, string>;
+export type ImageFingerprints = ReadonlyMap<string, string>;
 
 export interface ImageFiles extends ImageFacts {
-  sample(files: readonly string[], done: Completion<Likenesses>): void;
+  sample(files: readonly string[], done: Completion<ImageFingerprints>): void;
   /** Creates an empty file unless there is one. Its name is durable on return. */
   create(file: string): void;
   resize(file: string, sizeBytes: number): void;

@@ -25,7 +25,7 @@ import { quorumOf } from './quorum.ts';
 import { joined } from './sessions/table.ts';
 
 /** An era's starting point: the previous era's last state, and the certificates for that state. */
-export interface Heritage {
+export interface InheritedState {
   /** The oldest first; empty in the first era. */
   readonly chain: readonly EraCertificate[];
   readonly state: Uint8Array;
@@ -34,7 +34,7 @@ export interface Heritage {
 export interface SuccessionOptions {
   readonly self: string;
   readonly regime: Regime;
-  readonly heritage: Heritage;
+  readonly heritage: InheritedState;
   readonly signer: Signer;
   readonly digest: (bytes: Uint8Array) => string;
 }
@@ -50,7 +50,7 @@ export type SuccessionEffect =
   | { readonly type: 'send'; readonly peer: string; readonly message: dwcp.IEraMessage }
   | { readonly type: 'setTimer'; readonly atUs: number }
   /** The final effect of this instance. The next era creates a new one. */
-  | { readonly type: 'enter'; readonly heritage: Heritage };
+  | { readonly type: 'enter'; readonly heritage: InheritedState };
 
 interface Peer {
   /** The era that the peer last reported. */
@@ -133,7 +133,7 @@ export class Succession {
   }
 
   #hear(name: string, message: dwcp.EraMessage): void {
-    const { regime, heritage } = this.#options;
+    const { regime, heritage: inherited } = this.#options;
     const { era, word: certificate, chain, fetch, chunk } = message;
     this.#peer(name).era = era;
     if (message.asks) return this.#send(name, {});
@@ -141,10 +141,10 @@ export class Succession {
     if (chunk) return this.#takeChunk(name, chunk);
     if (message.body === 'fetch') {
       const offset = fetch ?? 0;
-      const data = heritage.state.subarray(offset, offset + CHUNK_BYTES);
+      const data = inherited.state.subarray(offset, offset + CHUNK_BYTES);
       return this.#send(name, { chunk: { offset, data } });
     }
-    const missed = heritage.chain.filter(({ handOver }) => handOver.era > era);
+    const missed = inherited.chain.filter(({ handOver }) => handOver.era > era);
     if (missed.length > 0) return this.#send(name, { chain: chainToWire(missed) });
     if (certificate && era === regime.era)
       this.#takeCertificate(name, certificateFromWire(certificate));

@@ -6,7 +6,7 @@
 import type { Cipher } from '../../ports/encryption.ts';
 
 /** One side's cipher; `off` where the operator declared the network to the peer trusted. */
-export type SealingWish = Cipher | 'off';
+export type EncryptionPolicy = Cipher | 'off';
 
 const SEALED = 'sealed-bulk';
 const LONG_KEYS = 'sealed-bulk-256';
@@ -15,7 +15,7 @@ const LONG_KEYS = 'sealed-bulk-256';
 export const SEALING_FEATURES: readonly string[] = [SEALED, LONG_KEYS];
 
 /** The handshake features that a side requires in order to get this cipher. */
-export function requiredBy(wish: SealingWish): readonly string[] {
+export function requiredBy(wish: EncryptionPolicy): readonly string[] {
   if (wish === 'off') return [];
   return wish === 'aes-128-gcm' ? [SEALED] : [SEALED, LONG_KEYS];
 }
@@ -30,7 +30,7 @@ export function agreedKeyBits(
   return either.has(SEALED) ? 128 : null;
 }
 
-export function sealingName(keyBits: number): SealingWish {
+export function sealingName(keyBits: number): EncryptionPolicy {
   if (keyBits === 0) return 'off';
   return keyBits === 256 ? 'aes-256-gcm' : 'aes-128-gcm';
 }

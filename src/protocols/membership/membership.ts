@@ -42,7 +42,7 @@ const HELPERS = 3;
 /**
  * The maximum of Lifeguard's local health score. At this score, probe timeouts are 8 times as long.
  */
-const UNWELL_MAX = 7;
+const UNHEALTHY_MAX = 7;
 /**
  * A host is isolated after this many silent probe intervals, in which about three peers would probe
  * it.
@@ -80,7 +80,7 @@ export class Membership {
    * Lifeguard's local health score. It rises with each sign that this host or its network is at
    * fault.
    */
-  #unwell = 0;
+  #unhealthy = 0;
   #heardUs = Number.NEGATIVE_INFINITY;
   /** Peers whose last probe failed. A second failure makes them suspect. */
   readonly #doubted = new Set<string>();
@@ -204,7 +204,7 @@ export class Membership {
   // ---- probing ----------------------------------------------------------------------------------
 
   get #intervalUs(): number {
-    return INTERVAL_US * (this.#unwell + 1);
+    return INTERVAL_US * (this.#unhealthy + 1);
   }
 
   #probeAt(atUs: number): void {
@@ -317,7 +317,7 @@ export class Membership {
   }
 
   #feel(worse: number): void {
-    this.#unwell = Math.min(UNWELL_MAX, Math.max(0, this.#unwell + worse));
+    this.#unhealthy = Math.min(UNHEALTHY_MAX, Math.max(0, this.#unhealthy + worse));
   }
 
   // ---- receiving --------------------------------------------------------------------------------

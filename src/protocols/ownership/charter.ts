@@ -92,9 +92,9 @@ export class Charter {
     if (removes?.isFenced === false && isInUse(removes.host)) return 'hostInUse';
     // A motion changes either the engine or PBFT's membership. Raft changes its membership within
     // an era.
-    const isReseating = adds !== null || removes !== null;
-    if (isReseating !== (engine === this.#era.engine)) return 'unfitMotion';
-    if (engine === 'raft') return isReseating || voterKeys.length > 0 ? 'unfitMotion' : null;
+    const changesVoters = adds !== null || removes !== null;
+    if (changesVoters !== (engine === this.#era.engine)) return 'unfitMotion';
+    if (engine === 'raft') return changesVoters || voterKeys.length > 0 ? 'unfitMotion' : null;
     const names = namesAfter(
       hosts.map((each) => each.host),
       motion,

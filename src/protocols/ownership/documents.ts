@@ -72,7 +72,7 @@ export class Documents {
     this.#drafts = this.#drafts.filter((draft) => draft.key !== key || draft.host !== host);
     if (text === (known?.text ?? null)) return null;
     if (revision !== (known?.revision ?? 0)) return 'otherRevision';
-    const unbacked = this.#isWary ? this.#draft({ host, key, revision, text }) : null;
+    const unbacked = this.#isVerifying ? this.#draft({ host, key, revision, text }) : null;
     if (unbacked !== null) return unbacked;
     const next = text === null ? undefined : { revision: this.#lastRevision + 1, text, notes: [] };
     if (!this.#replace(key, next)) return 'full';
@@ -100,7 +100,7 @@ export class Documents {
     note,
   }: DocumentCommand & { type: 'annotate' }): OwnershipRefusal | null {
     // A note comes from a single host, which PBFT does not trust.
-    if (this.#isWary) return 'notVouched';
+    if (this.#isVerifying) return 'notVouched';
     const known = this.#byKey.get(key);
     if (known?.revision !== revision) return 'otherRevision';
     if (known.notes.includes(note)) return null;
@@ -118,7 +118,7 @@ export class Documents {
     return true;
   }
 
-  get #isWary(): boolean {
+  get #isVerifying(): boolean {
     return this.#charter.era.engine === 'pbft';
   }
 

@@ -8,7 +8,7 @@ import {
   type VmRules,
 } from '../../ports/placement.ts';
 import type { QemuOffer } from '../../ports/qemu/host.ts';
-import type { GuestProfile } from '../forecast/move-meter.ts';
+import type { GuestProfile } from '../forecast/migration-meter.ts';
 
 export interface HostFacts extends HostLimits {
   readonly name: string;
@@ -32,7 +32,7 @@ export interface HostFacts extends HostLimits {
   readonly movesMax: number;
   readonly links: readonly LinkRate[];
   /** Migrations from this host, and migrations queued in its plans. */
-  readonly moves: readonly MoveFacts[];
+  readonly moves: readonly MigrationFacts[];
 }
 
 export interface LinkRate {
@@ -45,7 +45,7 @@ export interface LinkRate {
 
 export type Way = Pick<GroupMove, 'vm' | 'from' | 'to'>;
 
-export interface MoveFacts extends GroupMove {
+export interface MigrationFacts extends GroupMove {
   /** Null unless the move completed undisturbed. */
   readonly profile: GuestProfile | null;
 }
@@ -114,6 +114,6 @@ export function hostOfVm({ hosts }: Cluster, vm: string): HostFacts | undefined 
 }
 
 /** All migrations in progress, whether or not they belong to a plan. */
-export function openMoves({ hosts }: Cluster): readonly MoveFacts[] {
+export function openMoves({ hosts }: Cluster): readonly MigrationFacts[] {
   return hosts.flatMap(({ moves }) => moves.filter(({ state }) => state === 'moving'));
 }

@@ -134,7 +134,7 @@ export class Judge {
     const { name } = this.#host(host);
     const closed = this.#closed.get(name);
     const breaches = this.evaluator.breaches(vm, host);
-    const found = breaches.filter((breach) => !this.#isMended(breach, host, targets));
+    const found = breaches.filter((breach) => !this.#isFixed(breach, host, targets));
     const refusals = [
       ...(closed === undefined ? [] : [closed]),
       ...found.flatMap((breach) => this.#explain(breach, vm, host)),
@@ -147,7 +147,7 @@ export class Judge {
     return [{ host: name, rule: 'reserve', reason }];
   }
 
-  #isMended(breach: Breach, host: number, targets: ReadonlyMap<number, number>): boolean {
+  #isFixed(breach: Breach, host: number, targets: ReadonlyMap<number, number>): boolean {
     if (breach.type !== 'together') return false;
     const tie = this.evaluator.problem.ties[breach.tie];
     assert(tie !== undefined, 'a breach names its tie');

@@ -22,10 +22,10 @@ export interface Rollout {
   readonly phase: RolloutPhase;
   readonly decisions: readonly RolloutDecision[];
   /** The sampled migrations that ended during this step. */
-  readonly moves: readonly SeenMove[];
+  readonly moves: readonly SeenMigration[];
 }
 
-export interface SeenMove {
+export interface SeenMigration {
   readonly id: string;
   readonly isOn: boolean;
   /** Null if the migration failed. */
@@ -73,7 +73,7 @@ export function atStep(rollout: Rollout, step: number, by: string, reason: strin
  * Adds migrations to the sample. Ids are random, so keeping the lowest ones gives an unbiased
  * sample that is the same on every host.
  */
-export function withMoves(rollout: Rollout, more: readonly SeenMove[]): Rollout {
+export function withMoves(rollout: Rollout, more: readonly SeenMigration[]): Rollout {
   const byId = new Map([...more, ...rollout.moves].map((move) => [move.id, move]));
   const sorted = [...byId.values()].sort((a, b) => (a.id < b.id ? -1 : 1));
   const arm = (isOn: boolean) => sorted.filter((move) => move.isOn === isOn).slice(0, MOVES_MAX);

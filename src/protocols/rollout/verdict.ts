@@ -4,7 +4,7 @@
  */
 import type { RolloutTerms } from '../../ports/rollout.ts';
 import { median } from '../../util/median.ts';
-import type { SeenMove } from './rollout.ts';
+import type { SeenMigration } from './rollout.ts';
 
 /** The z-score for a one-sided p of 0.05. */
 const LIKELY = 1.645;
@@ -28,7 +28,7 @@ interface Arm {
   readonly times: readonly number[];
 }
 
-export function judge(moves: readonly SeenMove[], terms: RolloutTerms): Verdict {
+export function judge(moves: readonly SeenMigration[], terms: RolloutTerms): Verdict {
   const { minMoves, tolerancePercent } = terms;
   const [on, off] = [armOf(moves, true), armOf(moves, false)];
   const verdict = (outcome: Verdict['outcome'], finding: string, score = 0): Verdict => ({
@@ -55,7 +55,7 @@ export function judge(moves: readonly SeenMove[], terms: RolloutTerms): Verdict 
   return verdict('unclear', 'too close to tell');
 }
 
-function armOf(moves: readonly SeenMove[], isOn: boolean): Arm {
+function armOf(moves: readonly SeenMigration[], isOn: boolean): Arm {
   const own = moves.filter((move) => move.isOn === isOn);
   const times = own.flatMap(({ msPerGib }) => msPerGib ?? []);
   return { count: own.length, failed: own.length - times.length, times };

@@ -100,7 +100,7 @@ export type VmAction =
   | { readonly type: 'check'; readonly spec: VmSpec }
   /** Registers the VM in the log, and then starts its process, unless `refusalToOpen` objects. */
   | BootAction
-  | { readonly type: 'unregister'; readonly isSaidOff: boolean }
+  | { readonly type: 'unregister'; readonly isConfirmedOff: boolean }
   | { readonly type: 'stopGuest'; readonly force: boolean };
 
 export type VmEffect<Result> =

@@ -99,8 +99,8 @@ class Shutdown extends Procedure<ShutdownPhase, void> {
     if (request.type === 'stop') {
       return this.enter('stopping', { type: 'stopGuest', force: request.force });
     }
-    const isSaidOff = request.type === 'alreadyOff';
-    return this.enter('unregistering', { type: 'unregister', isSaidOff });
+    const isConfirmedOff = request.type === 'alreadyOff';
+    return this.enter('unregistering', { type: 'unregister', isConfirmedOff });
   }
 }
 

@@ -20,7 +20,7 @@ const EPOCH = 1;
 const CLOSED = new DwcpError('ERR_DWCP_CLOSED', 'the transfer of a chunk was cancelled');
 
 /** Keeps a region and its transfer open until the first call of `end`, and then closes both. */
-class Carriage {
+class OpenTransfer {
   end: (error: DwcpError | null) => void = () => {};
   #isOver = false;
   readonly #over = new Promise<DwcpError | null>((resolve) => {
@@ -47,7 +47,7 @@ export function serveChunk(
   link: BulkLink,
   { chunk, transferId }: ChunkTransfer,
 ): Running {
-  const carriage = new Carriage();
+  const carriage = new OpenTransfer();
   const ended = withFile(path, 'r+', ({ fd }) => {
     const region = mapRegion({ fd, sizeBytes: paddedBytes(chunk), offsetBytes: 0 });
     return carriage.carry(region, () => {
@@ -73,7 +73,7 @@ export function landChunk(
   { state, chunk, peer, transferId }: ChunkTransfer,
   listener: (event: LandingEvent) => void,
 ): ChunkLanding & Running {
-  const carriage = new Carriage();
+  const carriage = new OpenTransfer();
   const part = `${path}.${transferId}`;
   const landed = withFile(part, 'w+', async (file) => {
     await file.truncate(paddedBytes(chunk));

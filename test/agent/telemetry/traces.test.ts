@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { TraceExport } from '../../../src/agent/telemetry/otlp.ts';
-import { MoveSpans } from '../../../src/agent/telemetry/spans.ts';
+import { MigrationSpans } from '../../../src/agent/telemetry/spans.ts';
 import type { MigrationStatus } from '../../../src/api.ts';
 import { FakeNode } from '../fake-node.ts';
 import { STATUS } from '../samples.ts';
@@ -9,7 +9,7 @@ import { STATUS } from '../samples.ts';
 const MOVE = { ...STATUS, migrationId: '7f3a00000001', isWaiting: false };
 
 function spansOf(side: MigrationStatus['side'], changes: readonly Partial<MigrationStatus>[]) {
-  const spans = new MoveSpans();
+  const spans = new MigrationSpans();
   return changes.flatMap((change, nowMs) => spans.see({ ...MOVE, side, ...change }, nowMs));
 }
 

@@ -11,7 +11,7 @@ import {
   signHandOver,
 } from '../../../src/protocols/consensus/hand-over.ts';
 import {
-  type Heritage,
+  type InheritedState,
   Succession,
   type SuccessionEffect,
 } from '../../../src/protocols/consensus/succession.ts';
@@ -55,7 +55,7 @@ function tell(core: Succession, peer: string, said: dwcp.IEraMessage): readonly 
 }
 
 /** What a host of the first era enters after a talk with `other`. */
-function follow(other: Succession): Heritage | null {
+function follow(other: Succession): InheritedState | null {
   let [speaker, hearer] = [other, host()];
   let effects = other.step({ type: 'linkUp', peer: 'b', nowUs: 0 });
   while (effects[0]?.type === 'send') {

@@ -7,7 +7,7 @@ import {
   EMPTY_VM,
   type HostFacts,
   type LinkRate,
-  type MoveFacts,
+  type MigrationFacts,
   type VmFacts,
 } from '../../../src/protocols/placement/cluster.ts';
 import { plan } from '../../../src/protocols/placement/planning.ts';
@@ -29,7 +29,7 @@ export function link(peer: string, gibPerSec: number): LinkRate {
 }
 
 /** Started by hand, and under way. */
-export function move(name: string, from: string, to: string): MoveFacts {
+export function move(name: string, from: string, to: string): MigrationFacts {
   const asked = { migrationId: 'm', planId: null, operator: 'bob', ageMs: 1 };
   return { vm: name, from, to, memoryBytes: GIB, state: 'moving', profile: null, ...asked };
 }

@@ -64,8 +64,10 @@ export class Site extends Group {
     }));
   }
 
-  giveUp(name: string, isSaidOff: boolean): string {
-    return refusal(this.answer((done) => this.node(name).adoption.giveUp(VM, isSaidOff, done)));
+  giveUp(name: string, isConfirmedOff: boolean): string {
+    return refusal(
+      this.answer((done) => this.node(name).adoption.giveUp(VM, isConfirmedOff, done)),
+    );
   }
 
   migrate(from: string, to: string): void {

@@ -29,7 +29,7 @@ export function hostKnowledge(
 ): HostKnowledge {
   const { self, applied, ownership, view } = parts;
   const isDead = (host: string): boolean =>
-    host !== self && view.unwell.get(host) === 'dead' && !view.links.has(host);
+    host !== self && view.unhealthy.get(host) === 'dead' && !view.links.has(host);
   const read = <T>(vm: string, from: (definition: Definition) => T): Outcome<T> => {
     const definition = definitions.get(vm);
     if (definition === null) return failed(undefinedVm(vm));
@@ -44,7 +44,7 @@ export function hostKnowledge(
     self,
     log: () => applied.machine,
     group: () => ownership.group(),
-    deadHosts: () => [...view.unwell.keys()].filter(isDead),
+    deadHosts: () => [...view.unhealthy.keys()].filter(isDead),
     isLinked: (host) => view.links.has(host),
     hasProcess: (vm) => view.guests.has(vm) || view.silent.has(vm),
     isDefined: (vm) => definitions.document(vm) !== undefined,

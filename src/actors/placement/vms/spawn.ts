@@ -141,7 +141,7 @@ export class SpawnedVms {
       case 'boot':
         return this.#boot(vm, action, done);
       case 'unregister':
-        return adoption.giveUp(vm, action.isSaidOff, done);
+        return adoption.giveUp(vm, action.isConfirmedOff, done);
       case 'stopGuest':
         return tell(node, { type: 'stopGuest', guestName: vm, force: action.force, done }, done);
     }

@@ -4,14 +4,14 @@
 import type { OpenRaftLog, SnapshotCarrier } from '../../../ports/group/raft-log.ts';
 import { type Completion, succeeded } from '../../../util/errors.ts';
 import { complete } from '../../../util/promised.ts';
-import { StateFace } from './face.ts';
+import { StateFacade } from './facade.ts';
 
 export class StateCarrier implements SnapshotCarrier {
-  readonly state: StateFace;
+  readonly state: StateFacade;
   #deliveries = 0;
 
   constructor(dataDir: string) {
-    this.state = new StateFace(dataDir, 'catch-up');
+    this.state = new StateFacade(dataDir, 'catch-up');
   }
 
   /** Wraps `open`, so that every log that it opens uses this carrier. */

@@ -19,9 +19,9 @@ export function addExplainCommand(program: Command): void {
       hosts: await client.explain(vm),
       rules: (await client.rules()).get(vm) ?? null,
     }));
-    const isHomeless = hosts.every(({ refusals }) => refusals.length > 0);
-    const names = isHomeless ? conflict(hosts.flatMap(({ refusals }) => refusals)) : [];
-    const last = isHomeless ? `\nevery host is ruled out by ${names.join(' and ')}` : '';
+    const fitsNowhere = hosts.every(({ refusals }) => refusals.length > 0);
+    const names = fitsNowhere ? conflict(hosts.flatMap(({ refusals }) => refusals)) : [];
+    const last = fitsNowhere ? `\nevery host is ruled out by ${names.join(' and ')}` : '';
     printResult(options, { vm, rules, hosts, conflict: names }, describe(vm, rules, hosts) + last);
   });
 }

@@ -5,7 +5,7 @@
 import { accessSync, constants, existsSync } from 'node:fs';
 import { dirname } from 'node:path';
 import type { GuestDescription } from '../../../ports/hypervisor.ts';
-import type { Likenesses } from '../../../ports/qemu/disk-images.ts';
+import type { ImageFingerprints } from '../../../ports/qemu/disk-images.ts';
 import { filesToLookFor } from '../../../protocols/qemu/disks/targets.ts';
 import { guestError, promised } from '../../../util/promised.ts';
 import { readDiskTerms } from '../disk-terms.ts';
@@ -16,7 +16,7 @@ import { findTargets, targetError } from './prepare-incoming.ts';
 export async function checkTargets(dataDir: string, description: GuestDescription): Promise<void> {
   const terms = readDiskTerms(description);
   const wanted = terms.copied.flatMap(filesToLookFor);
-  const likenesses = await promised<Likenesses>((done) => files.sample(wanted, done));
+  const likenesses = await promised<ImageFingerprints>((done) => files.sample(wanted, done));
   const view = { files, records: new ImageRecords(dataDir) };
   // Any epoch will do: it only selects the blocks to send, and never makes a target unusable.
   const migration = { vm: description.name, epoch: 0 };

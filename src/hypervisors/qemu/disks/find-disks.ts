@@ -3,8 +3,8 @@
  * `selectDisks`, and describes the disks that it selects.
  */
 import { resolve } from 'node:path';
-import type { DiskWishes } from '../../../ports/hypervisor.ts';
-import type { ImageFiles, Likenesses } from '../../../ports/qemu/disk-images.ts';
+import type { DiskChoices } from '../../../ports/hypervisor.ts';
+import type { ImageFiles, ImageFingerprints } from '../../../ports/qemu/disk-images.ts';
 import type { DiskTerms } from '../../../ports/qemu/disk-terms.ts';
 import type { QemuProcess } from '../../../ports/qemu/process.ts';
 import { nodesIn } from '../../../protocols/qemu/disks/block-nodes.ts';
@@ -26,20 +26,20 @@ export interface SourceDrives {
 
 export function* findDisks(
   { process, files, drives, declared }: SourceDrives,
-  wishes: DiskWishes,
+  wishes: DiskChoices,
 ): Steps<DiskTerms> {
   const nodes = nodesIn(
     yield* call((done) => process.execute('query-named-block-nodes', {}, done)),
   );
   const source = { media: mediaOf(drives), nodes, declared, files };
   const { copied, shared } = selectDisks(source, withPlainPaths(wishes));
-  const likenesses = yield* call<Likenesses>((done) =>
+  const likenesses = yield* call<ImageFingerprints>((done) =>
     files.sample(copied.flatMap(filesToSample), done),
   );
   return { copied: copied.map((disk) => describeDisk(disk, likenesses, files)), shared };
 }
 
-function withPlainPaths({ diskChoices = {}, ...wishes }: DiskWishes): DiskWishes {
+function withPlainPaths({ diskChoices = {}, ...wishes }: DiskChoices): DiskChoices {
   const choices = Object.entries(diskChoices).map(([name, choice]) => {
     return [name, choice === 'copy' || choice === 'shared' ? choice : resolve(choice)];
   });

@@ -13,8 +13,8 @@ import { removeLeftovers, startServer, stopServer } from '../../../protocols/qem
 import { laneOf } from '../../../protocols/qemu/disks/terms.ts';
 import type { Completion } from '../../../util/errors.ts';
 import { call, outcomeOf, runSteps, type Steps } from '../../steps.ts';
-import { converse } from '../converse.ts';
 import { readOutgoingDisks } from '../disk-terms.ts';
+import { runDialogue } from '../run-dialogue.ts';
 import { DiskSender } from './disk-sender.ts';
 import { applyChanges } from './image-changes.ts';
 import { OutgoingWithDisks } from './outgoing.ts';
@@ -42,7 +42,7 @@ export class GuestDisks implements SourceDisks {
   /** Fails while another program uses QEMU's NBD server. */
   startServer(done: Completion<void>): void {
     const { process, kernel } = this.#parts;
-    converse(process, startServer(kernel.socketPath, kernel.hasSocket()), done);
+    runDialogue(process, startServer(kernel.socketPath, kernel.hasSocket()), done);
   }
 
   tryServer(done: Completion<void>): void {
@@ -50,11 +50,11 @@ export class GuestDisks implements SourceDisks {
   }
 
   stopServer(done: Completion<void>): void {
-    converse(this.#parts.process, stopServer(this.#parts.kernel.hasSocket()), done);
+    runDialogue(this.#parts.process, stopServer(this.#parts.kernel.hasSocket()), done);
   }
 
   removeLeftovers(done: Completion<void>): void {
-    converse(this.#parts.process, removeLeftovers(this.#parts.kernel.hasSocket()), done);
+    runDialogue(this.#parts.process, removeLeftovers(this.#parts.kernel.hasSocket()), done);
   }
 
   openOutgoing(

@@ -26,8 +26,8 @@ import { keepForRetry, type MigrationName, settle } from '../../../protocols/qem
 import { laneOf } from '../../../protocols/qemu/disks/terms.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../../util/errors.ts';
 import { attempt } from '../../steps.ts';
-import { converse } from '../converse.ts';
 import { MachineRunner } from '../machine-runner.ts';
+import { runDialogue } from '../run-dialogue.ts';
 import { forAll, forAllSettled } from './fan-out.ts';
 import { addHomeBitmaps } from './home-bitmaps.ts';
 import { applyChanges } from './image-changes.ts';
@@ -174,7 +174,7 @@ export class IncomingWithDisks implements IncomingGuest {
       case 'loadMemory':
         return memory.loaded(done);
       case 'addHomeBitmaps':
-        return converse(memory.process, addHomeBitmaps(targets, migration.epoch), done);
+        return runDialogue(memory.process, addHomeBitmaps(targets, migration.epoch), done);
       case 'settleRecords': {
         const files = targets.map(({ file }) => file);
         return done(attempt(() => applyChanges(host, settle(migration.vm, files, host))));

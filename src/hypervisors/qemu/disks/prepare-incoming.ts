@@ -4,7 +4,7 @@
 import type { Clock } from '../../../ports/clock.ts';
 import type { IncomingGuest, IncomingOptions } from '../../../ports/hypervisor.ts';
 import type { DiskHost } from '../../../ports/qemu/disk-host.ts';
-import type { ImageView, Likenesses, Target } from '../../../ports/qemu/disk-images.ts';
+import type { ImageFingerprints, ImageView, Target } from '../../../ports/qemu/disk-images.ts';
 import type { DiskTerms } from '../../../ports/qemu/disk-terms.ts';
 import type { IncomingQemu } from '../../../ports/qemu/launch.ts';
 import {
@@ -51,7 +51,7 @@ export function prepareWithDisks(parts: PreparationParts, done: Completion<Incom
  */
 export function findTargets(
   { copied, shared }: DiskTerms,
-  likenesses: Likenesses,
+  likenesses: ImageFingerprints,
   { files, records }: ImageView,
   { vm, epoch }: Pick<MigrationName, 'vm' | 'epoch'>,
 ): readonly Target[] {
@@ -82,7 +82,7 @@ class Preparation {
   readonly #migration: MigrationName;
   readonly #claimed: Target[] = [];
   readonly #opened: OpenTarget[] = [];
-  #likenesses: Likenesses = new Map();
+  #likenesses: ImageFingerprints = new Map();
   #memory: IncomingQemu | null = null;
   #incoming: IncomingGuest | null = null;
 

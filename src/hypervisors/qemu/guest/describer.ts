@@ -1,5 +1,9 @@
 /** Describes a QEMU VM for a migration, and caches the last probe of which data path it can use. */
-import type { GuestDescription, MemoryPath, MoveWishes } from '../../../ports/hypervisor.ts';
+import type {
+  GuestDescription,
+  MemoryPath,
+  MigrationRequestOptions,
+} from '../../../ports/hypervisor.ts';
 import type { DescribedLaunch, RamProbe } from '../../../ports/qemu/guest.ts';
 import { launchMemory } from '../../../protocols/qemu/launch-memory.ts';
 import type { MigrationSettings } from '../../../protocols/qemu/settings.ts';
@@ -46,7 +50,7 @@ export class Describer {
     this.#found ??= { ...NO_OBSTACLE, obstacle };
   }
 
-  *describe(wishes: MoveWishes): Steps<GuestDescription> {
+  *describe(wishes: MigrationRequestOptions): Steps<GuestDescription> {
     const { inspector, description } = this.#parts;
     const { mayThrottle, mayPostcopy = false, mayGoDirect } = wishes;
     const settings = yield* call<MigrationSettings>((done) => this.#settings.original(done));

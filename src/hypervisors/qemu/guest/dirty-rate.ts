@@ -2,7 +2,7 @@
 import { ask } from '../../../protocols/qemu/dialogue.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { type Steps, sleep } from '../../steps.ts';
-import { talk } from '../converse.ts';
+import { talk } from '../run-dialogue.ts';
 import type { QemuGuestParts } from './parts.ts';
 
 const POLL_MS = 100;

@@ -9,7 +9,7 @@ import type {
   GuestReference,
   GuestState,
   MemoryPath,
-  MoveWishes,
+  MigrationRequestOptions,
   OutgoingMigration,
   OutgoingOptions,
   PreflightOptions,
@@ -30,8 +30,8 @@ import {
 import { migrationInfo } from '../../../protocols/qemu/status.ts';
 import { type Completion, DwcpError, succeeded } from '../../../util/errors.ts';
 import { attempt, call, outcomeOf, runSteps, type Steps } from '../../steps.ts';
-import { talk } from '../converse.ts';
 import { MachineRunner } from '../machine-runner.ts';
+import { talk } from '../run-dialogue.ts';
 import { openOutgoing } from '../source/open.ts';
 import { Describer } from './describer.ts';
 import { measureDirtyRate } from './dirty-rate.ts';
@@ -70,7 +70,7 @@ export class QemuGuest implements Guest {
     return this.#describer.memory;
   }
 
-  describe(wishes: MoveWishes, done: Completion<GuestDescription>): void {
+  describe(wishes: MigrationRequestOptions, done: Completion<GuestDescription>): void {
     this.#run(this.#describer.describe(wishes), done);
   }
 

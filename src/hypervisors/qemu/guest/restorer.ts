@@ -13,7 +13,7 @@ import {
 import { isOver, migrationInfo } from '../../../protocols/qemu/status.ts';
 import type { Completion } from '../../../util/errors.ts';
 import { call, outcomeOf, runSteps, type Steps } from '../../steps.ts';
-import { talk } from '../converse.ts';
+import { talk } from '../run-dialogue.ts';
 import type { QemuGuestParts } from './parts.ts';
 
 /** `due`: dwcp's migration has ended, but QEMU's settings are not restored yet. */

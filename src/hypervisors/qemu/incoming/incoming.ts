@@ -20,7 +20,7 @@ import type {
   Ending,
   Failure,
 } from '../../../protocols/qemu/destination/arrival-types.ts';
-import type { PathWishes } from '../../../protocols/qemu/destination/data-path.ts';
+import type { DataPathOptions } from '../../../protocols/qemu/destination/data-path.ts';
 import {
   type Completion,
   DwcpError,
@@ -38,7 +38,7 @@ export interface IncomingParts {
   readonly launcher: Pick<QemuLauncher, 'defer'>;
   /** Closed when the migration ends. */
   readonly slot: DestinationSlot;
-  readonly wishes: PathWishes;
+  readonly wishes: DataPathOptions;
   readonly qemu: WaitingQemu;
   readonly options: IncomingOptions;
 }

@@ -1,7 +1,10 @@
 /** Starts a destination QEMU by running the `Startup` state machine. */
 import type { Guest } from '../../../ports/hypervisor.ts';
 import type { DestinationSlot, LaunchedQemu } from '../../../ports/qemu/launch.ts';
-import type { DestinationPath, PathWishes } from '../../../protocols/qemu/destination/data-path.ts';
+import type {
+  DataPathOptions,
+  DestinationPath,
+} from '../../../protocols/qemu/destination/data-path.ts';
 import {
   Startup,
   type StartupEffect,
@@ -10,11 +13,11 @@ import {
 import { prepareMigration } from '../../../protocols/qemu/settings.ts';
 import { assert } from '../../../util/assert.ts';
 import { type Completion, failed, succeeded } from '../../../util/errors.ts';
-import { converse } from '../converse.ts';
+import { runDialogue } from '../run-dialogue.ts';
 
 export interface StartRequest {
   readonly slot: DestinationSlot;
-  readonly wishes: PathWishes;
+  readonly wishes: DataPathOptions;
   /** The QEMU of a former attempt, which is killed first. */
   readonly former?: Guest | undefined;
   /** When replacing a QEMU that died: the data path that was already agreed with the source. */
@@ -51,7 +54,7 @@ export function startDestination(request: StartRequest, done: Completion<Waiting
         });
       case 'configure': {
         const dialogue = prepareMigration('destination', effect.features);
-        return converse(qemu().guest.process, dialogue, answer);
+        return runDialogue(qemu().guest.process, dialogue, answer);
       }
       case 'execute':
         return qemu().guest.process.execute(effect.command, effect.args, answer);

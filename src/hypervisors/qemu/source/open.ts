@@ -18,7 +18,7 @@ import { causeWhileMigrating } from '../../../protocols/qemu/source/requests.ts'
 import { isLive, statusOf } from '../../../protocols/qemu/status.ts';
 import type { Completion } from '../../../util/errors.ts';
 import { call, runSteps, type Steps } from '../../steps.ts';
-import { talk } from '../converse.ts';
+import { talk } from '../run-dialogue.ts';
 import { DirectOutgoing } from './direct.ts';
 import type { SourceParts, SourceVm } from './runner.ts';
 import { StreamOutgoing } from './stream.ts';

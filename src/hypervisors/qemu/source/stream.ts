@@ -20,7 +20,7 @@ import {
 import type { CarrierEffect } from '../../../protocols/qemu/source/stream-rounds.ts';
 import { type Completion, DwcpError, failed } from '../../../util/errors.ts';
 import { POSTCOPY_WINDOW_BYTES, passThrough } from '../carrier.ts';
-import { converse } from '../converse.ts';
+import { runDialogue } from '../run-dialogue.ts';
 import { type SourceParts, SourceRunner } from './runner.ts';
 
 export class StreamOutgoing implements OutgoingMigration {
@@ -53,7 +53,7 @@ export class StreamOutgoing implements OutgoingMigration {
 
   throttle(percent: number, done: Completion<void>): void {
     const { vm, options } = this.#parts;
-    if (options.mayThrottle) return converse(vm.process, throttleMigration(percent), done);
+    if (options.mayThrottle) return runDialogue(vm.process, throttleMigration(percent), done);
     const what = 'cannot throttle: the migration was started without --throttle';
     vm.memory.host.later(() => done(failed(new DwcpError('ERR_DWCP_UNSUPPORTED', what))));
   }

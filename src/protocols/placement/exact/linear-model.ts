@@ -24,8 +24,8 @@ export function linearModel(problem: Problem): string {
     for (const [resource, { isTransient, loadWeight }] of resources.entries()) {
       const held = vms.filter((vm) => isTransient && vm.host === host);
       const stays = held.reduce((sum, { needs }) => sum + (needs[resource] ?? 0), 0);
-      const comers = all.filter((vm) => !isTransient || vms[vm]?.host !== host);
-      const coming = terms(comers.map((vm) => [vms[vm]?.needs[resource] ?? 0, on(vm, host)]));
+      const candidates = all.filter((vm) => !isTransient || vms[vm]?.host !== host);
+      const coming = terms(candidates.map((vm) => [vms[vm]?.needs[resource] ?? 0, on(vm, host)]));
       if (coming.length > 0) rules.push(`${join(coming)} <= ${(capacity[resource] ?? 0) - stays}`);
       const over = `s${host}_${resource}`;
       rules.push(`${join([...load(host, resource), `- ${over}`])} <= ${safety[resource]}`);

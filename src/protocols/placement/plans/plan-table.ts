@@ -2,7 +2,7 @@
 import type { Plan, PlanGoal } from '../../../ports/placement.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../../util/errors.ts';
 import { unknownVm } from '../../vms/errors.ts';
-import type { Cluster, MoveFacts, RunningPlan } from '../cluster.ts';
+import type { Cluster, MigrationFacts, RunningPlan } from '../cluster.ts';
 import { type PlannedSteps, plan as planFor } from '../planning.ts';
 import type { Attempt, OrderedMove } from './orders.ts';
 import { type MoveReport, PlanRun } from './plan-run.ts';
@@ -43,7 +43,7 @@ export class PlanTable {
   }
 
   /** The planned migrations that have not been ordered from their source yet. */
-  waitingMoves(): readonly MoveFacts[] {
+  waitingMoves(): readonly MigrationFacts[] {
     return this.list().flatMap(({ id: planId, operator, moves }) => {
       const waiting = moves.filter(({ state }) => state === 'waiting');
       return waiting.map(({ vm, from, to, memoryBytes, state }) => {

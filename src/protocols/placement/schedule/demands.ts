@@ -1,7 +1,7 @@
 /** A migration's demand on the network, from the hosts' measurements of its VM and its link. */
 import { NO_RULES, PRIORITY_WEIGHTS } from '../../../ports/placement.ts';
 import { evenly, moveMs } from '../../forecast/duration.ts';
-import type { GuestProfile } from '../../forecast/move-meter.ts';
+import type { GuestProfile } from '../../forecast/migration-meter.ts';
 import type { Cluster, HostFacts, LinkRate, Way } from '../cluster.ts';
 
 export interface Demand extends Way {

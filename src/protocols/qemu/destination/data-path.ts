@@ -1,7 +1,7 @@
 /** The destination's choice of how a VM's memory arrives. */
 
 /** What the source asks for. */
-export interface PathWishes {
+export interface DataPathOptions {
   readonly isDirectOffered: boolean;
   readonly mayPostcopy: boolean;
   /** False if the source runs an older release. */
@@ -26,7 +26,7 @@ export type DestinationPath =
   | { readonly kind: 'whole'; readonly reason: string };
 
 export function chooseDestinationPath(
-  wishes: PathWishes,
+  wishes: DataPathOptions,
   abilities: PathAbilities,
 ): DestinationPath {
   if (wishes.mayPostcopy) return { kind: 'whole', reason: "post-copy needs QEMU's own stream" };

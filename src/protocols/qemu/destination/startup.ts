@@ -8,9 +8,9 @@ import type { Machine } from '../machine.ts';
 import type { MigrationFeatures } from '../settings.ts';
 import {
   chooseDestinationPath,
+  type DataPathOptions,
   type DestinationPath,
   type PathAbilities,
-  type PathWishes,
 } from './data-path.ts';
 
 export type StartupPhase =
@@ -41,7 +41,7 @@ const TRANSITIONS: Transitions<StartupPhase> = {
 };
 
 export interface StartupOptions {
-  readonly wishes: PathWishes;
+  readonly wishes: DataPathOptions;
   /**
    * The QEMU of a previous attempt is still alive. Its RAM has been taken over, if that was
    * possible.

@@ -2,8 +2,8 @@
  * Selects the disks of a VM to copy, according to the operator's options. The error for a disk that
  * cannot be copied names that disk.
  */
-import type { DiskWishes } from '../../../ports/hypervisor.ts';
-import type { ImageFacts, Likenesses } from '../../../ports/qemu/disk-images.ts';
+import type { DiskChoices } from '../../../ports/hypervisor.ts';
+import type { ImageFacts, ImageFingerprints } from '../../../ports/qemu/disk-images.ts';
 import type { Base, CopiedDisk, SharedDisk } from '../../../ports/qemu/disk-terms.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { formatBytes } from '../../../util/units.ts';
@@ -38,7 +38,7 @@ export interface Selection {
 
 export function selectDisks(
   { media, nodes, declared, files }: SourceMedia,
-  { disks: policy = 'shared', diskChoices = {}, overwriteDisks = false }: DiskWishes,
+  { disks: policy = 'shared', diskChoices = {}, overwriteDisks = false }: DiskChoices,
 ): Selection {
   const choices = new Map(Object.entries(diskChoices));
   for (const name of choices.keys()) if (!media.has(name)) throw unknownDisk(name, media);
@@ -75,7 +75,7 @@ export function filesToSample(selected: SelectedDisk): readonly string[] {
 
 export function describeDisk(
   selected: SelectedDisk,
-  likenesses: Likenesses,
+  likenesses: ImageFingerprints,
   files: ImageFacts,
 ): CopiedDisk {
   const { medium, node, ...wishes } = selected;

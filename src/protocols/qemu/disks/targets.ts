@@ -5,8 +5,8 @@
 import type {
   FoundImage,
   ImageFacts,
+  ImageFingerprints,
   ImageView,
-  Likenesses,
   RecordedImages,
   StoredRecord,
   Target,
@@ -52,7 +52,7 @@ export function filesToLookFor(disk: CopiedDisk): readonly string[] {
 
 export function lookFor(
   disk: CopiedDisk,
-  found: Likenesses,
+  found: ImageFingerprints,
   records: RecordedImages,
 ): IncomingDisk {
   // An image with a record may be overwritten by a later migration, so it is never used as a base.
@@ -132,7 +132,7 @@ function holdingOf(
   if (found.fileBytes === 0 && !found.isDevice) return 'zeros';
   const whyForeign = whyNotOurs(found, record);
   if (whyForeign !== null) {
-    const misfit = misfitOf(disk, found);
+    const misfit = mismatchOf(disk, found);
     if (misfit !== null) throw unfit(disk, file, misfit);
     // Never trust an existing qcow2 header on a device: a guest may have written it, and it can
     // name any file of this host.
@@ -158,7 +158,7 @@ function whyNotOurs(
   return isUntouched ? null : 'it was modified after the VM left';
 }
 
-function misfitOf(disk: CopiedDisk, found: FoundImage): string | null {
+function mismatchOf(disk: CopiedDisk, found: FoundImage): string | null {
   if (found.isDevice) {
     const neededBytes = deviceBytesFor(disk);
     if (found.fileBytes >= neededBytes) return null;

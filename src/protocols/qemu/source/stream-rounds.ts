@@ -73,7 +73,7 @@ export class StreamRounds {
   #startedUs = 0;
   #hasQemuPaused = false;
   /** Consecutive extra passes of this round that did not shrink the destination's backlog. */
-  #vainPasses = 0;
+  #fruitlessPasses = 0;
   #leastLoadMs = Infinity;
   #report: RoundReport = { sentPages: 0, remainingBytes: 0, elapsedUs: 1, stopped: false };
   /**
@@ -103,7 +103,7 @@ export class StreamRounds {
     // QEMU counts the scan at the beginning as its first pass.
     this.#endsAtPass = Math.max(this.#roundsDone + 2, byPages ? this.#pass + 1 : 0);
     this.#startedUs = nowUs;
-    this.#vainPasses = 0;
+    this.#fruitlessPasses = 0;
     this.#leastLoadMs = Infinity;
     return isFirst ? [execute('migrate', 'migrate', { uri: `unix:${socketPath}` })] : this.#drain();
   }
@@ -162,8 +162,10 @@ export class StreamRounds {
   /** Extends the round by a delayed pass, so that the destination can catch up, until extra passes stop helping. */
   loadKnown(loadMs: number): Effects {
     if (!this.#phases.is('awaitingLoad')) return [];
-    this.#vainPasses = loadMs < this.#leastLoadMs - FEED_GAIN_MS ? 0 : this.#vainPasses + 1;
-    if (!this.#isTooMuch(loadMs) || this.#vainPasses > FEED_PASSES_MAX) return this.#end(loadMs);
+    this.#fruitlessPasses =
+      loadMs < this.#leastLoadMs - FEED_GAIN_MS ? 0 : this.#fruitlessPasses + 1;
+    if (!this.#isTooMuch(loadMs) || this.#fruitlessPasses > FEED_PASSES_MAX)
+      return this.#end(loadMs);
     this.#phases.enter('copying');
     this.#leastLoadMs = Math.min(loadMs, this.#leastLoadMs);
     this.#endsAtPass = this.#pass + 1;

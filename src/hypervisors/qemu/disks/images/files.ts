@@ -10,9 +10,19 @@ import {
   truncateSync,
 } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
-import type { FreeSpace, ImageFiles, Likenesses } from '../../../../ports/qemu/disk-images.ts';
+import type {
+  FreeSpace,
+  ImageFiles,
+  ImageFingerprints,
+} from '../../../../ports/qemu/disk-images.ts';
 import { complete } from '../../../../util/promised.ts';
-import { identityOf, inspectImage, isDevice, likenessOf, syncPath } from '../../../image-files.ts';
+import {
+  fingerprintOfImage,
+  identityOf,
+  inspectImage,
+  isDevice,
+  syncPath,
+} from '../../../image-files.ts';
 import { withoutSizeLimit } from '../../definition.ts';
 
 /**
@@ -79,10 +89,10 @@ function freeSpaceFor(file: string): FreeSpace {
   return { fileSystem: statSync(directory).dev, directory, freeBytes: bavail * bsize };
 }
 
-async function sample(files: readonly string[]): Promise<Likenesses> {
+async function sample(files: readonly string[]): Promise<ImageFingerprints> {
   const likenesses = new Map<string, string>();
   for (const file of new Set(files)) {
-    const likeness = await likenessOf(file);
+    const likeness = await fingerprintOfImage(file);
     if (likeness !== null) likenesses.set(file, likeness);
   }
   return likenesses;

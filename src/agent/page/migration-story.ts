@@ -21,7 +21,7 @@ const LATEST = 1.8;
 const LAST_STEPS_MS = 2000;
 const WAITS = new Set(['precopy', 'postcopy']);
 
-export interface MoveStory {
+export interface MigrationStory {
   readonly sentence: string;
   /**
    * The highest fraction of the VM's memory that has been up to date at the destination, from 0 to
@@ -32,12 +32,12 @@ export interface MoveStory {
 }
 
 /** Tracks one migration across successive status samples. */
-export class MoveTeller {
+export class MigrationStoryBuilder {
   #leastBytes = Number.POSITIVE_INFINITY;
   #seenBytes = -1;
   #changedAtMs = 0;
 
-  tell(move: MigrationStatus, nowMs: number): MoveStory {
+  tell(move: MigrationStatus, nowMs: number): MigrationStory {
     const arrived = move.ackedBytes + move.zeroPages;
     if (arrived !== this.#seenBytes) {
       this.#seenBytes = arrived;
@@ -53,7 +53,7 @@ export class MoveTeller {
     return { sentence, share: move.phase === 'completed' ? 1 : share, endsInMs };
   }
 
-  #sentence(move: MigrationStatus, ends: MoveStory['endsInMs'], nowMs: number): string {
+  #sentence(move: MigrationStatus, ends: MigrationStory['endsInMs'], nowMs: number): string {
     const { error, receipt, dirtyBytesPerSec: writes, goodputBytesPerSec: carries } = move;
     if (error !== null) return [error.message, error.hint].filter((text) => text).join('. ');
     if (receipt !== null) {
@@ -84,7 +84,7 @@ export class MoveTeller {
  * Estimates the time left. Null until the first round has measured both rates, and when the
  * migration does not converge.
  */
-function endOf(move: MigrationStatus): MoveStory['endsInMs'] {
+function endOf(move: MigrationStatus): MigrationStory['endsInMs'] {
   const { round, remainingBytes, goodputBytesPerSec: carries, dirtyBytesPerSec: writes } = move;
   if (move.phase !== 'precopy' || round < 1 || writes >= HOPELESS_SHARE * carries) return null;
   const ms = timeLeftMs(remainingBytes, carries, writes)?.high ?? 0;

@@ -7,7 +7,7 @@ import { attempt, call, type Steps } from '../steps.ts';
 type Monitor = Pick<QemuProcess, 'execute'>;
 
 /** A malformed answer that makes the dialogue throw becomes `ERR_DWCP_GUEST_FAILED`. */
-export function converse<T>(qemu: Monitor, dialogue: Dialogue<T>, done: Completion<T>): void {
+export function runDialogue<T>(qemu: Monitor, dialogue: Dialogue<T>, done: Completion<T>): void {
   const resume = (answers: readonly Outcome<unknown>[]): void => {
     const next = attempt(() => dialogue.next(answers));
     if (!next.ok) return done(next);
@@ -27,5 +27,5 @@ export function converse<T>(qemu: Monitor, dialogue: Dialogue<T>, done: Completi
 
 /** `converse` in the form that a `Steps` generator can `yield*`. */
 export function talk<T>(qemu: Monitor, dialogue: Dialogue<T>): Steps<T> {
-  return call((done) => converse(qemu, dialogue, done));
+  return call((done) => runDialogue(qemu, dialogue, done));
 }

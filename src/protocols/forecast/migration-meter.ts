@@ -4,7 +4,7 @@
  */
 import type { TransferProgress } from '../../ports/hypervisor.ts';
 
-export interface MoveSample extends TransferProgress {
+export interface MigrationSample extends TransferProgress {
   readonly nowUs: number;
   readonly isCopying: boolean;
   readonly totalBytes: number;
@@ -35,21 +35,21 @@ const RATE_BYTES_MIN = 4 * 2 ** 20;
 /** A rate above this fraction of the bandwidth limit reflects the limit, not the link. */
 const LIMIT_SHARE = 0.8;
 
-export class MoveMeter {
+export class MigrationMeter {
   readonly #begunUs: number;
-  #last: MoveSample;
+  #last: MigrationSample;
   #copyingUs = 0;
   #leastLimit = Number.POSITIVE_INFINITY;
   #firstRound: { readonly rate: number; readonly seconds: number } | null = null;
   /** The rate in the second round. Later rounds are too short to measure a rate. */
   #laterRate = 0;
 
-  constructor(first: MoveSample) {
+  constructor(first: MigrationSample) {
     this.#begunUs = first.nowUs;
     this.#last = first;
   }
 
-  add(sample: MoveSample): void {
+  add(sample: MigrationSample): void {
     const { nowUs, dirtyBytesPerSec: rate, maxBandwidth } = sample;
     if (this.#last.isCopying) this.#copyingUs += nowUs - this.#last.nowUs;
     if (maxBandwidth > 0) this.#leastLimit = Math.min(this.#leastLimit, maxBandwidth);

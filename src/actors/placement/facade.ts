@@ -20,7 +20,7 @@ import type { SpawnedNode } from '../node/spawn.ts';
 import type { LinkForecasts } from './link-forecasts.ts';
 import type { SpawnedPlacement } from './spawn.ts';
 
-export class PlacementFace implements Placement {
+export class PlacementFacade implements Placement {
   readonly #placement: SpawnedPlacement;
   readonly #commands: NodeCommands;
   readonly #calls: OpenCalls;

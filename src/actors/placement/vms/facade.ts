@@ -3,7 +3,7 @@ import type { DefinedVm, StopOptions, VmPlace, VmSpec, Vms } from '../../../port
 import type { OpenCalls } from '../../../util/open-calls.ts';
 import type { NodeCommands } from '../../node/operator/commands.ts';
 
-export class VmsFace implements Vms {
+export class VmsFacade implements Vms {
   readonly #commands: NodeCommands;
   readonly #calls: OpenCalls;
 

@@ -29,7 +29,7 @@ import { StateActor, type StateNews, type StateSpace } from './actor.ts';
 
 const BYTES_MAX = STATE_LIMITS.chunks * STATE_LIMITS.chunkBytes;
 
-export class StateFace implements SharedState {
+export class StateFacade implements SharedState {
   /** The node spawns this protocol with its other protocols. */
   readonly protocol: Protocol;
   readonly #shelf: FileShelf;

@@ -3,14 +3,14 @@
  */
 import type { MigrationPhase, MigrationStatus } from '../../api.ts';
 import type { GroupMove } from '../../ports/placement.ts';
-import { MoveMeter } from '../../protocols/forecast/move-meter.ts';
-import type { MoveFacts } from '../../protocols/placement/cluster.ts';
+import { MigrationMeter } from '../../protocols/forecast/migration-meter.ts';
+import type { MigrationFacts } from '../../protocols/placement/cluster.ts';
 
 type Asker = Pick<GroupMove, 'operator' | 'planId'>;
 
 interface Entry {
   readonly status: MigrationStatus;
-  readonly meter: MoveMeter;
+  readonly meter: MigrationMeter;
   readonly askedUs: number;
   readonly seenUs: number;
 }
@@ -29,7 +29,7 @@ const ENDINGS: Partial<Record<MigrationPhase, GroupMove['state']>> = {
   cancelled: 'stopped',
 };
 
-export class MoveHistory {
+export class MigrationHistory {
   readonly #entries = new Map<string, Entry>();
   readonly #askers = new Map<string, Asker>();
 
@@ -44,7 +44,7 @@ export class MoveHistory {
     if (side !== 'source') return;
     const sample = { ...status, nowUs, isCopying: phase === 'precopy' || phase === 'stopAndCopy' };
     const known = this.#entries.get(migrationId);
-    const meter = known?.status.isWaiting === false ? known.meter : new MoveMeter(sample);
+    const meter = known?.status.isWaiting === false ? known.meter : new MigrationMeter(sample);
     meter.add(sample);
     const askedUs = known?.askedUs ?? nowUs;
     this.#entries.set(migrationId, { status, meter, askedUs, seenUs: nowUs });
@@ -53,7 +53,7 @@ export class MoveHistory {
     for (const [id] of ended.slice(0, -ENDED_MAX)) this.#entries.delete(id);
   }
 
-  list(nowUs: number): readonly MoveFacts[] {
+  list(nowUs: number): readonly MigrationFacts[] {
     return [...this.#entries].map(([migrationId, { status, meter, askedUs }]) => ({
       migrationId,
       vm: status.guest,

@@ -1,7 +1,7 @@
 /** What the page says of a move, from look to look. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { MoveTeller } from '../../../src/agent/page/move-story.ts';
+import { MigrationStoryBuilder } from '../../../src/agent/page/migration-story.ts';
 import type { MigrationStatus } from '../../../src/api.ts';
 import { RECEIPT, STATUS } from '../samples.ts';
 
@@ -18,19 +18,19 @@ const running: MigrationStatus = {
 };
 
 test('a move that catches up ends within a range around remaining by the rate that is left', () => {
-  const { sentence, endsInMs } = new MoveTeller().tell(running, 0);
+  const { sentence, endsInMs } = new MigrationStoryBuilder().tell(running, 0);
   assert.ok(endsInMs !== null && endsInMs.low < 10_000 && endsInMs.high > 10_000);
   assert.equal(sentence, 'Ends in 6 to 20 s.');
 });
 
 test('a guest that writes as fast as the link carries is said not to converge, with both rates', () => {
-  const told = new MoveTeller().tell({ ...running, dirtyBytesPerSec: 95 * MIB }, 0);
+  const told = new MigrationStoryBuilder().tell({ ...running, dirtyBytesPerSec: 95 * MIB }, 0);
   assert.match(told.sentence, /^Does not converge: the guest writes 95.0 MiB\/s.* 100 MiB\/s/);
   assert.equal(told.endsInMs, null);
 });
 
 test('a move that stands still says for how long, and goes on when bytes arrive', () => {
-  const teller = new MoveTeller();
+  const teller = new MigrationStoryBuilder();
   teller.tell(running, 0);
   assert.match(teller.tell(running, 9_000).sentence, /^Ends in/);
   assert.equal(teller.tell(running, 12_000).sentence, 'No progress for 12 s: sending');
@@ -39,7 +39,7 @@ test('a move that stands still says for how long, and goes on when bytes arrive'
 });
 
 test('the bar never goes back, however much the guest writes again', () => {
-  const teller = new MoveTeller();
+  const teller = new MigrationStoryBuilder();
   const shares = [900, 200, 700, 150, 999].map(
     (left) => teller.tell({ ...running, remainingBytes: left * MIB }, 0).share,
   );
@@ -49,17 +49,17 @@ test('the bar never goes back, however much the guest writes again', () => {
 test('the end is told: what it cost, or what went wrong and what to do', () => {
   const moved: MigrationStatus = { ...running, phase: 'completed', receipt: RECEIPT };
   assert.equal(
-    new MoveTeller().tell(moved, 0).sentence,
+    new MigrationStoryBuilder().tell(moved, 0).sentence,
     'Migrated in 1.2 s with 42 ms of downtime.',
   );
   const error = { code: 'ERR_DWCP_NO_ROOM', message: 'host b is full', hint: 'Free some.' };
   const failed: MigrationStatus = { ...running, phase: 'failed', error };
-  assert.equal(new MoveTeller().tell(failed, 0).sentence, 'host b is full. Free some.');
+  assert.equal(new MigrationStoryBuilder().tell(failed, 0).sentence, 'host b is full. Free some.');
 });
 
 test('the bar moves in the first round, and a destination raises no alarm for lack of rates', () => {
-  assert.equal(new MoveTeller().tell({ ...running, round: 0 }, 0).share, 0.5);
+  assert.equal(new MigrationStoryBuilder().tell({ ...running, round: 0 }, 0).share, 0.5);
   const arriving = { ...running, side: 'destination', goodputBytesPerSec: 0 } as const;
-  const teller = new MoveTeller();
+  const teller = new MigrationStoryBuilder();
   for (const nowMs of [0, 60_000]) assert.match(teller.tell(arriving, nowMs).sentence, /^Sending/);
 });

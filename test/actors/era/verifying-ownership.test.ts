@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { simulatedVoterKey } from '../../../sim/pbft/parts.ts';
 import { AppliedLog } from '../../../src/actors/consensus/applied-log.ts';
-import { WaryOwnership } from '../../../src/actors/era/wary-ownership.ts';
+import { VerifyingOwnership } from '../../../src/actors/era/verifying-ownership.ts';
 import type { Ownership } from '../../../src/ports/group/ownership.ts';
 import type { EngineName } from '../../../src/protocols/ownership/types.ts';
 import { succeeded } from '../../../src/util/errors.ts';
@@ -29,9 +29,9 @@ function prepared(engine: EngineName) {
   return {
     log,
     queue,
-    source: new WaryOwnership('a', inner, log),
+    source: new VerifyingOwnership('a', inner, log),
     commit: () =>
-      new WaryOwnership('b', inner, log).propose(
+      new VerifyingOwnership('b', inner, log).propose(
         { type: 'commit', ...MOVE, host: 'b' },
         null,
         (outcome) => {

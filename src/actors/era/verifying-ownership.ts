@@ -24,7 +24,7 @@ interface WaitingCommit {
   readonly again: () => void;
 }
 
-export class WaryOwnership implements Ownership {
+export class VerifyingOwnership implements Ownership {
   /** The other hosts' reputations, kept up to date by the actor in `steward.ts`. */
   reputes: readonly HostRepute[] = [];
   readonly runAttestations: RunAttestations | undefined;
@@ -70,7 +70,7 @@ export class WaryOwnership implements Ownership {
 
   fenced(migrationId: string): void {
     this.#fences = [...this.#fences, migrationId].slice(-FENCES_MAX);
-    if (this.#isWary) for (const vm of this.list()) this.#testify(vm);
+    if (this.#isVerifying) for (const vm of this.list()) this.#testify(vm);
   }
 
   get(vm: string): VmOwnership | null {
@@ -116,7 +116,7 @@ export class WaryOwnership implements Ownership {
     return { ...this.#inner.group(), consensus };
   }
 
-  get #isWary(): boolean {
+  get #isVerifying(): boolean {
     return this.#log.machine.charter.era.engine === 'pbft';
   }
 
@@ -125,7 +125,7 @@ export class WaryOwnership implements Ownership {
    * aborts.
    */
   #testify({ vm, epoch, owner, migration }: VmOwnership): void {
-    if (!this.#isWary || owner !== this.#self || migration === null) return;
+    if (!this.#isVerifying || owner !== this.#self || migration === null) return;
     const inFavourOf = migration.migrationId;
     if (!this.#fences.includes(inFavourOf)) return;
     this.#fences = this.#fences.filter((id) => id !== inFavourOf);
@@ -135,7 +135,7 @@ export class WaryOwnership implements Ownership {
   #releaseCommits(): void {
     for (const commit of this.#commits) {
       const { vm, migrationId, again } = commit;
-      const isOpen = this.#isWary && this.get(vm)?.migration?.migrationId === migrationId;
+      const isOpen = this.#isVerifying && this.get(vm)?.migration?.migrationId === migrationId;
       if (isOpen && !this.#log.machine.testimonies.isFenced(vm, migrationId)) continue;
       this.#commits.delete(commit);
       again();

@@ -21,7 +21,7 @@ const BACK = 2;
 const WINDOW_BYTES = 8 * 2 ** 20;
 const NO_SAVINGS = { zeroPages: 0, knownPages: 0, unchangedPages: 0, earlyWrites: 0 };
 
-export interface CarriageOptions {
+export interface RelayedConnectionOptions {
   readonly local: LocalConnection;
   readonly transferId: number;
   readonly beganHere: boolean;
@@ -29,14 +29,14 @@ export interface CarriageOptions {
   readonly onBroken: (reason: string) => void;
 }
 
-export interface CarriageCounters extends CarriedCounters {
+export interface RelayCounters extends CarriedCounters {
   readonly encoded: boolean;
   /** What `sentBytes` took on the link, including framing and retransmissions. */
   readonly wireBytes: number;
 }
 
-export class Carriage {
-  readonly #options: CarriageOptions;
+export class RelayedConnection {
+  readonly #options: RelayedConnectionOptions;
   #transcoder: Transcoder | null = null;
   #receiver: ByteReceiver | null = null;
   #sender: ByteSender | null = null;
@@ -50,7 +50,7 @@ export class Carriage {
    */
   #unfinished = 1;
 
-  constructor(options: CarriageOptions) {
+  constructor(options: RelayedConnectionOptions) {
     this.#options = options;
   }
 
@@ -82,7 +82,7 @@ export class Carriage {
   }
 
   /** Valid until `close`. */
-  counters(): CarriageCounters {
+  counters(): RelayCounters {
     const { localBytes: sentBytes = 0, wireBytes = 0 } = this.#sender?.counters() ?? {};
     if (this.#transcoder !== null) {
       return { encoded: true, wireBytes, ...this.#transcoder.counters() };
