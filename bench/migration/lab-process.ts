@@ -5,7 +5,7 @@
 import { spawn } from 'node:child_process';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { lastWords } from '../../src/hypervisors/qemu/launch.ts';
+import { stderrTail } from '../../src/hypervisors/qemu/launch.ts';
 import { assert } from '../../src/util/assert.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 import { cleanedUp } from '../interruption.ts';
@@ -96,7 +96,7 @@ export async function runRounds<Contender, Move>(
       } catch (error) {
         if (!(error instanceof DwcpError)) throw error;
         isWhole = false;
-        const said = `${error.code} ${error.message} ${lastWords(join(folder, name))}`;
+        const said = `${error.code} ${error.message} ${stderrTail(join(folder, name))}`;
         report({ type: 'failed', contender: index, error: said });
       }
     }

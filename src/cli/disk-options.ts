@@ -1,7 +1,7 @@
 /** The disk options of `dwcp migrate`, and the output line for each copied disk. */
 import { type Command, Option } from 'commander';
 import type { MovedDisk } from '../api.ts';
-import { DISK_POLICIES, type DiskChoices, type DiskPolicy } from '../ports/hypervisor.ts';
+import { DISK_POLICIES, type DiskCopyOptions, type DiskPolicy } from '../ports/hypervisor.ts';
 import { DwcpError } from '../util/errors.ts';
 import { isDiskChoice } from '../util/input/disk-choices.ts';
 import { formatBytes } from '../util/units.ts';
@@ -22,7 +22,7 @@ export function addDiskOptions(command: Command): void {
     .option('--overwrite', 'allow overwriting the destination paths given with --disk');
 }
 
-export function diskOptions({ disks, disk = [], overwrite = false }: DiskOptions): DiskChoices {
+export function diskOptions({ disks, disk = [], overwrite = false }: DiskOptions): DiskCopyOptions {
   const choices = new Map<string, string>();
   for (const arg of disk) {
     const [, name = '', choice = ''] = /^([^=]+)=(.*)$/s.exec(arg) ?? [];

@@ -33,7 +33,7 @@ export interface DiskDescription {
 export const DISK_POLICIES = ['auto', 'shared', 'copy'] as const;
 export type DiskPolicy = (typeof DISK_POLICIES)[number];
 
-export interface DiskWishes {
+export interface DiskCopyOptions {
   /**
    * The policy for disks not declared shared. `copy` copies them. `auto` copies them too, except disks on a network
    * file system that the destination provably sees. `shared`, the default, refuses a guest with such a writable disk.
@@ -46,7 +46,7 @@ export interface DiskWishes {
 }
 
 /** The migration options that decide which disks are copied and which data path is used. */
-export interface MoveWishes extends DiskWishes {
+export interface MigrationRequestOptions extends DiskCopyOptions {
   readonly mayThrottle: boolean;
   readonly mayPostcopy?: boolean;
   /**

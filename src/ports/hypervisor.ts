@@ -16,7 +16,11 @@
  */
 import type { OpenImage } from '../protocols/ownership/history/types.ts';
 import type { Completion, DwcpError } from '../util/errors.ts';
-import type { DiskDescription, GuestDescription, MoveWishes } from './guest-description.ts';
+import type {
+  DiskDescription,
+  GuestDescription,
+  MigrationRequestOptions,
+} from './guest-description.ts';
 import type { GuestKind } from './guest-kinds.ts';
 import type { DigestKey } from './memory.ts';
 import type { QemuSettings } from './qemu/host.ts';

@@ -1,12 +1,12 @@
 /** The options of a migration, and the result of its dry run. */
-import type { DiskChoices, DiskDescription, MemoryPath } from './hypervisor.ts';
+import type { DiskCopyOptions, DiskDescription, MemoryPath } from './hypervisor.ts';
 import type { TransferProfile } from './transfer-profile.ts';
 
 /**
  * The options of a migration. The same type is used from the command line down to the source's
  * state machine.
  */
-export interface MigrateOptions extends DiskChoices {
+export interface MigrateOptions extends DiskCopyOptions {
   readonly to: string;
   /** Default 300. */
   readonly maxDowntimeMs?: number;

@@ -6,7 +6,7 @@ import {
   type NativeEngine,
 } from '../native.ts';
 import type { PageSet, Region } from '../ports/memory.ts';
-import type { RdmaWish } from '../ports/rdma.ts';
+import type { RdmaPolicy } from '../ports/rdma.ts';
 import type {
   BulkKeys,
   BulkLink,

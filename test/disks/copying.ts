@@ -7,7 +7,7 @@ import { realDiskHost, realProcessDisks } from '../../src/hypervisors/qemu/disks
 import { readDrives } from '../../src/hypervisors/qemu/inventory.ts';
 import type { Qmp } from '../../src/hypervisors/qemu/qmp.ts';
 import { runSteps } from '../../src/hypervisors/steps.ts';
-import type { DiskChoices, GuestDescription } from '../../src/ports/hypervisor.ts';
+import type { DiskCopyOptions, GuestDescription } from '../../src/ports/hypervisor.ts';
 import type { DiskHost, DiskWriter, ProcessDisks } from '../../src/ports/qemu/disk-host.ts';
 import type { Target } from '../../src/ports/qemu/disk-images.ts';
 import type { CopiedDisk, DiskTerms } from '../../src/ports/qemu/disk-terms.ts';
@@ -50,7 +50,7 @@ export class CopySource {
     this.disks = new GuestDisks(this);
   }
 
-  async find(wishes: DiskChoices, declared: readonly string[] = []): Promise<DiskTerms> {
+  async find(wishes: DiskCopyOptions, declared: readonly string[] = []): Promise<DiskTerms> {
     const { process, host } = this;
     const drives = await readDrives(this.#qmp, '/');
     const source = { process, files: host.files, drives, declared: new Set(declared) };

@@ -9,7 +9,7 @@ import type { DriveDefinition } from '../../src/hypervisors/qemu/definition.ts';
 import { findDisks } from '../../src/hypervisors/qemu/disks/find-disks.ts';
 import { IMAGE_FILES } from '../../src/hypervisors/qemu/disks/images/files.ts';
 import { runSteps } from '../../src/hypervisors/steps.ts';
-import type { DiskChoices } from '../../src/ports/hypervisor.ts';
+import type { DiskCopyOptions } from '../../src/ports/hypervisor.ts';
 import type { DiskTerms } from '../../src/ports/qemu/disk-terms.ts';
 import { systemClock } from '../../src/system/clock.ts';
 import { type Completion, succeeded } from '../../src/util/errors.ts';
@@ -31,7 +31,7 @@ const file = join(folder, 'a.raw');
 fs.writeFileSync(file, Buffer.alloc(4096));
 after(() => fs.rmSync(folder, { recursive: true, force: true }));
 
-async function findOn(type: number, wishes: DiskChoices) {
+async function findOn(type: number, wishes: DiskCopyOptions) {
   const medium = { file, format: 'raw', sizeBytes: 4096, nodeName: 'disk0', backingFiles: [] };
   const drives = [{ name: 'vda', medium }] as unknown as DriveDefinition[];
   const nodes = [{ 'node-name': 'disk0', image: { filename: file } }];

@@ -8,7 +8,7 @@ import { toldDisk } from '../../../src/hypervisors/qemu/disk-terms.ts';
 import { findDisks } from '../../../src/hypervisors/qemu/disks/find-disks.ts';
 import { drivesIn } from '../../../src/hypervisors/qemu/inventory.ts';
 import { call, type Steps } from '../../../src/hypervisors/steps.ts';
-import type { DiskChoices, GuestDescription } from '../../../src/ports/hypervisor.ts';
+import type { DiskCopyOptions, GuestDescription } from '../../../src/ports/hypervisor.ts';
 import type { DescribedLaunch } from '../../../src/ports/qemu/guest.ts';
 import type { QemuProcess } from '../../../src/ports/qemu/process.ts';
 import { DwcpError } from '../../../src/util/errors.ts';
@@ -25,7 +25,7 @@ export function* describeDrives(
   guests: HostGuests,
   process: QemuProcess,
   launch: Launch,
-  wishes: DiskChoices,
+  wishes: DiskCopyOptions,
 ): Steps<DescribedLaunch> {
   const vm = yield* readDefinition(process);
   const used = vm.drives.flatMap(({ medium }) => medium?.file ?? []);

@@ -5,11 +5,11 @@ import { TRANSFER_PROFILES } from '../../ports/transfer-profile.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { formatBytes, parseBytes } from '../../util/units.ts';
 import { addConnectionOptions, type ConnectionOptions, withAgent } from '../agent-connection.ts';
-import { addDiskOptions, type DiskChoices, describeDisk, diskOptions } from '../disk-options.ts';
+import { addDiskOptions, type DiskOptions, describeDisk, diskOptions } from '../disk-options.ts';
 import { describeCheck, showMigration } from '../migration-display.ts';
 import { addCommand, exitCodeOf, type JsonOption, printFailure, printResult } from '../output.ts';
 
-interface MigrateCommandOptions extends ConnectionOptions, DiskChoices {
+interface MigrateCommandOptions extends ConnectionOptions, DiskOptions {
   readonly to: string;
   readonly check?: true;
   readonly maxDowntime?: string;

@@ -3,7 +3,7 @@ import type { ImagePlaces } from '../../protocols/qemu/open-images.ts';
 import type { MigrationSettings } from '../../protocols/qemu/settings.ts';
 import type { Completion } from '../../util/errors.ts';
 import type {
-  DiskChoices,
+  DiskCopyOptions,
   DiskDescription,
   GuestDescription,
   GuestNeeds,
@@ -37,7 +37,7 @@ export interface QemuInspector {
   /** Reads what the VM requires of a host, and reuses the parts of `known` that cannot change. */
   readNeeds(known: GuestNeeds, done: Completion<GuestNeeds>): void;
   probeRam(done: Completion<RamProbe>): void;
-  describeLaunch(wishes: DiskChoices, done: Completion<DescribedLaunch>): void;
+  describeLaunch(wishes: DiskCopyOptions, done: Completion<DescribedLaunch>): void;
   /** Fails with a preflight code for every obstacle that the source can foresee. */
   checkSource(options: PreflightOptions, isDirect: boolean, done: Completion<void>): void;
   /** Fails when the VM differs from the one that `launch` describes. */

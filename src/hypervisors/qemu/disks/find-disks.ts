@@ -3,7 +3,7 @@
  * `selectDisks`, and describes the disks that it selects.
  */
 import { resolve } from 'node:path';
-import type { DiskChoices } from '../../../ports/hypervisor.ts';
+import type { DiskCopyOptions } from '../../../ports/hypervisor.ts';
 import type { ImageFiles, ImageFingerprints } from '../../../ports/qemu/disk-images.ts';
 import type { DiskTerms } from '../../../ports/qemu/disk-terms.ts';
 import type { QemuProcess } from '../../../ports/qemu/process.ts';
@@ -26,7 +26,7 @@ export interface SourceDrives {
 
 export function* findDisks(
   { process, files, drives, declared }: SourceDrives,
-  wishes: DiskChoices,
+  wishes: DiskCopyOptions,
 ): Steps<DiskTerms> {
   const nodes = nodesIn(
     yield* call((done) => process.execute('query-named-block-nodes', {}, done)),
@@ -39,7 +39,7 @@ export function* findDisks(
   return { copied: copied.map((disk) => describeDisk(disk, likenesses, files)), shared };
 }
 
-function withPlainPaths({ diskChoices = {}, ...wishes }: DiskChoices): DiskChoices {
+function withPlainPaths({ diskChoices = {}, ...wishes }: DiskCopyOptions): DiskCopyOptions {
   const choices = Object.entries(diskChoices).map(([name, choice]) => {
     return [name, choice === 'copy' || choice === 'shared' ? choice : resolve(choice)];
   });

@@ -1,6 +1,6 @@
 /** The `QemuInspector` port over QMP and `/proc`. */
 import type {
-  DiskChoices,
+  DiskCopyOptions,
   GuestDescription,
   GuestNeeds,
   PreflightOptions,
@@ -67,7 +67,7 @@ export class RealInspector implements QemuInspector {
     }, done);
   }
 
-  describeLaunch(wishes: DiskChoices, done: Completion<DescribedLaunch>): void {
+  describeLaunch(wishes: DiskCopyOptions, done: Completion<DescribedLaunch>): void {
     complete(async () => {
       const qmp = await this.#process.qmp();
       const [launch, cpu] = await Promise.all([
@@ -126,7 +126,7 @@ export class RealInspector implements QemuInspector {
 
   async #findDisks(
     { vm: { drives }, sharedDisks }: LaunchTerms,
-    wishes: DiskChoices,
+    wishes: DiskCopyOptions,
   ): Promise<DiskTerms> {
     // A choice for a disk that the VM lacks must still be refused.
     const hasChoices = Object.keys(wishes.diskChoices ?? {}).length > 0;

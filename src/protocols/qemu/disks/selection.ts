@@ -2,7 +2,7 @@
  * Selects the disks of a VM to copy, according to the operator's options. The error for a disk that
  * cannot be copied names that disk.
  */
-import type { DiskChoices } from '../../../ports/hypervisor.ts';
+import type { DiskCopyOptions } from '../../../ports/hypervisor.ts';
 import type { ImageFacts, ImageFingerprints } from '../../../ports/qemu/disk-images.ts';
 import type { Base, CopiedDisk, SharedDisk } from '../../../ports/qemu/disk-terms.ts';
 import { DwcpError } from '../../../util/errors.ts';
@@ -38,7 +38,7 @@ export interface Selection {
 
 export function selectDisks(
   { media, nodes, declared, files }: SourceMedia,
-  { disks: policy = 'shared', diskChoices = {}, overwriteDisks = false }: DiskChoices,
+  { disks: policy = 'shared', diskChoices = {}, overwriteDisks = false }: DiskCopyOptions,
 ): Selection {
   const choices = new Map(Object.entries(diskChoices));
   for (const name of choices.keys()) if (!media.has(name)) throw unknownDisk(name, media);
