@@ -1,13 +1,13 @@
 #!/usr/bin/env node
-// Writes the README's table of WAN migrations from the benchmark results: `node
-// scripts/bench-table.mjs`. With --check the script only reports whether the README is up to date.
+// Writes the first table of bench/results/wan.md from the benchmark's saved output. With --check
+// the script only reports whether the table is up to date.
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 
 const checkout = dirname(dirname(fileURLToPath(import.meta.url)));
 const RESULTS = join(checkout, 'bench/results');
-const README = join(checkout, 'README.md');
+const PAGE = join(RESULTS, 'wan.md');
 const BEGIN =
   '<!-- bench-table: from bench/results/wan-migration*.json by scripts/bench-table.mjs -->';
 const END = '<!-- bench-table: end -->';
@@ -48,10 +48,10 @@ function table({ commit, machine, results }) {
     row(name, (result) => result.peers.find((peer) => peer.name === name)),
   );
   return [
-    `${guest}. ${moves === 1 ? 'One move' : `${moves} moves`} of each, in turns${moves > 1 ? '; median (least to most)' : ''}.`,
+    `${guest}. ${moves === 1 ? 'One migration' : `${moves} migrations`} of each, in turns${moves > 1 ? '; median (least to most)' : ''}.`,
     `${machine.cpu}, ${machine.cores} cores, kernel ${machine.kernel}; commit ${commit.slice(0, 7)}.`,
     '',
-    '| | total, s | MiB over the link | downtime that a client saw, ms | time of ours by its time | bytes of ours by its bytes |',
+    '| | total, s | MiB over the link | downtime that a client saw, ms | dwcp / this row, time | dwcp / this row, bytes |',
     '|---|---|---|---|---|---|',
     row(OURS, (result) => result.ours),
     ...peers,
@@ -70,20 +70,20 @@ function figure(value) {
   return value >= 100 ? value.toFixed(0) : value.toFixed(1);
 }
 
-function withTables(readme) {
-  const [begin, end] = [readme.indexOf(BEGIN), readme.indexOf(END)];
-  if (begin < 0 || end < begin) throw new Error('README.md has no place for the table');
+function withTables(page) {
+  const [begin, end] = [page.indexOf(BEGIN), page.indexOf(END)];
+  if (begin < 0 || end < begin) throw new Error('wan.md has no place for the table');
   const tables = documents().map(table).join('\n\n');
-  return `${readme.slice(0, begin + BEGIN.length)}\n${tables}\n${readme.slice(end)}`;
+  return `${page.slice(0, begin + BEGIN.length)}\n${tables}\n${page.slice(end)}`;
 }
 
-const before = readFileSync(README, 'utf8');
+const before = readFileSync(PAGE, 'utf8');
 const after = withTables(before);
 if (process.argv.includes('--check')) {
   if (before !== after) {
-    console.error('README.md differs from what the benches printed: node scripts/bench-table.mjs');
+    console.error('wan.md is out of date; run: node scripts/bench-table.mjs');
     process.exitCode = 1;
   }
 } else {
-  writeFileSync(README, after);
+  writeFileSync(PAGE, after);
 }

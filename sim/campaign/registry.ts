@@ -60,7 +60,7 @@ export async function loadScenario(name: string): Promise<AnyScenario> {
   const { scenario } = module;
   if (typeof scenario?.boot !== 'function') {
     throw new DwcpError('ERR_DWCP_USAGE', `${name} exports no "scenario" with a boot function`, {
-      hint: 'docs/simulation.md has a whole one.',
+      hint: 'docs/programming/simulation.md has a complete example.',
     });
   }
   return scenario;

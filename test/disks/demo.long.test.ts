@@ -1,4 +1,4 @@
-/** The first command of docs/disks.md, as a stranger runs it: a Linux guest takes its disk there and back. */
+/** `dwcp demo --guest qemu --disk`: a Linux guest migrates with its disk, there and back. */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { test } from 'node:test';

@@ -1,4 +1,4 @@
-/** What the documents name exists: a newcomer types it as it stands there. */
+/** Every path, link and npm script that the documents name exists. */
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
@@ -7,8 +7,12 @@ import { test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 
 const checkout = fileURLToPath(new URL('../../../', import.meta.url));
-const pages = readdirSync(join(checkout, 'docs')).filter((name) => name.endsWith('.md'));
-const DOCUMENTS = ['README.md', 'CONTRIBUTING.md', ...pages.map((name) => `docs/${name}`)];
+const pages = ['docs', 'bench', 'sim'].flatMap((directory) =>
+  readdirSync(join(checkout, directory), { recursive: true, encoding: 'utf8' })
+    .filter((name) => name.endsWith('.md'))
+    .map((name) => `${directory}/${name}`),
+);
+const DOCUMENTS = ['README.md', 'CONTRIBUTING.md', ...pages];
 /** Built, not written. */
 const BUILT = /^(?:dist|build|native\/build)\//;
 
@@ -84,7 +88,7 @@ test('the page of errors has every code, and none that is not there', () => {
 });
 
 test('the page of benchmarks has every benchmark', () => {
-  const text = read('docs/benchmarks.md');
+  const text = read('bench/README.md');
   const list = JSON.parse(dwcp('bench', 'list', '--json')) as readonly { name: string }[];
   for (const { name } of list) assert.ok(text.includes(`\n| \`${name}\` |`), name);
 });

@@ -4,8 +4,8 @@ import { spawnSync } from 'node:child_process';
 import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
+import { until } from '../util/until.ts';
 
 const checkout = fileURLToPath(new URL('../../../', import.meta.url));
 const HOSTS_SCRIPT = join(checkout, 'examples/tutorial/hosts.sh');
@@ -57,18 +57,26 @@ function run(host: string | null, script: string): { isOk: boolean; output: stri
   return { isOk: status === 0, output: stderr + stdout };
 }
 
-/** A block gets one attempt, unless it tells the reader to repeat it. */
-async function follow(host: string | null, script: string, expected: readonly RegExp[]) {
-  const deadlineMs = script.includes('; repeat until') ? performance.now() + STEP_TIMEOUT_MS : 0;
-  for (;;) {
-    const { isOk, output } = run(host, script);
-    if (isOk && expected.every((pattern) => pattern.test(output))) return output;
-    if (performance.now() > deadlineMs) {
-      const log = host === null ? '' : run(host, 'tail -n 20 /var/lib/dwcp/agent.log').output;
-      assert.fail(`${script}\nprinted:\n${output}\nexpected: ${expected.join(' ')}\n${log}`);
-    }
-    await sleep(1_000);
-  }
+/** A block gets one attempt, unless it tells the reader to repeat it. Resolves with its output. */
+async function follow(
+  host: string | null,
+  script: string,
+  expected: readonly RegExp[],
+): Promise<string> {
+  let output = '';
+  const succeeds = (): boolean => {
+    const result = run(host, script);
+    output = result.output;
+    return result.isOk && expected.every((pattern) => pattern.test(output));
+  };
+  const seen = (): string => {
+    const log = host === null ? '' : run(host, 'tail -n 20 /var/lib/dwcp/agent.log').output;
+    return `${script}\nprinted:\n${output}\nexpected: ${expected.join(' ')}\n${log}`;
+  };
+  if (script.includes('; repeat until')) {
+    await until(succeeds, script, { withinMs: STEP_TIMEOUT_MS, everyMs: 1_000, seen });
+  } else if (!succeeds()) assert.fail(seen());
+  return output;
 }
 
 const skip = process.getuid?.() !== 0 && 'network namespaces need root';

@@ -36,8 +36,8 @@ test('the documents name only files and folders that exist', () => {
   const paths = treePaths();
   const exists = (place: string): boolean =>
     paths.some((path) => `/${path}`.endsWith(`/${place.replace(/\/$/, '')}`));
-  const pages = readdirSync(join(checkout, 'docs')).filter((name) => name.endsWith('.md'));
-  for (const document of ['CONTRIBUTING.md', ...pages.map((name) => `docs/${name}`)]) {
+  const pages = paths.filter((path) => /^docs\/.*\.md$/.test(path));
+  for (const document of ['CONTRIBUTING.md', ...pages]) {
     const places = placesIn(readFileSync(join(checkout, document), 'utf8'));
     assert.deepEqual(
       places.filter((place) => !exists(place)),

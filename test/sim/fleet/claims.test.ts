@@ -1,4 +1,4 @@
-/** What docs/fleet.md claims of membership and records, one fault at a time. */
+/** What docs/internals/cluster.md claims of membership and records, one fault at a time. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { SteadyFleet } from '../../../sim/fleet/steady-fleet.ts';

@@ -1,4 +1,4 @@
-/** The bound on links that docs/fleet.md states, from the rules by which hosts want links. */
+/** The bound on links that docs/internals/links.md states, from the rules by which hosts want links. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { feedersOf } from '../../../src/protocols/membership/feeders.ts';

@@ -30,7 +30,7 @@ function feederOf(name: string): string | undefined {
   return feedersOf(name, { voters: VOTERS, others: OTHERS, fedMax: FED_MAX })[0];
 }
 
-/** The host hears the log, over the links that docs/fleet.md names and no others. */
+/** The host hears the log, over the links that docs/internals/links.md names and no others. */
 function isFrugal(name: string): boolean {
   const isNeeded = (peer: string) =>
     neighboursOf(name).includes(peer) ||
