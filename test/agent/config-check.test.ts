@@ -1,7 +1,7 @@
 /** `dwcp config` on files that no agent runs with. */
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
-import { existsSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
@@ -10,6 +10,7 @@ import { loadAgentConfig, parseAgentConfig } from '../../src/agent/config.ts';
 import { checkConfig } from '../../src/agent/config-check.ts';
 import { createAuthority, issueNode } from '../../src/identity/authority.ts';
 import { saveNode } from '../../src/identity/files.ts';
+import { checkout } from '../tidy/source-file.ts';
 
 const BIN = fileURLToPath(new URL('../../../bin/dwcp.js', import.meta.url));
 const env = { DWCP_NO_SETUP: '1', DWCP_LINK_STREAMS: '8' };
@@ -35,6 +36,18 @@ test("check refuses another host's certificate and an unknown flag", () => {
   const flagsFile = join(directory, 'flags.yaml');
   writeFileSync(flagsFile, 'warp: { percent: 5 }');
   assert.throws(() => checkConfig({ ...sound, flagsFile }), { code: 'ERR_DWCP_CONFIG' });
+});
+
+test('the example configuration needs only the files that the keys commands write', () => {
+  const dir = join(directory, 'keys');
+  for (const args of [['init'], ['issue', 'host-a', '--out', join(dir, 'host-a')]]) {
+    execFileSync(process.execPath, [BIN, 'keys', ...args, '--dir', dir], { env });
+  }
+  const example = readFileSync(join(checkout, 'docs/agent.example.yaml'), 'utf8')
+    .replace('/etc/dwcp/crl.pem', 'crl.pem')
+    .replaceAll('/etc/dwcp/', 'host-a/');
+  writeFileSync(join(dir, 'agent.yaml'), example);
+  assert.deepEqual(checkConfig(loadAgentConfig(join(dir, 'agent.yaml'), {})), []);
 });
 
 test('show prints defaults and overrides as a configuration that means the same', () => {

@@ -118,7 +118,10 @@ function addClaimCommand(vm: Command): void {
     'make this host the owner of a VM whose host is powered off',
     'dwcp vm claim vm1 --host-is-fenced --config agent.yaml',
   )
-    .option('--host-is-fenced', '(required) confirm that the VM cannot run on its old host any more')
+    .option(
+      '--host-is-fenced',
+      '(required) confirm that the VM cannot run on its old host any more',
+    )
     .option(
       '--from <host>',
       'the powered-off host; refuse the claim if another host owns the VM by now',
