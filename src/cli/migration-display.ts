@@ -79,7 +79,6 @@ export function describeProgress(progress: MigrationProgress): string {
   const facts = [
     `${STEP_NAMES[phase]} at ${formatRate(progress.goodputBytesPerSec)}`,
     ...(round > 0 ? [`round ${round}`] : []),
-    `guest writes ${formatRate(progress.dirtyBytesPerSec)}`,
     `${formatBytes(progress.remainingBytes)} left`,
     ...(etaMs === null ? [] : [`ETA ${seconds(etaMs.low)}-${seconds(etaMs.high)} s`]),
   ];

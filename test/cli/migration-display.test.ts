@@ -11,7 +11,6 @@ const copying: MigrationProgress = {
   phase: 'precopy',
   round: 2,
   goodputBytesPerSec: 100 * MIB,
-  dirtyBytesPerSec: 2 * MIB,
   remainingBytes: 50 * MIB,
   etaMs: { low: 500, high: 900 },
   reason: 'why',
@@ -20,7 +19,7 @@ const copying: MigrationProgress = {
 test('progress shows rates while memory is being copied', () => {
   assert.equal(
     describeProgress(copying),
-    'precopy at 100 MiB/s, round 2, guest writes 2.0 MiB/s, 50.0 MiB left, ETA 0.5-0.9 s: why',
+    'precopy at 100 MiB/s, round 2, 50.0 MiB left, ETA 0.5-0.9 s: why',
   );
 });
 
