@@ -25,6 +25,10 @@ function watch(guests: HostGuests, incoming: IncomingGuest): void {
       if (!resumed.ok && resumed.error.code !== 'ERR_DWCP_CLOSED') {
         look(guests, incoming.reference, resumed.error, LOOKS);
       }
+      // The product refuses to run a VM whose images it cannot record, and then needs an operator.
+      if (!resumed.ok && resumed.error.message.includes('ENOSPC')) {
+        guests.world.log.vm(incoming.reference.name).lostBecause = 'its destination was full';
+      }
       done(resumed);
     });
 }

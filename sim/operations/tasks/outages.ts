@@ -102,6 +102,8 @@ export function* hangAndReturn(op: Operator, vm: string): Script {
 /** Gives a host that is back its storage again. Whatever its agent has left alive goes on. */
 export function* reconnect(op: Operator, host: SimHost): Script {
   if (!op.site.machine(host).isIsolated || !(yield* commits(op, host))) return;
+  // The agent logs each VM that has not answered yet, and cannot judge such a VM before it does.
+  while ((op.site.agents.node(host)?.view.silent.size ?? 0) > 0) yield* op.sleep(1);
   yield* op.sleep(3);
   op.site.machine(host).setIsolated(false);
 }
