@@ -1,7 +1,11 @@
 /** The disk options of `dwcp migrate`, and the output line for each copied disk. */
 import { type Command, Option } from 'commander';
 import type { MovedDisk } from '../api.ts';
-import { DISK_POLICIES, type DiskCopyOptions, type DiskPolicy } from '../ports/hypervisor.ts';
+import {
+  DISK_POLICIES,
+  type DiskCopyOptions,
+  type DiskPolicy,
+} from '../ports/guest-description.ts';
 import { DwcpError } from '../util/errors.ts';
 import { isDiskChoice } from '../util/input/disk-choices.ts';
 import { formatBytes } from '../util/units.ts';

@@ -64,7 +64,7 @@ export interface Hypervisor {
   removeOrphans(keep: ReadonlySet<string>, done: Completion<readonly string[]>): void;
 }
 
-export * from './guest-description.ts';
+export type * from './guest-description.ts';
 export type { GuestKind };
 
 /**

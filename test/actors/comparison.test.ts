@@ -71,6 +71,6 @@ test('a plan fails when one of its VMs arrived different', async () => {
   assert.equal(run.plan.moves[0]?.state, 'moved');
   await assert.rejects(runAndFollow({ runPlan: async () => run.plan } as never, {}, 'id'), {
     code: 'ERR_DWCP_ARRIVED_DIFFERENT',
-    message: 'arrived different: v1 on b',
+    message: 'memory or disks differed after the switchover: v1 on b',
   });
 });

@@ -13,7 +13,7 @@ import {
   type StartNodeOptions,
 } from '../../api.ts';
 import { CIPHERS } from '../../ports/encryption.ts';
-import { DISK_POLICIES } from '../../ports/hypervisor.ts';
+import { DISK_POLICIES } from '../../ports/guest-description.ts';
 import { LINK_MODES, type LinkMode } from '../../ports/link-mode.ts';
 import { TRANSFER_PROFILES } from '../../ports/transfer-profile.ts';
 import { RESUME_GRACE_MS_MAX } from '../../protocols/migration/types.ts';

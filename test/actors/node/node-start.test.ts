@@ -106,7 +106,7 @@ test('a node that is its own group owns its guests at once, and still after a re
   try {
     await until(() => second.owners().length === 1, 'the log is applied again');
     assert.deepEqual(second.owners(), [owner]);
-    assert.ok(second.group().term > 1, 'another term of the same log');
+    await until(() => second.group().term > 1, 'another term of the same log');
     await assert.rejects(second.adopt(memoryGuest({ name: 'vm1', memoryBytes: MEMORY_BYTES })), {
       code: 'ERR_DWCP_GUEST_STATE',
     });
