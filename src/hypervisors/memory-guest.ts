@@ -103,7 +103,15 @@ class MemoryHypervisor implements Hypervisor {
     };
     if (!isAlive(reference)) {
       const message = `the process of "${reference.name}" (pid ${reference.pid}) is gone`;
-      setImmediate(() => done(failed(new DwcpError('ERR_DWCP_GUEST_FAILED', message))));
+      setImmediate(() =>
+        done(
+          failed(
+            new DwcpError('ERR_DWCP_GUEST_FAILED', message, {
+              hint: 'Check the kernel log for an out-of-memory kill, then start the VM again.',
+            }),
+          ),
+        ),
+      );
       return;
     }
     // The kernel accepts connections for a frozen process, but the process never answers.

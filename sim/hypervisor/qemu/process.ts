@@ -34,7 +34,7 @@ export class SimQemuProcess implements QemuProcess {
 
   execute(command: string, args: QmpArguments, done: Completion<unknown>): void {
     if (this.#isDetached) {
-      const what = `this agent has let go of "${this.reference.name}"`;
+      const what = `this agent no longer manages "${this.reference.name}"`;
       return this.#guests.answer(done, () => failed(new DwcpError('ERR_DWCP_CLOSED', what)));
     }
     this.#connection ??= this.#connect();

@@ -124,7 +124,7 @@ export class GuestControl {
   }
 }
 
-/** Retries until the guest listens, `isPossible` returns false, or the time-out passes. */
+/** Retries until the guest listens, `isPossible` returns false, or the timeout passes. */
 export function connectControl(
   path: string,
   isPossible: () => boolean,
@@ -161,6 +161,7 @@ function parse<T>(line: string, schema: z.ZodType<T>, command: string): Outcome<
     new DwcpError(
       'ERR_DWCP_GUEST_FAILED',
       `the guest answered "${command}" with ${line.slice(0, 200)}`,
+      { hint: 'Restart the guest with the same release of dwcp as this agent.' },
     ),
   );
 }

@@ -139,7 +139,11 @@ export class MemoryGuest implements Guest {
     this.#onExit(
       wasKilled
         ? null
-        : new DwcpError('ERR_DWCP_GUEST_FAILED', `the process of "${this.reference.name}" is gone`),
+        : new DwcpError(
+            'ERR_DWCP_GUEST_FAILED',
+            `the process of "${this.reference.name}" is gone`,
+            { hint: 'Check the kernel log for an out-of-memory kill, then start the VM again.' },
+          ),
     );
   }
 }

@@ -45,7 +45,13 @@ export class MemoryOutgoing implements OutgoingMigration {
   /** Always fails: a memory guest's writers keep their initial rate. */
   throttle(_percent: number, done: Completion<void>): void {
     const what = 'a memory guest cannot be throttled';
-    this.#process.host.later(() => done(failed(new DwcpError('ERR_DWCP_UNSUPPORTED', what))));
+    this.#process.host.later(() =>
+      done(
+        failed(
+          new DwcpError('ERR_DWCP_UNSUPPORTED', what, { hint: 'Allow more downtime instead.' }),
+        ),
+      ),
+    );
   }
 
   stopAndCopy(done: Completion<RoundReport>): void {
@@ -72,7 +78,11 @@ export class MemoryOutgoing implements OutgoingMigration {
         isStopped
           ? succeeded(undefined)
           : failed(
-              new DwcpError('ERR_DWCP_GUEST_STATE', `"${name}" could not be frozen for switchover`),
+              new DwcpError(
+                'ERR_DWCP_GUEST_STATE',
+                `"${name}" could not be frozen for switchover`,
+                { hint: 'Check that no other program sends it SIGCONT, then migrate again.' },
+              ),
             ),
       ),
     );

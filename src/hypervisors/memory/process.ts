@@ -84,6 +84,7 @@ export function openGuest(
             new DwcpError(
               'ERR_DWCP_GUEST_UNKNOWN',
               `another process answers at ${reference.socketPath}`,
+              { hint: 'The original guest has ended. Start it again.' },
             ),
           ),
         );

@@ -100,7 +100,7 @@ export function concernsDestination({ copied, shared }: DiskTerms): boolean {
   return copied.length > 0 || shared.some(({ inode }) => inode !== null);
 }
 
-/** The fields of a disk that the session needs. */
+/** The fields of a disk that the migration protocol needs. */
 export function toldDisk({ name, format, sizeBytes, usedBytes }: DiskDescription): DiskDescription {
   return { name, format, sizeBytes, usedBytes };
 }

@@ -32,9 +32,10 @@ const GATE = ['/bin/sh', '-c', 'read -r _ && exec "$@" </dev/null', 'sh'];
 const CANNOT_RUN = [126, 127];
 
 /**
- * Resolves once QEMU may be connected to. `@RUN@` in `args` stands for `runDirectory`. `folder` becomes the working
- * directory if this host has that folder. The `inherited` descriptors are numbered from 3. Rejects with
- * `ERR_DWCP_QEMU_MISSING`, or with `ERR_DWCP_GUEST_FAILED` and the tail of QEMU's log.
+ * Resolves once it is safe to connect to QEMU. `@RUN@` in `args` stands for `runDirectory`.
+ * `folder` becomes the working directory if it exists on this host. The `inherited` descriptors are
+ * numbered from 3. Rejects with `ERR_DWCP_QEMU_MISSING`, or with `ERR_DWCP_GUEST_FAILED` and the
+ * tail of QEMU's log.
  */
 export async function launchQemu(
   qemu: QemuBinary,
@@ -48,7 +49,10 @@ export async function launchQemu(
   const placed = args.map((arg) => arg.replaceAll(RUN_DIRECTORY, runDirectory));
   const ready = await listenForReady(qmpPath).catch((cause: unknown) => {
     const what = `QEMU did not start: cannot create a socket in ${runDirectory}: ${cause}`;
-    throw new DwcpError('ERR_DWCP_GUEST_FAILED', what, { cause });
+    throw new DwcpError('ERR_DWCP_GUEST_FAILED', what, {
+      hint: 'Check the free space and permissions of the data directory.',
+      cause,
+    });
   });
   const qmp = ['-qmp', qmpArgument(runDirectory), ...ready.args];
   const command = [qemu.binary, ...qemu.args, ...placed, ...qmp];
@@ -56,7 +60,13 @@ export async function launchQemu(
   const pid = await spawnUntil(ready.answered, start).finally(ready.close);
   const startTicks = readStartTicks(pid);
   if (startTicks === null) {
-    throw new DwcpError('ERR_DWCP_GUEST_FAILED', `QEMU did not start: ${stderrTail(runDirectory)}`);
+    throw new DwcpError(
+      'ERR_DWCP_GUEST_FAILED',
+      `QEMU did not start: ${stderrTail(runDirectory)}`,
+      {
+        hint: 'This host may lack a device, a file or a permission that the VM needs.',
+      },
+    );
   }
   return { process: { pid, startTicks }, qmpPath };
 }

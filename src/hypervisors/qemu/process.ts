@@ -80,7 +80,9 @@ export class RealQemuProcess implements QemuProcess {
     if (fence.isAlive(this.reference)) return null;
     const { name, pid } = this.reference;
     const what = `QEMU of "${name}" (pid ${pid}) is gone${asSaid(this.runDirectory)}`;
-    const error = new DwcpError('ERR_DWCP_GUEST_FAILED', what);
+    const error = new DwcpError('ERR_DWCP_GUEST_FAILED', what, {
+      hint: "Check QEMU's output, and the kernel log for an out-of-memory kill.",
+    });
     if (!this.#hasExited && !this.#isDetached) {
       this.#hasExited = true;
       for (const listener of [...this.#exitListeners]) listener(error);

@@ -173,7 +173,9 @@ function parseObject(line: string): Readonly<Record<string, unknown>> | null {
 
 function refusal(command: string, error: unknown): DwcpError {
   const why = isObject(error) ? `${error['class']}: ${error['desc']}` : 'no reason given';
-  return new DwcpError('ERR_DWCP_QMP', `QEMU refused ${command}: ${why}`);
+  return new DwcpError('ERR_DWCP_QMP', `QEMU refused ${command}: ${why}`, {
+    hint: 'Fix the cause that QEMU names, then try again.',
+  });
 }
 
 function timedOut(what: string, path: string): DwcpError {

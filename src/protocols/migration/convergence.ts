@@ -3,8 +3,9 @@
  * pre-copy does not converge. A pure function of the measurements; each decision carries its
  * reason.
  */
-import { formatBytes, formatRate } from '../../util/units.ts';
+
 import type { Interval } from '../../ports/placement.ts';
+import { formatBytes, formatRate } from '../../util/units.ts';
 import { timeLeftMs } from '../forecast/duration.ts';
 import type { Trend } from './ladder-trend.ts';
 
@@ -37,7 +38,7 @@ export interface ConvergenceDecision {
   readonly leastDowntimeMs: number;
 }
 
-/** Rounds in a row without progress, after which the ladder takes its next step. */
+/** Rounds in a row without progress, after which the convergence ladder takes its next step. */
 export const STALLED_ROUNDS_MAX = 3;
 /** Without this cap, a VM whose dirty set shrinks only slightly each round would never finish. */
 export const ROUNDS_MAX = 40;

@@ -7,6 +7,7 @@
  * verify memory, discard the VM before the commit, and recover from a broken link or an agent
  * restart before `fenced`.
  */
+
 import { assert } from '../../util/assert.ts';
 import { DwcpError, type Outcome } from '../../util/errors.ts';
 import { load, loaded, prepare, prepared, replaced } from './destination/arrival.ts';
@@ -44,6 +45,7 @@ import type {
   DestinationOptions,
   DestinationPhase,
 } from './destination/types.ts';
+import { protocolViolation } from './errors.ts';
 import type { MigrationMessage, Timed } from './types.ts';
 
 export { nameOf, termsOf } from './destination/state.ts';
@@ -182,7 +184,7 @@ function receive(state: DestinationState, message: MigrationMessage): void {
       return;
     default: {
       const what = `${state.options.from} sent the unexpected message ${message.type} to a migration's destination`;
-      return fail(state, new DwcpError('ERR_DWCP_PROTOCOL', what));
+      return fail(state, protocolViolation(what));
     }
   }
 }

@@ -12,7 +12,7 @@ export const LOW_POINT_ROUNDS = 6;
 export interface Trend {
   /** The smallest remainder of the recent rounds, including this round. */
   readonly leastBytes: number;
-  /** The last remainder that counted as progress since the ladder's last step. */
+  /** The last remainder that counted as progress since the convergence ladder's last step. */
   readonly bestBytes: number;
   /** Rounds in a row without progress against `bestBytes`. */
   readonly stalledRounds: number;
@@ -56,7 +56,7 @@ export class RoundTrend {
     this.#waitedRounds += 1;
   }
 
-  /** Resets the stall count, so that a new step of the ladder has rounds to take effect. */
+  /** Resets the stall count, so that a new convergence measure has a few rounds to take effect. */
   restart(): void {
     this.#best = null;
     this.#stalledRounds = 0;

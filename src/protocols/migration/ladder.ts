@@ -26,7 +26,7 @@ export interface LadderOptions {
   readonly maxDowntimeCeilingMs: number;
   /** The maximum vCPU throttle in percent, 0 to 99. 0 disables throttling. */
   readonly throttlePercentMax: number;
-  /** The guest may run at the destination before all of its memory is there; default false. */
+  /** The VM may run at the destination before all of its memory is there; default false. */
   readonly mayPostcopy?: boolean;
 }
 

@@ -33,7 +33,7 @@ export function stretchesOf({ memoryBytes, pageBytes, disks = [] }: Sizes): read
   return stretches;
 }
 
-/** The index of the stretch that holds `page`. */
+/** The index of the range (the memory or one disk) that contains `page`. */
 export function stretchAt(stretches: readonly Stretch[], page: number): number {
   const index = stretches.findIndex(({ endPage }) => page < endPage);
   assert(index >= 0, 'the page is within the memory or a disk of the VM');

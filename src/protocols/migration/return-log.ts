@@ -1,5 +1,5 @@
 /**
- * The return path from an incoming guest to its source, over a link that may break. Each byte
+ * The return path from an incoming VM to its source, over a link that may break. Each byte
  * arrives once and in order: the destination keeps unacknowledged bytes and sends them again.
  */
 export interface ReturnPiece {
@@ -8,7 +8,7 @@ export interface ReturnPiece {
   readonly data: Uint8Array;
 }
 
-/** The bound on unacknowledged bytes. A healthy guest returns only a few bytes per round. */
+/** The bound on unacknowledged bytes. A healthy VM returns only a few bytes per round. */
 const RETURN_UNTAKEN_BYTES_MAX: number = 2 ** 20;
 /** The source acknowledges after this many bytes. */
 const TELL_EVERY_BYTES = 64 * 1024;

@@ -13,6 +13,7 @@ import type { Interval } from '../../ports/placement.ts';
 import { assert } from '../../util/assert.ts';
 import { DwcpError, type Outcome } from '../../util/errors.ts';
 import type { FrozenCopy } from '../ownership/claim.ts';
+import { protocolViolation } from './errors.ts';
 import { cancel, fail, peerGaveUp } from './source/abort.ts';
 import { needsChoice, provesNeverRan } from './source/claimed-copy.ts';
 import { askPeer, unconfirmed } from './source/confirmation.ts';
@@ -116,7 +117,7 @@ export class SourceMachine {
   get stoppedAtUs(): number | null {
     return this.#state.stoppedAtUs;
   }
-  /** The guest switched hosts before all of its memory was at the destination. */
+  /** The VM switched hosts before all of its memory was at the destination. */
   get isPostcopy(): boolean {
     return this.#state.isPostcopy;
   }
@@ -233,7 +234,7 @@ function receive(state: SourceState, message: MigrationMessage): void {
     default: {
       // A source never expects this message. A confused peer harms only its own migration.
       const what = `${to} sent the unexpected message ${message.type} to a migration's source`;
-      return fail(state, new DwcpError('ERR_DWCP_PROTOCOL', what));
+      return fail(state, protocolViolation(what));
     }
   }
 }

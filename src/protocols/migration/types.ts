@@ -29,7 +29,7 @@ export const DIGEST_BLOCK_PAGES = 8192;
  */
 export const DIGEST_BLOCKS_IN_FLIGHT_MAX = 4;
 
-/** The grace period is bounded, because a half-moved guest occupies memory on both hosts. */
+/** The grace period is bounded, because a half-moved VM occupies memory on both hosts. */
 export const RESUME_GRACE_MS_MAX = 3_600_000;
 
 /** Pages per block of hashes, which makes a block 64 KiB. */
@@ -41,14 +41,14 @@ export interface MigrationTerms {
   readonly guestName: string;
   readonly guestKind: GuestKind;
   readonly transferId: number;
-  /** The epoch under which the destination will own the guest. */
+  /** The epoch under which the destination will own the VM. */
   readonly epoch: number;
   readonly memoryBytes: number;
   readonly pageBytes: number;
   readonly machine: Readonly<Record<string, string>>;
   readonly launchJson: string;
   readonly maxDowntimeMs: number;
-  /** How long a broken link may stay down while the guest runs; 0 gives up at once. */
+  /** How long a broken link may stay down while the VM runs; 0 aborts at once. */
   readonly resumeGraceMs: number;
   readonly verify: VerifyMode;
   /**
@@ -59,7 +59,7 @@ export interface MigrationTerms {
    * The random key for this migration's page digests. Absent if the source runs an older release.
    */
   readonly digestKey?: string;
-  /** The disks that move with the guest; absent: none. */
+  /** The disks that move with the VM; absent: none. */
   readonly disks?: readonly DiskDescription[];
 }
 
@@ -83,7 +83,9 @@ export type MigrationMessage =
   | { readonly type: 'copied' }
   /** The link was down, and the last messages may be lost. */
   | { readonly type: 'reattach' }
-  /** After an agent's restart: asks the destination to continue with the pages that it holds. */
+  /**
+   * After an agent restart: asks the destination to continue with the pages that it already has.
+   */
   | { readonly type: 'regain' }
   /** Asks for hashes of received pages. At most {@link RECEIVED_REQUESTS_MAX} are unanswered. */
   | {
@@ -101,13 +103,13 @@ export type MigrationMessage =
       readonly type: 'fenced';
       readonly epoch: number;
       readonly postcopy: boolean;
-      /** The guest was paused, by its operator or by itself, and arrives paused. */
+      /** The VM was paused, by its operator or by itself, and arrives paused. */
       readonly staysPaused?: boolean;
     }
-  /** The guest runs at the destination. The source never takes this as proof of ownership. */
+  /** The VM runs at the destination. The source never takes this as proof of ownership. */
   /** `isWhole`: all pages have arrived, which in post-copy happens after the resume. */
   | { readonly type: 'resumed'; readonly isWhole: boolean }
-  /** The source has applied the commit and asks whether the guest runs. */
+  /** The source has applied the commit and asks whether the VM runs. */
   | { readonly type: 'resumedQuery' }
   | { readonly type: 'abort'; readonly errorCode: string; readonly reason: string }
   | {
@@ -142,27 +144,27 @@ export interface FenceRecord {
   readonly reference: GuestReference;
   /** The VM is only paused and its process is not frozen, because the process must serve pages. */
   readonly postcopy: boolean;
-  /** The guest has run at the destination, so this copy must never run again. */
+  /** The VM has run at the destination, so this copy must never run again. */
   readonly isOutdated?: boolean;
 }
 
-/** `arrival/<migrationId>` at the destination: locates the guest until a guest record exists. */
+/** `arrival/<migrationId>` at the destination: locates the VM until a VM record exists. */
 export interface ArrivalRecord {
   readonly migrationId: string;
   readonly guestName: string;
   readonly from: string;
-  /** The epoch under which this host will own the guest. */
+  /** The epoch under which this host will own the VM. */
   readonly epoch: number;
   readonly reference: GuestReference;
   /** Pages are still missing, so the VM depends on the post-copy stream through its agent. */
   readonly postcopy: boolean;
-  /** The guest stays paused until an operator resumes it. */
+  /** The VM stays paused until an operator resumes it. */
   readonly isHeld?: boolean;
 }
 
 /**
- * `incoming/<migrationId>` at the destination: locates a partly received guest. The record lists no
- * pages, because the memory of the guest's process shows which pages landed. After a reboot that
+ * `incoming/<migrationId>` on the destination: locates a partly received VM. The record lists no
+ * pages, because the memory of the VM's process shows which pages arrived. After a reboot that
  * process is gone.
  */
 export interface IncomingRecord {
@@ -178,7 +180,7 @@ export interface OutgoingRecord {
   readonly reference: GuestReference;
 }
 
-/** `guest/<name>`: lets a restarted agent adopt the guest again. */
+/** `guest/<name>`: lets a restarted agent adopt the VM again. */
 export interface GuestRecord {
   readonly reference: GuestReference;
   readonly epoch: number;
@@ -214,7 +216,7 @@ export type CommonEffect =
       readonly command: OwnershipCommand;
       readonly timeoutMs: number | null;
     }
-  /** Proposes the command until it is applied, even after this session ends. Has no answer. */
+  /** Proposes the command until it is applied, even after this migration ends. Has no answer. */
   | { readonly type: 'insist'; readonly command: OwnershipCommand }
   | { readonly type: 'setTimer'; readonly id: string; readonly atUs: number }
   | { readonly type: 'cancelTimer'; readonly id: string }
@@ -234,7 +236,7 @@ export type CommonInput =
       readonly token: string;
       readonly outcome: Outcome<OwnershipAnswer>;
     }
-  /** This host applied an entry about the guest. The state may be replayed or already outdated. */
+  /** This host applied an entry about the VM. The state may be replayed or already outdated. */
   | { readonly type: 'applied'; readonly vm: VmOwnership | null };
 
 export type Timed<I> = I & { readonly nowUs: number };

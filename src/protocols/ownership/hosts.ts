@@ -64,7 +64,7 @@ export class HostTable {
     return this.#hosts.get(host) ?? null;
   }
 
-  /** True for a former host of the group. */
+  /** True for a host that was recently removed from the cluster. */
   wasDismissed(host: string): boolean {
     return !this.#hosts.has(host) && this.#dismissed.some(([name]) => name === host);
   }

@@ -190,7 +190,7 @@ export type OwnershipCommand =
       readonly host: string;
       readonly epoch: number;
     }
-  /** The owner prepares before the first byte moves. `epoch` is the owner's present epoch. */
+  /** The owner prepares before any data is sent. `epoch` is the owner's current epoch. */
   | {
       readonly type: 'prepare';
       readonly vm: string;

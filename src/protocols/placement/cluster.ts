@@ -46,7 +46,7 @@ export interface LinkRate {
 export type Way = Pick<GroupMove, 'vm' | 'from' | 'to'>;
 
 export interface MigrationFacts extends GroupMove {
-  /** Null unless the move completed undisturbed. */
+  /** Null unless the migration completed without interruption. */
   readonly profile: GuestProfile | null;
 }
 
@@ -54,7 +54,7 @@ export interface VmFacts {
   readonly name: string;
   readonly memoryBytes: number;
   readonly cpus: number;
-  /** The rate that the guest reports; 0 for a guest that reports nothing. */
+  /** The dirty rate that the VM reports; 0 if it reports none. */
   readonly dirtyBytesPerSec: number;
   /** A human-readable reason why the VM cannot migrate now; null if it can. */
   readonly held: string | null;

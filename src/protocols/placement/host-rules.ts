@@ -16,7 +16,7 @@ export function hostRefusals(vm: VmFacts, rules: VmRules, host: HostFacts): read
   return reasons.map((reason) => ({ host: host.name, ...reason }));
 }
 
-/** A property that either side does not report is left to the move's preflight. */
+/** A property that either side does not report is left to the migration's preflight check. */
 function machineReasons(vm: VmFacts, host: HostFacts): readonly Reason[] {
   return Object.entries(vm.machine).flatMap(([what, needed]) => {
     const there = host.machine[what];

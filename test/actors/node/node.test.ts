@@ -96,7 +96,7 @@ describe('two nodes', () => {
     log.hasQuorum = false;
     await assert.rejects(migrate(a, { to: 'b' }), {
       code: 'ERR_DWCP_NO_QUORUM',
-      hint: /"vm" goes on running at the source/,
+      hint: /"vm" keeps running at the source/,
     });
     assert.deepEqual([states(a), states(b)], [['running'], []]);
     log.hasQuorum = true;

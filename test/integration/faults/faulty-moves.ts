@@ -342,11 +342,7 @@ function assertEnding(ending: Ending, { action, ends, isClaimed, victim }: Scena
   if (action === 'kill' && (victim === 'source' || isClaimed)) return;
   assert.equal(ends, 'source', `an error says where the guest is: ${describe(ending)}`);
   assert.equal(ending.code, 'ERR_DWCP_PEER_UNREACHABLE', describe(ending));
-  assert.match(
-    ending.hint ?? '',
-    /"vm" (goes on running|runs) at the source/,
-    'it says where it is',
-  );
+  assert.match(ending.hint ?? '', /"vm" (keeps running|runs) at the source/, 'it says where it is');
 }
 
 function describe(ending: Ending): string {

@@ -19,7 +19,7 @@ const INHERITED_FD = 3;
 const MIB = 2 ** 20;
 
 export interface OwnRamUse {
-  /** A destination's named RAM files are replaced too, because their paths belong to the guest's first host. */
+  /** A destination's named RAM files are replaced too, because their paths belong to the VM's first host. */
   readonly isDestination?: boolean;
   /** Whether KVM guests also get shared RAM. */
   readonly directUnderKvm?: boolean;

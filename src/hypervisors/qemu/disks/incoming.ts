@@ -2,6 +2,7 @@
  * The destination side of a migration with disks. It wraps the incoming memory, and runs
  * `IncomingDisks`.
  */
+
 import type { Clock, Timer } from '../../../ports/clock.ts';
 import type {
   Guest,
@@ -14,6 +15,7 @@ import type { Closable, DiskHost, DiskWriter } from '../../../ports/qemu/disk-ho
 import type { Target } from '../../../ports/qemu/disk-images.ts';
 import type { DiskOffer } from '../../../ports/qemu/disk-terms.ts';
 import type { IncomingQemu } from '../../../ports/qemu/launch.ts';
+import { protocolViolation } from '../../../protocols/migration/errors.ts';
 import { type Stretch, stretchAt, stretchesOf } from '../../../protocols/migration/page-space.ts';
 import {
   IncomingDisks,
@@ -24,7 +26,7 @@ import {
 } from '../../../protocols/qemu/disks/incoming.ts';
 import { keepForRetry, type MigrationName, settle } from '../../../protocols/qemu/disks/records.ts';
 import { laneOf } from '../../../protocols/qemu/disks/terms.ts';
-import { type Completion, DwcpError, failed, succeeded } from '../../../util/errors.ts';
+import { type Completion, type DwcpError, failed, succeeded } from '../../../util/errors.ts';
 import { attempt } from '../../steps.ts';
 import { MachineRunner } from '../machine-runner.ts';
 import { runDialogue } from '../run-dialogue.ts';
@@ -98,10 +100,7 @@ export class IncomingWithDisks implements IncomingGuest {
     if (firstPage + pageCount <= stretch.endPage) {
       return disk.writer.digests(firstPage - stretch.firstPage, pageCount, done);
     }
-    const error = new DwcpError(
-      'ERR_DWCP_PROTOCOL',
-      'the source sent a digest block that spans more than one disk',
-    );
+    const error = protocolViolation('the source sent a digest block that spans more than one disk');
     clock.setTimer(clock.nowUs(), () => done(failed(error)));
   }
 

@@ -2,8 +2,9 @@
  * Rewrites a destination QEMU's launch description to use this host's images instead of the
  * source's.
  */
+
 import type { GuestDescription } from '../../../ports/hypervisor.ts';
-import { DwcpError } from '../../../util/errors.ts';
+import { protocolViolation } from '../../../protocols/migration/errors.ts';
 import {
   type CommandOption,
   readCommandLine,
@@ -35,10 +36,7 @@ const NAMES_BACKING = /^backing(?:\.|$)/;
 export function withImages(launch: Launch, images: readonly PlacedImage[]): Launch {
   const vm = asDefinition(launch['vm']);
   if (vm === null)
-    throw new DwcpError(
-      'ERR_DWCP_PROTOCOL',
-      'the source sent disks without the definition of their VM',
-    );
+    throw protocolViolation('the source sent disks without the definition of their VM');
   const before = readCommandLine(checkArguments(launch['args']));
   const options = before.map((option) => placedOption(option, before, images));
   const drives = vm.drives.map((drive) => placedDrive(drive, images));

@@ -2,6 +2,7 @@
  * The transfers that receive one migration's memory and device state, and the digests of what has
  * arrived.
  */
+
 import type { IncomingEndpoint, IncomingOptions } from '../../../ports/hypervisor.ts';
 import type {
   DestinationSlot,
@@ -9,6 +10,7 @@ import type {
   FeederOptions,
   KeptDisksOffer,
 } from '../../../ports/qemu/launch.ts';
+import { protocolViolation } from '../../../protocols/migration/errors.ts';
 import type { DestinationPath } from '../../../protocols/qemu/destination/data-path.ts';
 import { type QemuEndpoint, writeEndpoint } from '../../../protocols/qemu/endpoint.ts';
 import { stagingBytes } from '../../../protocols/qemu/staging.ts';
@@ -71,8 +73,7 @@ export class IncomingTransfers {
 
   hashReceived(firstPage: number, pageCount: number, key: Uint8Array): Uint8Array {
     if (this.#memory !== null) return this.#memory.hashReceived(firstPage, pageCount, key);
-    throw new DwcpError(
-      'ERR_DWCP_PROTOCOL',
+    throw protocolViolation(
       'the source asked for page hashes, which only the direct path supports',
     );
   }

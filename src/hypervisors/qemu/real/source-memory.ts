@@ -35,7 +35,10 @@ export function sourceMemory(process: RealQemuProcess, memoryBytes: number): Sou
 
 async function track(qmp: Qmp, pid: number): Promise<TrackedRam> {
   const ram = await findRam(qmp, pid);
-  if ('reason' in ram) throw new DwcpError('ERR_DWCP_GUEST_STATE', ram.reason);
+  if ('reason' in ram)
+    throw new DwcpError('ERR_DWCP_GUEST_STATE', ram.reason, {
+      hint: 'The RAM of the VM changed after it was checked. Migrate it again.',
+    });
   const { region, tracker } = trackRam(pid, ram.files);
   const sharedBytes = region.sizeBytes;
   return {

@@ -71,7 +71,9 @@ export class DirectOutgoing implements OutgoingMigration {
 
   throttle(_percent: number, done: Completion<void>): void {
     const what = 'a VM on the direct path cannot be throttled';
-    const error = new DwcpError('ERR_DWCP_UNSUPPORTED', what);
+    const error = new DwcpError('ERR_DWCP_UNSUPPORTED', what, {
+      hint: 'Migrate again with --throttle.',
+    });
     this.#parts.vm.memory.host.later(() => done(failed(error)));
   }
 

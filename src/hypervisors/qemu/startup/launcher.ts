@@ -38,7 +38,9 @@ export class RealLauncher implements QemuLauncher {
       const found = findRecord(dataDir, reference.socketPath);
       if (found === null || readStartTicks(reference.pid) !== reference.startTicks) {
         const message = `QEMU of "${reference.name}" (pid ${reference.pid}) is gone`;
-        throw new DwcpError('ERR_DWCP_GUEST_FAILED', message);
+        throw new DwcpError('ERR_DWCP_GUEST_FAILED', message, {
+          hint: 'Check the kernel log for an out-of-memory kill, then start the VM again.',
+        });
       }
       if (found.record.restoresSettings !== true) {
         // A full disk must not keep a VM from being managed. The next agent tries again.

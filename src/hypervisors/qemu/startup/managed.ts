@@ -24,7 +24,7 @@ export interface Managed {
   readonly directUnderKvm: boolean;
 }
 
-/** Connects to QEMU and writes the guest's record, because a restarted agent cannot query a frozen QEMU. */
+/** Connects to QEMU and writes the VM's record, because a restarted agent cannot query a frozen QEMU. */
 export async function manage(managed: Managed): Promise<RealQemuGuest> {
   const { name, runDirectory, qmpPath, process, args, sharedDisks, monitors } = managed;
   const listener = { onEvent: () => {}, onClose: () => {} };

@@ -4,6 +4,7 @@
  * (`protocols/qemu/feeding.ts` decides when). A stream that the source forwards unparsed goes to
  * QEMU as it arrives. In both cases each page is digested as QEMU receives it.
  */
+
 import {
   createPageSet,
   createScratchRegion,
@@ -17,6 +18,7 @@ import {
 import { PAGE_DIGEST_BYTES } from '../../../ports/memory.ts';
 import type { Feeder, FeederOptions } from '../../../ports/qemu/launch.ts';
 import type { ByteReceiveEvent, ByteReceiver, PageReceiver } from '../../../ports/transport.ts';
+import { protocolViolation } from '../../../protocols/migration/errors.ts';
 import { Feeding, type PagesToFeed } from '../../../protocols/qemu/feeding.ts';
 import { encodeReport, encodeReturn } from '../../../protocols/qemu/return-frames.ts';
 import { pagesTransferId, stagingBytes } from '../../../protocols/qemu/staging.ts';
@@ -139,7 +141,7 @@ export class QemuFeeder implements Feeder {
     this.#whileLinked(() => this.#take(event));
   }
 
-  /** The link owns the record of landed pages, so `work` may throw once the link has closed. */
+  /** The link owns the record of received pages, so `work` may throw once the link has closed. */
   #whileLinked(work: () => void): void {
     if (this.#isClosed) return;
     try {
@@ -254,5 +256,5 @@ export class QemuFeeder implements Feeder {
 }
 
 function badStream(what: string): DwcpError {
-  return new DwcpError('ERR_DWCP_PROTOCOL', `invalid migration stream from the source: ${what}`);
+  return protocolViolation(`invalid migration stream from the source: ${what}`);
 }

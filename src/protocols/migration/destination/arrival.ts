@@ -44,7 +44,7 @@ export function prepared(state: DestinationState, outcome: Outcome<PreparedGuest
   state.send({ type: 'prepareReply', outcome: succeeded(outcome.value.endpoint), ...keyed });
 }
 
-/** The incoming guest's process died during the transfer, and a new process took its place. */
+/** The incoming VM's process died during the transfer, and a new process took its place. */
 export function replaced(state: DestinationState, reference: GuestReference, reason: string): void {
   if (!state.isUndecided || state.isPostcopy) return;
   noteIncoming(state, reference);

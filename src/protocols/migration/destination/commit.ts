@@ -3,9 +3,11 @@
  * durable arrival record. From then on only the applied log decides whether the VM is resumed or
  * discarded.
  */
+
 import type { GuestReference } from '../../../ports/hypervisor.ts';
 import { DwcpError, type Outcome } from '../../../util/errors.ts';
 import type { OwnershipAnswer, OwnershipCommand, VmOwnership } from '../../ownership/types.ts';
+import { protocolViolation } from '../errors.ts';
 import { type ArrivalRecord, type MigrationMessage, recordKey } from '../types.ts';
 import { beginDiscard, fail } from './discard.ts';
 import { mayFollow, runEarly } from './postcopy.ts';
@@ -25,6 +27,7 @@ export function restore(state: DestinationState, record: ArrivalRecord, isAlive:
   state.failure = new DwcpError(
     'ERR_DWCP_GUEST_FAILED',
     `${what}; it exited on ${state.options.self} before the VM could resume there`,
+    { hint: 'Check the log of the agent on the destination, then migrate again.' },
   );
   state.isGone = true;
   proposeAbort(state, what);
@@ -44,7 +47,7 @@ export function fenced(
   const isReady = postcopy ? mayFollow(state) : state.phase === 'loaded';
   if (!isReady || epoch !== state.epoch) {
     const what = `${state.options.from} announced the switchover of "${state.guestName}" (epoch ${epoch}) when the destination did not expect it (${state.phase})`;
-    const error = new DwcpError('ERR_DWCP_PROTOCOL', what);
+    const error = protocolViolation(what);
     // The source VM stays frozen until an abort is applied. Reporting the failure makes the source
     // propose that abort.
     if (!state.isUndecided) return state.send({ type: 'migrationFailed', error });
@@ -64,10 +67,7 @@ export function arrive(state: DestinationState): void {
   if (reference === null)
     return fail(
       state,
-      new DwcpError(
-        'ERR_DWCP_PROTOCOL',
-        `${from} announced the switchover of "${guestName}" before sending the VM`,
-      ),
+      protocolViolation(`${from} announced the switchover of "${guestName}" before sending the VM`),
     );
   const value = {
     migrationId,
@@ -127,7 +127,9 @@ export function commandApplied(state: DestinationState, outcome: Outcome<Ownersh
   if (isOurs(state, vm) || isClaimed(state, vm)) return resume(state, vm);
   const owner = vm === null ? 'nobody owns it' : `${vm.owner} owns it under epoch ${vm.epoch}`;
   const what = `the cluster did not commit the migration of "${state.guestName}": ${owner}`;
-  state.failure ??= new DwcpError('ERR_DWCP_CANCELLED', what);
+  state.failure ??= new DwcpError('ERR_DWCP_CANCELLED', what, {
+    hint: 'See who owns the VM with: dwcp status',
+  });
   beginDiscard(state, what);
 }
 
@@ -140,7 +142,12 @@ function resume(state: DestinationState, vm: VmOwnership | null): void {
   if (state.isPostcopy) return runEarly(state);
   if (!state.isGone) return state.emit({ type: state.staysPaused ? 'arrivePaused' : 'resume' });
   const what = `"${state.guestName}" now belongs to ${state.options.self}, but its process is gone`;
-  resumed(state, { ok: false, error: new DwcpError('ERR_DWCP_GUEST_FAILED', what) });
+  resumed(state, {
+    ok: false,
+    error: new DwcpError('ERR_DWCP_GUEST_FAILED', what, {
+      hint: 'See the state of the VM and of its frozen source copy with: dwcp status',
+    }),
+  });
 }
 
 export function resumed(state: DestinationState, outcome: Outcome<GuestReference>): void {
@@ -188,6 +195,7 @@ export function answerQuery(state: DestinationState): void {
       new DwcpError(
         'ERR_DWCP_GUEST_FAILED',
         `"${state.guestName}" did not resume on ${state.options.self}`,
+        { hint: 'See the state of the VM and of its frozen source copy with: dwcp status' },
       ),
   );
 }

@@ -1,9 +1,11 @@
 /**
  * Verifies the received pages against the digests of the source's frozen memory, block by block.
  */
+
 import { PAGE_DIGEST_BYTES } from '../../../ports/memory.ts';
 import { assert } from '../../../util/assert.ts';
-import { DwcpError, type Outcome } from '../../../util/errors.ts';
+import type { DwcpError, Outcome } from '../../../util/errors.ts';
+import { protocolViolation } from '../errors.ts';
 import { DIGEST_BLOCK_PAGES } from '../types.ts';
 import { fail } from './discard.ts';
 import { awaitComparison, comparisonOver } from './settlement.ts';
@@ -28,7 +30,7 @@ export function takeBlock(state: DestinationState, block: DigestBlock): void {
     block.firstPage + pages <= state.pageCount;
   if (!fits) {
     const what = `${state.options.from} sent a digest block out of order`;
-    return digestFault(state, new DwcpError('ERR_DWCP_PROTOCOL', what));
+    return digestFault(state, protocolViolation(what));
   }
   state.nextBlockPage += pages;
   state.blocks.push(block);

@@ -19,7 +19,7 @@ export function fail(state: DestinationState, error: DwcpError): void {
  */
 export function incomingFailed(state: DestinationState, error: DwcpError): void {
   if (!state.isUndecided) return state.note('incoming failed', error.message);
-  // The failure belongs to the guest of an earlier attempt.
+  // The failure belongs to the VM of an earlier attempt.
   if (state.busy === 'clearing' || (state.busy === 'prepareIncoming' && state.keepsPages)) return;
   // A transfer that failed because its link broke is not fatal: the source may reattach or restart
   // it. QEMU may report the lost stream first, under another error code.

@@ -54,7 +54,10 @@ export function reattach(state: DestinationState): void {
   const awaitsSuccessor = mayHandOn(state) && state.terms !== null && !isReattachable(state.terms);
   if ((state.phase === 'preparing' || awaitsSuccessor) && state.needsReattach) {
     const what = `the data received for "${state.guestName}" was lost while the link was down`;
-    return fail(state, new DwcpError('ERR_DWCP_PEER_UNREACHABLE', what));
+    return fail(
+      state,
+      new DwcpError('ERR_DWCP_PEER_UNREACHABLE', what, { hint: 'Start the migration again.' }),
+    );
   }
   if (state.isCut && !state.needsReattach) {
     state.isCut = false;

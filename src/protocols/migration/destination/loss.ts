@@ -21,7 +21,7 @@ export function mayHandOn({ keepsPages, phase }: DestinationState): boolean {
  * Removes the incoming VM first, because its replacement needs the same name and as much memory.
  */
 export function clear(state: DestinationState): void {
-  // A guest that is still being prepared has no stream to lose.
+  // A VM that is still being prepared has no stream to lose.
   if (state.busy === 'clearing' || state.busy === 'prepareIncoming') return;
   state.keepsPages = false;
   state.isReattaching = true;

@@ -1,7 +1,7 @@
 /**
- * Post-copy: this host owns the guest before all memory has arrived. The guest runs once its device
- * state is loaded, and QEMU requests missing pages from the source. The session carries those
- * requests until the last page has arrived.
+ * Post-copy: this host owns the VM before all memory has arrived. The VM runs once its device state
+ * is loaded, and QEMU requests missing pages from the source. The migration stays open to carry
+ * those requests until the last page has arrived.
  */
 import type { Outcome } from '../../../util/errors.ts';
 import { finishWhenCompared, sayRuns } from './settlement.ts';
@@ -12,7 +12,7 @@ export function mayFollow({ phase, terms }: DestinationState): boolean {
   return phase === 'receiving' && (terms?.allowPostcopy ?? false);
 }
 
-/** Resumes the guest while it still loads. Precondition: the commit is applied. */
+/** Resumes the VM while it still loads. Precondition: the commit is applied. */
 export function runEarly(state: DestinationState): void {
   state.awaitsMemory = true;
   state.emit({ type: 'resume' });

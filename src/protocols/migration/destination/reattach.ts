@@ -3,9 +3,11 @@
  * received so far. The source asks for their hashes, which are always computed from the memory
  * itself, never taken from a record.
  */
+
 import type { GuestReference } from '../../../ports/hypervisor.ts';
 import { PAGE_HASH_KEY_BYTES } from '../../../ports/memory.ts';
 import { DwcpError, type Outcome } from '../../../util/errors.ts';
+import { protocolViolation } from '../errors.ts';
 import {
   type IncomingRecord,
   isReattachable,
@@ -29,7 +31,7 @@ export function restorePartial(state: DestinationState, { reference }: IncomingR
   waitForSource(state);
 }
 
-/** Records the incoming guest, which a restarted agent would otherwise treat as an orphan. */
+/** Records the incoming VM, which a restarted agent would otherwise treat as an orphan. */
 export function noteIncoming(state: DestinationState, reference: GuestReference): void {
   const { terms } = state;
   const isNoted = state.hasIncomingRecord && state.reference?.pid === reference.pid;
@@ -50,7 +52,10 @@ export function reattachAfterRestart(state: DestinationState): void {
   if (state.phase === 'discarding') return reattach(state);
   if (!isHere || terms === null || !isReattachable(terms)) {
     const what = `the transfer of "${state.guestName}" cannot continue after the agent restart (the destination is ${state.phase})`;
-    return fail(state, new DwcpError('ERR_DWCP_GUEST_STATE', what));
+    return fail(
+      state,
+      new DwcpError('ERR_DWCP_GUEST_STATE', what, { hint: 'Start the migration again.' }),
+    );
   }
   state.isCut = false;
   state.failure = null;
@@ -83,7 +88,7 @@ export function hashReceived(
     state.receivedInFlight < 2 * RECEIVED_REQUESTS_MAX;
   if (!fits) {
     const what = `sent an invalid request for the hashes of ${pageCount} pages, starting at page ${firstPage}`;
-    return fail(state, new DwcpError('ERR_DWCP_PROTOCOL', `${state.options.from} ${what}`));
+    return fail(state, protocolViolation(`${state.options.from} ${what}`));
   }
   state.receivedInFlight += 1;
   state.emit({ type: 'hashReceived', firstPage, pageCount, key });

@@ -11,7 +11,7 @@ import { clear, mayHandOn } from './loss.ts';
 import { resumeIncoming } from './reattach.ts';
 import type { DestinationState } from './state.ts';
 
-/** Handles a repeated `prepareRequest` in the session of the earlier attempt. */
+/** Handles a repeated `prepareRequest` for a migration that is already in progress here. */
 export function restartArrival(state: DestinationState): void {
   if (state.phase === 'discarding') return reattach(state);
   const { terms } = state;

@@ -10,7 +10,7 @@ import type { DestinationResult } from './types.ts';
 /** Ends the session if the source never sends the digests to verify. */
 const COMPARE_TIMEOUT_US = 180_000_000;
 
-/** The arrival record is removed only once the guest record is durable or the process is gone. */
+/** The arrival record is removed only once the VM record is durable or the process is gone. */
 export function afterGuestRecord(state: DestinationState, outcome: Outcome<unknown>): void {
   if (!state.isCompared) awaitComparison(state);
   if (outcome.ok || state.isGone) return forgetArrival(state);
@@ -18,7 +18,7 @@ export function afterGuestRecord(state: DestinationState, outcome: Outcome<unkno
   finishWhenCompared(state);
 }
 
-/** Restarts the time-out. Called for every block, because a large disk takes long. */
+/** Restarts the timeout. Called for every block, because a large disk takes long. */
 export function awaitComparison(state: DestinationState): void {
   const atUs = state.nowUs + COMPARE_TIMEOUT_US;
   state.emit({ type: 'setTimer', id: 'compare', atUs });

@@ -38,14 +38,14 @@ export class DestinationState {
   readonly options: DestinationOptions;
   readonly pageCount: number;
   readonly guestName: string;
-  /** The epoch under which this host owns or will own the guest. */
+  /** The epoch under which this host owns or will own the VM. */
   epoch: number;
   phase: DestinationPhase = 'idle';
   reason = 'not started';
   nowUs = 0;
   failure: DwcpError | null = null;
   reference: GuestReference | null = null;
-  /** The hypervisor operation in flight. `clearing` removes a guest that lost its stream. */
+  /** The hypervisor operation in flight. `clearing` removes a VM that lost its stream. */
   busy: 'prepareIncoming' | 'load' | 'clearing' | null = null;
 
   // Recovery from a broken link
@@ -62,14 +62,14 @@ export class DestinationState {
   /** The transfer is dead until the source sends `regain` or a new `prepareRequest`. */
   needsReattach = false;
   isReattaching = false;
-  /** A new `prepareRequest` waits until the earlier incoming guest is removed. */
+  /** A new `prepareRequest` waits until the earlier incoming VM is removed. */
   isRestartAsked = false;
   receivedInFlight = 0;
 
   // The commit
-  /** The guest was paused at the source and stays paused here. */
+  /** The VM was paused at the source and stays paused here. */
   staysPaused = false;
-  /** `fenced` arrived while the guest was still loading. */
+  /** `fenced` arrived while the VM was still loading. */
   isFenced = false;
   /** The last proposed command, kept for a retry. */
   command: OwnershipCommand | null = null;
@@ -77,7 +77,7 @@ export class DestinationState {
   hasArrivalRecord = false;
   /** The process named in the previous agent's arrival record no longer exists. */
   isGone = false;
-  /** Committed, but the guest does not run. */
+  /** Committed, but the VM does not run. */
   resumeFailed = false;
   isRecordSettled = false;
 

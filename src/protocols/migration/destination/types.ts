@@ -53,7 +53,7 @@ export type DestinationInput =
 export type DestinationEffect =
   | CommonEffect
   | { readonly type: 'prepareIncoming'; readonly terms: MigrationTerms }
-  /** Continues a partly received guest over the current link. Answered with `prepared`. */
+  /** Continues a partly received VM over the current link. Answered with `prepared`. */
   | { readonly type: 'resumeIncoming'; readonly terms: MigrationTerms }
   | {
       readonly type: 'hashReceived';
@@ -64,7 +64,7 @@ export type DestinationEffect =
   | { readonly type: 'load' }
   /** Emitted only after the commit is applied. Answered with `resumed`. */
   | { readonly type: 'resume' }
-  /** Replaces `resume` for a guest that was paused at the source. Answered with `resumed`. */
+  /** Replaces `resume` for a VM that was paused at the source. Answered with `resumed`. */
   | { readonly type: 'arrivePaused' }
   | { readonly type: 'discard' }
   | { readonly type: 'digests'; readonly firstPage: number; readonly pageCount: number }
@@ -83,7 +83,7 @@ export interface DestinationOptions {
 
 export type DestinationBeginning =
   | { readonly type: 'asked'; readonly terms: MigrationTerms }
-  /** An earlier agent process died after `fenced`. `isAlive`: the guest's process survived. */
+  /** An earlier agent process died after `fenced`. `isAlive`: the VM's process survived. */
   | { readonly type: 'arrived'; readonly record: ArrivalRecord; readonly isAlive: boolean }
   /** An earlier agent process died during the transfer, and the received pages survived. */
   | { readonly type: 'partial'; readonly record: IncomingRecord };

@@ -10,7 +10,13 @@ import { abortCommand } from './log.ts';
 import type { SourceState } from './state.ts';
 
 export function cancel(state: SourceState): void {
-  fail(state, new DwcpError('ERR_DWCP_CANCELLED', 'the migration was cancelled'));
+  fail(
+    state,
+    new DwcpError(
+      'ERR_DWCP_CANCELLED',
+      `the migration of "${state.options.terms.guestName}" was cancelled`,
+    ),
+  );
 }
 
 /** Aborts the migration. Does nothing past the point of no return. */
@@ -28,7 +34,7 @@ export function peerGaveUp(state: SourceState, error: DwcpError): void {
   state.failure = staysHere(error, state.options.terms.guestName);
 }
 
-/** Legal only before `fenced` was sent. Waits for an operation that could still stop the guest. */
+/** Legal only before `fenced` was sent. Waits for an operation that could still stop the VM. */
 export function abort(state: SourceState, error: DwcpError, tellPeer: boolean): void {
   assert(!state.isPastNoReturn, 'nothing is aborted after fenced was sent');
   if (state.wantAbort !== null) return;
@@ -50,9 +56,9 @@ export function abort(state: SourceState, error: DwcpError, tellPeer: boolean): 
   if (!mustWait) abortNow(state);
 }
 
-/** Adds the guest's location to the hint, because an operator asks that first. */
+/** Adds the VM's location to the hint, because an operator asks that first. */
 function staysHere(error: DwcpError, guestName: string): DwcpError {
-  const where = `"${guestName}" goes on running at the source.`;
+  const where = `"${guestName}" keeps running at the source.`;
   return new DwcpError(error.code, error.message, {
     hint: error.hint === null ? where : `${where} ${error.hint}`,
     cause: error,
@@ -60,7 +66,7 @@ function staysHere(error: DwcpError, guestName: string): DwcpError {
   });
 }
 
-/** Precondition: no operation is in flight that could still stop the guest. */
+/** Precondition: no operation is in flight that could still stop the VM. */
 export function abortNow(state: SourceState): void {
   state.enter('aborting', state.reason);
   if (!state.isOpen) return forgetFence(state);

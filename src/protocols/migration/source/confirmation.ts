@@ -1,4 +1,4 @@
-/** After the commit: the source asks until the destination confirms that the guest runs. */
+/** After the commit: the source asks until the destination confirms that the VM runs. */
 import { DwcpError } from '../../../util/errors.ts';
 import { shellQuote } from '../../../util/input/name.ts';
 import { OUTCOME_TIMEOUT_US, type SourceState } from './state.ts';

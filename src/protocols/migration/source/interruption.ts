@@ -2,8 +2,8 @@
  * A link that breaks before `fenced` was sent. Rounds pause, and the link keeps the chunks in
  * flight. The migration continues when the same peer process reconnects.
  *
- * The source waits up to `resumeGraceMs` while the guest runs, and at most the allowed downtime
- * while the guest is stopped. A peer whose certificate is refused ends the wait at once.
+ * The source waits up to `resumeGraceMs` while the VM runs, and at most the allowed downtime
+ * while the VM is stopped. A peer whose certificate is refused ends the wait at once.
  */
 import { DwcpError } from '../../../util/errors.ts';
 import { isReattachable, outlivesAgents } from '../types.ts';

@@ -174,7 +174,7 @@ function unfence(state: SourceState): void {
   state.emit({ type: state.busy });
 }
 
-/** The guest moved on, ended or was claimed elsewhere. The frozen copy must never run again. */
+/** The VM moved on, ended or was claimed elsewhere. The frozen copy must never run again. */
 function lost(state: SourceState, vm: VmOwnership | null): void {
   const { guestName, epoch } = state.options.terms;
   const owner = vm === null ? 'it ended' : `"${vm.owner}" owns it under epoch ${vm.epoch}`;

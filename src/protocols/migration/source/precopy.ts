@@ -49,11 +49,11 @@ export function prepareApplied(state: SourceState, outcome: Outcome<OwnershipAns
     if (isAlone) interrupted(state, unreachablePeer(state.options.to));
     return resumeApplied(state, outcome);
   }
-  // The prepare may still be applied after the time-out. The abort that follows undoes it.
+  // The prepare may still be applied after the timeout. The abort that follows undoes it.
   if (!outcome.ok) return abort(state, outcome.error, false);
   if (outcome.value.ok) return prepare(state);
   state.isProposed = false;
-  // The abort of the guest's previous migration may still be on its way into the log.
+  // The abort of the VM's previous migration may still be on its way into the log.
   const isBusy = outcome.value.code === 'migrationPrepared';
   if (isBusy && state.nowUs < state.proposeUntilUs) return state.setTimer('propose', BUSY_US);
   abort(state, refusedPrepare(state, outcome.value), false);

@@ -9,9 +9,11 @@
  * A destination QEMU cannot survive the loss of its stream, so the source asks for a new one with
  * `prepareRequest`. Hashes are then exchanged only if the new QEMU reused the old one's memory.
  */
+
 import { PAGE_HASH_BYTES } from '../../../ports/memory.ts';
-import { DwcpError, type Outcome } from '../../../util/errors.ts';
+import type { Outcome } from '../../../util/errors.ts';
 import type { OwnershipAnswer } from '../../ownership/types.ts';
+import { protocolViolation } from '../errors.ts';
 import {
   isReattachable,
   type MigrationMessage,
@@ -57,7 +59,7 @@ export function reattachAfterRestart(state: SourceState): void {
   beginAgain(state);
 }
 
-/** Asks the destination to continue, once the guest's pending operation has ended. */
+/** Asks the destination to continue, once the VM's pending operation has ended. */
 export function beginAgain(state: SourceState): void {
   // An open in flight targets the peer's old endpoint. `opened` calls this function again.
   state.isTransferLost = state.busy === 'openOutgoing';
@@ -90,7 +92,7 @@ function askToReattach(state: SourceState): void {
   state.setTimer('prepare', PREPARE_TIMEOUT_US);
 }
 
-/** Fills the window of hash requests. Every answer restarts the time-out. */
+/** Fills the window of hash requests. Every answer restarts the timeout. */
 export function askReceived(state: SourceState): void {
   state.setTimer('prepare', PREPARE_TIMEOUT_US);
   const { pageCount } = state;
@@ -124,7 +126,7 @@ export function receivedPages(
   const pages = Math.min(RECEIVED_BLOCK_PAGES, state.pageCount - firstPage);
   if (firstPage >= state.receivedAskedPages || hashes.length !== pages * PAGE_HASH_BYTES) {
     const what = `${state.options.to} sent page hashes that were not requested`;
-    return fail(state, new DwcpError('ERR_DWCP_PROTOCOL', what));
+    return fail(state, protocolViolation(what));
   }
   state.receivedPages += pages;
   state.receivedBlocks.push({ firstPage, hashes });

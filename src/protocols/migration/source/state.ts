@@ -36,7 +36,7 @@ export class SourceState {
   reason = 'not started';
   nowUs = 0;
   linkIsUp: boolean;
-  /** Operation in flight; an abort waits for those that could still act on the guest. */
+  /** Operation in flight; an abort waits for those that could still act on the VM. */
   busy: SourceOperation | 'persistFence' | null = null;
   /**
    * The hypervisor has an open outgoing migration, which ends only by an abort or by destroying the
@@ -54,7 +54,7 @@ export class SourceState {
   stoppedAtUs: number | null = null;
   /** The VM was already paused before the migration reached the switchover. */
   staysPaused = false;
-  /** The guest's process has written its whole state and may be frozen while the destination QEMU loads. */
+  /** The VM's process has written its whole state and may be frozen while the destination QEMU loads. */
   isWritten = false;
   isLoaded = false;
   /** The mode in effect: `terms.verify`, adjusted to the hypervisor's abilities. */
@@ -102,7 +102,7 @@ export class SourceState {
   wantAbort: DwcpError | null = null;
 
   // The replicated log
-  /** The prepare was proposed and may be applied at any time, so giving up needs an abort. */
+  /** The prepare was proposed and may be applied at any time, so a failure must log an abort. */
   isProposed = false;
   proposeUntilUs = 0;
   isCommitted = false;
@@ -112,15 +112,15 @@ export class SourceState {
   cause: DwcpError | null = null;
   /** `resumed` has arrived, possibly before this host applied the commit. */
   peerResumed: boolean;
-  /** The destination reported after the commit that the guest does not run there. */
+  /** The destination reported after the commit that the VM does not run there. */
   hasPeerFailed = false;
-  /** The destination saw its resume fail, so the guest has written nothing there. */
+  /** The destination saw its resume fail, so the VM has written nothing there. */
   hasNeverRunThere = false;
-  /** Whether the fence record says that the guest has run at the destination. */
+  /** Whether the fence record says that the VM has run at the destination. */
   outdatedRecord: 'none' | 'writing' | 'written';
   /** The deadline for `resumed`, after which the phase becomes `unconfirmed`. */
   confirmByUs = 0;
-  /** The guest ended, or another host got it by other means than this migration. */
+  /** The VM ended, or another host got it by other means than this migration. */
   isLost = false;
   /** The VM's history in the log. Null until the cluster has logged the data format upgrade. */
   history: VmHistory | null;

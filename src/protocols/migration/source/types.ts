@@ -13,12 +13,12 @@ import type { CommonEffect, CommonInput, FenceRecord, MigrationTerms } from '../
 
 export type SourcePhase =
   | 'idle'
-  /** The prepare is proposed. No page moves until it is applied. */
+  /** The prepare is proposed. No page is sent until it is applied. */
   | 'proposing'
   | 'preparing'
   | 'opening'
   | 'precopy'
-  /** An agent died. The source finds out which pages the destination holds. */
+  /** An agent restarted. The source is finding out which pages the destination already has. */
   | 'reattaching'
   | 'stopAndCopy'
   | 'awaitLoaded'
@@ -35,7 +35,7 @@ export type SourcePhase =
   | 'unconfirmed'
   /** Post-copy is committed, and the destination has not sent `resumed` yet. */
   | 'switching'
-  /** The guest runs at the destination, and its missing pages exist only here. */
+  /** The VM runs at the destination, and its missing pages exist only here. */
   | 'postcopy'
   | 'unfencing'
   | 'verifying'
@@ -90,7 +90,7 @@ export type SourceInput =
   /** The outcome of a ladder step; an error says why the step was impossible. */
   | { readonly type: 'helped'; readonly outcome: Outcome<void> }
   | { readonly type: 'copied'; readonly outcome: Outcome<RoundReport> }
-  /** The stopped guest's process has written all the state that the destination QEMU needs. */
+  /** The stopped VM's process has written all the state that the destination QEMU needs. */
   | { readonly type: 'written' }
   | {
       readonly type: 'done';
@@ -101,7 +101,7 @@ export type SourceInput =
   /** The outgoing migration failed outside an operation. */
   | { readonly type: 'outgoingFailed'; readonly error: DwcpError }
   | { readonly type: 'cancel' }
-  /** The commit is in the log, and an operator says that the guest may have run at the destination. */
+  /** The commit is in the log, and an operator says that the VM may have run at the destination. */
   | { readonly type: 'discardCopy' }
   /** An operator's claim is applied, and makes this host the owner. */
   | { readonly type: 'claimed'; readonly operator: string; readonly resumeCopy?: boolean }
@@ -173,7 +173,7 @@ export interface SourceMove {
   readonly isRestored?: boolean;
   /** The restored fence record belongs to a post-copy. */
   readonly isPostcopy?: boolean;
-  /** The restored fence record says that the guest has run at the destination. */
+  /** The restored fence record says that the VM has run at the destination. */
   readonly isOutdated?: boolean;
   /** An outgoing record was found at startup: continue the previous agent process's pre-copy. */
   readonly isResumed?: boolean;

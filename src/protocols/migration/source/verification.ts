@@ -3,7 +3,9 @@
  * happens before the switchover and a difference aborts. In `after` mode it follows the commit and
  * a difference can only be reported.
  */
+
 import { DwcpError, type Outcome } from '../../../util/errors.ts';
+import { protocolViolation } from '../errors.ts';
 import { stretchAt } from '../page-space.ts';
 import {
   DIGEST_BLOCK_PAGES,
@@ -53,7 +55,7 @@ export function startStrictVerification(state: SourceState): void {
 }
 
 export function startVerification(state: SourceState): void {
-  // Digests would go unanswered, and the frozen copy would wait for the time-out.
+  // Digests would go unanswered, and the frozen copy would wait for the timeout.
   if (!state.linkIsUp || state.hasPeerForgotten) {
     return verificationFailed(state, unreachablePeer(state.options.to));
   }
@@ -80,7 +82,7 @@ function nextDigests(state: SourceState): void {
   state.emit({ type: 'digests', firstPage, pageCount: blockAt(state, firstPage) });
 }
 
-/** Before the guest resumes only its memory is compared. */
+/** Before the VM resumes only its memory is compared. */
 function endOf({ phase, stretches, pageCount }: SourceState): number {
   return phase === 'strictVerify' ? (stretches[0]?.endPage ?? 0) : pageCount;
 }
@@ -120,7 +122,7 @@ export function compared(state: SourceState, message: VerifyResult): void {
     differentPages <= comparedPages;
   if (!isSane) {
     const what = `${state.options.to} reported a verification result for pages that were not sent`;
-    return verificationFailed(state, new DwcpError('ERR_DWCP_PROTOCOL', what));
+    return verificationFailed(state, protocolViolation(what));
   }
   // Results come block by block, so all new differences lie in the memory or in one disk.
   const stretch = stretchAt(state.stretches, Math.max(0, comparedPages - 1));
@@ -130,7 +132,7 @@ export function compared(state: SourceState, message: VerifyResult): void {
   state.comparedPages = comparedPages;
   state.differentPages = differentPages;
   if (comparedPages < endOf(state)) {
-    // Every result restarts the time-out, because a large disk takes long.
+    // Every result restarts the timeout, because a large disk takes long.
     awaitResult(state);
     return nextDigests(state);
   }

@@ -72,7 +72,7 @@ export class PlanRun {
   #plan: Plan;
   #nowUs = 0;
   readonly #silentSinceUs = new Map<string, number>();
-  /** The last beat at which a move ran or was given another destination. */
+  /** The last tick at which a migration was running or was given another destination. */
   #activeUs: number | null = null;
   readonly #retryAtUs = new Map<string, number>();
 

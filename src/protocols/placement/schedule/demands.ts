@@ -8,7 +8,10 @@ export interface Demand extends Way {
   readonly weight: number;
   /** Null if the link's rate is unknown. */
   readonly link: LinkRate | null;
-  /** The share of the source's uplink that moves may take, in bytes per second; infinite where none is declared. */
+  /**
+   * The part of the source's uplink that migrations may use, in bytes per second; infinite if no
+   * uplink is declared.
+   */
   readonly uplinkBytesPerSec: number;
   /** The lowest useful rate, twice the dirty rate. Below it, most pages have to be sent again. */
   readonly floorBytesPerSec: number;
@@ -16,7 +19,7 @@ export interface Demand extends Way {
   durationMs(bytesPerSec: number): number | null;
 }
 
-/** The rest of an uplink is left to the guests' own traffic. */
+/** The rest of an uplink is left to the VMs' own traffic. */
 const UPLINK_SHARE = 0.9;
 const DOWNTIME_MS = 300;
 /**

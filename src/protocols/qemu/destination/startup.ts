@@ -99,7 +99,11 @@ export class Startup implements Machine<StartupInput, StartupEffect> {
     const path = agreedPath ?? chooseDestinationPath(wishes, launched);
     if (path.kind === 'direct' && !launched.hasSharedRam) {
       const what = 'the new destination QEMU does not have its RAM in shared files';
-      return this.#refused(new DwcpError('ERR_DWCP_GUEST_FAILED', what));
+      return this.#refused(
+        new DwcpError('ERR_DWCP_GUEST_FAILED', what, {
+          hint: 'Check the log of the agent on the destination, then migrate again.',
+        }),
+      );
     }
     this.#qemu = { path, uri: `unix:${launched.streamPath}` };
     const features = { isDirect: path.kind === 'direct', mayPostcopy: wishes.mayPostcopy };

@@ -122,7 +122,7 @@ export class DiskCopy implements Machine<CopyInput | ProcessInput<CopyTag>, Effe
     return mayIndex ? this.#export({ kind: 'index' }) : this.#awaitSurvey();
   }
 
-  /** Goes on after the request of the current phase has succeeded. */
+  /** Continues after the request of the current phase has succeeded. */
   #advance(answer: unknown): Effects {
     const { disk, offer } = this.#options;
     const id = exportName(disk.name);

@@ -3,8 +3,10 @@
  * disks inactive. The VM counts as loaded only when every image is durable and closed, because the commit follows, and
  * QEMU cannot stop dwcp's writes under a running guest.
  */
+
 import type { Guest } from '../../../ports/hypervisor.ts';
-import { DwcpError, failed, type Outcome, succeeded } from '../../../util/errors.ts';
+import { type DwcpError, failed, type Outcome, succeeded } from '../../../util/errors.ts';
+import { protocolViolation } from '../../migration/errors.ts';
 import { Phases, type Transitions } from '../../phases.ts';
 import type { Machine, ProcessInput } from '../machine.ts';
 import { migrationEnded } from './copy.ts';
@@ -144,10 +146,7 @@ export class IncomingDisks implements Machine<IncomingInput, IncomingEffect> {
    */
   #arrive(takeover: Takeover): Effects {
     if (!this.#phases.is('loaded', 'arrived')) {
-      const error = new DwcpError(
-        'ERR_DWCP_PROTOCOL',
-        'the VM cannot run before its disks are fully copied',
-      );
+      const error = protocolViolation('the VM cannot run before its disks are fully copied');
       return [{ type: 'notArrived', outcome: failed(error) }];
     }
     this.#takeover = takeover;

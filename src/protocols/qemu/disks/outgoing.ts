@@ -139,7 +139,7 @@ export class OutgoingDisks implements Machine<Input, Effects[number]> {
     }
   }
 
-  /** Goes on after a request of the current phase has succeeded. */
+  /** Continues after a request of the current phase has succeeded. */
   #advance(tag: OutgoingTag, answer: unknown): Effects {
     switch (this.#phases.current) {
       case 'cueing':
@@ -194,7 +194,11 @@ export class OutgoingDisks implements Machine<Input, Effects[number]> {
     if (info.status === 'pre-switchover') return this.#disks('lastPass', 'lastPass');
     if (!isOver(info)) return [{ type: 'setTimer', tag: 'poll', afterMs: POLL_MS }];
     const what = `QEMU's migration ended (${info.status}) before the last disk block was sent`;
-    return this.#fail(new DwcpError('ERR_DWCP_GUEST_FAILED', what));
+    return this.#fail(
+      new DwcpError('ERR_DWCP_GUEST_FAILED', what, {
+        hint: 'Check the log of the agent on the destination, then migrate again.',
+      }),
+    );
   }
 
   #report(phase: Phase): Effects {

@@ -117,7 +117,7 @@ export class DirectSource {
       case 'answer':
         return this.#answered(input.tag, input.outcome);
       case 'timer':
-        // A QEMU that hangs sends no event, and only a command's time-out shows the hang.
+        // A QEMU that hangs sends no event, and only a command's timeout shows the hang.
         return [WATCH, execute('watch', 'query-status')];
       case 'event':
         return this.#happened(input.event);

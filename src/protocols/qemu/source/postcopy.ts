@@ -53,7 +53,11 @@ export class SourcePostcopy {
     }
     if (status !== 'postcopy-paused' && status !== 'failed') return [];
     const what = `QEMU's post-copy is ${status}: the stream to the destination QEMU is gone`;
-    return this.fail(new DwcpError('ERR_DWCP_GUEST_FAILED', what));
+    return this.fail(
+      new DwcpError('ERR_DWCP_GUEST_FAILED', what, {
+        hint: 'Keep the source host up, and check the VM on the destination with: dwcp status',
+      }),
+    );
   }
 
   fail(error: DwcpError): Effects {

@@ -1,4 +1,4 @@
-/** What the source machines of both data paths have in common: the session's requests, and how they end. */
+/** The requests that the source state machines of both data paths handle, and their results. */
 import type { RoundReport } from '../../../ports/hypervisor.ts';
 import type { PauseCause, QmpEvent } from '../../../ports/qemu/process.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../../util/errors.ts';
