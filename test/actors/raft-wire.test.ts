@@ -85,7 +85,7 @@ describe('the wire form of a group', () => {
 
 describe('a message of a group is refused', () => {
   it('from another group, in another name, or for another replica', () => {
-    assert.match(refusal({ group: 'h', timeoutNow: {} }), /group "h"/);
+    assert.match(refusal({ group: 'h', timeoutNow: {} }), /another cluster, "h"/);
     assert.match(refusal({ from: 3, timeoutNow: {} }), /claims to be from replica 3/);
     assert.match(refusal({ to: 3, timeoutNow: {} }), /for replica 3/);
   });

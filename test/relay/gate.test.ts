@@ -43,7 +43,7 @@ test('the gate is shut for a VM of another host, and whenever the log cannot be 
 
   await dial(agent('vm2', 'there'));
   await dial(agent('vm1', 'here'));
-  await assert.rejects(dial(agent('vm1', 'there')), /log gives vm1 to there/);
+  await assert.rejects(dial(agent('vm1', 'there')), /log assigns vm1 to there/);
   await assert.rejects(dial(agent('vm1', 'here', 'no majority')), /no majority/);
   await assert.rejects(
     dial(() => Promise.reject(new Error('no agent'))),
@@ -69,7 +69,7 @@ for (const [encode, flags] of [
       owners = ['here', ownerAtCommit];
       const heard = await all(pair.dial().end(pong + LOADED, 'hex'));
       const isLoaded = heard.toString('hex').endsWith(LOADED);
-      assert.match(`${(await pair.ended()).reason}`, isLoaded ? /^null$/ : /gives vm1 to there/);
+      assert.match(`${(await pair.ended()).reason}`, isLoaded ? /^null$/ : /assigns vm1 to there/);
       return isLoaded;
     };
     assert.equal(await commits(OPENING_PONG, 'here'), true);
