@@ -17,7 +17,7 @@ type Counted = Extract<MemberAnswer, { readonly type: 'counted' }>;
 
 export class AgreementGroup {
   readonly #members: Members;
-  /** Every member proposes one at its start. */
+  /** The operations proposed so far. Every member proposes one when it starts. */
   #operations: number;
   #bytes: number;
   /** The leader while it is stopped with SIGSTOP. */
@@ -41,7 +41,7 @@ export class AgreementGroup {
     }
   }
 
-  /** Asked of a member that does not lead. Afterwards all that live must have run all of it. */
+  /** Sends the load through a backup, then checks that every running member executed all of it. */
   async load(load: Load): Promise<Loaded> {
     const before = await this.#countAll();
     const [backup = ''] = this.#backups(before);

@@ -12,7 +12,7 @@ export type Engine = 'pbft' | 'raft';
 export type MemberOrder = ({ readonly type: 'load' } & Load) | { readonly type: 'count' };
 
 export interface Load {
-  /** Each client asks once, and again until this time is over. */
+  /** Each client sends at least one request, and goes on until this time is over. */
   readonly forMs: number;
   readonly inflight: number;
   readonly valueBytes: number;

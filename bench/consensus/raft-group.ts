@@ -43,7 +43,7 @@ export class RaftGroup {
     this.#grpcPorts.set(id, (await this.#members.start(id)).grpcPort);
   }
 
-  /** `kill -9`, at once; resolves when it is gone. */
+  /** Sends SIGKILL at once, and resolves when the member has exited. */
   kill(id: string): Promise<void> {
     return this.#members.kill(id);
   }
@@ -82,7 +82,7 @@ export class RaftGroup {
     return (await this.#members.ask(id, { type: 'reads', plan, guarantee }, 'figures')).figures;
   }
 
-  /** The earliest moment at which anybody of the living knew a new command to be applied. */
+  /** Proposes a command at every running member, and returns when the first of them was applied. */
   async probe(valueBytes: number): Promise<number> {
     const first = this.#next;
     const probes = this.#members.alive.map(async (id, index) => {

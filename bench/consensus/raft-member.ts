@@ -77,7 +77,7 @@ async function runMember({ identity, members, dataDir }: MemberPlan): Promise<vo
   serveOrders({ type: 'ready', grpcPort }, (order: MemberOrder) => obey(order, replica, store));
 }
 
-/** The member with the lower place dials, again and again. */
+/** Connects the members: the one with the lower index dials, and redials after a failure. */
 async function link(
   self: string,
   identity: NodeIdentity,

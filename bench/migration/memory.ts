@@ -18,7 +18,7 @@ export interface MemoryMove {
   readonly downtimeMs: number;
   /** The time from the request until the guest runs at its destination. */
   readonly movedMs: number;
-  /** Until the memory was compared and the source let go of. */
+  /** The time until the memory was verified and the source copy destroyed. */
   readonly totalMs: number;
   readonly rounds: number;
   readonly rawBytes: number;
@@ -30,7 +30,10 @@ export interface MemoryMove {
 }
 
 const SETTLE_MS = 500;
-/** Under this share of the asked rate the machine, and not the migration, was measured. */
+/**
+ * A guest that writes less than this share of the requested rate lacked CPU, so the run is not
+ * valid.
+ */
 const STARVED_SHARE = 0.9;
 
 export async function withCluster<T>(work: (cluster: DemoCluster) => Promise<T>): Promise<T> {

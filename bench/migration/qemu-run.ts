@@ -22,9 +22,15 @@ import {
 import { queryMigration } from './query-migration.ts';
 
 export interface VmMove {
-  /** The time from the command until the guest runs at its destination. QEMU's own command finds its twin waiting. */
+  /**
+   * The time from the command until the VM runs at its destination. For QEMU alone, the destination
+   * QEMU was started before.
+   */
   readonly totalMs: number;
-  /** With the start of the twin and the end of the source, which our command always includes. */
+  /**
+   * Also includes starting the destination QEMU and ending the source, as dwcp's command always
+   * does.
+   */
   readonly wholeMs: number;
   /** Longest time between two counts of the guest, which come every 20 ms when nothing holds it up. */
   readonly downtimeMs: number;
@@ -134,7 +140,7 @@ export async function moveByAgents(
     const cpuSeconds = cpu.seconds();
     assert(
       receipt.memory === dataPath,
-      `it took the road that was planned: ${receipt.memoryReason}`,
+      `the migration used the planned data path: ${receipt.memoryReason}`,
     );
     assert(receipt.verified === (verify === 'off' ? null : true), 'the memory arrived');
     const moved = await arrived(watch);
@@ -157,7 +163,7 @@ export async function moveByAgents(
   }
 }
 
-/** The word of a command line that both QEMUs of a run have, and nobody else. */
+/** An argument that only the two QEMUs of this run have on their command lines. */
 function serialArgument(folder: string, name: string): string {
   const path = join(serialFolderOf(folder, name), 'qemu-guests', 'vm', 'serial');
   return `file,id=serial0,path=${path},append=on`;

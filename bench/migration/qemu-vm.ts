@@ -108,7 +108,7 @@ export async function launchVm(
   enter: readonly string[] = [],
   ram: OwnRamUse | null = null,
 ): Promise<VmHandle> {
-  const run = name.replace(/^twin-/, '');
+  const run = name.replace(/^dest-/, '');
   const serial = join(serialFolderOf(folder, run), 'qemu-guests', 'vm', 'serial');
   const args = [...vm.args.map((arg) => arg.replaceAll('@SERIAL@', serial)), ...more];
   const runDirectory = join(folder, name);
@@ -208,7 +208,7 @@ export function launchDestination(
   name: string,
   place: readonly string[] | RunningQemu,
 ): Promise<VmHandle> {
-  const [destination, more] = [`twin-${name}`, ['-incoming', 'defer']];
+  const [destination, more] = [`dest-${name}`, ['-incoming', 'defer']];
   if ('process' in place)
     return launchVm(vm, folder, destination, more, [], { former: place.process });
   return launchVm(forStream(vm), folder, destination, more, place);

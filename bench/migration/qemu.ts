@@ -79,13 +79,16 @@ export async function qemuResults(
   });
 }
 
-/** Only memory that is there already has a rate to reach: fresh pages cost more than their transfer. */
+/**
+ * Only preallocated huge pages get a rate target: faulting in a new page costs more than sending
+ * it.
+ */
 function loopbackAims(hasHugePages: boolean): Course['aims'] {
   const aims = { ratiosMax: { totalMs: 1, cpuSecondsPerGb: 1.2 }, downtimeMsMax: 100 };
   return hasHugePages ? { ...aims, bytesPerSecMin: 2.4e9 } : aims;
 }
 
-/** QEMU does not compare memory, so neither do we where the two are held against each other. */
+/** QEMU does not verify memory, so dwcp does not either where the two are compared. */
 const OURS: Contender = {
   name: 'dwcp direct, memory not compared',
   plan: { type: 'agents', dataPath: 'direct', verify: 'off' },

@@ -27,7 +27,9 @@ export type WanLabReport =
   /** Answered with a {@link LinkCount}. */
   | { readonly type: 'count' };
 
-/** The same files in its page cache, and values of its own. */
+/**
+ * A second VM with the same files in its page cache, but different values in its key-value store.
+ */
 const SIBLING = { name: 'sibling', seed: 2 } as const;
 const SHARE_EVERY_MS = 500;
 

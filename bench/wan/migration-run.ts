@@ -78,7 +78,7 @@ export interface WanRunOptions {
   readonly onShare: (share: number) => void;
 }
 
-/** A restored guest runs slowly at first: its code is translated anew. */
+/** A restored guest runs slowly at first, because TCG must translate its code again. */
 const SETTLE_MS = 3_000;
 const BEFORE_MS = 2_000;
 /** The time for which the client keeps checking the guest after the move. */
@@ -96,7 +96,7 @@ export async function moveByQemu(
   const { vm, hosts, folder, name, maxDowntimeMs } = options;
   const more = ['-incoming', 'defer'];
   return await withSource(options, 'stream', async (source, measured) => {
-    const target = await launchVm(vm, folder, `twin-${name}`, more, hosts.enterB);
+    const target = await launchVm(vm, folder, `dest-${name}`, more, hosts.enterB);
     try {
       const uri = await prepareQemus(source.qmp, target.qmp, tuningOf(arm, vm.memoryBytes), {
         addressB: hosts.addressB,
@@ -159,7 +159,7 @@ export async function moveByAgents(options: WanRunOptions, arm: AgentsArm): Prom
   }
 }
 
-/** A cache with room for all that ever comes, under a secret that the agents share. */
+/** Settings for a content cache that never has to evict, with a secret that the agents share. */
 export function cacheOf(directory: string, node: string): Readonly<Record<string, unknown>> {
   const secretFile = join(directory, 'tenant');
   if (!existsSync(secretFile))
@@ -197,7 +197,7 @@ async function moveInCluster(
         });
         assert(
           receipt.memory === dataPath,
-          `the move took the planned road: ${receipt.memoryReason}`,
+          `the migration used the planned data path: ${receipt.memoryReason}`,
         );
       });
     } finally {
