@@ -20,8 +20,9 @@ Baselines::Baselines(std::shared_ptr<Region> region, uint64_t bytes_max, PageDig
   for (size_t i = 0; i < kStripes; i++) {
     stripes_[i].first = static_cast<uint32_t>(i) * slots_per_stripe_;
   }
-  while (twin_shift_ > 40 && (uint64_t{1} << (64 - twin_shift_)) < slots_.size()) twin_shift_--;
-  twins_ = std::make_unique<std::atomic<uint32_t>[]>(size_t{1} << (64 - twin_shift_));
+  while (duplicate_shift_ > 40 && (uint64_t{1} << (64 - duplicate_shift_)) < slots_.size())
+    duplicate_shift_--;
+  duplicates_ = std::make_unique<std::atomic<uint32_t>[]>(size_t{1} << (64 - duplicate_shift_));
   arena_ = Region::Scratch(std::max<size_t>(1, slots_.size()) * kPageBytes);
 }
 
@@ -85,11 +86,11 @@ int Baselines::Advance(uint64_t page, uint64_t seq, uint64_t acked_seq, const ui
   return length;
 }
 
-uint64_t Baselines::Twin(uint64_t page, uint64_t acked_seq, const uint8_t* bytes,
-                         PageDigest digest) {
-  std::atomic<uint32_t>& twin = twins_[digest >> twin_shift_];
+uint64_t Baselines::FindDuplicate(uint64_t page, uint64_t acked_seq, const uint8_t* bytes,
+                                  PageDigest digest) {
+  std::atomic<uint32_t>& duplicate = duplicates_[digest >> duplicate_shift_];
   const uint64_t none = slot_of_.size();
-  const uint64_t other = twin.load(std::memory_order_relaxed);
+  const uint64_t other = duplicate.load(std::memory_order_relaxed);
   if (other != page && other < none) {
     Stripe& stripe = StripeOf(other);
     std::lock_guard<std::mutex> lock(stripe.mutex);
@@ -103,7 +104,7 @@ uint64_t Baselines::Twin(uint64_t page, uint64_t acked_seq, const uint8_t* bytes
       }
     }
   }
-  twin.store(static_cast<uint32_t>(page), std::memory_order_relaxed);
+  duplicate.store(static_cast<uint32_t>(page), std::memory_order_relaxed);
   return none;
 }
 

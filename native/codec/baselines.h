@@ -32,7 +32,8 @@ class Baselines final : public PageKeeper {
               PageDigest digest, uint8_t* out, PageDigest* base);
   // Returns another acknowledged page with exactly these bytes, or page_count() if none is known.
   // Call after Advance. Thread-safe.
-  uint64_t Twin(uint64_t page, uint64_t acked_seq, const uint8_t* bytes, PageDigest digest);
+  uint64_t FindDuplicate(uint64_t page, uint64_t acked_seq, const uint8_t* bytes,
+                         PageDigest digest);
   // Drops a page's baseline, after the peer refused the page or it was sent as a zero page.
   void Forget(uint64_t page);
   void Change(uint64_t page, size_t offset, const uint8_t* bytes, size_t count) override;
@@ -77,8 +78,8 @@ class Baselines final : public PageKeeper {
   PageTable<uint32_t> slot_of_;  // by page: slot + 1
   std::vector<Slot> slots_;
   // A lossy table from digest to the first page seen with that digest.
-  std::unique_ptr<std::atomic<uint32_t>[]> twins_;
-  int twin_shift_ = 63;
+  std::unique_ptr<std::atomic<uint32_t>[]> duplicates_;
+  int duplicate_shift_ = 63;
   std::shared_ptr<Region> arena_;  // holds the copies; memory is allocated as it fills
   std::atomic<uint32_t> used_{0};
 };

@@ -95,9 +95,10 @@ bool PageEncoder::AddDelta(uint64_t page, PageDigest digest) {
 bool PageEncoder::AddCopy(uint64_t page, PageDigest digest) {
   if (context_.baselines == nullptr) return false;
   uint8_t* record = payload_.get() + result_.raw_bytes;
-  const uint64_t twin = context_.baselines->Twin(page, context_.acked_seq, record, digest);
-  if (twin == context_.baselines->page_count()) return false;
-  WriteCopy(record, {static_cast<uint32_t>(twin), digest});
+  const uint64_t duplicate =
+      context_.baselines->FindDuplicate(page, context_.acked_seq, record, digest);
+  if (duplicate == context_.baselines->page_count()) return false;
+  WriteCopy(record, {static_cast<uint32_t>(duplicate), digest});
   result_.raw_bytes += kCopyBytes;
   return true;
 }

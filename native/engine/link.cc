@@ -120,7 +120,7 @@ bool Link::Renew(Buffer* buffer) {
   // The sealer changes under the lock: a late acknowledgement of this chunk reads the field.
   const std::shared_ptr<Sealer> former = std::exchange(buffer->sealer, sealer);
   Engine::Outside outside(engine_);
-  return buffer->SealAnew(former.get());
+  return buffer->Reseal(former.get());
 }
 
 RdmaCounters Link::rdma_counters() const {

@@ -79,7 +79,7 @@ void RamSections::WriteRecord(uint64_t page, bool zero, size_t* block, std::vect
   fed_->Note(page, out->data() + out->size() - kPageBytes);
 }
 
-void RamSections::BeginAnew() {
+void RamSections::Restart() {
   named_block_ = -1;
   fed_->Clear();
 }

@@ -29,7 +29,7 @@ class RamSections {
   Written Write(const RamPart& part, std::vector<uint8_t>* out);
   void WriteEnd(std::vector<uint8_t>* out);
   // Starts over for a QEMU that has read nothing yet.
-  void BeginAnew();
+  void Restart();
 
  private:
   struct Block {

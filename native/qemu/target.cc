@@ -289,7 +289,7 @@ void Target::Forget() {
     lost_ = true;
     due_.Clear();
     unread_zeros_ = 0;
-    ram_.BeginAnew();
+    ram_.Restart();
   }
   later_.clear();
 }

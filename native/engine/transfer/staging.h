@@ -76,7 +76,7 @@ struct Buffer {
   }
   // Decrypts the chunk with `former` and encrypts it with `sealer` under a fresh nonce, since no
   // plaintext is kept. Returns false if the buffer was corrupted in memory.
-  bool SealAnew(Sealer* former) {
+  bool Reseal(Sealer* former) {
     if (!former->Unseal(nonce, {meta, kHeaderBytes}, Body().data(), 2, seal_tag)) return false;
     Encrypt();
     return true;
