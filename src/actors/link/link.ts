@@ -7,23 +7,17 @@
  * A failure in any state closes the session and returns to waiting, but keeps the bulk link.
  * Transfers stall while there are no streams, and continue in the next session if the peer's
  * process is the same. Only a transfer's owner may cancel it earlier.
- *
- * The file is long because these states share one session, which each of them may end.
  */
 
 import type { dwcp } from '#wire';
-import { DEFAULT_CIPHER } from '../../ports/encryption.ts';
-import type { BulkKeys, BulkLink, ControlChannel, ControlEvent } from '../../ports/transport.ts';
-import type { LinkAgreement } from '../../protocols/link/handshake.ts';
-import { equalBytes, LinkHandshake, refusal } from '../../protocols/link/handshake.ts';
-import { KEY_RANDOM_BYTES, wipe } from '../../protocols/link/link-keys.ts';
-import { requiredBy, SEALING_FEATURES } from '../../protocols/link/sealing.ts';
+import type { ControlChannel, ControlEvent } from '../../ports/transport.ts';
+import { type LinkAgreement, type LinkHandshake, refusal } from '../../protocols/link/handshake.ts';
 import { hmacSha256 } from '../../system/hmac.ts';
 import { type DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import { nextBeatUs } from '../host/beat.ts';
-import type { ActorRef, SpawnOptions, Terminated } from '../host/system.ts';
+import type { ActorRef, Terminated } from '../host/system.ts';
 import { refusesName } from './calls.ts';
-import { CONTENT_CACHE, contentFeatures } from './content.ts';
+import { CONTENT_CACHE } from './content.ts';
 import { LinkDialler } from './dialler.ts';
 import {
   deaf,
@@ -33,24 +27,14 @@ import {
   unreachedByPeer,
   unsupported,
 } from './errors.ts';
+import { LinkGreeter, type LinkOptions } from './greeter.ts';
+import { KeptBulk } from './kept-bulk.ts';
 import type { LinkContext, LinkMessage, StreamJoin } from './messages.ts';
 import { LinkModes, MODES_FEATURE } from './modes.ts';
-import { agreedRdma, rdmaFeatures, rdmaRequired } from './rdma.ts';
 import { LinkReports } from './report-queue.ts';
 import type { LinkCommand } from './reports.ts';
-import { sessionKeys } from './seal.ts';
 import { LinkSession } from './session.ts';
-import type { LinksOptions, PeerOptions } from './spawn.ts';
 import { LinkStreams } from './streams.ts';
-
-export type { LinkMessage } from './messages.ts';
-
-export interface LinkOptions {
-  readonly links: LinksOptions;
-  readonly peer: PeerOptions;
-  readonly incarnation: Uint8Array;
-  readonly bulkPort: number;
-}
 
 const TICK_US = 1_000_000;
 /**
@@ -59,44 +43,20 @@ const TICK_US = 1_000_000;
 const CLIMB_US = 200_000;
 /** Streams join within a few round trips, so a longer wait is reported as trouble. */
 const STREAMS_WITHIN_US = 2_000_000;
-const MAILBOX_LIMIT = 4096;
 /** The most envelopes that may wait for the node actor. Beyond this, the link is dropped. */
 const MAX_WAITING_REPORTS = 1024;
 
-export function linkActor(options: LinkOptions): SpawnOptions<Link, LinkMessage> {
-  return {
-    name: `link-${options.peer.id}`,
-    mailboxLimit: MAILBOX_LIMIT,
-    initialState: (context) => {
-      const link = new Link(options);
-      link.start(context);
-      return link;
-    },
-    behavior: (link, message, context) => {
-      link.receive(message, context);
-      return link;
-    },
-    onStop: (link) => link.close(),
-  };
-}
-
-class Link {
+export class Link {
   readonly #options: LinkOptions;
   readonly #peer: string;
   readonly #dials: boolean;
   readonly #dialler: LinkDialler;
   readonly #reports: LinkReports;
   readonly #modes: LinkModes;
+  readonly #greeter: LinkGreeter;
+  readonly #bulk: KeptBulk;
   #session: LinkSession | null = null;
   #sessions = 0;
-  #lastPeerIncarnation: Uint8Array | null = null;
-  #kept: { readonly bulk: BulkLink; readonly peerIncarnation: Uint8Array } | null = null;
-  #reportedFailure: string | null = null;
-  #reportedTrouble: string | null = null;
-  #loggedObjection: string | null = null;
-  #maxBandwidth = 0;
-  /** Migrations that have forced stronger compression than the link mode would use. */
-  readonly #pressing = new Set<string>();
 
   constructor(options: LinkOptions) {
     const { links, peer } = options;
@@ -104,7 +64,7 @@ class Link {
     this.#peer = peer.id;
     this.#dials = links.nodeId < peer.id;
     this.#dialler = new LinkDialler(links, peer);
-    this.#reports = new LinkReports(links.report);
+    this.#reports = new LinkReports(links.report, peer.id);
     this.#modes = new LinkModes({
       links,
       peer: peer.id,
@@ -117,6 +77,8 @@ class Link {
       },
       onBroken: (error, context) => this.#fail(error, context),
     });
+    this.#greeter = new LinkGreeter(options);
+    this.#bulk = new KeptBulk(links, peer.id, this.#modes);
   }
 
   start(context: LinkContext): void {
@@ -127,8 +89,7 @@ class Link {
   close(): void {
     this.#session?.close(null);
     this.#session = null;
-    this.#kept?.bulk.close();
-    this.#kept = null;
+    this.#bulk.close();
   }
 
   receive(message: LinkMessage, context: LinkContext): void {
@@ -142,19 +103,13 @@ class Link {
         if (!this.#session.ping(context.nowUs())) this.#fail(deaf(this.#peer), context);
         return;
       case 'setMaxBandwidth':
-        this.#maxBandwidth = message.bytesPerSec;
-        this.#modes.limitBytesPerSec = message.bytesPerSec;
-        this.#kept?.bulk.setMaxBandwidth(message.bytesPerSec);
-        return;
+        return this.#bulk.setMaxBandwidth(message.bytesPerSec);
       case 'press': {
         const outcome = this.#press(message.what, message.migrationId, context);
         return context.effect(() => message.done(outcome));
       }
       case 'release':
-        if (this.#pressing.delete(message.migrationId) && this.#pressing.size === 0) {
-          this.#kept?.bulk.setCodecPolicy(this.#modes.settings.codec);
-        }
-        return;
+        return this.#bulk.endForcedCompression(message.migrationId);
       case 'setMode':
         return this.#modes.setPolicy(message.policy, context);
       case 'willSend':
@@ -200,7 +155,7 @@ class Link {
   #press(what: 'compress' | 'streams', migrationId: string, context: LinkContext): Outcome<void> {
     const established = this.#session?.established ?? null;
     if (established === null) return failed(lost(this.#peer, 'it is not connected'));
-    const { streams, bulk } = established;
+    const { streams } = established;
     if (what === 'streams') {
       const { wish, problem } = streams.press(context);
       if (wish !== null && this.#session !== null) {
@@ -211,8 +166,7 @@ class Link {
     const { kind } = this.#modes.settings.codec;
     if (kind === 'adaptive')
       return failed(unsupported('the link already uses adaptive compression'));
-    this.#pressing.add(migrationId);
-    bulk.setCodecPolicy({ kind: 'adaptive' });
+    this.#bulk.forceCompression(migrationId);
     return succeeded(undefined);
   }
 
@@ -237,27 +191,8 @@ class Link {
   }
 
   #open(channel: ControlChannel, context: LinkContext): void {
-    const { links, peer, incarnation, bulkPort } = this.#options;
-    const { rdma = null } = links;
     this.#sessions += 1;
-    const handshake = new LinkHandshake({
-      nodeId: links.nodeId,
-      peer: this.#peer,
-      incarnation,
-      features: [
-        ...[MODES_FEATURE, ...SEALING_FEATURES, ...contentFeatures(links.bulk)],
-        ...rdmaFeatures(rdma),
-      ],
-      lastPeerIncarnation: this.#lastPeerIncarnation,
-      requiredFeatures: [...requiredBy(peer.sealing ?? DEFAULT_CIPHER), ...rdmaRequired(rdma)],
-      keyRandom: links.random.bytes(KEY_RANDOM_BYTES),
-      bulkListen: { host: links.bulkListen.host, port: bulkPort },
-      introduction: links.guard?.introduction(),
-      objectionTo: (introduction) => {
-        links.guard?.met(this.#peer, introduction);
-        return this.#objection();
-      },
-    });
+    const handshake = this.#greeter.newHandshake();
     const session = new LinkSession(this.#sessions, { channel, handshake }, context.nowUs());
     this.#session = session;
     const { number } = session;
@@ -284,30 +219,16 @@ class Link {
     }
   }
 
-  /**
-   * The guard's reason to reject this peer, if any. Logged only once, however often the peer dials.
-   */
-  #objection(): DwcpError | null {
-    const { guard, log } = this.#options.links;
-    const error = guard?.refusalOf(this.#peer) ?? null;
-    if (error !== null && error.code !== this.#loggedObjection) {
-      const { code, message, hint } = error;
-      log?.({ peer: this.#peer, code, hint }, `refused a link: ${message}`);
-    }
-    this.#loggedObjection = error?.code ?? null;
-    return error;
-  }
-
   /** Ends an established session with a peer that has turned out not to belong to this cluster. */
   #refuses(session: LinkSession, context: LinkContext): boolean {
-    const error = this.#objection();
+    const error = this.#greeter.objection();
     if (error !== null) this.#shakeHands(session, refusal(error), context);
     return error !== null;
   }
 
   #establish(session: LinkSession, agreement: LinkAgreement, context: LinkContext): void {
     const { links, peer } = this.#options;
-    const bulk = this.#bulkWith(session, agreement);
+    const bulk = this.#bulk.forSession(session.channel, agreement);
     if (agreement.features.includes(CONTENT_CACHE)) bulk.shareContent();
     const key = { hmac: hmacSha256, secret: session.channel.secret };
     const { number } = session;
@@ -323,35 +244,6 @@ class Link {
     if (!agreement.features.includes(MODES_FEATURE)) return;
     const takePingUs = (): number | null => session.takePingUs();
     this.#modes.begin({ bulk, streams, takePingUs }, context);
-  }
-
-  /** Reuses the previous bulk link if the peer has not restarted, so that transfers continue. */
-  #bulkWith({ channel }: LinkSession, agreement: LinkAgreement): BulkLink {
-    const { nodeId } = this.#options.links;
-    const keys = sessionKeys({ nodeId, peer: this.#peer, secret: channel.secret }, agreement);
-    const bulk = this.#keptWith(keys, agreement) ?? this.#openBulk(keys, agreement);
-    if (keys !== null) wipe(keys);
-    const { rdma = null } = this.#options.links;
-    const { wish, why, isZeroCopy } = agreedRdma(rdma, this.#peer, agreement);
-    bulk.setRdma(wish, why, isZeroCopy);
-    return bulk;
-  }
-
-  #keptWith(keys: BulkKeys | null, { peerIncarnation }: LinkAgreement): BulkLink | null {
-    const kept = this.#kept;
-    if (kept === null || !equalBytes(kept.peerIncarnation, peerIncarnation)) return null;
-    return kept.bulk.setKeys(keys) ? kept.bulk : null;
-  }
-
-  #openBulk(keys: BulkKeys | null, { peerIncarnation }: LinkAgreement): BulkLink {
-    this.#kept?.bulk.close();
-    const { windowBytes, bulk: transport } = this.#options.links;
-    const { startBytes: chunkBytes } = this.#modes.settings.chunk;
-    const bulk = transport.openLink({ peer: this.#peer, windowBytes, chunkBytes, keys });
-    bulk.setMaxBandwidth(this.#maxBandwidth);
-    this.#modes.prepare(bulk);
-    this.#kept = { bulk, peerIncarnation };
-    return bulk;
   }
 
   #onJoin(join: StreamJoin, context: LinkContext): void {
@@ -370,10 +262,7 @@ class Link {
     context.setTimer('look', atUs, { type: 'lookForStreams', session: session.number });
   }
 
-  /**
-   * Reports a working control channel without bulk streams, usually a blocked port. Once per
-   * reason.
-   */
+  /** Reports a working control channel without bulk streams, usually a blocked port. */
   #lookForStreams(session: LinkSession, context: LinkContext): void {
     if (session.established === null) return;
     this.#lookLater(session, context);
@@ -384,9 +273,7 @@ class Link {
         : this.#dials
           ? unreachedBulk(this.#peer, agreement.peerBulk.port, session.trouble)
           : unreachedByPeer(this.#peer, this.#options.bulkPort);
-    if ((error?.message ?? null) === this.#reportedTrouble) return;
-    this.#reportedTrouble = error?.message ?? null;
-    this.#reports.tell({ type: 'linkTrouble', peer: this.#peer, error }, context);
+    this.#reports.trouble(error, context);
   }
 
   #goUp(session: LinkSession, context: LinkContext): void {
@@ -394,9 +281,8 @@ class Link {
     const { agreement, bulk } = session.established;
     session.isUp = true;
     this.#dialler.succeeded();
-    this.#reportedFailure = null;
-    this.#reportedTrouble = null;
-    this.#lastPeerIncarnation = agreement.peerIncarnation;
+    this.#reports.forgetProblems();
+    this.#greeter.connected(agreement);
     const { peerRestarted } = agreement;
     const link: ActorRef<LinkCommand> = context.self;
     this.#reports.tell({ type: 'linkUp', peer: this.#peer, bulk, link, peerRestarted }, context);
@@ -492,24 +378,13 @@ class Link {
 
   // ---- ending -------------------------------------------------------------------------------------
 
-  /**
-   * Closes the session and returns to waiting. Repeats of the same failure are reported only once.
-   */
+  /** Closes the session and returns to waiting. */
   #fail(error: DwcpError, context: LinkContext): void {
     const session = this.#session;
     this.#session = null;
     this.#modes.end(context);
-    this.#reportedTrouble = null;
     session?.close(context);
-    const wasUp = session?.isUp === true;
-    if (wasUp || this.#reportedFailure !== error.code) {
-      const isIdentity = error.code === 'ERR_DWCP_IDENTITY';
-      // A channel is closed when its certificate becomes invalid. Report the next handshake's
-      // failure too, since it shows whether the peer has a new certificate.
-      this.#reportedFailure = wasUp && isIdentity ? null : error.code;
-      const isRefusal = !wasUp && isIdentity;
-      this.#reports.tell({ type: 'linkDown', peer: this.#peer, error, isRefusal }, context);
-    }
+    this.#reports.down(error, session?.isUp === true, context);
     if (this.#dials) this.#dialler.later(context);
   }
 }

@@ -1,5 +1,6 @@
 /** Queues a link's reports to the node actor in order, and retries while its mailbox is full. */
 
+import type { DwcpError } from '../../util/errors.ts';
 import type { ActorRef } from '../host/system.ts';
 import type { LinkContext } from './messages.ts';
 import type { LinkReport } from './reports.ts';
@@ -9,9 +10,13 @@ const FLUSH_US = 10_000;
 export class LinkReports {
   readonly #node: ActorRef<LinkReport>;
   readonly #waiting: LinkReport[] = [];
+  readonly #peer: string;
+  #reportedFailure: string | null = null;
+  #reportedTrouble: string | null = null;
 
-  constructor(node: ActorRef<LinkReport>) {
+  constructor(node: ActorRef<LinkReport>, peer: string) {
     this.#node = node;
+    this.#peer = peer;
   }
 
   /** The number of undelivered reports. The caller must bound it. */
@@ -22,6 +27,31 @@ export class LinkReports {
   tell(report: LinkReport, context: LinkContext): void {
     this.#waiting.push(report);
     this.flush(context);
+  }
+
+  /** Reports why a session has no bulk streams, or null once it has. Repeats are dropped. */
+  trouble(error: DwcpError | null, context: LinkContext): void {
+    if ((error?.message ?? null) === this.#reportedTrouble) return;
+    this.#reportedTrouble = error?.message ?? null;
+    this.tell({ type: 'linkTrouble', peer: this.#peer, error }, context);
+  }
+
+  /** Reports the end of a session. Repeats of the same failure to connect are dropped. */
+  down(error: DwcpError, wasUp: boolean, context: LinkContext): void {
+    this.#reportedTrouble = null;
+    if (!wasUp && this.#reportedFailure === error.code) return;
+    const isIdentity = error.code === 'ERR_DWCP_IDENTITY';
+    // A channel is closed when its certificate becomes invalid. Report the next handshake's
+    // failure too, since it shows whether the peer has a new certificate.
+    this.#reportedFailure = wasUp && isIdentity ? null : error.code;
+    const isRefusal = !wasUp && isIdentity;
+    this.tell({ type: 'linkDown', peer: this.#peer, error, isRefusal }, context);
+  }
+
+  /** Called when the link comes up, so that an earlier problem is reported again if it returns. */
+  forgetProblems(): void {
+    this.#reportedFailure = null;
+    this.#reportedTrouble = null;
   }
 
   flush(context: LinkContext): void {

@@ -13,7 +13,8 @@ import { formatAddress } from '../../util/input/address.ts';
 import type { ActorContext, ActorRef, SpawnOptions } from '../host/system.ts';
 import { BulkInbox } from './bulk-inbox.ts';
 import { LinkCalls } from './calls.ts';
-import { type LinkMessage, linkActor } from './link.ts';
+import { linkActor } from './link-actor.ts';
+import type { LinkMessage } from './messages.ts';
 import { OwnedControl } from './owned-control.ts';
 import type { LinksOptions, PeerOptions } from './spawn.ts';
 

@@ -1,0 +1,69 @@
+/** Prepares the handshakes with one peer, and asks the guard whether that peer may connect. */
+
+import { DEFAULT_CIPHER } from '../../ports/encryption.ts';
+import { type LinkAgreement, LinkHandshake } from '../../protocols/link/handshake.ts';
+import { KEY_RANDOM_BYTES } from '../../protocols/link/link-keys.ts';
+import { requiredBy, SEALING_FEATURES } from '../../protocols/link/sealing.ts';
+import type { DwcpError } from '../../util/errors.ts';
+import { contentFeatures } from './content.ts';
+import { MODES_FEATURE } from './modes.ts';
+import { rdmaFeatures, rdmaRequired } from './rdma.ts';
+import type { LinksOptions, PeerOptions } from './spawn.ts';
+
+export interface LinkOptions {
+  readonly links: LinksOptions;
+  readonly peer: PeerOptions;
+  readonly incarnation: Uint8Array;
+  readonly bulkPort: number;
+}
+
+export class LinkGreeter {
+  readonly #options: LinkOptions;
+  #lastPeerIncarnation: Uint8Array | null = null;
+  #loggedObjection: string | null = null;
+
+  constructor(options: LinkOptions) {
+    this.#options = options;
+  }
+
+  newHandshake(): LinkHandshake {
+    const { links, peer, incarnation, bulkPort } = this.#options;
+    const { rdma = null } = links;
+    return new LinkHandshake({
+      nodeId: links.nodeId,
+      peer: peer.id,
+      incarnation,
+      features: [
+        ...[MODES_FEATURE, ...SEALING_FEATURES, ...contentFeatures(links.bulk)],
+        ...rdmaFeatures(rdma),
+      ],
+      lastPeerIncarnation: this.#lastPeerIncarnation,
+      requiredFeatures: [...requiredBy(peer.sealing ?? DEFAULT_CIPHER), ...rdmaRequired(rdma)],
+      keyRandom: links.random.bytes(KEY_RANDOM_BYTES),
+      bulkListen: { host: links.bulkListen.host, port: bulkPort },
+      introduction: links.guard?.introduction(),
+      objectionTo: (introduction) => {
+        links.guard?.met(peer.id, introduction);
+        return this.objection();
+      },
+    });
+  }
+
+  /** Remembers the peer's process, so that the next handshake can tell whether it restarted. */
+  connected({ peerIncarnation }: LinkAgreement): void {
+    this.#lastPeerIncarnation = peerIncarnation;
+  }
+
+  /** The guard's reason to reject this peer, if any. Logged once, however often the peer dials. */
+  objection(): DwcpError | null {
+    const { links, peer } = this.#options;
+    const { guard, log } = links;
+    const error = guard?.refusalOf(peer.id) ?? null;
+    if (error !== null && error.code !== this.#loggedObjection) {
+      const { code, message, hint } = error;
+      log?.({ peer: peer.id, code, hint }, `refused a link: ${message}`);
+    }
+    this.#loggedObjection = error?.code ?? null;
+    return error;
+  }
+}

@@ -1,0 +1,79 @@
+/**
+ * The bulk link to one peer. It outlives a session if the peer's process stays the same, so that
+ * transfers continue after a reconnect.
+ */
+
+import type { BulkKeys, BulkLink, ControlChannel } from '../../ports/transport.ts';
+import { equalBytes, type LinkAgreement } from '../../protocols/link/handshake.ts';
+import { wipe } from '../../protocols/link/link-keys.ts';
+import type { LinkModes } from './modes.ts';
+import { agreedRdma } from './rdma.ts';
+import { sessionKeys } from './seal.ts';
+import type { LinksOptions } from './spawn.ts';
+
+export class KeptBulk {
+  readonly #links: LinksOptions;
+  readonly #peer: string;
+  readonly #modes: LinkModes;
+  #kept: { readonly bulk: BulkLink; readonly peerIncarnation: Uint8Array } | null = null;
+  #maxBandwidth = 0;
+  /** Migrations that have forced stronger compression than the link mode would use. */
+  readonly #compressing = new Set<string>();
+
+  constructor(links: LinksOptions, peer: string, modes: LinkModes) {
+    this.#links = links;
+    this.#peer = peer;
+    this.#modes = modes;
+  }
+
+  /** Returns the bulk link for a new session, with that session's keys. */
+  forSession({ secret }: ControlChannel, agreement: LinkAgreement): BulkLink {
+    const { nodeId, rdma = null } = this.#links;
+    const keys = sessionKeys({ nodeId, peer: this.#peer, secret }, agreement);
+    const bulk = this.#reuse(keys, agreement) ?? this.#open(keys, agreement);
+    if (keys !== null) wipe(keys);
+    const { wish, why, isZeroCopy } = agreedRdma(rdma, this.#peer, agreement);
+    bulk.setRdma(wish, why, isZeroCopy);
+    return bulk;
+  }
+
+  setMaxBandwidth(bytesPerSec: number): void {
+    this.#maxBandwidth = bytesPerSec;
+    this.#modes.limitBytesPerSec = bytesPerSec;
+    this.#kept?.bulk.setMaxBandwidth(bytesPerSec);
+  }
+
+  /** Uses adaptive compression until every migration that asked for it has ended its request. */
+  forceCompression(migrationId: string): void {
+    this.#compressing.add(migrationId);
+    this.#kept?.bulk.setCodecPolicy({ kind: 'adaptive' });
+  }
+
+  endForcedCompression(migrationId: string): void {
+    if (this.#compressing.delete(migrationId) && this.#compressing.size === 0) {
+      this.#kept?.bulk.setCodecPolicy(this.#modes.settings.codec);
+    }
+  }
+
+  close(): void {
+    this.#kept?.bulk.close();
+    this.#kept = null;
+  }
+
+  #reuse(keys: BulkKeys | null, { peerIncarnation }: LinkAgreement): BulkLink | null {
+    const kept = this.#kept;
+    if (kept === null || !equalBytes(kept.peerIncarnation, peerIncarnation)) return null;
+    return kept.bulk.setKeys(keys) ? kept.bulk : null;
+  }
+
+  #open(keys: BulkKeys | null, { peerIncarnation }: LinkAgreement): BulkLink {
+    this.#kept?.bulk.close();
+    const { windowBytes, bulk: transport } = this.#links;
+    const { startBytes: chunkBytes } = this.#modes.settings.chunk;
+    const bulk = transport.openLink({ peer: this.#peer, windowBytes, chunkBytes, keys });
+    bulk.setMaxBandwidth(this.#maxBandwidth);
+    this.#modes.prepare(bulk);
+    this.#kept = { bulk, peerIncarnation };
+    return bulk;
+  }
+}

@@ -1,0 +1,25 @@
+/** Runs a `Link` as an actor. */
+
+import type { SpawnOptions } from '../host/system.ts';
+import type { LinkOptions } from './greeter.ts';
+import { Link } from './link.ts';
+import type { LinkMessage } from './messages.ts';
+
+const MAILBOX_LIMIT = 4096;
+
+export function linkActor(options: LinkOptions): SpawnOptions<Link, LinkMessage> {
+  return {
+    name: `link-${options.peer.id}`,
+    mailboxLimit: MAILBOX_LIMIT,
+    initialState: (context) => {
+      const link = new Link(options);
+      link.start(context);
+      return link;
+    },
+    behavior: (link, message, context) => {
+      link.receive(message, context);
+      return link;
+    },
+    onStop: (link) => link.close(),
+  };
+}
