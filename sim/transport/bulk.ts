@@ -11,8 +11,9 @@ import type {
 import { assert } from '../../src/util/assert.ts';
 import { DwcpError, failed, succeeded } from '../../src/util/errors.ts';
 import type { SimHost } from '../world/host.ts';
-import { type Carrier, type LinkSurroundings, SimBulkLink } from './bulk/bulk-link.ts';
+import { type LinkSurroundings, SimBulkLink } from './bulk/bulk-link.ts';
 import { type ChunkName, damaged, tagOfFrame } from './bulk/frame.ts';
+import type { Carrier } from './bulk/link-state.ts';
 import { SEAL_BYTES, type Seal, type SimLinkKeys } from './bulk/seal.ts';
 import type { Ack } from './bulk/sending.ts';
 import type { SimTcp } from './tcp.ts';
@@ -261,7 +262,7 @@ class SimBulkStream implements BulkStream, Carrier {
 
   #on(event: TcpEvent): void {
     if (this.#isClosed) return;
-    if (event.type === 'writable') return this.#link?.kick();
+    if (event.type === 'writable') return this.#link?.outbound.kick();
     const waits = this.#unread.length > 0 && this.#link === null;
     if (event.type === 'data' && (waits || this.#isAhead(event.data as Frame))) {
       this.#unread.push(event);
@@ -307,16 +308,16 @@ class SimBulkStream implements BulkStream, Carrier {
       return this.fail('ERR_DWCP_PROTOCOL', 'a frame is sealed where none is, or the other way');
     }
     if (seal !== null && (isDamaged || keys?.opener.opens(seal) !== true)) {
-      return link.forged(this);
+      return link.inbound.forged(this);
     }
     if (frame.type === 'chunk') {
       const { bytes } = frame;
-      if (!isDamaged) return link.onChunk(this, bytes, seal);
+      if (!isDamaged) return link.inbound.onChunk(this, bytes, seal);
       const bit = this.#host.random('damage').below(bytes.length * 8);
-      return link.onChunk(this, damaged(bytes, bit), seal);
+      return link.inbound.onChunk(this, damaged(bytes, bit), seal);
     }
     if (isDamaged) return this.fail('ERR_DWCP_CORRUPT', 'a frame failed its checksum');
-    if (seal !== null && keys?.opener.mark(seal) !== true) return link.replayed(this);
+    if (seal !== null && keys?.opener.mark(seal) !== true) return link.inbound.replayed(this);
     this.#onSmall(link, frame);
     // An eavesdropper can replay the frame.
     if (seal !== null && this.#host.world.buggify('an answer is replayed')) {
@@ -327,13 +328,13 @@ class SimBulkStream implements BulkStream, Carrier {
   #onSmall(link: SimBulkLink, frame: SmallFrame): void {
     switch (frame.type) {
       case 'ack':
-        return link.onAck(this, frame.name, frame.ack);
+        return link.outbound.onAck(this, frame.name, frame.ack);
       case 'reset':
-        return link.onReset(frame.name);
+        return link.outbound.onReset(frame.name);
       case 'refused':
-        return link.onRefused(this, frame.name, frame.first, frame.pages);
+        return link.outbound.onRefused(this, frame.name, frame.first, frame.pages);
       case 'heard':
-        return link.onHeard(this, frame.name, frame.refusals);
+        return link.inbound.onHeard(this, frame.name, frame.refusals);
     }
   }
 

@@ -1,8 +1,4 @@
-/**
- * Everything between one host and one peer, over any number of attached streams; see `native/engine/link.cc`.
- * The file is long because the port `BulkLink` has twenty methods over one state.
- */
-import { isReplay, PacingBucket } from '../../../src/native.ts';
+/** Simulates the bulk link between one host and one peer. Models `native/engine/link.cc`. */
 import { NO_RDMA_COUNTERS, type RdmaPolicy } from '../../../src/ports/rdma.ts';
 import type {
   BulkKeys,
@@ -20,7 +16,6 @@ import type {
   ByteSender,
   ByteSendOptions,
   CodecPolicy,
-  CongestionControl,
   PageReceiveOptions,
   PageReceiver,
   PageSender,
@@ -31,46 +26,20 @@ import type {
 import { assert } from '../../../src/util/assert.ts';
 import { DwcpError } from '../../../src/util/errors.ts';
 import { SimRegion } from '../../hypervisor/memory.ts';
-import type { SimEvent } from '../../world/event-queue.ts';
 import type { SimHost } from '../../world/host.ts';
 import { withoutDevice } from '../rdma-absent.ts';
 import { ByteReceiving, ByteSending } from './byte-transfers.ts';
 import type { SimContentCache } from './content-cache.ts';
-import {
-  type ByteChunk,
-  type ChunkName,
-  decodeChunk,
-  type PageChunk,
-  tagOfFrame,
-} from './frame.ts';
+import { Inbound } from './inbound.ts';
+import { type Carrier, isSame, LinkState, nameOf } from './link-state.ts';
 import type { LocalSockets } from './local-socket.ts';
+import { Outbound } from './outbound.ts';
 import { PageReceiving } from './page-receiving.ts';
 import { PageSending } from './page-sending.ts';
-import { SEAL_BYTES, type Seal, type SealObserver, SimLinkKeys } from './seal.ts';
-import type { Ack, Receiving, Sending, Staged, TransferHost, TransferObserver } from './sending.ts';
-
-/** A link's view of a stream that carries its chunks. */
-export interface Carrier {
-  readonly id: number;
-  readonly congestionControl: string;
-  setCongestionControl(name: CongestionControl): void;
-  /** The bytes of the chunks that this stream carried. */
-  ackedBytes: number;
-  readonly mayWrite: boolean;
-  sendChunk(frame: Uint8Array, seal: Seal | null): void;
-  sendAck(name: ChunkName, ack: Ack): void;
-  sendReset(name: ChunkName): void;
-  sendRefused(name: ChunkName, first: number, pages: readonly number[]): void;
-  sendHeard(name: ChunkName, refusals: number): void;
-  fail(code: 'ERR_DWCP_PROTOCOL' | 'ERR_DWCP_CORRUPT', message: string): void;
-  /** Delivers a frame as if this stream had received it. */
-  inject(frame: Uint8Array, seal: Seal): void;
-  close(): void;
-}
+import { type SealObserver, SimLinkKeys } from './seal.ts';
+import type { Receiving, TransferHost, TransferObserver } from './sending.ts';
 
 const TRANSFERS_MAX = 64;
-/** The engine's tick, by which unconfirmed refusals are repeated. */
-const TICK_US = 20_000;
 /** The chance that a delta's base page is corrupted at the receiver. */
 const ROT_PERMYRIAD = 300;
 
@@ -87,41 +56,17 @@ export interface LinkSurroundings {
 
 export class SimBulkLink implements BulkLink {
   readonly peer: string;
+  readonly inbound: Inbound;
+  readonly outbound: Outbound;
+  readonly #state = new LinkState();
   readonly #host: SimHost;
   readonly #around: LinkSurroundings;
-  readonly #streams: Carrier[] = [];
-  readonly #senders: (Sending & { close(): void })[] = [];
-  readonly #receivers: (Receiving & { close(): void })[] = [];
   readonly #transferHost: TransferHost;
-  #turn = 0;
-  #isClosed = false;
-  #keys: SimLinkKeys | null = null;
   #sessions = 0;
   #sharesContent = false;
-  #repeats: SimEvent | null = null;
-  /** A chunk that an eavesdropper kept for a replay. */
-  #overheard: { readonly frame: Uint8Array; readonly seal: Seal } | null = null;
-  #isPumping = false;
-  readonly #bucket = new PacingBucket();
-  #throttled: SimEvent | null = null;
-  #idlePulls = 0;
   #tunedUs = 0;
-  #landedUs: number | null = null;
-  #stallUs = 0;
   /** Per stream, the microseconds until a chunk of the latest tuning was acknowledged. */
   readonly #effective = new Map<number, number>();
-  readonly #counts = {
-    wireBytesSent: 0,
-    wireBytesReceived: 0,
-    chunksSent: 0,
-    chunksReinjected: 0,
-    chunksLanded: 0,
-    chunksDuplicate: 0,
-    chunksCorrupt: 0,
-    framesForged: 0,
-    framesReplayed: 0,
-    chunksResealed: 0,
-  };
   #rdma = NO_RDMA_COUNTERS;
   #lastByteReceiver: ByteReceiving | null = null;
 
@@ -129,10 +74,12 @@ export class SimBulkLink implements BulkLink {
     this.#host = host;
     this.#around = around;
     this.peer = options.peer;
+    this.inbound = new Inbound(host, this.#state);
+    this.outbound = new Outbound(host, this.#state, around.seals);
     const { windowBytes, chunkBytes, keys } = options;
     const { world } = host;
     const { observers, caches } = around;
-    this.#keys = this.#keysOf(keys ?? null);
+    this.#state.keys = this.#keysOf(keys ?? null);
     this.#transferHost = {
       windowBytes,
       chunkBytes,
@@ -144,8 +91,8 @@ export class SimBulkLink implements BulkLink {
       rots: () => caches !== null && host.random('rot').chance(ROT_PERMYRIAD),
       sometimes: (label) => world.sometimes(label),
       acked: (stream, tuning) => this.#acked(stream, tuning),
-      kick: () => this.kick(),
-      ackChanged: (name) => this.#tellAck(name),
+      kick: () => this.outbound.kick(),
+      ackChanged: (name) => this.inbound.tellAck(name),
       later: (run) => void host.after(0, 'bulk', run),
     };
   }
@@ -158,8 +105,7 @@ export class SimBulkLink implements BulkLink {
   }
 
   setMaxBandwidth(bytesPerSec: number): void {
-    this.#bucket.setRate(bytesPerSec, this.#host.world.nowUs);
-    this.kick();
+    this.outbound.setRate(bytesPerSec);
   }
 
   /** The policy enables deltas and references by content. Compression is not simulated. */
@@ -176,15 +122,16 @@ export class SimBulkLink implements BulkLink {
   }
 
   setKeys(keys: BulkKeys | null): boolean {
-    const isOtherKind = (keys === null) !== (this.#keys === null);
-    if (isOtherKind && this.#senders.length + this.#receivers.length > 0) return false;
-    for (const stream of [...this.#streams]) stream.close();
-    this.#keys = this.#keysOf(keys);
+    const isOtherKind = (keys === null) !== (this.#state.keys === null);
+    if (isOtherKind && this.outbound.senders.length + this.inbound.receivers.length > 0)
+      return false;
+    for (const stream of [...this.#state.streams]) stream.close();
+    this.#state.keys = this.#keysOf(keys);
     return true;
   }
 
   get keys(): SimLinkKeys | null {
-    return this.#keys;
+    return this.#state.keys;
   }
 
   #keysOf(keys: BulkKeys | null): SimLinkKeys | null {
@@ -201,18 +148,18 @@ export class SimBulkLink implements BulkLink {
     this.#transferHost.tuning += 1;
     this.#effective.clear();
     this.#tunedUs = this.#host.world.nowUs;
-    this.#stallUs = 0;
-    for (const stream of this.#streams) stream.setCongestionControl(congestionControl);
+    this.inbound.stallUs = 0;
+    for (const stream of this.#state.streams) stream.setCongestionControl(congestionControl);
     return null;
   }
 
   tuning(): BulkTuning {
     return {
       chunkBytes: this.#transferHost.chunkBytes,
-      streams: this.#streams.length,
-      effectiveStreams: this.#streams.filter(({ id }) => this.#effective.has(id)).length,
+      streams: this.#state.streams.length,
+      effectiveStreams: this.#state.streams.filter(({ id }) => this.#effective.has(id)).length,
       effectiveUs: Math.max(0, ...this.#effective.values()),
-      stallUs: this.#stallUs,
+      stallUs: this.inbound.stallUs,
     };
   }
 
@@ -220,7 +167,7 @@ export class SimBulkLink implements BulkLink {
   pathFacts(): BulkPathFacts {
     const rttUs = this.#around.rttUs(this.peer);
     return {
-      streams: this.#streams.length,
+      streams: this.#state.streams.length,
       rttUs,
       rttMinUs: rttUs,
       rttVarUs: 0,
@@ -228,40 +175,40 @@ export class SimBulkLink implements BulkLink {
       segmentsResent: 0,
       busyUs: 0,
       heldUs: 0,
-      ackedBytes: this.#streams.reduce((sum, { ackedBytes }) => sum + ackedBytes, 0),
-      idlePulls: this.#idlePulls,
+      ackedBytes: this.#state.streams.reduce((sum, { ackedBytes }) => sum + ackedBytes, 0),
+      idlePulls: this.outbound.idlePulls,
     };
   }
 
   counters(): BulkLinkCounters {
-    const stagingBytes = this.#senders.reduce((sum, sender) => sum + sender.stagedBytes, 0);
-    const keyBits = this.#keys?.bits ?? 0;
-    const streams = this.#streams.length;
-    return { rdma: this.#rdma, ...this.#counts, keyBits, streams, stagingBytes };
+    const stagingBytes = this.outbound.senders.reduce((sum, sender) => sum + sender.stagedBytes, 0);
+    const keyBits = this.#state.keys?.bits ?? 0;
+    const streams = this.#state.streams.length;
+    return { rdma: this.#rdma, ...this.#state.counts, keyBits, streams, stagingBytes };
   }
 
   lanes(): BulkLinkLanes {
-    const lanes = this.#streams.map(({ id, ackedBytes, congestionControl }) => ({
+    const lanes = this.#state.streams.map(({ id, ackedBytes, congestionControl }) => ({
       stream: id,
       ackedBytes,
       congestionControl,
     }));
-    return { idlePulls: this.#idlePulls, lanes };
+    return { idlePulls: this.outbound.idlePulls, lanes };
   }
 
   sendPages(options: PageSendOptions, listener: (event: SendEvent) => void): PageSender {
     const { region } = options;
     assert(region instanceof SimRegion, 'a region of this simulation');
-    this.#mayOpen(this.#senders.length);
+    this.#mayOpen(this.outbound.senders.length);
     const sender = new PageSending(this.#transferHost, options, region, listener);
-    this.#senders.push(sender);
-    return this.#removing(this.#senders, sender);
+    this.outbound.senders.push(sender);
+    return this.#removing(this.outbound.senders, sender);
   }
 
   receivePages(options: PageReceiveOptions, listener: (event: ReceiveEvent) => void): PageReceiver {
     const { region, digestKey = null } = options;
     assert(region instanceof SimRegion, 'a region of this simulation');
-    this.#mayOpen(this.#receivers.length);
+    this.#mayOpen(this.inbound.receivers.length);
     const receiver = new PageReceiving(
       this.#transferHost,
       nameOf(options),
@@ -273,21 +220,21 @@ export class SimBulkLink implements BulkLink {
   }
 
   sendBytes(options: ByteSendOptions, listener: (event: ByteSendEvent) => void): ByteSender {
-    this.#mayOpen(this.#senders.length);
+    this.#mayOpen(this.outbound.senders.length);
     const { listenPath } = options;
     assert(typeof listenPath === 'string', 'simulated connections have no descriptors');
     const stop = (): void => this.#around.sockets.unlisten(listenPath);
     const sender = new ByteSending(this.#transferHost, nameOf(options), listener, stop);
     this.#around.sockets.listen(listenPath, 'agent', (end) => sender.accepted(end));
-    this.#senders.push(sender);
-    return this.#removing(this.#senders, sender);
+    this.outbound.senders.push(sender);
+    return this.#removing(this.outbound.senders, sender);
   }
 
   receiveBytes(
     options: ByteReceiveOptions,
     listener: (event: ByteReceiveEvent) => void,
   ): ByteReceiver {
-    this.#mayOpen(this.#receivers.length);
+    this.#mayOpen(this.inbound.receivers.length);
     const { connectPath } = options;
     assert(typeof connectPath === 'string', 'simulated connections have no descriptors');
     const local = this.#around.sockets.connect(connectPath, 'agent');
@@ -306,217 +253,30 @@ export class SimBulkLink implements BulkLink {
   }
 
   close(): void {
-    if (this.#isClosed) return;
-    this.#isClosed = true;
-    for (const stream of [...this.#streams]) stream.close();
+    if (this.#state.isClosed) return;
+    this.#state.isClosed = true;
+    for (const stream of [...this.#state.streams]) stream.close();
     const hint = `It is dialled again by itself; check the agent on ${this.peer} if this lasts.`;
     const message = `the link to ${this.peer} was lost`;
     const error = new DwcpError('ERR_DWCP_PEER_UNREACHABLE', message, { hint });
-    for (const sender of this.#senders) sender.fail(error);
-    for (const receiver of this.#receivers) receiver.fail(error);
+    for (const sender of this.outbound.senders) sender.fail(error);
+    for (const receiver of this.inbound.receivers) receiver.fail(error);
   }
 
   // ---- for streams --------------------------------------------------------------------------------
 
   attach(stream: Carrier): void {
-    this.#streams.push(stream);
-    // Every new stream repeats the acknowledgements and credit, which the sender may have missed.
-    for (const { name, ack } of this.#acks()) stream.sendAck(name, ack);
-    this.#tellRefusals();
-    this.kick();
+    this.#state.streams.push(stream);
+    this.inbound.attached(stream);
+    this.outbound.kick();
   }
 
   streamGone(stream: Carrier): void {
-    const index = this.#streams.indexOf(stream);
+    const index = this.#state.streams.indexOf(stream);
     if (index < 0) return;
-    this.#streams.splice(index, 1);
-    for (const sender of this.#senders) sender.streamDown(stream.id);
-    this.#host.after(0, 'bulk', () => this.kick());
-  }
-
-  onChunk(stream: Carrier, frame: Uint8Array, seal: Seal | null): void {
-    this.#counts.wireBytesReceived += frame.length;
-    const isFresh = seal === null || this.#keys?.opener.mark(seal) === true;
-    const chunk = decodeChunk(frame);
-    if (chunk === null) {
-      this.#counts.chunksCorrupt += 1;
-      return stream.fail('ERR_DWCP_CORRUPT', 'a chunk failed its checksum');
-    }
-    const receiver = this.#receivers.find(({ name }) => isSame(name, chunk));
-    if (receiver === undefined) return stream.sendReset(nameOf(chunk));
-    if (isReplay(isFresh, receiver.holds(chunk.seq))) return this.replayed(stream);
-    this.#take(stream, receiver, chunk, frame.length);
-    if (seal !== null) this.#listenIn(stream, frame, seal);
-  }
-
-  /** Simulates an eavesdropper that keeps a frame and replays it later. */
-  #listenIn(stream: Carrier, frame: Uint8Array, seal: Seal): void {
-    const kept = this.#overheard;
-    this.#overheard ??= { frame, seal };
-    if (kept === null || !this.#host.world.buggify('a chunk is replayed')) return;
-    this.#overheard = null;
-    stream.inject(kept.frame, kept.seal);
-  }
-
-  /** Ends a stream whose frame failed authentication. */
-  forged(stream: Carrier): void {
-    this.#counts.framesForged += 1;
-    stream.fail('ERR_DWCP_CORRUPT', 'a frame failed authentication');
-  }
-
-  /** Ends a stream that carried a replayed frame. */
-  replayed(stream: Carrier): void {
-    this.#counts.framesReplayed += 1;
-    this.#host.world.sometimes('a replayed frame ended its stream');
-    stream.fail('ERR_DWCP_PROTOCOL', 'a frame was rejected as a replay');
-  }
-
-  #take(
-    stream: Carrier,
-    receiver: Receiving,
-    chunk: PageChunk | ByteChunk,
-    frameBytes: number,
-  ): void {
-    const taken = receiver.take(chunk, frameBytes);
-    if (taken === null) return stream.fail('ERR_DWCP_PROTOCOL', 'sequence or credit exceeded');
-    if (taken === 'landed') this.#landed();
-    else this.#counts.chunksDuplicate += 1;
-    if (receiver.refusals.unheard()) this.#tellRefusals();
-    stream.sendAck(receiver.name, receiver.ack());
-  }
-
-  /** Repeats refusals until the sender confirms them, because a dying stream loses its frames. */
-  #tellRefusals(): void {
-    const [stream] = this.#streams;
-    const waiting = this.#receivers.filter(({ refusals }) => refusals.unheard());
-    if (stream === undefined || waiting.length === 0) return;
-    for (const { name, refusals } of waiting) {
-      const untold = refusals.tell();
-      if (untold !== null) stream.sendRefused(name, untold.first, untold.pages);
-    }
-    if (this.#repeats !== null) return;
-    this.#repeats = this.#host.after(TICK_US, 'refusals', () => {
-      this.#repeats = null;
-      for (const { refusals } of this.#receivers) refusals.tick();
-      if (!this.#isClosed) this.#tellRefusals();
-    });
-  }
-
-  onRefused(stream: Carrier, name: ChunkName, first: number, pages: readonly number[]): void {
-    const sender = this.#senders.find((each) => isSame(each.name, name));
-    if (sender === undefined) return;
-    const heard = sender.refused(first, pages);
-    if (heard === null) return stream.fail('ERR_DWCP_PROTOCOL', 'refuses what was never named');
-    stream.sendHeard(name, heard);
-  }
-
-  onHeard(stream: Carrier, name: ChunkName, refusals: number): void {
-    const receiver = this.#receivers.find((each) => isSame(each.name, name));
-    if (receiver === undefined || receiver.refusals.heard(refusals)) return;
-    stream.fail('ERR_DWCP_PROTOCOL', 'the peer confirmed page refusals that were never sent');
-  }
-
-  onAck(stream: Carrier, name: ChunkName, ack: Ack): void {
-    const sender = this.#senders.find((each) => isSame(each.name, name));
-    if (sender === undefined) return;
-    if (!sender.acked(ack)) {
-      return stream.fail('ERR_DWCP_PROTOCOL', 'the peer acknowledged a chunk that was never sent');
-    }
-    this.kick();
-  }
-
-  onReset(name: ChunkName): void {
-    const sender = this.#senders.find((each) => isSame(each.name, name));
-    sender?.fail(new DwcpError('ERR_DWCP_PROTOCOL', 'the peer has no open transfer with this id'));
-  }
-
-  /** Lets every stream with room pull chunks until none are left. */
-  kick(): void {
-    if (this.#isPumping || this.#isClosed) return;
-    this.#isPumping = true;
-    try {
-      let moved = true;
-      while (moved) {
-        moved = false;
-        for (const stream of this.#streams) {
-          if (stream.mayWrite && this.#feed(stream)) moved = true;
-        }
-      }
-    } finally {
-      this.#isPumping = false;
-    }
-  }
-
-  // -------------------------------------------------------------------------------------------------
-
-  #feed(stream: Carrier): boolean {
-    if (this.#senders.length === 0 || this.#isThrottled()) return false;
-    for (let tried = 0; tried < this.#senders.length; tried += 1) {
-      const sender = this.#senders[this.#turn % this.#senders.length] as Sending;
-      this.#turn += 1;
-      const pulled = sender.pull(stream.id);
-      if (pulled === null) continue;
-      const { staged, reinjected } = pulled;
-      const { frame } = staged;
-      this.#counts.chunksSent += 1;
-      if (reinjected) this.#counts.chunksReinjected += 1;
-      this.#seal(staged, reinjected);
-      const bytes = frame.length + (staged.seal === null ? 0 : SEAL_BYTES);
-      this.#counts.wireBytesSent += bytes;
-      this.#bucket.take(bytes);
-      stream.sendChunk(frame, staged.seal);
-      return true;
-    }
-    this.#idlePulls += 1;
-    return false;
-  }
-
-  /** A chunk goes out again as the identical frame, unless its nonce would no longer be recognised. */
-  #seal(staged: Staged, reinjected: boolean): void {
-    if (this.#keys === null) return;
-    const { sealer } = this.#keys;
-    const { world } = this.#host;
-    const { frame, seq } = staged;
-    const tag = tagOfFrame(frame);
-    const isSame = staged.seal !== null && staged.sealer === sealer && !sealer.isStale(staged.seal);
-    if (!isSame) {
-      if (staged.seal !== null) this.#counts.chunksResealed += 1;
-      world.sometimes('a chunk was sealed anew', staged.seal !== null);
-      const { generation } = sealer;
-      staged.seal = sealer.sealChunk(seq, frame.length, tag);
-      staged.sealer = sealer;
-      world.sometimes('a key followed another', sealer.generation !== generation);
-    }
-    world.sometimes('a chunk went out again as it was', isSame && reinjected);
-    this.#around.seals?.sent(staged.seal as Seal, tag);
-  }
-
-  #isThrottled(): boolean {
-    const waitUs = this.#bucket.waitUs(this.#host.world.nowUs);
-    if (waitUs === 0) return false;
-    if (this.#throttled !== null) return true;
-    this.#throttled = this.#host.after(waitUs, 'pacing', () => {
-      this.#throttled = null;
-      this.kick();
-    });
-    return true;
-  }
-
-  #tellAck(name: ChunkName): void {
-    const receiver = this.#receivers.find((each) => isSame(each.name, name));
-    if (receiver === undefined) return;
-    for (const stream of this.#streams) stream.sendAck(name, receiver.ack());
-  }
-
-  #acks(): { readonly name: ChunkName; readonly ack: Ack }[] {
-    return this.#receivers.map((receiver) => ({ name: receiver.name, ack: receiver.ack() }));
-  }
-
-  #landed(): void {
-    const { nowUs } = this.#host.world;
-    this.#counts.chunksLanded += 1;
-    if (this.#landedUs !== null) this.#stallUs = Math.max(this.#stallUs, nowUs - this.#landedUs);
-    this.#landedUs = nowUs;
+    this.#state.streams.splice(index, 1);
+    for (const sender of this.outbound.senders) sender.streamDown(stream.id);
+    this.#host.after(0, 'bulk', () => this.outbound.kick());
   }
 
   #acked(stream: number, tuning: number): void {
@@ -525,15 +285,15 @@ export class SimBulkLink implements BulkLink {
   }
 
   #mayOpen(open: number): void {
-    if (this.#isClosed) throw new DwcpError('ERR_DWCP_CLOSED', 'the link was closed');
+    if (this.#state.isClosed) throw new DwcpError('ERR_DWCP_CLOSED', 'the link was closed');
     if (open >= TRANSFERS_MAX) throw new DwcpError('ERR_DWCP_LIMIT', 'too many transfers');
   }
 
   #opened<R extends Receiving & { close(): void }>(receiver: R): R {
-    this.#receivers.push(receiver);
+    this.inbound.receivers.push(receiver);
     // The sender may send only one chunk before it knows our credit.
-    this.#tellAck(receiver.name);
-    return this.#removing(this.#receivers, receiver);
+    this.inbound.tellAck(receiver.name);
+    return this.#removing(this.inbound.receivers, receiver);
   }
 
   #removing<T extends { close(): void }>(list: { close(): void }[], transfer: T): T {
@@ -545,12 +305,4 @@ export class SimBulkLink implements BulkLink {
     };
     return transfer;
   }
-}
-
-function nameOf({ transferId, epoch }: ChunkName): ChunkName {
-  return { transferId, epoch };
-}
-
-function isSame(a: ChunkName, b: ChunkName): boolean {
-  return a.transferId === b.transferId && a.epoch === b.epoch;
 }

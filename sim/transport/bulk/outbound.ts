@@ -1,0 +1,125 @@
+/** The sending half of a simulated bulk link: paces, encrypts and spreads chunks over the streams. */
+import { PacingBucket } from '../../../src/native.ts';
+import { DwcpError } from '../../../src/util/errors.ts';
+import type { SimEvent } from '../../world/event-queue.ts';
+import type { SimHost } from '../../world/host.ts';
+import { type ChunkName, tagOfFrame } from './frame.ts';
+import { type Carrier, isSame, type LinkState } from './link-state.ts';
+import { SEAL_BYTES, type Seal, type SealObserver } from './seal.ts';
+import type { Ack, Sending, Staged } from './sending.ts';
+
+export class Outbound {
+  readonly senders: (Sending & { close(): void })[] = [];
+  /** How often a writable stream found no chunk to send. */
+  idlePulls = 0;
+  readonly #host: SimHost;
+  readonly #state: LinkState;
+  readonly #seals: SealObserver | null;
+  readonly #bucket = new PacingBucket();
+  #turn = 0;
+  #isPumping = false;
+  #throttled: SimEvent | null = null;
+
+  constructor(host: SimHost, state: LinkState, seals: SealObserver | null) {
+    this.#host = host;
+    this.#state = state;
+    this.#seals = seals;
+  }
+
+  setRate(bytesPerSec: number): void {
+    this.#bucket.setRate(bytesPerSec, this.#host.world.nowUs);
+    this.kick();
+  }
+
+  onRefused(stream: Carrier, name: ChunkName, first: number, pages: readonly number[]): void {
+    const sender = this.senders.find((each) => isSame(each.name, name));
+    if (sender === undefined) return;
+    const heard = sender.refused(first, pages);
+    if (heard === null) return stream.fail('ERR_DWCP_PROTOCOL', 'refuses what was never named');
+    stream.sendHeard(name, heard);
+  }
+
+  onAck(stream: Carrier, name: ChunkName, ack: Ack): void {
+    const sender = this.senders.find((each) => isSame(each.name, name));
+    if (sender === undefined) return;
+    if (!sender.acked(ack)) {
+      return stream.fail('ERR_DWCP_PROTOCOL', 'the peer acknowledged a chunk that was never sent');
+    }
+    this.kick();
+  }
+
+  onReset(name: ChunkName): void {
+    const sender = this.senders.find((each) => isSame(each.name, name));
+    sender?.fail(new DwcpError('ERR_DWCP_PROTOCOL', 'the peer has no open transfer with this id'));
+  }
+
+  /** Lets every stream with room pull chunks until none are left. */
+  kick(): void {
+    if (this.#isPumping || this.#state.isClosed) return;
+    this.#isPumping = true;
+    try {
+      let moved = true;
+      while (moved) {
+        moved = false;
+        for (const stream of this.#state.streams) {
+          if (stream.mayWrite && this.#feed(stream)) moved = true;
+        }
+      }
+    } finally {
+      this.#isPumping = false;
+    }
+  }
+
+  #feed(stream: Carrier): boolean {
+    if (this.senders.length === 0 || this.#isThrottled()) return false;
+    for (let tried = 0; tried < this.senders.length; tried += 1) {
+      const sender = this.senders[this.#turn % this.senders.length] as Sending;
+      this.#turn += 1;
+      const pulled = sender.pull(stream.id);
+      if (pulled === null) continue;
+      const { staged, reinjected } = pulled;
+      const { frame } = staged;
+      this.#state.counts.chunksSent += 1;
+      if (reinjected) this.#state.counts.chunksReinjected += 1;
+      this.#seal(staged, reinjected);
+      const bytes = frame.length + (staged.seal === null ? 0 : SEAL_BYTES);
+      this.#state.counts.wireBytesSent += bytes;
+      this.#bucket.take(bytes);
+      stream.sendChunk(frame, staged.seal);
+      return true;
+    }
+    this.idlePulls += 1;
+    return false;
+  }
+
+  /** A chunk goes out again as the identical frame, unless its nonce would no longer be recognised. */
+  #seal(staged: Staged, reinjected: boolean): void {
+    if (this.#state.keys === null) return;
+    const { sealer } = this.#state.keys;
+    const { world } = this.#host;
+    const { frame, seq } = staged;
+    const tag = tagOfFrame(frame);
+    const isSame = staged.seal !== null && staged.sealer === sealer && !sealer.isStale(staged.seal);
+    if (!isSame) {
+      if (staged.seal !== null) this.#state.counts.chunksResealed += 1;
+      world.sometimes('a chunk was sealed anew', staged.seal !== null);
+      const { generation } = sealer;
+      staged.seal = sealer.sealChunk(seq, frame.length, tag);
+      staged.sealer = sealer;
+      world.sometimes('a key followed another', sealer.generation !== generation);
+    }
+    world.sometimes('a chunk went out again as it was', isSame && reinjected);
+    this.#seals?.sent(staged.seal as Seal, tag);
+  }
+
+  #isThrottled(): boolean {
+    const waitUs = this.#bucket.waitUs(this.#host.world.nowUs);
+    if (waitUs === 0) return false;
+    if (this.#throttled !== null) return true;
+    this.#throttled = this.#host.after(waitUs, 'pacing', () => {
+      this.#throttled = null;
+      this.kick();
+    });
+    return true;
+  }
+}
