@@ -31,7 +31,7 @@ export {
   type ProposalOutcome,
   SessionMachine,
   type Settled,
-} from './protocols/raft/sessions/machine.ts';
+} from './protocols/raft/session-machine.ts';
 export type {
   Command,
   Configuration,

@@ -7,7 +7,7 @@ import {
   decodeSessionCommand,
   encodeSessionCommand,
 } from '../../src/protocols/consensus/sessions/command.ts';
-import { SessionMachine } from '../../src/protocols/raft/sessions/machine.ts';
+import { SessionMachine } from '../../src/protocols/raft/session-machine.ts';
 import type { Command } from '../../src/protocols/raft/types.ts';
 import { DwcpError, type Outcome } from '../../src/util/errors.ts';
 import { Recorder } from './replica-world.ts';

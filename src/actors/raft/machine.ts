@@ -4,7 +4,7 @@
  */
 import type { Application, SnapshotDigest } from '../../protocols/consensus/application.ts';
 import { DIGEST_EVERY_ENTRIES } from '../../protocols/consensus/digests.ts';
-import { SessionMachine } from '../../protocols/raft/sessions/machine.ts';
+import { SessionMachine } from '../../protocols/raft/session-machine.ts';
 import type { Effect, Entry, Snapshot } from '../../protocols/raft/types.ts';
 import { assert } from '../../util/assert.ts';
 import { type ReplicaProposals, SESSION_LIMITS } from './proposals.ts';

@@ -17,7 +17,7 @@ import {
   sequenceIn,
 } from '../../protocols/consensus/sessions/command.ts';
 import type { SessionLimits } from '../../protocols/consensus/sessions/table.ts';
-import type { ProposalOutcome } from '../../protocols/raft/sessions/machine.ts';
+import type { ProposalOutcome } from '../../protocols/raft/session-machine.ts';
 import type { Command } from '../../protocols/raft/types.ts';
 import { assert } from '../../util/assert.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';

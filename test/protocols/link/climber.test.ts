@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { type ClimberEffect, StreamClimber } from '../../src/protocols/link/climber.ts';
+import { type ClimberEffect, StreamClimber } from '../../../src/protocols/link/climber.ts';
 
 const SECOND_US = 1_000_000;
 

@@ -3,16 +3,16 @@
  * sequence number, and reports the outcome of this host's proposals. It is separate from the core,
  * which only orders opaque bytes.
  */
-import { assert } from '../../../util/assert.ts';
-import type { Application } from '../../consensus/application.ts';
-import { decodeSessionCommand, getU64, putU64 } from '../../consensus/sessions/command.ts';
+import { assert } from '../../util/assert.ts';
+import type { Application } from '../consensus/application.ts';
+import { decodeSessionCommand, getU64, putU64 } from '../consensus/sessions/command.ts';
 import {
   joined,
   type SessionLimits,
   type SessionResult,
   SessionTable,
-} from '../../consensus/sessions/table.ts';
-import type { Entry, LogIndex, Term } from '../types.ts';
+} from '../consensus/sessions/table.ts';
+import type { Entry, LogIndex, Term } from './types.ts';
 
 export type ProposalOutcome =
   | SessionResult

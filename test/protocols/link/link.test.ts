@@ -6,20 +6,20 @@ import {
   type HandshakeEffect,
   type HandshakeOptions,
   LinkHandshake,
-} from '../../src/protocols/link/handshake.ts';
-import { type KeyInput, linkSecrets } from '../../src/protocols/link/link-keys.ts';
+} from '../../../src/protocols/link/handshake.ts';
+import { type KeyInput, linkSecrets } from '../../../src/protocols/link/link-keys.ts';
 import {
   type EncryptionPolicy,
   requiredBy,
   SEALING_FEATURES,
-} from '../../src/protocols/link/sealing.ts';
+} from '../../../src/protocols/link/sealing.ts';
 import {
   checkAccept,
   checkJoin,
   claimedNode,
   makeAccept,
   makeJoin,
-} from '../../src/protocols/link/stream-join.ts';
+} from '../../../src/protocols/link/stream-join.ts';
 
 const base: HandshakeOptions = {
   nodeId: 'a',

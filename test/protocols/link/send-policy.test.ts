@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { planSend } from '../../src/protocols/link/send-policy.ts';
+import { planSend } from '../../../src/protocols/link/send-policy.ts';
 
 const MIB = 2 ** 20;
 

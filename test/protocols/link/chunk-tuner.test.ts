@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
-import { ChunkTuner } from '../../src/protocols/link/chunk-tuner.ts';
-import { type ChunkBounds, settingsOf } from '../../src/protocols/link/mode-settings.ts';
+import { ChunkTuner } from '../../../src/protocols/link/chunk-tuner.ts';
+import { type ChunkBounds, settingsOf } from '../../../src/protocols/link/mode-settings.ts';
 
 const AUTO = { streams: 'auto', congestionControl: 'auto', chunkBytes: 'auto' } as const;
 const INTERNET = settingsOf('internet', AUTO).chunk;
