@@ -1,6 +1,6 @@
 /**
- * Topologies, fault plans and workloads as fast-check arbitraries: drawn for every seed here, and there to
- * be used, and shrunk, in properties of one's own.
+ * Topologies, fault plans and workloads as fast-check arbitraries. The simulator draws them for
+ * every seed, and users can generate and shrink them in their own property tests.
  */
 import fc from 'fast-check';
 import type { Workload } from './world/clients.ts';
@@ -18,41 +18,52 @@ export interface Topology {
 }
 
 export interface PlanShape extends Topology {
-  /** Faults begin within it; all end with it. */
+  /** Faults start within this time, and all of them end when it is over. */
   readonly durationUs: number;
   readonly kinds?: readonly FaultKind[];
-  /** Groups of those kinds of which every plan holds one fault at least. */
+  /** Groups of fault kinds. Every plan contains at least one fault from each group. */
   readonly models?: readonly (readonly FaultKind[])[];
-  /** At most this many hosts are ever hit by a crash, pause or disk fault: the same ones all the time. */
+  /** Crashes, pauses and disk faults hit only a fixed set of at most this many hosts. */
   readonly faultyHostsMax?: number;
   readonly faultsMax?: number;
-  /** How wrong a clock's rate may be. Default: as wrong as a quartz. */
+  /** The largest error of a clock's rate. Defaults to that of a bad quartz oscillator, 500 ppm. */
   readonly driftMaxPpm?: number;
-  /** Default 8 s. */
+  /** The longest duration of a fault. Defaults to 8 s. */
   readonly faultMaxUs?: number;
   /** The largest share of messages that a plan loses. Default 500. */
   readonly lossMaxPermyriad?: number;
 }
 
-/** Runs of a minute have up to four a second; short ones still have a few that meet. */
+/** Long runs get up to four faults a second. Short runs may still get 24, so that some overlap. */
 const FAULTS_PER_SECOND_MAX = 4;
 const FAULTS_MAX_AT_LEAST = 24;
 const FAULT_MIN_US = 1_000;
 const FAULT_MAX_US = 8_000_000;
 const CLOCK_FAULT_MAX_US = 60_000_000;
 const LOSS_MAX_PERMYRIAD = 500;
-/** Most faults are about as long as a round trip or an election: much goes on within them. */
+/**
+ * Most faults last about a round trip or an election, so that they end in the middle of protocol
+ * steps.
+ */
 const SHORT_FAULT_MAX_US = 400_000;
-/** Damage is never aimed: it could go from host to host until no quorum is whole. */
+/**
+ * The faults that may be aimed at a host in a critical moment. Data corruption is excluded: it
+ * could hit one host after another until no quorum has intact data.
+ */
 const AIMED: ReadonlySet<FaultKind> = new Set([
   ...(['crash', 'pause', 'suspend', 'partition', 'clog', 'loss', 'disk-stall'] as const),
 ]);
 const BURST_APART_US = 3_000;
-/** A cascade hits again while the last fault's damage is being repaired. */
+/**
+ * The spread of a cascade, whose faults hit while the system still recovers from the previous one.
+ */
 const CASCADE_APART_US = 1_500_000;
-/** A quarter of the sites, each a quarter of the time, as FoundationDB does. */
+/**
+ * Enables a quarter of the buggify sites and fires each a quarter of the time, as FoundationDB
+ * does.
+ */
 const BUGGIFY_PERMYRIAD = 2_500;
-/** No quartz is worse than this. */
+/** The worst drift of a real quartz oscillator. */
 const QUARTZ_DRIFT_PPM = 500;
 const JUMP_MAX_US = 3_600_000_000;
 
@@ -119,7 +130,7 @@ function faultPlan(shape: PlanShape): fc.Arbitrary<FaultPlan> {
   );
 }
 
-/** Adds one fault of each model to a run of few kinds, so that no seed is without one. */
+/** Adds one fault from each group in `shape.models`, so that every seed exercises every group. */
 function ofEveryModel(
   faults: fc.Arbitrary<readonly Fault[]>,
   shape: PlanShape,
@@ -127,7 +138,7 @@ function ofEveryModel(
 ): fc.Arbitrary<readonly Fault[]> {
   const { models = [] } = shape;
   if (models.length === 0) return faults;
-  // Between hosts: not all clients use the network.
+  // Excludes clients, because not all of them use the network.
   const amongHosts = { ...shape, clients: 0 };
   const others = fc.tuple(...models.map((kinds) => fault(kinds, amongHosts, hosts)));
   return fc.tuple(faults, others).map(([drawn, required]) => [...drawn, ...required]);
@@ -137,7 +148,10 @@ function faultsMaxOf({ durationUs }: PlanShape): number {
   return Math.max(FAULTS_MAX_AT_LEAST, Math.ceil((durationUs * FAULTS_PER_SECOND_MAX) / 1_000_000));
 }
 
-/** Faults that come together, such as a power loss of all: independent ones would hardly ever meet. */
+/**
+ * Correlated faults, such as a power loss on all hosts. Independently drawn faults would rarely
+ * overlap.
+ */
 function burst(
   kinds: readonly FaultKind[],
   shape: PlanShape,
@@ -159,7 +173,7 @@ function burst(
         }),
       );
     });
-  // The same on every host at one instant, as when the power goes.
+  // The same fault on every host at the same instant, as in a power failure.
   const everywhere = one.map((each) =>
     'host' in each ? hosts.map((host) => onHost(each, host)) : [each],
   );
@@ -171,14 +185,17 @@ function burst(
   );
 }
 
-/** Clocks that are all wrong alike agree with each other: every other one errs the other way. */
+/**
+ * Moves a fault to `host`. Every second clock drifts the opposite way, since clocks with equal
+ * drift would still agree.
+ */
 function onHost(fault: Extract<Fault, { readonly host: number }>, host: number): Fault {
   if (fault.kind !== 'clock' || host % 2 === 0) return { ...fault, host };
   // Subtraction avoids -0, which a plan's file cannot hold.
   return { ...fault, host, driftPpm: 0 - fault.driftPpm };
 }
 
-/** Damage stays with a few hosts, so that a quorum's data is never a fair loss. */
+/** Picks the hosts that faults may hit. Limiting them ensures that a quorum keeps its data. */
 function faultyHosts({ hosts, faultyHostsMax }: PlanShape): fc.Arbitrary<readonly number[]> {
   const all = Array.from({ length: hosts }, (_, host) => host);
   const maxLength = Math.max(1, Math.min(hosts, faultyHostsMax ?? hosts));
@@ -239,7 +256,7 @@ function fault(
       case 'clock': {
         const driftPpm = drift(shape);
         const jumpUs = fc.integer({ min: -JUMP_MAX_US, max: JUMP_MAX_US });
-        // A clock that runs wrong does so for long.
+        // Clock faults last much longer than other faults.
         const forUs = fc.integer({ min: FAULT_MAX_US, max: CLOCK_FAULT_MAX_US });
         return record({ kind: fc.constant(kind), ...span, forUs, host, driftPpm, jumpUs });
       }
@@ -266,7 +283,7 @@ export const arbitraries: {
   readonly faultPlan: typeof faultPlan;
 } = { topology, workload, faultPlan };
 
-/** The plan of a seed. */
+/** Draws the fault plan for a seed. */
 export function drawPlan(seed: number, shape: PlanShape): FaultPlan {
   // fast-check takes 32-bit seeds.
   const [plan] = fc.sample(faultPlan(shape), { seed: seed | 0, numRuns: 1 });

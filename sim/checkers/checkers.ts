@@ -1,4 +1,4 @@
-/** Checkers as a scenario lists them. */
+/** The built-in checkers that a scenario can list. */
 import { toPlain } from '../world/plain.ts';
 import type { Run } from '../world/scenario.ts';
 import type { Checker } from '../world/violation.ts';
@@ -7,10 +7,12 @@ import type { Model } from './models.ts';
 import type { Operation } from './operation.ts';
 import { checkOwnership, type RunInterval } from './ownership.ts';
 
-/** Wall time, which a busy machine shares out: the search itself mostly takes milliseconds. */
+/** A generous wall-clock limit for loaded machines. The search usually takes milliseconds. */
 const MAX_MS = 60_000;
 
-/** The history of the scenario's clients is that of one object. Running out of time is a finding too. */
+/**
+ * Checks that the clients' history is linearizable under `model`. A timeout counts as a failure.
+ */
 function linearizability<S, I, O>(
   model: Model<S, I, O>,
   options: { readonly maxMs?: number } = {},
@@ -31,7 +33,9 @@ function linearizability<S, I, O>(
   };
 }
 
-/** `intervals` says who ran when, as the guests themselves saw it. */
+/**
+ * Checks that no VM ran twice. `intervals` returns when each copy ran, as recorded by the guests.
+ */
 function ownership<I, O>(
   intervals: (run: Run<I, O>) => readonly RunInterval[],
 ): Checker<Run<I, O>> {

@@ -1,4 +1,7 @@
-/** Each epoch of a VM has the same owner on every host. No host sees epochs go back. */
+/**
+ * Checks that all hosts agree on the owner in each epoch of a VM, and that no host sees an epoch
+ * decrease.
+ */
 import type { VmOwnership } from '../../src/protocols/ownership/types.ts';
 import type { Finding } from '../world/violation.ts';
 
@@ -11,7 +14,9 @@ export class Epochs {
     return this.#finding;
   }
 
-  /** Takes the changes in the order in which one life of one host learns them. */
+  /**
+   * Call in the order in which the host learns of the changes. `boot` names one boot of one host.
+   */
   changed(boot: string, vm: string, now: VmOwnership | null): void {
     if (now === null) return;
     const { owner, epoch } = now;

@@ -1,10 +1,11 @@
 /**
- * Invariants of replicas, checked on their applications and statuses: one command per index for good, each
- * index once per life and in order, one leader per term, a commit that never goes back.
+ * Checks the replicas' applications and statuses: an index always holds the same command, each boot
+ * executes an index at most once and in order, a term has one leader, and the commit index never
+ * decreases.
  */
 import type { Finding } from '../world/violation.ts';
 
-/** One life of one member. */
+/** A member's progress since it last booted. */
 interface Boot {
   executed: number;
   commit: number;
@@ -33,7 +34,7 @@ export class GroupLog {
     this.highestExecuted = Math.max(this.highestExecuted, index);
   }
 
-  /** The state at an index came as a snapshot. */
+  /** The member restored its state from a snapshot. */
   restored(member: string, bootCount: number): void {
     this.#boot(member, bootCount);
   }

@@ -1,6 +1,7 @@
 /**
- * A copy that begins to run goes on exactly where the previous copy stood: its memory is equal, page by page, and no
- * operation of the workload is missing or was undone. Its disk is equal too, flushed, and has no other writer.
+ * Checks that a VM copy resumes exactly where the previous copy stopped. Its memory must be equal
+ * page by page, and no workload operation may be missing or undone. Its disk must be equal,
+ * flushed, and have no other writer.
  */
 import type { GuestLog } from '../hypervisor/guest-log.ts';
 import type { Finding } from '../world/violation.ts';

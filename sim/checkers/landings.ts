@@ -1,13 +1,14 @@
 /**
- * Every page of a chunk lands at most once, and as exactly the bytes that its source read for that chunk, in any
- * encoding: whole, as zeros, by its content, or as a delta from a base.
+ * Checks that each page of a chunk is written to the destination at most once, with exactly the
+ * bytes that the source read for that chunk. This holds for every encoding: raw, zero page, content
+ * reference or delta.
  */
 import type { ChunkName } from '../transport/bulk/frame.ts';
 import type { TransferObserver } from '../transport/bulk/sending.ts';
 import type { Finding } from '../world/violation.ts';
 import { TransferNotes, transferText } from './transfer-notes.ts';
 
-/** The expected pages of a chunk in flight. A page is removed once landed or refused. */
+/** The expected pages of a chunk in flight. A page is removed once it is written or rejected. */
 type Chunk = Map<number, number>;
 
 export class Landings implements TransferObserver {

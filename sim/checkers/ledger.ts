@@ -1,14 +1,14 @@
 /**
- * Every page is delivered exactly as its last version: nothing older lands over something newer, nothing
- * counts as acknowledged that did not land, a round that is done has delivered all it read, and a page that
- * counts as held after a crash is there.
+ * Checks that the destination ends up with the last version of every page. An older version never
+ * overwrites a newer one, only written pages are acknowledged, a finished round has delivered all
+ * that it read, and a page that counts as received after a crash really is there.
  */
 import type { ChunkName } from '../transport/bulk/frame.ts';
 import type { TransferObserver } from '../transport/bulk/sending.ts';
 import { TransferNotes, transferText } from './transfer-notes.ts';
 
 interface Transfer {
-  /** The chunk in which each page was refused last. */
+  /** For each page, the last chunk in which the receiver rejected it. */
   readonly refused: Map<number, number>;
   /** The newest sequence in which each page was read. */
   readonly built: Map<number, number>;
@@ -17,7 +17,7 @@ interface Transfer {
 }
 
 export class Ledger implements TransferObserver {
-  /** The first finding; null while all is well. */
+  /** The first violation, or null. */
   finding: string | null = null;
   readonly #transfers = new TransferNotes<Transfer>(() => ({
     refused: new Map(),
@@ -31,8 +31,8 @@ export class Ledger implements TransferObserver {
   }
 
   /**
-   * After an agent died: a page that its source does not send again has to be at the destination, as it is at
-   * the source. `copies` are that page in the guest's other copies.
+   * After an agent crash, a page that the source does not resend must already be identical at the
+   * destination. `copies` holds that page from the VM's other copies.
    */
   held(vm: string, page: number, bytes: Uint8Array, copies: readonly Uint8Array[]): void {
     const isThere = copies.some((copy) => copy.every((byte, index) => byte === bytes[index]));
@@ -47,7 +47,7 @@ export class Ledger implements TransferObserver {
   }
 
   /**
-   * After an agent died: a page that its source sends again has to differ from the destination's copy.
+   * After an agent crash, a page that the source resends must differ from the destination's copy.
    */
   missing(vm: string, page: number, bytes: Uint8Array, copies: readonly Uint8Array[]): void {
     const [copy, ...others] = copies;

@@ -1,8 +1,9 @@
 /**
- * Is there one order of these operations, each at an instant between its call and its return, in which a
- * single object would have given these answers? The search is Wing and Gong's with Lowe's memory of
- * tried configurations (as in Porcupine), per key, and tells configurations apart by open operations
- * only, so that its cost follows how many operations overlap and not how long the history is.
+ * Checks whether a history is linearizable: whether each operation can take effect at an instant
+ * between its call and its return such that a sequential object gives the same answers. Uses Wing
+ * and Gong's search with Lowe's memoization (as in Porcupine), per key. A configuration is
+ * identified by its open operations only, so the cost depends on how many operations overlap, not
+ * on the history's length.
  */
 import { DwcpError } from '../../src/util/errors.ts';
 import type { Model } from './models.ts';
@@ -16,7 +17,7 @@ export interface LinearizabilityOptions {
 }
 
 export interface LinearizabilityResult {
-  /** `unknown` is no pass: the search ran out of time. */
+  /** `unknown` means that the search timed out. Do not treat it as a pass. */
   readonly verdict: 'linearizable' | 'violation' | 'unknown';
   readonly witness?: LinearizabilityWitness;
 }
@@ -76,13 +77,13 @@ function checkOperation(op: Operation): void {
 interface Frame<S, I, O> {
   readonly state: S;
   readonly stateKey: string;
-  /** Index into `returns` of the first that is not in order yet. */
+  /** Index into `returns` of the first operation that is not linearized yet. */
   readonly first: number;
-  /** Completed operations in order whose return comes later, sorted by id. */
+  /** Linearized operations that return later than `first`, sorted by id. */
   readonly ahead: readonly number[];
-  /** Operations of unknown outcome in order, sorted by id. */
+  /** Linearized operations of unknown outcome, sorted by id. */
   readonly used: readonly number[];
-  /** How many of them came last, in a row. */
+  /** How many operations of unknown outcome end the current order. */
   readonly trail: number;
   /** The operation that led here. */
   readonly by: PlacedOperation<I, O> | null;
@@ -97,7 +98,7 @@ interface Move<S, I, O> {
 
 const STEPS_PER_LOOK_AT_CLOCK = 256;
 const QUICK_STEPS = 20_000;
-/** Operations of unknown outcome in a row, where the search looks for an order first. */
+/** Limits on consecutive operations of unknown outcome, tried before the unlimited search. */
 const TRAILS = [1, 2, 3];
 
 class Search<S, I, O> {
@@ -110,7 +111,10 @@ class Search<S, I, O> {
   readonly #unknown: readonly PlacedOperation<I, O>[];
   /** For each return, the first call that may still be open there. */
   readonly #openFrom: readonly number[];
-  /** Tried: configurations without their unknown operations, and the sets of those. */
+  /**
+   * The configurations tried so far. Maps each, without its unknown operations, to the sets of
+   * unknown operations used.
+   */
   readonly #tried = new Map<string, (readonly number[])[]>();
 
   constructor(model: Model<S, I, O>, ops: readonly Operation<I, O>[], deadlineMs: number) {
@@ -127,7 +131,8 @@ class Search<S, I, O> {
   }
 
   run(): 'linearizable' | 'unknown' | Stuck {
-    // The search mostly finds an existing order at once. Without an order, the search may never end.
+    // If an order exists, the search usually finds it at once. If none exists, it can take
+    // exponential time.
     const quick = this.#search(QUICK_STEPS);
     if (quick === 'unknown' && this.#hasShortTrails()) return 'linearizable';
     if (quick !== 'unknown') return quick;
@@ -137,7 +142,10 @@ class Search<S, I, O> {
     return this.#search(Number.POSITIVE_INFINITY);
   }
 
-  /** Most orders need few operations of unknown outcome between two that were answered; to find none proves nothing. */
+  /**
+   * Looks for an order with few consecutive operations of unknown outcome, which is the common
+   * case. A false result proves nothing.
+   */
   #hasShortTrails(): boolean {
     if (this.#unknown.length === 0) return false;
     return TRAILS.some((trailMax) => {
@@ -146,7 +154,10 @@ class Search<S, I, O> {
     });
   }
 
-  /** Only where outcomes are unknown: without them the search is as quick. */
+  /**
+   * Tries to prove a violation with `RepeatingSearch`, which is faster only if some outcomes are
+   * unknown.
+   */
   #searchRepeating(): Stuck | null {
     if (this.#unknown.length === 0) return null;
     const now = performance.now();
@@ -200,7 +211,10 @@ class Search<S, I, O> {
     }
   }
 
-  /** An operation of unknown outcome just before `move`, which would have come to the same without it. */
+  /**
+   * True if the previous step was an operation of unknown outcome, and `move` reaches the same
+   * state without it.
+   */
   #wasNoHelp(
     before: Frame<S, I, O> | undefined,
     { by }: Frame<S, I, O>,
@@ -231,7 +245,8 @@ class Search<S, I, O> {
     }
     const key = `${first} ${ahead.join(',')} ${stateKey}`;
     const tried = this.#tried.get(key);
-    // With fewer unknown operations spent, one could do from there all that one can from here.
+    // Prune: an earlier visit that used a subset of these unknown operations covered all options
+    // from here.
     if (tried?.some((spent) => isSubset(spent, used)) === true) return null;
     if (tried === undefined) this.#tried.set(key, [used]);
     else tried.push(used);
@@ -258,7 +273,7 @@ class Search<S, I, O> {
       const next = model.step(at.state, op.op.input, op.op.output);
       if (next === null) continue;
       const move = { op, state: next.state };
-      // A read-only operation that is possible now loses nothing by happening now.
+      // Linearizing a possible read-only operation now never rules out an order, so do not branch.
       if (model.observes?.(op.op.input, op.op.output) === true) return [move];
       if (op === wanted) direct.push(move);
       else sort(move);
@@ -276,7 +291,7 @@ class Search<S, I, O> {
     const duplicates = new Set<string>();
     for (const op of this.#unknown) {
       if (op.callAt > wanted.returnAt) break;
-      // The earliest of equal operations can do all that the later operations can.
+      // Of equal operations try only the earliest, since it fits wherever the later ones do.
       if (at.used.includes(op.id) || duplicates.has(op.inputKey)) continue;
       duplicates.add(op.inputKey);
       const next = model.step(at.state, op.op.input, undefined);
@@ -284,7 +299,8 @@ class Search<S, I, O> {
       const stateKey = model.key(next.state);
       if (stateKey !== at.stateKey) moves.push({ op, state: next.state, stateKey });
     }
-    // A wider operation is kept for later where a narrower operation is enough.
+    // If two operations reach the same state, use the narrower one and save the one that covers it
+    // for later.
     const { covers } = model;
     if (covers === undefined) return moves;
     return moves.filter(
@@ -300,7 +316,7 @@ class Search<S, I, O> {
     const openFrom: number[] = [];
     let from = 0;
     for (const wanted of this.#returns) {
-      // Calls whose return came before this one are in order already.
+      // Skip operations that returned before this one: they are already linearized.
       while ((this.#calls[from]?.returnAt ?? Number.POSITIVE_INFINITY) < wanted.returnAt) from += 1;
       openFrom.push(from);
     }

@@ -7,7 +7,10 @@ export class LogRecovery {
   /** The end of each host's log when the log last reported all writes durable. */
   readonly #durable = new Map<string, LogPosition>();
 
-  /** Describes the loss. An end of a later term may be shorter: a leader overwrote the old end. */
+  /**
+   * Describes the loss, if any. A shorter log is fine if it ends in a later term, because a leader
+   * overwrote its tail.
+   */
   opened(host: string, restored: Restored): string | null {
     const durable = this.#durable.get(host);
     const end = restored.entries.at(-1) ?? restored.compacted ?? restored.snapshot;
@@ -18,7 +21,7 @@ export class LogRecovery {
     return `the log of ${host} had ${had} on its disk, ends in ${end.index}:${end.term} and misses nothing`;
   }
 
-  /** The same log, whose answers are heard. */
+  /** Wraps a log to record which writes it reports as durable. */
   watched(host: string, log: RaftLog): RaftLog {
     return {
       write: (write, done) =>

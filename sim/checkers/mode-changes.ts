@@ -1,4 +1,7 @@
-/** However a way flaps, the side that leads a link changes its mode no more often than its rules allow. */
+/**
+ * Checks that the deciding side of a link respects the rate limits on mode changes, even if the
+ * network path flaps.
+ */
 import type { ModeLimits } from '../../src/protocols/link/mode-governor.ts';
 import type { Finding } from '../world/violation.ts';
 
@@ -14,7 +17,7 @@ export class ModeChanges {
     this.#limits = limits;
   }
 
-  /** A change that nobody forced, on the side that decided. */
+  /** Records an automatic mode change on the side that decided it. */
   changed(host: string, peer: string, nowUs: number): void {
     const link = `${host} to ${peer}`;
     const earlier = this.#links.get(link) ?? [];
@@ -30,7 +33,7 @@ export class ModeChanges {
     }
   }
 
-  /** An agent that starts anew knows nothing of the changes before. */
+  /** Forgets a host's earlier changes, as its restarted agent does. */
   restarted(host: string): void {
     for (const link of this.#links.keys()) {
       if (link.startsWith(`${host} to `)) this.#links.delete(link);

@@ -10,16 +10,22 @@ export interface Model<S = unknown, I = unknown, O = unknown> {
   step(state: S, input: I, output: O | undefined): { readonly state: S } | null;
   /** Equal states have equal keys. */
   key(state: S): string;
-  /** Independent parts of the object: histories are checked apart for each. */
+  /** Splits the object into independent parts, whose histories are checked separately. */
   partition?(input: I): string;
-  /** With this output the operation changes no state, whenever it happened. Output undefined: unknown. */
+  /**
+   * True if the operation, given this output, never changes the state. `undefined` means that the
+   * output is unknown.
+   */
   observes?(input: I, output: O | undefined): boolean;
   /**
    * True when `wide` gives the same result as `narrow` on every state that `narrow` changes. Never true in
    * both directions.
    */
   covers?(wide: I, narrow: I): boolean;
-  /** The operation as one of a plain register, where it is: such histories are checked much faster. */
+  /**
+   * Maps the operation to a plain register operation, or null. Register histories are checked much
+   * faster.
+   */
   asRegister?(input: I): RegisterInput | null;
 }
 
@@ -105,7 +111,7 @@ function stepRegister(
   return { state: swaps ? input.value : state };
 }
 
-/** Nothing stored and null are one. */
+/** Treats undefined and null as equal. */
 function same(a: unknown, b: unknown): boolean {
   return a === b || keyOf(a) === keyOf(b);
 }

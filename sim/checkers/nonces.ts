@@ -1,11 +1,15 @@
 /**
- * No key meets a nonce twice, over the whole run, whatever crashed, restarted or connected again; each key seals for
- * one direction of one session; and a resent frame equals the frame first sealed under its nonce.
+ * Checks that no key is used with the same nonce twice in the whole run, across crashes, restarts
+ * and reconnects. Each key must encrypt for one direction of one session, and a resent frame must
+ * equal the frame first encrypted with its nonce.
  */
 import type { Seal, SealObserver } from '../transport/bulk/seal.ts';
 import type { Finding } from '../world/violation.ts';
 
-/** The frames that a key sealed, by nonce. Small frames leave once, so only that they were sealed counts. */
+/**
+ * The tags of the frames that a key encrypted, by nonce. Small frames are never resent, so their
+ * tag is null.
+ */
 interface Key {
   readonly by: string;
   readonly sealed: Map<number, number | null>;

@@ -1,4 +1,7 @@
-/** At most one copy of a VM executes at any instant, as the copies themselves show it. */
+/**
+ * Checks that at most one copy of a VM executes at any instant, as recorded by the copies
+ * themselves.
+ */
 import type { GuestLog } from '../hypervisor/guest-log.ts';
 import type { Finding } from '../world/violation.ts';
 

@@ -1,14 +1,20 @@
 export interface Operation<I = unknown, O = unknown> {
   readonly client: number | string;
   readonly callUs: number;
-  /** Null: the outcome is unknown, it may happen at any time after its call, or never. */
+  /**
+   * Null if the outcome is unknown: the operation may take effect at any time after its call, or
+   * never.
+   */
   readonly returnUs: number | null;
   readonly input: I;
   /** The output is ignored when the outcome is unknown. */
   readonly output: O;
 }
 
-/** An operation in its history. Positions are places in the order of all calls and returns. */
+/**
+ * An operation with the positions of its call and return in the sorted list of all calls and
+ * returns.
+ */
 export interface PlacedOperation<I, O> {
   readonly id: number;
   readonly op: Operation<I, O>;
@@ -18,7 +24,7 @@ export interface PlacedOperation<I, O> {
   readonly inputKey: string;
 }
 
-/** Calls come before returns of the same instant, so that operations which touch overlap. */
+/** Sorts calls before returns of the same instant, so that such operations count as concurrent. */
 export function placed<I, O>(ops: readonly Operation<I, O>[]): PlacedOperation<I, O>[] {
   const all = ops.map((op, id) => ({
     id,

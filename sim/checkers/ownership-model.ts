@@ -1,6 +1,6 @@
 /**
- * The table of owners as one sequential object, written anew from its description. Client histories
- * are checked against this model, VM by VM.
+ * A sequential model of the ownership table, written independently of the product's code. Client
+ * histories are checked against it, one VM at a time.
  */
 import type { OwnershipCommand } from '../../src/protocols/ownership/types.ts';
 import type { Model } from './models.ts';
@@ -29,7 +29,7 @@ interface State {
   /** The cause of this epoch: a migration's id or an operator's name. */
   readonly movedBy: string | null;
   readonly claimedBy: string | null;
-  /** Migrations that this epoch aborted, the last sixteen. */
+  /** The last sixteen migrations aborted in this epoch. */
   readonly dead: readonly string[];
 }
 

@@ -1,4 +1,7 @@
-/** At most one instance of a VM runs, and epochs only grow. The guests themselves give the evidence. */
+/**
+ * Checks that at most one instance of a VM runs and that epochs only grow, from intervals that the
+ * guests record.
+ */
 export interface RunInterval {
   readonly vm: string;
   /** Names one running copy of the VM. */
@@ -36,7 +39,7 @@ export function checkOwnership(intervals: readonly RunInterval[]): OwnershipResu
 
 type Witness = NonNullable<OwnershipResult['witness']>;
 
-/** Runs are in order of their start, so each is held against the run that ends last so far. */
+/** `runs` is sorted by start, so each is compared with the earlier run that ends last. */
 function firstConflict(vm: string, runs: readonly RunInterval[]): Witness | null {
   const owners = new Map<number, RunInterval>();
   let latest: RunInterval | null = null;

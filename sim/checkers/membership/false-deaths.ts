@@ -1,10 +1,13 @@
-/** No host is declared dead that was not away for at least as long as a suspected one may take to object. */
+/**
+ * Checks that a host is declared dead only after it was unreachable for the whole suspicion
+ * timeout.
+ */
 import { INTERVAL_US } from '../../../src/protocols/membership/membership.ts';
 import { CONFIRMATIONS, suspicionTimeoutUs } from '../../../src/protocols/membership/suspicion.ts';
 import type { Fleet } from '../../fleet/fleet.ts';
 import type { Finding } from '../../world/violation.ts';
 
-/** Three intervals of a host that doubts itself most, and a second for its clock. */
+/** Three probe intervals at the largest local-health multiplier, plus a second for clock error. */
 const ALONE_MAX_US = 25 * INTERVAL_US;
 
 export function falseDeath({ members, watch }: Fleet): Finding | null {

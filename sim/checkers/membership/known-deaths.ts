@@ -1,4 +1,6 @@
-/** A host that is gone is dead to all others within the longest time that it could have had to object, and 10 s. */
+/**
+ * Checks that all hosts declare a crashed host dead within the longest suspicion timeout plus 10 s.
+ */
 import { INTERVAL_US } from '../../../src/protocols/membership/membership.ts';
 import { suspicionTimeoutUs } from '../../../src/protocols/membership/suspicion.ts';
 import type { Fleet } from '../../fleet/fleet.ts';

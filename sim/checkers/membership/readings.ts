@@ -1,4 +1,7 @@
-/** A replica must read like the slow model after the same changes. Replicas that agree on a wrong value fail here. */
+/**
+ * Checks that a CRDT replica reads the same as the reference model after the same changes. This
+ * catches replicas that converge on a wrong value.
+ */
 import { KEYS, type Wish } from '../../fleet/changes.ts';
 import type { Fleet } from '../../fleet/fleet.ts';
 import type { Site } from '../../fleet/replicas.ts';

@@ -1,4 +1,4 @@
-/** No host sends more messages in a second than its few neighbours need, however large the group is. */
+/** Checks that a host's message rate is bounded, whatever the size of the cluster. */
 import type { Fleet } from '../../fleet/fleet.ts';
 import type { Finding } from '../../world/violation.ts';
 

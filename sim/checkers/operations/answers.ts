@@ -13,7 +13,10 @@ interface Boot {
 
 interface History {
   readonly boots: Boot[];
-  /** By definition, when its last `vm define` ended, and when a later one had replaced it for certain. */
+  /**
+   * For each definition: when its last `vm define` returned, and when a later definition had
+   * certainly replaced it.
+   */
   readonly definitions: Map<string, { endedUs: number; replacedUs: number }>;
   readonly cancelled: Set<string>;
 }

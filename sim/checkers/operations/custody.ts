@@ -1,6 +1,7 @@
 /**
- * Each process has its entry in the log, and each entry its process, without an operator's help. The exceptions are
- * what an agent cannot know: a process whose records were lost, and an entry under which it never recorded a process.
+ * Checks that, without an operator's help, every VM process has an entry in the ownership log and
+ * every entry has a process. Two cases that an agent cannot know about are exempt: a process whose
+ * records were lost, and an entry for which it never recorded a process.
  */
 import type { Site } from '../../operations/site/site.ts';
 import type { SimHost } from '../../world/host.ts';
@@ -14,7 +15,7 @@ export class Custody {
     this.#site = site;
     const { journal, agents, world } = site;
     journal.on('record', (host, { key, change, stage }) => {
-      // Knowledge that could not be stored may cost a refusal.
+      // If the write failed, the agent may legitimately refuse a later start.
       if (stage === 'failed') this.#recorded.delete(host);
       if (stage !== 'done' || change !== 'put' || !key.startsWith('guest/')) return;
       const status = agents.node(host)?.view.guests.get(key.slice('guest/'.length));
@@ -45,7 +46,8 @@ export class Custody {
         return `a process of ${vm} lives on ${host}, whose agent does not list it`;
       }
       const owner = agents.node(simHost)?.ownership.get(vm)?.owner ?? null;
-      // A frozen copy waits for an operator if its destination has no process to vouch for.
+      // A frozen copy may wait for an operator if the destination has no process that could confirm
+      // the migration.
       const isLast =
         !isExecuting && copies.of(vm).filter((each) => copies.isListed(each)).length === 1;
       if (owner !== host && !(isLast && owner !== null))
@@ -86,7 +88,10 @@ export class Custody {
       : `the log of ${dissenter.name} does not give ${vm} to ${host}`;
   }
 
-  /** By the log of `viewer`, the VM's owner has recorded a process under the present epoch. */
+  /**
+   * True if the VM's owner, according to `viewer`'s log, has recorded a process in the current
+   * epoch.
+   */
   #isKnown(viewer: SimHost, vm: string): boolean {
     const { agents, world } = this.#site;
     const entry = agents.node(viewer)?.ownership.get(vm) ?? null;

@@ -1,6 +1,6 @@
 /**
- * An agent gives up only after its disk failed, its directory was replaced, or an operator asked for its removal. A
- * removed host that gives up leaves no VM running.
+ * Checks that an agent exits by itself only after a disk failure, a replaced data directory, or its
+ * removal from the cluster. A removed host's agent must leave no VM running.
  */
 import type { Site } from '../../operations/site/site.ts';
 

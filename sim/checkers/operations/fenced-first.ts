@@ -1,13 +1,14 @@
 /**
- * Fencing claims a VM only on a host whose own fencing command has succeeded since the VM last ran on the dead host. The
- * command runs only against a host that has been unreachable for `fencing.afterMs`.
+ * Checks that a host takes over a VM by fencing only if its own fencing command succeeded after the
+ * VM last ran on the dead host. The command may run only against a host that has been unreachable
+ * for `fencing.afterMs`.
  */
 import { FENCING } from '../../operations/site/fencing-device.ts';
 import { SECOND_US, type Site } from '../../operations/site/site.ts';
 
 /** An agent looks for dead hosts once a second, and may miss a link that was up for less than two. */
 const NOTICED_US = 2 * SECOND_US;
-/** Leaves room for the clocks' drift. */
+/** The required wait, less 1% for clock drift. */
 const WAITED_US = FENCING.afterMs * 990;
 
 export function watchFencing({ journal, world, agents }: Site): void {

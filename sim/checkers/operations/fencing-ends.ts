@@ -1,4 +1,7 @@
-/** A fencing command is killed soon after its host is linked again, or it would power off a healthy host. */
+/**
+ * Checks that a fencing command is killed soon after its target reconnects. Otherwise it would
+ * power off a healthy host.
+ */
 import type { Site } from '../../operations/site/site.ts';
 import type { SimHost } from '../../world/host.ts';
 
@@ -7,7 +10,7 @@ const LOOKS = 5;
 const LOOK_US = 60_000;
 
 export function watchFencingEnds({ journal, world, agents }: Site): void {
-  /** The commands that run, by the names of the host and its target, and by the agent that began them. */
+  /** The running fencing commands, keyed by host, agent incarnation and target. */
   const running = new Set<string>();
   const keyOf = (host: SimHost, target: string): string =>
     `${host.name} ${host.incarnation} ${target}`;

@@ -1,6 +1,7 @@
 /**
- * A source QEMU is frozen before the log gives its VM away. One that is merely paused may resume by itself, which few
- * seeds would see. Post-copy cannot freeze its source.
+ * Checks that the source QEMU is frozen before the log transfers its VM. A QEMU that is only paused
+ * may resume by itself, which few seeds would catch directly. Post-copy is exempt, because its
+ * source must keep serving pages.
  */
 import { SimQemu } from '../../hypervisor/qemu/qemu.ts';
 import type { Site } from '../../operations/site/site.ts';

@@ -1,4 +1,7 @@
-/** No agent ends the process that holds a VM's current state, unless an operator asked for that or a fault had doomed it. */
+/**
+ * Checks that no agent kills the process that holds a VM's current state, unless an operator asked
+ * for it or a fault had already made the process unusable.
+ */
 import type { Command } from '../../operations/operator/commands.ts';
 import type { Copy } from '../../operations/site/copies.ts';
 import { SECOND_US, type Site } from '../../operations/site/site.ts';
@@ -15,13 +18,22 @@ const REFUSALS: readonly string[] = [
 
 export class HealthyVms {
   readonly #site: Site;
-  /** By VM, the copy that took over from one that ended without having run since, as when a paused VM migrates. */
+  /**
+   * By VM, the destination copy that holds the current state but has not run yet, as after
+   * migrating a paused VM.
+   */
   readonly #targets = new Map<string, Copy>();
   /** Copies that an agent may end. */
   readonly #doomed = new Set<Copy>();
-  /** Booted copies without a stored record. The start has not succeeded, and may be taken back. */
+  /**
+   * Booted copies without a stored record. Their start has not succeeded yet, so the agent may undo
+   * it.
+   */
   readonly #unrecorded = new Set<Copy>();
-  /** Copies whose record is stored while their start has not been answered. Only that record protects them. */
+  /**
+   * Copies whose record is stored but whose start has not been answered. If the record is lost,
+   * they count as unrecorded again.
+   */
   readonly #justRecorded = new Set<Copy>();
   readonly #booting = new Set<string>();
   readonly #openStops = new Map<Command, number>();

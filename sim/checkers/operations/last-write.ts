@@ -1,9 +1,12 @@
 /**
- * A VM that boots or resumes sees the last write to its disks, a resumed copy goes on exactly where the VM was, and a VM
- * that its operator paused does not run. There are three excuses, for what no agent can know:
+ * Checks that a VM that boots or resumes sees the last write to its disks, that a resumed copy
+ * continues exactly where the VM was, and that a VM paused by its operator does not run. Three
+ * cases that no agent can detect are exempt:
  *
- * - A claim resumes the frozen copy of a VM without disks, and nobody has heard that the VM ran at its destination.
- * - A VM boots without a snapshot's overlay, because it died before its agent could tell the log.
+ * - A claim resumes the frozen copy of a diskless VM, and no host has learned that the VM ran at
+ *   its destination.
+ * - A VM boots without a snapshot's overlay, because it died before its agent could record the
+ *   overlay in the log.
  * - An operator pauses a VM after its migration has begun to pause it.
  */
 import { storageOf } from '../../hypervisor/disk/storage.ts';
@@ -11,7 +14,10 @@ import type { GuestStart } from '../../hypervisor/guest-log.ts';
 import { SECOND_US, type Site } from '../../operations/site/site.ts';
 import type { SimHost } from '../../world/host.ts';
 
-/** A stop reports the VM's images first, and gives up on that only after a longer time than this. */
+/**
+ * A stop first records the VM's images in the log. A stop that returns within this time cannot have
+ * timed out on that.
+ */
 const PROMPT_STOP_US = 1.5 * SECOND_US;
 
 interface Snapshot {
@@ -23,11 +29,11 @@ export class LastWrite {
   readonly #site: Site;
   /** The frozen instances that an operator has claimed while nobody knew them to be outdated. */
   readonly #claimed = new Set<number>();
-  /** The instances whose agent has reported that the VM went on elsewhere. */
+  /** The instances whose agent has reported that the VM resumed on another host. */
   readonly #knownOutdated = new Set<number>();
-  /** By VM, the last snapshot while the log may lack it. */
+  /** By VM, the last snapshot, as long as it may be missing from the log. */
   readonly #unreported = new Map<string, Snapshot>();
-  /** The VMs of which a fault has ended a process since they booted. */
+  /** The VMs that have lost a process to a fault since they booted. */
   readonly #killed = new Set<string>();
   /** The VMs that were running when their last migration began its switchover, and have not resumed since. */
   readonly #switching = new Set<string>();

@@ -1,6 +1,7 @@
 /**
- * A plan tells the truth: a VM that it calls moved has left, an evacuation names every VM that it leaves behind, and a
- * stopped plan begins no migration. Neither a plan nor a start breaks a VM's rules.
+ * Checks that plans report correctly: a VM reported as moved has left its host, an evacuation lists
+ * every VM that it leaves behind, and a stopped plan starts no migration. Neither a plan nor a
+ * start may break a VM's placement rules.
  */
 import type { GuestStatus } from '../../../src/api.ts';
 import type { Plan } from '../../../src/ports/placement.ts';
@@ -45,7 +46,10 @@ export function watchPlans(site: Site): void {
   watchRules(site);
 }
 
-/** Judges a VM that still runs as the same process under the same epoch. */
+/**
+ * Returns what the plan misreports about a VM that still runs as the same process in the same
+ * epoch, or null.
+ */
 function lieAbout({ agents }: Site, plan: Plan, { host, status }: Place): string | null {
   const { name, pid, epoch } = status;
   const now = agents.node(host)?.view.guests.get(name);
@@ -65,7 +69,7 @@ function begunLate(atStop: Plan, atEnd: Plan): string | null {
   return late === undefined ? null : `went on with ${late.vm} after it was stopped`;
 }
 
-/** The operators keep to the rules, so whatever breaks one is an agent's choice. */
+/** Simulated operators obey the placement rules, so any violation is an agent's fault. */
 function watchRules({ journal, world, vms }: Site): void {
   const judge = (name: string, host: SimHost, isMigration: boolean): void => {
     const vm = vms.find((each) => each.name === name);

@@ -1,6 +1,6 @@
 /**
- * Hosts that have applied the same index of the same era hold the same state. After a second bootstrap there may be two
- * clusters, and then each host is held against the leader that it follows.
+ * Checks that hosts that have applied the same index of the same era hold the same state. A second
+ * bootstrap may create two clusters, and then each host is compared with its own leader.
  */
 import type { Site } from '../../operations/site/site.ts';
 import type { SimHost } from '../../world/host.ts';

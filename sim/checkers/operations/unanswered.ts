@@ -1,4 +1,4 @@
-/** After the healing every command gets its answer, and every plan ends. */
+/** Checks that, once all faults are healed, every command is answered and every plan ends. */
 import type { Call } from '../../operations/operator/commands.ts';
 import type { Site } from '../../operations/site/site.ts';
 

@@ -1,4 +1,7 @@
-/** Sets every checker on a site. Most follow its journal, and report to the world themselves. */
+/**
+ * Attaches every checker to a site. Most checkers subscribe to the site's journal and report
+ * violations themselves.
+ */
 import type { Site } from '../../operations/site/site.ts';
 import { OneRunner } from '../one-runner.ts';
 import { watchAnswers } from './answers.ts';
