@@ -1,4 +1,7 @@
-/** Runs a seed twice and compares every event. The first difference shows where chance got in from outside. */
+/**
+ * Runs a seed twice and compares every event. The first difference shows where nondeterminism
+ * entered.
+ */
 import { toPlain } from './world/plain.ts';
 import type { Scenario } from './world/scenario.ts';
 import { type SimulateOptions, type SimulationResult, simulate } from './world/simulate.ts';
@@ -8,9 +11,9 @@ export interface DeterminismReport {
   /** The result of the first run. */
   readonly result: SimulationResult;
   readonly difference: {
-    /** Events before it were the same. */
+    /** The index of the first event that differs. */
     readonly event: number;
-    /** Null: that run had ended. */
+    /** That event in each run. Null if the run had already ended. */
     readonly first: EventText | null;
     readonly second: EventText | null;
   } | null;

@@ -1,4 +1,4 @@
-/** Any checker over a history from anywhere: one operation or interval a line, as JSON. */
+/** Runs a checker on an external history file, with one JSON operation or interval per line. */
 import { DwcpError } from '../src/util/errors.ts';
 import { checkLinearizability } from './checkers/linearizability.ts';
 import { type Model, models } from './checkers/models.ts';
@@ -59,7 +59,7 @@ function parseRow(line: string, where: string, fields: readonly string[]): objec
   try {
     row = JSON.parse(line);
   } catch {
-    // Told below, like a row that lacks a field.
+    // Reported below, like a row that lacks a field.
   }
   const missing =
     typeof row === 'object' && row !== null

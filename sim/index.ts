@@ -1,6 +1,7 @@
 /**
- * `dwcp/sim`: a deterministic simulator for actors and protocols, yours as well as ours. Import this
- * module before the code under test, so that calls that a simulation forbids are guarded in time.
+ * `dwcp/sim`: a deterministic simulator for actors and protocols, including your own. Import this
+ * module before the code under test, so that its tripwires can replace forbidden functions such as
+ * `Date.now` first.
  */
 import './tripwires.ts';
 

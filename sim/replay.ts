@@ -1,4 +1,7 @@
-/** A run as a file: enough to repeat it on the same commit, and by its labelled draws on a later one. */
+/**
+ * A recorded run. It repeats exactly on the same commit, and approximately on a later one, through
+ * its labelled random draws.
+ */
 import { DwcpError } from '../src/util/errors.ts';
 import type { DecisionLog } from './world/decisions.ts';
 import { knownFaultKinds } from './world/fault-plan.ts';
@@ -22,11 +25,11 @@ export interface Replay {
   readonly decisions: DecisionLog;
   readonly traceHash: string;
   readonly violation: Violation | null;
-  /** The bug of the museum that was planted; absent for clean code. */
+  /** The id of the museum bug that was planted. Absent for unpatched code. */
   readonly bug?: string;
 }
 
-/** Runs the seed once more, recording. */
+/** Runs the seed again and records its random draws. */
 export function recordReplay<I, O>(
   scenario: Scenario<I, O>,
   run: { readonly seed: number; readonly configuration: RunConfiguration },
@@ -41,9 +44,9 @@ export function recordReplay<I, O>(
 
 export interface ReplayOutcome {
   readonly result: SimulationResult;
-  /** The same events to the last byte. */
+  /** True if the replay produced exactly the recorded events. */
   readonly sameTrace: boolean;
-  /** The same checker found something, or nothing was found then and now. */
+  /** True if the same checker failed as in the recording, or if neither run failed. */
   readonly reproduced: boolean;
 }
 
@@ -83,7 +86,7 @@ export function parseReplay(text: string, where: string): Replay {
   });
 }
 
-/** A fault that nobody knows would be left out, and the run be another one. */
+/** Rejects unknown fault kinds. Skipping them would silently produce a different run. */
 function checkFaults(faults: readonly { readonly kind: string }[], where: string): void {
   const known: readonly string[] = knownFaultKinds;
   const unknown = faults.find(({ kind }) => !known.includes(kind));

@@ -1,6 +1,7 @@
 /**
- * Makes a failing run small: fewer faults, a calmer network, less work, as long as the same checker fails.
- * Chance is split by label, so a fault that is taken away does not redraw unrelated decisions.
+ * Minimizes a failing run: removes faults, network noise and operations as long as the same checker
+ * fails. Each label has its own random stream, so removing a fault does not change unrelated
+ * decisions.
  */
 import type { Fault, FaultPlan } from './world/fault-plan.ts';
 import { calmDisk, calmNetwork, faultCount } from './world/fault-plan.ts';
@@ -10,7 +11,7 @@ import { type RunConfiguration, type SimulationResult, simulate } from './world/
 export interface ShrinkOptions {
   readonly maxMs: number;
   readonly maxRuns: number;
-  /** After every run that still fails. */
+  /** Called after every smaller run that still fails. */
   readonly onProgress?: (faults: number, runs: number) => void;
 }
 
@@ -22,7 +23,7 @@ export interface ShrinkResult {
   readonly faultsAfter: number;
 }
 
-/** Null when the run does not fail to begin with. */
+/** Returns null if the original run does not fail. */
 export function shrink<I, O>(
   scenario: Scenario<I, O>,
   run: { readonly seed: number; readonly configuration: RunConfiguration },
@@ -64,7 +65,10 @@ export function shrink<I, O>(
 
 type Attempt<T> = (candidate: T) => boolean;
 
-/** Faults after the violation cannot be its cause. The cause of a final audit's finding may lie anywhere. */
+/**
+ * Drops the faults after the violation, which cannot have caused it. Does nothing if the final
+ * audit found the violation.
+ */
 function dropLater(
   configuration: RunConfiguration,
   { violation }: SimulationResult,
@@ -77,7 +81,10 @@ function dropLater(
   fails({ ...configuration, plan: { ...plan, faults } });
 }
 
-/** Delta debugging: halves first, then ever smaller parts, until no single fault can go. */
+/**
+ * Delta debugging: removes halves first, then ever smaller parts, until no single fault can be
+ * removed.
+ */
 function removeFaults(faults: readonly Fault[], fails: Attempt<readonly Fault[]>): void {
   let left = faults;
   if (left.length > 0 && fails([])) return;
@@ -119,7 +126,7 @@ function lessWork(configuration: () => RunConfiguration, fails: Attempt<RunConfi
   }
 }
 
-/** Each fault for half as long, and partitions both ways, where that still fails. */
+/** Halves each fault's duration and makes partitions symmetric, as long as the run still fails. */
 function simplify(faults: () => readonly Fault[], fails: Attempt<readonly Fault[]>): void {
   for (let index = 0; index < faults().length; index += 1) {
     const replaced = (fault: Fault): Fault[] =>

@@ -1,7 +1,8 @@
 /**
- * A forbidden function throws while a world steps, and names the caller: one forgotten `Date.now()`
- * makes a seed worthless. Patched when this module loads, before user code does, so that a saved `const
- * now = Date.now` and a named import of a built-in module are patched too.
+ * Tripwires make nondeterministic functions throw during a simulation and name their caller, since
+ * one forgotten `Date.now()` makes a seed unrepeatable. They are installed when this module loads,
+ * before user code, so that a saved `const now = Date.now` and named imports of built-in modules
+ * are covered too.
  */
 import childProcess from 'node:child_process';
 import crypto from 'node:crypto';
@@ -24,7 +25,7 @@ import { AssertionError } from '../src/util/assert.ts';
 let stepping = 0;
 let installed = false;
 
-/** A simulated program reached out of its world. */
+/** Thrown when simulated code calls a nondeterministic function. */
 export class TripwireError extends AssertionError {
   /** Such as `Date.now`. */
   readonly what: string;
@@ -39,7 +40,7 @@ export class TripwireError extends AssertionError {
   }
 }
 
-/** The wires are live inside `run`, and only there. */
+/** Calls `run` with the tripwires active. They are inactive everywhere else. */
 export function withTripwires<T>(run: () => T): T {
   stepping += 1;
   try {
@@ -55,7 +56,7 @@ const DISK = 'files are behind the Disk and Storage ports';
 const NETWORK = 'the network is behind a port';
 const PROCESS = 'a simulated host has no process of its own';
 
-/** Reads that answer the same in every run, or that the module loader may need. */
+/** Functions that are deterministic, or that the module loader may need. */
 const HARMLESS: ReadonlySet<string> = new Set(['isIP', 'isIPv4', 'isIPv6', 'Stats', 'Dirent']);
 const CHANCY = [
   ...['randomBytes', 'randomFill', 'randomFillSync', 'randomInt', 'randomUUID'],
@@ -167,7 +168,7 @@ function patchDate(): void {
 
 /** The first frame outside this file. */
 function callerHere(): string {
-  // Writing a stack with source maps reads files.
+  // Formatting a stack with source maps reads files, so disable the tripwires meanwhile.
   const live = stepping;
   stepping = 0;
   const frames = (new Error().stack ?? '').split('\n').slice(1);

@@ -41,7 +41,7 @@ export async function measureReplacements(
       isReplacing = false;
     }),
   ]);
-  const name = `a killed voter replaced, from the command until its heir votes; meanwhile ${moves.timesMs.length} moves, and ${moves.failures} refused or failed`;
+  const name = `a killed voter replaced, from the command until its replacement votes; meanwhile ${moves.timesMs.length} moves, and ${moves.failures} refused or failed`;
   const result = sideResult(name, 'ms', false, timesMs);
   const lost = await lostWrites(client, guests);
   return {

@@ -97,7 +97,7 @@ export function courseResults(course: Course): BenchResult[] {
   const { downtimeMsMax, bytesPerSecMin } = aims ?? {};
   return [
     { ...result('total', 'ms', 'totalMs'), targets: [...judged('totalMs'), ...enough] },
-    result("total with the twin's start and the source's end", 'ms', 'wholeMs'),
+    result("total with the destination QEMU's start and the source's end", 'ms', 'wholeMs'),
     {
       ...result('downtime', 'ms', 'downtimeMs'),
       floor:

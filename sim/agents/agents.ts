@@ -317,7 +317,7 @@ export class SimAgents {
     return rttUs;
   }
 
-  /** Ends the agent and starts it anew, as its service manager or an operator does. */
+  /** Ends the agent and starts it again, as its service manager or an operator does. */
   restart(host: SimHost): void {
     if (host.up) host.crash();
     const { world } = this;

@@ -61,7 +61,7 @@ export interface MigrationOptions extends Partial<AgentOptions> {
   readonly name?: string;
   /** The QEMU guest has a local disk, which moves along. Default false; `drawn` is every second world. */
   readonly hasDisk?: boolean | 'drawn';
-  /** A QEMU guest without a local disk takes the direct road. Default false; `drawn` is every second such world. */
+  /** A QEMU guest without a local disk takes the direct path. Default false; `drawn` is every second such world. */
   readonly hasSharedRam?: boolean | 'drawn';
   /** In every third world single records fail until the healing. Default false. */
   readonly hasBadRecords?: boolean;

@@ -11,7 +11,7 @@ export function judgeReceipt(world: World, outcome: Outcome<MigrationReceipt>): 
   world.sometimes('a migration committed', outcome.ok);
   world.sometimes('a move went on after a cut', (receipt?.cuts ?? 0) > 0);
   world.sometimes('a move went on after an agent died', hasRestarted);
-  world.sometimes('a QEMU was sent anew after an agent died', isQemu && hasRestarted);
+  world.sometimes('a QEMU was sent again after an agent died', isQemu && hasRestarted);
   world.sometimes('a QEMU arrived by the direct path', isQemu && receipt?.memory === 'direct');
   world.sometimes('a QEMU arrived by post-copy', receipt?.postcopy === true);
   world.sometimes('memory was compared', receipt?.verified === true);

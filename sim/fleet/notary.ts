@@ -1,4 +1,4 @@
-/** The simulated twin of `Notary`: a checksum over signer and text, which a simulated liar does not compute. */
+/** The simulated implementation of `Notary`: a checksum over signer and text, which a simulated liar does not compute. */
 import type { Notary } from '../../src/ports/group/notary.ts';
 import { nameHash } from '../../src/protocols/membership/name-hash.ts';
 

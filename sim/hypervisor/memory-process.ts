@@ -1,4 +1,4 @@
-/** The simulated twin of `MemoryProcess`, under the shipped memory guest. Every answer takes a drawn time. */
+/** The simulated implementation of `MemoryProcess`, under the shipped memory guest. Every answer takes a drawn time. */
 import type { GuestReference, WorkloadReport } from '../../src/ports/hypervisor.ts';
 import type { DirtyTracker, Region } from '../../src/ports/memory.ts';
 import type { MemoryProcess, PageHost } from '../../src/ports/memory-process.ts';

@@ -1,4 +1,4 @@
-/** The simulated twin of `PageHost`. */
+/** The simulated implementation of `PageHost`. */
 import { PAGE_HASH_BYTES } from '../../src/ports/memory.ts';
 import type { PageHost } from '../../src/ports/memory-process.ts';
 import type { GuestProcess } from './guest-process.ts';

@@ -1,4 +1,4 @@
-/** The simulated twin of `DirtyTracker`. */
+/** The simulated implementation of `DirtyTracker`. */
 import type { DirtyTracker } from '../../src/ports/memory.ts';
 import type { GuestProcess } from './guest-process.ts';
 import { living } from './host-guests.ts';

@@ -3,12 +3,16 @@ import type { ActorHost } from '../../src/actors/host/system.ts';
 import type { SimHost } from '../world/host.ts';
 import { WitnessedRuntime } from '../world/witnessed-runtime.ts';
 
-/** How far apart the turns of actors may be drawn: enough for any two to come in either order. */
+/**
+ * The range of the random delay before an actor's turn, wide enough for any two actors to run in
+ * either order.
+ */
 const TURN_SPREAD_US = 8;
 
 /**
- * Actors on the simulator's scheduler: the same runtime as on nact, and one message per turn. When a rung
- * actor's turn comes is a recorded decision, so only the order per sender and receiver is to be relied on.
+ * Runs actors on the simulator's scheduler, with the production runtime and one message per turn.
+ * Each turn's time is a recorded random decision, so only the message order between one sender and
+ * one receiver is guaranteed.
  */
 export function createSimActorHost(
   host: SimHost,

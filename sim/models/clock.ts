@@ -27,7 +27,7 @@ export class HostClock implements Clock {
     this.#wallOffsetUs = wallOffsetUs;
   }
 
-  /** A reboot starts the monotonic clock anew; the wall clock's battery kept its error. */
+  /** A reboot resets the monotonic clock. The wall clock is battery-backed and keeps its error. */
   restarted(host: SimHost): HostClock {
     return new HostClock(host, this.#driftPpm, this.#wallOffsetUs + this.nowUs() - this.#aliveUs());
   }

@@ -42,17 +42,18 @@ type NameChange =
   | { readonly op: 'rename'; readonly from: string; readonly to: string; readonly file: SimFile };
 
 /**
- * One host's files, byte by byte. Writes are durable once `fdatasync` completed, names once `syncDir`
- * did; at a crash each unsynced sector survives or not, by chance. Completions come later, in order.
+ * Simulates one host's files. Writes become durable when `fdatasync` completes, and directory
+ * changes when `syncDir` does. In a crash, each unsynced sector survives at random. Operations
+ * complete asynchronously, in order.
  */
 export class SimDisk implements Disk {
   plan: DiskPlan = calmDisk;
   stalled = 0;
   full = 0;
   fsyncFails = 0;
-  /** The number of coming writes that land in a wrong place and still report success. */
+  /** How many of the next writes go to a wrong place and still report success. */
   misdirected = 0;
-  /** Writes that were acknowledged and are not where they belong. */
+  /** How many writes have been misdirected so far. */
   misdirectedWrites = 0;
   readonly #host: SimHost;
   #latency: LabelledStream | null = null;
@@ -151,7 +152,7 @@ export class SimDisk implements Disk {
 
   // ---- faults -------------------------------------------------------------------------------------
 
-  /** Unsynced sectors and names survive or not, each by its own draw. */
+  /** Simulates a power loss: each unsynced sector and directory change survives at random. */
   crash(): void {
     const chance = this.#host.random('disk/crash');
     const names = new Map(this.#durableNames);
@@ -174,7 +175,7 @@ export class SimDisk implements Disk {
     this.#lastUs = 0;
   }
 
-  /** Puts `files` in the place of everything, as an operator does while the host's software is down. */
+  /** Replaces all files with `files`, as an operator might while the agent is stopped. */
   replace(files: Readonly<Record<string, Uint8Array>>): void {
     this.#names = new Map();
     for (const [name, bytes] of Object.entries(files)) {

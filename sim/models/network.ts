@@ -12,13 +12,13 @@ interface Link {
   readonly to: number;
   readonly stream: LabelledStream;
   clogged: number;
-  /** The worst of the loss faults that hold now, in order of their start. */
+  /** The rates of the active loss faults, in order of their start. The highest applies. */
   readonly losses: number[];
-  /** The same for segments of connections that arrive damaged. */
+  /** The rates of the active faults that corrupt TCP segments. The highest applies. */
   readonly damages: number[];
   /** The rates to which faults slow the link, in bytes per second. */
   readonly rates: number[];
-  /** Until when earlier segments occupy it. */
+  /** The time until which earlier segments occupy the link. */
   busyUntilUs: number;
   lastArrivalUs: number;
   readonly held: (() => void)[];
@@ -35,7 +35,10 @@ interface Lane {
   readonly label: string;
 }
 
-/** Nobody outside hears who is inside; unless it is one-way, nor the other way round. */
+/**
+ * A partition: messages from inside do not reach the outside. Unless it is one-way, the reverse
+ * holds too.
+ */
 interface Cut {
   readonly name: string;
   readonly inside: ReadonlySet<number>;
@@ -45,12 +48,16 @@ interface Cut {
 /** The rate of a link that no fault slows. */
 const RATE_BYTES_PER_SEC = 250_000_000;
 
-/** Addresses kept parsed: those of servers, which recur; a client's may be new for every operation. */
+/**
+ * The size of the cache of parsed addresses. Bounded, because a client may use a new address for
+ * every operation.
+ */
 const ADDRESSES_MAX = 1_024;
 
 /**
- * Messages between hosts: late, lost, twice, out of order, cut one way, clogged. Senders must retry,
- * because nothing here is a connection.
+ * A datagram network between hosts. Messages can be delayed, lost, duplicated, reordered,
+ * partitioned in one direction, or held back and delivered in a burst ("clogged"). Senders must
+ * retry.
  */
 export class SimNetwork {
   plan: NetworkPlan = calmNetwork;
@@ -60,7 +67,7 @@ export class SimNetwork {
   readonly #world: World;
   readonly #links = new Map<number, Link>();
   readonly #cuts: Cut[] = [];
-  /** That were clogged or lossy once. */
+  /** The links that have ever been clogged or lossy. */
   readonly #troubled = new Set<Link>();
   readonly #addresses = new Map<Address, { readonly target: SimHost; readonly name: string }>();
 
@@ -118,7 +125,7 @@ export class SimNetwork {
     if (at >= 0) this.#cuts.splice(at, 1);
   }
 
-  /** Hosts that a fault keeps from hearing `host` well, or it them; cuts do not count. */
+  /** The hosts whose link to or from `host` is clogged or lossy now. Partitions do not count. */
   troubledWith(host: SimHost): ReadonlySet<number> {
     const others = new Set<number>();
     for (const { from, to, clogged, losses } of this.#troubled) {
@@ -129,7 +136,7 @@ export class SimNetwork {
     return others;
   }
 
-  /** Whether anybody is cut off from anybody. */
+  /** True if there is no partition. */
   get isWhole(): boolean {
     return this.#cuts.length === 0;
   }
@@ -162,7 +169,7 @@ export class SimNetwork {
 
   // ---- for connections (`sim/transport/tcp.ts`), which keep order and send again by themselves ----
 
-  /** When a segment that leaves now arrives; null when the wire loses it. */
+  /** Returns the arrival time of a segment sent now, or null if it is lost. */
   carry(from: SimHost, to: SimHost, bytes: number): number | null {
     const link = this.#link(from.index, to.index);
     const { stream } = link;
@@ -183,7 +190,7 @@ export class SimNetwork {
     return this.#isBlocked(this.#link(from.index, to.index));
   }
 
-  /** True when the link is clogged now: then `go` runs once it no longer is. */
+  /** If the link is clogged, returns true and calls `go` once it is free. */
   waitsForClog(from: SimHost, to: SimHost, go: () => void): boolean {
     const link = this.#link(from.index, to.index);
     if (link.clogged === 0) return false;
@@ -240,7 +247,7 @@ export class SimNetwork {
     lane.to.receive(lane.actor, data, lane.from.name);
   };
 
-  /** False where it is lost, or waits for the link to be free. */
+  /** Returns false if the message is lost or has to wait for a clogged link. */
   #passes(lane: Lane, message: unknown, happen: SimEvent['run']): boolean {
     const { link, to } = lane;
     if (this.#isBlocked(link) || !to.up) {
@@ -292,7 +299,7 @@ function laneOf(link: Link, from: SimHost, to: SimHost, actor: string): Lane {
   return lane;
 }
 
-/** Puts a value into a list of overlapping faults; the answer takes it out again. */
+/** Adds a value to a list of overlapping faults. Returns a function that removes it. */
 function added(values: number[], value: number): () => void {
   values.push(value);
   return () => {

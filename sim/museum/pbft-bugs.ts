@@ -83,7 +83,7 @@ export const pbftBugs: readonly Bug[] = [
   {
     id: 'low-mark-of-matching-subset',
     story:
-      'A new view takes its low mark only from VIEW-CHANGEs that match, not from all of them, and orders places anew that are long closed.',
+      'A new view takes its low mark only from VIEW-CHANGEs that match, not from all of them, and orders places again that are long closed.',
     source: 'https://github.com/hyperledger-archives/fabric/issues/1111',
     scenario: 'byzantine',
     checkers: ['views', 'progress', 'agreement'],

@@ -43,7 +43,7 @@ export class DestinationAgent {
     });
   }
 
-  /** A source that connects anew waits until nothing of its last session can write any more. */
+  /** A source that reconnects waits until nothing of its last session can write any more. */
   #onStranger(end: TcpEnd, event: TcpEvent): void {
     const session = this.#session;
     if (session?.end === end) return session.on(event);

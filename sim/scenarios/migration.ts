@@ -127,7 +127,11 @@ export function migrationScenario(change: MigrationOptions = {}): Scenario<Migra
       ...['a page went as a delta', 'a delta lacked its base', 'a page went by its content'],
       ...['the cache had lost a content', 'the cache found a content rotten'],
       ...['a refused page was sent whole', 'a link got the keys of a later session'],
-      ...['a chunk went out again as it was', 'a chunk was sealed anew', 'a key followed another'],
+      ...[
+        'a chunk went out again as it was',
+        'a chunk was encrypted again',
+        'a key followed another',
+      ],
       ...['a replayed frame ended its stream', 'a destination QEMU was fed again'],
       ...(change.hasDisk ? DISK_PROBES : []),
       ...(change.hasSharedRam ? SHARED_RAM_PROBES : []),

@@ -3,15 +3,18 @@ import type { LabelledStream } from './decisions.ts';
 import type { Address, Reply, Request, SimHost } from './host.ts';
 import type { World } from './world.ts';
 
-/** How much clients ask, as data. */
+/** The load that the clients generate. */
 export interface Workload {
   readonly clients: number;
   /** The number of operations of all clients together. */
   readonly operations: number;
-  /** Between an answer and the next call of one client: every other time close to the minimum. */
+  /**
+   * The pause between an answer and the client's next call. Half of the pauses are close to the
+   * minimum.
+   */
   readonly thinkMinUs: number;
   readonly thinkMaxUs: number;
-  /** After which an operation's outcome counts as unknown. */
+  /** After this time without an answer, an operation's outcome counts as unknown. */
   readonly timeoutUs: number;
 }
 
@@ -21,8 +24,8 @@ export interface ClientRules<I> {
   /** The server's address: `host-1/replica`. The server gets a {@link Request} and answers with `host.reply`. */
   readonly to?: (random: LabelledStream, world: World, input: I) => Address;
   /**
-   * The alternative to `to` for clients with a protocol of their own. `done` is called at most once, and
-   * not at all when nothing is known. `node` is the client's machine, which never crashes.
+   * The alternative to `to`, for clients with their own protocol. Call `done` at most once, and not
+   * at all if the outcome is unknown. `node` is the client's machine, which never crashes.
    */
   readonly perform?: (node: SimHost, call: ClientCall<I>, done: (output: unknown) => void) => void;
 }
@@ -34,8 +37,9 @@ export interface ClientCall<I> {
 }
 
 /**
- * Each client has one open operation at a time. Checkers judge the history of all clients. An operation without
- * an answer stays unknown, and its client goes on under a new name, as nobody can wait for two things at once.
+ * Drives the clients and records their history for the checkers. Each client has one open operation
+ * at a time. An operation that times out keeps an unknown outcome, so it stays open, and its client
+ * continues under a new id.
  */
 export class Clients<I, O> {
   readonly history: Operation<I, O | undefined>[] = [];
@@ -47,7 +51,7 @@ export class Clients<I, O> {
   #requests = 0;
   #open = 0;
   #limit: number;
-  /** Clients that found nothing left to ask. */
+  /** Clients that are waiting because the operation limit was reached. */
   readonly #idle: (() => void)[] = [];
   /** The count of answered operations, which is a client's measure of progress. */
   answered = 0;
@@ -60,13 +64,13 @@ export class Clients<I, O> {
     this.#limit = workload.operations;
   }
 
-  /** More operations for every client, after healing: clients that ran out start again. */
+  /** Allows more operations after the faults are healed, and resumes idle clients. */
   extend(perClient: number): void {
     this.#limit = Math.max(this.#limit, this.#serial) + perClient * this.#workload.clients;
     for (const wake of this.#idle.splice(0)) wake();
   }
 
-  /** No further operation begins. */
+  /** Stops the clients from starting further operations. */
   dismiss(): void {
     this.#limit = this.#serial;
   }
@@ -76,7 +80,7 @@ export class Clients<I, O> {
     for (const [index, node] of clients.entries()) this.#startOne(node, index);
   }
 
-  /** All asked for was asked and answered or given up. */
+  /** True once every operation has been issued, and has been answered or has timed out. */
   get finished(): boolean {
     return this.#serial >= this.#limit && this.#open === 0;
   }
@@ -85,10 +89,10 @@ export class Clients<I, O> {
     const random = node.random('client');
     const { thinkMinUs, thinkMaxUs, timeoutUs } = this.#workload;
     let client = name;
-    /** Ends the call that waits, by its id. */
+    /** The client's open call, with the function that completes it. */
     let waiting: { readonly id: number; readonly answer: (output: O) => void } | null = null;
     const think = (): void => {
-      // In bursts: bugs live where one operation follows another at once.
+      // Short pauses create bursts, because many bugs need back-to-back operations.
       const maxUs = random.below(2) === 0 ? Math.min(thinkMaxUs, 2 * thinkMinUs) : thinkMaxUs;
       node.after(random.between(thinkMinUs, maxUs), 'think', call);
     };

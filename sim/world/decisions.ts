@@ -1,7 +1,7 @@
 /**
- * Every draw of a run by label: `choose the 7th latency of a>b`. A seed replays only the code that drew
- * it; a log of decisions still fits after a small change, because an unrecorded decision is drawn from
- * its label's own stream, and is counted.
+ * Records every random draw of a run by label, such as the 7th latency of the link a>b. A seed
+ * alone replays only the exact code that ran. A decision log survives small code changes: a draw
+ * that it lacks comes from the label's own stream, and is counted.
  */
 import type { Random, RandomStream } from '../../src/ports/random.ts';
 import { assert } from '../../src/util/assert.ts';
@@ -17,17 +17,17 @@ export interface DecisionOptions {
   readonly record: boolean;
 }
 
-/** How far a replayed log fitted the code that ran. */
+/** How well a replayed decision log matched the code that ran. */
 export interface ReplayFit {
   /** Draws of labels that the log knows, beyond its end or outside the new bound. */
   readonly missing: number;
   /** Labels that were drawn from and are not in the log. */
   readonly newLabels: readonly string[];
-  /** Recorded draws that nobody asked for. */
+  /** Recorded draws that the run never used. */
   readonly unused: number;
 }
 
-/** Past this a log is no longer worth a file: the labelled streams repeat the draws from the seed anyway. */
+/** Recording stops here to bound the file's size. Later draws are repeated from the seed. */
 const RECORDED_DRAWS_MAX = 4_000_000;
 
 export class Decisions implements Random {
@@ -97,7 +97,8 @@ export class LabelledStream implements RandomStream {
   }
 
   below(bound: number): number {
-    // Drawn even when replaying, so that a label whose record ends goes on where its seed would have.
+    // Draw even when replaying, so that the stream is at the right position when the recorded draws
+    // run out.
     let value = this.#source.below(bound);
     if (this.#recorded !== null) {
       const recorded = this.#recorded[this.count];

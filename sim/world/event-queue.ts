@@ -32,8 +32,8 @@ export interface EventOwner {
 const SOON_US = 1_000;
 
 /**
- * The only queue of a world, ordered by (time, sequence). Most events are due within microseconds.
- * A heap of their own spares those events the way past hundreds of timers and planned faults.
+ * A world's event queue, ordered by (time, sequence). Most events are due within microseconds, so
+ * they get their own small heap, apart from the hundreds of timers and planned faults.
  */
 export class EventQueue {
   readonly #soon = new EventHeap();

@@ -6,7 +6,7 @@ export interface FaultPlan {
   readonly network: NetworkPlan;
   readonly disk: DiskPlan;
   readonly buggify: {
-    /** How many sites of 10,000 are on in this run. */
+    /** How many of 10,000 buggify sites are enabled in this run. */
     readonly sitePermyriad: number;
     readonly firePermyriad: number;
     readonly disabled: readonly string[];
@@ -43,7 +43,10 @@ export type Fault = FaultSpan &
     | { readonly kind: 'pause'; readonly host: number }
     /** A pause of the whole machine: the clock counts on, and messages to the host are lost. */
     | { readonly kind: 'suspend'; readonly host: number }
-    /** Nodes of `side` no longer reach the others; unless one-way, nor are they reached. */
+    /**
+     * Messages from `side` do not reach the other nodes. Unless it is one-way, the reverse holds
+     * too.
+     */
     | { readonly kind: 'partition'; readonly side: readonly number[]; readonly oneWay: boolean }
     /** Messages wait and then arrive all at once. */
     | { readonly kind: 'clog'; readonly from: number; readonly to: number }
@@ -67,7 +70,7 @@ export type Fault = FaultSpan &
         readonly to: number;
         readonly told: 'both' | 'from' | 'to';
       }
-    /** Segments of connections arrive with a bit turned that TCP did not see. */
+    /** TCP segments arrive with a flipped bit that the TCP checksum missed. */
     | {
         readonly kind: 'damage';
         readonly from: number;
@@ -80,16 +83,16 @@ export type Fault = FaultSpan &
         readonly to: number;
         readonly bytesPerSec: number;
       }
-    /** A process other than the agent ends; the scenario chooses the process. */
+    /** Kills a process other than the agent. The scenario chooses which. */
     | { readonly kind: 'guest-kill'; readonly host: number }
-    /** A whole machine ends silently, with its agent and its guests. */
+    /** The whole machine dies with its agent and VMs, and no peer is notified. */
     | { readonly kind: 'power-loss'; readonly host: number }
     | { readonly kind: 'disk-stall'; readonly host: number }
     | { readonly kind: 'disk-full'; readonly host: number }
     | { readonly kind: 'disk-fsync-error'; readonly host: number }
-    /** One bit of one durable sector turns; for ever, so `forUs` does not matter. */
+    /** Flips one bit of one durable sector. The damage is permanent, so `forUs` is ignored. */
     | { readonly kind: 'disk-bit-rot'; readonly host: number }
-    /** The next write lands in another place and says that all went well; for ever, too. */
+    /** The next write goes to a wrong place and reports success. The damage is permanent. */
     | { readonly kind: 'disk-misdirect'; readonly host: number }
   );
 

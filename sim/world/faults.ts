@@ -5,14 +5,14 @@ import type { World } from './world.ts';
 
 type Drift = Extract<Fault, { readonly kind: 'clock' }>;
 
-/** Makes a plan happen to a world, and undoes every fault at the end. */
+/** Applies a fault plan to a world, and undoes every fault at the end. */
 export class Faults {
   readonly counts: Record<string, number> = {};
   readonly #world: World;
   readonly #plan: FaultPlan;
   readonly #boot: (host: SimHost) => void;
   readonly #focus: (world: World) => number | null;
-  /** How to end each fault that holds now. */
+  /** For each active fault, the function that ends it. */
   readonly #active = new Set<() => void>();
   readonly #drifts = new Map<SimHost, Set<Drift>>();
   #healed = false;
@@ -35,7 +35,7 @@ export class Faults {
     }
   }
 
-  /** Ends all faults: crashed hosts start, and cut links are joined. */
+  /** Ends all faults: crashed hosts restart and partitions heal. */
   heal(): void {
     this.#healed = true;
     this.#world.network.plan = calmNetwork;
@@ -59,7 +59,8 @@ export class Faults {
     const host = fault.aimed === true ? this.#focus(this.#world) : null;
     if (host === null) return fault;
     if (fault.kind === 'partition') {
-      // Clients of the drawn side are cut off with the aimed host, and believe that host.
+      // The drawn side's clients are partitioned together with the targeted host, so they can reach
+      // only that host.
       const clients = fault.side.filter((node) => node >= this.#world.hosts.length);
       return { ...fault, side: [host, ...clients] };
     }
@@ -110,7 +111,9 @@ export class Faults {
     }
   }
 
-  /** A clock goes wrong by the newest fault that still holds: the end of an older fault mends nothing. */
+  /**
+   * The newest active fault sets the clock's drift, so the end of an older fault changes nothing.
+   */
   #drift(host: SimHost, fault: Drift): () => void {
     const drifts = this.#drifts.get(host) ?? new Set();
     this.#drifts.set(host, drifts);
@@ -128,7 +131,10 @@ export class Faults {
     return this.#world.faultHandlers.get(fault.kind)?.(fault) === true ? () => {} : null;
   }
 
-  /** No peer is told: even the kernel's messages for an ended process stay on the host. */
+  /**
+   * Crashes a host and partitions it, so that not even the kernel's connection resets reach its
+   * peers.
+   */
   #losePower(fault: Fault, index: number): (() => void) | null {
     const { network } = this.#world;
     network.cut([index], false, 1);

@@ -1,6 +1,7 @@
 /**
- * Messages go by reference, which is fast, and wrong as soon as a receiver writes to a message: in a real network
- * the receiver would have got a copy. Frozen, such a write throws. Maps, sets and bytes cannot be frozen.
+ * Messages are passed by reference for speed, although a real receiver would get a copy. Freezing
+ * them makes a receiver's write throw instead of changing the sender's data. Maps, sets and byte
+ * arrays cannot be frozen.
  */
 export function deepFreeze(value: unknown): void {
   if (typeof value !== 'object' || value === null || Object.isFrozen(value)) return;

@@ -28,8 +28,8 @@ export interface Reply<O = unknown> {
 export type Handler = (message: never, from: Address) => void;
 
 /**
- * One simulated machine. A crash ends its incarnation: no event, timer or completion of that incarnation happens
- * any more, and only the disk's content comes back.
+ * One simulated machine. A crash ends its incarnation: all pending events, timers and completions
+ * are dropped, and only the disk's content survives.
  */
 export class SimHost implements EventOwner {
   readonly index: number;
@@ -40,7 +40,9 @@ export class SimHost implements EventOwner {
   incarnation = 1;
   up = true;
   paused = false;
-  /** Anything a scenario wants to find again, such as the core it made. Gone after a crash. */
+  /**
+   * Free for the scenario's use, such as for the state machine that it created. Cleared by a crash.
+   */
   state: unknown = null;
   readonly #held: SimEvent[] = [];
   readonly #streams = new Map<string, LabelledStream>();
@@ -58,7 +60,7 @@ export class SimHost implements EventOwner {
     this.disk = new SimDisk(this);
   }
 
-  /** A stream of this host alone. The stream goes on after a restart: chance has no memory to lose. */
+  /** This host's random stream for `label`. The stream continues across restarts. */
   random(label: string): LabelledStream {
     let stream = this.#streams.get(label);
     if (stream === undefined) {
@@ -68,7 +70,7 @@ export class SimHost implements EventOwner {
     return stream;
   }
 
-  /** Runs once, unless this incarnation is over by then. */
+  /** Schedules `run`. It is dropped if the host crashes first. */
   after(
     delayUs: number,
     kind: string,
@@ -86,7 +88,7 @@ export class SimHost implements EventOwner {
     this.#handlers.set(name, handler as Handler);
   }
 
-  /** An actor of dwcp's own kind, on the simulator's scheduler. */
+  /** Spawns a dwcp actor on the simulator's scheduler. */
   spawn<S, M>(options: SpawnOptions<S, M>): ActorRef<M> {
     const ref = this.actorHost().spawn(options);
     this.#actors.set(options.name, ref as ActorRef<never>);
@@ -139,7 +141,7 @@ export class SimHost implements EventOwner {
     this.clock = this.clock.restarted(this);
   }
 
-  /** Nothing happens here until {@link resume}; time goes on. */
+  /** Holds this host's events until {@link resume}. Its clock keeps running. */
   pause(): void {
     this.paused = true;
   }

@@ -1,4 +1,4 @@
-/** Any data of an event as JSON can hold it, for traces that people and tools read. */
+/** Converts an event's data to JSON-compatible values, for traces. */
 export function toPlain(value: unknown): unknown {
   if (value === null || typeof value === 'string' || typeof value === 'boolean') return value;
   if (typeof value === 'number') return Number.isFinite(value) ? value : String(value);

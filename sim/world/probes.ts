@@ -2,8 +2,9 @@ import type { Decisions } from './decisions.ts';
 import type { FaultPlan } from './fault-plan.ts';
 
 /**
- * Events that a campaign must see (`sometimes`) and sites that make rare paths common (`buggify`). A site
- * is on for a whole run or off, as in FoundationDB, so that runs differ in kind and not only in luck.
+ * Coverage probes that a campaign must hit (`sometimes`), and sites that make rare code paths
+ * common (`buggify`). As in FoundationDB, a site is enabled or disabled for a whole run, so that
+ * different runs stress different paths.
  */
 export class Probes {
   readonly #counts = new Map<string, number>();

@@ -1,6 +1,7 @@
 /**
- * Chance of a simulation: one stream per label, split from the seed, in 32-bit integer arithmetic, so
- * that draws are the same bit for bit on every machine, and that a new draw shifts no other label's.
+ * The simulator's random numbers: one stream per label, derived from the seed. Only 32-bit integer
+ * arithmetic is used, so draws are identical on every machine. Adding a draw does not shift the
+ * streams of other labels.
  */
 import type { RandomStream } from '../../src/ports/random.ts';
 import { assert } from '../../src/util/assert.ts';
@@ -59,7 +60,7 @@ export class Xoshiro implements RandomStream {
   }
 }
 
-/** A 128-bit hash of UTF-16 code units (cyrb128's shape): spreads labels, is no secret. */
+/** A non-cryptographic 128-bit hash of UTF-16 code units, modelled on cyrb128. */
 export function hash128(text: string): [number, number, number, number] {
   let a = 1779033703;
   let b = 3144134277;

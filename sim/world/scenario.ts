@@ -10,7 +10,7 @@ import type { World } from './world.ts';
 export interface Scenario<I = unknown, O = unknown> {
   readonly name: string;
   readonly describe?: string;
-  /** The shipped code that takes part, from the kernel of the simulator alone to whole agents. */
+  /** Says how much of the product's code the scenario runs, from none to whole agents. */
   readonly depth?: string;
   /** How many machines, `host-0` and on. */
   readonly hosts: number;
@@ -18,40 +18,53 @@ export interface Scenario<I = unknown, O = unknown> {
   readonly boot: (host: SimHost) => void;
   readonly clients?: ClientRules<I>;
   readonly workload?: Partial<Workload>;
-  /** The settings that vary by seed, beside the faults. The options of a run outrank the variation. */
+  /**
+   * Draws the settings other than faults that vary by seed. A run's explicit options override them.
+   */
   readonly vary?: (random: LabelledStream) => Variation;
-  /** The faults that a drawn plan may hold. Default: all but rotting bits and failing disks. */
+  /**
+   * The faults that a drawn plan may contain. Default: all but bit rot, full disks and fsync
+   * errors.
+   */
   readonly faults?: readonly FaultKind[];
   /** Groups of fault kinds, such as a network's. Every drawn plan holds a fault of each group. */
   readonly models?: readonly (readonly FaultKind[])[];
   /** At most this many machines are down, cut off or damaged at once. Default: a minority. */
   readonly faultyHostsMax?: number;
-  /** How wrong clocks may run. Default: as wrong as a quartz. */
+  /** The largest error of a clock's rate. Default: 500 ppm. */
   readonly driftMaxPpm?: number;
   /** How many faults a drawn plan holds, how long they last, and how much a network loses. */
   readonly faultBounds?: Pick<PlanShape, 'faultsMax' | 'faultMaxUs' | 'lossMaxPermyriad'>;
-  /** Index of the host that matters most now, for faults that are aimed; null: nobody. */
+  /**
+   * Returns the index of the host that aimed faults should hit now, such as the leader, or null.
+   */
   readonly focus?: (world: World) => number | null;
   readonly checkers?: readonly Checker<Run<I, O>>[];
-  /** The test for progress after healing. Default: ten more operations answered, if there are clients. */
+  /**
+   * Decides whether the run made progress after healing. Default: five more operations were
+   * answered, if there are clients.
+   */
   readonly progressed?: (run: Run<I, O>) => boolean;
-  /** Why this run cannot be expected to recover; then no progress is no violation. */
+  /**
+   * Returns why this run cannot be expected to recover, or null. With a reason, a lack of progress
+   * is not a violation.
+   */
   readonly unrecoverable?: (run: Run<I, O>) => string | null;
   /** The run's last state, for the trace hash. */
   readonly finalState?: (run: Run<I, O>) => unknown;
   /**
-   * Fields of a running host, which `dwcp sim view` shows before and after each event. Must change nothing and draw no
-   * chance. Default: the states of the host's actors.
+   * The fields of a running host that `dwcp sim view` shows before and after each event. Must not
+   * change state or draw random numbers. Default: the states of the host's actors.
    */
   readonly stateOf?: (host: SimHost) => object | null | undefined;
   /** Labels of `sometimes` that a campaign must have hit. */
   readonly probes?: readonly string[];
-  /** Fewer seeds than this may miss a probe. Default 50. */
+  /** A campaign of fewer seeds may miss a probe without failing. Default 50. */
   readonly probeSeedsMin?: number;
   readonly timing?: Partial<Timing>;
 }
 
-/** A size and a load in place of the scenario's own. */
+/** Overrides of the scenario's size and load for one seed. */
 export interface Variation {
   readonly hosts?: number;
   readonly workload?: Partial<Workload>;

@@ -1,4 +1,4 @@
-/** One seed, from set-up to the final audit. */
+/** Runs one seed, from set-up to the final audit. */
 import { assert } from '../../src/util/assert.ts';
 import { drawPlan } from '../arbitraries.ts';
 import { Clients, type Workload } from './clients.ts';
@@ -37,7 +37,7 @@ export interface SimulationResult {
   readonly faults: Readonly<Record<string, number>>;
   readonly sometimes: Readonly<Record<string, number>>;
   readonly violation: Violation | null;
-  /** Why no progress was asked for, when the scenario says that this run could not recover. */
+  /** The scenario's reason why this run could not recover, if it made no progress. */
   readonly unrecoverable: string | null;
   readonly configuration: RunConfiguration;
   /** Empty unless recorded. */
@@ -47,7 +47,7 @@ export interface SimulationResult {
   readonly history: Clients<unknown, unknown>['history'];
 }
 
-/** All that a run depends on beside its seed and its code. */
+/** Everything that determines a run, apart from its seed and the code. */
 export interface RunConfiguration {
   readonly hosts: number;
   readonly plan: FaultPlan;
@@ -146,7 +146,7 @@ export function simulate<I, O>(
   let unrecoverable: string | null = null;
   if (world.violation === null) unrecoverable = demandProgress(scenario, run, faults, timing);
   if (world.violation === null) world.audit();
-  // A checker's final finding belongs to the run as much as its events.
+  // The hash also covers the verdict and the final state.
   world.hash.value([world.violation, scenario.finalState?.(run) ?? null]);
   for (const host of world.hosts) world.hash.value(host.disk.durableState());
   return {
@@ -168,7 +168,10 @@ export function simulate<I, O>(
   };
 }
 
-/** Heals, then wants progress in bounded time: a run that cannot is stuck, or lost by design. */
+/**
+ * Heals all faults and requires progress within `timing.progressUs`. Returns the scenario's reason
+ * if the run cannot recover.
+ */
 function demandProgress<I, O>(
   scenario: Scenario<I, O>,
   run: Run<I, O>,

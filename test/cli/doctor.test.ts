@@ -282,7 +282,7 @@ const CASES: readonly [string, Differences, string, Finding['status'], RegExp, R
     'a build without the headers',
     {
       ...WITHOUT_RDMA,
-      ...withoutLibrary('built without RDMA: apt-get install libibverbs-dev, and build it anew'),
+      ...withoutLibrary('built without RDMA: apt-get install libibverbs-dev, and rebuild it'),
     },
     'RDMA devices',
     'missing',

@@ -44,7 +44,7 @@ export class Group {
     return group;
   }
 
-  /** On data directories that the release wrote, with certificates issued anew by its authority. */
+  /** On data directories that the release wrote, with certificates reissued by its authority. */
   static async onSaved(archive: string, more: object = {}): Promise<Group> {
     const group = new Group();
     execFileSync('tar', ['-C', group.folder, '-xzf', join(SAVED, archive)]);

@@ -22,7 +22,7 @@ import { until } from '../util/until.ts';
 import { MIB, makeQcow2 } from './images.ts';
 
 const NODES = ['a', 'b', 'c'];
-/** The death of a twin that has loaded may be the death of the VM, so QEMUs die at these steps only. */
+/** The death of a destination QEMU that has loaded may be the death of the VM, so QEMUs die at these steps only. */
 const EARLY_STEPS = ['before openOutgoing', 'before round', 'after round', 'before stopAndCopy'];
 const SOURCE_STEPS = [
   ...EARLY_STEPS,

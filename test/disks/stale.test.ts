@@ -1,4 +1,4 @@
-/** Stale images that only a running QEMU shows: those of a QEMU started by hand, of a twin, and backing files. */
+/** Stale images that only a running QEMU shows: those of a QEMU started by hand, of a destination QEMU, and backing files. */
 import assert from 'node:assert/strict';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -72,7 +72,7 @@ for (const role of ['disk', 'backing file'] as const) {
     assert.equal((await open({ ...vm, qmpPath })).reference.pid, process.pid);
   });
 
-  test(`a twin is refused a ${role} that the VM left, but not one that is arriving`, async () => {
+  test(`a destination QEMU is refused a ${role} that the VM left, but not one that is arriving`, async () => {
     const guest = await open({ ...(await machine(role)), qemu: testQemu() });
     await promised<void>((done) => guest.kill(done));
     const hypervisor = qemuHypervisor({ dataDir, qemu: testQemu() });

@@ -118,7 +118,7 @@ describe('a target', () => {
     assert.ok(readFileSync(target.file).equals(OLD));
   });
 
-  it('is made anew for a disk that grew, and beside the old image for another format', () => {
+  it('is recreated for a disk that grew, and beside the old image for another format', () => {
     const file = left(image());
     assert.equal(choose({ sizeBytes: 4 * MIB, recordedEpoch: 2 }).holds, 'zeros');
     apply(claim(choose({ format: 'qcow2' }), MIGRATION, files));
@@ -207,7 +207,7 @@ describe('a stale image', () => {
   });
 });
 
-describe('the arguments of a twin', () => {
+describe('the arguments of a destination QEMU', () => {
   const vm = { machine: 'pc', cpuModel: '', cpuCount: 1, memoryBytes: 1, devices: [], drives: [] };
   const placed = {
     sourceFile: '/a',
@@ -240,7 +240,7 @@ describe('the arguments of a twin', () => {
     });
   }
 
-  it('keep the page cache of a copied disk, which the next twin does not inherit', () => {
+  it('keep the page cache of a copied disk, which the next destination QEMU does not inherit', () => {
     for (const [before] of cases) {
       const args = withImages({ vm, args: before.split(' ') }, [placed])['args'] as string[];
       const next = writeCommandLine(readCommandLine(args).map(droppingCache));

@@ -223,7 +223,7 @@ test('a chunk that comes again is a duplicate while its transfer lives, and neve
     assert.equal(own.landedPages(), 2);
     peer.close();
     await until(() => pair.lost.length === 1);
-    // The transfer begins anew under its old name, on clean memory: what was recorded stays out.
+    // The transfer begins again under its old name, on clean memory: what was recorded stays out.
     own.closeTransfer();
     const again = pair.target.receivePages({ ...NAME, region }, () => {});
     assert.match(await endOf(own, chunk), /PROTOCOL: .*rejected as a replay/);

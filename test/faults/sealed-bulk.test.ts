@@ -170,7 +170,7 @@ function isChunk({ type }: WireFrame): boolean {
   return type === FRAME_TYPE.chunkPages || type === FRAME_TYPE.chunkBytes;
 }
 
-test('new keys in the middle of a transfer: what was not acknowledged is sealed anew, and all arrives', async () => {
+test('new keys in the middle of a transfer: what was not acknowledged is encrypted again, and all arrives', async () => {
   const pair = await pairUp({ streams: 0, keys: someKeys() });
   const fresh = someKeys({
     sendSecret: new Uint8Array(32).fill(21),

@@ -43,7 +43,7 @@ test('a QEMU whose socket closes before its process has ended is still noticed t
   for (const socket of connections) socket.destroy();
   await delay(100);
   assert.equal(exits.join(), '', 'the process lives');
-  // A node that looks at its guests meanwhile connects anew; that must not end the watch.
+  // A node that looks at its guests meanwhile reconnects; that must not end the watch.
   server.close();
   guest.state(() => {});
   await delay(20);

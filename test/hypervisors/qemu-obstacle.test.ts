@@ -1,4 +1,4 @@
-/** The choice of road, on real QEMUs that stand still. */
+/** The choice of data path, on real QEMUs that stand still. */
 import assert from 'node:assert/strict';
 import { execFileSync, spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
@@ -19,7 +19,7 @@ const qemu = JSON.parse(
 ) as QemuBinary;
 
 function scratch(t: TestContext): string {
-  const folder = mkdtempSync('/dev/shm/dwcp-road-');
+  const folder = mkdtempSync('/dev/shm/dwcp-path-');
   t.after(() => rmSync(folder, { recursive: true, force: true }));
   return folder;
 }

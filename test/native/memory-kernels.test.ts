@@ -26,7 +26,7 @@ test('CRC32C gives the known answers, in both forms', () => {
   }
 });
 
-test('every kernel equals its scalar twin', () => {
+test('every kernel equals its scalar implementation', () => {
   for (let i = 0; i < 200; i += 1) {
     const page = randomBytes(PAGE_BYTES);
     assert.equal(pageKernels.digestPage(page, false), pageKernels.digestPage(page, true));

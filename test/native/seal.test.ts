@@ -183,7 +183,7 @@ test('only an authentic frame moves the keys on, one at a time, and the key befo
   assert.ok(opened(opener, header, fourth));
 });
 
-test('what was sealed can be taken back and sealed anew once its number is old or its key was replaced', () => {
+test('what was sealed can be taken back and encrypted again once its number is old or its key was replaced', () => {
   const sealer = new FrameSealer(SECRET, 16, 200_000_000);
   const [header, body] = [randomBytes(48), randomBytes(5000)];
   const sealed = sealer.sealChunk(header, body);

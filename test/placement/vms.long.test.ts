@@ -29,7 +29,7 @@ test('of two starts at once one succeeds, and any agent stops the VM', async () 
   assert.deepEqual([...(await at('b').guests()), ...(await at('c').guests())], []);
 });
 
-test('the VM of a dead host starts anew where its rules say, but only after a claim', async () => {
+test('the VM of a dead host starts again where its rules say, but only after a claim', async () => {
   await at('a').setRules(VM, { ...NO_RULES, requires: { site: ['hall'] } });
   await assert.rejects(at('a').startVm(VM, 'a'), /by require site=hall/);
   await at('a').startVm(VM, 'b');

@@ -1,4 +1,4 @@
-/** A stopped guest is fenced while its twin still loads. */
+/** A stopped guest is fenced while its destination QEMU still loads. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import fc from 'fast-check';
@@ -13,7 +13,7 @@ function* play(world: MigrationWorld, order: readonly number[]): Generator<void>
 }
 
 describe('a guest whose process has said all', () => {
-  it('is fenced while its twin loads, and committed once that has', () => {
+  it('is fenced while its destination QEMU loads, and committed once that has', () => {
     let early = 0;
     fc.assert(
       fc.property(orders, (order) => {
@@ -30,7 +30,7 @@ describe('a guest whose process has said all', () => {
     assert.ok(early > 0, 'the fence was never the first');
   });
 
-  it('goes on where it was when its twin cannot be loaded', () => {
+  it('goes on where it was when its destination QEMU cannot be loaded', () => {
     fc.assert(
       fc.property(orders, (order) => {
         const world = new MigrationWorld({ verify: 'off', pageCount: 1000, failsToLoad: true });

@@ -69,7 +69,7 @@ describe('a QEMU whose agent dies in the middle of the rounds', () => {
     }
   });
 
-  it('is waited for at the source, and taken anew by the next agent of its destination', () => {
+  it('is waited for at the source, and taken again by the next agent of its destination', () => {
     const world = worldIn('precopy');
     world.inject('crashDestination');
     while (world.advance(0));
@@ -81,7 +81,7 @@ describe('a QEMU whose agent dies in the middle of the rounds', () => {
     assert.equal(world.source.restarts, 1);
   });
 
-  it('is moved when both agents died, and when the link breaks while room is made anew', () => {
+  it('is moved when both agents died, and when the link breaks while room is made again', () => {
     const world = worldIn('precopy');
     world.inject('crashSource');
     world.inject('crashDestination');
@@ -94,7 +94,7 @@ describe('a QEMU whose agent dies in the middle of the rounds', () => {
     assertMovedIn(3, world);
   });
 
-  it('is given up where only the twin died, and its source lost nothing while the link was down', () => {
+  it('is given up where only the destination QEMU died, and its source lost nothing while the link was down', () => {
     const step = receiving();
     step({ type: 'linkDown', error: LOST });
     assert.deepEqual(step({ type: 'incomingFailed', error: LOST }), ['discard']);
@@ -104,7 +104,7 @@ describe('a QEMU whose agent dies in the middle of the rounds', () => {
     assert.ok(said.includes('migrationFailed'), `${said}`);
   });
 
-  it('gets one answer to each question, so that no stream goes to a twin that is on its way out', () => {
+  it('gets one answer to each question, so that no stream goes to a destination QEMU that is on its way out', () => {
     const step = receiving();
     const asks = { type: 'message', message: { type: 'prepareRequest', terms: TERMS } } as const;
     step({ type: 'linkDown', error: LOST });

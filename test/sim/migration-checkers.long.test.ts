@@ -115,7 +115,7 @@ test('a nonce that follows from the sequence is caught when it comes twice', () 
   });
 });
 
-test('a counter of nonces that is too short is caught when it begins anew', () => {
+test('a counter of nonces that is too short is caught when it begins again', () => {
   assertCaught('nonces', SimSealer.prototype, 'drawn', (drawn) => {
     return function (this: SimSealer, lane, seq) {
       return (drawn.call(this, lane, seq) % 15) + 1;

@@ -107,7 +107,7 @@ test('the hash tells values apart, and does not mind the order of keys', () => {
   assert.equal(new Set(hashes).size, hashes.length);
 });
 
-test('a crash ends what was under way, and a restart begins anew', () => {
+test('a crash ends what was under way, and a restart begins again', () => {
   const one = world();
   const [host] = one.hosts;
   assert.ok(host !== undefined);

@@ -160,7 +160,7 @@ describe('a log of which every byte was damaged', () => {
     ]);
   });
 
-  it('a vote whose both copies are damaged is never trusted again, though it is written anew', () => {
+  it('a vote whose both copies are damaged is never trusted again, though it is written again', () => {
     const copy = disk.copy();
     for (const at of [40, 4096 + 40]) {
       const file = copy.files.get('raft/state');

@@ -250,7 +250,7 @@ interface HostsOptions {
   readonly secrets: readonly [string, string];
 }
 
-/** Two hosts that start anew for every move and keep only their directories. */
+/** Two hosts that start again for every move and keep only their directories. */
 class Hosts {
   readonly #dirs: readonly [string, string];
   readonly #secrets: readonly [string, string];

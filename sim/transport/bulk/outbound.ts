@@ -102,7 +102,7 @@ export class Outbound {
     const isSame = staged.seal !== null && staged.sealer === sealer && !sealer.isStale(staged.seal);
     if (!isSame) {
       if (staged.seal !== null) this.#state.counts.chunksResealed += 1;
-      world.sometimes('a chunk was sealed anew', staged.seal !== null);
+      world.sometimes('a chunk was encrypted again', staged.seal !== null);
       const { generation } = sealer;
       staged.seal = sealer.sealChunk(seq, frame.length, tag);
       staged.sealer = sealer;

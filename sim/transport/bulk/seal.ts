@@ -26,7 +26,7 @@ const CHUNK_LANES = 2;
 const SMALL_LANE = CHUNK_LANES;
 /** The limit is small, so that keys rotate in short runs, but exceeds a link's window. */
 const BYTES_PER_KEY = 512 * 1024;
-/** The window is far smaller than the engine's, so that chunks are sealed anew in short runs. */
+/** The window is far smaller than the engine's, so that chunks are encrypted again in short runs. */
 const REPLAY_WINDOW = 64;
 const KEYS_KEPT = 3;
 

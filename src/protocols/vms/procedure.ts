@@ -55,6 +55,7 @@ export type VmRequest =
   /** The receiver is the failover target of a dead host's VM. */
   | { readonly type: 'inherit'; readonly vm: string }
   /** Under PBFT, asks a voter to support the failover target's claim. */
+  /** `heir` is the wire name of the failover target. */
   | { readonly type: 'vouch'; readonly vm: string; readonly heir: string }
   | ({ readonly type: 'stop'; readonly vm: string; readonly force: boolean } & MeantEpoch);
 

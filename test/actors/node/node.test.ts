@@ -293,7 +293,7 @@ describe('two nodes', () => {
     await stop(a, b);
   });
 
-  it('claim a guest of a dead host that left no copy, to be started anew', async () => {
+  it('claim a guest of a dead host that left no copy, to be started again', async () => {
     const log = newLog();
     const c = await startTestNode('c', log);
     await assert.rejects(ask(c, claimBy('ada')), { code: 'ERR_DWCP_GUEST_UNKNOWN' });

@@ -33,7 +33,7 @@ export function memoryArm(): Arm {
   };
 }
 
-/** Firmware that counts on the serial port, in an emulated machine. Its shared RAM takes the direct road. */
+/** Firmware that counts on the serial port, in an emulated machine. Its shared RAM takes the direct path. */
 export function qemuArm(): Arm {
   const found = execFileSync('node', ['scripts/qemu.mjs'], { encoding: 'utf8', timeout: 300_000 });
   const { binary, args, env } = JSON.parse(found) as QemuBinary;

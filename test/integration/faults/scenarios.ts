@@ -45,7 +45,7 @@ function at(
 /** After the start of the first round, and well before its end at the test's pace. */
 const MID_ROUND = { delayMs: 60 } as const;
 
-/** A memory guest and a QEMU on the direct road take the same steps, with the same outcomes. */
+/** A memory guest and a QEMU on the direct path take the same steps, with the same outcomes. */
 export const scenarios: readonly Scenario[] = [
   // The source dies before `fenced` was sent: it is the source's guest, whatever the other side did. Once it
   // had noted its rounds the next agent goes on with them, as long as it did not note its fence.

@@ -1,4 +1,4 @@
-/** The road of a guest and its reason, as an operator reads them. */
+/** The data path of a guest and its reason, as an operator reads them. */
 import assert from 'node:assert/strict';
 import { execFile, execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -24,7 +24,7 @@ test('a QEMU that may not be traced takes the stream, and list, status and recei
     execFileSync('g++', ['-o', program, 'test/integration/qemu/tracer.cc']);
     await start(hosts, LOUD);
     const isListed = (dataPath: string) => async () => (await a.guests())[0]?.memory === dataPath;
-    await until(isListed('direct'), 'the agent has tried the direct road');
+    await until(isListed('direct'), 'the agent has tried the direct path');
     const tracer = spawn(program, [String((await a.guests())[0]?.pid)]);
     t.after(() => tracer.kill('SIGKILL'));
     const [said] = await once(tracer.stdout, 'data');
@@ -34,7 +34,7 @@ test('a QEMU that may not be traced takes the stream, and list, status and recei
     await a.setMaxBandwidth('b', 10_000);
     const move = ['migrate', 'vm', '--max-downtime', '5000', '--to'];
     const moving = dwcp(hosts, 'a', ...move, 'b');
-    await Promise.race([moving, until(isListed('stream'), 'the move has chosen its road')]);
+    await Promise.race([moving, until(isListed('stream'), 'the move has chosen its data path')]);
     // The fence refuses a traced process.
     tracer.kill('SIGKILL');
     await once(tracer, 'exit');

@@ -37,7 +37,7 @@ async function destinationIsKilled(hosts: Hosts, dataPath: DataPathName): Promis
   // The limit holds the move for a minute, so that a slow destination QEMU is still killed in its midst.
   await a.setMaxBandwidth('b', 300_000);
   const moving = a.migrate('vm', { to: 'b', maxDowntimeMs: 5_000, verify: 'strict' }, onProgress);
-  // The direct road sends the devices only once, so their destination QEMU must be connected by then.
+  // The direct path sends the devices only once, so their destination QEMU must be connected by then.
   const isNext = (pid: number) =>
     !killed.includes(pid) && (dataPath === 'stream' || isConnected(pid));
   const thirdWaits = () => killed.length === 2 && processesOf(cluster, 1).some(isNext);
@@ -54,7 +54,7 @@ async function destinationIsKilled(hosts: Hosts, dataPath: DataPathName): Promis
 }
 
 for (const dataPath of ['direct', 'stream'] as const) {
-  test(`a destination QEMU that is killed while pages come (${dataPath}) is started anew, and its source never notices`, () =>
+  test(`a destination QEMU that is killed while pages come (${dataPath}) is started again, and its source never notices`, () =>
     withHosts((hosts) => destinationIsKilled(hosts, dataPath), 'internet'));
 }
 

@@ -55,7 +55,7 @@ export interface Hosts {
 }
 
 /**
- * By the direct road memory goes past QEMU. Within QEMU's stream pages go apart from the rest in `internet`, and the
+ * By the direct path memory goes past QEMU. Within QEMU's stream pages go apart from the rest in `internet`, and the
  * stream goes as it is in `datacenter`.
  */
 export type Mode = 'internet' | 'datacenter';

@@ -65,7 +65,7 @@ test('memory that a guest never touched takes none at its destination, and is co
     await countsOn(hosts.watch, 10);
   }));
 
-test('a guest that may be slowed down takes the road on which QEMU can do that', () =>
+test('a guest that may be slowed down takes the data path on which QEMU can do that', () =>
   withHosts(async (hosts) => {
     await start(hosts, GUEST);
     const receipt = await hosts.a.migrate('vm', { to: 'b', throttlePercentMax: 50 }, () => {});

@@ -73,7 +73,7 @@ test('loss is what was sent again of what was sent', () => {
   assert.equal(second({})?.lossShare, null);
 });
 
-test('an interval in which a stream came, went, or began anew says nothing', () => {
+test('an interval in which a stream came, went, or began again says nothing', () => {
   assert.equal(second({ ...BUSY, streams: 5 }), null);
   assert.equal(second({ ...BUSY, ackedBytes: -1 }), null);
   assert.equal(second({ ...BUSY, segmentsSent: -1 }), null);

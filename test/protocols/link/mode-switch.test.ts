@@ -130,7 +130,7 @@ test('a peer that does not answer in time is told to go back, though it may have
   assert.deepEqual([lead.modes(), follow.modes()], [['datacenter'], ['datacenter']]);
 });
 
-test('what can neither be done nor taken back begins the link anew', () => {
+test('what can neither be done nor taken back begins the link again', () => {
   const lead = new Side();
   lead.fails = { step: 'codecs', mode: 'internet', times: 1 };
   const failing = lead.run.bind(lead);

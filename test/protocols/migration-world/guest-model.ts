@@ -8,7 +8,7 @@ export type CopyState = 'absent' | 'running' | 'stopped' | 'killed';
 export class GuestModel {
   readonly copies: Record<HostName, CopyState> = { source: 'running', destination: 'absent' };
   readonly violations: string[] = [];
-  /** An operator gave it to a third host, where it was started anew: neither copy may run again. */
+  /** An operator gave it to a third host, where it was started again: neither copy may run again. */
   runsElsewhere = false;
   /** Its copy ran at the destination at some time, or stood still there as it had at its source. */
   hasArrived = false;

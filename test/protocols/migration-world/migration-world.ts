@@ -171,7 +171,7 @@ export class MigrationWorld {
     });
   }
 
-  /** The same for whoever owns it, by the third host, which starts it anew. */
+  /** The same for whoever owns it, by the third host, which starts it again. */
   #claimElsewhere(): void {
     const vm = this.log.settled;
     if (vm === null || vm.owner === 'c') return;

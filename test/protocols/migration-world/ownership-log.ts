@@ -93,7 +93,7 @@ export class OwnershipLog {
     }
   }
 
-  /** The next process of this host hears everything anew; nobody waits for the old answers. */
+  /** The next process of this host hears everything again; nobody waits for the old answers. */
   restart(host: HostName): void {
     for (const { proposal } of this.entries) {
       if (proposal?.host === host) proposal.answered = null;

@@ -25,7 +25,7 @@ export class SourceSide {
   readonly #world: MigrationWorld;
   readonly #options: WorldOptions;
   #isResumed = false;
-  /** Its process has said all that its twin needs. */
+  /** Its process has said all that its destination QEMU needs. */
   #hasWritten = false;
 
   constructor(world: MigrationWorld, options: WorldOptions) {

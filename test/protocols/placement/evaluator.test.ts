@@ -1,4 +1,4 @@
-/** The evaluator against definitions that count everything anew, over all placements of tiny groups. */
+/** The evaluator against definitions that recount everything, over all placements of tiny groups. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';

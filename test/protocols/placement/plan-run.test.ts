@@ -94,7 +94,7 @@ test('a move to a host that died is withdrawn, and goes to another host', () => 
   assert.equal(run.plan.state, 'ended', 'what an operator cancelled is not tried again');
 });
 
-test('a replica does not set out for a host that its twin is on its way to', () => {
+test('a replica does not set out for a host that another replica is on its way to', () => {
   const apart = { ties: [{ type: 'apart', group: 'web', zone: 'host', count: 1 }] } as const;
   const hosts = [host('a', 9, { vms: [vm('w1', 1)] }), host('b', 9)];
   const c = host('c', 9, { vms: [vm('w2', 1)] });

@@ -30,7 +30,7 @@ const plain = (ids: ReadonlySet<number>): string => [...ids].join(' ');
 const shown = (c: Configuration): string =>
   `${plain(c.voters)} / ${plain(c.votersOutgoing)} / ${plain(c.learners)} / ${plain(c.learnersNext)}`;
 
-/** The dumb twin: one word per replica for what it is in the new half, one for the old half. */
+/** The reference model: one word per replica for what it is in the new half, one for the old half. */
 interface Model {
   readonly now: Map<number, 'voter' | 'learner'>;
   readonly old: Set<number>;
@@ -103,7 +103,7 @@ function mayDisagree(a: Configuration, b: Configuration): boolean {
   return quorums(a).some((x) => quorums(b).some((y) => !x.some((id) => y.includes(id))));
 }
 
-test('every chain of changes gives what the dumb twin gives, and refuses what it refuses', () => {
+test('every chain of changes gives what the reference model gives, and refuses what it refuses', () => {
   fc.assert(
     fc.property(fc.array(someStep, { maxLength: 12 }), (steps) => {
       let configuration = EMPTY_CONFIGURATION;

@@ -1,4 +1,4 @@
-/** The log and the window against twins that are plain arrays. */
+/** The log and the window against reference models that are plain arrays. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';

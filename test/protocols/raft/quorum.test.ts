@@ -1,4 +1,4 @@
-/** Quorums against a twin that is too dumb to be wrong: it tries every subset and every future. */
+/** Quorums against a reference model too simple to be wrong: it tries every subset and every future. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
@@ -71,7 +71,7 @@ test('a vote is won or lost as soon as no future vote can change it, and not bef
   );
 });
 
-test('the twin is no echo: it refuses a count that takes half for a majority', () => {
+test('the reference model is independent: it refuses a count that takes half for a majority', () => {
   const half = (c: Configuration, acked: ReadonlyMap<number, number>): number =>
     [...c.voters].map((id) => acked.get(id) ?? 0).sort((a, b) => b - a)[(c.voters.size - 1) >> 1] ??
     0;

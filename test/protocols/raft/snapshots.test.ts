@@ -118,7 +118,7 @@ test('bytes that do not match their digest are thrown away, and asked for again'
   straggler.disk.corruptReceived();
   network.run(3 * SECOND);
   const zeros = chunksTo(network, straggler.id).filter((offset) => offset === 0);
-  assert.equal(zeros.length, 2, 'it began anew once');
+  assert.equal(zeros.length, 2, 'it began again once');
   assert.deepEqual(straggler.machine, leader.machine);
 });
 

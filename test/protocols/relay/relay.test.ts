@@ -70,7 +70,7 @@ describe('a relay', () => {
     assert.deepEqual(words(opened.step(LINK)), ['say held', 'say ended']);
   });
 
-  test('gives up what the peer does not hold any more, and all of it when the peer was started anew', () => {
+  test('gives up what the peer does not hold any more, and all of it when the peer was started again', () => {
     const inputs = [LINK, ACCEPTED, OPENED];
     assert.deepEqual(words(relay(...inputs).step(heard({ type: 'held', connections: [7] }))), []);
     assert.deepEqual(words(relay(...inputs).step(heard({ type: 'held', connections: [] }))), [

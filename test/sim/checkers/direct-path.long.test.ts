@@ -1,4 +1,4 @@
-/** The direct road in the scenario `migration`: the three wrong orders are planted, and found. */
+/** The direct path in the scenario `migration`: the three wrong orders are planted, and found. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { HostGuests } from '../../../sim/hypervisor/host-guests.ts';
