@@ -33,22 +33,25 @@ export interface AgentOptions {
   readonly streams: number;
   readonly windowBytes: number;
   readonly chunkBytes: number;
-  /** Drawn for each world when absent. */
+  /** Null draws a value for each world. */
   readonly resumeGraceMs: number | null;
   /** The hashes of the pages that an incoming guest claims to hold. */
   readonly hashes: GuestWorld['hashes'];
-  /** How links follow their way; quick, so that a run sees many changes. */
+  /** Rules for switching link modes. They react quickly, so that a run sees many switches. */
   readonly modeRules: Partial<LinkModeRules>;
   /** The protocols that a host's agent speaks. Default: the shipped protocols. */
   readonly protocols: (host: SimHost) => readonly Protocol[];
-  /** The founders of the group, which the other hosts join. Empty means all hosts. */
+  /** The cluster's initial voters. The other hosts join later. Empty means all hosts. */
   readonly voters: readonly string[];
   /** Further group options for a host's configuration. */
   readonly group: (host: SimHost) => Partial<StartNodeOptions['group']>;
   readonly onStarted: (host: SimHost, node: SpawnedNode) => void;
-  /** In nobody's configuration, and with nobody in theirs: they join by an address. */
+  /**
+   * Hosts that have no configured peers and are in no other host's configuration. They join by
+   * address.
+   */
   readonly strangers: readonly string[];
-  /** The largest group in which all hosts keep links to all. Default: the shipped limit. */
+  /** The largest cluster that keeps a full mesh of links. Default: the product's limit. */
   readonly meshHostsMax?: number;
   /** How a host opens defined VMs and runs its fencing command. Default: it does neither. */
   readonly vms: (host: SimHost) => VmPorts;
@@ -56,11 +59,14 @@ export interface AgentOptions {
   readonly allowsQemuFault: AllowsFault;
   /** Default: no fencing. */
   readonly fencing?: StartNodeOptions['fencing'];
-  /** Asked before each change of a record. */
+  /** Called before each record write or removal. Returning true makes it fail. */
   readonly failsRecord: (host: SimHost) => boolean;
   readonly onRecord: (host: SimHost, step: RecordStep) => void;
   readonly labels: (host: SimHost) => Readonly<Record<string, string>>;
-  /** Takes the place of the supervisor: ends an agent that gave up or could not start, and decides when it starts again. */
+  /**
+   * Replaces the default supervisor. Called when an agent halts or cannot start; must end the agent
+   * and decide when it restarts.
+   */
   readonly onExit?: (host: SimHost, error: DwcpError) => void;
   /** Receives each line that an agent logs. */
   readonly onLog: (
@@ -72,11 +78,14 @@ export interface AgentOptions {
 
 const MODE_RULES = { samples: 3, minStayMs: 6_000, coolDownMs: 500, maxPerMinute: 6 };
 
-/** Round trips of a pair of hosts, one of which it has for a while: near, between and far. */
+/**
+ * Round-trip times for a near, a medium and a distant peer. Each pair of hosts switches among them
+ * over time.
+ */
 const ROUND_TRIPS_US = [1_000, 30_000, 90_000];
 const WAY_LASTS_US: readonly [number, number] = [1_000_000, 8_000_000];
 
-/** Small, so that little memory takes many chunks, streams and acknowledgements. */
+/** Small sizes, so that even a little memory needs many chunks, streams and acknowledgements. */
 const DEFAULT_OPTIONS: AgentOptions = {
   allowsQemuFault: () => false,
   streams: 2,
@@ -97,7 +106,7 @@ const DEFAULT_OPTIONS: AgentOptions = {
   onLog: () => {},
 };
 
-/** Grace periods of a broken link: none, less than most faults last, and longer than any. */
+/** Grace periods for a broken link: zero, shorter than most faults, and longer than any fault. */
 const GRACES_MS = [0, 2_000, 8_000, 60_000, 60_000];
 
 /** The memory that a host offers to guests. */
@@ -123,21 +132,21 @@ export class SimAgents {
   readonly landings: Landings = new Landings();
   readonly nonces: Nonces = new Nonces();
   readonly modeChanges: ModeChanges = new ModeChanges({ ...MODE_LIMITS, ...MODE_RULES });
-  /** Hosts whose agent was refused by its disk since it started. */
+  /** Hosts whose agent has had a disk error since it started. */
   readonly hurt: Set<SimHost> = new Set();
-  /** Hosts that a test takes out of the group. */
+  /** Hosts that a test removes from the cluster. */
   readonly dismissed: Set<string> = new Set();
-  /** Hosts whose agent asked to be ended. */
+  /** Hosts whose agent has halted. */
   readonly halted: Set<string> = new Set();
   readonly #options: AgentOptions;
   readonly #guests = new Map<string, HostGuests>();
-  /** On the disks of hosts. */
+  /** The content caches, which are on disk and so survive agent restarts. */
   readonly #caches = new Map<string, SimContentCache>();
   readonly #nodes = new Map<string, SpawnedNode>();
   readonly #guestWorld: GuestWorld;
   readonly #resumeGraceMs: number;
   readonly #ways = new Map<string, { rttUs: number; untilUs: number }>();
-  /** Hosts that were told to start a VM, and in which of their lives. */
+  /** By VM, the host and agent incarnation that is starting it. */
   readonly #launching = new Map<string, { readonly host: SimHost; readonly incarnation: number }>();
 
   constructor(world: World, options: Partial<AgentOptions> = {}) {
@@ -183,7 +192,7 @@ export class SimAgents {
     return this.#nodes.get(host.name) ?? null;
   }
 
-  /** Starts the agent of a host: at first, and after every end of it. */
+  /** Starts a host's agent, initially and after each crash. */
   boot(host: SimHost): void {
     const { world } = this;
     const guests = this.guests(host);
@@ -296,7 +305,10 @@ export class SimAgents {
     });
   }
 
-  /** The link logs a change as it happens. The event passes the node's mailbox first, and comes late by a varying time. */
+  /**
+   * Reads mode changes from the link's log lines, which are written at once. The matching event
+   * passes through the node's mailbox and is delayed by a varying time.
+   */
   #noteModeChange(
     host: SimHost,
     { peer, outcome, forced }: Readonly<Record<string, unknown>>,
@@ -305,7 +317,7 @@ export class SimAgents {
     this.modeChanges.changed(host.name, String(peer), host.clock.nowUs());
   }
 
-  /** Both ends of a way see the same. */
+  /** The current round-trip time between two hosts, the same in both directions. */
   #roundTrip(a: string, b: string): number {
     const { nowUs } = this.world;
     const pair = a < b ? `${a} ${b}` : `${b} ${a}`;
@@ -328,7 +340,7 @@ export class SimAgents {
     });
   }
 
-  /** A VM that is new: it is registered in the log, then its process is started. */
+  /** Starts a new VM: registers it in the log, then starts its process. */
   launch(host: SimHost, spec: GuestSpec, done: Completion<string> = () => {}): void {
     const guests = this.guests(host);
     // A restarted agent kills any guest that has no record yet.
@@ -349,7 +361,7 @@ export class SimAgents {
     });
   }
 
-  /** Some host was told to start it, and has neither done so nor ended. */
+  /** True while an agent that is still running is starting the VM. */
   isLaunching(vm: string): boolean {
     const launch = this.#launching.get(vm);
     return launch !== undefined && launch.host.incarnation === launch.incarnation;
@@ -372,7 +384,7 @@ export class SimAgents {
     return others.map(({ memory }) => memory.page(page));
   }
 
-  /** Every process of a VM that lives, wherever. */
+  /** The VM's live processes on all hosts. */
   processesOf(vm: string): GuestProcess[] {
     const found: GuestProcess[] = [];
     for (const guests of this.#guests.values()) {
@@ -381,7 +393,10 @@ export class SimAgents {
     return found;
   }
 
-  /** The process ends right after this event. An agent that went on voting would hide that the cluster still needs it. */
+  /**
+   * Ends the agent right after this event. If it kept voting, the run would hide that the cluster
+   * still depends on it.
+   */
   #exit(host: SimHost, error: DwcpError): void {
     const { world } = this;
     const { onExit } = this.#options;

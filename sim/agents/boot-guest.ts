@@ -24,7 +24,7 @@ export function bootGuest(guests: HostGuests, spec: GuestSpec, done: Completion<
     process.fill();
     process.setRunning(true);
     if (!(process instanceof SimQemu)) return memoryGuestIn(guests, process);
-    // As the real launcher does: no pause of a new VM is a migration's.
+    // Like the real launcher, record that a pause of this VM is not caused by a migration.
     process.notes.set(PAUSE_CAUSE_NOTE, 'own');
     return simQemuGuest(guests, process);
   });

@@ -1,6 +1,6 @@
 /**
- * The group that keeps the ownership log: on every simulated host the replica actor, the owner actor and
- * the shipped log format on the simulated disk, byte by byte. Messages are lost, doubled and late.
+ * Simulates the cluster that keeps the ownership log. Each host runs the replica actor, the owner
+ * actor and the real log format on a simulated disk. Messages can be lost, duplicated and delayed.
  */
 import { createHash } from 'node:crypto';
 import { dwcp } from '#wire';
@@ -25,11 +25,11 @@ import type { SimHost } from '../world/host.ts';
 import type { World } from '../world/world.ts';
 
 const GROUP = 'ownership';
-/** Mostly so small that segments rotate and are compacted away within a run. */
+/** Two of the sizes are so small that segments rotate and are compacted within a run. */
 const SEGMENT_BYTES = [4_096, 16_384, 16 * 2 ** 20];
 const START_AGAIN_US: readonly [number, number] = [300_000, 3_000_000];
 
-/** One life of one member. */
+/** One member's state since it last booted. */
 export interface Member extends SpawnedOwner {
   readonly application: Application;
   readonly incarnation: number;
@@ -50,7 +50,7 @@ export class SimGroup {
   readonly #recovery = new LogRecovery();
   /** Hosts whose disk was damaged: only they may refuse to start. */
   readonly damaged: Set<SimHost> = new Set();
-  /** Why a host is out of service for good. */
+  /** By host, why it is permanently out of service. */
   readonly refused: Map<string, string> = new Map();
   readonly #world: World;
   readonly #options: Partial<GroupOptions>;
@@ -182,7 +182,10 @@ export class SimGroup {
     this.#serve(host, member);
   }
 
-  /** Strangers open as many sessions as the group keeps, so that the members lose their own. */
+  /**
+   * Simulates foreign clients that fill the session table, so that the members' own sessions are
+   * evicted.
+   */
   crowd(): void {
     const leader = [...this.#members].find(([, { status }]) => status?.role === 'leader');
     if (leader === undefined) return;

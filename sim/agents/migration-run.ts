@@ -27,18 +27,24 @@ export const SLOTS: readonly {
   { name: 'vm-m', kind: 'memory', pages: 64 },
   { name: 'vm-q', kind: 'qemu', pages: 64 },
 ];
-/** A world without a fault plan favours one of these. Agents that die would end most of what they cause. */
+/**
+ * A world without planned faults makes one of these QEMU faults frequent. In other worlds, agent
+ * crashes would mask most of their effects.
+ */
 const FAVOURED: readonly QemuFault[] = ['silence', 'silence', 'destinationDeath', 'fullDisk'];
 const BAD_RECORD_PERMYRIAD = 300;
-/** Mostly left alone, so that links follow their ways. */
+/** Mostly `auto`, so that links choose their mode from the network path. */
 const POLICIES = ['auto', 'auto', 'internet', 'auto', 'hybrid', 'datacenter', 'auto'] as const;
 const LAUNCH_AT_US = 300_000;
 const RESTART_AFTER_US = 500_000;
-/** A start waits so long for a majority. */
+/**
+ * The least time between two replacements of a lost VM, because a start may wait this long for a
+ * quorum.
+ */
 const REPLACE_EVERY_US = 12_000_000;
 const CLAIM_EVERY_US = 5_000_000;
 const SETTLED_FOR_US = 2_000_000;
-/** Bytes per second of every few moves, until that is lifted. */
+/** The bandwidth limit, in bytes per second, that every third migration has until it is lifted. */
 const SLOW = 60_000;
 const SLOW_EVERY = 3;
 const POSTCOPY_EVERY = 4;
@@ -46,7 +52,7 @@ const POSTCOPY_EVERY = 4;
 const POSTCOPY = { allowPostcopy: true, maxDowntimeMs: 1, verify: 'off' } as const;
 const SLOW_US = 1_000_000;
 const INTERRUPTED_US = 700_000;
-/** The time after healing within which every running move must end. */
+/** Operators stop starting migrations this long after the faults are healed. */
 const MOVES_END_US = 8_000_000;
 
 export interface MigrationInput {
@@ -63,7 +69,10 @@ export interface MigrationOptions extends Partial<AgentOptions> {
   readonly hasDisk?: boolean | 'drawn';
   /** A QEMU guest without a local disk takes the direct path. Default false; `drawn` is every second such world. */
   readonly hasSharedRam?: boolean | 'drawn';
-  /** In every third world single records fail until the healing. Default false. */
+  /**
+   * In a third of the worlds, individual record writes fail until the faults are healed. Default
+   * false.
+   */
   readonly hasBadRecords?: boolean;
   /** QEMU and its monitor misbehave until the healing. Default false. */
   readonly hasQemuFaults?: boolean;
@@ -76,9 +85,9 @@ export class MigrationRun {
   readonly agents: SimAgents;
   readonly oneRunner: OneRunner;
   readonly guestWrites: GuestWrites;
-  /** Null unless QEMU is all that fails in this world. */
+  /** Null unless this world has only QEMU faults. */
   readonly needlessPause: NeedlessPause | null;
-  /** The names of the VMs of now, by slot. */
+  /** The name of the current VM in each slot. */
   readonly vms: string[] = SLOTS.map(({ name }) => name);
   readonly #world: World;
   readonly #hasDisk: boolean;
@@ -138,7 +147,7 @@ export class MigrationRun {
     };
   }
 
-  /** Every VM in its one place, for a while. */
+  /** True once every VM has run on exactly one host for `SETTLED_FOR_US`. */
   progressed(): boolean {
     const { nowUs } = this.#world;
     if (this.#healedUs === null) this.#healed();
@@ -150,7 +159,10 @@ export class MigrationRun {
     return nowUs - this.#settledSinceUs >= SETTLED_FOR_US;
   }
 
-  /** An agent whose disk failed is started again, as its errors ask for. */
+  /**
+   * Called when the faults are healed. Restarts the agents whose disk failed, as their error hints
+   * ask.
+   */
   #healed(): void {
     const { nowUs } = this.#world;
     this.#healedUs = nowUs;
@@ -178,7 +190,8 @@ export class MigrationRun {
         world.sometimes('an operator claimed a VM');
         const claim = { type: 'claim', guestName: vm, operator: 'ada' } as const;
         const done = (outcome: Outcome<ClaimReceipt>): void => {
-          // The first claim leaves a doubtful copy frozen, and the next one asks for a choice.
+          // If the copy may be outdated, the claim leaves it frozen and asks the operator to
+          // choose.
           if (outcome.ok || outcome.error.hint?.includes('--resume-copy') !== true) return;
           node.actor.tell({ ...claim, terms: { resumeCopy: true }, done: () => {} });
         };
@@ -267,7 +280,10 @@ export class MigrationRun {
     }
   }
 
-  /** Some moves take seconds, so that faults meet them in their rounds. */
+  /**
+   * Lifts a migration's bandwidth limit later. The limit makes the migration last seconds, so that
+   * faults can hit its pre-copy rounds.
+   */
   #liftLater(vm: string, migrationId: string, afterUs: number): void {
     const world = this.#world;
     world.schedule(world.nowUs + afterUs, 'lift', 'operator', null, () => {
@@ -282,7 +298,10 @@ export class MigrationRun {
     });
   }
 
-  /** Faults of the plan seldom meet a move in its rounds: these do, while there are faults at all. */
+  /**
+   * Interrupts a migration during pre-copy, which planned faults rarely hit. Does nothing after
+   * healing.
+   */
   #interruptLater(from: SimHost, to: SimHost, id: number): void {
     const world = this.#world;
     world.schedule(world.nowUs + INTERRUPTED_US, 'interrupt', 'operator', null, () => {
@@ -294,7 +313,7 @@ export class MigrationRun {
     });
   }
 
-  /** An operator's word on the link from where the VM is. */
+  /** An operator sets the mode of a link from the VM's host. */
   #setMode(
     { actor }: { readonly actor: ActorRef<NodeMessage> },
     host: SimHost,

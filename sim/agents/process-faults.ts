@@ -1,4 +1,7 @@
-/** The faults of a plan that reach past the agents: broken connections, killed guests and lost power. */
+/**
+ * Applies the planned faults that affect more than an agent: connection resets, killed VMs and
+ * power losses.
+ */
 import { storageOf } from '../hypervisor/disk/storage.ts';
 import type { GuestProcess } from '../hypervisor/guest-process.ts';
 import type { Fault } from '../world/fault-plan.ts';

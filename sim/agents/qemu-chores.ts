@@ -1,4 +1,4 @@
-/** What scenario `migration` does to QEMU processes behind the agents' backs. */
+/** What the `migration` scenario does to QEMU processes without the agents' knowledge. */
 
 import type { VmHistory } from '../hypervisor/guest-log.ts';
 import type { GuestProcess } from '../hypervisor/guest-process.ts';
@@ -6,7 +6,9 @@ import { SimQemu } from '../hypervisor/qemu/qemu.ts';
 
 const SLOW_PAGE_US = 4_000;
 
-/** Makes pre-copy fall behind the guest's writes, so that a migration needs its last resorts. */
+/**
+ * Makes pre-copy slower than the guest's writes, so that a migration needs throttling or post-copy.
+ */
 export function slowDown(copies: readonly GuestProcess[]): void {
   for (const copy of copies) if (copy instanceof SimQemu) copy.pageUs = SLOW_PAGE_US;
 }

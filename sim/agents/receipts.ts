@@ -1,4 +1,4 @@
-/** The probes and the violations that a migration's receipt shows. */
+/** Derives coverage probes and violations from a migration's receipt. */
 import type { MigrationReceipt } from '../../src/api.ts';
 import type { Outcome } from '../../src/util/errors.ts';
 import type { World } from '../world/world.ts';

@@ -1,4 +1,7 @@
-/** The stores of a simulated agent. They tell the scenario of each failure, after which an operator restarts the agent. */
+/**
+ * A simulated agent's record store and log. They report each failure to the scenario, whose
+ * operator then restarts the agent.
+ */
 import type { OpenRaftLog, RaftLog } from '../../src/ports/group/raft-log.ts';
 import type { Storage } from '../../src/ports/storage.ts';
 import { openEraDisk } from '../../src/storage/era-disk.ts';
@@ -16,7 +19,10 @@ export interface RecordStep {
 }
 
 export interface StorageHooks {
-  /** Draws whether one record fails on a disk that otherwise works. Such a record may be there all the same. */
+  /**
+   * Decides whether a single record operation fails on a working disk. The failed operation may
+   * still have taken effect.
+   */
   readonly fails: () => boolean;
   readonly onError: () => void;
   readonly onStep: (step: RecordStep) => void;

@@ -1,4 +1,7 @@
-/** Each seed draws a subset of the features. A run with all of them would spread thin, and would seldom recover. */
+/**
+ * Each seed enables a random subset of the features. A run with all of them would test each only
+ * shallowly, and would rarely recover.
+ */
 import type { World } from '../world/world.ts';
 
 /** The share of seeds that have each feature, in percent. */

@@ -1,4 +1,7 @@
-/** What happens at a site, step by step. The checkers and the saboteur listen. The operator does not. */
+/**
+ * The events of a site. The checkers and the saboteur subscribe to them. Simulated operators cannot
+ * see them.
+ */
 import type { SpawnedNode } from '../../src/actors/node/spawn.ts';
 import type { NodeEvent } from '../../src/api.ts';
 import type { Plan } from '../../src/ports/placement.ts';
@@ -12,7 +15,7 @@ import type { Copy } from './site/copies.ts';
 
 interface Happenings {
   readonly agentStarted: { readonly node: SpawnedNode };
-  /** The agent gave up by itself. `hadStarted` is false when its start failed. */
+  /** The agent exited by itself. `hadStarted` is false if it failed during startup. */
   readonly agentExited: { readonly error: DwcpError; readonly hadStarted: boolean };
   readonly event: { readonly event: NodeEvent };
   /** The host applied a change of a VM's entry. */

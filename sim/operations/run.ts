@@ -19,7 +19,7 @@ import { install } from './tasks/vms.ts';
 export class OperationsRun {
   readonly site: Site;
   readonly checks: SiteChecks;
-  /** The host of the latest command, at which aimed faults strike. */
+  /** The host that ran the latest command. Aimed faults hit this host. */
   focus: SimHost | null = null;
   /** Why the site cannot be expected to recover. */
   excuse: string | null = null;
@@ -96,7 +96,7 @@ export class OperationsRun {
     for (const host of site.agents.hurt) site.machine(host).stopAgent(0);
     this.excuse = yield* wrapUp(op, this.checks);
     this.#phase = 'over';
-    // Hosts that are off cost no events while the deadline passes.
+    // Power all hosts off, so that the rest of the run costs no events.
     if (this.excuse === null) return;
     for (const machine of site.machines) machine.powerOff(3_600 * SECOND_US, true);
   }

@@ -1,6 +1,7 @@
 /**
- * Faults that follow steps instead of the clock. A window of a millisecond between two steps is hit as often as a wide
- * one. Each seed arms a few kinds of step and a few kinds of blow.
+ * Injects faults right after protocol steps instead of at random times, so that a one-millisecond
+ * window is hit as often as a long one. Each seed enables a few kinds of step and a few kinds of
+ * fault.
  */
 import type { LabelledStream } from '../world/decisions.ts';
 import type { SimHost } from '../world/host.ts';
@@ -24,7 +25,7 @@ type Blow = (typeof BLOWS)[number];
 
 const ARMED_PERMYRIAD = 2_000;
 const STRIKE_PERMYRIAD = 3_500;
-/** The cluster gets this long to come back to work. */
+/** The least time between two injected faults, so that the cluster can recover. */
 const REST_US = 3 * SECOND_US;
 
 export class Saboteur {

@@ -1,4 +1,4 @@
-/** What has to come about within a time. */
+/** Requires that a condition is reached within a deadline. */
 import type { Operator } from '../operator/operator.ts';
 import type { Script } from '../operator/script.ts';
 import { SECOND_US } from '../site/site.ts';
@@ -6,7 +6,10 @@ import { SECOND_US } from '../site/site.ts';
 /** Returns null on success, and otherwise the obstacle. */
 export type Attempt = () => Script<string | null>;
 
-/** Repeats the attempt. The last obstacle is a violation of `checker`. */
+/**
+ * Repeats the attempt until it succeeds. After `seconds`, its obstacle is reported as a violation
+ * of `checker`.
+ */
 export function* demand(op: Operator, checker: string, seconds: number, attempt: Attempt): Script {
   const { world } = op.site;
   const endUs = world.nowUs + seconds * SECOND_US;
@@ -16,7 +19,7 @@ export function* demand(op: Operator, checker: string, seconds: number, attempt:
   }
 }
 
-/** An attempt that only looks. */
+/** An attempt that only checks a condition. */
 export function holds(op: Operator, look: () => string | null): Attempt {
   return function* () {
     yield* op.sleep(0);

@@ -1,4 +1,7 @@
-/** Under faults any command may be refused. On a healthy cluster it has to work, so each run ends with one such drill. */
+/**
+ * During faults any command may be refused, but on a healthy cluster it must work. Each run
+ * therefore ends with a drill: one operation that has to succeed.
+ */
 import type { GroupChange } from '../../../src/api.ts';
 import { faultyMax, MEMBERS_MIN } from '../../../src/protocols/consensus/quorum.ts';
 import type { SimHost } from '../../world/host.ts';
@@ -63,7 +66,10 @@ function* evacuate(op: Operator, vm: CatalogVm, host: SimHost): Script {
   });
 }
 
-/** The VM of a dead host runs again: by fencing where the site has that, and otherwise by an operator's claim. */
+/**
+ * Requires that a dead host's VM runs again: through fencing if the site has it, and otherwise
+ * through an operator's claim.
+ */
 function* loseHost(op: Operator, vm: CatalogVm, host: SimHost): Script {
   const hasTarget = op.agents.some((other) => other !== host && mayRunOn(vm, other));
   if (op.hasLocalDisk(vm.name) || !hasTarget || tolerated(op, host) === 0) return;
@@ -76,7 +82,7 @@ function* loseHost(op: Operator, vm: CatalogVm, host: SimHost): Script {
   else yield* demand(op, 'drill', 60, () => bringUp(op, vm.name));
 }
 
-/** As many agents of voters end as the cluster tolerates. */
+/** Stops as many voters as the cluster tolerates, and requires that the rest still commit. */
 function* loseVoters(op: Operator, _: CatalogVm, host: SimHost): Script {
   const voters = op.status(host)?.voters ?? [];
   const others = op.agents.filter((other) => other !== host && voters.includes(other.name));

@@ -1,6 +1,7 @@
 /**
- * Things that go wrong on a healthy cluster. No fault excuses the agents then, and nothing else gets in the way of
- * a long sequence. Each run has one mishap, which may leave VMs stopped and hosts off.
+ * Scripted failure sequences on a healthy cluster, where no other fault can excuse the agents or
+ * disturb a long sequence. Each run has one such mishap, which may leave VMs stopped and hosts
+ * powered off.
  */
 import type { SimHost } from '../../world/host.ts';
 import { printed, withConsent } from '../operator/hints.ts';
@@ -55,7 +56,7 @@ function* failBoot(op: Operator, { name: vm }: CatalogVm, host: SimHost): Script
   yield* demand(op, 'mishap', 10, holds(op, leftover));
 }
 
-/** A stop that the network holds up does not end the VM's next run. */
+/** A stop request that the network delays must not stop the VM's next run. */
 function* holdStopUp(op: Operator, { name: vm }: CatalogVm, host: SimHost): Script {
   const { world } = op.site;
   const leader = op.status(host)?.leader;
@@ -76,7 +77,9 @@ function* holdStopUp(op: Operator, { name: vm }: CatalogVm, host: SimHost): Scri
   world.violate('mishap', `a stop from before the start of ${vm} has ended it`);
 }
 
-/** A plan keeps to the rules of the moment, not to those of its proposal. */
+/**
+ * A plan must obey the placement rules in force when it runs, not those from when it was proposed.
+ */
 function* pinAfterProposal(op: Operator, { name: vm, rules }: CatalogVm, host: SimHost): Script {
   const goal = { type: 'evacuate', subject: host.name } as const;
   const proposed = yield* op.run(host, { type: 'proposePlan', goal });
@@ -91,7 +94,7 @@ function* pinAfterProposal(op: Operator, { name: vm, rules }: CatalogVm, host: S
   yield* withConsent(op, host, { type: 'setRules', vm, rules });
 }
 
-/** A plan ends although the agent of a destination goes away as the migration begins. */
+/** A plan must end even if a destination's agent stops just as the migration begins. */
 function* interruptPlan(op: Operator, { name: vm }: CatalogVm, host: SimHost): Script {
   const goal = { type: 'evacuate', subject: host.name } as const;
   const proposed = yield* op.run(host, { type: 'proposePlan', goal });
@@ -123,7 +126,7 @@ function* nameWrongHost(op: Operator, { name: vm }: CatalogVm, host: SimHost): S
   op.site.world.violate('mishap', `a claim from ${named.name} took ${vm} from ${host.name}`);
 }
 
-/** The host of a VM's only disks stays in the cluster, also while no VM runs there. */
+/** Removing the host that holds a VM's only disks must fail, even while no VM runs there. */
 function* removeLastDisks(op: Operator, { name }: CatalogVm, host: SimHost): Script {
   for (const { name: vm } of op.site.vms) {
     if (op.hostOf(vm) === host) yield* op.run(host, { type: 'stop', vm, force: true });
@@ -132,7 +135,10 @@ function* removeLastDisks(op: Operator, { name }: CatalogVm, host: SimHost): Scr
   if (removed.ok) op.site.world.violate('mishap', `${host.name} left with the disks of ${name}`);
 }
 
-/** The destination falls silent as it gets the VM, perhaps runs it, and loses its power. */
+/**
+ * The destination is partitioned just as it becomes the owner, may run the VM, and then loses
+ * power.
+ */
 function* loseDestination(op: Operator, { name: vm }: CatalogVm, host: SimHost): Script {
   const { world, agents } = op.site;
   const to = op.pick(op.agents.filter((other) => other !== host));
@@ -158,7 +164,9 @@ function* loseDestination(op: Operator, { name: vm }: CatalogVm, host: SimHost):
   yield* bringUp(op, vm);
 }
 
-/** A host hangs until it is called dead, returns before it is fenced, and soon restarts its agent. */
+/**
+ * A host hangs until it is declared dead, returns before it is fenced, and soon restarts its agent.
+ */
 function* flap(op: Operator, _: CatalogVm, host: SimHost): Script {
   const machine = op.site.machine(host);
   const isCalledDead = (at: SimHost): boolean =>

@@ -1,4 +1,7 @@
-/** After the healing one operator puts the site in order, by commands alone. Each stage has a deadline. */
+/**
+ * After the faults are healed, one operator repairs the site using only commands. Each stage has a
+ * deadline.
+ */
 import { quorumOf } from '../../../src/protocols/consensus/quorum.ts';
 import type { Custody } from '../../checkers/operations/custody.ts';
 import type { Unanswered } from '../../checkers/operations/unanswered.ts';
@@ -91,7 +94,10 @@ function* startAll(op: Operator, custody: Custody): Script<string | null> {
   return vms.map(({ name }) => custody.unsettled(name)).find((problem) => problem !== null) ?? null;
 }
 
-/** Only voters whose directories the operators destroyed count as lost. A voter that gave up by itself is no excuse. */
+/**
+ * Only voters whose data directories the operators destroyed count as lost. A voter that halted by
+ * itself does not.
+ */
 function hasLostQuorum(op: Operator): boolean {
   const { machines } = op.site;
   const intact = machines.filter(({ hasLostRecords }) => !hasLostRecords).map(({ host }) => host);

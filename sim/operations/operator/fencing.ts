@@ -1,4 +1,7 @@
-/** The physical acts behind `--host-is-fenced`. They keep the operator's word true for as long as a command relies on it. */
+/**
+ * The physical fencing behind `--host-is-fenced`. It keeps the host fenced for as long as a command
+ * relies on the operator's assertion.
+ */
 import type { Outcome } from '../../../src/util/errors.ts';
 import type { SimHost } from '../../world/host.ts';
 import type { Command, ResultOf } from './commands.ts';
@@ -18,7 +21,10 @@ export function* whileFenced<T>(op: Operator, dead: SimHost, work: Script<T>): S
   }
 }
 
-/** For use within `whileFenced`. The lock outlasts an operator who walks away from the command. */
+/**
+ * For use within `whileFenced`. The host stays fenced until the command ends, even if the
+ * operator's script is aborted.
+ */
 export function* runFenced<C extends Command>(
   op: Operator,
   host: SimHost,

@@ -10,7 +10,7 @@ export function printed(outcome: Outcome<unknown>): string {
   return outcome.ok ? '' : `${outcome.error.message}. ${outcome.error.hint ?? ''}`;
 }
 
-/** The host whose name follows `words` in the error. */
+/** The host whose name follows `text` in the error. */
 export function hostAfter(op: Operator, text: string, outcome: Outcome<unknown>): SimHost | null {
   const name = new RegExp(`${text} "?(host-\\d+)`).exec(printed(outcome))?.[1];
   return name === undefined ? null : op.site.world.hostNamed(name);
@@ -26,7 +26,10 @@ export function otherVoters(op: Operator, host: SimHost): readonly SimHost[] {
   return op.agents.filter((other) => other !== host && voters.includes(other.name));
 }
 
-/** Runs the command on `host`, and on one voter after another while the answers ask for that. */
+/**
+ * Runs the command on `host`. If it needs consent, repeats it on one voter after another until it
+ * succeeds.
+ */
 export function* withConsent<C extends Command>(
   op: Operator,
   host: SimHost,
@@ -40,7 +43,10 @@ export function* withConsent<C extends Command>(
   return outcome;
 }
 
-/** Whether the cluster commits for `host`: an agent that says that it knows no such VM has asked the log. */
+/**
+ * Tests whether `host` can commit, by undefining a VM that does not exist: an agent reports an
+ * unknown VM only after asking the log.
+ */
 export function* commits(op: Operator, host: SimHost): Script<boolean> {
   const outcome = yield* op.run(host, { type: 'define', vm: 'nothing', spec: null });
   return !outcome.ok && outcome.error.code === 'ERR_DWCP_GUEST_UNKNOWN';

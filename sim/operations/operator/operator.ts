@@ -87,7 +87,7 @@ export class Operator {
     return yield* wait((resume) => this.begin(host, command, resume));
   }
 
-  /** Answers once, also when the agent is down or dies. */
+  /** Calls `done` exactly once, even if the agent is down or dies. */
   begin<C extends Command>(
     host: SimHost,
     command: C,

@@ -1,4 +1,4 @@
-/** An operator's work is a generator, because a simulation may not use promises. */
+/** Operators' scripts are generators, because a simulation may not use promises. */
 import type { World } from '../../world/world.ts';
 
 type Wait<T> = (resume: (value: T) => void) => void;

@@ -51,7 +51,9 @@ export function mayRunOn({ rules }: CatalogVm, host: SimHost): boolean {
   return rules.requires['rack']?.includes(rackOf(host)) ?? true;
 }
 
-/** The rate has no effect here. It tells one definition from another. */
+/**
+ * The dirty rate has no effect in the simulator. It only distinguishes revisions of a definition.
+ */
 export function memorySpec(revision: number): VmSpec {
   return { kind: 'memory', memoryBytes: 2 ** 20, dirtyBytesPerSec: revision };
 }
@@ -64,7 +66,7 @@ export function guestSpecOf(vm: string, spec: VmSpec, epoch: number): GuestSpec 
   return { ...common, diskFiles, ram };
 }
 
-/** `spec` with this one disk in the place of any that it has. */
+/** Returns `spec` with its disks replaced by this one. */
 export function withDisk(
   spec: QemuSpec,
   { path, format }: Pick<SimImage, 'path' | 'format'>,

@@ -54,8 +54,7 @@ export type VmRequest =
   | { readonly type: 'start'; readonly vm: string }
   /** The receiver is the failover target of a dead host's VM. */
   | { readonly type: 'inherit'; readonly vm: string }
-  /** Under PBFT, asks a voter to support the failover target's claim. */
-  /** `heir` is the wire name of the failover target. */
+  /** Under PBFT, asks a voter to support the failover target's claim. `heir` is that host. */
   | { readonly type: 'vouch'; readonly vm: string; readonly heir: string }
   | ({ readonly type: 'stop'; readonly vm: string; readonly force: boolean } & MeantEpoch);
 
