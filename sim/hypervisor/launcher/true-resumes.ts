@@ -1,6 +1,6 @@
 /** The checker `failed-resume`: an operator who hears that a resume failed runs the source's copy, so it must be true. */
 import type { GuestReference, Hypervisor, IncomingGuest } from '../../../src/ports/hypervisor.ts';
-import type { DwcpError } from '../../../src/util/errors.ts';
+import type { DwcpError, Outcome } from '../../../src/util/errors.ts';
 import type { HostGuests } from '../host-guests.ts';
 
 /** A silent QEMU runs a pending `cont` within these looks. */
@@ -25,12 +25,22 @@ function watch(guests: HostGuests, incoming: IncomingGuest): void {
       if (!resumed.ok && resumed.error.code !== 'ERR_DWCP_CLOSED') {
         look(guests, incoming.reference, resumed.error, LOOKS);
       }
-      // The product refuses to run a VM whose images it cannot record, and then needs an operator.
-      if (!resumed.ok && resumed.error.message.includes('ENOSPC')) {
-        guests.world.log.vm(incoming.reference.name).lostBecause = 'its destination was full';
-      }
+      noteFullDisk(guests, incoming.reference, resumed);
       done(resumed);
     });
+  const arrivePaused = incoming.arrivePaused?.bind(incoming);
+  if (arrivePaused === undefined) return;
+  incoming.arrivePaused = (done) =>
+    arrivePaused((arrived) => {
+      noteFullDisk(guests, incoming.reference, arrived);
+      done(arrived);
+    });
+}
+
+/** The product does not take over a VM that it cannot record. The VM then waits for an operator. */
+function noteFullDisk(guests: HostGuests, { name }: GuestReference, taken: Outcome<unknown>): void {
+  if (taken.ok || !taken.error.message.includes('ENOSPC')) return;
+  guests.world.log.vm(name).lostBecause = 'its destination was full';
 }
 
 function look(guests: HostGuests, reference: GuestReference, error: DwcpError, left: number): void {
