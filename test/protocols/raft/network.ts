@@ -64,10 +64,8 @@ export class Network {
   #requestId = 0;
   /** Highest index that some client was told about. */
   acknowledgedIndex = 0;
-  readonly #proposals: Map<
-    number,
-    { host: number; bootCount: number; index: number; term: number }
-  > = new Map();
+  readonly #proposals: Map<number, Record<'host' | 'bootCount' | 'index' | 'term', number>> =
+    new Map();
   readonly #reads: Map<number, number> = new Map();
   readonly answers: Effect[] = [];
 
@@ -347,8 +345,7 @@ export class Network {
     const { bootCount } = host;
     host.timers.set(id, atUs);
     const fire = (): void => {
-      if (host.raft === null || host.bootCount !== bootCount || host.timers.get(id) !== atUs)
-        return;
+      if (!host.raft || host.bootCount !== bootCount || host.timers.get(id) !== atUs) return;
       const leftUs = atUs - this.#clock(host.id, this.timeUs);
       if (leftUs > 0) {
         this.later(leftUs, fire);
