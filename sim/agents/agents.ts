@@ -1,8 +1,5 @@
 import { type SpawnedNode, spawnNode } from '../../src/actors/node/spawn.ts';
-import { PROTOCOLS, type Protocol } from '../../src/actors/protocols.ts';
-import type { LinkModeRules, StartNodeOptions } from '../../src/api.ts';
 import type { Guest, GuestKind, Hypervisor } from '../../src/ports/hypervisor.ts';
-import type { VmPorts } from '../../src/ports/vms.ts';
 import { MODE_LIMITS } from '../../src/protocols/link/mode-governor.ts';
 import type { Completion, DwcpError } from '../../src/util/errors.ts';
 import { Landings } from '../checkers/landings.ts';
@@ -15,7 +12,6 @@ import type { GuestProcess } from '../hypervisor/guest-process.ts';
 import { type GuestSpec, type GuestWorld, HostGuests } from '../hypervisor/host-guests.ts';
 import { simQemuHypervisor } from '../hypervisor/launcher/launcher.ts';
 import { MemoryHypervisorModel } from '../hypervisor/memory-hypervisor.ts';
-import type { AllowsFault } from '../hypervisor/qemu/faults.ts';
 import { simPbftParts } from '../pbft/parts.ts';
 import { SimContentCache } from '../transport/bulk/content-cache.ts';
 import { LocalSockets } from '../transport/bulk/local-socket.ts';
@@ -24,59 +20,10 @@ import { simControl } from '../transport/control.ts';
 import { SimTcp } from '../transport/tcp.ts';
 import type { SimHost } from '../world/host.ts';
 import type { World } from '../world/world.ts';
+import { type AgentOptions, DEFAULT_OPTIONS, MODE_RULES } from './agent-options.ts';
 import { bootGuest } from './boot-guest.ts';
 import { randomOf, sha256 } from './group.ts';
-import { NO_VM_PORTS } from './no-vm-ports.ts';
-import { type RecordStep, tellingLogs, tellingStorage } from './telling-storage.ts';
-
-export interface AgentOptions {
-  readonly streams: number;
-  readonly windowBytes: number;
-  readonly chunkBytes: number;
-  /** Null draws a value for each world. */
-  readonly resumeGraceMs: number | null;
-  /** The hashes of the pages that an incoming guest claims to hold. */
-  readonly hashes: GuestWorld['hashes'];
-  /** Rules for switching link modes. They react quickly, so that a run sees many switches. */
-  readonly modeRules: Partial<LinkModeRules>;
-  /** The protocols that a host's agent speaks. Default: the shipped protocols. */
-  readonly protocols: (host: SimHost) => readonly Protocol[];
-  /** The cluster's initial voters. The other hosts join later. Empty means all hosts. */
-  readonly voters: readonly string[];
-  /** Further group options for a host's configuration. */
-  readonly group: (host: SimHost) => Partial<StartNodeOptions['group']>;
-  readonly onStarted: (host: SimHost, node: SpawnedNode) => void;
-  /**
-   * Hosts that have no configured peers and are in no other host's configuration. They join by
-   * address.
-   */
-  readonly strangers: readonly string[];
-  /** The largest cluster that keeps a full mesh of links. Default: the product's limit. */
-  readonly meshHostsMax?: number;
-  /** How a host opens defined VMs and runs its fencing command. Default: it does neither. */
-  readonly vms: (host: SimHost) => VmPorts;
-  /** Default: QEMU has no faults. */
-  readonly allowsQemuFault: AllowsFault;
-  /** Default: no fencing. */
-  readonly fencing?: StartNodeOptions['fencing'];
-  /** Called before each record write or removal. Returning true makes it fail. */
-  readonly failsRecord: (host: SimHost) => boolean;
-  readonly onRecord: (host: SimHost, step: RecordStep) => void;
-  readonly labels: (host: SimHost) => Readonly<Record<string, string>>;
-  /**
-   * Replaces the default supervisor. Called when an agent halts or cannot start; must end the agent
-   * and decide when it restarts.
-   */
-  readonly onExit?: (host: SimHost, error: DwcpError) => void;
-  /** Receives each line that an agent logs. */
-  readonly onLog: (
-    host: SimHost,
-    fields: Readonly<Record<string, unknown>>,
-    message: string,
-  ) => void;
-}
-
-const MODE_RULES = { samples: 3, minStayMs: 6_000, coolDownMs: 500, maxPerMinute: 6 };
+import { tellingLogs, tellingStorage } from './telling-storage.ts';
 
 /**
  * Round-trip times for a near, a medium and a distant peer. Each pair of hosts switches among them
@@ -84,27 +31,6 @@ const MODE_RULES = { samples: 3, minStayMs: 6_000, coolDownMs: 500, maxPerMinute
  */
 const ROUND_TRIPS_US = [1_000, 30_000, 90_000];
 const WAY_LASTS_US: readonly [number, number] = [1_000_000, 8_000_000];
-
-/** Small sizes, so that even a little memory needs many chunks, streams and acknowledgements. */
-const DEFAULT_OPTIONS: AgentOptions = {
-  allowsQemuFault: () => false,
-  streams: 2,
-  windowBytes: 96 * 1024,
-  chunkBytes: 16 * 1024,
-  resumeGraceMs: null,
-  hashes: ({ memory }, firstPage, pageCount) => memory.hashes(firstPage, pageCount),
-  modeRules: MODE_RULES,
-  protocols: () => PROTOCOLS,
-  voters: [],
-  group: () => ({}),
-  onStarted: () => {},
-  strangers: [],
-  vms: () => NO_VM_PORTS,
-  failsRecord: () => false,
-  onRecord: () => {},
-  labels: () => ({}),
-  onLog: () => {},
-};
 
 /** Grace periods for a broken link: zero, shorter than most faults, and longer than any fault. */
 const GRACES_MS = [0, 2_000, 8_000, 60_000, 60_000];

@@ -1,8 +1,9 @@
 /**
- * Registers whose writes all differ need no search (Gibbons and Korach, 1997). A write with the reads of
- * its value is a cluster, which happens as one piece. One whose operations do not all overlap spans at
- * least from its first return to its last call: such spans must not meet, and a cluster that has an instant
- * in common needs one outside of every other's span.
+ * Checks a register whose writes all have distinct values, without a search (Gibbons and Korach,
+ * 1997). A write and the reads of its value form a cluster, which must be contiguous in the order.
+ * If a cluster's operations do not all overlap, it spans at least from its first return to its last
+ * call. Such spans must be disjoint, and every other cluster needs a common instant outside all
+ * spans.
  */
 import { keyOf, type Model } from './models.ts';
 import { type Operation, type PlacedOperation, placed } from './operation.ts';
@@ -26,7 +27,10 @@ interface Place {
   readonly op: Operation;
 }
 
-/** Null when this is not a register, or two writes wrote the same. */
+/**
+ * Returns null if this method does not apply: the model is not a register, or two writes have the
+ * same value.
+ */
 export function checkRegister<S, I, O>(
   model: Model<S, I, O>,
   ops: readonly Operation<I, O>[],
@@ -61,14 +65,14 @@ export function checkRegister<S, I, O>(
   return findConflict([...clusters.values()]) ?? 'linearizable';
 }
 
-/** Numbers, which most values are, need no text. */
+/** Most values are numbers, which need no conversion to a string key. */
 function mapKeyOf(value: unknown): string | number {
   return typeof value === 'number' ? value : keyOf(value);
 }
 
 function findConflict(clusters: readonly Cluster[]): Stuck | null {
   const isSpan = ({ firstReturn, lastCall }: Cluster): boolean => firstReturn.at < lastCall.at;
-  // The initial state was written before all else, so that it is over when the next one is written.
+  // Treat the initial state as a write that precedes all others.
   const spans = clusters
     .filter((cluster) => isSpan(cluster) || cluster.writtenAt < 0)
     .sort((a, b) => a.firstReturn.at - b.firstReturn.at);
@@ -88,7 +92,7 @@ function findConflict(clusters: readonly Cluster[]): Stuck | null {
   return null;
 }
 
-/** Spans do not meet, so only the span that began last can contain a later instant. */
+/** Spans are disjoint, so only the last span that begins before `at` can contain it. */
 function lastBegunBefore(spans: readonly Cluster[], at: number): Cluster | null {
   let low = 0;
   let high = spans.length;

@@ -1,21 +1,25 @@
 /**
- * Quick proofs that a history has no order. Operations of unknown outcome make the exact search exponential,
- * because it must remember which of them are spent. Here each may happen again and again: a history with no
- * order even so has none. Where an order exists, the fewest of them that any order needs are counted, all
- * together and by the resulting state: more than there are is as impossible.
+ * Quickly proves that a history is not linearizable. Operations of unknown outcome make the exact
+ * search exponential, because it must remember which of them it has used. This search lets each
+ * take effect any number of times: if there is still no order, the history has none. It also counts
+ * the fewest such operations that any order needs, in total and per resulting state. Needing more
+ * than the history contains is a violation too.
  *
- * Level by level, a level being a return: the configurations (operations in order ahead of their return,
- * state) that are possible just before it, each with the least that it cost.
+ * The search advances one return at a time. For each it keeps the possible configurations (state,
+ * and operations linearized ahead of their return) with their least cost.
  */
 import type { Model } from './models.ts';
 import type { PlacedOperation } from './operation.ts';
 
-/** The return that nothing reaches, or that all is well as far as can be seen, or that it cannot be seen. */
+/**
+ * The index of the return that no order reaches, or `possible` if no violation was found, or
+ * `unknown` if the search gave up.
+ */
 export type RepeatingVerdict = { readonly stuckAt: number } | 'possible' | 'unknown';
 
-/** Open operations are bits of a word. */
+/** The set of open operations is a bit mask in one integer. */
 const SLOTS_MAX = 30;
-/** An object with more states than this is left to the search. */
+/** An object with more states than this is left to the exact search. */
 const STATES_MAX = 1_000;
 const CONFIGURATIONS_MAX = 200_000;
 const STEPS_PER_LOOK_AT_CLOCK = 1_024;
@@ -80,7 +84,8 @@ export class RepeatingSearch<S, I, O> {
 
   run(): RepeatingVerdict {
     if (this.#returns === null) return 'unknown';
-    // The operations that lead to a state are known only once all states are.
+    // The first pass discovers all states, which the later passes need to group operations by
+    // resulting state.
     const first = this.#pass(NOTHING);
     if (first !== 'possible') return first;
     const groups = [ANYTHING, ...this.#values.keys()];
@@ -112,7 +117,7 @@ export class RepeatingSearch<S, I, O> {
     return 'possible';
   }
 
-  /** Null when there are too many, or the time is over. */
+  /** Returns null if there are too many configurations or the deadline has passed. */
   #level(
     level: ReadonlyMap<number, number>,
     at: number,
@@ -139,7 +144,7 @@ export class RepeatingSearch<S, I, O> {
       const cost = costs.get(key) ?? 0;
       const { bits, state } = this.#parts(key);
       const pending = open.filter(({ bit }) => (bits & bit) === 0);
-      // A read-only operation that is possible now loses nothing by happening now.
+      // Linearizing a possible read-only operation now never rules out an order, so do not branch.
       const free = pending.find(({ kind, observes }) => observes && this.#step(state, kind) >= 0);
       if (free !== undefined) {
         reachable(this.#keyOf(bits | free.bit, state), cost);
@@ -196,7 +201,7 @@ export class RepeatingSearch<S, I, O> {
     this.#reachKinds = 0;
   }
 
-  /** Whether an operation of this kind, anywhere, makes the state. */
+  /** True if an operation of this kind leads to the state `group` from some other state. */
   #leadsTo(kind: number, group: number): boolean {
     if (group === ANYTHING) return true;
     return this.#values.some((_, from) => from !== group && this.#step(from, kind) === group);

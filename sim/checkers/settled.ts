@@ -1,6 +1,6 @@
 /**
- * After healing every VM runs in exactly one place, and the agent there knows it. A VM whose last copy was
- * killed by a fault cannot: that is told apart from a stuck VM.
+ * Checks that after healing every VM runs on exactly one host, whose agent knows it. A VM whose
+ * last copy was killed by a fault is reported as lost, not as stuck.
  */
 import type { GuestLog, VmHistory } from '../hypervisor/guest-log.ts';
 
@@ -12,7 +12,7 @@ export interface LiveCopy {
 
 export interface SettledView {
   readonly log: GuestLog;
-  /** Every process of a VM that lives. */
+  /** The VM's live processes. */
   readonly copies: (vm: string) => readonly LiveCopy[];
   /** Whether the agent of that host manages the VM as running; false while it is down. */
   readonly isManaged: (host: string, vm: string) => boolean;
@@ -32,14 +32,14 @@ export function unsettled({ log, copies, isManaged }: SettledView): string | nul
   return null;
 }
 
-/** VMs that nothing can bring back, with why. */
+/** The VMs that cannot be recovered, each with the reason. */
 export function lostVms({ log, copies }: SettledView): readonly string[] {
   return [...log.vms.values()]
     .filter((history) => isLost(history, copies(history.vm)))
     .map(({ vm, lostBecause }) => `${vm}: ${lostBecause}`);
 }
 
-/** True when the copy that ran last is gone. Other copies are stopped for good and out of date. */
+/** True if the copy that ran last is gone. Any other copies are frozen and outdated. */
 function isLost({ lostBecause, last }: VmHistory, live: readonly LiveCopy[]): boolean {
   if (lostBecause === null) return false;
   return !live.some(({ instance, isExecuting }) => isExecuting || instance === last?.instance);

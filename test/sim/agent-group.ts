@@ -1,6 +1,7 @@
 /** Whole agents in a calm simulated world, asked as an operator asks them. */
 import assert from 'node:assert/strict';
-import { type AgentOptions, SimAgents } from '../../sim/agents/agents.ts';
+import type { AgentOptions } from '../../sim/agents/agent-options.ts';
+import { SimAgents } from '../../sim/agents/agents.ts';
 import { calmPlan, World } from '../../sim/index.ts';
 import type { SimHost } from '../../sim/world/host.ts';
 import type { ChangesMessage } from '../../src/actors/consensus/changes.ts';

@@ -7,14 +7,15 @@ import { courtOf } from './court.ts';
 import type { Observer, PbftFacts } from './facts.ts';
 
 /**
- * A member that hears a valid NEW-VIEW of a later view follows as soon as its checks are done. `progress` misses a member
- * that stays behind, because the next checkpoint takes the member along.
+ * Checks that a member that receives a valid NEW-VIEW for a later view enters it as soon as its
+ * signature checks finish. The `progress` checker would miss a member that stays behind, because
+ * the next checkpoint catches it up.
  */
 export class CatchingUp implements Observer {
   readonly name = 'catching-up';
   readonly #court: Court;
   readonly #pbft: Pbft;
-  /** Zero while the member owes no change of view. */
+  /** The view that the member must enter, or zero if none. */
   #provenView = 0;
   #checking = 0;
 

@@ -3,7 +3,10 @@ import { culprits } from '../../../src/protocols/pbft/evidence/forensics.ts';
 import { courtOf } from './court.ts';
 import { otherRun, type PbftChecker } from './facts.ts';
 
-/** Where honest members disagree, their evidence convicts more members than may lie, and nobody honest. */
+/**
+ * Checks that if honest members disagree, their evidence convicts at least f + 1 members and no
+ * honest one.
+ */
 export const enoughCulprits: PbftChecker = {
   name: 'enough-culprits',
   executed: (facts, _by, certificate) => {

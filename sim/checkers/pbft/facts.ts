@@ -1,4 +1,4 @@
-/** The facts for the checkers of a group with liars: the executions and accusations of honest members. */
+/** What the PBFT checkers know: the executions and accusations of honest members. */
 import { faultyMax } from '../../../src/protocols/consensus/quorum.ts';
 import type {
   Body,
@@ -21,7 +21,7 @@ export interface PbftFacts {
   readonly changedTo: ReadonlyMap<number, ReadonlySet<MemberId>>;
 }
 
-/** Follows one life of an honest member. Each hook returns the member's violation, or null. */
+/** Observes an honest member for one boot. Each hook returns a violation, or null. */
 export interface Observer {
   readonly name: string;
   /** Before the step. */
@@ -38,7 +38,7 @@ export interface PbftChecker {
   readonly convicted?: (facts: PbftFacts, by: MemberId, conviction: Conviction) => string | null;
 }
 
-/** No more lie than the group was made for. */
+/** True if at most f members are faulty, which PBFT tolerates. */
 export function isBearable({ members, liars }: PbftFacts): boolean {
   return liars.size <= faultyMax(members);
 }

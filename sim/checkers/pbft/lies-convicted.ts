@@ -14,8 +14,9 @@ import { courtOf } from './court.ts';
 import type { Observer, PbftFacts } from './facts.ts';
 
 /**
- * A member that has heard two votes for one place in its window, or an invalid change of view, convicts the signer as soon
- * as its checks are done. Every conviction holds before a third party.
+ * Checks that a member that receives two conflicting votes for one sequence number in its window,
+ * or an invalid view change, convicts the signer as soon as its signature checks finish. A third
+ * party must be able to verify every conviction.
  */
 export class LiesConvicted implements Observer {
   readonly name = 'lies-convicted';

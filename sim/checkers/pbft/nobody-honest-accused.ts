@@ -1,6 +1,8 @@
 import type { PbftChecker } from './facts.ts';
 
-/** Restarts, lost links and other people's lies never make an honest member look guilty. */
+/**
+ * Checks that restarts, lost links and other members' lies never get an honest member convicted.
+ */
 export const nobodyHonestAccused: PbftChecker = {
   name: 'nobody-honest-accused',
   convicted: ({ liars }, by, { accused, offence }) =>

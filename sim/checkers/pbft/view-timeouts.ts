@@ -2,18 +2,24 @@ import { quorumOf } from '../../../src/protocols/consensus/quorum.ts';
 import type { Body, Effect, Input, Pbft } from '../../../src/protocols/pbft/types.ts';
 import type { Observer, PbftFacts } from './facts.ts';
 
-/** Longer than any message of the scenario travels: beyond this a time-out need not grow. */
+/** Longer than any message delay in the scenario, so a timeout need not grow beyond this. */
 const AMPLE_US = 10_000_000;
 
-/** A member gives up on a primary only with a reason, waits longer each time, and says when nothing helps. */
+/**
+ * Checks that a member suspects a primary only with a reason, lengthens its timeout after each
+ * failed view, and reports when the cluster is stuck.
+ */
 export class ViewTimeouts implements Observer {
   readonly name = 'patience';
   readonly #facts: PbftFacts;
   readonly #pbft: Pbft;
   #nowUs = 0;
-  /** Zero once a batch has run within the time-out, so that the view was no failure. */
+  /** Reset to zero when a batch executes, because the view has then succeeded. */
   #timeoutUs = 0;
-  /** Since a batch ran: the last time-out that ended, and the views that were left. */
+  /**
+   * Since the last batch executed: the last timeout that expired, and the number of views
+   * abandoned.
+   */
   #expiredUs = 0;
   #viewsLeft = 0;
   #view: number;

@@ -12,16 +12,20 @@ import { DOMAIN } from '../../pbft/group.ts';
 import { isBearable, type Observer, type PbftFacts } from './facts.ts';
 
 /**
- * A view is founded once, by a quorum, is entered by its NEW-VIEW alone, and overrules nothing that may have run.
- * A fork needs much more to go wrong.
+ * Checks that each view has one NEW-VIEW, backed by a quorum, that members enter it only through
+ * that NEW-VIEW, and that it overrides no batch that may have executed. This catches bugs long
+ * before they cause a fork.
  */
 export class Views implements Observer {
   readonly name = 'views';
   readonly #facts: PbftFacts;
   readonly #pbft: Pbft;
-  /** By view, the VIEW-CHANGEs in the NEW-VIEW that the member wrote down; none for the view that this life began in. */
+  /**
+   * By view, the VIEW-CHANGEs in the NEW-VIEW that the member persisted. Empty for the view in
+   * which it booted.
+   */
   readonly #entered = new Map<number, readonly ViewChange[]>();
-  #bootstrapped = 0;
+  #lastNewView = 0;
 
   constructor(facts: PbftFacts, pbft: Pbft) {
     this.#facts = facts;
@@ -47,8 +51,8 @@ export class Views implements Observer {
   signs(body: Body): string | null {
     if (body.type === 'prePrepare' || body.type === 'prepare') return this.#accepts(body.vote);
     if (body.type !== 'newView') return null;
-    if (body.view <= this.#bootstrapped) return `founds view ${body.view} again`;
-    this.#bootstrapped = body.view;
+    if (body.view <= this.#lastNewView) return `founds view ${body.view} again`;
+    this.#lastNewView = body.view;
     return null;
   }
 

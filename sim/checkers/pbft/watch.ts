@@ -41,7 +41,10 @@ export class PbftWatch {
     return Math.max(0, ...this.#facts.ran.keys());
   }
 
-  /** The core of one life, with the checkers around every step unless the member lies. */
+  /**
+   * Wraps a member's state machine so that the checkers observe every step. Faulty members are not
+   * observed.
+   */
   observed(member: MemberId, pbft: Pbft): Pbft {
     const facts = this.#facts;
     if (facts.liars.has(member)) return pbft;
@@ -67,7 +70,7 @@ export class PbftWatch {
     if (effect.type === 'persist') this.#wrote(effect.records);
     if (effect.type === 'executed') this.#executed(member, effect.certificate);
     if (effect.type === 'convicted') this.#convicted(member, effect.conviction);
-    // No disk of the scenario goes back.
+    // The scenario never rolls a disk back, so a member must never forget a promise.
     if (effect.type === 'forgot') this.#blame(member, 'promises-kept', `forgot ${effect.what}`);
     for (const each of observers) this.#blame(member, each.name, each.effect?.(effect));
     const body = effect.type === 'sign' && decodeStatement(DOMAIN, effect.statement)?.body;

@@ -1,4 +1,7 @@
-/** A QEMU is frozen only after its devices left. A frozen QEMU writes nothing, so its destination would wait in vain. */
+/**
+ * Checks that a source QEMU is frozen only after it has sent its device state. Otherwise its
+ * destination would wait forever.
+ */
 import type { GuestLog } from '../../hypervisor/guest-log.ts';
 
 /** Asked after every event, and an event freezes at most one process. */

@@ -1,6 +1,6 @@
 /**
- * While hosts and network are well, a migration leaves a VM paused only as long as a QEMU is silent. A longer pause means
- * that the driver waits for something that cannot come.
+ * Checks that, with healthy hosts and network, a migration keeps a VM paused only while a QEMU is
+ * unresponsive. A longer pause means that the driver waits for an event that cannot come.
  */
 import type { GuestLog } from '../../hypervisor/guest-log.ts';
 import type { GuestProcess } from '../../hypervisor/guest-process.ts';

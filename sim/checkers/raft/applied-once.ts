@@ -1,6 +1,6 @@
 import type { RaftChecker } from './watch.ts';
 
-/** A command of a session is done once: at one index, on every replica. */
+/** Checks that each session command is applied once, at the same index on every replica. */
 export function appliedOnce(): RaftChecker {
   const done = new Map<string, number>();
   return {

@@ -1,11 +1,11 @@
 import type { RaftChecker } from './watch.ts';
 
-/** A replica's commit index never falls within one life. */
+/** Checks that a replica's commit index never decreases between restarts. */
 export function commitNeverRegresses(): RaftChecker {
   const commits = new Map<number, number>();
   return {
     name: 'commit-never-regresses',
-    // Commit is written along with other things, so a crash may lose the newest.
+    // The commit index is persisted lazily, so a crash may lose its latest value.
     started: ({ id }) => {
       commits.delete(id);
       return null;

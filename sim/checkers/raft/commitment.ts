@@ -2,8 +2,8 @@ import { isOfMajority } from './majority.ts';
 import type { Candidate, RaftChecker } from './watch.ts';
 
 /**
- * No candidate can be elected without a committed entry. This rule fails at the commit. The other
- * rules fail only once the wrong candidate is elected, which takes many more faults.
+ * Checks, at each commit, that no replica lacking the entry could still be elected. The other
+ * checkers fail only once such a replica is elected, which takes many more faults.
  */
 export function commitment(): RaftChecker {
   return {
@@ -21,7 +21,10 @@ export function commitment(): RaftChecker {
   };
 }
 
-/** Judges by the candidate's own membership and by the ends of all logs. */
+/**
+ * True if a majority in the candidate's own configuration has logs that are no more up to date than
+ * its log.
+ */
 function couldWin(candidate: Candidate, all: readonly Candidate[]): boolean {
   const { configuration, replica } = candidate;
   if (!configuration.voters.has(replica.id)) return false;

@@ -2,8 +2,9 @@ import { isOfMajority } from './majority.ts';
 import type { RaftChecker } from './watch.ts';
 
 /**
- * A leader counts an entry only when all could lose power and a majority would still have it, and only an entry
- * of its own term: a log with a newer last term can still push out an older entry (Raft, 5.4.2 and figure 8).
+ * Checks that a leader commits only entries that are durable on a majority, and only by counting an
+ * entry of its own term. An older entry can still be overwritten by a log with a newer last term
+ * (Raft, 5.4.2 and figure 8).
  */
 export function committedSurvives(): RaftChecker {
   return {

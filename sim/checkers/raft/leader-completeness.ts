@@ -8,8 +8,8 @@ interface Committed {
 }
 
 /**
- * A leader's log holds every entry that was committed in earlier terms (Raft, 5.4.3), for nobody votes for whose
- * log ends before its own: in an older term, or in the same one and sooner (5.4.1).
+ * Checks that a leader's log contains every entry committed in earlier terms (Raft, 5.4.3), and
+ * that no replica votes for a candidate whose log is less up to date than its own (5.4.1).
  */
 export function leaderCompleteness(): RaftChecker {
   const committed = new Map<number, Committed>();

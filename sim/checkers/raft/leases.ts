@@ -2,9 +2,10 @@ import { isOfMajority } from './majority.ts';
 import type { RaftChecker } from './watch.ts';
 
 /**
- * A lease rests on a majority that elects nobody else for an election time-out after it heard the leader, each by
- * its own clock (Raft thesis, 6.4.1). An expired lease gives stale answers as soon as another leader has
- * committed a write. The answer also has to hold all that any replica has applied.
+ * Checks lease reads. A lease relies on a majority that refuses other candidates for one election
+ * timeout after hearing the leader, each by its own clock (Raft thesis, 6.4.1). An expired lease
+ * gives stale reads once another leader commits a write. A read must also include everything that
+ * any replica has applied.
  */
 export function leases(): RaftChecker {
   let newest = { id: 0, term: 0 };

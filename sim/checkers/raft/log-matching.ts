@@ -9,7 +9,10 @@ interface Known {
   readonly older: Known | null;
 }
 
-/** Index and term name one entry for all replicas, and with it everything before. */
+/**
+ * Checks Log Matching: entries with the same index and term are equal on all replicas, and so are
+ * all earlier entries.
+ */
 export function logMatching(): RaftChecker {
   /** Entries by index. An index nearly always has a single term. */
   const known = new Map<number, Known>();

@@ -1,6 +1,8 @@
 import type { Configuration } from '../../../src/protocols/raft/types.ts';
 
-/** Whether it holds for a majority of the voters, of each half while the membership is joint. */
+/**
+ * True if `holds` is true for a majority of the voters, in both halves of a joint configuration.
+ */
 export function isOfMajority(
   { voters, votersOutgoing }: Configuration,
   holds: (id: number) => boolean,

@@ -1,8 +1,9 @@
 import type { RaftChecker } from './watch.ts';
 
 /**
- * Only a leader that committed in its term changes the membership: before, it may not know of a change that
- * an older leader began, and majorities of the two need not meet (Raft thesis, 4.1, as corrected in 2015).
+ * Checks that a leader changes the configuration only after it has committed an entry in its term.
+ * Before that, it may not know of an older leader's change, and the two majorities need not overlap
+ * (Raft thesis, 4.1, as corrected in 2015).
  */
 export function membershipChanges(): RaftChecker {
   let committedTerm = 0;

@@ -1,7 +1,10 @@
 import type { Configuration } from '../../../src/protocols/raft/types.ts';
 import type { RaftChecker } from './watch.ts';
 
-/** A replica counts by the newest membership in its log, committed or not, also after a cut, a snapshot or a restart. */
+/**
+ * Checks that a replica uses the newest configuration in its log, committed or not, even after a
+ * truncation, a snapshot or a restart.
+ */
 export function membershipInForce(): RaftChecker {
   return {
     name: 'membership-in-force',

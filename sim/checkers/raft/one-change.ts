@@ -1,6 +1,9 @@
 import type { RaftChecker } from './watch.ts';
 
-/** A leader changes the membership only once its change before is committed: majorities two changes apart need not meet. */
+/**
+ * Checks that a leader starts a configuration change only after its previous one is committed.
+ * Majorities that are two changes apart need not overlap.
+ */
 export function oneChange(): RaftChecker {
   let committed = 0;
   /** The index of each term's newest change. */

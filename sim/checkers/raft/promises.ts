@@ -1,8 +1,8 @@
 import type { RaftChecker } from './watch.ts';
 
 /**
- * A voter gives no new vote within an election time-out of hearing a leader, or of a restart. Leases rest on this
- * promise. Only a leader's hand-over releases a voter.
+ * Checks that a voter grants no new vote within an election timeout of hearing a leader or of
+ * restarting. Leases rely on this promise. Only a leadership transfer lifts it.
  */
 export function promises(): RaftChecker {
   return {

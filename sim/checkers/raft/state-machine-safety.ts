@@ -2,7 +2,7 @@ import type { Entry } from '../../../src/protocols/raft/types.ts';
 import { sameEntry } from './same-entry.ts';
 import type { RaftChecker } from './watch.ts';
 
-/** No two state machines take different entries at one index. */
+/** Checks that no two state machines apply different entries at the same index. */
 export function stateMachineSafety(): RaftChecker {
   const applied = new Map<number, Entry>();
   return {

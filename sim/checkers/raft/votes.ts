@@ -1,7 +1,10 @@
 import type { HardState } from '../../../src/protocols/raft/types.ts';
 import type { RaftChecker } from './watch.ts';
 
-/** Catches the causes of two leaders in one term early: a vote that changes, or that a crash takes back. */
+/**
+ * Catches the causes of two leaders in one term early: a vote that changes, or that is lost in a
+ * crash.
+ */
 export function votes(): RaftChecker {
   return {
     name: 'votes',

@@ -40,11 +40,13 @@ export interface RaftChecker {
   readonly committed?: (commit: Commit) => string | null;
   /** A replica writes term and vote. `before` is the previous write, or the state found at the start. */
   readonly vowed?: (replica: Replica, before: HardState, after: HardState) => string | null;
-  /** A vote leaves while the disk has `durable`. */
+  /** A replica sends a vote. `durable` is the term and vote on its disk at that moment. */
   readonly promised?: (replica: Replica, durable: HardState, vote: Vote) => string | null;
-  /** A voter whose log ends in `last` gives its vote; it leaves once it is durable. */
+  /** A voter whose log ends at `last` grants its vote, which is sent once it is durable. */
   readonly granted?: (voter: Replica, last: LogEnd, request: VoteRequest) => string | null;
-  /** A voter gives a vote for the first time. Its promise to a leader lasts another `owedUs`. */
+  /**
+   * A voter grants a new vote. `owedUs` is how long its promise to the previous leader still lasts.
+   */
   readonly voted?: (voter: Replica, request: VoteRequest, owedUs: number) => string | null;
   /** A candidate became leader while `written` was the newest membership in its log. */
   readonly won?: (leader: Replica, term: number, written: Configuration) => string | null;
@@ -54,18 +56,18 @@ export interface RaftChecker {
     used: Configuration,
     written: Configuration,
   ) => string | null;
-  /** A leader answers a read by its lease, as soon as it is asked. */
+  /** A leader answers a read immediately, relying on its lease. */
   readonly leased?: (lease: Lease) => string | null;
-  /** A state machine did a command for the first time in its view. */
+  /** A state machine executed a command that it did not recognize as a duplicate. */
   readonly did?: (replica: Replica, index: number, command: string) => string | null;
 }
 
 /** A commit that a leader is the first to announce, to its disk, a follower or its state machine. */
 export interface Commit {
   readonly leader: Replica;
-  /** In which it leads. */
+  /** The leader's term. */
   readonly term: number;
-  /** The first and the last entry that nobody called committed before. */
+  /** The first and the last newly committed index. */
   readonly from: number;
   readonly through: number;
   /** The membership by which the leader counted. */
@@ -80,11 +82,11 @@ export interface Lease {
   readonly configuration: Configuration;
   /** The index that the read is answered from. */
   readonly index: number;
-  /** Whether a voter owes it to elect nobody else yet. */
+  /** True if the voter has promised not to vote for another candidate yet. */
   readonly isProtectedBy: (id: number) => boolean;
 }
 
-/** A replica as it stands, or stood when it was ended: its promises hold until it starts again. */
+/** A replica's current state or, if it is down, its state when it crashed. */
 export interface Candidate {
   readonly replica: Replica;
   readonly configuration: Configuration;

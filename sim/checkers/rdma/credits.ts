@@ -1,4 +1,4 @@
-/** No more chunks are under way than the destination's window holds. */
+/** Checks that no more chunks are in flight than the destination's window allows. */
 export class RdmaCredits {
   finding: string | null = null;
   readonly #sessions = new Map<

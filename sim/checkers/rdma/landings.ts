@@ -1,4 +1,7 @@
-/** A round that counts as landed is in the destination's memory, and a guest resumes with exactly its old pages. */
+/**
+ * Checks that a round reported as complete is in the destination's memory, and that a guest resumes
+ * with exactly its old pages.
+ */
 import type { VersionedMemory } from '../../rdma/memory.ts';
 import type { RdmaMove } from '../../rdma/move.ts';
 

@@ -1,4 +1,7 @@
-/** A card writes without asking, so no write of a card may land after its page has left by another way. */
+/**
+ * An RDMA write bypasses the receiver's checks. So this checks that no such write arrives after its
+ * page was sent again, in a later chunk or as a copy.
+ */
 import type { Chunk } from '../../rdma/messages.ts';
 
 export class RdmaPaths {

@@ -1,4 +1,4 @@
-/** The checkers of the `rdma` scenario watch the cards and both agents. */
+/** The checkers of the `rdma` scenario, which observe the NICs and both agents. */
 
 import type { VersionedMemory } from '../../rdma/memory.ts';
 import type { Chunk } from '../../rdma/messages.ts';

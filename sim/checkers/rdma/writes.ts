@@ -1,6 +1,7 @@
 /**
- * Nothing is written into a region once nothing may be, or once its guest resumed; nothing of an earlier session is
- * written in a later one; and nothing older is written over a newer version.
+ * Checks that nothing is written into a region after access was revoked or its guest resumed, that
+ * no write of an earlier session arrives in a later one, and that no older version overwrites a
+ * newer one.
  */
 import type { VersionedMemory } from '../../rdma/memory.ts';
 import type { RdmaRegion } from '../../rdma/region.ts';

@@ -6,7 +6,10 @@ import { backUp, replaceDirectory } from '../site/data-directory.ts';
 import { isWhole } from './outages.ts';
 import { bringUp } from './recovery.ts';
 
-/** Hits the host of the VM, and only where the other voters are still a quorum. */
+/**
+ * Empties or restores the data directory of the VM's host, but only if the other voters still form
+ * a quorum.
+ */
 export function* loseDirectory(op: Operator, vm: string): Script {
   const { site } = op;
   const host = op.hostOf(vm) ?? op.pick(op.agents);
@@ -21,8 +24,9 @@ export function* loseDirectory(op: Operator, vm: string): Script {
 }
 
 /**
- * Nobody can detect a backup that was taken since the agent's last start, and Raft does not survive a voter that forgets
- * what only it and the leader hold. Such a backup is restored only while all voters hold the same.
+ * A restored backup from after the agent's last start is undetectable, and Raft does not survive a
+ * voter that forgets entries held only by it and the leader. So such a backup is restored only
+ * while all voters have the same log.
  */
 function areVotersInStep(op: Operator, host: SimHost): boolean {
   const positionOf = (name: string): string => {

@@ -7,17 +7,22 @@ import type { Operator } from '../operator/operator.ts';
 import type { Script } from '../operator/script.ts';
 import { withDisk } from '../site/catalog.ts';
 
-/** In all other cases the log has the files, and the VM has to start without a new definition. */
+/**
+ * True if the log cannot name the VM's current disks. In all other cases the VM must start without
+ * a new definition.
+ */
 export function isBeyondTheLog(op: Operator, vm: string, refusal: Outcome<unknown>): boolean {
   const text = printed(refusal);
   if (/not enough under pbft|file names were never reported/.test(text)) return true;
-  // Files that only the operator vouches for are in doubt again after the next change of owner.
+  // Disks that only the operator has declared current become uncertain again after the next change
+  // of owner.
   return op.site.redefinedVms.has(vm) && text.includes('changed hosts under epoch');
 }
 
 /**
- * A source marks its image as left before the commit. The mark stays if the frozen VM dies, although the VM may never
- * have left. The refusal names the record to remove, which the operator does once no newer copy exists. Returns its host.
+ * A source marks its image as outdated before the commit. The mark stays if the frozen VM dies,
+ * although the VM may never have left. The error names the record to remove, which the operator
+ * does if no newer copy exists. Returns the image's host.
  */
 export function clearStaleMark(
   op: Operator,

@@ -30,7 +30,8 @@ function drawOptions(op: Operator, vm: CatalogVm, to: SimHost): MigrateOptions {
   const isLocal = op.hasLocalDisk(vm.name);
   const mayPostcopy = features.has('postcopy') && vm.spec.kind === 'qemu' && !isLocal && !isCalm;
   const allowPostcopy = mayPostcopy && op.chance(60);
-  // The wrong policy for a shared volume has to be refused, or has to leave the log with the truth.
+  // Copying a disk on a shared volume is a mistake. It must be refused, or the log must end up
+  // naming the right files.
   const copies = isLocal || (!isCalm && !allowPostcopy && op.chance(30));
   return {
     to: to.name,

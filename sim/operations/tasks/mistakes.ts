@@ -1,4 +1,7 @@
-/** Commands that are plainly wrong for a healthy VM. The agents can tell, and have to refuse. */
+/**
+ * Runs a command that is plainly wrong for a healthy VM. The agents can detect that and must refuse
+ * it.
+ */
 import type { SimHost } from '../../world/host.ts';
 import type { Command } from '../operator/commands.ts';
 import type { Operator } from '../operator/operator.ts';
@@ -33,7 +36,10 @@ function seesOwner(op: Operator, at: SimHost, owner: SimHost, vm: string): boole
   return isSettled && member?.connected === true;
 }
 
-/** Once a fault breaks the link, `at` cannot tell any more. The operator's word is then made true. */
+/**
+ * If a fault breaks the link, `at` can no longer detect that the operator's "fenced" is false. The
+ * owner is then powered off to make it true.
+ */
 function powerOffWhenSilent(op: Operator, at: SimHost, owner: SimHost): () => void {
   const machine = op.site.machine(owner);
   let unlock: (() => void) | null = null;

@@ -1,4 +1,4 @@
-/** What an operator does at QEMU's own monitor, past the agent. */
+/** What an operator does at QEMU's own monitor, without the agent's knowledge. */
 import { posix } from 'node:path';
 import { SimQemu } from '../../hypervisor/qemu/qemu.ts';
 import type { Operator } from '../operator/operator.ts';

@@ -10,7 +10,10 @@ import { migrate } from './migrations.ts';
 import { bringUp, claim } from './recovery.ts';
 import { stop } from './vms.ts';
 
-/** The host of the VM loses its power, its agent, or all sign of life. Patrols and fencing take it from there. */
+/**
+ * The VM's host loses power, loses its agent, or hangs. Recovery is left to the patrol task and to
+ * fencing.
+ */
 export function* failHost(op: Operator, vm: string): Script {
   const host = op.hostOf(vm);
   if (host === undefined || !isWhole(op)) return;
@@ -23,7 +26,10 @@ export function* failHost(op: Operator, vm: string): Script {
   yield* op.sleep(0, 1);
 }
 
-/** Two operators answer the same alarm. The second comes when the VM runs again, perhaps while its new agent is away. */
+/**
+ * Two operators react to the same alarm. The second claims the VM after it runs again, perhaps
+ * while its new agent is down.
+ */
 export function* claimTwice(op: Operator, vm: string): Script {
   const dead = op.hostOf(vm);
   if (dead === undefined || !isWhole(op)) return;
@@ -99,7 +105,9 @@ export function* hangAndReturn(op: Operator, vm: string): Script {
   yield* op.sleep(6);
 }
 
-/** Gives a host that is back its storage again. Whatever its agent has left alive goes on. */
+/**
+ * Gives a fenced host its storage back. Any VM process that its agent left alive continues to run.
+ */
 export function* reconnect(op: Operator, host: SimHost): Script {
   if (!op.site.machine(host).isIsolated || !(yield* commits(op, host))) return;
   // The agent logs each VM that has not answered yet, and cannot judge such a VM before it does.

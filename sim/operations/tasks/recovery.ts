@@ -1,4 +1,6 @@
-/** Gets a VM running by `vm start` and whatever its errors advise, without a false statement. */
+/**
+ * Gets a VM running with `vm start` and the advice in its errors, without asserting anything false.
+ */
 import type { ClaimReceipt } from '../../../src/api.ts';
 import type { Outcome } from '../../../src/util/errors.ts';
 import type { SimHost } from '../../world/host.ts';
@@ -66,7 +68,7 @@ export function* claim(
   at: SimHost,
 ): Script<Outcome<ClaimReceipt>> {
   const discardCopy = op.chance(20);
-  // The log knows better in this case, and must not take the operator's word.
+  // In this case the log knows that the copy is outdated, and must reject `--resume-copy`.
   const resumeCopy = !discardCopy && op.site.hasRunAtOwner(at, vm) && op.chance(30);
   const isNamed = op.chance(60);
   const command = () => {
@@ -75,7 +77,7 @@ export function* claim(
   };
   let claimed = yield* runFenced(op, at, dead, command());
   for (const voter of needsConsent(claimed) ? otherVoters(op, at) : []) {
-    // A vouch names no owner, so the operator looks first.
+    // A vouch does not name the old owner, so the operator checks the owner first.
     if (op.ownerOf(voter, vm) !== dead) break;
     const change = { type: 'vouch', vm, host: at.name } as const;
     yield* runFenced(op, voter, dead, { type: 'group', change });
@@ -85,7 +87,10 @@ export function* claim(
   return claimed.ok && claimed.value.isCopyUndecided ? yield* decideCopy(op, vm, at) : claimed;
 }
 
-/** The VM's own service tells its operator whether it has run since the copy on `at` was frozen. */
+/**
+ * Resumes or discards the frozen copy on `at`. The operator knows from the VM's service whether it
+ * has run elsewhere since.
+ */
 function* decideCopy(op: Operator, vm: string, at: SimHost): Script<Outcome<ClaimReceipt>> {
   const resumeCopy = op.site.agents.log.vm(vm).last?.host === at.name && op.chance(70);
   return yield* op.run(at, {
@@ -98,8 +103,8 @@ function* decideCopy(op: Operator, vm: string, at: SimHost): Script<Outcome<Clai
 }
 
 /**
- * A claim without `--from` is promised to be safe only while the log remembers the dead host. After that no agent can
- * know which host the operator means, so such a claim is not made.
+ * A claim without `--from` is guaranteed safe only while the log still names the dead host. After
+ * that no agent can know which host the operator means, so the operator always passes `--from`.
  */
 function isGuarded(op: Operator, vm: string, dead: SimHost, at: SimHost): boolean {
   const ownership = op.site.agents.node(at)?.ownership;
@@ -109,8 +114,9 @@ function isGuarded(op: Operator, vm: string, dead: SimHost, at: SimHost): boolea
 }
 
 /**
- * Looks for the VM's process on its owner before `--already-off`. The operator ends a process that has lost its
- * records. Any other process is its agent's business, and the operator says nothing while one lives.
+ * Looks for the VM's process on its owner before using `--already-off`. The operator kills a
+ * process whose records were lost. While any other process lives, the operator leaves it to its
+ * agent and declares nothing.
  */
 function* declareOff(op: Operator, vm: string, at: SimHost): Script<SimHost | undefined> {
   const { copies } = op.site;

@@ -64,8 +64,7 @@ export class Network {
   #requestId = 0;
   /** Highest index that some client was told about. */
   acknowledgedIndex = 0;
-  readonly #proposals: Map<number, Record<'host' | 'bootCount' | 'index' | 'term', number>> =
-    new Map();
+  readonly #proposals = new Map<number, Record<'host' | 'bootCount' | 'index' | 'term', number>>();
   readonly #reads: Map<number, number> = new Map();
   readonly answers: Effect[] = [];
 

@@ -1,6 +1,6 @@
 /** Simulated agents with one VM, and what operators and faults do to them. */
 import assert from 'node:assert/strict';
-import type { AgentOptions } from '../../../sim/agents/agents.ts';
+import type { AgentOptions } from '../../../sim/agents/agent-options.ts';
 import type { NodeMessage } from '../../../src/actors/node/node.ts';
 import type { ClaimReceipt, ClaimTerms } from '../../../src/api.ts';
 import type { Completion, Outcome } from '../../../src/util/errors.ts';

@@ -1,0 +1,84 @@
+/** What a scenario can configure about its simulated agents, and the defaults. */
+import type { SpawnedNode } from '../../src/actors/node/spawn.ts';
+import { PROTOCOLS, type Protocol } from '../../src/actors/protocols.ts';
+import type { LinkModeRules, StartNodeOptions } from '../../src/api.ts';
+import type { VmPorts } from '../../src/ports/vms.ts';
+import type { DwcpError } from '../../src/util/errors.ts';
+import type { GuestWorld } from '../hypervisor/host-guests.ts';
+import type { AllowsFault } from '../hypervisor/qemu/faults.ts';
+import type { SimHost } from '../world/host.ts';
+import { NO_VM_PORTS } from './no-vm-ports.ts';
+import type { RecordStep } from './telling-storage.ts';
+
+export interface AgentOptions {
+  readonly streams: number;
+  readonly windowBytes: number;
+  readonly chunkBytes: number;
+  /** Null draws a value for each world. */
+  readonly resumeGraceMs: number | null;
+  /** The hashes of the pages that an incoming guest claims to hold. */
+  readonly hashes: GuestWorld['hashes'];
+  /** Rules for switching link modes. They react quickly, so that a run sees many switches. */
+  readonly modeRules: Partial<LinkModeRules>;
+  /** The protocols that a host's agent speaks. Default: the shipped protocols. */
+  readonly protocols: (host: SimHost) => readonly Protocol[];
+  /** The cluster's initial voters. The other hosts join later. Empty means all hosts. */
+  readonly voters: readonly string[];
+  /** Further group options for a host's configuration. */
+  readonly group: (host: SimHost) => Partial<StartNodeOptions['group']>;
+  readonly onStarted: (host: SimHost, node: SpawnedNode) => void;
+  /**
+   * Hosts that have no configured peers and are in no other host's configuration. They join by
+   * address.
+   */
+  readonly strangers: readonly string[];
+  /** The largest cluster that keeps a full mesh of links. Default: the product's limit. */
+  readonly meshHostsMax?: number;
+  /** How a host opens defined VMs and runs its fencing command. Default: it does neither. */
+  readonly vms: (host: SimHost) => VmPorts;
+  /** Default: QEMU has no faults. */
+  readonly allowsQemuFault: AllowsFault;
+  /** Default: no fencing. */
+  readonly fencing?: StartNodeOptions['fencing'];
+  /** Called before each record write or removal. Returning true makes it fail. */
+  readonly failsRecord: (host: SimHost) => boolean;
+  readonly onRecord: (host: SimHost, step: RecordStep) => void;
+  readonly labels: (host: SimHost) => Readonly<Record<string, string>>;
+  /**
+   * Replaces the default supervisor. Called when an agent halts or cannot start; must end the agent
+   * and decide when it restarts.
+   */
+  readonly onExit?: (host: SimHost, error: DwcpError) => void;
+  /** Receives each line that an agent logs. */
+  readonly onLog: (
+    host: SimHost,
+    fields: Readonly<Record<string, unknown>>,
+    message: string,
+  ) => void;
+}
+
+export const MODE_RULES: Pick<
+  LinkModeRules,
+  'samples' | 'minStayMs' | 'coolDownMs' | 'maxPerMinute'
+> = { samples: 3, minStayMs: 6_000, coolDownMs: 500, maxPerMinute: 6 };
+
+/** Small sizes, so that even a little memory needs many chunks, streams and acknowledgements. */
+export const DEFAULT_OPTIONS: AgentOptions = {
+  allowsQemuFault: () => false,
+  streams: 2,
+  windowBytes: 96 * 1024,
+  chunkBytes: 16 * 1024,
+  resumeGraceMs: null,
+  hashes: ({ memory }, firstPage, pageCount) => memory.hashes(firstPage, pageCount),
+  modeRules: MODE_RULES,
+  protocols: () => PROTOCOLS,
+  voters: [],
+  group: () => ({}),
+  onStarted: () => {},
+  strangers: [],
+  vms: () => NO_VM_PORTS,
+  failsRecord: () => false,
+  onRecord: () => {},
+  labels: () => ({}),
+  onLog: () => {},
+};
