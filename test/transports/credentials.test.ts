@@ -143,7 +143,7 @@ test('files that are no good change nothing, and neither do those of another nod
   writeFileSync(b.files.certFile, stranger.certificatePem);
   assert.throws(() => b.credentials.reload(), { code: 'ERR_DWCP_IDENTITY' });
   writeFileSync(b.files.keyFile, stranger.privateKeyPem);
-  assert.throws(() => b.credentials.reload(), /certificate of "x" now, not of "b"/);
+  assert.throws(() => b.credentials.reload(), /is now the certificate of "x", not of "b"/);
   saveNode(join(b.files.certFile, '..'), await issueNode(authority, 'b'));
   rmSync(b.files.revokedFile);
   assert.throws(() => b.credentials.reload(), /cannot read .*revoked: ENOENT/);
