@@ -31,7 +31,10 @@ test('of two starts at once one succeeds, and any agent stops the VM', async () 
 
 test('the VM of a dead host starts again where its rules say, but only after a claim', async () => {
   await at('a').setRules(VM, { ...NO_RULES, requires: { site: ['hall'] } });
-  await assert.rejects(at('a').startVm(VM, 'a'), /by require site=hall/);
+  await assert.rejects(
+    at('a').startVm(VM, 'a'),
+    /because of the placement rules: require site=hall/,
+  );
   await at('a').startVm(VM, 'b');
   const [guest] = await at('b').guests();
   assert.ok(guest);
