@@ -1,4 +1,4 @@
-/** Many seeds on the cores of one machine; `--shard` spreads them over many machines. */
+/** Runs many seeds on the cores of one machine. `--shard` spreads them over several machines. */
 import type { Replay } from '../replay.ts';
 import { loadScenario } from './registry.ts';
 import { runSeed, type SeedReport, type SeedRun, type SeedRunOptions } from './seed-run.ts';
@@ -9,7 +9,7 @@ import type { SeedJob } from './worker.ts';
 export interface CampaignOptions extends SeedRunOptions {
   readonly seeds: readonly number[];
   readonly workers: number;
-  /** In order of the seeds; `replay` when something was found. */
+  /** Called in seed order. `replay` is set if the seed failed. */
   readonly onSeed: (report: SeedReport, replay: Replay | null) => void;
 }
 
@@ -25,11 +25,11 @@ export interface CampaignSummary {
   readonly wallMs: number;
   readonly faults: Readonly<Record<string, number>>;
   readonly sometimes: Readonly<Record<string, number>>;
-  /** Probes of the scenario that no seed hit: a campaign that never saw them proves little. */
+  /** The scenario's coverage probes that no seed hit. Any such probe fails the campaign. */
   readonly missed: readonly string[];
 }
 
-/** Fewer seeds than this are a look, not a campaign: they may miss a probe. */
+/** A run of fewer seeds may miss probes without failing. */
 const CAMPAIGN_SEEDS_MIN = 50;
 
 export async function runCampaign(options: CampaignOptions): Promise<CampaignSummary> {
@@ -41,7 +41,8 @@ export async function runCampaign(options: CampaignOptions): Promise<CampaignSum
     options.onSeed(report, replay);
   };
   const workers = Math.min(options.workers, options.seeds.length);
-  // Even a single thread pays in a campaign, because only a thread's heap can be sized.
+  // Even one worker thread speeds up a large campaign, because only a worker's heap size can be
+  // configured.
   if (workers > 1 || options.seeds.length >= CAMPAIGN_SEEDS_MIN)
     await runOnThreads(options, workers, onRun);
   else for (const seed of options.seeds) onRun(runSeed(scenario, seed, options));

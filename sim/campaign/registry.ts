@@ -5,7 +5,7 @@ import { DwcpError } from '../../src/util/errors.ts';
 import { correctRegister, registerScenario } from '../scenarios/register.ts';
 import type { Scenario } from '../world/scenario.ts';
 
-/** Scenarios of different clients live in one list. */
+/** A scenario with any client input and output, so that all scenarios fit in one list. */
 // biome-ignore lint/suspicious/noExplicitAny: the clients' input differs per scenario.
 export type AnyScenario = Scenario<any, any>;
 
@@ -38,10 +38,13 @@ export function loadScenarios(): Promise<readonly AnyScenario[]> {
   return Promise.all([...scenarios.values()].map((load) => load()));
 }
 
-/** Seen from dist/sim/campaign. */
+/** The package root, relative to dist/sim/campaign. */
 const PACKAGE = new URL('../../../', import.meta.url);
 
-/** A name of ours, or the path of a module that exports `scenario`: from here, or else in this package, as an example. */
+/**
+ * Loads a built-in scenario by name, or a module that exports `scenario`. A path is resolved
+ * against the working directory first, then against this package, which contains examples.
+ */
 export async function loadScenario(name: string): Promise<AnyScenario> {
   const known = scenarios.get(name);
   if (known !== undefined) return known();

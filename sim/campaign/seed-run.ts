@@ -16,7 +16,7 @@ export interface SeedReport {
   readonly faults: Readonly<Record<string, number>>;
   readonly sometimes: Readonly<Record<string, number>>;
   readonly violation: Violation | null;
-  /** The file to replay, when something was found. */
+  /** The replay file, if the seed failed. */
   readonly replay: string | null;
   readonly unrecoverable: string | null;
   /** Null unless the seed ran twice. */
@@ -25,18 +25,18 @@ export interface SeedReport {
 }
 
 export interface SeedRunOptions {
-  /** A name of ours or the path of a module. */
+  /** A built-in scenario's name, or the path of a module. */
   readonly scenario: string;
   readonly checkDeterminism: boolean;
   readonly commit: string;
-  /** A failing seed runs once more, for its replay. Default true. */
+  /** Whether a failing seed runs again to record a replay. Default true. */
   readonly records?: boolean;
   readonly simulate: Omit<SimulateOptions, 'seed'>;
 }
 
 export interface SeedRun {
   readonly report: SeedReport;
-  /** Recorded when something was found. */
+  /** Recorded only if the seed failed. */
   readonly replay: Replay | null;
 }
 

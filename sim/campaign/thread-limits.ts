@@ -1,7 +1,7 @@
 import type { ResourceLimits } from 'node:worker_threads';
 
 /**
- * Nearly everything that an event makes is garbage by the next event. The larger the space for new objects,
- * the fewer sweeps, and a sweep costs only for the objects that survive.
+ * Nearly everything that an event allocates is garbage by the next event. A larger young generation
+ * means fewer collections, and each costs only as much as the objects that survive.
  */
 export const SIMULATION_THREAD_LIMITS: ResourceLimits = { maxYoungGenerationSizeMb: 192 };

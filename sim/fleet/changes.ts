@@ -1,15 +1,15 @@
 /**
- * The slow model of the replicated data types. The model keeps every change with the writes that the change undid, and
- * reads by the definition: a write stands unless a known change undid it.
+ * A simple reference model of the CRDTs. It stores every change with the writes that it overrode,
+ * and reads by the definition: a write is visible unless a known change overrode it.
  */
 export const KEYS = ['x', 'y'] as const;
 export const CHANGE_TYPES = ['add', 'delete', 'write', 'erase', 'count', 'insert', 'cut'] as const;
 
 export interface Wish {
   readonly type: (typeof CHANGE_TYPES)[number];
-  /** The key of a map; of a count, the replica that counts. */
+  /** The map key. For a counter, the id of the replica that counts. */
   readonly key: string;
-  /** The element, value or item; of a count, the sum of its replica so far. */
+  /** The element, value or item. For a counter, that replica's sum so far. */
   readonly value: number;
 }
 
@@ -25,7 +25,7 @@ export class Changes {
     return this.#all.length;
   }
 
-  /** The number of the new change, made by a replica that knows the changes `known`. */
+  /** Records a change by a replica that knows the changes `known`, and returns its number. */
   make(wish: Wish, known: ReadonlySet<number>): number {
     const undid = this.standing(known)
       .filter((write) => undoes(wish, write))
@@ -33,7 +33,7 @@ export class Changes {
     return this.#all.push({ number: this.count, undid, ...wish }) - 1;
   }
 
-  /** The oldest first. */
+  /** The known changes that no known change overrode, oldest first. */
   standing(known: ReadonlySet<number>): readonly Change[] {
     const changes = this.#all.filter(({ number }) => known.has(number));
     const undone = new Set(changes.flatMap(({ undid }) => undid));

@@ -1,4 +1,7 @@
-/** A fleet: the shipped cores of membership and records on each of many hosts, which join, leave, crash and come back. */
+/**
+ * Runs the product's membership and host-record state machines on many hosts, which join, leave,
+ * crash and restart.
+ */
 import type { Notary } from '../../src/ports/group/notary.ts';
 import { INCARNATIONS_PER_BOOT } from '../../src/protocols/membership/incarnation.ts';
 import { INTERVAL_US, Membership } from '../../src/protocols/membership/membership.ts';
@@ -20,13 +23,16 @@ import { FleetReplicas } from './replicas.ts';
 import { FleetWatch } from './watch.ts';
 
 export interface FleetOptions {
-  /** Plants a bug. */
+  /** Creates the membership state machine. Tests override it to plant a bug. */
   readonly make: (options: ConstructorParameters<typeof Membership>[0]) => Membership;
   readonly notaryOf: (host: string) => Notary;
   /** All hosts are in the group and stay there, and no host forges. */
   readonly isSteady: boolean;
   readonly onSend: (message: MembershipMessage) => void;
-  /** Larger fleets run without records, whose number in one process is the square of the size. */
+  /**
+   * Larger fleets run without host records, because their total number grows with the square of the
+   * size.
+   */
   readonly recordHostsMax: number;
   readonly records: FleetRecordsOptions;
 }
@@ -45,9 +51,9 @@ const OUTSIDE_SHARE = 10;
 /** One in four hosts that come back is another machine under the old name. */
 const REPLACED_SHARE = 4;
 const CHANGE_EVERY_US = [2_000_000, 20_000_000] as const;
-/** Until a host has heard an entry of the log, under faults. */
+/** The longest delay until a host learns of a log entry. */
 const LOG_DELAY_MAX_US = 1_000_000;
-/** How often the truth is looked at. */
+/** How often the hosts' true state is sampled. */
 const WATCH_EVERY_US = INTERVAL_US / 4;
 
 export class Fleet {
@@ -153,7 +159,7 @@ export class Fleet {
     }
   }
 
-  /** All members are there, and all know that. */
+  /** True if all members are up and every member sees all others as alive. */
   isSettled(): boolean {
     const cores = [...this.members].map((name) => this.core(name));
     const [first] = cores;
@@ -187,7 +193,7 @@ export class Fleet {
     });
   }
 
-  /** A host joins or leaves, which each one hears in its own time. */
+  /** Makes a host join or leave. Each host learns of it after its own random delay. */
   #change(): void {
     const { world, members } = this;
     const host = world.hostAt(world.random('fleet').below(world.hosts.length)).name;

@@ -1,4 +1,4 @@
-/** Now and then a host of the fleet speaks in the name of another, under the only signature that it has: its own. */
+/** Occasionally a host sends statements in another host's name, signed with its own key. */
 import { incarnationText } from '../../src/protocols/membership/incarnation.ts';
 import type { MembershipMessage } from '../../src/protocols/membership/types.ts';
 import { recordText } from '../../src/protocols/sync/record-table.ts';

@@ -1,4 +1,7 @@
-/** The simulated implementation of `Notary`: a checksum over signer and text, which a simulated liar does not compute. */
+/**
+ * Simulates `Notary`. A signature is a checksum of signer and text, which simulated attackers never
+ * forge.
+ */
 import type { Notary } from '../../src/ports/group/notary.ts';
 import { nameHash } from '../../src/protocols/membership/name-hash.ts';
 

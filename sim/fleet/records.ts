@@ -1,4 +1,7 @@
-/** The shipped core of host records on each host of a fleet, beside each host's true writes. */
+/**
+ * Runs the product's host-record state machine on each host of a fleet, and tracks what each host
+ * really wrote.
+ */
 import type { Notary } from '../../src/ports/group/notary.ts';
 import type { RecordInput, RecordMessage } from '../../src/protocols/sync/record-types.ts';
 import { Records, ROUND_US } from '../../src/protocols/sync/records.ts';
@@ -6,7 +9,7 @@ import type { SimHost } from '../world/host.ts';
 import { post } from './post.ts';
 
 export interface FleetRecordsOptions {
-  /** The body of a host's record, which may change only between lives. */
+  /** The body of a host's record, which may change only at a restart. */
   readonly bodyOf: (host: SimHost) => Uint8Array;
   readonly onSend: (message: RecordMessage) => void;
 }
@@ -14,7 +17,7 @@ export interface FleetRecordsOptions {
 export class FleetRecords {
   /** The core of each host that is up. */
   readonly cores: Map<string, Records> = new Map();
-  /** The highest version that each host wrote in any of its lives. */
+  /** The highest version that each host has ever written. */
   readonly written: Map<string, number> = new Map();
   readonly #options: FleetRecordsOptions;
 
@@ -48,7 +51,7 @@ export class FleetRecords {
     }
   }
 
-  /** Every host holds a record of the present life of every other, and none is stale. */
+  /** True if every host holds a fresh record from every other host's current boot. */
   areSpread(hosts: readonly SimHost[]): boolean {
     return hosts.every((writer) => {
       const body = this.cores.get(writer.name)?.get(writer.name)?.body;

@@ -1,6 +1,6 @@
 /**
- * Three hosts of a fleet embed `dwcp/crdt`. Each sends its deltas once, and now and then stores and sends its state.
- * Keys and values are few, so that changes meet.
+ * Three hosts of a fleet run `dwcp/crdt`. Each sends its deltas once, and occasionally stores and
+ * sends its whole state. There are few keys and values, so that changes conflict.
  */
 import type { Delta } from '../../src/protocols/crdt/delta.ts';
 import { DotStore } from '../../src/protocols/crdt/dot-store.ts';
@@ -21,7 +21,7 @@ interface Parcel {
   readonly changes: readonly number[];
 }
 
-/** One life of a replica. */
+/** One replica, from boot to crash. */
 export interface Site {
   readonly id: string;
   readonly replica: Replica;
@@ -33,7 +33,7 @@ export class FleetReplicas {
   readonly changes: Changes = new Changes();
   /** Sites that have changed since a checker last read them. */
   readonly unread: Set<Site> = new Set();
-  /** Lists as their writers meant them, which no checker has looked at yet. */
+  /** The expected and the actual list after each insert that has not been checked yet. */
   readonly inserts: { readonly meant: readonly number[]; readonly got: readonly number[] }[] = [];
   readonly #sites = new Map<string, Site>();
   readonly #stored = new Map<string, Parcel>();
@@ -87,7 +87,10 @@ export class FleetReplicas {
     return { delta, changes: [change] };
   }
 
-  /** The wish as it was carried out, and its delta. In a list the drawn value is a place. */
+  /**
+   * Applies a drawn change. Returns the change as applied, and its delta. For a list, the drawn
+   * value is the position.
+   */
   #perform(site: Site, drawn: Wish): readonly [Wish, Delta] {
     const { type, key, value } = drawn;
     const map = site.replica.map(key);

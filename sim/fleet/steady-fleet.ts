@@ -1,4 +1,6 @@
-/** A fleet that nobody joins or leaves, and whose faults are dealt by hand: for measurements, and for single claims. */
+/**
+ * A fleet with fixed members and no random faults, for benchmarks and tests that inject their own.
+ */
 import type { Health } from '../../src/protocols/membership/types.ts';
 import { calmPlan } from '../world/fault-plan.ts';
 import { World } from '../world/world.ts';

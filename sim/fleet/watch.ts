@@ -1,11 +1,14 @@
-/** The true state of a fleet beside its hosts' beliefs. The checkers judge by these notes. */
+/** Records the true state of a fleet next to what its hosts believe, for the checkers. */
 import type { MembershipEffect } from '../../src/protocols/membership/types.ts';
 import type { SimHost } from '../world/host.ts';
 import type { World } from '../world/world.ts';
 import type { Fleet } from './fleet.ts';
 
 interface Truth {
-  /** Since when it is down, paused, or has trouble with most others; null: it is there. */
+  /**
+   * Since when the host has been down, paused, or on bad links to most others. Null if it is
+   * reachable.
+   */
   absentUs: number | null;
   /** The last absence that is over. */
   lastAbsence: { readonly fromUs: number; readonly toUs: number } | null;
@@ -18,15 +21,15 @@ export interface Death {
   readonly member: string;
   readonly by: string;
   readonly atUs: number;
-  /** How long the member had been absent in one piece, until now or until shortly before. */
+  /** The length of the member's current continuous absence, or of one that ended shortly before. */
   readonly absentUs: number;
-  /** Whether anybody was cut off shortly before. */
+  /** Whether there was a partition shortly before. */
   readonly wasCut: boolean;
-  /** How long the declaring host had been awake without hearing anybody. */
+  /** How long the declaring host had been running without receiving any message. */
   readonly aloneUs: number;
 }
 
-/** An objection is under way for so long. */
+/** How long a refutation may take to spread. */
 const OBJECTION_US = 4_000_000;
 const JUST_BACK_US = 2_000_000;
 /** The time within which the losses of a partition are repaired. */
@@ -35,14 +38,14 @@ const AFTER_CUT_US = 30_000_000;
 export class FleetWatch {
   /** First declarations that no checker has looked at yet. */
   readonly deaths: Death[] = [];
-  /** Messages of each host within the running second, and the most in one. */
+  /** The most messages that any host sent in one second, and that host. */
   readonly sentMost: { host: string; messages: number } = { host: '', messages: 0 };
   /** The highest incarnation that any host acted on. */
   incarnationMax = 0;
   readonly #world: World;
   readonly #fleet: Fleet;
   readonly #truths = new Map<string, Truth>();
-  /** Declared deaths by member and incarnation. A repetition, however late, is no declaration. */
+  /** Declared deaths, by member and incarnation. Only the first declaration of each counts. */
   readonly #declared = new Set<string>();
   readonly #sent = new Map<string, number>();
   readonly #heardUs = new Map<string, number>();
@@ -64,7 +67,7 @@ export class FleetWatch {
       this.#secondUs = nowUs;
       this.#sent.clear();
     }
-    // A host that slept answers all waiting requests at once.
+    // Ignore a host that has just resumed: it answers all queued requests at once.
     const { absentUs, presentUs } = this.#truths.get(name) as Truth;
     if (absentUs !== null || nowUs - presentUs < JUST_BACK_US) return;
     const messages = (this.#sent.get(name) ?? 0) + 1;
@@ -124,7 +127,10 @@ export class FleetWatch {
     }
   }
 
-  /** Members that have been down or paused for so long, while nobody was cut off. */
+  /**
+   * The members that have been down or paused for at least `us`. Empty if there was a recent
+   * partition.
+   */
   awayFor(us: number): readonly string[] {
     const { nowUs } = this.#world;
     if (nowUs - this.#cutUs < us + AFTER_CUT_US) return [];
@@ -134,7 +140,7 @@ export class FleetWatch {
     });
   }
 
-  /** Members that have been there for so long. */
+  /** The members that have been reachable for at least `us`. */
   thereFor(us: number): readonly string[] {
     const { nowUs } = this.#world;
     return [...this.#fleet.members].filter((name) => {
@@ -143,7 +149,10 @@ export class FleetWatch {
     });
   }
 
-  /** Cut off by faults of single links, as happens in small groups. */
+  /**
+   * True if per-link faults separate the host from at least half of the others, as happens in small
+   * clusters.
+   */
   #isShunned(host: SimHost): boolean {
     const { members } = this.#fleet;
     const others = this.#world.network.troubledWith(host);

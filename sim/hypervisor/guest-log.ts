@@ -1,6 +1,6 @@
 /**
- * The history of a world's guests, as an observer outside of every agent sees it: which copy executed
- * when, from which point of the workload, with which memory. Checkers judge this and nothing else.
+ * The true history of a world's VMs, independent of any agent: which copy executed when, from which
+ * point of the workload, and with which memory. The checkers rely only on this record.
  */
 import type { RunInterval } from '../checkers/ownership.ts';
 import type { BlockLayer } from './disk/block-layer.ts';
@@ -24,12 +24,15 @@ export interface GuestStart {
   readonly instance: number;
   readonly host: string;
   readonly atUs: number;
-  /** Operations in its memory, and those that the VM had done when it was last paused. */
+  /**
+   * The operation count in this copy's memory, and the count that the VM had reached when it last
+   * stopped.
+   */
   readonly counter: number;
   readonly doneBefore: number;
   /** The first page that differs from the copy that ran last; null when none does. */
   readonly differentPage: number | null;
-  /** The flaw of the copy's disks, or null. */
+  /** What is wrong with the copy's disks, or null. */
   readonly diskFlaw: string | null;
   /** Another copy that executes right now. */
   readonly beside: number | null;
@@ -38,7 +41,7 @@ export interface GuestStart {
 export interface GuestFreeze {
   readonly vm: string;
   readonly host: string;
-  /** The process had yet to write its devices. */
+  /** True if the process had not yet sent its device state. */
   readonly owesDevices: boolean;
 }
 
@@ -47,7 +50,9 @@ export interface VmHistory {
   runner: GuestInstance | null;
   last: GuestInstance | null;
   done: number;
-  /** A fault killed the only copy that had its state: nothing can bring it back. */
+  /**
+   * Why the VM is unrecoverable, such as a fault that killed its only current copy. Otherwise null.
+   */
   lostBecause: string | null;
   /** An operator has paused the VM and not resumed it. */
   isPausedByOperator: boolean;
@@ -58,7 +63,7 @@ export class GuestLog {
   readonly starts: GuestStart[] = [];
   readonly intervals: RunInterval[] = [];
   readonly freezes: GuestFreeze[] = [];
-  /** Describes the first page that post-copy brought with another content than the source's. */
+  /** Describes the first page that post-copy delivered with content different from the source's. */
   wrongLatePage: string | null = null;
   /** For a copy that started with missing pages, the copy that ran before. */
   readonly #sources = new Map<GuestInstance, GuestInstance>();

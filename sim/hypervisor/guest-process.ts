@@ -1,8 +1,8 @@
 /**
- * A guest as its host's kernel knows it: a process of its own that outlives agents, with memory and a
- * workload that writes it. The workload's state is in that memory alone, so that a copy that was moved
- * goes on where its memory says. Its operations happen when somebody looks, as many as the time passed
- * allows: a guest costs no events.
+ * Simulates a VM's process, which outlives agents and has memory and a workload that writes to it.
+ * The workload's state lives only in that memory, so a migrated copy continues from what it
+ * received. Operations run lazily when the memory is accessed, as many as the elapsed time allows,
+ * so a VM costs no events.
  */
 import type { GuestKind, GuestReference } from '../../src/ports/hypervisor.ts';
 import type { SimHost } from '../world/host.ts';
@@ -29,7 +29,10 @@ export interface GuestProcessOptions {
 
 /** Pages that most operations write to. */
 const HOT_PAGES = 6;
-/** The layout of page 0: the counter, then who did which operation lately. */
+/**
+ * The layout of page 0: the operation counter, then a ring of recent operations and the copies that
+ * ran them.
+ */
 const COUNTER_WORD = 0;
 const LOG_WORD = 2;
 const LOG_ENTRIES = 64;
@@ -54,7 +57,7 @@ export class GuestProcess implements GuestInstance {
   isProtected = false;
   readonly #host: SimHost;
   readonly #log: GuestLog;
-  /** The share of the guest's time that a throttling hypervisor takes. */
+  /** The percentage of the guest's CPU time that throttling takes away. */
   #throttlePercent = 0;
   readonly #exitListeners = new Set<() => void>();
   #isAlive = true;
@@ -62,7 +65,7 @@ export class GuestProcess implements GuestInstance {
   #isBlocked = false;
   #runs = false;
   #executing = false;
-  /** Virtual time up to which its operations were done. */
+  /** The simulated time up to which the workload has run. */
   #doneUs = 0;
 
   constructor(options: GuestProcessOptions) {
@@ -136,7 +139,10 @@ export class GuestProcess implements GuestInstance {
     });
   }
 
-  /** A guest that is cut off from its storage executes nothing, although its hypervisor calls it running. */
+  /**
+   * A guest that is cut off from its storage executes nothing, although its hypervisor reports it
+   * as running.
+   */
   setBlocked(isBlocked: boolean): void {
     this.#change(() => {
       this.#isBlocked = isBlocked;
@@ -188,7 +194,7 @@ export class GuestProcess implements GuestInstance {
     }
   }
 
-  /** Writes a page that a migration brought. */
+  /** Writes a page received in a migration. */
   landPage(page: number, bytes: Uint8Array | null): void {
     this.catchUp();
     this.memory.land(page, bytes);
@@ -242,7 +248,7 @@ export class GuestProcess implements GuestInstance {
   }
 }
 
-/** Numbers without a pattern that a stale copy could repeat. */
+/** A hash of two numbers, so that stale page content never matches current content by accident. */
 export function mix(a: number, b: number): number {
   let value = Math.imul(a ^ 0x9e3779b9, 0x85ebca6b) ^ Math.imul(b + 0x7f4a7c15, 0xc2b2ae35);
   value = Math.imul(value ^ (value >>> 15), 0x27d4eb2f);

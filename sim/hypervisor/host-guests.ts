@@ -1,4 +1,7 @@
-/** The guest processes of one simulated machine: they outlive the agent, and find a new one. */
+/**
+ * The VM processes of one simulated machine. They outlive the agent, and the next agent adopts
+ * them.
+ */
 import type { Guest, GuestKind, GuestReference } from '../../src/ports/hypervisor.ts';
 import {
   type Completion,
@@ -84,7 +87,7 @@ export class HostGuests {
     return this.#living;
   }
 
-  /** Null when it is gone. */
+  /** Returns null if the process has exited. */
   find(reference: GuestReference): GuestProcess | null {
     const process = this.processes.get(reference.socketPath);
     return process?.isAlive === true ? process : null;
@@ -122,7 +125,7 @@ export class HostGuests {
     this.later(START_US, run);
   }
 
-  /** SIGSTOP works at once and is seen a little later, thread by thread. */
+  /** SIGSTOP takes effect at once, but the agent sees all threads stopped only a little later. */
   freeze(process: GuestProcess, done: Completion<void>): void {
     const owesDevices = process instanceof SimQemu && process.owesDevices;
     this.world.log.freezes.push({ vm: process.vm, host: process.host, owesDevices });
@@ -153,7 +156,7 @@ export class HostGuests {
     });
   }
 
-  /** Done when the exit was seen. */
+  /** Calls `done` once the exit has been observed. */
   kill(process: GuestProcess, done: Completion<void>): void {
     process.kill();
     this.answer(done, () => succeeded(undefined));

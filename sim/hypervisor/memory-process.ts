@@ -1,4 +1,4 @@
-/** The simulated implementation of `MemoryProcess`, under the shipped memory guest. Every answer takes a drawn time. */
+/** Simulates `MemoryProcess` for the product's memory guest. Every answer has a random delay. */
 import type { GuestReference, WorkloadReport } from '../../src/ports/hypervisor.ts';
 import type { DirtyTracker, Region } from '../../src/ports/memory.ts';
 import type { MemoryProcess, PageHost } from '../../src/ports/memory-process.ts';

@@ -1,4 +1,4 @@
-/** A guest's memory, byte by byte, with the kernel's notes of which pages were written. */
+/** A guest's memory, with the kernel's dirty bit for each page. */
 
 import { keyBytes, pageKernels } from '../../src/native.ts';
 import type { DigestKey, PageSet, Region } from '../../src/ports/memory.ts';
@@ -18,7 +18,7 @@ export class SimMemory {
     this.pageCount = pageCount;
     this.bytes = new Uint8Array(pageCount * PAGE_BYTES);
     this.words = new Uint32Array(this.bytes.buffer);
-    // The first scan tells of every page.
+    // The first scan reports every page.
     this.#written = new Uint8Array(pageCount).fill(1);
   }
 
@@ -48,7 +48,7 @@ export class SimMemory {
     else this.bytes.set(bytes, page * PAGE_BYTES);
   }
 
-  /** Scans and protects, in one step. */
+  /** Collects the dirty pages and clears their dirty bits, atomically. */
   scan(into: SimPageSet): void {
     for (let page = 0; page < this.pageCount; page += 1) {
       if (this.#written[page] === 1) into.add(page);
@@ -56,7 +56,7 @@ export class SimMemory {
     this.#written.fill(0);
   }
 
-  /** A new tracker starts from nothing, so its first scan tells of every page. */
+  /** Marks all pages dirty, as the first scan of a new tracker reports them. */
   restartTracking(): void {
     this.#written.fill(1);
   }
@@ -83,7 +83,7 @@ export class SimMemory {
   }
 }
 
-/** In place of the real keyed hash: nobody in a simulation looks for collisions. */
+/** A cheap substitute for the real keyed hash. No simulated attacker looks for collisions. */
 export function hashOf(bytes: Uint8Array, from: number, into: Uint8Array, at: number): void {
   const quarter = PAGE_BYTES / 4;
   const view = new DataView(into.buffer, into.byteOffset + at, PAGE_HASH_BYTES);

@@ -21,7 +21,10 @@ export function simPageHost(guests: HostGuests, process: GuestProcess): PageHost
   };
 }
 
-/** The ledger's checker hears of every verdict. */
+/**
+ * Removes the pages whose hashes match from `set`, and reports each decision to the `Ledger`
+ * checker.
+ */
 function removeEqual(
   world: GuestWorld,
   process: GuestProcess,

@@ -7,7 +7,9 @@ export interface Violation {
   readonly details: unknown;
 }
 
-/** Looks at a run: at every event, at the end, or both. An answer other than null is a violation. */
+/**
+ * Checks a run after every event, at the end, or both. Any result other than null is a violation.
+ */
 export interface Checker<W> {
   readonly name: string;
   readonly onEvent?: (world: W) => Finding | null;

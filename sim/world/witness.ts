@@ -2,7 +2,10 @@ import type { SimEvent } from './event-queue.ts';
 import type { SimHost } from './host.ts';
 import type { World } from './world.ts';
 
-/** A witness follows a run from inside. A witness draws no chance and changes nothing, so the trace stays the same. */
+/**
+ * Observes a run's internals. It must not draw random numbers or change state, so that the trace
+ * stays the same.
+ */
 export interface Witness {
   /** The event that runs now has caused `event`. */
   scheduled(event: SimEvent): void;

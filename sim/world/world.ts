@@ -26,10 +26,10 @@ export interface WorldOptions {
 }
 
 const FREEZING_SEEDS = 4;
-/** Events at one instant without time moving: a loop that never ends in a run that would. */
+/** This many events without time advancing are treated as an infinite loop. */
 const EVENTS_AT_ONE_INSTANT_MAX = 1_000_000;
 
-/** One simulated universe: a queue, a clock in whole microseconds, and nothing from outside. */
+/** One simulation: an event queue, a clock in whole microseconds, and no input from outside. */
 export class World {
   nowUs = 0;
   events = 0;
@@ -45,7 +45,10 @@ export class World {
   readonly checkers: Checker<World>[] = [];
   /** Handlers for the faults of a scenario's own models. A handler returns false when the fault does not apply now. */
   readonly faultHandlers: Map<FaultKind, (fault: Fault) => boolean> = new Map();
-  /** Freezing shows who writes to a shared message. Freezing costs time, so one seed in four does so. */
+  /**
+   * Freezing messages exposes code that writes to a shared message. It is slow, so only one seed in
+   * four does it.
+   */
   readonly freezesMessages: boolean;
   readonly witness: Witness | null;
   readonly #queue = new EventQueue();
@@ -79,12 +82,12 @@ export class World {
     return this.decisions.stream(label);
   }
 
-  /** A campaign that never came by here fails. */
+  /** Counts a coverage probe. A campaign fails if no seed hits a probe that its scenario lists. */
   sometimes(label: string, hit: boolean = true): void {
     this.probes.sometimes(label, hit);
   }
 
-  /** True now and then, in some runs: make a rare thing happen here. */
+  /** Occasionally returns true, in some runs. The caller then triggers a rare condition. */
   buggify(label: string): boolean {
     return this.probes.buggify(label);
   }
@@ -100,7 +103,7 @@ export class World {
     return host;
   }
 
-  /** Any number names a node, so that a plan still fits a smaller world. */
+  /** Indices wrap around, so that a fault plan still fits a smaller world. */
   nodeAt(index: number): SimHost {
     return this.nodes[index % this.nodes.length] as SimHost;
   }
@@ -148,7 +151,10 @@ export class World {
     this.schedule(this.nowUs, kind, actor, data, run, owner as SimHost | null, incarnation);
   }
 
-  /** Until the time is reached, `done` holds after an event, nothing is left, or something is wrong. */
+  /**
+   * Runs until `untilUs`, until `done` holds after an event, until the queue is empty, or until a
+   * violation.
+   */
   run(untilUs: number, done: (() => boolean) | null = null): void {
     assert(!this.#stepping, 'a world steps once at a time');
     this.#stepping = true;
@@ -160,7 +166,7 @@ export class World {
     if (this.violation === null && done === null) this.nowUs = Math.max(this.nowUs, untilUs);
   }
 
-  /** Asks every checker. Errors that user code throws outside events are kept too. */
+  /** Runs every checker's final audit, and stops at the first violation. */
   audit(): void {
     for (const { name, audit } of this.checkers) {
       if (this.violation !== null) return;
@@ -211,7 +217,7 @@ export class World {
     this.witness?.begins(event, this);
     try {
       const returned: unknown = event.run(event);
-      // Looked at only where there is something: nearly every event returns nothing.
+      // Fast path: nearly every event returns nothing.
       if (returned !== undefined) assertNoPromise(returned, event);
     } catch (error) {
       const tripped = error instanceof TripwireError;
