@@ -25,6 +25,26 @@ test('a last write that was cut short anywhere costs only what it did not bring'
   }
 });
 
+test('a last write is torn, not damaged, whichever of its sectors reached the disk', () => {
+  const records = [700, 30, 900].map((length) => new Uint8Array(length).fill(7));
+  for (let firstBytes = 1; firstBytes <= 512; firstBytes += 1) {
+    const first = encodeWrite(0, [new Uint8Array(firstBytes).fill(5)]);
+    const whole = Uint8Array.of(...first, ...encodeWrite(first.length, records));
+    for (let lost = 1; lost < 2 ** 5; lost += 1) {
+      const isLost = (at: number) => at >= first.length && (lost >> (at >> 9)) % 2 === 1;
+      const read = decodeWrites(whole.map((byte, at) => (isLost(at) ? 0 : byte)));
+      assert.equal(read.isDamaged, false, `sectors ${lost} after ${firstBytes} bytes`);
+      assert.deepEqual(read.records.slice(1), records.slice(0, read.records.length - 1));
+    }
+  }
+});
+
+test('a bit that turned in the last write is damage', () => {
+  const { bytes } = twoWrites();
+  bytes.set([0x7f], bytes.length - 1);
+  assert.equal(decodeWrites(bytes).isDamaged, true);
+});
+
 test('a bit that turned under a later write is never taken for the end', () => {
   const { bytes, second } = twoWrites();
   for (let at = 16; at < second; at += 1) {

@@ -13,6 +13,7 @@ import { crc32c } from '../raft-log/crc32c.ts';
 const MARK = new TextEncoder().encode('DWCPPBWR');
 const WRITE_HEADER_BYTES = MARK.length + 8;
 const RECORD_HEADER_BYTES = 8;
+const SECTOR_BYTES = 512;
 
 export function encodeWrite(offset: number, records: readonly Uint8Array[]): Uint8Array {
   const writer = new ByteWriter();
@@ -43,6 +44,8 @@ export function decodeWrites(bytes: Uint8Array): ReadWrites {
       continue;
     }
     const end = endOfRecord(bytes, at);
+    // Zeros would pass as an empty record with a valid checksum, and no record is empty.
+    if (end === at + RECORD_HEADER_BYTES) break;
     if (end === null || crcOf(bytes, at) !== crc32c(bytes, at + RECORD_HEADER_BYTES, end)) break;
     records.push(bytes.slice(at + RECORD_HEADER_BYTES, end));
     at = end;
@@ -65,11 +68,21 @@ function crcOf(bytes: Uint8Array, at: number): number {
   return new ByteReader(bytes, at + 4).u32();
 }
 
-/** Whether this is a torn last write: no write follows, and the record ends early or in zeros. */
+/** Whether this is a torn last write: no write follows, and part of the record was never written. */
 function isCutShort(bytes: Uint8Array, at: number): boolean {
   for (let next = at + 1; next < bytes.length; next += 1) {
     if (bytes[next] === MARK[0] && isWriteAt(bytes, next)) return false;
   }
   const end = endOfRecord(bytes, at);
-  return end === null || bytes.subarray(at, end).at(-1) === 0;
+  return end === null || bytes[end - 1] === 0 || hasBlankSector(bytes, at, end);
+}
+
+/** A disk writes the sectors of one write in any order, so a power loss can leave holes. */
+function hasBlankSector(bytes: Uint8Array, from: number, to: number): boolean {
+  for (let at = from; at < to; ) {
+    const sectorEnd = (Math.floor(at / SECTOR_BYTES) + 1) * SECTOR_BYTES;
+    if (bytes.subarray(at, sectorEnd).every((byte) => byte === 0)) return true;
+    at = sectorEnd;
+  }
+  return false;
 }
