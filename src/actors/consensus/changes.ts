@@ -4,6 +4,7 @@
  *
  *   idle -> proposed (not applied yet) -> polling -> idle
  */
+
 import type { GroupChange, GroupMember, HostHealth, SeatChange } from '../../ports/group/group.ts';
 import type { Ownership } from '../../ports/group/ownership.ts';
 import type { HostPort } from '../../ports/transport.ts';
@@ -11,6 +12,7 @@ import { hasMajority } from '../../protocols/consensus/quorum.ts';
 import { hostsNeededBy } from '../../protocols/ownership/machine.ts';
 import type { HostCommand, OwnershipAnswer } from '../../protocols/ownership/types.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
+import { KEEP_OLD_DIRECTORY } from '../../util/hints.ts';
 import type { StewardMessage } from '../era/steward.ts';
 import type { ActorContext, ActorRef, SpawnOptions } from '../host/system.ts';
 import type { AppliedLog } from './applied-log.ts';
@@ -195,7 +197,7 @@ class Changes {
               'ERR_DWCP_CONFIG',
               `"${self}" is already in a cluster, whose voters are ${voters}`,
               {
-                hint: 'To join another cluster, remove this host from its current one and empty its data directory.',
+                hint: `To join another cluster, remove this host from its current one and give it an empty data directory. ${KEEP_OLD_DIRECTORY}`,
               },
             )
           : null;

@@ -1,8 +1,10 @@
 /** Errors for hosts that disagree on their cluster or its state. Each includes its remedy. */
+
 import type { LogPoint } from '../../protocols/consensus/digests.ts';
 import type { IntroducedHost } from '../../protocols/consensus/introduction.ts';
 import type { Witness } from '../../protocols/consensus/start-verdict.ts';
 import { DwcpError } from '../../util/errors.ts';
+import { KEEP_OLD_DIRECTORY } from '../../util/hints.ts';
 
 const JOIN_AGAIN = 'start its agent with an empty data directory and "group: { join: true }"';
 
@@ -18,21 +20,21 @@ export function twoClusters(own: IntroducedHost, peer: IntroducedHost): DwcpErro
   const [ours, theirs] = [own, peer].map(({ identity }) => identity ?? 'no identity yet');
   const what = `"${own.host}" (${ours}) and "${peer.host}" (${theirs}) are in two different clusters, probably because wiped hosts were bootstrapped again`;
   return new DwcpError('ERR_DWCP_IDENTITY', what, {
-    hint: `Choose the cluster to keep. For each host of the other one: shut down its VMs, remove it from the cluster that you keep, and ${JOIN_AGAIN}. See "A second bootstrap" in docs/how-to/recovery.md.`,
+    hint: `Choose the cluster to keep. For each host of the other one: shut down its VMs, remove it from the cluster that you keep, and ${JOIN_AGAIN}. See "A second bootstrap" in docs/how-to/recovery.md. ${KEEP_OLD_DIRECTORY}`,
   });
 }
 
 export function earlierCluster(peer: string): DwcpError {
   const what = `cannot start a VM: "${peer}" is in an earlier cluster of these hosts, which may still be running it`;
   return new DwcpError('ERR_DWCP_IDENTITY', what, {
-    hint: `To abandon that cluster, shut down the VMs on "${peer}" and ${JOIN_AGAIN}. See "A second bootstrap" in docs/how-to/recovery.md.`,
+    hint: `To abandon that cluster, shut down the VMs on "${peer}" and ${JOIN_AGAIN}. See "A second bootstrap" in docs/how-to/recovery.md. ${KEEP_OLD_DIRECTORY}`,
   });
 }
 
 export function outdatedDirectory(host: string, dataDir: string, witness: Witness): DwcpError {
   const what = `the data directory ${dataDir} is a copy, or was emptied: "${witness.peer}" has seen start ${witness.start.bootCount} of "${host}", which this directory has no record of`;
   return new DwcpError('ERR_DWCP_STORAGE', what, {
-    hint: `Voting with it is unsafe. Use the data directory that ran last. If that is lost, run "dwcp group remove ${host}" on another host, then on ${host} ${JOIN_AGAIN}. Under PBFT, start it with an empty directory and run "dwcp group add ${host}".`,
+    hint: `Voting with it is unsafe. Use the data directory that ran last. If that is lost, run "dwcp group remove ${host}" on another host, then on ${host} ${JOIN_AGAIN}. Under PBFT, start it with an empty directory and run "dwcp group add ${host}". ${KEEP_OLD_DIRECTORY}`,
   });
 }
 

@@ -2,10 +2,12 @@
  * Stored records of this host's cluster membership: the initial voters, whether the host joined
  * later and has a replica, and the boot count of its data directory.
  */
+
 import type { Random } from '../../ports/random.ts';
 import type { Storage } from '../../ports/storage.ts';
 import { DIRECTORY_ID_BYTES, NONCE_BYTES, nonceOf } from '../../protocols/ownership/upgrade.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
+import { KEEP_OLD_DIRECTORY } from '../../util/hints.ts';
 import {
   type ClusterMemory,
   keepDirectory,
@@ -193,7 +195,7 @@ function isNames(value: unknown): value is readonly string[] {
 
 export function dismissed(host: string): DwcpError {
   return new DwcpError('ERR_DWCP_CONFIG', `"${host}" was removed from its group`, {
-    hint: 'To let it join again, start it with an empty data directory. The old directory cannot be reused.',
+    hint: `To let it join again, start it with an empty data directory. ${KEEP_OLD_DIRECTORY}`,
   });
 }
 

@@ -5,12 +5,14 @@
  *
  *   beginning -> (awaitingUpgrade) -> begun        any -> over
  */
+
 import type { Storage } from '../../ports/storage.ts';
 import { decodeAnswer, encodeCommand } from '../../protocols/ownership/codec.ts';
 import type { OwnershipAnswer, OwnershipCommand } from '../../protocols/ownership/types.ts';
 import { identityFrom } from '../../protocols/ownership/upgrade.ts';
 import { assert } from '../../util/assert.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
+import { KEEP_OLD_DIRECTORY } from '../../util/hints.ts';
 import type { ActorContext, ActorRef, SpawnOptions } from '../host/system.ts';
 import type { ReplicaCommand } from './messages.ts';
 import { dismissed, type OwnerBoot, undoBoot } from './owner-records.ts';
@@ -342,7 +344,7 @@ function noPlace({ host }: OwnerOptions): DwcpError {
     'ERR_DWCP_LIMIT',
     `"${host}" cannot join: the cluster has reached its limit of known hosts`,
     {
-      hint: 'Bootstrap a new cluster with empty data directories.',
+      hint: `Bootstrap a new cluster with empty data directories. ${KEEP_OLD_DIRECTORY}`,
     },
   );
 }

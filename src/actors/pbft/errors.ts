@@ -2,6 +2,7 @@
 
 import { GROUP_IS_STUCK } from '../../ports/group/ownership.ts';
 import { DwcpError } from '../../util/errors.ts';
+import { KEEP_OLD_DIRECTORY } from '../../util/hints.ts';
 
 export function stuck(why: string): DwcpError {
   return new DwcpError('ERR_DWCP_STUCK', `${GROUP_IS_STUCK}: ${why}`, {
@@ -12,7 +13,7 @@ export function stuck(why: string): DwcpError {
 export function wentBack(self: string, witness: string, what: string): DwcpError {
   const message = `the data directory of "${self}" is an old copy: ${witness} has this host's signature on ${what}, which the directory has no record of`;
   return new DwcpError('ERR_DWCP_STORAGE', message, {
-    hint: `This host must not vote with its current key again. Start it with an empty data directory, and run "dwcp group add ${self}" on the other voters.`,
+    hint: `This host must not vote with its current key again. Start it with an empty data directory, and run "dwcp group add ${self}" on the other voters. ${KEEP_OLD_DIRECTORY}`,
   });
 }
 

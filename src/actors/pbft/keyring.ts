@@ -2,6 +2,7 @@
  * This host's PBFT voting key. It is generated on first use, stored in the data directory, and
  * never replaced.
  */
+
 import { createPrivateKey, generateKeyPairSync, type KeyObject, sign } from 'node:crypto';
 import type { NodeIdentity } from '../../identity/authority.ts';
 import { checkVoterKey, issueVoterKey } from '../../identity/voter-key.ts';
@@ -9,6 +10,7 @@ import type { VoterKey } from '../../ports/group/signatures.ts';
 import type { Storage } from '../../ports/storage.ts';
 import { ed25519, isSignedBy, rawPublicKey } from '../../system/ed25519.ts';
 import { DwcpError } from '../../util/errors.ts';
+import { KEEP_OLD_DIRECTORY } from '../../util/hints.ts';
 import { promised } from '../../util/promised.ts';
 import type { Keyring } from './options.ts';
 
@@ -120,7 +122,7 @@ export function refuseOtherGroup(
     'ERR_DWCP_CONFIG',
     `this data directory belongs to cluster "${voterKeys[0]?.group}" of ${names.join(', ')}, not to "${group}" of ${members.join(', ')}`,
     {
-      hint: 'Configure the original name and members, or bootstrap a new cluster with empty data directories.',
+      hint: `Configure the original name and members, or bootstrap a new cluster with empty data directories. ${KEEP_OLD_DIRECTORY}`,
     },
   );
 }

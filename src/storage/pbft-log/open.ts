@@ -1,8 +1,10 @@
 /** The durable log of one PBFT replica, in `pbft/NNN.log`. Each checkpoint starts a new file. */
+
 import type { Disk, DiskFile } from '../../ports/disk.ts';
 import type { OpenedPbftLog, PbftLog } from '../../ports/group/pbft-log.ts';
 import type { PbftRecord } from '../../protocols/pbft/types.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
+import { KEEP_OLD_DIRECTORY } from '../../util/hints.ts';
 import { openEraDisk } from '../era-disk.ts';
 import { createDurably } from '../raft-log/durable-file.ts';
 import { type Step, steps } from '../raft-log/steps.ts';
@@ -61,7 +63,7 @@ function forgotten(name: string, offset: number): DwcpError {
     'ERR_DWCP_CORRUPT',
     `${name}, offset ${offset}: the stored PBFT log is damaged`,
     {
-      hint: 'This host has lost track of its earlier votes, so it must not vote with its current key again. Check the disk; then start it with an empty data directory, and run "dwcp group add" with its name on the other voters.',
+      hint: `This host has lost track of its earlier votes, so it must not vote with its current key again. Check the disk; then start it with an empty data directory, and run "dwcp group add" with its name on the other voters. ${KEEP_OLD_DIRECTORY}`,
     },
   );
 }
