@@ -23,6 +23,10 @@ export function tendQemus(history: VmHistory, copies: readonly GuestProcess[]): 
     return;
   }
   const [only, ...others] = qemus;
+  // A destination that loses its stream before post-copy has begun is killed, and needs a claim.
+  if (others.length === 0 && only?.sending?.wantsPostcopy === true) {
+    history.lostBecause ??= 'its post-copy never began';
+  }
   if (!history.isPausedByOperator || only === undefined || others.length > 0) return;
   if (only.isFrozen || only.runState !== 'paused') return;
   history.isPausedByOperator = false;

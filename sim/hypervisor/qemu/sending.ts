@@ -39,6 +39,10 @@ export class Sending {
     this.#qemu = qemu;
   }
 
+  get wantsPostcopy(): boolean {
+    return this.#wantsPostcopy;
+  }
+
   /** The devices have yet to leave, so the destination cannot finish without this process. */
   get owesDevices(): boolean {
     return !isOver(this.status) && !isPostcopy(this.status) && this.#stage !== 'written';
