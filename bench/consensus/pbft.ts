@@ -1,6 +1,7 @@
 /**
- * The cost of trusting nobody: the same commands through PBFT and through our Raft, each member a process
- * with its log on a disk. Signatures set the floor: no request can be believed faster than it is checked.
+ * Measures the cost of Byzantine fault tolerance: the same commands go through PBFT and through our
+ * Raft, and each member is a process with its log on a disk. Signature verification sets the floor,
+ * because no request can be accepted before its signatures are checked.
  */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';

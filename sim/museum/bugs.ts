@@ -1,4 +1,4 @@
-/** The exhibits. A source is where somebody wrote down that it happened, or could. */
+/** The museum's bugs. Each `source` points to a report that the bug happened, or could happen. */
 import type { Bug } from './bug.ts';
 import { fleetBugs } from './fleet-bugs.ts';
 import { ownBugs } from './own-bugs.ts';

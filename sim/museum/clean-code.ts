@@ -1,11 +1,13 @@
-/** The verdicts of unpatched code. Many bugs are found by the same few seeds, so each seed runs once. */
+/**
+ * Caches whether unpatched code passes a seed, because many bugs are found by the same few seeds.
+ */
 import type { SeedRun, SeedRunOptions } from '../campaign/seed-run.ts';
 import { Threads } from '../campaign/threads.ts';
 import type { SeedJob } from '../campaign/worker.ts';
 
 export class CleanCode {
   readonly #verdicts = new Map<string, boolean>();
-  /** The thread stays warm while bugs of one scenario follow each other. */
+  /** The worker thread is reused for consecutive bugs of the same scenario. */
   #current: { readonly scenario: string; readonly thread: Threads } | null = null;
 
   async passes(scenario: string, seed: number): Promise<boolean> {

@@ -1,4 +1,4 @@
-/** Exhibits of membership and of the replicated data types, each carried over to how dwcp is built. */
+/** Other systems' bugs in membership and replicated data types, each adapted to dwcp's design. */
 import type { Bug } from './bug.ts';
 
 export const fleetBugs: readonly Bug[] = [

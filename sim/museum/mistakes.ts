@@ -1,6 +1,7 @@
 /**
- * One-line slips in the code that decides whether a VM runs, planted by `mistakes/<id>.patch`. They measure the
- * scenarios, so a mistake that seeds miss stays in the list. Its patch then names the test that finds it.
+ * One-line mistakes in the code that decides whether a VM runs, planted by `mistakes/<id>.patch`.
+ * They measure how good the scenarios are, so a mistake that no seed finds stays in the list. Its
+ * patch then names the test that finds it.
  */
 import type { Bug } from './bug.ts';
 

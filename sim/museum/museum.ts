@@ -1,7 +1,7 @@
 /**
- * How fast the campaign finds bugs that other systems really had. The scenario, its faults and their
- * weights are the ones of clean code: nothing is tuned for a bug. Five ranges of seeds that share none
- * give five numbers, and their median is reported.
+ * Measures how many seeds a campaign needs to find bugs that other systems really had. The
+ * scenario, its faults and their weights are the same as for unpatched code: nothing is tuned for a
+ * bug. Five disjoint seed ranges give five results, and their median is reported.
  */
 import type { SeedRun, SeedRunOptions } from '../campaign/seed-run.ts';
 import { Threads } from '../campaign/threads.ts';
@@ -19,12 +19,12 @@ export interface MuseumOptions {
   readonly seedsMax: number;
   readonly workers: number;
   readonly commit: string;
-  /** Time to search for one bug, shared by its ranges; null: as long as it takes. */
+  /** Time limit for the search for one bug, over all its ranges. Null means no limit. */
   readonly budgetMs: number | null;
-  /** Time to shrink each find; null: none is shrunk. */
+  /** Time limit for shrinking each failing run. Null disables shrinking. */
   readonly shrinkMs: number | null;
   readonly onSeed: (bug: Bug, seeds: number) => void;
-  /** Null spares each find the run that records its replay. */
+  /** Receives the replay of each failing seed. Null saves the extra run that records it. */
   readonly onFind: ((bug: Bug, replay: Replay) => void) | null;
   readonly onBug: (report: BugReport) => void;
 }
@@ -32,7 +32,7 @@ export interface MuseumOptions {
 export interface Find {
   readonly range: number;
   readonly seed: number;
-  /** How many seeds it took, with this one. */
+  /** The number of seeds tried in the range, including this one. */
   readonly seeds: number;
   readonly checker: string;
   readonly message: string;
@@ -43,7 +43,7 @@ export interface Find {
 export interface BugReport extends Bug {
   /** Found in more than half of the ranges, by seeds that clean code passes. */
   readonly ok: boolean;
-  /** Median over the ranges; null when most of them missed it. */
+  /** The median of `seeds`. Null if most ranges missed the bug. */
   readonly seedsToFind: number | null;
   /** The seeds needed per range; null where the bug was missed. */
   readonly seeds: readonly (number | null)[];
@@ -51,13 +51,15 @@ export interface BugReport extends Bug {
   readonly tried: readonly number[];
   /** The number of catches, by checker. */
   readonly caughtBy: Readonly<Record<string, number>>;
-  /** Caught only by checkers that were expected to. */
+  /** True if only the expected checkers caught the bug. */
   readonly asExpected: boolean;
   readonly finds: readonly Find[];
-  /** Seeds that clean code fails too: they find something else, and the search went on behind them. */
+  /** Seeds that unpatched code fails too. They show a different bug, so the search skipped them. */
   readonly cleanFails: readonly number[];
   readonly wallMs: number;
-  /** Processor time of all threads, with the runs of clean code and without planting the bug. */
+  /**
+   * CPU time of all threads, including the runs of unpatched code but not patching and compiling.
+   */
   readonly cpuMs: number;
 }
 
@@ -68,15 +70,18 @@ export interface MuseumSummary {
   readonly missed: readonly string[];
   readonly ranges: number;
   readonly seedsMax: number;
-  /** Median over bugs of the seeds to find one; null when most were missed. */
+  /** The median over all bugs of the seeds needed. Null if most bugs were missed. */
   readonly seedsToFind: number | null;
-  /** Over all finds: faults left of those in the plan, and how long shrinking took. */
+  /**
+   * Over all failing runs: the median share of faults left after shrinking, and the longest shrink
+   * time.
+   */
   readonly shrink: { readonly ratioMedian: number; readonly msMax: number } | null;
   readonly commit: string;
   readonly wallMs: number;
 }
 
-/** So far apart that no limit of seeds makes two ranges meet. */
+/** The distance between seed ranges, large enough that they never overlap. */
 const RANGES_APART = 10_000_000;
 
 export async function runMuseum(options: MuseumOptions): Promise<MuseumSummary> {
@@ -145,7 +150,7 @@ async function exhibit(
       tried.push(context.tried);
       if (run === null) continue;
       found.set(range, run);
-      // The find is reported at once, because the later steps may be cut off.
+      // Report the failing seed at once, because the later steps may be interrupted.
       if (run.replay !== null) options.onFind?.(bug, { ...run.replay, bug: bug.id });
     }
     const smaller = shrinkMs === null ? [] : await shrinkAll(buggy, [...found.values()], shrinkMs);
@@ -179,7 +184,7 @@ interface Search {
   tried: number;
 }
 
-/** The first seed of the range that the bug fails and clean code passes. */
+/** Finds the first seed of the range that fails with the bug planted and passes without it. */
 async function search(bug: Bug, range: number, context: Search): Promise<SeedRun | null> {
   const { buggy, clean, cleanFails, options } = context;
   const last = range * RANGES_APART + options.seedsMax;
@@ -235,7 +240,10 @@ function reportOf(
   return { ...bug, ok, seedsToFind, seeds, caughtBy, asExpected, finds, ...rest };
 }
 
-/** The lower middle of an even count, so that it is a number somebody measured; null sorts last. */
+/**
+ * Takes the lower middle value of an even count, so that the result is a measured value. Null sorts
+ * last.
+ */
 function median(values: readonly (number | null)[]): number | null {
   const sorted = values.map((value) => value ?? Number.POSITIVE_INFINITY).sort((a, b) => a - b);
   const middle = sorted[(sorted.length - 1) >> 1] ?? Number.POSITIVE_INFINITY;

@@ -1,4 +1,7 @@
-/** Faults that dwcp itself had. Each patch takes out every layer of the fix, so that the fault is back. */
+/**
+ * Bugs that dwcp itself once had. Each patch reverts every layer of the fix, so that the bug
+ * returns.
+ */
 import type { Bug } from './bug.ts';
 
 const RELEASE = { source: 'dwcp release 35eca741', scenario: 'operations' };

@@ -1,4 +1,4 @@
-/** Exhibits of groups whose hosts do not trust each other. */
+/** Other systems' bugs in Byzantine fault-tolerant consensus. */
 import type { Bug } from './bug.ts';
 
 export const pbftBugs: readonly Bug[] = [

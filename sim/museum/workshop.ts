@@ -1,6 +1,7 @@
 /**
- * Plants bugs into copies of this checkout. Shipped code has no switch for any of them, so a copy is
- * patched and compiled. The copy's simulator runs. Loads nothing of the simulator itself.
+ * Plants bugs in copies of this checkout. Production code has no switch for any bug, so a copy is
+ * patched and compiled, and the copy's simulator is run. This file imports nothing from the
+ * simulator.
  */
 import { spawnSync } from 'node:child_process';
 import {
@@ -27,11 +28,11 @@ export interface Copy {
   readonly remove: () => void;
 }
 
-/** Copies that are there now; whatever ends this process takes them along. */
+/** The directories of the existing copies, which are deleted when this process exits. */
 const copies = new Set<string>();
 let isTidy = false;
 
-/** Before the first of them is there. */
+/** Installs the handlers that delete the copies on exit. Call it before creating the first copy. */
 function keepTidy(): void {
   if (isTidy) return;
   isTidy = true;
@@ -47,7 +48,7 @@ export function patchOf(id: string): string {
   return existsSync(mistake) ? mistake : join(checkout, 'sim/museum/bugs', `${id}.patch`);
 }
 
-/** Whether the patch fits these sources, to the line. */
+/** Whether the patch applies to this checkout without fuzz. */
 export function applies(id: string): boolean {
   const args = ['-p1', '--fuzz=0', '--dry-run', '--force', '-i', patchOf(id)];
   return spawnSync('patch', args, { cwd: checkout, stdio: 'ignore' }).status === 0;
@@ -78,7 +79,7 @@ export function plant(id: string): Copy {
     }
     if (isNative) copy(root, 'native', { preserveTimestamps: true });
     must(root, 'patch', ['-p1', '--fuzz=0', '--force', '-i', patchOf(id)]);
-    // This checkout's build is newer than all but the patched files.
+    // The copy kept its timestamps, so make rebuilds only what the patch changed.
     if (isNative) must(root, 'make', ['-C', 'native/build', 'BUILDTYPE=Release']);
     if (sources.length > 0) compile(root, sources);
   } catch (error) {
@@ -96,7 +97,10 @@ function copy(
   cpSync(join(checkout, name), join(root, name), { recursive: true, ...options });
 }
 
-/** Declarations and source maps are two thirds of a build's files, and stay behind. */
+/**
+ * Copies only `.js` files. Declarations and source maps, two thirds of a build's files, are not
+ * needed.
+ */
 function copyModules(root: string, folder: string): void {
   mkdirSync(join(root, folder), { recursive: true });
   for (const entry of readdirSync(join(checkout, folder), { withFileTypes: true })) {
@@ -108,8 +112,8 @@ function copyModules(root: string, folder: string): void {
 }
 
 /**
- * Emits JavaScript only, because types were checked before the bug came in. Only the patched files are
- * compiled; the rest comes from this checkout's build.
+ * Compiles only the patched files; the rest comes from this checkout's build. Skips type checking,
+ * which the unpatched code has already passed.
  */
 function compile(root: string, files: readonly string[]): void {
   const project = join(root, 'tsconfig.copy.json');

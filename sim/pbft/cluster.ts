@@ -1,4 +1,6 @@
-/** The members of one run, their lies and the messages between them. */
+/**
+ * The PBFT members of one run, their Byzantine behaviours (lies), and the messages between them.
+ */
 import { faultyMax } from '../../src/protocols/consensus/quorum.ts';
 import type {
   MemberId,
@@ -20,11 +22,14 @@ import { Outages } from './outages.ts';
 import { PbftStore } from './store.ts';
 
 export interface PbftClusterOptions {
-  /** A hook for planted bugs, between a core and its driver. */
+  /** Wraps a member's core, so that a test can plant a bug. */
   readonly mutate: (pbft: Pbft, id: MemberId) => Pbft;
-  /** The share of runs with one liar too many. The group must fork or stall, and the liars be found out. */
+  /**
+   * The share of runs with f + 1 Byzantine members. The cluster may then fork or stall, but the
+   * culprits must be identified.
+   */
   readonly conspiracyPermyriad: number;
-  /** The lies to draw from; default all. */
+  /** The names of the Byzantine behaviours to draw from. The default is all of `LIES`. */
   readonly lies: readonly string[];
 }
 
@@ -61,7 +66,7 @@ export class PbftCluster {
     this.watch = new PbftWatch(world, this.members, new Set(this.liars.keys()));
   }
 
-  /** The hosts that clients can ask. A lying host lies to its own clients too. */
+  /** The hosts that clients may ask. A Byzantine host would lie to its own clients too. */
   get honest(): readonly SimHost[] {
     return this.#world.hosts.filter(({ index }) => !this.liars.has(index + 1));
   }
@@ -72,7 +77,7 @@ export class PbftCluster {
     const cores = sides.map((side) => new PbftMember(this, host, side, this.#storeOf(host, side)));
     host.state = cores[0];
     host.on<Carried>('pbft', ({ from, side, message }) => {
-      // A liar heeds no reminder of its lies.
+      // A Byzantine member ignores the statements that its peers remind it of after a restart.
       if (lie !== undefined && message.type === 'reminder') {
         for (const core of cores) core.receive(from, { type: 'reminder', word: null });
         return;
@@ -127,7 +132,10 @@ export class PbftCluster {
     return state instanceof PbftMember ? state.pbft.status() : null;
   }
 
-  /** Since the first call, clients got answers and every honest member has run something new. */
+  /**
+   * Whether, since the first call, clients got answers and every honest member executed a new
+   * batch.
+   */
   hasProgressed(answered: number): boolean {
     this.#healed ??= { answered, sequence: this.watch.furthest };
     const { sequence } = this.#healed;
@@ -141,7 +149,7 @@ export class PbftCluster {
     return [...this.#stores].map(([name, { records }]) => [name, records.length]);
   }
 
-  /** The twin that a member hears. */
+  /** Which of a duplicated member's two cores (see the Twins test) communicates with `member`. */
   #sideOf(member: MemberId): number {
     return member % 2;
   }

@@ -1,6 +1,6 @@
 /**
- * A group of PBFT cores in virtual time and nothing else: fast enough for tens of thousands of cases. A
- * member may have twins, which share its key and know nothing of each other.
+ * A minimal simulation of PBFT cores in virtual time, fast enough for tens of thousands of cases.
+ * For the Twins test, a member may run as several cores that share its key but no state.
  */
 import { createPbft } from '../../src/protocols/pbft/pbft.ts';
 import type {
@@ -24,13 +24,16 @@ export const DOMAIN: Domain = { group: '9'.repeat(64), epoch: 1 };
 const decoder = new TextDecoder();
 
 export interface GroupOptions {
-  /** The member that each core is; a number that comes twice has a twin, one above `members` no vote. */
+  /**
+   * The member id of each core. A repeated id duplicates that member, and an id above `members` is
+   * a non-voter.
+   */
   readonly cores: readonly MemberId[];
   readonly members: number;
   readonly seed: number;
   readonly timing?: Partial<PbftTiming>;
   readonly limits?: Partial<PbftLimits>;
-  /** Messages that are lost, of 10,000. */
+  /** Lost messages per 10,000. */
   readonly lossPermyriad?: number;
   readonly latencyUs?: { readonly min: number; readonly max: number };
   /** The messages that replace a core's message; null leaves the message unchanged. */
@@ -38,7 +41,7 @@ export interface GroupOptions {
   readonly mutate?: (pbft: Pbft, core: Core) => Pbft;
 }
 
-/** Keeps every command in order; the answer is how many there were. */
+/** A state machine that records every command in order, and answers with the count so far. */
 export class Journal implements PbftApplication {
   commands: string[] = [];
 
@@ -55,7 +58,7 @@ export class Journal implements PbftApplication {
   }
 }
 
-/** One core on one disk; `index` tells twins apart. */
+/** One core with its disk. `index` distinguishes cores that have the same member id. */
 export interface Core {
   readonly index: number;
   readonly member: MemberId;
@@ -63,11 +66,11 @@ export interface Core {
   isUp: boolean;
   pbft: Pbft;
   journal: Journal;
-  /** Durable. */
+  /** The durable records, which survive a crash. */
   records: readonly PbftRecord[];
   readonly answers: Map<number, string>;
   readonly convictions: Conviction[];
-  /** The executed digests by sequence number, over all lives. */
+  /** The executed digests by sequence number, kept across restarts. */
   readonly executed: Map<number, string>;
   timers: Map<string, number>;
 }
@@ -82,7 +85,7 @@ export class PbftGroup {
   readonly cores: readonly Core[];
   readonly random: Xoshiro;
   nowUs = 0;
-  /** Whether a message goes through, now. */
+  /** Decides whether a message sent now is delivered. */
   isConnected: (from: Core, to: Core) => boolean = () => true;
   lossPermyriad: number;
   readonly #options: GroupOptions;
@@ -151,7 +154,7 @@ export class PbftGroup {
     for (const effect of core.pbft.step(input, this.nowUs)) this.#begin(core, effect);
   }
 
-  /** True when it holds before the time is over. */
+  /** Runs for at most `forUs`. Returns true as soon as `until` holds. */
   run(forUs: number, until: () => boolean = () => false): boolean {
     const endUs = this.nowUs + forUs;
     for (;;) {
@@ -236,7 +239,7 @@ export class PbftGroup {
     this.#at(this.nowUs + delayUs, core, () => this.step(core, input));
   }
 
-  /** Unless this life is over by then. */
+  /** Schedules `run`, which is skipped if the core has crashed or restarted by then. */
   #at(atUs: number, core: Core, run: () => void): void {
     const { bootCount } = core;
     this.#push(atUs, () => {

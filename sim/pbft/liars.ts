@@ -1,4 +1,7 @@
-/** Lying members replace their cores' messages. A liar has only its own key. */
+/**
+ * Byzantine behaviours for `PbftGroup`. Each replaces a core's messages, and can sign only with
+ * that member's key.
+ */
 import { NULL_BATCH } from '../../src/protocols/pbft/batch.ts';
 import { decodeStatement, encodeStatement } from '../../src/protocols/pbft/statement.ts';
 import type { Body, MemberId, Message, Said, Statement } from '../../src/protocols/pbft/types.ts';
@@ -15,14 +18,17 @@ export function said(member: MemberId, body: Body, beside: Partial<Said> = {}): 
   return { type: 'said', signed, batch: null, proposalSignature: null, ...beside };
 }
 
-/** The statement that the member makes in its own name; null for any other message. */
+/** Decodes the statement in `message` if `member` is its author. Otherwise returns null. */
 export function ownStatement(member: MemberId, message: Message): Statement | null {
   if (message.type !== 'said') return null;
   const statement = decodeStatement(DOMAIN, message.signed.statement);
   return statement?.member === member ? statement : null;
 }
 
-/** Tells one half of the group that nothing happens where the other half hears of requests. */
+/**
+ * Sends the real proposals and votes to half of the members, and ones for the null batch to the
+ * other half.
+ */
 export function equivocating(liar: MemberId): Forge {
   return (from, to, message) => {
     const word = from.member === liar ? ownStatement(liar, message) : null;
@@ -33,7 +39,7 @@ export function equivocating(liar: MemberId): Forge {
   };
 }
 
-/** Says nothing to some, so that they have to hear of everything from others. */
+/** Sends nothing to half of the members, which must then learn everything from their peers. */
 export function selective(liar: MemberId): Forge {
   return (from, to) => (from.member === liar && to.member % 2 === 0 ? [] : null);
 }

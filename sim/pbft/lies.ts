@@ -1,4 +1,7 @@
-/** The lies with which members replace their cores' messages. A liar has only its own key. */
+/**
+ * Byzantine behaviours (lies) for the `byzantine` scenario. Each replaces a core's messages, and
+ * can sign only with that member's key.
+ */
 import { dwcp } from '#wire';
 import { NULL_BATCH } from '../../src/protocols/pbft/batch.ts';
 import type { Body, Certificate, MemberId, Message } from '../../src/protocols/pbft/types.ts';
@@ -7,9 +10,9 @@ import { ownStatement, said } from './liars.ts';
 import { sha256, simulatedSignature } from './signing.ts';
 
 export interface Lie {
-  /** Each of its two cores talks to a half of the others. */
+  /** The member runs two cores, as in the Twins test. Each talks to half of the other members. */
   readonly hasTwin: boolean;
-  /** The messages that go to `to`, and their delay. */
+  /** Returns the messages to send to `to` instead of `message`, and their delay. */
   readonly tell: (random: LabelledStream, self: MemberId, to: MemberId, message: Message) => Told;
 }
 
@@ -21,10 +24,13 @@ export interface Told {
 const NULL_DIGEST = sha256(NULL_BATCH);
 const asIs = (message: Message): Told => ({ messages: [message], delayUs: 0 });
 const withMore = (...messages: Message[]): Told => ({ messages, delayUs: 0 });
-/** More than any quorum here. */
+/** The number of repeated entries in a forged proof, which exceeds any simulated quorum. */
 const STUFFED = 7;
 const nothing: Told = { messages: [], delayUs: 0 };
-/** The first certificate for each place, by the liar's stream of chance, which is its own for a whole run. */
+/**
+ * Each hoarding member's first certificate per sequence number. The key is the member's random
+ * stream, which identifies it for a whole run.
+ */
 const hoards = new WeakMap<LabelledStream, Map<number, Certificate>>();
 
 function changed(self: MemberId, message: Message, change: (body: Body) => Body | null): Told {
@@ -50,7 +56,7 @@ export const LIES: Readonly<Record<string, Lie>> = {
             return { ...body, vote: { ...body.vote, digest: NULL_DIGEST } };
           }),
   },
-  /** Follows each proposal with another for the same place. */
+  /** Follows each proposal with a conflicting one for the same sequence number. */
   fickle: {
     hasTwin: false,
     tell: (_random, self, _to, message) => {
@@ -62,7 +68,7 @@ export const LIES: Readonly<Record<string, Lie>> = {
       );
     },
   },
-  /** A primary that stays just below the time-out. */
+  /** Delays each proposal by slightly less than the request time-out. */
   slow: {
     hasTwin: false,
     tell: (_random, self, _to, message) => {
@@ -70,7 +76,7 @@ export const LIES: Readonly<Record<string, Lie>> = {
       return { messages: [message], delayUs: isProposal ? 250_000 : 0 };
     },
   },
-  /** The liar omits its commits from a VIEW-CHANGE. */
+  /** Omits its prepared certificates and its stable checkpoint from each VIEW-CHANGE. */
   forgetful: {
     hasTwin: false,
     tell: (_random, self, _to, message) =>
@@ -87,7 +93,10 @@ export const LIES: Readonly<Record<string, Lie>> = {
       return { messages: [message, spam], delayUs: 0 };
     },
   },
-  /** Stands for a whole quorum by itself: in a certificate, and beside its own proposal. */
+  /**
+   * Tries to count more than once: repeats its signature in a certificate, and sends a PREPARE for
+   * its own proposal.
+   */
   stuffing: {
     hasTwin: false,
     tell: (_random, self, to, message) => {
@@ -105,7 +114,10 @@ export const LIES: Readonly<Record<string, Lie>> = {
       });
     },
   },
-  /** Founds the next view by itself: without proof, or with its own VIEW-CHANGE again and again. */
+  /**
+   * Announces the next view on its own. Its NEW-VIEW has no proof, or only copies of its own
+   * VIEW-CHANGE.
+   */
   usurping: {
     hasTwin: false,
     tell: (random, self, _to, message) => {
@@ -121,7 +133,7 @@ export const LIES: Readonly<Record<string, Lie>> = {
       );
     },
   },
-  /** Tells of a view that nobody is in. */
+  /** Claims to be in a later view than it really is. */
   boasting: {
     hasTwin: false,
     tell: (random, _self, _to, message) =>
@@ -131,7 +143,10 @@ export const LIES: Readonly<Record<string, Lie>> = {
           : message,
       ),
   },
-  /** Keeps its votes to itself, so that it alone has some certificates, and shows each only once it is outdated. */
+  /**
+   * Withholds its votes, so that some certificates exist only at this member. Its VIEW-CHANGE
+   * reveals a certificate only after a newer one has superseded it.
+   */
   hoarding: {
     hasTwin: false,
     tell: (random, self, _to, message) => {
@@ -150,7 +165,7 @@ export const LIES: Readonly<Record<string, Lie>> = {
       });
     },
   },
-  /** Serves another state than its checkpoint names. */
+  /** Corrupts state transfer chunks, so that they do not match the checkpoint. */
   poisoning: {
     hasTwin: false,
     tell: (_random, _self, _to, message) =>
@@ -160,7 +175,7 @@ export const LIES: Readonly<Record<string, Lie>> = {
           : message,
       ),
   },
-  /** The liar changes one field of a signed statement, any field that the schema has. */
+  /** Changes one random field of a statement, and signs the result. */
   mutating: {
     hasTwin: false,
     tell: (random, self, _to, message) => {

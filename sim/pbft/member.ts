@@ -1,4 +1,7 @@
-/** Drives one PBFT core on a simulated host: begins its effects in order, answers them with inputs. */
+/**
+ * Drives one PBFT core on a simulated host: performs its effects in order, and feeds their results
+ * back as inputs.
+ */
 import type { Timer } from '../../src/ports/clock.ts';
 import { createPbft } from '../../src/protocols/pbft/pbft.ts';
 import type {
@@ -23,7 +26,7 @@ const VERIFY_US = 110;
 
 export class PbftMember {
   readonly id: MemberId;
-  /** Tells the twins of a liar apart. */
+  /** Distinguishes the two cores of a duplicated Byzantine member: 0 or 1. */
   readonly side: number;
   readonly pbft: Pbft;
   readonly #cluster: PbftCluster;
@@ -115,7 +118,7 @@ export class PbftMember {
     }
   }
 
-  /** Many writes share a sync. */
+  /** Runs one sync at a time, which covers all writes that were pending when it started. */
   #sync(): void {
     if (this.#isSyncing || this.#store.pending === 0) return;
     this.#isSyncing = true;

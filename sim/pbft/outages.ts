@@ -1,6 +1,7 @@
 /**
- * Outages of one phase: for seconds the network loses one kind of message and carries all others. Partitions seldom
- * fall between two phases, so they seldom leave members with different certificates or fail view after view.
+ * Simulates outages of one protocol phase: for some seconds the network drops one kind of message
+ * and delivers all others. Ordinary partitions seldom begin between two phases, so they seldom
+ * leave members with different certificates or make several views fail in a row.
  */
 import { decodeStatement } from '../../src/protocols/pbft/statement.ts';
 import type { Body, MemberId, Message } from '../../src/protocols/pbft/types.ts';
@@ -13,7 +14,7 @@ const OUTAGE_MAX_US = 8_000_000;
 
 export class Outages {
   readonly #world: World;
-  /** The only member that the lost phase still reaches, by view. */
+  /** For each view, the only member that still receives the dropped kind of message. */
   readonly #spared = new Map<number, MemberId>();
   #phase: Body['type'] | null = null;
   #untilUs = CALM_US;
@@ -25,13 +26,15 @@ export class Outages {
   loses(from: MemberId, to: MemberId, message: Message): boolean {
     if (this.#world.nowUs >= this.#untilUs) this.#drawNext();
     if (this.#phase === null) return false;
-    // A certificate would make up for the lost votes.
+    // Drop stable-checkpoint certificates too, because they would replace the dropped checkpoint
+    // votes.
     if (message.type === 'stable') return this.#phase === 'checkpoint';
     if (message.type !== 'said') return false;
     const body = decodeStatement(DOMAIN, message.signed.statement)?.body;
     if (body === undefined || body.type === 'request') return false;
     const { view } = 'vote' in body ? body.vote : body;
-    // Every other view is founded without the facts that only the spared member knows.
+    // In every second view, drop the spared member's VIEW-CHANGE, so that the view starts without
+    // the certificates that only this member has.
     if (body.type === 'viewChange') return view % 2 === 0 && from === this.#spared.get(view - 1);
     return body.type === this.#phase && to !== this.#sparedIn(view);
   }

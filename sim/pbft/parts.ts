@@ -1,4 +1,7 @@
-/** The PBFT parts of a whole agent on a simulated host: the shipped log on its disk, and keys that cost no time. */
+/**
+ * The PBFT dependencies of a simulated agent: the production log on a simulated disk, and fake keys
+ * that sign instantly.
+ */
 import type { Keyring, OpenedKeys, PbftParts } from '../../src/actors/pbft/options.ts';
 import type { VoterKey } from '../../src/ports/group/signatures.ts';
 import type { Storage } from '../../src/ports/storage.ts';
@@ -15,7 +18,7 @@ interface Kept {
   initialVoters: readonly VoterKey[] | null;
 }
 
-/** `onError` is called when the disk refuses the log. */
+/** `onError` is called when opening or writing the log fails. */
 export function simPbftParts(host: SimHost, storage: Storage, onError: () => void): PbftParts {
   const told =
     <T>(done: Completion<T>): Completion<T> =>
@@ -53,7 +56,7 @@ export function simPbftParts(host: SimHost, storage: Storage, onError: () => voi
   };
 }
 
-/** A simulated key is the number of its secret. */
+/** A simulated public key is just its secret number, as a string. */
 export function simulatedVoterKey(nodeId: string, secret: number, group: string = ''): VoterKey {
   return { group, nodeId, publicKey: `${secret}`, certificatePem: nodeId, signature: '' };
 }

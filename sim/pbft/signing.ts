@@ -1,10 +1,16 @@
-/** Signatures of a simulation: as long as real ones, and bound to statement and signer. No lie signs for another member. */
+/**
+ * Fake signatures, which have the real length and depend on the statement and the signer. They
+ * could be forged, but no Byzantine behaviour signs for another member.
+ */
 import { hash } from 'node:crypto';
 import type { SignatureCheck } from '../../src/ports/group/signatures.ts';
 import type { MemberId } from '../../src/protocols/pbft/types.ts';
 import { isEqual } from '../../src/util/equal-bytes.ts';
 
-/** Messages travel by reference, so most statements are signed and checked as the same object. */
+/**
+ * Caches signatures by statement object. Messages are passed by reference, so signer and verifier
+ * usually see the same object.
+ */
 const known = new WeakMap<
   Uint8Array,
   { readonly member: MemberId; readonly signature: Uint8Array }

@@ -18,7 +18,7 @@ export class PbftStore {
     this.#pending.push(write);
   }
 
-  /** The oldest `count` writes are durable; their tokens. */
+  /** Makes the oldest `count` writes durable, and returns their tokens. */
   sync(count: number): readonly number[] {
     return this.#pending.splice(0, count).map(({ token, records, replaces }) => {
       this.records = replaces ? records : [...this.records, ...records];

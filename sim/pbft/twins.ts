@@ -1,16 +1,19 @@
 /**
- * Twins (Bano and others 2020) for four members and four rounds. One member has a twin: two cores with one
- * key that know nothing of each other. A round is a view; in each round the five cores are split in two
- * parts that do not hear each other. All ways to do that four times are all cases there are.
+ * The Twins test (Bano et al., 2020) for four members and four rounds. One member is duplicated: it
+ * runs as two cores that share a key but no state. In each round, which is one view, the five cores
+ * are split into two partitions. The cases enumerate every sequence of four splits.
  */
 import { type Core, PbftGroup } from './group.ts';
 
-/** Ways to split five cores in two parts: the twin is in one, and whatever else is in the other. */
+/**
+ * The ways to split five cores into two partitions: each non-empty subset of the first four is cut
+ * off from the duplicate.
+ */
 const SPLITS = 15;
 const ROUNDS = 4;
 export const TWINS_CASES: number = SPLITS ** ROUNDS;
 
-/** The liar and its twin are the first and the last core. */
+/** The first and the last core are both member 1, the Byzantine member. */
 const CORES = [1, 2, 3, 4, 1];
 const ROUND_US = 5_000;
 const PROGRESS_US = 60_000_000;
@@ -29,7 +32,7 @@ export function runTwinsCase(number: number): string | null {
     group.isConnected = (from, to) => isInside(split, from) === isInside(split, to);
     for (const core of group.cores) group.propose(core, `${core.index} in ${group.nowUs}`);
     group.run(ROUND_US);
-    // The resulting messages travel in the next round.
+    // Force a view change. Its messages are delivered in the next round.
     for (const core of group.cores) group.step(core, { type: 'timer', id: 'view' });
   }
   group.isConnected = () => true;
@@ -40,7 +43,9 @@ export function runTwinsCase(number: number): string | null {
   return disagreement(honest) ?? wronged(honest);
 }
 
-/** Describes a case for a reader: the members cut off from the twin, round by round. */
+/**
+ * Describes a case in words: for each round, the members that are cut off from the duplicate core.
+ */
 export function describeTwinsCase(number: number): string {
   const parts = splitsOf(number).map((split) =>
     CORES.flatMap((member, index) => ((split >> index) & 1 ? [member] : [])).join('+'),
@@ -48,7 +53,10 @@ export function describeTwinsCase(number: number): string {
   return `case ${number} (${parts.join(', ')} without the twin)`;
 }
 
-/** Neighbouring cases begin alike, so the statements of their first rounds are encoded and signed once. */
+/**
+ * Consecutive case numbers share their first rounds, so those statements are encoded and signed
+ * only once.
+ */
 function splitsOf(number: number): readonly number[] {
   return Array.from({ length: ROUNDS }, (_, round) => {
     return 1 + (Math.floor(number / SPLITS ** (ROUNDS - 1 - round)) % SPLITS);

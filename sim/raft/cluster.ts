@@ -33,26 +33,32 @@ export interface ClientRequest extends KvCommand {
 export interface ClientAnswer {
   readonly id: number;
   readonly attempt: number;
-  /** Null output of a refused request says nothing. */
+  /** False if the request was refused. `output` is then meaningless. */
   readonly ok: boolean;
   readonly output: unknown;
-  /** Index of the host to ask next; null: any. */
+  /** The index of the host to ask next, or null for any host. */
   readonly leader: number | null;
 }
 
 export interface ClusterOptions {
   readonly timing: Partial<RaftTiming>;
   readonly limits: Partial<RaftLimits>;
-  /** A hook for planted bugs, between a core and its driver. */
+  /** Wraps a replica's core, so that a test can plant a bug. */
   readonly mutate: (raft: Raft, id: number) => Raft;
-  /** Without the checkers a run says only how fast the simulator is; a name leaves that one alone. */
+  /**
+   * True runs all checkers, and a name runs only that checker. False runs none, to measure the
+   * simulator's speed.
+   */
   readonly checks: boolean | string;
-  /** Null: nobody hands over leadership or changes the membership. */
+  /** Null disables leadership transfers and membership changes. */
   readonly operator: Operator | null;
 }
 
 const RESTART_US = 200_000;
-/** Until an operator who waited for a leader asks it, at most. */
+/**
+ * The longest delay between an election and the request of an operator who was waiting for a
+ * leader.
+ */
 const IMPATIENCE_US = 50_000;
 const VOTERS_MIN = 3;
 const CAMPAIGN_PERMYRIAD = 1_000;
@@ -68,7 +74,7 @@ export class RaftCluster {
   readonly replicas: Map<number, RaftReplica> = new Map();
   readonly #world: World;
   readonly #stores = new Map<number, RaftStore>();
-  /** Requests that a replica has taken, by its own number for them. */
+  /** The requests in progress, keyed by the request id given to the core. `on` is the replica. */
   readonly #requests = new Map<number, { readonly on: number; readonly request: ClientRequest }>();
   #requestIds = 0;
   #committedThrough = 0;
@@ -110,7 +116,7 @@ export class RaftCluster {
     if (address !== undefined) from.send(address, message);
   }
 
-  /** A replica whose disk failed is started again from the disk's real content. */
+  /** Restarts a replica that halted on a disk error, from the data that reached its disk. */
   halted(host: SimHost): void {
     this.#world.sometimes('a replica halted');
     const { incarnation } = host;
@@ -143,7 +149,10 @@ export class RaftCluster {
     });
   }
 
-  /** Only the first replica to announce a commit has counted the majority. */
+  /**
+   * Reports newly committed entries to the checkers. Only the first replica to announce a commit
+   * has counted the quorum, so repeats are ignored.
+   */
   committed(leader: RaftReplica, term: number, through: number): void {
     if (through <= this.#committedThrough) return;
     const from = this.#committedThrough + 1;
@@ -196,7 +205,10 @@ export class RaftCluster {
     host.send(from, { id, attempt, ...outcome } satisfies ClientAnswer);
   }
 
-  /** An operator who changes things while they break: hands over leadership, removes and adds voters. */
+  /**
+   * Simulates an operator who keeps transferring leadership and changing the voters during the
+   * faults.
+   */
   #operate(host: SimHost, replica: RaftReplica, operator: Operator): void {
     const random = host.random('operator');
     const { everyUs } = operator;
@@ -213,7 +225,10 @@ export class RaftCluster {
     this.watch.tell('leased', { leader, term, index, configuration, isProtectedBy });
   }
 
-  /** A replica stands or leads. Every other self-declared leader is asked when its lease has to be over, or soon. */
+  /**
+   * Called when a replica starts or wins an election. Sends a lease read to every other replica
+   * that still believes it leads, because that lease should be expired or about to expire.
+   */
   startsElection(replica: RaftReplica): void {
     for (const other of this.replicas.values()) {
       if (other.leads && other !== replica) this.#askByLease(other);
@@ -231,7 +246,10 @@ export class RaftCluster {
     });
   }
 
-  /** An operator who waited for a leader asks the new leader before that leader has done anything. */
+  /**
+   * Sometimes lets the operator act right after an election, before the new leader has done
+   * anything.
+   */
   elected(host: SimHost, replica: RaftReplica): void {
     const random = host.random('impatient operator');
     if (!random.chance(this.#operator?.waitingPermyriad ?? 0)) return;
@@ -253,7 +271,7 @@ export class RaftCluster {
     }
     const { voters } = configuration;
     const mode = random.below(2) === 0 ? 'enterJoint' : 'simple';
-    // Only a joint configuration may change several at once.
+    // Only a joint configuration may change several members at once.
     const ids = new Set([id]);
     const others = mode === 'enterJoint' ? random.below(3) : 0;
     for (let more = others; more > 0; more -= 1) {

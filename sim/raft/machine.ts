@@ -1,7 +1,10 @@
 import type { Entry } from '../../src/protocols/raft/types.ts';
 import type { KvInput } from '../checkers/models.ts';
 
-/** One command of the log. Ids of a session only grow, so the last id tells which commands are done. */
+/**
+ * One command of the log. Ids increase within a session, so the last id shows which commands were
+ * applied.
+ */
 export interface KvCommand {
   readonly session: string;
   readonly id: number;
@@ -11,7 +14,7 @@ export interface KvCommand {
 export interface Done {
   readonly command: NamedCommand;
   readonly output: unknown;
-  /** False when the answer comes from the session's memory. */
+  /** False if the command is a duplicate and was not executed again. */
   readonly isFirst: boolean;
 }
 
@@ -20,13 +23,19 @@ interface Session {
   readonly output: unknown;
 }
 
-/** The state machine of depth `raft`: a key-value store that does every command of a session once. */
+/**
+ * The state machine of the `raft` scenario: a key-value store that executes each command of a
+ * session once.
+ */
 export class KvMachine {
   index = 0;
   #values = new Map<string, unknown>();
   #sessions = new Map<string, Session>();
 
-  /** The client's output is undefined when a later command of its session was done before. */
+  /**
+   * Applies one entry. `output` is undefined if a later command of the same session was already
+   * applied.
+   */
   apply(entry: Entry): Done | null {
     this.index = entry.index;
     if (entry.kind !== 'command') return null;
@@ -80,11 +89,11 @@ function sorted<T>(map: ReadonlyMap<string, T>): [string, T][] {
 }
 
 interface NamedCommand extends KvCommand {
-  /** Session and id. */
+  /** `<session>/<id>`. */
   readonly name: string;
 }
 
-/** Replicas share the bytes of a command, so that a known command needs no decoding. */
+/** Replicas share one byte array per command, so the decoded command is cached on it. */
 type CommandBytes = Uint8Array & { command?: NamedCommand };
 
 export function encodeCommand(command: KvCommand): Uint8Array {

@@ -1,6 +1,7 @@
 /**
- * Drives one Raft core on a simulated host: begins its effects in order, answers them with inputs.
- * The file is long because the core has twenty kinds of effects, and checkers hear of most.
+ * Drives one Raft core on a simulated host: performs its effects in order, and feeds their results
+ * back as inputs. The file is long because the core has twenty kinds of effects, and most are
+ * reported to the checkers.
  */
 import { hash } from 'node:crypto';
 import type { Timer } from '../../src/ports/clock.ts';
@@ -30,7 +31,7 @@ import { WrittenLog } from './written-log.ts';
 /** The file supplies only timing, stalls and failures. The data is in the {@link RaftStore}. */
 const FILE = 'raft-log';
 
-/** The sender of such a message leads the message's term. */
+/** The message types that only the leader of the message's term sends. */
 const OF_LEADERS: ReadonlySet<Message['type']> = new Set([
   ...(['appendRequest', 'heartbeat', 'snapshotOffer', 'snapshotChunk'] as const),
 ]);
@@ -42,7 +43,7 @@ export class RaftReplica implements Replica {
   readonly #host: SimHost;
   readonly #cluster: RaftCluster;
   #written: WrittenLog;
-  /** Until when, by this clock, the replica may give no new vote. */
+  /** The local time until which the replica must not grant a new vote. */
   #promisedUntilUs = 0;
   readonly #timers = new Map<TimerId, Timer>();
   /** The request that waits for each index, and the term of its proposal. */
@@ -60,10 +61,10 @@ export class RaftReplica implements Replica {
   /** True while the core's effects say that the replica leads. */
   leads = false;
   #leadsIn = 0;
-  /** The term that was written last. */
+  /** The term in the latest persist effect. */
   #term: number;
   readonly #startedUs: number;
-  /** The last leader that spoke to it, and when by this clock. */
+  /** The last leader that this replica heard from, and the local time of that message. */
   #heard = { from: 0, term: 0, atUs: 0 };
   configuration: Configuration;
 
@@ -103,8 +104,9 @@ export class RaftReplica implements Replica {
   }
 
   /**
-   * Whether it elects nobody but that leader yet: it heard it within a time-out, or began to live within one and may
-   * have heard it before.
+   * Whether this replica still upholds the lease of `leader` by refusing to elect another. It does
+   * if it heard from that leader within an election time-out, or started within one and so may have
+   * heard from it before the restart.
    */
   protects(leader: number, term: number): boolean {
     if (leader === this.id || !this.#host.up) return true;
@@ -123,7 +125,10 @@ export class RaftReplica implements Replica {
     this.step({ type: 'message', message, nowUs: this.nowUs });
   }
 
-  /** Inputs that come up while effects are begun wait for their turn. */
+  /**
+   * Steps the core. An input that arises while effects are being performed is queued until they are
+   * done.
+   */
   step(input: Timed<Input>): void {
     if (this.#stepping) {
       this.#inputs.push(input);
@@ -144,7 +149,7 @@ export class RaftReplica implements Replica {
     this.#stepping = false;
   }
 
-  /** The time on this host's own clock, which stands still during an event. */
+  /** The time on this host's own clock, which does not advance during an event. */
   get nowUs(): number {
     return this.#host.clock.nowUs();
   }
@@ -226,14 +231,20 @@ export class RaftReplica implements Replica {
     }
   }
 
-  /** Before anything comes of it: a change of the membership that follows in the same step did not count. */
+  /**
+   * Reports the commit before the effects run, because a membership change later in the same step
+   * did not apply to its quorum.
+   */
   #tellCommit(effects: readonly Effect[]): void {
     let through = 0;
     for (const effect of effects) through = Math.max(through, commitIn(effect));
     this.#cluster.committed(this, this.#leadsIn, through);
   }
 
-  /** A read that waits for the state machine is no lease read: its index stays good, under any leader. */
+  /**
+   * Reports only reads that the lease answers at once. A read that waits for the state machine has
+   * an index that stays valid under any leader.
+   */
   #tellLease(effects: readonly Effect[]): void {
     for (const effect of effects) {
       if (effect.type !== 'readReady' || effect.guarantee !== 'lease') continue;
@@ -250,7 +261,7 @@ export class RaftReplica implements Replica {
     if (!isGranted) return;
     const { watch } = this.#cluster;
     watch.tell('granted', this, this.last, request);
-    // A vote that is only said again writes nothing.
+    // Repeating an earlier vote persists nothing, and is not a new vote.
     if (effects.some(isPersist))
       watch.tell('voted', this, request, this.#promisedUntilUs - this.nowUs);
   }
@@ -286,7 +297,7 @@ export class RaftReplica implements Replica {
     }
   }
 
-  /** One sync at a time takes all that was asked for when it began. */
+  /** Runs one sync at a time, which covers all writes that were pending when it started. */
   #sync(): void {
     if (this.#syncing || this.store.pending === 0) return;
     this.#syncing = true;
@@ -326,7 +337,9 @@ export class RaftReplica implements Replica {
     }
   }
 
-  /** Strictly in order, and now and then slowly. */
+  /**
+   * Runs the state machine's queued effects strictly in order, sometimes with an injected delay.
+   */
   #runMachine(): void {
     if (this.#machineBusy) return;
     const effect = this.#machineQueue.shift();
@@ -402,7 +415,7 @@ function isPersist({ type }: Effect): boolean {
   return type === 'persist';
 }
 
-/** Up to where a leader says that all is committed; 0 where it says nothing of that. */
+/** The commit index that a leader's effect reveals, or 0 if it reveals none. */
 function commitIn(effect: Effect): number {
   switch (effect.type) {
     case 'persist':
@@ -418,7 +431,7 @@ function commitIn(effect: Effect): number {
   }
 }
 
-/** A candidate's request tells its vote for itself. */
+/** The vote that a message carries. A vote request implies the candidate's vote for itself. */
 function voteIn(message: Message): Vote | null {
   const { type, term } = message;
   if (type === 'voteRequest') return { term, vote: message.from };

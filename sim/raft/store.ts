@@ -1,6 +1,6 @@
 /**
- * One replica's disk, record by record: the fastest of the three depths. Writes become durable in
- * order, many at once; a crash keeps a prefix of the pending writes.
+ * One replica's disk, modelled as records rather than bytes for speed. Writes become durable in
+ * order, in batches. A crash keeps a prefix of the pending writes.
  */
 import type {
   Effect,
@@ -22,7 +22,9 @@ export class RaftStore {
   #hardState: HardState;
   #snapshot: Snapshot;
   #compacted: Restored['compacted'];
-  /** Contiguous, the first one right after `compacted`, or the snapshot where nothing is kept. */
+  /**
+   * Contiguous entries, starting right after `compacted`, or after the snapshot if that is null.
+   */
   #entries: Entry[];
   #partial: { readonly snapshot: Snapshot; bytes: Uint8Array } | null = null;
   readonly #files = new Map<string, Uint8Array>();
@@ -53,7 +55,7 @@ export class RaftStore {
     this.#pending.push(write);
   }
 
-  /** The oldest `count` writes are durable; answers the last token among them. */
+  /** Makes the oldest `count` writes durable, and returns the last token among them. */
   sync(count: number): number | null {
     let token: number | null = null;
     for (let done = 0; done < count; done += 1) {
@@ -70,7 +72,7 @@ export class RaftStore {
     this.#pending.length = 0;
   }
 
-  /** Whether a durable entry, or a snapshot over it, is here. */
+  /** Whether the entry is durable here, in the log or as part of the snapshot. */
   holds(index: number, term: number): boolean {
     if (index <= this.#snapshot.index) return true;
     const first = this.#entries[0]?.index ?? 0;

@@ -1,4 +1,7 @@
-/** The settings that vary by seed at depth `raft`, beside the faults: sizes, speeds and requests. */
+/**
+ * The settings of the `raft` scenario that vary by seed, apart from faults: sizes, speeds and
+ * requests.
+ */
 import type { RaftLimits, RaftTiming, ReadGuarantee } from '../../src/protocols/raft/types.ts';
 import type { KvInput } from '../checkers/models.ts';
 import type { Workload } from '../world/clients.ts';
@@ -9,16 +12,19 @@ import type { Variation } from '../world/scenario.ts';
 export interface Traffic {
   readonly keys: number;
   readonly readPermyriad: number;
-  /** Shares of all reads. The remaining reads are commands of the log. */
+  /** The shares of lease reads and linearizable reads. The remaining reads go through the log. */
   readonly leasePermyriad: number;
   readonly linearizablePermyriad: number;
 }
 
-/** Somebody who hands over leadership and changes the membership all the time. */
+/** A simulated operator who keeps transferring leadership and changing the membership. */
 export interface Operator {
-  /** Between two acts, about. */
+  /** The approximate interval between two actions. */
   readonly everyUs: number;
-  /** How often one waits for a new leader, and asks it before it has done anything. */
+  /**
+   * The chance that the operator acts right after an election, before the new leader has done
+   * anything.
+   */
   readonly waitingPermyriad: number;
 }
 
@@ -37,24 +43,34 @@ export interface RaftVariation {
 
 /** The time for which a client of the scenario retries. */
 export const GIVE_UP_US = 1_500_000;
-/** Worse than any clock, so that a lease that ignores it is wrong for long enough to be noticed. */
+/**
+ * Far more drift than any real clock has, so that a lease that ignores drift is wrong for long
+ * enough to be caught.
+ */
 export const DRIFT_MAX_PPM = 200_000;
 /** The approximate duration of an operation under faults. */
 const LATENCY_US = 40_000;
 const CHAOS_US = 60_000_000;
 
-/** Five are the rule; four have a majority with a spare, and three the fewest that survive anything. */
+/**
+ * Usually five hosts. Four covers an even cluster size, and three is the smallest that survives a
+ * failure.
+ */
 export function drawShape(random: LabelledStream): Variation {
   return { hosts: oneOf(random, [3, 4, 5, 5, 5, 5, 5, 7]), workload: drawWorkload(random) };
 }
 
-/** Over most of the chaos, or in its first third so that the rest is quiet. */
+/**
+ * Spreads the operations over most of the fault phase, or over its first third so that the rest is
+ * idle.
+ */
 function drawWorkload(random: LabelledStream): Partial<Workload> {
   const clients = random.between(3, 8);
   const operations = random.between(1_000, 2_500);
   const overUs = oneOf(random, [CHAOS_US, CHAOS_US, CHAOS_US / 3]);
   const perCallUs = (overUs * clients) / operations;
-  // Half of all thinking is short, the other half takes half of the maximum.
+  // Half of the think times are short and the others average half the maximum, so the mean is a
+  // quarter of it.
   const thinkMaxUs = Math.max(10_000, Math.round(4 * (perCallUs - LATENCY_US)));
   return { clients, operations, thinkMinUs: 1_000, thinkMaxUs, timeoutUs: GIVE_UP_US };
 }
@@ -64,7 +80,8 @@ export function drawVariation(random: LabelledStream): RaftVariation {
   const messageBytes = oneOf(random, [256, 512, 2_048]);
   return {
     timing: { electionUs, heartbeatUs: oneOf(random, [electionUs / 3, electionUs / 5]) },
-    // Small, so that a minute meets every bound: windows, compaction, snapshots in chunks.
+    // Small limits, so that a one-minute run reaches full windows, compaction and chunked
+    // snapshots.
     limits: {
       messageBytes,
       inflightMessages: oneOf(random, [2, 8]),
@@ -91,7 +108,9 @@ export function nextInput(random: LabelledStream, serial: number, traffic: Traff
     : { op: 'put', key, value: serial };
 }
 
-/** Null: a command of the log, as all writes are. */
+/**
+ * Draws a read's guarantee. Null means that the operation goes through the log, as all writes do.
+ */
 export function drawGuarantee(
   random: LabelledStream,
   input: KvInput,

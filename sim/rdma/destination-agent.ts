@@ -1,4 +1,7 @@
-/** The destination of scenario `rdma`: drives the shipped rules of a receiver (`native/core`) as the engine does. */
+/**
+ * The destination in the `rdma` scenario. It drives the production receiver logic (`native/core`)
+ * as the native engine does.
+ */
 import { LinkReceiveCore, RefusalLog } from '../../src/native.ts';
 import { assert } from '../../src/util/assert.ts';
 import type { RdmaWatch } from '../checkers/rdma/watch.ts';
@@ -43,7 +46,10 @@ export class DestinationAgent {
     });
   }
 
-  /** A source that reconnects waits until nothing of its last session can write any more. */
+  /**
+   * Handles events of any connection. A reconnecting source gets its new session only once the old
+   * session can no longer write to memory.
+   */
   #onStranger(end: TcpEnd, event: TcpEvent): void {
     const session = this.#session;
     if (session?.end === end) return session.on(event);
@@ -68,7 +74,7 @@ class DestinationSession {
   readonly #move: RdmaMove;
   readonly #core: LinkReceiveCore;
   readonly #refusals = new RefusalLog();
-  /** An end stays here until its card has let go of it. */
+  /** The queue pairs by path. An entry stays until the NIC has finished destroying it. */
   readonly #pairs = new Map<number, QueuePair>();
   readonly #number: number;
   #key: RdmaRegion;
@@ -111,7 +117,7 @@ class DestinationSession {
         if (!this.#isFenced) this.#say({ type: 'grant', grant: this.#grant() });
         return;
       case 'pathAsk':
-        // The source asks again, and is answered once the end is gone.
+        // Destroy the queue pair first. The source repeats its question, and then gets `pathGone`.
         if (this.#pairs.has(message.path)) return this.#destroy(message.path);
         return this.#say({ type: 'pathGone', path: message.path });
       case 'copy':
@@ -121,7 +127,7 @@ class DestinationSession {
     }
   }
 
-  /** No write of this session lands any more once `done` is called. */
+  /** Ends the session. After `done` is called, none of its writes reaches memory. */
   over(done: () => void): void {
     this.#isOver = true;
     this.#revoke(done);
@@ -146,7 +152,7 @@ class DestinationSession {
     if (!this.#key.isRegistered) {
       this.#key = this.#around.nic.register(this.#move.destination, this.#number);
     }
-    // Few receives, so that a source sometimes finds none.
+    // Post only a few receives, so that the source sometimes gets "receiver not ready".
     for (let left = this.#host.random('session').between(1, 4); left > 0; left -= 1)
       pair.postReceive();
     return { path, pair, key: this.#key };
@@ -163,7 +169,7 @@ class DestinationSession {
       this.#core.landed(seq);
       this.#around.watch.credits.landed(this.#number, seq);
     }
-    // The acknowledgement overtakes its refusals, as it may on another stream.
+    // Send the acknowledgement before its refusals, as can happen when they use different streams.
     this.#say({ type: 'ack', ack: this.#core.ack(), refused: this.#refusals.total() });
     const untold = this.#refusals.tell();
     if (untold !== null) this.#say({ type: 'refused', ...untold });
@@ -188,7 +194,9 @@ class DestinationSession {
     this.#say({ type: 'closed', path });
   }
 
-  /** The key goes, and the queue pairs may stay: the order of `PageReceiver::Revoke`. */
+  /**
+   * Deregisters the memory key while queue pairs may still exist, as `PageReceiver::Revoke` does.
+   */
   #revoke(done: () => void): void {
     this.#around.nic.deregister(this.#key, () => {
       this.#around.watch.writes.revoked(this.#number);

@@ -1,4 +1,7 @@
-/** A guest's memory as numbers: each write of the guest makes a page newer than all writes before. */
+/**
+ * A guest's memory as one version number per page. Each guest write stores a version higher than
+ * all earlier ones.
+ */
 import { assert } from '../../src/util/assert.ts';
 
 export class VersionedMemory {
@@ -6,7 +9,7 @@ export class VersionedMemory {
   readonly versions: number[];
   /** True while the guest executes in this memory. */
   isRunning = false;
-  /** Until when a card places writes that it has accepted. */
+  /** The time by which the NIC will have placed all the writes that it has accepted. */
   busyUntilUs = 0;
   readonly #dirty = new Set<number>();
 
@@ -25,12 +28,12 @@ export class VersionedMemory {
     return this.versions[page] as number;
   }
 
-  /** A write by a card, or by the agent on the card's behalf. */
+  /** Stores a migrated page, from an RDMA write or a TCP copy. The page does not become dirty. */
   place(page: number, version: number): void {
     this.versions[page] = version;
   }
 
-  /** Scans and protects, in one step. */
+  /** Returns the dirty pages and clears the dirty set, atomically. */
   scan(): number[] {
     const dirty = [...this.#dirty];
     this.#dirty.clear();

@@ -1,4 +1,7 @@
-/** The messages of two agents over TCP, beside their queue pairs. The names follow `native/engine/frame.h`. */
+/**
+ * The messages that the two agents exchange over TCP, alongside RDMA. The names follow
+ * `native/engine/frame.h`.
+ */
 import type { LinkAck } from '../../src/native.ts';
 import type { QueuePair } from './queue-pair.ts';
 import type { RdmaRegion } from './region.ts';
@@ -6,17 +9,20 @@ import type { RdmaRegion } from './region.ts';
 export const CONTROL_PORT = 7_100;
 export const SMALL_BYTES = 128;
 export const PAGES_PER_CHUNK = 4;
-/** Each chunk's share of the window. */
+/** The bytes of the flow-control window that each chunk uses. */
 export const CHUNK_BYTES: number = PAGES_PER_CHUNK * 4_096;
 
-/** A page's version stands for its bytes in a copy, and for its digest in a doorbell. */
+/**
+ * A page's version represents its bytes in a TCP copy, and its digest in a doorbell (the write with
+ * immediate data that ends a chunk).
+ */
 export interface Chunk {
   readonly seq: number;
   readonly pages: readonly number[];
   readonly versions: readonly number[];
 }
 
-/** The destination's end of a path, and the key that this path may write by. */
+/** The destination's queue pair for a path, and the memory key for writes over that path. */
 export interface Grant {
   readonly path: number;
   readonly pair: QueuePair;
@@ -25,7 +31,7 @@ export interface Grant {
 
 export type ToDestination =
   | { readonly type: 'hello'; readonly move: number }
-  /** A source finds out by pings that its peer is gone. */
+  /** Lets the source detect that the destination is gone. */
   | { readonly type: 'ping' }
   | { readonly type: 'reopen' }
   | { readonly type: 'pathAsk'; readonly path: number }

@@ -1,11 +1,11 @@
-/** One guest on its way, as its two machines know of it: agents come and go. */
+/** The state of one migration on both hosts. It survives restarts of the agents. */
 import { VersionedMemory } from './memory.ts';
 
 export class RdmaMove {
   readonly number: number;
   readonly source: VersionedMemory;
   readonly destination: VersionedMemory;
-  /** The guest executes no longer at its source. */
+  /** True once the guest has been paused at the source. */
   isStopped = false;
   isCommitted = false;
 

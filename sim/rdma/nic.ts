@@ -1,4 +1,6 @@
-/** The card of a host. Its queue pairs and registered regions do not depend on the agent. */
+/**
+ * A host's RDMA NIC. Its queue pairs and registered regions keep working while the agent is paused.
+ */
 import { assert } from '../../src/util/assert.ts';
 import type { SimHost } from '../world/host.ts';
 import type { VersionedMemory } from './memory.ts';
@@ -30,7 +32,10 @@ export class RdmaNic {
     return region;
   }
 
-  /** The card accepts no further write by this key. Done once the accepted writes are in their places. */
+  /**
+   * Makes the NIC reject further writes with this key. Calls `done` once the writes already
+   * accepted are in memory.
+   */
   deregister(region: RdmaRegion, done: () => void): void {
     region.isRegistered = false;
     this.#regions.delete(region);
@@ -50,7 +55,7 @@ export class RdmaNic {
     pair.destroy(done);
   }
 
-  /** Draws a working queue pair for a fault to hit. */
+  /** Picks a random working queue pair as the target of a fault. */
   anyOf(draw: (count: number) => number): QueuePair | null {
     const up = [...this.#queuePairs].filter(({ state }) => state === 'RTS' || state === 'RTR');
     return up.length === 0 ? null : (up[draw(up.length)] ?? null);

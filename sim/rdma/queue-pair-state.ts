@@ -1,5 +1,5 @@
 /**
- * The states of a queue pair, as the verbs have them.
+ * The states of a queue pair, as the verbs API defines them.
  *
  *     RESET -> INIT -> RTR -> RTS <-> SQD
  *                              |       |
@@ -23,7 +23,10 @@ export function mayModify(from: QueuePairState, to: QueuePairState): boolean {
   return to === 'RESET' || to === 'ERROR' || NEXT[from].includes(to);
 }
 
-/** Takes work requests of its send queue off; in SQD they wait. */
+/**
+ * True in states that accept work requests for the send queue. In SQD they are queued but not
+ * processed.
+ */
 export function mayPostSend(state: QueuePairState): boolean {
   return state === 'RTS' || state === 'SQD' || state === 'SQE' || state === 'ERROR';
 }

@@ -1,7 +1,8 @@
 /**
- * A reliable-connected queue pair. The card works without its process: posted work leaves, arrives and lands
- * whatever the agent does, is read when it leaves and not when it was posted, and still lands when the end that sent
- * it is in ERROR. Only the end that receives can put a stop to it.
+ * A reliable-connected queue pair. The NIC works independently of the process: posted writes are
+ * sent and placed whatever the agent does. Memory is read when a write is sent, not when it is
+ * posted. A write in flight is still placed after its sender has entered ERROR, so only the
+ * receiving end can stop it.
  */
 import { assert } from '../../src/util/assert.ts';
 import type { SimEvent } from '../world/event-queue.ts';
@@ -25,7 +26,7 @@ export type Work =
       readonly page: number;
       readonly seq: number;
     }
-  /** A write with immediate data, signalled. */
+  /** The doorbell that ends a chunk: a signalled write with immediate data. */
   | ({ readonly type: 'ring' } & Chunk);
 
 export type WorkStatus = 'ok' | 'flushed' | 'retriesExhausted' | 'receiverNotReady' | 'accessError';
@@ -35,17 +36,17 @@ export type QueuePairEvent =
   | { readonly type: 'completed'; readonly work: Work; readonly status: WorkStatus }
   | ({ readonly type: 'rung' } & Chunk)
   | { readonly type: 'broken' }
-  /** In ERROR, and nothing of it is left to complete. */
+  /** The queue pair is in ERROR, and all its work requests have completed. */
   | { readonly type: 'flushed' };
 
-/** The checkers' view of a card. */
+/** Reports a NIC's memory accesses to the checkers. */
 export interface NicObserver {
-  /** Memory is read by a card. */
+  /** Called when the NIC reads from `region` to send a write. */
   left(region: RdmaRegion): void;
   placed(region: RdmaRegion, page: number, version: number, seq: number): void;
 }
 
-/** A card's wire, which all its queue pairs share. */
+/** A NIC's physical link, which all its queue pairs share. */
 export interface Wire {
   lastArrivalUs: number;
 }
@@ -61,13 +62,13 @@ const RETRY_US = 60_000;
 const RETRIES_MAX = 7;
 const NOT_READY_US = 2_000;
 const PLACE_US: readonly [number, number] = [0, 5];
-/** Now and then memory is busy. */
+/** The chance that a write is placed late, as when the memory bus is busy. */
 const PLACE_LATE_PERMYRIAD = 300;
 const PLACE_LATE_US: readonly [number, number] = [500, 8_000];
 const COMPLETE_US: readonly [number, number] = [1, 150];
 const ON_WIRE_MAX = 16;
 const HELD_PERMYRIAD = 30;
-/** Up to more than the retries take. */
+/** How long a switch holds a packet. The maximum exceeds the time that all retries take. */
 const HELD_US: readonly [number, number] = [20_000, 1_000_000];
 /** A switch drops packets that would have to wait longer. */
 const QUEUE_US = 200_000;
@@ -80,7 +81,7 @@ export class QueuePair {
   readonly #observer: NicObserver;
   readonly #wire: Wire;
   #peer: QueuePair | null = null;
-  /** Posted and not completed, oldest first; the first `#onWire` of them left. */
+  /** The uncompleted work requests, oldest first. The first `#onWire` of them have been sent. */
   readonly #sendQueue: Posted[] = [];
   #onWire = 0;
   #nextPsn = 0;
@@ -88,7 +89,7 @@ export class QueuePair {
   #retries = 0;
   #notReady = 0;
   #timer: SimEvent | null = null;
-  /** The next packet sequence number that the card expects to receive. */
+  /** The next packet sequence number that the NIC expects to receive. */
   #expectedPsn = 0;
   #receives = 0;
   #lastPlacedUs = 0;
@@ -144,19 +145,19 @@ export class QueuePair {
     if (!this.isDestroyed) this.#receives += 1;
   }
 
-  /** No byte comes through it any more once that is answered. */
+  /** After `done`, this queue pair delivers no more writes. */
   destroy(done: () => void): void {
     this.#abandon();
     this.host.after(this.#quietInUs() + 1, 'destroyed', done);
   }
 
-  /** The kernel does it for a process that ended. */
+  /** Destroys the queue pair, as the kernel does when its process exits. */
   processDied(): void {
     this.#abandon();
     this.onEvent = null;
   }
 
-  /** A failure that nobody asked for. */
+  /** Moves the queue pair to ERROR because of a failure, and tells the process. */
   breaks(): void {
     if (this.state === 'ERROR' || this.isDestroyed) return;
     this.#modify('ERROR');
@@ -164,7 +165,7 @@ export class QueuePair {
     this.#flush();
   }
 
-  // ---- the sending card ---------------------------------------------------------------------------
+  // ---- the sending NIC ----------------------------------------------------------------------------
 
   #pump(): void {
     const peer = this.#peer;
@@ -190,7 +191,10 @@ export class QueuePair {
     if (this.#timer === null && this.#onWire > 0) this.#retryIn(RETRY_US);
   }
 
-  /** Each queue pair has its own path, on which a switch may hold packets and release them late. */
+  /**
+   * Draws an extra delay for a packet. Each queue pair has its own network path, on which a switch
+   * may hold packets.
+   */
   #heldUs(): number {
     const random = this.host.random('way');
     return random.chance(HELD_PERMYRIAD) ? random.between(...HELD_US) : 0;
@@ -258,7 +262,10 @@ export class QueuePair {
     this.breaks();
   }
 
-  /** Posted work completes in order. No completion says how much was sent. */
+  /**
+   * Completes all posted work as `flushed`, in order. That status does not reveal whether a write
+   * arrived.
+   */
   #flush(): void {
     if (this.#timer !== null) this.#timer.cancelled = true;
     this.#timer = null;
@@ -275,7 +282,7 @@ export class QueuePair {
     this.#tell({ type: 'flushed' });
   }
 
-  // ---- the receiving card -------------------------------------------------------------------------
+  // ---- the receiving NIC --------------------------------------------------------------------------
 
   #arrives({ work, psn }: Posted, version: number, from: QueuePair): void {
     const { world } = this.host;
@@ -285,7 +292,8 @@ export class QueuePair {
       return;
     }
     if (psn > this.#expectedPsn) return;
-    // Again, because its acknowledgement was lost: it is not done twice.
+    // A retransmission after a lost acknowledgement: acknowledge it again, but do not execute it
+    // twice.
     if (psn < this.#expectedPsn)
       return this.#answer(from, () => from.#acked(this.#expectedPsn - 1));
     if (work.type === 'write' && !work.to.isRegistered) {
@@ -333,7 +341,7 @@ export class QueuePair {
 
   // -------------------------------------------------------------------------------------------------
 
-  /** An event follows all earlier placements and all earlier events. */
+  /** Delivers an event to the process, after all earlier placements and events. */
   #tell(event: QueuePairEvent): void {
     const { world } = this.host;
     if (this.isDestroyed) return;
@@ -357,7 +365,7 @@ export class QueuePair {
     this.state = 'RESET';
   }
 
-  /** Wires know nothing of processes. */
+  /** Schedules a packet's arrival, which happens even if either process has paused or crashed. */
   #deliver(to: QueuePair, atUs: number, kind: string, run: () => void): void {
     const { world } = this.host;
     world.schedule(atUs, kind, `${this.#name}>${to.#name}`, null, run);

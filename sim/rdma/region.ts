@@ -1,9 +1,12 @@
-/** Memory that was registered with a card: at one end it may be read, at the other it may be written by a key. */
+/**
+ * Memory registered with a NIC. The source's NIC reads from it, and at the destination the peer
+ * writes to it by its key.
+ */
 import type { VersionedMemory } from './memory.ts';
 
 export interface RdmaRegion {
   readonly memory: VersionedMemory;
-  /** Counts the sessions of its memory. */
+  /** The number of the session that registered the memory. */
   readonly session: number;
   isRegistered: boolean;
 }

@@ -1,6 +1,7 @@
 /**
- * Drives the shipped rules of a sender (`native/core`) over simulated queue pairs, call for call as
- * `native/engine/transfer/direct_transfer.cc` and `native/engine/link.cc` do. Copies travel over TCP.
+ * Drives the production sender logic (`native/core`) over simulated queue pairs, with the same
+ * calls as `native/engine/transfer/direct_transfer.cc` and `native/engine/link.cc`. Chunks that
+ * cannot use RDMA are copied over TCP.
  */
 import { HeldPaths, LinkSendCore, PageBatches } from '../../src/native.ts';
 import { assert } from '../../src/util/assert.ts';
@@ -41,7 +42,7 @@ export class RdmaSender {
   readonly #core: LinkSendCore;
   readonly #batches: PageBatches;
   readonly #held = new HeldPaths();
-  /** Our ends of the paths that stand. */
+  /** The paths that are up, each with our own queue pair. */
   readonly #paths = new Map<number, Grant>();
   readonly #staged = new Map<number, Staged>();
   #lastCompleted = 0;
@@ -74,7 +75,7 @@ export class RdmaSender {
     };
     pair.toInit();
     connect(pair, theirs);
-    // The peer's process may be gone meanwhile. Our end then finds nobody there.
+    // The peer's process may have exited meanwhile. Our queue pair then gets no answers.
     if (!theirs.isDestroyed && theirs.state === 'INIT') connect(theirs, pair);
     this.#paths.set(path, { path, pair, key });
   }
@@ -93,7 +94,10 @@ export class RdmaSender {
     this.#advance();
   }
 
-  /** The queue pairs go first, because their card may still read the region. */
+  /**
+   * Destroys the queue pairs before deregistering the region, because the NIC may still be reading
+   * it.
+   */
   close(): void {
     const { nic, region } = this.#around;
     this.#isClosed = true;
@@ -170,7 +174,10 @@ export class RdmaSender {
     this.#post(seq, pages, way);
   }
 
-  /** The doorbell follows the pages on the same queue pair. Without a way the chunk goes as a copy. */
+  /**
+   * Posts the pages and then the doorbell on the same queue pair. If `way` is null, the chunk is
+   * copied over TCP.
+   */
   #post(seq: number, pages: readonly number[], way: Grant | null): void {
     const { region: from, watch, say } = this.#around;
     const chunk: Chunk = { seq, pages, versions: pages.map((page) => from.memory.read(page)) };

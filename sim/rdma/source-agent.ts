@@ -1,4 +1,4 @@
-/** The source of scenario `rdma`: its sessions, and the rounds of its guest. */
+/** The source in the `rdma` scenario: its sessions and their pre-copy rounds. */
 
 import type { RdmaWatch } from '../checkers/rdma/watch.ts';
 import type { SimTcp } from '../transport/tcp.ts';
@@ -20,14 +20,14 @@ const PING_US = 1_000_000;
 const REOPEN_US: readonly [number, number] = [2_000, 40_000];
 const THINK_US: readonly [number, number] = [500, 6_000];
 const ROUNDS: readonly [number, number] = [1, 4];
-/** The chance that a round begins while the round before is still under way. */
+/** The chance that a round begins while the previous round is still in flight. */
 const OVERLAP_PERMYRIAD = 3_000;
 
 export interface SourceSurroundings {
   readonly tcp: SimTcp;
   readonly nic: RdmaNic;
   readonly watch: RdmaWatch;
-  /** The current move, which changes after a commit. */
+  /** Returns the current migration, which changes after each commit. */
   readonly move: () => RdmaMove;
   readonly committed: (move: RdmaMove) => void;
 }
@@ -53,7 +53,7 @@ export class SourceAgent {
   }
 }
 
-/** One connection's worth of one move. */
+/** The part of a migration that runs over one TCP connection. */
 class SourceSession {
   readonly #host: SimHost;
   readonly #around: SourceSurroundings;
@@ -61,7 +61,7 @@ class SourceSession {
   readonly #move: RdmaMove;
   readonly #ended: () => void;
   #sender: RdmaSender | null = null;
-  /** Rounds that were sent and have not landed. */
+  /** The number of rounds that were sent but are not fully acknowledged. */
   #underWay = 0;
   #isThinking = false;
   #roundsLeft: number;

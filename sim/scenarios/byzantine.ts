@@ -1,4 +1,7 @@
-/** PBFT cores of which some lie, a key-value store on them, and all that breaks among honest hosts too. */
+/**
+ * The `byzantine` scenario: a key-value store on PBFT cores, some of them Byzantine, under the
+ * usual host, network and disk faults.
+ */
 
 import { faultyMax } from '../../src/protocols/consensus/quorum.ts';
 import { checkers } from '../checkers/checkers.ts';

@@ -1,4 +1,7 @@
-/** Depth `cluster`: replica and owner actors on the shipped log format, and clients who change owners. */
+/**
+ * The `cluster` scenario: replica and owner actors on the production log format, with clients that
+ * change the owners of VMs.
+ */
 import type { OwnershipAnswer, VmOwnership } from '../../src/protocols/ownership/types.ts';
 import type { Outcome } from '../../src/util/errors.ts';
 import { type GroupOptions, type Member, SimGroup } from '../agents/group.ts';
@@ -18,10 +21,16 @@ import type { Checker } from '../world/violation.ts';
 import type { World } from '../world/world.ts';
 
 const VMS = 4;
-/** A VM that comes and goes beside those of the clients. Checker `epochs` holds that no epoch returns. */
+/**
+ * An extra VM that is registered and unregistered repeatedly. The checker `epochs` verifies that no
+ * epoch is reused.
+ */
 const PASSING_VM = 'vm-passing';
 const PASS_EVERY = 10;
-/** The crowd comes before one of so many operations, which about a third of all worlds reach. */
+/**
+ * A flood of new sessions precedes one operation, drawn from this many. About a third of all runs
+ * get that far.
+ */
 const CROWD_AMONG = 4_000;
 const TIMEOUT_MS = 600;
 const ANSWERS_AFTER_HEALING = 5;
@@ -35,7 +44,7 @@ const MODELS: readonly (readonly FaultKind[])[] = [
 ];
 
 const DEFAULT_OPTIONS: Partial<GroupOptions> = {
-  // Small, so that a minute meets every bound: windows, compaction, snapshots in chunks.
+  // Small limits, so that a one-minute run reaches full windows, compaction and chunked snapshots.
   limits: {
     messageBytes: 2_048,
     inflightMessages: 8,
@@ -47,7 +56,10 @@ const DEFAULT_OPTIONS: Partial<GroupOptions> = {
   },
 };
 
-/** The operation is chosen at the time of the call, from the asked host's knowledge. */
+/**
+ * The random draws for one operation. `input` is chosen only at call time, from the state known to
+ * the asked host.
+ */
 interface Asked {
   readonly draw: number;
   readonly serial: number;
@@ -63,7 +75,7 @@ interface Question {
 class ClusterRun {
   readonly group: SimGroup;
   readonly #world: World;
-  /** Questions that reached their host, so that the network's second copy is not asked again. */
+  /** The requests already received, so that a duplicate from the network is ignored. */
   readonly #heard = new Set<string>();
   readonly #crowdAt: number;
   #answeredBefore: number | null = null;
@@ -81,8 +93,8 @@ class ClusterRun {
 
   #serve(host: SimHost, member: Member): void {
     host.on<Question>('owner', ({ from, input }) => {
-      // An embedding program calls the runtime once: a command that is repeated unasked has two effects,
-      // and no order of single operations explains its answer.
+      // A real caller submits each command once. A network duplicate would take effect twice, and
+      // the history would no longer be linearizable.
       if (this.#heard.has(from)) return;
       this.#heard.add(from);
       if (input.op === 'read') return this.#read(host, member, input.vm, from);
@@ -103,7 +115,10 @@ class ClusterRun {
     });
   }
 
-  /** One copy of everything stays whole: damage meets a minority, and always the same hosts. */
+  /**
+   * Damages the disks of at most a minority of the hosts over the whole run, so that an intact copy
+   * of all data remains.
+   */
   #damage(fault: Fault): boolean {
     if (fault.kind !== 'disk-bit-rot' && fault.kind !== 'disk-misdirect') return false;
     const host = this.#world.hostAt(fault.host);
@@ -130,7 +145,8 @@ class ClusterRun {
   }
 
   #pass(host: string, ownership: Member['ownership']): void {
-    // A VM that has gone raises the first epoch of later VMs, which the clients' model does not know.
+    // Wait until the clients' VMs exist. Unregistering a VM raises the first epoch of VMs
+    // registered later, which the clients' model does not cover.
     for (let index = 0; index < VMS; index += 1) if (ownership.get(`vm-${index}`) === null) return;
     const vm = PASSING_VM;
     const known = ownership.get(vm);
@@ -142,17 +158,21 @@ class ClusterRun {
     });
   }
 
-  /** Clients are answered again, and every member that can has the commands that the group had executed by then. */
+  /**
+   * Whether clients get answers again, and every undamaged member has applied the commands executed
+   * up to that point.
+   */
   progressed({ clients }: Run<Asked>): boolean {
     this.#answeredBefore ??= clients.answered;
     if (clients.answered < this.#answeredBefore + ANSWERS_AFTER_HEALING) return false;
     const { group } = this;
-    // Clients go on asking: a member may always lag behind the newest commands.
+    // Fix the target once: clients keep sending commands, so a member may always lag behind the
+    // newest.
     this.#executedBefore ??= group.log.highestExecuted;
     const executed = this.#executedBefore;
     return this.#world.hosts.every((host) => {
       const member = group.member(host);
-      // A host whose disk was damaged may have to stay away.
+      // A host whose disk was damaged may be unable to rejoin.
       if (member === null) return group.damaged.has(host);
       return member.appliedIndex >= executed || group.damaged.has(host);
     });
@@ -171,7 +191,10 @@ class ClusterRun {
     return `${answers} answers, ${this.group.log.highestExecuted} executed, ${members}`;
   }
 
-  /** Members that applied the same have the same state, byte by byte. */
+  /**
+   * Checks that members with the same applied index have byte-identical states. Returns the
+   * violation, or null.
+   */
   differentStates(): string | null {
     const states = new Map<number, string>();
     for (const { application, appliedIndex } of this.group.members) {
@@ -216,7 +239,8 @@ export function clusterScenario(
         runOf(node.world).perform(node, id, input, done);
       },
     },
-    // Enough for 1,000 operations although a client of a host that is out of service waits in vain.
+    // Short enough to fit 1,000 operations, even though calls to a failed host wait for the full
+    // time-out.
     workload: { timeoutUs: 800_000, thinkMaxUs: 200_000 },
     vary: (random) => ({
       hosts: HOSTS[random.below(HOSTS.length)] as number,

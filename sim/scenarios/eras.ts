@@ -1,4 +1,4 @@
-/** The scenario `migration` in a group whose operators change its engine again and again. */
+/** The `migration` scenario in a cluster whose operators keep switching between Raft and PBFT. */
 import type { SpawnedNode } from '../../src/actors/node/spawn.ts';
 import type { SimHost } from '../world/host.ts';
 import type { Scenario } from '../world/scenario.ts';
@@ -58,7 +58,10 @@ export function erasScenario(): Scenario<MigrationInput> {
   };
 }
 
-/** All operators have the same wish at a time. The last wish is Raft, where one of them can claim a lost VM. */
+/**
+ * Keeps requesting an engine, the same one on all hosts at any time. The last request is for Raft,
+ * under which a single operator can claim a lost VM.
+ */
 function operate(host: SimHost, node: SpawnedNode): void {
   host.after(ASK_EVERY_US, 'operator', () => {
     const { nowUs } = host.world;

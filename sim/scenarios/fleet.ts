@@ -1,4 +1,7 @@
-/** Depth `core`: membership, host records and replicated data types in groups of up to a thousand hosts. */
+/**
+ * The `fleet` scenario: the cores for membership, host records and replicated data types, in
+ * clusters of up to a thousand hosts.
+ */
 import { falseDeath } from '../checkers/membership/false-deaths.ts';
 import { believedForgery } from '../checkers/membership/forgeries.ts';
 import { unknownDeath } from '../checkers/membership/known-deaths.ts';
@@ -9,7 +12,7 @@ import type { Run, Scenario } from '../world/scenario.ts';
 import type { Checker, Finding } from '../world/violation.ts';
 import type { World } from '../world/world.ts';
 
-/** Large groups are costly, and most of their bugs show in small groups too. */
+/** Large clusters are slow to simulate, and most of their bugs show in small clusters too. */
 const SMALL = [3, 5, 8, 12, 20, 30] as const;
 const LARGE = [50, 100, 200, 1_000] as const;
 const LARGE_SHARE = 8;
@@ -22,7 +25,10 @@ export function fleetScenario(options: Partial<FleetOptions> = {}): Scenario {
     fleets.set(world, fleet);
     return fleet;
   };
-  /** The world asks after every event, and a look at all hosts is too dear for that. */
+  /**
+   * Runs `look` once per simulated second. Checkers are called after every event, and inspecting
+   * all hosts that often is too slow.
+   */
   const eachSecond = <T>(look: (fleet: Fleet) => T, between: T): ((run: Run) => T) => {
     let looked: World | null = null;
     let nextUs = 0;

@@ -1,4 +1,7 @@
-/** Depth `migration`: whole agents, two VMs that are moved around by operators, faults of every model. */
+/**
+ * The `migration` scenario: complete agents, and operators who keep migrating two VMs, under every
+ * kind of fault.
+ */
 
 import {
   type MigrationInput,
@@ -23,7 +26,7 @@ import type { World } from '../world/world.ts';
 export type { MigrationInput, MigrationOptions };
 
 const HOSTS = [3, 3, 3, 4, 5];
-/** The count divides evenly among 3, 4 and 5 hosts. */
+/** Destinations are drawn from this range, which divides evenly among 3, 4 and 5 hosts. */
 const TARGETS = 60;
 
 const MODELS: readonly (readonly FaultKind[])[] = [

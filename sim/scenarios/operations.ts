@@ -1,4 +1,7 @@
-/** Whole agents under operators who run every command, while hosts fail, hang, lose their records and change the cluster. */
+/**
+ * The `operations` scenario: operators run every command against complete agents, while hosts fail,
+ * hang, lose their records, join and leave.
+ */
 import { checkers } from '../checkers/checkers.ts';
 import { frozenTooEarly } from '../checkers/qemu/devices-left.ts';
 import { drawFeatures, type Feature } from '../operations/features.ts';
@@ -15,7 +18,7 @@ const FAULTS_MAX = [0, 4, 4, 12, 30];
 export interface OperationsOptions {
   /** Default: drawn for each seed. */
   readonly features?: readonly Feature[];
-  /** Sees each world as it begins, so that a test can plant a fault. */
+  /** Called at the start of each run, so that a test can plant a fault. */
   readonly onRun?: (run: OperationsRun) => void;
 }
 
@@ -56,7 +59,8 @@ export function operationsScenario({ features, onRun }: OperationsOptions = {}):
     faultyHostsMax: 3,
     focus: (world) => runOf(world).focus?.index ?? null,
     checkers: [
-      // The journal hears of processes here, so this comes first.
+      // This must come first, because it records process starts and exits in the journal for the
+      // other checkers.
       rule('copies', ({ site }) => site.copies.look() ?? null),
       rule('one-runner', ({ checks }) => checks.oneRunner.look()?.message ?? null),
       rule('last-write', ({ checks }) => checks.lastWrite.look()),

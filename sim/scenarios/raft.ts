@@ -1,4 +1,7 @@
-/** Depth `raft`: the cores alone, a key-value store on them, an operator, and clients who are never sure. */
+/**
+ * The `raft` scenario: a key-value store on bare Raft cores, with an operator and clients that
+ * retry.
+ */
 import { checkers } from '../checkers/checkers.ts';
 import { type KvInput, models } from '../checkers/models.ts';
 import {
@@ -82,7 +85,10 @@ export function raftScenario(
   };
 }
 
-/** Asks whom it believes to lead, and again elsewhere, under one id: the session does it once. */
+/**
+ * Sends a request to the presumed leader, and retries on other hosts. All attempts share one id, so
+ * the command is executed at most once.
+ */
 function perform(
   node: SimHost,
   { id, input }: ClientCall<KvInput>,
@@ -110,7 +116,7 @@ function perform(
       ask();
     });
   };
-  // One call at a time: the next one's handler takes the place of this one's.
+  // A client makes one call at a time, so the next call's handler can replace this one.
   node.on<ClientAnswer>('kv-client', (answer) => {
     if (finished || answer.id !== id || answer.attempt !== attempt) return;
     if (answer.ok) {

@@ -1,6 +1,7 @@
 /**
- * Depth `rdma`: the shipped rules of direct writes on simulated queue pairs. Guests move one after the other from
- * the first host to the second, while cards fail, keys are revoked, links flap and agents die.
+ * The `rdma` scenario: the production logic for RDMA writes, on simulated queue pairs. Guests
+ * migrate one after another from the first host to the second, while NICs fail, keys are revoked,
+ * links flap and agents die.
  */
 import { checkers } from '../checkers/checkers.ts';
 import { RdmaWatch } from '../checkers/rdma/watch.ts';
@@ -89,7 +90,9 @@ class RdmaRun {
     this.#runs(move.source);
   }
 
-  /** Told again by a session that did not hear of it. */
+  /**
+   * Starts the next migration. A commit may be reported again by a later session, which is ignored.
+   */
   #committed(move: RdmaMove): void {
     if (this.#moves.at(-1) !== move) return;
     this.#commits += 1;
@@ -101,7 +104,7 @@ class RdmaRun {
     this.#nextMove();
   }
 
-  /** The guest writes on whichever host it executes. */
+  /** Starts the guest's workload, which writes to `memory` for as long as the guest runs there. */
   #runs(memory: VersionedMemory): void {
     memory.isRunning = true;
     const random = this.#world.random('guest');
@@ -118,7 +121,7 @@ class RdmaRun {
     again();
   }
 
-  /** A card's own failure of one queue pair, at one end. */
+  /** Simulates a NIC failure that breaks one queue pair, at one end only. */
   #breakPair(fault: Fault): boolean {
     if (fault.kind !== 'reset') return false;
     const host = this.#world.hostAt(fault.from);
@@ -128,7 +131,7 @@ class RdmaRun {
     return pair !== null;
   }
 
-  /** A key of the destination becomes invalid under way. */
+  /** Invalidates one of the destination's memory keys in the middle of a transfer. */
   #revokeKey(fault: Fault): boolean {
     if (fault.kind !== 'guest-kill') return false;
     const nic = this.#nics[1] as RdmaNic;

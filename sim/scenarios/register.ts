@@ -1,6 +1,7 @@
 /**
- * A register that a majority keeps (Attiya, Bar-Noy, Dolev, for many writers): clients ask a majority for
- * the newest tag, then store value and tag at a majority, for reads too. Replicas answer once it is synced.
+ * A multi-writer quorum register (Attiya, Bar-Noy and Dolev). A client asks a quorum for the newest
+ * tag, and then stores value and tag on a quorum, even for a read. Replicas acknowledge a store
+ * only after syncing it to disk.
  */
 import type { ActorContext } from '../../src/actors/host/system.ts';
 import { checkers } from '../checkers/checkers.ts';
@@ -43,14 +44,14 @@ type ReplicaMessage =
     };
 
 interface Replica {
-  /** Null until the disk was read: a replica that forgot must not answer. */
+  /** Null until the disk has been read. The replica must not answer before then. */
   readonly stored: Stored | null;
   /** The value that is certainly on the disk. Nothing newer may be acknowledged. */
   readonly durable: Stored;
   readonly writes: number;
 }
 
-/** The planted bugs that the checker is proven by; the scenario itself has none. */
+/** Switches for planting bugs that test the checker. The real scenario uses `correctRegister`. */
 export interface RegisterRules {
   readonly syncBeforeReply: boolean;
   readonly readsWriteBack: boolean;
@@ -65,7 +66,7 @@ export const correctRegister: RegisterRules = {
 
 const NOTHING: Stored = { counter: 0, operation: 0, value: null };
 const FILE = 'register';
-/** One sector per slot: a crash leaves it whole, old or new. */
+/** Each slot is one sector, so after a crash it holds either the old or the new value. */
 const SLOT_BYTES = 512;
 const RESEND_US = 50_000;
 
@@ -126,7 +127,8 @@ function bootReplica(host: SimHost, rules: RegisterRules): void {
       const isDurable = !isNewer(message.stored, state.durable);
       if (isDurable || !rules.syncBeforeReply) answer(host, 'stored', message, message.stored);
       if (isDurable) return state;
-      // Asked again after a failed write, it is written again, and never anything older.
+      // A request repeated after a failed write is written again. Always write the newest known
+      // value, never an older one.
       const stored = isNewer(message.stored, state.stored) ? message.stored : state.stored;
       write(host, context, message, stored, state.writes);
       return { ...state, stored, writes: state.writes + 1 };
@@ -197,7 +199,8 @@ function perform(
     heard.clear();
     for (const address of replicas) node.send(address, ask);
   });
-  // An operation that its client gave up goes on for a while: its outcome is unknown, not void.
+  // The operation continues for a while after its client has timed out, so it may still take
+  // effect.
   node.after(2_000_000, 'give-up', () => {
     finished = true;
   });

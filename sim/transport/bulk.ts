@@ -22,7 +22,7 @@ import type { TcpEnd, TcpEvent } from './tcp-end.ts';
 const CHALLENGE_BYTES = 16;
 const MAX_JOIN_BYTES = 256;
 const SMALL_FRAME_BYTES = 64;
-/** The unacknowledged bytes at which a stream stops pulling chunks. */
+/** A stream stops pulling chunks while this many bytes are unacknowledged. */
 const SOCKET_BUFFER_BYTES = 256 * 1024;
 
 type Frame =
@@ -252,7 +252,7 @@ class SimBulkStream implements BulkStream, Carrier {
     this.#end.send(frame, bytes, trace);
   }
 
-  /** Every send of a small frame gets a fresh seal. */
+  /** Sends a frame other than a chunk. It is encrypted with a fresh nonce every time. */
   #sendSmall(frame: SmallFrame, trace: string | number): void {
     if (this.#isClosed || this.#end === null) return;
     const seal = this.#keys?.sealer.sealSmall(SMALL_FRAME_BYTES) ?? null;

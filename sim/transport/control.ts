@@ -1,4 +1,7 @@
-/** Control channels over simulated connections: identity is given, as if certificates had proven it. */
+/**
+ * Control channels over simulated connections. A peer's stated name is trusted, as if a certificate
+ * had proven it.
+ */
 import type {
   ControlChannel,
   ControlEvent,
@@ -98,7 +101,7 @@ class SimChannel implements ControlChannel {
   readonly secret: Uint8Array;
   readonly #end: TcpEnd;
   #listener: ((event: ControlEvent) => void) | null = null;
-  /** Events from before the subscription: the socket's receive buffer. */
+  /** Events that arrived before `subscribe`, as a socket's receive buffer would hold them. */
   readonly #early: ControlEvent[] = [];
   #isClosed = false;
 
@@ -119,7 +122,7 @@ class SimChannel implements ControlChannel {
   send(frame: Uint8Array): 'accepted' | 'full' | 'closed' {
     if (this.#isClosed || !this.#end.isOpen) return 'closed';
     if (this.#end.unackedBytes + frame.length > MAX_BUFFERED_BYTES) return 'full';
-    // A socket keeps the caller's bytes too, without a copy.
+    // The frame is not copied, because a real socket does not copy it either.
     this.#end.send(frame, frame.length, frame);
     return 'accepted';
   }

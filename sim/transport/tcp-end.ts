@@ -1,8 +1,8 @@
 /**
- * One end of a simulated connection: a reliable byte stream each way over links that lose, delay,
- * clog and cut. Lost segments are retransmitted with back-off until one side gives up. A cut is
- * silent: each end notices by itself or stays half-open. An end dies with its process, but segments
- * in flight survive.
+ * One end of a simulated TCP connection: a reliable byte stream in each direction, over a network
+ * that may drop, delay or block packets. Lost segments are retransmitted with back-off until one
+ * side gives up. A partition is silent: each end must notice it by itself, or stays half-open. An
+ * end dies with its process, but segments in flight survive.
  */
 import { assert } from '../../src/util/assert.ts';
 import type { SimEvent } from '../world/event-queue.ts';
@@ -11,11 +11,11 @@ import type { SimTcp } from './tcp.ts';
 
 export type TcpEvent =
   | { readonly type: 'data'; readonly data: unknown; readonly damaged: boolean }
-  /** The peer closed its side, in order behind its data. */
+  /** The peer closed its side. This event follows all of its data. */
   | { readonly type: 'ended' }
-  /** Reset, refused, or given up; nothing more follows. */
+  /** The connection was reset, was refused or timed out. No more events follow. */
   | { readonly type: 'broken'; readonly errno: string }
-  /** Acknowledged bytes made room. */
+  /** An acknowledgement freed space in the send buffer. */
   | { readonly type: 'writable' };
 
 interface Segment {
@@ -111,7 +111,7 @@ export class TcpEnd {
     this.#awaitProbe();
   }
 
-  /** The process is gone; its kernel ends the connection. */
+  /** Closes the connection as the kernel does after the process has exited. */
   orphaned(withReset: boolean): void {
     this.#listener = () => {};
     if (withReset) return this.abort();
@@ -180,7 +180,7 @@ export class TcpEnd {
     this.#onWire -= 1;
     const peer = this.#peer as TcpEnd;
     if (!peer.#open || peer.#isOrphan()) {
-      // Nobody has this socket: the machine answers with a reset.
+      // The peer's socket no longer exists, so its kernel answers with a reset.
       this.#shut();
       this.#resetComes();
       return;

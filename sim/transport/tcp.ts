@@ -68,7 +68,7 @@ export class SimTcp {
       if (listener === undefined || !target.up)
         return later(backUs, 'rst', host, () => finish(null));
       const [ours, theirs] = this.#pair(host, target);
-      // The kernel completes connections of a process that stands still.
+      // The kernel completes the handshake even while the listening process is paused.
       target.after(0, 'accept', () => {
         if (theirs.isOpen) listener.accept(theirs);
       });
@@ -101,7 +101,7 @@ export class SimTcp {
     return [left, right];
   }
 
-  /** The kernel closes a killed process's sockets, by chance gracefully or with a reset. */
+  /** Closes a killed process's sockets, each either gracefully or with a reset, at random. */
   #crashed(host: SimHost): void {
     for (const [key, listener] of [...this.#listeners]) {
       if (listener.host === host) this.#listeners.delete(key);

@@ -26,7 +26,10 @@ export interface Row {
 
 type Fields = Map<string, string>;
 
-/** Kinds whose actor reads `sender>receiver` although nothing arrives. */
+/**
+ * Event kinds that happen at the sender, although their actor has the `sender>receiver` form of a
+ * delivery.
+ */
 const AT_SENDER: ReadonlySet<string> = new Set(['retransmit', 'syn-retry']);
 
 export class Recorder implements Witness {
@@ -102,7 +105,7 @@ export class Recorder implements Witness {
     const { row, lostBefore } = this.#current;
     this.#current = null;
     row.isLost = row.from !== null && world.network.lost > lostBefore;
-    // An event of a host changes that host alone. Faults and clients may reach into any host.
+    // A host's event changes only that host. Faults and clients may change any host.
     const own = world.hosts[row.lane ?? -1];
     for (const host of own === undefined ? world.hosts : [own]) {
       row.changes.push(...this.#changesOf(host));
@@ -116,7 +119,7 @@ export class Recorder implements Witness {
     });
     const ownLane = (owner as SimHost | null)?.index;
     if (second === null || AT_SENDER.has(kind)) return { lane: ownLane ?? first, from: null };
-    // The answer to a dial names the dialler first, and belongs to the dialler.
+    // The reply to a connection attempt is labelled `dialler>target`, but travels to the dialler.
     return ownLane === first ? { lane: first, from: second } : { lane: second, from: first };
   }
 

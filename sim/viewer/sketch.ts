@@ -1,4 +1,7 @@
-/** Sketches: values as short text. Messages hold pages, links and cycles, so a sketch stops after a budget. */
+/**
+ * Formats values as short text. Messages can hold whole pages and cyclic references, so depth and
+ * length are limited.
+ */
 
 const DEPTH_MAX = 6;
 const BYTES_SHOWN = 8;
@@ -28,7 +31,7 @@ export function sketch(value: unknown): string {
   return text.length > CHARACTERS_MAX ? `${text.slice(0, CHARACTERS_MAX)}…` : text;
 }
 
-/** Null for a value that has parts. */
+/** Formats a scalar, an error or a byte array. Returns null for any other object. */
 function leafOf(value: unknown): string | null {
   if (typeof value !== 'object' || value === null || value instanceof Error) return String(value);
   if (!ArrayBuffer.isView(value)) return null;

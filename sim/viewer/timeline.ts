@@ -1,4 +1,7 @@
-/** The timeline: a replayed run as the viewer shows it, and the one HTML file that holds both. */
+/**
+ * Builds the timeline of a replayed run, and a single HTML file that holds the timeline and the
+ * viewer.
+ */
 import { createHash } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { gzipSync } from 'node:zlib';
@@ -7,7 +10,10 @@ import type { Scenario } from '../world/scenario.ts';
 import type { Violation } from '../world/violation.ts';
 import { type Change, Recorder, type Row } from './recorder.ts';
 
-/** Seen from dist/sim/viewer: the compiler leaves these files where they are. */
+/**
+ * Relative to dist/sim/viewer. The compiler does not copy the static files, so they are read from
+ * the sources.
+ */
 const STATIC = new URL('../../../sim/viewer/static/', import.meta.url);
 
 export interface Timeline {
@@ -15,7 +21,7 @@ export interface Timeline {
   readonly seed: number;
   /** The command that reproduces the run. */
   readonly command: string;
-  /** False when this commit makes other events of the file than were recorded. */
+  /** False if replaying the file on this commit produces different events than were recorded. */
   readonly sameTrace: boolean;
   readonly violation: Omit<Violation, 'details'> | null;
   readonly events: number;
@@ -42,10 +48,10 @@ export function recordTimeline<I, O>(
   return { ...run, events, skippedEvents, lanes, initial, rows };
 }
 
-/** The timeline travels as base64, so no text of a run is ever parsed as markup. */
+/** The timeline is embedded as base64, so no text of a run is ever parsed as markup. */
 export function timelineHtml(timeline: Timeline): string {
   const read = (name: string): string => readFileSync(new URL(name, STATIC), 'utf8');
-  // A file has no server to import from: the modules become one script.
+  // A standalone file cannot import modules, so they are concatenated into one script.
   const modules = ['lanes.js', 'detail.js', 'viewer.js'].map(read);
   const script = modules.join('\n').replace(/^import .*\n/gm, '');
   const digest = createHash('sha256').update(script).digest('base64');

@@ -24,7 +24,7 @@ export interface Reply<O = unknown> {
   readonly output: O;
 }
 
-/** The same message object goes to every receiver, so nobody may write to it. */
+/** The same message object goes to every receiver, so a handler must not modify it. */
 export type Handler = (message: never, from: Address) => void;
 
 /**

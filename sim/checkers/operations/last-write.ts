@@ -27,7 +27,7 @@ interface Snapshot {
 
 export class LastWrite {
   readonly #site: Site;
-  /** The frozen instances that an operator has claimed while nobody knew them to be outdated. */
+  /** The frozen instances that an operator claimed before they were known to be outdated. */
   readonly #claimed = new Set<number>();
   /** The instances whose agent has reported that the VM resumed on another host. */
   readonly #knownOutdated = new Set<number>();

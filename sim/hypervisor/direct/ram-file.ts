@@ -1,8 +1,13 @@
-/** A QEMU's RAM as a shared file: sparse, and written by disks past the page tables. */
+/**
+ * A QEMU's RAM as a sparse shared file. Disk reads write to it by DMA, bypassing the page tables.
+ */
 import { PAGE_BYTES, SimMemory, SimPageSet } from '../memory.ts';
 
 export class SimRamFile extends SimMemory {
-  /** The pages of finished reads. QEMU's own dirty log has them, and an outside tracker does not. */
+  /**
+   * The pages filled by finished disk reads. QEMU's dirty log has them, but dwcp's tracker does
+   * not.
+   */
   readonly readPages: Set<number> = new Set();
   readonly #touched = new Uint8Array(this.pageCount);
   #reading: { readonly page: number; readonly value: number } | null = null;
@@ -17,14 +22,17 @@ export class SimRamFile extends SimMemory {
     this.#touched[page] = 1;
   }
 
-  /** Begins a disk's read into `page`, after the previous read landed. A scan sees only the pinning of the page. */
+  /**
+   * Finishes the previous disk read and starts one into `page`. A dirty scan sees the page being
+   * pinned now, but not the later DMA write.
+   */
   beginRead(page: number, value: number): void {
     this.drain();
     this.write(page, 0, this.read(page, 0));
     this.#reading = { page, value };
   }
 
-  /** Lands the read that is under way. */
+  /** Finishes the pending disk read by writing its data to the page. */
   drain(): void {
     if (this.#reading === null) return;
     this.words[(this.#reading.page * PAGE_BYTES) / 4] = this.#reading.value;

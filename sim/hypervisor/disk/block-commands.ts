@@ -67,7 +67,7 @@ const CHANGES: Readonly<Record<string, (block: BlockLayer, args: QmpArguments) =
   },
 };
 
-/** The guest's due writes must be made before a command runs. */
+/** The caller must first let the guest perform its pending writes (`catchUp`). */
 export const BLOCK_COMMANDS: ReadonlyMap<string, BlockCommand> = new Map([
   ...Object.entries(QUERIES),
   ...Object.entries(CHANGES).map(([name, change]): [string, BlockCommand] => [

@@ -37,7 +37,7 @@ export class BlockLayer {
     return [...this.drives.values()].map(({ image }) => image);
   }
 
-  /** A write of the guest, to each of its drives. */
+  /** Applies one guest write to every drive. */
   write(block: number, word: number): void {
     for (const [drive, node] of this.drives) {
       const page = block % node.image.pageCount;
@@ -46,7 +46,10 @@ export class BlockLayer {
     }
   }
 
-  /** Why the guest must not run on these drives now. Null when each holds the VM's last write, durably. */
+  /**
+   * The reason why the guest must not run on these drives now. Null if every drive durably holds
+   * the VM's last write.
+   */
   flaw(): string | null {
     for (const [drive, { image }] of this.drives) {
       const block = this.#storage.lastWrites.firstStaleBlock(this.#vm, drive, image);
@@ -75,7 +78,7 @@ export class BlockLayer {
     return node;
   }
 
-  /** The process has ended. */
+  /** Releases the images and the NBD server when the process exits. */
   close(): void {
     this.serverPath = null;
     this.exports.clear();

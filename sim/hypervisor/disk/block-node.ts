@@ -16,7 +16,7 @@ export class BlockNode {
   readonly name: string;
   readonly image: SimImage;
   readonly bitmaps: Map<string, SimBitmap> = new Map();
-  /** A snapshot makes the node a backing file. */
+  /** True once a snapshot has turned the node into a backing file. */
   isReadOnly = false;
 
   constructor(name: string, image: SimImage) {

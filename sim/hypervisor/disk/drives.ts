@@ -1,4 +1,7 @@
-/** What the inspector of a simulated QEMU says of its drives. It asks QEMU, and the shipped code selects the disks. */
+/**
+ * Describes the drives of a simulated QEMU: queries the QEMU model, and lets the production code
+ * select the disks.
+ */
 import {
   asDefinition,
   differenceBetween,
@@ -20,7 +23,10 @@ type Launch = GuestDescription['launch'];
 
 const MACHINE = { machine: 'simulated', cpuModel: '', cpuCount: 1, memoryBytes: 0, devices: [] };
 
-/** Images on the shared volume count as declared shared, except under `auto`, where the destination has to prove it. */
+/**
+ * Images on the shared volume count as declared shared, except with `disks: 'auto'`, where the
+ * destination must prove that it sees the same image.
+ */
 export function* describeDrives(
   guests: HostGuests,
   process: QemuProcess,
@@ -41,7 +47,7 @@ export function* describeDrives(
   return { launch: { ...launch, vm, disks }, disks: disks.copied.map(toldDisk) };
 }
 
-/** Fails after a snapshot that was taken since `launch` was described. */
+/** Fails if the drives have changed since `launch` was described, as after a snapshot. */
 export function* checkDrivesUnchanged(
   process: QemuProcess,
   launch: Launch | undefined,

@@ -52,7 +52,7 @@ export function existing(storage: HostStorage, file: string): SimImage {
   return image;
 }
 
-/** Like the real samples, this one misses most differences. */
+/** Covers only the size and the first block. Like the real sampling, it misses most differences. */
 function fingerprintOfImage(image: SimImage): string {
   return `${image.pageCount} ${image.hashes(0, Math.min(1, image.pageCount)).join()}`;
 }

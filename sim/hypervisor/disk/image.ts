@@ -14,7 +14,7 @@ export class SimImage extends SimMemory {
   readonly path: string;
   readonly format: ImageFormat;
   readonly backing: SimImage | null;
-  /** Differs from that of a later file with the same path. */
+  /** Models the inode: a file created later at the same path has a different identity. */
   readonly identity: string;
   /** The QEMU processes that have the file open. */
   readonly users: Set<object> = new Set();
@@ -22,7 +22,10 @@ export class SimImage extends SimMemory {
   version = 1;
   /** The host whose agent has the image open for writing. */
   writer: string | null = null;
-  /** The durable contents of the blocks that an agent wrote and has not flushed. */
+  /**
+   * For each block that an agent wrote but has not flushed, the old contents that a power loss
+   * restores.
+   */
   readonly #unflushed = new Map<number, Uint8Array>();
 
   constructor({ path, format, pageCount, backing = null }: ImageSpec, identity: string) {

@@ -1,9 +1,12 @@
-/** What each disk of each VM must hold: every write of its guest, on whichever host and in whichever file it was made. */
+/**
+ * The expected contents of each VM's disks: every guest write, regardless of the host or file that
+ * received it.
+ */
 import { SimMemory } from '../memory.ts';
 import type { SimImage } from './image.ts';
 
 export class LastWrites {
-  /** Keyed by VM, and then by drive. A disk is known from its first write on. */
+  /** Keyed by VM, and then by drive. A disk is added at its first write. */
   readonly #disks = new Map<string, Map<string, SimMemory>>();
   #count = 0;
 
@@ -25,7 +28,7 @@ export class LastWrites {
     return null;
   }
 
-  /** The VM's writes are given up, so the next image that it writes counts as current. */
+  /** Discards the VM's expected contents, so the next image that it writes counts as current. */
   forget(vm: string): void {
     this.#disks.delete(vm);
   }

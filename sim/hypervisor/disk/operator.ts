@@ -1,20 +1,26 @@
-/** What the operator of the scenario `migration` does with disks. */
+/** The simulated operator's disk actions in the `migration` scenario. */
 import type { SimHost } from '../../world/host.ts';
 import type { HostGuests } from '../host-guests.ts';
 import { storageOf } from './storage.ts';
 
 const DISK_PAGES = 16;
-/** Seldom, because a disk that has become an overlay never gets a home bitmap again. */
+/**
+ * Snapshots are rare, because an overlay never gets a home bitmap (the record of writes that speeds
+ * up a migration back).
+ */
 const SNAPSHOT_EVERY = 23;
 const SOON_US = [0, 300_000] as const;
 
-/** Gives a VM that boots a new local disk, and returns its file. */
+/** Creates a new local disk for a booting VM, and returns its path. */
 export function installDisk(host: SimHost, vm: string): string {
   storageOf(host).lastWrites.forget(vm);
   return storageOf(host).install(`/images/${vm}.raw`, DISK_PAGES).path;
 }
 
-/** Sometimes takes a live snapshot, which may meet any step of the migration `id`. */
+/**
+ * Sometimes takes a live snapshot after a random delay, so that it can hit any step of migration
+ * `id`.
+ */
 export function maybeSnapshot(guests: HostGuests, vm: string, id: number): void {
   if (id % SNAPSHOT_EVERY !== 0) return;
   guests.later(SOON_US, () => {

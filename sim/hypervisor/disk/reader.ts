@@ -1,4 +1,7 @@
-/** Reads a simulated QEMU's export a few blocks at a time while its guest writes, so a pass may be torn. */
+/**
+ * Reads a simulated QEMU's NBD export a few blocks at a time while the guest writes, so a pass may
+ * mix old and new blocks.
+ */
 import { PAGE_HASH_BYTES } from '../../../src/ports/memory.ts';
 import type {
   Closable,
@@ -90,7 +93,7 @@ export class SimDiskReader implements DiskReader {
     return this.#sender.counters();
   }
 
-  /** The simulated link sends no page by its place on a disk. */
+  /** Does nothing: the simulated link never sends a memory page as a reference to a disk block. */
   startNaming(): void {}
 
   stopNaming(): void {}

@@ -12,7 +12,7 @@ export class SimImageRecords implements ImageRecordStore {
   readonly #storage: HostStorage;
   readonly #beforeWrite: () => void;
 
-  /** `beforeWrite` throws when the disk is full. */
+  /** `beforeWrite` injects faults: it throws to simulate a full disk. */
   constructor(host: SimHost, beforeWrite: () => void = () => {}) {
     this.#directory = `/data/${host.name}/disks`;
     this.#storage = storageOf(host);

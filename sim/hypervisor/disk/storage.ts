@@ -1,10 +1,13 @@
-/** The image files of a world: on each host's own disk, or on a volume that all hosts share. They outlive every process. */
+/**
+ * The image files of a simulated world, on hosts' local disks or on the shared volume. They outlive
+ * every process.
+ */
 import type { SimHost } from '../../world/host.ts';
 import type { World } from '../../world/world.ts';
 import { type ImageFormat, type ImageSpec, SimImage } from './image.ts';
 import { LastWrites } from './last-writes.ts';
 
-/** Every host sees the same file under a path that begins like this. */
+/** Paths with this prefix name the same file on every host. */
 export const SHARED_VOLUME = '/shared/';
 
 interface WorldStorage {
@@ -30,7 +33,10 @@ export function storageOf(host: SimHost): HostStorage {
 }
 
 export class HostStorage {
-  /** The agent's image records as JSON, keyed by path. They lie in its data directory, and are durable when written. */
+  /**
+   * The agent's image records as JSON, keyed by their path in its data directory. Writes are
+   * durable at once.
+   */
   readonly records: Map<string, string> = new Map();
   readonly #host: string;
   readonly #world: WorldStorage;
@@ -66,7 +72,7 @@ export class HostStorage {
     return image;
   }
 
-  /** Replaces the contents of a file, which stays the same file. */
+  /** Replaces the contents of a file but keeps its identity (inode). */
   rewrite(spec: ImageSpec): SimImage {
     const before = this.find(spec.path) ?? this.create(spec);
     const image = new SimImage(spec, before.identity);
@@ -88,14 +94,16 @@ export class HostStorage {
     this.#volumeOf(path).delete(path);
   }
 
-  /** Removes the images and records below `directory`, as an operator does who empties it. */
+  /** Removes the images and records below `directory`, as when an operator empties it. */
   removeBelow(directory: string): void {
     for (const files of [this.#local, this.records]) {
       for (const path of files.keys()) if (path.startsWith(`${directory}/`)) files.delete(path);
     }
   }
 
-  /** Call it before the host crashes. Blocks that its agent wrote and did not flush are lost. */
+  /**
+   * Discards the blocks that the agent wrote but did not flush. Call it before crashing the host.
+   */
   losePower(): void {
     for (const image of this.images) {
       if (this.#local.has(image.path) || image.writer === this.#host) image.loseUnflushed();

@@ -1,10 +1,17 @@
-/** A survey or a cue on a simulated link. It is a single page, which holds the hashes of a small disk. */
+/**
+ * Sends a survey (the block hashes of the destination's image) or a cue (the source's signal that
+ * it is ready for surveys) over a simulated link. One page is enough, because simulated disks are
+ * small.
+ */
 import type { Closable, Lane } from '../../../src/ports/qemu/disk-host.ts';
 import { type Completion, failed, succeeded } from '../../../src/util/errors.ts';
 import type { HostGuests } from '../host-guests.ts';
 import { SimMemory, SimPageSet, SimRegion } from '../memory.ts';
 
-/** The checkers tell transfers apart by name alone, so a survey does not share the name of its disk's blocks. */
+/**
+ * Added to the transfer id. Checkers identify transfers by id and epoch alone, so a survey needs a
+ * different id from its disk's blocks.
+ */
 const SURVEY_TRANSFER = 2 ** 47;
 
 export function sendSurvey(lane: Lane, hashes: Uint8Array, done: Completion<void>): Closable {

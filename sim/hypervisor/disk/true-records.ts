@@ -1,6 +1,7 @@
 /**
- * A host's image records tell the truth. An image that a VM has left is marked before the VM runs elsewhere, and once
- * the world has healed, no running VM's image is marked stale.
+ * Checks that the hosts' image records are accurate. The image that a VM leaves behind must be
+ * marked stale before the VM runs elsewhere. After all faults have ended, no running VM's image may
+ * be marked stale.
  */
 
 import type { World } from '../../world/world.ts';
@@ -10,7 +11,7 @@ import { SimImageRecords } from './records.ts';
 export class TrueImageRecords {
   readonly #world: World;
   readonly #log: GuestLog;
-  /** The copy of each VM that ran last, as of the previous look. */
+  /** For each VM, the process that had run last at the previous check. */
   readonly #last = new Map<string, GuestInstance | null>();
 
   constructor(world: World, log: GuestLog) {
@@ -43,7 +44,10 @@ export class TrueImageRecords {
     return null;
   }
 
-  /** A paused VM may have been on its way back before it ran, so its old image may be a target by now. */
+  /**
+   * `arriving` counts as stale too: a paused VM may start migrating back before it has run, which
+   * makes its old image a migration target.
+   */
   #isStale(copy: GuestInstance, file: string): boolean {
     const state = this.#stateOf(copy, file);
     return state === 'left' || state === 'arriving';

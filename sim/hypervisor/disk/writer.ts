@@ -15,9 +15,9 @@ import { SimRegion } from '../memory.ts';
 import type { SimImage } from './image.ts';
 import { sendSurvey } from './surveys.ts';
 
-/** Long enough for the source's fence to come first. */
+/** Long enough that the source can freeze the VM before the flush ends. */
 const FLUSH_US = [200, 40_000] as const;
-/** Long enough for a commit and a resume. */
+/** Long enough that the migration can commit and resume the VM before the flush ends. */
 const SLOW_FLUSH_US = [40_000, 600_000] as const;
 
 export class SimDiskWriter implements DiskWriter {
@@ -28,7 +28,7 @@ export class SimDiskWriter implements DiskWriter {
   readonly #digestKey: DigestKey;
   readonly #transfers: Closable[] = [];
   #lane: Lane | null = null;
-  /** Taken when the image is closed. */
+  /** The block digests, computed when the image is closed. */
   #digests: Uint8Array | null = null;
 
   constructor(guests: HostGuests, image: SimImage, digestKey: DigestKey) {

@@ -1,4 +1,7 @@
-/** Faults aimed at the short moments in which a destination decides: its replacement, and its resume. */
+/**
+ * Injects faults into two short time windows at the destination: while its QEMU is being replaced,
+ * and while it resumes the VM.
+ */
 import type { HostGuests } from '../host-guests.ts';
 import type { QemuFault } from '../qemu/faults.ts';
 import type { SimQemu } from '../qemu/qemu.ts';
@@ -6,7 +9,7 @@ import type { SimQemu } from '../qemu/qemu.ts';
 const DEATH_PERMYRIAD = 2_500;
 const SILENCE_PERMYRIAD = 800;
 const FULL_DISK_PERMYRIAD = 800;
-/** In a world that favours the fault. */
+/** The chance of a fault that the scenario allows as `often`. */
 const OFTEN_PERMYRIAD = 5_000;
 const EARLY_DEATH_US = [5_000, 50_000] as const;
 const LOOK_US = [2_000, 6_000] as const;
@@ -23,7 +26,8 @@ export function troubleDestination(guests: HostGuests, qemu: SimQemu, mayPostcop
   const dies = world.allowsQemuFault?.('destinationDeath')
     ? strikes('destinationDeath', DEATH_PERMYRIAD)
     : host.world.buggify('a waiting destination QEMU dies');
-  // A death before the load loses no VM, except in post-copy, whose commit does not wait for QEMU.
+  // Killing the destination QEMU before it has loaded the VM is harmless, except in post-copy,
+  // where the commit does not wait for QEMU.
   if (dies && !mayPostcopy) {
     if (random.below(2) === 0) guests.later(EARLY_DEATH_US, () => killIfWaiting(qemu));
     else killAtSwitchover(guests, qemu);

@@ -1,6 +1,6 @@
 /**
- * The `Feeder` port over the model's stream; see `native/qemu/target.h`. Where staging was offered it keeps the RAM
- * records, so that a replacement can be fed again.
+ * The `Feeder` port for the QEMU model's migration stream; see `native/qemu/target.h`. If staging
+ * is allowed, the RAM records can be replayed into a replacement QEMU.
  */
 import type { Feeder, FeederOptions } from '../../../src/ports/qemu/launch.ts';
 import type { ByteReceiver } from '../../../src/ports/transport.ts';
@@ -25,7 +25,7 @@ export class SimFeeder implements Feeder {
   /** How many of the records the current QEMU has been given. */
   #fedCount = 0;
   #source: Socket | null = null;
-  /** Null while a replacement is awaited. */
+  /** Null while waiting for a replacement QEMU. */
   #qemu: Socket | null;
   #hasRamEnded = false;
   #isClosed = false;

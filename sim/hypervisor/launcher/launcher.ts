@@ -1,4 +1,6 @@
-/** The shipped QEMU hypervisor on a simulated host, and the `QemuLauncher` port beneath it. */
+/**
+ * Runs the production QEMU hypervisor on a simulated host, over a simulated `QemuLauncher` port.
+ */
 import { QemuHypervisor } from '../../../src/hypervisors/qemu/incoming/hypervisor.ts';
 import type {
   Guest,

@@ -25,7 +25,10 @@ import { simQemuGuest } from '../source/guest.ts';
 import { troubleDestination } from './faults.ts';
 import { SimFeeder } from './feeder.ts';
 
-/** As long as a real start, so that the source often reaches its switchover meanwhile. */
+/**
+ * A replacement QEMU takes as long to start as a real one, so the source often reaches switchover
+ * in the meantime.
+ */
 const REPLACEMENT_US = [2_000, 600_000] as const;
 
 export class SimSlot implements DestinationSlot {

@@ -1,9 +1,12 @@
-/** The checker `failed-resume`: an operator who hears that a resume failed runs the source's copy, so it must be true. */
+/**
+ * The checker `failed-resume`: after a resume is reported as failed, the destination must not run
+ * the VM, because the operator will resume the source's copy.
+ */
 import type { GuestReference, Hypervisor, IncomingGuest } from '../../../src/ports/hypervisor.ts';
 import type { DwcpError, Outcome } from '../../../src/util/errors.ts';
 import type { HostGuests } from '../host-guests.ts';
 
-/** A silent QEMU runs a pending `cont` within these looks. */
+/** Enough polls for an unresponsive QEMU to recover and execute a pending `cont`. */
 const LOOKS = 30;
 const LOOK_US = [500_000, 500_000] as const;
 
@@ -21,7 +24,7 @@ function watch(guests: HostGuests, incoming: IncomingGuest): void {
   const resume = incoming.resume.bind(incoming);
   incoming.resume = (done) =>
     resume((resumed) => {
-      // `ERR_DWCP_CLOSED` comes from an agent that is stopping, and reaches nobody.
+      // `ERR_DWCP_CLOSED` comes from an agent that is stopping, so no operator sees it.
       if (!resumed.ok && resumed.error.code !== 'ERR_DWCP_CLOSED') {
         look(guests, incoming.reference, resumed.error, LOOKS);
       }
@@ -37,7 +40,10 @@ function watch(guests: HostGuests, incoming: IncomingGuest): void {
     });
 }
 
-/** The product does not take over a VM that it cannot record. The VM then waits for an operator. */
+/**
+ * Marks the VM as legitimately lost after ENOSPC: dwcp does not take over a VM that it cannot
+ * record, so the VM waits for an operator.
+ */
 function noteFullDisk(guests: HostGuests, { name }: GuestReference, taken: Outcome<unknown>): void {
   if (taken.ok || !taken.error.message.includes('ENOSPC')) return;
   guests.world.log.vm(name).lostBecause = 'its destination was full';

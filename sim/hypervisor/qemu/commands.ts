@@ -100,7 +100,10 @@ function migrationCommands(qemu: SimQemu): Commands {
   };
 }
 
-/** A QEMU that boots is not refused: locks do not work on all shared storage, and must not hide a second copy. */
+/**
+ * Takes the image locks, but only fails for a QEMU that has migrated. Locks do not work on all
+ * shared storage, so the model must not let them hide a second boot of the VM.
+ */
 function takeDisks(qemu: SimQemu): void {
   const hasMigrated = qemu.sending !== null || qemu.receiving !== null;
   if (!lockDisks(qemu) && hasMigrated) throw refusal('Failed to get "write" lock');

@@ -1,4 +1,7 @@
-/** QEMU's write locks on its top images. A source gives them up at the switchover, and a destination takes them to run. */
+/**
+ * QEMU's write locks on its top images. The source releases them at switchover, and the destination
+ * takes them before it runs the VM.
+ */
 import type { SimImage } from '../disk/image.ts';
 import type { GuestProcess } from '../guest-process.ts';
 

@@ -1,12 +1,12 @@
 /**
- * Seeded faults of QEMU and its monitor. They strike where the driver sends a command or QEMU changes its migration's
- * status, because a fault at a random time seldom meets a switchover.
+ * Seeded faults of QEMU and its monitor. They are injected when the driver sends a command or the
+ * migration status changes, because a fault at a random time seldom hits a switchover.
  */
 import type { SimHost } from '../../world/host.ts';
 import type { GuestLog } from '../guest-log.ts';
 import type { SimQemu } from './qemu.ts';
 
-/** Each fault is a buggify site, and a probe of the same name. */
+/** Each text names both the fault's injection point (`buggify`) and the probe that reports it. */
 export const QEMU_FAULTS = {
   silence: 'a QEMU was silent for longer than the time-out',
   lateAnswer: 'a QMP answer came long after its event',
@@ -18,14 +18,20 @@ export const QEMU_FAULTS = {
 } as const;
 export type QemuFault = keyof typeof QEMU_FAULTS;
 
-/** Asked each time, so that a scenario can end the faults when it heals. `often` needs no buggify site. */
+/**
+ * Called at every opportunity, so that a scenario can stop the faults. `often` injects the fault
+ * even if the seed has not enabled its `buggify` site.
+ */
 export type AllowsFault = (fault: QemuFault) => boolean | 'often';
 
-/** One or two time-outs of 10 s. */
+/** Lasts for one or two QMP time-outs of 10 s each. */
 const SILENCE_US = [10_100_000, 24_000_000] as const;
-/** The first time-out aborts the migration, and the second meets the attempt to resume the VM. */
+/**
+ * Lasts for two time-outs: the first aborts the migration, and the second hits the attempt to
+ * resume the VM.
+ */
 const LONG_SILENCE_US = [20_500_000, 24_000_000] as const;
-/** A source's commands after which only dwcp can make the VM run again. */
+/** After one of these commands on the source, the VM stays paused until dwcp resumes it. */
 const WHILE_PAUSED: ReadonlySet<string> = new Set([
   'stop',
   'migrate-continue',
@@ -40,7 +46,7 @@ export class QemuFaults {
   readonly #host: SimHost;
   readonly #log: GuestLog;
   readonly #allows: AllowsFault;
-  /** The next note fails for certain. */
+  /** Forces the next write to the run directory to fail. */
   isDiskFull = false;
 
   constructor(host: SimHost, log: GuestLog, allows: AllowsFault) {
@@ -70,7 +76,7 @@ export class QemuFaults {
     return this.#strikes('lateAnswer', oneIn) ? this.#draw(LATE_ANSWER_US) : 0;
   }
 
-  /** Throws as the file system does. */
+  /** Called before a write to the run directory. May throw ENOSPC. */
   beforeNote(): void {
     const { isDiskFull } = this;
     this.isDiskFull = false;
@@ -104,7 +110,10 @@ export class QemuFaults {
     qemu.kill();
   }
 
-  /** The operator resumes the VM later, unless a migration has taken control of it. */
+  /**
+   * Pauses the VM as an operator would, and resumes it later unless a migration has taken control
+   * of it.
+   */
   #pause(qemu: SimQemu): void {
     if (!qemu.runs) return;
     const history = this.#log.vm(qemu.vm);
@@ -117,7 +126,10 @@ export class QemuFaults {
     });
   }
 
-  /** Buggify fires on every fourth visit, which is too often for most sites here. */
+  /**
+   * `buggify` fires on one call in four, which is too often for most faults here, so `oneIn` lowers
+   * the rate.
+   */
   #strikes(fault: QemuFault, oneIn: number): boolean {
     const { world } = this.#host;
     const allowed = this.#allows(fault);

@@ -5,13 +5,13 @@ import type { SimQemu } from './qemu.ts';
 export interface MonitorClient {
   greeted(): void;
   heard(event: QmpEvent): void;
-  /** QEMU has ended. */
+  /** Called when QEMU has exited. */
   closed(): void;
 }
 
 export class Monitor {
   readonly #qemu: SimQemu;
-  /** The first one is served, and the others wait in the socket's backlog. */
+  /** The first client is served, and the others wait in the socket's backlog. */
   #clients: MonitorClient[] = [];
   #served: MonitorClient | null = null;
   readonly #inbox: (() => void)[] = [];
@@ -37,7 +37,10 @@ export class Monitor {
     this.submit(0, () => this.#greet());
   }
 
-  /** What an agent has written to the socket still runs after a time-out, and after the agent's death. */
+  /**
+   * Queues a command. It still runs if the agent has timed out or died since writing it to the
+   * socket.
+   */
   submit(afterUs: number, work: () => void): void {
     this.#inbox.push(work);
     this.#qemu.after(afterUs, () => {
@@ -45,7 +48,7 @@ export class Monitor {
     });
   }
 
-  /** The main loop hangs, as it does on a slow disk. The guest and the migration go on. */
+  /** Hangs QEMU's main loop, as a slow disk would. The guest and the migration keep running. */
   silence(forUs: number): void {
     if (this.#isSilent) return;
     this.#isSilent = true;

@@ -1,4 +1,6 @@
-/** The `QemuProcess` port over the model. It belongs to one life of one agent. */
+/**
+ * The `QemuProcess` port for the QEMU model. An instance does not survive a restart of its agent.
+ */
 import type { GuestReference } from '../../../src/ports/hypervisor.ts';
 import type {
   PauseCause,
@@ -11,7 +13,7 @@ import type { HostGuests } from '../host-guests.ts';
 import type { SimQemu } from './qemu.ts';
 import { QmpConnection } from './qmp-connection.ts';
 
-/** The socket closes before the process has ended. */
+/** The delay between the QMP socket closing and the process's exit becoming visible. */
 const EXIT_SEEN_US = [50, 30_000] as const;
 export const PAUSE_CAUSE_NOTE = 'standing';
 

@@ -1,4 +1,7 @@
-/** The model of a QEMU 10 process: its run state and its parts. `test/qmp-behaviour/` holds it to a real QEMU. */
+/**
+ * The model of a QEMU 10 process: its run state and its parts. `test/qmp-behaviour/` compares it
+ * with a real QEMU.
+ */
 import type { QmpArguments, QmpEvent } from '../../../src/ports/qemu/process.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../../src/util/errors.ts';
 import type { LocalSockets } from '../../transport/bulk/local-socket.ts';
@@ -28,7 +31,7 @@ export class SimQemu extends GuestProcess {
   /** The latest migration in each direction. */
   sending: Sending | null = null;
   receiving: Receiving | null = null;
-  /** A `cont` came before the incoming migration's devices. */
+  /** True if `cont` arrived before the incoming migration's device state. */
   autostart = false;
   ignoresPowerButton = false;
   /** A release before 9.1, which knows neither `exit-on-error` nor `blockdev-set-active`. */
@@ -37,9 +40,12 @@ export class SimQemu extends GuestProcess {
   outlivesShutdown = false;
   /** The time that a migration needs to read one page. At a few milliseconds pre-copy does not converge. */
   pageUs = 32;
-  /** The end of the log. */
+  /** The last lines of QEMU's output. */
   output = '';
-  /** Called when the whole stream is written, which a carrier that parses the stream would see. */
+  /**
+   * Called once the whole migration stream is written. The real agent detects this by parsing the
+   * stream.
+   */
   onWritten: () => void = () => {};
   /** Called at each change of a migration's status, in either direction. */
   onStatus: (status: MigrationStatus) => void = () => {};
@@ -81,7 +87,7 @@ export class SimQemu extends GuestProcess {
     }
   }
 
-  /** Changes the run state, with the event that goes with the change. */
+  /** Changes the run state, and emits RESUME or STOP if the VM starts or stops running. */
   enter(state: RunState): void {
     const runs = state === 'running';
     if (!runs) this.#pausedAs = state;
@@ -114,13 +120,15 @@ export class SimQemu extends GuestProcess {
     this.onStatus(status);
   }
 
-  /** QEMU's own timer, which outlives the agent. */
+  /** Sets a timer inside QEMU, which still fires if the agent dies. */
   after(delayUs: number, work: () => void): void {
     const { world, name } = this.simHost;
     world.schedule(world.nowUs + delayUs, 'qemu', name, null, () => this.whenThawed(work));
   }
 
-  /** A frozen process does nothing until it is thawed, and a dead one nothing at all. */
+  /**
+   * Runs `work` now, or after the thaw if the process is frozen. Drops it if the process is dead.
+   */
   whenThawed(work: () => void): void {
     if (!this.isAlive) return;
     if (this.isFrozen) this.#untilThawed.push(work);

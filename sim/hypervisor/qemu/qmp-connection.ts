@@ -14,7 +14,7 @@ const PENDING_MAX = 64;
 
 export interface ConnectionListener {
   readonly onEvent: (event: QmpEvent) => void;
-  /** The connection has ended, and not by `close`. */
+  /** Called when the connection ends for any reason other than `close`. */
   readonly onLost: (wasOpen: boolean) => void;
 }
 
@@ -30,7 +30,7 @@ export class QmpConnection implements MonitorClient {
   readonly #qemu: SimQemu;
   readonly #listener: ConnectionListener;
   readonly #pending = new Set<Request>();
-  /** What QEMU has written and the agent has not read yet. */
+  /** Answers and events that QEMU has written and the agent has not read yet. */
   readonly #unread: { readonly read: () => void; isDue: boolean }[] = [];
   readonly #greetingTimer: Timer;
   #phase: 'opening' | 'open' | 'closed' = 'opening';
@@ -49,7 +49,8 @@ export class QmpConnection implements MonitorClient {
   execute(command: string, args: QmpArguments, done: Completion<unknown>): void {
     if (this.#pending.size >= PENDING_MAX) {
       const what = `${PENDING_MAX} QMP commands are already waiting`;
-      // An agent that fills the queue of a silent QEMU has no room left for the command that resumes the VM.
+      // This is a bug: an agent that fills the queue of an unresponsive QEMU can no longer send the
+      // command that resumes the VM.
       if (this.#guests.faults !== null) this.#guests.host.world.violate('qmp-queue', what);
       return this.#guests.answer(done, () => failed(new DwcpError('ERR_DWCP_LIMIT', what)));
     }

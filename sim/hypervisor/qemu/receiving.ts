@@ -112,14 +112,17 @@ export class Receiving {
     if (settings.has('switchover-ack')) this.#answer(MESSAGE.switchoverAck);
   }
 
-  /** An early `cont` counts only where the source's VM was running, or in post-copy. */
+  /** An earlier `cont` takes effect only if the VM was running on the source, or in post-copy. */
   #takeOver(sourceState: RunState): void {
     const qemu = this.#qemu;
     if (sourceState !== 'running') return qemu.enter(sourceState);
     qemu.enter(qemu.autostart && lockDisks(qemu) ? 'running' : 'paused');
   }
 
-  /** The guest runs only when somebody looks, and its page faults must not wait for that. */
+  /**
+   * The simulated guest only advances in `catchUp`, so call that regularly to raise its page faults
+   * on time.
+   */
   #watchGuest(): void {
     const qemu = this.#qemu;
     qemu.after(qemu.operationUs, () => {

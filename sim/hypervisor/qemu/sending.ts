@@ -13,9 +13,12 @@ import { isOver, isPostcopy, type MigrationStatus, RUN_STATES, type RunState } f
 import { Channel, FEATURE, MESSAGE, RECORD, record } from './stream.ts';
 
 const STEP_US = 1_000;
-/** The pace of passes while QEMU has nothing to send and may not switch over. Real passes are faster, and cost events. */
+/**
+ * The interval between passes while QEMU has nothing to send and may not switch over. Real QEMU is
+ * faster, but each pass costs simulator events.
+ */
 const IDLE_STEP_US = 10_000;
-/** However low the bandwidth, QEMU looks at its parameters this often. */
+/** QEMU rereads its parameters at least this often, however low the bandwidth limit is. */
 const RATE_WINDOW_US = 100_000;
 const FINISH_US = [10, 20_000] as const;
 
@@ -43,12 +46,18 @@ export class Sending {
     return this.#wantsPostcopy;
   }
 
-  /** The devices have yet to leave, so the destination cannot finish without this process. */
+  /**
+   * True until the device state is sent. Until then the destination cannot finish without this
+   * process.
+   */
   get owesDevices(): boolean {
     return !isOver(this.status) && !isPostcopy(this.status) && this.#stage !== 'written';
   }
 
-  /** The command succeeds even where nobody listens. The failure is an event. */
+  /**
+   * `migrate` succeeds even if nothing listens at `path`. The failure is reported later, as an
+   * event.
+   */
   start(path: string): void {
     this.#become('setup');
     this.#qemu.after(STEP_US / 10, () => {
@@ -68,7 +77,8 @@ export class Sending {
   cancel(): void {
     if (isPostcopy(this.status)) throw refusal('Postcopy migration in progress, cannot cancel.');
     if (isOver(this.status) || this.status === 'cancelling') return;
-    // QEMU shuts the return path down first, and the migration may fail of that before it is marked as cancelling.
+    // QEMU shuts the return path down first, which can fail the migration before its status becomes
+    // `cancelling`.
     const isRace = this.#usesSocket && this.#hasReturnPath && this.#random.below(5) === 0;
     if (isRace) return this.#fail('Channel error: Input/output error');
     this.#become('cancelling');
@@ -198,7 +208,7 @@ export class Sending {
     this.#stage = 'lastPass';
     ram.sync();
     if (this.#switchesToPostcopy) {
-      // Page 0 stands for the CPU's registers, which travel with the devices.
+      // Page 0 models the CPU registers, which are sent with the device state.
       ram.sendPage(0);
       for (const page of ram.left) channel.write(record(RECORD.discard, page));
       channel.write(record(RECORD.postcopyRun));

@@ -12,11 +12,14 @@ export const RECORD = {
   zeroPage: 1,
   page: 2,
   endOfPass: 3,
-  /** The last record of pre-copy. The value is the index of the source's run state in `RUN_STATES`. */
+  /**
+   * The device state, which is the last record of pre-copy. The value is the index of the source's
+   * run state in `RUN_STATES`.
+   */
   devices: 4,
   /** The destination's copy of this page is stale or absent. */
   discard: 5,
-  /** The devices of post-copy. Pages follow. */
+  /** The device state in post-copy. The remaining pages follow it. */
   postcopyRun: 6,
   postcopyEnd: 7,
 } as const;
@@ -69,7 +72,7 @@ export class Channel {
     this.#end = end;
   }
 
-  /** The socket is full, and holds back what was written last. */
+  /** True while the socket is full and written data is still queued here. */
   get isBlocked(): boolean {
     return this.#unsent.length > 0;
   }
@@ -135,7 +138,10 @@ export class Channel {
   }
 }
 
-/** The offset of the devices in a stream that `bytes` begins. Null while the stream holds only RAM. */
+/**
+ * The offset of the device state in `bytes`, a prefix of the stream. Null if `bytes` holds only
+ * RAM.
+ */
 export function devicesOffset(bytes: Uint8Array): number | null {
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
   for (let at = 0; at + RECORD_HEAD_BYTES <= bytes.length; ) {

@@ -1,4 +1,7 @@
-/** The shipped `QemuGuest` on a simulated QEMU, with the run directory and the inspector beneath it. */
+/**
+ * Builds the production `QemuGuest` on a simulated QEMU, with a simulated run directory and
+ * inspector.
+ */
 
 import { GuestDisks } from '../../../src/hypervisors/qemu/disks/guest-disks.ts';
 import { QemuGuest } from '../../../src/hypervisors/qemu/guest/guest.ts';
@@ -62,7 +65,10 @@ function filesOf(guests: HostGuests, { notes, reference }: SimQemu): GuestFiles 
   };
 }
 
-/** Every answer takes a round trip to QEMU, as the real inspector's do, and so fails when QEMU is silent. */
+/**
+ * Like the real inspector, this one queries QEMU for each answer, and so fails when QEMU is
+ * unresponsive.
+ */
 function inspectorOf(
   guests: HostGuests,
   process: SimQemuProcess,

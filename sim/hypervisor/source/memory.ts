@@ -54,8 +54,9 @@ function track(process: SimQemuProcess): TrackedRam {
 }
 
 /**
- * The real carrier takes QEMU's stream apart in native code. This one forwards it whole, and has what the machines see
- * of the real one: it notices the end of the stream, takes time to drain, and reports a destination's backlog.
+ * The real carrier parses QEMU's stream in native code. This one forwards it unparsed, and mimics
+ * what the state machines can observe: it notices the end of the stream, takes time to drain, and
+ * reports the destination's backlog.
  */
 function pageCarrier(guests: HostGuests, qemu: SimQemu, options: CarrierOptions): Carrier {
   const { world } = guests.host;

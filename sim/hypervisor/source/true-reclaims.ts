@@ -1,4 +1,7 @@
-/** The checker `given-up`: only dwcp can resume a VM that a migration paused, so it must outlast a silent QEMU. */
+/**
+ * The checker `given-up`: only dwcp can resume a VM that a migration paused, so dwcp must keep
+ * retrying while QEMU is unresponsive.
+ */
 import type { Guest } from '../../../src/ports/hypervisor.ts';
 import type { Completion, ErrorCode } from '../../../src/util/errors.ts';
 import type { SimQemu } from '../qemu/qemu.ts';

@@ -1,4 +1,4 @@
-/** The VMs of a site, and the process that a definition starts. */
+/** The VM definitions of the simulated site, and how each maps to a simulated process. */
 import { NO_RULES, type VmRules } from '../../../src/ports/placement.ts';
 import type { VmSpec } from '../../../src/ports/vms.ts';
 import { SimRamFile } from '../../hypervisor/direct/ram-file.ts';
@@ -17,7 +17,7 @@ export interface CatalogVm {
 }
 
 export const DISK_PAGES = 8;
-/** Far less than any definition may say, so that a migration takes few events. */
+/** Far smaller than the memory size in any definition, so that a migration takes few events. */
 const MEMORY_PAGES = 24;
 const SHARED_RAM = ['-object', 'memory-backend-memfd,id=ram0,size=1M,share=on'];
 

@@ -1,4 +1,4 @@
-/** Every process that a VM has had, and what was done to it from outside the agents. */
+/** Tracks every process (copy) of each VM, and what faults and operators did to it. */
 import type { SimAgents } from '../../agents/agents.ts';
 import type { GuestProcess } from '../../hypervisor/guest-process.ts';
 import type { SimHost } from '../../world/host.ts';
@@ -7,7 +7,7 @@ import type { Journal } from '../journal.ts';
 export interface Copy {
   readonly process: GuestProcess;
   readonly bornUs: number;
-  /** A fault or an operator's hand ended the process. */
+  /** The process was killed by a fault or directly by an operator, not by an agent. */
   isKilledFromOutside: boolean;
   /** The host's data directory was emptied or restored while the process lived. */
   isForgotten: boolean;
@@ -31,7 +31,7 @@ export class Copies {
     const ended = this.living.filter((copy) => !isAlive(copy));
     this.living = this.living.filter(isAlive);
     for (const copy of ended) {
-      // The QEMU model's own faults leave this mark.
+      // The QEMU model's fault injection sets `lostBecause` when it kills a process.
       const history = this.#agents.log.vm(copy.process.vm);
       copy.isKilledFromOutside ||= history.lostBecause !== null;
       history.lostBecause = null;
@@ -47,7 +47,7 @@ export class Copies {
     return this.living.filter(({ process }) => process.simHost === host && process.isAlive);
   }
 
-  /** Whether `dwcp vm list` on the copy's host shows this very process. */
+  /** Whether `dwcp vm list` on the copy's host shows the VM with this process's pid. */
   isListed({ process }: Copy): boolean {
     return this.#agents.node(process.simHost)?.view.guests.get(process.vm)?.pid === process.pid;
   }

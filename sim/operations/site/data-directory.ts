@@ -1,10 +1,10 @@
-/** Backups of a host's data directory, and their replacing it. The images of VMs are kept. */
+/** Backs up a host's data directory, and restores or empties it. VM images are not affected. */
 import { storageOf } from '../../hypervisor/disk/storage.ts';
 import type { SimHost } from '../../world/host.ts';
 import type { Site } from './site.ts';
 
 export interface Backup {
-  /** Of the agent that ran when the backup was taken. */
+  /** The incarnation of the agent that was running when the backup was taken. */
   readonly incarnation: number;
   readonly files: Readonly<Record<string, Uint8Array>>;
   readonly imageRecords: ReadonlyMap<string, string>;
@@ -21,7 +21,7 @@ export function backUp(host: SimHost): Backup {
   };
 }
 
-/** Restarts the agent on `backup`, or on an empty directory. The host's guests live on. */
+/** Restarts the agent on `backup`, or on an empty directory. The host's VMs keep running. */
 export function replaceDirectory(site: Site, host: SimHost, backup: Backup | null): void {
   const machine = site.machine(host);
   machine.stopAgent(RESTART_US);

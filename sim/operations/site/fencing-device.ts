@@ -7,7 +7,10 @@ import type { Site } from './site.ts';
 export const FENCING: Fencing = { command: ['off', '@HOST@'], afterMs: 3_000, timeoutMs: 4_000 };
 
 const MANNERS = ['quick', 'quick', 'slow', 'slow', 'failing', 'hanging'] as const;
-/** Some devices cycle the power, and others leave it off until somebody comes. */
+/**
+ * How long a fenced host stays off. Some devices cycle the power, and others leave it off until an
+ * operator steps in.
+ */
 const OFF_US = [200_000, 3_000_000, 15_000_000];
 
 /** Returns the function that kills the command. */
@@ -29,7 +32,7 @@ export function runFencingCommand(
     done(isOff ? succeeded(undefined) : failed(error));
   };
   site.journal.note('fencing', host, { target, stage: 'begun' });
-  // A host seldom returns within these seconds by chance.
+  // Sometimes bring the target back during the command, which would seldom happen by chance.
   if (!site.isCalm && random.below(3) === 0) site.machine(target).hurry();
   const takesUs = manner === 'slow' ? random.between(500_000, 3_500_000) : 20_000;
   if (manner !== 'hanging') host.after(takesUs, 'fencing', () => end(manner !== 'failing'));

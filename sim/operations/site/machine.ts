@@ -1,4 +1,7 @@
-/** One host as its operator can touch it: the power switch, the storage cable, and the supervisor of its agent. */
+/**
+ * The physical controls of one host: its power switch, its storage cable, and its agent's
+ * supervisor.
+ */
 import type { StartNodeOptions } from '../../../src/api.ts';
 import type { DwcpError } from '../../../src/util/errors.ts';
 import { storageOf } from '../../hypervisor/disk/storage.ts';
@@ -9,7 +12,7 @@ export class Machine {
   readonly host: SimHost;
   /** The `group` section of the agent's configuration. */
   group: Partial<StartNodeOptions['group']>;
-  /** The error with which the agent last gave up. Null again once the host was reinstalled. */
+  /** The error with which the agent last exited. Reset to null when the host is reinstalled. */
   exit: DwcpError | null = null;
   /** The data directory was emptied or restored, and the host has not committed anything since. */
   hasLostRecords = false;
@@ -29,20 +32,20 @@ export class Machine {
     this.group = group;
   }
 
-  /** The end of an ordinary fault restarts the agent, unless the host is being kept down. */
+  /** Starts the agent when an ordinary fault ends, unless the host is being kept down. */
   boot(): void {
     if (this.#isAgentHeld) this.host.crash();
     else this.#site.agents.boot(this.host);
   }
 
-  /** The guests live on. The supervisor starts the agent again after `forUs`. */
+  /** Stops only the agent, so the VMs keep running. The supervisor restarts it after `forUs`. */
   stopAgent(forUs: number): void {
     this.#isAgentHeld = true;
     if (this.host.up) this.host.crash();
     this.#comeBackAfter(forUs);
   }
 
-  /** Peers of a host that goes `silently` see no reset, and have to wait for their links to time out. */
+  /** With `silently`, the peers get no TCP reset and must wait for their links to time out. */
   powerOff(forUs: number, silently: boolean): void {
     if (silently) this.#unplug();
     this.losePower();

@@ -1,4 +1,7 @@
-/** The hosts of one world with their agents, configured by the seed's features. Nothing here cleans up for an agent. */
+/**
+ * The hosts and agents of one simulated world, configured by the seed's features. The simulation
+ * never cleans up on an agent's behalf.
+ */
 import type { SpawnedNode } from '../../../src/actors/node/spawn.ts';
 import type { Guest } from '../../../src/ports/hypervisor.ts';
 import type { VmPorts, VmSpec } from '../../../src/ports/vms.ts';
@@ -35,11 +38,11 @@ export class Site {
   readonly redefinedVms: Set<string> = new Set();
   readonly machines: readonly Machine[];
   readonly backups: Map<SimHost, Backup> = new Map();
-  /** Hosts whose next record fails. */
+  /** Hosts whose next write of an agent record will fail. */
   readonly failingRecords: Set<SimHost> = new Set();
   /** Hosts whose next VM fails to boot. */
   readonly failingBoots: Set<SimHost> = new Set();
-  /** No fault happens: before the chaos, and after the healing. */
+  /** True while no faults are injected: before and after the fault phase. */
   isCalm = true;
   /** A quorum of the voters was reinstalled, so there may be two clusters. */
   isBootstrappedTwice = false;
@@ -67,7 +70,8 @@ export class Site {
       onStarted: (host, node) => this.#started(host, node),
       onExit: (host, error) => this.#exited(host, error),
     });
-    // A full disk that fails an arrival is a failed disk too. The arrived process waits for the agent's restart.
+    // An incoming migration that fails with ENOSPC counts as a disk failure of the host. The
+    // destination process then waits until the agent restarts.
     this.journal.on('event', (host, { event }) => {
       if (event.type !== 'migration' || event.status.side !== 'destination') return;
       if (event.status.error?.message.includes('ENOSPC')) this.agents.hurt.add(host);

@@ -1,9 +1,12 @@
-/** The sender's copies of sent pages, as bases for deltas; see `native/codec/baselines.h`. */
+/**
+ * The sender's copies of sent pages, against which it computes deltas; see
+ * `native/codec/baselines.h`.
+ */
 import { mayBase } from '../../../src/native.ts';
 import { PAGE_BYTES } from '../../hypervisor/memory.ts';
 import type { PageRecord } from './frame.ts';
 
-/** A page that changed in more places goes whole. */
+/** A page with more changed words than this is sent in full. */
 const CHANGES_MAX = 64;
 const WORDS = PAGE_BYTES / 4;
 
@@ -54,7 +57,7 @@ export class SimBaselines {
     return record;
   }
 
-  /** Drops a baseline after the peer refused the page, or the page went as zeros. */
+  /** Drops a baseline after the peer refused the page, or the page was sent as a zero page. */
   forget(page: number): void {
     this.#of.delete(page);
   }

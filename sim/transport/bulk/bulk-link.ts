@@ -50,7 +50,7 @@ export interface LinkSurroundings {
   readonly seals: SealObserver | null;
   /** A host's content cache; null for a host without a cache. */
   readonly caches: ((host: string) => SimContentCache | null) | null;
-  /** The round trip that this host measures to a peer. */
+  /** The round-trip time that this host measures to a peer. */
   readonly rttUs: (peer: string) => number;
 }
 
@@ -65,7 +65,10 @@ export class SimBulkLink implements BulkLink {
   #sessions = 0;
   #sharesContent = false;
   #tunedUs = 0;
-  /** Per stream, the microseconds until a chunk of the latest tuning was acknowledged. */
+  /**
+   * For each stream, the time from the last `tune` until a chunk built with the new settings was
+   * acknowledged.
+   */
   readonly #effective = new Map<number, number>();
   #rdma = NO_RDMA_COUNTERS;
   #lastByteReceiver: ByteReceiving | null = null;
@@ -291,7 +294,8 @@ export class SimBulkLink implements BulkLink {
 
   #opened<R extends Receiving & { close(): void }>(receiver: R): R {
     this.inbound.receivers.push(receiver);
-    // The sender may send only one chunk before it knows our credit.
+    // Announce our credit now, because the sender may send only one chunk until it knows the
+    // credit.
     this.inbound.tellAck(receiver.name);
     return this.#removing(this.inbound.receivers, receiver);
   }

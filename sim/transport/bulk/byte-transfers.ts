@@ -1,4 +1,6 @@
-/** A carried byte stream; see `native/engine/transfer/byte_transfer.cc`. */
+/**
+ * Forwards a local socket's byte stream over a link; see `native/engine/transfer/byte_transfer.cc`.
+ */
 import { LinkReceiveCore, RefusalLog } from '../../../src/native.ts';
 import type {
   ByteCounters,
@@ -155,7 +157,10 @@ export class ByteReceiving implements Receiving, ByteReceiver {
     return this.#core.holds(seq);
   }
 
-  /** Holds a chunk until its turn. The chunk is acknowledged once the local socket has taken it. */
+  /**
+   * Buffers a chunk until all earlier ones are written. It is acknowledged once the local socket
+   * has accepted it.
+   */
   take(chunk: PageChunk | ByteChunk, frameBytes: number): 'landed' | 'duplicate' | null {
     if (chunk.type !== 'bytes') return null;
     if (this.#isOver) return 'duplicate';

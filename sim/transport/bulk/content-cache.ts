@@ -1,6 +1,6 @@
 /**
- * A host's disk cache of landed pages, by content. Entries outlive migrations, links and agents.
- * Now and then an entry is lost or corrupted.
+ * A host's on-disk cache of received pages, keyed by fingerprint. Entries outlive migrations, links
+ * and agents. Entries are lost or corrupted at random.
  */
 import type { ContentCacheCounters } from '../../../src/ports/content-cache.ts';
 import { PAGE_BYTES } from '../../hypervisor/memory.ts';
@@ -14,7 +14,7 @@ const ROTTEN_PERMYRIAD = 300;
 
 export class SimContentCache {
   readonly #host: SimHost;
-  /** The oldest first. */
+  /** Pages by fingerprint, oldest first. */
   readonly #pages = new Map<number, Uint8Array>();
   readonly #counts = { hits: 0, misses: 0, corruptPages: 0, storedPages: 0, evictedPages: 0 };
 
@@ -22,7 +22,10 @@ export class SimContentCache {
     this.#host = host;
   }
 
-  /** The contents that a peer learns when a transfer begins. The peer's copy may become stale. */
+  /**
+   * The cached fingerprints, which a peer learns when a transfer begins. The peer's copy may become
+   * stale.
+   */
   contents(): Set<number> {
     return new Set(this.#pages.keys());
   }
@@ -77,7 +80,7 @@ export class SimContentCache {
     return null;
   }
 
-  /** Disks rot, so every page is checked before use. */
+  /** Cached data can be corrupted on disk, so every page is checked before use. */
   isIntact(content: number, bytes: Uint8Array): boolean {
     return fingerprintOf(wordsOf(bytes)) === content;
   }

@@ -108,7 +108,7 @@ export function encodeBytes(
   return frame;
 }
 
-/** Null when the checksum does not hold. */
+/** Returns null if the checksum does not match. */
 export function decodeChunk(frame: Uint8Array): PageChunk | ByteChunk | null {
   const view = viewOf(frame);
   if (frame.length < HEADER_BYTES || view.getUint32(0) !== MAGIC) return null;

@@ -7,7 +7,9 @@ import { type Carrier, isSame, type LinkState, nameOf } from './link-state.ts';
 import type { Seal } from './seal.ts';
 import type { Receiving } from './sending.ts';
 
-/** The engine's tick, by which unconfirmed refusals are repeated. */
+/**
+ * The interval at which unconfirmed page refusals are resent. It matches the native engine's tick.
+ */
 const TICK_US = 20_000;
 
 export class Inbound {

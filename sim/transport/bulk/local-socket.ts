@@ -1,4 +1,7 @@
-/** Unix sockets of simulated machines: two processes of one host, bounded bytes each way. */
+/**
+ * Simulated Unix sockets between two processes of one host, with a bounded buffer in each
+ * direction.
+ */
 import type { SimHost } from '../../world/host.ts';
 
 export type LocalEvent =
@@ -10,7 +13,9 @@ export type LocalEvent =
 const BUFFER_BYTES = 256 * 1024;
 const WAKE_US = 20;
 
-/** A host's sockets by path. Each end closes with its process, agent or guest. */
+/**
+ * A host's sockets by path. Each end closes when its owning process, an agent or a guest, exits.
+ */
 export class LocalSockets {
   readonly #host: SimHost;
   readonly #listeners = new Map<string, Listener>();
@@ -131,7 +136,7 @@ export class LocalEnd {
     return !this.#peerWrites;
   }
 
-  /** Half a close: the other direction goes on. */
+  /** Shuts down writing. This end can still read. */
   end(): void {
     if (this.#ended) return;
     this.#ended = true;

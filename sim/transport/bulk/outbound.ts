@@ -53,7 +53,7 @@ export class Outbound {
     sender?.fail(new DwcpError('ERR_DWCP_PROTOCOL', 'the peer has no open transfer with this id'));
   }
 
-  /** Lets every stream with room pull chunks until none are left. */
+  /** Lets every writable stream pull chunks until none are left. */
   kick(): void {
     if (this.#isPumping || this.#state.isClosed) return;
     this.#isPumping = true;
@@ -92,7 +92,10 @@ export class Outbound {
     return false;
   }
 
-  /** A chunk goes out again as the identical frame, unless its nonce would no longer be recognised. */
+  /**
+   * Encrypts a chunk. A resent chunk reuses its encrypted frame, unless the session has changed or
+   * its key or nonce is too old for the receiver.
+   */
   #seal(staged: Staged, reinjected: boolean): void {
     if (this.#state.keys === null) return;
     const { sealer } = this.#state.keys;

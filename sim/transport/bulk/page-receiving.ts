@@ -1,4 +1,4 @@
-/** Lands or refuses the received pages of a region. */
+/** Writes received pages into a region, and refuses those that cannot be reconstructed. */
 import { LinkReceiveCore, RefusalLog } from '../../../src/native.ts';
 import { type DigestKey, PAGE_DIGEST_BYTES, type PageSet } from '../../../src/ports/memory.ts';
 import type {
@@ -118,7 +118,7 @@ export class PageReceiving implements Receiving, PageReceiver {
     this.#host.later(() => this.#listener?.({ type: 'failed', error }));
   }
 
-  /** Puts one page into its place. */
+  /** Writes one page to memory, and records its digest. */
   land(seq: number, page: number, { bytes, content }: Landing): void {
     const { memory } = this.#region;
     memory.land(page, bytes);

@@ -28,7 +28,7 @@ export class PageSending extends Sending implements PageSender {
   readonly #counts = { zero: 0, known: 0, delta: 0, whole: 0 };
   #ackedPages = 0;
   #baselines: SimBaselines | null = null;
-  /** Contents that the peer probably has. */
+  /** The fingerprints of the pages that the peer's cache probably holds. */
   readonly #guess: Set<number>;
 
   constructor(

@@ -1,6 +1,7 @@
 /**
- * The simulator's model of AES-GCM: a seal records only the key and the nonce. A seal opens only
- * under the same key, and never on a damaged frame. See `native/crypto/`.
+ * The simulator's model of AES-GCM. Nothing is encrypted: a frame's `Seal` records only the key and
+ * the nonce. A frame authenticates only under the same key, and only if undamaged. See
+ * `native/crypto/`.
  */
 import { isStaleSeal, SeenNonces } from '../../../src/native.ts';
 import type { BulkKeys } from '../../../src/ports/transport.ts';
@@ -13,20 +14,23 @@ export interface Seal {
   readonly counter: number;
 }
 
-/** A checker's view of every encryption and of every chunk that leaves. */
+/** Reports every encryption and every sent chunk to a checker. */
 export interface SealObserver {
-  /** `by` names the sealer: one direction of one session in one life of an agent. */
+  /** `by` identifies the encrypting side: one direction of one session of one agent incarnation. */
   sealed(by: string, seal: Seal, tag: number | null): void;
   sent(seal: Seal, tag: number): void;
 }
 
-/** The bytes that sealing adds to a frame: nonce and tag. */
+/** The bytes that encryption adds to a frame: nonce and tag. */
 export const SEAL_BYTES = 28;
 const CHUNK_LANES = 2;
 const SMALL_LANE = CHUNK_LANES;
-/** The limit is small, so that keys rotate in short runs, but exceeds a link's window. */
+/** Small, so that keys rotate even in short runs, but larger than a link's window. */
 const BYTES_PER_KEY = 512 * 1024;
-/** The window is far smaller than the engine's, so that chunks are encrypted again in short runs. */
+/**
+ * Far smaller than the native engine's replay window, so that even short runs must re-encrypt
+ * chunks.
+ */
 const REPLAY_WINDOW = 64;
 const KEYS_KEPT = 3;
 
@@ -111,7 +115,7 @@ export class SimOpener {
     return true;
   }
 
-  /** Marks an opened frame's nonce as seen. Returns false for a repetition. */
+  /** Marks an authenticated frame's nonce as seen. Returns false if it was seen before. */
   mark({ generation, lane, counter }: Seal): boolean {
     return this.#seen.mark(generation, lane, counter);
   }

@@ -1,4 +1,7 @@
-/** Transfers of a simulated link. They keep the bytes; `native/core` decides, as in the engine. */
+/**
+ * The common parts of transfers on a simulated link. They hold the data, and `native/core` makes
+ * the decisions, as in the native engine.
+ */
 import { type LinkAck, LinkSendCore, type RefusalLog } from '../../../src/native.ts';
 import type { CodecPolicy } from '../../../src/ports/transport.ts';
 import { assert } from '../../../src/util/assert.ts';
@@ -11,11 +14,11 @@ import type { Seal, SimSealer } from './seal.ts';
 const OVERHEAD_BYTES = 48 + 4096 * 8;
 
 export interface Ack extends LinkAck {
-  /** Pages so far whose base or content was missing. */
+  /** The number of pages refused so far, because their delta base or cached content was missing. */
   readonly refused: number;
 }
 
-/** The checkers' view of every transfer of a world. */
+/** Reports the progress of every simulated transfer to the checkers. */
 export interface TransferObserver {
   /** A transfer begins, possibly under a name that was used on an earlier link. */
   begins(name: ChunkName): void;
@@ -28,25 +31,27 @@ export interface TransferObserver {
   batchAcked(name: ChunkName): void;
 }
 
-/** How a transfer speaks to the link that carries it. */
+/** The services that a link provides to its transfers. */
 export interface TransferHost {
   readonly windowBytes: number;
   /** The size of the chunks built from now on. */
   chunkBytes: number;
   codec: CodecPolicy;
-  /** Counts the changes of how the link is tuned. */
+  /** Incremented each time the link is tuned. */
   tuning: number;
   readonly observers: readonly TransferObserver[];
   /** This host's content cache, or null. */
   readonly cache: SimContentCache | null;
-  /** The contents that the peer's cache probably holds. */
+  /** The fingerprints of the pages that the peer's cache probably holds. */
   guess(): Set<number>;
-  /** Draws whether a landed page is to be corrupted. */
+  /** Decides at random whether to corrupt a delta's base page at the receiver. */
   rots(): boolean;
   sometimes(label: string): void;
-  /** There may be something to pull. */
+  /** Tells the link that a transfer may have chunks to send. */
   kick(): void;
-  /** Acknowledgements of a receiver changed outside of a chunk's arrival. */
+  /**
+   * Tells the link to send a receiver's acknowledgement, which changed although no chunk arrived.
+   */
   ackChanged(name: ChunkName): void;
   /** A chunk that was built under `tuning` was acknowledged. */
   acked(stream: number, tuning: number): void;
@@ -54,7 +59,7 @@ export interface TransferHost {
   later(run: () => void): void;
 }
 
-/** A chunk until it is acknowledged. */
+/** A sent chunk, kept for resending until it is acknowledged. */
 export interface Staged {
   readonly seq: number;
   readonly frame: Uint8Array;
@@ -70,7 +75,7 @@ export interface Pulled {
   readonly reinjected: boolean;
 }
 
-/** The half of a transfer that sends; a stream pulls from it. */
+/** The sending half of a transfer. Streams pull chunks from it. */
 export abstract class Sending {
   readonly name: ChunkName;
   wireBytes = 0;
@@ -126,7 +131,10 @@ export abstract class Sending {
     return true;
   }
 
-  /** Returns the number of refusals heard so far; null if a refused page was never named. */
+  /**
+   * Handles page refusals, and returns how many have been received so far. Returns null if the peer
+   * refuses a page that was never sent as a delta or cache reference.
+   */
   refused(_first: number, _pages: readonly number[]): number | null {
     return null;
   }
@@ -144,7 +152,7 @@ export abstract class Sending {
 
   protected abstract hasWork(): boolean;
   protected abstract build(seq: number): Uint8Array;
-  /** The receiver says how many pages it refused so far. */
+  /** Called with the total number of refused pages that an acknowledgement reports. */
   protected abstract told(refusals: number): void;
   protected abstract released(seq: number): void;
   protected abstract advanced(): void;
@@ -159,12 +167,12 @@ export abstract class Sending {
   }
 }
 
-/** The half of a transfer that receives; streams bring it verified chunks. */
+/** The receiving half of a transfer. Streams pass verified chunks to it. */
 export interface Receiving {
   readonly name: ChunkName;
   /** Whether the chunk with this sequence was already received. */
   holds(seq: number): boolean;
-  /** Null when the chunk breaks the rules: its stream is then closed. */
+  /** Returns null if the chunk violates the protocol. Its stream is then closed. */
   take(chunk: PageChunk | ByteChunk, frameBytes: number): 'landed' | 'duplicate' | null;
   ack(): Ack;
   readonly refusals: RefusalLog;

@@ -1,6 +1,6 @@
 /** The selected event in full, with the state of its hosts before and after. */
 
-/** Strings among the children stay text. */
+/** Creates a DOM element. String children become text nodes, and are never parsed as HTML. */
 export function element(tag, properties, ...children) {
   const made = Object.assign(document.createElement(tag), properties);
   made.append(...children);

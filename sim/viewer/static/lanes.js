@@ -1,13 +1,16 @@
-/** The two drawings: lanes with the arrows between them, and the strip of matches over time. */
+/**
+ * Draws the two canvases: one lane per host with message arrows, and a histogram of the matching
+ * rows over time.
+ */
 export const ROW_PX = 22;
-/** Room left of the lanes for the length of idle time. */
+/** The margin left of the lanes, where the length of idle periods is printed. */
 export const GUTTER_PX = 64;
 const IDLE_US = 10_000;
-/** Rows below the window whose arrows may begin inside the window. */
+/** How many rows below the viewport are drawn too, because their arrows may begin inside it. */
 const ROWS_AHEAD = 200;
 const INK = { text: '#5c6878', lane: '#dce1e8', message: '#1660b8', bad: '#b42318' };
 
-/** The first place in the sorted `list` whose item is not `isBefore`. */
+/** Binary search: the first index in the sorted `list` for which `isBefore` is false. */
 export function search(list, isBefore) {
   let [low, high] = [0, list.length];
   while (low < high) {
@@ -18,7 +21,10 @@ export function search(list, isBefore) {
   return low;
 }
 
-/** `shown` are the indices of the rows that match; the window begins at `shown[first]`, below a row of names. */
+/**
+ * `shown` holds the indices of the rows that match the filter. Drawing starts at `shown[first]`,
+ * below a header row of lane names.
+ */
 export function drawLanes(canvas, { rows, lanes }, shown, first) {
   const { pen, width, height } = cleared(canvas);
   const lanePx = (width - GUTTER_PX) / lanes.length;
@@ -33,7 +39,7 @@ export function drawLanes(canvas, { rows, lanes }, shown, first) {
     if (kind === 'fault') line(pen, INK.bad, GUTTER_PX, here, width, here);
     if (from !== null) {
       const sent = search(shown, (index) => index < cause);
-      // A sending row that the filter hides lies between two shown rows.
+      // If the filter hides the sending row, start the arrow between its two visible neighbours.
       arrow(pen, [x(from), y(shown[sent] === cause ? sent : sent - 0.5)], [x(lane), here], isLost);
     } else if (lane !== null) dot(pen, x(lane), here, 2, INK.text);
     for (const [changed] of changes) dot(pen, x(changed), here, 4, '#d9822b');

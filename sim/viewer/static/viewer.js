@@ -1,4 +1,7 @@
-/** The replay viewer. Only the rows in the window exist in the document, so a long run scrolls like a short run. */
+/**
+ * The replay viewer. Only the visible rows exist in the DOM, so a long run scrolls as fast as a
+ * short one.
+ */
 import { detailOf, element, seconds } from './detail.js';
 import { drawDensity, drawLanes, GUTTER_PX, ROW_PX, search } from './lanes.js';
 
@@ -42,7 +45,7 @@ function placeOf(index) {
   return search(shown, (each) => each < index);
 }
 
-/** The address keeps the selection, so that a link names an event. */
+/** Selects a row, and stores its index in the URL fragment so that an event can be linked to. */
 function select(index) {
   if (rows[index] === undefined) return;
   selected = index;
