@@ -52,7 +52,8 @@ Napi::Value ContentCacheWrap::Keep(const Napi::CallbackInfo& info) {
   try {
     region = RegionWrap::From(info[0]).region();
   } catch (const Napi::Error&) {
-    // The region was closed, so nothing is left to keep.
+    // region() throws if the region is already closed. Its pages cannot be cached then, so report
+    // false to JavaScript.
     return Napi::Boolean::New(info.Env(), false);
   }
   const bool kept = filler_ != nullptr && filler_->Keep(std::move(region));

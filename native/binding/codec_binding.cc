@@ -55,8 +55,9 @@ class ChooserWrap : public Napi::ObjectWrap<ChooserWrap> {
   Napi::Value Best(const Napi::CallbackInfo& info) {
     return ChoiceObject(info.Env(), chooser_.Best());
   }
-  // encoded(rawBytes, elapsedUs, chosen, rival or null). `chosen` and `rival` each describe one
-  // encoding of the chunk: {codec, level, encodedBytes, cpuUs}.
+  // JavaScript method encoded(rawBytes, elapsedUs, chosen, rival): reports the cost of compressing
+  // one chunk. `chosen` describes the codec that was used, and `rival` (or null) a second codec
+  // that was tried on the same bytes. Each is {codec, level, encodedBytes, cpuUs}.
   void Encoded(const Napi::CallbackInfo& info) {
     const uint64_t raw_bytes = Wide(info[0]);
     const auto read = [raw_bytes](const Napi::Value& value, CodecChoice* choice) -> CodecCost {
@@ -70,7 +71,8 @@ class ChooserWrap : public Napi::ObjectWrap<ChooserWrap> {
     const CodecCost rival_cost = read(info[3], &trial.rival);
     chooser_.Encoded(trial, cost, rival_cost, Wide(info[1]));
   }
-  // acknowledged(bytes, elapsedUs, starved): see CodecChooser::Acknowledged.
+  // JavaScript method acknowledged(bytes, elapsedUs, starved): reports how many bytes the peer
+  // acknowledged in an interval. `starved` means that the link could have carried more.
   void Acknowledged(const Napi::CallbackInfo& info) {
     chooser_.Acknowledged(Wide(info[0]), Wide(info[1]), info[2].As<Napi::Boolean>());
   }

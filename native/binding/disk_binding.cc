@@ -68,7 +68,8 @@ disk::DiskSecret SecretFrom(const Napi::Value& value) {
   return secret;
 }
 
-// `value` is {secret, hashes} or null. See disk::Survey.
+// Converts a JavaScript {secret, hashes} object, or null, into a Survey: a table with a keyed hash
+// of each disk page, by which two hosts find the pages in which their images differ.
 std::shared_ptr<disk::Survey> SurveyFrom(const Napi::Value& value, uint64_t page_count) {
   if (value.IsNull()) return nullptr;
   const auto object = value.As<Napi::Object>();
@@ -86,7 +87,8 @@ PageSet* PagesFrom(const Napi::Value& value, uint64_t page_count) {
   throw Napi::RangeError::New(value.Env(), "the page set and the region differ in size");
 }
 
-// new DiskImage(sizeBytes, digestKey, fd) or (sizeBytes, digestKey, socketPath, exportName)
+// The JavaScript class DiskImage. `new DiskImage(sizeBytes, digestKey, fd)` opens a raw image, and
+// `new DiskImage(sizeBytes, digestKey, socketPath, exportName)` an image served over NBD.
 class ImageWrap : public Napi::ObjectWrap<ImageWrap> {
  public:
   static Napi::Function Define(Napi::Env env) {
@@ -123,7 +125,8 @@ class ImageWrap : public Napi::ObjectWrap<ImageWrap> {
     return new Work(done.As<Napi::Function>(), run, [](Napi::Env env) { return env.Undefined(); });
   }
 
-  // The end page for the arguments (firstPage, pageCount, ...). Throws RangeError beyond the disk.
+  // Reads the arguments (firstPage, pageCount) and returns firstPage + pageCount. Throws a
+  // RangeError if that range extends beyond the disk.
   uint64_t EndOf(const Napi::CallbackInfo& info) const {
     const uint64_t first = Wide(info[0]), count = Wide(info[1]), all = image_->page_count();
     if (first <= all && count <= all - first) return first + count;
@@ -134,7 +137,8 @@ class ImageWrap : public Napi::ObjectWrap<ImageWrap> {
     return RegionWrap::New(info.Env(), disk::OpenImage::RegionOf(image_));
   }
 
-  // scan(firstPage, pageCount, survey, filled, done)
+  // JavaScript method scan(firstPage, pageCount, survey, filled, done): reads these pages on the
+  // thread pool and records their digests. OpenImage::Scan explains `survey` and `filled`.
   void Scan(const Napi::CallbackInfo& info) {
     const uint64_t first = Wide(info[0]), end = EndOf(info);
     const auto survey = SurveyFrom(info[2], image_->page_count());
@@ -162,7 +166,7 @@ class ImageWrap : public Napi::ObjectWrap<ImageWrap> {
     WorkOf(info[0], "flushing a disk image", [image = image_] { return image->Flush(); })->Queue();
   }
 
-  // close(flushes, done)
+  // JavaScript method close(flushes, done): closes the image, after a flush if `flushes` is true.
   void Close(const Napi::CallbackInfo& info) {
     const bool flushes = info[0].As<Napi::Boolean>();
     const auto close = [image = image_, flushes] { return image->Close(flushes); };
@@ -172,7 +176,9 @@ class ImageWrap : public Napi::ObjectWrap<ImageWrap> {
   std::shared_ptr<disk::OpenImage> image_;
 };
 
-// new DiskContents(secret, pageCount) at the source, or (secret, image) at the destination.
+// The JavaScript class DiskContents, which lets a memory page be sent as a reference to an equal
+// disk page. Its arguments are (secret, pageCount) at the source and (secret, image) at the
+// destination.
 class ContentsWrap : public Napi::ObjectWrap<ContentsWrap> {
  public:
   static Napi::Function Define(Napi::Env env) {
@@ -193,7 +199,7 @@ class ContentsWrap : public Napi::ObjectWrap<ContentsWrap> {
   const std::shared_ptr<disk::DiskContents>& contents() const { return contents_; }
 
  private:
-  // note(firstPage, crcs)
+  // JavaScript method note(firstPage, crcs): indexes consecutive disk pages by their CRCs.
   void Note(const Napi::CallbackInfo& info) {
     const auto bytes = info[1].As<Napi::Uint8Array>();
     const uint64_t first = Wide(info[0]), count = bytes.ByteLength() / sizeof(PageCrc);
@@ -209,7 +215,8 @@ class ContentsWrap : public Napi::ObjectWrap<ContentsWrap> {
   std::shared_ptr<disk::DiskContents> contents_;
 };
 
-// new DiskReader(region, socketPath, exportName, bitmap, survey, contents). See disk::Pass.
+// The JavaScript class DiskReader(region, socketPath, exportName, bitmap, survey, contents), which
+// reads a running QEMU's disk over NBD. disk::Pass explains the arguments.
 class DiskReaderWrap : public Napi::ObjectWrap<DiskReaderWrap> {
  public:
   static Napi::Function Define(Napi::Env env) {
@@ -240,7 +247,8 @@ class DiskReaderWrap : public Napi::ObjectWrap<DiskReaderWrap> {
     uint64_t seen_bytes = 0;
   };
 
-  // next(pages, bytesMax, done). Calls must not overlap.
+  // JavaScript method next(pages, bytesMax, done): examines about `bytesMax` more bytes of the
+  // disk, and adds the pages that must be sent to `pages`. Calls must not overlap.
   void Next(const Napi::CallbackInfo& info) {
     PageSet* pages = PagesFrom(info[0], page_count_);
     const uint64_t bytes_max = Wide(info[1]);
@@ -284,11 +292,13 @@ class DiskReaderWrap : public Napi::ObjectWrap<DiskReaderWrap> {
   uint64_t page_count_ = 0;
 };
 
-// createSparseRegion(pageCount)
+// JavaScript function createSparseRegion(pageCount): returns private memory that is allocated only
+// where it is written.
 Napi::Value CreateSparseRegion(const Napi::CallbackInfo& info) {
   const uint64_t size_bytes = Wide(info[0]) * kPageBytes;
   const auto region = WithNativeErrors(info.Env(), [&] { return Region::Scratch(size_bytes); });
-  // With transparent huge pages, scattered writes would soon allocate as much as the whole disk.
+  // Turn off transparent huge pages. The region is as large as a disk, and with huge pages a few
+  // scattered writes would allocate nearly all of it.
   (void)madvise(region->page(0), size_bytes, MADV_NOHUGEPAGE);
   return RegionWrap::New(info.Env(), region);
 }
@@ -305,7 +315,7 @@ void DropPages(const Napi::CallbackInfo& info) {
   }
 }
 
-// inspectFile(fd): {sizeBytes, isLocked}
+// JavaScript function inspectFile(fd): returns the file's size and whether it is locked.
 Napi::Value InspectFile(const Napi::CallbackInfo& info) {
   const int fd = info[0].As<Napi::Number>();
   struct flock lock = {};

@@ -111,7 +111,8 @@ void QemuSourceWrap::EndRound(const Napi::CallbackInfo&) {
   if (!closed_) source_->EndRound();
 }
 
-// release(lastSequence)
+// JavaScript method release(lastSequence): sends the VM's device state, which was held back until
+// the last memory page was on its way. `lastSequence` numbers the last chunk of pages.
 void QemuSourceWrap::Release(const Napi::CallbackInfo& info) {
   if (!closed_) source_->Release(static_cast<uint64_t>(info[0].As<Napi::Number>().Int64Value()));
 }
@@ -170,7 +171,8 @@ void QemuTargetWrap::Stop() {
 
 void QemuTargetWrap::Close(const Napi::CallbackInfo&) { Stop(); }
 
-// feed(pages: PageSet, zeros: PageSet, last: boolean)
+// JavaScript method feed(pages, zeros, last): queues a set of data pages and a set of zero pages
+// for the destination QEMU. If `last` is true, the device state follows them.
 void QemuTargetWrap::Feed(const Napi::CallbackInfo& info) {
   if (closed_) return;
   const PageSet& pages = PageSetWrap::From(info[0]).set();

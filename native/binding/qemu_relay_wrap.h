@@ -10,7 +10,8 @@
 
 namespace dwcp {
 
-// new QemuSource(onEvents, shadow, listenPath, controlPath, backlogBytes)
+// The JavaScript class QemuSource(onEvents, shadow, listenPath, controlPath, backlogBytes). It
+// reads the source QEMU's migration stream and copies the pages into the region `shadow`.
 class QemuSourceWrap : public Napi::ObjectWrap<QemuSourceWrap> {
  public:
   static Napi::Function Define(Napi::Env env);
@@ -31,7 +32,8 @@ class QemuSourceWrap : public Napi::ObjectWrap<QemuSourceWrap> {
   bool closed_ = false;
 };
 
-// new QemuTarget(onEvents, staging, listenPath, qemuPath, digestKey, ramPages)
+// The JavaScript class QemuTarget(onEvents, staging, listenPath, qemuPath, digestKey, ramPages). It
+// writes a migration stream for the destination QEMU from the pages in the region `staging`.
 class QemuTargetWrap : public Napi::ObjectWrap<QemuTargetWrap> {
  public:
   static Napi::Function Define(Napi::Env env);

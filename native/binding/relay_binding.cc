@@ -13,7 +13,7 @@ class PageCacheWrap : public Napi::ObjectWrap<PageCacheWrap> {
     return DefineClass(env, "PageCache", {InstanceMethod<&PageCacheWrap::Close>("close")});
   }
 
-  // new PageCache(directory, bytesMax)
+  // The JavaScript constructor PageCache(directory, bytesMax): opens a page cache on disk.
   explicit PageCacheWrap(const Napi::CallbackInfo& info) : ObjectWrap(info) {
     cache = WithNativeErrors(info.Env(), [&] {
       return std::make_shared<relay::StoredPageCache>(info[0].As<Napi::String>().Utf8Value(),
@@ -35,7 +35,8 @@ class TranscoderWrap : public Napi::ObjectWrap<TranscoderWrap> {
                         InstanceMethod<&TranscoderWrap::Close>("close")});
   }
 
-  // new Transcoder(readFd, writeFd, cache or null, onBroken)
+  // The JavaScript constructor Transcoder(readFd, writeFd, cache or null, onBroken): starts a
+  // thread that compresses and deduplicates a local program's connection.
   explicit TranscoderWrap(const Napi::CallbackInfo& info) : ObjectWrap(info) {
     const int read_fd = info[0].As<Napi::Number>(), write_fd = info[1].As<Napi::Number>();
     const auto cache =

@@ -8,7 +8,8 @@
 namespace dwcp {
 namespace {
 
-// A low priority, but not SCHED_IDLE: a starved thread could be holding the store's lock.
+// The nice value of the thread that fills the cache. SCHED_IDLE is not used, because the thread
+// could then starve while it holds the cache's lock.
 constexpr int kNiceness = 15;
 constexpr uint64_t kPagesPerLook = 64;
 

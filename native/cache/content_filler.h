@@ -14,7 +14,8 @@ namespace dwcp {
 
 class ContentFiller {
  public:
-  // The queue is short because each queued region keeps a VM's memory allocated.
+  // The most regions that may wait to be cached. The limit is low, because each waiting region
+  // keeps a VM's memory allocated.
   static constexpr size_t kWaitingMax = 4;
 
   explicit ContentFiller(std::shared_ptr<ContentStore> store);

@@ -83,7 +83,8 @@ struct ContentStore::Segment {
   int index_fd = -1;  // only while it is appended to
   uint32_t slots = 0;
   uint64_t used = 0;
-  // A slot's first hash word and short fingerprint.
+  // One page stored in this segment: the first 8 bytes of its hash, its 32-bit fingerprint, and its
+  // position in the segment's files.
   struct Held {
     uint64_t prefix;
     uint32_t fingerprint;
@@ -188,8 +189,8 @@ void ContentStore::LoadSegment(uint64_t id) {
     unlink(pages_path.c_str());
     return;
   }
-  // Count the slots from the file sizes, including holes and a torn last entry, since all use
-  // space.
+  // Compute how many page positions (`slots`) the segment occupies from its file sizes, not from
+  // its valid entries: damaged entries and a torn last entry use disk space too.
   const uint64_t index_bytes = bytes.size();
   segment->slots = static_cast<uint32_t>(std::max(
       pages_bytes / kPageBytes + 1, (index_bytes - kSegmentHeaderBytes) / kSegmentEntryBytes + 1));

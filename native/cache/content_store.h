@@ -17,9 +17,10 @@
 
 namespace dwcp {
 
-// Each segment keeps a file descriptor open.
+// The most segments (pairs of page and index files) in a cache. Each keeps a descriptor open.
 constexpr size_t kSegmentsMax = 256;
-// The size limit is divided into this many segments, so that one eviction loses little.
+// The cache's size limit is divided among this many segment files. Eviction deletes a whole
+// segment, and so removes only a small part of the cache.
 constexpr uint64_t kSegmentsWanted = 32;
 constexpr uint64_t kStoreBytesMin = 1u << 20;
 

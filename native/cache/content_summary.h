@@ -14,7 +14,8 @@ namespace dwcp {
 constexpr size_t kSummaryPagesMax = 1u << 21;
 
 struct ContentSummary {
-  // At least one, which may be empty; none longer than kContentPieceBytesMax.
+  // The encoded summary, split into pieces of at most kContentPieceBytesMax bytes. There is always
+  // at least one piece, which may be empty.
   std::vector<std::vector<uint8_t>> pieces;
 };
 

@@ -5,8 +5,9 @@
 namespace dwcp {
 namespace {
 
-// The peer may have evicted pages since its summary. After this many refusals, pages are sent by
-// hash only while at least a quarter of them are accepted.
+// A page that the peer reported as cached is sent as a hash, and the peer refuses the hash if it
+// has since evicted the page. After this many refusals, hashes are sent only while the peer accepts
+// at least a quarter of them.
 constexpr uint64_t kRefusedGiven = 1024;
 // Fingerprints per Bloom filter word, two bits each. This gives about 5 % false positives.
 constexpr size_t kPerWord = 8;

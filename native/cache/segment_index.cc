@@ -13,7 +13,8 @@ constexpr char kMagic[8] = {'D', 'W', 'C', 'P', 'P', 'A', 'G', 'E'};
 constexpr size_t kHeaderCrcOffset = kSegmentHeaderBytes - 4;
 constexpr size_t kEntryCrcOffset = 40;
 
-// Header: magic 8, version 4, page size 4, tenant 16, id 8, zeros, CRC32C of all before it.
+// Writes the fields of an index file's header: magic (8 bytes), version (4), page size (4), tenant
+// (16) and segment id (8). Zeros follow, and the header ends with its CRC32C.
 void WriteHeaderText(uint8_t* out, const ContentKey& key, uint64_t id) {
   const uint32_t page_bytes = kPageBytes;
   std::memset(out, 0, kSegmentHeaderBytes);

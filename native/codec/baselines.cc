@@ -38,7 +38,8 @@ uint32_t Baselines::Claim(Stripe& stripe, bool sent_before) {
     return slot;
   }
   if (!sent_before) return none;
-  // Clock eviction: a page that changed since the hand last passed is spared once.
+  // The table is full, so evict an entry with the clock (second-chance) algorithm. An entry whose
+  // page changed since the last sweep is skipped once, because it will probably yield more deltas.
   for (uint32_t i = 0; i < kProbesMax; i++) {
     const uint32_t slot = stripe.first + stripe.hand++ % slots_per_stripe_;
     if (slots_[slot].used && slots_[slot].changed) {
@@ -64,7 +65,7 @@ int Baselines::Advance(uint64_t page, uint64_t seq, uint64_t acked_seq, const ui
     if (slots_[slot].seq >= seq) return -1;
     *base = slots_[slot].digest;
     if (MayBase(slots_[slot].seq, acked_seq)) length = EncodeDelta(Sent(slot), bytes, out);
-    // The page is unchanged, so the acknowledged baseline stays valid.
+    // An empty delta: the page equals the version that the peer acknowledged, so keep that record.
     if (length == 0) return 0;
   } else {
     slot = Claim(stripe, place == kSent);
@@ -80,7 +81,8 @@ int Baselines::Advance(uint64_t page, uint64_t seq, uint64_t acked_seq, const ui
   sent.page = static_cast<uint32_t>(page);
   sent.used = true;
   sent.changed = known;
-  // The page may have changed since the encoder read it.
+  // Remember the bytes just sent, as the base of the page's next delta. Copying can be put off only
+  // if the region reports every write to us (it is "confined") and still holds those bytes.
   sent.stays = region_->confined() && std::memcmp(region_->page(page), bytes, kPageBytes) == 0;
   if (!sent.stays) Copy(slot, bytes);
   return length;
@@ -97,8 +99,8 @@ uint64_t Baselines::FindDuplicate(uint64_t page, uint64_t acked_seq, const uint8
     const uint32_t place = slot_of_[other];
     if (place != kNever && place != kSent) {
       const Slot& slot = slots_[place - 1];
-      // A match that is not acknowledged yet cannot be referenced, but keeps its entry for later
-      // pages.
+      // The other page is identical, but may be referenced only once the peer has acknowledged it.
+      // Return in either case, so that it stays in `duplicates_` for later lookups.
       if (slot.digest == digest && std::memcmp(Sent(place - 1), bytes, kPageBytes) == 0) {
         return MayBase(slot.seq, acked_seq) ? other : none;
       }

@@ -34,7 +34,8 @@ class Baselines final : public PageKeeper {
   // Call after Advance. Thread-safe.
   uint64_t FindDuplicate(uint64_t page, uint64_t acked_seq, const uint8_t* bytes,
                          PageDigest digest);
-  // Drops a page's baseline, after the peer refused the page or it was sent as a zero page.
+  // Forgets the last sent version of a page, so that no delta is based on it. Call this after the
+  // peer refused the page, or after it was sent as a zero page.
   void Forget(uint64_t page);
   void Change(uint64_t page, size_t offset, const uint8_t* bytes, size_t count) override;
   // The keyed digester by which the receiver checks deltas and copies.
@@ -44,7 +45,8 @@ class Baselines final : public PageKeeper {
 
  private:
   static constexpr size_t kStripes = 16;
-  // Values of `slot_of_`: the page was never sent, or was sent and has no baseline.
+  // Special values in `slot_of_`. kNever: the page was never sent. kSent: it was sent, but that
+  // version is not stored, so no delta can be based on it.
   static constexpr uint32_t kNever = 0, kSent = ~0u;
   static constexpr uint32_t kNowhere = ~0u;
   static constexpr uint32_t kProbesMax = 16;
@@ -65,17 +67,19 @@ class Baselines final : public PageKeeper {
   };
 
   Stripe& StripeOf(uint64_t page) { return stripes_[page / 16 % kStripes]; }
-  // The sent bytes, in the region or in the arena.
+  // Returns the last sent version of the page in `slot`: the region's own page if that is
+  // unchanged, and otherwise our copy.
   const uint8_t* Sent(uint32_t slot) const;
   void Copy(uint32_t slot, const uint8_t* bytes);
-  // Returns a free or evicted slot, or slots_.size() if there is none.
+  // Allocates an index in `slots_` for a page. Another page is evicted only for a page that was
+  // `sent_before`. Returns slots_.size() if no index is available.
   uint32_t Claim(Stripe& stripe, bool sent_before);
 
   std::shared_ptr<Region> region_;
   const PageDigester digester_;
   uint32_t slots_per_stripe_;
   std::array<Stripe, kStripes> stripes_;
-  PageTable<uint32_t> slot_of_;  // by page: slot + 1
+  PageTable<uint32_t> slot_of_;  // for each page: its index in `slots_` plus 1, kNever or kSent
   std::vector<Slot> slots_;
   // A lossy table from digest to the first page seen with that digest.
   std::unique_ptr<std::atomic<uint32_t>[]> duplicates_;

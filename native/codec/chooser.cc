@@ -5,7 +5,8 @@
 namespace dwcp {
 namespace {
 
-// Typical speed and ratio of each ladder step on one core, from `bench encoding` on memory images.
+// The typical speed (bytes per second on one core) and compression ratio of each codec in
+// kCodecLadder, as measured by `dwcp bench encoding` on memory images.
 struct Usual {
   double rate, ratio;
 };
@@ -17,32 +18,37 @@ constexpr std::array<Usual, kCodecLadder.size()> kUsual = {{{3000e6, 1.0},
                                                             {85e6, 2.97},
                                                             {40e6, 3.0}}};
 constexpr size_t kLz4Step = 1, kZstdStep = 2;
-// The typical figures weigh as much as this many bytes of measurements.
+// The estimates start from the typical figures above, which count as if they had been measured on
+// this many bytes. Real measurements soon outweigh them.
 constexpr double kUsualBytes = 1 << 20;
-// The weights of a new chunk and a new trial in the moving sums. One chunk says little: some chunks
-// compress to a tenth, and others not at all.
+// Smoothing factors for the moving averages of codec speed and ratio: one for each ordinary chunk,
+// and one for each trial, in which two codecs compress the same chunk. They are small because
+// chunks vary widely: some compress to a tenth, and others not at all.
 constexpr double kChunkWeight = 1.0 / 16, kTrialWeight = 1.0 / 8;
-// A trial that saves less than this share is ignored.
+// A comparison of two codecs is ignored if either saves less than this fraction of the bytes.
 constexpr double kGainMin = 0.02;
 constexpr double kGainMost = 0.99;
 // Chunks between two trials of a neighbouring codec. Incompressible content gets more trials: they
 // are cheap, and soon notice when the content compresses again.
 constexpr uint32_t kTrialEvery = 32, kTrialEveryInVain = 4;
-// The largest share of the workers' time to plan with, because guests share the machine.
+// Assume that encoder threads get at most this fraction of a CPU each, since VMs need CPU too.
 constexpr double kPlanned = 0.85;
-// The weight of a new chunk in the CPU share. Time slices on a busy machine outlast a chunk.
+// The smoothing factor for the measured fraction of a CPU that encoder threads get. It averages
+// over many chunks, because a scheduler time slice is longer than the encoding of one chunk.
 constexpr double kShareWeight = 1.0 / 64;
-// Caps on one chunk's sample, so that a brief stall of the machine does not skew the estimates: an
-// absolute time, and a multiple of the expected CPU time.
+// Caps on the time recorded for one chunk, so that a brief stall of the machine does not skew the
+// estimates. The first is in microseconds, and the second is a multiple of the expected CPU time.
 constexpr double kTurnMostUs = 100e3, kWorkMost = 4;
-// While the link is underused, its rate estimate grows only if it carried nearly the estimated rate
-// (kNearly) or most of what the workers can produce (kMost).
+// While the link is not saturated, its true capacity is unknown. The estimate is then raised by
+// kStarvedGrowth per interval, but only if the link carried kNearly of the estimate or kMost of
+// what the encoder threads can produce.
 constexpr double kStarvedGrowth = 1.02, kNearly = 0.95, kMost = 0.8;
 constexpr double kWireWeight = 0.2;
-// Encoders can exceed their measured CPU share, because chunks are built ahead. The factor `spare_`
-// grows while the link stays busy and shrinks when the link waits for the encoders.
+// How `spare_` changes, the factor by which encoder threads are assumed to be faster than measured
+// (they work ahead of the link). It grows while the link stays busy, and shrinks when the link has
+// to wait for them.
 constexpr double kSpareGrowth = 1.05, kSpareLoss = 0.8, kSpareMost = 2;
-// Above this rate in bytes per second no codec ever wins.
+// The cap on the estimated link rate, in bytes per second. Compression never pays on a faster link.
 constexpr double kWireMax = 20e9;
 
 size_t StepOf(const CodecChoice& choice) {
@@ -96,7 +102,8 @@ size_t CodecChooser::BestStep() const {
   for (size_t step = 0; step < kCodecLadder.size(); step++) {
     const Estimate figures = Of(step);
     const double through = std::min(workers * figures.rate, wire_rate_ * figures.ratio);
-    // A costlier codec must gain more than 1 %.
+    // Codecs come in order of rising CPU cost. Take a costlier one only for over 1 % more
+    // throughput.
     if (through <= most * 1.01) continue;
     most = through;
     best = step;
@@ -116,7 +123,8 @@ CodecTrial CodecChooser::Next() {
   const bool in_vain = Of(kZstdStep).ratio < 1 + kGainMin;
   const uint32_t every = in_vain ? kTrialEveryInVain : kTrialEvery;
   if (++turns_ % every != 0) return {kCodecLadder[best], {}};
-  // Raw chunks measure no codec. The probe uses zstd, because LZ4 saves nothing on some content.
+  // While sending uncompressed is best, no codec gets measured, so compress an occasional chunk as
+  // a probe. Use zstd, because LZ4 saves nothing on some content that zstd can compress.
   if (best < kLz4Step) return {kCodecLadder[kZstdStep], {}};
   const bool up = best == kLz4Step || (turns_ / every % 2 == 0 && best + 1 < kCodecLadder.size());
   return {kCodecLadder[best], kCodecLadder[up ? best + 1 : best - 1]};
@@ -158,17 +166,18 @@ void CodecChooser::Acknowledged(uint64_t bytes, uint64_t took_us, bool starved) 
   const double rate = static_cast<double>(bytes) * 1e6 / static_cast<double>(took_us);
   spare_ = std::clamp(spare_ * (starved ? kSpareLoss : kSpareGrowth), 1.0, kSpareMost);
   if (starved) {
-    // The estimate grows a little until a busy interval corrects it. An interval with little to
-    // send is ignored.
+    // The link was not saturated, so `rate` is only a lower bound of its capacity. Raise the
+    // estimate a little, unless there was little to send. A saturated interval will correct it.
     const Estimate best = Of(BestStep());
     const double made = workers_ * Share() * best.rate / best.ratio;
     if (rate < std::min(wire_rate_ * kNearly, made * kMost)) return;
     const double grown = std::min(wire_rate_ * kStarvedGrowth, kWireMax);
-    // Acknowledgements come in bursts, so one good interval does not prove a faster wire.
+    // Move only part of the way towards `rate`: acknowledgements come in bursts, so one fast
+    // interval does not prove that the link is faster.
     wire_rate_ = std::max(grown, wire_rate_ + kWireWeight * (rate - wire_rate_));
     return;
   }
-  // A first rate of 0 would make every codec look useless.
+  // Do not take 0 as the first measured link rate: every codec would then be rated at 0 throughput.
   if (bytes == 0 && !wire_measured_) return;
   wire_rate_ = wire_measured_ ? wire_rate_ + kWireWeight * (rate - wire_rate_) : rate;
   wire_measured_ = true;

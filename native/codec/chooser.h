@@ -22,9 +22,10 @@ class CodecChooser {
 
   void SetPolicy(const CodecPolicy& policy) { policy_ = policy; }
   const CodecPolicy& policy() const { return policy_; }
-  // The codec for the next chunk, now and then with a rival to try on the same bytes.
+  // Returns the codec for the next chunk. Occasionally it also names a second codec (the "rival"),
+  // which the caller runs on the same bytes for comparison.
   CodecTrial Next();
-  // The best codec at present. Typical figures are used until there are measurements.
+  // Returns the codec with the highest estimated throughput, or the one that the policy prescribes.
   CodecChoice Best() const;
   // Records a chunk that was encoded as Next said. `cost` holds CPU time and `took_us` elapsed
   // time. Their ratio over many chunks is the CPU share that encoding gets.
@@ -52,7 +53,8 @@ class CodecChooser {
   double Share() const;
   Estimate Of(size_t step) const;
   size_t BestStep() const;
-  // Estimates `sum`, measured at ladder step `from`, for step `to`.
+  // Predicts what codec `to` would have saved and cost on the data for which `sum` was measured
+  // with codec `from`. Both are indices into kCodecLadder.
   Sum Converted(Sum sum, size_t from, size_t to) const;
 
   CodecPolicy policy_;
@@ -61,14 +63,16 @@ class CodecChooser {
   // links, and an estimate that is too low corrects itself.
   double wire_rate_ = 15e6;
   bool wire_measured_ = false;
-  // Moving sums of CPU time and elapsed time. They start equal, so Share starts at its maximum.
+  // Moving sums of the CPU time and the elapsed time spent on encoding. They start equal, which
+  // assumes that encoder threads never wait for a CPU.
   double cpu_us_ = 100e3, took_us_ = 100e3;
   double spare_ = 1;
   uint32_t turns_ = 0;
-  // The recent chunks, converted to LZ4's figures, so that a change of content updates the
-  // estimates of all codecs.
+  // Measurements of recent chunks, scaled to what LZ4 would have achieved on them. Every codec's
+  // estimate is derived from this one sum, so all of them follow a change in the data.
   Sum recent_;
-  // The same bytes, encoded with two neighbouring steps. The ratio between steps is fairly stable.
+  // Measurements of two neighbouring codecs of kCodecLadder on the same bytes. Their ratio depends
+  // little on the data, so it predicts one codec's results from the other's.
   struct Pair {
     Sum lower, upper;
   };

@@ -9,10 +9,12 @@
 
 namespace dwcp {
 
-// A hash keyed per tenant. The implementation of the two sides chooses the algorithm.
+// The hash that identifies a page's content in a cache. Its key is shared by one tenant's hosts,
+// and the cache implementation chooses the algorithm.
 using ContentHash = std::array<uint8_t, kKnownBytes>;
 
-// Receiver's side. Called on I/O threads, several at once, without any lock of the engine.
+// Looks up a page by its hash, at the receiver. Several I/O threads may call it at once, without
+// holding the engine's lock.
 class ContentSource {
  public:
   virtual ~ContentSource() = default;
@@ -21,7 +23,8 @@ class ContentSource {
   virtual bool Read(const ContentHash& hash, uint8_t* out) = 0;
 };
 
-// Sender's side. Called on encode workers, several at once, without any lock of the engine.
+// Tells the sender which pages the receiver probably has cached. Several encoder threads may call
+// it at once, without holding the engine's lock.
 class ContentFilter {
  public:
   virtual ~ContentFilter() = default;

@@ -18,7 +18,8 @@ constexpr double kSlackBits = 0.1;
 bool LooksRandom(const uint8_t* bytes, size_t count) {
   uint32_t histogram[256] = {};
   const size_t blocks = count / kBlockBytes;
-  // Small payloads are looked at more closely, so that the sample is large enough to tell.
+  // Sample more bytes from each block of a small payload, so that the total is enough for an
+  // entropy estimate.
   const size_t sample =
       std::min(kBlockBytes / 2, std::max(kSampleBytes, kSamplesMin / std::max<size_t>(1, blocks)));
   for (size_t block = 0; block < blocks; block++) {

@@ -18,7 +18,8 @@ class PageDecoder {
   const uint8_t* Decode(const FrameHeader& header, const MapEntry* map, const uint8_t* encoded);
   // A scratch page.
   uint8_t* page() { return page_; }
-  // Pages of this chunk that lack their base or content.
+  // The pages of the current chunk that could not be rebuilt, because this host lacks the delta's
+  // base version or the cached content that they refer to.
   std::vector<uint32_t>& missing() { return missing_; }
 
  private:

@@ -13,7 +13,8 @@
 
 namespace dwcp {
 
-// The sources of cheaper forms for one chunk's pages; null where unused.
+// What the encoder may use to avoid sending a page in full: earlier sent versions for deltas
+// (`baselines`), and knowledge of the peer's cache (`filter`). Either may be null.
 struct EncodeContext {
   Baselines* baselines = nullptr;
   ContentFilter* filter = nullptr;
@@ -32,9 +33,11 @@ struct EncodedPages {
   uint32_t rival_bytes = 0;  // the payload's size under the rival codec; 0 without a trial
   uint64_t codec_us = 0, rival_us = 0;  // processor time
   uint32_t pages() const { return zero + named() + whole; }
-  // Pages that refer to data at the peer, which may refuse them.
+  // The number of pages sent as a reference to data at the peer. The peer refuses such a page if it
+  // lacks that data.
   uint32_t named() const { return known + delta + copied; }
-  // `cpu_us` is the whole chunk's processor time, the trial included.
+  // The cost of the chunk with the chosen codec alone. `cpu_us` is the chunk's total CPU time, from
+  // which the time of a second codec that ran only for comparison is subtracted.
   CodecCost Cost(uint64_t cpu_us) const { return {raw_bytes, encoded_bytes, cpu_us - rival_us}; }
   CodecCost RivalCost(uint64_t cpu_us) const {
     if (rival_bytes == 0) return {};
@@ -59,7 +62,8 @@ class PageEncoder {
   bool AddCopy(uint64_t page, PageDigest digest);
   bool AddKnown(PageCrc crc);
   void Encode(const CodecTrial& trial, uint8_t* out);
-  // Returns the compressed size. For a negligible gain it returns the raw size, and `out` is junk.
+  // Compresses the payload into `out` and returns its size. If compression gains too little,
+  // returns the uncompressed size, and `out` must be ignored.
   uint32_t Compress(CodecChoice choice, uint8_t* out);
 
   struct Free {

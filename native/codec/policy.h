@@ -15,7 +15,8 @@ inline bool operator==(const CodecChoice& a, const CodecChoice& b) {
   return a.codec == b.codec && a.level == b.level;
 }
 
-// A chunk's codec, and a rival to try on the same bytes. A rival of kNone means no trial.
+// The codec for a chunk, and a second codec (`rival`) to run on the same bytes for comparison. A
+// rival of kNone means no comparison.
 struct CodecTrial {
   CodecChoice choice;
   CodecChoice rival;
@@ -32,7 +33,7 @@ struct CodecPolicy {
   enum class Kind : uint8_t { kRaw, kFixed, kAdaptive };
   Kind kind = Kind::kRaw;
   CodecChoice fixed;            // kFixed only
-  uint64_t baseline_bytes = 0;  // kAdaptive: the bound on baselines per transfer
+  uint64_t baseline_bytes = 0;  // kAdaptive only: memory per transfer for delta base pages
 };
 
 }  // namespace dwcp

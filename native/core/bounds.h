@@ -4,7 +4,8 @@
 
 namespace dwcp {
 
-// How far beyond the cumulative acknowledgement a sequence may be; the size of the ack bitmap.
+// How far a chunk's sequence number may be ahead of the cumulative acknowledgement. This is also
+// the number of bits in the selective acknowledgement bitmap.
 constexpr uint32_t kOutstandingMax = 1024;
 // The largest body of a frame that lists refused pages.
 constexpr uint32_t kRefusedBytesMax = 1024;

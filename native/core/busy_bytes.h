@@ -15,10 +15,11 @@ class BusyBytes {
 
   uint64_t bytes() const { return tick_ < kUsualTicks ? usual_ : Tried(); }
 
-  // `rate` is that of the last tick, in bytes per microsecond.
+  // Call once per timer tick with the link's throughput in that tick, in bytes per microsecond.
   void Measure(double rate) {
     if (rate < kFastRate) {
-      // If the link became slow during a trial, the trial size is rejected.
+      // The link is too slow for the amount in flight to matter. If a different amount was being
+      // tried, count that attempt as failed.
       if (tick_ >= kUsualTicks) Judge(false);
       return Restart();
     }
@@ -38,7 +39,7 @@ class BusyBytes {
   static constexpr double kFastRate = 1000;
   static constexpr int kUsualTicks = 14;
   static constexpr double kGain = 1.05;
-  // A trial size must win twice in a row, because a single win may be noise.
+  // A new amount in flight is adopted only if it was faster twice in a row: once may be noise.
   static constexpr int kWinsNeeded = 2;
 
   uint64_t Tried() const { return std::clamp(grows_ ? usual_ * 2 : usual_ / 2, kMin, kMax); }

@@ -15,7 +15,8 @@ class HeldPaths {
  public:
   bool empty() const { return paths_.empty(); }
   void Hold(const Token& token, int stream) { paths_.push_back({token, stream, 0}); }
-  // Forgets the paths whose chunks were acknowledged after all, or whose transfers ended.
+  // Forgets each failed queue pair for which `holds_back(stream)` is false: no chunk is waiting for
+  // it any more, because its chunks were acknowledged after all or their transfers ended.
   template <typename HoldsBack>
   void KeepIf(HoldsBack holds_back) {
     const auto is_settled = [&](const Path& path) { return !holds_back(path.stream); };

@@ -112,7 +112,8 @@ Offer ReceiveCore::Offered(uint64_t seq, uint64_t bytes) {
   if (seq > cumulative_ + kOutstandingMax) return Offer::kImpossible;
   Slot& slot = slots_[seq % kOutstandingMax];
   if (slot.state != State::kAbsent) return Offer::kDuplicate;
-  // The next chunk in order is always accepted. Out-of-order chunks must fit the window together.
+  // Always accept the next chunk in sequence. Reject an out-of-order chunk if the total size of the
+  // buffered chunks would exceed the receive window.
   if (seq != cumulative_ + 1 && beyond_bytes_ + bytes > window_bytes_) return Offer::kImpossible;
   slot = Slot{bytes, State::kHeld};
   beyond_bytes_ += bytes;

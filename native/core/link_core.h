@@ -38,8 +38,9 @@ class SendCore {
   // Marks a chunk whose pages are sent by zero-copy RDMA writes. These may still be in flight after
   // its stream fails, so the chunk is not resent until the peer has destroyed the queue pair.
   void Bind(uint64_t seq);
-  // Replaces Built for a chunk that was built ahead and has no stream yet. An acknowledgement of it
-  // is a protocol error until Carry assigns a stream.
+  // Records the final size of a chunk that was encoded in advance, before any stream asked for it
+  // (use it instead of Built). Carry later assigns the stream that sends it. An acknowledgement of
+  // the chunk before then is a protocol error.
   void Ready(uint64_t seq, uint64_t bytes);
   void Carry(uint64_t seq, int stream);
   // Limits the unacknowledged bytes further than the peer's credit does.
@@ -50,9 +51,10 @@ class SendCore {
   // Queues a failed stream's unacknowledged chunks for retransmission, except those marked by Bind.
   // Returns how many were queued.
   uint32_t StreamDown(int stream);
-  // Call once the failed stream can write nothing more. Queues its chunks that were marked by Bind.
+  // Call once a failed RDMA stream can no longer write to the peer's memory. Queues its zero-copy
+  // chunks for retransmission, and returns their number.
   uint32_t Settled(int stream);
-  // Whether any chunk of this stream is waiting for Settled.
+  // Whether this failed stream has zero-copy chunks that may not be resent until Settled is called.
   bool HoldsBack(int stream) const;
   // Applies an acknowledgement, and calls `released` exactly once for each newly acknowledged
   // sequence. Returns false, a protocol error, if it covers a chunk that was never sent.
@@ -104,14 +106,15 @@ class ReceiveCore {
   // the chunk. A chunk beyond the granted credit is kImpossible, so a peer cannot make this host
   // buffer more than the window.
   Offer Offered(uint64_t seq, uint64_t bytes);
-  // Returns what AdmitPage would return, without recording anything.
+  // Whether chunk `seq` has a newer version of the page than the one written so far. Unlike
+  // AdmitPage, it records nothing.
   bool MayAdmit(uint64_t page, uint64_t seq) const;
   // Records `seq` as the page's version and returns true, unless the page already has this version
   // or a newer one. The caller writes the page only on true.
   bool AdmitPage(uint64_t page, uint64_t seq);
   // Call once the chunk is written. It is then acknowledged, and its credit is returned.
   void Landed(uint64_t seq);
-  // Whether this chunk was already claimed or written.
+  // Whether chunk `seq` has already been received: it is written, or is being written.
   bool Holds(uint64_t seq) const {
     return seq <= cumulative_ || (seq <= cumulative_ + kOutstandingMax &&
                                   slots_[seq % kOutstandingMax].state != State::kAbsent);
@@ -146,7 +149,9 @@ bool SendCore::Acked(const AckState& ack, OnRelease released) {
   for (uint32_t word = 0; word < ack.word_count; word++) {
     for (uint64_t rest = ack.words[word]; rest != 0; rest &= rest - 1) {
       const uint64_t seq = ack.cumulative + 1 + word * 64 + __builtin_ctzll(rest);
-      // An acknowledgement may be stale, and the slot of an old sequence may have been reused.
+      // Reject an acknowledgement of a chunk that was never sent. Do not call Unsent for sequences
+      // up to `cumulative_`: a late acknowledgement may list them, and their ring entries are
+      // reused.
       if (seq >= next_ || (seq > cumulative_ && Unsent(seq))) return false;
     }
   }

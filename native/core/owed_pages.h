@@ -23,7 +23,8 @@ class OwedPages {
     refused_in_[page] = std::max(refused_in_[page], seq);
   }
 
-  // Clears the page, unless `seq` is older than the chunk in which the page was refused.
+  // Call when chunk `seq` has written the page. The page then no longer needs resending, unless it
+  // was refused in a later chunk.
   void Landed(uint64_t page, uint64_t seq) {
     if (!Has(page) || seq < refused_in_[page]) return;
     refused_in_[page] = 0;

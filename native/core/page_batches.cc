@@ -28,7 +28,8 @@ PageBatches::Batch* PageBatches::Next() {
     refused_.reset();
   }
   if (resend_ != nullptr && !resend_->handed_out()) return resend_.get();
-  // Wait for the zero-copy writes of earlier batches: this batch may contain the same pages.
+  // Do not start the next batch of pages while zero-copy RDMA writes of an earlier batch are in
+  // flight. Both may contain the same page, and the older write could arrive last.
   if (staged_ > 0 && direct_chunks_ > 0) return nullptr;
   if (staged_ == batches_.size() || batches_[staged_].handed_out()) return nullptr;
   return &batches_[staged_];

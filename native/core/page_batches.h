@@ -45,15 +45,17 @@ class PageBatches {
   void Add(const PageSet& pages, uint64_t share_pages, uint64_t last_seq);
   bool HasWork() { return Next() != nullptr; }
   Share Take(uint64_t pages_max);
-  // Records that the slice's pages before `page` are in a chunk. The receiver may refuse `named` of
-  // them.
+  // Records that a chunk was built from the pages of `share` that lie before `page`. `named` of
+  // them were sent in a form that the receiver may refuse, such as a delta.
   void Built(const Share& share, uint64_t page, uint64_t named, uint64_t last_seq);
-  // A chunk with so many pages was acknowledged.
+  // Records the acknowledgement of a chunk of `pages` pages, `named` of which were sent in a form
+  // that the receiver may refuse.
   void Released(uint64_t pages, uint64_t named);
   // Removes the batches that are fully acknowledged, and returns their number.
   size_t TakeLanded(uint64_t cumulative);
 
-  // Whether more refusable pages may be sent. The receiver's log of refusals has a limited size.
+  // Whether more pages may be sent in a form that the receiver can refuse (delta, reference or
+  // zero-copy write). Their number is limited, because the receiver's log of refusals is bounded.
   bool MayName() const;
   // Records the receiver's total count of refusals, modulo 2^16, from an acknowledgement.
   void Told(uint16_t refusals);
@@ -61,7 +63,8 @@ class PageBatches {
   // Returns false if the peer refuses more pages than it could, or a page outside the region.
   template <typename OnHeard>
   bool Refused(uint64_t first, const uint32_t* pages, size_t count, OnHeard heard) {
-    // Earlier refusals are missing. Ignore this list: the receiver will send them all again.
+    // Refusals are numbered, and some before this list were lost. Ignore the list: the receiver
+    // repeats all refusals that we have not confirmed.
     if (first > refusals_heard_ + 1) return true;
     for (size_t i = static_cast<size_t>(refusals_heard_ + 1 - first); i < count; i++) {
       if (!Refuse(pages[i])) return false;

@@ -13,8 +13,9 @@
 namespace dwcp {
 
 constexpr size_t kRefusalsMax = 65536;
-// A sender's limit on refusable pages in flight. A quarter of the log keeps it from filling, and
-// lets the sender compare the 16-bit refusal counts in acknowledgements despite wraparound.
+// The most pages that a sender may have in flight in a form that the receiver can refuse, such as a
+// delta. It is a quarter of the refusal log's size, so that the log cannot fill, and so that the
+// 16-bit refusal counts in acknowledgements stay comparable despite wraparound.
 constexpr size_t kNamedPagesMax = kRefusalsMax / 4;
 
 class RefusalLog {
@@ -35,8 +36,8 @@ class RefusalLog {
     quiet_ticks_ = 0;
     return count;
   }
-  // Drops the refusals up to `number`, which the sender has confirmed. Returns false if `number` is
-  // too high. A late confirmation may be ahead of a retransmission in progress.
+  // Drops the refusals up to `number`, which the sender has confirmed, and does not send them
+  // again. Returns false if `number` is higher than any refusal so far.
   bool Heard(uint64_t number) {
     if (number > total()) return false;
     told_ = std::max(told_, number);

@@ -1,4 +1,4 @@
-// A sliding anti-replay window over the nonce counters of one lane (see crypto/nonce.h). A counter
+// A sliding anti-replay window over one sequence of nonce counters (see crypto/nonce.h). A counter
 // older than the window counts as already seen.
 #pragma once
 #include <algorithm>
@@ -44,7 +44,8 @@ class ReplayWindow {
 // Three keys are kept: the previous one for frames in flight, the current one and the next one.
 constexpr uint32_t kKeysKept = 3;
 
-// One window for each lane of each kept key.
+// Records the nonces received so far. It has a replay window for each key that is still accepted
+// and each of that key's independent nonce counters ("lanes").
 class SeenNonces {
  public:
   explicit SeenNonces(size_t lanes) {

@@ -33,7 +33,8 @@ class StreamShare {
  private:
   static constexpr double kChunkSec = 0.02;
   static constexpr double kUnsentSec = 0.08;
-  // Below this size, the extra thread wakeups cost more time than the shorter queue saves.
+  // The lower bound for chunk sizes and socket queues. Below it, the extra thread wakeups cost more
+  // time than the shorter queue saves.
   static constexpr double kBytesMin = 32 << 10;
   static constexpr double kUnsentBytesMax = 1 << 30;
   static constexpr double kWeight = 0.25;

@@ -17,7 +17,8 @@
 namespace dwcp {
 
 struct SealLimits {
-  // 2^36 blocks: an attacker's advantage stays below 2^-57, the margin that TLS 1.3 keeps.
+  // The key is rotated after this many bytes (2^36 AES blocks). That keeps an attacker's advantage
+  // below 2^-57, the same margin as in TLS 1.3.
   uint64_t bytes_per_key = uint64_t{1} << 40;
   uint64_t frames_per_lane_and_key = uint64_t{1} << 32;
 };
@@ -47,9 +48,11 @@ class Sealer {
 
   void Seal(uint32_t first_lane, uint32_t lanes, const SealPart& associated, const SealPart* parts,
             size_t count, uint8_t* nonce, uint8_t* tag);
-  // Locks a free lane. If all are busy, waits for `first_lane`.
+  // Locks one of `lanes` nonce counters ("lanes"), starting at `first_lane`, and stores its index
+  // in `taken`. If other threads hold all of them, waits for `first_lane`.
   std::unique_lock<std::mutex> Take(uint32_t first_lane, uint32_t lanes, uint32_t* taken);
-  // The lane's context under the current key. Rotates the key first if a limit would be exceeded.
+  // Returns the cipher context with which this nonce counter (`lane`) encrypts `bytes` more bytes.
+  // Rotates the key first if its usage limit would be exceeded.
   GcmContext& ContextFor(Lane* lane, uint64_t bytes);
 
   SealLimits limits_;

@@ -7,17 +7,19 @@
 namespace dwcp::disk {
 namespace {
 
-// 128 MiB of slots, enough for some 50 GiB of different pages.
+// The most entries in the hash table of disk pages. They take 128 MiB, and index about 50 GiB of
+// distinct pages.
 constexpr uint64_t kSlotsMax = 1 << 24;
 constexpr uint64_t kProbes = 8;
-// The time budget for one read: a 100 Mbit/s link sends a page in this time. Remote storage can be
-// much slower than that.
+// The time budget for reading one page from the local disk image, which is the time that a 100
+// Mbit/s link needs to send it. From slower storage, reading a page saves no time.
 constexpr int64_t kReadUs = 330;
 constexpr int64_t kOverdueUsMax = 1000000;
 constexpr size_t kPageAt = 8, kHashAt = 16;
 static_assert(kHashAt + kPageHashBytes == kKnownBytes);
 
-// Mix both 32-bit halves of the CRC into the tag and the slot index: many pages are half zeros.
+// Derive a hash table entry's tag and position from a page's CRC. Both mix all 64 bits, because
+// each 32-bit half covers half of the page, and many pages are half zeros.
 uint32_t TagOf(PageCrc crc) { return static_cast<uint32_t>(crc * 0xc2b2ae3d27d4eb4fu >> 32) | 1; }
 uint64_t PlaceOf(PageCrc crc) { return crc * 0x9e3779b97f4a7c15u >> 32; }
 
@@ -59,7 +61,8 @@ bool DiskContents::Read(const ContentHash& name, uint8_t* out) const {
   const auto start = std::chrono::steady_clock::now();
   const int error = image_->Read(page, out);
   const int64_t took_us = (std::chrono::steady_clock::now() - start) / std::chrono::microseconds(1);
-  // Fast reads do not build up a reserve, because the engine and the agent block on slow ones.
+  // Add up the time by which reads exceed their budget. The sum never goes below 0, so earlier fast
+  // reads cannot excuse slow ones, which block the engine and the agent.
   overdue_us_ = std::max<int64_t>(0, overdue_us_ + took_us - kReadUs);
   return error == 0 && NameOf(page, out) == name;
 }

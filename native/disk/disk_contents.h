@@ -36,10 +36,11 @@ class DiskContents {
 
  private:
   struct Slot {
-    uint32_t tag;  // 0: free
+    uint32_t tag;  // derived from the page's CRC; 0 marks a free entry
     uint32_t page;
   };
-  // The slot of this CRC, or a free slot, or else the number of slots.
+  // Returns the index of the hash table entry with this CRC, or else of a free entry. Returns the
+  // table's size if it finds neither.
   uint64_t Find(PageCrc crc) const;
   ContentHash NameOf(uint64_t page, const uint8_t* bytes) const;
 

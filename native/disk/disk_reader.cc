@@ -74,7 +74,8 @@ uint64_t DiskReader::ReadPages(uint64_t end, PageSet* pages) {
 uint64_t DiskReader::SkipPages(uint64_t end, PageSet* pages) {
   const uint64_t first = std::exchange(next_page_, end);
   if (pass_.survey == nullptr) return 0;
-  // A hole at the source may still contain old data in the destination's existing image.
+  // These pages are zeros at the source, but the destination's existing image may have old data
+  // there. Such pages are sent as zero pages.
   uint64_t count = 0;
   for (uint64_t page = first; page < end; page++) {
     if (!IsLacking(page, nullptr)) continue;

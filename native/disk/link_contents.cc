@@ -30,8 +30,8 @@ void LinkContents::ShareDisk(ContentExchange* exchange, std::weak_ptr<const Disk
   const auto is_gone = [](const auto& each) { return each.expired(); };
   disks.erase(std::remove_if(disks.begin(), disks.end(), is_gone), disks.end());
   disks.push_back(std::move(disk));
-  // A new summary of the peer's cache replaces the link's filter, so save it before reinstalling
-  // ours.
+  // Receiving a summary of the peer's cache replaces the exchange's filter. If that has happened,
+  // keep that filter as one of our parts before installing this object as the filter again.
   if (exchange->filter() != contents) parts.peer_cache = exchange->filter();
   contents->set_parts(parts);
   exchange->Set(contents, contents);

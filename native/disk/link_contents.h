@@ -13,10 +13,12 @@ class LinkContents final : public ContentSource,
                            public ContentFilter,
                            public std::enable_shared_from_this<LinkContents> {
  public:
-  // These three need the engine's lock. Install comes first, before the link has a stream.
+  // Install, ShareCache and ShareDisk require the engine's lock. Call Install first, before the
+  // link has any stream.
   static void Install(ContentExchange* exchange);
   static void ShareCache(ContentExchange* exchange, std::shared_ptr<ContentStore> store);
-  // The disk is used for as long as its owner keeps it alive.
+  // Adds a disk as a source of pages. The pointer is weak, so the disk is used only until its owner
+  // drops it.
   static void ShareDisk(ContentExchange* exchange, std::weak_ptr<const DiskContents> disk);
 
   bool Read(const ContentHash& hash, uint8_t* out) override;

@@ -37,10 +37,11 @@ constexpr uint16_t kChunkError = 1 << 15;
 constexpr uint32_t kOptionBytesMax = 64 * 1024;
 constexpr size_t kRepliesMax = 16;
 constexpr uint32_t kStatusBytesMax = 16 << 20;
-// The socket timeout. A QEMU process that is stopped is given up after one timeout.
+// The socket timeout. If the QEMU process is stopped (as by SIGSTOP), a request fails after the
+// first timeout.
 constexpr time_t kSilentSeconds = 30;
-// A QEMU that runs gets half an hour. Flushing gigabytes to a slow disk takes minutes, and other
-// requests to the image wait behind the flush.
+// While QEMU is running, a request may time out this often (half an hour in all). Flushing
+// gigabytes to a slow disk takes minutes, and other requests wait behind the flush.
 constexpr int kSilencesMax = 60;
 
 void Append(std::vector<uint8_t>* to, const void* bytes, size_t count) {
@@ -308,7 +309,8 @@ void NbdClient::Take(void* bytes, size_t count) {
 }
 
 bool NbdClient::MayStillAnswer(int silences) const {
-  // Negotiation (before the first request) involves no disk I/O, so it gets no extra time.
+  // `cookie_` is 0 during NBD negotiation, which does no disk I/O and so must not time out even
+  // once.
   if (cookie_ == 0 || silences >= kSilencesMax) return false;
   ucred server{};
   socklen_t size = sizeof server;

@@ -44,7 +44,8 @@ bool ContentExchange::OnPiece(const FrameHeader& header, const uint8_t* body, ui
     hearing = &heard_.emplace_back();
     hearing->name = name;
   }
-  // Start over for a new summary: the peer sends another if it reopens a transfer with this name.
+  // This piece begins a new cache summary, so discard the previous one. The peer sends a new
+  // summary if it reopens a transfer with the same name.
   if (hearing->got.size() != header.raw_bytes || hearing->missing == 0) {
     *hearing = Hearing{};
     hearing->name = name;

@@ -21,7 +21,8 @@ class ContentExchange {
     source_ = store;
     store_ = std::move(store);
   }
-  // Sets filter and source without an exchange, for ends that already know each other's contents.
+  // Sets directly how the peer's pages are recognized (`filter`) and how ours are looked up
+  // (`source`). For hosts that know each other's contents without exchanging cache summaries.
   void Set(std::shared_ptr<ContentFilter> filter, std::shared_ptr<ContentSource> source) {
     filter_ = std::move(filter);
     source_ = std::move(source);
@@ -36,8 +37,8 @@ class ContentExchange {
 
   // The sender's handler for a checked frame. False for a piece that no correct peer sends.
   bool OnPiece(const FrameHeader& header, const uint8_t* body, uint64_t now_us);
-  // Whether the transfer's first page should wait for the peer's summary. The wait ends a while
-  // after the last piece. The pieces received until then count.
+  // Whether the transfer should delay its first page because the peer's cache summary is still
+  // arriving. If no piece comes for a while, the wait ends and the partial summary is used.
   bool Awaits(const TransferName& name, uint64_t since_us, uint64_t now_us);
   // The wire size of the summary received for this transfer.
   uint64_t HeardBytes(const TransferName& name);
@@ -66,7 +67,8 @@ class ContentExchange {
   std::shared_ptr<ContentFilter> filter_;
   std::deque<Telling> telling_;
   std::shared_ptr<const ContentSummary> told_;  // keeps NextPiece's last result alive
-  // Summaries of several transfers at a time, because pieces come over any stream, in any order.
+  // The peer's cache summaries, by transfer. Several can be incomplete at once, because their
+  // pieces arrive over any stream and in any order.
   std::deque<Hearing> heard_;
 };
 

@@ -194,7 +194,8 @@ void Engine::Accepted(int fd, const std::string& remote) {
     if (oldest == nullptr) oldest = stream;
     unjoined++;
   }
-  // Drop the oldest connection. Refusing new ones would let idle connections lock out real peers.
+  // Too many connections have not authenticated yet, so drop the oldest. Refusing the new one
+  // instead would let idle connections lock out real peers.
   if (unjoined >= kUnjoinedMax) {
     oldest->Close(
         "ERR_DWCP_LIMIT",
@@ -213,7 +214,8 @@ int Engine::Dial(const std::string& host, int port, const std::string& local,
   if (!ParseAddress(host, port, &address, &size)) return -EINVAL;
   const int fd = socket(address.ss_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
   if (fd < 0) return -errno;
-  // The result is ignored: a missing algorithm shows when the option is read back.
+  // Ignore failure. If the kernel lacks this algorithm, the socket keeps the default, and the agent
+  // sees that when it reads the option back.
   setsockopt(fd, IPPROTO_TCP, TCP_CONGESTION, congestion.data(),
              static_cast<socklen_t>(congestion.size()));
   int error_number = 0;

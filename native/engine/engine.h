@@ -127,7 +127,8 @@ class Engine {
     Sender* sender_;
   };
 
-  // These methods require a Guard. Listen returns the port, or a negative errno.
+  // Callers of the following methods must hold the engine's lock through a Guard. Listen returns
+  // the TCP port, or a negative errno.
   int Listen(const std::string& host, int port);
   int Dial(const std::string& host, int port, const std::string& local,
            const std::string& congestion, uint64_t timeout_ms);
@@ -142,7 +143,7 @@ class Engine {
   void Register(Sender* sender, int link_id);
   void Register(Receiver* receiver, int link_id);
 
-  // These two must be called without a Guard.
+  // Callers of Stop and TakeEvents must not hold the engine's lock.
   void Stop();
   std::vector<Event> TakeEvents();
 
@@ -155,7 +156,8 @@ class Engine {
   void Retire(int stream_id);
   void Tick(IoLoop* loop, uint64_t now_us);
   bool HasTransfers() const;
-  // Microseconds until a paced link may send again, at most `wait_us`.
+  // Returns the microseconds until the first link that is held by its bandwidth limit may send
+  // again, or `wait_us` if that is sooner.
   uint64_t UntilPacedUs(uint64_t now_us, uint64_t wait_us);
   // The loop for listeners and local sockets, which need no load balancing.
   IoLoop* first_loop() { return loops_.front().get(); }
@@ -166,7 +168,8 @@ class Engine {
   // Whether a Guard is waiting for the lock, in which case the current Turn should end soon.
   bool wanted() const { return waiting_ > 0; }
   static uint64_t NowUs();
-  // The fabric, opened on first use. Returns null and sets `why` on failure.
+  // Returns the engine's RDMA resources, opening them on first use. Returns null and sets `why` on
+  // failure.
   RdmaFabric* rdma(std::string* why);
   void ForgetRdma(Stream* stream) {
     if (rdma_ != nullptr) rdma_->Forget(stream);

@@ -25,8 +25,8 @@ constexpr uint32_t kDirectRecordBytes = 8;
 // A receiver's cache summary comes in pieces of bounded size and number.
 constexpr uint32_t kContentPieceBytesMax = 1024;
 constexpr uint32_t kContentPiecesMax = 4096;
-// Looking at zero pages costs time but no payload, so a chunk's pages are bounded apart from its
-// bytes.
+// The most pages in a chunk. The limit on a chunk's bytes is not enough, because zero pages add no
+// bytes but still take time to process.
 constexpr uint32_t kPagesPerChunkMax = 16384;
 // An encrypted body consists of the nonce, the ciphertext and the AES-GCM tag. The whole header is
 // associated data, and its CRC field (`tag`) is zero.

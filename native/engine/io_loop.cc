@@ -14,8 +14,8 @@ namespace dwcp {
 namespace {
 
 constexpr uint64_t kTickUs = 20000;
-// The thread ticks less often once no transfer is open and no socket has had an event for this
-// long.
+// An I/O thread runs its periodic timer less often once no transfer is open and no socket has had
+// an event for this long.
 constexpr uint64_t kRestUs = 1000000;
 
 class WakeUp final : public Pollable {

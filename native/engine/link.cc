@@ -64,7 +64,7 @@ void Link::AskPaths() {
                        [stream](const auto& sender) { return sender->HoldsBack(stream); });
   });
   if (held_paths_.empty() || streams_.empty()) return;
-  // Rotate through the streams, so that one stuck stream cannot block the query for ever.
+  // Wake a stream to send the query. Streams take turns, so that a stuck one cannot block it.
   streams_[ask_turn_++ % streams_.size()]->Arm();
 }
 
@@ -117,7 +117,7 @@ bool Link::Renew(Buffer* buffer) {
   const std::shared_ptr<Sealer> sealer(keys_, &keys_->sealer);
   if (buffer->sealer == sealer && !sealer->IsStale(buffer->nonce)) return true;
   counters_.chunks_resealed++;
-  // The sealer changes under the lock: a late acknowledgement of this chunk reads the field.
+  // Swap the buffer's encryptor before unlocking: an acknowledgement handler may read that field.
   const std::shared_ptr<Sealer> former = std::exchange(buffer->sealer, sealer);
   Engine::Outside outside(engine_);
   return buffer->Reseal(former.get());
@@ -193,8 +193,8 @@ bool Link::BindsOne() const {
                      [](const auto& sender) { return sender->uses_one_stream(); });
 }
 
-// Shortly after the settings changed: whether some idle stream has not had a chunk since. Wakes
-// such streams, so that they get the next chunks.
+// Returns true if the link's settings just changed and an idle stream has not sent a chunk since.
+// Wakes such streams, so that every stream soon tries the new settings.
 bool Link::LeavesOut() {
   if (!tuning_progress_.IsFresh(Engine::NowUs()) || BindsOne()) return false;
   bool found = false;
@@ -226,7 +226,7 @@ Buffer* Link::Pull(Stream* stream) {
     if (reinjected) counters_.chunks_reinjected++;
     if (buffer->tuning == tuning_progress_.number() && stream->tuning.given != buffer->tuning) {
       stream->tuning.given = buffer->tuning;
-      // Wake the streams that held back in LeavesOut to let this stream have a chunk.
+      // Other streams paused until this one had a chunk with the new settings. Wake them.
       Kick();
     }
     if (!Renew(buffer))
@@ -260,7 +260,7 @@ void Link::MeasureWire(uint64_t now_us) {
   const uint64_t hungry = hungry_pulls_ - interval_.hungry_pulls;
   const uint64_t acked_bytes = acked_bytes_ - interval_.acked_bytes;
   if (interval_.at_us > 0 && chunks > 0) {
-    // A path whose rate still grows, as at its start, has not shown its capacity yet.
+    // If throughput is still rising, as in TCP slow start, it is only a lower bound on capacity.
     const bool grows = acked_bytes > interval_.acked_before + interval_.acked_before / 4;
     chooser_.Acknowledged(acked_bytes, took_us, grows || hungry * 2 > chunks);
   }
@@ -284,7 +284,7 @@ void Link::Tick(uint64_t now_us) {
   stream_share_.Measure(pace.bytes_per_sec);
   measured->SetUnsentLimit(stream_share_.UnsentBytes());
   for (auto& sender : senders_) sender->LimitOutstanding(staging_target_.bytes());
-  // Wake all streams: the one that KickOne woke may be blocked on a full socket while others idle.
+  // Wake all streams. Usually only one is woken per chunk, and it may be stuck on a full socket.
   Kick();
 }
 
@@ -326,7 +326,7 @@ bool Link::AddSender(std::unique_ptr<Sender> sender) {
 }
 
 void Link::HeardEarly(const TransferName& name, const AckState& ack) {
-  // If the receiver already has chunks, this acknowledges an earlier sender that was closed.
+  // Ignore an acknowledgement of actual chunks: it is meant for an earlier, closed sender.
   if (ack.cumulative > 0 || ack.word_count > 0) return;
   for (const EarlyCredit& early : early_) {
     // The same credit arrives on every stream, so store it only once.
@@ -342,7 +342,7 @@ bool Link::AddReceiver(std::unique_ptr<Receiver> receiver) {
     AckChanged(receiver.get());
     slot = std::move(receiver);
     if (slot->takes_pages()) content_.Announce(slot->name());
-    // The sender may send only one chunk before it knows our credit.
+    // Advertise our receive window now. Until the sender learns it, it may send only one chunk.
     for (Stream* stream : streams_) stream->AcksDue();
     return true;
   }

@@ -112,10 +112,11 @@ class Link {
     return direct_fallback_ + (has_both ? "; " : "") + direct_refusal_;
   }
   size_t direct_streams() const;
-  // Requires a Guard.
+  // Closes every stream that uses RDMA. The caller must hold an Engine::Guard.
   void CloseRdmaStreams();
   Stream* FindByToken(const RdmaToken& token) const;
-  // The next queue pair to ask the peer about. False when there is none right now.
+  // Sets `token` to the next failed RDMA queue pair whose destruction the peer must be asked to
+  // confirm. Returns false if no such request is due.
   bool NextPathAsk(RdmaToken* token);
   void PathGone(const RdmaToken& token);
   // Records that RDMA was requested but a stream fell back to TCP, or to copying its buffers.
@@ -129,7 +130,8 @@ class Link {
   // Totals over the link's queue pairs, closed pairs included.
   RdmaCounters rdma_counters() const;
   size_t rdma_streams() const;
-  // The encryption keys, or null. They cannot change while the caller holds the lock or is Outside.
+  // The encryption keys, or null. They cannot change while the caller holds the engine's lock, or
+  // has released it temporarily through Engine::Outside.
   const std::shared_ptr<LinkKeys>& keys() const { return keys_; }
   // Re-encrypts a chunk that is about to be sent, if its key or nonce is stale. May release the
   // lock.
@@ -202,7 +204,8 @@ class Link {
   uint32_t encoders_;
   ContentExchange content_;
   size_t encode_turn_ = 0;
-  // The counters at the start of the interval that is reported to the chooser next.
+  // The counters at the start of the current measuring interval. When it ends, the link's rate is
+  // computed from them and reported to the codec chooser.
   struct {
     uint64_t at_us = 0, acked_bytes = 0, chunks = 0, hungry_pulls = 0;
     uint64_t acked_before = 0;  // bytes acknowledged in the previous interval
@@ -220,7 +223,7 @@ class Link {
   std::vector<Stream*> streams_;
   std::vector<std::unique_ptr<Sender>> senders_;
   std::array<std::unique_ptr<Receiver>, kReceiversMax> receivers_{};
-  // The latest credits received for senders that are not open yet.
+  // Flow-control credit that the peer granted for a transfer before this host opened its sender.
   struct EarlyCredit {
     TransferName name;
     uint64_t bytes;

@@ -28,18 +28,20 @@ class TuningProgress {
     number_++;
     trials_ = streams;
     changed_us_ = now_us;
-    // Time for which the link was idle before the change does not count as a stall.
+    // If the link was idle before this change of settings, forget when the last chunk arrived, so
+    // that the idle time is not reported as a stall caused by the change.
     if (now_us - landed_us_ > kIdleUs) landed_us_ = 0;
     stall_us_ = 0;
   }
-  // The first chunks after a change are small trials, one per stream, so that the effect of the
-  // change shows soon.
+  // Whether the next chunk should be a small one. After a change of settings, each stream first
+  // sends one small chunk, so that the effect of the change can be measured soon.
   bool TakeTrial() {
     if (trials_ == 0) return false;
     trials_--;
     return true;
   }
-  // Whether the change is so recent that streams which already sent a trial should yield to others.
+  // Whether the settings changed very recently. During that time, streams that have already sent a
+  // chunk with the new settings let the other streams go first.
   bool IsFresh(uint64_t now_us) const { return number_ > 0 && now_us - changed_us_ < kFreshUs; }
   bool IsNews(uint32_t chunk_number, const StreamTuning& stream) const {
     return chunk_number == number_ && stream.number != number_;

@@ -76,7 +76,7 @@ void OpenDamaged(uint8_t how, const uint8_t* data, size_t bytes) {
   }
   std::vector<dwcp::SegmentSlot> slots;
   dwcp::ReadSegmentIndex(index.data(), index.size(), *Key(), kSegmentId, &slots);
-  // The last page may be torn.
+  // Sometimes cut one byte off the file of pages, as a crash in the middle of a write would.
   const size_t torn = (how & 8) != 0 && page_count > 0 ? 1 : 0;
   WriteFile("/0000000000000001.index", index.data(), index.size());
   WriteFile("/0000000000000001.pages", pages.data(), pages.size() - torn);
@@ -101,7 +101,7 @@ void OpenDamaged(uint8_t how, const uint8_t* data, size_t bytes) {
       }
     }
   } catch (const std::system_error&) {
-    // A directory of another tenant or format is left alone.
+    // Open refuses a directory that appears to belong to another tenant or format. That is correct.
   }
 }
 

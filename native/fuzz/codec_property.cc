@@ -80,7 +80,7 @@ class Round {
     const uint64_t kind = random_() % 8;
     if (kind == 0) Rewrite(page);
     if (kind < 3) return;
-    // From a single byte to more than a delta may hold.
+    // Change a random number of bytes: usually a few, and sometimes too many to encode as a delta.
     for (uint64_t i = random_() % (kind == 3 ? 700 : 30); i > 0; i--) {
       const auto byte = static_cast<uint8_t>(random_());
       from_->Change(page, random_() % kPageBytes, &byte, 1);

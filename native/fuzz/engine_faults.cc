@@ -136,7 +136,7 @@ std::vector<uint8_t> DamagedFrame(Random& random, dwcp::TransferName name, uint6
   if (kind == 2) map.back().count_and_zero |= 0x80000000u;
   if (kind == 3) header.raw_bytes = header.encoded_bytes = header.encoded_bytes - kPageBytes;
   if (kind == 4) header.seq = random() % 2 == 0 ? 0 : 1000000;
-  // References without matching records, noise marked as compressed, and a huge claimed raw size.
+  // Kinds 7 to 9: page references without records, noise marked as compressed, a huge raw size.
   if (kind == 7) map[0].count_and_zero |= static_cast<uint32_t>(1 + random() % 2) << 28;
   if (kind == 8) header.flags = static_cast<uint32_t>(1 + random() % 4) << dwcp::kCodecShift;
   if (kind == 9) header.raw_bytes = dwcp::kChunkBytesMax - random() % 2 * kPageBytes;
@@ -566,7 +566,7 @@ int main(int count, char** arguments) {
   auto caches = std::unique_ptr<Caches>(
       new Caches{Cache(folder + std::string("/a")), Cache(folder + std::string("/b"))});
   const uint64_t end_us = Engine::NowUs() + static_cast<uint64_t>(seconds * 1e6);
-  // Few rounds have deltas, so a slow machine may need longer to meet every case.
+  // Run overtime until every kind of event was seen: a slow machine may not have met a delta yet.
   const auto goes_on = [&] {
     return Engine::NowUs() < end_us + (tally.IsEnough() ? 0 : kOvertimeUs);
   };

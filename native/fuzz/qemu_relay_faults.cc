@@ -180,7 +180,8 @@ void Round(const std::string& folder, uint64_t seed, Tally* tally) {
           target.Replace(in_path);
           tally->replaced++;
         } catch (const std::system_error&) {
-          // The listen backlog is full, because earlier connections were not accepted yet.
+          // Replace could not connect, because the fake QEMU's listen backlog is full. That is
+          // harmless.
         }
       }
       if (one_in(900)) control.Close();

@@ -50,8 +50,8 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   if (size == 0) return 0;
   const size_t piece_bytes = 16 + data[0] * data[0];
   MapCache cache;
-  // Only an unsplit stream has enough pages in a batch to query the cache. Its second run gets
-  // hits.
+  // Send the input three times: in small pieces, and then twice in one piece. Only large pieces
+  // make the transcoder query the page cache, and the last run finds the pages cached.
   for (const size_t each : {piece_bytes, size, size}) CarryStream(data + 1, size - 1, each, &cache);
   TakeFrames(data + 1, size - 1, &cache);
   return 0;

@@ -15,7 +15,8 @@ namespace {
 
 constexpr size_t kLineBytesMax = 256;
 constexpr size_t kClientsMax = 16;
-// Each agent that restarts while the guest is frozen leaves a connection here that nobody accepts.
+// The listen backlog is large because a frozen guest accepts no connections, and every restart of
+// the agent in that time adds one.
 constexpr int kBacklog = 4096;
 
 struct Client {

@@ -39,7 +39,8 @@ void Heartbeat::Tell(uint64_t counter) {
   char line[kLineBytesMax];
   const int length = std::snprintf(line, sizeof(line), "%s %" PRIu64 " %" PRIu64 "\n",
                                    name_.c_str(), counter, now_ns);
-  // A lost line is harmless: the observer learns less, but nothing false.
+  // Ignore a failed write. The test that reads these heartbeats then misses one, but sees nothing
+  // false.
   if (write(fd_, line, static_cast<size_t>(length)) != length) return;
 }
 

@@ -135,7 +135,7 @@ void Workload::Ledger() {
     ring_[number % kRingSlots] = {number, from, to, amount, now_us};
     header_->last_operation_us = now_us;
     header_->operations = number;
-    // The beat is written under the lock, so that no beat follows the return of Pause.
+    // Write the heartbeat while holding the lock, so that none is written after Pause has returned.
     heartbeat_.Tell(number);
     lock.unlock();
     std::this_thread::sleep_for(std::chrono::microseconds(kOperationIntervalUs));
@@ -156,7 +156,8 @@ void Workload::Writer() {
     if (!Park(lock)) break;
     lock.unlock();
     const uint64_t now_us = ClockUs(CLOCK_MONOTONIC);
-    // Paused time is not made up for, and a starved writer catches up by at most kCatchUpUsMax.
+    // Compute how many pages to dirty for the elapsed time. Time spent paused does not count, and a
+    // thread that got no CPU catches up on at most kCatchUpUsMax.
     const uint64_t elapsed_us = was_running ? std::min(now_us - last_us, kCatchUpUsMax) : 0;
     owed_pages += pages_per_us * static_cast<double>(elapsed_us);
     last_us = now_us;

@@ -39,7 +39,8 @@ int TakeUserfaultfd(pid_t pid) {
   if (theirs < 0) Refused(static_cast<int>(-theirs), "userfaultfd");
   const auto ours = static_cast<int>(syscall(kPidfdGetfd, process, theirs, 0));
   const int error = errno;
-  // A copy left in the process would keep the memory registered and block every later tracker.
+  // Close the userfaultfd in the traced process. If it stayed open there, the memory would stay
+  // registered with it, and no later migration could track writes.
   calls.Call(SYS_close, static_cast<uint64_t>(theirs));
   if (ours < 0) Refused(error, "pidfd_getfd");
   return ours;
@@ -79,7 +80,7 @@ int main(int count, char** arguments) {
     fd = dwcp::TakeUserfaultfd(pid);
   } catch (const std::system_error& error) {
     reply.error = error.code().value();
-    // what() ends with the errno's text, which the agent adds again.
+    // Cut the errno description off the end of what(), because the agent appends it itself.
     const char* colon = std::strrchr(error.what(), ':');
     const auto length = colon == nullptr ? std::strlen(error.what()) : colon - error.what();
     std::snprintf(reply.step, sizeof reply.step, "%.*s", static_cast<int>(length), error.what());

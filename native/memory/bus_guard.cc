@@ -12,7 +12,8 @@
 namespace dwcp {
 namespace {
 
-// A signal handler may take no lock, so the slots are fixed and atomic.
+// One memory mapping that is guarded against SIGBUS. The signal handler may take no lock, so the
+// mappings are kept in a fixed array with atomic fields.
 struct Slot {
   std::atomic<uint8_t*> data{nullptr};
   std::atomic<uint64_t> size_bytes{0};
@@ -26,7 +27,8 @@ bool Rescue(const uint8_t* address) {
     uint8_t* data = slot.data;
     const uint64_t size_bytes = slot.size_bytes;
     if (data == nullptr || address < data || address >= data + size_bytes) continue;
-    // Another mapping took this slot between the two reads.
+    // Read `data` again: if another mapping has reused this entry, `size_bytes` may not belong to
+    // it.
     if (slot.data != data) continue;
     slot.lost = true;
     constexpr int kFlags = MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE | MAP_FIXED;
@@ -38,7 +40,8 @@ bool Rescue(const uint8_t* address) {
 void OnBusError(int, siginfo_t* info, void*) {
   const bool is_fault = info->si_code > 0;
   if (is_fault && Rescue(static_cast<const uint8_t*>(info->si_addr))) return;
-  // Any other SIGBUS belongs to the embedding program. A fault repeats by itself on return.
+  // This SIGBUS is not from a guarded mapping, so pass it to the previous handler. A real fault
+  // recurs when we return; a signal sent by a process has to be raised again.
   sigaction(SIGBUS, &former_action, nullptr);
   if (!is_fault) raise(SIGBUS);
 }

@@ -26,7 +26,7 @@ struct Crc32cTables {
 // A CRC is linear, so appending `zero_bytes` zeros is a 32x32 bit matrix, kept as four byte tables.
 class Crc32cShift {
  public:
-  // `zero_bytes` = 2^log2_bytes.
+  // Builds the tables that extend a CRC by 2^log2_bytes zero bytes.
   explicit Crc32cShift(int log2_bytes) {
     uint32_t matrix[32];
     matrix[0] = 0x82F63B78u;  // one zero bit

@@ -18,7 +18,8 @@
 namespace dwcp {
 namespace {
 
-// One NH sum over 32-bit words collides with a chance of 2^-32, so two are needed.
+// A digest combines two sums of the NH hash (from UMAC) under independent keys. One sum alone would
+// collide with a chance of 2^-32, which is too high.
 constexpr size_t kSums = 2;
 constexpr size_t kWords = kPageBytes / sizeof(uint32_t);
 
@@ -42,7 +43,8 @@ void Require(bool succeeded) {
                           "OpenSSL failed to generate a key for page digests");
 }
 
-// The long key is the AES-CTR key stream of the short one.
+// Expands a 16-byte key into the long key that the digest needs, by using it as an AES-CTR key and
+// taking the key stream.
 std::shared_ptr<const Key> Expand(const uint8_t* short_key) {
   const auto key = std::make_shared<Key>();
   auto* bytes = reinterpret_cast<uint8_t*>(key.get());

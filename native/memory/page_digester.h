@@ -25,7 +25,7 @@ class PageDigester {
   static PageDigester Keyed(const uint8_t* key);
   // For digests that never leave this process.
   static PageDigester Random();
-  // The page's CRC, which is all that a peer without keyed digests understands.
+  // Uses the page's CRC as its digest, for peers that do not support keyed digests.
   static PageDigester Unkeyed() { return PageDigester(nullptr); }
 
   bool keyed() const { return key_ != nullptr; }

@@ -1,4 +1,4 @@
-// The last recorded digest of each page of a region; kNeverLanded for a page without a record.
+// The last recorded digest of each page of a region. A page without one has the value kNeverLanded.
 #pragma once
 #include <cstdint>
 

@@ -61,7 +61,7 @@ PageCrc CrcOfPage(const void* page) {
 }
 
 PageCrc CopyPageWithCrc(void* target, const void* source) {
-  // The copy is what gets hashed: `source` may change between two reads of it.
+  // Compute the CRC of the copy, not of `source`, which a running guest may change meanwhile.
   std::memcpy(target, source, kPageBytes);
   return scalar::CrcOfPage(target);
 }
@@ -145,7 +145,7 @@ PageCrc CopyPageWithCrcSse42(void* target, const void* source) {
 __attribute__((target("sse4.2"))) uint32_t Crc32cSse42(uint32_t crc, const void* data,
                                                        size_t bytes) {
   const auto* at = static_cast<const uint8_t*>(data);
-  // Whole pages go through the four chains, wherever they start.
+  // Use the faster page routine for each full 4 KiB, which need not be aligned.
   for (; bytes >= kPageBytes; bytes -= kPageBytes, at += kPageBytes) {
     crc = Crc32cAppendPage(crc, CrcOfPageSse42(at));
   }

@@ -12,7 +12,7 @@ namespace dwcp {
 
 std::vector<PageDigest> DigestProcessPages(const PageDigester& digester, pid_t pid,
                                            uint64_t address, size_t page_count) {
-  // A slice stays in the processor's cache between the copy and the digest.
+  // Read only this many pages at a time, so that they are still in the CPU cache when digested.
   constexpr size_t kSlicePages = 32;
   alignas(64) uint8_t slice[kSlicePages][kPageBytes];
   std::vector<PageDigest> digests;

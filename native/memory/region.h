@@ -15,7 +15,8 @@ namespace dwcp {
 
 constexpr size_t kPageBytes = 4096;
 
-// Sees every change of a confined region, so that it can save the old content.
+// Intercepts every write to a region that is changed only through Region::Change, so that it can
+// save the old content of a page first.
 class PageKeeper {
  public:
   virtual ~PageKeeper() = default;
@@ -75,8 +76,8 @@ class Region {
   // Whether writes are tracked per huge page, so that most pages reported dirty have not changed.
   bool coarse() const { return coarse_; }
 
-  // Promises that from now on pages change only through Change. The keeper then needs no copies of
-  // unchanged pages.
+  // Declares that from now on pages are written only through Change. The PageKeeper, which keeps
+  // old versions of pages, can then put off copying a page until it is about to change.
   void Confine() { confined_ = true; }
   bool confined() const { return confined_; }
   void SetKeeper(std::weak_ptr<PageKeeper> keeper);

@@ -75,7 +75,8 @@ void RamSections::WriteRecord(uint64_t page, bool zero, size_t* block, std::vect
   Append(record, out);
   if (zero) return fed_->NoteZeros(page);
   out->insert(out->end(), staging_->page(page), staging_->page(page) + kPageBytes);
-  // Digest the copy: a newer version of the page may be arriving in staging right now.
+  // Digest the bytes just copied to `out`, not the page in the staging region, where a newer
+  // version may be arriving right now.
   fed_->Note(page, out->data() + out->size() - kPageBytes);
 }
 

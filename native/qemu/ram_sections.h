@@ -28,7 +28,7 @@ class RamSections {
   // Appends one section to `out`.
   Written Write(const RamPart& part, std::vector<uint8_t>* out);
   void WriteEnd(std::vector<uint8_t>* out);
-  // Starts over for a QEMU that has read nothing yet.
+  // Resets the output state, for when the destination QEMU is replaced by a new one.
   void Restart();
 
  private:

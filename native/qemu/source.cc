@@ -191,8 +191,8 @@ void Source::ReadQemu() {
   {
     std::lock_guard<std::mutex> lock(mutex_);
     const bool pauses = got < static_cast<ssize_t>(piece_.size());
-    // Report dirty pages once when there are few and again when there are enough, because the agent
-    // may have decided to wait for more.
+    // Notify the agent of dirty pages at most twice until it takes them: when QEMU's output pauses,
+    // and when there are enough for a chunk. The agent may ignore the first and wait for more.
     const bool is_enough = counters_.dirty_pages >= kTellPages;
     tell = (is_enough && !told_enough_) || (pauses && !told_dirty_ && counters_.dirty_pages > 0);
     told_dirty_ = told_dirty_ || tell;
@@ -300,8 +300,8 @@ void Source::PageToken(const Token& token) {
       in_page_ = true;
       return;
     default:
-      // Pages were already extracted into the shadow, so it is too late to fall back to
-      // pass-through.
+      // Earlier pages were already taken out of the stream, so it is too late to fall back to
+      // forwarding the stream unchanged.
       return Fail(token.kind == TokenKind::kOpaque
                       ? token.text
                       : "QEMU's migration stream has an unsupported record type");
@@ -324,8 +324,8 @@ void Source::OnBytes(const uint8_t* bytes, size_t count) {
 // Marks a page dirty. Call it only after the whole page is written, so that the last version sent
 // is never torn.
 void Source::TakePage(uint64_t page, bool zero) {
-  // The shadow and the destination's staging both start as zeros, so a page that has only ever been
-  // zero is neither written nor sent.
+  // Our copy of the RAM (`shadow_`) and the destination's both start as zeros, so a page that has
+  // only ever been zero is neither written nor sent.
   const bool untouched = zero && !ever_.Has(page);
   if (zero && !untouched) shadow_->Change(page, 0, nullptr, kPageBytes);
   std::lock_guard<std::mutex> lock(mutex_);

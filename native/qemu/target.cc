@@ -208,7 +208,8 @@ void Target::EndRam(const uint8_t* bytes, size_t count) {
     std::lock_guard<std::mutex> lock(mutex_);
     counters_.last_sequence = count == 0 ? 0 : FieldReader(bytes, count).Be64();
   }
-  // Hold the queued pages until Finish, because a newer version of one may still be in flight.
+  // Give QEMU no more pages until the agent calls Finish, because a newer version of a queued page
+  // may still be in flight.
   mode_ = Mode::kAwaitFinish;
   Emit("ramEnded");
 }
@@ -249,7 +250,8 @@ void Target::Generate() {
   }
 }
 
-// Only bytes that will be written count, because polling an idle socket for writing would spin.
+// Whether there are bytes that may be written to QEMU now. Bytes that are being held back must not
+// count: the thread would poll a writable socket, write nothing, and spin.
 bool Target::HasMore() {
   if (mode_ == Mode::kFailed || mode_ == Mode::kPassThrough || unread_zeros_ > 0) return false;
   if (!later_.empty()) return true;

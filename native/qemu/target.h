@@ -86,10 +86,10 @@ class Target final : public Relay {
   std::mutex mutex_;  // guards the fields below
   DuePages due_;
   TargetCounters counters_;
-  // Zero-page records that QEMU has not read yet. A socket buffer holds 20,000 of them, which can
-  // take QEMU 0.2 s, so nothing more is written until they are read.
+  // The number of zero-page records written to QEMU's socket that it has not read yet. Nothing more
+  // is written until it has: a socket buffer holds 20,000 of them, which can take QEMU 0.2 s.
   uint64_t unread_zeros_ = 0;
-  bool is_last_ = false;  // no RAM follows the due pages
+  bool is_last_ = false;  // the pages in `due_` are the last ones
   bool lost_ = false;     // QEMU has died, and has not been replaced yet
   int fresh_fd_ = -1;
 };

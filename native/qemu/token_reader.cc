@@ -41,7 +41,8 @@ void TokenReader::Feed(const uint8_t* bytes, size_t count) {
     }
     if (opaque_ && used == 0) sink_->OnBytes(held_.data(), held_.size());
     held_.clear();
-    // The token was incomplete before this piece, so it ends inside this piece.
+    // Advance by the bytes that came from the new input. `used` also counts the `before` bytes of
+    // the token that were buffered from earlier input.
     const size_t taken = used == 0 ? added : used - before;
     bytes += taken;
     count -= taken;

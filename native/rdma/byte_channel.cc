@@ -81,7 +81,8 @@ std::unique_ptr<ByteChannel> ByteChannel::Create(std::shared_ptr<Connection> con
   const QueuePair::Depth depth{limits.sends, limits.receives, kPiecesMax, sizeof(RingCredit)};
   self.pair_ = QueuePair::Create(connection, self.domain_, self.completions_, depth, why);
   if (self.pair_ == nullptr) return nullptr;
-  // Register the ring last, so that it can shrink to the locked memory that the queues have left.
+  // Register the ring buffer last. If RLIMIT_MEMLOCK is tight, the ring can be made smaller to fit
+  // what is left, whereas the queues cannot.
   if (!self.MapRing(why)) return nullptr;
   self.copies_.resize(limits.sends);
   self.taken_slots_.reserve(limits.receives);
@@ -122,7 +123,8 @@ size_t ByteChannel::RoomFor(size_t bytes) const {
   if (!open_ || broken() || outstanding() + 2 >= limits_.sends) return 0;
   const size_t room = std::min<size_t>(writer_.Room(), kMessageBytesMax);
   if (room >= bytes) return bytes;
-  // A small partial write is allowed only at the ring's end. Otherwise the sender waits for room.
+  // Only part of the data fits. If that part is small, wait for more room instead, unless it is
+  // small only because the ring buffer wraps around there.
   const bool is_end = writer_.offset() + room == peer_.ring_bytes;
   const size_t least = std::min<size_t>(kMessageBytesMin, peer_.ring_bytes / 4);
   return room >= least || is_end ? room : 0;
@@ -168,7 +170,8 @@ size_t ByteChannel::PostCopy(const uint8_t* bytes, size_t count) {
   const uint64_t offset = bounce_written_ % kBounceBytes;
   const size_t free =
       std::min<size_t>(kBounceBytes - (bounce_written_ - bounce_freed_), kBounceBytes - offset);
-  // Copies are small, so that a completion arrives before the bounce buffer is full.
+  // Copy only a small part of the bounce buffer per work request. A batch of requests then
+  // completes, and frees its space, before the buffer is full.
   const size_t taken = RoomFor(std::min({count, free, size_t{kBounceBytes / (2 * kBatch)}}));
   if (taken == 0) return 0;
   std::memcpy(bounce_.get() + offset, bytes, taken);

@@ -50,7 +50,8 @@ void AddPorts(const VerbsLibrary& verbs, ibv_device* device, std::vector<RdmaPor
   if (verbs.query_device(context, &attributes) != 0) attributes.phys_port_cnt = 0;
   for (int number = 1; number <= attributes.phys_port_cnt; number++) {
     ibv_port_attr port{};
-    // The exported function fills only the fields of the old layout. No other field is read here.
+    // libibverbs' exported ibv_query_port fills only the fields of an older, shorter struct. The
+    // code below reads only those fields.
     if (verbs.query_port(context, static_cast<uint8_t>(number),
                          reinterpret_cast<_compat_ibv_port_attr*>(&port)) != 0) {
       continue;

@@ -48,7 +48,8 @@ class Brake {
 
  private:
   enum class State { kUnused, kFalling, kHolding, kReleased };
-  // These two allow a quarter of the remaining data in 100 ms. QEMU would pause the VM at a third.
+  // The read rate is the remaining bytes divided by kRestUs, with bursts of up to kBurstUs. So at
+  // most a quarter of the remaining data is read in any 100 ms; QEMU would pause the VM at a third.
   static constexpr double kRestUs = 500e3, kBurstUs = 25e3;
   static constexpr double kLinkShare = 0.35;
   static constexpr double kFarUs = 1e6;

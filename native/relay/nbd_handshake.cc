@@ -8,7 +8,7 @@ constexpr size_t kGreetingMagicBytes = 16, kGreetingBytes = 18;
 constexpr uint64_t kOptionMagic = 0x49484156454f5054, kReplyMagic = 0x3e889045565a9;
 constexpr uint32_t kFixedNewstyle = 1;
 constexpr uint32_t kOptionList = 3, kOptionInfo = 6, kOptionGo = 7;
-// The options for metadata contexts have the numbers between these two.
+// NBD option numbers. The options for metadata contexts are 9 and 10, between these two.
 constexpr uint32_t kOptionStructuredReplies = 8, kOptionExtendedHeaders = 11;
 constexpr uint32_t kReplyAck = 1, kReplyInfo = 3, kReplyError = 1u << 31;
 constexpr uint32_t kReplyUnsupported = kReplyError | 1;

@@ -30,7 +30,8 @@ bool NbdMirror::Request::may_fail() const {
 }
 
 bool NbdMirror::TakesRequests() const {
-  // An early reply must not be inserted into the data of a READ reply.
+  // Take no request while a READ reply is being passed to the client: we acknowledge writes at
+  // once, and that acknowledgement would end up in the middle of the READ's data.
   return read_left_ == 0 && unanswered_.size() < kUnansweredMax && ways_.to_server->HasRoom();
 }
 
@@ -49,12 +50,12 @@ bool NbdMirror::TakeRequest() {
   Require(magic == kRequestMagic && request.type <= kWriteZeroes && request.offset <= INT64_MAX,
           "the NBD client sent an invalid or unnegotiated request");
   ways_.from_client->Drop(in.used());
-  // QEMU's mirror flushes when its first copy is complete, so later traffic may affect the
-  // downtime.
+  // QEMU's disk mirror sends its first FLUSH when the initial copy is complete. From then on the VM
+  // may be paused at any time, so favour low latency over throughput.
   ways_.to_server->pace().SetTraffic(flushed_cookie_ ? Traffic::kUrgent : Traffic::kBulk);
   if (request.type == kFlush && flushed_cookie_ == last_cookie_) {
-    // Nothing was sent since the last FLUSH, so reply locally. QEMU repeats it while the VM is
-    // paused.
+    // Nothing was sent since the last successful FLUSH, so reply without asking the server. QEMU
+    // sends such a FLUSH while the VM is paused, when a round trip would add to the downtime.
     Answer(request, 0);
     return true;
   }

@@ -56,9 +56,11 @@ class NbdMirror {
   uint64_t last_cookie_ = 0, barrier_cookie_ = 0;
   std::optional<uint64_t> flushed_cookie_;  // the cookie of the last successful FLUSH
   std::map<uint64_t, Request> unanswered_;
-  // Begin and end of the unanswered requests since the last barrier. No two overlap.
+  // The disk ranges (start to end offset) of the requests that the server may be executing
+  // concurrently. They never overlap: an overlapping request waits for all earlier ones.
   std::map<uint64_t, uint64_t> busy_;
-  // The server's total output once every request is answered.
+  // How many bytes the NBD server will have written in total once it has answered every request
+  // forwarded so far.
   uint64_t server_bytes_;
 };
 

@@ -49,12 +49,14 @@ class Pace {
   double AtLeastMin(double rate) const { return std::max(rate, kWindowBytesMin / span_us()); }
 
   static constexpr double kWindowBytesMin = 512 * 1024;
-  // A lost packet delays all data behind it by a second round trip. The third lets the rate grow.
+  // The window holds this many round trips of data: one to fill the path, one for the delay that a
+  // lost packet causes, and one so that the rate can grow.
   static constexpr double kRoundTrips = 3;
   // Extra window to cover scheduling delays of the threads on both hosts.
   static constexpr double kSlackUs = 20e3, kBulkSlackUs = 200e3;
-  // One thread compresses and feeds the link. A codec that only just keeps up would slow the link,
-  // and a slower link would be given a still slower codec.
+  // A codec must be this many times faster than the link needs. One thread both compresses and
+  // sends, so a codec that only just keeps up would lower the measured link rate, which would in
+  // turn select an even slower codec.
   static constexpr uint64_t kCodecHeadroom = 2;
   static constexpr double kIntervalUs = 200e3;
   static constexpr double kGrowth = 1.25;

@@ -10,8 +10,8 @@
 namespace dwcp::relay {
 namespace {
 
-// A batch with fewer pages holds fresh guest writes, which are not cached and are
-// latency-sensitive.
+// The peer's cache is queried only for a batch with at least this many pages. Smaller batches hold
+// fresh guest writes, which are not cached and should not wait for a round trip.
 constexpr size_t kOfferPagesMin = 8;
 constexpr size_t kCompressBytesMin = 256;
 constexpr size_t kUnwrittenBytesMax = 64 * 1024;

@@ -20,7 +20,8 @@ class Packer {
   void AddBytes(const uint8_t* bytes, size_t count);
   // `may_be_known`: asking the peer's cache for this page is worth a round trip.
   void AddPage(const uint8_t* page, bool may_be_known);
-  // Bytes added later wait until the peer's program has written `written_bytes` in all.
+  // Adds a barrier: the peer delivers the bytes added after it only once the receiving program (the
+  // NBD server) has written `written_bytes` bytes of replies in total.
   void AddBarrier(uint64_t written_bytes);
   void End();
   // Sends added data that needs no answer from the peer. Stops early while `to_peer` is long, so

@@ -73,7 +73,8 @@ class PageFinder final : qemu::TokenSink {
   const uint8_t* unpassed_ = nullptr;  // the first byte of this piece not yet given to the packer
   ByteQueue page_;
   bool in_pages_ = false;
-  // A multifd channel has no information about rounds, so both counts stay 0 there.
+  // The pages seen so far, and the pages in pre-copy's first round. Both stay 0 on a multifd
+  // channel, which carries no information about rounds.
   uint64_t pages_ = 0, first_round_pages_ = 0;
 };
 

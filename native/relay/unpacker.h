@@ -37,7 +37,8 @@ class Unpacker {
   };
   struct Offered {
     ContentHash hash;
-    // Empty where the cache lacks the page. A copy, since the cache may evict what was promised.
+    // The page with this hash, or empty if the cache lacks it. It is copied, because we tell the
+    // peer not to send it, and the cache may evict it before it is needed.
     std::vector<uint8_t> page;
   };
 

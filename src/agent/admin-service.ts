@@ -50,7 +50,7 @@ const REQUEST_BYTES_MAX = 4 * 2 ** 20;
 export interface AdminServiceOptions {
   readonly node: DwcpNode;
   readonly listen: HostPort;
-  /** The service follows changes of the credentials. Reloading them is the caller's job. */
+  /** The TLS credentials. When the caller reloads them, the service uses the new ones. */
   readonly credentials: Credentials;
   readonly operators: readonly string[];
   /** Builds the handle for `node.adopt` from a request. */

@@ -321,8 +321,8 @@ export function receiptFromWire(wire: dwcp.AdminReceipt.$Properties): MigrationR
     transportFallback: wire.transportFallback || null,
     memory: (wire.memory || null) as MigrationReceipt['memory'],
     memoryReason: wire.memoryReason || null,
-    // An older agent also reports false for an interrupted comparison, and always compares by
-    // CRC32C.
+    // For older agents, `verified: false` can also mean that the memory comparison was interrupted,
+    // so the verdict also uses the number of differing pages. They always compare by CRC32C.
     verified: verdictOf(wire.differentPages ?? 0, wire.verified === true),
     unverifiedReason: wire.unverifiedReason || null,
     comparison: wire.comparedPages ? (wire.comparison === 'keyed' ? 'keyed' : 'crc32c') : null,

@@ -42,8 +42,8 @@ export async function startMetricsServer(
   const isRefused = ({ headers, socket }: IncomingMessage): boolean => {
     if (isOwnHost(headers.host, socket.localAddress, hosts)) return false;
     if (hosts.length > 0) return true;
-    // Without `hosts`, an unknown host name only causes a warning, so that existing scrapers keep
-    // working.
+    // `metrics.hosts` is not configured, so only warn about the unknown Host header. Refusing the
+    // request would break existing Prometheus scrapers.
     if (!isWarned)
       logger?.warn(
         { host: headers.host },

@@ -317,7 +317,7 @@ function countEvents(registry: Registry, node: DwcpNode): Subscription {
     labelNames: ['code'],
     registers,
   });
-  // Links may come up before the metrics are served.
+  // Count the links that came up before we subscribed to the node's events.
   for (const { id, connected } of node.peers()) {
     if (connected) linkChanges.inc({ peer: id, change: 'peerUp' });
   }

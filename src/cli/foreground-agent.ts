@@ -47,7 +47,10 @@ export async function runInForeground(
   process.exit(0);
 }
 
-/** The readable log for a terminal. A piped log, or `--json`, stays JSON. */
+/**
+ * A log destination that prints human-readable lines, for a terminal. With `--json`, or when stderr
+ * is a pipe, the log stays JSON.
+ */
 const people: DestinationStream = {
   write: (line) => void process.stderr.write(`${logLineForPeople(line.trimEnd())}\n`),
 };

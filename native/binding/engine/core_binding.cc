@@ -52,7 +52,8 @@ Napi::Value Ack(ReceiveCore& core, Arguments given) {
   return out;
 }
 
-// JavaScript builds one chunk at a time, so the current Share is kept here and not passed to it.
+// PageBatches plus the slice of pages (`share`) from which a chunk is being built. JavaScript
+// builds one chunk at a time, so the slice can stay here and needs no JavaScript wrapper.
 struct SerialBatches : PageBatches {
   using PageBatches::PageBatches;
   Share share;

@@ -56,14 +56,16 @@ struct ThrowingChecks {
   ~ThrowingChecks() { on_check_failed = nullptr; }
 };
 
-// The constructor passes its arguments at `Index...` on to Core.
+// A JavaScript class that wraps one C++ object of type Core. `Index...` lists which JavaScript
+// constructor arguments are passed to Core's constructor.
 template <typename Core, size_t... Index>
 class CoreWrap : public Napi::ObjectWrap<CoreWrap<Core, Index...>> {
  public:
   explicit CoreWrap(const Napi::CallbackInfo& info)
       : Napi::ObjectWrap<CoreWrap>(info), core_(Arguments{info}[Index]...) {}
 
-  // `call` is a lambda without captures that takes (Core&, Arguments). Tests may replace a method.
+  // Defines a JavaScript method `name` that runs `call`, a lambda without captures that takes
+  // (Core&, Arguments). The method is writable, so that tests can replace it.
   template <typename Lambda>
   static Napi::ClassPropertyDescriptor<CoreWrap> Method(const char* name, Lambda call) {
     using Result = std::invoke_result_t<Lambda, Core&, Arguments>;

@@ -34,7 +34,8 @@ class FrameSealerWrap : public Napi::ObjectWrap<FrameSealerWrap> {
                         InstanceMethod<&FrameSealerWrap::Unseal>("unseal"),
                         InstanceMethod<&FrameSealerWrap::IsStale>("isStale")});
   }
-  // new FrameSealer(secret, keyBytes, bytesPerKey?, framesPerLaneAndKey?)
+  // The JavaScript constructor: new FrameSealer(secret, keyBytes, bytesPerKey?,
+  // framesPerLaneAndKey?). The optional limits say when the encryption key is rotated.
   explicit FrameSealerWrap(const Napi::CallbackInfo& info)
       : ObjectWrap(info),
         sealer_(PartOf(info[0]).data, info[1].As<Napi::Number>().Uint32Value(),
@@ -44,7 +45,7 @@ class FrameSealerWrap : public Napi::ObjectWrap<FrameSealerWrap> {
  private:
   Napi::Value SealChunk(const Napi::CallbackInfo& info) { return Seal(info, true); }
   Napi::Value SealSmall(const Napi::CallbackInfo& info) { return Seal(info, false); }
-  // (header, body) -> {nonce, body, tag}
+  // Encrypts a frame. Takes the JavaScript arguments (header, body) and returns {nonce, body, tag}.
   Napi::Value Seal(const Napi::CallbackInfo& info, bool is_chunk) {
     const SealPart header = PartOf(info[0]);
     Bytes body = CopyOf(info, 1);

@@ -69,7 +69,8 @@ void Set(Napi::Object object, const char* name, uint64_t value) {
   object.Set(name, Napi::Number::New(object.Env(), static_cast<double>(value)));
 }
 
-// The name is read back, because a kernel without the requested module uses another algorithm.
+// Returns the socket's actual TCP congestion control algorithm. It differs from the requested one
+// if the kernel lacks that module.
 std::string CongestionOf(int fd) {
   char name[16] = {};
   socklen_t size = sizeof name - 1;
@@ -94,8 +95,8 @@ void Deliver(Napi::Env env, Napi::Function listener, Engine* engine) {
   }
   if (events.empty()) return;
   listener.Call({batch});
-  // JavaScript has now consumed the bytes of the "return" events (a byte stream's reverse
-  // direction), so their receivers may read more from the local socket.
+  // A "return" event carries bytes that a local socket sends back to the peer. JavaScript has just
+  // consumed these events, so allow each receiver to read that many more bytes from its socket.
   Engine::Guard guard(engine);
   for (const Event& event : events) {
     if (std::strcmp(event.type, "return") != 0) continue;
@@ -550,7 +551,8 @@ Napi::Value EngineWrap::LastSequence(const Napi::CallbackInfo& info) {
   return seq ? Napi::Number::New(info.Env(), static_cast<double>(*seq)) : info.Env().Null();
 }
 
-// hasLanded(transfer, sequence): see PageReceiver::HasLanded. Null if the transfer is closed.
+// hasLanded(transfer, sequence): whether all pages of the chunks up to `sequence` are written to
+// the destination. Null if the transfer is closed.
 Napi::Value EngineWrap::HasLanded(const Napi::CallbackInfo& info) {
   Engine::Look look(engine_.get());
   const auto* receiver = dynamic_cast<PageReceiver*>(engine_->receiver(Int(info, 0)));
@@ -572,7 +574,8 @@ Napi::Value EngineWrap::Digests(const Napi::CallbackInfo& info) {
   return out;
 }
 
-// takeLanded(transfer, into: PageSet): returns false if the transfer is closed.
+// takeLanded(transfer, into): adds the pages received since the last call to the PageSet `into`.
+// Returns false if the transfer is closed.
 Napi::Value EngineWrap::TakeLanded(const Napi::CallbackInfo& info) {
   PageSet& pages = PageSetWrap::From(info[1]).set();
   Engine::Guard guard(engine_.get());

@@ -48,7 +48,8 @@ Napi::Value MapRegion(const Napi::CallbackInfo& info) {
   });
 }
 
-// joinRegions([fd, sizeBytes, ...], isCoarse)
+// JavaScript function joinRegions([fd, sizeBytes, ...], isCoarse): maps several files one after the
+// other as one region. `isCoarse` says that writes to them are tracked per huge page.
 Napi::Value JoinRegions(const Napi::CallbackInfo& info) {
   const auto numbers = info[0].As<Napi::Array>();
   std::vector<Region::Part> parts;
@@ -74,7 +75,8 @@ struct PageRange {
   double count;
 };
 
-// addHoles(fd, firstPage, pageCount, set)
+// JavaScript function addHoles(fd, firstPage, pageCount, set): adds the pages that are holes in the
+// sparse file `fd` to `set`.
 void AddFileHoles(const Napi::CallbackInfo& info) {
   WithNativeErrors(info.Env(), [&] {
     AddHoles(info[0].As<Napi::Number>(), info[1].As<Napi::Number>().Int64Value(),
@@ -82,7 +84,8 @@ void AddFileHoles(const Napi::CallbackInfo& info) {
   });
 }
 
-// digestPages(region, firstPage, pageCount, holes or null, key or null)
+// JavaScript function digestPages(region, firstPage, pageCount, holes, key): returns a 64-bit
+// digest of each page. Pages in the set `holes` count as zeros. `holes` and `key` may be null.
 Napi::Value DigestPages(const Napi::CallbackInfo& info) {
   const auto region = RegionWrap::From(info[0]).region();
   const PageRange range(info, *region);
@@ -103,7 +106,8 @@ Napi::Value DigestPages(const Napi::CallbackInfo& info) {
   return digests;
 }
 
-// digestProcessPages(pid, address, pageCount, key or null)
+// JavaScript function digestProcessPages(pid, address, pageCount, key or null): returns a 64-bit
+// digest of each page in a range of another process's memory.
 Napi::Value DigestPagesOfProcess(const Napi::CallbackInfo& info) {
   bool lossless = false;
   const pid_t pid = info[0].As<Napi::Number>();
@@ -135,7 +139,8 @@ const PageSet* HolesOf(const Napi::Value& value) {
   return value.IsNull() ? nullptr : &PageSetWrap::From(value).set();
 }
 
-// hashPages(region, firstPage, pageCount, key, holes)
+// JavaScript function hashPages(region, firstPage, pageCount, key, holes): returns a 16-byte keyed
+// hash of each page. Pages in the set `holes` count as zeros.
 Napi::Value HashPages(const Napi::CallbackInfo& info) {
   return WithNativeErrors(info.Env(), [&]() -> Napi::Value {
     const auto region = RegionWrap::From(info[0]).region();
@@ -203,7 +208,8 @@ void FillRegion(const Napi::CallbackInfo& info) {
   }
 }
 
-// probeWriteTracking(backend): 'pagemap-scan', 'soft-dirty' or 'outside'.
+// JavaScript function probeWriteTracking(backend): tries a dirty-page tracking method
+// ('pagemap-scan', 'soft-dirty' or 'outside'), and throws if it does not work on this machine.
 void TryWriteTracking(const Napi::CallbackInfo& info) {
   const std::string backend = info[0].As<Napi::String>();
   WithNativeErrors(info.Env(), [&]() -> Napi::Value {
@@ -233,7 +239,8 @@ Napi::Value KernelCrc32c(const Napi::CallbackInfo& info) {
   return Napi::Number::New(info.Env(), run(crc, bytes.Data(), bytes.ByteLength()));
 }
 
-// digestPage(page, scalar, key?): the default key is random and fixed for this process.
+// JavaScript function digestPage(page, scalar, key?): returns one page's digest, computed without
+// SIMD if `scalar` is true. The default key is random and fixed for this process.
 Napi::Value KernelDigestPage(const Napi::CallbackInfo& info) {
   static const PageDigester kOwn = PageDigester::Random();
   const PageDigester digester = info[2].IsUndefined() ? kOwn : DigesterOf(info[2]);

@@ -80,14 +80,16 @@ class QueuePairPath final : public RdmaPath {
  public:
   QueuePairPath(Engine* engine, Stream* stream) : engine_(engine), stream_(stream) {}
   ~QueuePairPath() override {
-    // Defer destruction: an event in the current epoll batch may still point to this object.
+    // Stop polling, but let the I/O loop free the epoll handler (`ears_`) later: an event in the
+    // current epoll batch may still point to it.
     if (ears_ != nullptr) {
       ears_->Shut();
       stream_->loop()->Bury(std::move(ears_));
     }
     if (connection_ == nullptr) return;
     if (channel_ != nullptr) connection_->Disconnect();
-    // The connection may live on while memory is registered through it.
+    // Stop the connection's events from reaching this object. The connection may outlive it,
+    // because registered memory keeps a reference to the connection.
     connection_->Disown();
   }
 
@@ -324,7 +326,8 @@ class CmFabric final : public RdmaFabric {
     }
   }
 
-  // The listener's device is gone. A later device with the same address gets a new listener.
+  // Removes a listener whose RDMA device was removed. If a device with the same address appears
+  // later, it gets a new listener.
   void ForgetListener(const Connection* gone) {
     for (auto it = listeners_.begin(); it != listeners_.end();) {
       it = it->second.get() == gone ? listeners_.erase(it) : std::next(it);
@@ -343,7 +346,8 @@ class CmFabric final : public RdmaFabric {
     waiting_.erase(known);
     auto path = std::make_unique<QueuePairPath>(engine_, stream);
     std::string why;
-    // If this fails, the caller sees a rejection and reports its fallback on the TCP socket.
+    // If accepting fails, the connecting peer sees a rejection, and tells us over the TCP socket
+    // that it falls back to TCP.
     if (path->Answer(events_, event.caller, call.grant, &why)) {
       stream->RdmaCalled(std::move(path));
     } else {

@@ -54,8 +54,9 @@ class RdmaPath {
   virtual ~RdmaPath() = default;
   // Call once both sides have agreed to use RDMA. The stream is notified of arrivals from then on.
   virtual void Start() = 0;
-  // Both calls take as many bytes as fit and return the count. Bytes that Post took must not change
-  // until completed() reaches posted() as read after Post.
+  // Post and PostCopy queue as many bytes as fit for sending, and return that count. Post does not
+  // copy: read posted() after it, and leave the bytes unchanged until completed() reaches that
+  // value.
   virtual size_t Post(Buffer* buffer, size_t offset) = 0;
   virtual size_t PostCopy(const uint8_t* bytes, size_t count) = 0;
   // A one-sided write from a local region to the same offset in the peer's region. The write keeps

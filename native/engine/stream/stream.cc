@@ -376,7 +376,8 @@ bool Stream::OnJoinFrame() {
     announced_ = true;
     engine_->Emit(Event{"accepted", id_, "", remote_, 0, {}, {}});
   }
-  // Later bytes belong to the link, so they wait in the kernel until attach.
+  // The handshake is complete. Stop reading until JavaScript has attached the stream to a link,
+  // because only the link can process the frames that follow.
   state_ = State::kJoined;
   Want(kIn, false);
   engine_->Emit(Event{"join",

@@ -143,8 +143,8 @@ class Stream final : public Pollable {
   uint64_t deadline_us_;
   State state_;
   Link* link_ = nullptr;
-  // The keys of the session that this stream joined. They never change, so frames need no session
-  // id.
+  // The link's encryption keys when this stream was attached. New keys close the stream, so a frame
+  // need not say which keys it uses.
   std::shared_ptr<LinkKeys> keys_;
 
   uint8_t header_[kHeaderBytes];
@@ -155,7 +155,7 @@ class Stream final : public Pollable {
   Buffer* rx_ = nullptr;
   alignas(8) uint8_t small_[kRefusedBytesMax + kSealBytes];
 
-  std::array<uint8_t, 4096> out_{};  // joins, acks and resets
+  std::array<uint8_t, 4096> out_{};  // control frames waiting to be sent
   size_t out_bytes_ = 0, out_offset_ = 0;
   Buffer* tx_ = nullptr;
   size_t tx_offset_ = 0;
@@ -167,7 +167,8 @@ class Stream final : public Pollable {
   uint32_t tx_entry_ = 0;  // the next map entry to post, in a zero-copy chunk
   // The peer's grants, by transfer.
   std::vector<std::pair<TransferName, DirectGrant>> grants_;
-  // The grants last sent to the peer, by receiver slot.
+  // For each incoming transfer, what this stream last told the peer: whether it may write into the
+  // transfer's memory with RDMA.
   struct Told {
     int handle = 0;
     TransferName name{};

@@ -107,7 +107,8 @@ bool Stream::OnPathFrame() {
   if (named == this)
     return Refuse("the peer asked to destroy the queue pair that carried the request");
   if (named != nullptr) {
-    // The peer asks again, and gets the answer once the named stream is gone.
+    // The queue pair still exists, so have its stream closed and send no reply yet. The peer
+    // repeats its request, and gets the confirmation once the stream is gone.
     named->GiveUp();
     return true;
   }

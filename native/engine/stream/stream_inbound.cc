@@ -112,7 +112,8 @@ bool Stream::OnChunk() {
     pool.Give(buffer);
     return Refuse(wrong);
   }
-  // A replay closes the stream. The sender then re-encrypts any genuine chunk for another stream.
+  // Close the stream if this frame is a replay. If the chunk was genuine after all, nothing is
+  // lost: the sender re-encrypts it and resends it on another stream.
   if (IsReplay(is_fresh, receiver->core().Holds(frame_.seq))) {
     pool.Give(buffer);
     return Replayed();

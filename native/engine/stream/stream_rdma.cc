@@ -15,7 +15,8 @@ namespace dwcp {
 namespace {
 
 constexpr uint64_t kCallWithinUs = 5000000;
-// Longer than kCallWithinUs, so that the listener can still receive the caller's timeout report.
+// How long the listening side waits for the result of RDMA setup. It exceeds the connect timeout
+// (kCallWithinUs), so that the connecting side has time to report that timeout.
 constexpr uint64_t kWordWithinUs = 15000000;
 // The total ring buffer size for a link, so that many queue pairs pin no more memory than a few.
 constexpr uint32_t kRingsBytes = 64u << 20;
@@ -126,7 +127,7 @@ void Stream::RdmaConnected() {
 
 void Stream::RdmaFailed(const std::string& why) {
   if (state_ == State::kAttached && by_rdma_) {
-    // Only the stream's own loop may end the stream. That loop finds out at its next turn.
+    // Only the stream's own I/O thread may close it. Wake that thread, which then sees the failure.
     Arm();
     return;
   }
@@ -254,7 +255,8 @@ void Stream::WriteRdma() {
       has_more = false;
       break;
     }
-    // If the transfer has ended, do not announce the chunk's zero-copy pages.
+    // The transfer ended while this zero-copy chunk was being written. Drop the chunk without
+    // sending the frame that would tell the receiver about its pages.
     if (tx_ != nullptr && tx_->direct != nullptr && tx_->released && tx_offset_ == 0) {
       PostedChunk();
       continue;

@@ -81,7 +81,8 @@ void ByteSender::OnLocal(uint32_t events) {
 
 bool ByteSender::Build(Buffer* buffer, Stream* stream) {
   DWCP_CHECK(!ended_, "no byte follows the end of a stream");
-  // Bytes are delivered in order, so a long chunk on a slow stream holds up all other streams.
+  // Limit the chunk to what one stream sends quickly. The receiver delivers bytes in order, so a
+  // large chunk on a slow stream would hold up the chunks of all other streams.
   const size_t most = link_->stream_share().ChunkBytes(link_->chunk_bytes());
   size_t got = 0;
   while (got < most) {

@@ -118,7 +118,8 @@ void PageSender::Copy(Buffer* buffer, Stream* stream) {
       }
     }
   }
-  // The sizes change under the lock: a late acknowledgement of this chunk reads them.
+  // Update the size only now that the engine's lock is held again, because another thread reads it
+  // if an acknowledgement of this chunk arrives late.
   buffer->payload_bytes = header.raw_bytes;
   Seal(buffer, header.seq, FrameType::kChunkPages, header.map_entries, 0, page_crcs, nullptr);
 }
@@ -154,7 +155,8 @@ Granting PageReceiver::GrantTo(Stream* stream) {
     }
     pins_.push_back(std::move(made));
     pin = pins_.end() - 1;
-    // Streams that asked during the pinning were put off, so they must ask again.
+    // Other streams could not grant RDMA access while the memory was being registered. Wake them,
+    // so that they try again.
     for (Stream* other : link_->streams()) other->AcksDue();
   }
   out.state = Granting::State::kGranted;
@@ -182,8 +184,9 @@ bool PageReceiver::Revoke() {
   return true;
 }
 
-// The NIC writes without a version check. If it overwrote a newer version, that page is refused
-// too.
+// Verifies pages that the peer wrote directly with RDMA, and adds those that must be resent to
+// `missing`. The NIC cannot check versions, so this includes a page whose newer version it
+// overwrote.
 uint32_t PageReceiver::TakeWritten(uint64_t seq, uint64_t first, uint64_t end,
                                    const uint8_t* records, std::vector<uint32_t>* missing) {
   DWCP_CHECK(takes_writes_, "zero-copy writes are enabled for this receiver");

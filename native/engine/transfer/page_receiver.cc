@@ -82,11 +82,12 @@ PageReceiver::Landed PageReceiver::LandBuilt(uint64_t seq, uint64_t page, const 
   return Landed::kHere;
 }
 
-// The base is the page's current content in the region. The result is built in a scratch page and
-// verified first, so that a wrong page is never written.
+// Applies a delta to the page's current content. The result is built in a scratch page and verified
+// first, so that a wrong page is never written.
 //
-// A sender bases a delta on the last acknowledged version, and that version is here unless it was
-// refused. This rule alone protects an unkeyed transfer, whose digests prove nothing.
+// The sender bases a delta on the last acknowledged version, which we have unless we refused it. So
+// a delta for a refused page (`owed_`) is rejected outright. That check is the only protection when
+// digests are plain CRCs, which cannot prove that two pages are equal.
 PageReceiver::Landed PageReceiver::LandDelta(uint64_t seq, uint64_t page, const DeltaRecord& delta,
                                              uint8_t* built) {
   std::lock_guard<std::mutex> lock(StripeOf(page));

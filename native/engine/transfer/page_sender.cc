@@ -16,9 +16,9 @@ namespace {
 // I/O thread for long.
 constexpr uint32_t kZeroPagesPerChunkMax = 8192;
 constexpr uint32_t kEncodedPagesPerChunkMax = 1024;
-// A batch sent on an idle link is split over all streams, into chunks of at least this many pages.
-// Each stream gets only part of the bandwidth, so one large chunk would be slow. The trial chunks
-// after a change of settings have this size too.
+// The smallest chunk, in pages, when a batch is split over all streams of an idle link. Each stream
+// gets only part of the bandwidth, so sending the batch as one chunk would be slow. The first
+// chunks after a change of link settings have this size too.
 constexpr uint64_t kSpreadPagesMin = 8;
 // After this many incompressible chunks in a row, assume that the next is incompressible too.
 // Shorter runs occur in any memory, and reacting to them would shrink chunks that do compress.
@@ -82,8 +82,9 @@ PageSender::Share PageSender::TakeShare(uint32_t chunk_bytes) {
 }
 
 bool PageSender::Build(Buffer* buffer, Stream* stream) {
-  // Unencoded pages cannot be bases of later deltas, so the baselines go. Baselines are large, so
-  // their memory is freed outside the lock.
+  // Discard the stored copies of sent pages on which deltas are based (`baselines_`), since this
+  // path sends pages without updating them. They are large, so they are moved to a local variable
+  // and freed outside the engine's lock.
   std::shared_ptr<Baselines> baselines = std::move(baselines_);
   pages_per_chunk_ = 0;
   if (auto pin = DirectPin(stream)) {
@@ -121,8 +122,8 @@ bool PageSender::Build(Buffer* buffer, Stream* stream) {
         map.Add(page, true);
         built.zero++;
       } else if (sent && page != share.first && sent->IsUnchanged(page, region_->page(page))) {
-        // Skip the unchanged page. The first page is always sent, because a chunk must not be
-        // empty.
+        // Skip a page that is unchanged since it was last sent. The first page is never skipped,
+        // because a chunk must not be empty.
         unchanged++;
       } else {
         uint8_t* copy = buffer->payload + built.whole * kPageBytes;
@@ -160,7 +161,7 @@ bool PageSender::AwaitsContent() {
   if (content_since_us_ == 0) content_since_us_ = now_us;
   if (link_->content().Awaits(name_, content_since_us_, now_us)) return true;
   content_settled_ = true;
-  // The summary's bytes count towards the cost of this transfer.
+  // Count the cache summary that the peer sent as part of this transfer's network traffic.
   wire_bytes_ += link_->content().HeardBytes(name_);
   return false;
 }
@@ -173,9 +174,10 @@ bool PageSender::MayEncode() {
 void PageSender::EncodeAhead(PageEncoder* encoder) {
   sent_.reset();
   CodecChooser& chooser = this->chooser();
-  // The size is read once, because the link may be tuned while this chunk is built.
+  // Read the chunk size once, because the link's settings may change while this chunk is built.
   const uint32_t chunk_bytes = NextChunkBytes();
-  // An unkeyed receiver would check deltas and copies by CRC, so it gets none.
+  // Send deltas and references to duplicate pages only if digests are keyed. Otherwise the receiver
+  // could verify the rebuilt pages only by CRC, which is too weak.
   const uint64_t baseline_bytes = digester_.keyed() ? chooser.policy().baseline_bytes : 0;
   if (baseline_bytes == 0) baselines_.reset();
   if (baseline_bytes > 0 && baselines_ == nullptr) {

@@ -49,7 +49,8 @@ struct Buffer {
   }
   // The size of the frame plus that of any pages written by zero-copy RDMA.
   uint64_t wire_bytes() const { return frame_bytes() + (direct == nullptr ? 0 : raw_bytes); }
-  // See FrameHeader::credit_bytes.
+  // How much of the flow-control window this chunk uses. Pages written by zero-copy RDMA count in
+  // full, although they are not in the frame.
   uint64_t credit_bytes() const {
     return direct == nullptr ? frame_bytes() : meta_bytes + uint64_t{raw_bytes};
   }

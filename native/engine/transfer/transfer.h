@@ -64,22 +64,25 @@ class Sender {
   bool OnAck(const AckState& ack);
   // Whether there is data to send that only the window is holding back.
   bool WantsRoom();
-  // Whether an encode worker could start building a chunk now.
+  // Whether an encoder thread could start building a chunk for this sender now.
   virtual bool MayEncode() { return false; }
   // Builds one chunk ahead of the streams. A worker calls it with the lock held, after MayEncode
   // returned true. Releases the lock while it encodes.
   virtual void EncodeAhead(PageEncoder*) {}
-  // No new worker starts for a retired sender. The sender may be freed once encoding() is false.
+  // Stops encoder threads from starting new chunks for this sender. The sender may be freed once
+  // encoding() is false.
   void Retire() { retired_ = true; }
   bool encoding() const { return encoding_ > 0; }
-  // The receiver lacks the base or cached content of these pages. False for an impossible refusal.
+  // Handles a list of pages that the receiver could not rebuild from a delta or a cache reference,
+  // and that must be resent in full. Returns false if the list violates the protocol.
   virtual bool OnRefused(uint64_t, const uint32_t*, size_t) { return false; }
   virtual uint64_t refusals_heard() const { return 0; }
   // This sender's chunks travel over the link's oldest stream only, however the link is tuned.
   void UseOneStream() { one_stream_ = true; }
   bool uses_one_stream() const { return one_stream_; }
   uint32_t StreamDown(int stream) { return core_.StreamDown(stream); }
-  // See SendCore::Settled and SendCore::HoldsBack.
+  // After an RDMA stream fails, its zero-copy chunks are not resent while its writes may still
+  // arrive. HoldsBack says whether there are such chunks, and Settled queues them for resending.
   uint32_t Settled(int stream) { return core_.Settled(stream); }
   bool HoldsBack(int stream) const { return !failed_ && core_.HoldsBack(stream); }
   virtual void Fail(const std::string& code, const std::string& message) = 0;
@@ -171,7 +174,8 @@ class PageSender final : public Sender {
   SendCounters counters_;
   bool all_zero_ = false;      // the last chunk had only zero pages
   uint8_t random_chunks_ = 0;  // consecutive incompressible chunks, up to kRandomChunks
-  // The page count for an encoded chunk: as many pages as filled the last chunk.
+  // How many pages to take for the next encoded chunk. Encoded sizes are not known in advance, so
+  // this is the number of pages that filled the previous chunk.
   uint32_t pages_per_chunk_ = 0;
   CodecChooser& chooser() const;
   std::unique_ptr<CodecChooser> own_chooser_;
@@ -190,7 +194,7 @@ struct Granting {
   std::string why;
 };
 
-// Receiving end.
+// The receiving end of a transfer: checks arriving chunks and writes them to their destination.
 class Receiver {
  public:
   Receiver(Link* link, int handle, TransferName name, uint64_t window_bytes, uint64_t page_count)
@@ -205,8 +209,8 @@ class Receiver {
   virtual bool takes_pages() const { return false; }
   // The reason why the chunk is invalid for this transfer, or null.
   virtual const char* Check(const FrameHeader& header, Buffer* buffer) = 0;
-  // Writes a chunk that was verified, checked and claimed. Returns true if it keeps the buffer. May
-  // release the lock.
+  // Writes a new, verified chunk to its destination. Returns true if the receiver keeps `buffer`,
+  // and false if the caller may reuse it. May release the engine's lock meanwhile.
   virtual bool Take(const FrameHeader& header, Buffer* buffer, const Landing& landing) = 0;
   RefusalLog& refusals() { return refusals_; }
   // Decides whether to grant this stream zero-copy write access. May release the lock.
@@ -264,9 +268,11 @@ class PageReceiver final : public Receiver {
   // Requires the page's lock. Returns false for a stale version; otherwise the caller writes the
   // page.
   bool Admit(uint64_t page, uint64_t seq);
-  // Writes a run of pages that lies within one lock stripe. Returns how many were not stale.
+  // Writes the consecutive pages [first, end), which must share one lock (see StripeOf). Skips
+  // pages that already have a newer version, and returns the number written.
   uint32_t LandRun(uint64_t seq, uint64_t first, uint64_t end, bool zero, const uint8_t* source);
-  // Like LandRun, but verifies pages that RDMA already wrote. Pages that fail go into `missing`.
+  // Verifies consecutive pages that the peer has already written with RDMA. Pages that fail the
+  // check are added to `missing`, to be resent.
   uint32_t TakeWritten(uint64_t seq, uint64_t first, uint64_t end, const uint8_t* records,
                        std::vector<uint32_t>* missing);
 

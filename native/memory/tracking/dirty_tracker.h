@@ -38,7 +38,8 @@ std::unique_ptr<DirtyTracker> MakePagemapTracker(pid_t pid, uint64_t address,
 // clears the bits of the whole process.
 std::unique_ptr<DirtyTracker> MakeSoftDirtyTracker(pid_t pid, uint64_t address,
                                                    std::shared_ptr<Region> region);
-// Skips the probe. The probe itself uses this function.
+// Like MakeSoftDirtyTracker, but without first testing that the kernel sets soft-dirty bits. That
+// test itself uses this function.
 std::unique_ptr<DirtyTracker> MakeUntriedSoftDirtyTracker(pid_t pid, uint64_t address,
                                                           std::shared_ptr<Region> region);
 // A process's mapping of a whole file.

@@ -23,7 +23,8 @@ class SentPages {
   void Forget(uint64_t page) { digests_.Set(page, kNeverLanded); }
 
  private:
-  // A key of its own, because the transfer may be unkeyed.
+  // These digests use their own random key, because the transfer's digests may be plain CRCs, which
+  // cannot prove that a page is unchanged.
   const PageDigester digester_ = PageDigester::Random();
   PageDigests digests_;
 };

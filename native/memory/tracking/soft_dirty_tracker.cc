@@ -70,7 +70,8 @@ class SoftDirtyTracker : public DirtyTracker {
       ReadBits(&written);
       ClearBits();
     }
-    // The process may run during the digests, because every new write sets its bit.
+    // The process is running again here. That is safe: a write during this comparison sets the
+    // page's soft-dirty bit, so the next scan reports it.
     CompareUnmapped(&written);
     if (is_first_) written.AddAll();
     is_first_ = false;
@@ -79,8 +80,9 @@ class SoftDirtyTracker : public DirtyTracker {
   }
 
  private:
-  // This process cannot stop itself, so there the caller must prevent writes. A process that is
-  // already stopped is not traced, so that its state stays T.
+  // Stops the tracked process until the result is destroyed. Does nothing if that is our own
+  // process, where the caller must prevent writes, or if it is already stopped, because ptrace
+  // would change its state in /proc from T to t.
   std::optional<ProcessHold> Hold() const {
     if (pid_ == getpid() || IsStopped(pid_)) return std::nullopt;
     return std::optional<ProcessHold>(std::in_place, pid_);
@@ -111,7 +113,8 @@ class SoftDirtyTracker : public DirtyTracker {
     }
   }
 
-  // A page that was mapped at the last scan has no digest and counts as written.
+  // Unmapped pages have no soft-dirty bit, so this detects writes to them by comparing digests with
+  // the last scan. A page that was still mapped then has no digest, and counts as written.
   void CompareUnmapped(PageSet* written) {
     const uint64_t pages = region_->page_count();
     for (uint64_t page = unmapped_.Next(0); page < pages; page = unmapped_.Next(page + 1)) {

@@ -55,7 +55,7 @@ class OtherProcess {
     char word = 0;
     while (read(ends_[1], &word, 1) == 1) {
       WriteSome(region);
-      // A written page must count as written even after it has left the mapping, as in swapping.
+      // Unmap one written page, as swapping would. The tracker must still report it as written.
       madvise(region->page(kProbeStride), kPageBytes, MADV_DONTNEED);
       if (write(ends_[1], &word, 1) != 1) break;
     }

@@ -35,7 +35,8 @@ constexpr uint64_t kCheckWriteProtectAsync = 1 << 1;
 constexpr uint64_t kPageIsWritten = 1 << 1;
 constexpr uint64_t kPageIsPresent = 1 << 3;
 constexpr uint64_t kPageIsSwapped = 1 << 4;
-// A protected page has a page table entry even if no memory backs it.
+// Matches pages that have a page table entry. A write-protected page has one even if no memory
+// backs it.
 constexpr uint64_t kHasEntry = kPageIsPresent | kPageIsSwapped;
 constexpr size_t kRangesPerCall = 1024;
 // The range that one page table maps, which is also the smallest huge page size.
@@ -91,7 +92,8 @@ uint64_t WrittenPages::ScanMissingTables(const Found& found) {
   const Found ignore = [](uint64_t, uint64_t) {};
   const uint64_t end = address_ + size_bytes_;
   uint64_t pages = 0;
-  // Neighbouring tables are scanned as one range, because a huge page may span many of them.
+  // Test the first page of each page table, and scan each run of tables where it is unmapped as a
+  // single range, because one huge page may span many tables.
   uint64_t missing_from = address_;
   for (uint64_t table = address_; table < end;) {
     const uint64_t next = std::min(end, (table / kTableBytes + 1) * kTableBytes);

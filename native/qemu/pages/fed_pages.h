@@ -20,7 +20,7 @@ class FedPages {
   uint64_t page_count() const { return digests_.size(); }
   void Note(uint64_t page, const uint8_t* bytes) { digests_.Set(page, digester_.Digest(bytes)); }
   void NoteZeros(uint64_t page) { digests_.Set(page, digester_.of_zeros()); }
-  // Starts over for a QEMU that has read nothing yet.
+  // Forgets all digests. Call it when the destination QEMU is replaced by a new one.
   void Clear() { digests_.Clear(); }
   // Call after the last page. `block_pages` is the size of each block; the sum fits page_count().
   void End(std::vector<uint64_t> block_pages);

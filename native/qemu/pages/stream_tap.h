@@ -30,7 +30,8 @@ class StreamTap final : private TokenSink {
   StreamParser parser_;
   bool is_over_ = false;
   std::optional<uint32_t> ram_block_;
-  // The page that is being read, and its bytes from earlier pieces.
+  // The guest page currently being parsed: whether there is one, its number, and the part of its
+  // data that has arrived so far.
   bool in_page_ = false;
   uint64_t page_ = 0;
   std::vector<uint8_t> partial_;

@@ -11,7 +11,7 @@ export type PageAction = (typeof PAGE_ACTIONS)[number];
 
 export type Wish =
   | { readonly type: 'move'; readonly vm: string; readonly to: string }
-  /** Only proposes a plan. */
+  /** Proposes a plan to evacuate the host. No VM migrates until a `runPlan` request follows. */
   | { readonly type: 'evacuate'; readonly host: string }
   | { readonly type: 'cancel' | 'runPlan' | 'stopPlan'; readonly id: string };
 

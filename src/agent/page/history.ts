@@ -9,7 +9,7 @@ const ENDED: ReadonlySet<string> = new Set(['completed', 'failed', 'cancelled', 
 
 /** Columns of equal length, in the layout that the chart library expects. */
 export interface HistoryColumns {
-  /** Seconds since 1970. */
+  /** The time of each sample, in seconds since 1970. */
   readonly at: readonly number[];
   readonly sentBytesPerSec: readonly number[];
   readonly receivedBytesPerSec: readonly number[];

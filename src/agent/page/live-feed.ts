@@ -148,8 +148,9 @@ export class LiveFeed {
     const sentRevision = this.#revision;
     response.once('drain', () => {
       reader.isBehind = false;
-      // Send a snapshot only if the state changed. A large snapshot fills the socket buffer by
-      // itself, and would otherwise trigger another one forever.
+      // The client skipped updates while its socket was full, so send it a snapshot, but only if
+      // the state changed. A large snapshot fills the socket again, which would otherwise repeat
+      // forever.
       if (this.#revision !== sentRevision) this.#send(response, this.#snapshot());
     });
   }

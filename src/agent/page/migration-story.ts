@@ -66,7 +66,7 @@ export class MigrationStoryBuilder {
     const isArrival = move.side === 'destination';
     if (isArrival && move.phase === 'completed') return `Arrived from ${move.from}.`;
     if (!WAITS.has(move.phase)) return capital(move.reason);
-    // A destination measures neither rates nor progress.
+    // Only the source host measures rates and progress, so the destination refers the user to it.
     if (isArrival) return `${capital(move.reason)}. The web UI of ${move.from} shows the progress.`;
     const stillMs = nowMs - this.#changedAtMs;
     if (stillMs >= STILL_MS) {

@@ -35,7 +35,9 @@ export interface PageOptions {
 interface Exchange {
   readonly request: IncomingMessage;
   readonly response: ServerResponse;
-  /** Empty on a public route without a session. */
+  /**
+   * The name of the logged-in operator. Empty if the route needs no login and nobody is logged in.
+   */
   readonly operator: string;
 }
 

@@ -127,7 +127,8 @@ function ofGuest(guest: ReturnType<DwcpNode['guests']>[number] | undefined): obj
 /** All fields are null for a peer that the log does not list. */
 function ofMember(member: GroupMember | undefined): object {
   const { vote = null, health = null, address = null, vms, record = null } = member ?? {};
-  // Omit the age: it changes with every sample, and would put every host into every patch.
+  // Leave out the age of the host's status record. It changes constantly, so every update sent to
+  // the browser would have to include every host.
   const withoutAge = record && { ...record, ageMs: undefined };
   return { vote, health, address, vms: vms?.length ?? null, record: withoutAge };
 }

@@ -1,5 +1,6 @@
 /**
- * Detects migration times, downtimes and link rates that are far from the baseline for their peer.
+ * Detects migration times, downtimes and link rates that are far from the usual values for the same
+ * peer.
  */
 import type { Logger } from 'pino';
 import { Counter, type Registry } from 'prom-client';
@@ -19,7 +20,7 @@ const LINK_SAMPLE_MS = 5000;
  */
 const IDLE_MS = 1000;
 
-/** The baselines for one peer that this host has migrated to. */
+/** The recent measurements of migrations to one peer, with which new measurements are compared. */
 class PeerSignals {
   readonly baselines: Readonly<Record<Signal, Baseline>> = {
     move_ms_per_gib: new Baseline(),

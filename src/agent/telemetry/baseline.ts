@@ -6,7 +6,8 @@
 import { median } from '../../util/median.ts';
 
 /**
- * The window size. A lasting change becomes the new baseline after at most half this many values.
+ * How many recent values are kept. After a lasting change, the new level counts as normal once it
+ * makes up half of them.
  */
 const VALUES_KEPT = 64;
 const VALUES_MIN = 12;

@@ -20,7 +20,10 @@ export interface RequestedAccelerator {
   readonly prefersLinux: boolean;
 }
 
-/** Each resolves with null when the guest boots under KVM, and otherwise with the reason. */
+/**
+ * Test boots of the two demo guests. Each resolves with null if its guest boots under KVM, and
+ * otherwise with the reason.
+ */
 export interface KvmTrials {
   firmware(): Promise<string | null>;
   linux(): Promise<string | null>;

@@ -117,7 +117,7 @@ export async function startDemoCluster(options: DemoClusterOptions = {}): Promis
     isStopping = true;
     for (const client of clients.values()) client.close();
     await Promise.all([...agents.values()].map(stopAgent));
-    // A start in progress may still write files, so the directory is removed afterwards.
+    // Wait for any agent that is still starting, since it may write to the directory removed below.
     await starting;
     killLeftovers(directory);
     rmSync(directory, { recursive: true, force: true, maxRetries: 10, retryDelay: 50 });
@@ -248,7 +248,8 @@ function agentReady(id: string, agent: Agent): Promise<void> {
       clearTimeout(timer);
       refuse(`exited with ${signal ?? code}`);
     });
-    // A failed start prints a JSON document too, and is handled by the exit listener.
+    // Wait for the agent's "ready" line. Other lines, such as the error of a failed start, are
+    // ignored: the exit listener above handles that case.
     createInterface({ input: agent.process.stdout ?? process.stdin }).on('line', (line) => {
       if (!line.startsWith('{"type":"ready"')) return;
       clearTimeout(timer);

@@ -99,7 +99,7 @@ async function demoOver(
     const encryption = isTrusting && wanted.mode === 'datacenter' ? 'off' : 'on';
     let qemuArguments: readonly string[] = [];
     let settings: Readonly<Record<string, unknown>> = {
-      // Otherwise each agent would warn that encryption is off.
+      // Log errors only, or each agent would warn that encryption is off.
       log: { level: 'error' },
       group: { electionMs, ...(isTrusting ? {} : { consensus: 'pbft' }) },
       link: { mode: wanted.mode, encryption, transport, requireTransport },

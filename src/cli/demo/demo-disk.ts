@@ -6,7 +6,8 @@ import { join } from 'node:path';
 const MIB = 2 ** 20;
 const DISK_BYTES = 256 * MIB;
 /**
- * The data is random, so that it does not compress. Only the migration back can avoid sending it.
+ * How much of the disk image is filled. The data is random, so that compression cannot shrink the
+ * transfer.
  */
 const USED_BYTES = 64 * MIB;
 

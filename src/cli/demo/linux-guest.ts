@@ -22,7 +22,7 @@ export interface LinuxGuest {
 }
 
 export interface LinuxGuestOptions {
-  /** A multiple of 1 MiB. */
+  /** The VM's memory size, a multiple of 1 MiB. */
   readonly memoryBytes: number;
   readonly dirtyBytesPerSec: number;
   /** The share of its memory that the guest fills. */

@@ -40,7 +40,7 @@ export interface DemoOptions {
   readonly allowPostcopy?: boolean;
   /** The VM has a local disk, which is migrated too. */
   readonly disk?: boolean;
-  /** The kind-specific options for StartGuest. */
+  /** The options for the admin service's StartGuest call, which depend on the kind of VM. */
   readonly guestOptions: object;
   /**
    * Observes the workload of a QEMU VM, which the agent cannot inspect. Null for the built-in test

@@ -67,7 +67,8 @@ function probeQemu(qemu: Qemu | null, hasKvm: boolean): Finding {
   if (qemu === null) {
     return missing('qemu', 'not installed; only the built-in test VM works without it', FETCH);
   }
-  // A QEMU unpacked outside the system needs its paths set in the agent's configuration.
+  // A QEMU that was downloaded, and not installed, needs extra arguments. Tell the user how to put
+  // them into the agent's configuration.
   const how =
     qemu.args.length === 0
       ? ''

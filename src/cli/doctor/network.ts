@@ -5,7 +5,9 @@ import type { DoctorHost } from './host.ts';
 
 const TCP = '/proc/sys/net/ipv4';
 const INFINIBAND = '/sys/class/infiniband';
-/** cubic serves datacenter links, and bbr serves lossy links. */
+/**
+ * The TCP congestion control algorithms that dwcp uses: cubic in a datacenter, bbr on lossy links.
+ */
 const CONGESTION_CONTROLS = ['cubic', 'bbr'] as const;
 /** Roughly the bandwidth-delay product of one stream at 10 Gbit/s with a 3 ms round trip. */
 const BUFFER_WANTED_BYTES = 4 * 2 ** 20;

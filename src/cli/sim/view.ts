@@ -45,8 +45,8 @@ async function view(file: string, options: ViewOptions): Promise<void> {
   const command = `npx dwcp sim ${words}`;
   const timeline = run.tools.recordTimeline(run.scenario, run.replay, { command, eventsMax });
   const page = options.out ?? `${stem}.html`;
-  // Render with our own tools: the copy with an injected bug has only compiled code, and lacks the
-  // viewer's static files.
+  // Render with this installation's simulator and not with `run.tools`. That may be a temporary
+  // copy with an injected bug, which lacks the viewer's static files.
   writeText(page, (await loadTools()).timelineHtml(timeline));
   const { events, skippedEvents, sameTrace, violation } = timeline;
   const verdict = violation === null ? 'every check held' : `${violation.checker} violated`;

@@ -17,7 +17,8 @@
 namespace dwcp {
 namespace {
 
-// The reply takes a millisecond or two. This allows for a host that is badly overloaded.
+// How long to wait for the dwcp-inject helper. It normally replies in a millisecond or two, but the
+// host may be badly overloaded.
 constexpr timeval kReplyWithin{10, 0};
 
 [[noreturn]] void Refused(int error, const std::string& step) {
@@ -85,11 +86,13 @@ int FetchUserfaultfd(pid_t pid) {
     received = recvmsg(ours.fd(), &message, MSG_CMSG_CLOEXEC);
   } while (received < 0 && errno == EINTR);
   if (received < 0) {
-    // The program must never be killed, because it may still have registers to restore.
+    // Timed out. Reap the helper in the background and never kill it, because it may still have to
+    // restore the registers of the process that it traces.
     std::thread(Reap, child).detach();
     Refused(ETIMEDOUT, "reply of dwcp-inject");
   }
-  // Wait for the exit, so that this descriptor is the only one and closing it ends the tracking.
+  // Wait for the helper to exit. We then hold the only copy of the userfaultfd, so closing it ends
+  // the write tracking.
   Reap(child);
   if (received != sizeof reply) Refused(EPIPE, "dwcp-inject ended without a reply");
   if (reply.error != 0) Refused(reply.error, {reply.step, strnlen(reply.step, sizeof reply.step)});

@@ -44,14 +44,16 @@ class TrackedFile {
     if (punched_) punched_->WatchAll();
   }
 
-  // Reports each changed page once.
+  // Calls `found` for the pages that were written or hole-punched since the last scan, once per
+  // page.
   void Scan(WrittenPages::Then then, const WrittenPages::Found& found) {
     const auto add = [this](uint64_t first, uint64_t count) { changed_.AddRange(first, count); };
     const auto protect_and_add = [&](uint64_t first, uint64_t count) {
       Protect(first, count);
       add(first, count);
     };
-    // The last scan adds to the downtime, so the two page table walks run in parallel.
+    // Search for hole-punched pages on a second thread while this one searches for written pages.
+    // The last scan runs while the VM is paused, so its duration adds to the downtime.
     const bool is_large = page_count() >= kParallelPagesMin;
     auto punched = std::async(is_large ? std::launch::async : std::launch::deferred,
                               [this] { return ScanPunched(); });
@@ -93,7 +95,7 @@ class TrackedFile {
   WatchedRange range_;
   WrittenPages written_;
   std::optional<PunchedPages> punched_;
-  // Empty between scans.
+  // Collects the changed pages during a scan. It is empty between scans.
   PageSet changed_;
 };
 

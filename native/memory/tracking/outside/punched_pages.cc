@@ -93,8 +93,9 @@ void PunchedPages::WatchAll() {
   if (!userfaultfd_) Isolate();
 }
 
-// Under a userfaultfd the kernel maps only the page that was asked for, and shares no page table
-// with other mappings of huge pages. Either could put a punched page back before Scan has seen it.
+// Registers our mapping with a userfaultfd, only for the side effects: the kernel then maps no
+// neighbouring pages on a fault, and shares no huge-page tables with other mappings. Either could
+// map a hole-punched page again before Scan has noticed that it was unmapped.
 void PunchedPages::Isolate() {
   const WatchedRange range{reinterpret_cast<uint64_t>(mapping_.get()),
                            watched_.page_count() * kPageBytes};
@@ -117,9 +118,9 @@ void PunchedPages::Watch(uint64_t first_page, uint64_t page_count) {
   }
 }
 
-// Maps only what is in memory: mapping a hole would allocate it, and mapping a page in swap would
-// make the caller wait for the disk. Such a page is watched without being mapped, so the next scan
-// reports it. By then it has been read, and can be mapped.
+// Starts watching these pages for punched holes, by mapping those that are in memory. Mapping a
+// hole would allocate it, and mapping a swapped-out page would wait for the disk. A swapped-out
+// page stays unmapped, so the next scan reports it; by then it has been read and can be mapped.
 void PunchedPages::WatchSmallPages(uint64_t page, uint64_t end) {
   std::array<unsigned char, kPagesPerLook> residency;
   while (page < end && (page = NextData(page)) < end) {
@@ -169,7 +170,8 @@ bool PunchedPages::Map(uint64_t first_page, uint64_t page_count) {
 }
 
 void PunchedPages::Scan(const WrittenPages::Found& found) {
-  // The next watched page. It only moves forward, so that the set is searched once.
+  // Report the pages that are both watched and unmapped. `page` is a cursor in `watched_` that only
+  // moves forward, so the set is traversed once.
   uint64_t page = watched_.Next(0);
   entries_->ScanUnmapped([&](uint64_t first, uint64_t count) {
     if (page < first) page = watched_.Next(first);

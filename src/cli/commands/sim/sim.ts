@@ -1,4 +1,7 @@
-/** `dwcp sim`: the simulator in `sim/` is imported on demand, and always before a scenario. */
+/**
+ * `dwcp sim`: runs and replays simulations. The simulator in `sim/` is imported on demand, and
+ * before any scenario, because it installs the traps that detect non-deterministic calls.
+ */
 
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
