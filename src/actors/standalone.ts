@@ -122,8 +122,12 @@ function memberOf(
           new DwcpError(
             code,
             told === 'full'
-              ? 'the replica has too many pending requests'
-              : 'the replica was stopped',
+              ? "this host's consensus service has too many pending requests"
+              : "this host's consensus service was stopped",
+            {
+              hint:
+                told === 'full' ? 'Try again when some have completed.' : 'Start it again first.',
+            },
           ),
         ),
       );

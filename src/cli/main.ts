@@ -33,14 +33,23 @@ import { exitCodeOf, printFailure } from './output.ts';
 /** Sets `process.exitCode`: 0 success, 1 failure, 2 wrong usage. */
 export async function main(argv: string[]): Promise<void> {
   process.stdout.on('error', endWithReader);
+  let vm: string | null = null;
   try {
-    await buildProgram().parseAsync(argv, { from: 'user' });
+    const program = buildProgram().hook('preAction', (_program, command) => {
+      vm = vmOf(command);
+    });
+    await program.parseAsync(argv, { from: 'user' });
   } catch (thrown) {
     if (thrown instanceof CommanderError && thrown.exitCode === 0) return;
     const error = thrown instanceof CommanderError ? usageError(thrown) : thrown;
-    printFailure(error, argv.includes('--json'));
+    printFailure(error, argv.includes('--json'), vm);
     process.exitCode = exitCodeOf(error);
   }
+}
+
+/** The VM that the command is about, or null if its first argument is not a VM. */
+function vmOf(command: Command): string | null {
+  return command.registeredArguments[0]?.name() === 'vm' ? (command.args[0] ?? null) : null;
 }
 
 /** Exits successfully when the reader of stdout closes the pipe early, as `head` does. */

@@ -1,6 +1,7 @@
 /** The output rules of every command: results to stdout, failures to stderr, JSON on request. */
 import type { Command } from 'commander';
 import { DwcpError } from '../util/errors.ts';
+import { NEXT_STEPS } from './next-steps.ts';
 
 export interface JsonOption {
   readonly json?: true;
@@ -31,17 +32,33 @@ export function exitCodeOf(error: unknown): 1 | 2 {
 }
 
 /**
+ * Formats an error for people. It adds what low-level code leaves out: the name of the `vm` that
+ * the command is about, and a next step.
+ */
+export function describeFailure({ code, message, hint }: DwcpError, vm: string | null): string {
+  const needsName = vm !== null && code !== 'ERR_DWCP_USAGE' && !message.includes(`"${vm}"`);
+  const subject = needsName ? `VM "${vm}": ` : '';
+  // An agent of a newer release may send a code that this release does not know.
+  const nextStep = hint ?? NEXT_STEPS[code] ?? "See the agent's log.";
+  return `error ${code}: ${subject}${message}\n  ${nextStep}\n`;
+}
+
+/**
  * Prints an error to stderr and, with `--json`, also as a JSON document on stdout. The fields of
  * `result` are added to that document, for a command that failed but still has a result.
  */
-export function printFailure(error: unknown, json: boolean, result: object = {}): void {
+export function printFailure(
+  error: unknown,
+  json: boolean,
+  vm: string | null,
+  result: object = {},
+): void {
   if (!(error instanceof DwcpError)) {
     process.stderr.write(`error: ${error instanceof Error ? error.stack : String(error)}\n`);
     if (json) printErrorDocument('ERR_DWCP_INTERNAL', String(error), null);
     return;
   }
-  process.stderr.write(`error ${error.code}: ${error.message}\n`);
-  if (error.hint !== null) process.stderr.write(`  ${error.hint}\n`);
+  process.stderr.write(describeFailure(error, vm));
   if (json) printErrorDocument(error.code, error.message, error.hint, result);
 }
 

@@ -181,9 +181,14 @@ function silent(reference: GuestReference, cause: DwcpError): DwcpError {
 }
 
 function preflight(description: GuestDescription): DwcpError | null {
-  if (description.pageBytes !== PAGE_BYTES || description.memoryBytes % PAGE_BYTES !== 0) {
+  if (description.pageBytes !== PAGE_BYTES) {
     const message = `page size ${description.pageBytes} of "${description.name}" is not the ${PAGE_BYTES} of this host`;
     return new DwcpError('ERR_DWCP_INCOMPATIBLE', message, { hint: 'Choose another destination.' });
+  }
+  if (description.memoryBytes % PAGE_BYTES !== 0) {
+    const message = `the memory size of "${description.name}", ${description.memoryBytes} bytes, is not a multiple of the page size ${PAGE_BYTES}`;
+    const hint = 'Start the VM again with a memory size that is a whole number of pages.';
+    return new DwcpError('ERR_DWCP_INCOMPATIBLE', message, { hint });
   }
   const architecture = description.machine['architecture'];
   if (architecture !== process.arch) {

@@ -143,7 +143,9 @@ export class PageRounds {
 
   aborted(): DwcpError {
     const { guestName } = this.#memory;
-    return new DwcpError('ERR_DWCP_CANCELLED', `the migration of "${guestName}" was aborted`);
+    return new DwcpError('ERR_DWCP_CANCELLED', `the migration of "${guestName}" was aborted`, {
+      hint: 'See why the migration ended with: dwcp migrations',
+    });
   }
 
   close(): void {

@@ -50,7 +50,9 @@ export function readRevoked(
 function readNames(path: string): readonly string[] {
   const names = linesOf(path).filter((name) => name !== '');
   if (names.length <= REVOKED_MAX) return names;
-  throw new DwcpError('ERR_DWCP_LIMIT', `${path} has more than ${REVOKED_MAX} lines`);
+  throw new DwcpError('ERR_DWCP_LIMIT', `${path} has more than ${REVOKED_MAX} lines`, {
+    hint: 'Remove the entries of expired certificates from this list of revoked hosts.',
+  });
 }
 
 function linesOf(path: string): string[] {

@@ -300,7 +300,13 @@ export class NodeDisk implements Disk {
     this.#lastWrite = null;
     this.#queue.push((next) => {
       if (this.#isClosed) {
-        done(failed(new DwcpError('ERR_DWCP_CLOSED', 'the disk is closed')));
+        done(
+          failed(
+            new DwcpError('ERR_DWCP_CLOSED', 'cannot use the data directory: the disk is closed', {
+              hint: 'This is expected while the agent stops. Otherwise restart the agent.',
+            }),
+          ),
+        );
         return next();
       }
       work((error, ...value) => {

@@ -118,7 +118,17 @@ export class DiskStorage implements Storage {
         next();
       };
       if (!isClosed) return work(answer);
-      this.#look(() => answer(failed(new DwcpError('ERR_DWCP_CLOSED', 'the storage is closed'))));
+      this.#look(() =>
+        answer(
+          failed(
+            new DwcpError(
+              'ERR_DWCP_CLOSED',
+              "cannot use the agent's records in the data directory: the storage is closed",
+              { hint: 'This is expected while the agent stops. Otherwise restart the agent.' },
+            ),
+          ),
+        ),
+      );
     });
     if (this.#busy) return;
     this.#busy = true;

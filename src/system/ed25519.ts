@@ -30,7 +30,17 @@ export function ed25519({ privateKey, publicKeys }: GroupKeys): Signatures {
     sign: (statement, done) => {
       sign(null, statement, privateKey, (error, signature) => {
         if (error === null) return done(succeeded(new Uint8Array(signature)));
-        done(failed(new DwcpError('ERR_DWCP_IDENTITY', `cannot sign: ${error.message}`)));
+        done(
+          failed(
+            new DwcpError(
+              'ERR_DWCP_IDENTITY',
+              `this host's voting key cannot sign: ${error.message}`,
+              {
+                hint: "Check this host's voting key and the OpenSSL of its Node.js, then restart the agent.",
+              },
+            ),
+          ),
+        );
       });
     },
     verify: (checks, done) => {

@@ -56,7 +56,10 @@ export class FrameDecoder {
     if (lengthBytes > this.#maxFrameBytes) {
       throw new DwcpError(
         'ERR_DWCP_PROTOCOL',
-        `a control frame of ${lengthBytes} bytes; at most ${this.#maxFrameBytes} are allowed`,
+        `the other host sent too large a message: a control frame of ${lengthBytes} bytes; at most ${this.#maxFrameBytes} are allowed`,
+        {
+          hint: 'Check that both hosts run the same release of dwcp. Only dwcp may connect to the control port.',
+        },
       );
     }
     return new Uint8Array(lengthBytes);

@@ -123,6 +123,7 @@ function unreachable(place: Place, error: NodeJS.ErrnoException): DwcpError {
     `cannot connect to ${nameOf(place)}: ${errno}`,
     {
       errno,
+      hint: 'Check that the program that should listen there, usually QEMU, is running.',
     },
   );
 }

@@ -107,7 +107,10 @@ class NativeBulkTransport implements BulkTransport {
       const error = new DwcpError(
         'ERR_DWCP_PEER_UNREACHABLE',
         `cannot connect bulk stream to ${where}`,
-        { errno: id },
+        {
+          errno: id,
+          hint: 'Check that the agent there runs and that no firewall blocks this port.',
+        },
       );
       setImmediate(() => stream.deliver({ type: 'closed', error }));
     }

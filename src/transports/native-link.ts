@@ -71,7 +71,9 @@ export function errorOf(event: EngineEvent): DwcpError {
 }
 
 function transferClosed(): DwcpError {
-  return new DwcpError('ERR_DWCP_CLOSED', 'the transfer was closed');
+  return new DwcpError('ERR_DWCP_CLOSED', 'no more data can be copied: the transfer was closed', {
+    hint: 'See why the migration ended with: dwcp migrations',
+  });
 }
 
 export class NativeBulkLink implements BulkLink {
@@ -204,7 +206,8 @@ export class NativeBulkLink implements BulkLink {
           answer === 'ENOSPC'
             ? new DwcpError(
                 'ERR_DWCP_LIMIT',
-                `too many page sets are queued on one transfer to ${this.peer}`,
+                `memory cannot be sent: too many page sets are queued on one transfer to ${this.peer}`,
+                { hint: 'Start the migration again.' },
               )
             : transferClosed();
         setImmediate(() => fail(error));
@@ -356,7 +359,9 @@ export class NativeBulkLink implements BulkLink {
   #opened(answer: number | string, path: LocalEnd = ''): number {
     if (typeof answer === 'number') return answer;
     if (answer === 'EBADF')
-      throw new DwcpError('ERR_DWCP_CLOSED', `the link to ${this.peer} was closed`);
+      throw new DwcpError('ERR_DWCP_CLOSED', `the link to ${this.peer} was closed`, {
+        hint: 'Wait until "dwcp status" shows that host as connected, then try again.',
+      });
     if (answer === 'ENOSPC') {
       throw new DwcpError('ERR_DWCP_LIMIT', `too many transfers on the link to ${this.peer}`, {
         hint: 'Wait until a migration to or from that host ends.',
@@ -364,6 +369,7 @@ export class NativeBulkLink implements BulkLink {
     }
     throw new DwcpError('ERR_DWCP_NATIVE', `cannot open the local socket ${path}`, {
       errno: answer,
+      hint: "Check that the VM's QEMU still runs and that the agent's user may open this socket.",
     });
   }
 }

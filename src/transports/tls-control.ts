@@ -284,6 +284,7 @@ class TlsChannel implements ControlChannel {
     socket.on('error', (cause) => {
       this.#error ??= new DwcpError('ERR_DWCP_PEER_UNREACHABLE', `lost the connection to ${peer}`, {
         cause,
+        hint: 'It reconnects automatically. If it stays down, check the network and that agent.',
       });
     });
     socket.on('close', () => this.#onClose());

@@ -45,7 +45,9 @@ export function handshakeError(from: string, cause: NodeJS.ErrnoException): Dwcp
 }
 
 export function refusedError(code: ErrorCode, from: string, why: string): DwcpError {
-  return new DwcpError(code, `control connection from ${from}: ${why}`);
+  return new DwcpError(code, `control connection from ${from}: ${why}`, {
+    hint: "If that address is a host of this cluster, check its certificate and its agent's log.",
+  });
 }
 
 export function unreachable(address: HostPort, cause: NodeJS.ErrnoException): DwcpError {

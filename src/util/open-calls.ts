@@ -69,7 +69,14 @@ export function whenGivenUp(
 /** The reason of `AbortSignal.timeout` is named `TimeoutError` and counts as a time-out. */
 function aborted(reason: unknown): DwcpError {
   if (reason instanceof Error && reason.name === 'TimeoutError') return timedOut(reason.message);
-  return new DwcpError('ERR_DWCP_CANCELLED', 'the caller aborted the call', { cause: reason });
+  return new DwcpError(
+    'ERR_DWCP_CANCELLED',
+    'the caller aborted the call through its AbortSignal',
+    {
+      cause: reason,
+      hint: 'The operation may still take effect. Check its result before you retry.',
+    },
+  );
 }
 
 function timedOut(what: string): DwcpError {

@@ -198,7 +198,11 @@ describe('the owner', () => {
   it('halts once when the disk under its log failed', async () => {
     const owner = await startOwner();
     const status = { voters: VOTERS, leader: null, term: 3, commitIndex: 0, appliedIndex: 0 };
-    const halted = { ...status, phase: 'halted', problem: 'this replica has stopped: EIO' };
+    const halted = {
+      ...status,
+      phase: 'halted',
+      problem: "this host's consensus service has stopped: EIO",
+    };
     owner.held.hooks?.onStatus({ ...status, phase: 'running', problem: null } as never);
     assert.equal(owner.halted.length, 0);
     owner.held.hooks?.onStatus(halted as never);

@@ -149,7 +149,13 @@ class Changes {
   }
 
   close(): void {
-    this.#underWay?.done(failed(new DwcpError('ERR_DWCP_CLOSED', 'the agent was stopped')));
+    this.#underWay?.done(
+      failed(
+        new DwcpError('ERR_DWCP_CLOSED', 'the agent was stopped', {
+          hint: 'Start the agent again, and check with "dwcp group list" whether the change took effect.',
+        }),
+      ),
+    );
   }
 
   #begin(message: ChangesMessage & { type: 'change' }, context: ChangesContext): void {
@@ -321,7 +327,7 @@ function refusalOfMajority(change: SeatChange, members: readonly GroupMember[]):
   const silent = voters.filter(({ connected }) => connected === false).map(({ host }) => host);
   const what = `the cluster would lose its quorum: it would have ${voters.length} voters, and ${silent.join(', ')} cannot be reached`;
   return new DwcpError('ERR_DWCP_NO_QUORUM', what, {
-    hint: `Bring back ${silent.join(' or ')}, or replace the dead hosts first.`,
+    hint: `Bring back enough of ${silent.join(', ')} for a quorum, or replace the dead hosts first.`,
   });
 }
 

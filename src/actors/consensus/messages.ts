@@ -88,6 +88,6 @@ export function noQuorum({ group, problem, leader, missing }: ReplicaStatus): Dw
     hint:
       missing.length === 0
         ? 'The request may still be applied later. Check "dwcp status" before you repeat it.'
-        : `Bring back ${missing.join(' or ')}. The request may still be applied later.`,
+        : `Bring back ${missing.join(' or ')}, as many as a quorum needs. The request may still be applied later.`,
   });
 }

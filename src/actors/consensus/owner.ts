@@ -188,7 +188,7 @@ class Owner {
         failed(
           new DwcpError(
             code,
-            `this host's consensus replica is ${told === 'full' ? 'overloaded' : 'not running'}`,
+            `this host's consensus service is ${told === 'full' ? 'overloaded' : 'not running'}`,
             { hint: 'Check the agent with "dwcp status", then try again.' },
           ),
         ),
@@ -304,7 +304,7 @@ class Owner {
     if (!this.#waiting.delete(id)) return;
     const error = new DwcpError(
       'ERR_DWCP_NO_QUORUM',
-      "the cluster has not registered this host's start yet",
+      "the cluster has not registered this host's start yet, so the host cannot start or migrate VMs",
       {
         hint: 'A quorum of the hosts in group.voters must be up and connected. Check with: dwcp status',
       },

@@ -97,7 +97,9 @@ export function refusalOf(
   const silent = voters.filter((host) => !isReached(host));
   if (voters.length - silent.length >= quorumOf(voters.length)) return tooFewVoters(voters);
   const what = `the cluster would have no quorum: it would have ${voters.length} voters, and ${silent.join(', ')} cannot be reached`;
-  return new DwcpError('ERR_DWCP_NO_QUORUM', what, { hint: `Bring back ${silent.join(' or ')}.` });
+  const needed = quorumOf(voters.length) - (voters.length - silent.length);
+  const hint = `Bring back at least ${needed} of these hosts, then try again: ${silent.join(', ')}.`;
+  return new DwcpError('ERR_DWCP_NO_QUORUM', what, { hint });
 }
 
 /** An error if the motion that `self` consented to still needs other voters' consent, else null. */

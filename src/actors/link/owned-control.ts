@@ -101,5 +101,7 @@ class OwnedChannel implements ControlChannel {
 }
 
 function stopped(): DwcpError {
-  return new DwcpError('ERR_DWCP_CLOSED', 'the agent was stopped');
+  return new DwcpError('ERR_DWCP_CLOSED', 'the agent was stopped', {
+    hint: 'Start the agent again, then repeat the request.',
+  });
 }

@@ -212,6 +212,7 @@ class Transport {
     const error = new DwcpError(
       'ERR_DWCP_PEER_UNREACHABLE',
       `the link to "${peer}" was closed because it is no longer needed`,
+      { hint: 'Check with "dwcp host list" that the host is still in the cluster.' },
     );
     context.effect(() => void this.#options.report.tell({ type: 'linkDown', peer, error }));
   }

@@ -185,7 +185,13 @@ export class PeerBook {
     };
     const told = links.transport.tell({ type: 'call', address, own: links.own, done: called });
     if (told !== 'accepted')
-      done(failed(new DwcpError('ERR_DWCP_CLOSED', 'the agent was stopped')));
+      done(
+        failed(
+          new DwcpError('ERR_DWCP_CLOSED', 'the agent was stopped', {
+            hint: 'Start the agent again, then repeat the request.',
+          }),
+        ),
+      );
   }
 
   #keep(): void {

@@ -152,7 +152,8 @@ export class DestinationSession {
     if (returnTaken && !this.#returns.taken(returnTaken.bytes ?? 0)) {
       const error = new DwcpError(
         'ERR_DWCP_PROTOCOL',
-        `${this.#options.from} acknowledged more return-path bytes of "${this.#guestName}" than were sent`,
+        `protocol error in a migration: ${this.#options.from} acknowledged more return-path bytes of "${this.#guestName}" than were sent`,
+        { hint: 'Check that both hosts run the same release of dwcp. Then migrate again.' },
       );
       return this.#step({ type: 'incomingFailed', error }, context);
     }
@@ -343,7 +344,8 @@ export class DestinationSession {
       failed(
         new DwcpError(
           'ERR_DWCP_CLOSED',
-          `the agent of ${this.#options.to} restarted and lost its page digests`,
+          `the agent of ${this.#options.to} restarted and lost its page digests, the checksums that verify "${this.#guestName}"`,
+          { hint: 'Only the verification of memory is missing. Check the VM with: dwcp vm list' },
         ),
       ),
     );

@@ -128,7 +128,11 @@ export class DryRuns {
     const { owner = id, migration = null } = ownership.get(guestName) ?? {};
     const hint = 'See the owner and migration of each VM with: dwcp status';
     if (owner !== id) {
-      return new DwcpError('ERR_DWCP_NOT_OWNER', `"${owner}" owns "${guestName}"`, { hint });
+      return new DwcpError(
+        'ERR_DWCP_NOT_OWNER',
+        `this host cannot migrate the VM: "${owner}" owns "${guestName}"`,
+        { hint },
+      );
     }
     if (migration === null) return null;
     const what = `"${guestName}" is already in migration ${migration.migrationId}`;
@@ -208,7 +212,11 @@ function silence({ guestName, options, examined }: DryRun): DwcpError {
           options.to,
           'Its agent may be busy, or too old to support --check. The migration itself may still work.',
         ];
-  return new DwcpError('ERR_DWCP_TIMEOUT', `"${who}" did not answer the check`, { hint });
+  return new DwcpError(
+    'ERR_DWCP_TIMEOUT',
+    `"${who}" did not answer the check (migrate --check) in time`,
+    { hint },
+  );
 }
 
 export function tooManyDryRuns(host: string): DwcpError {

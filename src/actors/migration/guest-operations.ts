@@ -11,12 +11,26 @@ export function compareReceived(
 ): void {
   if (outgoing.compareReceived !== undefined)
     return outgoing.compareReceived(firstPage, hashes, done);
-  done(failed(new DwcpError('ERR_DWCP_UNSUPPORTED', 'this VM cannot reuse pages that were sent')));
+  done(
+    failed(
+      new DwcpError(
+        'ERR_DWCP_UNSUPPORTED',
+        'the interrupted migration cannot continue: this VM cannot reuse pages that were sent',
+        { hint: 'Start the migration again.' },
+      ),
+    ),
+  );
 }
 
 export function stopForPostcopy(outgoing: OutgoingMigration, done: Completion<void>): void {
   if (outgoing.stopForPostcopy !== undefined) return outgoing.stopForPostcopy(done);
-  done(failed(new DwcpError('ERR_DWCP_UNSUPPORTED', 'this VM cannot migrate by post-copy')));
+  done(
+    failed(
+      new DwcpError('ERR_DWCP_UNSUPPORTED', 'this VM cannot migrate by post-copy', {
+        hint: 'Migrate it without --allow-postcopy.',
+      }),
+    ),
+  );
 }
 
 /**

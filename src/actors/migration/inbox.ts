@@ -60,6 +60,9 @@ export class NodeInbox {
       const error = new DwcpError(
         'ERR_DWCP_MIGRATION_UNKNOWN',
         `${this.#options.id} has no migration ${migrationId}`,
+        {
+          hint: 'That agent may have restarted. Check where the VM is with "dwcp status" before you migrate it again.',
+        },
       );
       this.#send(peer, migrationId, { type: 'migrationFailed', error }, context);
     }
@@ -85,6 +88,7 @@ export class NodeInbox {
       const error = new DwcpError(
         'ERR_DWCP_UNSUPPORTED',
         `${this.#options.id} does not support --check for VMs of kind ${guestKind}`,
+        { hint: 'Migrate without --check, or choose another destination.' },
       );
       return this.#refuse(peer, id, error, context);
     }
@@ -120,7 +124,9 @@ export class NodeInbox {
     const what = `${id} owns "${vm.vm}", but the VM is not running there`;
     // The VM may have run here before the host restarted, so the error code must not claim that the
     // resume failed.
-    const error = new DwcpError('ERR_DWCP_OUTCOME_UNKNOWN', what);
+    const error = new DwcpError('ERR_DWCP_OUTCOME_UNKNOWN', what, {
+      hint: 'Check the log of that host. "dwcp status" shows the state of the VM.',
+    });
     this.#send(peer, migrationId, { type: 'migrationFailed', error }, context);
   }
 

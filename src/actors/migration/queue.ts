@@ -176,6 +176,7 @@ export class MigrationQueue {
     const error = new DwcpError(
       'ERR_DWCP_CANCELLED',
       `the migration of "${move.command.guestName}" was cancelled before it began`,
+      { hint: 'The VM was not touched. Migrate it again if it should still move.' },
     );
     this.settle(migrationId, error, context);
     return true;

@@ -14,7 +14,7 @@ export function notReattachable(): DwcpError {
 export function returnPathStalled(): DwcpError {
   return new DwcpError(
     'ERR_DWCP_LIMIT',
-    "the source stopped acknowledging QEMU's return-path messages",
+    "the source stopped acknowledging QEMU's return-path messages (the replies of the destination QEMU)",
     { hint: 'Check the link between the hosts, and start the migration again.' },
   );
 }
@@ -22,18 +22,20 @@ export function returnPathStalled(): DwcpError {
 export function replacementLost(): DwcpError {
   return new DwcpError(
     'ERR_DWCP_LIMIT',
-    'the destination agent was too busy to record that its QEMU was replaced',
+    'the migration cannot continue: the destination agent was too busy to record that its QEMU was replaced by a new process',
     { hint: 'Start the migration again.' },
   );
 }
 
 export function returnPathGap(vm: string, to: string): DwcpError {
-  const what = `return-path bytes from ${to} are missing in the migration of "${vm}"`;
+  const what = `replies of the destination QEMU were lost: return-path bytes from ${to} are missing in the migration of "${vm}"`;
   return new DwcpError('ERR_DWCP_PROTOCOL', what, { hint: 'Start the migration again.' });
 }
 
 export function linkDown(to: string): DwcpError {
-  return new DwcpError('ERR_DWCP_CLOSED', `the link to ${to} is down`);
+  return new DwcpError('ERR_DWCP_CLOSED', `the link to ${to} is down`, {
+    hint: 'The link reconnects automatically. If it stays down, check the network and the agent on that host.',
+  });
 }
 
 export function sourceGone(vm: string): DwcpError {
@@ -46,6 +48,7 @@ export function postcopyInterrupted(from: string): DwcpError {
   return new DwcpError(
     'ERR_DWCP_CLOSED',
     `the agent of ${from} restarted in the middle of post-copy`,
+    { hint: 'Keep both hosts up, and check the VM with: dwcp status' },
   );
 }
 
@@ -53,5 +56,6 @@ export function fixedProfile(): DwcpError {
   return new DwcpError(
     'ERR_DWCP_UNSUPPORTED',
     'profile v1 cannot add streams or change its encoding',
+    { hint: 'That profile is only a benchmark baseline. Migrate without --profile v1.' },
   );
 }

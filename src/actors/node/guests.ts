@@ -100,7 +100,9 @@ export class GuestTable {
   adopt(guest: Guest, epoch: number, done: Completion<string>, context: NodeContext): void {
     const { name } = guest.reference;
     if (this.#guests.has(name)) {
-      const error = new DwcpError('ERR_DWCP_GUEST_STATE', `"${name}" is already managed here`);
+      const error = new DwcpError('ERR_DWCP_GUEST_STATE', `"${name}" is already managed here`, {
+        hint: 'Choose another name, or see the existing VM with: dwcp vm list',
+      });
       return context.effect(() => done(failed(error)));
     }
     const noted = context.completion<void>((outcome) => ({ type: 'noted', guest, outcome, done }));
@@ -302,7 +304,12 @@ export class GuestTable {
     this.forget(name);
     const what = `the process of "${name}" ended`;
     if (!managed.isStopping)
-      reportFault(this.#options, new DwcpError('ERR_DWCP_GUEST_FAILED', what));
+      reportFault(
+        this.#options,
+        new DwcpError('ERR_DWCP_GUEST_FAILED', what, {
+          hint: 'If the guest was not shut down on purpose, check its log and the kernel log, then start the VM again.',
+        }),
+      );
     this.ended(name, managed.epoch, context);
   }
 

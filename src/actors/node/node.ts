@@ -226,7 +226,11 @@ export class NodeState {
   #adopt({ guest, epoch, done }: NodeMessage & { type: 'adopt' }, context: NodeContext): void {
     const { name } = guest.reference;
     if (!this.#sessions.isReceiving(name)) return this.#guests.adopt(guest, epoch, done, context);
-    const error = new DwcpError('ERR_DWCP_GUEST_STATE', `"${name}" is being migrated to this host`);
+    const error = new DwcpError(
+      'ERR_DWCP_GUEST_STATE',
+      `"${name}" is being migrated to this host`,
+      { hint: 'Choose another name, or wait for that migration to end: dwcp migrations' },
+    );
     context.effect(() => done(failed(error)));
   }
 

@@ -79,7 +79,7 @@ export class NodeOwnership {
    */
   refusalToMigrate(): DwcpError | null {
     if (this.#insisted.size < INSISTED_MAX) return null;
-    const what = `${this.#insisted.size} aborted migrations are waiting for a quorum`;
+    const what = `no new migration can start: ${this.#insisted.size} aborted migrations are waiting for a quorum`;
     return new DwcpError('ERR_DWCP_NO_QUORUM', what, {
       hint: 'Bring back enough voters for a quorum; "dwcp group list" shows them. The VMs on this host keep running meanwhile.',
     });
@@ -224,7 +224,12 @@ export class NodeOwnership {
     if (left === 0) return context.effect(done);
     for (const name of names) {
       const what = `"${id}" was removed from the cluster as fenced, so its copy of "${name}" is killed`;
-      reportFault(this.#options, new DwcpError('ERR_DWCP_NOT_OWNER', what));
+      reportFault(
+        this.#options,
+        new DwcpError('ERR_DWCP_NOT_OWNER', what, {
+          hint: 'See which host owns the VM now by running "dwcp status" on a host of the cluster.',
+        }),
+      );
       this.#guests.disown(name, context, () => {
         left -= 1;
         if (left === 0) done();

@@ -297,5 +297,7 @@ function isSameProcess(one: GuestReference, other: GuestReference): boolean {
 }
 
 function processGone({ name, pid }: GuestReference): DwcpError {
-  return new DwcpError('ERR_DWCP_GUEST_FAILED', `the process of "${name}" (pid ${pid}) is gone`);
+  return new DwcpError('ERR_DWCP_GUEST_FAILED', `the process of "${name}" (pid ${pid}) is gone`, {
+    hint: 'The VM ended while its agent was down. Check with "dwcp status" that no other host runs it, then start it again.',
+  });
 }

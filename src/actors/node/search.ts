@@ -83,7 +83,13 @@ export function findGuest(
   const hypervisor = hypervisors.get(reference.kind);
   if (hypervisor === undefined) {
     const what = `cannot recover "${reference.name}": this host does not support VMs of kind ${reference.kind}`;
-    return done(failed(new DwcpError('ERR_DWCP_UNSUPPORTED', what)));
+    return done(
+      failed(
+        new DwcpError('ERR_DWCP_UNSUPPORTED', what, {
+          hint: 'Start the agent with the release and configuration that started this VM.',
+        }),
+      ),
+    );
   }
   hypervisor.adopt(reference, (adopted) => {
     if (adopted.ok || adopted.error.code !== 'ERR_DWCP_GUEST_FAILED') return done(adopted);

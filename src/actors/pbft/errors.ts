@@ -18,7 +18,7 @@ export function wentBack(self: string, witness: string, what: string): DwcpError
 }
 
 export function diskFailed(reason: string): DwcpError {
-  return new DwcpError('ERR_DWCP_STORAGE', `this replica has stopped: ${reason}`, {
+  return new DwcpError('ERR_DWCP_STORAGE', `this host's consensus service has stopped: ${reason}`, {
     hint: 'Fix the disk and restart the agent. The other hosts continue as long as they have a quorum.',
   });
 }

@@ -78,7 +78,8 @@ export class PbftProposals {
     if (length > this.#commandBytesMax) {
       return new DwcpError(
         'ERR_DWCP_LIMIT',
-        `a command of ${length} bytes is too large: the limit is ${this.#commandBytesMax}`,
+        `cannot write to the cluster log: a command of ${length} bytes is too large: the limit is ${this.#commandBytesMax}`,
+        { hint: 'Make the request smaller, for example by shortening a VM definition.' },
       );
     }
     if (waiting < WAITING_MAX) return null;

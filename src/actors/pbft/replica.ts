@@ -128,7 +128,13 @@ class PbftReplica {
   close(): void {
     const { group } = this.#options;
     this.#proposals.close(
-      new DwcpError('ERR_DWCP_CLOSED', `the replica of "${group}" was stopped`),
+      new DwcpError(
+        'ERR_DWCP_CLOSED',
+        `the request was interrupted: this host's consensus service for cluster "${group}" was stopped`,
+        {
+          hint: 'Once the agent runs again, check with "dwcp status" whether the request took effect before you repeat it.',
+        },
+      ),
     );
   }
 

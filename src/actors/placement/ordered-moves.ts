@@ -93,7 +93,9 @@ export class OrderedMoves {
       if (told !== 'accepted')
         done(
           failed(
-            new DwcpError('ERR_DWCP_LIMIT', `the agent of "${this.#parts.self}" is overloaded`),
+            new DwcpError('ERR_DWCP_LIMIT', `the agent of "${this.#parts.self}" is overloaded`, {
+              hint: 'Try again in a few seconds.',
+            }),
           ),
         );
     });

@@ -350,7 +350,8 @@ function isEqual(a: Uint8Array, b: Uint8Array): boolean {
 function tooLarge(bytes: number, most: number): DwcpError {
   return new DwcpError(
     'ERR_DWCP_LIMIT',
-    `a command of ${bytes} bytes is too large: the limit is ${most}`,
+    `cannot write to the cluster log: a command of ${bytes} bytes is too large: the limit is ${most}`,
+    { hint: 'Make the request smaller, for example by shortening a VM definition.' },
   );
 }
 

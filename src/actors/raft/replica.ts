@@ -175,7 +175,10 @@ class Replica {
   close(): void {
     const error = new DwcpError(
       'ERR_DWCP_CLOSED',
-      `the replica of "${this.#options.group}" was stopped`,
+      `the request was interrupted: this host's consensus service for cluster "${this.#options.group}" was stopped`,
+      {
+        hint: 'Once the agent runs again, check with "dwcp status" whether the request took effect before you repeat it.',
+      },
     );
     this.#answerAll(error);
     this.#options.log.log.close(() => {});
@@ -450,7 +453,7 @@ class Replica {
     if (this.#phase === 'halted') return;
     if (!outcome.ok) return this.#fail(outcome.error);
     if (!this.#machine.restored(snapshot, outcome.value)) {
-      const message = `the file of snapshot ${snapshot.index} does not match its digest`;
+      const message = `this host's copy of the cluster state is damaged: the file of snapshot ${snapshot.index} does not match its digest`;
       return this.#fail(
         new DwcpError('ERR_DWCP_CORRUPT', message, { hint: 'Check the disk for errors.' }),
       );
@@ -576,7 +579,7 @@ class Replica {
   #halted(reason: string): void {
     this.#phase = 'halted';
     this.#leader = null;
-    this.#haltedBy = `this replica has stopped: ${reason}`;
+    this.#haltedBy = `this host's consensus service has stopped: ${reason}`;
     for (const timer of ['election', 'heartbeat', 'tick', 'seats']) this.#turn.cancelTimer(timer);
     this.#answerAll(haltedError(this.#haltedBy));
     const { group, report } = this.#options;

@@ -73,9 +73,13 @@ export class ReplicaView {
 }
 
 export function haltedError(haltedBy: string | null): DwcpError {
-  return new DwcpError('ERR_DWCP_STORAGE', haltedBy ?? 'this replica has stopped', {
-    hint: 'Fix the disk and restart the agent. The other hosts continue as long as they have a quorum.',
-  });
+  return new DwcpError(
+    'ERR_DWCP_STORAGE',
+    haltedBy ?? "this host's consensus service has stopped",
+    {
+      hint: 'Fix the disk and restart the agent. The other hosts continue as long as they have a quorum.',
+    },
+  );
 }
 
 function problemOf(
@@ -84,7 +88,7 @@ function problemOf(
   voters: number,
   missing: readonly string[],
 ): string | null {
-  if (phase === 'halted') return `this replica has stopped: ${raft.halted}`;
+  if (phase === 'halted') return `this host's consensus service has stopped: ${raft.halted}`;
   if (phase === 'loading') return 'this replica is still reading its snapshot';
   if (raft.leader !== null) return null;
   if (missing.length === 0) return 'no leader is elected yet';

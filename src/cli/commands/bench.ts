@@ -52,7 +52,9 @@ export function addBenchCommand(program: Command): void {
       }
       const settings = settingsOf(options.set ?? []);
       if (settings.size > 0 && bench.takesSettings !== true) {
-        throw new DwcpError('ERR_DWCP_USAGE', `the benchmark "${name}" takes no --set`);
+        throw new DwcpError('ERR_DWCP_USAGE', `the benchmark "${name}" takes no --set`, {
+          hint: 'Run it without --set.',
+        });
       }
       const display = showShares();
       const document = await bench
@@ -80,7 +82,10 @@ function settingsOf(args: readonly string[]): ReadonlyMap<string, string> {
   return new Map(
     args.map((arg) => {
       const at = arg.indexOf('=');
-      if (at < 1) throw new DwcpError('ERR_DWCP_USAGE', `--set takes KEY=VALUE, not "${arg}"`);
+      if (at < 1)
+        throw new DwcpError('ERR_DWCP_USAGE', `--set takes KEY=VALUE, not "${arg}"`, {
+          hint: 'Put "=" between the name of the setting and its value.',
+        });
       return [arg.slice(0, at), arg.slice(at + 1)];
     }),
   );

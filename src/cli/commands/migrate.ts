@@ -79,7 +79,7 @@ function printReceipt(receipt: MigrationReceipt, options: JsonOption): void {
   const difference = differenceIn(receipt);
   if (difference === null) return printResult(options, { receipt }, describeReceipt(receipt));
   if (!options.json) process.stdout.write(`${describeReceipt(receipt)}\n`);
-  printFailure(difference, options.json === true, { receipt });
+  printFailure(difference, options.json === true, receipt.guest, { receipt });
   process.exitCode = exitCodeOf(difference);
 }
 

@@ -344,6 +344,8 @@ async function linkTo(cluster: DemoClients, from: string, to: string): Promise<P
 function clientOf(cluster: DemoClients, node: string): DemoClient {
   const client = cluster.clients.get(node);
   if (client === undefined)
-    throw new DwcpError('ERR_DWCP_PEER_UNKNOWN', `the demo has no host ${node}`);
+    throw new DwcpError('ERR_DWCP_PEER_UNKNOWN', `the demo has no host ${node}`, {
+      hint: 'Name one of the hosts that the demo started.',
+    });
   return client;
 }

@@ -49,7 +49,11 @@ export class RealQemuProcess implements QemuProcess {
     // QEMU accepts one client, so reconnecting would lock out whoever manages the VM next.
     if (this.#isDetached) {
       const what = `this agent no longer manages "${this.reference.name}"`;
-      return Promise.reject(new DwcpError('ERR_DWCP_CLOSED', what));
+      return Promise.reject(
+        new DwcpError('ERR_DWCP_CLOSED', what, {
+          hint: 'The VM was released or migrated, or the agent is stopping. See: dwcp vm list',
+        }),
+      );
     }
     const opening = openQmp({ path: this.reference.socketPath, ...this.#listener });
     this.#qmp = opening;

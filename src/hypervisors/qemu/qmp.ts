@@ -92,7 +92,11 @@ export class Qmp {
 
   /** Closes the connection without calling `onClose`. QEMU keeps running. Idempotent. */
   close(): void {
-    this.end(new DwcpError('ERR_DWCP_CLOSED', `the agent closed the QMP connection ${this.path}`));
+    this.end(
+      new DwcpError('ERR_DWCP_CLOSED', `the agent closed the QMP connection ${this.path}`, {
+        hint: 'The agent is stopping or no longer manages this VM. See: dwcp vm list',
+      }),
+    );
   }
 
   private receive(text: string): void {

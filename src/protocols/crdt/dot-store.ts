@@ -41,7 +41,7 @@ export class DotStore {
     if (delta.seen.some(([replica, , last]) => replica === this.id && last >= next)) {
       throw new DwcpError(
         'ERR_DWCP_IDENTITY',
-        `another replica has written under the id "${this.id}"`,
+        `two copies of a replicated document (CRDT) share an id: another replica has written under the id "${this.id}"`,
         {
           hint: 'Give a replica a new id at each start, or omit the id.',
         },

@@ -41,7 +41,10 @@ export class Counter extends Field {
       return this.store.write(this.path, { kind: 'counter', value }, own);
     throw new DwcpError(
       'ERR_DWCP_USAGE',
-      `a counter holds safe integers, and cannot add ${amount}`,
+      `invalid change to a replicated counter: a counter holds safe integers, and cannot add ${amount}`,
+      {
+        hint: 'Fix the calling program: add a whole number that keeps the total within Number.MAX_SAFE_INTEGER.',
+      },
     );
   }
 }
@@ -137,5 +140,9 @@ function distinct(entries: readonly Entry[]): Json[] {
 }
 
 function outside(index: number, length: number): DwcpError {
-  return new DwcpError('ERR_DWCP_USAGE', `a list of ${length} items has no index ${index}`);
+  return new DwcpError(
+    'ERR_DWCP_USAGE',
+    `invalid position in a replicated list: a list of ${length} items has no index ${index}`,
+    { hint: 'Fix the calling program: check the index against the length of the list.' },
+  );
 }

@@ -159,7 +159,7 @@ export class LinkHandshake {
     if ((hello.incarnation ?? []).length !== 16) {
       return new DwcpError(
         'ERR_DWCP_PROTOCOL',
-        `the handshake from ${peer} lacks a 16-byte incarnation`,
+        `the handshake from ${peer} lacks a 16-byte incarnation (the id of its agent process)`,
         INCOMPATIBLE,
       );
     }
@@ -200,7 +200,9 @@ function secondHello(peer: string): DwcpError {
 function refusalError(peer: string, refused: dwcp.ILinkRefused): DwcpError {
   const known = ['ERR_DWCP_VERSION', 'ERR_DWCP_FEATURE', 'ERR_DWCP_IDENTITY'] as const;
   const code = known.find((name) => name === refused.code) ?? 'ERR_DWCP_PROTOCOL';
-  return new DwcpError(code, `refused by ${peer}: ${refused.message ?? 'no reason given'}`);
+  return new DwcpError(code, `refused by ${peer}: ${refused.message ?? 'no reason given'}`, {
+    hint: 'That host rejected the connection. Check its log, and the releases and certificates of both hosts.',
+  });
 }
 
 /** Compares in constant time. */

@@ -56,7 +56,11 @@ export function checkJoin(
 ): Outcome<JoinRequest> {
   const join = decoded(() => dwcp.StreamJoin.decode(message));
   const refuse = (why: string): Outcome<JoinRequest> =>
-    failed(new DwcpError('ERR_DWCP_IDENTITY', `a bulk stream for ${peer} was refused: ${why}`));
+    failed(
+      new DwcpError('ERR_DWCP_IDENTITY', `a bulk stream for ${peer} was refused: ${why}`, {
+        hint: 'The data connection is retried automatically. If this repeats, check what else connects to the bulk port.',
+      }),
+    );
   if (join === null) return refuse('its handshake is malformed');
   const linkId = linkIdOf(key);
   const node = join.node ?? '';

@@ -139,7 +139,12 @@ function take(state: DestinationState, input: DestinationInput): void {
       return applied(state, input.vm);
     case 'cancel': {
       const what = `the migration of "${state.guestName}" was cancelled at the destination`;
-      return fail(state, new DwcpError('ERR_DWCP_CANCELLED', what));
+      return fail(
+        state,
+        new DwcpError('ERR_DWCP_CANCELLED', what, {
+          hint: 'The VM stays on its source. Migrate it again if it should still move.',
+        }),
+      );
     }
   }
 }

@@ -230,7 +230,12 @@ function receive(state: SourceState, message: MigrationMessage): void {
     case 'migrationFailed':
       return peerFailed(state, message.error);
     case 'abort':
-      return fail(state, new DwcpError('ERR_DWCP_CANCELLED', `${to} aborted: ${message.reason}`));
+      return fail(
+        state,
+        new DwcpError('ERR_DWCP_CANCELLED', `${to} aborted: ${message.reason}`, {
+          hint: 'Check the log of the destination host, then migrate again.',
+        }),
+      );
     default: {
       // A source never expects this message. A confused peer harms only its own migration.
       const what = `${to} sent the unexpected message ${message.type} to a migration's source`;

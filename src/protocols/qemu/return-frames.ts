@@ -67,7 +67,7 @@ function read(kind: number, bytes: Uint8Array): ReturnFrame {
   if (kind !== 1 || bytes.length !== REPORT_BYTES) {
     throw new DwcpError(
       'ERR_DWCP_PROTOCOL',
-      `QEMU's return path: invalid frame of kind ${kind} and ${bytes.length} bytes`,
+      `cannot read a reply of the destination on QEMU's return path: invalid frame of kind ${kind} and ${bytes.length} bytes`,
       { hint: 'Run the same release of dwcp on both hosts.' },
     );
   }

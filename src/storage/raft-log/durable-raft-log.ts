@@ -153,7 +153,12 @@ export class DurableRaftLog implements RaftLog {
   #finish(round: readonly Waiting[], outcome: Outcome<void>): void {
     if (!outcome.ok) this.#over ??= outcome.error;
     const closes = round[0]?.kind === 'close';
-    if (closes) this.#over ??= new DwcpError('ERR_DWCP_CLOSED', 'the log is closed');
+    if (closes)
+      this.#over ??= new DwcpError(
+        'ERR_DWCP_CLOSED',
+        "cannot use this host's copy of the cluster log: the log is closed",
+        { hint: 'This is expected while the agent stops. Otherwise restart the agent.' },
+      );
     for (const { done } of round) done(closes ? succeeded(undefined) : outcome);
     this.#round();
   }

@@ -17,7 +17,10 @@ interface Running {
 }
 
 const EPOCH = 1;
-const CLOSED = new DwcpError('ERR_DWCP_CLOSED', 'the transfer of a chunk was cancelled');
+const CLOSED = new DwcpError(
+  'ERR_DWCP_CLOSED',
+  'the transfer of a chunk was cancelled before the published state was complete',
+);
 
 /** Keeps a region and its transfer open until the first call of `end`, and then closes both. */
 class OpenTransfer {
@@ -89,7 +92,9 @@ export function landChunk(
     await carried.finally(() => image.close({ flushes: false }));
     if ((await verified(file, chunk)) === null) {
       const what = `a chunk of "${state.name}" from ${peer} does not match the hash that ${state.origin} announced`;
-      throw new DwcpError('ERR_DWCP_CORRUPT', what);
+      throw new DwcpError('ERR_DWCP_CORRUPT', what, {
+        hint: 'Publish the state again. If this repeats, check the disk and memory of the sending host.',
+      });
     }
     await file.datasync();
     await rename(part, path);

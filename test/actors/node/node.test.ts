@@ -114,7 +114,7 @@ describe('two nodes', () => {
     }
     await assert.rejects(migrate(a, { to: 'b' }), {
       code: 'ERR_DWCP_NO_QUORUM',
-      message: '256 aborted migrations are waiting for a quorum',
+      message: 'no new migration can start: 256 aborted migrations are waiting for a quorum',
     });
     log.hasQuorum = true;
     await until(() => log.portOf('a').group().appliedIndex > 256, 'all of them are applied');

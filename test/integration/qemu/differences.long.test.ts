@@ -67,7 +67,7 @@ for (const { dataPath, mode } of WAYS) {
       await start(hosts, LOUD, dataPath);
       await assert.rejects(disturbed(hosts, migration(hosts, { verify: 'strict' }), damageSource), {
         code: 'ERR_DWCP_VERIFY_FAILED',
-        message: `1 of ${PAGES} pages differ, first ${FIRST_NOISE_PAGE}`,
+        message: `memory verification of "vm" failed: 1 of ${PAGES} pages differ, first ${FIRST_NOISE_PAGE}`,
       });
       await countsOn(hosts.watch, 10);
 

@@ -132,7 +132,11 @@ class Follower {
    */
   close(): void {
     const what = "this host stopped following the cluster's log while the command was pending";
-    this.#proposals.close(new DwcpError('ERR_DWCP_OUTCOME_UNKNOWN', what));
+    this.#proposals.close(
+      new DwcpError('ERR_DWCP_OUTCOME_UNKNOWN', what, {
+        hint: 'Check with "dwcp status" whether the command took effect before you repeat it.',
+      }),
+    );
   }
 
   #onEnvelope(peer: string, envelope: dwcp.IEnvelope, context: FollowerContext): void {

@@ -96,7 +96,11 @@ export class StateFacade implements SharedState {
 
   /** The actor must have stopped before this call. */
   close(): Promise<void> {
-    this.#calls.close(new DwcpError('ERR_DWCP_CLOSED', 'the agent was stopped'));
+    this.#calls.close(
+      new DwcpError('ERR_DWCP_CLOSED', 'the agent was stopped', {
+        hint: 'Start the agent again, then repeat the request.',
+      }),
+    );
     return this.#shelf.settled();
   }
 
@@ -114,7 +118,11 @@ function acceptName(state: StateName | undefined): StateName {
 
 function acceptReceivers(to: readonly string[], { self, group }: ProtocolParts): readonly string[] {
   if (!Array.isArray(to) || to.length === 0 || to.length > STATE_LIMITS.receivers) {
-    throw new DwcpError('ERR_DWCP_USAGE', `"to" must list 1 to ${STATE_LIMITS.receivers} hosts`);
+    throw new DwcpError(
+      'ERR_DWCP_USAGE',
+      `the calling program passed invalid receivers: "to" must list 1 to ${STATE_LIMITS.receivers} hosts`,
+      { hint: 'Fix the calling program: pass an array of host names.' },
+    );
   }
   for (const host of to) {
     if (host !== self && group.hosts().includes(host)) continue;
@@ -128,7 +136,11 @@ function acceptReceivers(to: readonly string[], { self, group }: ProtocolParts):
 
 function checkBytes(name: string, bytes: unknown): void {
   if (!(bytes instanceof Uint8Array))
-    throw new DwcpError('ERR_DWCP_USAGE', `the state "${name}" must be a Uint8Array`);
+    throw new DwcpError(
+      'ERR_DWCP_USAGE',
+      `the calling program passed the wrong type: the state "${name}" must be a Uint8Array`,
+      { hint: 'Fix the calling program: encode the state as a Buffer or Uint8Array first.' },
+    );
   if (bytes.length <= BYTES_MAX) return;
   const what = `the state "${name}" has ${bytes.length} bytes, more than ${formatBytes(BYTES_MAX)}`;
   throw new DwcpError('ERR_DWCP_LIMIT', what, { hint: 'Split it into several states.' });

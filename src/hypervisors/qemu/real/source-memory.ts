@@ -15,10 +15,10 @@ import { PageCarrier } from '../stream/page-carrier.ts';
 import { SourceDigests } from '../stream/source-digests.ts';
 
 export function sourceMemory(process: RealQemuProcess, memoryBytes: number): SourceMemory {
-  const { pid } = process.reference;
+  const { name, pid } = process.reference;
   return {
     host: nativePageHost,
-    trackRam: (done) => complete(async () => track(await process.qmp(), pid), done),
+    trackRam: (done) => complete(async () => track(await process.qmp(), pid, name), done),
     openDigests: (key, done) =>
       complete(async () => SourceDigests.of({ pid, memoryBytes }, await process.qmp(), key), done),
     hasRoomToStage: () => freeMemoryBytes() > memoryBytes,
@@ -33,12 +33,16 @@ export function sourceMemory(process: RealQemuProcess, memoryBytes: number): Sou
   };
 }
 
-async function track(qmp: Qmp, pid: number): Promise<TrackedRam> {
+async function track(qmp: Qmp, pid: number, vm: string): Promise<TrackedRam> {
   const ram = await findRam(qmp, pid);
   if ('reason' in ram)
-    throw new DwcpError('ERR_DWCP_GUEST_STATE', ram.reason, {
-      hint: 'The RAM of the VM changed after it was checked. Migrate it again.',
-    });
+    throw new DwcpError(
+      'ERR_DWCP_GUEST_STATE',
+      `cannot migrate "${vm}" over the direct path: ${ram.reason}`,
+      {
+        hint: 'The RAM of the VM changed after it was checked. Migrate it again.',
+      },
+    );
   const { region, tracker } = trackRam(pid, ram.files);
   const sharedBytes = region.sizeBytes;
   return {

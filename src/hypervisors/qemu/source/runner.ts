@@ -107,7 +107,15 @@ export class SourceRunner<Tag, Input, Effect extends { readonly type: string }> 
     const { memory, description } = this.#parts.vm;
     const what = `the migration of "${description.name}" was aborted`;
     for (const done of this.#pending.values()) {
-      memory.host.later(() => done(failed(new DwcpError('ERR_DWCP_CANCELLED', what))));
+      memory.host.later(() =>
+        done(
+          failed(
+            new DwcpError('ERR_DWCP_CANCELLED', what, {
+              hint: 'See why the migration ended with: dwcp migrations',
+            }),
+          ),
+        ),
+      );
     }
     this.#pending.clear();
   }

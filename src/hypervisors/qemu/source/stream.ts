@@ -55,7 +55,13 @@ export class StreamOutgoing implements OutgoingMigration {
     const { vm, options } = this.#parts;
     if (options.mayThrottle) return runDialogue(vm.process, throttleMigration(percent), done);
     const what = 'cannot throttle: the migration was started without --throttle';
-    vm.memory.host.later(() => done(failed(new DwcpError('ERR_DWCP_UNSUPPORTED', what))));
+    vm.memory.host.later(() =>
+      done(
+        failed(
+          new DwcpError('ERR_DWCP_UNSUPPORTED', what, { hint: 'Migrate again with --throttle.' }),
+        ),
+      ),
+    );
   }
 
   progress(): TransferProgress {

@@ -31,7 +31,9 @@ export function incomingFailed(state: DestinationState, error: DwcpError): void 
 
 export function sourceAborted(state: DestinationState, code: string, reason: string): void {
   if (!state.isUndecided) return;
-  state.failure = new DwcpError('ERR_DWCP_CANCELLED', `the source aborted (${code}): ${reason}`);
+  state.failure = new DwcpError('ERR_DWCP_CANCELLED', `the source aborted (${code}): ${reason}`, {
+    hint: 'The log of the source host says why. Fix that cause, then migrate again.',
+  });
   beginDiscard(state, reason);
 }
 

@@ -84,6 +84,7 @@ export function applied(state: DestinationState, vm: VmOwnership | null): void {
     new DwcpError(
       'ERR_DWCP_CANCELLED',
       `migration ${state.options.migrationId} was aborted; "${state.guestName}" stays on ${state.options.from}`,
+      { hint: 'The log of the source host says why. Fix that cause, then migrate again.' },
     ),
   );
 }

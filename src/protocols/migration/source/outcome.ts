@@ -146,9 +146,13 @@ export function claimed(state: SourceState, operator: string): void {
   if (!isAwaited(state)) return;
   if (state.peerResumed) return ask(state);
   if (needsChoice(state)) return awaitChoice(state);
-  state.failure = new DwcpError('ERR_DWCP_CANCELLED', `claimed by ${operator}`, {
-    hint: 'The VM runs at the source again.',
-  });
+  state.failure = new DwcpError(
+    'ERR_DWCP_CANCELLED',
+    `the migration of "${state.options.terms.guestName}" ended because the VM was claimed by ${operator}`,
+    {
+      hint: 'The VM runs at the source again.',
+    },
+  );
   state.note('claim', `operator ${operator}`);
   unfence(state);
 }

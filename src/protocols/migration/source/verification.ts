@@ -142,7 +142,7 @@ export function compared(state: SourceState, message: VerifyResult): void {
     state,
     new DwcpError(
       'ERR_DWCP_VERIFY_FAILED',
-      `${differentPages} of ${comparedPages} pages differ, first ${firstDifferent.slice(0, 4).join(', ')}`,
+      `memory verification of "${state.options.terms.guestName}" failed: ${differentPages} of ${comparedPages} pages differ, first ${firstDifferent.slice(0, 4).join(', ')}`,
       {
         hint: `The copy on ${state.options.to} is corrupt, which means faulty RAM or a bug. Test the memory of both hosts, and report a bug if it is sound.`,
       },

@@ -159,11 +159,23 @@ function fail(state: ArrivalState, failure: Failure): void {
 function end(state: ArrivalState, how: Ending): void {
   if (how === 'arrivePaused') state.emit({ type: 'keepDigests' });
   if (how === 'discard' && state.isLoadOpen) {
-    state.answerLoad(new DwcpError('ERR_DWCP_CANCELLED', 'the incoming VM was discarded'));
+    state.answerLoad(
+      new DwcpError(
+        'ERR_DWCP_CANCELLED',
+        'the migration was aborted, so the incoming VM was discarded on the destination',
+        { hint: 'See why the migration ended with: dwcp migrations' },
+      ),
+    );
   }
   if (state.isResumeAsked) {
     state.answerResume(
-      new DwcpError('ERR_DWCP_CLOSED', 'the agent stopped managing the incoming VM'),
+      new DwcpError(
+        'ERR_DWCP_CLOSED',
+        'the resume on the destination was interrupted: the agent stopped managing the incoming VM',
+        {
+          hint: 'The agent is stopping, or the migration has ended. See where the VM is and whether it runs with: dwcp status',
+        },
+      ),
     );
   }
   state.close();

@@ -289,5 +289,9 @@ export class DiskCopy implements Machine<CopyInput | ProcessInput<CopyTag>, Effe
 }
 
 export function migrationEnded(): DwcpError {
-  return new DwcpError('ERR_DWCP_CANCELLED', 'the migration has ended');
+  return new DwcpError(
+    'ERR_DWCP_CANCELLED',
+    'the disk copy was cancelled: the migration has ended',
+    { hint: 'See why the migration ended with: dwcp migrations' },
+  );
 }

@@ -127,7 +127,9 @@ export class RunState {
         return [];
       case 'detached':
         return this.#leave(
-          new DwcpError('ERR_DWCP_CLOSED', `this agent no longer manages "${this.#vm}"`),
+          new DwcpError('ERR_DWCP_CLOSED', `this agent no longer manages "${this.#vm}"`, {
+            hint: 'The VM was released or migrated, or the agent is stopping. See: dwcp vm list',
+          }),
         );
       case 'exited':
         return [

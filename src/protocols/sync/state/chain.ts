@@ -100,5 +100,7 @@ export class Chain {
 }
 
 function stalled(): DwcpError {
-  return new DwcpError('ERR_DWCP_TIMEOUT', `no progress for ${TIMEOUT_US / 1e6} s`);
+  return new DwcpError('ERR_DWCP_TIMEOUT', `no progress for ${TIMEOUT_US / 1e6} s`, {
+    hint: 'The transfer of the state has stalled. Check the links with "dwcp status", then publish the state again.',
+  });
 }

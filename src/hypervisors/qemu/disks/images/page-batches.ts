@@ -60,6 +60,7 @@ export class PageBatches {
     this.#error ??= new DwcpError(
       'ERR_DWCP_CANCELLED',
       'the disk copy was cancelled because its migration has ended',
+      { hint: 'See why the migration ended with: dwcp migrations' },
     );
     // Close the region first, or the content cache would scan the whole sparse region.
     this.region.close();

@@ -114,6 +114,7 @@ export class SurveyReceiver {
     this.#error ??= new DwcpError(
       'ERR_DWCP_CANCELLED',
       'the disk copy was cancelled because its migration has ended',
+      { hint: 'See why the migration ended with: dwcp migrations' },
     );
     this.#hashes.close();
     this.#receiver.close();
