@@ -1,4 +1,4 @@
-/** What a receipt and a plan say about the comparison. */
+/** How receipts and plans report the comparison of source and destination after a migration. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { comparisonOf, differenceIn } from '../../src/actors/migration/comparison.ts';

@@ -1,6 +1,6 @@
 /**
- * A Raft log without a format: records in a {@link RaftStore}, made durable when `sync` says so. For
- * whoever tests what stands on a log, and not the log.
+ * A Raft log with no on-disk format: records live in a {@link RaftStore} and become durable when
+ * `sync` completes. It is for testing code that uses a log, not the log itself.
  */
 
 import type { RaftStore } from '../../sim/raft/store.ts';
@@ -19,7 +19,7 @@ import {
 export class MemoryRaftLog implements RaftLog {
   readonly #store: RaftStore;
   readonly #digest: SnapshotDigest;
-  /** Completes later, and in the order in which it was called. */
+  /** Completes asynchronously, in call order. */
   readonly #sync: (done: Completion<void>) => void;
   #waiting: Completion<void>[] = [];
   #syncing = false;
@@ -39,7 +39,7 @@ export class MemoryRaftLog implements RaftLog {
     this.#drain();
   }
 
-  /** One sync at a time takes all that was asked for when it began. */
+  /** Runs one sync at a time. Each covers all requests that were waiting when it began. */
   #drain(): void {
     if (this.#syncing || this.#waiting.length === 0) return;
     this.#syncing = true;

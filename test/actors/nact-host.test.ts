@@ -15,7 +15,7 @@ actorHostConformance('actors on nact', () => {
     onDeadLetter: (letter) => deadLetters.push(letter),
   });
   const settle = async (): Promise<void> => {
-    // A spawned actor's first turn has no message, so look a few rounds longer.
+    // A spawned actor's first turn has no queued message, so wait a few more rounds.
     for (let quiet = 0; quiet < 3; quiet = host.counters().queued === 0 ? quiet + 1 : 0) {
       await new Promise<void>((resolve) => setImmediate(resolve));
     }

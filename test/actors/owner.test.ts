@@ -27,7 +27,7 @@ const register: OwnershipCommand = { type: 'register', vm: 'vm1', host: 'a' };
 
 type Propose = Extract<ReplicaMessage, { readonly type: 'propose' }>;
 
-/** A replica in the hands of the test: what is proposed waits until the test applies it. */
+/** A replica that the test controls: proposals wait until the test applies them. */
 class HeldReplica {
   readonly proposed: Propose[] = [];
   hooks: ReplicaHooks | null = null;
@@ -47,7 +47,7 @@ class HeldReplica {
     return this.proposed.shift() ?? assert.fail();
   }
 
-  /** As if the group had committed it, whoever proposed it. */
+  /** Applies a command as if the cluster had committed it, whichever host proposed it. */
   execute(command: Uint8Array): Uint8Array {
     this.#index += 1;
     const answer = this.hooks?.application.execute(command, this.#index) ?? assert.fail();

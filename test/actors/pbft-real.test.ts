@@ -61,7 +61,7 @@ describe('four hosts that do not trust each other, over TLS links, with their lo
   });
 
   it('stop a host that lost its log and kept its key, and say how it comes back', async () => {
-    // Without c, both others need the votes of d.
+    // With c stopped, a and b need d's votes for a quorum.
     await stop('c');
     for (const name of ['a', 'b']) await memberOf(name).read(LINEARIZABLE, TIMEOUT_MS);
     await stop('d');

@@ -1,4 +1,4 @@
-/** Every message that an honest replica may send, drawn. */
+/** Random generators for every message that a correct replica may send. */
 import fc from 'fast-check';
 import type { Configuration, Entry, Message, Snapshot } from '../../src/protocols/raft/types.ts';
 

@@ -34,7 +34,10 @@ function refusal(raftMessage: dwcp.IRaftMessage, address = ADDRESS): string {
   return outcome.error.message;
 }
 
-/** Entries' bytes are views into the frame, whatever class they are of. */
+/**
+ * Normalises a value for comparison. Decoded entries are views into the frame, so their array class
+ * may differ.
+ */
 function plain(value: unknown): unknown {
   if (value instanceof Uint8Array) return [...value];
   if (value instanceof Set) return [...value];

@@ -12,7 +12,7 @@ import type { Command } from '../../src/protocols/raft/types.ts';
 import { DwcpError, type Outcome } from '../../src/util/errors.ts';
 import { Recorder } from './replica-world.ts';
 
-/** A log that takes whatever is thrown at it, and the host that applies it. */
+/** A log that accepts any entry, together with the host that applies it. */
 class Log {
   readonly application = new Recorder();
   readonly machine: SessionMachine = new SessionMachine(this.application, SESSION_LIMITS);
@@ -35,7 +35,10 @@ class Log {
     });
   }
 
-  /** `isSeen`: this host applies the entry itself; otherwise a snapshot brings it. */
+  /**
+   * With `isSeen`, this host applies the entry itself. Otherwise it learns of it through a
+   * snapshot.
+   */
   append(data: Uint8Array, isSeen = true): void {
     const index = this.machine.appliedIndex + 1;
     const requestId = isSeen ? this.proposals.requestOf(data) : null;
@@ -53,7 +56,7 @@ class Log {
     this.append(encodeSessionCommand({ kind: 'close', session: this.session }));
   }
 
-  /** A network and a leader that lose nothing. */
+  /** Delivers the pending proposals as a lossless network and leader would. */
   settle(): void {
     for (let round = 0; round < 20 && this.proposals.count > 0; round += 1) {
       this.proposals.sendAgain();
@@ -97,7 +100,7 @@ describe('proposals of a host', () => {
           else if (act === 'expire') {
             log.proposals.expire(nowUs, () => new DwcpError('ERR_DWCP_NO_QUORUM', 'too late'));
           } else {
-            // Any of them, any number of times, in any order.
+            // Deliver any sent command, any number of times, in any order.
             const command = wire[act % Math.max(1, wire.length)];
             if (command !== undefined) log.append(command.data);
           }

@@ -1,4 +1,7 @@
-/** The same storms over records that a disk keeps whole, and over the shipped log byte by byte. */
+/**
+ * Runs the same fault storms on an idealised log with atomic records, and on the real log format on
+ * a simulated disk.
+ */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { calmNetwork } from '../../sim/world/fault-plan.ts';

@@ -25,7 +25,9 @@ export function sha256(data: Uint8Array): string {
   return createHash('sha256').update(data).digest('hex');
 }
 
-/** Keeps every command in order; the answer is how many there were, and the command. */
+/**
+ * Records every command in order. It replies with the number of commands and the command itself.
+ */
 export class Recorder implements Application {
   commands: string[] = [];
 
@@ -43,7 +45,7 @@ export class Recorder implements Application {
   }
 }
 
-/** One life of a replica. */
+/** One run of a replica, from its start until it crashes or stops. */
 export interface Boot {
   readonly ref: ActorRef<ReplicaMessage>;
   readonly application: Recorder;
@@ -54,7 +56,7 @@ export interface Boot {
 
 type Overrides = Partial<Pick<ReplicaOptions, 'limits' | 'proposals' | 'timing'>>;
 
-/** Records that a disk keeps whole, or the shipped format on a simulated disk, byte by byte. */
+/** `memory` stores records atomically. `durable` writes the real log format to a simulated disk. */
 export type LogKind = 'memory' | 'durable';
 
 interface WorldOptions extends Overrides {
@@ -66,7 +68,7 @@ export class ReplicaWorld {
   readonly world: World;
   readonly names: readonly string[];
   readonly boots: Map<string, Boot> = new Map();
-  /** Frames may be looked at, changed or swallowed (null) on their way. */
+  /** Lets a test inspect, change or drop (by returning null) a frame in transit. */
   onFrame: (from: string, to: string, frame: Uint8Array) => Uint8Array | null = (_f, _t, frame) =>
     frame;
   readonly #stores = new Map<string, RaftStore>();
@@ -163,7 +165,7 @@ export class ReplicaWorld {
     assert.equal(this.world.violation, null, JSON.stringify(this.world.violation));
   }
 
-  /** Runs until it holds; fails after `withinUs` of simulated time. */
+  /** Runs until `holds` returns true. Fails after `withinUs` of simulated time. */
   await(what: string, holds: () => boolean, withinUs: number = 10 * SECOND_US): void {
     if (!holds()) this.run(withinUs, holds);
     assert.ok(holds(), `${what} within ${withinUs / 1e6} simulated seconds`);
@@ -182,7 +184,7 @@ export class ReplicaWorld {
     return status;
   }
 
-  /** Where all that run agree who leads. */
+  /** Waits until all running replicas agree on a leader, and returns it. */
   leader(): string {
     let leader: string | null = null;
     this.await('a leader that all know', () => {
@@ -235,7 +237,7 @@ export class ReplicaWorld {
 export interface Proposed {
   readonly text: string;
   outcome: Outcome<string> | null;
-  /** The life that it was asked of is over: nobody will answer. */
+  /** True once the replica that took the proposal has crashed, so no answer will come. */
   readonly isLost: () => boolean;
 }
 

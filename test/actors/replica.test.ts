@@ -142,7 +142,8 @@ describe('a replica', () => {
     const world = new ReplicaWorld(3);
     const first = world.propose('host-0', 'first');
     world.await('the answer', () => answered([first]));
-    // More lives than the group keeps sessions: each proposal of a new life opens one.
+    // Restart more often than the cluster keeps sessions. The first proposal after each restart
+    // opens a new one.
     for (let bootCount = 0; bootCount < 300; bootCount += 1) {
       world.crash('host-1');
       world.restart('host-1');

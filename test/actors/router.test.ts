@@ -6,7 +6,7 @@ import type { ReplicaMessage } from '../../src/actors/raft/messages.ts';
 import { PeerLinks, Router } from '../../src/actors/router.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 
-/** Keeps what it is told, and answers as the test says. */
+/** A fake actor that records its messages and returns the `tell` result that the test chose. */
 class Ear<M> implements ActorRef<M> {
   readonly path = '/ear';
   readonly incarnation = 1;

@@ -247,7 +247,7 @@ test('nothing older than TLS 1.3 is spoken to operators', async () => {
   await assert.rejects(serialAt(service.port, 'TLSv1.2'), /alert protocol version/);
 });
 
-/** What a handshake that begins now gets to see. */
+/** Returns the serial number of the certificate that the server presents in a new handshake. */
 function serialAt(port: number, maxVersion: SecureVersion = 'TLSv1.3'): Promise<string> {
   const { certificatePem: cert, privateKeyPem: key, authorityPem: ca } = operator;
   return new Promise((resolve, reject) => {

@@ -1,4 +1,4 @@
-/** `dwcp config` on files that no agent runs with. */
+/** Runs `dwcp config` on files that no running agent uses. */
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';

@@ -1,4 +1,7 @@
-/** A node whose every figure a test sets: what is exported must come from there. */
+/**
+ * A fake node whose figures the test sets, so that every exported value can be traced to its
+ * source.
+ */
 import { Subject } from 'rxjs';
 import { NodeFlags } from '../../src/actors/rollout/flags.ts';
 import type {

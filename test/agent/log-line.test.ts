@@ -1,4 +1,4 @@
-/** The agent's log on a terminal: what pino writes, as sentences. */
+/** The agent's log on a terminal, where pino's records are formatted as sentences. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { pino } from 'pino';

@@ -1,4 +1,4 @@
-/** Two real agents, a real guest that moves slowly enough to be watched, and everything scraped meanwhile. */
+/** Two real agents migrate a real guest slowly, while the test scrapes their metrics. */
 import assert from 'node:assert/strict';
 import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -16,16 +16,21 @@ import { type Scrape, scrape } from './scrape.ts';
 
 const MEMORY_BYTES = 64 * 2 ** 20;
 const DIRTY_BYTES_PER_SEC = 4 * 2 ** 20;
-/** The limit that holds the move in its first round until the test has seen it run. */
+/**
+ * A bandwidth limit that keeps the migration in its first round until the test has seen it running.
+ */
 const HELD_BYTES_PER_SEC = 8 * 2 ** 20;
 const LINK_BYTES_PER_SEC = 40 * 2 ** 20;
 const LOOPBACK = { host: '127.0.0.1', port: 0 };
 
 const directory = mkdtempSync(join(tmpdir(), 'dwcp-metrics-'));
 const agents: RunningAgent[] = [];
-/** Every scrape, in order: of the source, of the destination. */
+/** Every scrape in order. `a` is the source and `b` the destination. */
 const seen: { readonly a: Scrape; readonly b: Scrape }[] = [];
-/** A move without a fault leaves these at zero; the tests of native links and of anomalies raise them. */
+/**
+ * A fault-free migration leaves these at zero. The tests of native links and of anomalies cover
+ * them.
+ */
 const FAULTS: ReadonlySet<string> = new Set([
   'dwcp_link_reinjected_chunks',
   'dwcp_link_corrupt_chunks',
@@ -33,10 +38,16 @@ const FAULTS: ReadonlySet<string> = new Set([
   'dwcp_link_replayed_frames',
   'dwcp_anomalies',
 ]);
-/** These need PBFT, a damaged state, a plan, a full link or a warm cache; `metrics.test.ts` raises them. */
+/**
+ * These series need PBFT, damaged state, a plan, a saturated link or a warm cache.
+ * `metrics.test.ts` covers them.
+ */
 const ELSEWHERE =
   /^dwcp_(?:group_(?:stuck|tolerated|convicted|outvoted|state_)|host_(?:convicted|suspicion|quarantined)|plan_|link_forecast_|content_cache_)/;
-/** Details for the inspection of a single agent, as are the series of RDMA. */
+/**
+ * Series that the dashboards omit, like the RDMA ones, because they only help to inspect a single
+ * agent.
+ */
 const NOT_SHOWN = [
   ...['dwcp_guest_operations', 'dwcp_link_encryption', 'dwcp_link_mode_pinned'],
   ...['dwcp_link_max_bandwidth_bytes_per_second', 'dwcp_link_changes_total', 'dwcp_group_upgraded'],
@@ -75,7 +86,7 @@ before(async () => {
     agents.push(agent);
     return agent;
   };
-  // The lower id dials, so the other's address of it is never used.
+  // The host with the lower id dials, so b never uses this address for a.
   const { node } = await start('b', { id: 'a', address: { host: '127.0.0.1', port: 1 } });
   await start('a', { id: 'b', address: { host: '127.0.0.1', port: node.address.controlPort } });
 });
@@ -150,7 +161,8 @@ test('the series of a migration follow it while it runs, on both sides', async (
   assert.ok(values('a', 'dwcp_migrations_running{side="source"}').includes(1));
   assert.ok(values('b', 'dwcp_migrations_running{side="destination"}').includes(1));
   assert.ok(Math.max(...remaining()) <= 2 * MEMORY_BYTES);
-  // The bounds catch only a wrong unit, because a stall moves a sampled rate either way.
+  // The bounds only catch a wrong unit, because a stall can skew a sampled rate in either
+  // direction.
   const rates = values('a', of('dwcp_migration_goodput_bytes_per_second')).filter(
     (rate) => rate > 0,
   );
@@ -220,7 +232,7 @@ test('a change of the mode of a link is counted on both sides', async () => {
     (now) => now.a.series.get(changes('b')) === 1 && now.b.series.get(changes('a')) === 1,
     changes('b'),
   );
-  // A change is counted when it is agreed, and takes effect later.
+  // A mode change is counted when both hosts agree on it, but takes effect later.
   const mode = 'dwcp_link_mode{peer="b",mode="internet"}';
   await lookUntil(({ a }) => a.series.get(mode) === 1, mode);
 });
@@ -242,7 +254,7 @@ test('a link that breaks says so, and why', async () => {
   const isDown = async (): Promise<boolean> => {
     const a = await scrape(agent('a').metricsPort);
     seen.push({ a, b: last });
-    // A link that lost its streams first has a problem while it still stands.
+    // A link that loses its streams first reports a problem while it is still connected.
     return a.series.get(why) === 1 && a.series.get('dwcp_link_connected{peer="b"}') === 0;
   };
   await until(isDown, why, { everyMs: 50, seen: () => seen.at(-1) });
@@ -256,7 +268,8 @@ test('every series that is declared was produced by all this', () => {
     for (const name of each.declared) declared.add(name);
     for (const [name, value] of each.series) {
       const base = name.replace(/\{.*$/, '').replace(/_(?:bucket|sum|count)$/, '');
-      // Without a device the links of this test have none of it; with one, loopback has no address of it.
+      // RDMA series stay at zero here: either there is no RDMA device, or loopback is not one of
+      // its addresses.
       const isRdma = base.startsWith('dwcp_link_rdma_');
       if (value !== 0 || isRdma || FAULTS.has(base.replace(/_total$/, ''))) produced.add(base);
     }

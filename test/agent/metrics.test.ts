@@ -8,7 +8,7 @@ import { FakeNode } from './fake-node.ts';
 import { CONSENSUS, MODE_CHANGE, PLAN, RECEIPT, STATUS } from './samples.ts';
 import { scrape } from './scrape.ts';
 
-/** Every series that this agent may export, with the value its producer was given below. */
+/** Every series that the agent can export, with the value that the test feeds in below. */
 const EXPECTED: readonly (readonly [string, number])[] = [
   ['dwcp_guests{state="running"}', 1],
   ['dwcp_guests{state="paused"}', 0],
@@ -98,10 +98,11 @@ test('every exported series has a producer, and no other series is exported', as
   try {
     const completed = { ...STATUS, phase: 'completed', receipt: RECEIPT } as const;
     node.events$.next({ type: 'migration', status: completed });
-    // The same end told twice is one migration.
+    // A repeated completion event must count as one migration.
     node.events$.next({ type: 'migration', status: completed });
     node.events$.next({ type: 'peerUp', peer: 'b', detail: '' });
-    // In force, then agreed, then told again with when it took effect.
+    // The same change is reported three times: in force, agreed, and again with the time it took
+    // effect.
     for (const change of [
       { ...MODE_CHANGE, outcome: 'inForce' },
       MODE_CHANGE,
@@ -176,7 +177,7 @@ test('health names the node and its peers, and a taken port is a coded error', a
 test('liars, suspects, a stuck group and a plan under way have their series', async (t) => {
   const node = new FakeNode();
   const voters = [...'abcdefg'];
-  // The series goes by the words of the problem, so the engine has to write them here.
+  // The series is derived from the problem's text, so take that text from the real engine.
   const { problem } = pbftStatus({
     group: 'owners',
     self: 'a',

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 
 export interface Scrape {
-  /** `name{label="value"}` to value, of our own series. */
+  /** Maps `name{label="value"}` to its value, for dwcp's own series only. */
   readonly series: ReadonlyMap<string, number>;
   /** What `# TYPE` lines declare, with or without a sample. */
   readonly declared: ReadonlySet<string>;

@@ -2,15 +2,21 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { benches } from '../../bench/registry.ts';
 
-/** What even `--quick` has too much of: every arm is a whole move over a slow link. */
+/**
+ * Overrides for benchmarks that are too slow even with `--quick`. Each variant is a full migration
+ * over a slow link.
+ */
 const smaller: ReadonlyMap<string, ReadonlyMap<string, string>> = new Map([
   ['wan-migration', new Map([['arms', 'ours,multifd-zstd']])],
 ]);
 
-/** Runs where there is what it needs: test/rdma/, test/lab/libvirt/. Run by hand: `disk-migration` boots three guests, `page` two browsers. */
+/**
+ * Not run here. test/rdma/ and test/lab/libvirt/ run `rdma` and `libvirt`. Run the others by hand:
+ * `disk-migration` boots three guests, and `page` starts two browsers.
+ */
 const elsewhere: ReadonlySet<string> = new Set(['disk-migration', 'libvirt', 'page', 'rdma']);
 
-/** Small sizes inside the tests, so that a benchmark never rots. Speed is not judged here. */
+/** Runs each benchmark at a small size to check that it still works. Speed is not checked. */
 describe('benchmarks', () => {
   for (const bench of [...benches.values()].filter(({ name }) => !elsewhere.has(name))) {
     it(`${bench.name} runs and fills its document`, { timeout: 240_000 }, async () => {

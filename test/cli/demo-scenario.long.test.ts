@@ -20,7 +20,7 @@ const OPTIONS: DemoOptions = {
   appliedWithinMs: 200,
 };
 
-/** Three agents whose guest moves when told; `keep` and `freeze` make them break their word. */
+/** Three fake agents that migrate a guest on request. `keep` and `freeze` make them misbehave. */
 function clusterOf({
   keep = false,
   freeze = false,

@@ -1,4 +1,7 @@
-/** The doctor on machines of every kind. This file is long because its table has a row for each of them. */
+/**
+ * Tests `dwcp doctor` on many kinds of machine. This file is long because its table has a row for
+ * each of them.
+ */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Finding } from '../../src/cli/doctor/finding.ts';
@@ -20,7 +23,7 @@ const TRIED_KVM: ProgramEnd = {
   errors: '',
 };
 
-/** What a good machine answers; a test says how its own differs. */
+/** The files of a healthy machine. Each test overrides what differs on its machine. */
 const FILES: Readonly<Record<string, string>> = {
   '/proc/cpuinfo': 'flags\t\t: fpu sse4_2 avx2 pclmulqdq aes',
   '/proc/meminfo': 'MemTotal: 16777216 kB\nMemAvailable: 8388608 kB\nHugePages_Total: 0\n',
@@ -100,7 +103,10 @@ function withoutLibrary(why: string): Differences {
   return { rdmaPorts: () => ({ ports: [], why }) };
 }
 
-/** A machine, the finding that must tell, its status, and what its value and its fix must say. */
+/**
+ * Each row has a title, the machine, the finding to check, its status, and patterns for its value
+ * and its fix.
+ */
 const CASES: readonly [string, Differences, string, Finding['status'], RegExp, RegExp][] = [
   ['an old Node', { nodeVersion: 'v18.20.0' }, 'node', 'missing', /v18/, /Node\.js 20/],
   ['an old kernel', { kernelRelease: '6.1.0-56' }, 'kernel', 'warn', /6\.1/, /6\.7/],

@@ -3,7 +3,7 @@ import { execFileSync } from 'node:child_process';
 import { test } from 'node:test';
 import { freePorts } from '../../src/cli/demo/free-ports.ts';
 
-/** Two draws of this size share about eleven ports by chance. */
+/** Two random sets of this size would have about eleven ports in common. */
 const COUNT = 490;
 
 test('another process gets no port that was handed out and is not listened on yet', async () => {

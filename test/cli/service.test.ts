@@ -7,7 +7,7 @@ import { test } from 'node:test';
 import { systemdUnit } from '../../src/cli/systemd-unit.ts';
 
 const FILES = { node: process.execPath, program: '/opt/dwcp/bin/dwcp.js' };
-/** `nobody`: what checks a text needs no right to change anything. */
+/** Run the analyzer as `nobody`, since checking a unit file needs no privileges. */
 const NOBODY = process.getuid?.() === 0 ? { uid: 65_534, gid: 65_534 } : {};
 const hasAnalyzer = spawnSync('systemd-analyze', ['--version'], NOBODY).status === 0;
 

@@ -8,7 +8,7 @@ import { TickWatch } from '../../src/cli/demo/tick-watch.ts';
 const folder = mkdtempSync(join(tmpdir(), 'dwcp-ticks-'));
 after(() => rmSync(folder, { recursive: true, force: true }));
 
-/** Two hosts; what the guest wrote at each, and what the watch made of it. */
+/** Writes the guest's serial output for two hosts, and returns the watch that read it. */
 async function watched(name: string, source: string, target: string): Promise<TickWatch> {
   const [a, b] = [join(folder, name, 'a'), join(folder, name, 'b')];
   const serial = (dataDir: string, text: string) => {
@@ -19,7 +19,7 @@ async function watched(name: string, source: string, target: string): Promise<Ti
   const watch = new TickWatch([a, b]);
   await watch.ready();
   serial(b, target);
-  // The watch finds the new port by looking, as it does for a QEMU that was just started.
+  // The watch discovers the new serial port by polling, as it does for a newly started QEMU.
   await new Promise((resolve) => setTimeout(resolve, 50));
   return watch;
 }

@@ -1,11 +1,14 @@
-/** A client that somebody made of the release's `admin.proto`, as other languages' are: nothing of it is ours. */
+/**
+ * A gRPC client built only from the old release's `admin.proto`, like a third-party client. It uses
+ * no dwcp code.
+ */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { Client, credentials, type ServiceError } from '@grpc/grpc-js';
 import protobuf from 'protobufjs';
 
 export interface AdminFiles {
-  /** With the certificate, its key and the authority's certificate. */
+  /** The directory with the client certificate, its key and the CA certificate. */
   readonly folder: string;
   readonly agent: string;
   readonly port: number;
@@ -33,7 +36,7 @@ export class SavedAdmin {
     });
   }
 
-  /** Rejects with what gRPC gives a caller: a status, and our error in its metadata. */
+  /** Rejects with the raw gRPC error: a status, with dwcp's error in the metadata. */
   ask(name: string, request: Message = {}): Promise<Message> {
     const { path, encode, decode } = this.#method(name);
     return new Promise((resolve, reject) => {
@@ -44,7 +47,7 @@ export class SavedAdmin {
     });
   }
 
-  /** Of a method that streams, all messages. */
+  /** Calls a streaming method and collects all its messages. */
   async all(name: string, request: Message): Promise<readonly Message[]> {
     const { path, encode, decode } = this.#method(name);
     const messages: Message[] = [];
@@ -71,7 +74,7 @@ export class SavedAdmin {
   }
 }
 
-/** What a caller in another language finds of our error. */
+/** Extracts dwcp's error code from the gRPC metadata, as a client in another language would. */
 export function codeOf(error: unknown): string {
   const [bytes] = (error as ServiceError).metadata.get('dwcp-error-bin');
   return (JSON.parse(String(bytes)) as { readonly code: string }).code;

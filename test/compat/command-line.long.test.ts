@@ -1,4 +1,7 @@
-/** What scripts do with the command line since release 3fe6deb: words, documents, exit statuses, routes. */
+/**
+ * What scripts have relied on since release 3fe6deb: arguments, JSON output, exit statuses and HTTP
+ * routes.
+ */
 import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';

@@ -17,7 +17,8 @@ for (const memory of ['direct', 'stream']) {
   test(`a VM migrates from 35eca741 and back (${memory}), and the receipt names the CRC`, async (context) => {
     const program = releaseProgram('35eca741');
     if (typeof program !== 'string') return context.skip(program.whyNot);
-    // In this mode the link encodes, so pages go as deltas and copies, and are staged where the destination offers it.
+    // In internet mode the link encodes pages, so they are sent as deltas and copies, and staged if
+    // the destination supports it.
     const group = await Group.onSaved('group.tar.gz', { qemu, link: { mode: 'internet' } });
     const watch = new TickWatch(HOSTS.map((host) => join(group.folder, 'data', host)));
     context.after(() => {
@@ -26,7 +27,7 @@ for (const memory of ['direct', 'stream']) {
     });
     await Promise.all(HOSTS.map((host) => group.start(host, host === NEW ? undefined : program)));
     await group.gathered();
-    // A disk that goes along keeps the memory in QEMU's stream.
+    // Migrating a disk as well makes the memory use QEMU's migration stream.
     const image = join(group.folder, 'disk.raw');
     writeFileSync(image, randomBytes(2 ** 18));
     const drive =

@@ -1,4 +1,7 @@
-/** What programs import of the package since release 3fe6deb, and the program of its page on embedding. */
+/**
+ * Checks the package exports that programs have used since release 3fe6deb, and that release's
+ * embedding example.
+ */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 

@@ -1,4 +1,7 @@
-/** Three agents as operators run them: configuration files and the command line, nothing of the library. */
+/**
+ * Three agents run as operators run them, through configuration files and the command line, without
+ * the library API.
+ */
 import { type ChildProcess, execFile, execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
@@ -20,7 +23,7 @@ const DWCP = fileURLToPath(new URL('../../../bin/dwcp.js', import.meta.url));
 const PORTS_EACH = 4;
 const ENDED_WITHIN_MS = 120_000;
 
-/** What a command answered; `documents` are the lines of its output that are JSON. */
+/** The result of a command. `documents` holds the output lines that are JSON. */
 export interface Reply {
   readonly status: number;
   readonly stderr: string;
@@ -37,14 +40,17 @@ export class Group {
   readonly #agents = new Map<Host, ChildProcess>();
   #ports: readonly number[] = [];
 
-  /** On empty data directories. */
+  /** Creates a cluster with empty data directories. */
   static async fresh(more: object = {}): Promise<Group> {
     const group = await Group.onSaved('group.tar.gz', more);
     rmSync(join(group.folder, 'data'), { recursive: true });
     return group;
   }
 
-  /** On data directories that the release wrote, with certificates reissued by its authority. */
+  /**
+   * Creates a cluster on data directories that the old release wrote, with certificates reissued by
+   * its CA.
+   */
   static async onSaved(archive: string, more: object = {}): Promise<Group> {
     const group = new Group();
     execFileSync('tar', ['-C', group.folder, '-xzf', join(SAVED, archive)]);
@@ -60,7 +66,7 @@ export class Group {
     return this.#ports[HOSTS.indexOf(host) * PORTS_EACH + at] ?? 0;
   }
 
-  /** In the group's folder, which has the authority's; never rejects. */
+  /** Runs dwcp in the cluster's directory, which contains the CA's. Never rejects. */
   dwcp(...args: readonly string[]): Promise<Reply> {
     return this.#run(DWCP, args);
   }
@@ -77,12 +83,15 @@ export class Group {
     });
   }
 
-  /** The agent of `host`. */
+  /** Runs a dwcp command against the agent of `host`. */
   ask(host: Host, ...args: readonly string[]): Promise<Reply> {
     return this.dwcp(...args, '--config', `${host}.yaml`);
   }
 
-  /** Resolves with what the agent printed when it was ready; `program` may be that of the release. */
+  /**
+   * Resolves with what the agent printed once it was ready. `program` may be the old release's
+   * dwcp.
+   */
   async start(host: Host, program: string = DWCP): Promise<unknown> {
     const args = [program, 'agent', '--json', '--config', `${host}.yaml`];
     const stdio = ['ignore', 'pipe', 'inherit'] as const;
@@ -113,7 +122,7 @@ export class Group {
     return new SavedAdmin({ folder, agent: host, port: this.port(host, 'admin') });
   }
 
-  /** An embedded guest that checks itself; resolves when it runs, with its process. */
+  /** Starts a self-checking memory guest. Resolves with its process id once it runs. */
   guest(host: Host, name: string, wanted: GuestOptions = {}): Promise<number> {
     const plain = { memoryBytes: 16 * 2 ** 20, dirtyBytesPerSec: 2 ** 20 };
     return this.startGuest(host, 'memory', name, { ...plain, ...wanted });
@@ -123,7 +132,7 @@ export class Group {
     const admin = this.admin(host);
     try {
       const options = JSON.stringify(wanted);
-      // A leader may be on its way.
+      // Retry, because an election may still be in progress.
       const { pid } = await until(
         () =>
           admin.ask('StartGuest', { kind, name, options_json: options }).catch((error) => {
@@ -138,7 +147,7 @@ export class Group {
     }
   }
 
-  /** Until all of them know a leader and reach each other. */
+  /** Waits until every agent knows a leader and is connected to the others. */
   async gathered(): Promise<void> {
     for (const host of HOSTS) {
       await until(async () => {
@@ -152,7 +161,7 @@ export class Group {
     this.#agents.get(host)?.kill(signal);
   }
 
-  /** Its exit status. */
+  /** Stops the agent and returns its exit status. */
   async stop(host: Host): Promise<number | null> {
     const agent = this.#agents.get(host);
     if (agent === undefined) return null;
@@ -166,7 +175,7 @@ export class Group {
 
   async close(): Promise<void> {
     await Promise.all(HOSTS.map((host) => this.stop(host)));
-    // Guests outlive agents, and name the folder on their command line.
+    // Guests outlive their agents. Find them by the cluster's directory in their command line.
     for (const entry of readdirSync('/proc').filter((name) => /^\d+$/.test(name))) {
       try {
         const args = readFileSync(`/proc/${entry}/cmdline`, 'utf8');
@@ -178,7 +187,10 @@ export class Group {
     rmSync(this.folder, { recursive: true, force: true });
   }
 
-  /** The release's own example, every key of it, with the places of this machine and `more` settings. */
+  /**
+   * Writes the old release's example configuration, with all its keys, using local paths and ports
+   * plus the settings in `more`.
+   */
   #configure(host: Host, more: object): void {
     const text = readFileSync(join(SAVED, 'agent.yaml'), 'utf8');
     const example = parse(text) as Record<string, Record<string, unknown>>;
@@ -195,7 +207,7 @@ export class Group {
         address: address('control', id),
         trustedNetwork: false,
       })),
-      // Three agents share the processors with other tests.
+      // A long election timeout, because three agents share the CPUs with other tests.
       group: { ...example['group'], voters: [...HOSTS], electionMs: 2000 },
       dataDir: join('data', host),
       identity: {
@@ -215,7 +227,7 @@ export class Group {
   }
 }
 
-/** Only ours: a variable of whoever runs the tests would change the agents. */
+/** Drops inherited DWCP_ variables, which would change the agents' behaviour. */
 function environment(): NodeJS.ProcessEnv {
   const kept = Object.entries(process.env).filter(([name]) => !name.startsWith('DWCP_'));
   return { ...Object.fromEntries(kept), DWCP_NO_SETUP: '1' };

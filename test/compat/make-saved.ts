@@ -1,6 +1,7 @@
 /**
- * Makes `saved/snapshot.tar.gz` by running release 3fe6deb: three hosts whose log was cut after a snapshot, and the
- * content cache that a move filled. `node dist/test/compat/make-saved.js`, once; the archive is kept.
+ * Creates `saved/snapshot.tar.gz` by running release 3fe6deb. It holds three hosts whose log was
+ * compacted after a snapshot, and a content cache filled by a migration. Run `node
+ * dist/test/compat/make-saved.js` once; the archive is checked in.
  */
 import { execFileSync } from 'node:child_process';
 import { writeFileSync } from 'node:fs';
@@ -22,7 +23,7 @@ const group = await Group.onSaved('group.tar.gz');
 try {
   await Promise.all(HOSTS.map((host) => group.start(host, program)));
   await group.gathered();
-  // Few pages with content: they do not compress, and the archive stays in the repository.
+  // Keep most pages zero, because the others do not compress and the archive is checked in.
   await group.guest('host-a', 'cached', { memoryBytes: 2 ** 20, zeroShare: 0.9 });
   await group.guest('host-c', 'claimed', { memoryBytes: 2 ** 20 });
   const moved = await group.ask('host-a', 'migrate', 'cached', '--to', 'host-b');
@@ -43,7 +44,10 @@ try {
   await group.close();
 }
 
-/** Two hosts take one VM from each other: of the claims that are made at once, the log keeps every one. */
+/**
+ * Fills the log by having two hosts claim one VM from each other. Every concurrent claim adds an
+ * entry.
+ */
 async function fillLog(one: SavedAdmin, other: SavedAdmin): Promise<void> {
   for (let turn = 0; ; turn += 1) {
     const { group: log } = await statusOf('host-a');

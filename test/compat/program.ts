@@ -1,6 +1,6 @@
 /**
- * Programs written against release 3fe6deb, with every option and field that it had. They are compiled with the tests
- * and never run: a field that goes, or takes or gives something else, ends the build.
+ * Programs written against release 3fe6deb, using all its options and fields. They are compiled
+ * with the tests but never run, so removing a field or changing its type breaks the build.
  */
 import {
   DwcpError,

@@ -1,13 +1,13 @@
-/** An earlier release as a program to run, built once from the history of this checkout. */
+/** Builds an earlier release once from the git history, so that tests can run it. */
 import { spawnSync } from 'node:child_process';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 
 const SCRIPT = fileURLToPath(new URL('../../../scripts/release.mjs', import.meta.url));
-/** Of the script, where a clone lacks the history. */
+/** The build script's exit status when the clone lacks the release's commit. */
 const EXIT_UNKNOWN = 3;
 
-/** The path of its `dwcp`, or why there is none. */
+/** Returns the path of the release's `dwcp`, or the reason why it is unavailable. */
 export function releaseProgram(release: string = '3fe6deb'): string | { readonly whyNot: string } {
   const { status, stdout, stderr } = spawnSync(process.execPath, [SCRIPT, release], {
     encoding: 'utf8',

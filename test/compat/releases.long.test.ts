@@ -1,4 +1,7 @@
-/** Hosts of an earlier release and of this checkout in one group, as while operators bring in the new one host by host. */
+/**
+ * Mixes hosts of an earlier release and of this checkout in one cluster, as during a rolling
+ * upgrade.
+ */
 import assert from 'node:assert/strict';
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
@@ -40,7 +43,7 @@ test('guests move from the release to this checkout, and back', async (context) 
   const [vm] = documents[0] as readonly Record<string, Record<string, unknown>>[];
   assert.deepEqual([vm?.['name'], vm?.['workload']?.['invariantHeld']], ['vm', true]);
 
-  // The last of them becomes new as well: the guest does not notice.
+  // Upgrade the last host too. Its guest must keep running.
   await group.stop('host-c');
   await group.start('host-c');
   const again = await group.ask('host-c', 'vm', 'list');
@@ -117,7 +120,7 @@ test('a cluster of 35eca741 is upgraded host by host under running VMs, and cann
     );
     assert.equal(view.cluster?.identity, null);
   }
-  // The last host of the release still reads what the others write.
+  // The last host on the old release can still read the log entries that the upgraded hosts write.
   await must('host-a', 'vm', 'define', 'late', '--memory-guest', '16MiB');
   assert.equal((await group.status('host-a')).group.cluster?.identity, null);
   await upgrade('host-c');

@@ -1,4 +1,7 @@
-/** Data directories that release 3fe6deb wrote: three hosts go on where they stopped, and nobody's VM is forgotten. */
+/**
+ * Three hosts start on data directories that release 3fe6deb wrote. They must continue where they
+ * stopped and lose no VM.
+ */
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
@@ -23,7 +26,10 @@ async function statusOf(group: Group, host: Host): Promise<Status> {
   return documents[0] as Status;
 }
 
-/** The VMs that were registered last only pushed what came before them into every log. */
+/**
+ * Ignore the `last-` VMs. They were registered only to make sure that earlier entries reached every
+ * log.
+ */
 function told({ owners }: Status): readonly VmOwner[] {
   return owners.filter(({ vm }) => !vm.startsWith('last-'));
 }
@@ -47,18 +53,19 @@ test('three hosts of the release are one group again, with every owner and epoch
   await Promise.all([group.start('host-a'), group.start('host-c')]);
   const together = await until(async () => {
     const status = await statusOf(group, 'host-a');
-    // A host that has just found its leader has yet to apply what it knows.
+    // A host that has just found its leader may not have applied its log yet.
     const hasApplied = status.group.appliedIndex >= saved.log.commitIndex;
     return hasApplied && status.peers.every(({ connected }) => connected) ? status : null;
   }, 'a leader and all links');
-  // Their processes are gone: a host with a majority takes its own VMs out of the log, sooner or later.
+  // The VMs' processes are gone, so each host eventually removes its own VMs from the log once it
+  // has a quorum.
   for (const owner of told(together)) {
     assert.deepEqual(
       owner,
       saved.owners.find(({ vm }) => vm === owner.vm),
     );
   }
-  // A link may stand before it has been told its stored policy.
+  // A link may come up before it has received its stored mode policy.
   const isPinned = ({ peers }: Status): boolean =>
     peers.find(({ id }) => id === 'host-b')?.modePolicy === 'internet';
   await until(

@@ -1,4 +1,4 @@
-/** A group that release 3fe6deb founded takes in a new host and gives it a vote. */
+/** A cluster that release 3fe6deb bootstrapped admits a new host and makes it a voter. */
 import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { test } from 'node:test';

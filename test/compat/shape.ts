@@ -1,7 +1,13 @@
-/** What scripts read of a document: every field that an example has is there, with the same type. More may have come. */
+/**
+ * Checks that a JSON document has every field of an example, with the same type. Extra fields are
+ * allowed.
+ */
 import assert from 'node:assert/strict';
 
-/** Null in an example stands for any value, a list's only element for each of its elements. */
+/**
+ * In an example, null matches any value, and a list's single element is the pattern for all its
+ * elements.
+ */
 export type Example = null | string | number | boolean | readonly Example[] | ExampleObject;
 interface ExampleObject {
   readonly [name: string]: Example;

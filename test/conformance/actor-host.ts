@@ -11,14 +11,14 @@ import type {
 import { type Completion, DwcpError, failed, succeeded } from '../../src/util/errors.ts';
 import type { ManualClock } from './manual-clock.ts';
 
-/** What a test needs of one host under test. */
+/** What the suite needs from the actor runtime under test. */
 export interface ActorHostArm {
   readonly host: ActorHost;
   readonly clock: Pick<ManualClock, 'armed' | 'advance'>;
   readonly fatals: readonly Error[];
   readonly crashes: readonly unknown[];
   readonly deadLetters: readonly DeadLetter[];
-  /** Resolves when no message waits. */
+  /** Resolves when all mailboxes are empty. */
   settle(): Promise<void>;
 }
 
@@ -26,7 +26,7 @@ function ignore<S, M>(state: S, _message: M): S {
   return state;
 }
 
-/** The rules of an actor host; every implementation passes the same ones. */
+/** The conformance suite that every actor runtime must pass. */
 export function actorHostConformance(name: string, makeArm: () => ActorHostArm): void {
   const on = (title: string, body: (arm: ActorHostArm) => Promise<void>): void => {
     test(title, async () => {
@@ -40,7 +40,7 @@ export function actorHostConformance(name: string, makeArm: () => ActorHostArm):
       assert.equal(arm.clock.armed, 0, 'a timer survived the shutdown');
     });
   };
-  /** Spawns an actor whose state nobody looks at. */
+  /** Spawns an actor whose state the test does not need. */
   const spawn = <M>(
     arm: ActorHostArm,
     behavior: (message: M, context: ActorContext<M>) => void,

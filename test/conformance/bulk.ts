@@ -1,4 +1,4 @@
-/** What any carrier of chunks does, seen through the port. */
+/** The conformance suite for bulk transports, which tests them through the port. */
 import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
 import { mkdtempSync, rmSync } from 'node:fs';
@@ -18,23 +18,23 @@ import {
 } from '../transports/bulk-pair.ts';
 import { until } from '../util/until.ts';
 
-/** What an arm may declare that it has not. */
+/** Optional capabilities, which a transport under test may declare missing. */
 export type BulkCapability = 'transfers' | 'local sockets of the kernel';
 
-/** One way of carrying chunks; every arm passes the same tests, at the size that suits it. */
+/** One bulk transport under test. All run the same tests, each with sizes that suit it. */
 export interface BulkArm {
   readonly name: string;
-  /** Which capability this machine lacks, or false. */
+  /** The reason to skip the suite (a capability that this machine lacks), or false. */
   readonly skip: string | false;
   readonly lacks?: readonly BulkCapability[];
   readonly options: () => Pick<PairOptions, 'host' | 'rdma' | 'ground'>;
-  /** How much is moved where it matters. */
+  /** How many bytes to transfer in tests where the size matters. */
   readonly bytes: number;
-  /** So slow that something can be broken meanwhile. */
+  /** A rate slow enough for a test to inject a fault during the transfer. */
   readonly bytesPerSec: number;
-  /** A limit that this machine reaches with ease. */
+  /** A bandwidth limit that this machine can easily reach. */
   readonly limit: number;
-  /** After something was moved: it went this way. */
+  /** Asserts after a transfer that the data really used this transport. */
   readonly check: (pair: Pair) => void;
 }
 
@@ -139,11 +139,12 @@ export function bulkSuite(arm: BulkArm): void {
     try {
       const limit = arm.limit;
       pair.source.setMaxBandwidth(limit);
-      // Long enough that the bucket's burst and its debt of one chunk are less than the five per cent.
+      // Transfer enough that the token bucket's burst and its one-chunk overdraft stay within the
+      // 5% tolerance.
       const { counters, tookMs } = await move(pair, Math.ceil((4 * arm.limit) / MIB) * MIB);
       const rate = (counters.wireBytes / tookMs) * 1000;
       assert.ok(rate < limit * 1.05, `${rate} bytes/s is above the limit`);
-      // A stall lowers any real rate, so only a simulated ground has a lower bound.
+      // A stall can lower any real rate, so check the lower bound only in simulation.
       if (options.ground === undefined) return;
       assert.ok(rate > limit * 0.8, `${rate} bytes/s leaves too much of the limit unused`);
     } finally {

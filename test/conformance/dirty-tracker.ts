@@ -48,7 +48,7 @@ export async function withTrackedGuest(
   }
 }
 
-/** The rules of a dirty tracker; every back-end that a kernel has passes the same ones. */
+/** The conformance suite that every dirty-tracking back-end available on this kernel must pass. */
 export function dirtyTrackerConformance(backend: DirtyTrackingBackend): void {
   const timeout = 120_000;
 
@@ -85,7 +85,8 @@ export function dirtyTrackerConformance(backend: DirtyTrackingBackend): void {
       dirty.clear();
       const before = digestPages(region, 0, PAGES);
       await promised<void>((done) => guest.unfence(done));
-      // All scans of this while add to one set: a page that none of them found was lost between two.
+      // All scans in this period add to one set, so a changed page that is missing from it was lost
+      // between two scans.
       const endMs = performance.now() + WRITES_FOR_MS;
       while (performance.now() < endMs || !hasWritten(region, before)) {
         tracker.scan(dirty);
@@ -103,7 +104,8 @@ export function dirtyTrackerConformance(backend: DirtyTrackingBackend): void {
     }),
   );
 
-  // The memory outlives the process, and a re-hash looks at nothing else.
+  // The rehash back-end reads only the memory, which outlives the process, so it cannot notice the
+  // exit.
   if (backend === 'rehash') return;
   test(`${backend} says so when the process is gone`, { timeout }, () =>
     withTrackedGuest(backend, async ({ guest, tracker }) => {
@@ -114,7 +116,7 @@ export function dirtyTrackerConformance(backend: DirtyTrackingBackend): void {
   );
 }
 
-/** A stalled guest writes nothing, however much time has passed. */
+/** Checks for actual writes, because a stalled guest writes nothing however long the test waits. */
 function hasWritten(region: NativeRegion, before: Uint8Array): boolean {
   return changedPages(before, digestPages(region, 0, PAGES)).length > 100;
 }

@@ -27,7 +27,7 @@ export class ManualClock implements Clock {
     return this.#timers.length;
   }
 
-  /** Fires what is due, earliest first. */
+  /** Advances the time and fires the due timers, earliest first. */
   advance(byUs: number): void {
     const untilUs = this.#nowUs + byUs;
     for (;;) {

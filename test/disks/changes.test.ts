@@ -1,4 +1,7 @@
-/** What a move makes of a real QEMU's disk that changes: by writes, by snapshots, and by a stopped bitmap. */
+/**
+ * How a migration handles a real QEMU's disk that changes meanwhile through writes, snapshots or a
+ * disabled bitmap.
+ */
 import assert from 'node:assert/strict';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -65,7 +68,10 @@ async function openSender(t: TestContext): Promise<Copy['sender']> {
   return copy.sender;
 }
 
-/** The memory is a fake whose round lasts as long as `meanwhile`, and whose QEMU stands before its switch at once. */
+/**
+ * Memory migration is faked: a round lasts as long as `meanwhile`, and QEMU is ready for switchover
+ * at once.
+ */
 async function openMove(t: TestContext) {
   const sender = await openSender(t);
   let meanwhile = async (): Promise<void> => {};
@@ -131,7 +137,8 @@ test('an internal snapshot taken in mid-move is refused before QEMU switches', a
 
 test("what remains after a round includes the disk's dirty bytes", async (t) => {
   const move = await openMove(t);
-  // QMP answers in order, so the round's pass has found a clean bitmap before this write lands.
+  // QMP answers in order, so the round's disk pass has seen a clean bitmap before this write
+  // happens.
   const first = await move.round(async () => {
     await qmp.ask('query-status');
     await asGuest(qmp, 'vda', 'write -P 7 1M 64k');

@@ -1,4 +1,6 @@
-/** A difference that is found after the move can only be reported, so the source's log must say where it lies. */
+/**
+ * A difference found after the migration can only be reported, so the source must log its location.
+ */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { MigrationWorld } from '../protocols/migration-world/migration-world.ts';
@@ -11,7 +13,10 @@ const disks = [
   { name: 'vdb', format: 'raw', sizeBytes: 4096 * 9000, usedBytes: 4096 },
 ];
 
-/** The log's lines on a move in which these pages differ. The destination names `namedMax` pages at most. */
+/**
+ * Returns the log lines of a migration in which these pages differ. The destination reports at most
+ * `namedMax` pages.
+ */
 function linesOn(pages: readonly number[], namedMax = 16): readonly string[] {
   const lines: string[] = [];
   const world = new MigrationWorld({

@@ -1,4 +1,4 @@
-/** Images for tests, and what is in them as QEMU itself reads them. */
+/** Creates disk images for tests, and reads their content through QEMU itself. */
 import { execFileSync, spawnSync } from 'node:child_process';
 import { openSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname } from 'node:path';
@@ -38,7 +38,7 @@ export function copiedDisk(over: Partial<CopiedDisk> = {}): CopiedDisk {
   };
 }
 
-/** Empty, or an overlay of a raw base. */
+/** Creates a qcow2 image, either empty or as an overlay on a raw base. */
 export async function makeQcow2(file: string, sizeBytes: number, base?: string): Promise<string> {
   writeFileSync(file, '');
   const server = await Qcow2Server.start({ dataDir: dirname(file), qemu: testQemu() });
@@ -53,20 +53,23 @@ export function loopDevice(file: string, content: Buffer): string | null {
   const { status, stdout } = spawnSync('losetup', ['--find', '--show', file], { encoding: 'utf8' });
   if (status !== 0) return null;
   const device = stdout.trim();
-  // The kernel puts the detachment off until the last descriptor is closed.
+  // The kernel defers the detach until the last descriptor is closed.
   openSync(device, 'r');
   execFileSync('losetup', ['--detach', device]);
   return device;
 }
 
-/** A command of qemu-io, through the device as its guest would. */
+/** Runs a qemu-io command through the device, as if the guest had issued it. */
 export async function asGuest(qmp: Qmp, device: string, command: string): Promise<void> {
   const line = `qemu-io -d /machine/peripheral/${device}/virtio-backend "${command}"`;
   const complaint = await qmp.ask<string>('human-monitor-command', { 'command-line': line });
   if (complaint !== '') throw new Error(complaint);
 }
 
-/** Of a drive or node, by a backup job into `scratch`: no code of ours reads the disk. */
+/**
+ * Reads a drive or block node by running a backup job into `scratch`, so that no dwcp code is
+ * involved.
+ */
 export async function contentOf(qmp: Qmp, device: string, scratch: string): Promise<Buffer> {
   await qmp.ask('drive-backup', {
     'job-id': 'look',

@@ -1,4 +1,7 @@
-/** Two seeds of `npm run kills:disks`, in which agents die after the fence of a move with a raw disk. */
+/**
+ * Runs two seeds of `npm run kills:disks` in which agents die after freezing a VM that migrates
+ * with a raw disk.
+ */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { test } from 'node:test';
@@ -19,7 +22,8 @@ test('a guest finds every block of its disk after agents died past the fence', a
   });
   t.diagnostic(stdout);
   assert.equal(exitCode, 0, output);
-  // A new victim or step in kills.ts changes what a seed draws: choose the seeds again then.
+  // Adding a victim or step to kills.ts changes what each seed does, so these seeds must then be
+  // chosen again.
   assert.match(stdout, /^seed 18: .* both agents lost before destroySource: /m);
   assert.match(stdout, /^seed 19: .* source lost after fence: /m);
   assert.match(

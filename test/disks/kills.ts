@@ -22,7 +22,10 @@ import { until } from '../util/until.ts';
 import { MIB, makeQcow2 } from './images.ts';
 
 const NODES = ['a', 'b', 'c'];
-/** The death of a destination QEMU that has loaded may be the death of the VM, so QEMUs die at these steps only. */
+/**
+ * Killing a destination QEMU that has loaded the VM's state may lose the VM, so QEMUs are killed
+ * only at these steps.
+ */
 const EARLY_STEPS = ['before openOutgoing', 'before round', 'after round', 'before stopAndCopy'];
 const SOURCE_STEPS = [
   ...EARLY_STEPS,
@@ -41,10 +44,10 @@ const VICTIMS = [
   'destination QEMU',
   'image server',
 ] as const;
-/** At 50 a second: the guest has read each of its 64 blocks since. */
+/** After this many ticks, at 50 a second, the guest has read each of its 64 blocks. */
 const CHECKED_AFTER_TICKS = 40;
 const SLOWLY = { everyMs: 100, withinMs: 300_000 };
-/** A shorter run may draw only faults that end their moves. */
+/** With fewer seeds than this, every migration may happen to be aborted by its fault. */
 const SEEDS_WITH_A_MOVE = 10;
 
 const [first = '1', last = first, format = 'qcow2'] = process.argv.slice(2);
@@ -66,7 +69,7 @@ try {
     const story = await moveWithFault(home, new Draw(seed));
     const before = home;
     home = await settled();
-    // The guest's place decides, because an agent that was killed gives no receipt.
+    // Judge by where the guest runs, because a killed agent returns no receipt.
     counts[home === before ? 'stayed' : 'moved'] += 1;
     console.log(`seed ${seed}: ${story}; whole on ${home}`);
   }
@@ -100,10 +103,11 @@ async function moveWithFault(home: string, draw: Draw): Promise<string> {
   const witness = SOURCE_STEPS.includes(step) ? home : to;
   const path = join(cluster.directory, `${witness}.fail`);
   const delayMs = step === 'before round' ? draw.below(60) : 0;
-  // The mode decides whether pages are staged, and when memory is compared. Left alone, it would follow the load.
+  // The link mode decides whether pages are staged and when memory is compared. Pin it, or it would
+  // vary with the load.
   const mode = pick(LINK_MODES);
   await pinMode(home, to, mode);
-  // The witness stands still at its step while the victim dies.
+  // The agent with the fail point pauses at that step while the victim is killed.
   armFailPoint(path, { step, action: victim === 'link' ? 'cutLink' : 'stop', skip: 0, delayMs });
   const moving = clientOf(cluster, home)
     .migrate('vm', { to, disks: 'copy', maxDowntimeMs: 5_000 }, () => {})
@@ -145,7 +149,10 @@ async function pinMode(from: string, to: string, mode: LinkMode): Promise<void> 
   await until(isInForce, `the link is in mode ${mode}`, SLOWLY);
 }
 
-/** Answers the one host with a QEMU. The guest finds its blocks there, and only that host would start its image. */
+/**
+ * Returns the only host that runs a QEMU. Checks that the guest's blocks are intact there, and that
+ * no other host would start its image.
+ */
 async function settled(): Promise<string> {
   const hosts = (): readonly string[] => NODES.flatMap((node) => qemusOf(node).map(() => node));
   await until(async () => (await isCalm()) && hosts().length === 1, 'one QEMU is left', SLOWLY);

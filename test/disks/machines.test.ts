@@ -1,4 +1,4 @@
-/** The order in which the disk machines act, step by step. */
+/** Checks the order of the disk state machines' effects, step by step. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { forAllSettled } from '../../src/hypervisors/qemu/disks/fan-out.ts';
@@ -23,7 +23,10 @@ import { copiedDisk } from './images.ts';
 const OK = succeeded(undefined);
 const FULL = failed<never>(new DwcpError('ERR_DWCP_STORAGE', 'the disk is full'));
 
-/** Each effect by its most telling field. An answer shows its error code, or `ok`. */
+/**
+ * Summarises each effect by its most distinctive field. An answer appears as its error code, or
+ * `ok`.
+ */
 function named(effects: readonly object[]): string[] {
   return effects.map((effect) => {
     const { type, task, request, command, outcome } = effect as Record<string, string> & {

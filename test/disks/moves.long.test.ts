@@ -1,4 +1,7 @@
-/** A VM with disks of every kind between real agents. Its firmware writes and checks the first disk all the time. */
+/**
+ * Real agents migrate a VM with every kind of disk. Its firmware continuously writes and checks the
+ * first disk.
+ */
 import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
 import { readFileSync, statSync, writeFileSync } from 'node:fs';
@@ -65,7 +68,10 @@ before(async () => {
 });
 after(() => hosts?.stop());
 
-/** Writes to the disks, moves the VM, and holds every drive against its model there. */
+/**
+ * Writes to the disks, migrates the VM, and compares every drive on the destination with its
+ * expected content.
+ */
 async function move(
   to: string,
   wishes: Partial<MigrateOptions> = {},
@@ -93,7 +99,7 @@ async function move(
   return Object.fromEntries(disks.map((disk) => [disk.name, disk]));
 }
 
-/** A destination cleans up after its source has given the answer. */
+/** Waits for the destination's cleanup, which continues after the source has replied. */
 async function calm(): Promise<void> {
   await hosts.ready();
   await until(async () => {
@@ -151,7 +157,8 @@ test('the way back goes to the old images with what changed, and a paused VM sta
 });
 
 test('a cancelled move counts its disks and goes on where it was; without its base a disk comes flat', async () => {
-  // All hosts of this test see all files: a record keeps c from building on the base.
+  // All hosts in this test share one file system, so write a record that stops c from reusing the
+  // base image.
   const base = { vm: 'other', disk: 'base', file: path('base.raw'), format: 'raw', sizeBytes: 0 };
   new ImageRecords(host('c').dataDir).write({
     ...base,
@@ -167,14 +174,14 @@ test('a cancelled move counts its disks and goes on where it was; without its ba
   const landedBytes = (): number =>
     (statSync(diskChoices.data, { throwIfNoEntry: false })?.blocks ?? 0) * 512;
   await until(() => landedBytes() >= MIB / 4, 'a part of the disk has landed');
-  // The list of guests names a move only after the agent's next look at the guest.
+  // The guest list shows the migration only after the agent next polls the guest.
   const moveId = async () => (await at.client.guests())[0]?.migrationId ?? '';
   await until(async () => (await moveId()) !== '', 'the guest is listed with its move');
   const firstSent = () => reports.find(({ rawBytes }) => rawBytes > 0);
   await until(() => firstSent() !== undefined, 'progress tells of sent bytes');
   await at.client.cancel(await moveId());
   await cancelled;
-  // Disks go first, so the first sent bytes are theirs and all memory is still to go.
+  // Disks are copied first, so when the first bytes are reported, all memory is still unsent.
   const { totalBytes = 0, remainingBytes = 0 } = firstSent() ?? {};
   assert.ok(totalBytes >= MEMORY_BYTES + model.data.length, `${totalBytes} bytes in all`);
   assert.ok(remainingBytes > MEMORY_BYTES, `${remainingBytes} bytes remain`);

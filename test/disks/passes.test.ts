@@ -16,7 +16,7 @@ import { type Pair, pairUp } from '../transports/bulk-pair.ts';
 import { type Copy, CopySource } from './copying.ts';
 import { asGuest, contentOf, copiedDisk, MIB, makeQcow2, testQemu } from './images.ts';
 
-/** Ends within a page. */
+/** Not a multiple of the page size. */
 const DISK_BYTES = 12 * MIB + 1536;
 const FILES = randomBytes(MIB);
 const folder = mkdtempSync(join(tmpdir(), 'dwcp-passes-'));
@@ -52,7 +52,7 @@ after(async () => {
 
 const write = (command: string): Promise<void> => asGuest(qmp, 'vda', command);
 
-/** The first pass, `meanwhile`, and a last pass. Answers how many pages were sent. */
+/** Runs the first pass, `meanwhile`, and a final pass. Returns the number of pages sent. */
 async function move(
   format: string,
   holds: Holding,

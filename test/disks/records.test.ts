@@ -1,4 +1,4 @@
-/** The changes of image records that a migration's end causes. */
+/** How image records change when a migration ends. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { ImageView } from '../../src/ports/qemu/disk-images.ts';

@@ -1,4 +1,7 @@
-/** `--disks auto` by the type of a file system. No network file system is mounted: statfs(2) is a fake. */
+/**
+ * How `--disks auto` decides from the file system type. statfs(2) is faked, so no network file
+ * system is mounted.
+ */
 import assert from 'node:assert/strict';
 import fs from 'node:fs';
 import { syncBuiltinESMExports } from 'node:module';

@@ -1,4 +1,4 @@
-/** Faults that are planted in the disks of the scenario `migration`, and what the checkers make of them. */
+/** Plants disk faults in the `migration` scenario and checks how the checkers react. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { SimImage } from '../../sim/hypervisor/disk/image.ts';

@@ -1,4 +1,4 @@
-/** The shipped disk code in the scenario `migration`. */
+/** Runs the production disk code in the simulator's `migration` scenario. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { simulate } from '../../sim/index.ts';

@@ -1,4 +1,7 @@
-/** A flush over NBD may take minutes while QEMU runs, but a frozen QEMU is given up. The test mostly sleeps. */
+/**
+ * An NBD flush may take minutes while QEMU runs, but times out if QEMU stops responding. The test
+ * mostly sleeps.
+ */
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { mkdtempSync, rmSync } from 'node:fs';

@@ -1,4 +1,7 @@
-/** Stale images that only a running QEMU shows: those of a QEMU started by hand, of a destination QEMU, and backing files. */
+/**
+ * Stale images that can be detected only in a running QEMU: in one started by hand, in a
+ * destination QEMU, and in backing files.
+ */
 import assert from 'node:assert/strict';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -36,7 +39,7 @@ afterEach(async () => {
   rmSync(dataDir, { recursive: true, force: true });
 });
 
-/** The QEMUs that have a drive in this test's folder. */
+/** The QEMU processes that have a drive in this test's directory. */
 function qemus(): readonly ProcessIdentity[] {
   return guestProcesses('qemu-system')
     .filter(({ args }) => args.some((arg) => arg.includes(`file=${dataDir}/`)))

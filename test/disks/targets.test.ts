@@ -59,7 +59,7 @@ function image(name = 'own.raw', content: Buffer = OLD): string {
   return join(folder, name);
 }
 
-/** The VM ran here with this image, and migrated away. */
+/** Records that the VM ran here with this image and then migrated away. */
 function left(file: string, epoch = 2, vm = 'vm1'): string {
   apply(depart([copiedDisk({ file })], { vm, migrationId: 'm', epoch }, files));
   return file;

@@ -13,7 +13,7 @@ const pages = ['docs', 'bench', 'sim'].flatMap((directory) =>
     .map((name) => `${directory}/${name}`),
 );
 const DOCUMENTS = ['README.md', 'CONTRIBUTING.md', ...pages];
-/** Built, not written. */
+/** Build outputs, which a fresh checkout does not have. */
 const BUILT = /^(?:dist|build|native\/build)\//;
 
 function read(path: string): string {
@@ -26,7 +26,7 @@ function dwcp(...args: readonly string[]): string {
   return spawnSync(process.execPath, [bin, ...args], { encoding: 'utf8', env }).stdout;
 }
 
-/** As GitHub makes them of headings. */
+/** Derives anchors from headings the way GitHub does. */
 function anchorsOf(text: string): readonly string[] {
   return [...text.matchAll(/^#+ (.+)$/gm)].map((match) =>
     (match[1] ?? '')
@@ -44,7 +44,8 @@ for (const document of DOCUMENTS) {
     const paths = words.filter((word) => /^[a-z.][\w.-]*\/[\w./-]*$/.test(word));
     const gone = paths.filter((path) => {
       const [top = ''] = path.split('/');
-      // The first word is a folder of the checkout or of src; other words with a slash are no paths of ours.
+      // Treat text with a slash as a path only if it starts with a directory of the checkout or of
+      // src.
       const roots = ['', 'src'].filter((folder) => existsSync(join(checkout, folder, top)));
       const isHere = roots.some((folder) => existsSync(join(checkout, folder, path)));
       return roots.length > 0 && !BUILT.test(path) && !isHere;

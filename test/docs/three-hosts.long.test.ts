@@ -32,7 +32,7 @@ test('the three hosts of the example move their VM, and leave nothing', async (c
       const bin = join(checkout, 'bin/dwcp.js');
       return execFileSync(process.execPath, [bin, ...args, ...config], { env, encoding: 'utf8' });
     };
-    // The example waits for its agents only.
+    // The example waits only for its agents, not for QEMU.
     await until(() => existsSync(join(folder, 'vm1.qmp')), 'QEMU listens');
     dwcp('vm', 'adopt', 'vm1', '--qmp', join(folder, 'vm1.qmp'));
     const lines = dwcp('migrate', 'vm1', '--to', 'host-b').trim().split('\n');

@@ -12,7 +12,7 @@ const HOST = fileURLToPath(new URL('./stopping-host.js', import.meta.url));
 
 for (const kind of ['memory', 'direct', 'stream', 'disk']) {
   test(`a process whose nodes stop in the middle of a move (${kind}) ends by itself`, () => {
-    // The data directories are too long for a socket's path.
+    // Make the data directory paths longer than a Unix socket's path may be.
     const folder = mkdtempSync(join(tmpdir(), 'dwcp-stop-'.repeat(12)));
     const run = spawnSync(process.execPath, [HOST, folder, kind], {
       encoding: 'utf8',

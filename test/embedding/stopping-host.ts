@@ -1,4 +1,7 @@
-/** A host agent that stops both of its nodes in the middle of a move, and then has nothing left to do. */
+/**
+ * An embedding program that stops both of its nodes in the middle of a migration, and should then
+ * exit by itself.
+ */
 import { execFileSync } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { writeFileSync } from 'node:fs';

@@ -1,4 +1,7 @@
-/** `npm run eras -- --seeds 1..20`: round trips between Raft and PBFT of real agents, one line of JSON each. */
+/**
+ * `npm run eras -- --seeds 1..20` switches real agents from Raft to PBFT and back, and prints one
+ * JSON line per seed.
+ */
 import { parseArgs } from 'node:util';
 import { parseSeeds } from '../../src/cli/sim/seeds.ts';
 import { roundTrip } from './round-trip.ts';

@@ -1,6 +1,7 @@
 /**
- * One seeded round trip of four real agents: Raft -> PBFT -> Raft, while a VM moves without a pause and an agent is killed
- * in each change. The guest's own beats tell whether it ever ran twice. The seed decides who asks, who dies and when.
+ * Switches four real agents from Raft to PBFT and back, while a VM migrates continuously and an
+ * agent is killed during each switch. The guest's heartbeats show whether it ever ran twice. The
+ * seed decides which host requests the switch, which is killed, and when.
  */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -20,7 +21,7 @@ import { type UntilOptions, until } from '../util/until.ts';
 const HOSTS = ['a', 'b', 'c', 'd'];
 const VM = 'vm';
 const KILL_WITHIN_MS = 400;
-/** An operator tries again after a coded error, unless it says that memory arrived corrupted. */
+/** Like an operator, retry after any DwcpError unless it reports corrupted memory. */
 const RETRY: UntilOptions = {
   everyMs: 100,
   retriesOn: (error) => error instanceof DwcpError && error.code !== 'ERR_DWCP_VERIFY_FAILED',
@@ -30,7 +31,10 @@ export interface RoundTrip {
   readonly seed: number;
   readonly moves: number;
   readonly killed: readonly string[];
-  /** Null where the VM never ran twice, and runs whole where all hosts say. */
+  /**
+   * Null if the VM never ran twice and is now running intact on the host that all agents name as
+   * its owner.
+   */
   readonly fault: string | null;
 }
 
@@ -94,7 +98,7 @@ class Trip {
     await until(() => this.#isSettled(), 'the VM runs once, where all hosts say', RETRY);
   }
 
-  /** The operators ask in turn until all hosts have the engine. */
+  /** Requests the switch on each host in turn, until all hosts run the engine. */
   async #change(engine: 'raft' | 'pbft'): Promise<void> {
     let turn = this.#faults.below(HOSTS.length);
     const asking = until(

@@ -7,7 +7,10 @@ import { tcpProxy } from './tcp-proxy.ts';
 
 const CHUNK_HEADER = Buffer.from('DWCB\x01\x04', 'latin1');
 
-/** All goes through a proxy that damages it, until it has; then a straight stream joins the link. */
+/**
+ * Sends all traffic through a proxy until the proxy has corrupted some of it. Then a direct stream
+ * joins the link.
+ */
 async function findsDamage(
   damage: (bytes: Buffer, offset: number) => boolean,
   wanted: RegExp,
@@ -50,7 +53,7 @@ test('a length that is damaged on the wire does not make the receiver wait for e
   await findsDamage((bytes) => {
     const at = bytes.indexOf(CHUNK_HEADER);
     if (at < 0 || at + HEADER_BYTES > bytes.length) return false;
-    // The body seems to have 8 MiB more than anybody sends.
+    // Make the header announce a body that is 8 MiB longer than the real one.
     bytes.writeUInt8(bytes.readUInt8(at + 10) ^ 0x80, at + 10);
     return true;
   }, /header .* check/);

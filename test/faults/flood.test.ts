@@ -31,7 +31,7 @@ interface Report {
   readonly closed: number;
 }
 
-/** In a process of its own, with as many descriptors as the machine lets it have. */
+/** Opens silent connections from a separate process, with the highest descriptor limit allowed. */
 function strangers(port: number, count: number): { readonly reports: Report[] } {
   const script = fileURLToPath(new URL('./silent-strangers.js', import.meta.url));
   const line = 'ulimit -n "$(ulimit -Hn)"; exec "$0" "$@"';
@@ -43,24 +43,30 @@ function strangers(port: number, count: number): { readonly reports: Report[] } 
   return { reports };
 }
 
-/** Connections cost a descriptor here and one there: what the machine allows, at most all of them. */
+/**
+ * How many connections the descriptor limit allows, up to the number wanted. Each needs a
+ * descriptor in both processes.
+ */
 function affordable(): number {
   const limits = readFileSync('/proc/self/limits', 'utf8');
   const hard = /^Max open files\s+\S+\s+(\d+|unlimited)/m.exec(limits)?.[1] ?? '1024';
   return hard === 'unlimited' ? STRANGERS : Math.min(STRANGERS, Number(hard) - 500);
 }
 
-/** Without what is shared, which is the regions of this test. */
+/** Resident memory without shared mappings, which leaves out this test's regions. */
 function residentBytes(): number {
   const status = readFileSync('/proc/self/status', 'utf8');
   return Number(/^RssAnon:\s+(\d+) kB/m.exec(status)?.[1]) * 1024;
 }
 
-/** Each was told once, those aside that the kernel's own queue dropped, and no flood of reports told it. */
+/**
+ * Asserts that each refused connection was reported once (except those that the kernel's queue
+ * dropped), in few reports.
+ */
 async function assertTold(refused: readonly RefusedConnections[], count: number): Promise<void> {
   const codes = (): string[] => [...new Set(refused.map(({ error }) => error.code))].sort();
   const told = (): number => refused.reduce((sum, report) => sum + report.count, 0);
-  // Refusals are gathered for a second before they are told.
+  // Refusals are batched for a second before they are reported.
   await until(() => codes().length > 1 && told() > count / 4);
   assert.deepEqual(codes(), ['ERR_DWCP_LIMIT', 'ERR_DWCP_TIMEOUT']);
   assert.ok(told() <= count, `${told()} of ${count} were told`);
@@ -74,7 +80,7 @@ test('ten thousand connections that say nothing cost little, stop nobody and are
     assertEqualMemory(await move(pair, 16 * MIB, undefined, 1));
     const before = residentBytes();
     const { reports } = strangers(pair.port, count);
-    // A transfer goes on meanwhile, and who has something to say still gets in.
+    // Transfers continue during the flood, and a legitimate peer can still connect.
     let transfers = 0;
     while (reports.length === 0) {
       assertEqualMemory(await move(pair, 4 * MIB, undefined, 100 + transfers));
@@ -115,7 +121,8 @@ test('strangers that never finish a TLS handshake do not keep the peer out', asy
       const b = createTlsControlTransport({ identity, handshakeTimeoutMs });
       b.listen({ host: '127.0.0.1', port: 0 }, onChannel, done, onRefused);
     });
-  // The peer dials the patient listener, because a stall would make the hasty one drop the peer too.
+  // The real peer dials the listener with the long deadline, because after a stall the short
+  // deadline would drop it too.
   const patient = await listen(DEADLINE_MS, []);
   const hasty = await listen(1000, refused);
   const count = Math.min(500, affordable());

@@ -1,4 +1,4 @@
-/** A sealed link against a peer that lacks the keys, or that sends again what others sealed. */
+/** Tests an encrypted link against a peer that lacks the keys or replays recorded frames. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import {
@@ -29,7 +29,7 @@ const RESET = 7;
 interface Field {
   readonly pair: Pair;
   readonly region: NativeRegion;
-  /** What the source would seal with; a test that has the keys can be any peer. */
+  /** Encrypts with the source's keys, which lets the test impersonate the source. */
   readonly sealer: FrameSealer;
   landedPages(): number;
   closeTransfer(): void;
@@ -44,7 +44,7 @@ async function field(): Promise<Field> {
   const receiver = pair.target.receivePages({ ...NAME, region }, () => {});
   const sealer = new FrameSealer(keys.sendSecret, 16);
   const landedPages = (): number => receiver.counters().landedPages;
-  // The source's own stream draws the first numbers of this key; ours are to be others.
+  // The source's own stream uses this key's first nonces, so skip past them.
   for (let drawn = 0; drawn < 1000; drawn += 1) {
     sealer.sealChunk(Buffer.alloc(48), Buffer.alloc(1));
     sealer.sealSmall(Buffer.alloc(48), Buffer.alloc(0));
@@ -53,7 +53,7 @@ async function field(): Promise<Field> {
   return { pair, region, sealer, landedPages, closeTransfer, close: () => pair.close() };
 }
 
-/** How the target ended the connection that sent this. */
+/** Sends the frames on a new connection, and returns why the target closed it. */
 async function endOf({ pair }: Field, ...frames: readonly Uint8Array[]): Promise<string> {
   const lost = pair.lost.length;
   const peer = new RawPeer(pair.port);
@@ -100,7 +100,7 @@ test('a frame of any type with a bit flipped in header, nonce, body or tag ends 
       for (const at of places) {
         const bytes = Buffer.from(good);
         bytes.writeUInt8(bytes.readUInt8(at) ^ 0x10, at);
-        // An attacker computes the check of the header as well as we do.
+        // Recompute the header checksum, as an attacker could.
         bytes.writeUInt16LE(headerCheck(bytes.subarray(0, HEADER_BYTES)), 6);
         assert.match(await endOf(own, bytes), /CORRUPT: .*failed authentication/, `${what} ${at}`);
         forged += 1;
@@ -223,7 +223,7 @@ test('a chunk that comes again is a duplicate while its transfer lives, and neve
     assert.equal(own.landedPages(), 2);
     peer.close();
     await until(() => pair.lost.length === 1);
-    // The transfer begins again under its old name, on clean memory: what was recorded stays out.
+    // Restart the transfer with the same id on clean memory. The replayed chunk must be rejected.
     own.closeTransfer();
     const again = pair.target.receivePages({ ...NAME, region }, () => {});
     assert.match(await endOf(own, chunk), /PROTOCOL: .*rejected as a replay/);

@@ -1,4 +1,7 @@
-/** Bulk frames made by hand, as a hostile peer would: every field free, checksums right unless asked otherwise. */
+/**
+ * Builds bulk frames by hand, as a hostile peer would. Any field can be set, and checksums are
+ * valid unless overridden.
+ */
 import { pageKernels } from '../../src/native.ts';
 
 export const HEADER_BYTES = 48;
@@ -27,9 +30,9 @@ export interface FrameFields {
   readonly mapEntries?: number;
   readonly flags?: number;
   readonly rawBytes?: number;
-  /** As many as `rawBytes` unless it says else. */
+  /** Defaults to `rawBytes`. */
   readonly encodedBytes?: number;
-  /** What the header says; the body may have another length. */
+  /** The length that the header declares. The actual body may differ. */
   readonly bodyBytes?: number;
   readonly magic?: number;
   readonly version?: number;
@@ -58,7 +61,7 @@ export function frame(fields: FrameFields, body: Uint8Array = new Uint8Array(0))
   return Buffer.concat([header, body]);
 }
 
-/** CRC32C of all but itself and the tag, folded to 16 bits. */
+/** The CRC32C of the header without this field and the tag, folded to 16 bits. */
 export function headerCheck(header: Uint8Array): number {
   const crc = crc32c(crc32c(0, header.subarray(0, 6)), header.subarray(8, TAG_OFFSET));
   return (crc ^ (crc >>> 16)) & 0xffff;
@@ -70,7 +73,10 @@ export interface Run {
   readonly zero?: boolean;
 }
 
-/** A chunk of pages, each filled with `fill`, for these runs; `over` overrides what the header says. */
+/**
+ * Builds a chunk for these page runs, with every page filled with `fill`. `over` overrides header
+ * fields.
+ */
 export function pageChunk(
   name: { readonly transferId: number; readonly epoch: number; readonly seq: number },
   runs: readonly Run[],

@@ -27,7 +27,10 @@ before(async () => {
 
 after(() => pair.close());
 
-/** What one connection ended with; the others still carry a whole transfer afterwards. */
+/**
+ * Sends the bytes on a new connection and returns the error that closed it. The other connections
+ * must still complete a transfer.
+ */
 async function endOf(bytes: Uint8Array, joined: boolean): Promise<string> {
   const lost = pair.lost.length;
   const refused = pair.refused.length;
@@ -60,7 +63,7 @@ function assertUntouched(): void {
 const good = { ...NAME, seq: 1 };
 const run = { firstPage: 0, count: 2 };
 
-/** Before the join: what a stranger may try. */
+/** Bad input from an unauthenticated client, before the join. */
 const FROM_STRANGERS: ReadonlyMap<string, readonly [Uint8Array, RegExp]> = new Map([
   ['a wrong magic', [frame({ type: 2, magic: 0x20544547 }), /PROTOCOL: .*wrong magic/]],
   ['a wrong version', [frame({ type: 2, version: 9 }), /PROTOCOL: .*version/]],
@@ -86,7 +89,7 @@ function damagedHeader(): Buffer {
 
 test('whatever a stranger sends is a coded error on its connection alone', async () => {
   for (const [what, [bytes, wanted]] of FROM_STRANGERS) {
-    // One report per code and second: another pair is a new second.
+    // Each error code is reported once a second, so use a new pair to avoid that limit.
     const own = await pairUp({ streams: 0 });
     try {
       const peer = new RawPeer(own.port);
@@ -108,7 +111,7 @@ test('whatever a stranger sends is a coded error on its connection alone', async
 const pages = (runs: Parameters<typeof pageChunk>[1], over = {}): Buffer =>
   pageChunk(good, runs, 0xee, over);
 
-/** After the join: what a peer that went mad may try. */
+/** Bad input from a misbehaving peer, after the join. */
 const FROM_PEERS: ReadonlyMap<string, readonly [Uint8Array, RegExp]> = new Map([
   ['a page outside of the region', [pages([{ firstPage: PAGES, count: 1 }]), /PROTOCOL: .*map/]],
   ['a run that ends outside', [pages([{ firstPage: PAGES - 1, count: 2 }]), /PROTOCOL: .*map/]],
@@ -149,7 +152,7 @@ const FROM_PEERS: ReadonlyMap<string, readonly [Uint8Array, RegExp]> = new Map([
   ['random bytes', [randomBytes(4096), /PROTOCOL: .*magic/]],
 ]);
 
-/** Two pages that a card is said to have written. */
+/** Builds a doorbell frame, which claims that an RDMA NIC has written two pages. */
 function doorbell(over: Parameters<typeof pageChunk>[3] = {}): Buffer {
   const body = Buffer.alloc(8 + 16);
   body.writeUInt32LE(run.count, 4);
@@ -210,9 +213,10 @@ test('a chunk cut off in the middle ends its connection and touches nothing', as
 test('an acknowledgement of what was never sent ends its connection, not the transfer', async () => {
   const own = await pairUp({ streams: 1, windowBytes: MIB, chunkBytes: 64 * 1024 });
   try {
-    // Here the listening side sends, so that a joined stranger can acknowledge.
+    // Here the listening side sends, so that a hostile peer that has joined can send
+    // acknowledgements.
     const turned = { source: own.target, target: own.source };
-    // The limit holds the move until the stranger was cut off.
+    // The bandwidth limit keeps the transfer running until the hostile peer has been disconnected.
     own.target.setMaxBandwidth(16 * 1024);
     let told = '';
     const moved = await move(turned, MIB, () => {
@@ -264,7 +268,7 @@ test('a peer that sends more than its credit is refused before we hold it', asyn
     const peer = new RawPeer(own.port);
     await peer.join();
     peer.drain();
-    // Sequence 1 never comes, so that nothing of this is ever in order.
+    // Sequence number 1 is never sent, so all these chunks stay out of order.
     for (let seq = 2; seq < 40; seq++) peer.send(pageChunk({ ...NAME, seq }, [run], seq));
     await peer.gone;
     await until(() => own.lost.length > 0);

@@ -42,7 +42,10 @@ after(() => {
   for (const channel of accepted) channel.close();
 });
 
-/** An authenticated node that may write anything; with the listener's view of it. */
+/**
+ * Connects as an authenticated node that can write arbitrary bytes. Also returns the listener's
+ * events for that connection.
+ */
 async function rawNode(): Promise<readonly [TLSSocket, ControlEvent[]]> {
   const { certificatePem, privateKeyPem, authorityPem } = await issueNode(authority, 'a');
   const index = accepted.length;

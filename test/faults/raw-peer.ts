@@ -1,4 +1,4 @@
-/** A TCP client that may do anything: say nothing, talk nonsense, or join a link and then talk nonsense. */
+/** A raw TCP client that can stay silent, send garbage, or join a link and then send garbage. */
 import { connect, type Socket } from 'node:net';
 import { FRAME_TYPE, frame, HEADER_BYTES } from './frames.ts';
 
@@ -15,7 +15,7 @@ export class RawPeer {
     this.gone = new Promise((resolve) => this.socket.on('close', () => resolve()));
   }
 
-  /** Answers the challenge; the listener of `pairUp` takes everybody in. */
+  /** Answers the challenge. The listener of `pairUp` accepts any answer. */
   async join(): Promise<void> {
     await this.#take(HEADER_BYTES + CHALLENGE_BYTES);
     this.socket.write(frame({ type: FRAME_TYPE.join }, Buffer.from('hello')));
@@ -26,7 +26,7 @@ export class RawPeer {
     this.socket.write(bytes);
   }
 
-  /** Reads and forgets what comes, so that an end is noticed. */
+  /** Discards incoming data, so that a close is noticed. */
   drain(): void {
     this.socket.resume();
   }

@@ -21,11 +21,11 @@ import { framesIn, type WireFrame } from './sealed-frames.ts';
 import { type TcpProxy, tcpProxy } from './tcp-proxy.ts';
 
 interface Recorded extends TcpProxy {
-  /** All that the dialling side said so far. */
+  /** All bytes that the dialling side has sent so far. */
   wire(): Buffer;
 }
 
-/** Swallows what comes after `passBytes`, as a network does that was cut. */
+/** A recording proxy that drops everything after `passBytes`, like a network that was cut. */
 async function recorded(port: number, passBytes = Number.POSITIVE_INFINITY): Promise<Recorded> {
   const pieces: Buffer[] = [];
   const proxy = await tcpProxy(port, (bytes, offset) => {
@@ -36,13 +36,14 @@ async function recorded(port: number, passBytes = Number.POSITIVE_INFINITY): Pro
 }
 
 test('sealed chunks arrive bit-exact over four streams, with keys of both sizes, also when they wear out on the way', async () => {
-  // A key lasts longer than what can be under way, as it does by its default.
+  // As with the defaults, a key covers more bytes than can be in flight.
   const wearsOut = { keys: someKeys({ bytesPerKey: 6 * MIB }), windowBytes: 2 * MIB };
   for (const options of [{ keys: someKeys() }, { keys: someKeys({ keyBits: 256 }) }, wearsOut]) {
     const pair = await pairUp({ streams: 4, ...options });
     try {
       assertEqualMemory(await move(pair, 32 * MIB));
-      // The way back: the acknowledgements of the first move, and the chunks of this one.
+      // The reverse direction carries the first transfer's acknowledgements and this transfer's
+      // chunks.
       assertEqualMemory(
         await move({ source: pair.target, target: pair.source }, 8 * MIB, () => {}, 43),
       );
@@ -55,7 +56,7 @@ test('sealed chunks arrive bit-exact over four streams, with keys of both sizes,
   }
 });
 
-/** Carries the text in a byte stream, so that it is known what to look for on the wire. */
+/** Sends known text in a byte stream, so that the test can search for it on the wire. */
 async function carry(pair: Pair, text: Buffer): Promise<void> {
   const folder = mkdtempSync(join(tmpdir(), 'dwcp-sealed-'));
   const name = { transferId: 5, epoch: 2 };
@@ -86,7 +87,10 @@ async function carry(pair: Pair, text: Buffer): Promise<void> {
 
 const TEXT: Buffer = Buffer.from('every byte of this guest says so. '.repeat(1000));
 
-/** All that the dialling side said: a byte stream, pages, and the acknowledgements of a way back. */
+/**
+ * Records all that the dialling side sends: a byte stream, pages, and the acknowledgements of a
+ * reverse transfer.
+ */
 async function overheard(keys: BulkKeys | null): Promise<Buffer> {
   const pair = await pairUp({ streams: 0, keys });
   const proxy = await recorded(pair.port);
@@ -107,7 +111,7 @@ test('whoever listens on the wire sees no page, no carried byte, and no acknowle
   const page = framesIn(plain).find(({ type }) => type === FRAME_TYPE.chunkPages)?.bytes;
   const pageBytes = page?.subarray(HEADER_BYTES + 4096, HEADER_BYTES + 4096 + 64) ?? assert.fail();
   const carried = TEXT.subarray(0, 64);
-  // Without keys the same eyes find both.
+  // As a control, the same search finds both on an unencrypted link.
   assert.ok(plain.indexOf(pageBytes) >= 0 && plain.indexOf(carried) >= 0);
   const wire = await overheard(someKeys());
   assert.equal(wire.indexOf(pageBytes), -1, 'a page can be read');
@@ -152,7 +156,7 @@ test('a chunk that lost its stream goes out again as the identical bytes, and no
       assert.ok(namesake === undefined || namesake.bytes.equals(chunk.bytes), 'a nonce twice');
       byNonce.set(chunk.nonce, chunk);
     }
-    // The proxy keeps no record of what it swallowed, so most of it is seen only once.
+    // The proxy does not record the bytes that it dropped, so most resent chunks appear only once.
     const { chunksReinjected } = pair.source.counters();
     assert.ok(chunksReinjected > 0 && chunksReinjected >= again, 'nothing was sent again');
     assert.equal(pair.source.counters().chunksResealed, 0);

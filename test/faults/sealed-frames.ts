@@ -1,4 +1,4 @@
-/** Sealed frames made by hand, and sealed frames found on the wire. */
+/** Builds encrypted frames by hand, and parses them from recorded traffic. */
 import type { FrameSealer } from '../../src/native.ts';
 import { FRAME_TYPE, type FrameFields, HEADER_BYTES, headerCheck } from './frames.ts';
 
@@ -7,7 +7,7 @@ export const SEALED = 0x100;
 const NONCE_BYTES = 12;
 const MAGIC = 0x42435744;
 
-/** As the peer that holds these keys would; `flags` besides the sealed bit. */
+/** Encrypts a frame as a peer with these keys would. The sealed bit is added to `flags`. */
 export function sealedFrame(sealer: FrameSealer, fields: FrameFields, body: Uint8Array): Buffer {
   const header = Buffer.alloc(HEADER_BYTES);
   header.writeUInt32LE(MAGIC, 0);
@@ -42,7 +42,7 @@ export interface WireFrame {
   readonly bytes: Buffer;
 }
 
-/** The frames of one direction of one connection; what is cut off at its end is left out. */
+/** Parses the frames of one direction of a connection, ignoring a truncated last frame. */
 export function framesIn(wire: Buffer): WireFrame[] {
   const frames: WireFrame[] = [];
   for (let at = 0; at + HEADER_BYTES <= wire.length; ) {

@@ -1,7 +1,7 @@
 /**
- * Run as a process of its own: opens connections that say nothing and holds them. Prints one JSON line
- * when all are open and one when the other side has closed them all; ends with its standard input.
- * Usage: silent-strangers PORT COUNT
+ * A separate process that opens connections, sends nothing and keeps them open. It prints one JSON
+ * line when all are open, and another when the server has closed them all. It exits when its
+ * standard input closes. Usage: silent-strangers PORT COUNT
  */
 import { connect } from 'node:net';
 

@@ -36,7 +36,7 @@ test('a peer that joins and stops reading costs one window of staging and slows 
     assert.ok(stagingBytes <= windowBytes + MIB, `${stagingBytes} bytes are staged`);
     assert.ok(chunksSent <= windowBytes / (256 * 1024));
     assert.deepEqual(events, []);
-    // Once it is gone, what it never took goes to the next one.
+    // Once the stalled peer is gone, the chunks that it never read go to the next stream.
     peer.close();
     await until(() => stuck.target.counters().streams === 0);
     const landed = createRegion({ name: 'read', sizeBytes: region.sizeBytes });
@@ -53,7 +53,7 @@ test('a peer that joins and stops reading costs one window of staging and slows 
   }
 });
 
-/** A thread of its own, so that it writes on while this one is busy. */
+/** The writer runs in a worker thread, so that it keeps writing while the main thread is busy. */
 const WRITER = `
   const { createServer } = require('node:net');
   const { parentPort, workerData } = require('node:worker_threads');
@@ -76,7 +76,7 @@ test('what a local side writes back is bounded while JavaScript is busy', async 
     pair.target.receiveBytes(options, (event) => {
       if (event.type !== 'return') return;
       returnedBytes += event.bytes.length;
-      // One batch is dealt without a pause, and what waited is one batch.
+      // A batch is delivered synchronously, and all data that queued up arrives as one batch.
       if (batchBytes === 0) {
         queueMicrotask(() => {
           batchBytes = 0;
@@ -86,7 +86,7 @@ test('what a local side writes back is bounded while JavaScript is busy', async 
       largestBatchBytes = Math.max(largestBatchBytes, batchBytes);
     });
     while (returnedBytes < bytes) {
-      // Busy: the engine's thread could read a lot meanwhile, and must not.
+      // Block the event loop. The engine's thread could read a lot meanwhile, but must not.
       const endMs = performance.now() + (returnedBytes < MIB ? 50 : 0);
       while (performance.now() < endMs);
       await new Promise((resolve) => setImmediate(resolve));

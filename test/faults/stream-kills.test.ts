@@ -20,7 +20,9 @@ import { tcpProxy } from './tcp-proxy.ts';
 const seed = Number(process.env['DWCP_STREAM_KILLS_SEED'] ?? Date.now() % 1_000_000);
 const REPETITIONS = 60;
 
-/** A hash of seed and count: the same draws on every machine. */
+/**
+ * Random numbers from a hash of the seed and a counter, so that they are the same on every machine.
+ */
 class Draw {
   readonly #seed: number;
   #count = 0;
@@ -36,7 +38,10 @@ class Draw {
   }
 }
 
-/** Asks after every turn of the event loop, so that nothing rests while a transfer runs. */
+/**
+ * Checks `due` after every event-loop turn, without sleeping, so that it keeps up with a running
+ * transfer.
+ */
 function whenever(due: () => boolean, act: () => void): () => void {
   let stopped = false;
   const look = (): void => {
@@ -95,7 +100,8 @@ test(`pages survive streams killed at random moments, ${REPETITIONS} times, seed
 
 test('what a killed stream had on its way goes over the others', async () => {
   const pair = await pairUp({ streams: 2 });
-  // Swallows what comes after the join and a little more: those chunks are lost for certain.
+  // Drop everything after the join and the first few chunks, so that some chunks are certain to be
+  // lost.
   const proxy = await tcpProxy(pair.port, (_bytes, offset) => offset < 200_000);
   try {
     const doomed = await dialJoined(pair.dialling, pair.source, proxy.port);
@@ -143,7 +149,8 @@ test('a carried byte stream survives its streams, one after the other', async ()
         () => proxy.swallowedBytes() > 0,
         () => doomed.close(),
       );
-      // A stream dies whenever the next quarter has left, most of it being on its way.
+      // Kill a stream after writing each quarter of the data, while most of that quarter is in
+      // flight.
       const local = connect(listenPath);
       const quarterBytes = bytes.length / 4;
       for (let quarter = 0; quarter < 4; quarter++) {

@@ -1,4 +1,4 @@
-/** A TCP proxy on loopback that damages or swallows what a test wants lost. */
+/** A TCP proxy on loopback that lets a test corrupt or drop bytes. */
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
 
 export interface TcpProxy {
@@ -8,8 +8,8 @@ export interface TcpProxy {
 }
 
 /**
- * `pass` may change what goes from the dialler to the listener, from `offset` of its connection on; on
- * false the proxy keeps the bytes, and everything after them.
+ * `pass` may modify the bytes that go from the dialler to the listener. `offset` is their position
+ * in the connection. If it returns false, the proxy drops these bytes and all later ones.
  */
 export function tcpProxy(
   targetPort: number,

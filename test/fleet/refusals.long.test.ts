@@ -1,4 +1,7 @@
-/** Real nodes that must not get into a group. `m` votes; `a` dials it and `z` is dialled, so both ways of a call are met. */
+/**
+ * Real nodes that a cluster must refuse. `m` is a voter. `a` dials `m` and `m` dials `z`, which
+ * covers both directions.
+ */
 import assert from 'node:assert/strict';
 import { cpSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';

@@ -1,4 +1,7 @@
-/** Real nodes whose log has a large snapshot. Each test gives a vote to one more host, which needs that snapshot. */
+/**
+ * Real nodes whose log has a large snapshot. Each test adds another voter, which must receive that
+ * snapshot.
+ */
 import assert from 'node:assert/strict';
 import { existsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -21,7 +24,8 @@ const shelfOf = (name: string) => join(fleet.directory, name, 'data/catch-up');
 
 before(async () => {
   const a = await fleet.start('a');
-  // No call of the API fills a log without starting as many guests.
+  // Reach into the node, because the public API can fill a log only by starting one guest per
+  // entry.
   const asked = mock.method(VerifyingOwnership.prototype, 'group');
   a.group();
   const ownership = asked.mock.calls[0]?.this as VerifyingOwnership;

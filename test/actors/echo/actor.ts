@@ -1,4 +1,4 @@
-/** The trial protocol's actor, and the line that registers it. */
+/** The actor of the example protocol, and the entry that registers it. */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import protobuf from 'protobufjs';

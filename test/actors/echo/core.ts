@@ -1,4 +1,7 @@
-/** The trial protocol's core: greets a host whose link comes up, and answers the greetings of others. */
+/**
+ * The core of the example protocol: it greets a host whose link comes up, and answers other hosts'
+ * greetings.
+ */
 export interface Echo {
   readonly number: number;
   readonly isAnswer: boolean;
@@ -15,7 +18,7 @@ export interface EchoEffect {
 }
 
 export class EchoCore {
-  /** Numbers that came back, by peer. */
+  /** The greeting number that each peer has echoed back. */
   readonly answered: Map<string, number> = new Map();
   #number = 0;
 

@@ -1,4 +1,7 @@
-/** A protocol that the project does not know takes a core, an actor, a `.proto` file and the line that registers it. */
+/**
+ * Shows that a new protocol needs only a core, an actor, a `.proto` file and one line to register
+ * it.
+ */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { SimAgents } from '../../../sim/agents/agents.ts';

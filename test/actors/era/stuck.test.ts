@@ -1,4 +1,4 @@
-/** Members as actors in a simulated world, whose proposals are all lost for a while. */
+/** Cluster members run as actors in the simulator, and all their proposals are lost for a while. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { calmPlan, World } from '../../../sim/index.ts';

@@ -1,4 +1,4 @@
-/** Source and destination before one log, in which commands run when the test says so. */
+/** A source and a destination share one log, which applies commands only when the test says so. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { simulatedVoterKey } from '../../../sim/pbft/parts.ts';

@@ -3,7 +3,10 @@ import type { dwcp } from '#wire';
 import { onWorld, SECOND_US, streamsOf, ups, type World } from './links-world.ts';
 
 const MEGABYTE = 1e6;
-/** One stream reaches 100 MB/s, all together 650 MB/s: seven streams are worth it, eight are not. */
+/**
+ * One stream reaches 100 MB/s and the network 650 MB/s, so a seventh stream helps and an eighth
+ * does not.
+ */
 const LOAD = { laneBytesPerSec: 100 * MEGABYTE, wireBytesPerSec: 650 * MEGABYTE };
 
 function startBoth(world: World): () => number {
@@ -16,7 +19,7 @@ function startBoth(world: World): () => number {
   };
 }
 
-/** The numbers of streams that were seen, sampled when no stream is half open. */
+/** Returns the stream counts observed, sampled when no stream is half open. */
 function watch(world: World, count: () => number, seconds: number): number[] {
   const counts: number[] = [];
   for (let passed = 0; passed < seconds; passed += 0.7) {

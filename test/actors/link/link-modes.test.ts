@@ -4,7 +4,7 @@ import type { ModeRules } from '../../../src/actors/link/spawn.ts';
 import type { Outcome } from '../../../src/util/errors.ts';
 import { onWorld, SECOND_US, streamsOf, type TestNode, ups, type World } from './links-world.ts';
 
-/** As shipped, but for the times. */
+/** The default rules, except for the durations. */
 const RULES: ModeRules = {
   nearUs: 10_000,
   farUs: 50_000,
@@ -35,7 +35,7 @@ function startBoth(world: World): readonly [TestNode, TestNode] {
   return nodes;
 }
 
-/** As the node does when an operator said so. */
+/** Sets the link's mode policy, as the node does on an operator's command. */
 function force(node: TestNode, policy: LinkModeStatus['policy']): void {
   assert.equal(ups(node).at(-1)?.link.tell({ type: 'setMode', policy }), 'accepted');
 }

@@ -1,4 +1,4 @@
-/** What tests of links do to the simulator's network: cuts, resets, a firewall, latency and load. */
+/** The simulated network for link tests, with partitions, resets, a firewall, latency and load. */
 import { calmPlan, type SimHost, World } from '../../../sim/index.ts';
 import { LocalSockets } from '../../../sim/transport/bulk/local-socket.ts';
 import { simBulk } from '../../../sim/transport/bulk.ts';
@@ -16,11 +16,11 @@ export interface Load {
 }
 
 export class LinksNetwork extends SimTcp {
-  /** A congestion control that the kernels lack. */
+  /** A congestion control algorithm that the simulated kernels do not support. */
   refusedCongestion: string | null = null;
-  /** A firewall lets control channels pass and refuses bulk streams. */
+  /** Simulates a firewall that allows control channels and refuses bulk streams. */
   blocksBulk = false;
-  /** By the sending host. */
+  /** Keyed by the sending host. */
   readonly loads: Map<string, Load> = new Map();
 
   constructor(hosts: readonly string[]) {
@@ -38,7 +38,7 @@ export class LinksNetwork extends SimTcp {
     return super.dial(host, isBlocked ? { ...address, port: CLOSED_PORT } : address, connected);
   }
 
-  /** As a pulled cable: nobody is told. */
+  /** Disconnects the host silently, like a pulled cable. */
   cut(host: string): void {
     this.world.network.cut([this.world.hostNamed(host).index], false, 1);
   }
@@ -47,7 +47,7 @@ export class LinksNetwork extends SimTcp {
     this.world.network.cut([this.world.hostNamed(host).index], false, -1);
   }
 
-  /** Breaks the youngest connections at both ends. */
+  /** Resets the most recently opened connections at both ends. */
   resetNewest(count: number): void {
     for (const end of this.#openEnds().slice(-2 * count)) end.broke('ECONNRESET');
   }
@@ -67,7 +67,10 @@ export class LinksNetwork extends SimTcp {
     return ends.filter((end) => ends.some((other) => other !== end && other.id === end.id));
   }
 
-  /** A load is only counted, in equal shares for the streams: gigabytes of chunks would take minutes. */
+  /**
+   * Fakes the load by raising every stream's byte counter equally. Simulating gigabytes of real
+   * chunks would take minutes.
+   */
   #loaded(host: SimHost, link: BulkLink): BulkLink {
     const [lanes, facts, tune] = [
       link.lanes.bind(link),

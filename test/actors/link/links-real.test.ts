@@ -74,7 +74,7 @@ async function start(
       windowBytes: 2 ** 25,
       chunkBytes: 2 ** 18,
       log: ({ streams: count }, reason) => {
-        // Other lines tell of streams that ended, as one does that was dropped.
+        // Skip the other log lines, which report that a stream ended (a dropped stream does too).
         if (count !== undefined) decisions.push(`${count}: ${reason}`);
       },
       onListening: (outcome) => (outcome.ok ? resolve(outcome.value) : reject(outcome.error)),
@@ -151,8 +151,8 @@ test('with streams auto, a busy native link tries a further stream or drops one 
     if (event.type === 'failed') failures.push(event);
     else acked += 1;
   });
-  // Passes follow each other without a gap, until a further stream was tried and judged, or one was
-  // dropped, and every stream carried something: on a busy machine one may hardly get its turn.
+  // Send passes back to back until the link has evaluated an extra stream or dropped one, and every
+  // stream has carried data. On a busy machine a stream may rarely get a turn.
   let sent = 0;
   await until(
     () => {
@@ -184,7 +184,7 @@ test('a bulk port that refuses is told with the reason of the kernel and what to
   const b = await start('b', [{ id: 'a', address: anyPort }]);
   const address = { host: '127.0.0.1', port: b.ports.controlPort };
   const native = createNativeBulkTransport();
-  // Port 1 of this host: nobody listens, the kernel refuses.
+  // Nothing listens on local port 1, so the kernel refuses the connection.
   const bulk: BulkTransport = {
     listen: (...call) => native.listen(...call),
     dial: (options) => native.dial({ ...options, address: { host: '127.0.0.1', port: 1 } }),

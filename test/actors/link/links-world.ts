@@ -17,22 +17,25 @@ interface WorldNode {
   readonly streams?: LinksOptions['streams'];
   readonly mode?: LinksOptions['mode'];
   readonly modeRules?: ModeRules;
-  /** While it answers true, the node takes no report. */
+  /** While this returns true, the node accepts no reports from its links. */
   readonly isDeaf?: () => boolean;
 }
 
 export interface TestNode {
   readonly host: ActorHost;
   readonly reports: LinkReport[];
-  /** How often its links dialled a control channel. */
+  /** How many times the node's links dialled a control channel. */
   dials: number;
-  /** What its links were told to send and receive under, session by session; null: under no key. */
+  /**
+   * The send and receive keys that the node's links were given, one pair per session. Null means no
+   * encryption.
+   */
   readonly keys: (readonly [string, string] | null)[];
 }
 
 function notingKeys(bulk: BulkTransport, { keys: noted }: TestNode): BulkTransport {
   const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString('hex');
-  // At once: they are wiped when they were taken.
+  // Copy the keys now, because the transport wipes them once it has taken them.
   const note = (keys: BulkKeys | null): void => {
     noted.push(keys && [hex(keys.sendSecret), hex(keys.receiveSecret)]);
   };
@@ -123,7 +126,7 @@ export class World {
 
   stop(): void {
     for (const nodeId of [...this.nodes.keys()]) this.crash(nodeId);
-    // A kernel may still be repeating the end of a connection that was cut.
+    // A simulated kernel may still be retransmitting the close of a connection that was cut.
     this.run(2 * SECOND_US);
     assert.equal(this.network.connections(), 0, 'a connection survived its nodes');
   }

@@ -184,7 +184,8 @@ test('a node stopped at any instant leaves no connection and no timer behind', (
     world.start('a', ['b']);
     world.start('b', ['a']);
     world.run(0);
-    // One event further each time, so that what just arrived is still queued when the node stops.
+    // Crash one event later each time, so that a message that just arrived is still queued when the
+    // node stops.
     const { world: events } = world.network;
     events.run(SECOND_US, () => events.events > instant >> 1);
     world.crash(instant % 2 === 0 ? 'a' : 'b');

@@ -1,4 +1,4 @@
-/** Refusals of a migration that neither QEMU would tell of. */
+/** Reasons to refuse a migration that neither the source nor the destination QEMU would report. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { type DryRunMessage, DryRuns } from '../../../src/actors/migration/dry-run.ts';

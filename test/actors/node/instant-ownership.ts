@@ -1,6 +1,7 @@
 /**
- * One ownership machine that several hosts share: a log without a log, for tests of what stands on
- * the {@link Ownership} port. A command is applied when `defer` lets it, in the order of proposals.
+ * One ownership state machine that several hosts share without a replicated log, for testing users
+ * of the {@link Ownership} port. Commands are applied through `defer`, in the order they were
+ * proposed.
  */
 import type { GroupView, Ownership } from '../../../src/ports/group/ownership.ts';
 import { decodeAnswer, encodeCommand } from '../../../src/protocols/ownership/codec.ts';
@@ -50,7 +51,10 @@ export class InstantOwnership {
     return this.#hasQuorum;
   }
 
-  /** Without one, patient commands wait and the others are refused; with one again, all are applied. */
+  /**
+   * Without a quorum, commands that may wait are queued and the others are refused. When the quorum
+   * returns, the queued commands are applied.
+   */
   set hasQuorum(hasQuorum: boolean) {
     this.#hasQuorum = hasQuorum;
     if (!hasQuorum) return;
@@ -63,7 +67,7 @@ export class InstantOwnership {
     return this.#machine.get(vm);
   }
 
-  /** A command that no host proposed, such as that of an earlier life. */
+  /** Applies a command that no running host proposed, such as one from before a restart. */
   apply(command: OwnershipCommand): OwnershipAnswer {
     this.#applied += 1;
     const answer = decodeAnswer(this.#machine.execute(encodeCommand(command)));
@@ -71,7 +75,7 @@ export class InstantOwnership {
     return answer;
   }
 
-  /** What one host sees of it. */
+  /** The Ownership port for one host. */
   portOf(host: string): Ownership {
     assert(this.#hosts.includes(host), `${host} is of the group`);
     return {

@@ -20,7 +20,7 @@ import { SimulatedHypervisor } from './simulated-hypervisor.ts';
 
 type Adopt = Extract<NodeMessage, { readonly type: 'adopt' }>;
 
-/** A host that adopts: its log has two members, its node answers what the test wants. */
+/** A host that adopts VMs. Its cluster has two members, and the test scripts its node's replies. */
 class Host {
   readonly log = new InstantOwnership({ hosts: ['a', 'b'], defer: setImmediate });
   readonly hypervisor = new SimulatedHypervisor({ defer: setImmediate });
@@ -66,7 +66,10 @@ function codeOf(outcome: Outcome<unknown>): string {
   return outcome.ok ? 'ok' : outcome.error.code;
 }
 
-/** The log answers in turns of the event loop: time says nothing of them on a busy machine. */
+/**
+ * The log answers after some event-loop turns, so count turns. A sleep is unreliable on a busy
+ * machine.
+ */
 async function turns(): Promise<void> {
   for (let turn = 0; turn < 10; turn += 1) await new Promise((resolve) => setImmediate(resolve));
 }

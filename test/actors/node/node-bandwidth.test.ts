@@ -12,7 +12,7 @@ import type { BulkLink } from '../../../src/ports/transport.ts';
 interface Wire {
   readonly view: NodeView;
   readonly table: BandwidthTable;
-  /** What the link of each peer was last told; absent when nothing. */
+  /** The last bandwidth limit set on each peer's link. Absent if none was set. */
   readonly rates: Map<string, number>;
   up(peer: string, bulk?: BulkLink): void;
 }
@@ -94,7 +94,7 @@ test('the CPU limit holds the links that send, and leaves an idle one room to be
   } as unknown as NodeContext;
   const budget: CpuBudget = { maxCpuPercent: 50, usedUs: () => usedUs };
   const governor = new LinkGovernor(budget, view.links, table, context);
-  // 200 MB cost 200 ms of CPU in 200 ms: half a core is 500 MB/s.
+  // Sending 200 MB uses 200 ms of CPU in 200 ms, so half a core allows 500 MB/s.
   const pass = (bytes: Readonly<Record<string, number>>): void => {
     nowUs = timers.at(-1) ?? 0;
     for (const [peer, count] of Object.entries(bytes)) {

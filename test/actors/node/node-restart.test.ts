@@ -1,4 +1,4 @@
-/** A node that starts again, and finds guests and names of an earlier process. */
+/** A restarted node finds the guests and VM names that its previous process left. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { upgrade } from '../../../src/actors/node/upgrade.ts';

@@ -1,4 +1,4 @@
-/** Nodes on this host's kernel: their group's log on files, their links over TLS. */
+/** Real nodes on this machine, with the cluster's log in files and links over TLS. */
 import assert from 'node:assert/strict';
 import { existsSync, mkdirSync, mkdtempSync, readdirSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';

@@ -1,4 +1,4 @@
-/** Nodes over simulated leaves, whose links carry encoded envelopes, for the tests of the node's actor. */
+/** Nodes with simulated ports, whose links carry encoded envelopes. For tests of the node actor. */
 import assert from 'node:assert/strict';
 import { dwcp } from '#wire';
 import { createNactHost } from '../../../src/actors/host/nact-host.ts';
@@ -137,7 +137,7 @@ export function migrate(
   }));
 }
 
-/** As a node's start of a guest does it: in the log first. */
+/** Starts a guest the way a node does, registering it in the log first. */
 export async function launch(
   node: TestNode,
   log: InstantOwnership,

@@ -1,4 +1,4 @@
-/** The node's actor, from a wish to its receipt. */
+/** The node actor, from a migration request to its receipt. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { encodeRecordValue } from '../../../src/actors/migration/records.ts';
@@ -21,7 +21,7 @@ import {
 } from './node-world.ts';
 import { SimulatedHypervisor } from './simulated-hypervisor.ts';
 
-/** Two linked nodes, of which a runs the guest "vm". */
+/** Two linked nodes. Node a runs the guest "vm". */
 async function pairWithGuest(storages: { a?: Storage; b?: Storage } = {}) {
   const log = newLog();
   const a = await startTestNode('a', log, storages.a);
@@ -207,7 +207,7 @@ describe('two nodes', () => {
     await until(() => states(b)[0] === 'running', 'b committed');
     link.cut();
     await stop(b);
-    // As a process that was killed between the commit and the resume would leave it.
+    // Recreate the state left by an agent that was killed between the commit and the resume.
     const [copy] = b.hypervisor.copies.values();
     assert.ok(copy !== undefined);
     copy.state = 'paused';

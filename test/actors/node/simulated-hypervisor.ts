@@ -1,4 +1,7 @@
-/** The Hypervisor port without memory: guests that only run, stop and move. Copies outlive agents. */
+/**
+ * A Hypervisor without guest memory: its guests only run, pause and migrate. They survive an
+ * agent's restart.
+ */
 
 import type {
   Guest,
@@ -14,7 +17,7 @@ import type {
 import { PAGE_DIGEST_BYTES } from '../../../src/ports/memory.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../../src/util/errors.ts';
 
-/** One copy of a guest on one host: what a process would be. */
+/** One copy of a guest on one host. It stands in for the guest's process. */
 export interface SimulatedCopy {
   readonly reference: GuestReference;
   readonly description: GuestDescription;
@@ -22,7 +25,7 @@ export interface SimulatedCopy {
 }
 
 export interface SimulatedHypervisorOptions {
-  /** Happens later, never inside the call that asked. */
+  /** Runs its argument later, never inside the call. */
   readonly defer: (run: () => void) => void;
   /** Pages whose digest at this host differs from what was sent. */
   readonly damagedPages?: ReadonlySet<number>;
@@ -30,7 +33,7 @@ export interface SimulatedHypervisorOptions {
 
 export class SimulatedHypervisor implements Hypervisor {
   readonly kind = 'memory';
-  /** By socket path. Given to the next hypervisor of this host after a restart. */
+  /** Keyed by socket path. After a restart, the host's new hypervisor takes over this map. */
   readonly copies: Map<string, SimulatedCopy>;
   readonly #options: SimulatedHypervisorOptions;
 

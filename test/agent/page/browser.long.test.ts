@@ -1,4 +1,6 @@
-/** The page as people see it. A screenshot of each view stays in build/page, to be looked at. */
+/**
+ * Tests the web UI in a browser. A screenshot of each view is left in build/page for inspection.
+ */
 import assert from 'node:assert/strict';
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -13,7 +15,7 @@ import { CONSENSUS, RECEIPT, STATUS } from '../samples.ts';
 
 const SCREENSHOTS = fileURLToPath(new URL('../../../../build/page/', import.meta.url));
 const MIB = 2 ** 20;
-/** What a browser would take for an image that runs a script. */
+/** If this name were not escaped, a browser would parse it as an image that runs a script. */
 const HOSTILE = 'db<img src=x onerror="document.title=`taken`">';
 
 const running: MigrationStatus = {

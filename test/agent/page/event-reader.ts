@@ -1,4 +1,4 @@
-/** A reader of the live feed. As in a browser, an event counts only once the event is whole. */
+/** A client of the live feed. As in a browser, an event counts only once it has fully arrived. */
 export class EventReader {
   readonly documents: Map<string, unknown> = new Map();
   readonly types: string[] = [];

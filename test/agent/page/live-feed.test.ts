@@ -1,4 +1,4 @@
-/** The live feed under readers that do not read, and under cut streams. */
+/** Tests the live feed with stalled readers and interrupted streams. */
 import assert from 'node:assert/strict';
 import { EventEmitter } from 'node:events';
 import type { ServerResponse } from 'node:http';
@@ -7,7 +7,10 @@ import { LiveFeed } from '../../../src/agent/page/live-feed.ts';
 import { seededStream } from '../../../src/util/seeded-stream.ts';
 import { EventReader } from './event-reader.ts';
 
-/** As much of a response as a feed uses; `isFull` is what a socket says whose peer does not read. */
+/**
+ * The part of a ServerResponse that the feed uses. `isFull` simulates backpressure from a client
+ * that does not read.
+ */
 class FakeReader extends EventEmitter {
   readonly heard: string[] = [];
   isFull = false;
@@ -69,7 +72,7 @@ test('a reader whose stream is cut at 100 random bytes misses no change', (conte
     reader.hear(text.slice(0, random.below(text.length + 1)));
     reader.cut();
     connection.emit('close');
-    // A long absence outlasts the patches that the feed keeps.
+    // Sometimes make more changes while the reader is disconnected than the feed keeps patches for.
     change(cut % 50 === 0 ? 3000 : random.below(10));
     connection = connect(feed, reader.lastId);
     reader.hear(connection.heard.splice(0).join(''));

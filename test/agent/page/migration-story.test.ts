@@ -1,4 +1,4 @@
-/** What the page says of a move, from look to look. */
+/** How the web UI describes a migration across successive status samples. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { MigrationStoryBuilder } from '../../../src/agent/page/migration-story.ts';

@@ -1,4 +1,4 @@
-/** The page as any client sees it, on a server of the test's own. */
+/** Tests the web UI over HTTP, against a server that the test starts. */
 import assert from 'node:assert/strict';
 import { get, type IncomingMessage, request } from 'node:http';
 import { after, before, test } from 'node:test';
@@ -20,7 +20,7 @@ const node = new FakeNode();
 let nowMs = 0;
 const access = new PageAccess(() => nowMs);
 let server: MetricsServer;
-/** Of somebody who opened a link. */
+/** The session cookie of a user who opened a login link. */
 let cookie = '';
 before(async () => {
   server = await startMetricsServer(node, LISTEN, {
@@ -63,7 +63,7 @@ function post(secret: string, headers: Record<string, string> = {}): Promise<Ans
   return ask('/login', headers, 'POST', secret);
 }
 
-/** Collects what a reader of the events hears, until it hangs up. */
+/** Subscribes to the event stream and collects events until it is closed. */
 function listen(lastId?: string) {
   const reader = new EventReader();
   let status = 0;
@@ -186,7 +186,7 @@ test('a reader that names its last event gets only the changes since', async () 
 test('one reader too many is refused with the reason, until another leaves', async () => {
   const readers = Array.from({ length: 32 }, () => listen());
   await until(() => {
-    // The readers of the test before may still be leaving.
+    // The previous test's readers may still be disconnecting.
     for (const [at, reader] of readers.entries()) if (reader.isRefused()) readers[at] = listen();
     return readers.every(({ types }) => types.length > 0);
   });
@@ -195,7 +195,7 @@ test('one reader too many is refused with the reason, until another leaves', asy
   for (const reader of readers) reader.close();
   let next = listen();
   await until(() => {
-    // The server may not have noticed yet that there is room.
+    // The server may not have noticed yet that a reader's slot is free.
     if (next.isRefused()) next = listen();
     return next.types.length > 0;
   });
@@ -233,7 +233,7 @@ test('a thousand VMs are sent once, and a newcomer takes no change from other re
   node.migrationList = [];
   let reader = listen();
   t.after(() => reader.close());
-  // The readers of the test before may still be leaving.
+  // The previous test's readers may still be disconnecting.
   await until(() => {
     if (reader.isRefused()) reader = listen();
     return reader.types.length > 1;

@@ -1,4 +1,7 @@
-/** Writers of a VM's RAM that no readable /proc/PID/maps shows, and the accelerator's name. */
+/**
+ * Detecting writers of a VM's RAM that no readable /proc/PID/maps shows, and detecting the
+ * accelerator.
+ */
 import assert from 'node:assert/strict';
 import { execFile, execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -28,7 +31,7 @@ function scratch(t: TestContext): string {
 /** A vhost-user back-end that answers only GET_FEATURES (1) and GET_PROTOCOL_FEATURES (15). It never maps any RAM. */
 async function startBackEnd(t: TestContext): Promise<string> {
   const path = join(scratch(t), 'socket');
-  // The words are the request, flags, the payload's size and 64 feature bits.
+  // Each reply consists of the request, the flags, the payload size and 64 feature bits.
   const replies = [Uint32Array.of(1, 5, 8, 1 << 30, 1), Uint32Array.of(15, 5, 8, 0, 0)];
   const server = createServer((socket) => {
     let unread = Buffer.alloc(0);

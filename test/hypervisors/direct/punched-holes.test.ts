@@ -31,7 +31,7 @@ async function start(t: TestContext, hasOwnTables: boolean, isHuge: boolean = fa
       assert.equal(dirtyPages, found.size());
       return span(0, FILES * PAGES).filter((page) => found.has(page));
     },
-    /** Punches from a third process. */
+    /** Punches a hole from a third process. */
     punch(first: number, count: number): void {
       const place = ['-o', (first % PAGES) * PAGE_BYTES, '-l', count * PAGE_BYTES].map(String);
       execFileSync('fallocate', ['--punch-hole', ...place, pathOf(first)]);
@@ -121,7 +121,10 @@ for (const hasOwnTables of [false, true]) {
   });
 }
 
-/** Lets the kernel make a few huge pages on demand while the test runs. False where this user may not. */
+/**
+ * Lets the kernel allocate a few huge pages on demand during the test. Returns false if this user
+ * lacks permission.
+ */
 function allowHugePages(t: TestContext, count: number): boolean {
   const path = '/proc/sys/vm/nr_overcommit_hugepages';
   try {

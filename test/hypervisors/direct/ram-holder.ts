@@ -6,7 +6,10 @@ import type { TestContext } from 'node:test';
 import type { RamFile } from '../../../src/hypervisors/qemu/direct/ram-files.ts';
 import { sharedFiles } from '../../../src/hypervisors/qemu/memory.ts';
 
-/** Pages are numbered through all files. `remove` and `drop` are the two calls of QEMU's balloon. */
+/**
+ * Page numbers run on across all files. `remove` and `drop` are the two calls that QEMU's balloon
+ * makes.
+ */
 const PROGRAM = `
 import mmap, os, sys
 count, pages, flags = map(int, sys.argv[1:])

@@ -1,4 +1,4 @@
-/** An agent that is killed while it starts to track a process leaves that process as it was. */
+/** If an agent is killed while it starts to track a process, that process must be unharmed. */
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
