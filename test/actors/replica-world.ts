@@ -221,7 +221,7 @@ export class ReplicaWorld {
     return proposed;
   }
 
-  /** All hosts have the same commands, each once. */
+  /** Asserts that every host's commands are a prefix of one sequence, which has no duplicates. */
   assertSame(): void {
     const lists = [...this.boots.values()].map(({ application }) => application.commands);
     const longest = lists.reduce((a, b) => (b.length > a.length ? b : a), []);
@@ -237,7 +237,7 @@ export class ReplicaWorld {
 export interface Proposed {
   readonly text: string;
   outcome: Outcome<string> | null;
-  /** True once the replica that took the proposal has crashed, so no answer will come. */
+  /** True once the replica that took the proposal is gone, so no answer will come. */
   readonly isLost: () => boolean;
 }
 

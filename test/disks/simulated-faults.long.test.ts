@@ -45,7 +45,8 @@ test('a stale mark that a full disk kept after an abort is cleared later', () =>
   const { write } = SimImageRecords.prototype;
   let isFull = false;
   let refusedRevocations = 0;
-  // Every departure fails once its mark is written, and the disk is still full for the next write.
+  // Fail every write of a `left` record after it is stored, and also the write that would revoke
+  // it.
   const filling: typeof write = function (this: SimImageRecords, record) {
     if (isFull && record.state === 'here') {
       isFull = false;

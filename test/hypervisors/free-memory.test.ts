@@ -26,7 +26,10 @@ interface Process {
   readonly touchedGib: number;
 }
 
-/** Where `/proc` and `/sys` of a host lie that has `freeGib` of memory, and its processes. */
+/**
+ * Creates a fake `/proc` and `/sys` for a host with `freeGib` of free memory and these processes.
+ * Returns their root.
+ */
 function host(freeGib: number, processes: readonly Process[] = []): string {
   const root = mkdtempSync(join(tmpdir(), 'dwcp-room-'));
   hosts.push(root);
@@ -116,7 +119,7 @@ test('what a migration is about to fill is no room, until it lets go of it', () 
   const reservedBytes = 100 * GIB - freeMemoryBytes(root);
   release();
   release();
-  // What this process has filled may be of it.
+  // Memory that this process has already touched may be subtracted from the reservation.
   assert.ok(reservedBytes > 49 * GIB && reservedBytes <= 50 * GIB);
   assert.equal(freeMemoryBytes(root), 100 * GIB);
 });

@@ -20,10 +20,13 @@ import { kill } from './kill.ts';
 
 const PAGE_BYTES = 4096;
 const RAM_BYTES = 256 * 2 ** 20;
-/** A lap over all pages takes about three seconds. */
+/** Writing every page once takes about three seconds. */
 const DIRTY_BYTES_PER_SEC = 64 * 2 ** 20;
 const BOOT_WITHIN_MS = 120_000;
-/** The guest makes up for no more of a late tick: `kCatchUpMaxNs` in scripts/guests/linux-init.cc. */
+/**
+ * The most that the guest catches up after a late tick. See `kCatchUpMaxNs` in
+ * scripts/guests/linux-init.cc.
+ */
 const CATCH_UP_MAX_MS = 200;
 
 interface LinuxGuest {
@@ -139,7 +142,7 @@ describe('the Linux guest', () => {
     await qmp.ask('cont');
     await counted((counts().at(-1) ?? 0) + 50);
     const page = dirtiedPage(old, await stopped());
-    // What a migration does that loses one write.
+    // Simulate a migration that loses one write.
     const file = openSync(memory, 'r+');
     writeSync(file, old.subarray(page, page + PAGE_BYTES), 0, PAGE_BYTES, page);
     closeSync(file);
@@ -151,7 +154,10 @@ describe('the Linux guest', () => {
   });
 });
 
-/** Where a page starts of which only the stamp in front changed: the workload's own, not the kernel's. */
+/**
+ * Returns the offset of a page in which only the leading stamp changed. Such a page belongs to the
+ * workload, not the kernel.
+ */
 function dirtiedPage(old: Buffer, now: Buffer): number {
   for (let at = 0; at < RAM_BYTES; at += PAGE_BYTES) {
     const [stamp, rest, end] = [at, at + 8, at + PAGE_BYTES];

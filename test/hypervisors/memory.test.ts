@@ -46,7 +46,7 @@ async function worksOn(guest: Guest): Promise<void> {
 
 test('a frozen guest stands still, shows the gap to itself, and keeps its invariant', async () => {
   const guest = await startGuest(10 * 2 ** 20);
-  // A gap needs an operation on either side.
+  // The guest measures a gap only if it has an operation before and after it.
   await worksOn(guest);
   await ask<void>((done) => freeze(guest.reference, done));
   assert.equal(await ask((done) => guest.state(done)), 'fenced');

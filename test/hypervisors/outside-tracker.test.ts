@@ -1,4 +1,7 @@
-/** Writes of another process to a shared file. The two steps that spare KVM's tables need no KVM to be checked. */
+/**
+ * Tracks another process's writes to a shared file. The two steps that avoid disturbing KVM's page
+ * tables can be tested without KVM.
+ */
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { createInterface } from 'node:readline';
@@ -7,7 +10,10 @@ import { createPageSet, trackOutside } from '../../src/native.ts';
 
 const PAGES = 64;
 const needsRoot = process.getuid?.() === 0 ? false : 'tracking another process needs root';
-/** Prints its address, then writes to the pages of each line and answers. The upper half begins as holes. */
+/**
+ * Prints its mapping's address. For each input line it then writes to the listed pages and replies.
+ * The upper half of the file starts as a hole.
+ */
 const WRITER = `
 import ctypes, mmap, os, sys
 file = os.memfd_create("ram")

@@ -13,7 +13,7 @@ import {
 import { promised } from '../../src/util/promised.ts';
 import { until } from '../util/until.ts';
 
-/** The first thread ends by the plain system call, which the others outlive. */
+/** The main thread exits through the raw system call, which leaves the other threads running. */
 const HEADLESS = `
 import ctypes, threading, time
 threading.Thread(target=time.sleep, args=(60,)).start()
@@ -47,7 +47,10 @@ test('a process is there, can be stopped and killed while any of its threads liv
   }
 });
 
-/** The parent seizes its child, and prints the child's pid; 0 where the kernel refuses. */
+/**
+ * The parent attaches to its child with PTRACE_SEIZE and prints the child's pid, or 0 if the kernel
+ * refuses.
+ */
 const TRACING = `
 import ctypes, subprocess, sys
 child = subprocess.Popen(["cat"])

@@ -102,10 +102,10 @@ test('two definitions differ by the first thing that an operator would name', ()
     differenceBetween({ ...VM, cpuModel: 'host-cpu' }, VM) ?? '',
     /^the CPU model is host-cpu/,
   );
-  // QEMU 7.2 has one for memory cards, which newer ones have not.
+  // QEMU 7.2 creates a default SD card drive, and newer versions do not.
   const unused = { name: 'sd0', device: null, isRemovable: true, medium: null };
   assert.equal(differenceBetween({ ...VM, drives: [unused] }, VM), null);
-  // Names that QEMU makes up for its nodes are of no concern.
+  // Node names that QEMU generates are ignored.
   const renamed = { ...VM, drives: [{ ...disk, medium: medium('/a.raw', { nodeName: 'x' }) }] };
   assert.equal(differenceBetween(withDisk, renamed), null);
 });

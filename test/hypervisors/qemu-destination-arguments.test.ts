@@ -44,7 +44,10 @@ async function start(name: string, argv: readonly string[]): Promise<[RunningQem
   return [running, await openQmp({ path: running.qmpPath, onEvent: () => {}, onClose: () => {} })];
 }
 
-/** Starts what the VM is now, and returns how that differs from the VM; then the words of its command line. */
+/**
+ * Starts a destination QEMU for the VM's current state. Returns how it differs from the VM, and its
+ * command line.
+ */
 async function destinationOf(
   name: string,
   [running, qmp]: readonly [RunningQemu, Qmp],

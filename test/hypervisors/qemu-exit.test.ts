@@ -27,7 +27,7 @@ test('a QEMU whose socket closes before its process has ended is still noticed t
     });
   });
   await new Promise<void>((resolve) => server.listen(qmpPath, resolve));
-  // Stands for QEMU: its life is apart from the socket's.
+  // Stands in for the QEMU process, so that the process and the QMP socket can end independently.
   const child = spawn('sleep', ['60'], { stdio: 'ignore' });
   const pid = child.pid ?? assert.fail('no process');
   const startTicks = readStartTicks(pid) ?? assert.fail('no process');
@@ -43,7 +43,7 @@ test('a QEMU whose socket closes before its process has ended is still noticed t
   for (const socket of connections) socket.destroy();
   await delay(100);
   assert.equal(exits.join(), '', 'the process lives');
-  // A node that looks at its guests meanwhile reconnects; that must not end the watch.
+  // A node that polls its guests meanwhile reconnects to QMP. That must not cancel the exit watch.
   server.close();
   guest.state(() => {});
   await delay(20);

@@ -24,10 +24,11 @@ function lacksGroups(): string | false {
 test('a QEMU that allocates ahead is in its own control group from its first step', {
   skip: lacksGroups(),
 }, async () => {
-  // The stand-in tells its group and ends, and the error quotes its log.
+  // The fake QEMU prints its cgroup and exits, and the launch error quotes that output.
   const qemu = { binary: 'sh', args: ['-c', 'exec grep ^0:: /proc/self/cgroup'], env: {} };
   const launching = launchQemu(qemu, AHEAD, folder);
-  // This process moves no child while it is blocked, so a child that did not wait tells this process's group.
+  // Block this process, so that it cannot move the child to its cgroup yet. A child that failed to
+  // wait would print this process's cgroup.
   execFileSync(process.execPath, ['--eval', '']);
   await assert.rejects(
     launching,
@@ -43,7 +44,8 @@ test('a missing QEMU is named as missing, whether or not it would allocate ahead
 });
 
 test('a QEMU is not handed over while it listens but has not finished starting', async () => {
-  // The stand-in listens at once, and answers on its second monitor only after it has left a mark.
+  // The fake QEMU listens at once, but answers on its second monitor only after it has written a
+  // marker.
   const program = `
     const { connect, createServer } = require('node:net');
     const [own, ready] = process.argv.filter((word) => word.startsWith('unix:'));

@@ -11,7 +11,7 @@ import { plainTaps } from '../../src/hypervisors/qemu/launch/tap-links.ts';
 import { asMonitors, monitorArguments, readMonitors } from '../../src/hypervisors/qemu/monitors.ts';
 import type { Qmp } from '../../src/hypervisors/qemu/qmp.ts';
 
-/** As QEMU 10 says it. */
+/** Output in the format of QEMU 10. */
 const INFO = `hub 0
  \\ hub0port0: #net139: index=0,type=tap,ifname=tap3,script=no,downscript=no
 card.0: index=0,type=nic,model=virtio-net-pci,macaddr=52:54:00:12:34:56
@@ -59,7 +59,7 @@ test('no script, helper or open file of the source is asked for by a destination
   assert.equal(plain('-netdev', 'user,id=n', '-S'), '-netdev user,id=n -S');
   const args = ['-netdev', 'tap,id=n,script=/x/up'];
   assert.equal(readDestinationTerms({ args, taps: [] }).args[1], `id=n,${none}`);
-  // An earlier release does not say what its script did.
+  // An earlier release does not report what its network script did.
   assert.throws(() => readDestinationTerms({ args }), { code: 'ERR_DWCP_PROTOCOL' });
   assert.equal(asTapLinks([{ id: 1 }]), null);
 });

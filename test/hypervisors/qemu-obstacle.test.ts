@@ -1,4 +1,4 @@
-/** The choice of data path, on real QEMUs that stand still. */
+/** Tests the choice of data path on real, paused QEMUs. */
 import assert from 'node:assert/strict';
 import { execFileSync, spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
@@ -24,7 +24,7 @@ function scratch(t: TestContext): string {
   return folder;
 }
 
-/** A machine with a NUMA node on each path. */
+/** Starts a VM with one NUMA node per path, each backed by that path. */
 async function start(t: TestContext, paths: readonly string[], share: string = 'on') {
   const nodes = paths.flatMap((path, at) => [
     ...['-object', `memory-backend-file,id=n${at},size=16M,share=${share},mem-path=${path}`],
@@ -67,7 +67,7 @@ test('another process that maps one of the RAM files is named, for as long as it
 });
 
 test('a device that writes past QEMU is named', async (t) => {
-  // The devices are plain files in a /dev that only their holder sees.
+  // The devices are plain files in a private /dev that only the process holding them sees.
   const own = ['--map-root-user', '--mount', 'sh', '-c'];
   const mount = 'mount -t tmpfs tmpfs /dev && mkdir /dev/vfio';
   if (spawnSync('unshare', [...own, mount]).status !== 0) return t.skip('no mount namespace');

@@ -5,7 +5,7 @@ import { OwnRam } from '../../src/hypervisors/qemu/direct/own-ram.ts';
 const SHARED = 'memory-backend-memfd,id=ram0,size=64M,share=on';
 const MACHINE = ['-machine', 'q35,memory-backend=ram0', '-m', '64M'];
 
-/** What QEMU is told of its RAM; null where the arguments stay as they are. */
+/** Returns the RAM backend option passed to QEMU, or null if the arguments are left unchanged. */
 function backendOf(...args: readonly string[]): string | null {
   const ram = new OwnRam(args);
   try {

@@ -1,4 +1,7 @@
-/** Once `cont` is on its way only QEMU may fail a resume: an operator who hears of a failure wakes the source's copy. */
+/**
+ * Once `cont` has been sent, a resume may fail only on QEMU's own error. An operator who sees a
+ * failure will resume the source's copy.
+ */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { SimRamFile } from '../../sim/hypervisor/direct/ram-file.ts';

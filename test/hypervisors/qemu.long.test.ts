@@ -47,7 +47,7 @@ async function start(name: string, extra: readonly string[]): Promise<RunningQem
   ];
   const running = await launchQemu(qemu, args, join(folder, name));
   started.push(running);
-  // Its QMP socket may be there before this is.
+  // The QMP socket may appear before the serial file does.
   const serial = join(folder, name, 'serial');
   await until(() => existsSync(serial), 'QEMU creates its serial port');
   return running;
@@ -57,7 +57,10 @@ function open(running: RunningQemu): Promise<Qmp> {
   return openQmp({ path: running.qmpPath, onEvent: () => {}, onClose: () => {} });
 }
 
-/** What the named QEMUs printed one after another is one text: the switch may cut a line in two. */
+/**
+ * Joins the serial output of the named QEMUs in order, because a switchover may split a line
+ * between two of them.
+ */
 function ticks(...names: readonly string[]): number[] {
   const text = names.map((name) => readFileSync(join(folder, name, 'serial'), 'latin1')).join('');
   const lines = text.split('\n').slice(0, -1);
@@ -156,7 +159,7 @@ test('QEMU slows its guest down when it is told to, not before, and no longer th
     runDialogue(qmp, prepareMigration('source', { mayThrottle: true }), done),
   );
   await promised((done) => runDialogue(qmp, throttleMigration(0), done));
-  // Never done: what its guest dirties is more than it may leave over.
+  // This migration never converges, because the guest dirties more than the downtime limit allows.
   await qmp.ask('migrate-set-parameters', { 'max-bandwidth': 400_000, 'downtime-limit': 1 });
   const sink = createServer((near) => void near.resume().on('error', () => {}));
   t.after(() => sink.close());

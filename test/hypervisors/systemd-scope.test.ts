@@ -1,4 +1,7 @@
-/** The call that asks systemd for a guest's scope, against a busctl that only records or refuses. */
+/**
+ * Tests the request to systemd for a guest's scope, against a fake busctl that records or refuses
+ * it.
+ */
 import assert from 'node:assert/strict';
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';

@@ -1,4 +1,4 @@
-/** The authority's list of what it took back: how it is made, and what of it a node does not take. */
+/** How the CA creates its CRL, and which CRLs a node rejects. */
 import '../../src/identity/reflect.ts';
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
@@ -99,7 +99,7 @@ interface Parts {
   readonly issuer?: string;
 }
 
-/** One that may be wrong in one respect. */
+/** Builds a CRL, which `parts` can make invalid in one respect. */
 async function listWith(parts: Parts): Promise<string> {
   const { signer = authority, nextUpdate = new Date(Date.now() + DAY_MS) } = parts;
   const crl = await x509.X509CrlGenerator.create({

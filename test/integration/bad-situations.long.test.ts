@@ -1,4 +1,7 @@
-/** What a host can lack or refuse: each a coded error that names it and says what to do, and exit 1. */
+/**
+ * Things that a host can lack or refuse. Each must give exit status 1 and a coded error that names
+ * the problem and its fix.
+ */
 import assert from 'node:assert/strict';
 import { execFile, spawn } from 'node:child_process';
 import {
@@ -169,7 +172,7 @@ function processesNaming(path: string): readonly string[] {
     .filter((line) => line.includes(`${path}/`));
 }
 
-/** Empty when it ended meanwhile. */
+/** Empty if the process has exited meanwhile. */
 function commandLine(pid: string): string {
   try {
     return readFileSync(`/proc/${pid}/cmdline`, 'utf8').replaceAll('\0', ' ');

@@ -1,4 +1,7 @@
-/** An old copy of a data directory is found out by the log of the group, and its agent ends. */
+/**
+ * The cluster's log detects an agent that runs on an old copy of a data directory, and that agent
+ * exits.
+ */
 import assert from 'node:assert/strict';
 import { cpSync, renameSync, rmSync } from 'node:fs';
 import { after, before, test } from 'node:test';
@@ -20,7 +23,8 @@ test('an agent on an old copy of its data directory ends, and the group goes on'
   cpSync(directory, `${directory}-copy`, { recursive: true });
   await cluster.restart('c');
   await clientOf(cluster, 'a').startGuest('memory', 'vm', { memoryBytes: 4 * 2 ** 20 });
-  // The original lives on: a guest of it starts only after this life of it is in the log.
+  // Keep using the original. Starting a guest guarantees that the log has recorded this start of
+  // its agent.
   await clientOf(cluster, 'c').startGuest('memory', 'unknown-to-the-copy', {
     memoryBytes: 4 * 2 ** 20,
   });

@@ -1,4 +1,7 @@
-/** Agents with a content cache: what a host has seen of a guest, or of another one like it, is not sent again. */
+/**
+ * Agents with a content cache do not resend pages that the destination has seen before, from this
+ * guest or a similar one.
+ */
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
@@ -88,7 +91,7 @@ test('a flipped bit in each page and each entry of a cache costs bytes and never
   onCluster(async (world) => {
     await world.start('vm');
     const first = await world.move('vm', 'a', 'b');
-    // Under the running agent: it reads what is on disk when it needs it.
+    // Corrupt the pages while the agent runs. It reads them from disk on demand.
     for (const file of world.files('b', '.pages')) {
       flip(file, 0, 2 * PAGE_BYTES);
     }
@@ -98,7 +101,7 @@ test('a flipped bit in each page and each entry of a cache costs bytes and never
     assert.ok(cache.corruptPages > 0.4 * FULL_PAGES, `${cache.corruptPages}`);
     assert.ok(rotten.wireBytes > 0.4 * first.wireBytes, 'what had rotted came whole');
     assert.ok(rotten.wireBytes < 0.8 * first.wireBytes, 'what had not was not sent');
-    // And under one that starts on it.
+    // Corrupt the index too, and restart the agent on it.
     for (const file of world.files('b', '.index')) flip(file, 64, 48);
     await world.restart('b');
     await world.start('third');
@@ -143,7 +146,7 @@ class World {
     return receipt;
   }
 
-  /** And both hosts have kept what went by. */
+  /** Migrates the guest, then waits until both hosts have cached the transferred pages. */
   async move(name: string, from: string, to: string): Promise<MigrationReceipt> {
     const receipt = await this.moved(name, from, to);
     for (const node of [from, to]) {
@@ -205,7 +208,7 @@ function cacheDir(directory: string, node: string): string {
   return join(directory, node, 'cache');
 }
 
-/** One bit of every `step` bytes, from `start` on. */
+/** Flips one bit every `step` bytes, beginning at `start`. */
 function flip(file: string, start: number, step: number): void {
   const bytes = readFileSync(file);
   for (let at = start; at < bytes.length; at += step) bytes[at] = (bytes[at] ?? 0) ^ 0x10;

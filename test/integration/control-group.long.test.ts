@@ -1,4 +1,7 @@
-/** A service manager ends the whole control group of an agent: the guests that it started live on. */
+/**
+ * When a service manager kills an agent's whole cgroup, the guests that the agent started must
+ * survive.
+ */
 import assert from 'node:assert/strict';
 import { mkdtempSync, readFileSync, rmdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -10,7 +13,7 @@ import { until } from '../util/until.ts';
 
 const MEMORY = { memoryBytes: 16 * 2 ** 20, dirtyBytesPerSec: 2 ** 20 };
 
-/** Null where this user may make none, as in most containers. */
+/** Creates a cgroup. Returns null if this user lacks permission, as in most containers. */
 function makeGroup(): string | null {
   try {
     const group = mkdtempSync(join(rootOfGroups() ?? '/nowhere', 'dwcp-test-'));
@@ -28,7 +31,7 @@ test('guests outlive the whole control group of their agent, and its next life f
   skip,
 }, async () => {
   assert.ok(group !== null);
-  // The agent of `a` is born in the group, as a service is.
+  // Agent a starts inside the cgroup, as a service does.
   const enter = ['sh', '-c', `echo $$ > ${group}/cgroup.procs && exec "$@"`, 'sh'];
   let cluster: DemoCluster | null = null;
   try {

@@ -1,4 +1,7 @@
-/** Real agents killed with SIGKILL while a real guest moves: it runs in one place, and a move goes on or ends. */
+/**
+ * Kills real agents with SIGKILL during a real migration. The guest must run on exactly one host,
+ * and the migration must continue or end.
+ */
 import assert from 'node:assert/strict';
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
@@ -10,12 +13,14 @@ import { until, untilEqual } from '../util/until.ts';
 
 const GUEST = 'vm';
 const MEMORY_BYTES = 128 * 2 ** 20;
-/** The first round then takes seconds: room for a kill in its middle. */
+/** At this rate the first round takes seconds, long enough to kill an agent during it. */
 const SLOW_BYTES_PER_SEC = 16 * 2 ** 20;
 const KILL_AFTER_BYTES = 8 * 2 ** 20;
-/** The grace of host a. The others keep the default of minutes, which outlasts any restart. */
+/**
+ * Host a's grace period. The other hosts keep the default of minutes, which outlasts any restart.
+ */
 const RESUME_GRACE_MS = 4000;
-/** A guest that stood still while its source waited would show the whole grace as its gap. */
+/** If the guest were paused while its source waited, its gap would be the whole grace period. */
 const GAP_MS_MAX = RESUME_GRACE_MS - 1000;
 const ENDED: ReadonlySet<MigrationPhase> = new Set(['completed', 'failed', 'cancelled']);
 
@@ -40,7 +45,7 @@ function arrived(source: string, node: string): Promise<GuestStatus> {
   return until(async () => {
     const guest = await guestAt(node);
     const isGone = (await guestAt(source)) === undefined;
-    // Its process ends a moment before the source's session does.
+    // The guest's process exits slightly before the source's migration session ends.
     const isOver = (await clientOf(cluster, source).migrations()).every(({ phase }) =>
       ENDED.has(phase),
     );
@@ -57,7 +62,8 @@ async function killInPrecopy(source: string, victim: string): Promise<MigrationP
     { to: 'b', maxBandwidth: SLOW_BYTES_PER_SEC },
     (progress) => {
       if (killing !== null || progress.ackedBytes < KILL_AFTER_BYTES) return;
-      // The rounds do not wait for this record, and a restarted source needs it to go on.
+      // The rounds start without waiting for this record, but a restarted source needs it to
+      // continue.
       if (!existsSync(join(cluster.directory, source, 'data/outgoing', progress.migrationId)))
         return;
       phase = progress.phase;

@@ -1,4 +1,4 @@
-/** Two nodes on this host: what their operators declare about the network between them, and what becomes of it. */
+/** How the encryption settings of two local nodes determine whether their link is encrypted. */
 import assert from 'node:assert/strict';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -38,7 +38,7 @@ after(() => rmSync(directory, { recursive: true, force: true }));
 interface Two {
   readonly a: DwcpNode;
   readonly b: DwcpNode;
-  /** What both wrote to their logs. */
+  /** The log lines of both nodes. */
   readonly logged: readonly string[];
   stop(): Promise<void>;
 }

@@ -1,4 +1,4 @@
-/** Three real agents, and one of them is emptied by a command. */
+/** Evacuates one of three real agents from the command line. */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { join } from 'node:path';
@@ -33,7 +33,7 @@ function clientOf(node: string) {
   return client;
 }
 
-/** On the agent of `node`, one document a line. */
+/** Runs dwcp against the agent of `node`, and parses one JSON document per line. */
 async function dwcp(node: string, ...args: readonly string[]): Promise<readonly Plan[]> {
   const config = join(cluster.directory, `${node}.yaml`);
   const env = { ...process.env, DWCP_NO_SETUP: '1' };
@@ -133,7 +133,8 @@ test('a plan outlives the agent that runs it, killed with moves under way', asyn
   await cluster.crash(planner);
   await cluster.restart(planner);
   await until(async () => (await planNow().catch(() => undefined))?.state === 'ended');
-  // The plan may end before the planner has all its links, and before a source has released its frozen copy.
+  // The plan may finish before the planner has all its links back, and before a source has
+  // destroyed its frozen copy.
   await ready(cluster);
   await until(async () =>
     (await clientOf(host).guests()).every(({ migrationId }) => migrationId === null),
@@ -141,7 +142,8 @@ test('a plan outlives the agent that runs it, killed with moves under way', asyn
   const plan = await planNow();
   const moved = plan?.moves.filter(({ state }) => state === 'moved').map(({ vm }) => vm) ?? [];
   assert.equal(plan?.moves.length, moves.length);
-  // A VM that was on its way to the killed host may have stayed; each runs in exactly one place.
+  // A VM that was migrating to the killed host may have stayed on its source. Each VM must run on
+  // exactly one host.
   const running = await Promise.all(['a', 'b', 'c'].map(guestsOf));
   assert.deepEqual(running.flat().sort(), GUESTS);
   assert.deepEqual(

@@ -1,4 +1,7 @@
-/** Real nodes in this process, over real sockets and files: as many as a test needs, stopped and started by name. */
+/**
+ * Any number of real nodes in this process, with real sockets and files. Tests stop and start them
+ * by name.
+ */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -15,7 +18,7 @@ export class Fleet {
   #ground: Promise<{ readonly authority: Authority; readonly ports: readonly number[] }> | null =
     null;
 
-  /** `voters` found the group; the others join it. Each is every other's peer. */
+  /** `voters` bootstrap the cluster, and the others join it. All nodes are peers of each other. */
   constructor(names: readonly string[], voters: readonly string[]) {
     this.#names = names;
     this.#voters = voters;
@@ -40,7 +43,8 @@ export class Fleet {
       identity,
       dataDir: join(this.directory, name, 'data'),
       listen: { host: '127.0.0.1', port: ports[this.#names.indexOf(name)] ?? 0 },
-      // All of them share this process, and the machine with other tests.
+      // A long election timeout, because all nodes share this process, and other tests share the
+      // machine.
       group: { voters: this.#voters, electionMs: 1000 },
       streams: 1,
       linkMode: 'datacenter',

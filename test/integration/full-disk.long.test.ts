@@ -1,4 +1,7 @@
-/** A real file system without a byte left, under real agents: the move fails by name, the guest works on. */
+/**
+ * Real agents on a real, full file system. The migration fails with a specific error, and the guest
+ * keeps running.
+ */
 import assert from 'node:assert/strict';
 import { execFile, execFileSync } from 'node:child_process';
 import { writeFileSync } from 'node:fs';
@@ -26,7 +29,10 @@ before(async () => {
 
 after(() => cluster.stop());
 
-/** The data directory of `node` lies on a full disk meanwhile. The log stays in sight, or its next file would halt the agent. */
+/**
+ * Puts the data directory of `node` on a full disk while `use` runs. The log stays on the original
+ * disk, or creating its next file would halt the agent.
+ */
 async function withFullDisk(node: string, use: () => Promise<void>): Promise<void> {
   const path = join(cluster.directory, node, 'data');
   const disk = join(cluster.directory, node, 'full');
@@ -51,7 +57,7 @@ async function withFullDisk(node: string, use: () => Promise<void>): Promise<voi
 }
 
 async function operations(): Promise<number> {
-  // The error may be here before the group has noted the abort: until then a fenced guest stays fenced.
+  // The error may arrive before the abort is in the log, and until then the guest stays frozen.
   const guest = await until(async () => {
     const vm = (await clientOf(cluster, 'a').guests()).find(({ name }) => name === 'vm');
     // A new guest is listed before its first report.

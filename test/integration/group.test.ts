@@ -1,4 +1,4 @@
-/** A group changes while it runs: hosts join, get votes, are replaced and leave. */
+/** Changes to a running cluster: hosts join, become voters, are replaced and leave. */
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
 import { memoryGuest } from '../../src/index.ts';

@@ -1,8 +1,9 @@
 /**
- * One guest of each kind moves from host to host, and at every move an agent is killed or a connection
- * cut, at a named step. The same guest goes through all of it: an operation lost or doubled anywhere
- * stays visible to the end. A run draws half of the steps for the memory guest and a quarter for QEMU.
- * `DWCP_KILLS_SEED` replays a run, and `DWCP_KILLS` says how many moves of each guest it has.
+ * One guest of each kind migrates from host to host. In every migration an agent is killed or a
+ * connection is cut at a named step. The same guest is used throughout, so a lost or repeated
+ * operation stays visible to the end. A run picks half of the steps for the memory guest and a
+ * quarter for QEMU. `DWCP_KILLS_SEED` replays a run, and `DWCP_KILLS` sets the number of migrations
+ * per guest.
  */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -29,7 +30,7 @@ function outlives(make: () => Arm, share: number): void {
           await moves.fail(scenario, new Draw(seed * 1000 + index));
           passed = true;
         });
-        // The next move would start from what this one left.
+        // Stop at the first failure, because the next migration would start from a broken state.
         if (!passed) break;
       }
     } finally {

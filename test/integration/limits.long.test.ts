@@ -8,7 +8,7 @@ import { until } from '../util/until.ts';
 
 const MIB = 2 ** 20;
 const SIZE_BYTES = 128 * MIB;
-/** A full bucket, and a chunk on each stream. */
+/** The largest burst: a full token bucket plus one chunk per stream. */
 const BURST_MIB = 3;
 
 let cluster: DemoCluster;
@@ -66,7 +66,7 @@ test('both sides report the congestion control that the kernel gave', async () =
     [b, 'a'],
   ] as const) {
     const link = async () => (await client.status()).peers.find(({ id }) => id === peer);
-    // The name is read from the streams, which join after the link is up.
+    // The algorithm's name is read from the streams, which join after the link is up.
     await until(async () => (await link())?.streams === 2);
     const status = await link();
     assert.equal(status?.congestionControl, 'reno');
@@ -89,7 +89,7 @@ test('a migration keeps to its limit, one more than allowed waits, and a lifted 
   await cancelled;
   await until(async () => first.seen.some(({ ackedBytes }) => ackedBytes > 8 * MIB));
   await until(async () => second.seen.some(({ phase }) => phase === 'precopy'));
-  // One bucket: the lower limit of the two holds for both.
+  // Both migrations share one token bucket, so the lower limit applies to both.
   assert.equal(await limitOfLink(), 8 * MIB);
   const running = (await a.migrations()).filter(({ phase }) => phase === 'precopy');
   assert.equal(running.length, 2);
@@ -106,7 +106,8 @@ test('a migration keeps to its limit, one more than allowed waits, and a lifted 
   assert.ok(receipts.every(({ verified }) => verified === true));
   assert.equal(await limitOfLink(), 0, 'limits end with their migrations');
   await assert.rejects(a.limitMigration(id, 1), { code: 'ERR_DWCP_MIGRATION_UNKNOWN' });
-  // Fits the message, not the bucket: refused, and the agent lives.
+  // This value fits the gRPC field but not the token bucket. The agent must refuse it without
+  // crashing.
   await assert.rejects(a.limitMigration(id, 2 ** 60), { code: 'ERR_DWCP_USAGE' });
   await assert.rejects(a.setMaxBandwidth('b', 2 ** 60), { code: 'ERR_DWCP_USAGE' });
   await assert.rejects(move('vm3', 2 ** 60).done, { code: 'ERR_DWCP_USAGE' });
@@ -121,7 +122,8 @@ test('a limit can be lowered while a migration runs, and only where it sends', a
   await until(async () => third.seen.some(({ maxBandwidth }) => maxBandwidth === 4 * MIB));
   const loweredMs = performance.now();
   await until(async () => performance.now() - loweredMs > 1000);
-  // The bytes count from the start, because a late sample or acknowledgement would inflate a difference.
+  // Count bytes from the start, because a late sample or acknowledgement would inflate the
+  // difference between two samples.
   const sentMib = (third.seen.at(-1)?.ackedBytes ?? 0) / MIB;
   const allowedMib = (32 * (loweredMs - begunMs) + 8 * (performance.now() - loweredMs)) / 1000;
   assert.ok(sentMib < allowedMib + BURST_MIB, `${sentMib} MiB of ${allowedMib}`);

@@ -1,4 +1,4 @@
-/** An agent that cannot write its log any more ends, for its supervisor to start it again. */
+/** An agent that can no longer write its log exits, so that its supervisor can restart it. */
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { readdirSync, readFileSync } from 'node:fs';
@@ -31,7 +31,7 @@ function agentPid(node: string): number {
   return Number(pid);
 }
 
-/** Empty when it ended meanwhile. */
+/** Empty if the process has exited meanwhile. */
 function commandLine(pid: string): string {
   try {
     return readFileSync(`/proc/${pid}/cmdline`, 'utf8').replaceAll('\0', ' ');
@@ -54,7 +54,7 @@ async function guestOperations(): Promise<number> {
 test('an agent whose log cannot be written ends, its guest runs on, and it comes back to it', async () => {
   const before = await guestOperations();
   const ended = cluster.exited('c');
-  // Files of this process may not grow any more, as on a disk without room.
+  // Stop the agent's files from growing, as on a full disk.
   execFileSync('prlimit', ['--pid', String(agentPid('c')), '--fsize=1:1']);
   for (const name of ['one', 'two', 'three']) {
     await clientOf(cluster, 'a').startGuest('memory', name, { memoryBytes: 2 ** 20 });

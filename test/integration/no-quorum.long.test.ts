@@ -1,4 +1,7 @@
-/** Two of three agents dead: what runs goes on, nothing starts or moves, and everybody is told why. */
+/**
+ * With two of three agents dead, running guests continue, nothing starts or migrates, and every
+ * refusal says why.
+ */
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
 import type { DemoCluster } from '../../src/cli/demo/cluster.ts';

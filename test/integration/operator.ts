@@ -1,15 +1,20 @@
-/** A VM's operator: reaches it by its own monitor, on whichever host it is. */
+/**
+ * Acts as a VM's operator, who reaches it through a separate QMP monitor on whichever host it runs.
+ */
 import { existsSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { openQmp } from '../../src/hypervisors/qemu/launch.ts';
 
-/** Words that give a VM a monitor for its operator; it moves with the VM. */
+/**
+ * QEMU arguments that give a VM a monitor for its operator. The monitor follows the VM when it
+ * migrates.
+ */
 export const OPERATORS_MONITOR: readonly string[] = [
   ...['-chardev', 'socket,id=op,path=@RUN@/op,server=on,wait=off'],
   ...['-mon', 'chardev=op,mode=control'],
 ];
 
-/** Says something to the only VM in a host's data directory. */
+/** Sends a QMP command to the only VM in a host's data directory. */
 export async function tell<T>(
   dataDir: string,
   command: string,

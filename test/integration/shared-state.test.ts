@@ -1,4 +1,4 @@
-/** Bulk state between real nodes: native links, real files. */
+/** Publishes bulk state between real nodes, over native links and with real files. */
 import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
 import { readdirSync, writeFileSync } from 'node:fs';

@@ -1,6 +1,6 @@
 /**
- * An operator starts an agent as a job of a shell, and it is killed while its guest is frozen. A
- * stopped process of an orphaned process group is woken by the kernel; a guest must never be one.
+ * An agent runs as a shell job and is killed while its guest is frozen. The kernel resumes the
+ * stopped processes of an orphaned process group, so a guest must never be in the agent's group.
  */
 import assert from 'node:assert/strict';
 import { type ChildProcess, spawn } from 'node:child_process';
@@ -52,11 +52,13 @@ for (const make of [memoryArm, qemuArm]) {
 interface Job {
   readonly shell: ChildProcess;
   readonly agent: ProcessIdentity;
-  /** A process of the job that has no session of its own, as a guest without `setsid` would be. */
+  /** A control process that stays in the job's session, as a guest would without `setsid`. */
   readonly witness: ProcessIdentity;
 }
 
-/** A shell with job control, and in it the agent as a background job, with a child beside it. */
+/**
+ * Starts a shell with job control. It runs the agent and the control process as one background job.
+ */
 function startJob(config: string): Promise<Job> {
   const script = `set -m
     ( sleep 1000 & echo "witness $!"; echo "agent $BASHPID"
@@ -81,7 +83,10 @@ function startJob(config: string): Promise<Job> {
   });
 }
 
-/** b dies as the guest's owner before it runs it: the last copy stands fenced on a, whose agent lives. */
+/**
+ * Kills b after it became the owner but before it resumed the guest. The source copy stays frozen
+ * on a, whose agent keeps running.
+ */
 async function freezeOnA(cluster: DemoCluster, arm: Arm): Promise<ProcessIdentity> {
   const a = clientOf(cluster, 'a');
   await a.startGuest(arm.kind, 'vm', arm.options);
@@ -103,7 +108,8 @@ async function killAndWatch({ shell, agent, witness }: Job, guest: ProcessIdenti
   process.kill(witness.pid, 'SIGSTOP');
   await until(() => allThreadsStopped(witness), 'the witness is stopped');
   process.kill(agent.pid, 'SIGKILL');
-  // The proof that this layout wakes: the kernel hangs up on the orphaned group, and continues it.
+  // The control process proves that the danger is real: the kernel sends SIGHUP and SIGCONT to the
+  // orphaned group.
   await until(() => !isAlive(witness), 'the witness was woken, and hung up on');
   shell.kill('SIGKILL');
   const untilMs = performance.now() + WATCH_MS;
@@ -113,7 +119,10 @@ async function killAndWatch({ shell, agent, witness }: Job, guest: ProcessIdenti
   }
 }
 
-/** The agents come back: frozen until the destination says that it runs the guest. */
+/**
+ * Restarts the agents. The source copy must stay frozen until the destination reports that it runs
+ * the guest.
+ */
 async function settle(cluster: DemoCluster, guest: ProcessIdentity): Promise<void> {
   await cluster.restart('a');
   const a = clientOf(cluster, 'a');

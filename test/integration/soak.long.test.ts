@@ -1,4 +1,4 @@
-/** A part of `npm run soak`, and proof that what judges it can say no. */
+/** Runs part of `npm run soak`, and shows that its checks can fail. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { cellsOf, FAULTS, GUESTS, VICTIMS } from '../soak/cells.ts';
@@ -6,11 +6,11 @@ import { type SoakReport, soak } from '../soak/soak.ts';
 import { stepsOfMove } from '../soak/steps.ts';
 import { Draw } from './faults/draw.ts';
 
-/** Beyond every time-out of a source that stands fenced. */
+/** Longer than every timeout of a source whose guest is frozen. */
 const LONG_CUT_MS = 11_500;
-/** Of each guest, drawn from all. */
+/** Runs per kind of guest, drawn from all fault combinations. */
 const RUNS = 4;
-/** The speed of recovery is held by `npm run soak`, because this test shares its processors. */
+/** A generous limit, because this test shares its CPUs. `npm run soak` checks the recovery time. */
 const RUNS_AGAIN_WITHIN_MS = 60_000;
 const everything = { guests: GUESTS, victims: VICTIMS, faults: FAULTS, step: null };
 

@@ -1,4 +1,4 @@
-/** Certificates are exchanged, and taken back, while a guest is on its way. */
+/** Certificates are replaced and revoked while a guest is migrating. */
 import assert from 'node:assert/strict';
 import { X509Certificate } from 'node:crypto';
 import { copyFileSync, mkdtempSync, rmSync } from 'node:fs';
@@ -24,9 +24,9 @@ const IDS: readonly Id[] = ['a', 'b', 'c'];
 const HOST = '127.0.0.1';
 const GUEST = 'vm';
 const MEMORY_BYTES = 64 * 2 ** 20;
-/** The first round then takes seconds: room for what happens in its middle. */
+/** At this rate the first round takes seconds, long enough to change certificates during it. */
 const SLOW_BYTES_PER_SEC = 12 * 2 ** 20;
-/** Nobody waits for it: a peer that is refused comes back under another certificate or not at all. */
+/** No test waits this long. A refused peer either returns with a new certificate or not at all. */
 const RESUME_GRACE_MS = 120_000;
 
 let directory = '';
@@ -41,7 +41,7 @@ before(async () => {
   saveAuthority(directory, authority);
   await signList(directory, []);
   const peers: { id: string; host: string; port: number }[] = [];
-  // The one with the lower id dials, so the others are there first.
+  // The host with the lower id dials, so start the hosts in reverse order.
   for (const id of [...IDS].reverse()) {
     const saved = saveNode(join(directory, id), await issueNode(authority, id));
     files.set(id, { ...saved, crlFile: join(directory, id, 'crl.pem') });
@@ -130,7 +130,7 @@ async function underway(from: Id, to: Id): Promise<MigrationSession> {
     error: () => {},
   });
   await until(() => isFar, 'it is in pre-copy');
-  // The round must outlast the test's own work on however busy a machine.
+  // Slow down further, so that the round outlasts the test's own work even on a busy machine.
   await nodeOf(from).setMigrationBandwidth(session.id, 2 ** 20);
   return session;
 }
@@ -149,11 +149,12 @@ test('both hosts exchange their certificates and the old ones are revoked while 
   await renew('b');
   assert.ok(peerOf('a', 'b').connected, 'new certificates alone end no link');
   await signList(directory, old);
-  // Nobody is told: the lists are files, and watched.
+  // No reload is needed, because the nodes watch their CRL files.
   for (const id of IDS) giveList(id);
   await until(() => linkNews().includes('peerDown b'), 'the link under the old certificate ends');
   const down = events.find((event) => event.type === 'peerDown' && event.peer === 'b');
-  // Host b may read its list first. Its close then arrives as an end or as a reset.
+  // Host b may read its CRL first and close the link, which the other end sees as a close or a
+  // reset.
   assert.match(
     down?.type === 'peerDown' ? down.detail : '',
     /revoked|closed the connection|^lost b$/,
@@ -179,7 +180,7 @@ test('a destination that is revoked in the middle gets no further: the guest run
   const pid = guestAt('a')?.pid;
   const session = await underway('a', 'b');
   await signList(directory, [serialOf('b')]);
-  // Both, or the third host would go on hearing a leader whom the source refuses.
+  // Give both hosts the CRL. Otherwise c could keep following a leader that the source refuses.
   giveList('a');
   giveList('c');
   const revoked = /the certificate of b was revoked/;
@@ -201,11 +202,11 @@ test('a destination that is revoked in the middle gets no further: the guest run
     await until(() => entry()?.movingTo === null, `${id} has the abort in its log`);
     assert.equal(entry()?.owner, 'a');
   }
-  // It was dialled again meanwhile, and refused each time.
+  // Host b was redialled meanwhile, and refused each time.
   const { connected, problem } = peerOf('a', 'b');
   assert.deepEqual([connected, problem?.code], [false, 'ERR_DWCP_IDENTITY']);
   assert.match(problem?.message ?? '', revoked);
-  // Host c polls its list by itself, and the next test must not find c's old link to b.
+  // Host c polls its CRL on its own schedule, and the next test must not find c's old link to b.
   await until(() => !peerOf('c', 'b').connected && peerOf('a', 'c').connected, 'c drops only b');
   const receipt = await nodeOf('a').migrate(GUEST, { to: 'c' }).done;
   assert.equal(receipt.verified, true);

@@ -30,7 +30,7 @@ export interface TwoNodesOptions {
   readonly settings?: Partial<StartNodeOptions>;
 }
 
-/** Also keeps what the guest prints besides its counts. */
+/** Also records the guest's output lines that are not counter values. */
 class Console extends TickWatch {
   readonly lines: Set<string> = new Set();
 
@@ -73,7 +73,7 @@ export class TwoNodes {
     return new TwoNodes(options, a, b);
   }
 
-  /** Of the QEMU that runs the VM now. */
+  /** The pid of the QEMU that currently runs the VM. */
   get pid(): number {
     return this.#nodes[0].guests()[0]?.pid ?? 0;
   }

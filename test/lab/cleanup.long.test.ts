@@ -16,13 +16,13 @@ const LAB = join(checkout, 'dist/bench/lab/lab.js');
 
 interface RunningLab {
   readonly process: ChildProcess;
-  /** The process that removes the namespaces; they carry its id. */
+  /** The pid of the process that removes the namespaces. Their names contain it. */
   readonly guardian: number;
-  /** On the command line of what runs in the namespace, and nowhere else. */
+  /** A string that appears only on the command lines of processes in the namespace. */
   readonly mark: string;
 }
 
-/** With a command that would run for an hour, and a child of its own that left its session. */
+/** Starts a lab whose command would run for an hour, and has a child in a separate session. */
 async function startLab(): Promise<RunningLab> {
   const mark = `3600.${process.pid}${Math.trunc(performance.now())}`;
   const script = `setsid sleep ${mark} & echo $LAB_A; sleep ${mark}`;
@@ -34,7 +34,7 @@ async function startLab(): Promise<RunningLab> {
   return { process: lab, guardian: Number(name.split('-')[2]), mark };
 }
 
-/** The guardian's only child. */
+/** Returns the pid of the only child of the guardian, the process that cleans up the lab. */
 function carrierOf({ guardian }: RunningLab): number {
   const children = readFileSync(`/proc/${guardian}/task/${guardian}/children`, 'utf8');
   assert.match(children, /^\d+ $/);
@@ -88,9 +88,10 @@ describe('the lab leaves no namespace and no process', { skip: needsRoot }, () =
     for (const pid of both) process.kill(pid, 'SIGSTOP');
     for (const pid of both.toReversed()) process.kill(pid, 'SIGKILL');
     await until(() => !processesWith(LINK).some((pid) => both.includes(pid)), 'the link ends');
-    // A zombie has no command line, but the next link takes it for a living owner.
+    // Wait for the reaping, because the next link would mistake a zombie for the live owner of its
+    // namespaces.
     await until(() => !existsSync(`/proc/${lab.guardian}`), 'the guardian is reaped');
-    // The start of another test's lab may be the next one.
+    // Another test's lab may start first and do the cleanup instead.
     await (await startWan({ profile: 'metro' })).stop();
     await assertNothingLeft(lab);
     lab.process.kill('SIGKILL');

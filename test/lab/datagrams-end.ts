@@ -1,6 +1,7 @@
 /**
- * A process at one end of a link. `receive`: prints its id, and once its input ends, the numbers that came, in
- * their order. `send ADDRESS COUNT BYTES RECEIVER`: numbered datagrams, in small steps, so that no buffer overflows.
+ * A process at one end of an emulated link. `receive` prints its pid, and when its input closes,
+ * the numbers that arrived, in order. `send ADDRESS COUNT BYTES RECEIVER` sends numbered datagrams
+ * in small batches, so that no buffer overflows.
  */
 import { createSocket } from 'node:dgram';
 import { readFileSync } from 'node:fs';
@@ -11,7 +12,7 @@ const PORT = 5300;
 const RECEIVE_BUFFER_BYTES = 2 ** 22;
 const STEP_DATAGRAMS = 50;
 const STEP_MS = 5;
-/** A receiver that reads nothing for so long has read everything. */
+/** After this long without a datagram, the receiver assumes that it has read everything. */
 const QUIET_MS = 50;
 
 /** A socket with a receive queue that is not empty, in /proc/net/udp. */

@@ -1,4 +1,4 @@
-/** What becomes of numbered datagrams on the way from a to b. */
+/** Sends numbered datagrams from a to b, and reports which of them arrive. */
 import { execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { createInterface } from 'node:readline';
@@ -10,7 +10,7 @@ import { until } from '../util/until.ts';
 const END = fileURLToPath(new URL('datagrams-end.js', import.meta.url));
 const HEADER_BYTES = 28;
 
-/** Resolves with the numbers that came, in their order. `ipBytes` with the headers. */
+/** Resolves with the numbers that arrived, in order. `ipBytes` includes the headers. */
 export async function throwDatagrams(
   wan: Wan,
   count: number,
@@ -36,7 +36,7 @@ export async function throwDatagrams(
   return JSON.parse(value ?? '') as number[];
 }
 
-/** Until every packet met its fate. */
+/** Waits until every packet has been delivered or dropped. */
 async function drained(wan: Wan): Promise<void> {
   const isDrained = async (): Promise<boolean> => {
     const { ab } = await wan.stats();

@@ -21,7 +21,7 @@ function missing(numbers: readonly number[], count: number): readonly number[] {
   return Array.from({ length: count }, (_, number) => number).filter((each) => !came.has(each));
 }
 
-/** How many runs of neighbours. */
+/** Counts the runs of consecutive numbers. */
 function runs(numbers: readonly number[]): number {
   return numbers.filter((number, index) => numbers[index - 1] !== number - 1).length;
 }
@@ -56,7 +56,8 @@ describe('a packet on a link of the lab', { skip: needsRoot }, () => {
       const { ab } = await wan.stats();
       assert.equal(ab.lostPackets, lost.length);
       assert.equal(ab.lostRuns, runs(lost));
-      // 60 bursts or so: five deviations are 4.5 % of loss and two thirds of a burst's length.
+      // Expect about 60 bursts. Five standard deviations are 4.5 percentage points of loss, and two
+      // thirds of the burst length.
       assert.ok(lost.length > 300 && lost.length < 900, `${lost.length} lost`);
       const length = lost.length / runs(lost);
       assert.ok(length > 5 && length < 17, `${length} a burst`);
@@ -69,13 +70,15 @@ describe('a packet on a link of the lab', { skip: needsRoot }, () => {
   });
 
   it('does not meet the bad time of a second ago', LIMIT, async () => {
-    // 0.1 ms a packet: bad times of 1 ms. The sender pauses for 5 ms after each 50 datagrams.
+    // A packet takes 0.1 ms, so a loss burst lasts about 1 ms. The sender pauses for 5 ms after
+    // every 50 datagrams.
     const shape = link({ ...UNLIMITED, rateBitsPerSec: 120e6, lossPercent: 40, burstPackets: 10 });
     await onLink({ ...shape, queueBytes: 2 ** 20 }, async (wan) => {
       const came = new Set(await throwDatagrams(wan, 3000));
       const before = Array.from({ length: 59 }, (_, index) => index * 50 + 49);
       const alike = before.filter((number) => came.has(number) === came.has(number + 1)).length;
-      // By chance 52 % of the pairs; nearly all, did bad times outlive a pause.
+      // By chance, 52% of the pairs are alike. If loss bursts outlasted a pause, nearly all would
+      // be.
       assert.ok(alike > 12 && alike < 48, `${alike} of 59 pairs around a pause were alike`);
     });
   });
@@ -98,7 +101,7 @@ describe('a packet on a link of the lab', { skip: needsRoot }, () => {
   it('is dropped at the end of a full queue, and only there', LIMIT, async () => {
     const shape = link({ rateBitsPerSec: 10, roundTripMs: 2, queueBytes: 20_000 });
     await onLink(shape, async (wan) => {
-      // The rate lets no packet leave until all have met the queue.
+      // The initial rate is so low that no packet leaves until all have reached the queue.
       const came = await throwDatagrams(wan, 50, 500, () => wan.set({ rateBitsPerSec: 1e6 }));
       const { ab } = await wan.stats();
       assert.equal(ab.queueDrops, 50 - came.length);

@@ -1,12 +1,12 @@
-/** What a link could leave on this machine. */
+/** Finds what an emulated link could leave behind on this machine. */
 import { readdirSync, readFileSync } from 'node:fs';
 
-/** Of the link whose guardian is `owner`. */
+/** Returns the remaining namespaces of the link whose cleanup process has the pid `owner`. */
 export function namespacesLeft(owner: number): readonly string[] {
   return readdirSync('/run/netns').filter((name) => name.startsWith(`dwcp-lab-${owner}-`));
 }
 
-/** Ids of processes whose command line has `word` as one of its words. */
+/** Returns the pids of processes that have `arg` as a command-line argument. */
 export function processesWith(arg: string): readonly number[] {
   return readdirSync('/proc')
     .map(Number)
@@ -17,6 +17,6 @@ function hasArgument(pid: number, arg: string): boolean {
   try {
     return readFileSync(`/proc/${pid}/cmdline`, 'utf8').split('\0').includes(arg);
   } catch {
-    return false; // It ended meanwhile.
+    return false; // The process has exited meanwhile.
   }
 }

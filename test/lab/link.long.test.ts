@@ -5,12 +5,12 @@ import { link, PROFILES, type WanProfile, type WanShape } from '../../bench/lab/
 import { type WanDirectionStats, withWan } from '../../bench/lab/wan.ts';
 
 const needsRoot = process.getuid?.() === 0 ? false : 'network namespaces need root';
-/** The limit holds three measurements, each with TCP time-outs on a lossy link. */
+/** Allows for three measurements, each with TCP timeouts on a lossy link. */
 const timeout = 240_000;
 const EFFORT = { pings: 40, rateSeconds: 2, lossSeconds: 2 };
 const BRIEFLY = { pings: 20, rateSeconds: 1, lossSeconds: 1 };
 
-/** Drops that no shape asked for. */
+/** Counts the drops that the link's configured shape did not cause. */
 function faults({ overruns, refused, deviceDrops }: WanDirectionStats): number {
   return overruns + refused + deviceDrops;
 }
@@ -20,7 +20,8 @@ describe('a link of the lab', { skip: needsRoot }, () => {
     it(`is what the profile ${profile} says, by ping and iperf3`, { timeout }, async () => {
       await withWan({ profile }, async (wan) => {
         let measured = await measureLink(wan, EFFORT);
-        // A busy machine makes a measurement worse, not a link better.
+        // Retrying is safe: load can make a measurement worse, but cannot make a bad link look
+        // good.
         for (let tries = 1; tries < 3 && lies(wan.shape, measured).length > 0; tries += 1) {
           measured = await measureLink(wan, EFFORT);
         }
@@ -44,7 +45,8 @@ describe('a link of the lab', { skip: needsRoot }, () => {
     it(`is caught when it is ${what}`, { timeout }, async () => {
       await withWan({ profile: honest }, async (wan) => {
         await wan.set(lie);
-        // On a busy machine a fast link may look honest now and then, never again and again.
+        // On a busy machine, a link that is too fast may occasionally measure as correct, but not
+        // repeatedly.
         let measured = await measureLink(wan, BRIEFLY);
         for (let tries = 1; tries < 3 && !found.test(lies(honest, measured).join()); tries += 1) {
           measured = await measureLink(wan, BRIEFLY);

@@ -1,4 +1,7 @@
-/** On host a of a link: three agents, of which b is on the other host, and a guest that moves from a to b. */
+/**
+ * Runs on host a of an emulated link. It starts three agents, with b on the other host, and
+ * migrates a guest from a to b.
+ */
 import { assert } from '../../src/util/assert.ts';
 import { startCluster } from '../util/cluster.ts';
 

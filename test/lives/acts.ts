@@ -1,25 +1,31 @@
-/** What an operator does to a VM, with what the VM should be then. Null: not to one like that. */
+/**
+ * An operator's action on a VM, with the VM's expected state afterwards. Null means that it does
+ * not apply to a VM in that state.
+ */
 import type { Qmp } from '../../src/hypervisors/qemu/qmp.ts';
 import type { VmModel } from './model.ts';
 
 export interface Act {
   readonly name: string;
   readonly after: (vm: VmModel, files: Files) => VmModel | null;
-  /** The VM between the commands of the act, where that is a third state. */
+  /** The VM's state between the action's commands, if it differs from both before and after. */
   readonly halfway?: (vm: VmModel) => VmModel;
-  /** The act can deadlock a QEMU whose migration begins: see docs/limits.md. */
+  /** The action can deadlock a QEMU that is starting a migration. See docs/limits.md. */
   readonly isUnsafeInMigration?: true;
   readonly perform: (qmp: Qmp, after: VmModel) => Promise<unknown>;
 }
 
-/** Names for what is made on the way; each is used once. */
+/** The files that actions use. Each overlay name is handed out only once. */
 export interface Files {
   readonly discs: readonly string[];
   readonly nextOverlay: () => string | null;
 }
 
 const TABLETS = ['tablet0', 'tablet1', 'tablet2', 'tablet3'];
-/** As many as the machine has slots. Only a guest with an operating system gives memory back. */
+/**
+ * One module per memory slot. They are never unplugged, because that needs a guest operating
+ * system.
+ */
 const MODULES = ['module0', 'module1'];
 const MODULE_BYTES = 2 ** 21;
 
@@ -38,7 +44,7 @@ export const ACTS: readonly Act[] = [
     name: 'plug',
     after: (vm) => plugged(vm, TABLETS),
     perform: async (qmp, { devices }) => {
-      // The others are there, and QEMU refuses them.
+      // QEMU refuses the tablets that are already plugged in, so ignore errors.
       for (const id of devices.filter((device) => TABLETS.includes(device))) {
         await qmp.ask('device_add', { driver: 'usb-tablet', id, bus: 'usb.0' }).catch(() => {});
       }
@@ -125,7 +131,7 @@ export const ACTS: readonly Act[] = [
   },
 ];
 
-/** With the first of `ids` that it lacks; null when it has all. */
+/** Returns the model with the first missing device of `ids` added, or null if it has them all. */
 function plugged(vm: VmModel, ids: readonly string[]): VmModel | null {
   const id = ids.find((one) => !vm.devices.includes(one));
   return id === undefined ? null : { ...vm, devices: [...vm.devices, id].sort() };

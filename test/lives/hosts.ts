@@ -1,4 +1,4 @@
-/** The hosts on which VMs live, with the files that all of them see. */
+/** The hosts on which the test VMs run, and the files that they share. */
 import { execFileSync } from 'node:child_process';
 import { mkdirSync, truncateSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -13,7 +13,7 @@ import type { UntilOptions } from '../util/until.ts';
 const DISC_BYTES = 2 ** 20;
 const DISK_BYTES = 2 ** 20;
 const DISCS = 2;
-/** Looks cost the agents time that their VMs could have. */
+/** Poll rarely, because polling takes CPU time from the VMs. */
 export const SLOWLY: UntilOptions = { everyMs: 100, withinMs: 300_000 };
 
 export interface Host {
@@ -28,11 +28,11 @@ export class Hosts {
   readonly firmware: string;
   readonly #cluster: DemoCluster;
   readonly #files: string;
-  /** A life on them had a fault, and may have left anything. */
+  /** A VM's test run failed on these hosts, so they may be in any state. */
   areSpoilt = false;
   /** How many times an agent died. */
   restarts = 0;
-  /** Of the last agent that died; resolves when all is well again. */
+  /** Resolves when the most recently killed agent is back and ready. */
   #restarting: Promise<void> = Promise.resolve();
   readonly #undisturbed = new Set<Promise<unknown>>();
 
@@ -65,7 +65,10 @@ export class Hosts {
     return path;
   }
 
-  /** It comes back on what it left; VMs never notice, neither those of other lives. */
+  /**
+   * Kills the agent and restarts it on its data. No VM on the host may be affected, including those
+   * of other runs.
+   */
   restart({ id }: Host): Promise<void> {
     const before = this.#restarting;
     this.#restarting = before
@@ -79,7 +82,7 @@ export class Hosts {
     return this.#restarting;
   }
 
-  /** No agent is dead, or about to be. */
+  /** Waits until no agent is down or about to be killed. */
   async calm(): Promise<void> {
     for (let last = null; last !== this.#restarting; ) {
       last = this.#restarting;
@@ -87,7 +90,10 @@ export class Hosts {
     }
   }
 
-  /** For what an operator would have to do again if an agent died meanwhile. */
+  /**
+   * Runs `work` while no agent is killed. For steps that an operator would otherwise have to
+   * repeat.
+   */
   async undisturbed<T>(work: () => Promise<T>): Promise<T> {
     await this.calm();
     const working = work();
@@ -99,7 +105,7 @@ export class Hosts {
     return ready(this.#cluster);
   }
 
-  /** Of each QEMU that said something and is not forgotten. */
+  /** The last stderr lines of each QEMU that printed something and whose directory still exists. */
   stderrTail(): readonly string[] {
     return this.all.flatMap(({ id, dataDir }) => {
       const tails = runDirectories(dataDir).map(stderrTail);

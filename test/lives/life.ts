@@ -1,6 +1,7 @@
 /**
- * One VM from its first start to its end, on real hosts: a seed decides what its operator does, where it moves and what
- * happens meanwhile. After each step exactly one host has it, it is what its model says, and it lost no write.
+ * A "life" is one VM's run from first start to end, on real hosts. A seed decides what its operator
+ * does, where it migrates, and which faults occur. After each step, exactly one host must have the
+ * VM, it must match its model, and no write may be lost.
  */
 import { existsSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
@@ -15,16 +16,16 @@ import { look, processesOf, type Seen, withMonitor, wordOf } from './vm.ts';
 
 const STEPS = 8;
 const OVERLAYS_MAX = 4;
-/** The guest needs less than one. */
+/** The guest needs less than 1 MiB. */
 const MEMORY = '8M';
-/** In which the guest counts once. */
+/** The interval at which the guest's counter advances. */
 const COUNT_MS = 40;
-/** So long that something may happen in its midst. */
+/** Slow enough that something can happen in the middle of a migration. */
 const SLOW_BYTES_PER_SEC = 150_000;
 
 export class Life {
   readonly name: string;
-  /** What was done, for whoever looks for the reason. */
+  /** A record of the steps taken, for diagnosing a failure. */
   readonly story: string[] = [];
   readonly #hosts: Hosts;
   readonly #draw: Draw;
@@ -32,7 +33,7 @@ export class Life {
   readonly #disks: readonly string[];
   #host: Host;
   #model: VmModel;
-  /** What an act in the midst of a move may have made of the VM. */
+  /** The states that the VM may be in after an action that raced with a migration. */
   #doubts: readonly VmModel[] = [];
   #count = 0;
 
@@ -157,7 +158,10 @@ export class Life {
     await this.#settled();
   }
 
-  /** It may be refused while a VM moves, or come when it stands still already: then it may have been in vain. */
+  /**
+   * Performs an action during a migration. It may have no effect, because it can be refused or
+   * arrive after the VM has been paused.
+   */
   async #actInMidst(act: Act): Promise<void> {
     const before = this.#model;
     const after = act.after(before, this.#files);
@@ -170,13 +174,13 @@ export class Life {
     this.#doubts = [after, act.halfway?.(before) ?? before];
   }
 
-  /** The possible state that the VM has now is its model from now on. */
+  /** Adopts as the model whichever of the possible states the VM is really in. */
   #decide(seen: Seen): void {
     this.#model = this.#doubts.find((vm) => differenceOf(vm, seen) === null) ?? this.#model;
     this.#doubts = [];
   }
 
-  /** No move is under way any more, and one host has it. */
+  /** Waits until no migration is running and exactly one host has the VM. */
   async #settled(): Promise<void> {
     await until(
       async () => {
@@ -237,7 +241,7 @@ export class Life {
   }
 }
 
-/** A restarted agent goes on with a recorded move, but at first lists the guest without that move. */
+/** A restarted agent continues a recorded migration, but at first lists the guest without it. */
 function hasMigrationRecord({ dataDir }: Host, vm: string): boolean {
   return ['waiting', 'outgoing'].some((kind) => {
     const folder = join(dataDir, kind);

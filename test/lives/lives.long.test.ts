@@ -1,4 +1,4 @@
-/** A few of `npm run lives`. */
+/** A few seeds of `npm run lives`. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { lives } from './lives.ts';

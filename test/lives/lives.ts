@@ -1,4 +1,7 @@
-/** Lives of VMs, a few at a time on the same hosts. A seed says what is done in one; what comes of it, its time as well. */
+/**
+ * Runs VM lives (see life.ts), a few at a time on the same hosts. The seed decides the actions, but
+ * their outcome also depends on timing.
+ */
 import { setTimeout as delay } from 'node:timers/promises';
 import { Draw } from '../integration/faults/draw.ts';
 import { Hosts } from './hosts.ts';
@@ -7,7 +10,7 @@ import { processesOf } from './vm.ts';
 
 export interface LifeReport {
   readonly seed: number;
-  /** Null when all was as it should be. */
+  /** Null if the run passed. */
   readonly fault: string | null;
   readonly story: readonly string[];
   readonly seconds: number;
@@ -15,14 +18,17 @@ export interface LifeReport {
 
 export interface LivesOptions {
   readonly seeds: readonly number[];
-  /** No life begins after this long; null: all of them. */
+  /** No new run starts after this many seconds. Null runs all seeds. */
   readonly seconds: number | null;
   readonly onLife: (report: LifeReport) => void;
 }
 
-/** Agents keep what they remember of moves; hosts that a fault was found on may be left in any state. */
+/**
+ * Replace the cluster regularly, because agents accumulate migration history. It is also replaced
+ * after a failure, which may leave any state.
+ */
 const LIVES_PER_CLUSTER = 40;
-/** They share what agents cost, and what becomes of those. */
+/** Concurrent runs share the cost of the agents, and are all exposed to their crashes. */
 const AT_ONCE = 4;
 const STUCK_AFTER_MS = 240_000;
 const MODES = ['datacenter', 'internet'];

@@ -16,7 +16,7 @@ const program = new Command('lives')
   .exitOverride(({ exitCode }) => process.exit(exitCode === 0 ? 0 : 2))
   .parse();
 
-// Disks are synced there for nothing, and no life pulls the plug of a host.
+// Use tmpfs, where fsync is free. No run simulates a host losing power.
 process.env['TMPDIR'] ??= '/dev/shm';
 const { seeds, seconds = null, json = false } = program.opts<Options>();
 const reports = await lives({ seeds, seconds, onLife: (report) => console.error(line(report)) });

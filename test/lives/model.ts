@@ -1,10 +1,13 @@
-/** What a VM should be: its operator's acts change it, and wherever it runs it must be that. */
+/**
+ * The expected state of a VM. The operator's actions change it, and the VM must match it on
+ * whichever host it runs.
+ */
 
 export type Status = 'running' | 'paused' | 'shutdown';
 
 export interface VmModel {
   readonly status: Status;
-  /** Ids of what was plugged in. */
+  /** The ids of hot-plugged devices. */
   readonly devices: readonly string[];
   /** Null when the drive is empty. */
   readonly disc: string | null;
@@ -12,7 +15,7 @@ export interface VmModel {
   readonly disk: string;
 }
 
-/** The first thing in which a VM is not what it should be. */
+/** Describes the first difference between the expected and the actual VM, or returns null. */
 export function differenceOf(wanted: VmModel, found: VmModel): string | null {
   for (const key of ['status', 'devices', 'disc', 'disk'] as const) {
     const [should, is] = [String(wanted[key]), String(found[key])];

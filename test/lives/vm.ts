@@ -1,4 +1,7 @@
-/** A VM as its operator and its guest see it, by the monitor that it takes along. */
+/**
+ * Observes a VM as its operator and its guest see it, through the QMP monitor that follows it
+ * across migrations.
+ */
 import { existsSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { isListening, processesWith } from '../../src/hypervisors/qemu/find-process.ts';
@@ -12,13 +15,13 @@ interface Block {
 }
 
 export interface Seen extends VmModel {
-  /** The last one that the guest has on its disk. */
+  /** The last counter value that the guest wrote to its disk. */
   readonly count: number;
 }
 
 const FAULTS = ['', 'the guest did not find on its disk what it wrote', 'the guest lost memory'];
 
-/** Its word on the command line of each QEMU that is this VM, or was meant to become it. */
+/** The argument that identifies this VM's QEMU processes, including its destination QEMUs. */
 export function wordOf(name: string): string {
   return `guest=${name}`;
 }
@@ -27,7 +30,7 @@ export function processesOf(name: string): readonly number[] {
   return processesWith(wordOf(name));
 }
 
-/** Answers for as long as the VM is in this data directory. */
+/** Connects to the VM's monitor. Works only while the VM is in this data directory. */
 export async function withMonitor<T>(
   dataDir: string,
   name: string,
@@ -37,7 +40,7 @@ export async function withMonitor<T>(
   const folders = existsSync(guests) ? readdirSync(guests) : [];
   const path = folders
     .map((folder) => join(guests, folder, name))
-    // A VM that was released here once has left a dead socket.
+    // An earlier copy of the VM on this host may have left a dead socket.
     .find(isListening);
   if (path === undefined) throw new Error(`"${name}" has no monitor in ${guests}`);
   const qmp = await openQmp({ path, onEvent: () => {}, onClose: () => {} });
@@ -60,7 +63,7 @@ export async function look(qmp: Qmp): Promise<Seen> {
   );
   const plugged = children.filter(({ type }) => type.startsWith('child<'));
   return {
-    // One that was reset while it was paused is called so.
+    // QEMU reports `prelaunch` for a VM that was reset while paused.
     status: status === 'prelaunch' ? 'paused' : (status as Status),
     devices: plugged.map(({ name }) => name).sort(),
     disc: fileOf('disc'),
@@ -69,7 +72,7 @@ export async function look(qmp: Qmp): Promise<Seen> {
   };
 }
 
-/** Where `scripts/guests/writer.S` keeps them. */
+/** Reads from the address at which `scripts/guests/writer.S` keeps its counter and fault code. */
 async function readCount(qmp: Qmp): Promise<number> {
   const command = { 'command-line': 'xp /2wx 0x604' };
   const text = await qmp.ask<string>('human-monitor-command', command);

@@ -13,7 +13,10 @@ import {
 const MIB = 2 ** 20;
 const PAGE_BYTES = 4096;
 
-/** What this data on this machine gives: page bytes per second of one worker, and the ratio. */
+/**
+ * Assumed figures for each codec and level: input bytes per second per worker, and the compression
+ * ratio.
+ */
 const FIGURES = [
   ['none', 0, 3000e6, 1],
   ['lz4', 1, 500e6, 2],
@@ -30,14 +33,14 @@ function figuresOf({ codec, level }: CodecChoice): (typeof FIGURES)[number] {
   return figures;
 }
 
-/** Of a MiB; `part` of what can be saved of usual contents. */
+/** The result of encoding 1 MiB. `part` scales the bytes saved, relative to typical content. */
 function run(choice: CodecChoice, part = 1): CodecRun {
   const [codec, level, rate, ratio] = figuresOf(choice);
   const encodedBytes = MIB * (1 - part * (1 - 1 / ratio));
   return { codec, level, encodedBytes, cpuUs: (MIB / rate) * 1e6 };
 }
 
-/** One that knows these figures. */
+/** Returns a chooser that has already learnt these figures. */
 function chooserAt(wireBytesPerSec: number, workers: number): CodecChooser {
   const chooser = new CodecChooser(workers);
   chooser.setPolicy('adaptive', 'none', 0);
@@ -61,7 +64,8 @@ test('contents that compress ill drive nobody down the ladder: every codec would
 });
 
 test('whatever comes first, a move takes about the bytes of the best codec', () => {
-  // Of a guest's memory: some of it compresses to nothing, some not at all.
+  // Compressibility varies as in a guest's memory: some parts shrink to nothing, and some not at
+  // all.
   const parts = Array.from({ length: 300 }, (_, i) => (i % 5 === 0 ? 0 : 0.3 + (i % 13) / 10));
   const bestBytes = parts.reduce(
     (sum, part) => sum + run({ codec: 'zstd', level: 9 }, part).encodedBytes,
@@ -116,7 +120,7 @@ test('a machine that stands still for two seconds changes little', () => {
         chooser.encoded(MIB, cpuUs + wait, { ...encoded, cpuUs }, null);
       };
       for (let i = 0; i < before; i += 1) encode(0, 0);
-      // Two workers, one of them in each.
+      // The stall hits one chunk on each of the two workers.
       encode(stolenUs, waitUs);
       encode(stolenUs, waitUs);
       const { codec, level } = chooser.best();
@@ -169,7 +173,7 @@ test('a starved wire is asked for more, step by step, and a busy one is believed
   assert.equal(chooser.best().level, 9, 'that it was asked for little says nothing');
   for (let i = 0; i < 400; i += 1) {
     const [, , rate, ratio] = figuresOf(chooser.best());
-    // What two workers make of it, and all of it is carried.
+    // The link carries everything that two workers can produce.
     chooser.acknowledged((2 * 0.85 * rate) / ratio, 1e6, true);
   }
   assert.equal(chooser.best().codec, 'none');

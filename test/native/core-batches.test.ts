@@ -1,4 +1,4 @@
-/** The rules of batches and refusals, without an engine around them. */
+/** Tests the rules for page batches and refusals in isolation from the engine. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { PageBatches, RefusalLog } from '../../src/native.ts';

@@ -8,7 +8,10 @@ const WINDOW_BYTES = 450;
 const PAGES = 6;
 const STREAMS = 3;
 
-/** The chunk that a stream gets, as in the engine: a lost chunk first. Null when none may go. */
+/**
+ * Returns a stream's next chunk as the engine would, lost chunks first. Null if nothing may be
+ * sent.
+ */
 function pullFrom(sender: LinkSendCore, stream: number, isBound = false) {
   const lost = sender.pullReinjection(stream);
   if (lost !== 0) return { seq: lost, reinjected: true };
@@ -19,7 +22,7 @@ function pullFrom(sender: LinkSendCore, stream: number, isBound = false) {
   return { seq, reinjected: false };
 }
 
-/** The pages that the chunk may write. */
+/** Delivers a chunk, and returns the pages that it may write. */
 function land(receiver: LinkReceiveCore, seq: number, pages: readonly number[]): number[] {
   const offer = receiver.offered(seq, CHUNK_BYTES);
   if (offer === 'duplicate') return [];
@@ -29,7 +32,10 @@ function land(receiver: LinkReceiveCore, seq: number, pages: readonly number[]):
   return written;
 }
 
-/** Deliberately dumb: a set of what landed and the newest sequence of every page. */
+/**
+ * A deliberately simple model: the set of chunks written, and the newest sequence number of every
+ * page.
+ */
 class Model {
   readonly landed = new Set<number>();
   readonly pages: number[] = new Array(PAGES).fill(0);
@@ -40,7 +46,7 @@ class Model {
     return seq;
   }
 
-  /** Pages that this chunk may write. */
+  /** Returns the pages that this chunk may write. */
   land(seq: number, pages: readonly number[]): number[] {
     if (this.landed.has(seq)) return [];
     this.landed.add(seq);
@@ -71,7 +77,10 @@ test('any order of chunks, acks, duplicates and dead streams ends with everythin
       const acks: LinkAck[] = [];
       const delivered: number[] = [];
       const released = new Set<number>();
-      /** By sequence, the stream whose card writes its pages; and those whose stream is down. */
+      /**
+       * Both map a chunk's sequence number to the stream whose NIC writes its pages. The second has
+       * the chunks whose stream is down.
+       */
       const bound = new Map<number, number>();
       const held = new Map<number, number>();
       let staged = 0;
@@ -139,7 +148,8 @@ test('any order of chunks, acks, duplicates and dead streams ends with everythin
         else if (kind === 'oldAck' && acks.length > 0)
           acknowledge(acks[pick % acks.length] as LinkAck);
       }
-      // Whatever happened, one good stream is enough: no state in which both sides wait.
+      // Whatever happened before, one working stream must be enough to finish. The two sides never
+      // deadlock.
       for (let s = 0; s < STREAMS; s++) streamDown(s);
       for (let s = 0; s < STREAMS; s++) settled(s);
       const goal = staged + 3;

@@ -1,4 +1,4 @@
-/** The keyed digest of a page, and the users of it that need no peer. */
+/** The keyed page digest, and the code that uses it without a peer. */
 import assert from 'node:assert/strict';
 import { createCipheriv, randomBytes } from 'node:crypto';
 import { test } from 'node:test';
@@ -23,7 +23,7 @@ const pages = fc.constantFrom(
   randomBytes(PAGE_BYTES),
 );
 
-/** The definition, written out slowly. Hosts of different releases must agree on it. */
+/** A slow reference implementation. Hosts of different releases must agree on this definition. */
 function referenceDigest(page: Buffer, key: Uint8Array): bigint {
   const long = createCipheriv('aes-128-ctr', key, Buffer.alloc(16)).update(
     Buffer.alloc(3 * PAGE_BYTES),

@@ -1,4 +1,7 @@
-/** What a waiting QEMU is fed, and the digests by which that is compared. A socket stands for QEMU. */
+/**
+ * The data fed to a destination QEMU, and the digests used to verify it. A socket stands in for
+ * QEMU.
+ */
 import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
 import { EventEmitter, once } from 'node:events';
@@ -25,7 +28,10 @@ function ramEndsAt(sequence: number): Uint8Array {
   return Uint8Array.of(...LAYOUT, 4, 0, 0, 0, 8, 0, 0, 0, 0, 0, 0, 0, sequence);
 }
 
-/** A feeder for a guest of one page. `events` tells of `waits` whenever the feeder finds that pages are missing. */
+/**
+ * A feeder for a one-page guest. `events` emits `waits` whenever the feeder finds that pages are
+ * missing.
+ */
 async function openFeeder(t: TestContext) {
   const folder = mkdtempSync(join(tmpdir(), 'dwcp-fed-'));
   t.after(() => rmSync(folder, { recursive: true, force: true }));
@@ -72,7 +78,7 @@ async function openFeeder(t: TestContext) {
     writeSync(region.fd, content, 0, PAGE_BYTES, 0);
     return Buffer.from(digestPages(region, 0, 1, null, DIGEST_KEY));
   };
-  /** Answers the sequence of the page's chunk, once the page is in staging. */
+  /** Resolves with the sequence number of the page's chunk, once the page is in staging. */
   const land = async (content: Buffer): Promise<number> => {
     writeSync(region.fd, content, 0, PAGE_BYTES, 0);
     const pages = createPageSet(region.sizeBytes / PAGE_BYTES);
@@ -131,7 +137,8 @@ function wholeStream(blockPages: readonly number[], versions: readonly Buffer[])
 
 test('a stream that passes through whole is digested on its way, and the RAM is found by its size', async (t) => {
   const { loaded, sendStream, digestOf, fedDigest } = await openFeeder(t);
-  // A memory module larger than staging comes first. There are enough versions that some are cut in two by a read.
+  // The first RAM block is a memory module larger than staging. With this many versions, some are
+  // split across two reads.
   const stream = wholeStream([2 ** 20, 1], [...Array<Buffer>(200).fill(LATE), FED]);
   sendStream(stream);
   assert.ok((await loaded).equals(stream));

@@ -1,4 +1,7 @@
-/** The native ends of a QEMU's stream. The file is long because the source's output is the input of the target's tests. */
+/**
+ * The native source and target of QEMU's stream. The file is long because the target's tests use
+ * the source's output as input.
+ */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
@@ -39,7 +42,7 @@ function region(): NativeRegion {
   return createRegion({ name: 'test', sizeBytes: REGION_BYTES });
 }
 
-/** Listens once, and resolves with all that came once the other side ended. */
+/** Accepts one connection, and resolves with all bytes received once the peer has closed it. */
 async function sink(at: string): Promise<{ readonly bytes: Promise<Buffer>; close(): void }> {
   const server: Server = createServer({ allowHalfOpen: true });
   await new Promise<void>((resolve) => server.listen(at, resolve));
@@ -70,7 +73,7 @@ interface Taken {
   readonly events: readonly string[];
 }
 
-/** What a source makes of a stream that a QEMU writes into it. */
+/** Returns the source's output for a stream that QEMU writes to it. */
 async function taken(stream: Uint8Array): Promise<Taken> {
   const [listenPath, controlPath] = [path(), path()];
   const control = await sink(controlPath);
@@ -94,7 +97,8 @@ async function taken(stream: Uint8Array): Promise<Taken> {
   qemu.on('error', () => {});
   qemu.end(stream);
   const bytes = await Promise.race([control.bytes, failed.then(() => Buffer.alloc(0))]);
-  // Told before the last bytes went, and heard in the same turn or the next.
+  // The event is emitted before the last bytes are sent, and arrives in this event-loop turn or the
+  // next.
   await new Promise(setImmediate);
   source.close();
   qemu.destroy();
@@ -114,7 +118,7 @@ function everything(): readonly [NativePageSet, NativePageSet] {
   return [pages, pageSet()];
 }
 
-/** What a waiting QEMU is given of a control stream, with these pages in staging. */
+/** Returns what a destination QEMU is fed for a control stream, with these pages in staging. */
 async function fed(
   control: Uint8Array,
   staging: NativeRegion,
@@ -181,7 +185,7 @@ test('a stream that is cut before its first page passes through', async () => {
 
 test('a stream that breaks its format among the pages fails, and gives no devices away', async () => {
   const stream = kept('q35-blocks.0');
-  // Among the records of zero pages, which hold nothing that could be anything.
+  // Corrupt the zero-page records. They have no free-form payload, so the damage must be detected.
   stream.fill(0xee, 20_000, 20_100);
   const { events } = await taken(stream);
   assert.equal(events.at(-1), 'failed');
@@ -201,7 +205,7 @@ test('a control stream that makes no sense is refused before QEMU gets anything 
     frame(1, 0, 0, 0, 2, 255, 255, 255, 255),
     // One block, larger than staging.
     frame(1, 0, 0, 0, 2, 0, 0, 0, 1, 1, 65, 0, 0, 0, 0x7f, 0, 0, 0, 0),
-    // One block of no whole number of pages.
+    // One block whose size is not a multiple of the page size.
     frame(1, 0, 0, 0, 2, 0, 0, 0, 1, 1, 65, 0, 0, 0, 0, 0, 0, 0x10, 1),
   ];
   const onePage = frame(1, 0, 0, 0, 2, 0, 0, 0, 1, 1, 65, 0, 0, 0, 0, 0, 0, 0x10, 0);
@@ -218,7 +222,10 @@ test('a control stream that makes no sense is refused before QEMU gets anything 
   }
 });
 
-/** Of pages that follow the head of a stream, the first of its first block of RAM, one behind the other. */
+/**
+ * Builds records for consecutive pages of the stream's first RAM block, to follow the stream's
+ * header.
+ */
 function pageRecords(block: string, first: number, count: number): Buffer {
   const records: Buffer[] = [];
   for (let page = first; page < first + count; page += 1) {
@@ -234,7 +241,8 @@ function pageRecords(block: string, first: number, count: number): Buffer {
 test('a source that told of a few pages tells again once they are enough', async () => {
   const stream = kept('q35-blocks.0');
   const { control: layout } = await taken(stream);
-  // Behind the frame's head: the section of RAM, how many blocks, and the name of the first.
+  // After the frame header come the RAM section id, the number of blocks, and the first block's
+  // name.
   const part = Buffer.concat([Buffer.from([2]), layout.subarray(5, 9)]);
   const block = layout.subarray(14, 14 + (layout[13] ?? 0)).toString();
   const head = stream.subarray(0, stream.indexOf(part) + part.length);
@@ -294,7 +302,7 @@ test('a source that is closed while QEMU writes lets go of it', async () => {
   control.close();
 });
 
-/** Of all threads of this process, while nothing happens: none of them may turn round and round. */
+/** The CPU share of all this process's threads while it is idle, to detect a spinning thread. */
 async function busyShare(): Promise<number> {
   const shares: number[] = [];
   while (shares.length < 5) {
@@ -357,7 +365,7 @@ test('a source whose QEMU died with words left for it rests until it is closed',
   const qemu = connect(listenPath);
   qemu.on('error', () => {}).pause();
   await once(qemu, 'connect');
-  // More than the socket takes.
+  // More than the socket buffer holds.
   control.write(new Uint8Array(2 ** 20));
   await delay(100);
   qemu.destroy();
@@ -368,7 +376,7 @@ test('a source whose QEMU died with words left for it rests until it is closed',
   assert.ok(share < 0.05, `${share} of a core`);
 });
 
-/** Where a control stream says that RAM has ended. */
+/** Reads the end-of-RAM marker from a control stream. */
 function ramEndedAt(control: Buffer): number {
   let at = 0;
   while (control[at] !== 4) at += 5 + control.readUInt32BE(at + 1);
@@ -436,7 +444,7 @@ test('a waiting QEMU that goes away when it may have its devices already is not 
     },
   );
   const carried = connect(listenPath);
-  // Nobody takes the stream any more: its end hears of it.
+  // The target closes the stream when it has no QEMU left. Give it the second QEMU then.
   carried.resume().once('end', () => giveQemu(target, secondPath));
   carried.write(control);
   assert.match(await failure, /too far to restart the destination QEMU/);

@@ -19,7 +19,9 @@ function kept(name: string): Uint8Array {
   return gunzipSync(readFileSync(join(FOLDER, name)));
 }
 
-/** Read in small and in large pieces, it is the same stream and the same account. */
+/**
+ * Checks that reading in small and in large pieces gives the same stream and the same statistics.
+ */
 function roundTrip(bytes: Uint8Array, pieces: readonly number[] = PIECES): QemuStreamAccount {
   const isMain = Buffer.from(bytes.subarray(0, 4)).toString('latin1') === 'QEVM';
   const accounts = pieces.map((piece) => qemuRoundTrip(bytes, piece, isMain ? 'main' : 'multifd'));

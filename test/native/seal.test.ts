@@ -27,7 +27,7 @@ function nonce({ lane, generation, counter }: NonceFields): Buffer {
   return bytes;
 }
 
-/** What the native side derives, said a second time with Node's own functions. */
+/** An independent implementation of the native key derivation, using Node's crypto. */
 function keyOf(generation: number, keyBytes: number): Buffer {
   let secret: Buffer = SECRET;
   const derived = (label: string): Buffer => createHmac('sha256', secret).update(label).digest();
@@ -53,7 +53,8 @@ test("what is sealed opens with Node's own AES-GCM, and the other way round, for
       const decipher = createDecipheriv(algorithm, key, sealed.nonce).setAAD(header);
       decipher.setAuthTag(sealed.tag);
       assert.deepEqual(Buffer.concat([decipher.update(sealed.body), decipher.final()]), body);
-      // One that Node sealed, under a number that ours would have drawn next.
+      // Encrypt a frame with Node's crypto, using a nonce that the native sealer has not reached
+      // yet.
       const next = nonce({ generation, lane, counter: counter + 1_000_000 });
       const cipher = createCipheriv(algorithm, key, next).setAAD(header);
       const text = Buffer.concat([cipher.update(body), cipher.final()]);

@@ -1,4 +1,4 @@
-/** What is built where the headers of rdma-core are missing. */
+/** Tests the build on a machine without the rdma-core headers. */
 import assert from 'node:assert/strict';
 import { execFileSync, spawnSync } from 'node:child_process';
 import { mkdtempSync, readdirSync, rmSync } from 'node:fs';

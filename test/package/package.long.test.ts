@@ -1,4 +1,7 @@
-/** What `npm pack` makes, used as another project would: in a folder of its own, through its exports alone. */
+/**
+ * Uses the output of `npm pack` as another project would: from a separate directory, and only
+ * through its exports.
+ */
 import assert from 'node:assert/strict';
 import { execFileSync, spawnSync } from 'node:child_process';
 import {
@@ -21,9 +24,12 @@ const checkout = fileURLToPath(new URL('../../../', import.meta.url));
 const project = mkdtempSync(join(tmpdir(), 'dwcp-package-'));
 const installed = join(project, 'node_modules/dwcp');
 
-/** As npm lays it out, without a registry: the tarball unpacked, our own dependencies linked beside it. */
+/**
+ * Recreate npm's layout without a registry: unpack the tarball, and link our dependencies next to
+ * it.
+ */
 before(() => {
-  // Not its scripts: this checkout is built, or no test of it would run.
+  // Skip the pack scripts. The checkout is already built, or this test would not be running.
   const pack = ['pack', '--ignore-scripts', '--json', '--pack-destination', project];
   execFileSync('npm', pack, { cwd: checkout, stdio: ['ignore', 'pipe', 'ignore'] });
   mkdirSync(installed, { recursive: true });
@@ -39,7 +45,7 @@ before(() => {
 
 after(() => rmSync(project, { recursive: true, force: true }));
 
-/** What npm would install beside the package: no package that only our own build and tests need. */
+/** The packages that npm would install with this one, without the development dependencies. */
 function productionPackages(): readonly string[] {
   const lock = JSON.parse(readFileSync(join(checkout, 'package-lock.json'), 'utf8')) as {
     packages: Record<string, { dev?: boolean }>;

@@ -1,4 +1,4 @@
-/** A definition follows its VM's disks through snapshots and migrations, by the log alone. */
+/** A VM's definition tracks its disks through snapshots and migrations, using only the log. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { bootSpec, definitionOf, diskHost } from '../../src/actors/placement/vms/boot-spec.ts';

@@ -1,4 +1,7 @@
-/** The peers of the benchmarks work: a win over a broken contender would say nothing. */
+/**
+ * Checks that the benchmarks' competing planners work, because beating a broken one would prove
+ * nothing.
+ */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { dqnCost } from '../../bench/placement/dqn.ts';

@@ -10,7 +10,10 @@ import { cluster, host, vm } from '../protocols/placement/scene.ts';
 const EVACUATE = { type: 'evacuate', subject: 'a' } as const;
 const vmsOf = (...sizes: readonly number[]) => ({ vms: sizes.map((gib) => vm(`v${gib}`, gib)) });
 
-/** The VMs that the search moves, the VMs that the final plan moves, and whether that plan is proven. */
+/**
+ * Returns the VMs moved by the heuristic search, those moved by the final plan, and whether that
+ * plan is proven optimal.
+ */
 async function solved(goal: PlanGoal, group: Cluster) {
   const searched = plan(goal, group) ?? assert.fail();
   const task = exactTask(goal, group, searched) ?? assert.fail();

@@ -6,7 +6,7 @@ import { test } from 'node:test';
 import { clientOf, startCluster } from '../util/cluster.ts';
 import { anyError, until } from '../util/until.ts';
 
-/** An agent that is asked may be restarting. */
+/** Retry on errors, because the queried agent may be restarting. */
 const PATIENTLY = { withinMs: 300_000, everyMs: 50, retriesOn: anyError };
 
 const SCRIPT = 'test -e "$0.off" || { touch "$0.failed"; exit 1; }';

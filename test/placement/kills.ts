@@ -1,8 +1,9 @@
 /**
- * A campaign by hand, after a build: `node dist/test/placement/kills.js FIRST_SEED LAST_SEED`.
+ * Run by hand after a build: `node dist/test/placement/kills.js FIRST_SEED LAST_SEED`.
  *
- * Each seed empties a host, and kills the planning agent and a destination's agent on the way. The seed draws the victims and
- * the moments. Guests are counted by asking their processes, never an agent.
+ * Each seed evacuates a host, and meanwhile kills the planning agent and a destination's agent. The
+ * seed picks the victims and the times. Guests are counted by asking their processes, never an
+ * agent.
  */
 import assert from 'node:assert/strict';
 import { setTimeout as delay } from 'node:timers/promises';
@@ -16,12 +17,14 @@ import { guestProcesses } from '../integration/faults/processes.ts';
 import { clientOf, ready, startCluster } from '../util/cluster.ts';
 import { anyError, until } from '../util/until.ts';
 
-/** An agent that is asked may be restarting. */
+/** Retry on errors, because the queried agent may be restarting. */
 const PATIENTLY = { withinMs: 300_000, everyMs: 50, retriesOn: anyError };
 
 const VMS = ['vm1', 'vm2', 'vm3', 'vm4', 'vm5'];
 const [first = 1, last = 20] = process.argv.slice(2).map(Number);
-/** A seed mostly waits, for elections and for the plan's patience, so two groups share the seeds. */
+/**
+ * A seed mostly waits for elections and plan timeouts, so two clusters run the seeds in parallel.
+ */
 const GROUPS = 2;
 const seeds = Array.from({ length: last - first + 1 }, (_, at) => first + at);
 

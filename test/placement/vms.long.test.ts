@@ -1,4 +1,4 @@
-/** The life of a defined VM among three real agents. */
+/** The lifecycle of a defined VM on three real agents. */
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
 import type { DemoCluster } from '../../src/cli/demo/cluster.ts';

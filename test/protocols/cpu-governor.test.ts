@@ -4,7 +4,10 @@ import { CpuGovernor } from '../../src/protocols/migration/cpu-governor.ts';
 
 const SECOND_US = 1_000_000;
 
-/** A host whose CPU time follows what it sends, as fast as it may; answers its share per second. */
+/**
+ * Simulates a host that sends as fast as allowed, with CPU time proportional to the bytes. Returns
+ * its CPU share for each second.
+ */
 function shares(
   governor: CpuGovernor,
   cpuUsPerByte: (second: number) => number,

@@ -35,7 +35,7 @@ test('an interval is unknown at first, and then holds the share that it promises
     assert.equal(confidence.interval(1), null);
     let [inside, known] = [0, 0];
     for (let step = 0; step < 5_000; step += 1) {
-      // Twice as uncertain from the middle on: the width follows.
+      // The noise doubles halfway through, and the interval's width must follow.
       const spread = step < 2_500 ? 0.2 : 0.4;
       const actual = Math.exp((chance.below(2_000) / 1_000 - 1) * spread);
       const interval = confidence.interval(1);
@@ -62,7 +62,7 @@ test('a move lasts between what its memory takes and what a guest that never res
     const dirtied = evenly(dirty, bytes);
     const lasts = moveMs({ bytes, bytesPerSec, dirtied, maxDowntimeMs });
     const bounds = timeLeftMs(bytes, bytesPerSec, dirty);
-    // Forty rounds do not always reach the pause of a guest that is nearly as fast as the link.
+    // A guest that writes nearly as fast as the link may not converge within forty rounds.
     if (lasts === null) return assert.ok(share > 0.8);
     assert.ok(bounds !== null && lasts >= bounds.low - 1 && lasts <= bounds.high + 1);
   });
@@ -71,7 +71,8 @@ test('a move lasts between what its memory takes and what a guest that never res
 
 test('a small hot set does not keep a move from ending, a whole memory does', () => {
   const move = { bytes: 1000 * MB, bytesPerSec: 100 * MB, maxDowntimeMs: 300 };
-  // Written at twice the rate of the link, and 20 MB in all: they go in the pause.
+  // The guest writes at twice the link's rate, but only to 20 MB, which can be sent during the
+  // downtime.
   assert.equal(Math.round(moveMs({ ...move, dirtied: evenly(200 * MB, 20 * MB) }) ?? 0), 10_200);
   assert.equal(moveMs({ ...move, dirtied: evenly(200 * MB, 1000 * MB) }), null);
 });

@@ -1,4 +1,7 @@
-/** What a claim does with the frozen copy of a VM with a disk, after each thing that the destination may have said. */
+/**
+ * What a claim does with the frozen copy of a VM with a disk, for each possible last message from
+ * the destination.
+ */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { DestinationMachine } from '../../src/protocols/migration/destination.ts';
@@ -39,7 +42,7 @@ function sourceAfter(...inputs: SourceInput[]): SourceMachine {
   return source;
 }
 
-/** The power failed after the commit, and before the VM had a record of its own. */
+/** The power failed after the commit, but before the destination stored the VM's own record. */
 function answerOfRestartedDestination(): MigrationMessage {
   const record = { ...NAME, from: 'a', reference: REFERENCE, postcopy: false };
   const begin = { type: 'arrived', record, isAlive: false } as const;

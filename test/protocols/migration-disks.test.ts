@@ -1,4 +1,7 @@
-/** Disks that move with their guest are compared, too: behind its memory, and once it runs. */
+/**
+ * Disks that migrate with their guest are verified too, after its memory and once the guest is
+ * running.
+ */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import fc from 'fast-check';
@@ -7,7 +10,10 @@ import { assertMoved } from './migration-scenes.ts';
 import { MigrationWorld } from './migration-world/migration-world.ts';
 
 const MEMORY_PAGES = 1000;
-/** The first ends within a page, the second is more than one block of digests. */
+/**
+ * The first disk's size is not a multiple of a page. The second needs more than one block of
+ * digests.
+ */
 const disks = [
   { name: 'vda', format: 'raw', sizeBytes: 4096 * 99 + 512, usedBytes: 4096 },
   { name: 'vdb', format: 'raw', sizeBytes: 4096 * 9000, usedBytes: 4096 },

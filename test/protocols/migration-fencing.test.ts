@@ -1,11 +1,11 @@
-/** A stopped guest is fenced while its destination QEMU still loads. */
+/** The paused guest is frozen for switchover while its destination QEMU is still loading. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import fc from 'fast-check';
 import { assertMoved } from './migration-scenes.ts';
 import { MigrationWorld } from './migration-world/migration-world.ts';
 
-/** Of what may happen next, which one does. */
+/** A schedule: each number picks which pending event happens next. */
 const orders = fc.array(fc.nat(6), { minLength: 100, maxLength: 100 });
 
 function* play(world: MigrationWorld, order: readonly number[]): Generator<void> {

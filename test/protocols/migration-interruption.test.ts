@@ -7,7 +7,10 @@ import { DwcpError } from '../../src/util/errors.ts';
 import { advanceTo } from './migration-scenes.ts';
 import { MigrationWorld } from './migration-world/migration-world.ts';
 
-/** Before these there is nothing worth a wait, and while the two compare the guest stands still. */
+/**
+ * A cut in these phases aborts the migration. The early ones have no progress worth waiting for,
+ * and during strict verification the guest is paused.
+ */
 const GIVEN_UP_IN: ReadonlySet<string> = new Set([
   'idle',
   'proposing',

@@ -14,15 +14,24 @@ import { MigrationWorld, type WorldOptions } from './migration-world/migration-w
 
 const MB = 1e6;
 const MEMORY = 1000 * MB;
-/** Two helps of the link, four throttles, two raises of the downtime, and the end. */
+/**
+ * The escalation steps: two link improvements, four throttle levels, two downtime increases, and
+ * giving up.
+ */
 const LADDER_LENGTH = 9;
 
-/** A guest and its way, as simple as they come: what each step of the ladder would change is drawn. */
+/**
+ * A minimal model of a guest and its link. The effect of each escalation step is generated
+ * randomly.
+ */
 interface Trace {
-  /** Of consecutive rounds, over and over. */
+  /** The dirty rates of consecutive rounds, repeated cyclically. */
   readonly dirtyBytesPerSec: readonly number[];
   readonly wireBytesPerSec: number;
-  /** By which encoding and streams multiply what the wire carries; null: not possible here. */
+  /**
+   * The factors by which encoding and extra streams multiply the throughput. Null if the step is
+   * unavailable.
+   */
   readonly codecGain: number | null;
   readonly streamsGain: number | null;
   readonly canThrottle: boolean;
@@ -35,9 +44,9 @@ interface Trace {
 interface Ending {
   readonly decision: LadderDecision;
   readonly rounds: number;
-  /** What each round left. */
+  /** The dirty bytes remaining after each round. */
   readonly left: readonly number[];
-  /** What the last of them needs at the rate that it was measured with. */
+  /** The time to send the last remainder at the measured rate. */
   readonly neededMs: number;
   readonly ladder: ConvergenceLadder;
   readonly helps: readonly LadderHelp[];
@@ -163,13 +172,14 @@ describe('the convergence ladder', () => {
     const round = { elapsedUs: 1e5, dirtyBytesPerSec: 0, maxBytesPerSec: 0, stopped: false };
     const first = { ...round, round: 1, sentBytes: 64 * MB, remainingBytes: 80 * MB };
     assert.equal(ladder.afterRound(first).action, 'round');
-    // The destination had all of it already.
+    // Nothing was sent, because the destination already had every page.
     const second = { ...round, round: 2, sentBytes: 0, remainingBytes: 73_728 };
     assert.equal(ladder.afterRound(second).action, 'stopAndCopy');
   });
 
   it('catches a workload that breathes at the bottom of its breath', () => {
-    // Quiet in every fourth round; what was quiet leaves little, what follows leaves a lot.
+    // The guest is quiet in every fourth round, which leaves little to send. The next round leaves
+    // a lot again.
     const breath = [900, 900, 900, 100].map((rate) => rate * MB);
     const found = run({ ...HOPELESS, dirtyBytesPerSec: breath });
     assert.equal(found.decision.action, 'stopAndCopy');

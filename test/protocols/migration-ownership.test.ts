@@ -17,7 +17,7 @@ const FENCED = { type: 'fenced', epoch: 2, postcopy: false } as const;
 
 type Step = number | Fault;
 
-/** Everybody is back, and everything that is pending happens: the migration must settle then. */
+/** Restores all hosts and runs everything pending, after which the migration must have settled. */
 function heal(world: MigrationWorld): void {
   world.inject('quorum');
   for (let turn = 0; turn < 50; turn += 1) {
@@ -64,13 +64,16 @@ const steps = (...more: readonly Fault[]): fc.Arbitrary<Step[]> =>
     { minLength: 20, maxLength: 120 },
   );
 
-/** Both agents died, and the link came back while the source's was still waking its guest: it asked twice. */
+/**
+ * A schedule in which both agents die and the link returns while the source is still resuming its
+ * guest, so that it asked twice.
+ */
 const ASKED_TWICE: Step[] = [
   ...[...firsts(9), 'crashDestination' as const, ...firsts(4), 'crashSource' as const],
   ...[...firsts(8), 1, 'linkUp' as const, 5],
 ];
 
-/** So many times the first of what may happen next does. */
+/** A schedule that picks the first pending event `count` times. */
 function firsts(count: number): number[] {
   return new Array<number>(count).fill(0);
 }

@@ -1,4 +1,7 @@
-/** Post-copy in the pure machines: who may run the guest, and when its source is not needed any more. */
+/**
+ * Post-copy in the pure state machines: which host may run the guest, and when the source is no
+ * longer needed.
+ */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import fc from 'fast-check';
@@ -27,13 +30,15 @@ function heal(world: MigrationWorld): void {
   }
 }
 
-/** The source hears of the commit when the claim behind it is applied already. */
+/**
+ * A schedule in which the source learns of the commit only after a later claim has been applied.
+ */
 const CLAIMED_BEHIND_THE_COMMIT: (number | Fault)[] = [
   ...Array<number>(41).fill(0),
   ...(['linkDown', 0, 4, 'claim', 2, 0, 0] as const),
 ];
 
-/** How many steps a move has to fail at, and what came of each. */
+/** Injects the fault at each step of a migration in turn, and calls `judge` on each result. */
 function failAtEachStep(fault: Fault, judge: (world: MigrationWorld, story: string) => void): void {
   let count = 0;
   for (; ; count += 1) {
@@ -100,7 +105,8 @@ describe('a guest that does not converge and may be moved by post-copy', () => {
   for (const fault of ['crashSource', 'crashDestination'] as const) {
     it(`never runs twice, and its only memory is kept, after ${fault} at any step`, () =>
       failAtEachStep(fault, (world, story) => {
-        // Only where both agents had committed and not all of it was there may it be left in two halves.
+        // The guest may end up split across both hosts only if the commit happened before all its
+        // memory arrived.
         const isHalved = world.log.settled?.owner === 'b' && !world.stream.isWhole;
         if (isHalved) return assert.equal(world.guest.copies.source, 'stopped', story);
         assert.ok(world.isSettled, story);

@@ -1,4 +1,7 @@
-/** A QEMU's move when an agent dies in its rounds: its stream is lost, and the same move begins another one. */
+/**
+ * When an agent dies during a QEMU's pre-copy rounds, the stream is lost and the same migration
+ * starts a new one.
+ */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import {
@@ -24,7 +27,10 @@ const READY = {
   outcome: succeeded({ endpoint: {}, reference: REFERENCE }),
 } as const;
 
-/** A destination that receives: what it asks for and says at each step. */
+/**
+ * Returns the step function of a destination that is receiving. It lists each step's effects and
+ * messages.
+ */
 function receiving(): (input: DestinationInput) => readonly string[] {
   const begin = { type: 'asked', terms: TERMS } as const;
   const machine = new DestinationMachine({ migrationId: 'm1', self: 'b', from: 'a', begin });
@@ -48,7 +54,7 @@ function assertMovedIn(attempts: number, world: MigrationWorld): void {
 describe('a QEMU whose agent dies in the middle of the rounds', () => {
   it('is not taken to have written all because the stream before had ended', () => {
     const world = worldIn('precopy', 'off');
-    // It had stopped by itself.
+    // QEMU had already paused the guest by itself.
     world.stepSource({ type: 'written' });
     world.inject('crashDestination');
     world.linkUp();

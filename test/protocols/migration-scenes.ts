@@ -1,4 +1,4 @@
-/** Where the tests of broken moves begin, and what all of them must end with. */
+/** Starting points for tests of interrupted migrations, and the final checks that they share. */
 import assert from 'node:assert/strict';
 import type { MigrationWorld } from './migration-world/migration-world.ts';
 

@@ -1,6 +1,7 @@
 /**
- * Three releases of QEMU x private and shared memory x the three modes, all with default options. The stop is judged by
- * the clock, so this file runs by hand on a quiet machine: `npm run test:qemu-matrix`.
+ * Three QEMU releases x private and shared memory x the three link modes, all with default options.
+ * Downtime is checked in real time, so run this by hand on a quiet machine: `npm run
+ * test:qemu-matrix`.
  */
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
@@ -15,12 +16,16 @@ import { startCluster } from '../util/cluster.ts';
 import { until } from '../util/until.ts';
 
 const MAX_DOWNTIME_MS = 300;
-/** The noise takes three seconds at this rate, so a guest that is stopped too early stands out. */
+/**
+ * The random data takes three seconds at this rate, so a guest that is paused too early is easy to
+ * detect.
+ */
 const BYTES_PER_SEC = 2 ** 24;
 const NOISE_BYTES = 3 * BYTES_PER_SEC;
 
 /**
- * `size`: without KVM, QEMU 7.2 loses writes from its own stream unless its RAM ends within a word of its dirty bitmap.
+ * `size` is odd for QEMU 7.2: without KVM it loses writes in its own stream, unless its RAM ends
+ * partway through a word of the dirty bitmap.
  */
 const RELEASES = [
   { args: ['--suite', 'bookworm'], size: '262152K' },

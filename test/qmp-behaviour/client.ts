@@ -14,7 +14,10 @@ export interface MigrationInfo {
 export class Client {
   readonly fixture: Fixture;
   readonly process: QemuProcess;
-  /** The name of each event, or the status for a `MIGRATION` event. Passes are kept apart. */
+  /**
+   * The name of each event, or the status for a `MIGRATION` event. `MIGRATION_PASS` events are
+   * recorded in `passes`.
+   */
   readonly events: string[] = [];
   readonly passes: unknown[] = [];
   readonly exits: DwcpError[] = [];
@@ -31,12 +34,12 @@ export class Client {
     });
   }
 
-  /** The client of the next agent. It connects at its first command. */
+  /** Returns a new client, as a restarted agent would have. It connects on its first command. */
   successor(): Client {
     return new Client(this.fixture, this.#open);
   }
 
-  /** Makes the request at once. The result waits for the answer. */
+  /** Sends the request at once, and returns a function that waits for the answer. */
   request<T>(what: string, ask: (done: Completion<T>) => void): () => Promise<T> {
     const outcomes: Outcome<T>[] = [];
     ask((outcome) => outcomes.push(outcome));
@@ -90,7 +93,7 @@ export class Client {
     return this.fixture.until(() => this.exits.length > 0, 'QEMU lives on');
   }
 
-  /** For a change that QEMU announces with no event. */
+  /** Polls for a run state, for changes that QEMU announces with no event. */
   async reaches(runState: string): Promise<void> {
     await poll(async () => (await this.runState()) === runState, `never ${runState}`);
   }

@@ -22,13 +22,16 @@ export interface Socket {
 }
 
 export interface Fixture {
-  /** The result opens the port, once for each agent that manages the QEMU. */
+  /**
+   * Resolves with a function that opens the port. Call it once for each agent that manages the
+   * QEMU.
+   */
   launch(options: LaunchOptions): Promise<() => QemuProcess>;
   /** A path for a socket that the fixture has not handed out before. */
   newPath(): string;
   listen(path: string, accept: (socket: Socket) => void): Promise<void>;
   connect(path: string): Socket;
-  /** Lets time pass until `holds` does. Rejects after a minute. */
+  /** Lets time pass until `holds` returns true. Rejects after a minute. */
   until(holds: () => boolean, complaint: string): Promise<void>;
 }
 

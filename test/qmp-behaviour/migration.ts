@@ -4,9 +4,9 @@ import { ReturnPath, type ReturnPathStep } from '../../src/protocols/qemu/return
 import { boot, type Client, launch } from './client.ts';
 import type { Fixture, LaunchOptions, Socket } from './fixture.ts';
 
-/** A page in a tenth of a second at most, so that no test lasts long enough for a pass to end. */
+/** At most one page per tenth of a second, so that no pass can finish during a test. */
 export const TRICKLE_BYTES_PER_SEC = 100;
-/** QEMU's maximum: the remainder always fits. */
+/** QEMU's maximum, so the remaining memory always fits in the downtime. */
 export const UNLIMITED_DOWNTIME_MS = 2_000_000;
 
 export interface MigrationOptions {
@@ -23,7 +23,7 @@ export interface MigrationOptions {
 export class Migration {
   readonly source: Client;
   readonly destination: Client;
-  /** The destination's latest words on the return path, and the types of all that passed. */
+  /** The destination's latest message on the return path, and the types of all messages so far. */
   returned: ReturnPathStep | null = null;
   readonly returnedTypes: Set<number> = new Set();
   readonly #returnPath = new ReturnPath();
@@ -67,7 +67,10 @@ export class Migration {
     return this;
   }
 
-  /** Resolves when the destination has said both ways that it has loaded. The source still waits. */
+  /**
+   * Resolves when the destination has reported loading, both on the return path and by event. The
+   * source is still waiting.
+   */
   async loaded(): Promise<this> {
     await this.source.fixture.until(() => this.returned?.loaded === true, 'no SHUT came');
     await this.destination.hears('completed');

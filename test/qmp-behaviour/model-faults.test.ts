@@ -1,4 +1,7 @@
-/** What only the model has: seeded faults, an agent's death, and the guest log's view of post-copy. */
+/**
+ * Features that only the QEMU model has: seeded faults, an agent's death, and the guest log's view
+ * of post-copy.
+ */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { GuestWrites } from '../../sim/checkers/guest-writes.ts';

@@ -26,7 +26,7 @@ export class ModelFixture implements Fixture {
   readonly #ram = new SimRamFile(PAGES);
   #paths = 0;
 
-  /** An allowed fault strikes as often as buggify lets it. */
+  /** Each allowed fault is injected at buggify's maximum probability. */
   constructor(allowsQemuFault?: AllowsFault) {
     const buggify = { sitePermyriad: 10_000, firePermyriad: 10_000, disabled: [] };
     this.world = new World({

@@ -9,7 +9,7 @@ const SWITCHED = ['setup', 'active', 'STOP', 'device', 'postcopy-active'];
 const PAGE_REQUESTS = [3, 4];
 
 export function postcopyBehaviour(open: OpenFixture): void {
-  /** A migration that stays in its first pass. Null after a skip. */
+  /** Starts a migration that stays in its first pass. Returns null if the test was skipped. */
   async function begin(t: TestContext): Promise<Migration | null> {
     const parameters = { ...SLOW.parameters, 'max-postcopy-bandwidth': TRICKLE_BYTES_PER_SEC };
     const both = ['postcopy-ram'];

@@ -81,7 +81,7 @@ class RealFixture implements Fixture {
   }
 
   #socketOver(socket: NetSocket): Socket {
-    // The QEMU at the other end may be gone. The tests look at QEMU for that.
+    // The QEMU at the other end may have exited. The tests detect that from QEMU itself.
     socket.on('error', () => {});
     this.#t.after(() => void socket.destroy());
     return {

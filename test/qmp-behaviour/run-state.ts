@@ -103,7 +103,10 @@ const DEFAULTS = {
   'tls-creds': '',
 };
 
-/** A guest that has only just started misses a press. QEMU may exit before it answers the last one. */
+/**
+ * Repeats the power button press, which a guest that has just started may miss. QEMU may exit
+ * before it answers the last one.
+ */
 function pressUntilShutdown(qemu: Client): Promise<void> {
   return poll(async () => {
     await qemu.ask('system_powerdown').catch(() => qemu.hasExited());

@@ -129,7 +129,10 @@ export function sourceBehaviour(open: OpenFixture): void {
   });
 }
 
-/** All events, once the migration is over. QEMU closes the return path first, which may fail the migration instead. */
+/**
+ * Returns all events once a cancelled migration is over. It may end as `failed`, because QEMU
+ * closes the return path first.
+ */
 async function endOfCancel({ fixture, events }: Client): Promise<string> {
   const isOver = (): boolean => events.includes('cancelled') || events.includes('failed');
   await fixture.until(isOver, 'the migration goes on');

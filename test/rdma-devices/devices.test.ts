@@ -1,4 +1,7 @@
-/** Devices that come, fail and go under a link, in the lab's guest: soft-RoCE makes as many as one likes. */
+/**
+ * RDMA devices appear, fail and disappear while a link uses them. Runs in the lab's guest, where
+ * soft-RoCE can create any number of devices.
+ */
 import assert from 'node:assert/strict';
 import { execFile, spawn } from 'node:child_process';
 import { test } from 'node:test';
@@ -13,9 +16,12 @@ import { until } from '../util/until.ts';
 const run = promisify(execFile);
 const shell = (script: string) => run('sh', ['-ec', script]);
 const timeout = 120_000;
-/** A limit that holds a move while a command starts, which takes seconds in the emulated guest. */
+/**
+ * A bandwidth limit that keeps a transfer running while a command starts, which takes seconds in
+ * the emulated guest.
+ */
 const HELD_BYTES_PER_SEC = MIB / 8;
-/** At every address of this machine, so that each stream goes by the device that it is dialled at. */
+/** Listen on all addresses, so that each stream uses the device whose address it dialled. */
 const UNDIALLED = { streams: 0, host: '0.0.0.0', rdma: 'prefer', chunkBytes: 65_536 } as const;
 
 interface Device {
@@ -40,8 +46,9 @@ async function add({ name, network, address }: Device): Promise<void> {
 }
 
 /**
- * A device for each of two hosts, NET.1 and NET.2, both of them this machine, and a cable in between that their traffic
- * takes. One for each test: queue pairs of soft-RoCE do not come about over a port that was down.
+ * Creates two devices on this machine, with addresses NET.1 and NET.2, and a virtual cable that
+ * carries their traffic. Each test needs its own, because soft-RoCE cannot create queue pairs on a
+ * port that was once down.
  */
 async function lay(cable: string, net: string): Promise<void> {
   const near = `${cable}1`;
@@ -171,13 +178,13 @@ test('what a device carried that is removed goes on over TCP, with the reason, a
   try {
     for (let index = 0; index < 2; index += 1) await dial(first);
     await until(() => pair.source.counters().rdma.streams === 2);
-    // While one is on its way out, none comes in.
+    // Add the second device now, because none can be added while another is being removed.
     await add(second);
     step(pair.source);
     const moving = move(pair, 8 * MIB);
     await stepUntil(pair.source, () => pair.source.counters().chunksSent > 8);
     pair.source.setMaxBandwidth(HELD_BYTES_PER_SEC);
-    // Ends when nobody has the device open any more, which is after this test.
+    // The deletion finishes only when the device is no longer open, which is after this test.
     spawn('rdma', ['link', 'delete', first.name], { stdio: 'ignore' }).unref();
     await until(() => pair.source.counters().streams === 0);
     const overTcp = await dial(first);
@@ -189,10 +196,11 @@ test('what a device carried that is removed goes on over TCP, with the reason, a
     assert.match(rdma.fallback, /no RDMA device/);
     for (const { message } of pair.lost) assert.match(message, /rdma_cm reported|closed/);
 
-    // What was staged is still registered with the device that is gone.
+    // The staging buffers are still registered with the removed device.
     await dial(second);
     await until(() => pair.source.counters().rdma.streams === 1);
-    // The socket could take every chunk while the queue pair's thread waits for a processor.
+    // Close the TCP stream, which could otherwise take every chunk while the queue pair's thread
+    // waits for a CPU.
     overTcp.close();
     assertEqualMemory(await move(pair, 8 * MIB, () => {}, 43));
     assert.ok(pair.source.counters().rdma.writtenBytes > rdma.writtenBytes);

@@ -3,7 +3,8 @@ import { bulkSuite } from '../conformance/bulk.ts';
 import { MIB } from '../transports/bulk-pair.ts';
 import { NO_RDMA, RDMA_ADDRESS } from './device.ts';
 
-// The device is emulated, by an emulated machine: enough to cross every ring several times.
+// The sizes are small because both the device and the machine are emulated. They still wrap every
+// ring several times.
 bulkSuite({
   name: 'RDMA',
   skip: NO_RDMA,
@@ -17,7 +18,7 @@ bulkSuite({
     assert.ok(rdma.writtenBytes > MIB && rdma.copiedBytes < rdma.writtenBytes / 100);
     assert.ok(rdma.doorbells <= rdma.workRequests && rdma.completions < rdma.workRequests);
     assert.equal(rdma.fallback, '');
-    // Its connection carried the join, and nothing since.
+    // The stream's TCP connection carried only the join.
     assert.ok((pair.streams[0]?.info()?.bytesSent ?? MIB) < 4096);
     console.log(`RDMA: ${JSON.stringify(rdma)}`);
   },

@@ -3,7 +3,7 @@ import { rdmaPorts } from '../../src/native.ts';
 
 const usable = rdmaPorts().ports.filter(({ state }) => state === 'active');
 
-/** IPv4, or null where there is none. */
+/** The device's IPv4 address, or null if there is none. */
 export const RDMA_ADDRESS: string | null =
   usable.flatMap(({ addresses }) => addresses).find((address) => address.includes('.')) ?? null;
 
@@ -11,5 +11,5 @@ export const RDMA_ADDRESS: string | null =
 export const NO_RDMA: string | false =
   RDMA_ADDRESS === null ? `needs an RDMA device: ${rdmaPorts().why || 'none is active'}` : false;
 
-/** For what the guest does in its own time: it is emulated, and this machine may have other work. */
+/** Generous, because the lab's guest is emulated and this machine may be busy. */
 export const TIMEOUT_MS = 60_000;

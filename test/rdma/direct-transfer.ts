@@ -1,4 +1,7 @@
-/** What tests of cards that write from region to region begin with. */
+/**
+ * Shared setup for tests of zero-copy RDMA, in which the NIC writes straight from one region to
+ * another.
+ */
 import assert from 'node:assert/strict';
 import {
   createPageSet,
@@ -14,7 +17,9 @@ import { RDMA_ADDRESS } from './device.ts';
 
 const PAGE_BYTES = 4096;
 
-/** A transfer of a region whose every fourth page is zero, into one that is full of other things. */
+/**
+ * Transfers a region in which every fourth page is zero into a region prefilled with other data.
+ */
 export class DirectTransfer {
   readonly from: NativeRegion;
   readonly to: NativeRegion;
@@ -75,13 +80,16 @@ export class DirectTransfer {
   }
 }
 
-/** Every stream of the source knows where its card may write. */
+/** Waits until every source stream has been granted access to the target's region. */
 export async function granted(pair: Pair): Promise<void> {
   const { length } = pair.streams;
   await until(() => pair.source.counters().rdma.directStreams === length);
 }
 
-/** A queue pair comes about after its stream has joined. A sender that opens earlier pins nothing. */
+/**
+ * Waits for the queue pairs, which are set up after their streams have joined. A sender that opens
+ * earlier pins no memory.
+ */
 export async function upgraded({ source, target }: Pair, streams: number): Promise<void> {
   await until(() => [source, target].every((end) => end.counters().rdma.streams === streams));
 }

@@ -1,4 +1,4 @@
-/** Cards that write pages from the region of one host into that of the other. */
+/** Zero-copy RDMA: the NIC writes pages straight from one host's region into the other's. */
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { createHash } from 'node:crypto';
@@ -40,8 +40,8 @@ test('random and zero pages go from region to region bit-exact, and nobody copie
     assert.equal(target.directRefusedPages, 0);
     assert.equal(counters.rawPages, ((sizeBytes / PAGE_BYTES) * 3) / 4);
     assert.equal(counters.zeroPages, sizeBytes / PAGE_BYTES / 4);
-    // Three pages are one write, since the fourth is zero; an eighth of all writes is told to be done, and
-    // every chunk's doorbell.
+    // Every fourth page is zero, so each write covers three pages. One write in eight is signalled,
+    // and so is every chunk's doorbell.
     const runs = sizeBytes / PAGE_BYTES / 4;
     assert.equal(source.directRequests, runs);
     assert.ok(source.completions <= (runs + source.workRequests) / 8 + source.directChunks * 2);
@@ -72,7 +72,8 @@ test('what may not be pinned goes through the ring, and both sides say why', {
 }, async () => {
   const pair = await directPair();
   try {
-    // More than a process pins for its devices; most of it is never touched.
+    // Larger than the most that a process pins for its devices. Most of the region is never
+    // touched.
     const transfer = DirectTransfer.open(pair, 2304 * MIB, false);
     await transfer.send(64);
     transfer.assertEqual(64);
@@ -120,7 +121,8 @@ test('pages that are written while they go are refused where they tore, and come
   try {
     const transfer = DirectTransfer.open(pair, 8 * MIB);
     await granted(pair);
-    // A page tears only if the scheduler runs the writer between the page's digest and the card's read.
+    // A page tears only if the scheduler runs the writer between the page's digest and the NIC's
+    // read.
     const endMs = performance.now() + TIMEOUT_MS;
     let seed = 10;
     while (pair.target.counters().rdma.directRefusedPages === 0) {
@@ -153,7 +155,7 @@ test('what a lost queue pair carried goes another way once the peer says that it
     await granted(pair);
     pair.source.setMaxBandwidth(8 * MIB);
     const sent = transfer.send();
-    // One end here, another one there: either side may be the first to know.
+    // Close one stream at the source and one at the target, because either side may notice first.
     for (const [index, end] of [pair.streams[0], pair.accepted[1]].entries()) {
       await until(
         () => pair.source.counters().rdma.directChunks > 8 * (index + 1),
@@ -221,8 +223,9 @@ test('while the destination stands still, what a lost queue pair carried goes no
     assert.equal(stopped.chunksReinjected, 0);
     peer.kill('SIGCONT');
     await sent;
-    // What had arrived before its queue pair was ended is acknowledged; the rest came as a copy.
-    // A path whose chunks were all acknowledged is forgotten without the peer's answer.
+    // Chunks that arrived before the queue pair was closed are acknowledged, and the rest are
+    // resent as copies. If all were acknowledged, the path is dropped without waiting for the
+    // peer's answer.
     const { rdma, chunksReinjected } = link.counters();
     assert.ok(rdma.pathsGone === 1 || chunksReinjected === 0, 'a copy went before the answer');
     peer.stdin.write('?');

@@ -40,7 +40,7 @@ test('what was under way on a queue pair that ends is sent over the others, and 
     step(pair.source);
     const moving = move(pair, 8 * MIB);
     await stepUntil(pair.source, () => pair.source.counters().chunksSent >= 8);
-    // Of the listener: the dialler's card finds out, or its socket does.
+    // Close the listener's ends. The dialler notices through its NIC or its socket.
     for (const stream of pair.accepted) stream.close();
     await pair.redial();
     pair.source.setMaxBandwidth(0);
@@ -99,7 +99,7 @@ test('sixty-four queue pairs of one link share what they pin, and all carry', {
 }, async () => {
   const pair = await pairUp({ streams: 64, host, rdma: 'require', chunkBytes: 16_384 });
   try {
-    // A queue pair comes about after its stream has joined.
+    // A queue pair is set up after its stream has joined.
     await until(() => pair.source.counters().rdma.streams === 64);
     assertEqualMemory(await move(pair, 8 * MIB));
     assert.equal(pair.source.counters().rdma.streams, 64);

@@ -1,4 +1,7 @@
-/** A running guest whose memory one card reads where it is, and another one writes where it will be. */
+/**
+ * Zero-copy RDMA of a running guest: one NIC reads its memory in place, and the other writes it to
+ * its final location.
+ */
 import assert from 'node:assert/strict';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -80,7 +83,7 @@ test('a guest that writes is moved from region to region, and runs on once no ca
     const [source, target] = [pair.source.counters().rdma, pair.target.counters().rdma];
     console.log(`guest: ${JSON.stringify(target)}`);
     assert.ok(source.directBytes > MEMORY_BYTES / 2, `${source.directBytes} bytes went directly`);
-    // A page that tore comes again as a copy, and nothing else does.
+    // Only torn pages are resent as copies.
     const copiedPages = target.regionCopiedBytes / 4096;
     assert.ok(copiedPages <= target.directRefusedPages, `${copiedPages} pages were copied`);
     await until(() => pair.source.counters().rdma.directStreams === 0);

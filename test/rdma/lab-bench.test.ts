@@ -1,4 +1,4 @@
-/** In the lab's guest: the bench at its small size. Speed is not judged here, counts are. */
+/** Runs the RDMA benchmark at its small size in the lab's guest. It checks counts, not speed. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { rdmaBench } from '../../bench/rdma.ts';

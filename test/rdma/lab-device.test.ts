@@ -1,4 +1,7 @@
-/** In the lab's guest: programs that are not ours find an RDMA device and move bytes over it. */
+/**
+ * Checks that third-party programs in the lab's guest find the RDMA device and can transfer data
+ * over it.
+ */
 import assert from 'node:assert/strict';
 import { execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';

@@ -1,10 +1,13 @@
-/** The device that tests in this folder use. The lab names it; on a machine with a card of its own, its user does. */
+/**
+ * The device that this directory's tests use. The lab sets it, or the user does on a machine with a
+ * real RDMA NIC.
+ */
 import { assert } from '../../src/util/assert.ts';
 
 export interface LabDevice {
-  /** As libibverbs calls it. */
+  /** The device's name in libibverbs. */
   readonly name: string;
-  /** Of the network device below it. */
+  /** The IP address of the underlying network interface. */
   readonly address: string;
 }
 

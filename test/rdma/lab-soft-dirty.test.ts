@@ -42,7 +42,7 @@ test('a page that the guest has not mapped is found by what it holds', { timeout
     const unmapped = unmappedPages(guest.process.pid, Number(guest.process.address), pageCount);
     assert.ok(unmapped.length > 100, `${unmapped.length} pages have no bit`);
     const before = digestPages(region, 0, pageCount);
-    // Through our own mapping, which sets no bit in the guest's.
+    // Write through our own mapping, which sets no soft-dirty bit in the guest's.
     fillRegion(region, 1, 0);
     const dirty = createPageSet(pageCount);
     tracker.scan(dirty);

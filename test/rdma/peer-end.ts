@@ -1,6 +1,6 @@
 /**
- * The far end of a test: listens at the address of an RDMA device, lands what comes, and lives until it is killed.
- * Asked on its standard input, it says what it has: a hash of the digests of its pages.
+ * The remote end of a test. It listens on an RDMA device's address and receives pages until it is
+ * killed. When prompted on standard input, it prints a hash of its page digests.
  */
 import { createHash } from 'node:crypto';
 import { createRegion, digestPages } from '../../src/native.ts';

@@ -1,8 +1,14 @@
-/** A transfer that advances only while the test watches, so that no stall lets the transfer end undisturbed. */
+/**
+ * Advances a transfer step by step, so that it cannot finish before a stalled test has injected its
+ * fault.
+ */
 import type { BulkLink } from '../../src/ports/transport.ts';
 import { until } from '../util/until.ts';
 
-/** A new limit clears the bucket's debt, so each call lets about one chunk go. The link is held afterwards. */
+/**
+ * Lets about one chunk through and then blocks the link again, because setting a limit clears the
+ * token bucket's debt.
+ */
 export function step(link: BulkLink): void {
   link.setMaxBandwidth(1);
 }

@@ -1,7 +1,7 @@
-// Real queue pairs between two processes, and what becomes of them when something breaks. Needs an
-// RDMA device with ADDRESS; every check says what it saw, and the first that fails ends it with 1.
+// Tests real queue pairs between two processes, and how they fail. Needs an RDMA device with
+// ADDRESS. Every check prints what it saw, and the first failure exits with status 1.
 //
-//   verbs-check [ADDRESS [PAIRS [CHECK]]]
+// verbs-check [ADDRESS [PAIRS [CHECK]]]
 #include <sys/resource.h>
 
 #include "rdma/device.h"
@@ -18,7 +18,7 @@ void BothWays(Scene scene, uint64_t bytes) {
   const Peer peer = Fork([&](int port_pipe, int word_pipe) {
     std::vector<End> ends = Serve(scene, port_pipe);
     Converse(ends[0], bytes / 2, bytes);
-    // Who is done first stays for what the other one still has to be told.
+    // The side that finishes first stays connected until the other has received everything.
     Say(word_pipe);
     Await(*ends[0].events, RDMA_CM_EVENT_DISCONNECTED);
     ends[0].connection->Disconnect();
@@ -43,7 +43,8 @@ void ManyPairs(Scene scene, int count) {
     std::vector<End> ends = Serve(scene, port_pipe);
     for (End& end : ends) Converse(end, 0, 100000);
     Say(word_pipe);
-    // That the other side is done is news of rdma_cm; the queue pair itself does not hear of it.
+    // Only rdma_cm reports that the other side has disconnected. The queue pair itself does not
+    // notice.
     for (size_t i = 0; i < ends.size(); i++) Await(*ends[0].events, RDMA_CM_EVENT_DISCONNECTED);
   });
   std::vector<End> ends = Dial(scene, peer.Port());
@@ -68,8 +69,8 @@ void PeerKilled(Scene scene) {
   channel.PostCopy(bytes.data(), bytes.size());
   channel.Flush(true);
   const uint64_t start_ms = NowMs();
-  // The kernel of the dead process says so at once; the card, which would also find out of a host
-  // that is gone altogether, once its tries are spent.
+  // The dead process's kernel reports the disconnect at once. The NIC notices only when its retries
+  // run out, which also works if the whole host is gone.
   Await(*ends[0].events, RDMA_CM_EVENT_DISCONNECTED);
   const uint64_t heard_ms = NowMs();
   AwaitBroken(channel);
@@ -78,7 +79,7 @@ void PeerKilled(Scene scene) {
                          std::to_string(NowMs() - start_ms) + " ms " + channel.why());
 }
 
-// The peer holds on to what it granted, and looks at it afterwards.
+// The peer keeps the memory that it granted, and inspects it afterwards.
 void Refused(Scene scene, const char* name, const std::function<void(RingGrant*)>& spoil) {
   const Peer peer = Fork([&](int port_pipe, int word_pipe) {
     std::vector<End> ends = Serve(scene, port_pipe);
@@ -100,7 +101,8 @@ void Refused(Scene scene, const char* name, const std::function<void(RingGrant*)
   Say(name, channel.why());
 }
 
-// A peer that takes nothing: the ring fills, no more goes out, and all of it can be called back.
+// The peer reads nothing, so the ring fills and sending stops. All outstanding work requests can
+// then be flushed.
 void Flushed(Scene scene) {
   const Peer peer = Fork([&](int port_pipe, int word_pipe) {
     std::vector<End> ends = Serve(scene, port_pipe);
@@ -120,7 +122,7 @@ void Flushed(Scene scene) {
   while (const size_t posted = channel.Post(&piece, 1)) sent += posted;
   Check(sent <= scene.limits.ring_bytes, "more was sent than the ring holds");
   channel.Flush();
-  // At once, with the card in the midst of it.
+  // Abort at once, while the NIC is still working.
   Check(channel.Abort() == 0, "work requests did not come back");
   Check(channel.pair().state() == QueuePair::State::kError, "the queue pair is not in error");
   Check(channel.Post(&piece, 1) == 0, "a broken channel takes more");
@@ -129,7 +131,7 @@ void Flushed(Scene scene) {
                    std::to_string(channel.counters().flushed) + " work requests flushed");
 }
 
-// The owner takes its memory back: what the peer writes then is refused by the card.
+// The owner revokes its memory, and the NIC refuses the peer's later writes.
 void Revoked(Scene scene) {
   const Peer peer = Fork([&](int port_pipe, int word_pipe) {
     std::vector<End> ends = Serve(scene, port_pipe);
@@ -148,7 +150,7 @@ void Revoked(Scene scene) {
   Say("revoked", channel.why());
 }
 
-// A peer that takes nothing off its hands, and fewer receives than it said.
+// The peer consumes nothing, and has posted fewer receives than it announced.
 void NotReady(Scene scene) {
   scene.limits.receives = RingGrant::kReceivesMin;
   const Peer peer = Fork([&](int port_pipe, int word_pipe) {
@@ -171,7 +173,8 @@ void NotReady(Scene scene) {
   Say("not ready", channel.why());
 }
 
-// What the owner of a region took back is written no more, though the queue pair stands.
+// After a region's key is revoked, no more writes reach it, although the queue pair stays
+// connected.
 void KeyRevoked(Scene scene) {
   constexpr uint8_t kBefore = 7;
   struct Granted {
@@ -189,7 +192,7 @@ void KeyRevoked(Scene scene) {
     Check(region != nullptr, why);
     const Granted granted{region->address(), region->remote_key()};
     Check(write(grants[1], &granted, sizeof granted) == sizeof granted, "pipe");
-    // The last byte, or a key would be revoked in the middle of a write.
+    // Wait for the last byte, or the key would be revoked in the middle of a write.
     while (memory[4095] == kBefore) Check(ends[0].channel->Poll(), ends[0].channel->why());
     Check(region->Revoke(), "the device keeps the key");
     std::fill(memory.begin(), memory.end(), kBefore);
@@ -226,7 +229,7 @@ void KeyRevoked(Scene scene) {
   Say("key revoked", channel.why());
 }
 
-// Like an agent that is nobody in particular, which the kernel lets lock so much.
+// Acts like an unprivileged agent that may lock only `bytes` of memory.
 void LockAtMost(size_t bytes) {
   const rlimit limit{bytes, bytes};
   Check(setrlimit(RLIMIT_MEMLOCK, &limit) == 0, "setrlimit");
@@ -276,7 +279,7 @@ int main(int argc, char** argv) {
   const int pairs = argc > 2 ? std::atoi(argv[2]) : 32;
   const std::string only = argc > 3 ? argv[3] : "";
   if (address.empty()) {
-    // In a process of its own: whoever forks later has not used the library before.
+    // Use a child process, so that the parent has not touched libibverbs when it forks later.
     int found[2];
     Check(pipe(found) == 0, "pipe");
     if (fork() == 0) {

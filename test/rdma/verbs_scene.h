@@ -1,6 +1,5 @@
-// Two processes with queue pairs between them, for checks of what becomes of those: how they call
-// each other, what they send and how long they wait. Whatever is not as it should be ends the
-// process with 1.
+// Helpers for checks on two processes connected by queue pairs: connection setup, test data and
+// timeouts. Any failed check exits with status 1.
 #pragma once
 #include <arpa/inet.h>
 #include <poll.h>
@@ -87,7 +86,7 @@ inline std::vector<End> Serve(const Scene& scene, int port_pipe) {
   const uint16_t port = listener->port();
   Check(write(port_pipe, &port, sizeof port) == sizeof port, "pipe");
   std::vector<End> ends;
-  // The next caller may be heard of before the last one is established.
+  // The next connection request may arrive before the previous connection is established.
   for (int established = 0; established < scene.count;) {
     const auto event = Await(*events);
     if (event.type == RDMA_CM_EVENT_ESTABLISHED) {
@@ -147,8 +146,8 @@ inline uint8_t PatternAt(uint64_t position) {
   return static_cast<uint8_t>((position * 0x9e3779b97f4a7c15u) >> 56);
 }
 
-// Sends what it is asked to and takes what comes, on one channel, until both are done. Without a
-// key, all of the source is copied.
+// Sends and receives the given numbers of bytes on one channel, until both are done. Without a
+// memory key, all source data is copied.
 struct Exchange {
   uint64_t to_send, to_take;
   uint64_t sent = 0, taken = 0;
@@ -158,14 +157,15 @@ inline void Run(ByteChannel& channel, Exchange* exchange, const uint8_t* source,
                 size_t source_bytes, uint32_t key) {
   std::vector<uint8_t> out(256 * 1024);
   const uint64_t end_ms = NowMs() + 4 * kPatienceMs;
-  // The card reads the source until the last write completes, and the caller frees the source.
+  // The NIC reads the source until the last write completes, so wait for that before the caller
+  // frees it.
   uint64_t last_write = 0;
   while (exchange->sent < exchange->to_send || exchange->taken < exchange->to_take ||
          channel.completed() < last_write) {
     Check(NowMs() < end_ms, "the exchange stands still");
     bool moved = false;
     while (exchange->sent < exchange->to_send) {
-      // The source repeats; each third message is a small one of memory that nobody registered.
+      // The source data repeats. Every third message is small and comes from unregistered memory.
       const size_t offset = exchange->sent % source_bytes;
       const size_t left =
           std::min<uint64_t>(source_bytes - offset, exchange->to_send - exchange->sent);
@@ -216,14 +216,15 @@ inline void Converse(End& end, uint64_t to_send, uint64_t to_take) {
   Run(*end.channel, &exchange, source.data(), source.size(), region->local_key());
 }
 
-// The same without a registration: all of it goes through memory that the channel has.
+// The same exchange without registering the source, so all data is copied through the channel's
+// buffers.
 inline void ConverseByCopies(End& end, uint64_t to_send, uint64_t to_take) {
   std::vector<uint8_t> source = Pattern(kSourceBytes);
   Exchange exchange{to_send, to_take};
   Run(*end.channel, &exchange, source.data(), source.size(), 0);
 }
 
-// Runs `server` in a process of its own, which answers with a byte when it got so far.
+// A server in a child process, which writes a byte to a pipe when it reaches an agreed point.
 struct Peer {
   pid_t pid;
   int port_pipe, word_pipe;
@@ -275,7 +276,7 @@ inline std::string Counts(const ByteChannelCounters& c) {
          std::to_string(c.written_bytes) + " bytes copied";
 }
 
-// Polls until it breaks; the peer may be gone for good.
+// Polls until the channel fails. The peer may no longer exist.
 inline void AwaitBroken(ByteChannel& channel) {
   const uint64_t end_ms = NowMs() + kPatienceMs;
   while (channel.Poll()) {

@@ -1,8 +1,8 @@
-// A sender that always has more, behind the relay's brake, on a simulated clock.
+// Simulates a sender with unlimited data behind the relay's brake (its read throttle).
 //
-//   brake-trace ROUND_BYTES LINK_BYTES_PER_MS OFFERED_BYTES_PER_MS STOP_MS
+// brake-trace ROUND_BYTES LINK_BYTES_PER_MS OFFERED_BYTES_PER_MS STOP_MS
 //
-// Prints the bytes read in each millisecond. The guest stops at STOP_MS.
+// Prints the bytes read in each millisecond. The guest is paused at STOP_MS.
 #include <cstdio>
 #include <cstdlib>
 

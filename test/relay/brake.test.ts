@@ -1,4 +1,7 @@
-/** The brake on a link of 100 Mbit/s, with memory that compresses to an eighth. */
+/**
+ * The relay's brake (its read throttle) on a link of 100 Mbit/s, with memory that compresses to an
+ * eighth.
+ */
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { mkdtempSync, rmSync } from 'node:fs';

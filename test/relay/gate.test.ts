@@ -16,7 +16,7 @@ const [LOADED, OPENING_PONG, POSTCOPY_PONG] = [
   '0002000400000002',
 ];
 
-/** A process with QEMU's arguments, which answers with what it is told. */
+/** Starts a fake QEMU: a process with QEMU's arguments that echoes what it receives. */
 async function startQemu(t: TestContext, ...flags: readonly string[]): Promise<Place> {
   const qemu = spawn(process.execPath, [
     '-e',

@@ -1,4 +1,7 @@
-/** A disk through two relays. The test plays both the NBD client and the server, word by word. */
+/**
+ * Sends a disk through two relays. The test plays both the NBD client and the server, message by
+ * message.
+ */
 import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
 import type { Socket } from 'node:net';
@@ -40,7 +43,7 @@ class Speaker {
     this.socket.write(Buffer.concat(parts));
   }
 
-  /** Exactly these bytes, and nothing behind them. */
+  /** Expects exactly these bytes, and nothing after them. */
   async hears(...parts: readonly Buffer[]): Promise<void> {
     const wanted = Buffer.concat(parts);
     await until(
@@ -56,7 +59,7 @@ class Speaker {
   }
 }
 
-/** The server never hears the wish for extended headers. */
+/** Performs the NBD handshake. The request for extended headers never reaches the server. */
 async function shakeHands(
   t: TestContext,
 ): Promise<{ pair: Pair; client: Speaker; server: Speaker }> {

@@ -14,12 +14,12 @@ import type { RelaySettings } from '../../src/protocols/relay/settings.ts';
 import { until } from '../util/until.ts';
 
 export interface Pair {
-  /** `here` leads to the server, and `refused` to a place that the second relay does not accept. */
+  /** `here` leads to the server, and `refused` to a target that the second relay does not allow. */
   readonly here: string;
   readonly refused: string;
   readonly first: StartedRelay;
   dial(path?: string): Socket;
-  /** What the first relay logs of the next connection that ends. */
+  /** Resolves with the first relay's log line for the next connection that ends. */
   ended(): Promise<Required<RelayLine>>;
 }
 
@@ -95,7 +95,7 @@ export async function startPair(
   };
 }
 
-/** Resolves at the end of what the other side writes; this side may go on. */
+/** Resolves with all data once the other side has finished writing. This side may keep writing. */
 export function all(socket: Socket): Promise<Buffer> {
   const pieces: Buffer[] = [];
   socket.on('data', (piece) => pieces.push(piece));

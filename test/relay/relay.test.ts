@@ -1,4 +1,4 @@
-/** Two relays with real links and sockets, and programs at both ends that know nothing of them. */
+/** Two relays with real links and sockets, between programs that are unaware of them. */
 import assert from 'node:assert/strict';
 import { createHash, randomBytes } from 'node:crypto';
 import { existsSync, readdirSync, readFileSync, statSync } from 'node:fs';
@@ -12,7 +12,10 @@ import { all, type Pair, startPair } from './pair.ts';
 const MIB = 2 ** 20;
 const digestOf = (bytes: Uint8Array): string => createHash('sha256').update(bytes).digest('hex');
 
-/** Greets first, as a disk's server does, and answers with the digest of what it was told. */
+/**
+ * Sends a greeting first, as an NBD server does, and then replies with the digest of what it
+ * received.
+ */
 async function digester(socket: Socket): Promise<void> {
   socket.write('greeting');
   socket.end(digestOf(await all(socket)));
@@ -55,7 +58,7 @@ describe('two relays', () => {
     const pair = await startPair(t, digester, { maxBytesPerSec: 4 * MIB });
     const beganMs = performance.now();
     await carry(pair, randomBytes(4 * MIB));
-    // The last chunk, of 1 MiB at most, goes on credit.
+    // The last chunk, at most 1 MiB, is sent without waiting for the rate limit.
     assert.ok(performance.now() - beganMs > 600);
   });
 

@@ -1,4 +1,4 @@
-/** Who may connect to a relay's TCP port. Only root can be other users. */
+/** Which local users may connect to a relay's TCP port. Needs root to switch users. */
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -9,7 +9,7 @@ import { promised } from '../../src/util/promised.ts';
 const [QEMU_UID, STRANGER_UID] = [64_055, 65_534];
 
 test("a relay's port takes root and QEMU's user, and refuses a stranger", async (t) => {
-  // An address of this process alone, so that the port is free.
+  // A loopback address unique to this process, so that the port is free.
   const host = `127.${64 + (process.pid >> 16)}.${(process.pid >> 8) & 255}.${process.pid & 255}`;
   const place = { host, port: 61_900 };
   const seen: string[] = [];

@@ -1,4 +1,7 @@
-/** Roll-outs among whole simulated agents, which move a guest round and round and are killed in between. */
+/**
+ * Roll-outs on complete simulated agents, which keep migrating a guest in a circle and are killed
+ * in between.
+ */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { SimAgents } from '../../sim/agents/agents.ts';

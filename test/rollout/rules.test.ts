@@ -35,7 +35,7 @@ function started(): Rollout {
   return outcome.value;
 }
 
-/** Times spread by a tenth to either side. */
+/** Builds migrations whose durations vary by 10% in either direction. */
 function movesOf(count: number, factor: number, failures = 0): readonly SeenMigration[] {
   const random = seededStream(1);
   return Array.from({ length: count }).flatMap((_, at) => {

@@ -1,4 +1,4 @@
-/** The gate's own logic: nothing that fails, or fails to run, leaves it green. */
+/** Tests the CI script itself: any step that fails, or fails to run, must fail CI. */
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
 import { cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
@@ -10,7 +10,7 @@ import { checkout } from '../../bench/harness.ts';
 const folder = mkdtempSync(join(tmpdir(), 'dwcp-ci-'));
 after(() => rmSync(folder, { recursive: true }));
 
-/** A checkout that has the real gate and test runner, and these files. */
+/** Creates a checkout with the real CI script and test runner, plus these files. */
 function checkoutWith(files: Readonly<Record<string, string>>): string {
   const root = mkdtempSync(join(folder, 'checkout-'));
   for (const path of [
@@ -33,13 +33,13 @@ function run(cwd: string, argv: readonly string[], env: Readonly<Record<string, 
   const { status, stdout, stderr } = spawnSync(command, args, {
     cwd,
     encoding: 'utf8',
-    // Without the variables of the test run that this file is a part of.
+    // Do not inherit the variables of the enclosing test run.
     env: { PATH: `${cwd}/bin:${process.env['PATH']}`, ...env },
   });
   return { status, said: stdout + stderr };
 }
 
-/** Runs .ci/run with stand-ins for node and npm, which fail when their words match `failing`. */
+/** Runs .ci/run with fake node and npm, which fail when their arguments match `failing`. */
 function gate(failing: string, ...argv: readonly string[]) {
   const program = `#!/bin/sh\necho "ran $* with $DWCP_ALLOWED_SKIPS"\ncase "$*" in ${failing}) exit 3; esac\n`;
   return run(checkoutWith({ 'bin/node': program, 'bin/npm': program }), [

@@ -1,4 +1,7 @@
-/** Set-up on a machine that lacks something: a PATH that holds only what the test puts there. */
+/**
+ * Runs the setup on a machine that lacks a tool, simulated by a PATH with only what the test puts
+ * there.
+ */
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
 import { chmodSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';

@@ -15,7 +15,7 @@ actorHostConformance('actors on the simulator', () => {
     onFatal: (error) => fatals.push(error),
     onCrash: (crash) => crashes.push(crash),
     onDeadLetter: (letter) => deadLetters.push(letter),
-    turnSpreadUs: 1, // time stands still, as the suite moves it itself
+    turnSpreadUs: 1, // Turns take no time, because the suite advances the clock itself.
   });
   const run = (untilUs: number): void => {
     world.run(untilUs);

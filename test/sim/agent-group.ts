@@ -1,4 +1,4 @@
-/** Whole agents in a calm simulated world, asked as an operator asks them. */
+/** Complete agents in a fault-free simulated world, driven by operator commands. */
 import assert from 'node:assert/strict';
 import type { AgentOptions } from '../../sim/agents/agent-options.ts';
 import { SimAgents } from '../../sim/agents/agents.ts';
@@ -48,7 +48,7 @@ export class Group {
     return this.agents.node(this.host(name)) !== null;
   }
 
-  /** Only a group with a majority lets a host begin to own a VM. */
+  /** Registers a VM for the host. This succeeds only if the cluster has a quorum. */
   adopts(name: string, vm: string): void {
     let answer: Outcome<OwnershipAnswer> | null = null;
     const { ownership } = this.node(name);
@@ -69,7 +69,7 @@ export class Group {
     return this.#ask(name, (done) => ({ type: 'change', change, done }));
   }
 
-  /** Into the group of the host that listens under the name of `other`. */
+  /** Joins `name` to the cluster of the host that listens at the address `other`. */
   join(name: string, other: string, port: number = 7000): Outcome<readonly GroupMember[]> {
     const address = { host: other, port };
     return this.#ask(name, (done) => ({ type: 'join', address, done }));

@@ -1,4 +1,4 @@
-/** Connections, bulk streams and guests of the simulator: what they promise to the agents above them. */
+/** The guarantees that the simulator's connections, bulk streams and guests give to the agents. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { OneRunner } from '../../sim/checkers/one-runner.ts';
@@ -196,7 +196,7 @@ describe('bulk streams', () => {
       all.addAll();
       sender.send(all);
     });
-    // One connection in two loses what it carried; its chunks go over the others.
+    // Reset every other connection. Its chunks in flight are resent over the rest.
     a.after(60_000, 'reset', () => {
       for (const end of [...tcp.ends].filter((_, at) => at % 4 < 2).slice(0, 4))
         end.broke('ECONNRESET');

@@ -1,4 +1,4 @@
-/** The simulated carrier of chunks, held to what the real carriers do. */
+/** Runs the real bulk transports' conformance suite on the simulated one. */
 import assert from 'node:assert/strict';
 import { SimMemory, SimPageSet, SimRegion } from '../../sim/hypervisor/memory.ts';
 import { calmPlan, type SimHost, World } from '../../sim/index.ts';
@@ -28,7 +28,7 @@ const SIM_MEMORY: Pick<Ground, 'region' | 'pageSet' | 'digests'> = {
   digests: (region, count) => (region as SimRegion).memory.digests(0, count, null),
 };
 
-/** Simulated time goes on for as long as a test waits. */
+/** Advances simulated time in the background while a test waits. */
 function running(step: () => void): () => void {
   let isOver = false;
   const turn = (): void => {

@@ -1,4 +1,7 @@
-/** Depth `cluster`: clean seeds pass, and every checker catches what was planted for it. */
+/**
+ * The `cluster` scenario: seeds pass on correct code, and every checker catches the bug planted for
+ * it.
+ */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { GroupOptions } from '../../sim/agents/group.ts';
@@ -39,9 +42,8 @@ test('a seed rotates the segments of its logs, and crowds out the sessions of it
 });
 
 /**
- * By what they found: a leader sent a rotten snapshot for ever; a disk put the very last write of a log
- * elsewhere;
- * the search for an order of a history took too long.
+ * These seeds found: a leader that resent a corrupt snapshot forever; a disk that misdirected a
+ * log's last write; and a linearizability search that took too long.
  */
 test('seeds of campaigns that failed once find nothing any more', () => {
   for (const seed of [5656, 5818, 13730, 10051]) {
@@ -66,7 +68,9 @@ function assertCaught(
 
 type Rewrite = (command: OwnershipCommand, host: string) => OwnershipCommand | null;
 
-/** Executes what `rewrite` makes of a command; null skips it and answers what it can. */
+/**
+ * Executes each command as rewritten by `rewrite`. Null skips the command and makes up an answer.
+ */
 const executing =
   (rewrite: Rewrite): NonNullable<GroupOptions['tamper']> =>
   (application, { name }): Application => ({
@@ -81,7 +85,7 @@ const executing =
     restore: (bytes) => application.restore(bytes),
   });
 
-/** The power of all hosts goes, again and again, while disks are slow. */
+/** All hosts repeatedly lose power while their disks are slow. */
 const powerLosses: FaultPlan = {
   ...calmPlan,
   disk: { latencyMinUs: 5_000, latencyMaxUs: 20_000 },

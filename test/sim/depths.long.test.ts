@@ -1,4 +1,7 @@
-/** What a seed of the depths with actors is, by default: how long, how much, how broken, and always the same. */
+/**
+ * Checks the defaults of the scenarios that run actors: a seed's duration, workload, faults and
+ * determinism.
+ */
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
 import { test } from 'node:test';

@@ -1,4 +1,7 @@
-/** A group of whole agents changes its engine, and under PBFT its hosts, while it runs. */
+/**
+ * A running cluster of complete agents switches its consensus engine, and changes its hosts under
+ * PBFT.
+ */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { GroupChange } from '../../src/api.ts';
@@ -32,7 +35,7 @@ class Eras extends Group {
     this.until(() => names.every(works), `${names} work in era ${era}`);
   }
 
-  /** Only the last of `names` carries the change. */
+  /** Each of `names` consents to the change, which takes effect only with the last consent. */
   consents(names: readonly string[], change: GroupChange): void {
     const answers = names.map((name) => refusal(this.change(name, change)));
     assert.deepEqual(answers, [...names.slice(1).map(() => 'ERR_DWCP_CONSENT'), 'done']);
@@ -64,7 +67,8 @@ test('one host takes a group to PBFT, a quorum takes it back, and hosts that wer
   const { engine, why, sinceMs } = group.consensus('e');
   assert.deepEqual([engine, why], ['pbft', 'a partner joins']);
   assert.ok(sinceMs !== null && sinceMs > 0);
-  // More batches than a window holds: the host without a vote must follow the checkpoints.
+  // Commit more batches than a PBFT window holds, so that the non-voter must follow the
+  // checkpoints.
   for (let vm = 2; vm <= 40; vm += 1) group.adopts('e', `vm${vm}`);
   assert.equal(refusal(group.change('e', TO_RAFT)), 'ERR_DWCP_CONFIG');
   for (const name of ['d', 'e']) group.host(name).crash();

@@ -1,4 +1,7 @@
-/** A group of whole agents changes while it runs: hosts join, get votes, are replaced and leave. */
+/**
+ * Changes to a running cluster of complete agents: hosts join, become voters, are replaced and
+ * leave.
+ */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { Group, refusal } from './agent-group.ts';

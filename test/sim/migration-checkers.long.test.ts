@@ -1,4 +1,4 @@
-/** Every checker of depth `migration` catches what is planted for it, within as many seeds as that takes. */
+/** Every checker of the `migration` scenario catches the bug planted for it, given enough seeds. */
 import { test } from 'node:test';
 import { HostGuests } from '../../sim/hypervisor/host-guests.ts';
 import { SimMemory } from '../../sim/hypervisor/memory.ts';
@@ -16,7 +16,7 @@ const small = { timing: { chaosUs: 20_000_000 }, workload: { operations: 400 } }
 /** The rarest of these bugs shows in one seed of ten. */
 const SEEDS = 90;
 
-/** Plants a bug for as long as it takes to be found. */
+/** Plants a bug and runs seeds until the checker finds it. */
 function assertCaught<T extends object, K extends keyof T>(
   checker: string,
   owner: T,
@@ -134,7 +134,7 @@ test('a guest that nobody wakes up is stuck, not lost', () => {
 test('a governor that lets a flapping way through is caught', () => {
   assertCaught('mode-changes', ModeGovernor.prototype, 'changed', (changed) => {
     return function (this: ModeGovernor, nowUs, to, _forced) {
-      // As if an operator had said so, a minute ago.
+      // The planted bug: act as if an operator had forced this change a minute ago.
       changed.call(this, nowUs - 60_000_000, to, true);
     };
   });

@@ -1,4 +1,7 @@
-/** Depth `migration`: clean seeds find nothing. That its checkers find what is planted, `migration-checkers.long.test.ts` proves. */
+/**
+ * The `migration` scenario passes on correct code. `migration-checkers.long.test.ts` shows that its
+ * checkers find planted bugs.
+ */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { EVERY_GUEST } from '../../sim/campaign/registry.ts';
@@ -38,9 +41,11 @@ test('a seed is the same run twice', () => {
 });
 
 /**
- * By what they found: an older copy that did not answer was taken for the one that came since; a guest that an agent
- * found standing still was moved before it was woken; a source waited for a destination that had taken old news for an
- * abort; an operator vouched that a VM was gone which a host was starting.
+ * These seeds found:
+ * - an old, unresponsive copy was mistaken for the one that arrived later;
+ * - a guest that an agent found paused was migrated before it was resumed;
+ * - a source waited for a destination that had mistaken a stale notification for an abort;
+ * - an operator declared a VM gone while a host was starting it.
  */
 test('seeds of campaigns that failed once find nothing any more', () => {
   for (const seed of [703, 1672, 3954, 4052]) {

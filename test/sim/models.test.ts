@@ -222,6 +222,6 @@ test('a log that ends before what it said is durable is told, unless it says so 
   assert.equal(opened(entries), null);
   assert.match(opened([entry(1, 1)]) ?? '', /had 2:3 on its disk, ends in 1:1/);
   assert.equal(opened([entry(1, 1)], 2), null);
-  // Overwritten by a later leader, who need not have had as many.
+  // A later leader overwrote the entries, and may have had fewer of them.
   assert.equal(opened([entry(1, 4)]), null);
 });

@@ -1,4 +1,4 @@
-/** The campaign finds what the museum plants, in a copy that is gone afterwards. */
+/** The campaign finds the museum's known bugs, each planted in a temporary copy of the sources. */
 import assert from 'node:assert/strict';
 import { spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
@@ -38,7 +38,7 @@ test('a cheap bug is found, clean code passes its seed, and its replay fails and
   assert.equal(shrunk.status, 0, shrunk.stderr);
   assert.equal(dwcp('replay', shrunk.documents[0]?.['replay'] ?? '').status, 1);
 
-  // Of a file that names what nobody knows, the list of what there is.
+  // A replay file with an unknown name gives an error that lists the valid names.
   const replay = JSON.parse(readFileSync(file, 'utf8')) as Record<string, unknown>;
   delete replay['bug'];
   const other = join(folder, 'other.json');

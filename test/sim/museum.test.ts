@@ -1,4 +1,7 @@
-/** The museum's patches fit the sources as they are; `museum.long.test.ts` runs what they plant. */
+/**
+ * The museum's patches still apply to the sources. `museum.long.test.ts` runs the bugs that they
+ * plant.
+ */
 import assert from 'node:assert/strict';
 import { readdirSync, readFileSync } from 'node:fs';
 import { test } from 'node:test';

@@ -4,9 +4,9 @@ import type { Violation } from '../../sim/world/violation.ts';
 
 export interface Hunt {
   readonly checker: string;
-  /** Of its message; default any. */
+  /** A pattern for the violation's message. By default any message matches. */
   readonly pattern?: RegExp;
-  /** From 1 on, until it is found. */
+  /** The most seeds to try, starting from 1. */
   readonly seeds: number;
   readonly run: (seed: number) => { readonly violation: Violation | null };
 }
@@ -21,7 +21,7 @@ export function assertFound({ checker, pattern = /^/, seeds, run }: Hunt): void 
   assert.fail(`${checker} found nothing in ${seeds} seeds; others: ${[...others].join('; ')}`);
 }
 
-/** While `run` runs, `method` is what `make` makes of it. */
+/** Replaces `method` with the result of `make` while `run` runs. */
 export function planted<T extends object, K extends keyof T>(
   owner: T,
   method: K,

@@ -1,4 +1,7 @@
-/** Depth `raft`: clean seeds pass, and every checker catches what was planted for it. */
+/**
+ * The `raft` scenario: seeds pass on correct code, and every checker catches the bug planted for
+ * it.
+ */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { appliedOnce } from '../../sim/checkers/raft/applied-once.ts';
@@ -23,7 +26,7 @@ const SEEDS = 40;
 
 type Mutation = (raft: Raft, id: number) => Raft;
 
-/** The first seed that the checker of that name fails. */
+/** Runs seeds until the named checker reports a violation. */
 function assertCaught(
   checker: string,
   makeMutation: () => Mutation,
@@ -107,7 +110,8 @@ test('a voter that says yes to everybody elects two leaders in a term', () => {
       ? { ...effect, message: { ...effect.message, granted: true } }
       : effect,
   );
-  // Time-outs not much longer than a message takes: candidates stand at once.
+  // With timeouts barely longer than the message latency, several candidates start elections at
+  // once.
   assertCaught('election-safety', () => yes, { heartbeatUs: 3_000, electionUs: 8_000 });
 });
 
@@ -130,7 +134,7 @@ test('a voter that believes every log to be as good as its own elects an incompl
 });
 
 test('a vote that is forgotten at a restart is seen before it elects anybody', () => {
-  // Of all that is written from here on, and so of what every later life finds.
+  // Drop the vote from everything persisted, so that it is lost on every restart.
   const forgetful = onEffects((effect) =>
     effect.type === 'persist'
       ? { ...effect, hardState: { ...effect.hardState, vote: null } }
@@ -163,7 +167,10 @@ function hard([term, vote]: [number, number | null]) {
   return { term, vote, commit: 0 };
 }
 
-/** What the first of these logs commits, given as the terms of their entries, all of it durable. */
+/**
+ * Builds a commit by the first of these logs. Each log is given as its entries' terms, and is fully
+ * durable.
+ */
 function commitOf(term: number, through: number, logs: readonly (readonly number[])[]): Commit {
   const none: ReadonlySet<number> = new Set();
   const others = { votersOutgoing: none, learners: none, learnersNext: none, autoLeave: false };
@@ -229,7 +236,7 @@ test('a leader misses nothing that was committed before its term, and voters see
   const [first, , third] = commit.candidates;
   assert.ok(first !== undefined && third !== undefined);
   assert.equal(checker.elected?.(first.replica, 5), null);
-  // It was elected before the leader of term 4 was, and is told late.
+  // This replica was elected before the leader of term 4, but its election is reported late.
   assert.equal(checker.elected?.(third.replica, 3), null);
   assert.match(checker.elected?.(third.replica, 5) ?? '', /3 leads term 5 without 3:4/);
 

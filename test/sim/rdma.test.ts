@@ -1,4 +1,7 @@
-/** Queue pairs of the simulator, and the shipped rules of direct writes on them: each planted bug is caught. */
+/**
+ * Runs the production rules for zero-copy writes on simulated queue pairs. Each planted bug must be
+ * caught.
+ */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { RdmaPaths } from '../../sim/checkers/rdma/paths.ts';
@@ -180,7 +183,9 @@ test('clean seeds find nothing, guests move, and a seed is the same run twice', 
   assert.ok(equal, JSON.stringify(difference));
 });
 
-/** Plants a bug for as long as it takes to be found by this checker, in these words. */
+/**
+ * Plants a bug and runs seeds until this checker finds it, with a message that matches `pattern`.
+ */
 function assertCaught<T extends object, K extends keyof T>(
   checker: string,
   pattern: RegExp,
@@ -192,7 +197,7 @@ function assertCaught<T extends object, K extends keyof T>(
   planted(owner, method, make, () => assertFound({ checker, pattern, seeds: SEEDS, run }));
 }
 
-/** For checkers that see a bug before the one that is meant to. */
+/** Disables a checker that would otherwise catch a bug before the one under test does. */
 function muted<T extends object>(owner: T, method: keyof T, run: () => void): void {
   planted(owner, method, () => (() => {}) as never, run);
 }

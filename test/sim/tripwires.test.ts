@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-// First, as in `dwcp/sim`: what loads after it gets the patched modules.
+// Import this first, as `dwcp/sim` does, so that later imports get the patched modules.
 import { TripwireError, withTripwires } from '../../sim/tripwires.ts';
 import { simulate } from '../../sim/world/simulate.ts';
 import * as user from './user-code.ts';

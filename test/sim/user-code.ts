@@ -1,4 +1,7 @@
-/** What user code does that it must not: each way out of the world, in each way of writing it. */
+/**
+ * User code that breaks the rules: every way to escape the simulation, in every way it can be
+ * written.
+ */
 import { spawn } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { readFileSync } from 'node:fs';

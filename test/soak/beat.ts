@@ -1,12 +1,12 @@
-/** What a guest says when it works: which process counts, how far it is, and when. */
+/** A running guest's heartbeat: which process is counting, its counter value, and the time. */
 export interface Beat {
-  /** One process: pid and start, never the same again. */
+  /** Identifies one process uniquely, by its pid and start time. */
   readonly instance: string;
   readonly counter: number;
   /**
-   * CLOCK_MONOTONIC, between which two moments it was said. Equal where the guest reads the clock
-   * itself; for a guest that only has a serial port: the last look that found its pipe empty, and the
-   * look that found these bytes.
+   * Bounds on when the beat was emitted, in CLOCK_MONOTONIC. They are equal if the guest reads the
+   * clock itself. For a guest with only a serial port, they are the last poll that found its pipe
+   * empty and the poll that found these bytes.
    */
   readonly earliestNs: bigint;
   readonly latestNs: bigint;

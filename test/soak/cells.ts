@@ -1,4 +1,4 @@
-/** What the soak takes in turn: every step x victim x fault x guest. */
+/** The combinations that the soak test runs: every step x victim x fault x guest. */
 import type { Draw } from '../integration/faults/draw.ts';
 import { type Step, stepsOfMove } from './steps.ts';
 
@@ -9,8 +9,9 @@ export const FAULTS = ['kill', 'stop', 'cutQuorum', 'cutPeer'] as const;
 export type GuestKind = (typeof GUESTS)[number];
 export type Victim = (typeof VICTIMS)[number];
 /**
- * `kill -9` and a new start; SIGSTOP for three election time-outs; no way to both other hosts; no way
- * to the other side of the move (for a host that has none: to the source).
+ * The faults, in order: `kill -9` and a restart; SIGSTOP for three election timeouts; a partition
+ * from both other hosts; a partition from the other side of the migration (or from the source, for
+ * an uninvolved host).
  */
 export type Fault = (typeof FAULTS)[number];
 
@@ -24,7 +25,7 @@ export interface Choice {
   readonly guests: readonly GuestKind[];
   readonly victims: readonly Victim[];
   readonly faults: readonly Fault[];
-  /** Part of a step's name, or all steps. */
+  /** Selects the steps whose name contains this text. Null selects all. */
   readonly step: string | null;
 }
 
@@ -38,7 +39,10 @@ export function cellsOf({ guests, victims, faults, step }: Choice): readonly Cel
   );
 }
 
-/** In an order that a seed repeats, guest by guest: a cluster serves one kind. */
+/**
+ * Shuffles by the seed, but keeps each kind of guest together, because a cluster serves only one
+ * kind.
+ */
 export function shuffledCells(cells: readonly Cell[], draw: Draw): readonly Cell[] {
   return GUESTS.flatMap((guest) => draw.shuffled(cells.filter((cell) => cell.guest === guest)));
 }

@@ -1,14 +1,17 @@
-/** `npm run soak -- --hours N`. The soak kills its agents, which hides leaks, so a second cluster endures beside it. */
+/**
+ * `npm run soak -- --hours N`. The soak kills its agents, which hides leaks, so a second cluster
+ * runs beside it without restarts.
+ */
 import type { BenchResult } from '../../bench/document.ts';
 import { enduranceBench } from '../../bench/endurance/endurance.ts';
 
 export interface Endurance {
   readonly results: readonly BenchResult[];
-  /** Empty when every move was verified and nothing grew. */
+  /** Empty if every migration was verified and no resource leaked. */
   readonly problems: readonly string[];
 }
 
-/** Never rejects, so that the soak beside it ends in order. */
+/** Never rejects, so that the soak running beside it can shut down cleanly. */
 export async function endure(hours: number): Promise<Endurance> {
   const say = (line: string): void => void process.stderr.write(`${line}\n`);
   const settings = new Map([['seconds', `${Math.ceil(hours * 3600)}`]]);

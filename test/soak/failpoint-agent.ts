@@ -1,8 +1,8 @@
 /**
- * `dwcp agent` that stops at a named step: the shipped agent and the shipped ports, with steps watched
- * from outside (`test/integration/faults/faulty-parts.ts`). `--test-failpoints FILE` names the file in
- * which a step is armed, `--list` prints the steps, `--dial-through PREFIX` dials every peer at that
- * prefix and the last number of its address.
+ * `dwcp agent` that can stop at a named step. It is the production agent with wrapped ports
+ * (`test/integration/faults/faulty-parts.ts`). `--test-failpoints FILE` names the file that arms a
+ * step. `--list` prints the steps. `--dial-through PREFIX` dials each peer at that prefix plus the
+ * last octet of its address.
  */
 import { Command } from 'commander';
 import { realParts } from '../../src/actors/node/real-parts.ts';
@@ -38,7 +38,7 @@ async function library(flags: Flags): Promise<Library> {
   };
 }
 
-/** The way from this host to each other one, which the soak can cut. */
+/** Routes this host's outgoing connections through addresses that the soak can cut. */
 function dialling(parts: NodeParts, prefix: string | undefined): NodeParts {
   if (prefix === undefined) return parts;
   const through = ({ host, port }: HostPort): HostPort => ({

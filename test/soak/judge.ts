@@ -1,9 +1,10 @@
 /**
- * Judges from beats alone whether one guest ever ran twice. Its instances, put in the order of where
- * their counting began, must each have ended before the next began: in count, because a count that
- * comes twice was counted by two copies of the guest, or memory went back; and in time, as far as the
- * beats are certain about it. An instance that began to count has the guest until it ends for good:
- * whatever moves or restarts is a new process. Bounded: what is kept is one span per instance.
+ * Decides from heartbeats alone whether a guest ever ran twice. Its instances (processes) are
+ * ordered by their first counter value, and each must end before the next begins. This must hold
+ * for the counter, since a repeated value means that two copies ran or memory was rolled back. It
+ * must also hold in time, as far as the beats' bounds can prove. An instance never regains the
+ * guest, because every migration or restart creates a new process. Only one span is stored per
+ * instance.
  */
 import { assert } from '../../src/util/assert.ts';
 import type { Beat } from './beat.ts';
@@ -12,9 +13,9 @@ export interface Span {
   readonly instance: string;
   firstCount: number;
   lastCount: number;
-  /** It surely counted already at this moment. */
+  /** The instance had certainly started counting by this time. */
   firstLatestNs: bigint;
-  /** It surely still counted after this moment. */
+  /** The instance was certainly still counting after this time. */
   lastEarliestNs: bigint;
   lastLatestNs: bigint;
   beats: number;
@@ -24,7 +25,7 @@ export class Judge {
   readonly #spans = new Map<string, Span>();
   #violation: string | null = null;
 
-  /** The first thing that must never be; null when all is well. */
+  /** The first violation found, or null. */
   get violation(): string | null {
     return this.#violation;
   }
@@ -41,7 +42,7 @@ export class Judge {
     }
   }
 
-  /** Those that surely counted after this moment. */
+  /** Returns the instances that were certainly counting after this time. */
   runningSince(sinceNs: bigint): readonly string[] {
     return [...this.#spans.values()]
       .filter(({ lastEarliestNs }) => lastEarliestNs >= sinceNs)

@@ -1,4 +1,6 @@
-/** `npm run soak`: all of it takes hours; options choose a part, `--seconds` a time. */
+/**
+ * `npm run soak`. A full run takes hours. Options select a subset, and `--seconds` limits the time.
+ */
 import { Command, Option } from 'commander';
 import { type Choice, cellsOf, FAULTS, GUESTS, VICTIMS } from './cells.ts';
 import { endure } from './endurance.ts';

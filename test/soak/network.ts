@@ -1,8 +1,8 @@
 /**
- * The network between three agents on loopback, every connection of which we can make stand still.
- * Each host has an address 127.X.0.N, and whoever dials it from host M dials 127.X.M.N instead, where
- * we listen on the same ports and pass the bytes on. A cut loses no byte and resets nothing, like a
- * cable pulled out: what was on its way arrives when the cut ends, if anybody still waits for it.
+ * A loopback network between three agents, in which any connection can be stalled. Each host has an
+ * address 127.X.0.N. Host M dials it as 127.X.M.N, where this proxy listens on the same ports and
+ * forwards the bytes. Like a pulled cable, a cut loses no data and resets nothing: bytes in flight
+ * arrive when the cut ends, if the connection is still open.
  */
 import { connect, createServer, type Server, type Socket } from 'node:net';
 
@@ -10,29 +10,29 @@ export type Host = 'a' | 'b' | 'c';
 export const HOSTS: readonly Host[] = ['a', 'b', 'c'];
 
 export class Network {
-  /** `127.X`, drawn so that two networks on one machine do not meet. */
+  /** `127.X`, with a random X so that two networks on one machine do not collide. */
   readonly #prefix: string;
   readonly #servers: Server[] = [];
   readonly #pairs = new Map<string, Set<Socket>>();
   readonly #cuts = new Set<string>();
-  /** Dialled into a cut: nobody at the other end has heard of them. */
+  /** Connections dialled during a cut, which the other end has not seen yet. */
   #waiting: (() => void)[] = [];
 
   constructor(second: number) {
     this.#prefix = `127.${second}`;
   }
 
-  /** For the configuration of each agent. */
+  /** Each host's address, for its agent's configuration. */
   hosts(): Readonly<Record<string, string>> {
     return Object.fromEntries(HOSTS.map((host, index) => [host, `${this.#prefix}.0.${index + 1}`]));
   }
 
-  /** Under which a dialler finds the hosts: the last number of an address stays. */
+  /** The address prefix that `from` dials. The last octet stays that of the target host. */
   dialPrefix(from: string): string {
     return `${this.#prefix}.${HOSTS.indexOf(from as Host) + 1}`;
   }
 
-  /** Passes on what anybody dials at `to`. */
+  /** Forwards all connections to this port of `to`. */
   async open(to: Host, port: number): Promise<void> {
     const last = HOSTS.indexOf(to) + 1;
     const target = `${this.#prefix}.0.${last}`;

@@ -1,4 +1,4 @@
-/** One end of a named pipe that we hold for reading, looked at without ever waiting. */
+/** The reading end of a named pipe, polled without blocking. */
 import { execFileSync } from 'node:child_process';
 import { closeSync, constants, openSync, readSync } from 'node:fs';
 
@@ -9,13 +9,15 @@ export class Pipe {
   readonly #bytes = Buffer.alloc(READ_BYTES);
   #text = '';
 
-  /** Held for writing too where writers come and go: a writer then always finds somebody. */
+  /**
+   * `holdsWriter` opens the pipe for writing too, which keeps it open while writers come and go.
+   */
   constructor(path: string, holdsWriter: boolean) {
     const mode = holdsWriter ? constants.O_RDWR : constants.O_RDONLY;
     this.#fd = openSync(path, mode | constants.O_NONBLOCK);
   }
 
-  /** Whole lines, all there are now. */
+  /** Returns all complete lines that are available now. */
   lines(): readonly string[] {
     for (;;) {
       const got = this.#read();

@@ -1,4 +1,7 @@
-/** Three agents under test with one guest, a network that can be cut, and a witness of who runs. */
+/**
+ * Three agents under test with one guest, a network that can be cut, and a witness that records
+ * which copy runs.
+ */
 import { chmodSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -43,7 +46,7 @@ export class SoakCluster {
     const pipePath = join(scratch, 'beats');
     const network = new Network(16 + (process.pid % 200));
     const hosts = network.hosts();
-    // Known beforehand, so that what is dialled after a restart is what the network passes on.
+    // Fix the port in advance, so that the proxy still forwards the right one after a restart.
     const bulkPort = await freePort();
     const memoryWitness = guest === 'memory' ? new MemoryWitness(pipePath) : null;
     const cluster = await startDemoCluster({
@@ -80,7 +83,7 @@ export class SoakCluster {
     return failPointFile(this.#cluster.directory, host);
   }
 
-  /** Of the agent; null while it is down. */
+  /** The agent's pid, or null while it is down. */
   pidOf(host: Host): number | null {
     const config = join(this.#cluster.directory, `${host}.yaml`);
     const found = guestProcesses('failpoint-agent').find(({ args }) => args.includes(config));
@@ -109,8 +112,8 @@ function failPointFile(directory: string, host: string): string {
 }
 
 /**
- * QEMU's serial port becomes a pipe: what the agent takes for QEMU makes it and then becomes QEMU, under
- * the same pid. QEMU waits until somebody holds the other end.
+ * Turns QEMU's serial port into a pipe. The agent starts a wrapper, which creates the pipe and then
+ * execs QEMU under the same pid. QEMU waits until the other end is opened.
  */
 function withPipes(settings: Arm['settings'], scratch: string): Arm['settings'] {
   const qemu = settings['qemu'] as { readonly binary: string } | undefined;

@@ -1,4 +1,7 @@
-/** One move, one step at which an agent stands still, one fault there, and what must hold afterwards. */
+/**
+ * One soak run: a migration in which an agent pauses at one step, a fault is injected there, and
+ * the invariants are checked afterwards.
+ */
 import { readFileSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { MigrationPhase, MigrationReceipt } from '../../src/api.ts';
@@ -16,18 +19,18 @@ import { GUEST, type SoakCluster } from './soak-cluster.ts';
 export const ELECTION_TIMEOUT_MS = 300;
 const STOP_MS = 3 * ELECTION_TIMEOUT_MS;
 const RUNS_AGAIN_WITHIN_MS = 10_000;
-/** Runs means: was heard counting within this long. */
+/** A guest counts as running if its last heartbeat is at most this old. */
 const HEARD_WITHIN_MS = 500;
 const REACHED_WITHIN_MS = 60_000;
 const LAST_STEPS_MS = 15_000;
 const SETTLED_WITHIN_MS = 60_000;
 const POLL_MS = 5;
 const OVER: readonly MigrationPhase[] = ['completed', 'failed', 'cancelled'];
-/** The first round then lasts about 200 ms: a stop can come in its middle. */
+/** At this rate the first round lasts about 200 ms, so an agent can be stopped during it. */
 const PACE_BYTES_PER_SEC = 64 * 2 ** 20;
 
 export interface RunResult {
-  /** `unreached`: the move ended and nobody came to the step. */
+  /** `unreached` means that the migration ended before any agent reached the step. */
   readonly outcome: 'ok' | 'unreached' | 'violation' | 'stuck';
   readonly why: string;
   /** From the end of the fault until the guest runs in exactly one place. */
@@ -62,7 +65,7 @@ export async function soakRun(
   if (move.difference !== null) return ended(soak, 'violation', move.difference);
   if (!isReached || isArmed(path)) {
     disarmFailPoint(path);
-    // It may have come to the step at the last moment.
+    // The agent may have reached the step at the last moment, so continue it.
     const pid = soak.pidOf(standing);
     if (pid !== null) process.kill(pid, 'SIGCONT');
     return ended(soak, 'unreached', `the move ended: ${move.ending ?? 'not at all'}`);
@@ -81,7 +84,7 @@ export async function soakRun(
   return ended(soak, 'ok', move.ending ?? 'the move goes on', runsAgainMs);
 }
 
-/** A violation outweighs whatever else there is to say. */
+/** Builds the run's result. A violation overrides any other outcome. */
 function ended(
   soak: SoakCluster,
   outcome: RunResult['outcome'],
@@ -96,12 +99,15 @@ function ended(
 interface Harm {
   readonly roles: Roles;
   readonly victim: Host;
-  /** The agent that stands at the step, and goes on once the fault is there. */
+  /** The agent that pauses at the step, and continues once the fault is in place. */
   readonly standing: Host;
   readonly holdMs: number;
 }
 
-/** Returns when the fault is over: the killed agent is back, the stopped one goes on, the way is free. */
+/**
+ * Injects the fault and returns when it is over: the agent is restarted or continued, or the
+ * network is restored.
+ */
 async function harm(
   soak: SoakCluster,
   cell: Cell,
@@ -135,7 +141,7 @@ async function harm(
 }
 
 interface Move {
-  /** In words; null while it goes on. */
+  /** Describes how the migration ended. Null while it runs. */
   ending: string | null;
   difference: string | null;
   endedMs: number;
@@ -163,13 +169,16 @@ function startMove(soak: SoakCluster, { source, destination }: Roles): Move {
   return move;
 }
 
-/** Counting lately, and since `sinceNs`. */
+/** Returns the instances with a recent heartbeat that is also later than `sinceNs`. */
 function runningNow(soak: SoakCluster, sinceNs: bigint): readonly string[] {
   const heardNs = monotonicNs() - BigInt(HEARD_WITHIN_MS) * 1_000_000n;
   return soak.witness.judge.runningSince(heardNs > sinceNs ? heardNs : sinceNs);
 }
 
-/** Who plays what in the next move, once the agents agree with the pipes; else what is missing. */
+/**
+ * Returns the hosts' roles in the next migration once the agents agree with the heartbeats, or else
+ * what is still missing.
+ */
 async function settled(soak: SoakCluster, draw: Draw): Promise<Roles | string> {
   let source: Host | null = null;
   let missing = 'nobody was asked';
@@ -188,7 +197,9 @@ async function settled(soak: SoakCluster, draw: Draw): Promise<Roles | string> {
   return { source, destination: destination ?? 'a', third: third ?? 'a' };
 }
 
-/** What the agents believe: only for when the next move may begin, never for who runs. */
+/**
+ * The agents' own view. It only decides when the next migration may begin, never which copy runs.
+ */
 async function saidBy(
   soak: SoakCluster,
 ): Promise<{ readonly guests: string; readonly missing: string }> {

@@ -1,6 +1,6 @@
 /**
- * Moves one guest again and again while agents stand at named steps and something fails there.
- * Who runs is judged from pipes that the guests write and we hold, never from what an agent says.
+ * Migrates one guest repeatedly, pausing agents at named steps and injecting a fault there. Which
+ * copy runs is judged from the heartbeats that guests write to pipes, never from an agent's report.
  */
 import { cleanedUp } from '../../bench/interruption.ts';
 import { DwcpError } from '../../src/util/errors.ts';
@@ -13,10 +13,12 @@ import { type RunResult, soakRun } from './soak-run.ts';
 export interface SoakOptions {
   readonly cells: readonly Cell[];
   readonly runs: number;
-  /** How long a killed agent stays away and a cut lasts, one after the other by run. */
+  /**
+   * How long a killed agent stays down or a cut lasts. Successive runs cycle through these values.
+   */
   readonly holdsMs: readonly number[];
   readonly seed: number;
-  /** No new run begins after this long; null: all of them. */
+  /** No new run starts after this many seconds. Null means no limit. */
   readonly seconds: number | null;
   /** The time from the end of a fault until the guest must run again; default 10 s. */
   readonly runsAgainWithinMs?: number;
@@ -35,13 +37,16 @@ export interface SoakReport {
   readonly planned: number;
   readonly done: number;
   readonly outcomes: Readonly<Record<RunResult['outcome'], number>>;
-  /** Beats of guests that were judged. */
+  /** The number of guest heartbeats that were checked. */
   readonly beats: number;
   readonly slowestRunsAgainMs: number;
   readonly bad: readonly RunReport[];
 }
 
-/** A cluster is renewed after this many runs: each move leaves a span and a data directory its files. */
+/**
+ * Replace the cluster after this many runs, because each migration leaves a span in the judge and
+ * files in a data directory.
+ */
 const RUNS_PER_CLUSTER = 24;
 
 export async function soak(options: SoakOptions): Promise<SoakReport> {
@@ -79,7 +84,7 @@ export async function soak(options: SoakOptions): Promise<SoakReport> {
       const report = { ...result, cell: nameOf(cell), run, holdMs, done, planned: plan.length };
       if (result.outcome !== 'ok') bad.push(report);
       onRun(report);
-      // What the next run would start from is not known.
+      // Replace the cluster, because its state is now unknown.
       if (result.outcome === 'violation' || result.outcome === 'stuck') await renew();
     }
   });
@@ -103,7 +108,7 @@ async function begin(guest: GuestKind): Promise<Current> {
   return { soak: cluster, guest, runs: 0 };
 }
 
-/** Just started agents may have no majority yet: then nothing starts, and says so. */
+/** Retries, because agents that have just started may not have a quorum yet. */
 async function startGuest(cluster: SoakCluster): Promise<void> {
   const isEarly = (error: unknown): boolean =>
     error instanceof DwcpError && String(error.code) === 'ERR_DWCP_NO_QUORUM';

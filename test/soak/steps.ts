@@ -1,11 +1,14 @@
-/** The steps of a move at which an agent can be made to stop: those at which the kill tests kill. */
+/**
+ * The migration steps at which an agent can be paused. They are the same steps that the kill tests
+ * use.
+ */
 import { scenarios } from '../integration/faults/scenarios.ts';
 
 export interface Step {
-  /** Whose agent reaches it. */
+  /** The side whose agent reaches the step. */
   readonly side: 'source' | 'destination';
   readonly step: string;
-  /** From the step to the stop, for the middle of a long step. */
+  /** The delay between reaching the step and pausing, for faults in the middle of a long step. */
   readonly delayMs: number;
 }
 

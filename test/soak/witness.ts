@@ -1,6 +1,6 @@
 /**
- * Holds the pipes in which guests say that they run, and has every beat judged. It asks no agent
- * anything: what it knows it has from the guests' own processes and from the kernel.
+ * Reads the pipes to which guests write their heartbeats, and passes each beat to the judge. It
+ * relies only on the guests' processes and the kernel, never on an agent.
  */
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -19,7 +19,7 @@ const LOOK_INTERVAL_MS = 2;
 const TICK = /^tick ([0-9a-f]{8})\r?$/;
 const NODES = ['a', 'b', 'c'] as const;
 
-/** Memory guests: all of them write to one pipe, each line whole and with the clock it was said at. */
+/** The witness for memory guests. All write to one pipe, in atomic lines that carry a timestamp. */
 export class MemoryWitness implements Witness {
   readonly judge: Judge = new Judge();
   readonly #pipe: Pipe;
@@ -51,26 +51,28 @@ export class MemoryWitness implements Witness {
     }
   }
 
-  /** Its control socket lies in the data directory of its node. */
+  /** Finds the instance's node from its control socket, which is in that node's data directory. */
   #note(instance: string, pid: string): void {
     try {
       const args = readFileSync(`/proc/${pid}/cmdline`, 'utf8');
       const node = /\/([abc])\/data\//.exec(args)?.[1];
       if (node !== undefined) this.#nodes.set(instance, node);
     } catch {
-      // It ended meanwhile, so nothing will be asked of its node.
+      // The process has exited, so its node is no longer needed.
     }
   }
 }
 
-/** QEMU guests: the serial port of each process is a pipe of its own, in its own folder. */
+/**
+ * The witness for QEMU guests. Each process's serial port is a separate pipe in its own directory.
+ */
 export class SerialWitness implements Witness {
   readonly judge: Judge = new Judge();
   readonly #directory: string;
   readonly #ports = new Map<string, { readonly pipe: Pipe; emptyNs: bigint }>();
   readonly #timer: NodeJS.Timeout;
 
-  /** Of the guests whose data directories lie in `directory`, a folder per node. */
+  /** Covers the guests under `directory`, which has one data directory per node. */
   constructor(directory: string) {
     this.#directory = directory;
     this.#timer = setInterval(() => this.#look(), LOOK_INTERVAL_MS);
@@ -88,20 +90,20 @@ export class SerialWitness implements Witness {
   #look(): void {
     const present = this.#find();
     for (const [instance, port] of this.#ports) {
-      // What the next look finds was written after this one began.
+      // Whatever the next poll finds was written after this poll began.
       const beganNs = monotonicNs();
       const lines = port.pipe.lines();
       const nowNs = monotonicNs();
       for (const line of lines) {
         const digits = TICK.exec(line)?.[1];
-        // A count that a move cut in two belongs to neither.
+        // Skip a line that a migration split between two processes.
         if (digits === undefined) continue;
         const counter = Number.parseInt(digits, 16);
         this.judge.hear({ instance, counter, earliestNs: port.emptyNs, latestNs: nowNs });
       }
       port.emptyNs = beganNs;
       if (present.has(instance)) continue;
-      // Its folder goes when its process has ended: nothing more will come.
+      // The directory is removed when its process has exited, so no more beats will come.
       port.pipe.close();
       this.#ports.delete(instance);
     }
@@ -119,7 +121,8 @@ export class SerialWitness implements Witness {
         try {
           this.#ports.set(instance, { pipe: new Pipe(path, false), emptyNs });
         } catch (error) {
-          // The program that makes it has not come so far; QEMU waits for us to open it.
+          // The wrapper has not created the pipe yet. No beat is lost, because QEMU waits for us to
+          // open it.
           if ((error as NodeJS.ErrnoException).code !== 'ENOENT') throw error;
         }
       }
@@ -132,6 +135,6 @@ function foldersOf(path: string): readonly string[] {
   try {
     return readdirSync(path);
   } catch {
-    return []; // No QEMU was ever there.
+    return []; // No QEMU has run on this node yet.
   }
 }

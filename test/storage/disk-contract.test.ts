@@ -10,7 +10,7 @@ import { type Completion, DwcpError } from '../../src/util/errors.ts';
 
 interface OpenDisk {
   readonly disk: Disk;
-  /** Lets what was asked happen. */
+  /** Runs the pending disk operations. */
   readonly run: () => void;
   readonly close: () => Promise<void>;
 }

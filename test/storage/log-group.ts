@@ -1,4 +1,6 @@
-/** A group of cores whose logs are real bytes on simulated disks, so that power can be lost under all. */
+/**
+ * A cluster of Raft cores with the real log format on simulated disks, so that all can lose power.
+ */
 import assert from 'node:assert/strict';
 import { calmPlan, type SimHost, World } from '../../sim/index.ts';
 import type { OpenedRaftLog } from '../../src/ports/group/raft-log.ts';
@@ -7,7 +9,7 @@ import type { Effect, Input, Message, Raft, Send } from '../../src/protocols/raf
 import { openRaftLog } from '../../src/storage/raft-log/open.ts';
 import { digestOf, initialState, small } from './log-rig.ts';
 
-/** One life of one member. It ends with the host's. */
+/** One run of a member, from its host's start to its crash. */
 class Member {
   readonly #group: Group;
   readonly #host: SimHost;
@@ -20,7 +22,7 @@ class Member {
   readonly #timers = new Map<string, number>();
   readonly #inputs: Input[] = [];
   #isStepping = false;
-  /** Of each index, what was applied here. */
+  /** What this member applied at each index. */
   readonly applied: string[] = [''];
   readonly #proposed = new Map<number, number>();
 
@@ -126,7 +128,7 @@ class Member {
 export class Group {
   readonly world: World;
   members: Member[] = [];
-  /** Of each index, what some member applied: all must agree, for ever. */
+  /** What was first applied at each index. All members must always agree with it. */
   readonly history: string[] = [];
   acknowledged = 0;
   unanimous = 0;
@@ -173,7 +175,7 @@ export class Group {
     this.boot();
   }
 
-  /** Somebody leads, and what is proposed is applied by all that run. */
+  /** Asserts that there is a leader, and that all running members apply a new proposal. */
   assertProgress(): void {
     const wanted = `p${this.nextRequest()}`;
     for (let turn = 0; turn < 60; turn += 1) {

@@ -31,7 +31,7 @@ export const digestOf = (data: Uint8Array): string =>
 
 export type Result<T> = T | DwcpError;
 
-/** Runs what was asked at once; the disk answers when `run` is called. */
+/** Makes a request and returns its result synchronously, calling `run` to let the disk answer. */
 export function ask<T>(run: () => void, work: (done: Completion<T>) => void): Result<T> {
   const answers: Result<T>[] = [];
   work((outcome) => answers.push(outcome.ok ? outcome.value : outcome.error));

@@ -1,6 +1,6 @@
 /**
- * Every byte of a small log, flipped and cut. Whatever happens, entries are never invented or reordered,
- * and what was synced is never missed in silence.
+ * Flips each byte of a small log, and truncates the log at each byte. Entries must never be
+ * invented or reordered, and the loss of synced data must never go unnoticed.
  */
 import assert from 'node:assert/strict';
 import { before, describe, it } from 'node:test';
@@ -27,7 +27,9 @@ function openOn(disk: TestDisk, who: typeof identity = identity): Result<OpenLog
   return open(disk, () => disk.run(), tiny, who);
 }
 
-/** Some segments, a snapshot, a kept tail, a part of another snapshot. */
+/**
+ * Writes a log with several segments, a snapshot, entries after it, and a partial second snapshot.
+ */
 function written(): TestDisk {
   const disk = new TestDisk();
   const log = opened(openOn(disk));
@@ -55,7 +57,7 @@ function written(): TestDisk {
   return disk;
 }
 
-/** What may come of a damaged copy; says which it was. */
+/** Checks that opening a damaged copy has one of the allowed outcomes, and returns which. */
 function judged(disk: TestDisk, whole: Restored, what: string): string {
   const before = new Map([...disk.files].map(([name, bytes]) => [name, bytes.slice()]));
   const result = openOn(disk);
@@ -86,7 +88,7 @@ function judged(disk: TestDisk, whole: Restored, what: string): string {
     const isOfUse = name !== 'raft/state' && name !== 'raft/partial';
     if (isOfUse) assert.deepEqual(disk.files.get(name), bytes, `${what}: ${name} is as it was`);
   }
-  // What was found is not forgotten by the next start.
+  // The detected damage must still be known after another restart.
   const next = opened(openOn(disk)).restored;
   assert.equal(print(next.entries), print(entries), what);
   assert.equal(next.damagedIndex, damagedIndex, what);
@@ -111,7 +113,7 @@ describe('a log of which every byte was damaged', () => {
     const seen = new Map<string, number>();
     for (const [name, bytes] of disk.files) {
       for (let at = 0; at < bytes.length; at += 1) {
-        // Between the copies of the vote, and behind them, is nothing that is ever read.
+        // Skip most of the padding between and after the copies of the vote, which is never read.
         if (name === 'raft/state' && at % 4096 >= 96 && at % 64 !== 0) continue;
         const copy = disk.copy();
         copy.files.set(name, damage(bytes.slice(), at));

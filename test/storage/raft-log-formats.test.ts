@@ -1,4 +1,7 @@
-/** The decoders of the log, given what no writer wrote; and the sums they rest on. */
+/**
+ * Feeds the log's decoders input that no writer produces, and tests the checksums that they rely
+ * on.
+ */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
@@ -86,7 +89,8 @@ test('what is written is read, wherever it stands, and nowhere else', () => {
       assert.equal(end % 512, 0);
       const bytes = new Uint8Array(to.length);
       bytes.set(to.written);
-      // Sums start from the place: the same bytes at another one are not a batch.
+      // Checksums are seeded with the position, so the same bytes at another offset are not a valid
+      // batch.
       if (offset > 0) assert.equal(readBatchHeader(bytes, 7, 0), null);
       const { length } = bytes;
       assert.equal(fileBytes, offset + length + 512);
@@ -116,7 +120,7 @@ test('a batch is read back in its place', () => {
   );
 });
 
-/** Nothing but an answer or a coded error may come of any bytes. */
+/** Any input must give either a result or a coded error. */
 function survives(read: () => unknown): void {
   try {
     read();

@@ -1,4 +1,4 @@
-/** Three replicas, their logs byte by byte, and what power loss and a flipped bit do to the group. */
+/** Three replicas with the real log format, under power loss and flipped bits. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { Group } from './log-group.ts';
@@ -67,7 +67,7 @@ test('a bit flipped in the last synced record of one of three loses nothing', ()
           : 'damaged',
     );
     group.assertProgress();
-    // Everything that anybody applied before is applied by all that run, in its place.
+    // Every running member must apply all previously applied entries, at the same indexes.
     for (const { applied, raft } of group.members) {
       if (raft === null) continue;
       for (const [index, what] of known.entries()) {

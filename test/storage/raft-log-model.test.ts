@@ -22,7 +22,7 @@ import {
   snapshotOf,
 } from './log-rig.ts';
 
-/** Each is a number or two, so that shrinking makes it small. */
+/** Each action has only a number or two, so that it shrinks well. */
 type Act =
   | { readonly act: 'append'; readonly count: number; readonly bytes: number }
   | { readonly act: 'overwrite'; readonly back: number }
@@ -60,7 +60,7 @@ class Model {
     return this.entries.at(-1) ?? this.compacted ?? this.snapshot;
   }
 
-  /** Of what a replica would have had in memory, what a restart brings back. */
+  /** The entries that a restart restores. */
   get restored(): readonly Entry[] {
     const base = (this.compacted ?? this.snapshot).index;
     return this.entries.filter(({ index }) => index > base);
@@ -184,7 +184,7 @@ test('a log on the simulated disk gives back what a dumb model has', async () =>
           work((outcome) => (outcome.ok ? resolve(outcome.value) : reject(outcome.error)));
           world.run(world.nowUs + 1_000_000);
         });
-      // Power is lost between close and open: all was acknowledged.
+      // Lose power between close and open. Every write was acknowledged, so none may be lost.
       const powerLoss = (): void => {
         host.crash();
         host.restart();

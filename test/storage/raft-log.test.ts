@@ -1,4 +1,4 @@
-/** What a replica's durable log gives back, and what it makes of a crash. */
+/** What a replica's durable log restores, and how it recovers from a crash. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { calmPlan, type SimHost, World } from '../../sim/index.ts';
@@ -88,7 +88,7 @@ test('writes that wait while a sync runs share the next one', () => {
     order,
     Array.from({ length: 50 }, (_, at) => at + 1),
   );
-  // The first alone, the other 49 together, and one for the file that grew meanwhile.
+  // One sync for the first entry, one for the other 49 together, and one for growing the file.
   assert.ok((disk.counts.get('fdatasync') ?? 0) <= 4, `${disk.counts.get('fdatasync')} syncs`);
   assert.equal(again(disk).entries.length, 50);
 });
@@ -166,7 +166,7 @@ test('a snapshot is received in pieces, goes on after a restart, and replaces th
   const next = opened(open(disk, run));
   const { partialSnapshot } = next.restored;
   assert.deepEqual(partialSnapshot?.snapshot, snapshot);
-  // What the last write said was synced before it.
+  // The restored count is the one that the last write recorded as already synced.
   assert.equal(partialSnapshot?.receivedBytes, 1000);
   chunk(next, 1000);
   chunk(next, 2000);
@@ -279,7 +279,7 @@ test('a write that lands elsewhere is never taken for what belongs there', () =>
     const { entries, damagedIndex, voteDamaged } = result.restored;
     const whole = [1, 2, 3, 4, 5, 6].map((index) => command(index, 1, `entry ${index}`.repeat(30)));
     assert.deepEqual(entries, whole.slice(0, entries.length));
-    // Without a trace at its place, nobody can miss the very last write.
+    // Only the loss of the very last write can go undetected, because it leaves no trace.
     const isSilent = entries.length < 6 && damagedIndex === null && !voteDamaged;
     if (isSilent) assert.equal(lost, 6, `seed ${seed}`);
     seen.add(isSilent ? 'the last one is missing' : damagedIndex === null ? 'whole' : 'damaged');
@@ -288,7 +288,8 @@ test('a write that lands elsewhere is never taken for what belongs there', () =>
 });
 
 test('after a failed sync the next life writes again what only the kernel remembers', () => {
-  // The file need not grow: the sync that fails is the batch's own, or the vote's.
+  // Preallocate enough that the file need not grow, so the sync that fails is that of the batch or
+  // the vote.
   const roomy = { growthBytesMin: 8192 };
   for (let seed = 1; seed <= 20; seed += 1) {
     const [host, run] = simulated(seed);
@@ -298,7 +299,7 @@ test('after a failed sync the next life writes again what only the kernel rememb
     const vote = seed % 2 === 0 ? state(1) : state(2, 3);
     assert.ok(log.write(persist(vote, [command(2, 1)])) instanceof Error);
     host.disk.fsyncFails = 0;
-    // The process starts again; the machine, with its memory, goes on.
+    // Restart only the process. The machine keeps running, with its page cache.
     const read = opened(open(host.disk, run, roomy)).restored;
     host.crash();
     host.restart();

@@ -1,4 +1,7 @@
-/** Records when power is lost: the old or the new, never half, and an acknowledged one for good. */
+/**
+ * After a power loss, a record has its old or its new value, never a mix, and an acknowledged write
+ * is never lost.
+ */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { calmPlan, World } from '../../sim/index.ts';

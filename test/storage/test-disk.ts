@@ -1,4 +1,4 @@
-/** A disk in memory whose bytes a test can damage; nothing of it is ever lost. */
+/** An in-memory disk whose bytes a test can corrupt. It never loses a write. */
 import type { Disk, DiskFile } from '../../src/ports/disk.ts';
 import {
   type Completion,
@@ -10,12 +10,12 @@ import {
 
 export class TestDisk implements Disk {
   files: Map<string, Uint8Array> = new Map();
-  /** Writes fail with it. */
+  /** If set, writes fail with this error. */
   errno: string | null = null;
   readonly counts: Map<string, number> = new Map();
   readonly #asked: (() => void)[] = [];
 
-  /** Until nothing is asked any more. */
+  /** Runs pending operations until none are left. */
   run(): void {
     for (let next = this.#asked.shift(); next !== undefined; next = this.#asked.shift()) next();
   }

@@ -19,7 +19,7 @@ function treePaths(): readonly string[] {
   ]);
 }
 
-/** What a document puts in back quotes and means as a place in the tree; `a.{h,cc}` is two. */
+/** The paths that a document mentions in backquotes. `a.{h,cc}` counts as two. */
 function placesIn(text: string): readonly string[] {
   const quoted = [...text.matchAll(/`([\w./{},-]+)`/g)].map((match) => match[1] ?? '');
   return quoted

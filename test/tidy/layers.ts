@@ -1,6 +1,6 @@
 /**
- * Who may import whom: design section 2 as a table. A folder that is not listed is refused, so that
- * a new one gets its row on purpose.
+ * Which directory may import which. An unlisted directory is an error, so that adding one is a
+ * deliberate decision.
  */
 import { dirname } from 'node:path';
 import type { SourceFile } from './source-file.ts';
@@ -8,7 +8,7 @@ import type { SourceFile } from './source-file.ts';
 /** `src/native` is the file `src/native.ts` with its folder, whose `addon.ts` alone loads the addon. */
 const ARROWS: ReadonlyMap<string, readonly string[]> = new Map([
   ['src/util', []],
-  // Types only, of what the ports carry: `ports` has no code to call anything with.
+  // `ports` imports only the types of the data that it carries. It has no runtime code.
   ['src/ports', ['src/util', 'src/protocols']],
   ['src/protocols', ['src/util', 'src/ports', '#wire']],
   ['src/storage', ['src/util', 'src/ports', 'src/protocols', '#wire']],
@@ -35,7 +35,8 @@ const ARROWS: ReadonlyMap<string, readonly string[]> = new Map([
   ['src/cli', ['src/*', 'bench', 'sim', '#wire']],
   [
     'sim',
-    // Of native code only `native/core` and the page kernels; of hypervisors only what stands on a port.
+    // The simulator may use only `native/core` and the page kernels from native code, and only the
+    // hypervisor code that runs on ports.
     [
       ...['src/util', 'src/ports', 'src/protocols', 'src/storage', 'src/actors', 'src/native'],
       ...['src/api', 'src/hypervisors', '#wire'],
@@ -43,7 +44,7 @@ const ARROWS: ReadonlyMap<string, readonly string[]> = new Map([
   ],
 ]);
 
-/** All else of `src/storage` runs in simulations too. */
+/** The files that touch a real disk. The rest of `src/storage` also runs in simulations. */
 const REAL_STORAGE: ReadonlySet<string> = new Set([
   'src/storage/node-disk.ts',
   'src/storage/data-directory-lock.ts',
@@ -68,7 +69,7 @@ export function layerProblems(file: SourceFile): string[] {
         `${file.path}: formats and recovery run over the Disk port, without ${specifier}`,
       );
     }
-    if (target === null && specifier !== '#wire') continue; // packages: see purity
+    if (target === null && specifier !== '#wire') continue; // purityProblems checks packages.
     const known = to === from || allowed.includes(to);
     const wildcard = allowed.includes('src/*') && to.startsWith('src/');
     if (!known && !wildcard) problems.push(`${file.path}: ${from} may not import ${specifier}`);
@@ -135,7 +136,10 @@ function cyclesIn(graph: ReadonlyMap<string, Iterable<string>>): string[] {
   return problems;
 }
 
-/** What is loaded from outside before the first line of `entry` runs, each with the file that wants it. */
+/**
+ * The external packages loaded before the first line of `entry` runs, each with the file that
+ * imports it.
+ */
 export function packagesAtStart(files: readonly SourceFile[], entry: string): string[] {
   const byPath = new Map(files.map((file) => [file.path, file]));
   const reached = new Set([entry]);

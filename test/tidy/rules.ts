@@ -5,7 +5,7 @@ const LINES_MAX = 600;
 const LINES_WITHOUT_REASON_MAX = 400;
 const FIRST_COMMENT = /^(?:\/\*[\s\S]*?\*\/|(?:\/\/.*\n)+)/;
 
-/** What a core may not touch; the answer says where it comes from instead. */
+/** What a core may not use. `instead` names the alternative. */
 const IMPURE: readonly { readonly what: RegExp; readonly instead: string }[] = [
   { what: /\bDate\b/, instead: 'time enters a core as nowUs' },
   { what: /\bperformance\b/, instead: 'time enters a core as nowUs' },
@@ -49,7 +49,7 @@ export function sizeProblems(file: SourceFile): string[] {
   return [`${file.path}: ${lines} lines: split it, or say "is long because" in its first comment`];
 }
 
-// Written apart so that this file does not trip over itself.
+// Assembled from pieces, so that this file does not match its own rule.
 const LEFTOVER = new RegExp(
   `\\b(?:${['TO', 'FIX', 'X'].map((a, i) => a + ['DO', 'ME', 'XX'][i]).join('|')})\\b`,
 );

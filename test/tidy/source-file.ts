@@ -34,7 +34,7 @@ export function readSources(folder: string, extensions: readonly string[]): Sour
   try {
     names = readdirSync(join(checkout, folder), { recursive: true, encoding: 'utf8' });
   } catch {
-    return []; // sim/ comes with a later part of the project
+    return []; // The directory does not exist.
   }
   return names
     .filter((name) => extensions.some((extension) => name.endsWith(extension)))

@@ -1,4 +1,7 @@
-/** Pages through codecs and deltas, over real sockets: what lands is what was there, and less travels. */
+/**
+ * Sends pages with compression and deltas over real sockets. They must arrive intact, in fewer
+ * bytes.
+ */
 import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
 import { writeSync } from 'node:fs';
@@ -55,7 +58,8 @@ test('one bit anywhere in a page of a huge page makes that page go again', async
   const bytes = randomBytes(8 * MIB);
   world.write(0, bytes);
   await world.send();
-  // Each page changes two bytes further on than the page before, so every word has its turn.
+  // Each page changes at an offset two bytes later than the previous page, which covers every word
+  // position.
   for (let at = 0; at < bytes.length; at += PAGE_BYTES + 2) bytes[at] = (bytes[at] ?? 0) ^ 1;
   world.write(0, bytes);
   assert.ok((await world.send()).duplicatePages <= 1);
@@ -100,7 +104,7 @@ test('over a slow wire an adaptive link compresses what compresses, and stays wi
     world.pair.source.setMaxBandwidth(8 * MIB);
     world.write(0, textOf(8 * MIB));
     const first = await world.send();
-    // By now the wire is measured.
+    // By now the link's speed has been measured.
     world.write(0, textOf(17 * MIB).subarray(9 * MIB));
     const second = await world.send();
     assert.equal(second.compressedPages - first.compressedPages, 2048, JSON.stringify(second));
@@ -158,7 +162,7 @@ test('a base that no longer stands at the receiver is refused, and the page come
   try {
     world.write(0, randomBytes(8 * MIB));
     const first = await world.send();
-    // Nobody may write there. Somebody did.
+    // Corrupt the receiver's pages, which nothing else is supposed to write to.
     for (let page = 0; page < 2048; page += 2) world.damage(page * PAGE_BYTES + 100);
     for (let page = 0; page < 2048; page += 1) world.write(page * PAGE_BYTES + 8, randomBytes(16));
     const second = await world.send();

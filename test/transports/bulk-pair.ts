@@ -1,4 +1,7 @@
-/** Two bulk transports with one link between them, for tests: native ones on loopback, unless a ground says else. */
+/**
+ * Two bulk transports joined by one link. They are native and on loopback, unless a `Ground`
+ * provides others.
+ */
 import assert from 'node:assert/strict';
 import {
   createPageSet,
@@ -25,14 +28,14 @@ export const MIB: number = 2 ** 20;
 const PAGE_BYTES = 4096;
 export const DIGEST_KEY = '000102030405060708090a0b0c0d0e0f';
 
-/** Where the two hosts live: what their memory is, and which time counts. */
+/** The environment of the two hosts, real or simulated: their transports, memory and clock. */
 export interface Ground {
   readonly listening: BulkTransport;
   readonly dialling: BulkTransport;
-  /** Where the first of them listens. */
+  /** The address of the listening host. */
   readonly host: string;
   readonly nowMs: () => number;
-  /** Filled; each `zeroEvery`th page is zero, with 0 none. */
+  /** Creates a filled region in which every `zeroEvery`th page is zero. With 0, none is. */
   readonly region: (sizeBytes: number, seed: number, zeroEvery: number) => Region;
   readonly pageSet: (count: number) => PageSet;
   readonly digests: (region: Region, count: number) => Uint8Array;
@@ -45,18 +48,18 @@ export interface PairOptions {
   readonly windowBytes?: number;
   readonly chunkBytes?: number;
   readonly ioThreads?: number;
-  /** Where the target listens; loopback unless it says else. */
+  /** The target's listen address. Defaults to loopback. */
   readonly host?: string;
   readonly rdma?: RdmaPolicy;
-  /** Cards may write from region to region. */
+  /** Allows zero-copy RDMA writes from region to region. */
   readonly direct?: boolean;
-  /** Those of the source; the target gets them the other way round. */
+  /** The source's keys. The target gets them with send and receive swapped. */
   readonly keys?: BulkKeys | null;
   /** Content caches of source and target. */
   readonly caches?: readonly [NativeContentCache, NativeContentCache];
 }
 
-/** Equal on every call, so that a test can open what it sees on the wire. */
+/** Returns fixed keys, so that a test can decrypt what it sees on the wire. */
 export function someKeys(over: Partial<BulkKeys> = {}): BulkKeys {
   const secret = (fill: number): Uint8Array => new Uint8Array(32).fill(fill);
   return { keyBits: 128, sendSecret: secret(7), receiveSecret: secret(9), ...over };
@@ -73,15 +76,15 @@ export interface Pair {
   readonly dialling: BulkTransport;
   readonly source: BulkLink;
   readonly target: BulkLink;
-  /** Those that the source dialled. */
+  /** The streams that the source dialled. */
   readonly streams: BulkStream[];
-  /** Those that joined the target, strangers of the test included. */
+  /** The streams that joined the target, including the test's raw peers. */
   readonly accepted: BulkStream[];
   readonly port: number;
-  /** Why streams that had joined ended, at the side that listens. */
+  /** The errors that ended joined streams, on the listening side. */
   readonly lost: DwcpError[];
   readonly refused: RefusedConnections[];
-  /** One more stream. */
+  /** Dials one more stream. */
   redial(): Promise<BulkStream>;
   close(): void;
 }
@@ -202,7 +205,7 @@ export interface Moved {
   readonly sourceDigests: Uint8Array;
   readonly landedMemory: Uint8Array;
   readonly landedDigests: Uint8Array;
-  /** That landed, as the receiver tells: when first asked, and when asked once more. */
+  /** How many pages the receiver reports as written, on a first and on a second query. */
   readonly toldPages: readonly [number, number];
 }
 

@@ -1,4 +1,4 @@
-/** Contents that a host has seen are not sent to it again: over real sockets, on a real disk. */
+/** Pages that a host has cached are not sent to it again. Uses real sockets and a real disk. */
 import assert from 'node:assert/strict';
 import { createHash, randomBytes } from 'node:crypto';
 import {
@@ -41,7 +41,7 @@ test('a second visit sends less than a third of the bytes, across restarts of bo
   assert.equal(second.duplicatePages, 3072);
   assert.equal(second.zeroPages, 1024);
   assert.ok(second.wireBytes < 0.05 * first.wireBytes, `${second.wireBytes}`);
-  // Most of another guest is the same image.
+  // A second guest that shares most of its memory with the first.
   const other = Buffer.from(image);
   randomBytes(MIB).copy(other, 0);
   const third = await host.move(other);
@@ -81,7 +81,7 @@ test('pages that rot on disk are refused and come whole', async () => {
   assert.ok(target.corruptPages > 300, `${target.corruptPages}`);
   assert.equal(target.hits + target.corruptPages, 768);
   assert.equal(second.rawPages, target.corruptPages);
-  // What came whole is kept in the place of what rotted.
+  // The pages that were resent in full have replaced the corrupt ones in the cache.
   const third = await host.move(image);
   assert.equal(third.duplicatePages, 768);
   assert.equal(host.last[1].corruptPages, 0);
@@ -127,7 +127,7 @@ test('a flipped byte anywhere in an index costs at most the pages it told of', a
     const opened = openCache(dir, secret, MIB);
     const { pages: left } = countersOf(opened);
     opened.close();
-    // The last four bytes of an entry are of no use.
+    // The last four bytes of an entry are unused.
     const isSpare = at >= 64 && (at - 64) % 48 >= 44;
     assert.equal(left, at < 64 ? 0 : isSpare ? 4 : 3, `byte ${at}`);
   }
@@ -250,7 +250,7 @@ interface HostsOptions {
   readonly secrets: readonly [string, string];
 }
 
-/** Two hosts that start again for every move and keep only their directories. */
+/** Two hosts that restart for every transfer, and keep only their cache directories. */
 class Hosts {
   readonly #dirs: readonly [string, string];
   readonly #secrets: readonly [string, string];

@@ -1,4 +1,4 @@
-/** Control channels over TLS on loopback, for tests of who is let in. */
+/** Control channels over TLS on loopback, for authentication tests. */
 import assert from 'node:assert/strict';
 import type {
   ControlChannel,

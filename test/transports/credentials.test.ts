@@ -1,4 +1,4 @@
-/** New certificates and revocations while channels stand. */
+/** Certificates are replaced and revoked while channels are open. */
 import assert from 'node:assert/strict';
 import { X509Certificate } from 'node:crypto';
 import { appendFileSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
@@ -52,7 +52,7 @@ function serialOf({ certFile, keyFile, caFile }: IdentityFiles): string {
   return new X509Certificate(loadNode({ certFile, keyFile, caFile }).certificatePem).serialNumber;
 }
 
-/** What a handshake that begins now gets to see. */
+/** Returns the serial number of the certificate that the server presents in a new handshake. */
 function serialAt(port: number, { credentials }: Side): Promise<string> {
   const { certificatePem: cert, privateKeyPem: key, authorityPem: ca } = credentials.identity;
   return new Promise((resolve, reject) => {
@@ -105,7 +105,8 @@ test('a peer that is revoked by its name loses its channel at once, and gets no 
   await until(() => seenOfA.length === 1 && seen.length === 1);
   assert.equal(closedBecause(seenOfA)?.code, 'ERR_DWCP_IDENTITY');
   assert.match(closedBecause(seenOfA)?.message ?? '', /certificate of a was revoked/);
-  // To the peer it looks open until the other side has seen its certificate; then it is not.
+  // The dial may appear to succeed, until the other side has checked the certificate and closed the
+  // channel.
   const again = await dial(a, at.port, 'b');
   if (again.ok) {
     const ends = events(again.value);

@@ -1,4 +1,4 @@
-/** The authority's list of revoked certificates at the handshakes of links, and while they stand. */
+/** How the CRL applies to new handshakes and to established links. */
 import '../../src/identity/reflect.ts';
 import assert from 'node:assert/strict';
 import { X509Certificate } from 'node:crypto';
@@ -64,7 +64,9 @@ async function side(id: string): Promise<Side> {
   return { crlFile, serial, credentials, transport };
 }
 
-/** A write in place is two changes, and the watch may see both. */
+/**
+ * Replaces the file atomically. Writing in place makes two changes, and the watcher might see both.
+ */
 function replace(path: string, text: string): void {
   writeFileSync(`${path}.new`, text);
   renameSync(`${path}.new`, path);
@@ -82,7 +84,10 @@ async function endOf(list: readonly ControlEvent[]): Promise<DwcpError | null> {
   return list[0].error;
 }
 
-/** To the dialler it looks open until the other side has seen its certificate; then it is not. */
+/**
+ * The dial may appear to succeed, until the other side has checked the certificate and closed the
+ * channel.
+ */
 async function isShownOut(from: Side, at: Listening, peer: string): Promise<string> {
   const [accepted, refused] = [at.accepted.length, at.refused.length];
   const outcome = await dial(from, at.port, peer);

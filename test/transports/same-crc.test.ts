@@ -28,7 +28,7 @@ interface Setting {
   readonly hasHugePages?: boolean;
 }
 
-/** A transfer whose first round has landed. */
+/** Opens a transfer and completes its first round. */
 async function openTransfer(t: TestContext, setting: Setting) {
   const { policy, digestKey, isEncrypted = false, hasHugePages = false } = setting;
   const pair = await pairUp({ streams: 2, keys: isEncrypted ? someKeys() : null });
@@ -112,7 +112,7 @@ test('a copy is refused when its original has changed and kept its CRC', async (
     policy: ENCODED,
     digestKey: DIGEST_KEY,
   });
-  // The sender's table of contents is lossy, so only some of the duplicates go as copies.
+  // The sender's index of page contents is lossy, so only some duplicates are sent as copies.
   const half = PAGES / 2;
   const originals = bytesOf(from).subarray(0, half * PAGE_BYTES);
   for (const [page, change] of fc.sample(hiddenChanges, half).entries())

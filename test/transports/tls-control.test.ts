@@ -82,7 +82,7 @@ test("a stranger's certificate is refused by the listener", async () => {
     stranger.dial({ host, port: listener.port }, 'b', done),
   );
   assert.equal(errorOf(outcome).code, 'ERR_DWCP_IDENTITY');
-  // One that trusts everybody still needs a certificate that we trust.
+  // A client that skips server verification still needs a certificate that the server trusts.
   const identity = await issueNode(await createAuthority(), 'a');
   const socket = connect({
     host,

@@ -1,4 +1,7 @@
-/** A link is tuned while pages move: nothing is lost, doubled or out of place, and it says how far it came. */
+/**
+ * Retunes a link during a transfer. No page may be lost, duplicated or misplaced, and the link must
+ * report its progress.
+ */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { assertEqualMemory, MIB, move, type Pair, pairUp } from './bulk-pair.ts';
@@ -29,7 +32,7 @@ async function withPair(streams: number, work: (pair: Pair) => Promise<void>): P
 test('chunks change their size while they move, and every page arrives once', async () => {
   await withPair(8, async (pair) => {
     let count = 0;
-    // The limit holds the move until enough changes were made.
+    // The bandwidth limit keeps the transfer running until enough changes have been made.
     pair.source.setMaxBandwidth(MIB);
     const timer = setInterval(() => {
       const tuning = TUNINGS[count % TUNINGS.length] ?? TUNINGS[0];

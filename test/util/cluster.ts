@@ -41,7 +41,7 @@ export async function ready(cluster: DemoCluster): Promise<void> {
     const leader = all[0]?.group.leader ?? null;
     const commitIndex = all[hosts.indexOf(leader ?? '')]?.group.commitIndex ?? 0;
     if (commitIndex === 0) return false;
-    // The target is fixed at first sight, because the log of a busy cluster keeps growing.
+    // Keep the first commit index seen as the target, because a busy cluster's log keeps growing.
     committed ??= commitIndex;
     const target = committed;
     return all.every(

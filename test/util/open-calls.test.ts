@@ -17,7 +17,7 @@ test('a call ends by its answer, its signal, its time, or the end of who answers
   });
   await assert.rejects(calls.begin(never, { timeoutMs: 1 }), { code: 'ERR_DWCP_TIMEOUT' });
   const signal = AbortSignal.timeout(1);
-  // The timer of a signal keeps no process alive, and nothing else does here.
+  // An AbortSignal's timer does not keep the process alive, so this interval must.
   const alive = setInterval(never, 1000);
   await assert.rejects(calls.begin(never, { signal }), { code: 'ERR_DWCP_TIMEOUT' });
   clearInterval(alive);

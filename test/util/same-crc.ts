@@ -5,7 +5,7 @@ import fc from 'fast-check';
 import { pageKernels } from '../../src/native.ts';
 
 export const PAGE_BYTES = 4096;
-/** The CRC of a page is that of each half, so a record must lie within one. */
+/** A page's checksum consists of one CRC per half, so a record must lie within one half. */
 const HALF_BYTES = PAGE_BYTES / 2;
 const CRC_BYTES = 4;
 const RECORD_BYTES_MAX = 64;
@@ -27,7 +27,8 @@ export const hiddenChanges: fc.Arbitrary<HiddenChange> = fc
 /** A copy of `page` with other contents and the same CRC. */
 export function changed(page: Uint8Array, { offset, bytes }: HiddenChange): Buffer {
   const record = Buffer.concat([bytes, Buffer.alloc(CRC_BYTES)]);
-  // Without its two inversions the CRC is linear, and that of bytes followed by their CRC is zero.
+  // Without its initial and final inversion the CRC is linear, and the CRC of data followed by its
+  // own CRC is zero.
   record.writeUInt32LE(~pageKernels.crc32c(0xffffffff, bytes, false) >>> 0, bytes.length);
   const result = Buffer.from(page);
   for (const [at, byte] of record.entries()) {

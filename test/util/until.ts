@@ -73,7 +73,10 @@ export function anyError(): boolean {
   return true;
 }
 
-/** Adds what `observer` returns to every time-out of `until`, up to the call of the returned function. */
+/**
+ * Adds the result of `observer` to every timeout error of `until`. Returns a function that removes
+ * the observer.
+ */
 export function showOnTimeout(observer: () => unknown): () => void {
   observers.add(observer);
   return () => observers.delete(observer);

@@ -38,7 +38,7 @@ function prepared(engine: EngineName) {
           answers.push(outcome.ok && outcome.value.vm?.owner);
         },
       ),
-    /** The owners that the answers to the commit name. */
+    /** Applies the queued commands, and returns the owner named in each answer to the commit. */
     run: () => {
       while (queue.length > 0) {
         queue.shift()?.();

@@ -37,7 +37,7 @@ for (const victim of ['process', 'process group']) {
       const agent = spawn(process.execPath, args, { detached: true, stdio: 'inherit' });
       t.after(() => agent.kill('SIGKILL'));
       assert.ok(agent.pid !== undefined);
-      // The signal mask differs for exactly as long as calls are injected.
+      // The signal mask is changed exactly while system calls are being injected.
       spinUntil('an injected call', () => statusOf(pid, 'SigBlk') !== mask);
       process.kill(victim === 'process' ? agent.pid : -agent.pid, 'SIGKILL');
       await once(agent, 'exit');

@@ -1,4 +1,7 @@
-/** `dwcp demo --mode internet` as root: the agents in network namespaces with a WAN between, and nothing left of it. */
+/**
+ * Runs `dwcp demo --mode internet` as root, with the agents in network namespaces joined by an
+ * emulated WAN. It must clean up completely.
+ */
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -11,7 +14,10 @@ import { until } from '../../util/until.ts';
 
 const DWCP = fileURLToPath(new URL('../../../../bin/dwcp.js', import.meta.url));
 const needsRoot = process.getuid?.() === 0 ? false : 'network namespaces need root';
-/** The odd size marks the processes of this file. The bound is needed because a pid may be in the millions. */
+/**
+ * An unusual memory size identifies this file's processes. The modulo keeps it small, because a pid
+ * may be in the millions.
+ */
 const MARK_BYTES = (1 + (process.pid % 250)) * 4096;
 
 interface InternetDemo {
@@ -21,7 +27,7 @@ interface InternetDemo {
   interrupt(): void;
 }
 
-/** Once the guest moves. `sizeBytes` is on the command lines of this demo and of no other process. */
+/** Resolves once the guest is migrating. `sizeBytes` appears only on this demo's command lines. */
 async function startDemo(sizeBytes: number): Promise<InternetDemo> {
   const args = ['demo', '--mode', 'internet', '--json', '--size', `${sizeBytes}`];
   const demo = spawn(process.execPath, [DWCP, ...args, '--dirty-rate', '128KiB/s'], {

@@ -1,4 +1,4 @@
-/** Four agents, of which one lies: the VM moves all the same, and anybody can check who lied. */
+/** One of four agents lies. The VM still migrates, and anyone can verify which agent lied. */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { test } from 'node:test';

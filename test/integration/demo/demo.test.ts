@@ -1,4 +1,4 @@
-/** The main job as a stranger runs it: three agents as processes of their own, a live guest moved. */
+/** The demo as a new user runs it: three agent processes migrate a running guest. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { runDemo } from './run-demo.ts';

@@ -1,4 +1,4 @@
-/** The kinds of guest that a fault test moves, each the smallest of its kind. */
+/** The kinds of guest that fault tests migrate, each as small as possible. */
 import { execFileSync } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
@@ -14,9 +14,9 @@ const FILLED_BYTES = 16 * 2 ** 20;
 
 export interface Arm {
   readonly kind: 'memory' | 'qemu';
-  /** For the configuration of every agent. */
+  /** Added to every agent's configuration. */
   readonly settings: Readonly<Record<string, unknown>>;
-  /** For `startGuest`. */
+  /** Passed to `startGuest`. */
   readonly options: object;
   census(cluster: DemoCluster): Census;
   dispose(): void;
@@ -40,7 +40,7 @@ export function qemuArm(): Arm {
   const folder = mkdtempSync(join(tmpdir(), 'dwcp-counter-'));
   const firmware = join(folder, 'counter.bin');
   execFileSync('node', ['scripts/guests/counter.mjs', firmware]);
-  // The noise makes the first round last, because untouched pages are not sent.
+  // Random data makes the first round take a while, because untouched pages are not sent.
   const noise = join(folder, 'noise.bin');
   writeFileSync(noise, randomBytes(FILLED_BYTES));
   const loader = ['-device', `loader,file=${noise},addr=0x1000000,force-raw=on`];

@@ -1,13 +1,18 @@
 /**
- * What really runs on this machine, asked of the kernel and of the guests themselves and never of an
- * agent: guest processes, whose data directories they belong to, and whether their workload works.
+ * Finds out what really runs on this machine by asking the kernel and the guests, never an agent:
+ * which guest processes exist, which data directory each belongs to, and whether its workload makes
+ * progress.
  */
 export interface Census {
   take(): Promise<readonly SeenGuest[]>;
-  /** The workload's own account; null when it cannot answer, such as a frozen guest. */
+  /**
+   * The workload's own report. Null if the guest cannot answer, for example because it is frozen.
+   */
   account(guest: SeenGuest): Promise<GuestAccount | null>;
   resetGap(guest: SeenGuest): Promise<void>;
-  /** Two workloads that both make progress: never to be seen. Null when all is well. */
+  /**
+   * Describes two copies that both make progress, which must never happen. Null if there are none.
+   */
   splitBrain(): Promise<string | null>;
   close(): void;
 }

@@ -1,6 +1,6 @@
 /**
- * One named step at which an agent under test dies, or loses a connection. The test arms it in a file
- * while the agent runs; the agent takes the file away when it acts, so that nobody fails twice.
+ * A named step at which an agent under test dies or loses a connection. The test arms it by writing
+ * a file while the agent runs. The agent removes the file when it triggers, so it fires only once.
  */
 import { existsSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 
@@ -8,15 +8,17 @@ export interface FailPoint {
   /** Such as `before put fence`, `after send fenced`, `before incoming.resume`. */
   readonly step: string;
   readonly action: FailAction;
-  /** Times the step is let through first. */
+  /** How many times the step passes before the fail point triggers. */
   readonly skip: number;
-  /** From the step to the act, for what happens in the middle of a long step. */
+  /**
+   * The delay between reaching the step and the action, for faults in the middle of a long step.
+   */
   readonly delayMs: number;
-  /** Who is killed or stopped; absent: who reached the step. */
+  /** The process to kill or stop. Defaults to the one that reached the step. */
   readonly pid?: number;
 }
 
-/** `stop`: the process stands still as a whole, until somebody lets it go on. */
+/** `stop` suspends the whole process with SIGSTOP until it is continued. */
 export type FailAction = 'kill' | 'stop' | 'cutLink' | 'cutStream';
 
 export function armFailPoint(path: string, failPoint: FailPoint): void {
@@ -65,7 +67,7 @@ export class FailPoints {
 
   #fail(action: FailAction, pid: number): void {
     rmSync(this.#path, { force: true });
-    // The same step may be armed once more, and counts from the start.
+    // The same step may be armed again, and its skip count then starts over.
     this.#armed = '';
     if (action === 'kill') process.kill(pid, 'SIGKILL');
     else if (action === 'stop') process.kill(pid, 'SIGSTOP');

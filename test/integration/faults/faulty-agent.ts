@@ -1,4 +1,7 @@
-/** `dwcp agent` with a fail point: the shipped agent and the shipped ports, with steps watched. */
+/**
+ * `dwcp agent` with a fail point. It is the production agent, with its ports wrapped to report each
+ * step.
+ */
 import { Command } from 'commander';
 import { realParts } from '../../../src/actors/node/real-parts.ts';
 import { startNodeFrom } from '../../../src/actors/node/start.ts';

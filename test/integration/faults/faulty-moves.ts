@@ -1,4 +1,4 @@
-/** Three agents under test and one guest, moved again and again while something fails. */
+/** Three agents repeatedly migrate one guest while faults are injected. */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { readdirSync } from 'node:fs';
@@ -23,15 +23,24 @@ const DWCP = fileURLToPath(new URL('../../../../bin/dwcp.js', import.meta.url));
 const GUEST = 'vm';
 const RECORDS = ['fence', 'guest', 'arrival', 'incoming', 'outgoing'] as const;
 const NODES = ['a', 'b', 'c'] as const;
-/** The first round then lasts about 500 ms: a fault can come in its middle, on a busy machine as well. */
+/**
+ * At this rate the first round lasts about 500 ms, so a fault can hit its middle even on a busy
+ * machine.
+ */
 const PACE_BYTES_PER_SEC = 32 * 2 ** 20;
 /** The first round then lasts seconds, and outlasts a slow disk or a stalled process. */
 const HELD_BYTES_PER_SEC = 2 * 2 ** 20;
 const SETTLED_WITHIN_MS = 90_000;
 const POLL_MS = 20;
-/** Nothing may wake a fenced guest; this long we watch it, besides the whole rest of the move. */
+/**
+ * How long to check explicitly that a frozen guest does not resume. It is also watched for the rest
+ * of the migration.
+ */
 const WATCH_MS = 300;
-/** What a busy machine takes to notice a death, and far below the minutes that a destination may be waited for. */
+/**
+ * Enough for a busy machine to notice a dead agent, and far less than the minutes that a source may
+ * wait for its destination.
+ */
 const GAP_MS_MAX = 5_000;
 
 type Ending = MigrationReceipt | DwcpError;
@@ -80,7 +89,8 @@ export class FaultyMoves {
     const victim = scenario.victim === 'source' ? home.node : away;
     const witness = scenario.seenBy === 'source' ? home.node : away;
     const path = failPointFile(this.#cluster.directory, witness);
-    // Whether a destination had committed when it is killed at any moment, nobody can say beforehand.
+    // Do not kill both agents after `fenced` was sent, because it would be unpredictable whether
+    // the destination had committed.
     const isDouble =
       scenario.action === 'kill' && scenario.step !== 'after send fenced' && draw.below(3) === 0;
     const isHeld = scenario.action === 'kill' && scenario.delayMs > 0;
@@ -115,7 +125,10 @@ export class FaultyMoves {
     await this.#assertNothingLeft(end);
   }
 
-  /** A move outlives an agent only by that agent's record, and the rounds wait for neither record. */
+  /**
+   * A migration survives an agent's death only if that agent has stored its record. The rounds do
+   * not wait for the records, so the test must.
+   */
   async #killInRound(victim: string, from: string, to: string): Promise<void> {
     let id = '';
     await this.#until(async () => {
@@ -140,7 +153,10 @@ export class FaultyMoves {
     if (held !== undefined) await client.limitMigration(held.migrationId, PACE_BYTES_PER_SEC);
   }
 
-  /** Sometimes the other agent is killed, too, and either may be the first to come back. */
+  /**
+   * Restarts the victim. With `isDouble` the other agent is killed too, and either may restart
+   * first.
+   */
   async #comeBack(victim: string, other: string, isDouble: boolean, draw: Draw): Promise<void> {
     if (!isDouble) return this.#cluster.restart(victim);
     await this.#cluster.crash(other);
@@ -151,7 +167,7 @@ export class FaultyMoves {
     }
   }
 
-  /** The destination's agent is dead. */
+  /** Checks the source's behaviour while the destination's agent is dead. */
   async #withoutDestination(
     scenario: Scenario,
     home: SeenGuest,
@@ -176,7 +192,7 @@ export class FaultyMoves {
 
   async #assertUnknown(home: SeenGuest): Promise<void> {
     const client = this.#client(home.node);
-    // Before that it waits, as briefly, for what the log says.
+    // Poll, because the source first waits briefly for the log's decision.
     await this.#until(async () => {
       const waiting = (await client.migrations()).find(({ phase }) => phase === 'outcomeUnknown');
       if (waiting === undefined) return false;
@@ -194,7 +210,10 @@ export class FaultyMoves {
     }
   }
 
-  /** Even an agent that starts over and over leaves it frozen; the operator's word in the log wakes it. */
+  /**
+   * The guest stays frozen across restarts of its agent, and resumes only when an operator's claim
+   * is in the log.
+   */
   async #claim(home: SeenGuest): Promise<void> {
     await this.#cluster.crash(home.node);
     assert.equal(await this.#stateOf(home), 'frozen');
@@ -210,7 +229,10 @@ export class FaultyMoves {
     await this.#until(async () => (await this.#stateOf(home)) === 'running', 'claimed, it runs');
   }
 
-  /** Everybody is back and agrees: one guest, one process, one host that says so, and no move that goes on. */
+  /**
+   * Waits until all agents are back, exactly one guest process exists, exactly one host lists it,
+   * and no migration is running.
+   */
   async #settled(): Promise<SeenGuest> {
     let seen: readonly SeenGuest[] = [];
     let said: readonly string[] = [];
@@ -316,7 +338,9 @@ export class FaultyMoves {
   }
 }
 
-/** A late cut may find the guest stopped, and a source then waits only for the allowed downtime. */
+/**
+ * A late cut may find the guest paused, and the source then waits only for the allowed downtime.
+ */
 function needsRunningGuest({ action, delayMs, ends }: Scenario): boolean {
   return action === 'cutLink' && delayMs > 0 && ends === 'destination';
 }
@@ -338,7 +362,7 @@ function assertEnding(ending: Ending, { action, ends, isClaimed, victim }: Scena
     if (action === 'cutStream') assert.equal(ending.verified, true, 'bit for bit');
     return;
   }
-  // Whoever asked the killed source hears no more than that nobody answers.
+  // If the source was killed, its client learns only that the agent is unreachable.
   if (action === 'kill' && (victim === 'source' || isClaimed)) return;
   assert.equal(ends, 'source', `an error says where the guest is: ${describe(ending)}`);
   assert.equal(ending.code, 'ERR_DWCP_PEER_UNREACHABLE', describe(ending));

@@ -1,4 +1,4 @@
-/** The real ports of a node, watched from outside: every call of theirs is a step that may fail. */
+/** Wraps a node's real ports, so that every call is a step at which a fail point can trigger. */
 import { dwcp } from '#wire';
 import type { NodeParts } from '../../../src/actors/node/start.ts';
 import type { Guest, Hypervisor, IncomingGuest } from '../../../src/ports/hypervisor.ts';
@@ -21,7 +21,10 @@ export function faultyParts(failPointFile: string): FaultyParts {
     else streams.findLast((stream) => stream.info() !== null)?.close();
   });
 
-  /** A source does not wait for the note of its rounds, and a busy disk takes longer for it than they last. */
+  /**
+   * The source starts its rounds without waiting for its record, and on a busy disk that write can
+   * outlast the rounds.
+   */
   let outgoingNoted: Promise<void> = Promise.resolve();
   const noting = (key: unknown): Step => {
     const name = `put ${kindOf(key)}`;
@@ -116,7 +119,10 @@ export function faultyParts(failPointFile: string): FaultyParts {
   return { wrap, wrapGuest };
 }
 
-/** A step's name, what is to be made of its completion's value, and what its completion waits for. */
+/**
+ * A step's name, an optional wrapper for its completion's value, and what its completion must wait
+ * for.
+ */
 type Step = readonly [
   name: string,
   wrap?: ((value: unknown) => unknown) | undefined,
@@ -124,8 +130,8 @@ type Step = readonly [
 ];
 
 /**
- * `before NAME` is reached inside the call, `after NAME` when its completion arrives with success, or
- * on return where it has none.
+ * Reports `before NAME` inside the call. Reports `after NAME` when the call completes successfully,
+ * or when it returns if it takes no completion.
  */
 function watch<T extends object>(
   target: T,

@@ -1,4 +1,4 @@
-/** Memory guests, which answer anybody at their control sockets. */
+/** The census of memory guests, which can be queried directly through their control sockets. */
 import assert from 'node:assert/strict';
 import { connect } from 'node:net';
 import { setTimeout as delay } from 'node:timers/promises';
@@ -13,7 +13,7 @@ const PROGRESS_MS = 20;
 export class MemoryCensus implements Census {
   readonly #directory: string;
 
-  /** Of the guests whose data directories lie in `directory`, a folder per node. */
+  /** Covers the guests under `directory`, which has one data directory per node. */
   constructor(directory: string) {
     this.#directory = directory;
   }
@@ -44,7 +44,8 @@ export class MemoryCensus implements Census {
   async splitBrain(): Promise<string | null> {
     const running = (await this.take()).filter(({ state }) => state === 'running');
     if (running.length < 2) return null;
-    // One may have stopped before the other started, between our two looks.
+    // Both may look running only because one stopped and the other started between our two checks,
+    // so confirm that both make progress.
     const before = await Promise.all(running.map((guest) => this.account(guest)));
     await delay(PROGRESS_MS);
     const after = await Promise.all(running.map((guest) => this.account(guest)));

@@ -1,4 +1,4 @@
-/** Processes as the kernel knows them. */
+/** Finds processes through /proc. */
 import { readdirSync, readFileSync } from 'node:fs';
 import { basename } from 'node:path';
 import { allThreadsStopped, readStartTicks } from '../../../src/hypervisors/process-fence.ts';
@@ -8,7 +8,7 @@ export interface FoundProcess {
   readonly args: readonly string[];
 }
 
-/** Those whose program is called so, or starts with it. */
+/** Returns the processes whose program name starts with `program`. */
 export function guestProcesses(program: string): readonly FoundProcess[] {
   return readdirSync('/proc').flatMap((entry) => {
     const pid = Number(entry);
@@ -17,7 +17,7 @@ export function guestProcesses(program: string): readonly FoundProcess[] {
       const args = readFileSync(`/proc/${pid}/cmdline`, 'utf8').split('\0');
       return args.some((arg) => basename(arg).startsWith(program)) ? [{ pid, args: args }] : [];
     } catch {
-      return []; // It ended meanwhile.
+      return []; // The process has exited meanwhile.
     }
   });
 }

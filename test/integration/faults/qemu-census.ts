@@ -1,4 +1,7 @@
-/** QEMU guests, which tell nobody but their agent; their firmware counts on the serial port. */
+/**
+ * The census of QEMU guests. Only their agent can query them, so this reads the counter that their
+ * firmware prints on the serial port.
+ */
 import { statSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { TickWatch } from '../../../src/cli/demo/tick-watch.ts';
@@ -33,7 +36,7 @@ export class QemuCensus implements Census {
     this.#watch.reset();
   }
 
-  /** Two copies of one guest count the same numbers: one of them would come twice. */
+  /** Two copies of one guest would count the same numbers, so a number would appear twice. */
   async splitBrain(): Promise<string | null> {
     return this.#watch.fault;
   }
@@ -43,7 +46,7 @@ export class QemuCensus implements Census {
   }
 }
 
-/** One that arrived and was not resumed has said nothing yet. */
+/** A guest that has arrived but was not resumed has printed nothing yet. */
 function stateOf(pid: number, socketPath: string): SeenGuest['state'] {
   if (isFrozen(pid)) return 'frozen';
   const serial = statSync(join(dirname(socketPath), 'serial'), { throwIfNoEntry: false });

@@ -1,23 +1,32 @@
-/** Every step at which an agent or a connection is made to fail, and where the guest must be then. */
+/**
+ * Every step at which an agent or a connection is made to fail, and where the guest must run
+ * afterwards.
+ */
 import type { FailAction } from './fail-point.ts';
 
 export interface Scenario {
   readonly victim: 'source' | 'destination';
-  /** Whose step it is that the victim dies at. */
+  /** The side on which `step` happens. It may differ from the victim. */
   readonly seenBy: 'source' | 'destination';
   readonly step: string;
   readonly action: FailAction;
   readonly skip: number;
   readonly delayMs: number;
-  /** Where it runs once both agents are back; `either` where commit and abort race in the log. */
+  /**
+   * Where the guest runs once both agents are back. `either` means that commit and abort race in
+   * the log.
+   */
   readonly ends: 'source' | 'destination' | 'either';
-  /** The destination is down and owns the guest: the source stands fenced and says that it waits. */
+  /**
+   * The destination owns the guest but is down, so the source keeps its copy frozen and reports
+   * that it is waiting.
+   */
   readonly isUnknown: boolean;
-  /** The guest runs on, so the source waits for the destination's return, and what becomes of the move. */
+  /** The guest keeps running, while the source waits for the destination to return. */
   readonly isWaiting: boolean;
-  /** The source was fenced, so it runs again only once the group noted the abort. */
+  /** The source's copy was frozen, so it resumes only after the abort is in the log. */
   readonly isFenced: boolean;
-  /** The destination stays away, and an operator claims the guest for the source. */
+  /** The destination stays down, and an operator claims the guest for the source. */
   readonly isClaimed: boolean;
 }
 
@@ -47,8 +56,8 @@ const MID_ROUND = { delayMs: 60 } as const;
 
 /** A memory guest and a QEMU on the direct path take the same steps, with the same outcomes. */
 export const scenarios: readonly Scenario[] = [
-  // The source dies before `fenced` was sent: it is the source's guest, whatever the other side did. Once it
-  // had noted its rounds the next agent goes on with them, as long as it did not note its fence.
+  // The source dies before sending `fenced`, so it still owns the guest. If it had recorded the
+  // migration but not yet the freeze, the restarted agent continues the rounds.
   at('source', 'source', 'before send prepareRequest'),
   at('source', 'source', 'after send prepareRequest'),
   at('source', 'either', 'before openOutgoing'),
@@ -63,8 +72,8 @@ export const scenarios: readonly Scenario[] = [
   at('source', 'destination', 'before put fence'),
   at('source', 'source', 'after put fence'),
   at('source', 'source', 'before send fenced'),
-  // It dies with `fenced` sent: the destination's commit races the abort that it proposes on its return,
-  // and may be late where the group lost its leader with it.
+  // The source dies after sending `fenced`. The destination's commit races with the abort that the
+  // restarted source proposes. The commit may be late if the source was also the leader.
   at('source', 'either', 'after send fenced'),
   at('source', 'destination', 'before outgoing.digests'),
   at('source', 'destination', 'after outgoing.digests'),
@@ -83,32 +92,36 @@ export const scenarios: readonly Scenario[] = [
     isWaiting: true,
     ...MID_ROUND,
   }),
-  // It dies with nothing committed, and `fenced` may have been sent: the two others note the abort without it.
+  // The destination dies before committing, possibly after `fenced` was sent. The other two hosts
+  // commit the abort without it.
   at('destination', 'source', 'before load', { isFenced: true }),
   at('destination', 'source', 'before send loaded', { isFenced: true }),
   at('destination', 'source', 'before put arrival', { isFenced: true }),
   at('destination', 'source', 'after put arrival', { isFenced: true }),
-  // It dies with its commit in the log: the guest is its own, and it resumes it on its return.
+  // The destination dies after its commit is in the log. It owns the guest, and resumes it after
+  // restarting.
   at('destination', 'destination', 'before resume', { isUnknown: true }),
   at('destination', 'destination', 'after resume', { isUnknown: true }),
   at('destination', 'destination', 'before put guest', { isUnknown: true }),
   at('destination', 'destination', 'before send resumed', { isUnknown: true }),
-  // It never returns, as far as an operator knows; when it does, its own copy is not the guest any more.
+  // The operator believes that the destination is gone for good and claims the guest. When the
+  // destination does return, its copy is obsolete.
   at('destination', 'source', 'before resume', { isUnknown: true, isClaimed: true }),
   at('destination', 'destination', 'after send resumed'),
   at('destination', 'destination', 'before incoming.digests'),
   at('destination', 'destination', 'before send verifyResult'),
   at('destination', 'destination', 'before remove arrival'),
   at('destination', 'destination', 'after remove arrival'),
-  // Connections: a stream's chunks go on over the others; a link that comes back goes on as well, in time
-  // where the guest stands still.
+  // Connection faults. A cut stream's chunks continue over the other streams. A migration also
+  // continues on a restored link, which must be back within the allowed downtime if the guest is
+  // paused.
   at('source', 'destination', 'before round', { action: 'cutStream', ...MID_ROUND }),
   at('destination', 'destination', 'after send prepareReply', {
     action: 'cutStream',
     ...MID_ROUND,
   }),
   at('source', 'destination', 'before round', { action: 'cutLink', ...MID_ROUND }),
-  // Too soon for a source that is slow to begin, which then gives up.
+  // This cut may come before a slow source has begun, and the source then gives up.
   at('destination', 'either', 'after send prepareReply', { action: 'cutLink', ...MID_ROUND }),
   at('source', 'either', 'before fence', { action: 'cutLink' }),
   at('source', 'source', 'before send fenced', { action: 'cutLink' }),

@@ -1,4 +1,4 @@
-/** The data path of a guest and its reason, as an operator reads them. */
+/** How a guest's data path, and the reason for it, are shown to an operator. */
 import assert from 'node:assert/strict';
 import { execFile, execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -30,12 +30,12 @@ test('a QEMU that may not be traced takes the stream, and list, status and recei
     const [said] = await once(tracer.stdout, 'data');
     if (String(said) !== 'traced\n') return t.skip('this user may not trace a QEMU');
 
-    // The limit holds the move while the test reads what the agent says.
+    // The bandwidth limit keeps the migration running while the test reads the agent's status.
     await a.setMaxBandwidth('b', 10_000);
     const move = ['migrate', 'vm', '--max-downtime', '5000', '--to'];
     const moving = dwcp(hosts, 'a', ...move, 'b');
     await Promise.race([moving, until(isListed('stream'), 'the move has chosen its data path')]);
-    // The fence refuses a traced process.
+    // A traced process cannot be frozen for switchover, so end the tracer.
     tracer.kill('SIGKILL');
     await once(tracer, 'exit');
     const [listed] = JSON.parse(await dwcp(hosts, 'a', 'vm', 'list', '--json')) as GuestStatus[];

@@ -23,8 +23,8 @@ import {
 } from './hosts.ts';
 
 /**
- * Starts a move so slow that its stream is under way for seconds; resolves in the midst of it. QEMU, which
- * sees our window and not the link, may have stopped the guest by then.
+ * Starts a migration slow enough to last for seconds, and resolves partway through it. QEMU sees
+ * dwcp's send window rather than the link's speed, so it may already have paused the guest.
  */
 async function moveUnderWay(
   hosts: Hosts,
@@ -45,14 +45,17 @@ async function moveUnderWay(
   };
   const move = a.migrate('vm', { to: 'b', maxBandwidth: 50_000 }, onProgress);
   const rejected = assert.rejects(move, { code: 'ERR_DWCP_PEER_UNREACHABLE' });
-  // It is awaited later; failing before that must not end the process before it cleaned up.
+  // The promise is awaited later. An early rejection must not kill the process before cleanup.
   rejected.catch(() => {});
   await Promise.race([started, move.then(() => assert.fail('the move ended before its midst'))]);
   assert.equal(qemuFolders(hosts.cluster, 1).length, 1, 'the destination QEMU waits');
   return { rejected, saidWhileStopped };
 }
 
-/** A move outlives an agent only by that agent's record, and the rounds do not wait for the record. */
+/**
+ * A migration survives an agent's death only if that agent has stored its record, and the rounds do
+ * not wait for that.
+ */
 function isNoted({ cluster }: Hosts, folder: string, migrationId: string): boolean {
   return existsSync(join(cluster.directory, folder, migrationId));
 }
@@ -70,7 +73,8 @@ async function destinationDies(hosts: Hosts, dataPath: DataPathName): Promise<vo
   const { rejected, saidWhileStopped } = await moveUnderWay(hosts, dataPath);
   await hosts.cluster.crash('b');
   await rejected;
-  // A stopped guest waits for its allowed downtime, which is under a second. The link's grace is two seconds.
+  // With the guest paused, the source waits only for the allowed downtime (under a second), not for
+  // the link's grace period (two seconds).
   assert.doesNotMatch(saidWhileStopped.join('\n'), /is down for \S+ s of [1-9]/);
   await countsOn(hosts.watch, 10);
   await hosts.cluster.restart('b');
@@ -86,7 +90,8 @@ async function sourceDies(hosts: Hosts, dataPath: DataPathName): Promise<void> {
   await hosts.cluster.crash('a');
   await rejected;
   const [destination] = processesOf(hosts.cluster, 1);
-  // A guest that QEMU had stopped by then stands until its agent is back and the group says that it is ours.
+  // If QEMU had already paused the guest, it stays paused until its agent is back and the log
+  // confirms the owner.
   await hosts.cluster.restart('a');
   await until(async () => (await states(hosts.b)).join() === 'running', 'its move goes on');
   await countsOn(hosts.watch, 10);
@@ -109,7 +114,7 @@ async function destinationComesBack(hosts: Hosts, dataPath: DataPathName): Promi
   await start(hosts, LOUD, dataPath);
   await a.setMaxBandwidth('b', 500_000);
   let crashing: Promise<void> | null = null;
-  // A busy machine may load too slowly for less.
+  // A busy machine may load the VM too slowly for a shorter downtime.
   const terms = { to: 'b', maxDowntimeMs: 5_000 } as const;
   const moving = a.migrate('vm', terms, ({ migrationId, phase, ackedBytes }) => {
     if (dataPath === 'direct' && !isNoted(hosts, 'b/data/incoming', migrationId)) return;

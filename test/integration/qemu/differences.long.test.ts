@@ -1,6 +1,7 @@
 /**
- * Writes that pass QEMU by, and that keep the CRC of their page, must be found on every data path and on disks. Each
- * write comes after its page has left and before the link's limit is lifted, so it is always lost.
+ * Writes that bypass QEMU and preserve their page's CRC must be detected on every data path and on
+ * disks. Each write happens after its page was sent and before the bandwidth limit is lifted, so it
+ * is always lost.
  */
 import assert from 'node:assert/strict';
 import { execFile, execFileSync } from 'node:child_process';
@@ -17,10 +18,13 @@ import { until } from '../../util/until.ts';
 import { countsOn, type Hosts, LOUD, PAGES, processesOf, start, WAYS, withHosts } from './hosts.ts';
 
 const MIB = 2 ** 20;
-/** The guest never touches its noise, which begins here. */
+/** The random filler data ("noise") begins here. The guest never touches it. */
 const FIRST_NOISE_PAGE = (16 * MIB) / PAGE_BYTES;
 const DISK_BYTES = MIB / 4;
-/** More than a disk, the guest's own memory and the chunks in flight take. The rest of the noise takes half a minute. */
+/**
+ * More than a disk, the guest's own memory and the chunks in flight together. Sending the rest of
+ * the noise takes half a minute.
+ */
 const EARLY_BYTES = 2 * MIB;
 const SLOW_BYTES_PER_SEC = 500_000;
 
@@ -38,7 +42,10 @@ async function damageSource({ a }: Hosts): Promise<void> {
   damage(ramFileOf((await a.guests())[0]?.pid), FIRST_NOISE_PAGE);
 }
 
-/** Runs `meanwhile` once a disk and the first pages of the noise have left, and most of the noise has not. */
+/**
+ * Runs `meanwhile` once a disk and the first pages of the noise have been sent, but most of the
+ * noise has not.
+ */
 async function disturbed<T>(
   hosts: Hosts,
   migrate: () => Promise<T>,
@@ -71,7 +78,7 @@ for (const { dataPath, mode } of WAYS) {
       });
       await countsOn(hosts.watch, 10);
 
-      // With post-copy allowed, QEMU's stream passes through whole.
+      // With post-copy allowed, dwcp forwards QEMU's stream unchanged.
       const allowPostcopy = dataPath === 'stream' && mode === 'datacenter';
       const receipt = await disturbed(
         hosts,

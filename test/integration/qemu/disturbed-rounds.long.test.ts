@@ -34,10 +34,12 @@ async function destinationIsKilled(hosts: Hosts, dataPath: DataPathName): Promis
   const onProgress = ({ phase, wireBytes }: MigrationProgress): void => {
     if (phase === 'precopy' && wireBytes > 300_000 * (killed.length + 1)) killDestination();
   };
-  // The limit holds the move for a minute, so that a slow destination QEMU is still killed in its midst.
+  // The bandwidth limit stretches the migration to a minute, so that even a slow-starting
+  // destination QEMU is killed partway through.
   await a.setMaxBandwidth('b', 300_000);
   const moving = a.migrate('vm', { to: 'b', maxDowntimeMs: 5_000, verify: 'strict' }, onProgress);
-  // The direct path sends the devices only once, so their destination QEMU must be connected by then.
+  // The direct path sends the device state only once, so the destination QEMU that receives it must
+  // be connected by then.
   const isNext = (pid: number) =>
     !killed.includes(pid) && (dataPath === 'stream' || isConnected(pid));
   const thirdWaits = () => killed.length === 2 && processesOf(cluster, 1).some(isNext);
@@ -68,7 +70,10 @@ async function killDestinations(cluster: DemoCluster, count: number): Promise<re
   return killed;
 }
 
-/** The agent has connected to the socket on which the destination QEMU awaits its devices. */
+/**
+ * Whether the agent has connected to the socket on which the destination QEMU waits for the device
+ * state.
+ */
 function isConnected(pid: number): boolean {
   const connections = [...textOf('/proc/net/unix').matchAll(/ 03 +(\d+) \S+\/in$/gm)];
   return connections.some(([, inode]) => descriptorLinks(pid).includes(`socket:[${inode}]`));
@@ -118,12 +123,12 @@ test('a RAM file that is truncated during its move fails the move by name, and t
       LOUD.map((arg) => arg.replace('memory-backend-memfd', backend)),
     );
     const { moving } = await endlessMove(hosts.a);
-    // The guest never touches the noise in its upper memory.
+    // The guest never touches the random filler data in its upper memory.
     truncateSync(file, 24 * 2 ** 20);
     await hosts.a.setMaxBandwidth('b', 0);
     await assert.rejects(moving, /a RAM file of "vm" was truncated/);
     await countsOn(hosts.watch, 10);
-    // The agent's last look at the guest may date from the move's pause.
+    // The agent may have last polled the guest while the migration had it paused.
     await until(
       async () => (await states(hosts.a)).join() === 'running',
       'it is listed as running',

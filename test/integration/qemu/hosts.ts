@@ -42,9 +42,12 @@ export const COUNTER: readonly string[] = [
 ];
 const SHARED = ['-object', 'memory-backend-memfd,id=mem0,size=64M,share=on'];
 export const GUEST: readonly string[] = [...MACHINE, ...SHARED, ...COUNTER];
-/** The counter's own memory shrinks to a few kilobytes; what is slow has to be large as no codec can help. */
+/**
+ * Adds incompressible data to slow a migration down. The counter guest's own memory compresses to a
+ * few kilobytes.
+ */
 export const NOISY: readonly string[] = withNoise(2 ** 20);
-/** More than is on its way at a time: QEMU cannot have sent all of it when the link is gone. */
+/** More data than can be in flight, so QEMU cannot have sent all of it when the link is cut. */
 export const LOUD: readonly string[] = withNoise(16 * 2 ** 20);
 
 export interface Hosts {
@@ -55,8 +58,8 @@ export interface Hosts {
 }
 
 /**
- * By the direct path memory goes past QEMU. Within QEMU's stream pages go apart from the rest in `internet`, and the
- * stream goes as it is in `datacenter`.
+ * On the direct path, memory bypasses QEMU. With QEMU's stream, `internet` mode extracts the pages
+ * and sends them separately, and `datacenter` mode forwards the stream unchanged.
  */
 export type Mode = 'internet' | 'datacenter';
 export type DataPathName = 'direct' | 'stream';
@@ -66,10 +69,13 @@ export const WAYS: readonly { readonly dataPath: DataPathName; readonly mode: Mo
   { dataPath: 'stream', mode: 'internet' },
   { dataPath: 'stream', mode: 'datacenter' },
 ];
-/** On however busy a machine. */
+/** Long enough even on a very busy machine. */
 export const AGENT_BACK_WITHIN_MS = 300_000;
 
-/** A memfd is sent within the stream by recent QEMUs, unless dwcp starts the guest and gives the file a name. */
+/**
+ * With recent QEMUs, memfd RAM is sent in QEMU's stream, unless dwcp starts the guest and names the
+ * file.
+ */
 export async function start(
   { cluster, a, watch }: Hosts,
   args: readonly string[],
@@ -77,7 +83,7 @@ export async function start(
 ): Promise<void> {
   if (dataPath === 'direct') await a.startGuest('qemu', 'vm', { args });
   else {
-    // Its destination QEMUs have the same file, by the name that it has here.
+    // Destination QEMUs write to the same serial file, under the same path.
     const serial = ['-chardev', 'file,id=serial,path=@RUN@/serial,append=on'];
     const argv = args.map((arg) => arg.replace('file:@RUN@/serial', 'chardev:serial'));
     const { qmpPath } = await launchQemu(qemu, [...serial, ...argv], operatorsGuest(cluster));
@@ -91,7 +97,8 @@ export async function withHosts(
   mode: Mode = 'datacenter',
   resumeGraceMs: number = 2000,
 ): Promise<void> {
-  // Small chunks tell progress in the midst of a small guest. Spinning guests keep a leader from its heartbeats.
+  // Small chunks let even a small guest report progress partway. The election timeout is long
+  // because busy guests delay the leader's heartbeats.
   const cluster = await startCluster({
     settings: {
       qemu,
@@ -114,7 +121,9 @@ export async function withHosts(
   }
 }
 
-/** Resolves when the guest counted on by so much; its counts so far had no gap. */
+/**
+ * Resolves when the guest's counter has advanced by `by`, and checks that it has skipped no number.
+ */
 export async function countsOn(watch: TickWatch, by: number): Promise<void> {
   const from = watch.report().operations;
   await until(() => watch.report().operations >= from + by, `the guest counts to ${from + by}`, {
@@ -133,7 +142,7 @@ function withNoise(sizeBytes: number): readonly string[] {
   return [...GUEST, '-device', `loader,file=${noise},addr=0x1000000,force-raw=on`];
 }
 
-/** Where no agent looks for guests of its own. */
+/** A directory that no agent scans for its own guests. */
 function operatorsDir(cluster: DemoCluster): string {
   return join(cluster.directory, 'operator');
 }
@@ -142,7 +151,10 @@ export function operatorsGuest(cluster: DemoCluster): string {
   return join(operatorsDir(cluster), 'qemu-guests', 'vm');
 }
 
-/** Starts a move that lasts until the link's limit is lifted, and resolves once pages go. */
+/**
+ * Starts a migration that lasts until the link's bandwidth limit is lifted. Resolves once pages are
+ * being sent.
+ */
 export async function endlessMove(a: AdminClient): Promise<{ moving: Promise<MigrationReceipt> }> {
   await a.setMaxBandwidth('b', 100_000);
   let isUnderWay = false;
@@ -154,7 +166,7 @@ export async function endlessMove(a: AdminClient): Promise<{ moving: Promise<Mig
   return { moving };
 }
 
-/** QEMUs of a host that live. */
+/** The pids of a host's live QEMU processes. */
 export function processesOf(cluster: DemoCluster, host: number): readonly number[] {
   const guests = join(cluster.dataDirs[host] ?? '', 'qemu-guests');
   return qemuFolders(cluster, host).flatMap((name) =>
@@ -162,7 +174,7 @@ export function processesOf(cluster: DemoCluster, host: number): readonly number
   );
 }
 
-/** Folders of guests on a host, with a QEMU or without. */
+/** The guest directories on a host, whether or not their QEMU is running. */
 export function qemuFolders(cluster: DemoCluster, host: number): readonly string[] {
   const guests = join(cluster.dataDirs[host] ?? '', 'qemu-guests');
   if (!existsSync(guests)) return [];

@@ -65,7 +65,7 @@ async function states(client: DemoClient): Promise<readonly string[]> {
   return (await client.guests()).map(({ state }) => state);
 }
 
-/** Its counts so far had no gap, and there are more of them. */
+/** Waits for the guest's counter to advance, and checks that it has skipped no number. */
 async function countsOn({ a, b, watch }: Hosts): Promise<void> {
   const from = watch.report().operations;
   await until(() => watch.report().operations >= from + 30);
@@ -92,7 +92,8 @@ test('a guest that does not converge is moved by post-copy where that is allowed
 
 test('a link that is cut in the middle of post-copy costs time, and neither the guest nor a page', () =>
   withGuest(async (hosts) => {
-    // The destination's step times the cut, because a timer may fire after the move's end.
+    // Trigger the cut from a step of the destination, because a timer might fire after the
+    // migration ends.
     const hasFailed = hosts.fail(
       { step: 'after send resumed', action: 'cutLink', delayMs: 0 },
       'b',
@@ -105,7 +106,8 @@ test('a link that is cut in the middle of post-copy costs time, and neither the 
 test('a source agent that dies in post-copy wakes nothing: its copy is kept, and it says what is missing where', () =>
   withGuest(async (hosts) => {
     const { a, b, cluster } = hosts;
-    // The destination's step times the kill, because a timer may fire before the guest runs there.
+    // Trigger the kill from a step of the destination, because a timer might fire before the guest
+    // runs there.
     const pid = cluster.pid('a');
     const hasFailed = hosts.fail({ step: 'after resume', action: 'kill', delayMs: 0, pid }, 'b');
     await assert.rejects(a.migrate(GUEST, HURRIED, () => {}));
@@ -116,7 +118,7 @@ test('a source agent that dies in post-copy wakes nothing: its copy is kept, and
       const [migration] = (await operator?.migrations()) ?? [];
       return /without all of its memory/.test(migration?.reason ?? '');
     });
-    // The state outcomeUnknown lasts only until the destination answers, which may be between two looks.
+    // The phase outcomeUnknown lasts only until the destination answers, so polling could miss it.
     await until(async () => ['paused', 'fenced'].includes((await states(a)).join()));
     assert.deepEqual(await states(b), ['running'], 'as far as its QEMU knows');
   }));

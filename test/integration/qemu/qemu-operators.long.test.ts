@@ -1,4 +1,7 @@
-/** A VM that somebody else started, as people start one, and what its operator may expect before and after a move. */
+/**
+ * A VM that an operator started by hand in the usual way, and what the operator can expect before
+ * and after a migration.
+ */
 import assert from 'node:assert/strict';
 import { execFileSync, spawn } from 'node:child_process';
 import { mkdtempSync, rmSync, truncateSync, writeFileSync } from 'node:fs';
@@ -19,7 +22,7 @@ const folder = mkdtempSync(join(tmpdir(), 'dwcp-operators-'));
 writeFileSync(join(folder, 'disk.raw'), '');
 truncateSync(join(folder, 'disk.raw'), 2 ** 20);
 
-/** Every other path is relative to the folder in which it was started. */
+/** All other paths are relative to the directory in which QEMU was started. */
 const argumentsWith = (disk: string): readonly string[] => [
   ...[
     '-machine',

@@ -1,4 +1,7 @@
-/** The hardest memory to move: what a disk writes to it past the page cache, while nobody else touches it. */
+/**
+ * The hardest memory to migrate: pages that a disk writes directly, bypassing the page cache, and
+ * that nothing else touches.
+ */
 import assert from 'node:assert/strict';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -47,7 +50,7 @@ test(`a guest that reads its disk past the page cache all the time is moved ${MO
     await a.startGuest('qemu', 'vm', { args: [...args, ...disk] });
     await watch.ready();
     for (let move = 0; move < MOVES; move += 1) {
-      // An emulated guest on a busy machine reads more than fits into less.
+      // On a busy machine, the emulated guest dirties too much memory for a shorter downtime.
       const terms = { to: move % 2 === 0 ? 'b' : 'a', maxDowntimeMs: 3_000 };
       const from = move % 2 === 0 ? a : b;
       const receipt: MigrationReceipt = await from.migrate('vm', terms, () => {});
@@ -79,7 +82,7 @@ test(`a QEMU with an iothread and a busy disk outlives that its writes are track
       const { region, tracker } = trackRam(running.process.pid, found.files);
       tracker.close();
       region.close();
-      // Its threads go on in between, from wherever they stood.
+      // Let QEMU's threads run in between, from wherever they were interrupted.
       await new Promise((resolve) => setImmediate(resolve));
     }
     const { operations } = watch.report();

@@ -1,4 +1,4 @@
-/** A VM arrives in the state in which it was, whatever happens to it and whenever. */
+/** A VM keeps its run state across a migration, whatever happens to it and whenever. */
 
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
@@ -21,7 +21,7 @@ const { binary, args, env } = JSON.parse(found) as QemuBinary;
 const folder = mkdtempSync(join(tmpdir(), 'dwcp-states-'));
 const firmware = join(folder, 'counter.bin');
 execFileSync('node', ['scripts/guests/counter.mjs', firmware]);
-/** No codec can help, so that a slow move lasts. */
+/** Incompressible data, so that a slow migration takes a while. */
 const noise = join(folder, 'noise.bin');
 writeFileSync(noise, randomBytes(8 * 2 ** 20));
 const disk = join(folder, 'disk.raw');
@@ -44,7 +44,8 @@ let b: AdminClient;
 const dirOf = (host: 0 | 1): string => cluster.dataDirs[host] ?? '';
 
 before(async () => {
-  // Progress is told by chunks, and all that this guest has touched would fit into a large one.
+  // Use small chunks. Progress is reported per chunk, and all of this guest's used memory would fit
+  // in one large chunk.
   const settings = { qemu: { binary, args, env }, link: { chunkBytes: 2 ** 16 } };
   cluster = await startCluster({ settings });
   const [first, second] = [cluster.clients.get('a'), cluster.clients.get('b')];
@@ -57,7 +58,10 @@ after(async () => {
   rmSync(folder, { recursive: true, force: true });
 });
 
-/** In the midst of a slow move something happens to its VM. The link's limit holds the move until then. */
+/**
+ * Runs `happens` in the middle of a migration. The link's bandwidth limit keeps the migration
+ * running until then.
+ */
 async function meanwhile(vm: string, happens: () => Promise<unknown>): Promise<unknown> {
   let happening: Promise<unknown> | null = null;
   const onProgress = ({ phase, wireBytes }: MigrationProgress): void => {

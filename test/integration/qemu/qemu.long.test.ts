@@ -35,7 +35,7 @@ async function movesThereAndBack(hosts: Hosts, dataPath: DataPathName, mode: Mod
   await start(hosts, GUEST, dataPath);
   for (const [from, to, name, by] of [
     [a, b, 'b', dataPath],
-    // Its destination QEMU was started by dwcp.
+    // The return trip uses the direct path, because dwcp started the QEMU on b.
     [b, a, 'a', 'direct'],
   ] as const) {
     let encodedPages = 0;

@@ -1,4 +1,7 @@
-/** Direct moves of guests whose RAM files are several, huge, replaced, or on a file system without room. */
+/**
+ * Direct-path migrations of guests whose RAM is in several files, in huge pages, in a replaced
+ * file, or on a full file system.
+ */
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { mkdtempSync, renameSync, rmSync, statfsSync, writeFileSync } from 'node:fs';
@@ -55,7 +58,8 @@ async function arrives(
 
 test('two NUMA nodes move directly, and each is allocated ahead at the destination', () =>
   withHosts(async (hosts) => {
-    // The noise lies across both nodes, whose ids sort against their order in the guest.
+    // The random data spans both NUMA nodes, whose ids sort in the opposite order to their guest
+    // addresses.
     const nodes = ['low,size=24M', 'high,size=40M'].flatMap((node) => [
       ...['-object', `memory-backend-memfd,share=on,prealloc=on,id=${node}`],
       ...['-numa', `node,memdev=${node.split(',')[0]}`],
@@ -127,7 +131,7 @@ test("a destination QEMU's tmpfs that fills up fails the move by name", { skip: 
   withHosts(async (hosts) => {
     const { a, b, watch } = hosts;
     const backend = `memory-backend-file,mem-path=${smallTmpfs(t, 24 * MIB)}`;
-    // A backend that is no RAM of the guest makes the destination QEMU keep the paths of its source.
+    // A memory backend that is not guest RAM makes the destination QEMU keep the source's paths.
     const spare = ['-object', `${backend},id=spare,size=1M,share=on`];
     await start(hosts, [...backedBy(backend), ...spare]);
     await countsOn(watch, 2);

@@ -1,10 +1,13 @@
-/** The disk that scripts/guests/reader-init.cc reads, past the page cache: each block holds its own number. */
+/**
+ * The disk that scripts/guests/reader-init.cc reads, bypassing the page cache. Each block contains
+ * its own number.
+ */
 import { closeSync, fstatSync, fsyncSync, openSync, writeSync } from 'node:fs';
 
 const BLOCK_BYTES = 4096;
 const DISK_BYTES = 64 * 2 ** 20;
 
-/** Writes the disk, a file or a block device, and answers what QEMU is told of it. */
+/** Writes the disk to a file or block device, and returns the QEMU arguments for it. */
 export function readerDisk(path: string, sizeBytes: number = DISK_BYTES): readonly string[] {
   const file = openSync(path, 'w');
   const block = new BigUint64Array(BLOCK_BYTES / 8);

@@ -1,4 +1,7 @@
-/** What cannot work is refused before the first byte: by `--check`, by the migration and by placement alike. */
+/**
+ * A migration that cannot work is refused before any data is sent, by `--check`, by the migration
+ * itself and by placement.
+ */
 import assert from 'node:assert/strict';
 import {
   copyFileSync,
@@ -62,7 +65,7 @@ async function isRefused(options: MigrateOptions, code: string, message: RegExp)
   await isCleanedUp(options.to as Host);
 }
 
-/** The helper QEMU of a qcow2 image ends in the background, after the answer. */
+/** The helper QEMU for a qcow2 image exits in the background, after the reply. */
 function isCleanedUp(host: Host): Promise<unknown> {
   const isEmpty = () => qemuFolders(cluster, HOSTS.indexOf(host)).length === 0;
   return until(isEmpty, `${host} has no QEMU left`);

@@ -25,7 +25,7 @@ const NIC = [
 ];
 const ENDED = ['completed', 'failed', 'cancelled'];
 const RARP = Buffer.from('ffffffffffff5254001234568035', 'hex');
-/** Each of these would break a migration that left it in force. */
+/** Each of these operator settings would break a migration if it stayed enabled. */
 const OPERATORS = {
   capabilities: ['multifd', 'zero-copy-send', 'auto-converge'].map((capability) => ({
     capability,
@@ -106,7 +106,7 @@ async function migrateThroughDeath(host: Host, step: string, more: object = {}):
   await ended;
 }
 
-/** Resolves when the VM runs on `host`, and no migration holds it any more. */
+/** Resolves when the VM runs on `host` and is no longer part of a migration. */
 async function settlesOn(host: Host): Promise<void> {
   const hasSettled = async (): Promise<boolean> => {
     const { owners, guests } = await client(host).status();
@@ -118,7 +118,7 @@ async function settlesOn(host: Host): Promise<void> {
   await until(hasSettled, `the VM runs on ${host}`, { retriesOn: anyError });
 }
 
-/** The guest's memory is different after a while, and `loadvm` must bring it back. */
+/** Takes a snapshot, lets the guest's memory change, and checks that `loadvm` restores it. */
 async function snapshotsWork(host: Host): Promise<void> {
   const memory = async (): Promise<Buffer> => {
     const filename = join(folder, 'memory');

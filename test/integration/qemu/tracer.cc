@@ -1,5 +1,6 @@
-// Traces the process in its argument and does nothing else. A process has only one tracer, so the
-// kernel refuses ptrace to everybody else. The line on stdout says whether the tracing began.
+// Attaches to the process given as its argument and does nothing else. A process can have only one
+// tracer, so the kernel then refuses ptrace to all others. One line on stdout says whether it
+// attached.
 #include <sys/ptrace.h>
 #include <sys/wait.h>
 

@@ -1,7 +1,8 @@
 /**
- * The command line of a lab: `[--limit SEC] [--memory MIB] [--exchange FOLDER] COMMAND...` runs the command on an
- * emulated host and ends with its status, or 124 when its time is up. The command starts in the checkout and sees this
- * machine's files. What it writes is gone with the lab, except in $LAB_EXCHANGE.
+ * The command line of a lab. `[--limit SEC] [--memory MIB] [--exchange FOLDER] COMMAND...` runs the
+ * command on an emulated host and exits with its status, or with 124 on timeout. The command starts
+ * in the checkout and sees this machine's files. Its writes are discarded, except those in
+ * $LAB_EXCHANGE.
  */
 import { execFileSync } from 'node:child_process';
 import { mkdirSync } from 'node:fs';
@@ -19,7 +20,7 @@ const SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
 export interface Lab extends Pick<Machine, 'hardware' | 'bootsMax'> {
   /** As in `npm run lab:NAME`. */
   readonly name: string;
-  /** Its name in scripts/guests/linux.mjs. */
+  /** The guest image's name in scripts/guests/linux.mjs. */
   readonly guest: string;
   /** A shell script that makes the lab's devices. */
   readonly setUp: string;

@@ -1,9 +1,12 @@
-/** What goes through the port between the lab and its guest; the guest's half is scripts/guests/lab-init.cc. */
+/**
+ * The protocol between the lab and its guest over a virtio serial port. The guest's side is
+ * scripts/guests/lab-init.cc.
+ */
 import { assert } from '../../../src/util/assert.ts';
 
 export interface GuestRequest {
   readonly directory: string;
-  /** A folder of the host that the guest may write to, at the same path. */
+  /** A host directory that the guest may write to, under the same path. */
   readonly exchange: string;
   /** A shell script that makes the lab's devices before the command starts. */
   readonly setUp: string;
@@ -17,7 +20,7 @@ export type GuestFrame =
   | { readonly kind: 'ended'; readonly status: number };
 
 const HEAD_BYTES = 5;
-/** Of what a guest sends at once; more is no frame. */
+/** The most that the guest sends in one frame. Anything longer is invalid. */
 const FRAME_BYTES_MAX = 32_768;
 
 export function encodeRequest(request: GuestRequest): Uint8Array {
@@ -34,11 +37,11 @@ export function encodeRequest(request: GuestRequest): Uint8Array {
   return Buffer.concat([head, body]);
 }
 
-/** Cuts the guest's bytes into frames, however they come. */
+/** Splits the guest's byte stream into frames, however it is fragmented. */
 export class FrameReader {
   #rest: Buffer = Buffer.alloc(0);
 
-  /** Throws where the bytes are none of ours. */
+  /** Throws if the bytes are not valid frames. */
   read(bytes: Uint8Array): readonly GuestFrame[] {
     this.#rest = Buffer.concat([this.#rest, bytes]);
     const frames: GuestFrame[] = [];

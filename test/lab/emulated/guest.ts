@@ -1,7 +1,7 @@
 /**
- * An emulated Linux host that runs one command: the base of the RDMA lab and the KVM lab. Its root is this machine's,
- * read-only under a layer in the guest's memory, so the command finds the checkout and every program where they are.
- * QEMU emulates the CPU, so results are right in there and timings mean nothing.
+ * An emulated Linux host that runs one command, used by the RDMA lab and the KVM lab. Its root is
+ * this machine's, mounted read-only under an in-memory overlay, so the checkout and all programs
+ * are at their usual paths. QEMU emulates the CPU, so results are valid but timings are not.
  */
 import { type ChildProcess, spawn } from 'node:child_process';
 import type { Duplex, Readable } from 'node:stream';
@@ -24,15 +24,15 @@ export interface Machine {
 }
 
 export interface GuestRun extends GuestRequest {
-  /** From the moment at which the command begins. */
+  /** Measured from the start of the command. */
   readonly limitMs: number;
   readonly onOutput: (stream: 'stdout' | 'stderr', bytes: Uint8Array) => void;
 }
 
 export interface GuestHandle {
   /**
-   * What a shell would give: the command's own status, 124 when time is up. Fails when the guest does not
-   * boot or dies under its command.
+   * The command's exit status, or 124 on timeout. Rejects if the guest does not boot, or dies while
+   * the command runs.
    */
   readonly status: Promise<number>;
   /** Ends the guest at once, whatever it does. */
@@ -74,7 +74,7 @@ interface BootEnd {
   readonly console: string;
 }
 
-/** One life of the emulator. */
+/** One run of the emulator process. */
 class Boot {
   readonly end: Promise<BootEnd>;
   readonly #process: ChildProcess;
@@ -98,7 +98,7 @@ class Boot {
     for (const each of [output, errors]) {
       each?.setEncoding('latin1').on('data', (text: string) => this.#heard(text));
     }
-    (port as Duplex).on('error', () => undefined); // What follows is the end of the process.
+    (port as Duplex).on('error', () => undefined); // The process exits right after.
     (port as Duplex).on('data', (bytes: Uint8Array) => this.#read(bytes));
     (port as Duplex).write(encodeRequest(run));
     this.end = new Promise((resolve) => {
@@ -160,7 +160,10 @@ class Boot {
   }
 }
 
-/** It dies with us, however we end, and so leaves nothing behind: everything it has is a descriptor of ours. */
+/**
+ * The emulator dies with this process, however that ends. It uses only inherited descriptors, so it
+ * leaves nothing behind.
+ */
 function commandOf(machine: Machine, run: GuestRun): readonly string[] {
   const { qemu, kernel, initrd, memoryMib, hardware } = machine;
   const share = (id: string, path: string, ...options: readonly string[]) => [
@@ -173,9 +176,10 @@ function commandOf(machine: Machine, run: GuestRun): readonly string[] {
     ...['-M', 'q35', '-accel', 'tcg,thread=multi'],
     ...['-m', `${memoryMib}`, '-nodefaults', '-display', 'none', '-no-reboot', '-serial', 'stdio'],
     ...['-kernel', kernel, '-initrd', initrd],
-    // On a busy host the timer's own check fails now and then.
+    // `no_timer_check`: the kernel's timer check sometimes fails on a busy host.
     ...['-append', 'console=ttyS0 panic=-1 quiet no_timer_check mitigations=off cryptomgr.notests'],
-    // First, so that the guest knows its name: the device of the first virtio device's first port.
+    // This comes first so that its name in the guest is predictable: the first port of the first
+    // virtio device.
     ...['-chardev', 'socket,id=lab,fd=3', '-device', 'virtio-serial-pci'],
     ...['-device', 'virtserialport,chardev=lab,nr=1'],
     ...share('host', '/', 'readonly=on', 'security_model=none'),

@@ -1,4 +1,7 @@
-/** Linux under real KVM on the direct path. This half prepares and judges; migrations.ts runs inside the lab. */
+/**
+ * Migrates Linux under real KVM on the direct path. This file sets up and checks the results, and
+ * migrations.ts runs inside the lab.
+ */
 import assert from 'node:assert/strict';
 import { execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';

@@ -1,6 +1,7 @@
 /**
- * `node dist/test/lab/libvirt/campaign.js [FIRST..LAST]`: a VM of libvirt is moved once for each seed, while the link is
- * cut or a relay is killed. A seed decides mode, fault and moment; the machine decides how far the move has come by then.
+ * `node dist/test/lab/libvirt/campaign.js [FIRST..LAST]` migrates a libvirt VM once per seed, while
+ * the link is cut or a relay is killed. The seed picks the mode, the fault and its time. How far
+ * the migration has got by then depends on the machine.
  */
 import assert from 'node:assert/strict';
 import { setTimeout as delay } from 'node:timers/promises';
@@ -9,10 +10,10 @@ import type { LibvirtHost } from '../../../bench/libvirt/hosts.ts';
 import { type LibvirtLab, type Move, withLibvirtLab } from '../../../bench/libvirt/lab.ts';
 import { randomOf } from '../../../bench/wan/guest-content.ts';
 
-/** Post-copy is left out: there a relay's death costs the guest, by design. */
+/** Post-copy is left out, because by design it loses the guest if a relay dies. */
 const MODES = [[], ['--parallel'], ['--copy-storage-synchronous-writes']];
 const SHORT_CUT_MS = 1_500;
-/** Longer than any link bears silence, so that the relays have to find each other again. */
+/** Longer than a link's silence timeout, so that the relays have to reconnect. */
 const LONG_CUT_MS = 17_000;
 const FAULTS = [
   'cut',
@@ -57,13 +58,14 @@ const [first = 0, last = first] = (process.argv[2] ?? '1..100').split('..').map(
 assert.ok(first <= last, 'seeds are written as FIRST..LAST');
 await withLibvirtLab('metro', SMALL_GUEST, async (lab) => {
   await lab.startRelays();
-  // The third move meets a filled cache, as all later moves do.
+  // The third migration runs with a warm cache, like all later ones.
   await lab.move('sockets');
   await lab.move('sockets');
   const usual = await lab.move('sockets');
   assert.equal(usual.error, null);
   let moved = 0;
-  // A first move on a busy machine takes long, and faults drawn by its time would come after later moves.
+  // Time the faults by the fastest migration. A slow first one would place them after later
+  // migrations have ended.
   let fastestMs = usual.totalMs;
   for (let seed = first; seed <= last; seed += 1) {
     const { error, totalMs } = await moveUnderFault(lab, seed, fastestMs);

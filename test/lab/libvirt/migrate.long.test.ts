@@ -88,7 +88,7 @@ test('a VM of libvirt', (t) =>
       await lab.startRelays();
       const { relayLog } = lab.source;
       const midway = (await lab.linkBytes()) + 2 ** 20;
-      // The limit keeps the move from ending between two looks.
+      // The bandwidth limit keeps the migration from finishing between two polls.
       const moving = lab.move('ports', ['--bandwidth', '12']);
       await until(
         async () => (await lab.linkBytes()) > midway,

@@ -1,4 +1,7 @@
-/** All of it over queue pairs: three agents in the lab's guest, and a live one in there that is compared page by page. */
+/**
+ * Runs the demo over RDMA inside the lab: three agents migrate a running guest, which is verified
+ * page by page.
+ */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { join } from 'node:path';
@@ -10,14 +13,14 @@ import type { DemoDocument } from '../../../src/cli/demo/scenario.ts';
 const LAB = join(checkout, 'dist/test/lab/rdma/lab.js');
 const LIMIT_SEC = 570;
 const WANTED = ['--transport', 'rdma', '--require-transport', '--size', '16MiB'];
-/** It writes as fast, and waits for a leader as long, as an emulated machine needs. */
+/** A dirty rate and an election timeout that suit a slow, emulated machine. */
 const PACE = ['--dirty-rate', '64KiB/s', '--election-ms', '5000'];
 
 test('the demo moves a live guest over RDMA, and every page of it is verified', {
   timeout: LIMIT_SEC * 1500,
 }, async () => {
   const command = ['node', 'bin/dwcp.js', 'demo', ...WANTED, ...PACE, '--json'];
-  // Built on the host: nothing is built in there.
+  // The checkout was built on the host, so skip the setup inside the lab.
   const env = { ...process.env, DWCP_NO_SETUP: '1' };
   const { stdout } = await promisify(execFile)(
     process.execPath,

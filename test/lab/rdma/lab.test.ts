@@ -1,4 +1,7 @@
-/** On the host: what the lab gives back and what it leaves. What its device can do: test/rdma/lab-device.test.ts. */
+/**
+ * Checks the lab's output, exit status and cleanup from the host. test/rdma/lab-device.test.ts
+ * tests its RDMA device.
+ */
 import assert from 'node:assert/strict';
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -26,7 +29,7 @@ interface RunningLab {
 }
 
 function startLab(limitSec: number, script: string): RunningLab {
-  // A comma would end an option of QEMU's.
+  // The path contains a comma, which QEMU would take as an option separator if it were not escaped.
   const exchange = mkdtempSync(join(tmpdir(), 'dwcp-lab, '));
   folders.push(exchange);
   const args = [LAB, '--limit', `${limitSec}`, '--exchange', exchange, '--', 'sh', '-c', script];

@@ -1,7 +1,10 @@
 /** `npm run lab:rdma -- COMMAND...`: runs the command on an emulated host that has an RDMA device (rxe0, soft-RoCE). */
 import { labCommand } from '../emulated/command.ts';
 
-/** GID 1 is then 10.7.0.1 as RoCE v2; 4500 on the wire lets a path have the largest MTU, 4096. */
+/**
+ * GID 1 becomes 10.7.0.1 as RoCE v2. An interface MTU of 4500 allows the largest RDMA path MTU,
+ * 4096.
+ */
 const NETWORK = `
 set -e
 ip -batch - <<END
@@ -25,7 +28,8 @@ await labCommand({
   name: 'rdma',
   guest: 'lab',
   hardware: ['-cpu', 'max', '-smp', '2'],
-  // With two CPUs it dies now and then while it boots on a busy host, because one runs stale code.
+  // With two CPUs the guest sometimes crashes while booting on a busy host, because one CPU runs
+  // stale code.
   bootsMax: 3,
   setUp: NETWORK,
   environment: { LAB_DEVICE: 'rxe0', LAB_ADDRESS: '10.7.0.1' },

@@ -10,7 +10,10 @@ const BOOTSTRAP = { engine: 'pbft', initialVoters: ['a', 'b', 'c', 'd'] } as con
 const VM = { vm: 'vm1', epoch: 1 } as const;
 const TO_RAFT: Motion = { engine: 'raft', adds: null, removes: null, voterKeys: [] };
 
-/** Every command meets a machine that was restored, so whatever a checkpoint forgets shows. */
+/**
+ * Restores the state machine from a checkpoint before every command, which exposes any state that
+ * checkpoints omit.
+ */
 class Log {
   machine = new OwnershipMachine(BOOTSTRAP);
 

@@ -2,7 +2,10 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { DigestComparison, type LogPoint } from '../../../src/protocols/consensus/digests.ts';
 
-/** Host a, which is told digests as "host index digest"; returns the types of the effects. */
+/**
+ * Returns a function that feeds host a digests written as "host index digest", and returns the
+ * effect types.
+ */
 function hostAmong(voters: readonly string[], outvotedAt: LogPoint | null = null) {
   const core = new DigestComparison('a', outvotedAt);
   return (...lines: readonly string[]): readonly string[] =>

@@ -15,7 +15,7 @@ import { nonceOf } from '../../../src/protocols/ownership/upgrade.ts';
 
 const [X, Y] = ['ab'.repeat(16), 'cd'.repeat(16)];
 
-/** A directory's name is its host's, and a digit. */
+/** A directory's name is its host's name followed by a digit. */
 function start(directory: string, more: Partial<KnownStart> = {}): KnownStart {
   const host = directory.charAt(0);
   return {

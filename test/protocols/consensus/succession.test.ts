@@ -54,7 +54,9 @@ function tell(core: Succession, peer: string, said: dwcp.IEraMessage): readonly 
   return core.step({ type: 'message', peer, message, nowUs: 0 });
 }
 
-/** What a host of the first era enters after a talk with `other`. */
+/**
+ * Returns the state that a host in the first era inherits after exchanging messages with `other`.
+ */
 function follow(other: Succession): InheritedState | null {
   let [speaker, hearer] = [other, host()];
   let effects = other.step({ type: 'linkUp', peer: 'b', nowUs: 0 });

@@ -6,7 +6,7 @@ import { CausalContext } from '../../../src/protocols/crdt/causal-context.ts';
 import { DotStore } from '../../../src/protocols/crdt/dot-store.ts';
 import { planted } from '../../sim/planted.ts';
 
-/** Small domains make operations meet. */
+/** Small domains make operations conflict often. */
 const operation = fc.record({
   by: fc.nat(2),
   type: fc.constantFrom(
@@ -55,7 +55,7 @@ function perform(replica: Replica, { type, key, value, order }: Operation): Delt
   return delta;
 }
 
-/** The definition: a write stands unless an operation that saw it undoes it. */
+/** The specification: a write is visible unless a causally later operation undoes it. */
 function assertModel(replica: Replica, known: readonly Done[]): void {
   const undoes = (later: Done, write: Done): boolean => {
     if (!later.past.has(write) || later.key !== write.key) return false;

@@ -15,7 +15,7 @@ interface Way {
   readonly bytesPerSec: (chunkBytes: number) => number;
 }
 
-/** The sizes that a link had, of which the last is where it settled. */
+/** Returns the chunk sizes that the tuner chose, ending with the one it settled on. */
 function settle(way: Way, bounds: ChunkBounds = INTERNET): number[] {
   const seconds = 25;
   const tuner = new ChunkTuner(bounds);

@@ -4,7 +4,7 @@ import { type ClimberEffect, StreamClimber } from '../../../src/protocols/link/c
 
 const SECOND_US = 1_000_000;
 
-/** A wire whose lanes have the given speeds; answers how the climber changed them, in order. */
+/** Simulates a link whose lanes have the given speeds. Returns the climber's changes in order. */
 function climb(
   lanes: number[],
   speedOf: (lane: number, count: number) => number,
@@ -89,7 +89,7 @@ test('after a vain try it rests before it tries again', () => {
 });
 
 test('on a lossy way, where each stream is slow, it climbs to the many streams that fill it', () => {
-  // 25 MB/s, of which a stream alone gets 0.4 MB/s: 63 streams fill it.
+  // The link carries 25 MB/s and one stream 0.4 MB/s, so 63 streams fill it.
   const lanes = [0, 1, 2, 3];
   const speedOf = (_lane: number, count: number): number => Math.min(0.4e6, 25e6 / count);
   const climber = new StreamClimber({ streamsMin: 1, streamsMax: 128, restUs: 60 * SECOND_US });

@@ -183,7 +183,8 @@ test('a peer that cannot seal is refused by that name, and so is one whose fresh
       /ERR_DWCP_PROTOCOL.*random bytes/,
     );
   }
-  // A build before sealing, asked by one that wants it: it refuses by that name on its side, too.
+  // A build without encryption meets a peer that requires it. The old build refuses too, and names
+  // the feature.
   const old = judge({ requiredFeatures: ['sealed-bulk'] });
   assert.match(refusalOf(old), /ERR_DWCP_FEATURE: b requires the feature "sealed-bulk"/);
 });

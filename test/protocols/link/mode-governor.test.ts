@@ -18,7 +18,7 @@ function view(mode: LinkMode | null, policy: ModePolicy = 'auto'): ModeView {
 
 const NONE = view(null);
 
-/** Decides, and does what was decided. */
+/** Asks the governor for a decision, and carries it out. */
 function drive(
   governor: ModeGovernor,
   nowUs: number,

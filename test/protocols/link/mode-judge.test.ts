@@ -9,7 +9,9 @@ const GBIT = 125e6;
 const exactly = (value: number): Bounds => ({ least: value, most: value });
 const atLeast = (least: number): Bounds => ({ least, most: null });
 const UNKNOWN: Bounds = { least: null, most: null };
-/** A threshold for every mode of now, to look at the table alone. */
+/**
+ * No hysteresis, so that thresholds do not depend on the current mode and only the table is tested.
+ */
 const FLAT = { ...MODE_THRESHOLDS, hysteresis: 0 };
 
 function sampleOf(atUs: number, rttUs: Bounds, bytesPerSec: Bounds): PathSample {

@@ -20,7 +20,7 @@ const NOTHING: BulkPathFacts = {
   ackedBytes: 0,
   idlePulls: 0,
 };
-/** What a second on four streams that never lacked anything to send adds. */
+/** The counters' growth in one second, on four streams that always have data to send. */
 const BUSY = { ackedBytes: 50e6, busyUs: 4e6, segmentsSent: 1000, segmentsResent: 10 };
 
 /** The sample of one second in which the counters grew by this. */

@@ -11,7 +11,10 @@ import {
 
 const TIMEOUT_US = 1000;
 
-/** One side: does every step, unless it shall fail, and remembers what it was told to do. */
+/**
+ * One side of the switch. It performs every step unless set to fail, and records the effects it was
+ * given.
+ */
 class Side {
   readonly core = new ModeSwitch('datacenter', TIMEOUT_US);
   readonly mode = new Map<ModeStep, LinkMode>(MODE_STEPS.map((step) => [step, 'datacenter']));
@@ -62,7 +65,7 @@ function begin(lead: Side, to: LinkMode = 'internet'): void {
   lead.run({ type: 'begin', nowUs: 0, to, forced: false, reason: 'far' });
 }
 
-/** What was told is heard, and answered. */
+/** Delivers the leading side's message to the follower, and the reply back. */
 function deliver(lead: Side, follow: Side): void {
   const { attempt, to, reason } = lead.take('tell');
   follow.run({ type: 'told', nowUs: 0, attempt, to, reason });

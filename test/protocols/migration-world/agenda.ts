@@ -1,8 +1,10 @@
-/** What may happen next where a script decides the order, and the timers that wait. */
+/** The pending events, whose order a test script chooses, and the pending timers. */
 
 export interface Happening {
   readonly what: string;
-  /** Things of one lane happen in order: a channel's messages, a disk's writes. */
+  /**
+   * Events in the same lane happen in order, such as one channel's messages or one disk's writes.
+   */
   readonly lane: string;
   readonly run: () => void;
 }
@@ -15,7 +17,9 @@ export class Agenda {
     this.#pending = [...this.#pending, { lane, what, run }];
   }
 
-  /** The chosen one of the first of each lane that may move; null when there is none. */
+  /**
+   * Picks by `choice` among the first events of the lanes that may advance. Null if there is none.
+   */
   take(choice: number, mayMove: (lane: string) => boolean): Happening | null {
     const ready = this.#pending.filter(
       (item, index) =>
@@ -50,7 +54,7 @@ export class Agenda {
     }
   }
 
-  /** All timers that wait; they wait no more. */
+  /** Removes and returns all pending timers. */
   takeTimers(): readonly (() => void)[] {
     const due = [...this.#timers.values()].map(({ fire }) => fire);
     this.#timers.clear();

@@ -1,4 +1,7 @@
-/** The host that a guest comes to: its session, what a crash leaves of it, and what its node answers beside it. */
+/**
+ * The destination host: its session, the state that survives a crash, and the replies that its node
+ * gives outside a session.
+ */
 import { PAGE_DIGEST_BYTES, PAGE_HASH_BYTES } from '../../../src/ports/memory.ts';
 import {
   type DestinationEffect,
@@ -33,12 +36,12 @@ export class DestinationSide {
     }
   }
 
-  /** After what it had in memory was forgotten. */
+  /** Restarts the agent, which has lost its in-memory state. */
   restart(): void {
     this.machine = null;
     const { guest, records } = this.#world;
     const { destination: found } = records;
-    // Its guest is found by its own record.
+    // The guest has its own record by now, so the migration's records are obsolete.
     if (found.has('guest/vm')) {
       found.delete('arrival/m1');
       return void found.delete('incoming/m1');
@@ -46,7 +49,7 @@ export class DestinationSide {
     const arrival = found.get('arrival/m1')?.value as ArrivalRecord | undefined;
     if (arrival !== undefined) {
       found.delete('incoming/m1');
-      // What it lacks came over a stream that died with its agent.
+      // The guest's missing pages were coming over a stream that died with the agent.
       const isShort = arrival.postcopy && guest.copies.destination === 'stopped';
       if (isShort) guest.set('destination', 'killed');
       const copy = guest.copies.destination;
@@ -75,7 +78,7 @@ export class DestinationSide {
     this.step({ type: 'start' });
   }
 
-  /** As the inbox of a node does. */
+  /** Answers a message that has no session, as a real node does. */
   #answerWithoutSession({ type }: MigrationMessage): void {
     const { log, records } = this.#world;
     const answer = (message: MigrationMessage): void => this.#world.send('destination', message);
@@ -166,7 +169,10 @@ export class DestinationSide {
     }
   }
 
-  /** Its memory was not all here when it became this host's; one that an earlier agent left is judged by itself. */
+  /**
+   * True if this host became the owner before all memory arrived (post-copy). A guest left by an
+   * earlier agent is checked separately.
+   */
   get #isEarly(): boolean {
     return this.machine?.awaitsMemory ?? false;
   }

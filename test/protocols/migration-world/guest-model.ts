@@ -1,6 +1,6 @@
 /**
- * A guest reduced to what ownership is about: which copies of it exist, which of them run, and
- * which outlive the agents that drive them. One guest, copies on two hosts.
+ * Models one guest with copies on two hosts, reduced to what matters for ownership: which copies
+ * exist, which run, and which outlive their agents.
  */
 export type HostName = 'source' | 'destination';
 export type CopyState = 'absent' | 'running' | 'stopped' | 'killed';
@@ -8,12 +8,19 @@ export type CopyState = 'absent' | 'running' | 'stopped' | 'killed';
 export class GuestModel {
   readonly copies: Record<HostName, CopyState> = { source: 'running', destination: 'absent' };
   readonly violations: string[] = [];
-  /** An operator gave it to a third host, where it was started again: neither copy may run again. */
+  /**
+   * An operator claimed the VM for a third host, which restarted it. Neither copy may run again.
+   */
   runsElsewhere = false;
-  /** Its copy ran at the destination at some time, or stood still there as it had at its source. */
+  /**
+   * The destination's copy has run at some point, or stayed paused there because it was paused on
+   * the source.
+   */
   hasArrived = false;
 
-  /** The host lost its power, or its operator froze what ran there: nothing does any more. */
+  /**
+   * The host lost power or its operator stopped everything on it, so nothing runs there any more.
+   */
   powerOff(host: HostName): void {
     if (this.copies[host] === 'running') this.copies[host] = 'killed';
   }

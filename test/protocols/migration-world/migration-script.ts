@@ -1,4 +1,6 @@
-/** What a test decides of a {@link MigrationWorld}: how its guest behaves, what is planted, what goes wrong. */
+/**
+ * A test's settings for a {@link MigrationWorld}: the guest's behaviour, planted bugs and faults.
+ */
 import type {
   DiskDescription,
   GuestKind,
@@ -18,23 +20,23 @@ export interface WorldOptions {
   readonly pageCount: number;
   /** Default: a memory guest, or a QEMU where it is moved by post-copy. */
   readonly guestKind?: GuestKind;
-  /** Let a test plant a bug between a machine and the world. */
+  /** Hooks that let a test plant a bug between a state machine and the world. */
   readonly tamper?: (effect: SourceEffect, world: MigrationWorld) => readonly SourceEffect[];
   readonly tamperInput?: (input: SourceInput) => SourceInput;
-  /** What a round reports; without it everything is sent and nothing left. */
+  /** What a round reports. By default everything is sent and nothing remains. */
   readonly roundReport?: (round: number) => RoundReport;
-  /** What becomes of a step of the ladder; without it, it is done. */
+  /** The outcome of a step that helps the migration converge. By default it succeeds. */
   readonly helped?: (help: LadderHelp) => Outcome<void>;
   readonly asked?: Partial<MigrateOptions>;
-  /** The guest stood still before anybody stopped it. */
+  /** The guest was already paused before the migration. */
   readonly staysPaused?: boolean;
   /** The guest does not converge, and may be moved by post-copy. */
   readonly postcopy?: boolean;
-  /** Those that move along. */
+  /** The disks that migrate with the guest. */
   readonly disks?: readonly DiskDescription[];
-  /** Did not land as it was sent; of the disks they count on behind the memory. */
+  /** The number of a page that arrives corrupted. Disk pages are numbered after the memory's. */
   readonly damagedPage?: number;
-  /** The destination has all of the guest, and cannot run it. */
+  /** The destination receives the whole guest, but cannot run it. */
   readonly failsToLoad?: boolean;
   readonly tamperDestination?: (effect: DestinationEffect) => readonly DestinationEffect[];
 }

@@ -1,8 +1,8 @@
 /**
- * Two hosts of a group, one migration, both real machines, the real ownership machine, and a script of
- * choices that decides everything else: which pending thing happens next, when the link breaks, who
- * crashes, when the group has no majority, when the operator acts. Records and the log survive crashes,
- * copies of the guest survive their agents, nothing else does.
+ * One migration between two hosts of a cluster, using the real source, destination and ownership
+ * state machines. A script decides everything else: which pending event happens next, when the link
+ * breaks, who crashes, when the quorum is lost, and when the operator acts. Only records, the log
+ * and the guest's copies survive an agent's crash.
  */
 import type {
   DestinationEffect,
@@ -48,12 +48,12 @@ export class MigrationWorld {
   #destinationIsOff = false;
   fencedWasSent = false;
   readonly stream: PostcopyStream;
-  /** Which of the destination's guests a QEMU stream was begun for: no other can load it. */
+  /** Which destination guest the current QEMU stream was started for. No other can load it. */
   readonly attempts: { prepared: number; streamed: number } = { prepared: 0, streamed: 0 };
-  /** Which of them could run last. */
+  /** The most recent destination guest that finished loading. */
   loadedAttempt = 0;
   #linkUp = true;
-  /** Since the link was up last. */
+  /** The hosts that have restarted since the link was last up. */
   readonly #restarted = new Set<HostName>();
   readonly #durable = new Set<string>();
   #nowUs = 0;
@@ -99,7 +99,7 @@ export class MigrationWorld {
   get destination(): DestinationMachine | null {
     return this.#destination.machine;
   }
-  /** What the comparison came to, once the guest has moved. */
+  /** The result of the verification, once the guest has migrated. */
   get verification(): Verification | null {
     return this.#source.verification;
   }
@@ -113,7 +113,7 @@ export class MigrationWorld {
     return this.#linkUp;
   }
 
-  /** Runs the chosen one of what may happen next; false when nothing is pending. */
+  /** Runs the pending event that `choice` picks. Returns false if nothing is pending. */
   advance(choice: number): boolean {
     const chosen = this.agenda.take(choice, (lane) => {
       return (this.#hasQuorum || !lane.startsWith('log')) && (this.#linkUp || lane !== 'pages');
@@ -153,7 +153,10 @@ export class MigrationWorld {
     }
   }
 
-  /** The operator vouches that nothing runs at the destination, which is off until this is settled. */
+  /**
+   * The operator claims the VM, stating that nothing runs on the destination. That host stays off
+   * until the claim is settled.
+   */
   #claim(): void {
     const vm = this.log.get('source');
     if (vm?.owner !== 'b' || this.#destinationIsOff) return;
@@ -171,7 +174,7 @@ export class MigrationWorld {
     });
   }
 
-  /** The same for whoever owns it, by the third host, which starts it again. */
+  /** The third host claims the VM from its current owner, and restarts it. */
   #claimElsewhere(): void {
     const vm = this.log.settled;
     if (vm === null || vm.owner === 'c') return;
@@ -235,7 +238,7 @@ export class MigrationWorld {
 
   #forget(host: HostName): void {
     this.#restarted.add(host);
-    // What was on its way into the log is lost, or not.
+    // Proposals in flight may or may not survive the crash.
     const keepsProposals = this.trace.length % 2 === 0;
     this.agenda.drop((lane) => lane.includes(host) && !(keepsProposals && lane.startsWith('log')));
     this.agenda.cancelTimersOf(host);
@@ -262,7 +265,7 @@ export class MigrationWorld {
     return this.settledBy !== null && !hasRecords && this.log.settled?.migration === null;
   }
 
-  /** What both sides ask of their host alike. */
+  /** Performs the effects that the source and the destination have in common. */
   perform(
     host: HostName,
     effect: Extract<SourceEffect & DestinationEffect, { type: string }>,

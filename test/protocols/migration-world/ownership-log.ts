@@ -1,7 +1,7 @@
 /**
- * The replicated log as two hosts of a group see it: each has its own machine, applies the same
- * commands in the same order at its own pace, and starts over from the first after a restart. What
- * happens next, and when, is the world's choice.
+ * The replicated log as two hosts see it. Each has its own state machine, applies the same commands
+ * in the same order at its own pace, and replays from the start after a restart. The world
+ * schedules every step.
  */
 import { OwnershipMachine } from '../../../src/protocols/ownership/machine.ts';
 import type {
@@ -31,7 +31,7 @@ interface Replica {
   applied: number;
 }
 
-/** Puts what may happen next where the world draws from. */
+/** Adds a pending event for the world to schedule. */
 export type Later = (lane: string, what: string, run: () => void) => void;
 
 export class OwnershipLog {
@@ -55,7 +55,7 @@ export class OwnershipLog {
     return this.#replicas[host].machine.get('vm');
   }
 
-  /** What everybody will have applied in the end. */
+  /** The state once the whole log is applied. */
   get settled(): VmOwnership | null {
     const machine = new OwnershipMachine();
     for (const { command } of this.entries) machine.apply(command);
@@ -71,7 +71,7 @@ export class OwnershipLog {
     const proposal = { command, hasNoTimeout: timeoutMs === null, host, answered };
     this.#proposals.push(proposal);
     this.#count += 1;
-    // A lane of its own: proposals overtake each other.
+    // Each proposal has its own lane, so that proposals can overtake each other.
     this.#later(`log ${host} ${this.#count}`, `${host} logs ${command.type}`, () => {
       this.#proposals = this.#proposals.filter((other) => other !== proposal);
       this.append(command, proposal);
@@ -83,7 +83,10 @@ export class OwnershipLog {
     for (const host of ['source', 'destination'] as const) this.#applyLater(host);
   }
 
-  /** Without a majority for so long: told so, and perhaps applied all the same later on. */
+  /**
+   * Fails the waiting proposals with a timeout, as if there were no quorum. They may still be
+   * applied later.
+   */
   primaryTimedOut(): void {
     for (const proposal of this.#proposals) {
       if (proposal.hasNoTimeout) continue;
@@ -93,7 +96,7 @@ export class OwnershipLog {
     }
   }
 
-  /** The next process of this host hears everything again; nobody waits for the old answers. */
+  /** The restarted agent replays the whole log. Answers to its earlier proposals are dropped. */
   restart(host: HostName): void {
     for (const { proposal } of this.entries) {
       if (proposal?.host === host) proposal.answered = null;
@@ -122,7 +125,7 @@ export class OwnershipLog {
 
   #newReplica(host: HostName): Replica {
     const machine = new OwnershipMachine({
-      // Later, by a way of its own: an answer may come before older news.
+      // Notifications use a separate lane, so an answer may overtake an older notification.
       onChange: (_vm, now) =>
         this.#later(`news ${host}`, `${host} hears ${describe(now)}`, () => this.#news(host, now)),
     });

@@ -1,6 +1,6 @@
 /**
- * What two QEMUs have between them in post-copy, reduced to when the guest may run and when the source is not
- * needed any more: devices, then pages, over a stream that ends with either agent.
+ * The post-copy stream between two QEMUs, reduced to when the guest may run and when the source is
+ * no longer needed. It carries the device state and then pages, and ends if either agent dies.
  */
 import {
   type Completion,
@@ -20,7 +20,7 @@ export class PostcopyStream {
   #isStarted = false;
   #isLost = false;
   isWhole = false;
-  /** The guest ran at the destination, on memory that it had not got yet. */
+  /** The guest ran on the destination before all its memory had arrived. */
   ran = false;
   #left: Completion<void> | null = null;
   #running: Completion<void> | null = null;
@@ -31,7 +31,9 @@ export class PostcopyStream {
     this.#later = later;
   }
 
-  /** Of a source whose agent restarted it only says how far it got. */
+  /**
+   * Starts the stream. For a source whose agent restarted, it only reports how far the stream got.
+   */
   start(left: Completion<void>): void {
     if (this.isWhole) return left(DONE);
     if (this.#isLost) return left(failed(LOST));
@@ -51,14 +53,15 @@ export class PostcopyStream {
     if (this.#isLost) whole(failed(LOST));
   }
 
-  /** With the agent of `host`, whose completions nobody takes any more. */
+  /** Ends the stream because the agent of `host` died. That agent's completions are dropped. */
   lose(host: HostName): void {
     if (this.isWhole) return;
     const [left, running, whole] = [this.#left, this.#running, this.#whole];
     this.#isLost = true;
     this.#left = this.#running = this.#whole = null;
     if (host === 'destination') return left?.(failed(LOST));
-    // Without its devices a QEMU ends with its stream; one that runs stands still at some page.
+    // A QEMU without the device state exits when its stream ends. One that already runs hangs on a
+    // missing page.
     if (running !== null && this.#guest.copies.destination === 'stopped') {
       this.#guest.set('destination', 'killed');
     }
@@ -88,7 +91,7 @@ export class PostcopyStream {
     this.#later('the last acknowledgement arrives', () => this.#leave(DONE));
   }
 
-  /** What was not acknowledged comes again, and nobody at the destination waits for it any more. */
+  /** After a cut, unacknowledged data is resent, but the destination no longer expects it. */
   cut(): void {
     if (this.isWhole) this.#leave(failed(new DwcpError('ERR_DWCP_PROTOCOL', 'no such transfer')));
   }

@@ -1,4 +1,7 @@
-/** The host that a guest leaves: its session, what a crash leaves of it, and what its node does beside it. */
+/**
+ * The source host: its session, the state that survives a crash, and what its node does outside a
+ * session.
+ */
 import { PAGE_DIGEST_BYTES, PAGE_HASH_KEY_BYTES } from '../../../src/ports/memory.ts';
 import {
   type SourceEffect,
@@ -19,13 +22,15 @@ const ABORT: OwnershipCommand = {
 
 export class SourceSide {
   machine: SourceMachine;
-  /** Null while its session runs; a restarted agent without a fence has none. */
+  /**
+   * Null while the session runs. A restarted agent has no session unless it had frozen the guest.
+   */
   settledBy: string | null = null;
   verification: Verification | null = null;
   readonly #world: MigrationWorld;
   readonly #options: WorldOptions;
   #isResumed = false;
-  /** Its process has said all that its destination QEMU needs. */
+  /** The source QEMU has written everything that the destination QEMU needs. */
   #hasWritten = false;
 
   constructor(world: MigrationWorld, options: WorldOptions) {
@@ -45,7 +50,7 @@ export class SourceSide {
     }
   }
 
-  /** After what it had in memory was forgotten. */
+  /** Restarts the agent, which has lost its in-memory state. */
   restart(): void {
     const { source: records } = this.#world.records;
     const isAlive = this.#world.guest.copies.source !== 'killed';
@@ -58,11 +63,15 @@ export class SourceSide {
       return this.step({ type: 'start' });
     }
     this.settledBy ??= 'crash before the fence';
-    // No record: `fenced` was never sent. It is ours as long as the log says so, and is asked for that.
+    // Without a record, `fenced` was never sent. The source keeps the guest if the log confirms
+    // that it is still the owner.
     if (isAlive) this.#confirmGuest();
   }
 
-  /** What a node makes of the log beside its sessions: it aborts what nobody here is moving any more. */
+  /**
+   * Handles a log change as a node does. Without a session, it aborts any migration that the log
+   * still shows.
+   */
   hear(vm: VmOwnership | null): void {
     if (this.settledBy === null) return this.step({ type: 'applied', vm });
     if (vm?.owner === 'a' && vm.migration !== null) this.#world.insist('source', ABORT);
@@ -88,7 +97,10 @@ export class SourceSide {
     });
   }
 
-  /** What a restarted node does with a guest that it finds: it runs on, and stands still until confirmed. */
+  /**
+   * Handles a guest found after a restart as a node does: a running guest keeps running, and a
+   * paused one waits for the log's confirmation.
+   */
   #confirmGuest(): void {
     const { guest, log } = this.#world;
     const command = { type: 'register', vm: 'vm', host: 'a' } as const;
@@ -142,19 +154,19 @@ export class SourceSide {
       }
       case 'stopAndCopy':
         return later('stops and copies', () => {
-          // An abort that was performed first has closed the migration: nothing stops any more.
+          // An earlier abort has closed the migration, so the guest is not paused.
           if (this.machine.phase !== 'stopAndCopy') return;
           guest.set('source', 'stopped');
           const staysPaused = this.#options.staysPaused ?? false;
           this.step({ type: 'copied', outcome: succeeded({ ...last, staysPaused }) });
-          // In the guest's own time.
+          // The guest finishes writing later, in its own lane.
           this.#world.agenda.later('source guest', 'source has written', () => {
             this.#hasWritten = true;
             this.step({ type: 'written' });
           });
         });
       case 'postcopy':
-        // The host may hear of the commit when an operator has claimed the guest back behind it.
+        // The host may learn of the commit only after an operator has claimed the guest back.
         if (log.settled?.owner === 'a' && log.settled.by.type !== 'claimed') {
           guest.violations.push('it ran before the commit');
         }
@@ -199,7 +211,7 @@ export class SourceSide {
         this.settledBy ??= effect.result.type;
         if (effect.result.type === 'moved') this.verification = effect.result.verification;
         this.#afterSession();
-        // It may stand still since its agent died; the log says whether it may run.
+        // The guest may have been paused since its agent died. The log decides whether it may run.
         if (effect.result.type === 'stayed' && this.#isResumed) this.#confirmGuest();
         return;
       default:
@@ -207,7 +219,7 @@ export class SourceSide {
     }
   }
 
-  /** The session is over: what the log still has of it is the node's to clear. */
+  /** After the session ends, the node aborts the migration if the log still shows it. */
   #afterSession(): void {
     const vm = this.#world.log.get('source');
     if (vm?.owner === 'a' && vm.migration !== null) this.#world.insist('source', ABORT);

@@ -1,4 +1,4 @@
-/** An upgraded log, and the commands of one VM's life in it. */
+/** An upgraded log, with helpers for the commands of one VM's lifecycle. */
 import assert from 'node:assert/strict';
 import { decodeAnswer, encodeCommand } from '../../../src/protocols/ownership/codec.ts';
 import type { OpenImage } from '../../../src/protocols/ownership/history/types.ts';
@@ -28,7 +28,7 @@ export class LoggedVm {
     this.must({ type: 'upgrade', host: 'a', identity: 'ab'.repeat(16) });
   }
 
-  /** `ok`, or the refusal. The command goes through its bytes. */
+  /** Encodes and applies the command. Returns `ok` or the refusal's code. */
   apply(command: OwnershipCommand): string {
     const answer = decodeAnswer(this.machine.execute(encodeCommand(command))) ?? assert.fail();
     return answer.ok ? 'ok' : answer.code;

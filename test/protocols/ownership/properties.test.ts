@@ -1,4 +1,7 @@
-/** Any history of any commands: what holds after each of them, whoever proposed what in which order. */
+/**
+ * Invariants that must hold after every command of any history, whoever proposed what and in
+ * whichever order.
+ */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import fc from 'fast-check';

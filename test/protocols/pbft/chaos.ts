@@ -1,4 +1,4 @@
-/** One random history of a group, judged by what must hold whatever happens. */
+/** Runs one random history of a PBFT cluster, and checks its invariants. */
 import assert from 'node:assert/strict';
 import { type Core, type GroupOptions, PbftGroup } from '../../../sim/pbft/group.ts';
 import { faultyMax } from '../../../src/protocols/consensus/quorum.ts';
@@ -45,7 +45,10 @@ export function runChaos({ seed, members, liars = [], ...rest }: ChaosOptions): 
   return group;
 }
 
-/** No more are down at once than may be, but any of them, and the network is bad for all. */
+/**
+ * Crashes any member, but never more at once than the cluster tolerates. Network faults affect all
+ * members.
+ */
 function disturb(group: PbftGroup, honest: readonly Core[], downMax: number): void {
   const { random } = group;
   const core = honest[random.below(honest.length)] as Core;
@@ -60,7 +63,7 @@ function disturb(group: PbftGroup, honest: readonly Core[], downMax: number): vo
   } else if (what === 3) group.isConnected = () => true;
   else if (what === 4) group.lossPermyriad = random.below(3_000);
   else if (what === 5) {
-    // All at once: durable state, so a restart is no loss.
+    // Restart all members at once. Their state is durable, so nothing may be lost.
     for (const each of honest) if (each.isUp) group.crash(each);
     for (const each of honest) group.start(each);
   }

@@ -1,4 +1,7 @@
-/** Members 1 and 2 of four lie. Honest 3 ran one batch in view 1, and honest 4 runs another in its place. */
+/**
+ * Members 1 and 2 of four lie. Honest member 3 executed one batch in view 1, and honest member 4
+ * executes a different one in its place.
+ */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { courtOf } from '../../../sim/checkers/pbft/court.ts';

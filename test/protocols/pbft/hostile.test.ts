@@ -9,7 +9,7 @@ import type { Message, Said } from '../../../src/protocols/pbft/types.ts';
 
 const FOUR = { cores: [1, 2, 3, 4], members: 4, seed: 1 };
 
-/** By member 2, of a request of its own. */
+/** A proposal by member 2 that contains its own request. */
 function proposal(view: number, sequence: number, number: number): Said & { digest: string } {
   const batch = encodeBatch([said(2, { type: 'request', number, operations: [] }).signed]);
   const digest = sha256(batch);

@@ -1,4 +1,7 @@
-/** The scenario `byzantine` and Twins, in small. The museum proves the other checkers. */
+/**
+ * Small runs of the `byzantine` scenario and of Twins. The museum of known bugs tests the other
+ * checkers.
+ */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { calmPlan, simulate } from '../../../sim/index.ts';

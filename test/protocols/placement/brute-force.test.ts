@@ -1,4 +1,4 @@
-/** Searches that cut corners, against trying everything. */
+/** Compares the heuristic searches with brute force. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';

@@ -1,4 +1,7 @@
-/** The evaluator against definitions that recount everything, over all placements of tiny groups. */
+/**
+ * Compares the evaluator with naive definitions that recount everything, over all placements of
+ * tiny clusters.
+ */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
@@ -47,7 +50,10 @@ function brokenTie(tie: Tie, hosts: readonly number[]): number {
   }
 }
 
-/** By definition: loads above the safety level, lacks beside what is free, and moves. */
+/**
+ * The cost by definition: load above the safety level, imbalance between free resources, and
+ * migrations.
+ */
 function cost(problem: Problem, hosts: readonly number[]): number {
   const { vms, resources, balances, moveCosts } = problem;
   let sum = 0;
@@ -142,7 +148,7 @@ test('every placement of a tiny group is judged as the definitions say, for ever
     }
   });
   fc.assert(property, { seed: 18, numRuns: 600 });
-  // Each rule was the only one to forbid something, many times.
+  // Each rule must often have been the only reason for a refusal.
   for (const rule of RULES) assert.ok((decided.get(rule) ?? 0) > 50, `${rule} decided too little`);
 });
 

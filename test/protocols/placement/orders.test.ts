@@ -14,7 +14,7 @@ const MOVE: OrderedMove = {
   isWithdrawn: false,
 };
 
-/** Host a, which runs v. */
+/** Host a, which runs the VM v. */
 class Source {
   trustsPeers = true;
   owner = 'a';

@@ -67,7 +67,7 @@ test('a plan goes on where an earlier life of its agent left it', () => {
   const first = PlanRun.begin(planned(before, EMPTY_A), 'ann');
   first.step({ type: 'beat', nowUs: 0, cluster: before });
   const second = new PlanRun(first.plan);
-  // Nobody knows whether the order was heard: it is given again, and no other.
+  // It is unknown whether the order arrived, so the same order is sent again, and no other.
   const orders = second.step({ type: 'beat', nowUs: 9, cluster: before });
   assert.deepEqual(
     orders.map((order) => order.vm),

@@ -1,4 +1,4 @@
-/** Small groups of hosts for tests, in GiB. */
+/** Small clusters for tests. Sizes are in GiB. */
 import type { Plan, PlanGoal, VmRules } from '../../../src/ports/placement.ts';
 import { NO_RULES } from '../../../src/ports/placement.ts';
 import {
@@ -28,7 +28,7 @@ export function link(peer: string, gibPerSec: number): LinkRate {
   return { peer, bytesPerSec, lowBytesPerSec: bytesPerSec * 0.8, basis: 'forecast' };
 }
 
-/** Started by hand, and under way. */
+/** A running migration that an operator started, outside any plan. */
 export function move(name: string, from: string, to: string): MigrationFacts {
   const asked = { migrationId: 'm', planId: null, operator: 'bob', ageMs: 1 };
   return { vm: name, from, to, memoryBytes: GIB, state: 'moving', profile: null, ...asked };

@@ -11,7 +11,10 @@ function listed(set: PageSet | undefined): number[] {
   return (set as SimPageSet | undefined)?.sorted() ?? [];
 }
 
-/** Staging and a waiting QEMU: which version of each page, 0 for zeros. */
+/**
+ * Models staging and a destination QEMU by the version of each page that they hold. Version 0 is a
+ * zero page.
+ */
 class Model {
   readonly feeding = new Feeding(() => new SimPageSet(PAGES));
   readonly #landed: number[] = Array(PAGES).fill(0);
@@ -24,7 +27,7 @@ class Model {
     this.feeding.landed(news);
   }
 
-  /** What QEMU is given, it takes at once. */
+  /** The model QEMU consumes the given pages immediately. */
   take(given: PagesToFeed | null): { readonly pages: number[]; readonly zeros: number[] } {
     const [pages, zeros] = [listed(given?.pages), listed(given?.zeros)];
     for (const page of zeros) this.#fed[page] = 0;
@@ -32,7 +35,7 @@ class Model {
     return { pages, zeros };
   }
 
-  /** The next one gets all that is given from now on. */
+  /** Replaces the destination QEMU. The new one receives only what is fed from now on. */
   lost(isTold: boolean): void {
     this.#fed = Array(PAGES).fill(null);
     if (isTold) this.feeding.lost();

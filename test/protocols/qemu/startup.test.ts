@@ -16,7 +16,9 @@ function nameOf(effect: StartupEffect): string {
   return 'exit-on-error' in effect.args ? 'listen and outlive' : 'listen';
 }
 
-/** Runs a start to its end. The request named `refused` fails, and all others succeed. */
+/**
+ * Runs the start-up machine to its end. The request named `refused` fails, and all others succeed.
+ */
 function start(options: Partial<StartupOptions>, refused = '', hasSharedRam = true): string[] {
   const machine = new Startup({ wishes, hasFormer: false, agreedPath: null, ...options });
   const names: string[] = [];

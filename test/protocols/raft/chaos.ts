@@ -1,4 +1,4 @@
-/** The clients and faults of a network, while its choices last. */
+/** Generates client requests and faults for a test network, until its random choices run out. */
 import type { Choices } from './choices.ts';
 import type { Network } from './network.ts';
 

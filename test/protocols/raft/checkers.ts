@@ -1,4 +1,4 @@
-/** Raft's named invariants, each judged from what replicas put out, never from what they believe. */
+/** Raft's named invariants, checked against the replicas' output, never their internal state. */
 import type { Configuration, Entry, Message } from '../../../src/protocols/raft/types.ts';
 
 export class Violation extends Error {
@@ -12,7 +12,7 @@ export class Violation extends Error {
 
 export interface Observed {
   readonly id: number;
-  /** What the replica wrote down, durable or not; null where it is compacted. */
+  /** The term of an entry that the replica wrote, durably or not. Null if it was compacted. */
   termAt(index: number): number | null;
   readonly firstIndex: number;
 }
@@ -57,7 +57,7 @@ export class Checkers {
     this.#lastCommit.delete(id);
   }
 
-  /** True when this is an advance. */
+  /** Returns true if the commit index advanced. */
   committed(replica: Observed, index: number): boolean {
     const last = this.#lastCommit.get(replica.id) ?? 0;
     if (index < last) {
@@ -81,7 +81,7 @@ export class Checkers {
     return true;
   }
 
-  /** A leader counts an entry only when a majority could lose power and still have it. */
+  /** A leader may commit an entry only when it is durable on a quorum. */
   survives(
     id: number,
     configuration: Configuration,
@@ -108,7 +108,7 @@ export class Checkers {
     this.#applied.set(entry.index, print);
   }
 
-  /** A replica never speaks in a term that it could forget. */
+  /** A replica must make a term durable before it sends a message in that term. */
   spoke(message: Message, durableTerm: number): void {
     if (message.term > durableTerm) {
       throw new Violation('durable before said', `${message.from} said ${message.type}`);

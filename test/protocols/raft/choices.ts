@@ -1,6 +1,7 @@
 /**
- * Every chance of a run comes from one stream of bytes, named by a seed and cut at a length: both
- * are what fast-check draws and shrinks. A zero is the harmless choice, and so is all after the end.
+ * All of a run's randomness comes from one byte stream, defined by a seed and a length, which
+ * fast-check generates and shrinks. Zero is the harmless choice, and the stream yields zeros after
+ * its end.
  */
 export interface Schedule {
   readonly seed: number;
@@ -27,7 +28,7 @@ export class Choices {
   }
 }
 
-/** A small generator for what a replica draws itself: its state is the replica's own. */
+/** A small random number generator with separate state for each replica. */
 export function seededStream(seed: number): { below(bound: number): number } {
   let state = (Math.imul(seed, 2654435761) ^ 0x9e3779b9) >>> 0 || 1;
   const next = (): number => {

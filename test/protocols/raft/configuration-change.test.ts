@@ -30,7 +30,9 @@ const plain = (ids: ReadonlySet<number>): string => [...ids].join(' ');
 const shown = (c: Configuration): string =>
   `${plain(c.voters)} / ${plain(c.votersOutgoing)} / ${plain(c.learners)} / ${plain(c.learnersNext)}`;
 
-/** The reference model: one word per replica for what it is in the new half, one for the old half. */
+/**
+ * The reference model: each replica's role in the new configuration, and the voters of the old one.
+ */
 interface Model {
   readonly now: Map<number, 'voter' | 'learner'>;
   readonly old: Set<number>;
@@ -94,7 +96,10 @@ function majorities(ids: ReadonlySet<number>): number[][] {
   return groups;
 }
 
-/** Whether two groups could decide at once without a common member, joint ones by both halves. */
+/**
+ * Whether the two configurations have disjoint quorums. A joint configuration needs a quorum in
+ * both halves.
+ */
 function mayDisagree(a: Configuration, b: Configuration): boolean {
   const quorums = (c: Configuration): number[][] =>
     c.votersOutgoing.size === 0

@@ -1,11 +1,11 @@
-/** A damaged end of the log: whom such a replica elects, and when it may lead. */
+/** A replica whose log has a damaged tail: whom it votes for, and when it may lead. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { founder } from '../../../src/protocols/raft/fresh.ts';
 import type { Message, Restored } from '../../../src/protocols/raft/types.ts';
 import { alone, followersOf, SECOND, sent, statusOf, withLeader } from './scenes.ts';
 
-/** One noop of term 1 is left; up to four more entries of term 1 may have been behind it. */
+/** One no-op entry of term 1 remains. Up to four more entries of term 1 may have followed it. */
 const damaged: Restored = {
   ...founder([1, 2, 3]),
   hardState: { term: 1, vote: null, commit: 0 },
@@ -200,7 +200,7 @@ test('one damaged and one intact log that is longer: the intact one leads, nothi
   network.run(100_000);
   const { highestCommitted } = network.checkers;
   for (const host of network.hosts.values()) host.crash(0);
-  // The last synced record of one of the two that hold what was acknowledged is flipped.
+  // Corrupt the last synced record on one of the two replicas that hold the acknowledged entry.
   leader.disk.damageFrom(highestCommitted);
   network.cut.clear();
   network.boot(leader.id);

@@ -156,7 +156,7 @@ test('a replica that another message brought to a newer term still protects the 
   const receive = (message: Message, nowUs: number): readonly Effect[] =>
     raft.step({ type: 'message', message, nowUs });
   receive({ type: 'heartbeat', from: 2, to: 1, term: 4, commit: 0, round: 1 }, heardUs);
-  // An answer from before it heard the leader: 3 stands in a newer term by now.
+  // A delayed pre-vote reply shows that replica 3 has moved to a newer term.
   const late = { from: 3, to: 1, term: 5, granted: false, damaged: false } as const;
   receive({ type: 'preVoteReply', ...late }, heardUs + 1);
   assert.equal(raft.status().term, 5);

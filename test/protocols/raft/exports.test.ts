@@ -1,4 +1,4 @@
-/** `dwcp/raft` as design section 12 fixes it, so that others' suites can be run against it. */
+/** Pins the public API of `dwcp/raft`, so that third-party test suites can run against it. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import * as raft from 'dwcp/raft';
@@ -16,7 +16,7 @@ interface Change {
   id: ReplicaId;
 }
 
-/** Equal in both directions, or this file does not compile. */
+/** The types must be assignable in both directions, or this file does not compile. */
 type Same<A, B> = [A] extends [B] ? ([B] extends [A] ? true : false) : false;
 const signatures: readonly true[] = [
   true satisfies Same<raft.ReplicaId, ReplicaId>,

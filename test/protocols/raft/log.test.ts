@@ -73,7 +73,8 @@ test('where two logs may agree is never below where they do', () => {
       const follower = new RaftLog({ index: 0, term: 0 }, [...common, ...above(theirs, 1)]);
       let next = leader.lastIndex + 1;
       let messages = 0;
-      // The dialogue of probe and refusal, until the follower finds what stands before the entries.
+      // The leader probes and the follower rejects, until the follower has the entry that precedes
+      // the new ones.
       for (;;) {
         const previous = next - 1;
         const term = leader.termAt(previous) ?? -1;

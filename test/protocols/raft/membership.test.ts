@@ -1,4 +1,4 @@
-/** Members come and go while the group works. */
+/** Members join and leave while the cluster keeps working. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { ConfigurationChange } from '../../../src/protocols/raft/types.ts';
@@ -44,7 +44,7 @@ test('a joint group needs both halves: neither alone commits', () => {
   const { network, leader } = withLeader({ joiners: 2 });
   network.change(leader.id, [learn(4), learn(5)], false);
   network.run(SECOND);
-  // Without leaving by itself, so that the group stays joint.
+  // Disable the automatic exit from joint consensus, so that the configuration stays joint.
   network.input(leader.id, {
     type: 'changeConfiguration',
     requestId: 900,

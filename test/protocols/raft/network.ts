@@ -1,6 +1,6 @@
 /**
- * A small network of cores in virtual time. Latency, loss, crashes and what clients do are choices;
- * when those are used up the network is kind, and the group must make progress.
+ * A small network of cores in virtual time. Latency, loss, crashes and client requests are random
+ * choices. Once those run out, no more faults occur and the cluster must make progress.
  */
 import { membersOf } from '../../../src/protocols/raft/configuration/configuration.ts';
 import { founder, joiner } from '../../../src/protocols/raft/fresh.ts';
@@ -25,7 +25,7 @@ export interface NetworkOptions {
   readonly mutate?: Mutation;
   readonly limits?: Partial<RaftLimits>;
   readonly timing?: Partial<RaftTiming>;
-  /** Runs in place of true time on this host. */
+  /** Maps true time to a host's local clock. */
   readonly clock?: (id: number, timeUs: number) => number;
 }
 
@@ -58,7 +58,7 @@ export class Network {
   timeUs = 1_000_000;
   #isKind = false;
   readonly cut: Set<string> = new Set();
-  /** Hosts whose disk finishes nothing. */
+  /** Hosts whose disk completes no writes. */
   readonly stalled: Set<number> = new Set();
   readonly carried: Message[] = [];
   #requestId = 0;
@@ -118,7 +118,7 @@ export class Network {
     host.crash(survivors);
   }
 
-  /** Events until `untilUs`, or until `done` says so. */
+  /** Runs events for `durationUs`, or until `done` returns true. */
   run(durationUs: number, done: () => boolean = () => false): boolean {
     const endUs = this.timeUs + durationUs;
     for (;;) {
@@ -135,13 +135,13 @@ export class Network {
     }
   }
 
-  /** Until the choices are used up; then everything heals. */
+  /** Runs until the choices are used up, then heals all faults. */
   runChaos(): void {
     this.run(600_000_000, () => this.#choices.isExhausted);
     this.heal();
   }
 
-  /** After healing: the group takes a command, and whoever is in it comes to have it. */
+  /** Whether the healed cluster commits a new command and replicates it to every member. */
   makesProgress(withinUs: number): boolean {
     const wanted = this.checkers.highestCommitted + 1;
     const ask = (): void => {
@@ -330,7 +330,7 @@ export class Network {
     }
   }
 
-  /** The client hears of its command when the host that took it has applied it. */
+  /** A client is acknowledged once the host that accepted its command has applied it. */
   #acknowledge(host: TestHost, index: number, term: number): void {
     for (const [requestId, proposal] of this.#proposals) {
       if (proposal.host !== host.id || proposal.bootCount !== host.bootCount) continue;
@@ -356,7 +356,7 @@ export class Network {
     this.later(Math.max(0, atUs - this.#clock(host.id, this.timeUs)), fire);
   }
 
-  /** Both directions between `id` and everybody else. */
+  /** Cuts both directions between `id` and every other host. */
   isolate(id: number): void {
     for (const other of this.hosts.keys()) {
       if (other !== id) this.cut.add(`${id}>${other}`).add(`${other}>${id}`);

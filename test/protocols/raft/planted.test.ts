@@ -15,7 +15,7 @@ import type { Mutation } from './test-host.ts';
 
 const SEEDS = 60;
 
-/** The checkers that caught it within the seeds, until the wanted one did. */
+/** Tries seeds until the wanted checker catches the bug, and reports which checkers caught it. */
 function caughtBy(
   wanted: string,
   mutate: () => Mutation,
@@ -51,7 +51,8 @@ test('a voter that says yes to everybody elects two leaders in a term', () => {
         ? { ...effect, message: { ...effect.message, granted: true } }
         : effect,
     );
-  // Time-outs not much longer than a message takes: candidates stand at once.
+  // With timeouts barely longer than the message latency, several candidates start elections at
+  // once.
   const timing = { heartbeatUs: 3_000, electionUs: 8_000 };
   assert.equal(caughtBy('election safety', mutate, timing), 'election safety');
 });
@@ -122,7 +123,7 @@ test('a commit index that goes back is seen', () => {
 test('a leader that takes every echo for the newest one answers reads it may not', () => {
   const mutate = (): Mutation => (raft) => ({
     ...raft,
-    // A round that only the leader itself has seen is confirmed at once.
+    // The planted bug: confirm a read at once, without hearing from a quorum.
     step: (input) => {
       const effects = raft.step(input);
       if (input.type !== 'read' || raft.status().role !== 'leader') return effects;

@@ -1,4 +1,7 @@
-/** Quorums against a reference model too simple to be wrong: it tries every subset and every future. */
+/**
+ * Compares quorums with a brute-force model, which tries every subset and every outcome of the
+ * missing votes.
+ */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
@@ -21,7 +24,7 @@ const someVotes = fc
   .array(fc.tuple(fc.integer({ min: 1, max: 7 }), fc.boolean()))
   .map((pairs) => new Map(pairs));
 
-/** Every half that is not empty has more members inside `group` than outside. */
+/** True if `group` contains a majority of each non-empty half of the configuration. */
 function isQuorum(configuration: Configuration, group: ReadonlySet<number>): boolean {
   return [configuration.voters, configuration.votersOutgoing]
     .filter((half) => half.size > 0)

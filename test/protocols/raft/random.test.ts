@@ -1,4 +1,7 @@
-/** Random schedules: loss, doubles, reordering, crashes that lose unsynced writes, new members. */
+/**
+ * Random schedules with loss, duplication, reordering, crashes that lose unsynced writes, and new
+ * members.
+ */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';

@@ -1,4 +1,4 @@
-/** Reads by the guarantee that their caller names. */
+/** Tests reads under each consistency guarantee that a caller can request. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Effect } from '../../../src/protocols/raft/types.ts';
@@ -67,7 +67,7 @@ test('a lease is never used again in a term once leadership was handed over', ()
   const { network, leader } = withLeader();
   const [successor] = followersOf(network, leader);
   assert.ok(successor !== undefined);
-  // The hand-over is on its way for ever: it may still arrive.
+  // The transfer message never arrives, but the leader must assume that it still might.
   network.cut.add(`${leader.id}>${successor.id}`);
   network.input(leader.id, { type: 'transferLeadership', to: successor.id });
   const read = network.read(leader.id, { maxDriftPpm: 0 });
@@ -112,8 +112,8 @@ test('more reads than the bound are refused, not kept', () => {
 });
 
 /**
- * The leader's clock runs slow and is cut off from the rest, whose clocks run fast; it is asked for
- * lease reads all the while, as the rest elect another leader and commit.
+ * Counts stale lease reads. The leader is cut off and its clock runs slow. The others, whose clocks
+ * run fast, elect a new leader and commit, while the old one keeps getting lease reads.
  */
 function staleReads(driftPpm: number, declaredPpm: number): number {
   let stale = 0;

@@ -1,4 +1,7 @@
-/** The log: what is counted, how far it may run ahead, and how it comes together again. */
+/**
+ * Log replication: which entries count towards a commit, how far the leader may run ahead, and how
+ * diverged logs converge.
+ */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { founder } from '../../../src/protocols/raft/fresh.ts';
@@ -7,7 +10,7 @@ import type { Input, Raft } from '../../../src/protocols/raft/types.ts';
 import { Network } from './network.ts';
 import { followersOf, statusOf, withLeader } from './scenes.ts';
 
-/** Steps one core through a life; every write is durable at once. */
+/** Returns a function that steps one core, with every write durable at once. */
 function driven(raft: Raft): (nowUs: number, input: Input) => void {
   return (nowUs, input) => {
     for (const effect of raft.step({ ...input, nowUs })) {

@@ -1,4 +1,4 @@
-/** The beginnings of Raft's tests: a lone core, or a group with a leader. */
+/** Starting points for Raft tests: a single core, or a cluster with a leader. */
 import { createRaft } from '../../../src/protocols/raft/raft.ts';
 import type {
   Effect,
@@ -29,7 +29,7 @@ export function sent<T extends Message['type']>(
   );
 }
 
-/** A kind network whose leader has committed in its own term. */
+/** A fault-free network whose leader has committed an entry in its own term. */
 export function withLeader(options: Partial<NetworkOptions> = {}): {
   readonly network: Network;
   readonly leader: TestHost;

@@ -14,7 +14,7 @@ import type { Entry } from '../../../src/protocols/raft/types.ts';
 
 const LIMITS = { sessions: 3, answersPerSession: 4 };
 
-/** Remembers every command it ran; answers with how many there were. */
+/** Records every command that it executes, and replies with their number. */
 class Recorder implements Application {
   ran: number[] = [];
 
@@ -92,7 +92,8 @@ test('however often and in whatever order commands come again, each runs once', 
         assert.equal(outcome.answer[0], before ?? answers.size + 1);
         answers.set(sequence, outcome.answer[0] ?? 0);
         if (cuts[at] !== true) continue;
-        // Another replica takes over from a snapshot, with the sessions or (planted) without.
+        // Another replica takes over from a snapshot, with the sessions or, as a planted bug,
+        // without them.
         const bytes = machine.encode();
         application = new Recorder();
         machine = new SessionMachine(application, LIMITS);
@@ -108,7 +109,7 @@ test('however often and in whatever order commands come again, each runs once', 
   assert.ok(fc.check(runs(false), { numRuns: 200 }).failed, 'a forgotten answer is seen');
 });
 
-/** A snapshot whose session is there but remembers no answer. */
+/** Builds a snapshot that has the session but none of its cached replies. */
 function withoutAnswers(_: Uint8Array, application: Uint8Array, index: number): Uint8Array {
   const fresh = new SessionMachine(new Recorder(), LIMITS);
   fresh.apply([entry(1, { kind: 'open' })]);

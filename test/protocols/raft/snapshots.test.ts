@@ -1,4 +1,6 @@
-/** Snapshots: cut where the log says, sent in chunks, taken up where they were left. */
+/**
+ * Snapshots are taken at the right log position, sent in chunks, and resumed after an interruption.
+ */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { founder } from '../../../src/protocols/raft/fresh.ts';
@@ -8,7 +10,10 @@ import type { Network } from './network.ts';
 import { followersOf, SECOND, statusOf, withLeader } from './scenes.ts';
 import type { TestHost } from './test-host.ts';
 
-/** A follower so far behind that its entries are compacted everywhere, still cut off. */
+/**
+ * Sets up a follower that is still cut off, and so far behind that the entries it needs are
+ * compacted everywhere.
+ */
 function withStraggler(): { network: Network; leader: TestHost; straggler: TestHost } {
   const { network, leader } = withLeader({ limits: { snapshotChunkBytes: 2 } });
   const [straggler] = followersOf(network, leader);
@@ -149,7 +154,7 @@ test('what was installed stays until a slow state machine has taken it over, tho
     digest: `of ${index}`,
     configuration: restored.snapshot.configuration,
   });
-  /** What comes of it, with a disk that is done at once. */
+  /** Returns an input's effects, with disk writes completing at once. */
   const step = (input: Timed<Input>): readonly Effect[] => {
     const effects = raft.step(input);
     return effects.flatMap((effect) => {

@@ -1,10 +1,10 @@
-/** The simulator's store, synced write by write, with the damage that a test does by hand. */
+/** The simulator's Raft store, synced one write at a time, with methods for a test to damage it. */
 import assert from 'node:assert/strict';
 import { RaftStore, type StoreWrite } from '../../../sim/raft/store.ts';
 import type { Restored, Snapshot } from '../../../src/protocols/raft/types.ts';
 
 export class TestDisk extends RaftStore {
-  /** Asked for and not durable. */
+  /** Writes that were requested but are not durable yet. */
   readonly queue: StoreWrite[] = [];
   readonly #taken: Snapshot[] = [];
   #damagedIndex: number | null = null;
@@ -27,7 +27,7 @@ export class TestDisk extends RaftStore {
     return { ...super.restored(), damagedIndex: this.#damagedIndex };
   }
 
-  /** A write without a token happens at once when nothing stands before it. */
+  /** Queues a write without a token. It happens at once if the queue was empty. */
   later(write: StoreWrite): void {
     if (this.queue.push(write) === 1) this.syncNext();
   }
@@ -40,7 +40,7 @@ export class TestDisk extends RaftStore {
     return this.sync(1) ?? this.syncNext();
   }
 
-  /** The first `survivors` writes that were under way happen to be there. */
+  /** Simulates a power loss in which only the first `survivors` pending writes reach the disk. */
   losePower(survivors: number): void {
     for (let count = 0; count < survivors; count += 1) this.syncNext();
     this.queue.length = 0;
@@ -58,17 +58,20 @@ export class TestDisk extends RaftStore {
     }
   }
 
-  /** Synced entries from here on turn out to be unreadable. */
+  /** Makes the synced entries from `index` on unreadable. */
   damageFrom(index: number): void {
     this.tear(0);
     const { hardState, entries } = this.restored();
-    // An entry that is written again drops all entries behind it.
+    // Rewriting an entry drops all entries after it.
     const last = entries.find((entry) => entry.index === index - 1) ?? assert.fail('none is left');
     this.write({ type: 'persist', token: 0, hardState, entries: [last], snapshot: null });
     this.sync(1);
   }
 
-  /** A last write of up to so many entries is damaged: torn, or synced and flipped, nobody can say. */
+  /**
+   * Marks a last write of up to `count` entries as damaged. The replica cannot tell whether it was
+   * torn or corrupted after the sync.
+   */
   tear(count: number): void {
     const { entries, snapshot } = this.restored();
     this.#damagedIndex = (entries.at(-1) ?? snapshot).index + count;

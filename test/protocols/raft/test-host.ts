@@ -1,4 +1,7 @@
-/** One host of the test network: a core, its disk, its state machine, and what it wrote down. */
+/**
+ * One host of the test network: a core, its disk, its state machine, and a record of the entries it
+ * wrote.
+ */
 import { createRaft } from '../../../src/protocols/raft/raft.ts';
 import type {
   Effect,
@@ -25,7 +28,7 @@ export interface HostOptions {
   readonly mutate: Mutation;
 }
 
-/** The state of the test's state machine: how many commands, and a number that all of them shape. */
+/** The test state machine's state: the number of commands, and a checksum over all of them. */
 interface Machine {
   index: number;
   count: number;
@@ -39,7 +42,7 @@ export class TestHost implements Observed {
   readonly #random: { below(bound: number): number };
   raft: Raft | null = null;
   bootCount = 0;
-  /** Sends that wait for a token. */
+  /** Messages that wait for a write's token to become durable. */
   held: Send[] = [];
   /** apply, restore, takeSnapshot: strictly in order. */
   machineQueue: Effect[] = [];
@@ -81,7 +84,7 @@ export class TestHost implements Observed {
     this.timers = new Map();
   }
 
-  /** Takes down what the core wrote, whether durable yet or not; calls back per new entry. */
+  /** Records what the core wrote, whether durable yet or not, and calls back for each new entry. */
   write(
     entries: readonly Entry[],
     snapshot: Snapshot | null,

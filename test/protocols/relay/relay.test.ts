@@ -18,7 +18,7 @@ function relay(...inputs: readonly RelayInput[]): RelayCore {
   return core;
 }
 
-/** What a step asked for, in few words. */
+/** Summarises a step's effects. */
 function words(effects: readonly RelayEffect[]): readonly string[] {
   return effects.map((effect) =>
     effect.type === 'say' ? `say ${effect.message.type}` : effect.type,

@@ -12,7 +12,7 @@ import { Records } from '../../../src/protocols/sync/records.ts';
 
 const HOUR_US = 3.6e9;
 
-/** Hosts a, b and c in a row. The clock of each is an hour ahead of the one before. */
+/** Hosts a, b and c, connected in a chain. Each clock is an hour ahead of the previous host's. */
 class Row {
   readonly cores = new Map<string, Records>();
   nowUs = 0;

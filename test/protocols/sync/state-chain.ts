@@ -1,4 +1,4 @@
-/** Cores of bulk state on simulated hosts, each with a shelf that holds hashes in the place of chunks. */
+/** Bulk-state cores on simulated hosts, whose stores keep only the hashes of chunks. */
 import assert from 'node:assert/strict';
 import { calmPlan, World } from '../../../sim/index.ts';
 import { decodeState, encodeState } from '../../../src/actors/sync/state/wire.ts';
@@ -13,15 +13,15 @@ const NAMES = ['o', 'a', 'b', 'c'];
 
 export class StateChain {
   readonly world: World;
-  /** By host: chunks that it sent. */
+  /** The number of chunks that each host sent. */
   readonly served: Record<string, number> = { o: 0, a: 0, b: 0, c: 0 };
-  /** By host: when it had the whole state. */
+  /** When each host had the whole state. */
   readonly arrivedUs: Record<string, number> = {};
   readonly refused: Set<string> = new Set();
   readonly open: Set<ChunkTransfer> = new Set();
-  /** Hosts whose chunks arrive changed. */
+  /** Hosts whose chunks arrive corrupted. */
   readonly liars: Set<string> = new Set();
-  /** Hosts that answer and send no chunk. */
+  /** Hosts that reply but never send a chunk. */
   readonly misers: Set<string> = new Set();
   outcome: Outcome<readonly StateProgress[]> | null = null;
   readonly #shelves = new Map(NAMES.map((name) => [name, new Set<string>()]));

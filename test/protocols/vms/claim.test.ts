@@ -6,7 +6,7 @@ import { Scene } from './scene.ts';
 
 const REVIEW: ClaimInput = { type: 'review', nowUs: 0 };
 
-/** Returns the step function of a claim of v at host a, which waits until time 10. */
+/** Returns the step function for host a's claim of the VM v, with a deadline at time 10. */
 function claim(scene: Scene, knows: Partial<ClaimKnowledge> = {}): (input: ClaimInput) => string {
   const core = new Claim(
     { vm: 'v', operator: 'ann', from: null, choice: null, untilUs: 10 },

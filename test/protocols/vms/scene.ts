@@ -61,7 +61,7 @@ export class Scene {
   }
 }
 
-/** The hosts that answered, each with the VMs that it runs. */
+/** Builds a survey result from the hosts that answered and the VMs that each runs. */
 export function surveyed(running: Readonly<Record<string, readonly string[]>>): VmInput {
   const hosts = Object.entries(running).map(([name, vms]) => {
     const facts = vms.map((vm) => ({ ...EMPTY_VM, name: vm }));
@@ -81,7 +81,7 @@ export function shown(effects: VmEffects<unknown>): string {
   return texts.join(', ');
 }
 
-/** The effects of each input, in short. */
+/** Steps the core through the inputs, and returns a summary of each one's effects. */
 export function steps(core: VmCore<unknown>, ...inputs: readonly VmInput[]): readonly string[] {
   return inputs.map((input) => shown(core.step(input)));
 }

@@ -1,4 +1,4 @@
-/** The direct path in the scenario `migration`: the three wrong orders are planted, and found. */
+/** Plants three ordering bugs in the direct path, which the `migration` scenario must find. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { HostGuests } from '../../../sim/hypervisor/host-guests.ts';

@@ -54,7 +54,7 @@ test('histories known good are linearizable', () => {
       [1, 0, 10, write(1)],
       [2, 10, 11, read, null],
     ],
-    // Of unknown outcome: seen late, or never.
+    // A write with an unknown outcome may take effect late, or never.
     [
       [1, 0, null, write(1)],
       [2, 5, 6, read, null],
@@ -81,24 +81,24 @@ test('histories known bad are violations', () => {
       [1, 0, 1, write(1)],
       [2, 2, 3, read, null],
     ],
-    // New, then old again.
+    // A read sees the new value, and a later read sees the old one.
     [
       [1, 0, 100, write(1)],
       [2, 1, 2, read, 1],
       [3, 3, 4, read, null],
     ],
-    // Seen, then gone, although its outcome is unknown.
+    // A write with an unknown outcome is seen, and then disappears.
     [
       [1, 0, null, write(1)],
       [2, 5, 6, read, 1],
       [3, 7, 8, read, null],
     ],
-    // Read before it was called.
+    // A value is read before its write was invoked.
     [
       [1, 5, null, write(1)],
       [2, 1, 2, read, 1],
     ],
-    // Two orders of the same writes.
+    // Reads observe the same writes in two different orders.
     [
       [1, 0, 9, write(1)],
       [2, 0, 9, write(2)],
@@ -161,7 +161,7 @@ test('keys are independent, and a violation names its key', () => {
   assert.deepEqual(result.witness.operation, stale);
 });
 
-/** Tries every order: right by being dumb. */
+/** A brute-force reference checker that tries every order. */
 function dumb(ops: readonly Operation<CasRegisterInput, unknown>[]): boolean {
   const model = models.casRegister;
   const search = (
@@ -247,7 +247,7 @@ function honestHistory(options: {
   readonly operations: number;
   readonly clients: number;
   readonly unknownPercent: number;
-  /** Few values make histories that only a search can judge. */
+  /** The number of distinct values. With few of them, only a full search can decide a history. */
   readonly values: number;
 }): Operation<CasRegisterInput, unknown>[] {
   const random = new Xoshiro('honest history');
@@ -295,7 +295,7 @@ test('it stays fast on long histories, good and bad, with many outcomes unknown'
   }
 });
 
-/** A history that an honest object did not give, in `lies` places. */
+/** Falsifies a correct history in `lies` places. */
 function corrupted(
   ops: readonly Operation<CasRegisterInput, unknown>[],
   lies: number,
@@ -314,7 +314,7 @@ function corrupted(
   return changed;
 }
 
-/** Seconds on a machine of its own; the whole suite shares two cores. */
+/** This takes seconds on an idle machine, but the whole suite shares two cores. */
 const SOON_MS = 40_000;
 
 test('long bad histories of compare-and-swap with unknown outcomes are violations within seconds', () => {

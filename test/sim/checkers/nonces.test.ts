@@ -1,4 +1,4 @@
-/** What the checker of keys and nonces says of one encryption after another. */
+/** How the key and nonce checker judges sequences of encryptions. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { Nonces } from '../../../sim/checkers/nonces.ts';

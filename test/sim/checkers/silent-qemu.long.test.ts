@@ -1,4 +1,7 @@
-/** A source QEMU that falls silent in scenario `migration`: the shipped code outlasts it, and code that does not is found. */
+/**
+ * A source QEMU stops responding in the `migration` scenario. The production code must survive
+ * that, and the checkers must catch code that does not.
+ */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { SimQemuProcess } from '../../../sim/hypervisor/qemu/process.ts';
@@ -21,7 +24,10 @@ const small = { hosts: 3, timing: { chaosUs: 10_000_000 }, workload: { operation
 const run = (seed: number) =>
   simulate(migrationScenario({ hasPostcopy: true }), { seed, ...small });
 
-/** The first QEMU of each world that is sent `command` falls silent. `work` can ask whether one has. */
+/**
+ * The first QEMU in each world that receives `command` stops responding. `work` can ask whether
+ * that has happened.
+ */
 function silentAt(command: string, work: (hasStruck: () => boolean) => void): void {
   const struck = new Set<unknown>();
   const silencing = (original: Execute): Execute =>

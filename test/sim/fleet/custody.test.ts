@@ -318,7 +318,10 @@ describe('an agent whose records are older than its VM', () => {
 });
 
 describe('voters that are removed', () => {
-  /** The disk of `slow` stalls once all removals are decided, so the change of the configuration takes seconds. */
+  /**
+   * The disk of `slow` stalls once all removals are decided, so the configuration change takes
+   * seconds.
+   */
   function leave(group: Group, names: readonly string[], slow: string): readonly string[] {
     const answers: string[] = [];
     for (const host of names) {

@@ -1,4 +1,7 @@
-/** The bound on links that docs/internals/links.md states, from the rules by which hosts want links. */
+/**
+ * Checks the bound on links in docs/internals/links.md against the rules by which hosts choose
+ * their links.
+ */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { feedersOf } from '../../../src/protocols/membership/feeders.ts';

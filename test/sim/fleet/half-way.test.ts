@@ -1,4 +1,6 @@
-/** Changes of a group of whole agents that a death cuts short, or that remove the host that was asked. */
+/**
+ * Membership changes that are interrupted by a crash, or that remove the host handling the request.
+ */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { Group, refusal } from '../agent-group.ts';

@@ -1,4 +1,7 @@
-/** Whole agents in a group too large for links between all pairs. Each test goes on where the last one ended. */
+/**
+ * Complete agents in a cluster too large for a full mesh of links. Each test continues from the
+ * previous one's state.
+ */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { feedersOf } from '../../../src/protocols/membership/feeders.ts';
@@ -7,7 +10,10 @@ import type { Completion, Outcome } from '../../../src/util/errors.ts';
 import { Group, refusal } from '../agent-group.ts';
 
 const NAMES = [...'abcdefghijklmnopqr'];
-/** In the middle, so that some hosts dial their voter and others have to knock. */
+/**
+ * The voters' names sort in the middle, so that some hosts dial their voter and others must ask it
+ * to dial them.
+ */
 const VOTERS = ['h', 'i', 'j'];
 const OTHERS = NAMES.filter((name) => !VOTERS.includes(name));
 const FED_MAX = 3;
@@ -30,7 +36,7 @@ function feederOf(name: string): string | undefined {
   return feedersOf(name, { voters: VOTERS, others: OTHERS, fedMax: FED_MAX })[0];
 }
 
-/** The host hears the log, over the links that docs/internals/links.md names and no others. */
+/** True if the host follows the log, and has only the links that docs/internals/links.md lists. */
 function isFrugal(name: string): boolean {
   const isNeeded = (peer: string) =>
     neighboursOf(name).includes(peer) ||
@@ -51,7 +57,7 @@ function answerTo<T>(ask: (done: Completion<T>) => void): T {
 
 test('hosts keep links to their neighbours, their feeder and those that they feed, and still hold the records of all', () => {
   group.until(() => VOTERS.every(hasLeader), 'a leader');
-  // The last host calls a host without a vote.
+  // The last host joins through a non-voter.
   for (const name of OTHERS)
     assert.equal(refusal(group.join(name, name === 'r' ? 'a' : 'i')), 'done');
   group.until(() => NAMES.every(isFrugal), 'links that nobody needs are closed', 40);
@@ -67,7 +73,8 @@ test('moves and plans open the links that they need, which close again afterward
     group.until(() => !group.agents.isLaunching(vm), `${vm} runs`);
     const check = { id: '00000000000f', guestName: vm, options: { to }, linkBytesPerSec: 0 };
     if (index === 0) {
-      // Simulated hypervisors cannot check a guest. Any answer will do that came after the link.
+      // Simulated hypervisors cannot check a guest, so accept any answer that arrives after the
+      // link is up.
       const isLinked = answerTo<boolean>((answer) => {
         const done = () => answer({ ok: true, value: linksOf(from).includes(to) });
         group.node(from).actor.tell({ type: 'dryRun', step: 'begin', ...check, done });

@@ -1,4 +1,6 @@
-/** The scenario `fleet`: seeds hold, and each of its checkers finds the bug that it is there for. */
+/**
+ * The `fleet` scenario: seeds pass on correct code, and each checker finds the bug planted for it.
+ */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { simNotary } from '../../../sim/fleet/notary.ts';
@@ -15,7 +17,7 @@ import { assertFound, planted } from '../planted.ts';
 
 const HOSTS = 12;
 
-/** Hears and says everything but the statements that `keeps` drops. */
+/** A Membership that ignores the statements for which `keeps` returns false. */
 function forgetful(
   keeps: (statement: Statement, self: string) => boolean,
 ): new (
@@ -38,7 +40,7 @@ function forgetful(
   };
 }
 
-/** Says everything thirty times. */
+/** Sends every message thirty times. */
 class Talkative extends Membership {
   override step(input: MembershipInput): readonly MembershipEffect[] {
     return super.step(input).flatMap((effect): readonly MembershipEffect[] => {
@@ -83,7 +85,7 @@ describe('the scenario of a fleet', () => {
   it('finds a host that does not object when it is taken for dead', () => {
     const Core = forgetful(({ member }, self) => member !== self);
     const scenario = fleetScenario({ make: (options) => new Core(options) });
-    // Long enough for a suspicion, too short for a death.
+    // Long enough for the host to be suspected, but not to be declared dead.
     const pause = { kind: 'pause', host: 0, atUs: 0, forUs: 3_500_000 } as const;
     const options = { hosts: HOSTS, plan: { ...calmPlan, faults: [pause] } };
     assertFound({

@@ -16,7 +16,7 @@ export class Site extends Group {
     this.settles();
   }
 
-  /** The agents that are up have a leader among them, and links to each other alone. */
+  /** Waits until the running agents have a leader among them, and links only to each other. */
   settles(): void {
     const up = this.world.hosts.filter((host) => host.up).map(({ name }) => name);
     const isSettled = (name: string): boolean =>
@@ -92,7 +92,7 @@ export class Site extends Group {
     this.settles();
   }
 
-  /** Takes the host's records, as a backup does. The result puts them back in the place of the later ones. */
+  /** Backs up the host's records. Returns a function that restores them over the newer ones. */
   backUp(name: string): () => void {
     const { disk } = this.host(name);
     const saved = Object.entries(disk.durableState());

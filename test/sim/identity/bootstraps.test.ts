@@ -1,4 +1,7 @@
-/** Whole agents get a cluster identity, and keep apart from a second bootstrap and from directories that forgot. */
+/**
+ * Complete agents get a cluster identity, and reject a second bootstrap and data directories that
+ * have lost state.
+ */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { refusal } from '../agent-group.ts';

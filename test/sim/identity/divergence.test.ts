@@ -27,7 +27,8 @@ for (const engine of ['raft', 'pbft'] as const) {
     assert.ok(cluster.logged.includes(`a: the replicated state of "d" differs from this host's`));
     assert.equal(cluster.register('d', 'vm2'), 'ERR_DWCP_CORRUPT');
 
-    // News of a VM is what makes a host kill its copy.
+    // Record the ownership changes that d reports, because such a change is what makes a host kill
+    // its copy.
     const heard: string[] = [];
     cluster.group.node('d').ownership.onChange((vm) => heard.push(vm));
     assert.equal(cluster.register('a', 'vm3'), 'done');

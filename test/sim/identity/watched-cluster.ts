@@ -73,7 +73,7 @@ export class WatchedCluster {
     return Object.fromEntries(files.map(([name, bytes]) => [name, bytes.slice()]));
   }
 
-  /** The agent may halt from now on. */
+  /** Restarts the agent on these files, and allows it to halt from now on. */
   restartOn(name: string, files: Files): void {
     const host = this.group.host(name);
     this.group.agents.dismissed.add(name);

@@ -1,4 +1,7 @@
-/** Each checker of scenario `operations` against the fault that it is there for, planted in a calm site. */
+/**
+ * Each checker of the `operations` scenario must catch its fault, planted in an otherwise
+ * fault-free cluster.
+ */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { storageOf } from '../../../sim/hypervisor/disk/storage.ts';
@@ -20,7 +23,9 @@ interface Scene extends Pick<OperationsRun, 'site' | 'checks'> {
   readonly other: SimHost;
 }
 
-/** `plant` runs once the VMs do, and may return a script. This returns the run's violation. */
+/**
+ * `plant` is called once the VMs are running, and may return a script. Returns the run's violation.
+ */
 function finding(plant: (scene: Scene) => unknown): string {
   const onRun = ({ site, checks }: OperationsRun): void => {
     const op = new Operator(site, 'test');
@@ -40,7 +45,10 @@ function finding(plant: (scene: Scene) => unknown): string {
   return violation === null ? 'none' : `${violation.checker}: ${violation.message}`;
 }
 
-/** Ends the run with what a final check says now, to spare the test the wrap-up's patience. */
+/**
+ * Ends the run with a final check's current result, so that the test need not wait for the
+ * wrap-up's timeout.
+ */
 function report({ site }: Scene, problem: string | null): void {
   if (problem !== null) site.world.violate('final', problem);
 }

@@ -1,4 +1,7 @@
-/** Faults that seeds of scenario `operations` have found, each brought about at a calm site. */
+/**
+ * Reproduces faults that seeds of the `operations` scenario found, each in an otherwise fault-free
+ * cluster.
+ */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { SimQemu } from '../../../sim/hypervisor/qemu/qemu.ts';

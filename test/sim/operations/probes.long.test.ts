@@ -5,7 +5,7 @@ import { loadScenario } from '../../../sim/campaign/registry.ts';
 
 for (const scenario of ['operations', 'migration']) {
   it(`a campaign of ${scenario} fails when it misses a probe, unless it is too short to expect one`, async () => {
-    // The runs end before any agent has started, so they reach nothing and cost nothing.
+    // The runs end before any agent has started, so they reach no probe and take no time.
     const simulate = { timing: { setUpUs: 0, chaosUs: 1, progressUs: 0 } };
     const options = { scenario, workers: 1, checkDeterminism: false, commit: '', simulate };
     const run = (count: number) => {

@@ -1,4 +1,4 @@
-/** The viewer as people see it. The page and a screenshot stay in build/page. */
+/** Tests the viewer in a browser. The page and a screenshot are left in build/page. */
 import assert from 'node:assert/strict';
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { test } from 'node:test';

@@ -1,4 +1,4 @@
-/** Drives one of the source's machines by hand, and keeps what it asked for. */
+/** Drives one of the source's state machines by hand, and records its effects. */
 import assert from 'node:assert/strict';
 import type { Machine, ProcessInput } from '../../../../src/protocols/qemu/machine.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../../../src/util/errors.ts';
