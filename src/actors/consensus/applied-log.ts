@@ -23,7 +23,7 @@ export interface AppliedHooks extends ReplicaHooks {
 
 export type OwnershipListener = (vm: string, now: VmOwnership | null) => void;
 
-/** The initial state of an era's log. */
+/** The initial state of the log in one era, which is a period with one consensus engine. */
 export interface Beginning {
   readonly initialVoters: readonly string[];
   /** The engine of the first era; default `raft`. */
@@ -53,9 +53,12 @@ export class AppliedLog {
   readonly hostListeners: (() => void)[] = [];
   /** Called after entries were applied, and when an era begins. */
   readonly entryListeners: (() => void)[] = [];
-  /** The log has accepted this start of the agent, so all earlier entries have been applied. */
+  /**
+   * True once the log has recorded the current start of this agent. That proves that this host has
+   * applied every entry committed before it started.
+   */
   hasCaughtUp = false;
-  /** Called when the core's voter set changes, and when that change commits. */
+  /** Called when the consensus engine's voter set changes, and again when that change commits. */
   readonly voterListeners: (() => void)[] = [];
   /**
    * This host was removed from the cluster, its vote is no longer needed, and it will shut down.
@@ -65,7 +68,10 @@ export class AppliedLog {
   beforeLeaving: (done: () => void) => void = (done) => done();
   /** The hosts whose state digest differs from ours at the same log index. */
   disagreeing: readonly string[] = [];
-  /** Where our state diverged from the majority's, and the VMs that listeners knew at that time. */
+  /**
+   * Set while this host's replicated state differs from the majority's. Holds the log position of
+   * the mismatch, and the VMs that listeners had been told about until then.
+   */
   #outvoted: { readonly at: LogPoint; readonly vms: readonly VmOwnership[] } | null = null;
   #hostsVersion = 0;
   #beginning: Beginning;
@@ -117,7 +123,8 @@ export class AppliedLog {
   }
 
   /**
-   * Hooks for a new replica, which becomes active once it has caught up and `mayTakeOver` agrees.
+   * Creates a second state machine for a new replica and returns its callbacks. It replaces the
+   * active state machine once it has applied at least as much of the log and `mayTakeOver` agrees.
    */
   successor(
     initialVoters: readonly string[],
@@ -135,7 +142,10 @@ export class AppliedLog {
     });
   }
 
-  /** Call after the previous era's engine has stopped. */
+  /**
+   * Switches to the state machine of a new era (a new log, possibly under another consensus engine)
+   * and notifies all listeners. Call it after the previous engine has stopped.
+   */
   beginEra(beginning: Beginning): void {
     const before = this.machine;
     this.#beginning = beginning;
@@ -151,8 +161,8 @@ export class AppliedLog {
   }
 
   /**
-   * Whether the core may need the vote of `host`. This stays true for a while after the host table
-   * has dropped a voter.
+   * Whether the consensus engine may still need the vote of `host`. This stays true for a while
+   * after a voter's removal is applied, until the new voter set has committed.
    */
   mayNeedVoteOf(host: string): boolean {
     const { status } = this;

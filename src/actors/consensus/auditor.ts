@@ -54,7 +54,10 @@ class Auditor {
   readonly #options: AuditorOptions;
   readonly #core: DigestComparison;
   readonly #linked = new Set<string>();
-  /** The actor already knows that the log has advanced, so further entries need not notify it. */
+  /**
+   * True from the first newly applied entry until the log is idle again. It avoids sending the
+   * actor one `applied` message per entry.
+   */
   #isAwake = false;
 
   constructor(options: AuditorOptions, context: Context) {
@@ -147,7 +150,9 @@ class Auditor {
   }
 
   /**
-   * Persists the divergence, so that a restarted agent does not act before it has compared again.
+   * Records that this host's state differs from the majority's, or clears that with null. The
+   * record is stored on disk, so a restarted agent still refuses VM operations until the states
+   * match.
    */
   #setOutvoted(at: LogPoint | null): void {
     const { log, storage, report } = this.#options;

@@ -32,7 +32,10 @@ export interface ChangesOptions {
   readonly self: string;
   readonly log: AppliedLog;
   readonly ownership: Ownership;
-  /** The actor for changes that need a new era or the consent of several hosts. */
+  /**
+   * The actor that handles changes which need several hosts' consent or a new log: switching the
+   * consensus engine, and every change under PBFT.
+   */
   readonly steward: ActorRef<StewardMessage>;
   readonly isConnected: (host: string) => boolean;
   readonly healthOf: (host: string) => HostHealth;
@@ -40,7 +43,7 @@ export interface ChangesOptions {
   readonly call: (address: HostPort, done: Completion<string>) => void;
 }
 
-/** Completes with the cluster's hosts once the requested voter set is in effect. */
+/** A callback that receives the cluster's hosts once the requested voter set is in effect. */
 type Changed = Completion<readonly GroupMember[]>;
 
 /** If `tell` returns `full` or `dead`, the sender must complete `done` itself. */
@@ -50,7 +53,8 @@ export type ChangesMessage =
       readonly change: GroupChange;
       readonly done: Changed;
       /**
-       * The change was already delayed once, for the log to learn of a VM that just left the host.
+       * Set when the change is retried after a short delay. The delay lets the log record a VM that
+       * has just migrated off the host being removed. A change is delayed only once.
        */
       readonly hasWaited?: true;
     }
@@ -75,10 +79,16 @@ interface UnderWay {
 type ChangesContext = ActorContext<ChangesMessage>;
 
 const TIMEOUT_MS = 5_000;
-/** How long to wait for a change. A learner must fetch a snapshot, but an operator is waiting. */
+/**
+ * How long a cluster change may take before it is reported as failed. It must allow a new voter to
+ * fetch a snapshot, without keeping the operator waiting too long.
+ */
 const WATCH_US = 25_000_000;
 const LOOK_EVERY_US = 50_000;
-/** A migration ends when the destination runs the VM. The log records that within this time. */
+/**
+ * How long to delay a host's removal when it still seems to hold a VM's last copy. The log records
+ * a completed migration slightly after the destination starts running the VM.
+ */
 const REPORT_WITHIN_US = 2_000_000;
 
 export function spawnChanges(
@@ -177,7 +187,9 @@ class Changes {
     this.#propose(commandOf(change), context);
   }
 
-  /** The VMs that the change would leave without their current disks or their last copy. */
+  /**
+   * The VMs whose only up-to-date disks or last frozen copy are on the host that `change` removes.
+   */
   #lastCopies(change: GroupChange): readonly string[] {
     const isRemoval = change.type === 'remove' || change.type === 'replace';
     if (!isRemoval || change.hostIsFenced === true) return [];
@@ -238,7 +250,8 @@ class Changes {
     const members = membersOf(this.#options);
     const { self, log } = this.#options;
     const { change } = underWay;
-    // A departing voter never receives the configuration that excludes it.
+    // A voter that removes itself never receives the final configuration, so it cannot wait for
+    // that. Its removal counts as done once it is about to shut down.
     const isLeave = change.type === 'remove' && change.host === self;
     const isOwnEnd = log.isLeaving && change.type !== 'add' && change.host === self;
     if (isOwnEnd || (!isLeave && isDone(change, log.group().voters, members))) {

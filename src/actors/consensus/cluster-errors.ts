@@ -8,7 +8,10 @@ import { KEEP_OLD_DIRECTORY } from '../../util/hints.ts';
 
 const JOIN_AGAIN = 'start its agent with an empty data directory and "group: { join: true }"';
 
-/** The peer receives the message but not the hint, so the message includes the remedy. */
+/**
+ * The error for a peer whose dwcp release is too old for this cluster. The peer is sent the message
+ * but not the hint, so the message itself says what to do.
+ */
 export function olderRelease(peer: string, identity: string): DwcpError {
   const what = `"${peer}" runs an older release of dwcp, and cluster ${identity} uses data format 3: upgrade dwcp on "${peer}"`;
   return new DwcpError('ERR_DWCP_VERSION', what, {

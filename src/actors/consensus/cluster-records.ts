@@ -23,12 +23,16 @@ const DIRECTORY_KEY = 'owner/directory';
 const CLUSTER_KEY = 'owner/cluster';
 const OUTVOTED_KEY = 'owner/outvoted';
 /**
- * How many starts are remembered. A restored backup that is started more often than this without
- * contacting a peer can no longer be told from the original.
+ * How many agent starts a data directory remembers. Peers' reports are compared with this history
+ * to detect a directory restored from a backup. A copy that is started more often than this without
+ * contacting a peer goes undetected.
  */
 const HISTORY_MAX = 256;
 
-/** Throws `ERR_DWCP_CORRUPT`. A directory without an id gets `newId`. */
+/**
+ * Reads what the data directory has stored about itself and its cluster. A directory without an id
+ * gets one from `newId`. Throws `ERR_DWCP_CORRUPT` if a record is unreadable.
+ */
 export function readClusterMemory(records: Records, newId: () => string): ClusterMemory {
   const { id = newId(), history = [] } = records.fields(DIRECTORY_KEY) ?? {};
   if (typeof id !== 'string' || !isHistory(history)) throw damaged(DIRECTORY_KEY);
@@ -44,7 +48,10 @@ export function readClusterMemory(records: Records, newId: () => string): Cluste
   return { known: { ...known, directoryId: id }, history: starts, outvotedAt };
 }
 
-/** Records a start. If the log rejected the previous start, this one reuses its boot count. */
+/**
+ * Adds an agent start to the history. It replaces any start with the same or a higher boot count,
+ * which exists if the log rejected the previous start and its count was reused.
+ */
 export function withStart(memory: ClusterMemory, start: PastStart): ClusterMemory {
   const earlier = memory.history.filter(({ bootCount }) => bootCount < start.bootCount);
   return { ...memory, history: [...earlier, start].slice(-HISTORY_MAX) };
@@ -65,7 +72,8 @@ export function keepOutvoted(storage: Storage, at: LogPoint | null, done: Comple
 }
 
 /**
- * Persists this host's introduction, one write at a time. Only the latest pending value is kept.
+ * Stores this host's introduction (the cluster identity and agent starts that it reports to peers)
+ * on disk. Runs one write at a time, and keeps only the newest value while a write is running.
  */
 export class IntroductionKeeper {
   readonly #storage: Storage;

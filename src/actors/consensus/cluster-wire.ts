@@ -1,4 +1,7 @@
-/** Encodes introductions and state digests for the network and for storage. */
+/**
+ * Codecs for the two messages by which hosts check that they agree: the introduction, which says
+ * which cluster a host is in, and the digest of its replicated state.
+ */
 import { dwcp } from '#wire';
 import type { StateDigest } from '../../protocols/consensus/digests.ts';
 import {

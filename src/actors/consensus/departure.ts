@@ -28,7 +28,10 @@ export interface DepartureMessage {
 }
 
 const LOOK_EVERY_US = 100_000;
-/** Gives the reply to `host leave` time to reach the operator. */
+/**
+ * How long a removed host waits before shutting down, so that the reply to the operator's `host
+ * leave` command is still delivered.
+ */
 const LINGER_US = 1_000_000;
 
 export function departureActor(

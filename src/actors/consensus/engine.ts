@@ -1,6 +1,7 @@
 /**
- * An engine (Raft or PBFT) orders the commands of one era. The layers above this interface, from
- * ownership to migration, do not depend on either protocol.
+ * The interface to a consensus engine (Raft or PBFT), which orders the commands of the replicated
+ * log. An era is the period during which one engine instance runs. The layers above this interface
+ * do not depend on either protocol.
  */
 import type { dwcp } from '#wire';
 import type { Random } from '../../ports/random.ts';
@@ -26,7 +27,8 @@ export type Engine<Own> = (
 
 export interface OpenedEngine {
   /**
-   * Whether this host's name in `machine` refers to an earlier host with another data directory.
+   * Whether the record under this host's name in `machine` belongs to an earlier host that had the
+   * same name but another data directory.
    */
   readonly isOfNamesake: (machine: OwnershipMachine) => boolean;
   /** This host's replica number at the start of the era, or null if it has no replica. */
@@ -44,20 +46,25 @@ export interface EngineParts {
   readonly flags?: Pick<FlagChoices, 'isOn'>;
 }
 
-/** What a host knows about its own position when an era begins. */
+/**
+ * What a consensus engine needs to know about this host and its cluster when it opens the log for
+ * an era (a period with one engine and one log).
+ */
 export interface EraPlace {
   /** The cluster's initial voters. Empty until this host has learned about its cluster. */
   readonly initialVoters: readonly string[];
   /** The first state of the era. */
   readonly first: OwnershipMachine;
-  /** The number of an earlier host with the same name, if `first` contains one. */
+  /** The replica number of an earlier host that had this host's name, if `first` contains one. */
   readonly namesake: number | null;
-  /** This host's replica, if it was added to the Raft configuration during the era. */
+  /**
+   * This host's stored replica number, if it became a Raft voter or learner after the era began.
+   */
   readonly seat: OwnerSeat | null;
 }
 
 export interface EngineWiring {
-  /** Actors that are spawned here stop with the era. */
+  /** Spawns the engine's actors. They are all stopped when the engine is replaced. */
   readonly actors: Pick<ActorHost, 'spawn' | 'stop'>;
   readonly log: AppliedLog;
   /** A random value that identifies this start of the agent. */
@@ -67,7 +74,7 @@ export interface EngineWiring {
   readonly send: (peer: string, envelope: dwcp.IEnvelope) => void;
   readonly report: (fields: Readonly<Record<string, unknown>>, message: string) => void;
   readonly onSuspicion: (host: string, reason: string) => void;
-  /** Called after the engine has tried to persist the evidence. */
+  /** Reports a host that signed evidence proves faulty, after trying to store that evidence. */
   readonly onConviction: (conviction: Conviction) => void;
   readonly onHalt: (error: DwcpError) => void;
 }

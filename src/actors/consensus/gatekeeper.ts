@@ -31,10 +31,13 @@ export const INTRODUCTION_PATH = 'introduction';
 export interface GatekeeperOptions extends Pick<EngineWiring, 'send'> {
   readonly host: string;
   readonly start: OwnStart;
-  /** The introduction stored by the last run. Rebuilding it from the log may need a quorum. */
+  /**
+   * The introduction (cluster identity and known agent starts) that the previous run stored. It is
+   * needed at startup, because rebuilding it from the log may require a quorum.
+   */
   readonly known: Introduction;
   readonly keep: (known: Introduction) => void;
-  /** Null while this host has no replica. */
+  /** This host's replica number and the voters it started with, or null if it has no replica. */
   readonly seat: () => OwnSeat | null;
   readonly onOutdated: (witness: Witness) => void;
 }
@@ -45,19 +48,28 @@ interface Peer {
   readonly refusal: DwcpError | null;
 }
 
-/** The maximum cluster size. Beyond it, the least recently seen peer is evicted. */
+/**
+ * How many peers are remembered, which equals the maximum cluster size. Beyond it, the least
+ * recently seen peer is forgotten.
+ */
 const PEERS_MAX = 4096;
 
 export class Gatekeeper implements LinkGuard, ActorRef<PeerNews> {
   readonly path = '/gatekeeper';
   readonly incarnation = 0;
   readonly #options: GatekeeperOptions;
-  /** Entries outlive the link, because a peer's introduction stays valid after it disconnects. */
+  /**
+   * What each peer said about its cluster when it connected. Entries are kept after the peer
+   * disconnects, because that information stays valid.
+   */
   readonly #peers = new Map<string, Peer>();
   readonly #linked = new Set<string>();
   #log: AppliedLog | null = null;
   #known: Introduction;
-  /** The hosts whose latest starts go into our introduction. */
+  /**
+   * The current and former voters. This host tells its peers the latest agent start that it knows
+   * for each of them.
+   */
   #watched: readonly string[] = [];
   #era = 0;
   #mayVote = true;
@@ -82,7 +94,7 @@ export class Gatekeeper implements LinkGuard, ActorRef<PeerNews> {
     return this.#mayVote;
   }
 
-  /** Whether the peer sent an introduction, which older releases do not. */
+  /** Whether the peer runs a current release. Older releases send no introduction message. */
   isUpgraded(peer: string): boolean {
     return (this.#peers.get(peer)?.introduction ?? null) !== null;
   }
@@ -94,7 +106,8 @@ export class Gatekeeper implements LinkGuard, ActorRef<PeerNews> {
    */
   refusalToStart(): DwcpError | null {
     const { host, start } = this.#options;
-    // Until the log accepts this start it may just be lagging, and no command completes anyway.
+    // Do not refuse until the log has recorded this agent's start. Before that, our copy of the log
+    // may simply be behind, and no command can complete anyway.
     if (this.#log?.hasCaughtUp !== true) return null;
     const { machine } = this.#log;
     for (const [peer, { introduction, refusal }] of this.#peers) {
@@ -152,7 +165,8 @@ export class Gatekeeper implements LinkGuard, ActorRef<PeerNews> {
     const before = this.#known;
     this.#known = withNews(before, machine.upgrade.identity, starts);
     if (this.#known !== before) this.#options.keep(this.#known);
-    // Once we have an identity only identities are compared, so later changes need no recheck.
+    // Recheck all peers when our knowledge changes, but only until we know the cluster's identity.
+    // After that only identities are compared, and ours never changes.
     if (this.#known !== before && before.identity === null) {
       for (const [peer, { introduction }] of [...this.#peers]) this.#judge(peer, introduction);
       for (const peer of this.#linked) this.#introduce(peer);

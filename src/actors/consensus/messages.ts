@@ -65,7 +65,8 @@ export interface ReplicaStatus {
   readonly leader: string | null;
   readonly voters: readonly string[];
   /**
-   * Whether the core still needs this host's vote. Absent if only the host table defines voters.
+   * Whether the consensus engine still needs this host's vote, which delays the shutdown of a
+   * removed host. Absent for an engine that takes its voters only from the replicated host table.
    */
   readonly vote?: DepartureFacts['vote'];
   /** `voters` is not committed yet, so the previous voters may still be needed. */

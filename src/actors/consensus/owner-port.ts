@@ -1,5 +1,6 @@
 /**
- * Implements the ownership port. Reads use the applied log, and proposals go to the owner actor.
+ * Implements `Ownership`, the interface through which the agent reads and changes who may run each
+ * VM. Reads use the locally applied log, and proposals go to the owner actor.
  */
 import type { ClusterView, GroupView, Ownership } from '../../ports/group/ownership.ts';
 import type { VmHistory } from '../../protocols/ownership/history/types.ts';
@@ -41,7 +42,8 @@ export class OwnerPort implements Ownership {
   ): void {
     const refusal = this.#refusalOf(command);
     if (refusal !== null) return done(failed(refusal));
-    // Check again, as the reason may have arisen in the meantime. Failing is safe: it starts no VM.
+    // While the proposal was pending, this host may have found that its state has diverged or that
+    // an earlier cluster still exists, so check again. Reporting failure is safe: no VM is started.
     const answered: Completion<OwnershipAnswer> = (outcome) => {
       const late = this.#distrustOf(command);
       done(late === null ? outcome : failed(late));
@@ -108,7 +110,10 @@ export class OwnerPort implements Ownership {
     return this.#distrustOf(command);
   }
 
-  /** Why this host must not act on the log's answer to `command`. */
+  /**
+   * An error if this host must not act on the log's answer to a command: its state has diverged, or
+   * the command starts a VM that an earlier cluster of these hosts may still be running.
+   */
   #distrustOf({ type }: OwnershipCommand): DwcpError | null {
     const startsVm = type === 'register' || type === 'claim';
     return this.#outvoted() ?? (startsVm ? (this.#parts.gate?.refusalToStart() ?? null) : null);

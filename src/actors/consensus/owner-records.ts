@@ -26,13 +26,16 @@ export interface OwnerPlace {
   /** The initial voters. Null until this host has learned about its cluster. */
   readonly initialVoters: readonly string[] | null;
   /**
-   * This data directory took part in the bootstrap. The name alone does not tell, because a host
-   * that joined later may reuse an initial voter's name.
+   * Whether this data directory took part in bootstrapping the cluster. The host name alone does
+   * not show that, because a host that joined later may reuse an initial voter's name.
    */
   readonly isInitialVoter: boolean;
   /** This host is an initial voter, or the log has accepted its join. */
   readonly isJoined: boolean;
-  /** The log position of the join. Null for an initial voter, or if an older release joined. */
+  /**
+   * The log position at which this host joined. Null for an initial voter, and if the host joined
+   * under an older release, which did not store it.
+   */
   readonly joinedAt: LogPosition | null;
   /** Set if this host became a voter after the bootstrap. Its log is stored under this number. */
   readonly seat: OwnerSeat | null;
@@ -48,7 +51,10 @@ export interface OwnerSeat {
   /** The era for which this record is valid. Absent means the first era. */
   readonly era?: number;
   readonly number: number;
-  /** The other hosts' numbers at that time, needed until this replica has received the log. */
+  /**
+   * The other hosts' replica numbers when this host became a voter. The replica uses them to
+   * address its peers until it has received the log.
+   */
   readonly hosts: readonly { readonly host: string; readonly number: number }[];
 }
 
@@ -57,7 +63,10 @@ const JOINED_KEY = 'owner/joined';
 const SEAT_KEY = 'owner/seat';
 const DISMISSED_KEY = 'owner/dismissed';
 const BOOT_KEY = 'owner/life';
-/** Written in place of the initial voters, so that older releases fail to parse the record. */
+/**
+ * A marker stored in the `voters` field instead of the list of initial voters. Older releases
+ * cannot parse it, so they refuse to start on this data directory.
+ */
 const FORMAT_3 = 'data format 3';
 
 export interface OwnerRecordsOptions {

@@ -22,18 +22,23 @@ export interface OwnerOptions {
   readonly dataDir: string;
   readonly boot: OwnerBoot;
   readonly isJoined: boolean;
-  /** Persists that the log has accepted this host's join. */
+  /** Stores on disk that the cluster has accepted this host as a member. */
   readonly keepJoined: (done: Completion<void>) => void;
   readonly storage: Storage;
   readonly replica: ActorRef<ReplicaCommand>;
-  /** Called when the log has accepted this start, before any other proposal is sent. */
+  /**
+   * Called once the log has recorded this start of the agent, before any other proposal is sent.
+   */
   readonly onBegun: () => void;
   /**
-   * Whether the upgrade entry is imminent. Proposals then wait for it, so that a new cluster's
-   * first VMs are already subject to the new rules.
+   * Whether the log entry that switches the cluster to the current data format is about to be
+   * committed. Proposals then wait for it, so that even a new cluster's first VMs use that format.
    */
   readonly expectsUpgrade: () => boolean;
-  /** The log rejected this start because the host was removed. Its vote may still be needed. */
+  /**
+   * Called if the log rejects this agent's start because the host was removed from the cluster. The
+   * host cannot simply halt, because its vote may still be needed.
+   */
   readonly onDismissed: () => void;
   /** This host must stop: its data directory is a copy, and the original is in use elsewhere. */
   readonly onHalt: (error: DwcpError) => void;
@@ -54,13 +59,13 @@ export type OwnerMessage =
     }
   /** Retries a proposal that the log could not accept yet. */
   | { readonly type: 'again'; readonly proposal: Proposal }
-  /** The proposal timed out while it waited for `begin`. */
+  /** The proposal timed out while waiting for the log to record this agent's start. */
   | { readonly type: 'expired'; readonly proposal: Proposal }
-  /** The log contains a later start of this host than the current one. */
+  /** The log records a later start of this host's agent, so this data directory is a copy. */
   | { readonly type: 'superseded' }
   /** A peer knows of a start of this host that did not happen on this data directory. */
   | { readonly type: 'outdated'; readonly error: DwcpError }
-  /** Every host has started with this release. */
+  /** Every host now runs this release, so propose the log entry that upgrades the data format. */
   | { readonly type: 'upgradeDue'; readonly done: () => void }
   /** The upgrade entry was applied, or waiting for it timed out. */
   | { readonly type: 'upgradeOver' }
@@ -98,10 +103,13 @@ export function ownerActor(options: OwnerOptions): SpawnOptions<Owner, OwnerMess
 class Owner {
   readonly #options: OwnerOptions;
   readonly #begin: Proposal;
-  /** Proposed before `begin` if the log does not know this host yet. */
+  /**
+   * The proposal that adds this host to the cluster. If the host is not a member yet, it is sent
+   * before the proposal that records the agent's start.
+   */
   readonly #join: Proposal;
   #phase: 'beginning' | 'awaitingUpgrade' | 'begun' | 'over' = 'beginning';
-  /** The reason for the phase `over`. */
+  /** The error that stopped this actor. All later proposals fail with it. */
   #error: DwcpError | null = null;
   readonly #waiting = new Map<number, Proposal>();
   #sent = 0;
@@ -206,7 +214,8 @@ class Owner {
     const refusal = answer.ok && !answer.value.ok ? answer.value.code : null;
     if (refusal === 'eraOver')
       return this.#retry(proposal, NEXT_ERA_US, failed(betweenEras()), context);
-    // An initial voter that is still starting has not recorded its version in the log yet. Retry.
+    // The log rejects `barrier` and `join` with `unknownVm` until every initial voter has recorded
+    // that it runs a release that supports them. A voter may still be starting, so retry.
     if (
       refusal === 'unknownVm' &&
       (proposal.command.type === 'barrier' || proposal === this.#join)
@@ -234,7 +243,8 @@ class Owner {
   }
 
   /**
-   * Persists the join before `begin`, so that a host that is later removed cannot rejoin itself.
+   * Handles the answer to this host's `join`. Success is stored on disk before going on, so that a
+   * host that is later removed does not propose `join` again when it restarts.
    */
   #joined(answer: Outcome<OwnershipAnswer>, context: Context): void {
     if (!answer.ok) return this.#fail(answer.error, context);

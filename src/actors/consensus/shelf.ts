@@ -1,4 +1,7 @@
-/** A shelf gives typed, validated access by name to one kind of document in the replicated log. */
+/**
+ * A `Shelf` stores one kind of named JSON document, such as VM definitions, in the replicated log,
+ * and gives typed, validated access to them.
+ */
 import type { z } from 'zod';
 import type { Ownership } from '../../ports/group/ownership.ts';
 import type { LoggedDocument } from '../../protocols/ownership/documents.ts';
@@ -20,8 +23,9 @@ export interface DocumentKind<T> {
   /** A document that fails validation is treated as absent. */
   readonly schema: z.ZodType<T>;
   /**
-   * Whether the draft that `voter` proposed is equivalent to `own`. If so, this host proposes that
-   * draft instead, because under PBFT the voters must submit identical text.
+   * Whether a pending `draft` of a document, proposed by `voter`, means the same as this host's
+   * `own` value. If so, this host proposes that draft instead, because under PBFT a document
+   * changes only when enough voters submit identical text.
    */
   readonly seconds?: (own: T, draft: T, voter: string) => boolean;
 }
@@ -42,7 +46,10 @@ export class Shelf<T> {
     return this.#parts.applied.machine.documents.byKey.get(this.#kind.prefix + name);
   }
 
-  /** The value is only as new as this host's applied log; see {@link Shelf.catchUp}. */
+  /**
+   * Returns a document from this host's copy of the log, which may lag. Call `catchUp` first for a
+   * current value.
+   */
   get(name: string): T | null {
     const document = this.document(name);
     if (document === undefined) return null;
@@ -77,7 +84,10 @@ export class Shelf<T> {
     });
   }
 
-  /** Replaces the revision that this host sees now, and fails if the log has a later revision. Null removes the document. */
+  /**
+   * Writes a document, or removes it if `value` is null. This is a compare-and-swap: it fails if
+   * the log has a later revision than the one this host sees now.
+   */
   put(name: string, value: T | null, done: Completion<void>): void {
     const about = this.#about(name);
     const text = value === null ? null : this.#textOf(about.key, value);

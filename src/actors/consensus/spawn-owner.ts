@@ -60,7 +60,8 @@ export function spawnOwner(spawner: Spawner, options: SpawnOwnerOptions): Spawne
   const position = (): LogPosition => {
     return { era: log.machine.charter.era.number, index: log.group().appliedIndex };
   };
-  // A host that was removed and rejoined sees its own earlier removal when it replays the log.
+  // Whether the applied state describes this host rather than an earlier one of the same name. A
+  // host that was removed and rejoined replays its own earlier removal, and must ignore it.
   const isAboutThisHost = (): boolean =>
     isJoined &&
     (joinedAt === null || !isBefore(position(), joinedAt)) &&
@@ -80,7 +81,8 @@ export function spawnOwner(spawner: Spawner, options: SpawnOwnerOptions): Spawne
     const { machine } = log;
     if (isHalted || !isAboutThisHost()) return;
     const known = machine.bootOf(host);
-    // If the owner's mailbox is full, this is repeated after the next entry.
+    // A higher boot count in the log means that a copy of our data directory is in use, so stop. If
+    // the owner actor's mailbox is full, this check runs again after the next entry.
     if (known !== null && known.bootCount > boot.bootCount) owner?.tell({ type: 'superseded' });
     lookForDeparture();
     upgrade.look();
@@ -92,8 +94,8 @@ export function spawnOwner(spawner: Spawner, options: SpawnOwnerOptions): Spawne
     log.hasCaughtUp = true;
     upgrade.look();
   };
-  // A log with no record of the removal may be another cluster's, so just halt, without killing VMs
-  // or persisting the removal.
+  // Runs when the log rejects this host as unknown. If the log records its removal, shut down as a
+  // removed host. Otherwise the log may be another cluster's, so halt without killing any VM.
   const onDismissed = (): void =>
     facts().isDismissed ? lookForDeparture() : onHalt(dismissed(host));
   const joined = (done: Completion<void>): void => {
@@ -114,7 +116,8 @@ function isBefore(one: LogPosition, other: LogPosition): boolean {
 }
 
 /**
- * Fatal, because without its log a host cannot finish migrations: a frozen VM would stay frozen.
+ * The error for a failed write to the replicated log. The agent stops, because without the log it
+ * cannot finish migrations, and a VM frozen for switchover would stay frozen.
  */
 function diskFailed(dataDir: string, problem: string | null): DwcpError {
   const what = `cannot write the cluster's log in ${dataDir}: ${problem ?? 'its disk failed'}`;

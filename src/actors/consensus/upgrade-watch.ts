@@ -1,6 +1,7 @@
 /**
- * Tells the owner actor to propose the upgrade entry when it is due. Once the entry is applied,
- * marks the data directory so that older releases refuse to use it.
+ * Once every host runs this release, asks the owner actor to propose the log entry that upgrades
+ * the cluster's data format. When that entry is applied, marks the data directory so that older
+ * releases refuse to use it.
  */
 import type { Storage } from '../../ports/storage.ts';
 import type { TellResult } from '../host/system.ts';
@@ -25,7 +26,10 @@ export class UpgradeWatch {
     this.#parts = parts;
   }
 
-  /** All hosts that the entry waits for are running this release, and only have to record that. */
+  /**
+   * Whether the format upgrade is imminent: every host that it still waits for is known to run this
+   * release, and has only to record that in the log.
+   */
   get isExpected(): boolean {
     const { log, gate } = this.#parts;
     if (log.machine.isUpgraded || gate === undefined) return false;
@@ -57,7 +61,8 @@ export class UpgradeWatch {
     const { hosts, charter, upgrade } = log.machine;
     if (!log.hasCaughtUp || charter.carried !== null) return false;
     if (hosts.get(host)?.seat !== 'voter' || upgrade.waitsFor().length > 0) return false;
-    // A removed voter may run an older release, and would lose its links while its vote is still needed.
+    // Wait until no removed host is still a voter. It may run an older release, and the upgrade
+    // would cut its links while its vote is still needed.
     const { status } = log;
     return status?.isReconfiguring !== true && log.group().voters.every((each) => hosts.has(each));
   }

@@ -1,6 +1,7 @@
 /**
- * Collects the hosts' certified voting keys for a motion, and sends this host's key on request.
- * This doubles as a dry run of the change: a host that replies is up, connected, and supports eras.
+ * Collects the hosts' certified signing keys before the cluster switches to PBFT or changes its
+ * PBFT voters, and sends this host's key on request. This doubles as a dry run: a host that replies
+ * is up, connected, and supports the change.
  */
 import { dwcp } from '#wire';
 import type { VoterKey } from '../../ports/group/signatures.ts';
@@ -18,8 +19,8 @@ type KeyExchangeOptions = Pick<EraParts, 'pbft' | 'digest'> &
   Pick<EngineWiring, 'log' | 'send' | 'onHalt'>;
 
 /**
- * One request at a time. Under PBFT only `newcomer` is asked, because the era already records the
- * other hosts' keys, including those of dead hosts.
+ * A request to collect the voting keys of `hosts`. Only one runs at a time. Under PBFT only
+ * `newcomer` is asked, because the log already has the other hosts' keys, even those of dead hosts.
  */
 interface Collect {
   readonly type: 'collect';

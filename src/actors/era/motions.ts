@@ -15,7 +15,7 @@ import { word } from '../../util/input/number.ts';
 import { hasLastCopies, stillAlive, stillNeeded, unknownHost } from '../consensus/change-errors.ts';
 import { tooFewVoters } from '../pbft/status.ts';
 
-/** A motion before the hosts' voting keys have been collected. */
+/** A proposed change of consensus engine or voters (a `Motion`), still without the voting keys. */
 export type Draft = Omit<Motion, 'voterKeys'>;
 
 export type EraChange = Exclude<GroupChange, { readonly type: 'vouch' | 'withdraw' }>;
@@ -36,14 +36,17 @@ export function draftOf(change: EraChange): Draft {
   return { engine: 'pbft', adds: change.type === 'replace' ? change.by : null, removes };
 }
 
-/** The arguments of the `dwcp group` command that consents to this motion. */
+/** Formats a proposed change as the `dwcp group` arguments that an operator runs to agree to it. */
 export function describeMotion({ engine, adds, removes }: Draft): string {
   if (removes === null) return adds === null ? `consensus ${engine}` : `add ${adds}`;
   const text = adds === null ? `remove ${removes.host}` : `replace ${removes.host} ${adds}`;
   return removes.isFenced ? `${text} --host-is-fenced` : text;
 }
 
-/** The hosts whose keys the motion carries. */
+/**
+ * The hosts whose voting keys a proposed change must include: none for a switch to Raft, otherwise
+ * every host that will be in the cluster afterwards.
+ */
 export function keyedHosts(draft: Draft, { hosts }: OwnershipMachine): readonly string[] {
   return draft.engine === 'raft'
     ? []
@@ -62,8 +65,9 @@ export function isInForce(
 }
 
 /**
- * Checks a motion against this host's view, and the log checks it again. The checks are strict
- * because an era cannot be resumed once it has ended.
+ * Returns why a proposed change of engine or voters must be rejected, or null. It uses this host's
+ * view, and the log checks again. The checks are strict because the change ends the current log for
+ * good, so the cluster is stuck if the new voters cannot form a quorum.
  */
 export function refusalOf(
   draft: Draft,
@@ -102,7 +106,10 @@ export function refusalOf(
   return new DwcpError('ERR_DWCP_NO_QUORUM', what, { hint });
 }
 
-/** An error if the motion that `self` consented to still needs other voters' consent, else null. */
+/**
+ * Returns an error if the cluster change that `self` agreed to still needs more voters to agree.
+ * Otherwise returns null.
+ */
 export function consentMissing(
   self: string,
   { charter, hosts }: OwnershipMachine,

@@ -1,6 +1,6 @@
 /**
- * Loads this host's stored cluster state: its boot count, its era, and the log of that era's
- * engine.
+ * Loads this host's stored cluster state at startup: its boot count, its current era (the period
+ * with one consensus engine and one log), and that era's log.
  */
 import type { Regime } from '../../protocols/consensus/hand-over.ts';
 import { initialVoterNumbers } from '../../protocols/ownership/hosts.ts';
@@ -20,7 +20,7 @@ import { tooFewVoters } from '../pbft/status.ts';
 import { type RaftParts, raftEngine } from '../raft/engine.ts';
 import { type EraRecord, readEra } from './record.ts';
 
-/** A host needs the dependencies of both engines, because the next era may use either. */
+/** The dependencies of both consensus engines, because the cluster can switch between them. */
 export interface EraParts extends RaftParts {
   readonly pbft: PbftParts;
 }
@@ -43,8 +43,9 @@ export interface OpenedGroup {
 }
 
 /**
- * `voters` and `engine` come from the configuration and apply only to the first era. A host that is
- * not among `voters` joins the cluster instead of bootstrapping it.
+ * Opens this host's stored cluster state. `voters` and `engine` come from the configuration, and
+ * are ignored once the cluster has changed eras. A host that is not among `voters` joins the
+ * cluster instead of bootstrapping it.
  */
 export function openGroup(
   parts: EraParts,

@@ -1,6 +1,6 @@
 /**
- * The stored starting point of the current era, unless it is the first. It is made durable before
- * the era's engine sends anything.
+ * The stored state from which the current era began. An era is a period with one consensus engine
+ * and one log, and the first has no record. It is made durable before the engine sends anything.
  */
 import { dwcp } from '#wire';
 import type { Storage } from '../../ports/storage.ts';
@@ -9,7 +9,7 @@ import type { InheritedState } from '../../protocols/consensus/succession.ts';
 import { type Completion, succeeded } from '../../util/errors.ts';
 
 export interface EraRecord extends InheritedState {
-  /** The number of an earlier host with the same name, if the state contains one. */
+  /** The replica number of an earlier host that had this host's name, if the state contains one. */
   readonly namesake: number | null;
 }
 

@@ -24,13 +24,13 @@ const DOMAIN = 'dwcp-runs-1';
 
 export class SignedRunAttestations implements RunAttestations {
   readonly #options: RunAttestationsOptions;
-  /** Null until the voting keys have been loaded, which happens in the first PBFT era. */
+  /** Null until the voting keys have been loaded, which happens once the cluster uses PBFT. */
   #signer: Signer | null = null;
 
   constructor(options: RunAttestationsOptions) {
     this.#options = options;
-    // A migration's log entries are applied before its confirmation is needed, so load the keys
-    // here.
+    // Load the signing keys as soon as a log entry is applied under PBFT. Every migration writes
+    // log entries before it needs a signature, so loading starts in time.
     options.log.entryListeners.push(() => {
       if (this.#signer !== null || !this.#isVerifying) return;
       options.pbft.openKeys(this.#group, (keys) => {
@@ -68,8 +68,9 @@ export class SignedRunAttestations implements RunAttestations {
   }
 
   /**
-   * The statement to sign. It is the same before and after the commit is applied, because the
-   * confirmation may reach the source first.
+   * Builds the statement that a migration's destination signs: "this host runs this VM". The text
+   * is the same before and after the migration's commit is applied, because the signature may reach
+   * the source before the source has applied the commit.
    */
   #claimOf(migrationId: string): { readonly host: string; readonly text: string } | null {
     for (const { vm, owner, epoch, by, migration } of this.#options.log.machine.list()) {

@@ -1,6 +1,6 @@
 /**
- * Spawns this host's consensus actors: the owner, the current era's engine, and those that change
- * eras.
+ * Spawns this host's consensus actors: the one that submits its commands, the Raft or PBFT engine,
+ * and those that switch to another engine or voter set.
  */
 import type { Ownership } from '../../ports/group/ownership.ts';
 import type { AppliedLog } from '../consensus/applied-log.ts';

@@ -1,8 +1,8 @@
 /**
- * Proposes this host's consent to a new era, when an operator asks for one or when the trust
- * setting or evidence of a faulty host calls for PBFT. Also tracks the other hosts' reputation.
- *
- *   idle -> collects keys -> proposes consent -> (enough consents) waits for the new era -> idle
+ * Proposes this host's consent to a change of consensus engine or PBFT voters, which starts a new
+ * log (an era). It does so when an operator asks, or when the trust setting or evidence of a faulty
+ * host calls for PBFT. It collects the voting keys, proposes its consent, and waits for the new
+ * era. It also tracks the other hosts' reputation.
  */
 import type { GroupChange } from '../../ports/group/group.ts';
 import type { VoterKey } from '../../ports/group/signatures.ts';
@@ -53,8 +53,8 @@ export interface StewardOptions
 type Convictions = readonly Conviction[];
 
 /**
- * If `tell` returns `full` or `dead`, the sender must complete `done` itself. A suspicion is
- * dropped.
+ * If `tell` returns `full` or `dead`, the sender must complete `done` itself. A `suspected` message
+ * that is not accepted is simply lost.
  */
 export type StewardMessage =
   | { readonly type: 'change'; readonly change: GroupChange; readonly done: Completion<void> }
@@ -75,7 +75,7 @@ interface UnderWay {
 
 type Context = ActorContext<StewardMessage>;
 
-/** Long enough for a view change to replace an unresponsive primary. */
+/** The timeout for a proposal. It leaves PBFT enough time to replace an unresponsive primary. */
 const TIMEOUT_MS = 15_000;
 const WATCH_US = 25_000_000;
 const LOOK_EVERY_US = 20_000;
@@ -209,9 +209,9 @@ class Steward {
   }
 
   /**
-   * Polls for this host's own removal. A host that removes itself is not part of the next era. It
-   * never sees that era's leader, and its consent gets no reply if the era ends before this host
-   * has applied it.
+   * Polls until this host's removal of itself takes effect, then reports success. The usual signs
+   * never come: the host is not in the new voter set, so it never sees the new leader, and its
+   * proposal gets no reply if the old log ends before the host has applied it.
    */
   #lookForOwnEnd(context: Context): void {
     const { host, log } = this.#options;

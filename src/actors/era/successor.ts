@@ -1,5 +1,6 @@
 /**
- * The actor around `protocols/consensus/succession.ts`. Moves this host from one era to the next.
+ * Moves this host from one era (a period with one consensus engine and one log) to the next. This
+ * actor performs the I/O for the state machine in `protocols/consensus/succession.ts`.
  */
 import { dwcp } from '#wire';
 import {
@@ -55,7 +56,8 @@ export function successorActor(
 class Successor {
   readonly #options: SuccessorOptions;
   /**
-   * Null until the voting keys are needed. A cluster that stays in its first era never needs them.
+   * The state machine for era changes, and its signing keys. Null until the first change of engine
+   * or PBFT voters, so a cluster that never has one never loads the keys.
    */
   #running: { readonly core: Succession; readonly signer: Keyring } | null = null;
   #isWoken = false;
@@ -172,8 +174,8 @@ class Successor {
   }
 
   /**
-   * The number of an earlier host with our name, or null. If this host has never joined, any record
-   * of its name in the state must belong to an earlier host.
+   * The replica number of an earlier host that had this host's name, or null. If this host has
+   * never joined, any record of its name in the state must belong to such a host.
    */
   #namesakeIn(initialVoters: readonly string[], lastState: Uint8Array): number | null {
     const { host, boot, log } = this.#options;
@@ -189,8 +191,9 @@ class Successor {
   }
 
   /**
-   * The log records no start for a host that became a voter under PBFT and has not restarted since.
-   * Such a host can be recognized only by its key.
+   * Whether the previous era lists another voting key under this host's name. This detects an
+   * earlier host of the same name that became a PBFT voter and never restarted, for which the log
+   * records no agent start.
    */
   #hadOtherKey(initialVoters: readonly string[], lastState: Uint8Array): boolean {
     const ended = new OwnershipMachine({ initialVoters });

@@ -1,6 +1,7 @@
 /**
- * Looks like a replica to the owner and the router, and forwards everything to the current era's
- * engine. It is not a real actor, which saves one mailbox hop per commit.
+ * Forwards replica messages to whichever consensus engine is currently running, so that senders
+ * need not know when it is replaced. It implements `ActorRef` without a mailbox of its own, which
+ * saves one hop per commit.
  */
 import type { dwcp } from '#wire';
 import type { OwnSeat } from '../../protocols/consensus/start-verdict.ts';
@@ -13,7 +14,10 @@ import type { ReplicaCommand } from '../consensus/messages.ts';
 import type { ActorRef, TellResult } from '../host/system.ts';
 import type { OpenedEra } from './open.ts';
 
-/** Makes the owner retry the command. It may already have run, but all commands are idempotent. */
+/**
+ * The answer to a command that was pending when the consensus engine was replaced. The proposer
+ * then retries it. It may already have run, which is harmless because commands are idempotent.
+ */
 const ERA_OVER = succeeded(encodeAnswer({ ok: false, code: 'eraOver', vm: null }));
 
 export interface SwitchWiring extends Omit<EngineWiring, 'log'> {
@@ -58,7 +62,8 @@ export class EngineSwitch implements ActorRef<ReplicaCommand> {
       actors: this.#actorsOf(era),
       send: (peer, envelope) => {
         if (!mayVote() || (log.outvotedAt !== null && carriesState(envelope))) return;
-        // First-era paths have no era suffix, for compatibility with releases that predate eras.
+        // Append the era number to the address, so that only the peer's engine for the same log
+        // gets the message. Era 1 has no suffix, for compatibility with older releases.
         send(peer, era === 1 ? envelope : { ...envelope, to: `${envelope.to}/${era}` });
       },
     });
@@ -105,7 +110,8 @@ export class EngineSwitch implements ActorRef<ReplicaCommand> {
       stop: (ref) => actors.stop(ref),
       spawn: (options) => {
         const ref = actors.spawn({ ...options, name: `${options.name}.${era}` });
-        // A learner's log may finish opening after its era has ended. Stop such an actor at once.
+        // Opening a log is asynchronous, so an engine may spawn an actor after the engine has been
+        // replaced. Stop such an actor at once.
         if (era === this.#era.regime.era) this.#stops.push(() => actors.stop(ref));
         else actors.stop(ref);
         return ref;
@@ -114,7 +120,10 @@ export class EngineSwitch implements ActorRef<ReplicaCommand> {
   }
 }
 
-/** Under Raft a host accepts a peer's snapshot unverified, so a diverged host must not send one. */
+/**
+ * Whether a message carries replicated state, such as a snapshot. Raft peers accept these without
+ * verification, so a host whose state has diverged must not send them.
+ */
 function carriesState({ raftMessage, raftFollowed }: dwcp.IEnvelope): boolean {
   return Boolean(raftMessage?.snapshotOffer ?? raftMessage?.snapshotChunk ?? raftFollowed);
 }

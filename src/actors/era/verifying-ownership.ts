@@ -1,7 +1,7 @@
 /**
- * Wraps the ownership port with the extra steps that PBFT needs, so that migration code is the same
- * under both engines. The source logs that its VM is frozen (`fence`), the destination's commit
- * waits for that entry, and no VM may migrate to a quarantined host.
+ * Wraps the `Ownership` interface with the extra steps that PBFT needs, so that migration code is
+ * the same under Raft and PBFT. The source logs that its VM is frozen (`fence`), the destination's
+ * commit waits for that entry, and no VM may migrate to a quarantined host.
  */
 import type { HostRepute } from '../../ports/group/group.ts';
 import type { GroupView, Ownership, RunAttestations } from '../../ports/group/ownership.ts';
@@ -15,7 +15,7 @@ import { type Completion, DwcpError, failed } from '../../util/errors.ts';
 import type { AppliedLog, OwnershipListener } from '../consensus/applied-log.ts';
 import { describeMotion } from './motions.ts';
 
-/** Far more than a host's concurrent migrations. */
+/** How many frozen migrations are remembered. This is far more than a host runs at once. */
 const FENCES_MAX = 1024;
 
 interface WaitingCommit {
@@ -36,7 +36,10 @@ export class VerifyingOwnership implements Ownership {
    * entry, but the engine may change before the commit.
    */
   #fences: readonly string[] = [];
-  /** The set holds at most one commit for each migration that this host receives. */
+  /**
+   * Migration commits that wait for the source to log that its VM is frozen. There is at most one
+   * per incoming migration.
+   */
   readonly #commits = new Set<WaitingCommit>();
 
   constructor(self: string, inner: Ownership, log: AppliedLog, runAttestations?: RunAttestations) {
@@ -121,8 +124,8 @@ export class VerifyingOwnership implements Ownership {
   }
 
   /**
-   * Proposes the `fence` entry. If it never reaches the log, no commit follows and the source
-   * aborts.
+   * Under PBFT, logs that this host has frozen a migrating VM (the `fence` entry). The result is
+   * ignored: if the entry is lost, the destination cannot commit and the source aborts.
    */
   #testify({ vm, epoch, owner, migration }: VmOwnership): void {
     if (!this.#isVerifying || owner !== this.#self || migration === null) return;

@@ -21,7 +21,8 @@ export class LinkCalls {
   }
 
   /**
-   * `peer` is the expected name. It is null only for a joining host, which does not know it yet.
+   * Asks the host at `address` to open a link back to `own`, and completes with that host's name.
+   * `peer` is the name to expect. It is null only when joining a cluster, as the name is unknown.
    */
   call(address: HostPort, peer: string | null, own: HostPort, done: Completion<string>): void {
     const { control, nodeId } = this.#options;

@@ -1,5 +1,6 @@
 /**
- * The handshake feature that advertises a content cache. It is used only if both hosts have one.
+ * The handshake feature by which a host advertises its cache of page contents. A link uses the
+ * cache only if both hosts have one.
  */
 import type { BulkTransport } from '../../ports/transport.ts';
 

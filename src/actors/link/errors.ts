@@ -1,7 +1,7 @@
 /** Errors for a link that is down or has no bulk streams, each with its remedy. */
 import { DwcpError } from '../../util/errors.ts';
 
-/** This host dials the bulk streams, and none connects. */
+/** The error for when this host dials the peer's bulk data port and no connection succeeds. */
 export function unreachedBulk(peer: string, port: number, why: DwcpError | null): DwcpError {
   const reason = why === null ? 'no answer' : `${why.message}${why.errno ? ` (${why.errno})` : ''}`;
   const what = `${peer} is connected, but no bulk stream to its port ${port} could be opened: ${reason}`;
@@ -10,7 +10,7 @@ export function unreachedBulk(peer: string, port: number, why: DwcpError | null)
   });
 }
 
-/** The peer dials the bulk streams, and none arrives. */
+/** The error for when the peer should dial this host's bulk data port and nothing arrives. */
 export function unreachedByPeer(peer: string, port: number): DwcpError {
   const what = `${peer} is connected, but none of its bulk streams reached port ${port} of this host`;
   return new DwcpError('ERR_DWCP_PEER_UNREACHABLE', what, {
@@ -34,7 +34,6 @@ export function protocolViolation(what: string): DwcpError {
   });
 }
 
-/** The link cannot meet a request. */
 export function unsupported(why: string): DwcpError {
   return new DwcpError('ERR_DWCP_UNSUPPORTED', why);
 }

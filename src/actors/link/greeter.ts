@@ -1,4 +1,7 @@
-/** Prepares the handshakes with one peer, and asks the guard whether that peer may connect. */
+/**
+ * Creates the handshake for each connection to one peer, and checks with the `LinkGuard` that the
+ * peer belongs to this cluster.
+ */
 
 import { DEFAULT_CIPHER } from '../../ports/encryption.ts';
 import { type LinkAgreement, LinkHandshake } from '../../protocols/link/handshake.ts';
@@ -54,7 +57,7 @@ export class LinkGreeter {
     this.#lastPeerIncarnation = peerIncarnation;
   }
 
-  /** The guard's reason to reject this peer, if any. Logged once, however often the peer dials. */
+  /** Why this peer must be rejected, or null. A reason is logged once, however often it dials. */
   objection(): DwcpError | null {
     const { links, peer } = this.#options;
     const { guard, log } = links;

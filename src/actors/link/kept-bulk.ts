@@ -1,6 +1,6 @@
 /**
- * The bulk link to one peer. It outlives a session if the peer's process stays the same, so that
- * transfers continue after a reconnect.
+ * Holds the bulk link (the data streams and their transfers) to one peer. It is kept when the
+ * control connection is re-established, unless the peer restarted, so that transfers continue.
  */
 
 import type { BulkKeys, BulkLink, ControlChannel } from '../../ports/transport.ts';

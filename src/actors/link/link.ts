@@ -38,12 +38,19 @@ import { LinkStreams } from './streams.ts';
 
 const TICK_US = 1_000_000;
 /**
- * How often the stream count is tuned. Short, so that it can grow within a few seconds' transfer.
+ * How often the number of parallel data streams is adjusted. The interval is short so that even a
+ * transfer of a few seconds can gain streams.
  */
 const CLIMB_US = 200_000;
-/** Streams join within a few round trips, so a longer wait is reported as trouble. */
+/**
+ * How long after the handshake the link may have no data stream before a problem is reported.
+ * Streams normally connect within a few round trips.
+ */
 const STREAMS_WITHIN_US = 2_000_000;
-/** The most envelopes that may wait for the node actor. Beyond this, the link is dropped. */
+/**
+ * The most received messages that may wait for delivery to the node actor. If more arrive, the
+ * connection is closed.
+ */
 const MAX_WAITING_REPORTS = 1024;
 
 export class Link {
@@ -174,8 +181,8 @@ export class Link {
 
   #dial(context: LinkContext): void {
     if (this.#session !== null) return;
-    // If the node actor is not draining our reports, a new connection would only add to the
-    // backlog.
+    // Delay the dial while earlier messages from this link still wait for the node actor, because a
+    // new connection would only add to that backlog.
     if (this.#reports.waiting > 0) this.#dialler.later(context);
     else this.#dialler.dial(context);
   }
@@ -262,7 +269,10 @@ export class Link {
     context.setTimer('look', atUs, { type: 'lookForStreams', session: session.number });
   }
 
-  /** Reports a working control channel without bulk streams, usually a blocked port. */
+  /**
+   * Periodically checks that the connected peer has at least one bulk data stream, and reports a
+   * problem if not. The usual cause is a firewall that blocks the bulk port.
+   */
   #lookForStreams(session: LinkSession, context: LinkContext): void {
     if (session.established === null) return;
     this.#lookLater(session, context);

@@ -14,8 +14,8 @@ export type LinkMessage =
   | { readonly type: 'control'; readonly session: number; readonly event: ControlEvent }
   | StreamJoin
   /**
-   * One of our streams has joined the link. `lane` is its slot in the link, `stream` its transport
-   * id.
+   * A bulk stream finished its handshake. `lane` is its slot number in the link, which is reused
+   * after a reconnect, and `stream` is its id in the transport.
    */
   | {
       readonly type: 'joined';

@@ -1,4 +1,4 @@
-/** The mode of one link: measures the path, changes the mode when due, and reports the outcome. */
+/** Measures a link's network path, and switches the link to the tuning preset that fits it. */
 
 import type { dwcp } from '#wire';
 import type { LinkModeChange } from '../../api.ts';
@@ -48,14 +48,14 @@ interface Carrying {
   readonly takePingUs: () => number | null;
 }
 
-/** A verdict needs ten samples, which this interval provides in under 2 s of traffic. */
+/** The sampling interval under traffic. Choosing a mode takes ten samples, so under 2 s. */
 const BUSY_SAMPLE_US = 150_000;
 const IDLE_SAMPLE_US = 1_000_000;
 const TIMEOUT_US = 10_000_000;
-/** The interval and the time limit for polling the effect of a change. */
+/** After a mode change, how often and how long to poll for all streams using the new settings. */
 const LOOK_US = 20_000;
 const LOOKS_END_US = 10_000_000;
-/** Report the stall by then, since an idle sender never sees the change take effect. */
+/** The delay after which a mode change's pause is reported, even if the streams are still idle. */
 const STALL_TOLD_US = 1_000_000;
 const ASSUMED: LinkMode = 'datacenter';
 
@@ -144,7 +144,7 @@ export class LinkModes {
     this.#run({ type: 'late', nowUs: context.nowUs() }, context);
   }
 
-  /** False for an envelope that is not about modes. A message that the peer may not send is ignored. */
+  /** Handles a peer's mode message, ignoring one it may not send. False for any other envelope. */
   hear(envelope: dwcp.IEnvelope, context: LinkContext): boolean {
     const { linkModeView, linkModeSwitch, linkModeAnswer } = envelope;
     const nowUs = context.nowUs();
@@ -188,7 +188,7 @@ export class LinkModes {
     else this.#tellView(context);
   }
 
-  /** Chunks are tuned only while the path is the bottleneck and no mode change is being polled. */
+  /** Adjusts the chunk size, if the network is the bottleneck and no mode change is pending. */
   #tuneChunks(bulk: BulkLink, { atUs, bytesPerSec, lossShare }: PathSample): void {
     if (bytesPerSec.most === null || !this.#isLooked) return;
     const { streams } = bulk.counters();
@@ -197,7 +197,7 @@ export class LinkModes {
     if (this.#chunks.step({ nowUs: atUs, ...way }) !== null) this.#tune(bulk, this.#settings);
   }
 
-  /** In hybrid mode a new transfer gets the codec that delivers `bytes` soonest. */
+  /** In hybrid mode, picks the compression that would deliver a new transfer of `bytes` soonest. */
   willSend(bytes: number, context: LinkContext): void {
     if (this.#switch.mode !== 'hybrid' || this.#carrying === null) return;
     const { least } = this.#judge.estimate().bytesPerSec;

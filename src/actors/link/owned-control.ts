@@ -56,7 +56,7 @@ export class OwnedControl implements ControlTransport {
     });
   }
 
-  /** A channel or listener that opens later is closed at once. Idempotent. */
+  /** Closes every open channel and listener, and any that finishes opening later. Idempotent. */
   close(): void {
     this.#closed = true;
     for (const one of [...this.#open]) one.close();

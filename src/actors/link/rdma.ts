@@ -24,7 +24,10 @@ interface Said {
   readonly requireTransport?: boolean;
 }
 
-/** Null means TCP. Throws `ERR_DWCP_UNSUPPORTED` when RDMA is required and this host has none. */
+/**
+ * Turns the link configuration into an RDMA plan, or null for plain TCP. Throws
+ * `ERR_DWCP_UNSUPPORTED` if RDMA is required and this host has none.
+ */
 export function rdmaPlan(
   { transport = 'auto', requireTransport = false }: Said,
   absent: () => string | null,
@@ -43,7 +46,7 @@ export function rdmaPlan(
   );
 }
 
-/** The features that the hello offers. */
+/** The RDMA features that this host advertises in the link handshake. */
 export function rdmaFeatures(plan: RdmaPlan | null): readonly string[] {
   return plan !== null && plan.absent === null ? [RDMA_FEATURE, RDMA_DIRECT_FEATURE] : [];
 }

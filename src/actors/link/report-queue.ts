@@ -41,8 +41,8 @@ export class LinkReports {
     this.#reportedTrouble = null;
     if (!wasUp && this.#reportedFailure === error.code) return;
     const isIdentity = error.code === 'ERR_DWCP_IDENTITY';
-    // A channel is closed when its certificate becomes invalid. Report the next handshake's
-    // failure too, since it shows whether the peer has a new certificate.
+    // If a working link was closed because the peer's certificate became invalid, do not suppress
+    // the next identity error. That error shows whether the peer has got a new certificate.
     this.#reportedFailure = wasUp && isIdentity ? null : error.code;
     const isRefusal = !wasUp && isIdentity;
     this.tell({ type: 'linkDown', peer: this.#peer, error, isRefusal }, context);

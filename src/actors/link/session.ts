@@ -6,7 +6,7 @@ import type { DwcpError } from '../../util/errors.ts';
 import type { LinkContext } from './messages.ts';
 import type { LinkStreams } from './streams.ts';
 
-/** The handshake's agreement, and the resulting data plane. */
+/** What a session has once its handshake is complete: the agreed features and the data streams. */
 export interface Established {
   readonly agreement: LinkAgreement;
   readonly bulk: BulkLink;
@@ -25,10 +25,14 @@ export class LinkSession {
   isUp = false;
   /** The error of the last bulk stream that failed to join. */
   trouble: DwcpError | null = null;
-  /** Envelopes that arrived before this side was up. */
+  /**
+   * Messages that the peer sent before our first bulk stream connected. They are delivered then.
+   */
   early: dwcp.IEnvelope[] = [];
   heardUs: number;
-  /** Each is called once, when the peer's next frame arrives. */
+  /**
+   * Callbacks of pending liveness checks. Each is called once, when the peer's next frame arrives.
+   */
   readonly probes: (() => void)[] = [];
   rttUs: number | null = null;
   #freshUs: number | null = null;
@@ -53,7 +57,10 @@ export class LinkSession {
     return this.channel.send(dwcp.Envelope.encode(envelope).finish()) !== 'full';
   }
 
-  /** An idle link skips every other ping, once the first pings have determined its mode. */
+  /**
+   * Whether to ping the peer on this one-second tick. An idle link pings on every other tick,
+   * except at the start, when round-trip samples are needed to choose the link's tuning.
+   */
   isPingDue(nowUs: number): boolean {
     const rests = this.#pings >= EAGER_PINGS && this.established?.streams.isIdle === true;
     return !rests || nowUs - this.#pingedUs >= RESTING_GAP_US;
@@ -86,7 +93,10 @@ export class LinkSession {
     }
   }
 
-  /** The bulk link stays open, because a later session may continue its transfers. */
+  /**
+   * Closes the control channel and stops the streams. The bulk link object stays open, so that its
+   * transfers can continue after a reconnect.
+   */
   close(context: LinkContext | null): void {
     if (context !== null) this.established?.streams.stop(context);
     this.channel.close();

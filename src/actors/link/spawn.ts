@@ -27,7 +27,7 @@ export interface LinksOptions {
   readonly congestionControl: CongestionControl | 'auto';
   readonly windowBytes: number;
   readonly chunkBytes: number | 'auto';
-  /** The mode of links that no operator pinned. */
+  /** The tuning mode for links on which an operator has not set one. */
   readonly mode: ModePolicy;
   readonly modeRules?: ModeRules;
   /** If absent or null, all traffic uses TCP. */
@@ -42,8 +42,8 @@ export interface LinksOptions {
    */
   readonly onCall?: (peer: string, address: HostPort) => void;
   /**
-   * Whether a cluster member has already run under the name `peer`, so a joining host may not use
-   * it.
+   * Whether the name `peer` is already used by a cluster member. A joining host with that name is
+   * refused.
    */
   readonly isNameTaken?: (peer: string) => boolean;
   /**
@@ -57,12 +57,15 @@ export interface LinksOptions {
   readonly onListening: (outcome: Outcome<ListeningPorts>) => void;
 }
 
-/** Keeps links within one cluster. */
+/** Decides which peers may have a link, so that hosts of different clusters never connect. */
 export interface LinkGuard {
-  /** This host's encoded introduction, which is sent in its hello. */
+  /** The bytes that tell a peer, during the link handshake, which cluster this host belongs to. */
   introduction(): Uint8Array;
   met(peer: string, introduction: Uint8Array): void;
-  /** Asked for every message, because either host may learn its cluster's identity while the link is up. */
+  /**
+   * Why `peer` must be disconnected, or null. It is called for every message, because either host
+   * may learn its cluster's identity only after the link is up.
+   */
   refusalOf(peer: string): DwcpError | null;
 }
 

@@ -30,7 +30,10 @@ export interface StreamOptions {
   readonly onJoined: (stream: number) => void;
   /** The stream failed to join and will be dialled again. */
   readonly onTrouble: (error: DwcpError) => void;
-  /** A joined stream failed, by corruption for example. The other streams resend its chunks in flight. */
+  /**
+   * Called when a working stream fails, for example on corrupt data. The link's other streams
+   * resend the chunks that it had in flight.
+   */
   readonly onLost: (error: DwcpError) => void;
 }
 
@@ -52,8 +55,8 @@ export type StreamMessage =
 
 const JOIN_TIMEOUT_US = 5_000_000;
 /**
- * Lost streams normally raise an event. This poll only catches losses that the kernel did not
- * signal.
+ * How often to ask the kernel whether the connection still exists. A lost stream normally raises an
+ * event, so this only catches losses that were not signalled.
  */
 const SAMPLE_US = 5_000_000;
 /** A stream produces few events: its join handshake and its close. */
@@ -149,8 +152,8 @@ class DialledStream {
       }
       case 'closed':
         lost(event, this.#joined, this.#options, context);
-        // `lost` reports the failure of a joined stream. It also goes to `onTrouble` only if the
-        // transport is unsupported.
+        // The line above has already reported the failure of a working stream. Report it as a
+        // failure to connect as well only if the transport is unsupported.
         this.#retry(context, this.#joined && !isUnsupported(event) ? null : event.error);
         return;
     }
@@ -216,7 +219,7 @@ function lost(
   context.effect(() => options.onLost(error));
 }
 
-/** False when the kernel says that the connection is gone. */
+/** Checks that the stream's connection still exists, and if so schedules the next check. */
 function sample(stream: BulkStream | null, context: ActorContext<StreamMessage>): boolean {
   const info = stream?.info() ?? null;
   if (info === null) return false;

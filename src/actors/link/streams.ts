@@ -123,7 +123,8 @@ export class LinkStreams {
     const known = [...this.#lanes].map(([lane, { stream }]) => ({ lane, stream }));
     const sample = this.#meter.sample(nowUs, known, this.#options.bulk.lanes());
     if (this.#climber === null || sample === null) return [];
-    // The peer opens the first streams unasked, so a request now would add one too many.
+    // On the accepting side, ask for no streams before the first has arrived. The peer opens the
+    // initial streams by itself, so a request now would add one too many.
     if (!this.#options.dials && sample.lanes.length === 0) return [];
     const effects = this.#climber.step({ nowUs, ...sample });
     if (!this.#options.dials) return effects.map((effect) => this.#wish(effect));

@@ -27,7 +27,10 @@ export type TransportMessage =
   /** A new peer, or a peer with a new address. */
   | { readonly type: 'meet'; readonly peer: PeerOptions }
   | { readonly type: 'part'; readonly peer: string }
-  /** Like `part`, but delayed, so that the link can still tell the peer that it was removed. */
+  /**
+   * Closes the link to a host that was removed from the cluster. The close is delayed, so that the
+   * host can still be told of its removal.
+   */
   | { readonly type: 'dismiss'; readonly peer: string }
   /** Announces this host's address to the host at `address`, and completes with that host's id. */
   | {
@@ -41,7 +44,8 @@ export type TransportMessage =
 
 const JOIN_TIMEOUT_US = 5_000_000;
 /**
- * The limit on accepted streams that have not identified themselves. A peer may dial 512 at once.
+ * The most accepted bulk connections that have not yet said which peer they come from. It equals
+ * the number of streams that one peer may dial at once.
  */
 const MAX_STRANGERS = 512;
 const FAREWELL_US = 2_000_000;
@@ -161,7 +165,8 @@ class Transport {
 
   #onChannel(channel: ControlChannel, context: Context): void {
     const { nodeId, onDial } = this.#options;
-    // We dial this peer, so a connection from it is not a link but a call (see `calls.ts`).
+    // The host with the lower id dials the link, and here that is us. So this incoming connection
+    // can only be the peer announcing its address (see `calls.ts`).
     if (nodeId < channel.peer) return this.#calls.answer(channel);
     const woken = this.#links.has(channel.peer) ? null : (onDial?.(channel.peer) ?? null);
     if (woken !== null) this.#meetPeer(woken, context);
@@ -188,7 +193,8 @@ class Transport {
     context.cancelTimer(`part-${peer.id}`);
     const address = formatAddress(peer.address);
     if (this.#addresses.get(peer.id) === address) return;
-    // A stopped actor's name stays taken until this message has been handled.
+    // A replacement link needs a new actor name, because the old actor's name stays taken until the
+    // current message has been handled.
     const prefix = this.#links.has(peer.id) ? `${++this.#replaced}-` : '';
     this.#part(peer.id, context);
     this.#addresses.set(peer.id, address);

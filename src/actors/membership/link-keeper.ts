@@ -1,4 +1,7 @@
-/** Opens and closes this host's links on demand, as `link-needs.ts` and the peers require. */
+/**
+ * Opens and closes this host's links on demand. A link stays open while this host needs it (see
+ * `link-needs.ts`) or the peer asks to keep it.
+ */
 import {
   type LeaseEffect,
   type LeaseInput,
@@ -28,7 +31,10 @@ export interface KeeperParts extends LinkNeedsParts {
 
 type Context = ActorContext<KeeperNews>;
 
-/** An envelope on this path asks the peer to keep the link open. It may carry a referral. */
+/**
+ * A message to this address asks the peer to keep the link open. It may also carry the address of a
+ * voter, for a host that is joining the cluster.
+ */
 export const KEEP = 'keep';
 const LOOK_EVERY_US = 1_000_000;
 const SURVEY_LOOK_US = 100_000;
@@ -39,7 +45,8 @@ export class LinkKeeper {
   readonly #strangers: Strangers;
   readonly #surveys: (() => void)[] = [];
   /**
-   * The peers for the current plan. Chosen once, because free memory changes while the plan runs.
+   * The peers kept connected for the placement plan in progress. They are picked by free memory,
+   * and only once, because the plan's own migrations change those figures.
    */
   #surveyed: readonly string[] | null = null;
 
@@ -85,7 +92,8 @@ export class LinkKeeper {
     this.#step({ type: 'look', wanted, open: peers.opened().map(({ id }) => id) }, context);
     context.effect(onLooked);
     for (const peer of this.#strangers.overdue(nowUs)) context.effect(() => peers.forget(peer));
-    // The side that does not dial gets no connection error, so record one for it.
+    // Give each unreachable peer an error to show in the status. If the peer is the side that
+    // dials, this host never sees a connection error of its own.
     for (const peer of wanted) {
       const isUnexplained = isDown(peer) && !view.links.has(peer) && !view.problems.has(peer);
       if (isUnexplained && peers.isOnDemand(peer))
@@ -111,8 +119,8 @@ export class LinkKeeper {
       view.problems.delete(peer);
       return peers.open(peer);
     }
-    // A small cluster keeps all its links. A host that is cut off from the log cannot know whether
-    // its cluster is still small, so it still acts.
+    // A small cluster keeps all its links open, so there is nothing to do. The exception is a
+    // non-voter that knows no leader, because the cluster may have grown without its knowledge.
     if (!peers.isLarge && !needs.isAdrift) return;
     if (type === 'close') peers.close(peer);
     else if (type === 'knock') peers.knock(peer);

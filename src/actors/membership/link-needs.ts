@@ -18,7 +18,7 @@ export interface LinkNeedsParts {
 
 /** The limit on links that a host opens for migrations, plans and shared state combined. */
 const IN_USE_MAX = 256;
-/** A caller that still needs a link must call `use` again within this time. */
+/** How long a link stays open after `use` requested it. Call `use` again to keep it longer. */
 const USE_LASTS_US = 2_000_000;
 const ENDED: ReadonlySet<MigrationPhase> = new Set(['completed', 'failed', 'cancelled']);
 
@@ -54,7 +54,10 @@ export class LinkNeeds {
     return !this.isSeated && this.#parts.log.group().leader === null;
   }
 
-  /** Under PBFT no single voter is trusted as a source, so hosts keep all their links. */
+  /**
+   * Whether the cluster uses PBFT or is switching to it. Hosts then keep all their links, because
+   * no single voter is trusted to supply the log.
+   */
   get #isVerifying(): boolean {
     const { era, carried } = this.#parts.log.machine.charter;
     return era.engine === 'pbft' || carried?.engine === 'pbft';
@@ -127,7 +130,8 @@ export class LinkNeeds {
   }
 
   /**
-   * Just after a start, the log lists only the initial voters, so use the voters in the peer book.
+   * The hosts that vote or are becoming voters. Just after a restart, the log may list only the
+   * initial voters, so the voters stored in the address book are used until it catches up.
    */
   #voters(): readonly string[] {
     const { log, peers } = this.#parts;
@@ -138,7 +142,10 @@ export class LinkNeeds {
     return [...seated, ...(log.status?.voters ?? []).filter((host) => hosts.wasDismissed(host))];
   }
 
-  /** The peers of active migrations. Running ones sort first, so the limit drops queued ones. */
+  /**
+   * The peers that this host has unfinished migrations with. Running migrations come before queued
+   * ones, so that the limit on links cuts off the queued ones first.
+   */
   #movingWith(): readonly string[] {
     return [...this.#parts.view.migrations.values()]
       .filter(({ phase }) => !ENDED.has(phase))

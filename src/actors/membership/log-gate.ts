@@ -28,7 +28,10 @@ export class LogGate implements ActorRef<PeerNews> {
     return 'accepted';
   }
 
-  /** The caller runs this whenever the answer of `mayPass` may have changed. */
+  /**
+   * Delivers the withheld `linkUp` events that are now allowed. Call it whenever the result of
+   * `mayPass` may have changed.
+   */
   reconsider(): void {
     for (const [peer, news] of this.#held) {
       if (this.#mayPass(peer) && this.#speaker.tell(news) === 'accepted') this.#held.delete(peer);

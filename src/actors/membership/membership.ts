@@ -1,6 +1,6 @@
 /**
- * Runs SWIM failure detection, which tracks the cluster's hosts that are alive from this host's
- * view.
+ * Runs the SWIM failure detector, which tracks whether each host of the cluster is alive, suspect
+ * or dead as seen from this host.
  */
 import { INCARNATIONS_PER_BOOT } from '../../protocols/membership/incarnation.ts';
 import { Membership } from '../../protocols/membership/membership.ts';

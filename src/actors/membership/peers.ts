@@ -15,8 +15,8 @@ import type { TransportMessage } from '../link/transport.ts';
 
 const KEY = 'peers/met';
 /**
- * Clusters up to this size are a full mesh. In larger ones, this is also the number of hosts that
- * one host serves the log to.
+ * Clusters up to this size link every pair of hosts. In larger ones, this is also the most hosts
+ * that one host forwards the replicated log to.
  */
 const MESH_HOSTS_MAX = 32;
 
@@ -39,7 +39,7 @@ export interface PeerBookOptions {
 export class PeerBook {
   readonly #options: PeerBookOptions;
   readonly #met: Map<string, MetPeer>;
-  /** Learned peers whose link is neither up nor being dialled. */
+  /** The peers, other than configured ones, whose link is neither up nor being dialled. */
   readonly #closed: Set<string>;
   #links: { readonly transport: ActorRef<TransportMessage>; readonly own: HostPort } | null = null;
 
@@ -134,7 +134,7 @@ export class PeerBook {
     this.open(id);
   }
 
-  /** Updates the book from the host table in the log. */
+  /** Updates the stored peer addresses from the cluster's host list, and forgets removed hosts. */
   hostsAre(hosts: readonly GroupHost[], wereDismissed: (host: string) => boolean): void {
     const changed = hosts.filter(({ host: id, address, seat }) => {
       // The log has an empty address for a host that has not announced one.
@@ -196,8 +196,8 @@ export class PeerBook {
 
   #keep(): void {
     const bytes = new TextEncoder().encode(JSON.stringify([...this.#met.values()]));
-    // A lost write is harmless: after a restart the address is learned again from the log or a
-    // call.
+    // A lost write is harmless: after a restart, addresses are learned again from the replicated
+    // log or when a peer announces itself.
     this.#options.storage.put(KEY, bytes, () => {});
   }
 }
@@ -224,7 +224,7 @@ function isPeer(value: unknown): value is PeerAddress {
   return typeof id === 'string' && typeof host === 'string' && Number.isInteger(port);
 }
 
-/** A wildcard address gives peers no address to dial. */
+/** Whether `host` is a wildcard listen address, which peers cannot dial. */
 export function isAnyAddress(host: string): boolean {
   return host === '0.0.0.0' || host === '::' || host === '';
 }

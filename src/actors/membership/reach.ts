@@ -51,7 +51,10 @@ export class Reach {
     this.#keeper.tell({ type: 'look' });
   }
 
-  /** Always false under PBFT, where the voters consent to each host and may accept a name again. */
+  /**
+   * Whether a host has already run under the name `peer`, so that a joining host may not use it.
+   * Always false under PBFT, where the voters approve each new host and may allow a name again.
+   */
   isNameTaken(peer: string): boolean {
     const { machine } = this.#parts.log;
     return machine.charter.era.engine === 'raft' && machine.bootOf(peer) !== null;
@@ -81,15 +84,15 @@ export class Reach {
   }
 
   /**
-   * Wraps the planner, which sees only linked hosts. In a large cluster, its requests are held
-   * until the links are up.
+   * Wraps the placement planner, which considers only hosts that have a link. In a large cluster,
+   * where links open on demand, each request waits until the links to candidate hosts are up.
    */
   serve<M, P extends Planner<M>>(planner: P & Planner<M>): P {
     const { actor, plans } = planner;
     this.#plans = plans;
     const tell: ActorRef<M>['tell'] = (order) => {
       if (!this.#parts.peers.isLarge) return actor.tell(order);
-      // If the planner's mailbox is full, queue the request for the next check of the links.
+      // If the planner's mailbox is full, try again the next time the links are checked.
       const onLinked = (): void => void (actor.tell(order) === 'full' && tell(order));
       return this.#keeper.tell({ type: 'survey', onLinked });
     };

@@ -6,7 +6,10 @@ import type { dwcp } from '#wire';
 import { address as addressForm } from '../../util/input/address.ts';
 import type { LinkNeedsParts } from './link-needs.ts';
 
-/** The address of a reachable voter. Null unless `peer` is joining and this host is a non-voter. */
+/**
+ * Returns the address of a reachable voter for a joining `peer` to contact. Returns null if `peer`
+ * is already a member, or if this host is a voter itself.
+ */
 export function referralFor(
   peer: string,
   { self, log, peers, view }: LinkNeedsParts,
@@ -20,7 +23,7 @@ export function referralFor(
   return voter === undefined ? null : { host: voter.host, port: voter.port };
 }
 
-/** Only a host that is not in a cluster yet follows a referral. */
+/** Contacts the voter that a peer referred us to, unless this host is already in a cluster. */
 export function followReferral(referral: dwcp.ILinkCall, { log, peers }: LinkNeedsParts): void {
   const address = addressForm.read(referral);
   if (address !== null && log.machine.hosts.list().length === 0) peers.call(address, () => {});

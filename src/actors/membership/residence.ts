@@ -25,8 +25,9 @@ export class Residence {
   }
 
   /**
-   * Proposes nothing while the cluster has only its initial hosts. They know each other from their
-   * configuration, and hosts of the first release could not decode the command.
+   * Updates the known peer addresses from the log, and proposes this host's address if it changed.
+   * Does nothing while the cluster has only its initial hosts: they know each other from their
+   * configuration, and the first dwcp release could not decode the proposal.
    */
   look(): void {
     const { self, log, ownership, peers } = this.#parts;

@@ -4,7 +4,7 @@
  */
 import type { LinkNeedsParts } from './link-needs.ts';
 
-/** Well above the timeout of `host join`. */
+/** How long to remember a silent peer that is not a member. Well above the `host join` timeout. */
 const TIMEOUT_US = 60_000_000;
 
 export class Strangers {
@@ -17,8 +17,8 @@ export class Strangers {
   }
 
   /**
-   * The peers to forget now. Empty unless this host is receiving the log, which says who is a
-   * member.
+   * Returns the non-member peers that have been silent too long and should be forgotten. Returns
+   * none while this host is cut off from the log, because its member list may then be out of date.
    */
   overdue(nowUs: number): readonly string[] {
     const { self, log, peers, view } = this.#parts;

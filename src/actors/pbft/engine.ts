@@ -1,5 +1,6 @@
 /**
- * PBFT as an era's engine. It replicates the same ownership state among mutually distrusting hosts.
+ * Adapts PBFT to the consensus engine interface. It replicates the same VM ownership state as Raft,
+ * but among hosts that do not trust each other.
  */
 import type { OpenedPbftLog } from '../../ports/group/pbft-log.ts';
 import { AuthorCheck } from '../../protocols/consensus/author-check.ts';
@@ -17,7 +18,8 @@ import { spawnPbftReplica } from './replica.ts';
 import { pbftStatus } from './status.ts';
 
 /**
- * PBFT's request timeout as a multiple of Raft's election timeout. A primary has much more to do.
+ * PBFT's request timeout as a multiple of the configured election timeout. It is longer because it
+ * must cover ordering and executing a request, not just a heartbeat.
  */
 const REQUEST_PER_ELECTION = 8;
 const PATH = 'replica/pbft';
@@ -83,7 +85,10 @@ function inside(
   };
 }
 
-/** The engine for a host that is not part of this era: it is new, lost its key, or was removed. */
+/**
+ * A stand-in engine that only reports a status. It is used when the cluster does not know this
+ * host's voting key, because the host is new, lost its key, or was removed.
+ */
 function outside(
   { host, digest }: EngineParts,
   { initialVoters, first, namesake }: EraPlace,

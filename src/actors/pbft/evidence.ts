@@ -72,7 +72,7 @@ export function evidenceDocument({ genesis, accused, offence, proof }: Evidence)
   };
 }
 
-/** Stores one record per host and offence. */
+/** Stores proof that a host is faulty, with one record per host and offence. */
 export function keepEvidence(storage: Storage, evidence: Evidence, done: Completion<void>): void {
   const { accused, offence } = evidence;
   const text = JSON.stringify(evidenceDocument(evidence));
@@ -81,7 +81,8 @@ export function keepEvidence(storage: Storage, evidence: Evidence, done: Complet
 }
 
 /**
- * Reads convictions from the record keys alone, because the evidence was verified before storing.
+ * Lists the hosts that stored evidence proves faulty, with their offences. It reads only the record
+ * keys, because the evidence was verified before it was stored.
  */
 export function readConvictions(
   storage: Storage,

@@ -6,10 +6,11 @@ import type { ReplicaCommand } from '../consensus/messages.ts';
 export type PbftReplicaMessage =
   | ReplicaCommand
   | { readonly type: 'timer'; readonly id: TimerId | 'introduce' | 'patience' }
-  /** An effect of the core has succeeded or failed. */
+  /** The result of a signing, verification or disk write that the PBFT state machine asked for. */
   | { readonly type: 'input'; readonly input: Outcome<Input> }
   /**
-   * Queued behind the first new proposal, so that proposals already in the mailbox share a batch.
+   * Submits the pending proposals. This message is queued when the first one arrives, so all
+   * proposals already in the mailbox go into the same batch.
    */
   | { readonly type: 'flush' }
   /** The initial voters' keys have been persisted. */

@@ -14,7 +14,8 @@ export interface PbftReplicaOptions {
   /** The hosts that vote; the same set everywhere. */
   readonly members: readonly string[];
   /**
-   * Set after the first era, when the keys come from the log. `cards` includes non-voters' keys.
+   * The log's era number and all hosts' keys, including non-voters'. Absent for a cluster's first
+   * log, where the replicas exchange their keys at bootstrap instead.
    */
   readonly era?: Pick<Era, 'number' | 'voterKeys'>;
   /** The boot count. Must be higher than at any earlier start on this data directory. */
@@ -41,7 +42,8 @@ export interface PbftReplicaOptions {
 /** The dependencies needed to run PBFT or to switch to it. */
 export interface PbftParts {
   /**
-   * Always returns the same keys. The first call on a data directory generates them for `group`.
+   * Loads this host's voting keys, generating them for `group` on first use of the data directory.
+   * Every later call returns the same keys.
    */
   readonly openKeys: (group: string, done: Completion<OpenedKeys>) => void;
   readonly openLog: (era: number, done: Completion<OpenedPbftLog>) => void;
@@ -66,17 +68,20 @@ export interface Keyring extends Signer {
   signatures(voterKeys: readonly VoterKey[]): Signatures;
 }
 
-/** The fixed parameters of an era: the group's name, the voters' keys, and the protocol limits. */
+/**
+ * The parameters that are fixed for the lifetime of one PBFT log (an era): the group's name, the
+ * voters' keys, and the protocol limits.
+ */
 export interface Genesis {
   readonly group: string;
   readonly era: number;
-  /** The keys of the era's voters, sorted by name. Evidence files store them under this name. */
+  /** The voters' keys, sorted by host name. The field name is part of the evidence file format. */
   readonly founders: readonly VoterKey[];
   readonly checkpointEvery: number;
   readonly window: number;
 }
 
-/** Lets anyone with the CA certificate verify that the accused host is faulty. */
+/** Signed proof that a host is faulty, which anyone with the CA certificate can verify. */
 export interface Evidence {
   readonly genesis: Genesis;
   readonly accused: string;

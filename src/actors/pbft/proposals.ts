@@ -33,8 +33,8 @@ export class PbftProposals {
   }
 
   /**
-   * Returns false if the proposal was rejected, after failing its completion. `queued` is the
-   * number of commands in the core, including those that have timed out here.
+   * Queues a proposal, or fails its completion and returns false if it is too large or too many are
+   * waiting. `queued` counts the commands that PBFT still holds, including timed-out ones.
    */
   add(proposal: Proposal, queued: number): boolean {
     const error = this.#refusal(proposal.command, Math.max(queued, this.count));
@@ -74,7 +74,8 @@ export class PbftProposals {
   }
 
   #refusal({ length }: Uint8Array, waiting: number): DwcpError | null {
-    // Every replica would reject the request, and all later commands of this host would be stuck.
+    // Refuse an oversized command here. Every replica would reject it, which would block all later
+    // commands from this host.
     if (length > this.#commandBytesMax) {
       return new DwcpError(
         'ERR_DWCP_LIMIT',

@@ -154,7 +154,8 @@ class PbftReplica {
 
   #takeVoterKeys(peer: string, voterKeys: readonly VoterKey[], context: Context): void {
     if (this.#running !== null) {
-      // A peer that lacks some keys has not bootstrapped yet, or has lost its state.
+      // We are already running. A peer that sent an incomplete key list is still bootstrapping or
+      // has lost its state, so send it the full list.
       const { founders: initialVoters } = this.#running.genesis;
       const isComplete = voterKeys.length === initialVoters.length;
       if (!isComplete)
@@ -175,7 +176,7 @@ class PbftReplica {
     if (!outcome.ok) return this.#halted(diskFailed(outcome.error.message));
     assert(initialVoters !== null, 'the persisted initial voters are known');
     context.cancelTimer('introduce');
-    // A peer may still be waiting for the last key.
+    // Send the complete key list once more, because a peer may still be missing a key.
     for (const host of this.#hosts) {
       if (host !== this.#options.self) this.#options.send(host, this.#bootstrap.encode());
     }
@@ -242,7 +243,8 @@ class PbftReplica {
   }
 
   /**
-   * A linearizable read orders an empty command. Once it has executed, so have all earlier writes.
+   * Serves a read. For a linearizable read, it proposes an empty command and waits for it to
+   * execute, which proves that all earlier writes have executed here too.
    */
   #read({ guarantee, timeoutMs, done }: Told<'read'>, context: Context): void {
     const index = (): number => this.#running?.pbft.status().executed ?? 0;
@@ -385,8 +387,8 @@ class PbftReplica {
   }
 
   /**
-   * Fails the proposals that have a timeout. The others keep waiting, as a frozen VM needs its
-   * outcome.
+   * Handles a cluster that can make no progress: fails the proposals that have a timeout. Those
+   * without one keep waiting, because a VM frozen for switchover must learn the log's decision.
    */
   #gotStuck(error: DwcpError): void {
     const { group, report } = this.#options;

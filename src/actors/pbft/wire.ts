@@ -93,7 +93,8 @@ function saidFromWire(wire: dwcp.IPbftSaid): Said | null {
 }
 
 /**
- * Copies the bytes, because votes are kept for long and a view would keep its whole frame alive.
+ * Copies bytes out of a network frame. Votes are kept for a long time, and a subarray would keep
+ * the whole frame in memory.
  */
 function copyOf(view: Uint8Array): Uint8Array {
   return new Uint8Array(view);

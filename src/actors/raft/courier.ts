@@ -29,7 +29,10 @@ interface Passage {
   phase: 'underWay' | 'done' | 'failed';
 }
 
-/** Two Raft snapshot chunks. Up to this size, a bulk transfer would save no round trips. */
+/**
+ * Snapshots up to this size (two Raft chunks) stay on the control connection, because a bulk
+ * transfer would save no round trips.
+ */
 const SMALL_BYTES = 256 << 10;
 const BYTES_MAX = STATE_LIMITS.chunks * STATE_LIMITS.chunkBytes;
 
@@ -39,7 +42,8 @@ export class SnapshotCourier implements ActorRef<ReplicaMessage> {
   readonly #options: CourierOptions;
   readonly #replica: ActorRef<ReplicaMessage>;
   /**
-   * The followers whose last reply set `takesBulk`, and the transfer to each, or null if none yet.
+   * The followers that said they can receive a snapshot by bulk transfer. The value is the latest
+   * such transfer to that follower, or null if there was none.
    */
   readonly #deliveries = new Map<string, Passage | null>();
   #collection: Passage | null = null;
@@ -111,7 +115,10 @@ export class SnapshotCourier implements ActorRef<ReplicaMessage> {
     });
   }
 
-  /** Fetches the delivered snapshot. The core verifies its digest, as for any other snapshot. */
+  /**
+   * Reads a snapshot that arrived by bulk transfer and passes it to the replica as one chunk. The
+   * Raft core then verifies its digest, as for any other snapshot.
+   */
   #collect(peer: string, envelope: dwcp.IEnvelope, digest: string): void {
     if (this.#collection?.digest === digest || this.#collection?.phase === 'underWay') return;
     const collection: Passage = { digest, phase: 'underWay' };

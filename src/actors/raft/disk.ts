@@ -22,7 +22,10 @@ export class ReplicaDisk {
     this.#transmit = transmit;
   }
 
-  /** `completion` receives the write's ordinal, which the caller later passes to `completed`. */
+  /**
+   * Starts a disk write. `completion` builds its callback from the write's sequence number, which
+   * the caller must pass to `completed` when the write finishes.
+   */
   write(write: RaftWrite, completion: (ordinal: number) => Completion<void>): void {
     if ('token' in write) {
       assert(write.token === this.#askedToken + 1, `write ${write.token} is the next one`);
@@ -32,7 +35,10 @@ export class ReplicaDisk {
     this.#log.write(write, completion(this.#asked));
   }
 
-  /** Returns the token that is now durable, or null if the write has no token. */
+  /**
+   * Records a finished write and sends the messages that waited for it. Returns the token by which
+   * the Raft core identifies the write, or null if it has none.
+   */
   completed(write: RaftWrite, ordinal: number): number | null {
     assert(ordinal === this.#completed + 1, `write ${ordinal} completes in order`);
     this.#completed = ordinal;

@@ -1,6 +1,7 @@
 /**
- * Raft as an era's engine. A host that is a voter when the era begins runs a replica. Any other
- * host follows the log through a voter, and gets a replica when an operator promotes it.
+ * Adapts Raft to the consensus engine interface. A host that is a voter when the log begins runs a
+ * replica. Any other host follows the log through a voter, and gets a replica when an operator
+ * promotes it.
  */
 import type { OpenedRaftLog, OpenRaftLog } from '../../ports/group/raft-log.ts';
 import { founder, joiner } from '../../protocols/raft/fresh.ts';
@@ -157,8 +158,8 @@ class Following {
     const own = hosts.get(this.#options.host);
     if (this.#hasReplica || own === null || own.seat === 'none') return;
     if (own.number === this.#options.namesake) return;
-    // Until the log accepts this start, the promotion may be meant for a since-wiped data
-    // directory.
+    // Wait until the log has recorded the current start of this agent. Before that, the promotion
+    // may be meant for an earlier data directory of this host that has since been wiped.
     if (machine.bootOf(own.host)?.nonce !== this.#options.nonce) return;
     this.#hasReplica = true;
     const { storage, digest, openRaftLog, onHalt } = this.#options;

@@ -7,8 +7,8 @@ import type { Message, Persist, Restored } from '../../protocols/raft/types.ts';
 
 export class ReplicaGuard {
   /**
-   * The last term in which this replica sent messages as leader. No other replica can lead that
-   * term.
+   * The last term in which this replica sent messages as leader. A message from another leader in
+   * that term is impossible.
    */
   #ledTerm = 0;
   /** The latest heartbeat round of that term. */

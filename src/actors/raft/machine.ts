@@ -78,8 +78,8 @@ export class ReplicaMachine {
   }
 
   /**
-   * Splits the batch at the indexes where state digests are compared, so that every host stops
-   * there.
+   * Applies committed entries, pausing at each index that is a multiple of `DIGEST_EVERY_ENTRIES`.
+   * Hosts compare hashes of their state at those indexes, so every host must stop exactly there.
    */
   #apply(entries: readonly Entry[]): void {
     let from = 0;

@@ -23,7 +23,7 @@ export type ReplicaInternal =
       readonly ordinal: number;
       readonly outcome: Outcome<void>;
     }
-  /** A snapshot's bytes, for the application. */
+  /** A snapshot has been read from disk, and the application can be restored from it. */
   | {
       readonly type: 'loaded';
       readonly snapshot: Snapshot;

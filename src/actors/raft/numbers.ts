@@ -1,7 +1,7 @@
 /**
- * Maps the core's replica numbers to host names. The host table is only as recent as the last
- * applied entry, so a host that was offline may not know a new member. Known peers tell it those
- * numbers. A number is never reused for another host.
+ * Maps Raft replica numbers to host names. The replicated host table is only as recent as the last
+ * applied entry, so a host that was offline may not know a new member. Its peers therefore send it
+ * their numbers too. A number is never reused for another host.
  */
 import type { dwcp } from '#wire';
 import type { HostTable } from '../../protocols/ownership/hosts.ts';
@@ -37,8 +37,7 @@ export class ReplicaNumbers {
   }
 
   /**
-   * Whether the replica is a voter or a learner. Other hosts only follow, and may not message the
-   * core.
+   * Whether replica `id` is a voter or a learner. Raft messages from any other host are refused.
    */
   hasSeat(id: number): boolean {
     if (this.#hosts === null || this.#told.has(id)) return true;
@@ -46,7 +45,7 @@ export class ReplicaNumbers {
     return host !== null && this.#hosts.get(host)?.seat !== 'none';
   }
 
-  /** Takes host numbers from a member. A number that the table has already is ignored. */
+  /** Records replica numbers that a peer sent. Numbers already in the host table are ignored. */
   told(hosts: readonly dwcp.IRaftHost[]): void {
     for (const { host, number } of hosts) {
       if (!host || !Number.isSafeInteger(number) || this.#told.size >= TOLD_MAX) continue;

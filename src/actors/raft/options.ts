@@ -1,4 +1,4 @@
-/** The options of a replica: its identity, its peers and its ports. */
+/** The options of a Raft replica: its identity, its peers, and its disk and network interfaces. */
 import type { dwcp } from '#wire';
 import type { OpenedRaftLog } from '../../ports/group/raft-log.ts';
 import type { Random } from '../../ports/random.ts';
@@ -52,7 +52,10 @@ export interface ProposalLimits {
   readonly retryUs: number;
 }
 
-/** `inflightBytes` is small enough that twice that amount fits a control channel's send queue. */
+/**
+ * The default Raft limits for a replica. `inflightBytes` is at most half of a control connection's
+ * send queue, so that replication does not overflow that queue.
+ */
 export const REPLICA_LIMITS: RaftLimits = {
   ...DEFAULT_LIMITS,
   messageBytes: 256 << 10,

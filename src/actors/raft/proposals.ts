@@ -24,7 +24,9 @@ import { type Completion, DwcpError, failed, succeeded } from '../../util/errors
 import type { ProposalLimits } from './options.ts';
 import type { ForwardRejection } from './wire.ts';
 
-/** Part of the replicated state: the same on every replica of every group. */
+/**
+ * Limits on client sessions. They affect the replicated state, so all replicas must use the same.
+ */
 export const SESSION_LIMITS: SessionLimits = { sessions: 256, answersPerSession: 4096 };
 
 /** The request id that opens the session. Commands use 1, 2, 3, ... */
@@ -57,7 +59,7 @@ export class ReplicaProposals {
   /** The proposals in flight, in ascending order of sequence number. */
   readonly #inflight = new Map<number, Proposal>();
   #inflightBytes = 0;
-  /** No lower sequence number is in flight. */
+  /** A lower bound on the sequence numbers of the proposals in flight. */
   #oldest = 1;
   #hasUnsent = false;
   #count = 0;
@@ -78,7 +80,7 @@ export class ReplicaProposals {
     return this.#bytes;
   }
 
-  /** Something could be sent now, if there is a leader. */
+  /** Whether any proposal is ready to be sent, provided that a leader is known. */
   get isReady(): boolean {
     if (this.#count === 0) return false;
     if (this.#session === null) return this.#opening === null || this.#opening.sentUs === null;
@@ -150,7 +152,8 @@ export class ReplicaProposals {
       taken.push(proposal);
     }
     this.#encode(session, taken, bytes, nowUs, commands);
-    // The queue never empties under steady load, so taken proposals are dropped from its front.
+    // Discard the consumed front of the queue when it is all consumed or has grown long. Under
+    // steady load the queue never empties, so waiting for that would leak memory.
     const isTaken = this.#waitingHead === this.#waiting.length;
     if (!isTaken && this.#waitingHead < TAKEN_KEPT) return;
     this.#waiting = this.#waiting.slice(this.#waitingHead);
@@ -158,8 +161,8 @@ export class ReplicaProposals {
   }
 
   /**
-   * Encodes the commands into one shared buffer, since they enter and leave the log at about the
-   * same time.
+   * Encodes the commands into one shared buffer to save allocations. Sharing wastes little memory,
+   * because they enter and leave the log at about the same time.
    */
   #encode(
     session: number,
@@ -186,8 +189,8 @@ export class ReplicaProposals {
   }
 
   /**
-   * Limits the bytes in flight, and the sequence numbers to what the session's result cache can
-   * hold.
+   * Whether another proposal may be sent. Both the bytes in flight and the span of unanswered
+   * sequence numbers are limited, the latter to what the session's result cache can hold.
    */
   #hasRoom(): boolean {
     const ahead = this.#sequence + 1 - this.#oldestSequence();
@@ -195,7 +198,10 @@ export class ReplicaProposals {
     return this.#inflightBytes === 0 || this.#inflightBytes < this.#limits.inflightBytes;
   }
 
-  /** Uses a cursor, because getting a Map's first key scans over all entries deleted before it. */
+  /**
+   * The lowest sequence number still in flight. It advances a cursor instead of reading the Map's
+   * first key, which would scan over all deleted entries.
+   */
   #oldestSequence(): number {
     while (this.#oldest <= this.#sequence && !this.#inflight.has(this.#oldest)) this.#oldest += 1;
     return this.#oldest;
@@ -203,7 +209,10 @@ export class ReplicaProposals {
 
   // ---- outcomes ---------------------------------------------------------------------------------
 
-  /** The request with these bytes; null for another host's request or an abandoned request. */
+  /**
+   * Returns the id of our pending request that a log entry's bytes belong to. Returns null if the
+   * entry is another host's, or if we no longer wait for it.
+   */
   requestOf(data: Uint8Array): number | null {
     if (this.#session === null) {
       return this.#opening !== null && isEqual(data, this.#opening.data) ? OPEN_REQUEST : null;
@@ -270,7 +279,9 @@ export class ReplicaProposals {
     this.#hasUnsent = true;
   }
 
-  /** Sent commands may be lost after a change of leader or a broken link. */
+  /**
+   * Marks all unanswered commands for resending. A leader change or broken link may have lost them.
+   */
   sendAgain(): void {
     this.silentSince(Number.POSITIVE_INFINITY);
   }
@@ -287,8 +298,8 @@ export class ReplicaProposals {
   }
 
   /**
-   * Called after a snapshot replaced entries that this host never saw, which may include its
-   * commands.
+   * Call after installing a snapshot. Our commands in flight may have run in the entries that it
+   * skipped, so they are marked as possibly executed, and resent.
    */
   passed(): void {
     for (const proposal of this.#inflight.values()) proposal.passed = true;

@@ -6,7 +6,8 @@ import type { Input, Raft } from '../../protocols/raft/types.ts';
 import type { ReplicaProposals } from './proposals.ts';
 
 /**
- * The request id of configuration changes. The reply is ignored, as the next check sees the result.
+ * The request id used for Raft configuration changes. Replies to it are ignored, because the leader
+ * polls the configuration until it matches the host table.
  */
 export const RECONFIGURATION_REQUEST = -1;
 
@@ -42,7 +43,8 @@ export class Reconfigurer {
   }
 
   /**
-   * Returns the core's next input, if any, and when to check again (null if nothing is left to do).
+   * Works out the next step toward the voter set that the host table asks for. Returns an input for
+   * the Raft core, if any, and when to call again (null if nothing is left to do).
    */
   look(nowUs: number): { readonly input: Input | null; readonly againUs: number | null } {
     const { machine, raft, electionUs } = this.#options;

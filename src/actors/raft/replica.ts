@@ -49,7 +49,7 @@ const MAILBOX_LIMIT = 16_384;
 const TICK_US = 50_000;
 /** The most peers for which an invalid message is logged. */
 const REFUSED_MAX = 64;
-/** No host has this number. */
+/** The replica number used for a sender that is not a Raft member. No real host has it. */
 const NOBODY = 0;
 const FLUSH: ReplicaMessage = { type: 'flush' };
 const TIMERS = {
@@ -107,7 +107,7 @@ class Replica {
   #stepping = false;
   #flushAsked = false;
   #ticking = false;
-  /** The actor context while a message is being handled, which is when all work happens. */
+  /** The actor context. It is set only while the actor starts or handles a message. */
   #context: ReplicaContext | null = null;
 
   constructor(options: ReplicaOptions) {
@@ -272,7 +272,7 @@ class Replica {
   // ---- from peers ---------------------------------------------------------------------------------
 
   #onEnvelope({ peer, envelope }: Told<'envelope'>, context: ReplicaContext): void {
-    // Dropping the message is safe, because peers retransmit as after any network loss.
+    // Drop messages while loading or halted. That is safe, because Raft peers retransmit.
     if (this.#phase !== 'running') return;
     const { raftFollow, raftHosts } = envelope;
     if (raftFollow) return this.#feed.asked(peer, raftFollow, context.nowUs());
@@ -308,7 +308,10 @@ class Replica {
     this.#proposeAll(id, payload.proposals, context);
   }
 
-  /** The commands come from a host without a vote, which resends them until they are applied. */
+  /**
+   * Passes commands from a non-voting host on to the leader. They are dropped if there is no
+   * leader, because that host resends them until they are applied.
+   */
   #relay(commands: readonly Command[], context: ReplicaContext): void {
     const leader = this.#leader;
     if (leader === this.#id) this.#proposeAll(NOBODY, commands, context);
@@ -555,7 +558,7 @@ class Replica {
     const error = (): DwcpError => noQuorum(this.#status(context));
     this.#proposals.expire(nowUs, error);
     this.#reads.expire(nowUs, error);
-    // A leader resends nothing: its own entries stay in its log for as long as it leads.
+    // Resend unanswered proposals, unless we lead: a leader's own entries cannot get lost.
     if (this.#leader !== this.#id) this.#proposals.silentSince(nowUs - this.#retryUs);
     for (const input of this.#reads.again()) this.#step(input);
   }
@@ -571,7 +574,7 @@ class Replica {
     this.#options.onStatus?.(this.#status(this.#turn));
   }
 
-  /** The replica halts, because the contents of the disk are now unknown. */
+  /** Halts the replica after a disk error, because the contents of the disk are now unknown. */
   #fail(error: DwcpError): void {
     this.#step({ type: 'persistFailed', reason: error.message });
   }

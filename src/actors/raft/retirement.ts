@@ -58,8 +58,8 @@ export class ReplicaRetirement {
   }
 
   /**
-   * Handles that notice, and returns true if it released this replica. It is accepted only from the
-   * leader, or from any peer while no leader is known.
+   * Handles a peer's notice that this replica's removal is committed, and returns true if the
+   * replica may now shut down. If a leader is known, only the leader's notice counts.
    */
   told(from: number, { released }: dwcp.IRaftHosts): boolean {
     if (!released || this.#isReleased) return false;

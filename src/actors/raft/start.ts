@@ -17,8 +17,8 @@ type Passed = 'group' | 'timing' | 'limits' | 'proposals' | 'onStatus' | 'onAppl
 
 export interface StartReplicaOptions extends StandaloneOptions, Pick<ReplicaOptions, Passed> {
   /**
-   * Must be empty initially, and changed only by this replica. Inspect it after a read has
-   * completed.
+   * The state machine to replicate. It must start empty and be changed only by this replica. To see
+   * current data, inspect it after a `read` has completed.
    */
   readonly application: Application;
 }

@@ -85,7 +85,7 @@ function decodeMessage(wire: dwcp.IRaftMessage, address: RaftAddress): Message {
   const to = integer(wire.to, 'to', 1);
   check(from === address.peer, () => `a message that claims to be from replica ${from}`);
   check(to === address.self, () => `a message for replica ${to}`);
-  // A replica that has never heard of an election refuses a pre-vote in term 0.
+  // Term 0 is valid only in a refused pre-vote, from a replica that has seen no election yet.
   const isRefusal = wire.preVoteReply != null && wire.preVoteReply.granted !== true;
   const term = integer(wire.term, 'term', isRefusal ? 0 : 1);
   return decodeBody(wire, { from, to, term });
@@ -366,7 +366,7 @@ function decodeRejections(wire: dwcp.IRaftRejections): RaftPayload {
   return { type: 'rejections', leader: leader === 0 ? null : leader, rejections };
 }
 
-/** A valid position has index and term 0 only together, and a term at most the message's. */
+/** Validates a log position: index and term are 0 only together, and term <= `messageTerm`. */
 function position(
   wire: { readonly index?: number | null; readonly term?: number | null } | null | undefined,
   messageTerm: number,

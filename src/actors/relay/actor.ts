@@ -1,4 +1,7 @@
-/** The relay's actor. Performs the core's effects on local sockets and on the links to peers. */
+/**
+ * The relay forwards connections between local programs, such as two QEMUs, over the links between
+ * hosts. This actor performs the socket and link I/O for `RelayCore`.
+ */
 import type { LocalConnection, LocalSockets, Place } from '../../ports/local-sockets.ts';
 import type { RandomStream } from '../../ports/random.ts';
 import type { BulkLink } from '../../ports/transport.ts';
@@ -21,7 +24,7 @@ export interface RelayOptions {
   readonly settings: RelaySettings;
   readonly sockets: LocalSockets;
   readonly random: RandomStream;
-  /** Whether peers may ask this relay to connect to `target`. */
+  /** Whether peers may ask this relay to connect to the local address `target`. */
   readonly accepts: (target: string) => boolean;
   readonly send: (peer: string, body: Uint8Array) => void;
   readonly log: (fields: Readonly<Record<string, unknown>>, message: string) => void;

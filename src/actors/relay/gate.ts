@@ -18,7 +18,10 @@ export type AskAgent = () => Promise<{
   readonly owners: readonly Pick<VmOwner, 'vm' | 'owner'>[];
 }>;
 
-/** The timeout for the agent's reply. Short, because the VM is paused during the second check. */
+/**
+ * How long to wait for the local agent to say who owns a VM. It is short because ownership is
+ * checked again at the end of the migration, while the VM is paused.
+ */
 const TIMEOUT_MS = 2_000;
 
 export function gated(sockets: LocalSockets, askAgent: AskAgent): LocalSockets {
@@ -33,8 +36,9 @@ export function gated(sockets: LocalSockets, askAgent: AskAgent): LocalSockets {
       void objection(vms, askAgent).then((why) => {
         if (why !== null) return refuse(why);
         sockets.dial(place, (outcome) => {
-          // Skip the second check unless QEMU starts paused: a late refusal would leave the VM
-          // running twice.
+          // Check ownership again at the end of the migration only if the destination QEMU starts
+          // paused. Otherwise the VM would already run here, and a refusal would resume the source
+          // too.
           if (!outcome.ok || !vms.every(({ startsPaused }) => startsPaused)) return done(outcome);
           done(succeeded(Object.assign(outcome.value, { gate: commitGate(vms, askAgent) })));
         });

@@ -13,8 +13,8 @@ import type { BulkLink, ByteReceiver, ByteSender } from '../../ports/transport.t
 import { follow, stageAfterHandshake } from '../../protocols/relay/answers.ts';
 
 /**
- * Direction ids, the same on both hosts. `FORTH` leads away from the host where the program
- * connected.
+ * Ids for the two directions of a relayed connection, the same on both hosts. `FORTH` carries data
+ * from the connecting program to the listening one, and `BACK` carries the replies.
  */
 const FORTH = 1;
 const BACK = 2;
@@ -42,11 +42,13 @@ export class RelayedConnection {
   #sender: ByteSender | null = null;
   #gateFd: number | null = null;
   /**
-   * Without a transcoder, the stage inferred from the destination's replies. Null before the first.
+   * How far the migration has got, inferred from the destination QEMU's replies. Used only when the
+   * stream is not re-encoded. Null until the first reply.
    */
   #answered: Stage | null = null;
   /**
-   * Counts the parts that must drain before a close: the sender, and the reply tap if there is one.
+   * How many parts must still finish before the connection may close: the sender, and the reader
+   * that inspects the destination's replies, if there is one.
    */
   #unfinished = 1;
 
@@ -54,7 +56,10 @@ export class RelayedConnection {
     this.#options = options;
   }
 
-  /** Call before `send`. Both throw a `DwcpError` if the link or the host is out of resources. */
+  /**
+   * Starts writing the peer's data to the local socket. Call it before `send`. Both throw a
+   * `DwcpError` if the link or the host is out of resources.
+   */
   receive(link: BulkLink, isEncoded: boolean): void {
     const { local, transferId, beganHere, onBroken } = this.#options;
     if (local.gate !== undefined) {
@@ -81,14 +86,15 @@ export class RelayedConnection {
     });
   }
 
-  /** Valid until `close`. */
+  /** The connection's byte counts and migration stage. Do not call it after `close`. */
   counters(): RelayCounters {
     const { localBytes: sentBytes = 0, wireBytes = 0 } = this.#sender?.counters() ?? {};
     if (this.#transcoder !== null) {
       return { encoded: true, wireBytes, ...this.#transcoder.counters() };
     }
     const receivedBytes = this.#receiver?.counters().localBytes ?? 0;
-    // On the connecting side, received bytes that the tap has not seen may be just a greeting.
+    // Decide whether migration data has started to flow. On the side where the program connected,
+    // received bytes do not count, because they may be only the listener's greeting.
     const streamedBytes = this.#options.beganHere ? 0 : receivedBytes;
     const stage = this.#answered ?? (sentBytes + streamedBytes === 0 ? 'silent' : 'stream');
     return { encoded: false, wireBytes, stage, sentBytes, receivedBytes, ...NO_SAVINGS };

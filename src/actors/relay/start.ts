@@ -22,14 +22,15 @@ import { type RelayMessageIn, relayActor } from './actor.ts';
 import { type AskAgent, gated } from './gate.ts';
 
 /**
- * Time to notify the peers of a shutdown. Otherwise they would assume a network outage and wait.
+ * How long a stopping relay waits for its shutdown notice to reach the peers. Without the notice
+ * they would assume a network outage, and keep their connections waiting.
  */
 const FAREWELL_MS = 100;
 
 export interface StartRelayOptions {
   readonly identity: NodeIdentity;
   readonly peers: readonly PeerOptions[];
-  /** Port 0 for any. */
+  /** The address on which to listen for peers. Port 0 picks any free port. */
   readonly listen: HostPort;
   readonly forwards: readonly Forward[];
   /** The local addresses that peers may ask this relay to connect to. */

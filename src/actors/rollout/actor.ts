@@ -1,4 +1,6 @@
-/** The actor around the roll-out core, which periodically reviews each feature flag's roll-out. */
+/**
+ * The actor that reviews each feature flag's gradual roll-out once a second, using `RolloutCore`.
+ */
 import { FLAGS, type Flag } from '../../ports/rollout.ts';
 import { RolloutCore } from '../../protocols/rollout/core.ts';
 import type { ActorContext, SpawnOptions } from '../host/system.ts';
@@ -7,7 +9,10 @@ import type { PeerNews } from '../router.ts';
 import type { Moved } from './choices.ts';
 import type { Rollouts } from './rollouts.ts';
 
-/** If the mailbox is full, a finished migration is simply left out of the sample. */
+/**
+ * A `Moved` message reports a finished migration. If the mailbox is full it is dropped, and that
+ * migration is simply missing from the roll-out's statistics.
+ */
 export type RolloutMessage = PeerNews | Moved | { readonly type: 'look' };
 
 const LOOK_EVERY_US = 1_000_000;

@@ -7,7 +7,8 @@ import type { Flag } from '../../ports/rollout.ts';
 import type { SeenMigration } from '../../protocols/rollout/rollout.ts';
 
 /**
- * More than can be queued or running at once. A bound is needed as a refused migration never ends.
+ * How many migrations' flag choices are remembered, which is more than can be active at once. The
+ * limit is needed because a refused migration never reports an end, so its entry would leak.
  */
 const REMEMBERED_MAX = 2048;
 const GIB = 2 ** 30;
@@ -24,8 +25,8 @@ export class FlagChoices {
   readonly #chosen = new Map<string, Map<Flag, boolean>>();
 
   /**
-   * Calling this adds the migration to the flag's sample, so call it only where the flag has an
-   * effect.
+   * Returns whether `flag` is on, and records that this migration counts toward the flag's roll-out
+   * statistics. Call it only where the flag actually affects the migration.
    */
   choose(flag: Flag, migrationId: string): boolean {
     const isOn = this.isOn(flag);

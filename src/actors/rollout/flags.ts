@@ -39,7 +39,9 @@ export class NodeFlags {
     this.#self = self;
   }
 
-  /** The embedder's API. `calls` fails the pending requests when the host stops. */
+  /**
+   * Returns the public feature flag API. `calls` fails its pending requests when the host stops.
+   */
   face(calls: OpenCalls): Flags {
     return {
       list: () => FLAGS.map((flag) => this.status(flag)),

@@ -77,7 +77,8 @@ const rollout = z
 export const ROLLOUTS: DocumentKind<Rollout> = {
   prefix: 'rollout/',
   schema: rollout,
-  // Compare without the operator's name. The stored command keeps that of the first operator.
+  // Two voters' proposals count as the same if they differ only in the operator's name. The stored
+  // roll-out keeps the first operator's name.
   seconds: (own, draft) => unsigned(own) === unsigned(draft),
 };
 

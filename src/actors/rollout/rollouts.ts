@@ -20,8 +20,8 @@ export class Rollouts extends Shelf<Rollout> {
   }
 
   /**
-   * Logs a migration's result if it belongs in the sample. A failed write only makes the sample
-   * smaller.
+   * Writes a finished migration's result to the replicated log, if the flag's roll-out is open and
+   * still needs such results. A failed write is ignored: it only means one result fewer.
    */
   witness({ flag, move }: Moved): void {
     const rollout = this.withEvidence(flag);

@@ -11,7 +11,10 @@ export function ownReport({ figures, labels, view }: ProtocolParts): HostReport 
   return { ...figures(), labels, guests: guests.length, guestBytes };
 }
 
-/** Free memory and load fluctuate constantly, so only a large change in either counts. */
+/**
+ * Whether a host's resource report has changed enough to gossip at once. Free memory and load
+ * fluctuate constantly, so only a large change in either counts.
+ */
 export function isNews(before: HostReport, now: HostReport): boolean {
   return (
     before.guests !== now.guests ||

@@ -45,7 +45,8 @@ function versionIn({ host, version }: dwcp.IRecordVersion): RecordVersion {
 }
 
 /**
- * Copies the bytes, because a subarray would keep its whole frame in memory as long as the record.
+ * Decodes a host record, or returns null if it is invalid. The bytes are copied, because a subarray
+ * would keep the whole network frame in memory as long as the record.
  */
 function recordIn(wire: dwcp.ISignedRecord): TravellingRecord | null {
   const [body, proof] = [new Uint8Array(wire.body ?? []), new Uint8Array(wire.proof ?? [])];

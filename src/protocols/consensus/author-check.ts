@@ -9,7 +9,10 @@ import type { OwnershipMachine } from '../ownership/machine.ts';
 import type { OwnershipCommand, OwnershipRefusal } from '../ownership/types.ts';
 import type { AuthoredApplication } from './application.ts';
 
-/** Matches the reply of an older release that cannot decode the command, for any author. */
+/**
+ * The reply to a command that the cluster does not support yet. It equals the reply of an older
+ * release that cannot decode the command, so that all replicas give the same result.
+ */
 const UNKNOWN_COMMAND = { ok: false, code: 'unknownVm', vm: null } as const;
 
 export class AuthorCheck implements AuthoredApplication {

@@ -7,7 +7,10 @@
 export interface DepartureFacts {
   /** This host has applied the log entry that removes it from the host table. */
   readonly isDismissed: boolean;
-  /** `needed`: the core may still need this host's vote. `released`: a peer said it does not. */
+  /**
+   * Whether the cluster still needs this host's vote. `none`: the host is not a voter. `needed`: it
+   * may still be needed. `released`: a peer has confirmed that it is not.
+   */
   readonly vote: 'none' | 'needed' | 'released';
   /** How long this host has been without a known leader. */
   readonly leaderlessUs: number;
@@ -24,8 +27,8 @@ export type Departure =
   | 'giveUp';
 
 /**
- * How long to wait for that confirmation, which hosts of an older release never send. Shorter than
- * the timeout of `host leave`.
+ * How long a removed voter that knows no leader waits for a peer to confirm that it may shut down.
+ * Older releases never confirm. This is shorter than the timeout of `host leave`.
  */
 export const UNCONFIRMED_US = 15_000_000;
 

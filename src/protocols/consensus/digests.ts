@@ -22,15 +22,17 @@ export type DigestInput = { readonly voters: readonly string[] } & (
 );
 
 export type DigestEffect =
-  /** Emitted once per peer, and not again until that peer's digest has matched in between. */
+  /**
+   * A peer's state differs from ours. Not repeated for that peer until its state has matched again.
+   */
   | { readonly type: 'mismatch'; readonly peer: string; readonly at: LogPoint }
   | { readonly type: 'outvoted'; readonly at: LogPoint }
   /** A majority agrees with this host again, at or after the index where it diverged. */
   | { readonly type: 'agreed' };
 
 /**
- * Under load the hosts are never idle at the same index, so each host also computes a digest at
- * every multiple of this index.
+ * Hosts hash their state at every log index that is a multiple of this number. They also hash it
+ * when idle, but under load that never happens at the same index on all hosts.
  */
 export const DIGEST_EVERY_ENTRIES = 256;
 const KEPT_MAX = 8;

@@ -8,14 +8,14 @@ import type { EngineName } from '../ownership/types.ts';
 import { MEMBERS_MIN, quorumOf } from './quorum.ts';
 
 /**
- * The host limit under PBFT. A motion to switch engines carries every host's key, and every voter
- * sends every batch to every host.
+ * The most hosts in a cluster under PBFT. The command that switches to PBFT must hold every host's
+ * key, and every voter sends every batch to every host.
  */
 export const PBFT_HOSTS_MAX = 64;
 
 const DOMAIN = 'dwcp-hand-over-1';
 
-/** The engine and the voters of one era, as a host knows them. */
+/** The consensus engine and the voters during one era, which is the lifetime of one log. */
 export interface Regime {
   readonly era: number;
   readonly engine: EngineName;
@@ -24,7 +24,10 @@ export interface Regime {
   readonly initialVoters: readonly string[];
 }
 
-/** Describes the era that begins. See `EraHandOver` in `proto/era.proto`. */
+/**
+ * The statement that voters sign to end one log and start the next. It names the new engine and
+ * voters, and the digest of the final state. See `EraHandOver` in `proto/era.proto`.
+ */
 export interface HandOver extends Regime {
   readonly signers: readonly string[];
   readonly digest: string;
@@ -43,7 +46,10 @@ export interface EraCertificate {
   readonly signatures: readonly HostSignature[];
 }
 
-/** Signs and verifies synchronously, which is acceptable because eras rarely end. */
+/**
+ * Signs and verifies statements with the hosts' voting keys. It is synchronous, which is acceptable
+ * because it is used rarely.
+ */
 export interface Signer {
   sign(statement: Uint8Array): HostSignature;
   /** True if the signer's key is certified by the cluster's CA and made this signature. */

@@ -12,7 +12,8 @@ import { directoryIdOf } from '../ownership/upgrade.ts';
 export interface KnownStart {
   readonly host: string;
   /**
-   * Within an era, a host number identifies one data directory. A host that rejoins gets a new one.
+   * The host's replica number. Within one log (`era`) it identifies one data directory, because a
+   * host that leaves and rejoins gets a new number.
    */
   readonly number: number;
   readonly era: number;
@@ -23,7 +24,10 @@ export interface KnownStart {
 export interface Introduction {
   readonly identity: string | null;
   readonly directoryId: string;
-  /** Former voters stay in the list, because an initial voter that was removed can still bootstrap again. */
+  /**
+   * The latest known agent start of each voter. Former voters stay in the list, because a removed
+   * initial voter could still bootstrap a second cluster, which must be detected.
+   */
   readonly starts: readonly KnownStart[];
 }
 
@@ -31,12 +35,13 @@ export interface IntroducedHost extends Introduction {
   readonly host: string;
 }
 
-/** Far more voters than a cluster will ever have had. */
+/** The most voters whose latest start is remembered. No real cluster comes near this number. */
 export const KNOWN_STARTS_MAX = 128;
 
 /**
- * Merges the log's identity and starts into `known`. Returns the same object if nothing is new, for
- * example while a restarted host replays old entries.
+ * Updates what this host tells its peers (`known`) with the cluster identity and agent starts from
+ * the log. Returns the same object if nothing is new, as while a restarted host replays old
+ * entries.
  */
 export function withNews(
   known: Introduction,
@@ -57,7 +62,10 @@ export function startOf({ starts }: Introduction, host: string): KnownStart | nu
   return starts.find((start) => start.host === host) ?? null;
 }
 
-/** Symmetric. False for a host that is merely lagging, or whose log is still empty. */
+/**
+ * Whether two hosts provably belong to different clusters. The order of the arguments does not
+ * matter. False for a host that is merely lagging, or whose log is still empty.
+ */
 export function areTwoClusters(a: IntroducedHost, b: IntroducedHost): boolean {
   if (a.identity !== null && b.identity !== null) return a.identity !== b.identity;
   if (livesElsewhere(a, b) || livesElsewhere(b, a)) return true;
@@ -69,9 +77,9 @@ export function areTwoClusters(a: IntroducedHost, b: IntroducedHost): boolean {
 }
 
 /**
- * Whether `host` belongs to a different cluster than `ahead`. A log that has an identity is ahead
- * of every log of the same cluster that has none. It must therefore know the data directory of
- * `host`, unless another cluster's log accepted that directory.
+ * Whether `host` belongs to a different cluster than `ahead`, which knows its cluster's identity
+ * while `host` may not. In the same cluster, `ahead` would have the longer log and so would know
+ * the data directory that `host` uses. If it knows another directory, the two logs differ.
  */
 function livesElsewhere(host: IntroducedHost, ahead: Introduction): boolean {
   const isAccepted = directoryIdOf(startOf(host, host.host)?.nonce ?? '') === host.directoryId;
@@ -79,7 +87,10 @@ function livesElsewhere(host: IntroducedHost, ahead: Introduction): boolean {
   return ahead.identity !== null && isAccepted && isOtherDirectory(known, host.directoryId);
 }
 
-/** False if either directory id is unknown, as in a start recorded by an older release. */
+/**
+ * Whether an agent start happened on a data directory other than `directoryId`. False if either id
+ * is unknown, as for a start recorded by an older release.
+ */
 export function isOtherDirectory(start: KnownStart | null, directoryId: string | null): boolean {
   const known = directoryIdOf(start?.nonce ?? '');
   return known !== null && directoryId !== null && known !== directoryId;

@@ -16,7 +16,7 @@ interface Suspicion {
   readonly reason: string;
 }
 
-/** The maps are bounded because the caller only passes hosts of the cluster. */
+/** Scores misbehaviour per host. Memory is bounded because callers pass only cluster members. */
 export class Reputation {
   readonly #quarantineAt: number;
   readonly #suspicions = new Map<string, Suspicion>();

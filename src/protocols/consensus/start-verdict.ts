@@ -4,8 +4,8 @@
  * that others rely on. The log rejects such a start too, but that takes a quorum, in which this
  * voter might already have voted.
  *
- * Every vote crosses a link, and every link begins with the peer's introduction. A voter therefore
- * never has to wait for this check, so it cannot block a bootstrap or a full cluster restart.
+ * Each peer reports what it knows during the link handshake, before any vote can cross that link.
+ * So the check adds no waiting, and cannot block a bootstrap or a full cluster restart.
  */
 import type { EngineName } from '../ownership/types.ts';
 import { directoryIdOf } from '../ownership/upgrade.ts';
@@ -24,7 +24,9 @@ export interface OwnStart {
   readonly history: readonly PastStart[];
 }
 
-/** The host number, era and voter set under which this host is about to vote. */
+/**
+ * This host's identity as a voter: its replica number, and the log and voter set it is valid for.
+ */
 export interface OwnSeat {
   readonly number: number;
   readonly era: number;
@@ -32,7 +34,7 @@ export interface OwnSeat {
   readonly voters: readonly string[];
 }
 
-/** The latest start of this host that `peer` knows of. */
+/** A peer's report of the latest agent start of this host that it knows about. */
 export interface Witness {
   readonly peer: string;
   readonly start: KnownStart;
@@ -41,8 +43,8 @@ export interface Witness {
 export type StartVerdict =
   | { readonly type: 'vote' }
   /**
-   * The data directory is outdated, but its era has ended too. In the next era this host may not be
-   * a voter, or may have a new number.
+   * Keep running, but do not vote. The data directory is outdated, but the cluster has since moved
+   * to a new log, in which this host may have a new replica number or no vote.
    */
   | { readonly type: 'abstain' }
   | { readonly type: 'halt'; readonly witness: Witness };
@@ -53,7 +55,8 @@ export function startVerdict(
   witnesses: readonly Witness[],
 ): StartVerdict {
   if (seat === null) return { type: 'vote' };
-  // A lagging peer may be reporting an earlier host that had the same name.
+  // Collect the peers that know of an agent start which this data directory has forgotten. Ignore
+  // other replica numbers and older logs: they may refer to an earlier host of this name.
   const against = witnesses.filter(
     (witness) =>
       witness.start.number === seat.number &&
@@ -70,8 +73,9 @@ export function startVerdict(
 }
 
 /**
- * Compares nonces as well as boot counts, because a restored directory that is started often enough
- * overtakes the count in the log.
+ * Whether a peer knows of an agent start that this data directory has no record of. Boot counts
+ * alone are not enough, because a restored backup that is started often enough catches up with the
+ * count in the log. So each start's random nonce is compared too.
  */
 function isForgotten(start: KnownStart, own: OwnStart): boolean {
   if (start.bootCount > own.bootCount || isOtherDirectory(start, own.directoryId)) return true;
@@ -81,8 +85,9 @@ function isForgotten(start: KnownStart, own: OwnStart): boolean {
 }
 
 /**
- * Under PBFT a wiped directory has a new key, so its votes do not count anyway. The host keeps
- * running so that the voters can accept the new key.
+ * Whether a peer's report can halt this host under PBFT. It must come from a voter and concern this
+ * same data directory. A wiped directory has a new key, so its votes do not count anyway, and the
+ * host must keep running so that the voters can accept the new key.
  */
 function countsUnderPbft({ peer, start }: Witness, own: OwnStart, seat: OwnSeat): boolean {
   return seat.voters.includes(peer) && directoryIdOf(start.nonce) === own.directoryId;

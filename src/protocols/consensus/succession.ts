@@ -24,9 +24,12 @@ import {
 import { quorumOf } from './quorum.ts';
 import { joined } from './sessions/table.ts';
 
-/** An era's starting point: the previous era's last state, and the certificates for that state. */
+/**
+ * The state from which a new log starts: the previous log's final state, and the voters' signed
+ * certificates that prove it.
+ */
 export interface InheritedState {
-  /** The oldest first; empty in the first era. */
+  /** One certificate per change of log, oldest first. Empty while the cluster has its first log. */
   readonly chain: readonly EraCertificate[];
   readonly state: Uint8Array;
 }
@@ -40,7 +43,7 @@ export interface SuccessionOptions {
 }
 
 export type SuccessionInput =
-  /** This host applied the last log entry of its era. */
+  /** This host has applied the entry that ends the current log, and `state` is the final state. */
   | { readonly type: 'ended'; readonly handOver: HandOver; readonly state: Uint8Array }
   | { readonly type: 'message'; readonly peer: string; readonly message: dwcp.EraMessage }
   | { readonly type: 'linkUp' | 'linkDown'; readonly peer: string }
@@ -49,15 +52,18 @@ export type SuccessionInput =
 export type SuccessionEffect =
   | { readonly type: 'send'; readonly peer: string; readonly message: dwcp.IEraMessage }
   | { readonly type: 'setTimer'; readonly atUs: number }
-  /** The final effect of this instance. The next era creates a new one. */
+  /** Start the next log from `heritage`. This is the last effect: all later input is ignored. */
   | { readonly type: 'enter'; readonly heritage: InheritedState };
 
 interface Peer {
   /** The era that the peer last reported. */
   era: number;
-  /** The hand-over that this peer signed, once verified. */
+  /** The peer's signed statement of the current log's final state. Null until one is verified. */
   word: EraCertificate | null;
-  /** State transfers are per peer, so that a faulty peer cannot corrupt another peer's transfer. */
+  /**
+   * The state download from this peer. Each peer has its own, so that a faulty peer cannot corrupt
+   * the data received from another.
+   */
   transfer: Transfer | null;
 }
 
@@ -70,11 +76,11 @@ interface Transfer {
 const AGAIN_US = 500_000;
 const CHUNK_BYTES = 128 << 10;
 /**
- * The most certificates kept. A host that missed more eras can catch up only if a quorum of the
- * voters that it knows signed one of the remaining certificates.
+ * The most certificates kept, one per change of engine or PBFT voters. A host that missed more
+ * changes can catch up only if a quorum of the voters that it knows signed one of those kept.
  */
 const CHAIN_MAX = 16;
-/** A chain must fit in one frame. */
+/** The size limit of the encoded certificate chain, which must fit in one network frame. */
 const CHAIN_BYTES_MAX = 512 << 10;
 
 export class Succession {

@@ -23,7 +23,10 @@ export type Content =
  */
 export type Entry = Content & { readonly dot: Dot; readonly path: readonly string[] };
 
-/** A dot in `seen` without an entry is a write that was removed or overwritten. */
+/**
+ * A change to merge into a CRDT replica. `seen` lists the ids of all writes that it covers. An id
+ * in `seen` with no matching entry means that the write was removed or overwritten.
+ */
 export interface Delta {
   readonly entries: readonly Entry[];
   readonly seen: readonly DotRange[];

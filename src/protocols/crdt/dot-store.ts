@@ -21,7 +21,7 @@ export class DotStore {
     return [this.id, this.#seen.lastOf(this.id) + 1];
   }
 
-  /** The entries at `path` and below it, in the order of their dots. */
+  /** The entries at `path` and below it, sorted by write id (replica, then counter). */
   under(path: readonly string[]): readonly Entry[] {
     return [...this.#entries]
       .filter((entry) => path.every((key, depth) => entry.path[depth] === key))

@@ -29,7 +29,8 @@ export abstract class Field {
 /** Counts up and down in integers. Concurrent changes all count. */
 export class Counter extends Field {
   get value(): number {
-    // With reordered deltas a replica may have several sums here. Only its latest one counts.
+    // Each entry is one replica's running total. If deltas arrived out of order, a replica may have
+    // several entries, and only its latest one counts.
     const sums = new Map(this.entries('counter').map(({ dot: [id], value }) => [id, value]));
     return [...sums.values()].reduce((total, sum) => total + sum, 0);
   }
@@ -80,14 +81,16 @@ export class OrSet<T extends Json = Json> extends Field {
  */
 export class Register<T extends Json = Json> extends Field {
   /**
-   * Reads it as a multi-value register. Several values mean a conflict, which the next write
-   * resolves.
+   * All concurrently written values (multi-value semantics). More than one means a conflict, which
+   * the next write resolves.
    */
   get values(): readonly T[] {
     return distinct(this.entries('register')) as T[];
   }
 
-  /** Reads it as a last-writer-wins register. The highest replica id breaks ties in time. */
+  /**
+   * The value with the latest timestamp (last writer wins). The highest replica id breaks a tie.
+   */
   get value(): T | undefined {
     return this.entries('register')
       .sort((a, b) => a.atMs - b.atMs)

@@ -15,7 +15,7 @@ export interface ChunkInput {
 }
 
 const STREAM_SEC = 0.1;
-/** Page bytes per byte on the wire, for typical memory. */
+/** The assumed compression ratio of typical guest memory: page bytes per byte on the wire. */
 const USUAL_GAIN = 3;
 const SOME_LOSS = 0.01;
 const MUCH_LOSS = 0.03;

@@ -20,7 +20,7 @@ export interface LaneSample {
 export interface ClimberInput {
   readonly nowUs: number;
   readonly elapsedUs: number;
-  /** The lanes, oldest first. */
+  /** One sample per bulk stream of the link, oldest stream first. */
   readonly lanes: readonly LaneSample[];
   /** The sender always had data. If not, the sample says nothing about the network's capacity. */
   readonly saturated: boolean;
@@ -32,7 +32,7 @@ export type ClimberEffect =
 
 /** Added streams must raise goodput by more than this factor. */
 const GAIN = 1.05;
-/** A lane is dropped if the best lane is more than this many times faster. */
+/** A stream is dropped if the link's fastest stream is more than this many times faster. */
 const SLOW_PART = 4;
 /** Decisions use the median of three samples, so that one hiccup changes nothing. */
 const SAMPLES = 3;
@@ -41,7 +41,7 @@ export class StreamClimber {
   readonly #options: ClimberOptions;
   readonly #lanes = new Map<number, number[]>();
   #samples: number[] = [];
-  /** The goodput before the latest lanes were added, or null if no trial is running. */
+  /** The goodput before the latest streams were added on trial, or null if no trial is running. */
   #beforeTrial: number | null = null;
   #onTrial = 0;
   #restUntilUs = 0;
@@ -87,7 +87,8 @@ export class StreamClimber {
     this.#forget();
     this.#beforeTrial = goodput;
     const { length } = input.lanes;
-    // The count grows by a quarter: among many streams a single new stream is lost in the noise.
+    // Add a quarter more streams, and at least one. With many streams, the gain from a single extra
+    // one would be too small to measure.
     const count = Math.min(Math.max(1, length >> 2), this.#options.streamsMax - length);
     const reason =
       before === null
@@ -126,7 +127,7 @@ export class StreamClimber {
     this.#restUntilUs = input.nowUs + this.#options.restUs;
   }
 
-  /** Drops the samples, which are valid for one number of streams only. */
+  /** Discards the goodput samples, because they no longer apply once the stream count changes. */
   #forget(): void {
     this.#samples = [];
     this.#lanes.clear();

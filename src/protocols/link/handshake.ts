@@ -21,7 +21,7 @@ export interface HandshakeOptions {
   readonly features: readonly string[];
   readonly requiredFeatures: readonly string[];
   readonly bulkListen: HostPort;
-  /** 32 fresh bytes, for this handshake alone. */
+  /** 32 fresh random bytes, this side's contribution to the session's encryption keys. */
   readonly keyRandom: Uint8Array;
   /** Which cluster this host is in; see `protocols/consensus/introduction.ts`. */
   readonly introduction?: Uint8Array | undefined;
@@ -40,7 +40,7 @@ export type HandshakeInput =
 export type HandshakeEffect =
   | { readonly type: 'send'; readonly envelope: dwcp.IEnvelope }
   | { readonly type: 'established'; readonly agreement: LinkAgreement }
-  /** The channel is to be closed once everything was sent. */
+  /** The handshake failed. Close the channel once the pending messages have been sent. */
   | { readonly type: 'refused'; readonly error: DwcpError };
 
 export interface LinkAgreement {

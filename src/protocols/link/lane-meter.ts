@@ -1,6 +1,6 @@
 /**
- * Turns the cumulative counters of a link's streams into the climber's input: bytes per lane and
- * interval, and whether the link was saturated.
+ * Turns the cumulative counters of a link's streams into samples for `StreamClimber`, which tunes
+ * the stream count: the bytes per stream in each interval, and whether the link was saturated.
  */
 import type { BulkLinkLanes } from '../../ports/transport.ts';
 import type { ClimberInput, LaneSample } from './climber.ts';
@@ -14,7 +14,7 @@ export interface KnownLane {
   readonly stream: number | null;
 }
 
-/** The time a lane may take to connect before it counts as carrying nothing. */
+/** How long a stream may take to connect. After that it is sampled as carrying no data. */
 const TIMEOUT_US = 3_000_000;
 const IDLE_AFTER_US = 3_000_000;
 
@@ -30,12 +30,15 @@ export class LaneMeter {
     this.#carriedUs = nowUs;
   }
 
-  /** No lane has carried a byte for some seconds. */
+  /** Whether none of the link's streams has carried data for `IDLE_AFTER_US`. */
   get isIdle(): boolean {
     return this.#sampledUs - this.#carriedUs >= IDLE_AFTER_US;
   }
 
-  /** Returns null while a lane is connecting, because the sample would mix two stream counts. */
+  /**
+   * Returns each stream's acknowledged bytes since the last call. Returns null while a stream is
+   * still connecting, because the interval would then mix two different stream counts.
+   */
   sample(
     nowUs: number,
     known: readonly KnownLane[],

@@ -20,11 +20,13 @@ export interface ModeDecision {
   readonly to: LinkMode;
   readonly forced: boolean;
   readonly reason: string;
-  /** The time since which the samples agree; null for a forced change. */
+  /**
+   * Since when the measurements have favoured the new mode. Null if an operator forced the mode.
+   */
   readonly sinceUs: number | null;
 }
 
-/** One side's policy and measured verdict. */
+/** One host's view of a link: the mode its operator set, and the mode its measurements suggest. */
 export interface ModeView {
   readonly policy: ModePolicy;
   readonly verdict: Pick<Verdict, 'mode' | 'reason' | 'sinceUs'> | null;
@@ -63,7 +65,7 @@ export class ModeGovernor {
       const by = own.policy === forced ? 'an operator here' : 'an operator at the peer';
       return { to: forced, forced: true, reason: `forced by ${by}`, sinceUs: null };
     }
-    // Choose the more conservative of the two directions' verdicts.
+    // Each host measures its own sending direction. Choose the mode for the slower of the two.
     const to = mostCautious(
       [own, peer].flatMap(({ verdict }) => (verdict === null ? [] : [verdict.mode])),
     );
@@ -86,7 +88,7 @@ export class ModeGovernor {
     this.#failedUntilUs = nowUs + this.#limits.coolDownMs * 1000;
   }
 
-  /** An operator's new request ends the pause after a failed change. */
+  /** Call when an operator sets the mode. It ends the cool-down that follows a failed change. */
   asked(): void {
     this.#failedUntilUs = 0;
   }

@@ -15,7 +15,7 @@ export interface ModeThresholds {
   readonly wideBytesPerSec: number;
   /** To leave the current mode, a threshold must be exceeded by this fraction. */
   readonly hysteresis: number;
-  /** The share of the conclusive samples that must agree. */
+  /** The fraction of samples that must suggest the same mode, ignoring inconclusive samples. */
   readonly confidence: number;
   readonly samples: number;
 }
@@ -40,7 +40,7 @@ export interface PathEstimate {
 export interface Verdict {
   readonly mode: LinkMode;
   readonly confidence: number;
-  /** The start of the latest run of agreeing samples. */
+  /** When the latest unbroken run of samples that suggest this mode began. */
   readonly sinceUs: number;
   readonly reason: string;
 }
@@ -103,7 +103,10 @@ export class ModeJudge {
   }
 }
 
-/** Returns null if the bounds fit several modes, including the current mode. */
+/**
+ * The link mode that the measured round-trip time and bandwidth call for. Returns null if the
+ * measurements are too imprecise to rule out the `current` mode or to confirm one.
+ */
 export function classify(
   { rttUs, bytesPerSec }: Pick<PathEstimate, 'rttUs' | 'bytesPerSec'>,
   current: LinkMode,

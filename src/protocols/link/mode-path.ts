@@ -5,7 +5,7 @@
  */
 import type { BulkPathFacts } from '../../ports/transport.ts';
 
-/** A null bound is unknown and is never guessed. */
+/** The lower and upper bound of a measurement. Null means that the bound is unknown. */
 export interface Bounds {
   readonly least: number | null;
   readonly most: number | null;
@@ -29,18 +29,30 @@ export interface PathInput {
   readonly limitBytesPerSec: number;
 }
 
-/** The share of time that streams must be busy for the rate to be the path's limit. */
+/**
+ * The measured rate counts as the network's capacity only if the streams were sending for at least
+ * this fraction of the interval.
+ */
 const BUSY_SHARE = 0.8;
-/** The largest share of busy time that streams may wait for the peer or for our own buffers. */
+/**
+ * If streams spent more than this fraction of their sending time blocked on the peer or on local
+ * buffers, the measured rate does not count as the network's capacity.
+ */
 const HELD_SHARE = 0.2;
-/** A rate above this share of our own limit measures the limit, not the path. */
+/**
+ * A rate above this fraction of our configured bandwidth limit does not show the network's
+ * capacity.
+ */
 const LIMIT_SHARE = 0.9;
 const UNKNOWN: Bounds = { least: null, most: null };
 
 export class PathMeter {
   #last: { readonly nowUs: number; readonly facts: BulkPathFacts } | null = null;
 
-  /** Returns null for the first interval, and when a stream came or went. */
+  /**
+   * Measures the interval since the last call. Returns null on the first call, and if the number of
+   * streams changed.
+   */
   sample(input: PathInput): PathSample | null {
     const { nowUs, facts, pingUs } = input;
     const last = this.#last;

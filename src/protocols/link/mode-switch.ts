@@ -40,7 +40,7 @@ export type ModeSwitchInput = { readonly nowUs: number } & (
     }
   | { readonly type: 'answered'; readonly attempt: number; readonly error: string | null }
   | { readonly type: 'late' }
-  /** The link went down. The leader announces its mode again after reconnecting. */
+  /** The link went down. After reconnecting, the side that dials announces its mode again. */
   | { readonly type: 'linkLost' }
 );
 
@@ -63,7 +63,7 @@ export type ModeSwitchEffect =
 
 interface Work {
   readonly change: ModeChange;
-  /** The leader's attempt number; null if this side leads. */
+  /** The id of the peer's request for this change, or null if this host started the change. */
   readonly attempt: number | null;
   readonly steps: readonly ModeStep[];
   readonly mode: LinkMode;
@@ -140,7 +140,7 @@ export class ModeSwitch {
       this.#work = null;
       return [{ type: 'restart', why: `${work.why}; then ${step}: ${error}` }];
     }
-    // The step that failed may have been half done.
+    // Roll back, including the step that failed, because it may have been partly applied.
     return this.#takeBack(work, work.done + 1, `${step}: ${error}`);
   }
 
@@ -175,7 +175,8 @@ export class ModeSwitch {
   #answered(change: ModeChange, error: string | null): readonly ModeSwitchEffect[] {
     this.#asking = null;
     if (error === null) return [{ type: 'agreed', change }];
-    // A silent peer may have changed its mode, so the old mode is announced again.
+    // The peer refused or did not answer, so roll back. Announce the old mode too, because a peer
+    // that did not answer may have switched anyway.
     this.#mode = change.from;
     this.#attempt += 1;
     const reason = `rolled back: ${error}`;
@@ -184,7 +185,7 @@ export class ModeSwitch {
     return [tell, ...this.#takeBack(work, MODE_STEPS.length, `the peer: ${error}`)];
   }
 
-  /** Repeats the current mode for the peer when the link is back. */
+  /** Returns the effect that tells the peer the current mode again, for use after a reconnect. */
   again(): ModeSwitchEffect {
     this.#attempt += 1;
     return { type: 'tell', attempt: this.#attempt, to: this.#mode, reason: 'the link is back' };

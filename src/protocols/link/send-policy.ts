@@ -1,6 +1,6 @@
 /**
- * Hybrid mode: each transfer goes raw or encoded, whichever arrives sooner at the path's rate.
- * While the rate is unknown, only small transfers go raw.
+ * Decides whether to compress a transfer on a link in `hybrid` mode, by estimating which way it
+ * arrives sooner. While the network's rate is unknown, only small transfers go uncompressed.
  */
 import type { CodecPolicy } from '../../ports/transport.ts';
 import { assert } from '../../util/assert.ts';

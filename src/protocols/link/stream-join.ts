@@ -39,7 +39,9 @@ export function makeJoin(key: JoinKey, challenge: Uint8Array, request: JoinReque
   return dwcp.StreamJoin.encode({ node, linkId, streamIndex, nonce, mac }).finish();
 }
 
-/** The host that a join claims to come from, unverified; null for a malformed join. */
+/**
+ * The host name in a bulk stream's handshake message, not yet verified. Null if it is malformed.
+ */
 export function claimedNode(message: Uint8Array): string | null {
   try {
     return dwcp.StreamJoin.decode(message).node ?? null;

@@ -12,15 +12,18 @@ export interface FeedingGroup {
   readonly voters: readonly string[];
   /** The hosts without a vote, in the order in which they joined. */
   readonly others: readonly string[];
-  /** How many hosts one feeder serves. It is exceeded only when all feeders are full. */
+  /**
+   * How many hosts one host forwards the log to. Exceeded only when all sources are at the limit.
+   */
   readonly fedMax: number;
 }
 
-/** How many non-voting feeders a host tries before it falls back to the voters. */
+/** How many non-voters a host tries as its source of the log before it falls back to the voters. */
 const TRIED_MAX = 3;
 
 /**
- * This host's feeder, followed by its fallbacks. A host that is not in the log yet uses the voters.
+ * The hosts from which `self` should read the replicated log: its assigned source first, then the
+ * fallbacks. A host that the log does not list yet uses the voters.
  */
 export function feedersOf(
   self: string,
@@ -34,8 +37,8 @@ export function feedersOf(
 }
 
 /**
- * Greedy assignment: the hosts in `before` choose first, each its top-ranked feeder with spare
- * capacity.
+ * Orders the possible log sources (`feeders`) for `self`, best first. The hosts in `before` choose
+ * first, each taking its top-ranked source that serves fewer than `fedMax` hosts.
  */
 function choice(
   self: string,
@@ -68,7 +71,8 @@ function favouriteOf(host: string, feeders: Iterable<string>): string | null {
 }
 
 /**
- * Rendezvous hashing: each host has its own ranking, so a dead feeder's hosts spread over the rest.
+ * Ranks the possible log sources for `host` by rendezvous hashing. Each host gets its own order, so
+ * when a source dies, its readers spread evenly over the others.
  */
 export function rankedBy(host: string, feeders: readonly string[]): readonly string[] {
   const salt = nameHash(host, 0);

@@ -13,8 +13,8 @@ export type LeaseInput =
   | { readonly type: 'linkUp' | 'linkDown' | 'kept'; readonly peer: string };
 
 /**
- * `keep` renews our lease over the link. `knock` asks the peer to dial us, if it is the dialling
- * side.
+ * An action on the link to `peer`. `keep` asks the peer to keep the link open. `knock` asks the
+ * peer to dial us, which is needed when the peer is the side that dials.
  */
 export interface LeaseEffect {
   readonly type: 'open' | 'close' | 'keep' | 'knock';
@@ -59,8 +59,8 @@ export class LinkLeases {
       Object.assign(this.#leaseOf(peer, nowUs), { overdueUs: nowUs, sayUs: nowUs });
       return [];
     }
-    // Only an end that needs the link reconnects. Otherwise the dialling end would undo every
-    // close.
+    // The link went down and we do not need it, so close it instead of reconnecting. Otherwise the
+    // dialling side would reopen every link that its peer closed on purpose.
     return this.#leases.delete(peer) ? [{ type: 'close', peer }] : [];
   }
 

@@ -6,7 +6,7 @@ export interface LogSituation {
   readonly self: string;
   /** The voters as this host last heard of them. */
   readonly voters: readonly string[];
-  /** See `feedersOf`. */
+  /** The hosts assigned to supply this host with the log, best first. See `feedersOf`. */
   readonly feeders: readonly string[];
   readonly peers: readonly string[];
   readonly isDown: (peer: string) => boolean;
@@ -14,10 +14,16 @@ export interface LogSituation {
   readonly leaderlessUs: number;
 }
 
-/** Time for a link to come up, and for the follower to give up on a silent peer. */
+/**
+ * How long a host without a leader tries one extra peer as a source of the log. It allows time to
+ * connect, and to give up on a source that stays silent.
+ */
 const SEARCH_TURN_US = 5_000_000;
 
-/** This host's feeders and then the voters, in order, up to the first one that is not down. */
+/**
+ * The peers to stay connected to in order to receive the log. They are the assigned sources and
+ * then the voters, in order of preference, up to and including the first that is not down.
+ */
 export function logSources({
   self,
   voters,
@@ -32,8 +38,8 @@ export function logSources({
   const sources = firstGood < 0 ? inOrder : inOrder.slice(0, firstGood + 1);
   const turn = Math.floor(leaderlessUs / SEARCH_TURN_US);
   if (turn === 0) return sources;
-  // Still no leader, so also try other peers in turn. A feeder may be up but have no log to serve,
-  // or all voters may have been replaced while this host was offline.
+  // There is still no leader, so also try other peers in turn. The assigned source may be up but
+  // have no log to serve, or all voters may have been replaced while this host was offline.
   const searched = [feeders[turn % feeders.length], peers[(salt + turn) % peers.length]];
   return [...sources, ...searched.filter((peer) => peer !== undefined)];
 }

@@ -40,16 +40,18 @@ export const INTERVAL_US = 1_000_000;
 const NEWS_US = 200_000;
 const HELPERS = 3;
 /**
- * The maximum of Lifeguard's local health score. At this score, probe timeouts are 8 times as long.
+ * The cap on this host's Lifeguard "local health" score, which rises when the host itself seems
+ * slow. Probe timeouts are multiplied by the score plus one.
  */
 const UNHEALTHY_MAX = 7;
 /**
- * A host is isolated after this many silent probe intervals, in which about three peers would probe
- * it.
+ * A host that hears from no peer for this many probe intervals considers itself isolated, and
+ * declares nobody dead. About three peers would normally have probed it in that time.
  */
 const ALONE_INTERVALS = 3;
 /**
- * Gossip takes about this long to spread. Digests that differ for longer indicate a lost update.
+ * How long two hosts' member table checksums may differ before the hosts exchange full tables.
+ * Gossip takes about this long to spread, so a longer difference means a lost update.
  */
 const DIFFERENCE_US = 3_000_000;
 const TABLE_EVERY_US = 10_000_000;
@@ -85,7 +87,10 @@ export class Membership {
   /** Peers whose last probe failed. A second failure makes them suspect. */
   readonly #doubted = new Set<string>();
   readonly #differences = new Map<string, Difference>();
-  /** Peers whose last digest matched ours. They already have our incarnation's signature. */
+  /**
+   * Peers whose member table checksum last matched ours. They already have the signature of our
+   * incarnation number, so messages to them omit it.
+   */
   readonly #agreeing = new Set<string>();
   #tableUs = Number.NEGATIVE_INFINITY;
   #hasTable = false;
@@ -169,8 +174,8 @@ export class Membership {
     this.#lookAround();
     if (wasIn || !rings.hosts.has(this.#self)) return;
     this.#hasTable = false;
-    // No refutation could reach this host while it was not a member, so restart its suspicion
-    // timers.
+    // This host has just become a member. Until now no suspected host could send it a refutation,
+    // so restart the timeouts of all open suspicions.
     for (const suspicion of this.#members.suspicions.values()) {
       suspicion.sinceUs = this.#nowUs;
       suspicion.accusers.clear();
@@ -224,7 +229,8 @@ export class Membership {
   }
 
   /**
-   * This process was stalled. Replies may still be unread, so no peer is blamed for its silence.
+   * Handles a timer that fired very late because this process was stalled. Replies may be waiting
+   * unread, so the current probe is dropped and the suspicion timeouts are extended.
    */
   #overslept(lateUs: number): void {
     this.#feel(1);
@@ -372,7 +378,10 @@ export class Membership {
     this.#probeAt(Math.max(this.#nowUs, probe.startedUs + probe.intervalUs));
   }
 
-  /** Our record that `host` is suspect or dead, if any, sent so that `host` can refute it. */
+  /**
+   * Our record that `host` is suspect or dead, if any. It is attached to messages to `host`, so
+   * that a live host can refute it.
+   */
   #charges(host: string): readonly Statement[] {
     const { health, suspicion } = this.#members.get(host);
     if (health === 'alive') return [];
@@ -496,7 +505,7 @@ export class Membership {
   #send(to: string, said: Said<MembershipMessage>, statements: readonly Statement[] = []): void {
     const proof = this.#agreeing.has(to) ? null : this.#members.get(this.#self).proof;
     const head = { incarnation: this.#incarnation, proof, digest: this.digest, statements };
-    // Spreading two objects into a third takes V8's slow path.
+    // `Object.assign` is used because it is faster in V8 than spreading both objects.
     this.#effects.push({ type: 'send', to, message: Object.assign(head, said) });
   }
 }

@@ -19,12 +19,14 @@ export interface Probe {
   readonly sequence: number;
   readonly startedUs: number;
   readonly intervalUs: number;
-  /** Null until the target has failed to answer: most probes need no helper. */
+  /** The peers asked to ping the probed host for us. Null until the direct pings have failed. */
   helpers: readonly string[] | null;
   /** The next step in {@link PROBE_STEPS}. */
   step: number;
   isAnswered: boolean;
-  /** A helper acknowledged our request, so our own network works. */
+  /**
+   * A peer acknowledged our request for an indirect ping, which shows that our own network works.
+   */
   isHeard: boolean;
 }
 

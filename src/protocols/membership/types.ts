@@ -12,7 +12,7 @@ export interface Statement {
   readonly member: string;
   readonly health: Health;
   readonly incarnation: number;
-  /** The member's signature of the incarnation. Incarnation 0 needs none: every member had it. */
+  /** The host's own signature of `incarnation`. Null for incarnation 0, which needs no proof. */
   readonly proof: Uint8Array | null;
   /** The host whose probe went unanswered; suspicions only. */
   readonly accuser?: string;
@@ -21,7 +21,7 @@ export interface Statement {
 export type MembershipMessage = {
   /** The sender's incarnation. Every message also shows that the sender is alive. */
   readonly incarnation: number;
-  /** The proof of that incarnation; null where the receiver is known to have it. */
+  /** The sender's signature of its incarnation number. Null if the receiver already has it. */
   readonly proof: Uint8Array | null;
   /** The digest of the sender's member table. */
   readonly digest: number;

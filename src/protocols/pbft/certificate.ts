@@ -6,7 +6,7 @@ import { primaryOf } from './primary.ts';
 import { decodeStatement, voteStatement } from './statement.ts';
 import type { Body, Certificate, Domain, MemberId, Signed, ViewChange, VoteType } from './types.ts';
 
-/** The replica count and limits of an epoch, against which messages are validated. */
+/** The parameters of one PBFT group, against which messages and certificates are validated. */
 export interface Rules {
   readonly domain: Domain;
   readonly members: number;
@@ -120,7 +120,7 @@ export function isSound(member: MemberId, body: Body, rules: Rules): boolean {
   }
 }
 
-/** The signatures nested inside a statement, excluding the statement's own. */
+/** The signatures to verify inside a VIEW-CHANGE or NEW-VIEW, not including the message's own. */
 export function innerChecks(body: Body, rules: Rules): readonly SignatureCheck[] {
   const checks: SignatureCheck[] = [];
   if (body.type === 'viewChange') {

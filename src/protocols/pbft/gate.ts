@@ -35,8 +35,8 @@ export class Gate {
   }
 
   /**
-   * Calls `then` after verification, or at once if all is cached. Drops the request if `from` has
-   * too many pending.
+   * Verifies signatures and then calls `then`, at once if all of them are cached. If the sender
+   * `from` already has too many verifications pending, `then` is never called.
    */
   ask(from: MemberId, checks: readonly SignatureCheck[], then: Question['then']): void {
     const unknown = checks.filter((check) => !this.isKnown(check));

@@ -4,8 +4,9 @@ import type { PbftLimits, PbftTiming } from './types.ts';
 export const PBFT_TIMING: PbftTiming = { requestUs: 1_000_000, statusUs: 200_000 };
 
 /**
- * The window is small because a NEW-VIEW carries a quorum of certificates per sequence number in
- * it. A larger one takes seconds to verify.
+ * The default PBFT limits. `window`, the number of sequence numbers in progress, is small because a
+ * NEW-VIEW message carries signed votes for each of them. With a larger window, verifying one
+ * NEW-VIEW would take seconds.
  */
 export const PBFT_LIMITS: PbftLimits = {
   checkpointEvery: 16,

@@ -21,8 +21,8 @@ export function propose(state: PbftState): void {
 }
 
 /**
- * `batch` is null for a batch carried over from an earlier view. Replicas that lack it will fetch
- * it.
+ * Sends the primary's PRE-PREPARE. `batch` is null if the batch is carried over from an earlier
+ * view, in which case replicas that lack it will fetch it.
  */
 export function proposeVote(state: PbftState, vote: Vote, batch: Uint8Array | null): void {
   accept(state, vote, null);
@@ -43,8 +43,8 @@ function takePending(state: PbftState): readonly Signed[] {
 }
 
 /**
- * Handles a PRE-PREPARE from the primary of its view. Buffers one that arrives before its view or
- * batch.
+ * Handles a PRE-PREPARE from the primary. If this replica has not entered that view yet or lacks
+ * the batch, the message is buffered and handled later.
  */
 export function takeProposal(state: PbftState, proposal: EarlyProposal): void {
   const { view, sequence, digest } = proposal.vote;
@@ -52,7 +52,8 @@ export function takeProposal(state: PbftState, proposal: EarlyProposal): void {
   const isHere = view === state.view && state.active && state.batches.has(digest);
   if (!isHere) {
     const known = state.early.get(sequence);
-    // Keep the nearest view's proposal, since a faulty replica can propose for far-future views.
+    // Only one proposal is buffered per sequence number. Prefer the earliest view that is not over,
+    // or a faulty replica could displace real proposals with ones for far-future views.
     const isNearer = known === undefined || known.vote.view < state.view || view <= known.vote.view;
     if (isNearer) state.early.set(sequence, proposal);
     return;

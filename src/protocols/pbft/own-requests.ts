@@ -13,7 +13,10 @@ interface Outstanding {
   said: Said | null;
 }
 
-/** The request numbers reserved for each start of the agent. More than one run will ever use. */
+/**
+ * How many request numbers each start of the agent gets, so that numbers keep rising across
+ * restarts. No single run uses this many.
+ */
 const PER_BOOT = 2 ** 28;
 
 export class OwnRequests {
@@ -62,8 +65,9 @@ export class OwnRequests {
     this.outstanding = null;
     const { commands, number } = outstanding;
     if (served.number > number) {
-      // A copy of this host's data directory is also sending requests, so ours may not have run.
-      // Resend it.
+      // The cluster has executed a higher request number from this host than we ever sent, so a
+      // copy of our data directory is running. Our request may have been skipped, so queue it
+      // again.
       this.#number = served.number;
       this.#queue.unshift(...commands);
       return [];

@@ -30,7 +30,8 @@ type Of<T extends Message['type']> = Extract<Message, { readonly type: T }>;
 export function receive(state: PbftState, from: MemberId, message: Message): void {
   if (message.type === 'reminder') return takeReminder(state, from, message.word);
   if (message.type === 'recollect') return remind(state, from);
-  // Ignore the rest during the restart check, because catching up would mask a rolled-back disk.
+  // After a restart, ignore all other messages until peers have confirmed that our disk was not
+  // rolled back. Catching up first would hide the records that a rollback had lost.
   if (state.isRecollecting) return;
   switch (message.type) {
     case 'said':
@@ -62,14 +63,15 @@ function hear(state: PbftState, from: MemberId, said: Said): void {
   if (statement.member === state.self) return;
   const { member, body } = statement;
   if (member > rules.members && body.type !== 'request') return;
-  // A request too large for any batch would make every primary time out.
+  // Drop a request that fits in no batch. No primary could propose it, so waiting for it would
+  // cause endless view changes.
   if (body.type === 'request' && signed.statement.length > state.limits.batchBytes) return;
   if (isNeedless(state, member, body, signed)) return;
   const sound = isSound(member, body, rules);
   const inner = sound ? innerChecks(body, rules) : [];
   const outer = checkOf(member, signed);
   state.gate.ask(from, [outer, ...inner], (forged) => {
-    // A forged signature proves nothing against the replica that it names.
+    // If the message's own signature is invalid, anyone could have made it up, so accuse nobody.
     if (forged.includes(outer)) return;
     if (!sound || forged.length > 0) return accuse(state, [signed], forged);
     state.lastStatements.heard(member, body, signed);
@@ -123,8 +125,8 @@ function takeBatch(
     if (forged.length > 0) return;
     state.batches.set(digest, bytes);
     then();
-    // Bounds memory, because a faulty primary can keep proposing without ever reaching a
-    // checkpoint.
+    // Unused batches are normally dropped at a checkpoint. Drop them here too, or a faulty primary
+    // that keeps proposing without reaching a checkpoint could exhaust memory.
     if (state.batches.size > 2 * state.limits.window) dropBatches(state);
   });
 }

@@ -9,7 +9,10 @@ import type { PbftState } from './state.ts';
 import { encodeStatement } from './statement.ts';
 import type { Body, Said } from './types.ts';
 
-/** Call after `persist`. The statement waits until all records written so far are durable. */
+/**
+ * Signs and broadcasts a protocol message once all records written so far are durable. Call
+ * `persist` first for any record that the message depends on.
+ */
 export function say(state: PbftState, body: Body, beside: Partial<Saying['beside']> = {}): void {
   const statement = encodeStatement(state.rules.domain, { member: state.self, body });
   state.sayings.add({
@@ -54,7 +57,10 @@ function publish(state: PbftState): void {
   }
 }
 
-/** Whether the view changed while the statement waited for its signature or the disk. */
+/**
+ * Whether an outgoing message is obsolete, because the view changed while it was waiting to be
+ * signed or for a disk write.
+ */
 function isOvertaken({ view, active }: PbftState, body: Body): boolean {
   switch (body.type) {
     case 'request':

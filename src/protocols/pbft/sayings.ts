@@ -1,4 +1,4 @@
-/** Outgoing statements that wait for their signature or for the disk. */
+/** An outgoing PBFT message that waits to be signed, or for a disk write, before it is sent. */
 import type { Body, Said } from './types.ts';
 
 export interface Saying {

@@ -1,4 +1,4 @@
-/** The state of each sequence number in the window. */
+/** A vote together with its sender's signature. */
 import type { Certificate, Digest, MemberId, MemberSignature, Vote } from './types.ts';
 
 export interface GivenVote {
@@ -7,12 +7,13 @@ export interface GivenVote {
 }
 
 /**
- * empty -> accepted (PREPARE) -> prepared (COMMIT) -> committed. All but the last repeat in each
- * view.
+ * The agreement state of one sequence number. It goes from empty to accepted (PREPARE sent),
+ * prepared (COMMIT sent) and committed. A view change may repeat all steps but the last.
  */
 export class Slot {
   /**
-   * The proposal accepted in the highest view. The signature is null while our own is being signed.
+   * The proposal that this replica accepted in the highest view, with the primary's signature. The
+   * signature is null while this replica, as primary, is still signing it.
    */
   accepted: { readonly vote: Vote; readonly signature: Uint8Array | null } | null = null;
   /** The prepared certificate from the highest view. */

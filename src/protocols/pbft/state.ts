@@ -40,7 +40,7 @@ export interface PendingRequest {
   readonly request: Request;
   readonly signed: Signed;
   readonly sinceUs: number;
-  /** The view in which this member proposed it last. */
+  /** The last view in which this replica, as primary, put the request in a batch. 0 if never. */
   proposedIn: number;
 }
 
@@ -51,14 +51,17 @@ export interface Checkpoint {
   readonly chunks: readonly Digest[];
 }
 
-/** The checkpoint that replaces everything older. No certificate means the initial, empty state. */
+/**
+ * The latest checkpoint that a quorum has signed, which replaces all older records. The certificate
+ * is null for the initial, empty state.
+ */
 export interface Stable {
   readonly certificate: Certificate | null;
   readonly state: Uint8Array;
   readonly chunks: readonly Digest[];
 }
 
-/** A PRE-PREPARE that waits for its view or its batch. */
+/** A PRE-PREPARE that is buffered until this replica enters its view and has its batch. */
 export interface EarlyProposal {
   readonly vote: Vote;
   readonly signature: Uint8Array;
@@ -89,7 +92,8 @@ export class PbftState {
 
   // after a restart
   /**
-   * The replica is still checking whether its disk was rolled back, and signs nothing until then.
+   * True after a restart, until a quorum has confirmed that this replica's disk was not rolled
+   * back. The replica signs nothing in the meantime.
    */
   isRecollecting: boolean;
   readonly remindedBy: Set<MemberId> = new Set();
@@ -114,17 +118,19 @@ export class PbftState {
   /** See `PbftStatus`. */
   stuck: string | null = null;
 
-  // the order
+  // ordering of batches
   /** The sequence number of the next proposal, while this member is the primary. */
   nextSequence = 1;
   executed = 0;
   readonly slots: Slots = new Slots();
   readonly early: Map<number, EarlyProposal> = new Map();
   readonly batches: Map<Digest, Uint8Array> = new Map();
-  /** Batches that are on the disk. */
+  /** The digests of the batches that have been written to disk. */
   readonly recorded: Set<Digest> = new Set();
 
-  /** Keys of the form `accused offence`, so that each conviction is reported once. */
+  /**
+   * The offences already proven, as `<replica id> <offence>`, so that each is reported only once.
+   */
   readonly convicted: Set<string> = new Set();
 
   // requests
@@ -200,8 +206,8 @@ export class PbftState {
   }
 
   /**
-   * Whether a vote is close enough to the window to keep. Otherwise a faulty replica could fill
-   * memory.
+   * Whether a vote for `sequence` is close enough to the sequence numbers in progress to be stored.
+   * Without this limit, a faulty replica could fill memory with votes for arbitrary numbers.
    */
   isNear(sequence: number): boolean {
     const { low, limits } = this;
@@ -228,7 +234,9 @@ export class PbftState {
     this.emit({ type: 'setTimer', id, atUs: this.nowUs + delayUs });
   }
 
-  /** Written at the end of the step, in this order. */
+  /**
+   * Queues a record. All records of a step are written together at its end, in the order queued.
+   */
   persist(record: PbftRecord): void {
     this.#records.push(record);
   }
@@ -239,7 +247,10 @@ export class PbftState {
     this.#replaces = true;
   }
 
-  /** A statement made now depends on every write up to the end of this step. */
+  /**
+   * The id of the last disk write so far, counting the one that this step will issue. A message
+   * created now may be sent only once that write is durable.
+   */
   get tokenOfStep(): number {
     return this.#token + (this.#records.length > 0 ? 1 : 0);
   }

@@ -103,7 +103,7 @@ function decode(domain: Domain, bytes: Uint8Array): Statement | null {
   }
 }
 
-/** The domain that a statement claims, or null if the bytes cannot be decoded. */
+/** The group and era that a signed message claims to belong to, or null if it is malformed. */
 export function domainIn(bytes: Uint8Array): Domain | null {
   try {
     const { group, epoch } = dwcp.PbftStatement.decode(bytes);

@@ -6,7 +6,10 @@ export type MemberId = number;
 /** Lower-case hex of SHA-256. */
 export type Digest = string;
 
-/** The scope of a signature: a digest of the voters and their keys, and the era number. */
+/**
+ * Identifies one PBFT group by a digest of its voters and keys, and its era (log) number. Every
+ * signed message includes it, so a signature cannot be replayed in another group.
+ */
 export interface Domain {
   readonly group: Digest;
   readonly epoch: number;
@@ -75,9 +78,11 @@ export type Message =
       readonly certificate: Certificate;
       readonly chunks: readonly Digest[];
     }
-  /** Sent after a restart, to ask for a `reminder`. */
+  /** Sent after a restart. Asks a peer for the latest message that it has with our signature. */
   | { readonly type: 'recollect' }
-  /** The latest statement signed by the receiver that the sender has, if any. */
+  /**
+   * The reply to `recollect`: the latest message signed by the receiver that the sender has seen.
+   */
   | { readonly type: 'reminder'; readonly word: Signed | null }
   | { readonly type: 'fetch'; readonly what: 'batch' | 'chunk'; readonly digest: Digest }
   | { readonly type: 'batch' | 'chunk'; readonly bytes: Uint8Array };
@@ -111,8 +116,8 @@ export type PbftRecord =
     }
   | { readonly type: 'batch'; readonly bytes: Uint8Array }
   /**
-   * Written before a PREPARE or a PRE-PREPARE. The primary stores no signature, as it can sign
-   * again.
+   * The proposal that this replica accepted, written before it sends a PREPARE or PRE-PREPARE. On
+   * the primary, `signature` may be null, because the primary can sign its proposal again.
    */
   | { readonly type: 'accepted'; readonly vote: Vote; readonly signature: Uint8Array | null }
   /** Written before a COMMIT. */
@@ -136,7 +141,7 @@ export type Input =
   | { readonly type: 'persisted'; readonly token: number }
   | { readonly type: 'persistFailed'; readonly reason: string }
   | { readonly type: 'timer'; readonly id: TimerId }
-  /** Commands that come together share a request, and its signature. */
+  /** Submits this host's commands. Those given together are sent as one signed request. */
   | { readonly type: 'propose'; readonly commands: readonly Command[] }
   | { readonly type: 'linkUp'; readonly member: MemberId };
 
@@ -157,7 +162,9 @@ export type Effect =
       readonly records: readonly PbftRecord[];
       readonly replaces: boolean;
     }
-  /** The records that the message depends on are durable already. */
+  /**
+   * Sends a message. It need not wait for the disk: the records it depends on are already durable.
+   */
   | { readonly type: 'send'; readonly to: MemberId; readonly message: Message }
   | { readonly type: 'setTimer'; readonly id: TimerId; readonly atUs: number }
   | { readonly type: 'cancelTimer'; readonly id: TimerId }
@@ -170,14 +177,17 @@ export type Effect =
   | { readonly type: 'suspected'; readonly member: MemberId; readonly reason: string }
   /** Proof of a faulty replica, which anyone with the public keys can verify. */
   | { readonly type: 'convicted'; readonly conviction: Conviction }
-  /** The replica halted because its disk was rolled back: `witness` has its signature on `what`. */
+  /**
+   * The replica halted because its disk was rolled back: the peer `witness` holds a message that
+   * this replica signed and has no record of. `what` describes that message.
+   */
   | { readonly type: 'forgot'; readonly what: string; readonly witness: MemberId }
   | { readonly type: 'halted'; readonly reason: string };
 
 export interface Conviction {
   readonly accused: MemberId;
   readonly offence: Offence;
-  /** All signed by the accused. */
+  /** The one or two messages, signed by the accused replica, that prove the offence. */
   readonly proof: readonly Signed[];
 }
 
@@ -237,7 +247,7 @@ export interface PbftOptions {
   readonly bootCount: number;
   readonly digest: (bytes: Uint8Array) => Digest;
   readonly application: PbftApplication;
-  /** The records, as persisted. */
+  /** The records that earlier runs of this replica wrote to disk, in order. */
   readonly restored: readonly PbftRecord[];
   readonly timing?: Partial<PbftTiming>;
   readonly limits?: Partial<PbftLimits>;
@@ -253,8 +263,8 @@ export interface PbftStatus extends ViewStatus {
   readonly halted: string | null;
   readonly isRecollecting: boolean;
   /**
-   * Why nothing executes. Set after one failed view per voter in a row, while the replicas keep
-   * trying.
+   * Why the cluster executes nothing, or null. It is set once as many views in a row have failed as
+   * there are voters, so every voter has been tried as primary. The replicas keep trying.
    */
   readonly stuck: string | null;
   /** The number of pending requests from all hosts. */

@@ -11,7 +11,10 @@ import type { Effect, Entry, LogIndex, Persist, ReplicaId, Snapshot, Term } from
 export interface Written {
   readonly token: number;
   readonly sinceUs: number;
-  /** The write makes the log durable up to this index. A later truncation lowers it. */
+  /**
+   * The highest log index that this write makes durable. It is lowered if the log is truncated
+   * while the write is pending.
+   */
   lastIndex: LogIndex;
   readonly installs: Snapshot | null;
   /** The snapshot that is complete after this chunk is written, or null. */

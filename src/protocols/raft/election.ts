@@ -48,7 +48,8 @@ function isEligible({ configurations, commit, id }: ReplicaState): boolean {
 }
 
 export function startPreVote(state: ReplicaState): void {
-  // Leader stickiness also applies to our own vote, because the leader's lease may depend on it.
+  // Do not campaign while we have recently heard from a leader. Its read lease assumes that we vote
+  // for no other candidate for an election timeout, and that includes ourselves.
   if (state.role === 'leader' || !mayStartElection(state) || protectsLeader(state)) return;
   becomeCandidate(state, 'preCandidate', 'the election timeout expired');
   state.votes.set(state.id, true);
@@ -116,8 +117,8 @@ function tally(state: ReplicaState): void {
 }
 
 /**
- * A quorum of voters with intact logs wins the pre-vote. If it takes a voter with a corrupt tail,
- * including this replica, all voters must grant.
+ * Counts the pre-votes. A quorum of voters with intact logs is enough. If the quorum depends on a
+ * voter that lost the end of its log to corruption, including this one, all voters must agree.
  */
 function preVoteResult(state: ReplicaState): VoteResult | 'unanimous' {
   const { configuration, votes, damagedGrants, lostEnd } = state;
@@ -177,7 +178,10 @@ export function protectsLeader(state: ReplicaState): boolean {
   return state.nowUs - heardUs < state.timing.electionUs;
 }
 
-/** The up-to-date check, against the entries that this log still has. Ignores a lost tail. */
+/**
+ * Raft's check that a candidate's log is at least as up-to-date as ours. It uses only the entries
+ * that we still have, so callers must check separately for entries lost to corruption.
+ */
 function wouldElect(state: ReplicaState, lastIndex: number, lastTerm: number): boolean {
   return !state.voteDamaged && state.log.isCoveredBy(lastIndex, lastTerm);
 }
@@ -204,8 +208,8 @@ export function preVoteReply(state: ReplicaState, message: PreVoteReply): void {
 
 /**
  * Handles a vote request for our current term. The caller has already adopted a higher term or
- * rejected a lower one. Some other message may have raised our term, so leader stickiness can still
- * apply to the previous term's leader.
+ * rejected a lower one. The vote is refused if we recently heard from a leader, even one of the
+ * previous term, unless that leader asked for this election.
  */
 export function voteRequest(state: ReplicaState, message: VoteRequest): void {
   const { from: to, lastIndex, lastTerm, transfer, unanimous } = message;

@@ -64,7 +64,7 @@ export class RaftLog {
 
   append(entries: readonly Entry[]): void {
     for (const entry of entries) {
-      // Constant messages, so that these hot-path assertions do not build a string on every call.
+      // These messages are constants, so that no string is built for every appended entry.
       assert(entry.index === this.lastIndex + 1, 'entries are contiguous');
       assert(entry.term >= this.lastTerm, 'terms never go down');
       this.#entries.push(entry);

@@ -62,8 +62,9 @@ function dispatch(state: ReplicaState, message: Message): void {
 }
 
 /**
- * Tells a stale leader about our higher term. Otherwise pre-vote and leader stickiness would keep a
- * replica with a higher term out of the cluster for ever.
+ * Answers a message from an older term with our term, so that a stale leader steps down. Otherwise
+ * a replica with a higher term could never rejoin: it ignores that leader, and the other voters
+ * refuse its pre-votes while they have a leader.
  */
 function receiveOld(state: ReplicaState, message: Message): void {
   const { from: to } = message;

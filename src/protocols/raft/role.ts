@@ -21,7 +21,7 @@ export function becomeFollower(
   if (led) {
     state.peers.clear();
     state.uncommittedBytes = 0;
-    // Leader stickiness does not protect a leader that has stepped down.
+    // Forget when a leader was last heard from, so that we can vote for a successor at once.
     state.heardUs = Number.NEGATIVE_INFINITY;
     state.emit({ type: 'cancelTimer', id: 'heartbeat' });
     releasePinned(state);

@@ -19,7 +19,8 @@ export type ProposalOutcome =
   /** Another leader overwrote the entry. The command did not run, and should be proposed again. */
   | { readonly kind: 'replaced' }
   /**
-   * A snapshot covered the entry. Propose it again: the session deduplicates it if it already ran.
+   * A snapshot replaced the entry, so its result is unknown. Propose the command again: the client
+   * session keeps it from running twice.
    */
   | { readonly kind: 'unknown' };
 
@@ -86,8 +87,8 @@ export class SessionMachine {
   }
 
   /**
-   * Encodes the index, the sessions and the application. Without sessions, a command could run
-   * twice.
+   * Encodes a snapshot: the applied index, the client sessions and the application. The sessions
+   * are included so that a retried command is still recognized after a restore.
    */
   encode(): Uint8Array {
     const sessions = this.#sessions.encode();

@@ -6,8 +6,8 @@ import type { ReplicaState } from './state.ts';
 export function start(state: ReplicaState): void {
   assert(!state.isStarted, 'a replica starts once');
   state.isStarted = true;
-  // A leader's lease may rely on our acknowledgement from before the crash, so apply leader
-  // stickiness.
+  // Act as if we had just heard from a leader, and so refuse votes for one election timeout. A
+  // leader's read lease may rely on a heartbeat that we acknowledged just before the crash.
   if (state.term > 0) state.heardUs = state.nowUs;
   state.drawElectionTimeout();
   handToStateMachine(state);

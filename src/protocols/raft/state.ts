@@ -28,14 +28,15 @@ import type {
 } from './types.ts';
 
 /**
- * What must be durable before a message is sent. `term` is the minimum, so that a replica never
- * uses a term that it could forget. `all` is for messages that vouch for the log, and vote
- * requests.
+ * What must be on disk before a message is sent. `term`: the current term and vote, so that a
+ * replica never acts in a term that it could forget. `all`: every write so far, for vote requests
+ * and for acknowledgements of log entries. `none` is only for pre-votes.
  */
 export type Durability = 'none' | 'term' | 'all';
 
 /**
- * If the retained entries end before the snapshot, they are useless and the log starts after it.
+ * Builds the in-memory log from what was on disk. If the stored entries end before the snapshot's
+ * index, they are dropped and the log starts after the snapshot.
  */
 function restoredLog({ snapshot, compacted, entries }: Restored): RaftLog {
   const base = compacted ?? snapshot;
@@ -76,9 +77,9 @@ export class ReplicaState {
   role: Role = 'follower';
   leader: ReplicaId | null = null;
   readonly votes: Map<ReplicaId, boolean> = new Map();
-  /** The leader requested this campaign, so voters skip leader stickiness. */
+  /** The leader asked for this election, so voters may vote although they just heard from it. */
   isTransferCampaign = false;
-  /** This campaign needs the votes of all voters. See `damage.ts`. */
+  /** This election needs every voter's vote, because a log has a corrupt tail. See `damage.ts`. */
   isUnanimousCampaign = false;
   /** The voters in {@link votes} that granted a pre-vote although their log's tail is corrupt. */
   readonly damagedGrants: Set<ReplicaId> = new Set();
@@ -119,7 +120,8 @@ export class ReplicaState {
 
   // time
   /**
-   * When the leader was last heard, or this replica started. Leader stickiness counts from here.
+   * When this replica last heard from a leader, or restarted. It refuses to vote for other
+   * candidates for one election timeout after this.
    */
   heardUs: number = Number.NEGATIVE_INFINITY;
   electionTimeoutUs = 0;
@@ -189,7 +191,7 @@ export class ReplicaState {
   get hasCommittedInTerm(): boolean {
     return this.log.termAt(this.commit) === this.term;
   }
-  /** The oldest write has been under way for longer than a leader may wait. */
+  /** Whether the oldest pending disk write has taken so long that this replica should not lead. */
   get isDiskStalled(): boolean {
     const since = this.disk.oldestSinceUs;
     return since !== null && this.nowUs - since > this.timing.diskStallUs;
@@ -246,7 +248,8 @@ export class ReplicaState {
   }
 
   /**
-   * Only moves the deadline, to avoid resetting the timer on every heartbeat. The timer checks it.
+   * Restarts the election timeout. Usually only the deadline moves, which is cheaper than resetting
+   * the timer on every heartbeat. A timer that fires before the deadline sets itself again.
    */
   postponeElection(): void {
     this.electionDeadlineUs = this.nowUs + this.electionTimeoutUs;

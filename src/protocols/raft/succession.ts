@@ -1,7 +1,7 @@
 /**
- * Leadership transfer. The leader sends `timeoutNow` to an up-to-date follower, and stops using its
- * lease from then on. The message may arrive at any later time, and the election that it starts
- * bypasses leader stickiness.
+ * Leadership transfer. The leader sends `timeoutNow` to an up-to-date follower, which starts an
+ * election at once. From then on the leader serves no reads from its lease, because the message may
+ * arrive at any later time and voters do not wait for the lease to expire in that election.
  */
 import { assert } from '../../util/assert.ts';
 import type { Progress } from './replication/progress.ts';

@@ -120,10 +120,11 @@ export interface VoteRequest extends Addressed {
   readonly type: 'voteRequest';
   readonly lastIndex: LogIndex;
   readonly lastTerm: Term;
-  /** The leader requested this campaign, so voters skip leader stickiness. */
+  /** The leader asked for this election, so voters may vote although they just heard from it. */
   readonly transfer: boolean;
   /**
-   * All voters granted the pre-vote and all must vote, so those with a corrupt tail may vote too.
+   * The candidate needs every voter's vote to win. That makes it safe for a voter that lost the end
+   * of its log to corruption to vote for it.
    */
   readonly unanimous: boolean;
 }
@@ -163,7 +164,7 @@ export interface AppendReply extends Addressed {
 
 export interface Heartbeat extends Addressed {
   readonly type: 'heartbeat';
-  /** Capped at this follower's `matchIndex`. */
+  /** The leader's commit index, capped at the last entry that this follower is known to have. */
   readonly commit: LogIndex;
   readonly round: number;
 }
@@ -195,7 +196,7 @@ export interface SnapshotReply extends Addressed {
   readonly round: number;
   readonly index: LogIndex;
   readonly digest: string;
-  /** Durable bytes from the start, without a gap. */
+  /** How many bytes of the snapshot, counted from its start, the follower has written to disk. */
   readonly receivedBytes: number;
   /** The follower has everything up to `index`, from this snapshot or from its log. */
   readonly installed: boolean;
@@ -219,7 +220,7 @@ export interface ReadIndexReply extends Addressed {
   readonly type: 'readIndexReply';
   readonly incarnation: number;
   readonly requestId: number;
-  /** Null when refused: not the leader any more, or too many reads wait. */
+  /** The read index. Null if the sender is no longer the leader, or has too many reads waiting. */
   readonly index: LogIndex | null;
 }
 
@@ -227,7 +228,10 @@ export interface ReadIndexReply extends Addressed {
 
 export type ConfigurationMode = 'simple' | 'enterJoint' | 'leaveJoint';
 
-/** `update` is for a member whose address changed. It adds a log entry but changes no set. */
+/**
+ * One change to the membership. `update` is for a member whose address changed: it adds a log
+ * entry, but leaves the voters and learners as they are.
+ */
 export interface ConfigurationChange {
   readonly op: 'addVoter' | 'addLearner' | 'remove' | 'update';
   readonly id: ReplicaId;
@@ -271,7 +275,10 @@ export type Input =
       readonly digest: string;
     }
   | { readonly type: 'snapshotFailed'; readonly index: LogIndex }
-  /** Answers `readSnapshot`. Null data: it could not be read, the transfer starts again later. */
+  /**
+   * The result of a `readSnapshot` effect. `data` is null if the read failed, and the snapshot
+   * transfer then starts again later.
+   */
   | {
       readonly type: 'snapshotRead';
       readonly to: ReplicaId;
@@ -324,7 +331,7 @@ export type Effect =
       readonly throughTerm: Term;
       readonly snapshotIndex: LogIndex;
     }
-  /** Deletes a snapshot. With `received`, it is the incoming copy from a leader that is deleted. */
+  /** Deletes a snapshot file: if `received`, one being received from a leader, else a local one. */
   | { readonly type: 'discardSnapshot'; readonly snapshot: Snapshot; readonly received: boolean }
   | {
       readonly type: 'readSnapshot';
@@ -391,9 +398,11 @@ export interface Persist {
   readonly type: 'persist';
   readonly token: number;
   readonly hardState: HardState;
-  /** These replace all entries from the first one's index on. */
+  /** Entries to write. They replace all stored entries from the first one's index onward. */
   readonly entries: readonly Entry[];
-  /** Install the received snapshot: it replaces state and log; `entries` come after it. */
+  /**
+   * If set, a snapshot from the leader that replaces the stored state and log. `entries` follow it.
+   */
   readonly snapshot: Snapshot | null;
 }
 
@@ -415,7 +424,10 @@ export interface Send {
   readonly message: Message;
 }
 
-/** Committed and locally durable entries, contiguous. The host answers `applied`. */
+/**
+ * Passes consecutive committed, locally durable entries to the state machine. The caller must
+ * answer with an `applied` input.
+ */
 export interface Apply {
   readonly type: 'apply';
   readonly entries: readonly Entry[];
@@ -451,20 +463,26 @@ export interface Restored {
    * The log starts after this. For an initial voter it has index 0 and the bootstrap configuration.
    */
   readonly snapshot: Snapshot;
-  /** Contiguous; the first index is at most one above the snapshot's (a kept tail may overlap it). */
+  /**
+   * The stored entries, without gaps. They start right after the snapshot, or earlier if some
+   * entries that it covers were kept for lagging followers.
+   */
   readonly entries: readonly Entry[];
-  /** (index, term) just before `entries`, where a tail is kept below the snapshot. */
+  /** The position just before `entries`, if they start before the end of the snapshot. */
   readonly compacted: { readonly index: LogIndex; readonly term: Term } | null;
   /** The last index that the state machine holds; at least the snapshot's index. */
   readonly appliedIndex: LogIndex;
   /** A partly received snapshot, whose transfer resumes from here. */
   readonly partialSnapshot: { readonly snapshot: Snapshot; readonly receivedBytes: number } | null;
   /**
-   * The log may have held synced entries up to this index that are now corrupt. Until a leader
-   * resends them, this replica campaigns, or votes for a shorter log, only in a unanimous election.
+   * Set if the end of the log was corrupt: entries up to this index may have been acknowledged and
+   * lost. Until a leader resends them, this replica runs for election, or votes for a candidate
+   * that lacks them, only in an election that needs every voter's vote.
    */
   readonly damagedIndex: LogIndex | null;
-  /** The highest term that the entry at `damagedIndex` may have had. Absent: that of the hard state. */
+  /**
+   * The highest term that the entry at `damagedIndex` may have had. Defaults to the stored term.
+   */
   readonly damagedTerm?: Term;
   /** The stored term or vote is corrupt, so this replica must never vote again. */
   readonly voteDamaged: boolean;
@@ -534,7 +552,7 @@ export interface RaftStatus {
   readonly appliedIndex: LogIndex;
   readonly snapshot: Snapshot;
   readonly uncommittedBytes: number;
-  /** Leader only. */
+  /** The replication progress of each follower. Empty unless this replica is the leader. */
   readonly peers: readonly PeerStatus[];
   readonly transferTo: ReplicaId | null;
   readonly halted: string | null;

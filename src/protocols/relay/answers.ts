@@ -11,7 +11,9 @@ const GREETING = new TextEncoder().encode('NBDMAGICIHAVEOPT');
 const REPLY_MAGIC = [0x00, 0x03, 0xe8, 0x89, 0x04, 0x55, 0x65, 0xa9];
 const [OPTION_STARTTLS, OPTION_GO, REPLY_ACK] = [5, 7, 1];
 const [SHUT, PONG, SWITCHOVER_ACK] = [1, 2, 7];
-/** The ping number at the start of a migration. Post-copy uses higher numbers. */
+/**
+ * The value of the ping that QEMU sends when a migration starts. Post-copy pings use higher ones.
+ */
 const OPENING_PING = 1;
 
 /**
@@ -47,9 +49,10 @@ export function* stageAfterHandshake(): Reader<Stage> {
 }
 
 /**
- * Returns true at the last byte of the destination's success message (SHUT 0), without which the
- * source resumes its VM. Returns false at any message that plain pre-copy does not use: in
- * post-copy the VM has already left the source, so a refusal would lose it.
+ * Parses the destination QEMU's replies, and returns true at the last byte of its success message
+ * (SHUT with value 0). Until that byte arrives, the migration can still be refused and the source
+ * resumes its VM. Returns false at any message that plain pre-copy does not use: in post-copy the
+ * VM has already left the source, so a refusal would lose it.
  */
 export function* reachesCommit(): Reader<boolean> {
   for (;;) {

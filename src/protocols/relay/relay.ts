@@ -66,14 +66,15 @@ export class RelayCore {
   }
 
   /**
-   * Whether this connection may be keeping the VM paused. QEMU blocks the VM until an NBD handshake
-   * ends, and an NBD client is silent until the server greets it.
+   * Whether this connection may be keeping a VM paused. QEMU pauses the VM until the NBD handshake
+   * of a disk copy ends. A connection without any data may be such a handshake too, because an NBD
+   * client sends nothing until the server greets it.
    */
   #holdsGuest(carried: Carried, stages: ReadonlyMap<string, Stage>): boolean {
     const stage = stages.get(keyOf(carried));
     if (stage !== 'silent') return stage === 'handshake';
-    // Exempt post-copy's second connection, which is silent until the guest faults on a missing
-    // page.
+    // A silent connection is harmless if another one to the same address already carries the
+    // migration stream. It is then post-copy's second channel, which is idle until a page fault.
     const target = this.#connections.get(keyOf(carried))?.target;
     return !this.#with(carried.peer).some(
       (other) => other.isOurs && other.target === target && stages.get(keyOf(other)) === 'stream',

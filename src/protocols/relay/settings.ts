@@ -4,7 +4,10 @@ import type { BulkPathFacts } from '../../ports/transport.ts';
 export const ENCODE_CHOICES = ['auto', 'always', 'never'] as const;
 
 export interface RelaySettings {
-  /** Applies to both directions of the connections that originate on this host. */
+  /**
+   * Whether to compress and deduplicate data. Applies to both directions of the connections that
+   * originate on this host.
+   */
   readonly encode: (typeof ENCODE_CHOICES)[number];
   /** The limit on all traffic to one peer, after encoding; 0 for no limit. */
   readonly maxBytesPerSec: number;
@@ -22,8 +25,9 @@ export const RELAY_DEFAULTS: RelaySettings = {
 };
 
 /**
- * An NBD handshake takes two round trips when transcoded, and five otherwise. The rest allows for
- * packet loss and the gate's ownership check.
+ * The parts of the automatic timeout for a disk copy's NBD handshake. The handshake takes two round
+ * trips if the relay re-encodes it, and five otherwise. The rest allows for packet loss and for
+ * asking the agent who owns the VM.
  */
 const HANDSHAKE = { roundTrips: 15, slackUs: 2_500_000, maxUs: 5_000_000 };
 
@@ -36,10 +40,14 @@ export function handshakeTimeoutUs(
   return path?.rttMinUs ? Math.min(maxUs, slackUs + roundTrips * path.rttMinUs) : maxUs;
 }
 
-/** A shorter round-trip time suggests a LAN, which is usually faster than compression. */
+/**
+ * Below this round-trip time the peer is assumed to be on a LAN, where compression does not pay.
+ */
 const NEAR_US = 1_000;
 
-/** `path` is null before the first link. */
+/**
+ * Whether to compress a new connection's data. `path` is null if the peer has not connected yet.
+ */
 export function shouldEncode(
   { encode, maxBytesPerSec }: RelaySettings,
   path: Pick<BulkPathFacts, 'streams' | 'rttMinUs'> | null,

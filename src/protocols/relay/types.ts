@@ -33,11 +33,9 @@ export type RelayInput =
   /** The peer has everything that the local side wrote, and the local side ended its stream. */
   | ({ readonly type: 'sentAll' } & Carried)
   | ({ readonly type: 'broke'; readonly reason: string } & Carried)
-  /**
-   * The handshake timeout expired. `stages` has the stage of every connection, keyed by `keyOf`.
-   */
+  /** A connection's handshake timeout expired. `stages` says how far each connection has got. */
   | ({ readonly type: 'handshakeDue'; readonly stages: ReadonlyMap<string, Stage> } & Carried)
-  /** The outage timer that the last `timeCut` started for this peer has expired. */
+  /** The link to `peer` went down a while ago, and the timer that `timeCut` started has expired. */
   | { readonly type: 'cutDue'; readonly peer: string }
   | { readonly type: 'stopping' };
 

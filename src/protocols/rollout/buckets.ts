@@ -1,13 +1,13 @@
 /**
- * Each flag hashes the hosts into buckets in its own order. A percentage is a threshold on the
- * bucket.
+ * To roll a feature flag out to a percentage of hosts, each host is hashed to one of this many
+ * buckets, and hosts below a threshold get the flag. The hash differs for each flag.
  */
 import type { Flag } from '../../ports/rollout.ts';
 import { seededStream } from '../../util/seeded-stream.ts';
 
 export const BUCKETS: number = 2 ** 31;
 
-/** Part of the protocol: every release has to give a host the same bucket. */
+/** A host's bucket for a flag. Never change this hash: hosts on different releases must agree. */
 export function bucketOf(flag: Flag, host: string): number {
   const mix = (hash: number, letter: string): number =>
     seededStream(hash ^ letter.charCodeAt(0)).below(BUCKETS);
@@ -15,8 +15,8 @@ export function bucketOf(flag: Flag, host: string): number {
 }
 
 /**
- * The bucket threshold that selects `percent` of `hosts`. Below 100% it leaves at least one host on
- * each side, because the comparison needs both.
+ * The bucket threshold that turns the flag on for `percent` of `hosts`. Below 100% it leaves at
+ * least one host with the flag and one without, so that their migrations can be compared.
  */
 export function cutFor(flag: Flag, hosts: readonly string[], percent: number): number {
   if (percent === 100) return BUCKETS;

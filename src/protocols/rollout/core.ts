@@ -1,6 +1,7 @@
 /**
- * Monitors the roll-outs in the log. Every host times each step's soak period, so that a new leader
- * can continue where the previous one stopped.
+ * Decides when a feature flag's roll-out advances to its next step or is rolled back. Only the
+ * leader decides, but every host times how long the current step has run, so that a new leader can
+ * continue.
  */
 import type { Flag } from '../../ports/rollout.ts';
 import { atStep, decided, isOpen, type Rollout } from './rollout.ts';
@@ -24,8 +25,8 @@ export type RolloutEffect =
 export class RolloutCore {
   readonly #self: string;
   /**
-   * Hosts share no clock, so a step's soak period counts from when this host first saw the
-   * revision. A restart can only lengthen it.
+   * When this host first saw each flag's current roll-out revision. A step's waiting (soak) period
+   * counts from then, because hosts share no clock. A restart can only lengthen the wait.
    */
   readonly #seen = new Map<Flag, { readonly revision: number; readonly sinceUs: number }>();
 
@@ -43,7 +44,10 @@ export class RolloutCore {
     return next === null ? [] : [{ type: 'propose', rollout: next }];
   }
 
-  /** A paused roll-out does not advance, but can still be rolled back. */
+  /**
+   * Returns the roll-out's next state according to its migrations' results, or null for no change.
+   * A paused roll-out does not advance, but can still be rolled back.
+   */
   #judge(rollout: Rollout, soakedUs: number): Rollout | null {
     if (!isOpen(rollout)) return null;
     const { outcome, isUrgent, reason } = judge(rollout.moves, rollout.terms);

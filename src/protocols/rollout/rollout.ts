@@ -13,8 +13,8 @@ export interface Rollout {
   readonly flag: Flag;
   readonly terms: RolloutTerms;
   /**
-   * For each step, the bucket below which hosts get the flag. Fixed at the start, so that a joining
-   * host does not affect the others.
+   * For each step, the threshold below which a host's hash (`bucketOf`) turns the flag on. They are
+   * fixed when the roll-out starts, so a host that joins later changes no other host's flag.
    */
   readonly cuts: readonly number[];
   /** Index into `terms.steps`. */
@@ -28,7 +28,7 @@ export interface Rollout {
 export interface SeenMigration {
   readonly id: string;
   readonly isOn: boolean;
-  /** Null if the migration failed. */
+  /** The migration's duration per GiB of memory, or null if it failed. */
   readonly msPerGib: number | null;
 }
 
@@ -63,15 +63,18 @@ export function decided(
   };
 }
 
-/** The last step leaves no host to compare with, so reaching it completes the roll-out. */
+/**
+ * Moves the roll-out to `step`. The last step turns the flag on everywhere, which leaves no hosts
+ * to compare with, so reaching it completes the roll-out.
+ */
 export function atStep(rollout: Rollout, step: number, by: string, reason: string): Rollout {
   const phase = step === rollout.terms.steps.length - 1 ? 'completed' : 'soaking';
   return decided({ ...rollout, step, moves: [] }, phase, by, reason);
 }
 
 /**
- * Adds migrations to the sample. Ids are random, so keeping the lowest ones gives an unbiased
- * sample that is the same on every host.
+ * Adds migration results to the roll-out, keeping at most `MOVES_MAX` each with the flag on and
+ * off. Ids are random, so keeping the lowest gives an unbiased sample that all hosts agree on.
  */
 export function withMoves(rollout: Rollout, more: readonly SeenMigration[]): Rollout {
   const byId = new Map([...more, ...rollout.moves].map((move) => [move.id, move]));

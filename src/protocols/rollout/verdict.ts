@@ -8,7 +8,10 @@ import type { SeenMigration } from './rollout.ts';
 
 /** The z-score for a one-sided p of 0.05. */
 const LIKELY = 1.645;
-/** The z-score for a p of about 1/4,000, which is strict enough to test after every migration. */
+/**
+ * The z-score (p of about 1/4,000) at which a bad step is rolled back early. It is strict because
+ * the test is repeated after every migration.
+ */
 const CERTAIN = 3.5;
 /** The failure rate with the flag may exceed the rate without the flag by this much. */
 const FAILURES_TOLERATED = 0.01;

@@ -1,10 +1,13 @@
 /**
- * The latest record of each host, and a bucketed digest with which two hosts find their
- * differences.
+ * Holds the latest signed resource report ("record") of each host. It also keeps checksums over
+ * buckets of hosts, which two hosts compare to find the records on which they differ.
  */
 import { countHash, nameHash } from '../membership/name-hash.ts';
 
-/** A record has one writer, so the higher version wins and nothing is merged. */
+/**
+ * Identifies one version of a host's resource report. Only that host writes it, so the higher
+ * version always wins and nothing needs merging.
+ */
 export interface RecordVersion {
   readonly host: string;
   readonly version: number;
@@ -39,7 +42,8 @@ export function recordText({ host, version, body }: Omit<SignedRecord, 'proof'>)
 export class RecordTable {
   readonly #rows = new Map<string, Row>();
   /**
-   * The last requested digest, updated incrementally. All hosts normally use the same bucket count.
+   * The per-bucket checksums, updated on every change. They are recomputed only when a different
+   * bucket count is requested, which is rare because all hosts normally use the same.
    */
   #sums: number[] = [0];
 

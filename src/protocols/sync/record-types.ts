@@ -2,13 +2,16 @@
 import type { RecordVersion, SignedRecord } from './record-table.ts';
 
 export interface TravellingRecord extends SignedRecord {
-  /** Each host adds the time for which it held the record. The signature does not cover the age. */
+  /**
+   * The record's age. Each host that forwards it adds the time for which it held the record, so the
+   * signature cannot cover this field.
+   */
   readonly ageMs: number;
 }
 
 export type RecordMessage =
   | { readonly type: 'digest'; readonly sums: readonly number[] }
-  /** The versions of all the sender's records in the buckets whose sums differ. */
+  /** The reply to `digest`: the sender's record versions in the buckets whose checksums differ. */
   | {
       readonly type: 'versions';
       readonly bucketCount: number;
@@ -28,7 +31,8 @@ export type RecordInput =
   /** The hosts to which a link is up. */
   | { readonly type: 'peers'; readonly peers: readonly string[] }
   /**
-   * Starts a gossip round. `body` is our current report, published early only if `isNews` is set.
+   * Starts a gossip round. `body` is this host's current resource report. It is published at a
+   * regular interval, and sooner if `isNews` says that it has changed significantly.
    */
   | { readonly type: 'round'; readonly body: Uint8Array; readonly isNews: boolean }
   | { readonly type: 'heard'; readonly from: string; readonly message: RecordMessage };

@@ -24,7 +24,7 @@ export interface RecordsOptions {
 
 /** The time between two inputs of type `round`. */
 export const ROUND_US = 2_000_000;
-/** Records in one message. Their signatures are checked in one turn of the event loop. */
+/** The most records per message, because their signatures are verified in one event loop turn. */
 export const RECORDS_MAX = 64;
 export const BUCKETS_MAX = 1_024;
 
@@ -37,8 +37,8 @@ const STALE_RENEWALS = 3;
 const TOLD_MAX = 12;
 
 /**
- * The renewal interval grows with the cluster, so an idle host receives about one record per
- * second.
+ * How often a host republishes its record. The interval grows with the cluster, so that each host
+ * receives about one record per second when nothing changes.
  */
 function renewalUs(hosts: number): number {
   return Math.max(RENEWAL_MIN_US, hosts * RENEWAL_PER_HOST_US);
@@ -51,7 +51,8 @@ export class Records {
   #peers: readonly string[] = [];
   #version: number;
   /**
-   * The first renewal comes after a random fraction of the interval, to desynchronize the hosts.
+   * The fraction of the republishing interval to wait. It is random the first time and 1 after
+   * that, so that hosts which started together do not all republish at once.
    */
   #renewalShare = 1;
   #nowUs = 0;
@@ -113,8 +114,8 @@ export class Records {
     const peers = this.#members();
     const to = peers[this.#options.random.below(Math.max(1, peers.length))];
     if (to === undefined) return [];
-    // A square-root bucket count balances the digest's size against the version list of each
-    // bucket.
+    // More buckets make this checksum message larger, and fewer make the reply's version lists
+    // longer. A count proportional to the square root of the cluster size balances the two.
     const bucketCount = Math.min(BUCKETS_MAX, Math.ceil(6 * Math.sqrt(this.#hosts.size)));
     return [
       { type: 'send', to, message: { type: 'digest', sums: this.#table.digest(bucketCount) } },
@@ -185,7 +186,8 @@ export class Records {
     if (!this.#hosts.has(host) || !this.#table.isNews(record)) return [];
     if (!notary.isSignedBy(host, recordText(record), proof))
       return [{ type: 'forged', from, host }];
-    // Our own record from before our disk was replaced. Make sure that our next version is higher.
+    // A peer has a newer record of this host than we do, written before our disk was replaced. Do
+    // not store it, but make sure that our next version is higher.
     if (host === self) this.#version = Math.max(this.#version, version);
     else this.#table.set({ host, version, body, proof, writtenUs: this.#nowUs - ageMs * 1_000 });
     return [];

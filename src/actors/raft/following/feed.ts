@@ -68,7 +68,8 @@ export class ReplicaFeed {
   }
 
   /**
-   * Buffers nothing while there are no followers, because a new follower needs a snapshot anyway.
+   * Buffers newly committed entries for the followers. With no followers nothing is buffered,
+   * because a new follower starts from a snapshot anyway.
    */
   committed(entries: readonly Entry[]): void {
     const last = entries.at(-1);
@@ -116,14 +117,14 @@ export class ReplicaFeed {
     this.#hasNews = false;
     for (const [peer, follower] of this.#followers) {
       if (this.#holdsAfter(follower.sentIndex)) this.#feed(peer, follower);
-      // The entries are gone. The follower will get a snapshot at its next request.
+      // The entries that it needs are no longer buffered, so its next request gets a snapshot.
       else follower.sentIndex = this.#lastIndex;
     }
   }
 
   /**
-   * Whether all entries after `index` are buffered. Also true if there are none, as when another
-   * voter has brought the follower further than we are.
+   * Whether a follower at `index` can be served from the buffer, without a snapshot. This is also
+   * true if the follower is ahead of us, which happens when it last read from another voter.
    */
   #holdsAfter(index: number): boolean {
     return index + 1 >= (this.#kept[0]?.entry.index ?? this.#lastIndex + 1);

@@ -72,7 +72,7 @@ class Follower {
   readonly #stream: ReturnType<Random['stream']>;
   #group: string | null;
   #machine: ReplicaMachine | null = null;
-  /** Null until a host that joined later asks this one for the log. */
+  /** Serves the log onward to other non-voting hosts. Null until the first of them asks. */
   #feed: ReplicaFeed | null = null;
   /**
    * The host that this follower reads the log from, and when we last polled it and heard from it.
@@ -127,8 +127,8 @@ class Follower {
   }
 
   /**
-   * Fails pending commands with an unknown outcome, so that the owner retries them on the new
-   * replica.
+   * Fails all pending commands as "outcome unknown". Their proposer then retries them, on the
+   * replica that replaces this follower after a promotion to voter.
    */
   close(): void {
     const what = "this host stopped following the cluster's log while the command was pending";
@@ -150,7 +150,8 @@ class Follower {
     if (this.#group !== null && header.group !== this.#group) {
       return this.#refuse(peer, `it belongs to cluster ${header.group}`, context);
     }
-    // A source that is cut off from the leader still replies. Don't count that, so that we switch.
+    // A source that is cut off from the leader still sends empty replies. Those do not count as
+    // signs of life, so the silence timeout makes us switch to another source.
     if (header.leader !== null || followed.type !== 'nothing') this.#heardUs = context.nowUs();
     if (this.#header?.leader !== header.leader) this.#proposals.sendAgain();
     this.#header = header;

@@ -21,8 +21,8 @@ import type { PeerNews } from '../../router.ts';
 import { decodeState, encodeState } from './wire.ts';
 
 /**
- * If `tell` returns `full` or `dead`, the sender must complete `done` itself. Only one publication
- * per name may be in progress.
+ * A request to send a named blob of state to other hosts. Only one per name may be in progress. If
+ * `tell` returns `full` or `dead`, the sender must complete `done` itself.
  */
 interface Publication extends PublishOptions {
   readonly type: 'publish';
@@ -37,8 +37,8 @@ export type StateNews =
   | Exclude<StateInput, { type: 'publish' | 'heard' | 'linkUp' | 'linkDown' }>;
 
 /**
- * A namespace: the embedder's states, or Raft snapshots. Each has its own directory, route and
- * limits.
+ * Which kind of data a bulk state transfer carries: the embedding application's (`state`) or Raft
+ * snapshots (`catch-up`). Each kind has its own directory, message route and limits.
  */
 export type StateSpace = 'state' | 'catch-up';
 

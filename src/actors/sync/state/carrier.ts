@@ -1,5 +1,6 @@
 /**
- * Implements `SnapshotCarrier` with bulk state transfers, in a namespace hidden from the embedder.
+ * Sends Raft snapshots between hosts as bulk state transfers. They use their own namespace, so the
+ * embedding application never sees them among its states.
  */
 import type { OpenRaftLog, SnapshotCarrier } from '../../../ports/group/raft-log.ts';
 import { type Completion, succeeded } from '../../../util/errors.ts';
@@ -14,7 +15,9 @@ export class StateCarrier implements SnapshotCarrier {
     this.state = new StateFacade(dataDir, 'catch-up');
   }
 
-  /** Wraps `open`, so that every log that it opens uses this carrier. */
+  /**
+   * Wraps the function that opens Raft logs, so that each opened log sends its snapshots this way.
+   */
   serving(open: OpenRaftLog): OpenRaftLog {
     return (era, identity, initialState, done) =>
       open(era, identity, initialState, (opened) =>

@@ -1,6 +1,6 @@
 /**
- * The embedder's API for bulk state. Validates arguments, and wraps the store and the actor in
- * promises.
+ * The public API for sending large named blobs ("states") to other hosts. It validates arguments,
+ * and wraps the file store and the transfer actor in promises.
  */
 import { join } from 'node:path';
 import {
@@ -30,7 +30,9 @@ import { StateActor, type StateNews, type StateSpace } from './actor.ts';
 const BYTES_MAX = STATE_LIMITS.chunks * STATE_LIMITS.chunkBytes;
 
 export class StateFacade implements SharedState {
-  /** The node spawns this protocol with its other protocols. */
+  /**
+   * The transfer actor's registration, which the host uses to spawn it and route messages to it.
+   */
   readonly protocol: Protocol;
   readonly #shelf: FileShelf;
   readonly #calls = new OpenCalls();
@@ -61,7 +63,7 @@ export class StateFacade implements SharedState {
     const to = acceptReceivers(options?.to, parts);
     checkBytes(name, bytes);
     if (this.#publishing.has(name)) throw busy(`"${name}" is already being published`);
-    // An exception from the embedder's listener must not stop the actor.
+    // Run the caller's listener in a microtask, so that an exception in it cannot crash the actor.
     const onProgress = (progress: StateProgress): void =>
       queueMicrotask(() => options.onProgress?.(progress));
     this.#publishing.add(name);
@@ -94,7 +96,7 @@ export class StateFacade implements SharedState {
     return this.#call(() => this.#shelf.clear());
   }
 
-  /** The actor must have stopped before this call. */
+  /** Fails pending calls and waits for file operations to end. Stop the transfer actor first. */
   close(): Promise<void> {
     this.#calls.close(
       new DwcpError('ERR_DWCP_CLOSED', 'the agent was stopped', {

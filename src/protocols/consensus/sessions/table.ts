@@ -93,7 +93,7 @@ export class SessionTable {
   }
 
   #forgetAnswered(session: Session, through: number): void {
-    // Commands of one batch carry the same `through`, so only the first has anything to drop.
+    // Skip the scan if nothing new was acknowledged, as for all but the first command of a batch.
     if (through <= session.answeredThrough) return;
     session.answeredThrough = through;
     for (const sequence of session.answers.keys()) {

@@ -1,4 +1,4 @@
-/** Turns contradictory signed statements into a conviction that every replica can verify. */
+/** Detects replicas that signed contradictory messages, and shares the proof with the others. */
 
 import { isEqual } from '../../../util/equal-bytes.ts';
 import { checkOf } from '../certificate.ts';
@@ -10,8 +10,9 @@ import { leaveView } from '../views/view-change.ts';
 import { type Court, judge } from './evidence.ts';
 
 /**
- * All signatures in and nested inside `proof` must have been verified. `forged` lists the invalid
- * ones.
+ * Checks whether the signed messages in `proof` prove their signer faulty. If so, reports it and
+ * broadcasts them. The caller must already have verified every signature, including nested ones,
+ * and lists those that failed in `forged`.
  */
 export function accuse(
   state: PbftState,
@@ -43,8 +44,9 @@ export function accuse(
 }
 
 /**
- * Detects an equivocating primary. Compares a PRE-PREPARE, received directly or attached to a
- * backup's PREPARE, with the primary's other proposals for that slot.
+ * Detects a primary that proposes two different batches for one sequence number. Compares a
+ * PRE-PREPARE, received directly or attached to a backup's PREPARE, with the primary's earlier
+ * ones.
  */
 export function suspectProposal(
   state: PbftState,
@@ -68,7 +70,8 @@ export function suspectProposal(
     const ofClaim = checkOf(member, claim);
     state.gate.ask(from, [checkOf(member, other), ofClaim], (forged) => {
       if (forged.length === 0) accuse(state, [other, claim]);
-      // Replace a forged stored proposal, so that it cannot mask a real equivocation.
+      // The proposal that we had stored was forged. Replace it with this genuine one, so that a
+      // later conflicting proposal can still be proven.
       else if (!forged.includes(ofClaim)) state.witness.replaceProposal(vote, claim);
     });
   }

@@ -77,8 +77,9 @@ export function isContradiction(a: Vote, b: Vote): boolean {
 }
 
 /**
- * Whether a VIEW-CHANGE omits a batch that its sender committed. The sender had the prepared
- * certificate, and must include it in every later view change until a checkpoint covers the slot.
+ * Whether a VIEW-CHANGE omits a batch for which its sender had sent a COMMIT, which proves the
+ * sender faulty. A correct replica includes that batch's prepared certificate in every later
+ * VIEW-CHANGE, until a checkpoint covers its sequence number.
  */
 export function isForgotten(
   commit: Vote,

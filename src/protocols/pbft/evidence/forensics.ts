@@ -15,8 +15,8 @@ import type { Certificate, Conviction, Signed, Vote } from '../types.ts';
 import { type Court, isContradiction, judge } from './evidence.ts';
 
 /**
- * `first` and `second` are commit certificates. `newViews` has every NEW-VIEW that a correct
- * replica accepted.
+ * Returns the replicas that are provably faulty, given two conflicting commit certificates for one
+ * sequence number. `newViews` must hold every NEW-VIEW that a correct replica accepted.
  */
 export function culprits(
   court: Court,

@@ -1,6 +1,6 @@
 /**
- * Broadcasts a vote that conflicts with the proposal that this replica accepted. It may be one half
- * of an equivocation whose other half another replica has.
+ * Broadcasts a peer's vote if it conflicts with the proposal that this replica accepted. If that
+ * peer sent a different vote to another replica, that replica can then prove it faulty.
  */
 
 import type { Slot } from '../slots.ts';

@@ -9,8 +9,8 @@ import type { Body, Domain, MemberId, Signed, ViewChange, Vote, VoteType } from 
 import { isContradiction, isForgotten } from './evidence.ts';
 
 /**
- * The limit per replica and slot, so that a faulty replica cannot exhaust memory with made-up
- * views.
+ * The most votes remembered per replica and sequence number, so that a faulty replica cannot
+ * exhaust memory by voting in made-up views.
  */
 const VOTES_MAX = 96;
 /** A pseudo replica id for unverified proposals that are attributed to the primary. */
@@ -37,7 +37,10 @@ export class Witness {
     this.#horizon = horizon;
   }
 
-  /** Returns the earlier statement that convicts the member together with `signed`, or null. */
+  /**
+   * Records a signed message from `member`. Returns an earlier message of theirs that contradicts
+   * it and so proves them faulty, or null.
+   */
   heard(member: MemberId, body: Body, signed: Signed): Signed | null {
     if (body.type === 'viewChange') {
       this.#viewChanges.set(member, { viewChange: body, signed });

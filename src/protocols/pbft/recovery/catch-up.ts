@@ -57,8 +57,8 @@ export function missingBatches(state: PbftState): readonly Digest[] {
 }
 
 /**
- * The view in which the cluster is making progress, or null. A replica that started a view change
- * alone follows the others like a non-voter, until they change views too.
+ * The view in which the cluster is making progress, or null if none is known. If this replica is a
+ * non-voter or is changing views alone, it is the view that f + 1 voters report as active.
  */
 export function workingView(state: PbftState): number | null {
   if (state.isRecollecting) return null;
@@ -91,8 +91,8 @@ export function takeViewStatus(state: PbftState, from: MemberId, viewStatus: Vie
   if (state.isListener) return;
   if (from <= state.members) tellOfView(state, from, viewStatus);
   const { certificate, chunks } = state.stable;
-  // The votes for a stable checkpoint are discarded, so a replica that missed them needs the
-  // certificate to advance its window.
+  // The peer's stable checkpoint is older than ours, so send it our checkpoint's certificate. It
+  // cannot get the individual votes any more, because we have discarded them.
   if (certificate !== null && viewStatus.stable < state.low) {
     send(state, from, { type: 'stable', certificate, chunks });
   }

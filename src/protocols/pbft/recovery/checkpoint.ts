@@ -35,7 +35,8 @@ export function takeCheckpointVote(
   signature: Uint8Array,
 ): void {
   const { sequence, digest } = vote;
-  // Ignore votes far outside the window. If we lag that much, a peer will send us the certificate.
+  // Ignore votes for checkpoints that are already stable or far ahead. If we really lag that far, a
+  // peer will send us the checkpoint's certificate instead.
   if (sequence <= state.low || sequence > state.low + 2 * state.limits.window) return;
   let votes = state.checkpointVotes.get(sequence);
   if (votes === undefined) {
@@ -67,8 +68,8 @@ export function makeStable(
 ): void {
   const { sequence } = certificate.vote;
   state.stable = { certificate, state: bytes, chunks };
-  // Cancel an older state transfer, which would roll this replica back behind votes that it has
-  // dropped.
+  // Cancel any state transfer for this checkpoint or an older one. Completing it would set this
+  // replica back to a point for which it no longer has the votes.
   if (state.transfer !== null && state.transfer.certificate.vote.sequence <= sequence)
     state.transfer = null;
   state.slots.dropThrough(sequence);

@@ -40,8 +40,8 @@ function count(state: PbftState, from: MemberId): void {
 }
 
 /**
- * Describes the statement if our disk lacks the record that was written before sending it. Else
- * null.
+ * Checks a message that this replica signed before it restarted. Returns a description of it if the
+ * disk has no record of it, which proves that the disk was rolled back. Otherwise null.
  */
 function forgottenIn(state: PbftState, body: Body): string | null {
   if (body.type === 'viewChange')

@@ -19,7 +19,10 @@ export interface Transfer {
   source: MemberId;
 }
 
-/** The caller must have verified the certificate, and that its digest matches `chunks`. */
+/**
+ * Starts fetching a checkpoint's state from other replicas. The caller must have verified the
+ * certificate, and that its digest matches `chunks`.
+ */
 export function beginTransfer(
   state: PbftState,
   source: MemberId,

@@ -35,8 +35,9 @@ export function orderOf(
 }
 
 /**
- * Whether a proposal is consistent with the NEW-VIEW. Slots up to its checkpoint carry no
- * certificates, so they are rejected, even by a replica that lacks that checkpoint.
+ * Whether a proposal agrees with the NEW-VIEW that started this view. Sequence numbers up to that
+ * NEW-VIEW's checkpoint are always rejected: they are already decided, and the NEW-VIEW does not
+ * list their batches, so a faulty primary could propose different ones.
  */
 export function fitsOrder({ stable, digests }: NewViewOrder, { sequence, digest }: Vote): boolean {
   return sequence > (stable?.vote.sequence ?? 0) && (digests.get(sequence) ?? digest) === digest;

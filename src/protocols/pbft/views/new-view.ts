@@ -18,7 +18,7 @@ export function takeNewView(
 ): void {
   if (view < state.view || (view === state.view && state.active)) return;
   if (!enter(state, view, viewChanges, signed)) return;
-  // Our own NEW-VIEW is already on disk.
+  // Write the NEW-VIEW to disk, unless it is our own, which was written before it was sent.
   if (state.enteredBy?.statement !== signed.statement) {
     state.persist({ type: 'entered', newView: signed });
   }
@@ -52,7 +52,10 @@ export function enter(
   return true;
 }
 
-/** The primary proposes the carried-over batches that this view still lacks, perhaps after a crash. */
+/**
+ * On the new primary, proposes the batches carried over from earlier views. It skips those already
+ * proposed in this view, so it can also be called after a restart.
+ */
 export function proposeAgain(state: PbftState): void {
   if (!state.isPrimary || state.order === null) return;
   const { view, order } = state;

@@ -1,10 +1,9 @@
-/**
- * Draws each voter's acknowledged index as a bar, whose length is the number of voters behind it.
- */
+/** Renders the voters' acknowledged log indexes as a text chart, for debugging and tests. */
 import type { Configuration, ReplicaId } from '../types.ts';
 
 /**
- * One line per voter of either half, by id. `?` has acknowledged nothing yet.
+ * Returns one line per voter, sorted by id. A bar has one `x` for each voter that is behind this
+ * one, and `?` marks a voter that has acknowledged nothing yet.
  *
  *       idx
  *   x>   11    (id=1)

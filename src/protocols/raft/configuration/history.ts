@@ -31,7 +31,7 @@ export class ConfigurationHistory {
     return newest;
   }
 
-  /** True when one of the entries changed the configuration. */
+  /** Records the configurations among newly appended entries. Returns true if there were any. */
   take(entries: readonly Entry[]): boolean {
     let changed = false;
     for (const entry of entries) {

@@ -35,7 +35,7 @@ export function voteResult(
   return incoming === 'lost' || outgoing === 'lost' ? 'lost' : 'pending';
 }
 
-/** Scratch space of `majorityValue`. Sharing is safe because `measure` never re-enters. */
+/** A reusable sort buffer for `majorityValue`. Sharing it is safe because calls never nest. */
 const descending: number[] = [];
 
 function majorityValue(voters: ReadonlySet<ReplicaId>, measure: (id: ReplicaId) => number): number {

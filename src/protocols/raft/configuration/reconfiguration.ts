@@ -1,8 +1,8 @@
 /**
- * Chooses the leader's next step in making the Raft configuration match the host table. Every step
- * is idempotent, so a new leader can continue at any point. A promotion goes:
- *
- *   learner in the table -> Raft learner -> caught up -> voter in the table -> Raft voter
+ * Chooses the leader's next step in making the Raft configuration match the host table, the
+ * replicated list of hosts and their roles. Every step is idempotent, so a new leader can continue
+ * at any point. A new voter is first marked as a learner in the table, then added as a Raft
+ * learner. Once it has caught up, it is marked as a voter, and finally made a Raft voter.
  */
 
 import { hasMajority } from '../../consensus/quorum.ts';

@@ -39,7 +39,7 @@ function readAsLeader(state: ReplicaState, requestId: number, guarantee: ReadGua
 }
 
 function holdsLease(state: ReplicaState, maxDriftPpm: number): boolean {
-  // A negative drift would extend the lease beyond the election timeout.
+  // Reject an invalid clock drift bound: a negative one would make the lease last too long.
   if (!(maxDriftPpm >= 0 && maxDriftPpm < MILLION)) return false;
   if (state.leaseRevoked || !state.hasCommittedInTerm) return false;
   const { electionUs } = state.timing;

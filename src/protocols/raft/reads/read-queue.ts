@@ -23,7 +23,7 @@ export interface ApplyingRead {
 }
 
 export class ReadQueue {
-  /** Changes on restart, so that replies to reads from before the restart are ignored. */
+  /** A random id that changes on restart, so that replies to reads from before it are ignored. */
   readonly incarnation: number;
   /** The latest heartbeat round of this term. The map holds the start times of recent rounds. */
   round = 0;
@@ -53,7 +53,7 @@ export class ReadQueue {
     return this.round;
   }
 
-  /** Null if the round is too old to support a lease. */
+  /** When a heartbeat round began. Null if it is so old that it is no longer remembered. */
   roundStartUs(round: number): number | null {
     return this.#roundStartsUs.get(round) ?? null;
   }
@@ -65,5 +65,7 @@ export class ReadQueue {
   }
 }
 
-/** Any lease based on an older round has long expired. */
+/**
+ * How many heartbeat rounds' start times are kept. A read lease from an older round has expired.
+ */
 const ROUNDS_KEPT = 1024;

@@ -49,7 +49,8 @@ function acknowledge(state: ReplicaState, message: AppendRequest, matchIndex: nu
     acknowledged.matchIndex === matchIndex &&
     acknowledged.round === round &&
     acknowledged.term === term;
-  // Skip a duplicate reply to a mere commit update. A leader that needs a reply starts a new round.
+  // Do not repeat an identical reply to an append that carries no entries. When the leader needs a
+  // fresh reply, it raises the heartbeat round number, so the reply is no longer identical.
   if (isSaid && entries.length === 0) return;
   acknowledged.matchIndex = matchIndex;
   acknowledged.round = round;
@@ -91,8 +92,8 @@ function noticeLoss(state: ReplicaState, commit: LogIndex): void {
 }
 
 /**
- * The last position that a corrupt log can vouch for. Above the commit index it may hold stale
- * entries that a lost write had replaced.
+ * The last log position that is still trustworthy after corruption, which is the commit index.
+ * Entries above it may be stale ones that a lost write had replaced.
  */
 function certain({ log, commit }: ReplicaState): LogPosition {
   return { index: commit, term: log.termAt(commit) ?? 0 };

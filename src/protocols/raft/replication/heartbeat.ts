@@ -54,7 +54,8 @@ export function beginRound(state: ReplicaState): void {
 }
 
 /**
- * Starts a round for the waiting reads. If one is in progress, they all share the next one instead.
+ * Starts a heartbeat round to confirm leadership for the waiting reads. If earlier reads are still
+ * being confirmed, the new ones wait and share the next round.
  */
 export function startWaitingReads(state: ReplicaState): void {
   const { reads } = state;
@@ -63,8 +64,8 @@ export function startWaitingReads(state: ReplicaState): void {
 }
 
 /**
- * Records a reply in this term. It counts as contact, and confirms leadership as of its round's
- * start.
+ * Records a follower's reply to heartbeat round `round`. It shows that the follower is alive and
+ * still accepted this leader when the round began, which may release waiting reads.
  */
 export function contacted(state: ReplicaState, peer: Progress, round: number): void {
   peer.lastContactUs = state.nowUs;

@@ -30,7 +30,9 @@ export class Inflights {
   get isFull(): boolean {
     return this.messages >= this.#messagesMax || this.#bytes >= this.#bytesMax;
   }
-  /** At least 1 while not full: the last append may overshoot by less than one message. */
+  /**
+   * The bytes that may still be sent. Always at least 1, so the last append may exceed the limit.
+   */
   get freeBytes(): number {
     return Math.max(1, this.#bytesMax - this.#bytes);
   }

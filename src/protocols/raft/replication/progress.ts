@@ -26,7 +26,10 @@ export class Progress {
   nextIndex: LogIndex;
   readonly inflights: Inflights;
   transfer: SnapshotTransfer | null = null;
-  /** A probe is in flight. The next one waits for its reply, or for a heartbeat reply. */
+  /**
+   * An append that tests where the logs match is in flight. No other is sent until the follower
+   * answers it or a heartbeat.
+   */
   probeSent = false;
   /** The commit index last sent to this follower, so that each advance is sent only once. */
   toldCommit: LogIndex = 0;

@@ -37,7 +37,10 @@ function discardOvertaken(
   state.emit({ type: 'discardSnapshot', snapshot, received: false });
 }
 
-/** A follower that is receiving an older snapshot will need the entries above that snapshot. */
+/**
+ * Deletes log entries that the latest snapshot covers, except for a short tail. Entries are also
+ * kept for a follower that is receiving an older snapshot, unless the log has grown too large.
+ */
 export function compact(state: ReplicaState): void {
   const { log, limits, snapshot } = state;
   let through = snapshot.index - limits.keptTailEntries;

@@ -21,7 +21,8 @@ import {
 
 const BEAT_US = 1_000_000;
 /**
- * Higher than the store's own limit, so that the origin gets the store's error instead of silence.
+ * The most states that this host tracks as being received. Offers beyond it are ignored. It is
+ * above the store's own limit, so that a sender normally gets the store's error, not silence.
  */
 const FETCHES_MAX = 16 * STATE_LIMITS.states;
 const HALF_ID = 2 ** 24;
@@ -29,9 +30,9 @@ const HALF_ID = 2 ** 24;
 export class BulkState {
   readonly #self: string;
   readonly #around: Surroundings;
-  /** Chains, by the name of the state. */
+  /** The states that this host is sending to other hosts, by name. */
   readonly #chains = new Map<string, Chain>();
-  /** Fetches, by {@link keyOf}. */
+  /** The states that this host is receiving, keyed by origin and name. */
   readonly #fetches = new Map<string, Fetch>();
   readonly #supply: Supply;
   #isBeating = false;
@@ -80,7 +81,7 @@ export class BulkState {
     }
   }
 
-  /** The fetch for this manifest, or null if a newer publication has replaced it. */
+  /** The download in progress for this manifest, or null if a newer version has replaced it. */
   #fetchOf(manifest: StateManifest): Fetch | null {
     const fetch = this.#fetches.get(keyOf(manifest));
     return fetch?.manifest === manifest ? fetch : null;

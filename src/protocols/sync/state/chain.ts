@@ -1,6 +1,6 @@
 /**
- * The origin's side of a publication. Tells each receiver which host to fetch from, and routes the
- * chain around hosts that fail.
+ * The sending host's side of distributing one state. The receivers form a chain in which each
+ * fetches from the one before it. This class tells each which host that is, skipping failed hosts.
  */
 import type {
   StateChunk,
@@ -19,7 +19,10 @@ interface Receiver {
 }
 
 const SILENT_US = 3_000_000;
-/** Long enough for an agent to restart. */
+/**
+ * How long a transfer may make no progress before it is given up. An agent can restart in this
+ * time.
+ */
 export const TIMEOUT_US = 30_000_000;
 
 export class Chain {
@@ -48,7 +51,10 @@ export class Chain {
     }
   }
 
-  /** Also sends offers to hosts that are done, so that they keep serving the hosts after them. */
+  /**
+   * Tells each receiver about the state and which host to fetch it from. Receivers that have
+   * finished are told too, so that they keep serving the hosts after them in the chain.
+   */
   offer(): void {
     const { nowUs, effects, linked } = this.#around;
     const { origin, name, chunks } = this.#manifest;
@@ -79,7 +85,7 @@ export class Chain {
     if (error !== null) this.offer();
   }
 
-  /** Null while any receiver is still fetching. */
+  /** The result of the distribution, or null while any receiver is still fetching. */
   outcome(): Outcome<readonly StateProgress[]> | null {
     const receivers = [...this.#receivers.values()];
     if (receivers.some(({ isDone, error }) => !isDone && error === null)) return null;

@@ -15,7 +15,7 @@ import { byHash, type Offer, type Surroundings, storedBytesOf } from './types.ts
 
 /** The most chunks in flight. */
 const WINDOW = 8;
-/** If a supplier delivers no chunk for this long, fetch from the origin instead. */
+/** If the upstream host delivers no chunk for this long, fetch from the original sender instead. */
 const STALLED_US = 10_000_000;
 const ORIGIN_FAILURES_MAX = 2 * WINDOW;
 
@@ -30,7 +30,9 @@ export class Fetch {
   readonly #landings = new Map<ChunkTransfer, 'opening' | 'wanted' | 'verifying'>();
   #phase: 'beginning' | 'fetching' | 'committing' | 'done' | 'failed' = 'beginning';
   #supplier: string;
-  /** The last supplier that stalled or sent a wrong chunk. */
+  /**
+   * The last upstream host that stalled or sent a bad chunk. The original sender is used instead.
+   */
   #shunned: string | null = null;
   #advancedUs: number;
   #fetchedBytes = 0;
@@ -97,7 +99,10 @@ export class Fetch {
     this.#report();
   }
 
-  /** After each input: fills the window, or commits. */
+  /**
+   * Runs after each input. Requests missing chunks, up to `WINDOW` at a time, or commits the state
+   * to the store once all have arrived.
+   */
   advance(): void {
     const { effects, linked, drawId } = this.#around;
     if (this.#phase !== 'fetching') return;

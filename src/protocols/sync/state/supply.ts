@@ -9,7 +9,7 @@ interface Wish {
   readonly peer: string;
   readonly want: Want;
   askedUs: number;
-  /** Null while the chunk is not here. */
+  /** The transfer that sends the requested chunk. Null until this host has that chunk itself. */
   transfer: ChunkTransfer | null;
 }
 
@@ -22,8 +22,8 @@ export class Supply {
   readonly #around: Surroundings;
   readonly #wishes = new Map<string, Wish>();
   /**
-   * Completed requests. A retransmitted request may cross our reply, and must not restart the
-   * transfer.
+   * Recently completed chunk requests. A peer may repeat a request before our reply reaches it, and
+   * that must not start the transfer again.
    */
   readonly #sent = new Set<string>();
 
@@ -45,7 +45,10 @@ export class Supply {
       this.#wishes.set(id, { peer, want, askedUs, transfer: null });
   }
 
-  /** Also called after a failed transfer. The peer detects that from the chunk's hash. */
+  /**
+   * Tells the peer that sending a chunk has ended. This is called even if sending failed, which the
+   * peer detects when it checks the chunk's hash.
+   */
   served({ peer, transferId }: ChunkTransfer): void {
     this.#end(`${peer} ${transferId}`);
     this.#tellSent(peer, transferId);

@@ -9,18 +9,21 @@ import type {
 } from '../../../ports/group/shared-state.ts';
 import type { DwcpError, Outcome } from '../../../util/errors.ts';
 
-/** Sent directly from the origin to each receiver, so no third host can tamper with the hashes. */
+/**
+ * Announces a state and its chunk hashes. The publishing host sends it directly to each receiver,
+ * so the hosts that forward the chunks cannot tamper with the hashes.
+ */
 export interface Offer {
   readonly type: 'offer';
   readonly name: string;
   /** A random id of this publication. */
   readonly run: number;
   readonly chunks: readonly StateChunk[];
-  /** The host before the receiver in the chain. */
+  /** The host from which the receiver should fetch the chunks. */
   readonly supplier: string;
 }
 
-/** The answer to each offer. */
+/** A receiver's progress, sent to the publishing host in reply to each offer and at the end. */
 export interface Report {
   readonly type: 'report';
   readonly name: string;
@@ -63,13 +66,19 @@ export type StateInput =
   | { readonly type: 'landing'; readonly transfer: ChunkTransfer; readonly event: LandingEvent }
   | { readonly type: 'served'; readonly transfer: ChunkTransfer };
 
-/** Manifests and transfers come back in inputs as the same objects. */
+/**
+ * The actions that the caller must perform. When it reports a result, it must pass back the same
+ * manifest or transfer object, because they are compared by identity.
+ */
 export type StateEffect =
   | { readonly type: 'send'; readonly to: string; readonly message: StateMessage }
   | { readonly type: 'needLink'; readonly peer: string }
   | { readonly type: 'setTimer'; readonly atUs: number }
   | { readonly type: 'begin' | 'commit' | 'arrived'; readonly manifest: StateManifest }
-  /** `land` receives a chunk and `serve` sends one. Each is followed by exactly one `close`. */
+  /**
+   * Operations on one chunk transfer: `land` receives it, `verify` checks its hash, and `serve`
+   * sends it. Each `land` or `serve` is followed by exactly one `close`.
+   */
   | { readonly type: 'land' | 'verify' | 'serve' | 'close'; readonly transfer: ChunkTransfer }
   | { readonly type: 'refused'; readonly peer: string; readonly error: DwcpError }
   | { readonly type: 'progress'; readonly name: string; readonly progress: StateProgress }
