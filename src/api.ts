@@ -92,9 +92,10 @@ export interface DwcpNode extends AsyncDisposable {
   migrations(): readonly MigrationStatus[];
   cancel(migrationId: string, options?: CallOptions): Promise<void>;
   /**
-   * Records this host as the VM's owner. By calling this, the operator asserts that the old owner
-   * is dead or fenced (powered off). Rejects with `ERR_DWCP_NOT_OWNER` if the owner is still
-   * reachable, or if `from` is omitted while the host of an earlier claim is still absent.
+   * Forcibly records this host as the VM's owner. By calling this, the operator asserts that the
+   * old owner is dead or powered off. Rejects with `ERR_DWCP_NOT_OWNER` if the owner is still
+   * reachable. If the VM was already claimed from a host that is still absent, `from` must name the
+   * current owner.
    */
   claim(
     guestName: string,
@@ -104,8 +105,8 @@ export interface DwcpNode extends AsyncDisposable {
   /** Limits the total bandwidth of all migrations on the link to `peer`; 0 is unlimited. */
   setMaxBandwidth(peer: string, bytesPerSec: number): void;
   /**
-   * Pins a link's mode, or with `auto` chooses it from measurements. Resolves once the setting is
-   * durable.
+   * Fixes the mode of the link to `peer`, or with `auto` lets measurements choose it. Resolves once
+   * the setting is stored on disk.
    */
   setLinkMode(peer: string, policy: LinkMode | 'auto', options?: CallOptions): Promise<void>;
   /**

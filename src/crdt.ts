@@ -14,7 +14,7 @@ export type { Counter, List, OrSet, Register } from './protocols/crdt/fields.ts'
 export type { OrMap, Replica } from './protocols/crdt/replica.ts';
 
 export interface ReplicaOptions {
-  /** Must be unique, even across restarts of the same program. Default: a random id. */
+  /** The replica's id. It must be unique, even across restarts of a program. Default: random. */
   readonly id?: string;
   /**
    * The clock, in milliseconds, that orders concurrent writes to a register. Default: `Date.now`.

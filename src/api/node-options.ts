@@ -17,11 +17,12 @@ export interface StartNodeOptions {
   /** Port 0 lets the kernel choose; `DwcpNode.address` has the chosen port. */
   readonly listen: HostPort;
   /**
-   * The port for peers' bulk streams, on the address of `listen`. Default 0: the kernel chooses.
+   * The TCP port on which peers connect to transfer VM memory and disks, at the address of
+   * `listen`. Default 0: the kernel chooses.
    */
   readonly bulkPort?: number;
   readonly peers: readonly PeerAddress[];
-  /** Locked while the node runs; one data directory belongs to one node. */
+  /** The directory for the node's durable state. It is locked while the node runs. */
   readonly dataDir: string;
   readonly identity: IdentityFiles;
   /** The labels that VMs may require of their host, such as `site` and `rack`. */
@@ -67,17 +68,23 @@ export interface StartNodeOptions {
     readonly quarantineAt?: number;
   };
   /**
-   * The mode of links that no operator pinned. `auto`, the default, starts as `datacenter` and then
-   * adapts to measurements.
+   * The tuning preset for links whose mode no operator has set. `auto`, the default, starts as
+   * `datacenter` and then adapts to the measured latency and bandwidth.
    */
   readonly linkMode?: LinkMode | 'auto';
   /** The thresholds and rate limits for mode changes under `auto`. */
   readonly linkModeRules?: Partial<LinkModeRules>;
-  /** Bulk streams per link, 1 to 512. `auto`, the default, adds streams while they help, within the mode's bounds. */
+  /**
+   * Parallel data connections per peer, 1 to 512. `auto`, the default, adds connections while they
+   * raise the throughput, within the bounds of the link's mode.
+   */
   readonly streams?: number | 'auto';
   /** The TCP congestion control. `auto`, the default, follows the link's mode. */
   readonly congestionControl?: CongestionControl | 'auto';
-  /** Page bytes per chunk, 16 KiB to 16 MiB. `auto`, the default, follows the link's mode. */
+  /**
+   * How many bytes of pages are sent together as one chunk, 16 KiB to 16 MiB. `auto`, the default,
+   * follows the link's mode.
+   */
   readonly chunkBytes?: number | 'auto';
   /**
    * The transport for memory. `auto`, the default, uses RDMA where both hosts have a device. `rdma` also reports why
@@ -118,7 +125,10 @@ export interface StartNodeOptions {
   readonly migrationBandwidth?: number;
   /** The CPU limit for sending, in percent of one core; default 0, unlimited. */
   readonly maxCpuPercent?: number;
-  /** VMs under KVM take the direct path (shared RAM); default true. With false they use QEMU's migration stream. */
+  /**
+   * Whether dwcp may copy the shared RAM of VMs under KVM itself (the direct path); default true.
+   * With false their memory goes through QEMU's migration stream.
+   */
   readonly directUnderKvm?: boolean;
   /** The QEMU binary for incoming VMs; default `qemu-system-x86_64` on the PATH. */
   readonly qemu?: QemuBinary;
@@ -135,11 +145,11 @@ export interface StartNodeOptions {
  * `farMs` or its bandwidth is below `wideBytesPerSec`.
  */
 export interface LinkModeRules {
-  /** Default 10. */
+  /** A `datacenter` link has a round-trip time below this; default 10. */
   readonly nearMs: number;
-  /** Default 50. */
+  /** A link with a round-trip time above this is `internet`; default 50. */
   readonly farMs: number;
-  /** Default 125e6, 1 Gbit/s. */
+  /** A link with less bandwidth than this is `internet`; default 125e6, which is 1 Gbit/s. */
   readonly wideBytesPerSec: number;
   /** The fraction by which a measurement must exceed a threshold to leave a mode; default 0.2. */
   readonly hysteresis: number;

@@ -73,12 +73,15 @@ export interface MigrationReceipt extends PageClasses {
    * already had them.
    */
   readonly heldPages: number;
-  /** The transport at the end; null without a stream. `transportFallback` says why requested RDMA was not used. */
+  /**
+   * The transport that carried memory at the end; null if no data connection was open.
+   * `transportFallback` says why RDMA was not used although it was requested.
+   */
   readonly transport: 'tcp' | 'rdma' | null;
   readonly transportFallback: string | null;
   /**
-   * The data path: `direct` (shared RAM) or `stream` (QEMU's migration stream). Null when the
-   * migration ended before the agent's last restart.
+   * How memory was sent: `direct` (dwcp copied the shared RAM) or `stream` (QEMU's migration
+   * stream). Null if the transfer ended before the agent last restarted.
    */
   readonly memory: MemoryPath['dataPath'] | null;
   /** Why the direct path was not used; null if it was. */
@@ -90,8 +93,8 @@ export interface MigrationReceipt extends PageClasses {
   readonly verified: boolean | null;
   readonly unverifiedReason: string | null;
   /**
-   * How pages were compared; null when none were. `crc32c` is used with a host of an older release, and misses a change
-   * in any record that ends with its own CRC32C.
+   * The digest with which pages were compared; null if none were. The weaker `crc32c` is used if
+   * one host runs an older release. It misses a change to data that ends with its own CRC32C.
    */
   readonly comparison: 'keyed' | 'crc32c' | null;
   /** The disks that were copied with the VM. */
@@ -127,10 +130,14 @@ export interface ClaimTerms {
    * the VM by now.
    */
   readonly from?: string | undefined;
-  /** Destroys this host's frozen copy instead of resuming it, for a VM that may have run at the dead host. */
+  /**
+   * Kills the frozen copy of the VM that a migration left on this host, instead of resuming it. Use
+   * it if the VM may have run on the dead host, which would make the copy outdated.
+   */
   readonly discardCopy?: boolean | undefined;
   /**
-   * Resumes this host's frozen copy. The operator asserts that the VM never ran at the dead host.
+   * Resumes the frozen copy of the VM that a migration left on this host. The operator asserts that
+   * the VM never ran on the dead host.
    */
   readonly resumeCopy?: boolean | undefined;
 }
@@ -156,8 +163,8 @@ export interface GuestStatus {
   readonly state: 'running' | 'paused' | 'fenced' | 'incoming' | 'outcomeUnknown';
   readonly memoryBytes: number;
   /**
-   * The data path that a migration would use; null before the first probe. `memoryReason` says why
-   * it is not `direct`.
+   * How a migration would send the VM's memory; null until that has been checked. `memoryReason`
+   * says why it is not `direct`, in which dwcp copies the shared RAM itself.
    */
   readonly memory: MemoryPath['dataPath'] | null;
   readonly memoryReason: string | null;
@@ -178,12 +185,12 @@ export interface PeerStatus {
   readonly modeChange: LinkModeChange | null;
   /** The cipher for memory to and from the peer; null without a link. */
   readonly encryption: Cipher | 'off' | null;
-  /** The current transport for memory; null without a stream. */
+  /** The transport that currently carries memory; null if no data connection is open. */
   readonly transport: 'tcp' | 'rdma' | null;
   /** The reason why some or all streams lack the requested RDMA, or null. */
   readonly transportFallback: string | null;
   readonly rdma: BulkRdmaCounters;
-  /** The algorithm in use, as the kernel reports it; null without a stream. */
+  /** The TCP congestion control that the kernel reports; null if no data connection is open. */
   readonly congestionControl: string | null;
   /** The link's current limit, in bytes per second; 0 is unlimited. */
   readonly maxBandwidth: number;
@@ -191,7 +198,7 @@ export interface PeerStatus {
   readonly problem: Problem | null;
   readonly wireBytesSent: number;
   readonly wireBytesReceived: number;
-  /** Chunks sent again on another stream. */
+  /** Chunks of pages that were retransmitted over another of the link's connections. */
   readonly chunksReinjected: number;
   /** Chunks that arrived damaged; each was sent again. */
   readonly chunksCorrupt: number;

@@ -16,7 +16,10 @@ export interface IdentityFiles {
   readonly crlFile?: string | undefined;
 }
 
-/** Refuses to overwrite an existing CA, which would invalidate every certificate that it issued. */
+/**
+ * Writes the CA's key and certificate. Refuses to overwrite an existing CA, which would invalidate
+ * every certificate that it issued.
+ */
 export function saveAuthority(directory: string, authority: Authority): void {
   mkdirSync(directory, { recursive: true, mode: 0o700 });
   write(join(directory, 'ca.key.pem'), authority.privateKeyPem, 'wx');
@@ -48,7 +51,10 @@ export function saveNode(directory: string, identity: NodeIdentity): IdentityFil
   return files;
 }
 
-/** Checks the files ahead of any handshake. Throws `ERR_DWCP_IDENTITY` for a bad file. */
+/**
+ * Reads a node's key and certificates, and checks that they belong together and that its
+ * certificate has not expired. Throws `ERR_DWCP_IDENTITY` otherwise.
+ */
 export function loadNode(files: IdentityFiles): NodeIdentity {
   const certificatePem = read(files.certFile);
   const privateKeyPem = readKey(files.keyFile);

@@ -1,10 +1,10 @@
 /**
- * Implements `Notary` by signing with the key of the host's certificate.
- *
- *   proof = | length of the certificate, 2 bytes | certificate, DER | signature |
+ * Implements `Notary` by signing with the private key of the host's certificate. A proof is the
+ * certificate's length (2 bytes), the certificate in DER, and then the signature.
  *
  * Expiry and revocation are not checked. A revoked host cannot connect anyway, and its last signed
- * statement must stay verifiable, because the gossip that declares it dead refers to that statement.
+ * statement must stay verifiable, because the gossip that declares it dead refers to that
+ * statement.
  */
 import { createPrivateKey, type KeyObject, sign, verify, X509Certificate } from 'node:crypto';
 import type { Notary } from '../ports/group/notary.ts';
@@ -78,12 +78,12 @@ export class CertificateNotary implements Notary {
   }
 }
 
-/** The CA file holds two certificates while the CA is being rotated. */
+/** The public keys of all certificates in a CA file, which holds two while the CA is rotated. */
 function keysIn(pem: string): readonly KeyObject[] {
   return (pem.match(PEM_CERTIFICATE) ?? []).map((each) => new X509Certificate(each).publicKey);
 }
 
-/** EdDSA has a built-in digest, so none may be named for it. */
+/** The hash algorithm to sign with. Null for EdDSA keys, whose hash is built in. */
 function digestFor({ asymmetricKeyType }: KeyObject): string | null {
   return asymmetricKeyType === 'ed25519' || asymmetricKeyType === 'ed448' ? null : 'sha256';
 }

@@ -25,10 +25,10 @@ const require = createRequire(import.meta.url);
  */
 const library = (): typeof x509 => require('@peculiar/x509');
 
-/** More than a cluster has certificates. */
+/** The maximum number of revoked certificates, which is more than any cluster issues. */
 export const REVOKED_MAX = 100_000;
 const FILE_BYTES_MAX = 16 * 2 ** 20;
-/** The only tag that OpenSSL accepts. */
+/** The label of a CRL's PEM block. OpenSSL accepts no other. */
 export const PEM_TAG = 'X509 CRL';
 export const CRL_NUMBER = '2.5.29.20';
 
@@ -104,7 +104,10 @@ function onlyBlock(text: string): ArrayBuffer {
   return block.rawData;
 }
 
-/** Refuses every critical extension: such an extension may mark the list as partial. */
+/**
+ * Returns the CRL's sequence number. Throws on any critical extension, because such an extension
+ * may mean that the list is incomplete.
+ */
 function numberOf(crl: x509.X509Crl): bigint {
   let number = 0n;
   for (const { type, critical, value } of crl.extensions) {
@@ -138,7 +141,10 @@ function checkSigner(path: string, crl: x509.X509Crl, authorityPem: string): voi
   if (!isOurs) throw refused(path, "was not signed by this host's CA");
 }
 
-/** The first element of the outer sequence, with its header. Parsing has checked the lengths. */
+/**
+ * Extracts the signed part of a DER-encoded CRL (`tbsCertList`): the first element of the outer
+ * sequence, with its header. The lengths were already validated when the CRL was parsed.
+ */
 function signedPart(der: Uint8Array): Uint8Array {
   const outer = der.subarray(headerBytes(der));
   const header = headerBytes(outer);

@@ -2,12 +2,15 @@
 import { DwcpError } from '../util/errors.ts';
 import type { Credentials } from './credentials.ts';
 
-/** Polling is cheap, and kernel events miss files that are replaced or remote. */
+/**
+ * How often the revocation files are polled for changes. Polling is cheap, and inotify would miss
+ * files that are replaced or on a network file system.
+ */
 const EVERY_MS = 1000;
 
 /**
- * Returns a function that stops the watch. An invalid file is reported once per change, and the
- * previous revocations stay in force.
+ * Reloads the revocation files whenever they change, and returns a function that stops this. An
+ * invalid file is reported once per change, and the previous revocations stay in force.
  */
 export function watchRevoked(
   credentials: Credentials,

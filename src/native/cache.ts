@@ -6,7 +6,7 @@ import { addon } from './addon.ts';
 export interface NativeContentCache {
   /** Stores the region's pages in the background. Returns false if too many regions are queued. */
   keep(region: Region): boolean;
-  /** Null once it is closed. */
+  /** The cache's counters, or null once the cache is closed. */
   counters(): ContentCacheCounters | null;
   /**
    * Closes immediately, keeping the pages stored so far. Links that use the cache keep their
@@ -28,7 +28,7 @@ export interface CacheAddon {
   fingerprintSample(pages: Uint8Array, peerPages: number): FingerprintSample;
 }
 
-/** The CPU time of one thread for all pages. */
+/** The result of `fingerprintSample`: CPU times of one thread, each for all pages together. */
 export interface FingerprintSample {
   /** The encoder's pass without cache lookups: zero scan, copy and digest. */
   readonly rawNs: number;

@@ -35,13 +35,13 @@ export interface EncodedSample {
   readonly compressedPages: number;
   readonly rawPages: number;
   readonly chunks: number;
-  /** Headers and maps of the chunks included. */
+  /** The encoded size, including each chunk's header and page map. */
   readonly wireBytes: number;
   /** The CPU time of one thread for the zero scan, digest, copy and codec. */
   readonly encodeUs: number;
   /** The CPU time of one thread for the codec and checks, without writing the pages. */
   readonly decodeUs: number;
-  /** The policy's next choice. */
+  /** The codec that the policy would choose for the next chunk. */
   readonly last: CodecChoice;
 }
 
@@ -61,7 +61,7 @@ export interface CodecAddon {
 }
 
 export interface SampleOptions {
-  /** Whole pages. The call throws if any page differs after decoding. */
+  /** The data to encode, in whole pages. The call throws if any page differs after decoding. */
   readonly pages: Uint8Array;
   readonly policy: CodecPolicy;
   readonly chunkBytes: number;

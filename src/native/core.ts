@@ -15,7 +15,10 @@ export interface LinkAck {
   readonly landed: readonly number[];
 }
 
-/** `native/core/link_core.h` */
+/**
+ * A link's sending side: numbers chunks, and tracks them until the peer acknowledges them. See
+ * `native/core/link_core.h`.
+ */
 export interface LinkSendCore {
   mayStage(bytes: number): boolean;
   reserve(bytes: number, stream: number): number;
@@ -36,7 +39,10 @@ export interface LinkSendCore {
   lastSeq(): number;
 }
 
-/** `native/core/link_core.h` */
+/**
+ * A link's receiving side: detects duplicate chunks and builds acknowledgements. See
+ * `native/core/link_core.h`.
+ */
 export interface LinkReceiveCore {
   offered(seq: number, bytes: number): 'new' | 'duplicate' | 'impossible';
   mayAdmit(page: number, seq: number): boolean;
@@ -46,7 +52,7 @@ export interface LinkReceiveCore {
   ack(): LinkAck;
 }
 
-/** `native/core/page_batches.h` */
+/** Splits batches of pages to send into chunks. See `native/core/page_batches.h`. */
 export interface PageBatches {
   add(pages: readonly number[], lastSeq: number): void;
   hasWork(): boolean;
@@ -61,8 +67,8 @@ export interface PageBatches {
   mayName(): boolean;
   told(refusals: number): void;
   /**
-   * Returns the newly refused pages, or null if the peer refuses a page that was never sent as a
-   * reference.
+   * Records pages that the peer asks to have sent again. Returns those that were not known yet, or
+   * null if the peer refuses a page that was never sent as a reference to data that it might have.
    */
   refused(first: number, pages: readonly number[]): number[] | null;
   refusalsHeard(): number;
@@ -71,7 +77,9 @@ export interface PageBatches {
   directEnded(): void;
 }
 
-/** `native/core/refusal_log.h` */
+/**
+ * The receiver's list of pages that it asks to have sent again. See `native/core/refusal_log.h`.
+ */
 export interface RefusalLog {
   add(page: number): void;
   total(): number;
@@ -81,20 +89,23 @@ export interface RefusalLog {
   tick(): void;
 }
 
-/** `native/core/held_paths.h` */
+/**
+ * Tracks RDMA connections that broke with writes in flight, until the peer confirms that those
+ * writes can no longer reach its memory. See `native/core/held_paths.h`.
+ */
 export interface HeldPaths {
-  /** The stream's number serves as its token. */
+  /** Starts tracking a broken RDMA connection, identified by its stream's number. */
   hold(stream: number): void;
   nextAsk(nowUs: number): number | null;
   gone(stream: number): number | null;
 }
 
-/** `native/core/replay_window.h` */
+/** Remembers recent nonces, to detect replayed frames. See `native/core/replay_window.h`. */
 export interface SeenNonces {
   mark(generation: number, lane: number, counter: number): boolean;
 }
 
-/** `native/core/pacing.h` */
+/** The token bucket that enforces a link's bandwidth limit. See `native/core/pacing.h`. */
 export interface PacingBucket {
   setRate(bytesPerSec: number, nowUs: number): void;
   waitUs(nowUs: number): number;

@@ -49,7 +49,10 @@ export interface DiskAddon {
 
 export const DISK_SECRET_BYTES = 24;
 
-/** The hashes of an image: `PAGE_HASH_BYTES` for each page, keyed by the secret. */
+/**
+ * The hashes of the blocks that a destination image already has, so that equal blocks need not be
+ * sent: `PAGE_HASH_BYTES` for each page, keyed by the secret.
+ */
 export interface DiskSurvey {
   readonly secret: Uint8Array;
   readonly hashes: Region;
@@ -74,7 +77,10 @@ export interface DiskContents {
  */
 export type ImagePlace = readonly [fd: number] | readonly [socketPath: string, exportName: string];
 
-/** An image as its guest sees it. Once a call has rejected with `ERR_DWCP_STORAGE`, every later call does. */
+/**
+ * A disk image, addressed by the offsets that the guest sees. Once a call has rejected with
+ * `ERR_DWCP_STORAGE`, every later call does too.
+ */
 export class DiskImage {
   readonly #handle: ImageHandle;
 
@@ -89,14 +95,18 @@ export class DiskImage {
     return this.#handle.landing();
   }
 
-  /** The destination's counterpart of {@link indexDisk}. */
+  /**
+   * Returns the index through which the destination finds a referenced block in this image. It is
+   * the counterpart of the source's {@link indexDisk}.
+   */
   contents(secret: Uint8Array): DiskContents {
     return new addon.DiskContents(secret, this.#handle);
   }
 
   /**
-   * Reads pages to compute their {@link digests}; no transfer may write meanwhile. `filled` gains
-   * the pages of `hashes` that are not zero.
+   * Reads pages of the image to compute their {@link digests}. No transfer may write meanwhile.
+   * With `survey`, each page's hash is also written to `hashes`, and `filled` gains the pages of
+   * `hashes` that are not zero.
    */
   scan(
     firstPage: number,
@@ -108,8 +118,8 @@ export class DiskImage {
   }
 
   /**
-   * `PAGE_DIGEST_BYTES` per page, as it was last scanned or written; other pages count as zeros.
-   * Also works after `close`.
+   * Returns a digest of `PAGE_DIGEST_BYTES` for each page, as it was last scanned or written. Any
+   * other page counts as zeros. This also works after `close`.
    */
   digests(firstPage: number, pageCount: number): Uint8Array {
     return this.#handle.digests(firstPage, pageCount);
@@ -124,22 +134,24 @@ export class DiskImage {
     return answered((done) => this.#handle.flush(done));
   }
 
-  /** Once this has settled, even by rejecting, nothing accesses the image any more. */
+  /** Closes the image. Once the promise has settled, even by rejecting, nothing accesses it. */
   close({ flushes }: { readonly flushes: boolean }): Promise<void> {
     return answered((done) => this.#handle.close(flushes, done));
   }
 }
 
-/** An empty index from content to page, which a reader fills. */
+/**
+ * Creates an empty index from a page's content to its position on a disk. A disk reader fills it.
+ */
 export function indexDisk(secret: Uint8Array, pageCount: number): DiskContents {
   return new addon.DiskContents(secret, pageCount);
 }
 
-/** Selects the pages to read. Without a bitmap or a survey, all non-zero pages are selected. */
+/** Selects the disk pages to read. By default, all pages that are not zero are selected. */
 export interface WantedPages {
-  /** The pages that this bitmap of the export marks as dirty. */
+  /** Selects the pages that this dirty bitmap of QEMU's NBD export marks. */
   readonly bitmap?: string;
-  /** The pages that differ from this survey. */
+  /** Selects the pages whose hashes differ from these hashes of the destination's image. */
   readonly survey?: DiskSurvey;
   /** An index to which every page that is read is added, whether selected or not. */
   readonly contents?: DiskContents;

@@ -82,7 +82,10 @@ export interface NativeEngine {
    */
   shareContent(link: number, cache: NativeContentCache): void;
   shareDisk(link: number, contents: object): void;
-  /** Null, or the errno name of the first socket that refused. */
+  /**
+   * Applies the settings to all of the link's sockets. Returns null, or the errno name from the
+   * first socket that rejected a setting.
+   */
   tuneLink(
     link: number,
     congestionControl: string,
@@ -111,20 +114,29 @@ export interface NativeEngine {
     isZeroCopy: boolean,
     digestKey: Uint8Array | null,
   ): HandleOrErrno;
-  /** Returns false if an RDMA device refused to drop its key for the region. */
+  /**
+   * Ends the peer's RDMA access to the transfer's memory. Returns false if a device refused to
+   * deregister that memory.
+   */
   revokePages(transfer: number): boolean;
   sendBatch(transfer: number, pages: PageSet): HandleOrErrno;
   lastSequence(transfer: number): number | null;
-  /** Null once the transfer is closed. */
+  /**
+   * Whether the chunk with this sequence number has been written to the destination's memory. Null
+   * once the transfer is closed.
+   */
   hasLanded(transfer: number, sequence: number): boolean | null;
   sendCounters(transfer: number): (PageSendCounters & { readonly localBytes: number }) | null;
   receiveCounters(
     transfer: number,
   ): (PageReceiveCounters & { readonly localBytes: number; readonly wireBytes: number }) | null;
   digests(transfer: number, firstPage: number, pageCount: number): Uint8Array | null;
-  /** False when the transfer was closed. */
+  /** Adds the pages that arrived since the last call to `into`. False if the transfer is closed. */
   takeLanded(transfer: number, into: PageSet): boolean;
-  /** A number is the descriptor of a connection, which is duplicated; then each call carries one direction. */
+  /**
+   * Sends a local program's byte stream to the peer. `listenPath` is a Unix socket to listen on, or
+   * the descriptor of an open connection. A descriptor is duplicated, and only read from.
+   */
   sendBytes(
     link: number,
     transferId: number,
@@ -165,7 +177,7 @@ export interface FrameSealer {
   isStale(nonce: Uint8Array): boolean;
 }
 
-/** See `native/crypto/opener.h`. */
+/** Verifies and decrypts the frames of one direction of a link. See `native/crypto/opener.h`. */
 export interface FrameOpener {
   /** Returns null if the authentication tag is invalid. */
   open(header: Uint8Array, nonce: Uint8Array, body: Uint8Array, tag: Uint8Array): Uint8Array | null;

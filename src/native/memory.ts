@@ -1,4 +1,4 @@
-/** Regions, page sets and dirty tracking: plain values and opaque handles. */
+/** Bindings for guest memory: mapped regions, sets of page numbers, and dirty page tracking. */
 import type {
   DigestKey,
   DirtyTracker,
@@ -33,7 +33,7 @@ export interface PageKernels {
   crc32c(crc: number, bytes: Uint8Array, scalar: boolean): number;
   /** Without `key`, a random key of this process is used. */
   digestPage(page: Uint8Array, scalar: boolean, key?: Uint8Array | null): bigint;
-  /** The CRC32C of each half. */
+  /** The CRC32C of each half of the page, combined into one 64-bit value. */
   crcOfPage(page: Uint8Array, scalar: boolean): bigint;
   copyPage(target: Uint8Array, source: Uint8Array, scalar: boolean): bigint;
   isZeroPage(page: Uint8Array, scalar: boolean): boolean;
@@ -109,7 +109,7 @@ export function createScratchRegion(sizeBytes: number): NativeRegion {
   return coded(() => addon.createScratchRegion(sizeBytes));
 }
 
-/** Duplicates `fd`; the caller keeps its own. */
+/** Maps part of a file as a region. `fd` is duplicated, so the caller still closes its own. */
 export function mapRegion(options: MapRegionOptions): NativeRegion {
   return coded(() => addon.mapRegion(options.fd, options.sizeBytes, options.offsetBytes));
 }
@@ -217,12 +217,15 @@ function isTracked(backend: KernelTracking): boolean {
   }
 }
 
-/** A digest key as the addon takes it. */
+/** Converts a digest key from hex to the bytes that the addon takes. */
 export function keyBytes(key: DigestKey): Uint8Array | null {
   return key === null ? null : Buffer.from(key, 'hex');
 }
 
-/** `PAGE_DIGEST_BYTES` per page, little-endian, of the memory as it is now. `holes` count as zeros, and are not touched. */
+/**
+ * Returns a little-endian digest of `PAGE_DIGEST_BYTES` for each page's current content. Pages in
+ * `holes` count as zeros and are not read, because reading would allocate them.
+ */
 export function digestPages(
   region: Region,
   firstPage: number,

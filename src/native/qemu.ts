@@ -66,11 +66,11 @@ export interface NativeQemuSource {
   takeDirty(pages: PageSet): number;
   /** While reading is off, QEMU blocks on writing its stream, but its guest keeps running. */
   setReading(reading: boolean): void;
-  /** Tells the other side that a round of pages ended. */
+  /** Tells the destination that a pre-copy round has ended. */
   endRound(): void;
   /**
-   * Allows the device state to follow, after the last page was taken. The destination holds it back
-   * until all chunks up to `lastSequence` are written; 0 means that they already are.
+   * Lets QEMU's device state be sent, once the last page has been taken. The destination holds the
+   * device state back until all chunks up to `lastSequence` are written; 0 means that they are.
    */
   release(lastSequence: number): void;
   counters(): QemuSourceCounters | null;
@@ -92,7 +92,10 @@ export interface QemuSourceOptions {
   readonly shadow: Region;
   /** The socket that QEMU will connect to. */
   readonly listenPath: string;
-  /** The socket on which the byte transfer listens that carries the rest of the stream. */
+  /**
+   * The Unix socket through which everything in QEMU's stream other than RAM pages is passed on, to
+   * be sent to the destination as plain bytes.
+   */
   readonly controlPath: string;
   /** Reading from QEMU pauses while this many bytes of pages wait to be taken. */
   readonly backlogBytes: number;
@@ -139,9 +142,9 @@ export interface NativeQemuTarget {
   replace(qemuPath: string): void;
   counters(): QemuTargetCounters | null;
   /**
-   * Digests of the RAM block of `ramPages` pages, as QEMU received it; all ones for a page that it
-   * did not receive. Null before the last page, after `close`, and when the stream could not be
-   * parsed or has no single such block.
+   * Returns the page digests of the RAM block that has `ramPages` pages, as the block was written
+   * to QEMU. A page that was never written has a digest of all ones. Null before the last page,
+   * after `close`, and if the stream could not be parsed or has no single block of that size.
    */
   fed(ramPages: number): Uint8Array | null;
   close(): void;
@@ -155,18 +158,23 @@ export interface QemuTargetCounters {
   readonly queuedPages: number;
   readonly queuedZeroPages: number;
   readonly busyUs: number;
-  /** The last chunk of pages, known from `ramEnded` on. */
+  /** The sequence number of the last chunk of pages. Valid once the `ramEnded` event has come. */
   readonly lastSequence: number;
 }
 
 export interface QemuTargetOptions {
   readonly staging: Region;
-  /** The socket to which the byte transfer connects that carries the rest of the stream. */
+  /**
+   * The Unix socket on which everything in the source QEMU's stream other than RAM pages arrives.
+   */
   readonly listenPath: string;
   /** The socket on which QEMU waits for its migration. */
   readonly qemuPath: string;
   readonly digestKey: DigestKey;
-  /** The size of the RAM block to digest in a stream that passes through whole. Absent: none. */
+  /**
+   * If the stream is forwarded to QEMU unchanged: the size in pages of the RAM block whose digests
+   * are computed on the way. If absent, none are computed.
+   */
   readonly ramPages?: number;
 }
 

@@ -1,4 +1,7 @@
-/** A relay's transcoders and their cache. See `native/relay/`. */
+/**
+ * Bindings for the relay, which carries another program's connection between hosts: the transcoders
+ * that encode its data, and their page cache. See `native/relay/`.
+ */
 import type { Transcoder } from '../ports/local-sockets.ts';
 import { addon, coded } from './addon.ts';
 
@@ -23,14 +26,14 @@ export function socketPair(): [number, number] {
   return coded(() => addon.socketPair());
 }
 
-/** Throws `ERR_DWCP_NATIVE` with an errno. */
+/** Opens the relay's page cache in `directory`. Throws `ERR_DWCP_NATIVE` with an errno. */
 export function openPageCache(directory: string, bytesMax: number): NativePageCache {
   return coded(() => new addon.PageCache(directory, bytesMax));
 }
 
 /**
- * Duplicates the program's descriptors and starts a thread. Throws `ERR_DWCP_NATIVE` if the host is
- * out of descriptors or threads.
+ * Starts a thread that encodes a relayed program's output and decodes its input. The descriptors
+ * are duplicated. Throws `ERR_DWCP_NATIVE` if the host is out of descriptors or threads.
  */
 export function startTranscoder(
   readFd: number,

@@ -14,7 +14,10 @@ export interface Disk {
   /** Creates a missing file and fills a gap with zeros. Leave `bytes` unchanged until `done`. */
   writeAt(name: string, offset: number, bytes: Uint8Array, done: Completion<void>): void;
   truncate(name: string, length: number, done: Completion<void>): void;
-  /** After one failure the file's content is unknown: the kernel forgets that pages were dirty. */
+  /**
+   * Flushes a file to disk. After a failure its content is unknown, and retrying does not help,
+   * because the kernel has already marked the unwritten pages as clean.
+   */
   fdatasync(name: string, done: Completion<void>): void;
   /** Replaces `to`, atomically. */
   rename(from: string, to: string, done: Completion<void>): void;

@@ -50,8 +50,8 @@ export interface MigrationRequestOptions extends DiskCopyOptions {
   readonly mayThrottle: boolean;
   readonly mayPostcopy?: boolean;
   /**
-   * Evaluates the feature flag `direct-memory`. Called only when nothing else rules out the direct
-   * path.
+   * Evaluates the feature flag `direct-memory`, which allows dwcp to copy the VM's shared RAM
+   * itself. Called only when nothing else rules that out.
    */
   readonly mayGoDirect?: () => boolean;
 }

@@ -1,10 +1,9 @@
 /**
  * What each kind of VM supports. Migration code consults this table and never branches on a kind's
- * name. Only code that creates a VM from a command line or a definition uses the name, because each
- * kind has its own settings.
+ * name. Only code that creates a VM uses the name, because each kind has its own settings.
  *
- * The default time of the memory comparison is not here, because it can differ between two
- * migrations of one VM: see `comparesBefore` in `hypervisor.ts`.
+ * Whether memory is compared before or after the switchover is not in this table, because that can
+ * differ between two migrations of one VM: see `comparesBefore` in `hypervisor.ts`.
  */
 export const GUEST_KINDS = ['memory', 'qemu'] as const;
 export type GuestKind = (typeof GUEST_KINDS)[number];

@@ -74,23 +74,18 @@ export type { GuestKind };
 export interface GuestReference {
   readonly kind: GuestKind;
   readonly name: string;
-  /**
-   * Identifies the process together with `startTicks`, because a pid alone may have been reused.
-   */
+  /** The process id. Pids are reused, so `startTicks` is also needed to identify the process. */
   readonly pid: number;
-  /** Field 22 of `/proc/PID/stat`, in clock ticks since boot. */
+  /** When the process started, in clock ticks since boot: field 22 of `/proc/PID/stat`. */
   readonly startTicks: number;
-  /** Control socket: the memory guest's own, or QMP. */
+  /** The VM's control socket: QMP for QEMU, or that of the built-in test guest. */
   readonly socketPath: string;
 }
 
 export interface Guest extends Partial<PostcopyGuest> {
   readonly reference: GuestReference;
   readonly description: GuestDescription;
-  /**
-   * The data path found by the last probe. Null before the first probe. Absent for kinds that
-   * always use the direct path.
-   */
+  /** How a migration would send the memory. Null until checked; absent if always `direct`. */
   readonly memory?: MemoryPath | null;
   /**
    * What the VM requires of a host, as of the last call of `state`. Absent for kinds that any host
@@ -106,10 +101,7 @@ export interface Guest extends Partial<PostcopyGuest> {
   images?(done: Completion<readonly OpenImage[]>): void;
   /** The statistics that the guest's workload reports, or null if it reports none. */
   workload(done: Completion<WorkloadReport | null>): void;
-  /**
-   * Briefly measures the dirty rate in bytes per second. Absent for kinds whose `workload` reports
-   * it.
-   */
+  /** Briefly measures the dirty rate in bytes per second. Absent if `workload` reports it. */
   dirtyRate?(done: Completion<number>): void;
   /**
    * Fails with a preflight error when the VM cannot be migrated. Runs before the destination is
@@ -121,7 +113,7 @@ export interface Guest extends Partial<PostcopyGuest> {
    * A VM that its operator paused, or that shut itself down, is not resumed.
    */
   unfence(done: Completion<void>): void;
-  /** Like {@link IncomingGuest.arrivePaused}, for a guest that an earlier agent received. */
+  /** Takes over a VM that was received before an agent restart, and leaves it paused. */
   arrivePaused?(done: Completion<Guest>): void;
   /** Whether a guest that arrived by post-copy has all of its memory. Absent for kinds without post-copy. */
   hasAllMemory?(done: Completion<boolean>): void;
@@ -149,7 +141,7 @@ export interface Guest extends Partial<PostcopyGuest> {
 
 /** What placement must know of a guest beyond its description. */
 export interface GuestNeeds {
-  /** Null while unknown. */
+  /** The CPU features that the VM uses. Null while unknown. */
   readonly cpu: CpuNeeds | null;
   /** The hypervisor's message about why it cannot migrate the VM at all. Null when it can. */
   readonly blocker: string | null;
@@ -166,7 +158,7 @@ export interface GuestHost extends QemuSettings {
   readonly dataDir: string;
 }
 
-/** Made by `memoryGuest(...)` or `qemuGuest(...)`. */
+/** Describes a VM to start or adopt. Created by `memoryGuest(...)` or `qemuGuest(...)`. */
 export interface GuestHandle {
   readonly kind: GuestKind;
   readonly name: string;
@@ -214,7 +206,7 @@ export interface OutgoingOptions extends TransferName, StreamSourceOptions {
   readonly link: BulkLink;
   readonly migrationId: string;
   readonly digestKey: DigestKey;
-  /** From the destination's prepareIncoming. */
+  /** The parameters that the destination's `prepareIncoming` returned for this migration. */
   readonly endpoint: IncomingEndpoint;
   /**
    * The `launch` from which the destination VM was built. The source VM must still match it at
@@ -245,7 +237,7 @@ export type MemoryPath =
   | { readonly dataPath: 'stream'; readonly reason: string };
 
 export interface OutgoingMigration extends Partial<ReturnPathSource>, Partial<PostcopySource> {
-  /** Absent for kinds of VM that always use the direct path. */
+  /** How the memory is sent. Absent for kinds of VM whose RAM dwcp always copies itself. */
   readonly memory?: MemoryPath;
   /** True when the default comparison should run before the switchover, if it fits into the downtime. */
   readonly comparesBefore?: boolean;
@@ -290,8 +282,8 @@ export interface OutgoingMigration extends Partial<ReturnPathSource>, Partial<Po
    */
   digests(firstPage: number, pageCount: number, done: Completion<Uint8Array>): void;
   /**
-   * Resumes the guest here. Allowed before `fenced` is sent, or once the abort is decided. A pending `stopAndCopy`
-   * fails and no longer stops the guest. Idempotent.
+   * Ends the migration and resumes the VM here. Allowed until the destination is told that the VM
+   * is frozen, or once the log has the abort. A pending `stopAndCopy` fails. Idempotent.
    */
   abort(done: Completion<void>): void;
   /** Kills the source VM after the commit. Idempotent. */
@@ -353,9 +345,8 @@ export type IncomingEndpoint = Readonly<Record<string, unknown>>;
 export interface IncomingGuest {
   readonly endpoint: IncomingEndpoint;
   /**
-   * True if the process cannot continue after an agent restart, but a replacement process can take
-   * over its memory. The replacement's endpoint then sets `holdsPages`, and the source asks for the
-   * hashes of those pages.
+   * True if, after an agent restart, a replacement process can take over the memory received so
+   * far. Its endpoint then sets `holdsPages`, and the source asks for the hashes of those pages.
    */
   readonly keepsPages?: boolean;
   /** The current process, which may change: see {@link IncomingOptions.onReplaced}. */
@@ -389,7 +380,7 @@ export interface IncomingGuest {
    * cannot be paused.
    */
   arrivePaused?(done: Completion<Guest>): void;
-  /** As {@link OutgoingMigration.detach}. */
+  /** Called when the node stops: closes the agent's handles, and leaves the VM's process alone. */
   detach?(): void;
   /** Kills the incoming guest. Idempotent. */
   discard(done: Completion<void>): void;

@@ -14,7 +14,7 @@ export type Place = { readonly path: string } | { readonly host: string; readonl
 export type Look = (piece: Uint8Array, pass: (objection: string | null) => void) => void;
 
 export interface LocalConnection {
-  /** -1 once the connection is closed or broken. A transfer takes its own duplicate. */
+  /** The connection's descriptor, which a transfer duplicates; -1 once it is closed or broken. */
   readonly fd: number;
   /**
    * If set, all of the local program's output must pass this check before it is sent to the peer.
@@ -27,8 +27,9 @@ export interface LocalConnection {
    */
   tap(way: 'fromProgram' | 'toProgram', look: Look, onEnd: (reason: string | null) => void): number;
   /**
-   * Starts a transcoder that reads the program's output from `readFd`, which is `fd` or a tap. From
-   * then on only the transcoder's `fd` may be relayed. `onBroken` is called at most once.
+   * Starts a transcoder, which encodes the program's output and decodes its input. It reads from
+   * `readFd`, which is `fd` or a result of `tap`. From then on only the transcoder's `fd` may be
+   * relayed to the peer. `onBroken` is called at most once.
    */
   transcode(readFd: number, onBroken: (reason: string) => void): Transcoder;
   close(): void;
@@ -36,15 +37,16 @@ export interface LocalConnection {
 
 /** Encodes the local program's output, and decodes the output of the peer's transcoder. */
 export interface Transcoder {
-  /** Valid until `close`, like `counters`. */
+  /** The descriptor that carries the encoded data. Valid until `close`, as is `counters`. */
   readonly fd: number;
   counters(): CarriedCounters;
   close(): void;
 }
 
 /**
- * `silent`: neither program has sent anything yet. `handshake` and `disk`: the local program is an
- * NBD client.
+ * What a relayed connection is carrying. `silent`: neither program has sent anything yet.
+ * `handshake` and `disk`: NBD's negotiation and its requests, where the local program is an NBD
+ * client. `stream`: any other data.
  */
 export type Stage = 'silent' | 'handshake' | 'disk' | 'stream';
 
@@ -60,14 +62,14 @@ export interface CarriedCounters {
   readonly zeroPages: number;
   readonly knownPages: number;
   readonly unchangedPages: number;
-  /** Writes that this host acknowledged without waiting for the peer. */
+  /** NBD writes that this host acknowledged to the local client without waiting for the peer. */
   readonly earlyWrites: number;
 }
 
 export interface LocalSockets {
   /**
-   * Unauthorised clients never reach `onConnection`. A stale unix socket at the same path is
-   * replaced.
+   * Accepts connections from local programs. Unauthorised clients never reach `onConnection`. A
+   * stale Unix socket at the same path is replaced.
    */
   listen(
     place: Place,

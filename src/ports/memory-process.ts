@@ -1,6 +1,6 @@
 /**
- * The memory hypervisor's interface to its host, implemented by the kernel and the addon, or by the
- * simulator.
+ * The process and memory operations needed to run and migrate a memory guest, dwcp's built-in test
+ * workload. The kernel and the native addon implement them, and so does the simulator.
  */
 import type { Completion } from '../util/errors.ts';
 import type { GuestReference, WorkloadReport } from './hypervisor.ts';
@@ -22,7 +22,7 @@ export interface PageHost {
   later(run: () => void): void;
   randomBytes(count: number): Uint8Array;
   createPageSet(pageCount: number): PageSet;
-  /** Pages in `holes` count as zeros and are not read. */
+  /** Returns a digest of each page. Pages in `holes` count as zeros and are not read. */
   digestPages(
     region: Region,
     firstPage: number,
@@ -43,7 +43,10 @@ export interface MemoryProcess {
   readonly host: PageHost;
   isRunning(done: Completion<boolean>): void;
   report(done: Completion<WorkloadReport>): void;
-  /** A pause parks the workload between two operations. The process keeps answering. */
+  /**
+   * Pauses the guest's workload between two operations, or resumes it. A paused process still
+   * answers commands.
+   */
   command(command: 'pause' | 'resume', done: Completion<void>): void;
   /** True when the process lives and every thread is stopped. */
   isFrozen(): boolean;
@@ -54,7 +57,7 @@ export interface MemoryProcess {
   /** Maps the guest's memory into the agent. Throws when the process is gone. */
   map(): Region;
   track(region: Region): DirtyTracker;
-  /** The listener is not called after `disconnect`. */
+  /** Calls `listener` when the guest's process is gone, but never after `disconnect`. */
   onGone(listener: () => void): void;
   disconnect(): void;
 }

@@ -5,7 +5,7 @@
 export interface Region {
   readonly sizeBytes: number;
   readonly pageBytes: number;
-  /** Idempotent. */
+  /** Releases the mapping. Calling it again does nothing. */
   close(): void;
 }
 

@@ -8,7 +8,7 @@ import type { TransferProfile } from './transfer-profile.ts';
  */
 export interface MigrateOptions extends DiskCopyOptions {
   readonly to: string;
-  /** Default 300. */
+  /** The longest that the VM may be paused for the switchover. Default 300. */
   readonly maxDowntimeMs?: number;
   /**
    * How far the downtime limit may be raised when nothing else makes the migration converge. The
@@ -37,7 +37,7 @@ export interface MigrateOptions extends DiskCopyOptions {
    * `strict` before it resumes, which adds downtime.
    */
   readonly verify?: 'after' | 'strict' | 'off';
-  /** The transfer profile for pages. `v1` is the baseline for measurements. Default `v3`. */
+  /** How pages are encoded and sent. Default `v3`; `v1` is a simple baseline for benchmarks. */
   readonly profile?: TransferProfile;
 }
 
@@ -48,7 +48,10 @@ export interface MoveCheck {
   readonly guest: string;
   readonly from: string;
   readonly to: string;
-  /** The data path that the source would offer. `memoryReason` says why it is not `direct`. */
+  /**
+   * How the memory would be sent. `memoryReason` says why it would not be `direct`, in which dwcp
+   * copies the shared RAM itself.
+   */
   readonly memory: MemoryPath['dataPath'];
   readonly memoryReason: string | null;
   /**

@@ -41,7 +41,7 @@ export interface HostLimits {
   readonly cpus: number;
   /** The capacity of all the host's links together. Plans leave a tenth to other traffic. */
   readonly uplinkBytesPerSec: number;
-  /** Plans keep failover capacity on other hosts for the VMs of this host. */
+  /** If true, plans keep enough room on other hosts to restart this host's VMs should it fail. */
   readonly reserve: boolean;
 }
 
@@ -86,7 +86,7 @@ export interface PeerForecast {
 /** The predicted mean bandwidth of the next 30 seconds, in bytes per second. */
 export interface LinkForecast {
   readonly bytesPerSec: number;
-  /** The predictor with the greater weight. */
+  /** The model that has the greater weight in this forecast: moving average or autoregression. */
   readonly by: 'ewma' | 'ar1';
   /** The 80% and 90% prediction intervals; null while there are too few samples. */
   readonly within80: Interval | null;
@@ -205,8 +205,8 @@ export interface HostVerdict {
   /** The share of the host's memory in use once `vm` is there. */
   readonly loadShare: number;
   /**
-   * The cost of this choice, including the migration, in MiB of memory above the hosts' safety
-   * levels. Lower is better.
+   * The cost of placing the VM on this host, including the migration itself; lower is better. The
+   * unit is one MiB of memory in use above a host's safe load level.
    */
   readonly cost: number;
 }

@@ -8,7 +8,10 @@ export interface Random {
   bytes(count: number): Uint8Array;
 }
 
-/** A stream's position is part of the state of the core that owns the stream. */
+/**
+ * A sequence of random numbers. Each draw advances it, so it counts as part of the state of the
+ * state machine that owns it.
+ */
 export interface RandomStream {
   /** Uniform integer in `[0, bound)`; `bound` is a safe integer above 0. */
   below(bound: number): number;

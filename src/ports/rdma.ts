@@ -5,19 +5,22 @@ export type RdmaPolicy = 'off' | 'prefer' | 'require';
  * Totals over a link's queue pairs, closed pairs included. The stream counts are current values.
  */
 export interface BulkRdmaCounters {
-  /** Streams that queue pairs carry right now. */
+  /** The number of the link's data streams that run over RDMA right now. */
   readonly streams: number;
   /**
-   * `workRequests` counts one-sided writes and credits, `doorbells` the calls that post them, and
-   * `completions` the NIC's completion entries.
+   * `workRequests` counts one-sided RDMA writes and flow-control credits, `doorbells` the calls
+   * that post them to the NIC, and `completions` the NIC's completion entries.
    */
   readonly workRequests: number;
   readonly doorbells: number;
   readonly completions: number;
-  /** Doorbells and credits received from the peer. */
+  /** Notifications received from the peer, of written data or of new flow-control credit. */
   readonly arrivals: number;
   readonly writtenBytes: number;
-  /** Written bytes that were copied first: acknowledgements, and chunks that cannot be pinned. */
+  /**
+   * Bytes that were copied to a send buffer before the RDMA write: acknowledgements, and chunks
+   * whose memory cannot be pinned.
+   */
   readonly copiedBytes: number;
   /** Streams that fell back to TCP. `fallback` is the last reason, or empty. */
   readonly fallbacks: number;
@@ -34,7 +37,8 @@ export interface BulkRdmaCounters {
   /** Bytes that the processor copied between regions and send or receive buffers. */
   readonly regionCopiedBytes: number;
   /**
-   * Queue pairs that broke with pages in flight, and pairs that the peer confirmed as destroyed.
+   * `pathsHeld` counts queue pairs that broke while zero-copy writes were in flight. `pathsGone`
+   * counts those that the peer has since confirmed as destroyed, so that no late write can arrive.
    */
   readonly pathsHeld: number;
   readonly pathsGone: number;

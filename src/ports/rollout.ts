@@ -13,16 +13,16 @@ export const FLAGS = ['encoding-v3', 'direct-memory', 'prediction', 'pbft'] as c
 export type Flag = (typeof FLAGS)[number];
 
 /**
- * One host's own rule for a flag. The first field that applies decides; a rollout takes precedence
- * only over `percent`.
+ * One host's own rule for a feature flag. The first field that applies decides the flag's value. A
+ * cluster-wide rollout overrides `percent`, but none of the other fields.
  */
 export interface FlagRule {
   /** False turns the flag off, regardless of the other fields and any rollout. */
   readonly enabled?: boolean | undefined;
-  /** Node ids. */
+  /** The ids of the nodes on which the flag is off (`deny`) or on (`allow`). */
   readonly deny?: readonly string[] | undefined;
   readonly allow?: readonly string[] | undefined;
-  /** Share of hosts, 0 to 100, by a stable hash of flag and node id. */
+  /** The percentage of hosts that get the flag, chosen by a stable hash of flag and node id. */
   readonly percent?: number | undefined;
 }
 
@@ -38,7 +38,9 @@ export interface FlagValue {
 }
 
 export interface RolloutTerms {
-  /** Percentages of hosts, rising to 100. Default 10, 50, 100. */
+  /**
+   * The percentage of hosts that have the flag at each step, rising to 100. Default 10, 50, 100.
+   */
   readonly steps: readonly number[];
   /** How long each step collects migration results. Default an hour. */
   readonly soakMs: number;
@@ -77,15 +79,18 @@ export interface RolloutDecision {
 export interface RolloutStatus extends RolloutTerms {
   readonly phase: RolloutPhase;
   readonly percent: number;
-  /** The hosts that the step includes. */
+  /** The hosts that have the flag on in the rollout's current step. */
   readonly hosts: readonly string[];
-  /** The evidence from this step's migrations so far; null once the rollout has ended. */
+  /**
+   * A summary of how this step's migrations with and without the flag compare so far; null once the
+   * rollout has ended.
+   */
   readonly evidence: string | null;
   /** The last 32 decisions, oldest first. */
   readonly decisions: readonly RolloutDecision[];
 }
 
-/** `value` and `reason` are those of this host. */
+/** A feature flag's value on this host, with the state of its cluster-wide rollout. */
 export interface FlagStatus extends FlagValue {
   readonly flag: Flag;
   readonly rollout: RolloutStatus | null;

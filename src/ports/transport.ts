@@ -1,10 +1,11 @@
 /**
- * The Transport port: a small control channel per peer, and bulk streams that native threads drive.
- * `src/transports/` has the real implementations; the simulator has its own.
+ * The networking interface between hosts: a small control channel per peer, and bulk streams (data
+ * connections) that native threads drive. `src/transports/` has the real implementations; the
+ * simulator has its own.
  *
  * A control channel uses mutual TLS 1.3, so its peer has a certificate from our CA. A bulk stream
- * joins a link through a keyed challenge and response (see {@link BulkStreamEvent}), so that an
- * unauthenticated connection never reaches the chunk parser.
+ * must answer a keyed challenge (see {@link BulkStreamEvent}) before it joins the link to a peer,
+ * so that an unauthenticated connection never reaches the chunk parser.
  */
 import type { DwcpError, Outcome } from '../util/errors.ts';
 import type { ContentCacheCounters } from './content-cache.ts';
@@ -42,7 +43,7 @@ export interface BulkTransport {
   openLink(options: BulkLinkOptions): BulkLink;
   /** The counters of this host's content cache. Null without a cache. */
   contentCache(): ContentCacheCounters | null;
-  /** Stops threads, closes sockets, frees staging. Idempotent. */
+  /** Stops the native threads, closes all sockets and frees the transfer buffers. Idempotent. */
   close(): void;
 }
 
@@ -67,13 +68,16 @@ export interface BulkStream {
   readonly remote: string;
   subscribe(listener: (event: BulkStreamEvent) => void): void;
   /**
-   * Sends a join message: `request` from the dialler, or `accept` from the listener, which then
-   * attaches.
+   * Sends this side's handshake message: the dialler's `request`, or the listener's `accept`. The
+   * listener then calls `attach`.
    */
   sendJoin(message: Uint8Array): void;
-  /** For accepted streams, since a dialler chooses in `dial`. An algorithm that the kernel lacks is ignored. */
+  /**
+   * Sets the TCP congestion control of an accepted connection; a dialler sets it in `dial`. An
+   * algorithm that the kernel lacks is ignored.
+   */
   setCongestionControl(name: CongestionControl): void;
-  /** From here on the stream carries chunks of `link`. */
+  /** Ends the handshake. From now on this connection carries data chunks of `link`. */
   attach(link: BulkLink): void;
   /** Kernel's view of the connection, or null once it is closed. */
   info(): TcpInfo | null;
@@ -81,14 +85,21 @@ export interface BulkStream {
 }
 
 export type BulkStreamEvent =
-  /** Dialler: connected and the listener's 16-byte random challenge is here. */
+  /**
+   * On the dialling side: the connection is up, and the listener's 16-byte challenge has arrived.
+   */
   | {
       readonly type: 'challenge';
       readonly challenge: Uint8Array;
-      /** The algorithm that the kernel reports, which may differ from the request. */
+      /**
+       * The TCP congestion control that the kernel reports; it may differ from the requested one.
+       */
       readonly congestionControl: string;
     }
-  /** Listener: the dialler's request, with the challenge it answers. Dialler: the listener's accept. */
+  /**
+   * The peer's handshake message arrived. The listener gets the dialler's `request`, with the
+   * challenge that it answers. The dialler gets the listener's `accept`.
+   */
   | { readonly type: 'join'; readonly message: Uint8Array; readonly challenge: Uint8Array }
   | { readonly type: 'closed'; readonly error: DwcpError | null };
 
@@ -107,8 +118,8 @@ export interface TcpInfo {
 export interface BulkLinkOptions {
   readonly peer: string;
   /**
-   * The buffer space for this side's unacknowledged chunks, and also the credit that the peer is
-   * granted.
+   * The buffer space for this side's unacknowledged chunks. The peer may have the same number of
+   * unacknowledged bytes in flight to this side.
    */
   readonly windowBytes: number;
   /** Page bytes per chunk, 4 KiB to 16 MiB. */
@@ -144,7 +155,7 @@ export interface BulkLink {
    * unencrypted link and a transfer that allows them at both ends.
    */
   setRdma(wish: RdmaPolicy, why: string, isZeroCopy?: boolean): void;
-  /** One token bucket for all that this link sends; 0 is unlimited. Takes effect at once. */
+  /** Limits the total bandwidth of all that this link sends, at once; 0 is unlimited. */
   setMaxBandwidth(bytesPerSec: number): void;
   /** Sets the encoding from the next chunk on. Chunks already built stay unchanged. The initial policy is `raw`. */
   setCodecPolicy(policy: CodecPolicy): void;
@@ -166,8 +177,8 @@ export interface BulkLink {
    */
   setKeys(keys: BulkKeys | null): boolean;
   /**
-   * Tunes every stream from the next chunk on. Returns null, or the errno name of the first socket that refused. The
-   * other sockets are still tuned.
+   * Applies the settings to all of the link's connections, from the next chunk on. Returns null, or
+   * the errno name from the first socket that rejected a setting; the others are still changed.
    */
   tune(tuning: BulkLinkTuning): string | null;
   tuning(): BulkTuning;
@@ -213,7 +224,10 @@ export interface BulkLinkTuning {
 export interface BulkTuning {
   readonly chunkBytes: number;
   readonly streams: number;
-  /** Streams with an acknowledged chunk from after the change. `effectiveUs` is the time that took. */
+  /**
+   * The number of streams on which a chunk sent with the new settings has been acknowledged.
+   * `effectiveUs` is how long that took.
+   */
   readonly effectiveStreams: number;
   readonly effectiveUs: number;
   /**
@@ -239,7 +253,9 @@ export interface BulkPathFacts {
   readonly heldUs: number;
   /** The total over all open streams. */
   readonly ackedBytes: number;
-  /** As {@link BulkLinkLanes.idlePulls}. */
+  /**
+   * How often a stream could have sent but had nothing to send: {@link BulkLinkLanes.idlePulls}.
+   */
   readonly idlePulls: number;
 }
 
@@ -268,18 +284,23 @@ export interface BulkLinkCounters {
   readonly rdma: BulkRdmaCounters;
 }
 
-/** The split of sent data over the streams. The stream count is tuned from the difference of two samples. */
+/**
+ * How the sent data is divided among a link's streams (connections). The number of streams is tuned
+ * by comparing two such samples.
+ */
 export interface BulkLinkLanes {
-  /** Counts the times when a stream had capacity, but no data or no permission to send. */
+  /** How often a stream was ready to send, but no data was waiting or flow control forbade it. */
   readonly idlePulls: number;
   readonly lanes: readonly BulkLane[];
 }
 
 export interface BulkLane {
-  /** {@link BulkStream.id} */
+  /** The stream's {@link BulkStream.id}. */
   readonly stream: number;
   /** The bytes of this stream's chunks that the peer acknowledged. */
   readonly ackedBytes: number;
-  /** The algorithm that the kernel reports, which may differ from the request. */
+  /**
+   * The TCP congestion control that the kernel reports, which may differ from the requested one.
+   */
   readonly congestionControl: string;
 }

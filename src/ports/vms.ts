@@ -29,8 +29,8 @@ export interface Vms {
 export interface StopOptions {
   readonly force?: boolean;
   /**
-   * The operator asserts that the VM has no process on its owner, whose agent has no record of one.
-   * This kills nothing, and frees the VM's name.
+   * Frees the VM's name without killing anything. It is for a VM whose owner has no record of its
+   * process; the operator asserts that no such process exists.
    */
   readonly alreadyOff?: boolean;
 }
@@ -62,7 +62,7 @@ export interface DefinedVm {
   readonly vm: string;
   readonly spec: VmSpec;
   readonly memoryBytes: number;
-  /** Null while the VM runs nowhere. */
+  /** The host that owns the VM according to the replicated log. Null while the VM runs nowhere. */
   readonly owner: string | null;
 }
 
@@ -79,20 +79,25 @@ export interface Fencing {
    * is retried.
    */
   readonly afterMs: number;
-  /** A command that takes longer is killed, and has failed. */
+  /**
+   * The time limit for the fencing command. After it the command is killed and counts as failed.
+   */
   readonly timeoutMs: number;
 }
 
 /** The host services that starting a VM and failover need. */
 export interface VmPorts {
-  /** Why this host could not open `spec`, or null. Starts nothing. */
+  /** Returns why this host could not start the VM, or null if it could. Starts nothing. */
   readonly check: (vm: string, spec: VmSpec) => DwcpError | null;
   /**
    * Starts the VM's process, after the VM was registered in the log. A failure leaves no process
    * behind.
    */
   readonly open: (vm: string, spec: VmSpec, done: Completion<Guest>) => void;
-  /** The highest epoch in this host's records of the VM's images; 0 without any. Throws a coded error if they are unreadable. */
+  /**
+   * The highest ownership epoch in this host's records of the VM's disk images, or 0 without any.
+   * Throws a `DwcpError` if the records are unreadable.
+   */
   readonly lastImageEpoch: (vm: string) => number;
   /** Runs the fencing command against `host`. The returned function kills a command that still runs, which then fails. */
   readonly fence: (host: string, done: Completion<void>) => () => void;

@@ -1,5 +1,6 @@
 /**
- * Maps file names to the files of one era's log. The first era uses `raft/` or `pbft/`. In era 3,
+ * Gives each era its own log files. An era is a numbered period with one consensus engine and one
+ * log. The first era uses the directory `raft/` or `pbft/`. Later eras share `log/`: in era 3,
  * `raft/NAME` is stored as `log/3.raft.NAME`.
  */
 import type { Disk, DiskFile } from '../ports/disk.ts';
@@ -10,8 +11,8 @@ import { inTurn } from '../util/in-turn.ts';
 const FOLDER = 'log/';
 
 /**
- * Opens an era's files, and removes the logs of older eras. It keeps the first era's log, and that
- * of the preceding era, whose engine may still be writing.
+ * Opens the files of one era (a period with one consensus engine and one log), and removes older
+ * eras' logs. It keeps the first era's log, and the preceding era's, which may still be written to.
  */
 export function openEraDisk(
   disk: Disk,
@@ -52,8 +53,8 @@ function within(disk: Disk, prefix: string): Disk {
 }
 
 /**
- * Refuses a directory that was bootstrapped with the other engine. The host would otherwise start
- * with an empty log and know no VM.
+ * Opens the cluster's first log. Refuses a data directory that was bootstrapped with the other
+ * consensus engine, because the host would start with an empty log and know no VM.
  */
 function openFirst(disk: Disk, engine: EngineName, done: Completion<Disk>): void {
   const other = engine === 'raft' ? 'pbft' : 'raft';

@@ -1,5 +1,5 @@
 /**
- * The production implementation of the Disk port: a directory, accessed through fs callbacks on
+ * The production implementation of `Disk`: a directory, accessed through fs callbacks on
  * descriptors that stay open. One operation runs at a time, so they complete in call order.
  *
  * A write that is immediately followed by its sync becomes one call on an `O_DSYNC` descriptor.
@@ -15,7 +15,10 @@ import { codeOf, storageError } from './storage-error.ts';
 
 const NAME = /^(?!\.{1,2}(?:\/|$))[A-Za-z0-9._~-]+(?:\/(?!\.{1,2}$)[^/\p{Cc}\p{Cs}]+)?$/u;
 const OPEN_FILES_MAX = 64;
-/** A longer read checks the file size first, to avoid allocating for bytes that do not exist. */
+/**
+ * A read longer than this first checks the file's size, to avoid allocating a large buffer for
+ * bytes that do not exist.
+ */
 const READ_BLINDLY_BYTES = 64 * 1024;
 
 type Answer<T> = (error: Error | null, value: T) => void;
@@ -164,7 +167,8 @@ export class NodeDisk implements Disk {
         listFolder(this.#root, at, (error, files, below) => {
           if (error !== null) return answer(error, []);
           for (const file of files) if (file.name.startsWith(prefix)) found.push(file);
-          // A process that was killed may have left these names unsynced.
+          // Have the next `syncDir` sync this directory, because an earlier process may have
+          // created these files and been killed before it synced the directory.
           if (files.length > 0) this.#changed.add(at);
           if (at === '.') folders.push(...below);
           next();

@@ -151,7 +151,10 @@ function isTemporaryRecord(name: string): boolean {
   return name.endsWith(TEMPORARY_SUFFIX) && name.includes('/');
 }
 
-/** A key that ends like a temporary name gets one more "~", so that `tidy` spares its file. */
+/**
+ * The file name for a record's key. A key that ends like a temporary file gets one more "~", so
+ * that the startup cleanup does not delete the record.
+ */
 function fileOf(key: string): string {
   return /\.tmp~+$/.test(key) ? `${key}~` : key;
 }

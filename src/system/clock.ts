@@ -2,7 +2,7 @@ import { uptime } from 'node:os';
 import type { Clock, Timer } from '../ports/clock.ts';
 import { countingSleep } from './sleep-time.ts';
 
-/** `setTimeout` fires at once for anything longer. */
+/** The longest delay that `setTimeout` supports. With a longer one it fires at once. */
 const MAX_DELAY_MS = 2 ** 31 - 1;
 
 /**

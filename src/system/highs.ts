@@ -6,7 +6,10 @@ import { once } from 'node:events';
 import { Worker } from 'node:worker_threads';
 import type { Solution } from '../ports/solver.ts';
 
-/** Extra time for loading HiGHS, and because it checks its own time limit only occasionally. */
+/**
+ * How long past its time limit the solver may run before it counts as hung. Loading HiGHS takes
+ * time, and it checks its own limit only occasionally.
+ */
 const GRACE_SECONDS = 15;
 
 /** Resolves with null where no solution was found within `seconds`, and rejects when the worker fails or hangs. */

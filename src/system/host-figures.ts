@@ -1,4 +1,6 @@
-/** This host's figures, from the kernel and the installed package. */
+/**
+ * Reads this host's CPU count, load, memory and software versions, for its report to the cluster.
+ */
 import { readFileSync } from 'node:fs';
 import { availableParallelism, loadavg, release, totalmem } from 'node:os';
 import type { HostFigures } from '../ports/group/host-record.ts';
@@ -6,7 +8,10 @@ import type { HostFigures } from '../ports/group/host-record.ts';
 /** Free memory is cached, because computing it scans all processes of the host. */
 const FREE_MEMORY_CACHE_MS = 10_000;
 
-/** Versions are read once: an upgrade replaces the files under a running agent. */
+/**
+ * Returns a function that reads the host's current figures. Versions are read only once, because an
+ * upgrade replaces the package's files while the old agent still runs.
+ */
 export function hostFigures(roomBytes: () => number): () => HostFigures {
   const manifest = readFileSync(new URL('../../../package.json', import.meta.url), 'utf8');
   const { version } = JSON.parse(manifest) as { version: string };
@@ -21,7 +26,8 @@ export function hostFigures(roomBytes: () => number): () => HostFigures {
     processors: availableParallelism(),
     load: loadavg()[0] ?? 0,
     memoryBytes: totalmem(),
-    // Capped, because on-demand huge pages are counted twice: in their pool and in free memory.
+    // Capped at the host's total memory, because huge pages that are allocated on demand are
+    // counted twice: in their pool and in free memory.
     roomBytes: Math.min(recentFreeBytes(), totalmem()),
     versions,
   });

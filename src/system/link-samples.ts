@@ -7,15 +7,18 @@ import { appendFile, mkdirSync, readFileSync, renameSync, statSync } from 'node:
 import { join } from 'node:path';
 
 export interface LinkSamples {
-  /** Bytes per second, the oldest first. */
+  /** The recent bandwidth samples of the link to `peer`, in bytes per second, oldest first. */
   read(peer: string): readonly number[];
   add(peer: string, seconds: number, bytesPerSec: number): void;
 }
 
 const BYTES_PER_MEGABIT = 125_000;
-/** A peer's two files hold half a year of a link that is always saturated. */
+/**
+ * The size at which a peer's sample file is rotated. The current and the previous file together
+ * hold half a year of samples from a link that is always saturated.
+ */
 const FILE_BYTES_MAX = 50 * 2 ** 20;
-/** The tail of the newer file that is used: enough for an hour of samples. */
+/** How many bytes at the end of a sample file are used: enough for an hour of samples. */
 const READ_BYTES_MAX = 40_000;
 
 /** File errors are ignored, because losing samples is no reason to stop the agent. */

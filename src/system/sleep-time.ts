@@ -13,7 +13,10 @@ export interface KernelClocks {
   readonly sinceBootUs: () => number;
 }
 
-/** Smaller differences between the clocks come from their resolutions. No suspend is this short. */
+/**
+ * A smaller difference between the clocks is put down to their resolution, and not to a suspend of
+ * the host, which always takes longer.
+ */
 const NOISE_US = 50_000;
 
 /**
@@ -21,7 +24,8 @@ const NOISE_US = 50_000;
  * trusted; it only triggers a reading of the time since boot.
  */
 export function countingSleep({ awakeUs, wallUs, sinceBootUs }: KernelClocks): () => number {
-  // In this order, a preemption between the readings can only underestimate the suspended time.
+  // Read the monotonic clock before the boot clock. If the process is preempted in between, the
+  // time spent suspended is then underestimated, never overestimated.
   const startUs = awakeUs();
   const bootLeadUs = sinceBootUs() - startUs;
   let wallLeadUs = wallUs() - startUs;

@@ -1,4 +1,7 @@
-/** Implements `LocalConnection` with a paused socket and the taps on it. */
+/**
+ * Implements `LocalConnection`. The socket stays paused, so that native code can read its data,
+ * unless `tap` routes a direction through JavaScript for inspection.
+ */
 import { closeSync } from 'node:fs';
 import { Socket } from 'node:net';
 import { Transform } from 'node:stream';

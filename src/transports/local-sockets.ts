@@ -42,7 +42,7 @@ export function createLocalSockets(options: LocalSocketsOptions): LocalSockets {
     },
     dial: (place, done) => {
       const socket = connect({ ...place, ...CARRIED });
-      // A paused socket leaves its bytes in the kernel.
+      // Pause the socket so that Node does not read from it: native code will read its data.
       socket.pause();
       socket.once('error', (error) => done(failed(unreachable(place, error))));
       socket.once('connect', () => {

@@ -27,13 +27,15 @@ const JOIN_BYTES_MAX = 256;
 const ENCODE_THREADS_USEFUL = 4;
 const ENCODE_THREADS_MAX = 64;
 const IO_THREADS_MAX = 64;
-/** More threads do not help, because memory or the network is then the bottleneck. */
+/**
+ * The default limit on I/O threads. More do not help: memory or the network is then the bottleneck.
+ */
 const IO_THREADS_USEFUL = 4;
 
 export interface NativeBulkOptions {
-  /** Threads that the streams are divided among. */
+  /** The number of native I/O threads, among which the data connections are divided. */
   readonly ioThreads?: number;
-  /** Threads that encode pages, once a link's policy encodes. Default: one per core, at most 4. */
+  /** The number of threads that compress and encode pages. Default: one per core, at most 4. */
   readonly encodeThreads?: number;
   /** The cache that keeps the pages of migrated regions. The transport closes it. */
   readonly contentCache?: NativeContentCache | null;

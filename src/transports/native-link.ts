@@ -52,7 +52,10 @@ const CHUNK_BYTES_MAX = 16 * 1024 * 1024;
 const SECRET_BYTES = 32;
 const NO_SECRET = new Uint8Array(SECRET_BYTES);
 
-/** Sampling more streams of the same network path adds no information. */
+/**
+ * How many of a link's connections are sampled for latency and loss. They share one network path,
+ * so more would add no information.
+ */
 const PATH_STREAMS_MAX = 8;
 
 export type Listener<E> = (event: E) => void;
@@ -330,16 +333,16 @@ export class NativeBulkLink implements BulkLink {
   }
 
   /**
-   * Caches the region in the background. Pages are found by content, so even those of a failed
-   * migration are useful.
+   * After a transfer, adds the region's pages to the content cache in the background. The cache
+   * finds pages by content, so even those of a failed migration are useful.
    */
   #keep(region: Region, moved: number): void {
     if (moved > 0) this.#cache?.keep(region);
   }
 
   /**
-   * A link with open transfers is closed only when the peer is lost, so report that instead of
-   * `ERR_DWCP_CLOSED`.
+   * Converts a failed transfer's event to an error. `ERR_DWCP_CLOSED` is reported as a lost peer,
+   * because a link with open transfers is closed for no other reason.
    */
   #why(event: EngineEvent): DwcpError {
     const error = errorOf(event);

@@ -9,12 +9,15 @@ interface Gathered {
 }
 
 /**
- * Reports the first refusal of each error code immediately and batches the following ones, so that
- * a flood logs one line per second.
+ * Rate-limits reports of refused connections. The first refusal with each error code is reported at
+ * once and later ones are batched, so that a flood logs one line per code and second.
  */
 export class Refusals {
   readonly #tell: (refused: RefusedConnections) => void;
-  /** The refusals of the current second, by code. Null when none has followed the last report. */
+  /**
+   * The refusals not yet reported, by error code. Null if a report was made within the last second
+   * and no refusal has followed it.
+   */
   readonly #gathered = new Map<string, Gathered | null>();
 
   constructor(tell: (refused: RefusedConnections) => void) {

@@ -9,7 +9,8 @@ export const QEMU_USERS: readonly string[] = ['libvirt-qemu', 'qemu'];
 const MAPPED_IPV4 = /\b0{16}FFFF0000/g;
 const LISTENING = '0A';
 /**
- * How often to read a /proc table, because a read may miss a row if the table changes meanwhile.
+ * How many times to try reading a socket table in /proc/net, because a read may miss a row if the
+ * table changes meanwhile.
  */
 const LOOKS = 3;
 

@@ -37,7 +37,7 @@ import {
 } from './tls-errors.ts';
 
 export interface TlsControlOptions {
-  /** The transport follows changes of `Credentials`. Reloading them is the caller's job. */
+  /** This node's certificate and key. Given `Credentials`, the transport picks up each reload. */
   readonly identity: NodeIdentity | Credentials;
   /** A longer frame closes the channel. */
   readonly maxFrameBytes?: number;
@@ -64,8 +64,8 @@ export function createTlsControlTransport(options: TlsControlOptions): ControlTr
   const { identity } = options;
   const credentials = identity instanceof Credentials ? identity : Credentials.of(identity);
   const channels = new Channels(credentials);
-  // Cached, because creating a TLS context costs more than a handshake, and a dead peer is
-  // redialled repeatedly.
+  // The TLS context for dialling is cached, because creating one costs more than a handshake, and a
+  // dead peer is redialled repeatedly.
   let secureContext: SecureContext | null = null;
   credentials.onChange(() => {
     secureContext = null;
@@ -80,7 +80,7 @@ export function createTlsControlTransport(options: TlsControlOptions): ControlTr
   };
 }
 
-/** The open channels, tracked so that a later revocation closes its peer's channel. */
+/** Tracks the open channels, in order to close any whose peer's certificate is later revoked. */
 class Channels {
   readonly #open = new Map<TlsChannel, X509Certificate>();
 
@@ -100,7 +100,7 @@ class Channels {
   }
 }
 
-/** A snapshot of the credentials, to be taken again after every change. */
+/** The TLS options for the current credentials. Call it again after they change. */
 function tlsOptions({ identity, revocationList }: Credentials): TlsOptions {
   return {
     ...(revocationList === null ? {} : { crl: revocationList.pem }),
@@ -157,7 +157,8 @@ function listen(options: ListenOptions): void {
     const name = remoteOf(socket);
     const [oldest] = pending.size < limits.maxPendingHandshakes ? [] : pending;
     if (oldest !== undefined) {
-      // The oldest handshake is dropped, because refusing new connections would let idle sockets lock peers out.
+      // Too many handshakes are pending, so drop the oldest. Refusing the new connection instead
+      // would let an attacker lock peers out with idle sockets.
       pending.delete(oldest[0]);
       oldest[1].destroy();
       refusals.add(refusedError('ERR_DWCP_LIMIT', oldest[0], 'too many concurrent handshakes'));
@@ -177,7 +178,8 @@ function listen(options: ListenOptions): void {
   });
   server.on('tlsClientError', (cause: NodeJS.ErrnoException, socket) => {
     const name = remoteOf(socket);
-    // An evicted socket was already reported, and a reset is reported by the `close` handler.
+    // Report each failure once: a socket dropped as the oldest pending handshake is already
+    // reported, and a connection reset is reported by the `close` handler.
     const isNews = cause.code !== 'ECONNRESET' && pending.delete(name);
     if (isNews) refusals.add(handshakeError(name, cause));
     socket.destroy();

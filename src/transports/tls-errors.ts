@@ -24,7 +24,8 @@ export function dialError(
   cause: NodeJS.ErrnoException,
 ): DwcpError {
   if (cause instanceof DwcpError) return cause;
-  // Only a TLS failure concerns the peer's identity. A failed system call means unreachable.
+  // A failed system call or a reset means that the peer is unreachable. Any other failure comes
+  // from TLS, and is reported as a problem with the peer's identity.
   if (cause.syscall !== undefined || cause.code === 'ECONNRESET')
     return unreachable(address, cause);
   if (cause.code === 'CERT_REVOKED') return revokedError(peer ?? `${address.host}:${address.port}`);

@@ -16,7 +16,10 @@ export function unreachable(value: never): never {
   throw new AssertionError(`unreachable: ${JSON.stringify(value)}`);
 }
 
-/** Counters cross the native boundary as doubles; past 2^53 they would silently lose units. */
+/**
+ * Asserts that a number is a non-negative safe integer. Numbers are passed to native code as
+ * doubles, which silently lose precision above 2^53.
+ */
 export function assertSafeInteger(value: number, name: string): void {
   assert(Number.isSafeInteger(value) && value >= 0, `${name} must be a safe integer, got ${value}`);
 }

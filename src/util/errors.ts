@@ -62,7 +62,7 @@ export class DwcpError extends Error {
   }
 }
 
-/** An expected outcome is a value, not an exception. */
+/** The result of an operation that can fail: a value or an error, returned instead of thrown. */
 export type Outcome<T> =
   | { readonly ok: true; readonly value: T }
   | { readonly ok: false; readonly error: DwcpError };
@@ -75,7 +75,10 @@ export function failed<T = never>(error: DwcpError): Outcome<T> {
   return { ok: false, error };
 }
 
-/** The result of `work`, or the coded error that it throws. Any other exception is a bug, and passes through. */
+/**
+ * Returns the result of `work`, or the `DwcpError` that it throws. Any other exception is a bug,
+ * and is rethrown.
+ */
 export function outcomeOf<T>(work: () => T): Outcome<T> {
   try {
     return succeeded(work());
@@ -86,7 +89,7 @@ export function outcomeOf<T>(work: () => T): Outcome<T> {
 }
 
 /**
- * The callback that a port calls exactly once when the work is done, never inside the call that
- * requested it.
+ * The callback of an asynchronous operation. It is called exactly once, and never synchronously
+ * from the call that started the operation.
  */
 export type Completion<T> = (outcome: Outcome<T>) => void;

@@ -1,5 +1,8 @@
 /** Advice that the hints of several errors share. */
 
-/** Follows every hint that asks for an empty data directory, since migrated disks are stored in it. */
+/**
+ * Appended to every hint that tells the operator to start with an empty data directory, because
+ * migrated VM disks are stored in that directory.
+ */
 export const KEEP_OLD_DIRECTORY =
   'Keep the old directory: its disks/ may hold the only current images of VMs.';

@@ -14,7 +14,11 @@ export class OpenCalls {
   readonly #open = new Set<(error: DwcpError) => void>();
   #closed: DwcpError | null = null;
 
-  /** Rejects with the call's error, `ERR_DWCP_CANCELLED`, `ERR_DWCP_TIMEOUT` or that of `close`. */
+  /**
+   * Runs a callback-style operation as a promise. Rejects with the operation's own error, with
+   * `ERR_DWCP_CANCELLED` or `ERR_DWCP_TIMEOUT` if the caller gives up, or with the error passed to
+   * `close`.
+   */
   begin<T>(ask: (done: Completion<T>) => void, options: CallOptions = {}): Promise<T> {
     return new Promise((resolve, reject) => {
       let stopWaiting = (): void => {};
@@ -66,7 +70,7 @@ export function whenGivenUp(
   };
 }
 
-/** The reason of `AbortSignal.timeout` is named `TimeoutError` and counts as a time-out. */
+/** The error for an aborted call. An abort by `AbortSignal.timeout` is reported as a time-out. */
 function aborted(reason: unknown): DwcpError {
   if (reason instanceof Error && reason.name === 'TimeoutError') return timedOut(reason.message);
   return new DwcpError(

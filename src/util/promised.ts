@@ -1,4 +1,4 @@
-/** Adapters between completions and promises, for port implementations that use async functions. */
+/** Adapters between completion callbacks and promises. */
 import { type Completion, DwcpError, failed, succeeded } from './errors.ts';
 
 /** Resolves with the completion's value, or rejects with its error. */

@@ -4,7 +4,10 @@ export interface SeededStream {
   below(bound: number): number;
 }
 
-/** A 32-bit counter through a mixer of two multiplications: every seed has the full period of 2^32. */
+/**
+ * A SplitMix-style generator: a 32-bit counter, scrambled by two multiplications. Every seed has
+ * the full period of 2^32.
+ */
 export function seededStream(seed: number): SeededStream {
   let state = seed | 0;
   return {

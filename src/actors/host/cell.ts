@@ -17,7 +17,7 @@ interface ArmedTimer<M> {
   letter: Letter<M> | null;
 }
 
-/** Any cell, where its state and message types do not matter. */
+/** A `Cell` (the runtime's record of one actor) with any state type and message type. */
 // biome-ignore lint/suspicious/noExplicitAny: cells of all types share one tree.
 export type AnyCell = Cell<any, any>;
 
@@ -38,7 +38,10 @@ export class Cell<S, M> implements ActorContext<M> {
   readonly children: Map<string, AnyCell> = new Map();
   readonly bell: Bell;
   readonly mailbox: Mailbox<M>;
-  /** Once set, `tell` returns `dead`. The actor itself may still be finishing its turn. */
+  /**
+   * Set once the actor has been asked to stop. From then on `tell` refuses messages and returns
+   * `dead`, although the actor may still be handling its current message.
+   */
   stopping = false;
   crashed = false;
   terminated: Terminated | null = null;
@@ -110,7 +113,10 @@ export class Cell<S, M> implements ActorContext<M> {
     return !this.stopping && this.mailbox.size > 0;
   }
 
-  /** Ends the actor: timers, `onStop`, mailbox and watchers. The children have already ended. */
+  /**
+   * Tears the actor down: cancels its timers, calls `onStop`, reports its queued messages as
+   * undelivered and notifies its watchers. Its children have already been torn down.
+   */
   end(): void {
     for (const armed of this.#timers.values()) armed.timer.cancel();
     this.#timers.clear();
@@ -136,7 +142,7 @@ export class Cell<S, M> implements ActorContext<M> {
     }
   }
 
-  // ---- what a behaviour may ask for ---------------------------------------------------------------
+  // ---- ActorContext: the operations that an actor may call while it handles a message ----
 
   nowUs(): number {
     return this.#runtime.clock.nowUs();

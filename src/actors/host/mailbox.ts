@@ -27,7 +27,7 @@ export class Mailbox<M> {
     return this.#live;
   }
 
-  /** False when full. */
+  /** Queues an ordinary message. Returns false, without queueing it, if the mailbox is full. */
   offer(message: M): boolean {
     if (this.#ordinary >= this.#limit) return false;
     this.#ordinary += 1;
@@ -55,7 +55,8 @@ export class Mailbox<M> {
         this.#head = 0;
       }
       if (letter.cancelled) continue;
-      // Marking a taken letter keeps a later `cancel` from lowering the count again.
+      // Mark the message as cancelled now that it has left the queue, so that a later `cancel` of
+      // it does not decrement `#live` a second time.
       letter.cancelled = true;
       this.#live -= 1;
       if (!letter.reserved) this.#ordinary -= 1;

@@ -1,7 +1,7 @@
 /**
- * Runs actors on nact. nact provides scheduling and the actor tree. Queues, bounds, timers and
- * supervision are implemented here, because nact's mailbox is unbounded, its stop drops messages
- * silently and its default crash handler prints to stdout.
+ * Runs actors on the nact actor library, which provides scheduling and the actor tree. Queues,
+ * bounds, timers and supervision are implemented by dwcp, because nact's mailbox is unbounded, its
+ * stop drops messages silently and its default crash handler prints to stdout.
  */
 import { dispatch, spawn, type spawnStateless, start, stop } from 'nact';
 import type { Clock } from '../../ports/clock.ts';
@@ -11,10 +11,13 @@ import type { ActorHost, DeadLetter } from './system.ts';
 
 export interface NactHostOptions {
   readonly clock: Clock;
-  /** An assertion failed in an actor. Default: print the error and exit with 70. */
+  /** Called when an assertion fails in an actor. The default prints it and exits with code 70. */
   readonly onFatal?: (error: Error) => void;
   readonly onDeadLetter?: (letter: DeadLetter) => void;
-  /** An actor threw any other error and is stopped. By default only its watchers are told. */
+  /**
+   * Called when an actor throws an error other than a failed assertion. The actor is stopped. By
+   * default, only the actors that watch it are notified.
+   */
   readonly onCrash?: (crash: ActorCrash) => void;
 }
 
@@ -58,7 +61,8 @@ class NactBell implements Bell {
     // a newer actor of the same name.
     const name = `${cell.name}!${cell.self.incarnation}`;
     const turn = (): void => {
-      // `#rung` stays set during the turn, so messages that arrive meanwhile cause no empty turn.
+      // `#rung` means that a turn is already scheduled. It stays set while the actor runs, so that
+      // messages which arrive and are handled during this turn do not schedule another, empty turn.
       const isMore = cell.turn(MESSAGES_PER_TURN);
       this.#rung = false;
       if (isMore) this.ring();

@@ -4,12 +4,13 @@ import { type AnyCell, Cell, cellOf } from './cell.ts';
 import type { ActorHost, ActorHostCounters, ActorRef, DeadLetter, SpawnOptions } from './system.ts';
 
 /**
- * Schedules an actor's turns. This is the only part that differs between nact and the simulator.
+ * Schedules an actor to process its mailbox. This is the only part of the actor runtime that
+ * differs between production (the nact library) and the simulator.
  */
 export interface Bell {
-  /** Requests a call of the cell's `turn` soon, but never inside this call. */
+  /** Schedules a call of the actor's `Cell.turn`. That call is never made synchronously. */
   ring(): void;
-  /** The actor is gone. */
+  /** Called once the actor has stopped, to release its scheduling resources. */
   remove(): void;
 }
 
@@ -21,7 +22,7 @@ export interface RuntimeOptions {
   readonly onDeadLetter: (letter: DeadLetter) => void;
   /** Called when an actor throws any other error. The actor is then stopped. */
   readonly onCrash: (crash: ActorCrash) => void;
-  /** Calls back when nothing runs any more. */
+  /** Called at shutdown. Calls `done` once the scheduler has no more actor code to run. */
   readonly settle: (done: () => void) => void;
 }
 
@@ -75,7 +76,7 @@ export class ActorRuntime implements ActorHost {
     this.#options.settle(done);
   }
 
-  // ---- for cells ----------------------------------------------------------------------------------
+  // ---- methods that `Cell` calls ----
 
   makeBell(cell: AnyCell): Bell {
     return this.#options.makeBell(cell);
@@ -105,7 +106,8 @@ export class ActorRuntime implements ActorHost {
     const cell = new Cell(this, parent, options);
     siblings.set(options.name, cell);
     this.#cells.add(cell);
-    // The first turn makes the initial state, so that a throw there stops the child, not the parent.
+    // Schedule the new actor's first turn, which calls `initialState`. If that were called here, an
+    // exception in it would crash the parent instead of the child.
     cell.bell.ring();
     return cell.self;
   }

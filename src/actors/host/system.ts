@@ -5,19 +5,25 @@
 import type { Completion, Outcome } from '../../util/errors.ts';
 
 /**
- * Synchronous: a returned promise is an assertion failure. Runs to completion, never inside the
- * `tell` that caused it. State is stored first, then the effects asked for by `context.effect` run.
+ * An actor's message handler, which returns the actor's next state. It must be synchronous: a
+ * returned promise is an assertion failure. It runs to completion, and never inside the `tell` that
+ * sent the message. The new state is stored first, and then the callbacks passed to
+ * `context.effect` run.
  */
 export type Behavior<S, M> = (state: S, message: M, context: ActorContext<M>) => S;
 
-/** The sender must handle `full` and `dead`; each message type documents how. */
+/**
+ * The result of sending a message: queued, refused because the mailbox is `full`, or refused
+ * because the actor has stopped (`dead`). The sender must handle both refusals.
+ */
 export type TellResult = 'accepted' | 'full' | 'dead';
 
 export interface ActorRef<M> {
-  /** `/node/link-b/stream-3` */
+  /** The actor's position in the actor tree, such as `/node/link-b/stream-3`. */
   readonly path: string;
   /**
-   * Distinguishes actors with the same path. A message to an earlier incarnation is a dead letter.
+   * Distinguishes this actor from earlier actors that had the same path. A message sent to an
+   * earlier one is not delivered, and is counted as a dead letter.
    */
   readonly incarnation: number;
   tell(message: M): TellResult;
@@ -27,7 +33,10 @@ export interface SpawnOptions<S, M> {
   readonly name: string;
   readonly behavior: Behavior<S, M>;
   readonly initialState: (context: ActorContext<M>) => S;
-  /** The most ordinary messages that may wait. Completions, timers and terminated do not count. */
+  /**
+   * The maximum number of queued messages sent with `tell`. Results of the actor's own requests,
+   * timer messages and termination notices do not count, and are never refused.
+   */
   readonly mailboxLimit: number;
   /** Runs once when the actor stops, whatever the reason, after its children stopped. */
   readonly onStop?: (state: S) => void;
@@ -42,15 +51,22 @@ export interface ActorContext<M> {
   /** Queues one message when `ref` has terminated. A full mailbox never refuses that message. */
   watch<M2>(ref: ActorRef<M2>, toMessage: (terminated: Terminated) => M): void;
   /**
-   * Returns a callback for a port's result. Its message is accepted even when the mailbox is full.
+   * Returns a callback for the result of one asynchronous operation. The callback turns the result
+   * into a message to this actor, which is accepted even when the mailbox is full.
    */
   completion<T>(toMessage: (outcome: Outcome<T>) => M): Completion<T>;
-  /** A callback for repeated reports. Each is an ordinary message, which a full mailbox refuses. */
+  /**
+   * Returns a callback for repeated events. The callback sends each event to this actor as an
+   * ordinary message, which is refused if the mailbox is full.
+   */
   listener<T>(toMessage: (event: T) => M): (event: T) => TellResult;
-  /** Replaces a timer of the same id. A cancelled or replaced timer never fires, even if queued. */
+  /**
+   * Delivers `message` to this actor at time `atUs`, replacing any timer with the same id. A
+   * cancelled or replaced timer is never delivered, even if its message is already queued.
+   */
   setTimer(id: string, atUs: number, message: M): void;
   cancelTimer(id: string): void;
-  /** Runs after this behaviour returned and its state was stored. */
+  /** Defers `run` until the current message handler has returned and its new state is stored. */
   effect(run: () => void): void;
 }
 
@@ -68,7 +84,7 @@ export interface DeadLetter {
 }
 
 export interface ActorHost {
-  /** Spawns at the root. */
+  /** Spawns a top-level actor, which has no parent. */
   spawn<S, M>(options: SpawnOptions<S, M>): ActorRef<M>;
   stop<M>(ref: ActorRef<M>): void;
   counters(): ActorHostCounters;

@@ -68,7 +68,7 @@ export class Admission {
     });
   }
 
-  /** Incoming and outgoing migrations count against the same limit. */
+  /** Whether this host is at its limit of concurrent migrations, incoming and outgoing together. */
   isFull(): boolean {
     return this.#sessions.size >= this.#options.maxConcurrentMigrations;
   }
@@ -82,8 +82,8 @@ export function limitReached(host: string, max: number): DwcpError {
 }
 
 /**
- * Used instead of "not connected" when the quorum is lost, because bringing back only the
- * destination might not help.
+ * The error for a migration that is refused because the cluster has no quorum. It is reported even
+ * if the destination is also disconnected, because bringing back only that host might not help.
  */
 export function noMajority(guestName: string, problem: string): DwcpError {
   const what = `"${guestName}" stays here: ${problem}`;
@@ -93,8 +93,8 @@ export function noMajority(guestName: string, problem: string): DwcpError {
 }
 
 /**
- * The VM's name stays blocked while its process is unresponsive. Otherwise a paused older copy that
- * answers later could be mistaken for the new VM and resumed.
+ * The error for a VM name that belongs to an unresponsive process on this host. The name must not
+ * be reused: if that process answered later, it could be mistaken for the new VM and resumed.
  */
 export function mayRun(guestName: string, host: string, pid: number): DwcpError {
   const what = `"${guestName}" may already be running on "${host}": its process ${pid} does not answer`;

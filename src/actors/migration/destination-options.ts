@@ -12,7 +12,8 @@ export interface DestinationSpec {
   readonly from: string;
   readonly begin: DestinationBeginning;
   /**
-   * The live VM process, fully or partly received, that was left from before the agent restarted.
+   * When a migration is recovered after an agent restart: the process of the fully or partly
+   * received VM, if it is still alive. Otherwise null.
    */
   readonly arrived: Guest | null;
 }

@@ -60,11 +60,11 @@ export class DestinationSession {
   readonly #shell: MigrationShell<DestinationMessage>;
   readonly #end: OpenEnd;
   #incoming: IncomingGuest | null = null;
-  /** The VM left from before the agent restarted, until `#incoming` takes it over. */
+  /** The VM process recovered after an agent restart, until `#incoming` takes it over. */
   #left: Guest | null;
   /**
-   * The return-path bytes of the current incoming VM, kept for retransmission. Each new VM process
-   * gets a new log.
+   * The bytes that the destination QEMU sent back to the source (QEMU's return path), kept for
+   * retransmission until they are acknowledged. Each new QEMU process gets a new buffer.
    */
   #returns = new ReturnLog();
   #round = 0;
@@ -79,7 +79,8 @@ export class DestinationSession {
     this.#shell = new MigrationShell(migrationId, link, options);
     this.#machine = new DestinationMachine({ migrationId, self: to, from, begin });
     this.#step({ type: 'start' }, context);
-    // The `prepare` entry may have been applied before this session existed.
+    // Pass in the VM's current ownership, because the migration's `prepare` entry in the replicated
+    // log may have been applied before this session existed.
     const vm = options.ownership.get(this.#guestName);
     this.#step({ type: 'applied', vm }, context);
   }
@@ -103,8 +104,8 @@ export class DestinationSession {
         return this.#applied(message.vm, context);
       case 'discardCopy':
       case 'claimed':
-        // Claims concern only a frozen source. The fate of an incoming VM is decided by its commit
-        // entry.
+        // An operator's forced takeover of a VM (a claim) affects only source sessions. Whether an
+        // incoming VM may run is decided by the migration's commit entry in the replicated log.
         return;
       case 'input':
         return this.#step(message.input, context);
@@ -147,7 +148,10 @@ export class DestinationSession {
     this.#step(input, context);
   }
 
-  /** The source sends `returnTaken` before `reattach`, so only the missing bytes are resent. */
+  /**
+   * Handles acknowledgements of QEMU's return-path bytes, and resends the unacknowledged bytes when
+   * the source reconnects (`reattach`). The source sends its acknowledgement first.
+   */
   #onReturnPath({ returnTaken, reattach }: dwcp.IEnvelope, context: Context): void {
     if (returnTaken && !this.#returns.taken(returnTaken.bytes ?? 0)) {
       const error = new DwcpError(
@@ -262,9 +266,7 @@ export class DestinationSession {
     context.effect(() => hypervisor.prepareIncoming(options, this.#end.opening(done)));
   }
 
-  /**
-   * Closes the old receiver first, so that its chunks still in flight cannot be written any more.
-   */
+  /** Reopens an interrupted migration. The old receiver is closed first, to stop late writes. */
   #resumeIncoming(terms: MigrationTerms, context: Context): void {
     const done = context.completion<IncomingGuest>((outcome) => ({ type: 'incoming', outcome }));
     const options = this.#incomingOptions(terms, context);
@@ -306,7 +308,8 @@ export class DestinationSession {
       mayPostcopy: terms.allowPostcopy,
       onFailure: (error) => void onFailure(error),
       onReplaced: (reference, reason) => {
-        // If this message were lost, the arrival record would name a dead process.
+        // Fail the migration if our mailbox refuses this news, because the stored record of the
+        // incoming VM would otherwise name the replaced, dead process.
         if (onReplaced({ reference, reason }) !== 'accepted') void onFailure(replacementLost());
       },
       onReturn: (data) => {
@@ -315,7 +318,7 @@ export class DestinationSession {
     };
   }
 
-  /** Precondition: the commit is applied. */
+  /** Resumes the received VM. The log must already have committed the migration. */
   #resume(context: Context): void {
     const done = context.completion<Guest>((outcome) => ({
       type: 'running',
@@ -326,7 +329,7 @@ export class DestinationSession {
     context.effect(() => (left ? resumeLeft(left, done) : prepared(this.#incoming).resume(done)));
   }
 
-  /** Precondition: the commit is applied. A kind of guest without `arrivePaused` is resumed. */
+  /** Once the migration is committed, takes the VM over paused. Resumes it if unsupported. */
   #arriveHeld(context: Context): void {
     const arrived = this.#left ?? prepared(this.#incoming);
     if (arrived.arrivePaused === undefined) return this.#resume(context);

@@ -19,8 +19,8 @@ import { decodeMessage, encodeTerms, sessionPath } from './wire.ts';
 /** Concurrent dry runs are limited because each one starts a process at its destination. */
 export const DRY_RUNS_MAX = 16;
 /**
- * Longer than the 20 s that a QEMU may take to start, and shorter than the command line's timeout
- * of 30 s.
+ * The timeout of a dry run. It is longer than the 20 s that QEMU may take to start, and shorter
+ * than the command line's timeout of 30 s.
  */
 const ANSWER_WITHIN_US = 25_000_000;
 const LINK_LOOK_US = 100_000;
@@ -29,7 +29,7 @@ interface DryRunCommand {
   readonly step: 'begin';
   readonly guestName: string;
   readonly options: MigrateOptions;
-  /** The link's measured rate. 0 when unknown. */
+  /** The measured bandwidth of the link to the destination, or 0 if it is unknown. */
   readonly linkBytesPerSec: number;
   readonly done: Completion<MoveCheck>;
 }
@@ -82,7 +82,8 @@ export class DryRuns {
     if (reply.value?.type !== 'prepareReply') return;
     const { outcome } = reply.value;
     if (!outcome.ok) return this.#end(run, outcome, context);
-    // The check went over the control channel, which may be up while a firewall blocks the memory streams.
+    // The destination's reply came over the control connection. Also fail if the separate
+    // connections that carry memory have a problem, such as a firewall that blocks their port.
     const trouble = this.#host.view.problems.get(peer);
     if (trouble !== undefined) return this.#end(run, failed(trouble), context);
     const wouldWait = outcome.value['isFull'] === true || this.#parts.admission.isFull();

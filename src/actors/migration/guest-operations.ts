@@ -52,7 +52,10 @@ export function resumeLeft(guest: Guest, done: Completion<Guest>): void {
   );
 }
 
-/** After an agent restart there is no outgoing migration, and only QEMU knows how far post-copy got. */
+/**
+ * Runs the post-copy phase until the source has sent all memory. After an agent restart `outgoing`
+ * is null, so this only asks QEMU whether post-copy had already finished.
+ */
 export function runPostcopy(
   outgoing: OutgoingMigration | null,
   { guest, terms, from }: SourceSessionOptions,

@@ -1,4 +1,7 @@
-/** The inbox routes a peer's envelope to its session, starts a session, or answers directly. */
+/**
+ * The dependencies of `NodeInbox`, which handles migration messages from peers: it passes each to
+ * the migration's session actor, starts a new session, or replies itself.
+ */
 
 import type { dwcp } from '#wire';
 import type { MigrationMessage, MigrationTerms } from '../../protocols/migration/types.ts';

@@ -4,7 +4,7 @@ import type { Random } from '../../ports/random.ts';
 
 export interface MigrationIds {
   readonly migrationId: string;
-  /** The same id as a number, for the data plane. */
+  /** `migrationId` as a number, which identifies the migration in the native transfer code. */
   readonly transferId: number;
 }
 

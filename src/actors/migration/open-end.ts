@@ -1,6 +1,6 @@
 /**
- * Tracks a session's incoming or outgoing migration, so that it can be detached when the node
- * stops. Its sockets and mappings would otherwise keep the process alive.
+ * One side of a migration, incoming or outgoing. `OpenEnd` remembers it in order to call `detach`
+ * when the node stops, because its sockets and mappings would otherwise keep the process alive.
  */
 import type { Completion } from '../../util/errors.ts';
 

@@ -34,7 +34,8 @@ export function added(now: TransferProgress, before: TransferProgress): Transfer
 }
 
 /**
- * The weight of the newest sample. At ten samples a second, the average covers about half a second.
+ * The weight of the newest sample in the moving average of the throughput. At ten samples a second,
+ * the average covers about half a second.
  */
 const SMOOTHING = 0.2;
 
@@ -105,7 +106,10 @@ const SOURCE_PHASES: Readonly<Record<SourcePhase, MigrationPhase>> = {
   finished: 'completed',
 };
 
-/** The phase that users see. `failure` tells a cancelled migration from a failed migration. */
+/**
+ * Maps the source's internal phase to the phase that users see. A migration that failed with
+ * `ERR_DWCP_CANCELLED` is shown as cancelled.
+ */
 export function publicPhase(phase: SourcePhase, failure: DwcpError | null): MigrationPhase {
   const told = SOURCE_PHASES[phase];
   return told === 'failed' && failure?.code === 'ERR_DWCP_CANCELLED' ? 'cancelled' : told;

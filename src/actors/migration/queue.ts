@@ -13,7 +13,7 @@ import { faultOf, NO_TRANSFER } from './progress.ts';
 import { encodeWaiting, type WaitingRecord, waitingKey } from './records.ts';
 import type { SessionTable } from './sessions.ts';
 
-/** More than the number of VMs on any one host. */
+/** The maximum length of the queue. It exceeds the number of VMs on any one host. */
 export const WAITING_MAX = 1_000;
 /**
  * The delays before a busy destination is asked again. They differ so that two hosts that migrate
@@ -26,12 +26,16 @@ const RETRY_OTHER_US = 800_000;
  * reconnect after a restart.
  */
 const CUT_MS_MIN = 15_000;
-/** How long a node that has just started waits for its cluster. `adopt` waits equally long. */
+/**
+ * For this long after the node starts, a requested migration waits for a quorum and for the link to
+ * its destination, instead of failing.
+ */
 const STARTING_US = 10_000_000;
 
 /**
- * `running`: the migration has a session, or is about to get one. `refused`: the destination was
- * busy, and the session is about to end.
+ * The state of a migration in the queue. `running`: it has a session actor, or is about to get one.
+ * `refused`: the destination was busy, and the migration will wait again once its session has
+ * ended.
  */
 type Stage = 'waiting' | 'running' | 'refused';
 
@@ -42,7 +46,10 @@ interface QueuedMigration {
   readonly place: number;
   /** The attempt number, from 1. Each refusal by a busy destination adds 1. */
   attempt: number;
-  /** The migration had to wait, so its status was published and its record stored. */
+  /**
+   * True if the migration could not begin at once, so that its status was published and it was
+   * stored on disk.
+   */
   isShown: boolean;
   /** When the destination or the quorum became unreachable. */
   cutAtUs: number | null;
@@ -58,7 +65,10 @@ export interface MigrationQueueParts {
   readonly startedAtUs: number;
   readonly admission: Admission;
   readonly sessions: SessionTable;
-  /** True until the log confirms the VM's owner and the end of any earlier migration. */
+  /**
+   * True while the replicated log has not yet confirmed the VM's owner, or still shows an earlier
+   * migration of the VM. A new migration must wait until then.
+   */
   readonly isUnsettled: (guestName: string) => boolean;
   readonly begin: (command: MigrateCommand, context: NodeContext) => void;
 }
@@ -135,7 +145,10 @@ export class MigrationQueue {
     }
   }
 
-  /** The migration's current command and its session id. Null if it was cancelled meanwhile. */
+  /**
+   * Returns the request of a migration that has begun, and the id of its current attempt. Returns
+   * null if the migration was cancelled meanwhile.
+   */
   begun(migrationId: string): { readonly command: MigrateCommand; readonly id: string } | null {
     const move = this.#moves.get(migrationId);
     return move ? { command: move.command, id: attemptId(migrationId, move.attempt) } : null;
@@ -150,7 +163,10 @@ export class MigrationQueue {
     return true;
   }
 
-  /** Returns true if the migration is back in the queue. */
+  /**
+   * Called when a migration's session actor has ended. Returns true if the migration was put back
+   * in the queue because its destination was busy.
+   */
   sessionEnded(migrationId: string, peer: string | null, context: NodeContext): boolean {
     const move = this.#moves.get(migrationId);
     if (move?.stage === 'refused') {
@@ -191,7 +207,9 @@ export class MigrationQueue {
     return true;
   }
 
-  /** Fails a migration that has no session. */
+  /**
+   * Removes a migration from the queue and fails it with `error`. It must have no session actor.
+   */
   settle(migrationId: string, error: DwcpError, context: NodeContext): void {
     const move = this.#moves.get(migrationId);
     if (move === undefined) return;
@@ -223,7 +241,7 @@ export class MigrationQueue {
     return [...this.#moves.values()].filter(({ stage }) => stage === 'waiting');
   }
 
-  /** Refuses a VM that already has a migration in the queue. Null otherwise. */
+  /** Returns an error if the VM already has a migration in the queue, and null otherwise. */
   #asQueued({ guestName, mayWait }: MigrateCommand): DwcpError | null {
     const earlier = [...this.#moves.values()].find((move) => move.command.guestName === guestName);
     if (earlier === undefined) return null;
@@ -254,8 +272,8 @@ export class MigrationQueue {
   }
 
   /**
-   * Whether the refusal may be temporary. A queued migration survives any link outage that a
-   * running migration would survive.
+   * Whether a queued migration should keep waiting despite this error, because the cause may be
+   * temporary. It waits out any link outage that a running migration would survive.
    */
   #mayPass({ code }: DwcpError, move: QueuedMigration, context: NodeContext): boolean {
     const { view, resumeGraceMs } = this.#parts.options;

@@ -50,7 +50,7 @@ export function decodeOutgoing(record: StoredRecord): OutgoingRecord {
   return { to, terms: terms(record, fields), reference: reference(record, fields) };
 }
 
-/** Stored terms get the same checks as terms from a peer. */
+/** Decodes a record's migration parameters, and validates them as if a peer had sent them. */
 function terms(record: StoredRecord, fields: Fields): MigrationTerms {
   const value = fields['terms'];
   if (typeof value !== 'object' || value === null) throw damaged(record, 'terms');

@@ -30,7 +30,10 @@ export interface Session {
   /** True for a source that continues pre-copy rounds from before an agent restart. */
   readonly isResumed: boolean;
   readonly done: Completion<MigrationReceipt> | null;
-  /** The state of the source's frozen copy. Absent at a destination. */
+  /**
+   * Returns the state of the VM's copy on this host, which is frozen at switchover. Absent for an
+   * incoming migration.
+   */
   readonly copy?: () => FrozenCopy;
 }
 
@@ -46,7 +49,10 @@ export class SessionTable {
   readonly #guests: GuestTable;
   readonly #links: LinkTable;
   readonly #sessions = new Map<string, Session>();
-  /** Migrations that have begun but have no session yet. */
+  /**
+   * The ids of migrations that have left the queue but have no session actor yet. They already
+   * count against the limit of concurrent migrations.
+   */
   readonly #expected = new Set<string>();
 
   constructor(options: NodeActorOptions, guests: GuestTable, links: LinkTable) {

@@ -29,9 +29,9 @@ export type SessionCommand =
   | { readonly type: 'cancel'; readonly done: Completion<void> }
   /** This host applied a log entry about the VM. */
   | { readonly type: 'applied'; readonly vm: VmOwnership | null }
-  /** An operator wants the frozen copy of a committed migration destroyed. */
+  /** An operator asked to kill the frozen source VM of a migration that has already committed. */
   | { readonly type: 'discardCopy' }
-  /** This host owns the guest by an operator's claim. */
+  /** An operator forcibly made this host the VM's owner, with `dwcp vm claim`. */
   | { readonly type: 'claimed'; readonly operator: string; readonly resumeCopy?: boolean };
 
 export type LinkNews =
@@ -55,7 +55,10 @@ export type SessionLog = (what: string, reason: string) => void;
 export interface SessionParts {
   readonly storage: Storage;
   readonly ownership: Ownership;
-  /** Proposes the command until it is applied, even after the session ends. */
+  /**
+   * Proposes the command to the replicated log, and retries until it is applied, even after the
+   * session has ended.
+   */
   readonly insist: (command: OwnershipCommand) => void;
   readonly log: SessionLog;
 }
@@ -161,8 +164,8 @@ export class MigrationShell<M> {
   }
 
   /**
-   * The message is dropped if the link is down or its mailbox is full. The state machines then
-   * retry or time out.
+   * Sends a message to the migration's other host. The message is dropped if the link is down or
+   * its mailbox is full; the migration's state machines then retry or time out.
    */
   sendEnvelope(envelope: dwcp.IEnvelope): void {
     this.link?.link.tell({ type: 'send', envelope });

@@ -8,8 +8,8 @@ import type { SessionLink, SessionParts, SessionStatus } from './shell.ts';
 
 export interface SourceSpec extends SourceMove {
   /**
-   * Null when the frozen VM's process is gone, so that the session only has to resolve its stored
-   * record.
+   * The VM to migrate. Null if the migration is recovered after an agent restart and the VM's
+   * process is gone; the session then only determines the outcome and removes its stored record.
    */
   readonly guest: Guest | null;
   /** If the destination is busy, the migration is queued again instead of failing. */

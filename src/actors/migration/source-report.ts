@@ -56,7 +56,10 @@ export class SourceReport {
     this.#outgoing = outgoing;
   }
 
-  /** The downtime ends with the first step after which the guest runs again. */
+  /**
+   * Called after each step of the state machine. Records the downtime at the first step after which
+   * the VM runs again, on either host.
+   */
   stepped(nowUs: number): void {
     const { stoppedAtUs, phase } = this.#machine;
     if (stoppedAtUs === null || this.#stoppedMs !== 0 || !RUNS_AGAIN.has(phase)) return;

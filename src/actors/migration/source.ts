@@ -56,8 +56,8 @@ export class SourceSession {
   readonly #machine: SourceMachine;
   readonly #shell: MigrationShell<SourceMessage>;
   /**
-   * Reassembles the return path. Null while no outgoing migration is open; bytes that arrive then
-   * belong to the previous attempt.
+   * Reassembles the bytes that the destination QEMU sends back (QEMU's return path). Null while no
+   * outgoing migration is open; bytes that arrive then belong to the previous attempt.
    */
   #returns: ReturnReader | null = null;
   readonly #end = new OpenEnd();
@@ -119,8 +119,8 @@ export class SourceSession {
   }
 
   /**
-   * Runs before every message, so that the state machine never judges a proposal's result against
-   * an outdated history.
+   * Passes the VM's ownership history to the state machine if it has changed. This runs before
+   * every message, so that a reply from the log is never judged against an outdated history.
    */
   #readHistory(context: Context): void {
     const history = this.#options.ownership.history(this.#options.terms.guestName);
@@ -339,7 +339,10 @@ export class SourceSession {
     done(failed(sourceGone(this.#options.terms.guestName)));
   }
 
-  /** After an agent restart there is no outgoing migration, so the frozen VM is killed directly. */
+  /**
+   * Kills the source VM after a migration. After an agent restart `#outgoing` is null, so the VM is
+   * killed through its own handle.
+   */
   #destroySource(done: Completion<void>): void {
     if (this.#outgoing !== null) return this.#outgoing.destroySource(done);
     if (this.#options.guest !== null) return this.#options.guest.kill(done);
@@ -365,7 +368,7 @@ export class SourceSession {
     context.stop(context.self);
   }
 
-  /** Whether the migration returns to the queue. Such a refusal is not published as a failure. */
+  /** Whether the busy destination refused the migration and it will be queued again. */
   #triesAgain(error: DwcpError | null): boolean {
     const isRefusal = error?.code === 'ERR_DWCP_LIMIT';
     return this.#isPeerFull && isRefusal && this.#options.mayWait === true;

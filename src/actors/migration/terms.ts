@@ -56,7 +56,10 @@ export function termsOf(
   });
 }
 
-/** Memory and the used part of the disks: the most that a first round sends. */
+/**
+ * The size of the VM's memory plus the used part of its disks, which is the most that the first
+ * pre-copy round can send.
+ */
 export function bytesOf({ memoryBytes, disks = [] }: MigrationTerms): number {
   return disks.reduce((sum, { usedBytes }) => sum + usedBytes, memoryBytes);
 }
@@ -69,7 +72,7 @@ export function descriptionOf(terms: MigrationTerms): GuestDescription {
     memoryBytes: terms.memoryBytes,
     pageBytes: terms.pageBytes,
     machine: terms.machine,
-    // Checked when the request was decoded.
+    // `launchJson` was validated when the source's request was decoded.
     launch: JSON.parse(terms.launchJson) as GuestDescription['launch'],
     ...(terms.disks === undefined ? {} : { disks: terms.disks }),
   };

@@ -134,8 +134,8 @@ export function encodeTerms(terms: MigrationTerms): dwcp.IPrepareRequest {
 }
 
 /**
- * Returns null for payloads that do not concern the state machines, such as the link's own
- * messages.
+ * Decodes and validates a migration message from a peer. The result is null if the envelope holds
+ * none of the messages that the migration's state machines handle.
  */
 export function decodeMessage(
   migrationId: string,
@@ -331,8 +331,8 @@ function json(text: string): Readonly<Record<string, unknown>> {
 }
 
 /**
- * Caps the grace period, so that an unreachable source ties up this host's memory for at most an
- * hour.
+ * Validates how long the source asks us to wait for a broken link, and caps it, so that an
+ * unreachable source ties up this host's memory for at most an hour.
  */
 function resumeGrace(value: number | null | undefined): number {
   return Math.min(RESUME_GRACE_MS_MAX, integer(value, 'resumeGraceMs'));

@@ -15,7 +15,10 @@ import type { OffNotes } from './custody/off-notes.ts';
 import type { NodeMessage } from './messages.ts';
 import type { NodeView } from './view.ts';
 
-/** An election takes under a second, but links may need several seconds to come up. */
+/**
+ * How long to wait for the replicated log to register a VM. A leader election takes under a second,
+ * but the links between hosts may need several seconds to come up.
+ */
 const REGISTER_TIMEOUT_MS = 10_000;
 const ENDED: ReadonlySet<string> = new Set(['completed', 'failed', 'cancelled']);
 
@@ -38,7 +41,10 @@ export interface Candidate {
   readonly adoptsProcess?: boolean;
 }
 
-/** `isKnownOff`: no other process of the VM can run here, so a failed adoption may free the name. */
+/**
+ * The result of registering a VM in the replicated log. `isKnownOff` means that no other process of
+ * the VM can be running here, so the VM may be unregistered again if its adoption fails.
+ */
 interface Registered {
   readonly epoch: number;
   readonly isKnownOff: boolean;
@@ -58,8 +64,8 @@ export class Adoption {
     const { name } = candidate;
     const { host, view } = this.#parts;
     const pid = view.silent.get(name);
-    // The log already names this host as the owner of an unresponsive VM, so it would not prevent a
-    // second copy.
+    // Refuse if an unresponsive process of this VM exists here. Registering in the log would not
+    // prevent a second copy, because the log already names this host as the owner.
     if (pid !== undefined) return done(failed(mayRun(name, host, pid)));
     if (this.#names.has(name) || view.guests.has(name)) {
       return done(failed(guestState(`"${name}" is already managed here`)));
@@ -105,7 +111,8 @@ export class Adoption {
     if (verdict === 'mayRun' && !isConfirmedOff && logged.owner === host) {
       return done(failed(unrecorded(vm, host)));
     }
-    // Block starts until the log answers: the pending `unregister` would remove the new VM's entry.
+    // Keep a VM of this name from starting until the log answers, because the pending `unregister`
+    // would remove the new VM's log entry.
     this.#names.add(vm);
     ownership.propose({ type: 'unregister', vm, host, epoch: logged.epoch }, null, (answered) => {
       this.#names.delete(vm);
@@ -120,7 +127,8 @@ export class Adoption {
       const entry = entryOf(vm, host, answered);
       if (!entry.ok) return done(entry);
       const { epoch } = entry.value;
-      // The `unregister` for an earlier process of the VM may have been applied right after this
+      // If the VM's epoch in the log is no longer the one just returned, register again: an
+      // `unregister` for an earlier process of the VM may have been applied right after this
       // registration.
       const verdict = ownership.get(vm)?.epoch === epoch ? this.#verdict(entry.value) : 'renew';
       if (verdict === 'migrating' || this.#isArriving(vm)) {
@@ -145,8 +153,8 @@ export class Adoption {
   }
 
   /**
-   * Needed because the log names the destination as owner before the destination starts managing
-   * the VM.
+   * Whether the VM is being migrated to this host. The log alone cannot tell, because it names the
+   * destination as owner before the destination starts managing the VM.
    */
   #isArriving(vm: string): boolean {
     return [...this.#parts.view.migrations.values()].some(({ guest, side, phase }) => {
@@ -168,8 +176,9 @@ export class Adoption {
   }
 
   /**
-   * Undoes `open`. If a started process cannot be killed, the VM stays registered and no longer
-   * counts as known to be off.
+   * Undoes a failed adoption: detaches from a process that was already running, or kills one that
+   * the adoption started. If the kill fails, the VM stays registered and is assumed to be possibly
+   * running.
    */
   #takeBack({ name, adoptsProcess }: Candidate, guest: Guest, done: Completion<void>): void {
     if (adoptsProcess === true) {
@@ -185,7 +194,10 @@ export class Adoption {
     });
   }
 
-  /** The proposal has no timeout, because the name of a VM that never ran must not stay taken. */
+  /**
+   * Removes the VM from the replicated log after a failed adoption. The proposal has no timeout,
+   * because the name of a VM that never ran must not stay taken.
+   */
   #unregister(vm: string, epoch: number): void {
     const { host, ownership, offNotes } = this.#parts;
     offNotes.ended(vm, epoch);

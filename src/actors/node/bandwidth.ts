@@ -26,7 +26,7 @@ export class BandwidthTable {
     this.#default = defaultBytesPerSec;
   }
 
-  /** The limit outlives the link, and applies again when the peer reconnects. */
+  /** Sets the bandwidth limit for a peer. It is kept across disconnections. */
   setPeer(peer: string, bytesPerSec: number): void {
     this.#ofPeer.set(peer, bytesPerSec);
     this.apply(peer);

@@ -59,7 +59,10 @@ export class LinkGovernor {
     this.#later(context);
   }
 
-  /** Busy links share the cap equally. An idle link gets the share that it would have if it became busy. */
+  /**
+   * Divides the total bandwidth `cap` equally among the links that are sending. An idle link gets
+   * the share that it would have if it began to send.
+   */
   #deal(cap: number, sent: readonly { readonly peer: string; readonly bytes: number }[]): void {
     const busy = sent.filter(({ bytes }) => bytes > 0).length;
     for (const { peer, bytes } of sent) {

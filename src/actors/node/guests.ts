@@ -21,9 +21,9 @@ import { type NodeActorOptions, reportFault } from './options.ts';
 
 export interface ManagedGuest {
   readonly guest: Guest;
-  /** The epoch in which this host owns the VM, according to the log. */
+  /** The VM's ownership epoch according to the replicated log. It rises with each new owner. */
   epoch: number;
-  /** The epoch in the guest's stored record. */
+  /** The ownership epoch in the VM's record on disk, which may lag behind `epoch`. */
   recordedEpoch: number;
   /** The VM's current outgoing migration, or null. */
   migrationId: string | null;
@@ -31,16 +31,16 @@ export interface ManagedGuest {
   /** An operator asked to stop the VM, so its exit is not reported as a fault. */
   isStopping?: true;
   /**
-   * Ownership was confirmed during a migration, so the VM may still have to be resumed if the
-   * migration fails.
+   * True if the log confirmed this host as owner while the VM was migrating. The VM could not be
+   * resumed then, so it may still have to be resumed if the migration fails.
    */
   needsResume: boolean;
 }
 
 const POLL_INTERVAL_US = 200_000;
 /**
- * The limit on unanswered polls. More would fill a hung QEMU's command queue and block the command
- * that resumes the VM.
+ * The maximum number of unanswered state polls per VM. More would fill a hung QEMU's command queue
+ * and block the command that resumes the VM.
  */
 const OPEN_LOOKS_MAX = 4;
 /** How long `release` waits for the log. It succeeds even if the log has not answered by then. */
@@ -87,8 +87,8 @@ export class GuestTable {
   }
 
   /**
-   * Runs `next` as an effect, once the VM's current images are reported to the log or the report
-   * has timed out.
+   * Reports the VM's current disk images to the replicated log, and calls `next` once the log has
+   * answered or the report has timed out. A migrating VM is not reported.
    */
   afterReport(name: string, next: () => void, context: NodeContext): void {
     const managed = this.#guests.get(name);
@@ -96,7 +96,9 @@ export class GuestTable {
     else context.effect(next);
   }
 
-  /** Precondition: according to the log, this host owns the VM in `epoch`. */
+  /**
+   * Starts managing a VM and stores its record. The log must name this host as owner in `epoch`.
+   */
   adopt(guest: Guest, epoch: number, done: Completion<string>, context: NodeContext): void {
     const { name } = guest.reference;
     if (this.#guests.has(name)) {
@@ -106,8 +108,8 @@ export class GuestTable {
       return context.effect(() => done(failed(error)));
     }
     const noted = context.completion<void>((outcome) => ({ type: 'noted', guest, outcome, done }));
-    // Write the VM's record before dropping its off note, so that a crash leaves at least one of
-    // them.
+    // `#track` deletes the stored note that says that the VM is off. Write the VM's record first,
+    // so that a crash in between leaves at least one of the two.
     context.effect(() => this.#store(guest, epoch, noted));
     this.#track(guest, epoch, 'running', context);
   }
@@ -146,10 +148,10 @@ export class GuestTable {
   }
 
   /**
-   * Frees the name of a VM that has exited or was released. An off note replaces the VM's record
-   * until the log has applied the `unregister`, which may happen only after this agent restarts.
-   * The record is removed before the log is told, because a restarted agent kills any recorded VM
-   * that the log does not know, and a released VM must survive.
+   * Frees the name of a VM that has exited or was released. The VM's stored record is replaced by a
+   * note that it is off, which is kept until the log has applied the `unregister`, possibly after
+   * an agent restart. The record is removed before the log is told, because a restarted agent kills
+   * any recorded VM that the log does not know, and a released VM must survive.
    */
   ended(name: string, epoch: number, context: NodeContext, onReleased?: () => void): void {
     const { offNotes, storage } = this.#options;
@@ -167,7 +169,9 @@ export class GuestTable {
     const unregister = { type: 'unregister', vm: name, host, epoch } as const;
     if (onReleased === undefined) return this.#insist(unregister, context);
     if (!outcome.ok) {
-      // Keep the VM registered, so that a restarted agent manages it again instead of killing it.
+      // The VM's record could not be removed, so keep the VM registered in the log. A restarted
+      // agent then manages it again, whereas it would kill a recorded VM that the log does not
+      // know.
       reportFault(this.#options, outcome.error);
       return context.effect(onReleased);
     }
@@ -185,7 +189,10 @@ export class GuestTable {
     this.#track(guest, epoch, state, context);
   }
 
-  /** An agent on an emptied or restored data directory must not kill a VM merely because it lacks the record. */
+  /**
+   * Marks the VM so that the startup cleanup of orphaned processes never kills it, even if its
+   * record is missing because the data directory was emptied or restored from a backup.
+   */
   #protect({ reference }: Guest, context: NodeContext): void {
     context.effect(() => this.#options.hypervisors.get(reference.kind)?.protect?.(reference));
   }
@@ -203,8 +210,8 @@ export class GuestTable {
   }
 
   /**
-   * Reports the arrived VM to the log immediately, because the source keeps its frozen copy until
-   * it learns that the VM runs here.
+   * Starts managing a VM that was migrated here. The log is told at once that the VM runs, because
+   * the source host keeps its frozen copy until it learns that.
    */
   received(guest: Guest, epoch: number, state: GuestState, context: NodeContext): void {
     this.manage(guest, epoch, context, state);
@@ -219,7 +226,10 @@ export class GuestTable {
     this.#options.view.endedInMigration.delete(name);
   }
 
-  /** Called when a migration ends with the guest still here. An exit during the migration is handled now. */
+  /**
+   * Called when a migration has failed and the VM stays on this host. If the VM's process exited
+   * during the migration, the cleanup that was postponed then happens now.
+   */
   stayed(name: string, context: NodeContext): void {
     const managed = this.#guests.get(name);
     if (managed === undefined) return;
@@ -248,8 +258,9 @@ export class GuestTable {
   }
 
   /**
-   * Checks again for a migration, because a slow QEMU may answer after one has begun. Resuming the
-   * VM then would cancel that migration, or unfreeze its source copy.
+   * Resumes a VM whose ownership the log has confirmed, unless a migration began while QEMU was
+   * being asked for its state. Resuming would then cancel that migration, or unfreeze its source
+   * VM.
    */
   #resumeConfirmed(guest: Guest, context: NodeContext): void {
     const managed = this.#guests.get(guest.reference.name);
@@ -298,7 +309,7 @@ export class GuestTable {
     const managed = this.#guests.get(name);
     if (managed?.guest !== guest) return;
     this.#options.view.hideGuest(name);
-    // During a migration the cleanup waits for the session's end.
+    // If the VM is migrating, only note that it is gone. `stayed` cleans up if the migration fails.
     managed.isGone = true;
     if (managed.migrationId !== null) return void this.#options.view.endedInMigration.add(name);
     this.forget(name);
@@ -314,8 +325,8 @@ export class GuestTable {
   }
 
   /**
-   * Stores the new epoch after a claim or a registration changed it. With the old epoch, a
-   * restarted agent could not unregister the VM.
+   * Stores the VM's ownership epoch if it has changed, as it does when the VM is claimed or
+   * registered again. With the old epoch, a restarted agent could not unregister the VM.
    */
   #recordEpoch(managed: ManagedGuest, context: NodeContext): void {
     const { guest, epoch, recordedEpoch } = managed;

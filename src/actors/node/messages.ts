@@ -1,4 +1,7 @@
-/** The messages to the node's actor, from links, the public API, guests and sessions. */
+/**
+ * The messages that the node's actor receives from peer links, the public API, VMs and migration
+ * sessions.
+ */
 import type {
   ClaimReceipt,
   ClaimTerms,
@@ -45,10 +48,13 @@ export interface DescribedMove {
   readonly described: Outcome<GuestDescription>;
 }
 
-/** An operator's requests. A full mailbox gives the caller `ERR_DWCP_CLOSED`. */
+/**
+ * An operator's requests to the node's actor. If its mailbox is full, the request fails with
+ * `ERR_DWCP_CLOSED`.
+ */
 export type NodeCommand =
   | MigrateCommand
-  /** Precondition: according to the log, this host owns the VM in `epoch`. */
+  /** Starts managing a VM. The log must already name this host as its owner in `epoch`. */
   | {
       readonly type: 'adopt';
       readonly guest: Guest;
@@ -119,7 +125,7 @@ export interface RecordRemoved {
   readonly name: string;
   readonly epoch: number;
   readonly outcome: Outcome<void>;
-  /** Present for a guest that was released, and so still runs. */
+  /** Called when the removal is done. Set only for a released VM, which keeps running unmanaged. */
   readonly onReleased: (() => void) | undefined;
 }
 
@@ -183,7 +189,10 @@ export type LogReport =
   | Insisted
   | Confirmed
   | ClaimNews
-  /** A command that must still reach the log after its session has ended. */
+  /**
+   * Asks the node to propose a command to the replicated log until it is applied, even if the
+   * migration session that sent it has ended.
+   */
   | { readonly type: 'insist'; readonly command: OwnershipCommand }
   | { readonly type: 'insistAgain' }
   /** This host was removed from the cluster, and its node is about to stop. */

@@ -49,7 +49,10 @@ export class ModeTable {
     }
   }
 
-  /** Repeated whenever a link comes up, because the link may have missed the policy. */
+  /**
+   * Sends the operator's link mode for `peer` to its link. Called whenever the link comes up,
+   * because the mode may have been set while the link was down.
+   */
   apply(peer: string): void {
     const policy = this.#policies.get(peer);
     if (policy !== undefined) this.#links.setMode(peer, policy);
@@ -69,7 +72,10 @@ export class ModeTable {
     this.apply(peer);
   }
 
-  /** An unreadable record is reported as a fault and sets no mode. */
+  /**
+   * Restores a stored link mode, unless the operator has set a newer one since startup. An
+   * unreadable record is logged and ignored.
+   */
   #remember(key: string, value: Uint8Array): void {
     const peer = key.slice(PREFIX.length);
     const policy = policyIn(value);

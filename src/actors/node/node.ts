@@ -237,8 +237,8 @@ export class NodeState {
   #migrate(command: MigrateCommand, context: NodeContext): void {
     const refusal = this.#ownership.refusalToMigrate();
     if (refusal !== null) return context.effect(() => command.done(failed(refusal)));
-    // Report the VM's images now: if a snapshot was just taken, the destination might die before it
-    // can report it.
+    // Report the VM's disk images to the log before migrating. A recent snapshot may have changed
+    // them, and the destination might die before it can report them itself.
     this.#guests.afterReport(command.guestName, () => {}, context);
     if (!this.#ownership.postpones(command)) this.#queue.take(command, context);
   }
@@ -262,8 +262,8 @@ export class NodeState {
     this.#ownership.stayed(session.guestName, context);
     const managed = this.#guests.get(session.guestName);
     if (managed === undefined) return;
-    // The VM may have been paused ever since the agent crashed. The log decides whether it may
-    // resume.
+    // A migration that was interrupted by an agent crash may have left the VM paused. Ask the log
+    // who owns the VM; it is resumed only if this host still does.
     const mayBePaused = session.isResumed || managed.needsResume;
     if (mayBePaused) this.#ownership.confirm(managed.guest, context);
   }
@@ -282,7 +282,8 @@ export class NodeState {
   #recover(recovery: Recovery, context: NodeContext): void {
     const { id: host, offNotes } = this.#options;
     for (const error of recovery.faults) reportFault(this.#options, error);
-    // A crash may have left an off note next to the record of a live process.
+    // These VMs have a live process, so delete any stored note that says that they are off. A crash
+    // may have left such a note behind.
     for (const { reference } of recovery.silent) offNotes.drop(reference.name);
     for (const { guest } of recovery.guests) offNotes.drop(guest.reference.name);
     for (const name of recovery.off.keys()) {
@@ -366,7 +367,10 @@ export class NodeState {
   }
 }
 
-/** Placeholder terms for a restored session, which only resolves ownership and sends no memory. */
+/**
+ * Placeholder migration parameters for a session that is restored after an agent restart. Such a
+ * session only finds out who owns the VM, and sends no memory.
+ */
 const UNKNOWN_TERMS = {
   transferId: 0,
   memoryBytes: 4096,

@@ -42,12 +42,15 @@ export class Operations {
     this.#parts.queue.settle(migrationId, unknownGuest(guestName), context);
   }
 
-  /** Admission is checked again, because the state may have changed while the guest was described. */
+  /**
+   * Starts the migration's session once the VM has returned its description. Whether the migration
+   * may begin is checked again, because that may have changed while waiting for the VM.
+   */
   migrate({ migrationId, described }: DescribedMove, context: NodeContext): void {
     const { guests, sessions, admission, queue, bandwidth, links, migrationBandwidth } =
       this.#parts;
     const begun = queue.begun(migrationId);
-    // Cancelled meanwhile.
+    // The migration was cancelled while the VM was being asked for its description.
     if (begun === null) return;
     const { command } = begun;
     const { guestName, options, mayWait = false, done } = command;

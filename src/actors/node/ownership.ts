@@ -30,8 +30,8 @@ import { unloggedKey } from './upgrade.ts';
 /** The delay before a refused proposal is repeated. */
 const AGAIN_US = 1_000_000;
 /**
- * With this many pending commands no migration begins. Each migration that fails without a quorum
- * adds a pending abort.
+ * New migrations are refused once this many commands are waiting to be applied by the log. This
+ * bounds the backlog, since each migration that fails without a quorum adds an abort command.
  */
 const INSISTED_MAX = 256;
 
@@ -46,8 +46,8 @@ export class NodeOwnership {
   /** VMs with an ownership query that the log has not answered yet. */
   readonly #asked = new Set<Guest>();
   /**
-   * Migrations postponed until the VM's owner is confirmed. A paused VM would otherwise stay paused
-   * for the whole migration.
+   * Migration requests, by VM name, that wait until the log has confirmed the VM's owner. The
+   * confirmation resumes a paused VM, which would otherwise stay paused for the whole migration.
    */
   readonly #waiting = new Map<string, MigrateCommand>();
   /** VMs from a release without the replicated log, which are not registered in the log yet. */
@@ -86,8 +86,9 @@ export class NodeOwnership {
   }
 
   /**
-   * True while the VM's owner is being confirmed, or an earlier migration is still open in the log.
-   * False without a leader.
+   * Whether a new migration of the VM must wait, because the log has not yet confirmed its owner or
+   * still shows an earlier migration. False if the cluster has no leader, since no answer would
+   * come.
    */
   isUnsettled(guestName: string): boolean {
     const { ownership } = this.#options;
@@ -102,8 +103,8 @@ export class NodeOwnership {
   postpones(command: MigrateCommand): boolean {
     const { guestName } = command;
     if (!this.#isAsked(guestName) || this.#waiting.has(guestName)) return false;
-    // Without a quorum the query is never answered, so let the migration be refused for lack of a
-    // quorum.
+    // Without a leader the ownership query would never be answered. Do not postpone the migration
+    // then, so that it fails at once with a "no quorum" error.
     if (this.#options.ownership.group().leader === null) return false;
     this.#waiting.set(guestName, command);
     return true;
@@ -129,8 +130,8 @@ export class NodeOwnership {
 
   insisted({ key, outcome }: Insisted, context: NodeContext): void {
     this.#proposed.delete(key);
-    // A VM that exited during a migration can be unregistered only after the migration's abort, so
-    // retry.
+    // The log refuses to unregister a VM that exited during a migration until that migration has
+    // been aborted. Retry such a command later, like one that got no answer.
     const isEarly = outcome.ok && !outcome.value.ok && outcome.value.code === 'migrationPrepared';
     if (!outcome.ok || isEarly) {
       return context.setTimer('insist', context.nowUs() + AGAIN_US, { type: 'insistAgain' });
@@ -152,8 +153,8 @@ export class NodeOwnership {
     this.#sessions.tellAbout(vm, { type: 'applied', vm: now });
     const managed = this.#guests.get(vm);
     if (now?.owner === this.#options.id) {
-      // A claim may have raised the epoch. Epochs only grow, so an outdated notification changes
-      // nothing.
+      // An operator's claim may have raised the VM's ownership epoch. Take the maximum, because
+      // epochs only grow and this notification may be outdated.
       if (managed !== undefined) managed.epoch = Math.max(managed.epoch, now.epoch);
       this.#abortForgotten(now, context);
       return this.#giveUpBadName(now, context);
@@ -173,8 +174,9 @@ export class NodeOwnership {
   confirm(guest: Guest, context: NodeContext): void {
     if (this.#asked.has(guest)) return;
     this.#asked.add(guest);
-    // An `unregister` with epoch 0, which no VM has, changes nothing and so serves as a query. A
-    // `register` would revive a VM that was stopped on another host.
+    // Query the owner by proposing an `unregister` with epoch 0: no VM has that epoch, so it
+    // changes nothing, but the answer names the owner. Asking with a `register` would instead bring
+    // back a VM that was stopped on another host.
     const vm = guest.reference.name;
     this.#ask(guest, { type: 'unregister', vm, host: this.#options.id, epoch: 0 }, context);
   }
@@ -293,8 +295,8 @@ export class NodeOwnership {
 }
 
 /**
- * A VM that was never in the log only shares its name with the other host's VM, so both keep
- * running.
+ * The error for a VM that predates the replicated log and whose name another host has registered.
+ * They are different VMs with the same name, so both keep running.
  */
 function namesake(name: string, owner: string): DwcpError {
   const what = `"${name}" has been running here since before the upgrade to a replicated log, and "${owner}" has registered another VM with the same name`;

@@ -1,4 +1,6 @@
-/** The production implementations of a node's ports: files, TLS, native streams and real VMs. */
+/**
+ * The production implementations of a node's I/O interfaces: files, TLS, native streams and VMs.
+ */
 
 import type { StartNodeOptions } from '../../api.ts';
 import { sharedGroup } from '../../hypervisors/control-group.ts';
@@ -27,14 +29,15 @@ import { pbftParts } from '../pbft/open.ts';
 import { realVmPorts } from '../placement/vms/real-ports.ts';
 import type { NodeParts, NodePbft, NodeRaftLog } from './start.ts';
 
-/** Short, because an operator is waiting for the plan. */
+/** The time limit of the placement solver. Short, because an operator is waiting for the plan. */
 const SOLVE_SECONDS = 5;
 
 export function realParts(options: StartNodeOptions): NodeParts {
   const { dataDir, qemu, contentCache } = options;
   const machine = hostMachine();
   const probe = qemuProbe(qemu ?? DEFAULT_QEMU);
-  // Probe QEMU now, because this host may be too busy to do so in time when the first plan asks.
+  // Query QEMU's capabilities at startup. When a placement plan first needs them, this host may be
+  // too busy to start QEMU in time.
   if (qemu !== undefined) probe.ask(() => {});
   return {
     clock: systemClock(),

@@ -173,7 +173,8 @@ class RecoveryRun {
       const note = { epoch, isEnded: true };
       if (epoch >= (this.#off.get(name)?.epoch ?? 0)) this.#off.set(name, note);
       keepOffNote(this.#storage, name, this.#off.get(name) ?? note, (kept) => {
-        // If the VM was frozen for switchover, its restored session removes the record instead.
+        // Remove the dead VM's record, unless the VM was frozen for a migration's switchover. In
+        // that case the recovered migration session removes the record.
         if (kept.ok && !this.#fenced.has(name)) this.#storage.remove(`guest/${name}`, done);
         else done(kept);
       });
@@ -186,7 +187,8 @@ class RecoveryRun {
   }
 
   /**
-   * Recovers an arrival. Its record is obsolete if the same process already has a `guest/` record.
+   * Looks for the process of a VM that had fully arrived by migration. The arrival record is
+   * obsolete, and is removed, if the same process already has a `guest/` record.
    */
   #find(record: ArrivalRecord, done: Completion<void>): void {
     const { guestName, migrationId, reference } = record;
@@ -223,8 +225,8 @@ class RecoveryRun {
   }
 
   /**
-   * Recovers an outgoing migration. Its record is obsolete if the VM has a `fence/` record or is
-   * gone.
+   * Recovers an outgoing migration that was in pre-copy. Its record is removed instead if the VM is
+   * gone, or was already frozen for switchover (it has a `fence/` record).
    */
   #findRounds(record: OutgoingRecord, done: Completion<void>): void {
     const { reference, terms } = record;
@@ -253,15 +255,18 @@ class RecoveryRun {
   }
 
   /**
-   * A `fence/` record is stale if a newer process has the VM's name, which is possible only after
-   * that migration ended.
+   * Whether the record of a VM frozen for switchover is obsolete because a newer process has the
+   * VM's name, which is possible only after that migration ended.
    */
   #isStale({ guestName, reference }: FenceRecord): boolean {
     const own = this.#records.guests.find((guest) => guest.reference.name === guestName);
     return own !== undefined && !isSameProcess(own.reference, reference);
   }
 
-  /** The names of guests that predate the log. A newer process of the same name does not count. */
+  /**
+   * The names of recovered VMs that were started by a release without the replicated log. A newer
+   * process with the same name does not count.
+   */
   #unlogged(): readonly string[] {
     const names = this.#records.unlogged.map(({ reference }) => reference);
     return names

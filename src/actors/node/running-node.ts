@@ -56,7 +56,7 @@ import type { NodeParts } from './start.ts';
 import { peerStatus } from './view.ts';
 
 const WARN_EVERY_MS = 86_400_000;
-/** Readiness is polled, because some of its conditions have no event. */
+/** How often `ready()` checks its conditions. It must poll, because not all of them emit events. */
 const READY_LOOK_MS = 100;
 
 export class RunningNode implements DwcpNode {
@@ -259,7 +259,10 @@ export class RunningNode implements DwcpNode {
     this.#node.view.events$.next({ type: 'identity', read: 'all' });
   }
 
-  /** Logs the `warnings` daily, and watches the revocation files. */
+  /**
+   * Logs the node's warnings, such as an expiring certificate, once a day, and reloads the
+   * certificate revocation files when they change.
+   */
   watchIdentity(): void {
     const warn = (): void => {
       for (const warning of this.warnings()) this.#options.logger?.warn(warning);
@@ -319,8 +322,8 @@ export class RunningNode implements DwcpNode {
 }
 
 /**
- * Cancels the migration on abort or timeout, but still returns its real outcome, because the
- * cancellation may come too late.
+ * Waits for a migration, and cancels it if the caller's signal aborts or its timeout expires. The
+ * migration's real outcome is still returned, because the cancellation may come too late.
  */
 async function cancelled<T>(
   moved: Promise<T>,

@@ -1,6 +1,7 @@
 /**
- * Spawns a node's actors, in an order that ensures that frozen VMs stay frozen. It uses only ports
- * and callbacks, so the simulator runs exactly the same code.
+ * Spawns a node's actors. Stored state is recovered before any peer is contacted, so that a VM
+ * frozen for switchover stays frozen. All I/O goes through the interfaces in `src/ports`, so the
+ * simulator runs exactly the same code.
  */
 import {
   type LinkModeRules,
@@ -54,24 +55,24 @@ import { type Hypervisors, type Recovery, recover } from './recovery.ts';
 import { upgrade } from './upgrade.ts';
 import { NodeView } from './view.ts';
 
-/** The embedder's options, without those that only serve to create the production ports. */
+/** The node's options, without those that only configure the production I/O implementations. */
 export interface SpawnNodeOptions
   extends Omit<StartNodeOptions, 'identity' | 'qemu' | 'logger' | 'onFatal'> {
   readonly log: (fields: Readonly<Record<string, unknown>>, message: string) => void;
-  /** For fencing and failovers, which an operator must see. Default: `log`. */
+  /** Logs events that an operator must see, such as fencing and failovers. Defaults to `log`. */
   readonly warn?: SpawnNodeOptions['log'];
   readonly rdma?: RdmaPlan | null;
   /**
    * The protocols to run besides links, migrations and consensus; all of `PROTOCOLS` when absent.
    */
   readonly protocols?: readonly Protocol[];
-  /** See `PeerBookOptions`. */
+  /** Overrides the largest cluster size at which all hosts stay linked. Used by simulations. */
   readonly meshHostsMax?: number | undefined;
 }
 
 /**
- * The node's ports, already open. The caller closes them after the actors have stopped, except
- * `bulk`, which the actors close.
+ * The node's I/O interfaces, already open. The caller closes them after the actors have stopped,
+ * except `bulk`, which the actors close.
  */
 export interface SpawnNodeParts extends Pick<ProtocolParts, 'notary' | 'figures'> {
   readonly random: Random;
@@ -80,7 +81,7 @@ export interface SpawnNodeParts extends Pick<ProtocolParts, 'notary' | 'figures'
   readonly bulk: BulkTransport;
   readonly hypervisors: Hypervisors;
   readonly vms: VmPorts;
-  /** If absent, plans come from the heuristic search alone. */
+  /** The optimizer for placement plans. If absent, only the heuristic search is used. */
   readonly solver?: Solver;
   /** Opens this host's Raft log. The replica closes it. */
   readonly openRaftLog: OpenRaftLog;
@@ -110,8 +111,8 @@ export interface SpawnedNode {
 }
 
 /**
- * The options must already be validated by `limits.ts`. After a failure the caller must shut `host`
- * down.
+ * Recovers the node's stored state and spawns its actors on `host`. The options must already be
+ * validated by `limits.ts`. After a failure the caller must shut `host` down.
  */
 export function spawnNode(
   host: ActorHost,

@@ -1,4 +1,4 @@
-/** Starts a node from its options and ports. */
+/** Starts a node from its options and the implementations of its I/O interfaces. */
 
 import { join } from 'node:path';
 import type { DwcpNode, StartNodeOptions } from '../../api.ts';
@@ -35,13 +35,13 @@ import type { Hypervisors } from './recovery.ts';
 import { RunningNode } from './running-node.ts';
 import { type SpawnedNode, spawnNode } from './spawn.ts';
 
-/** Every port of a node; `real-parts.ts` has the real ones. */
+/** All I/O interfaces that a node depends on. `real-parts.ts` has the production versions. */
 export interface NodeParts {
   readonly clock: Clock;
   readonly random: Random;
   readonly bulk: BulkTransport;
   readonly hypervisors: Hypervisors;
-  /** Takes the options as normalised by `limits.ts`. */
+  /** Creates the I/O interfaces for starting VMs and fencing hosts, from the validated options. */
   readonly makeVmPorts: (options: StartNodeOptions) => VmPorts;
   readonly solver: Solver;
   readonly openStorage: (dataDir: string) => Promise<NodeStorage>;
@@ -68,7 +68,10 @@ export interface NodeRaftLog {
   close(): Promise<void>;
 }
 
-/** The ports that PBFT needs. Nothing is read or written before `open`. */
+/**
+ * Opens and closes the storage and signing keys that PBFT consensus needs. Nothing is read or
+ * written before `open`.
+ */
 export interface NodePbft {
   open(storage: Storage, identity: NodeIdentity): PbftParts;
   close(): Promise<void>;
@@ -148,7 +151,10 @@ export async function startNodeFrom(said: StartNodeOptions, parts: NodeParts): P
   }
 }
 
-/** Trusted networks are logged once, so that an operator sees which links may be unencrypted. */
+/**
+ * Logs a warning at startup that names the peers whose network is configured as trusted, because VM
+ * memory may travel to them unencrypted.
+ */
 function warnOfTrust(options: StartNodeOptions): void {
   const trusted = options.peers.filter((peer) => encryptionPolicy(options, peer) === 'off');
   if (trusted.length === 0) return;
@@ -193,7 +199,10 @@ export function refuseOtherNode(
   });
 }
 
-/** The steps that can fail before anything runs. A failure leaves nothing behind. */
+/**
+ * Validates the options, loads the certificates and opens the data directory. These steps run
+ * before any actor starts, and a failure leaves nothing open.
+ */
 async function openNode(said: StartNodeOptions, parts: NodeParts): Promise<OpenedNode> {
   try {
     const { listen, ...accepted } = acceptNodeOptions(said);

@@ -7,7 +7,10 @@ import type { Storage, StoredRecord } from '../../ports/storage.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
 import { inTurn } from '../../util/in-turn.ts';
 
-/** The record kinds of unfinished migrations in that release. */
+/**
+ * The storage key prefixes under which releases without the replicated log recorded unfinished
+ * migrations.
+ */
 const UNSETTLED = ['fence', 'arrival', 'decision', 'claim'];
 const NAMED_MAX = 4;
 
@@ -16,7 +19,10 @@ export function unloggedKey(guestName: string): string {
   return `unlogged/${guestName}`;
 }
 
-/** Must run before any other read of the directory. A refusal (`ERR_DWCP_STORAGE`) changes nothing. */
+/**
+ * Upgrades a data directory that predates the replicated log. This must run before any other read
+ * of the directory. If it refuses (`ERR_DWCP_STORAGE`), nothing was changed.
+ */
 export function upgrade(storage: Storage, dataDir: string, done: Completion<void>): void {
   storage.list('owner/', (owner) => {
     if (!owner.ok) return done(owner);
@@ -33,8 +39,8 @@ export function upgrade(storage: Storage, dataDir: string, done: Completion<void
 }
 
 /**
- * The marks must be durable before the cluster is bootstrapped, so that a crash in between only
- * repeats this step.
+ * Marks every recorded VM as predating the replicated log. The marks are written before the cluster
+ * is bootstrapped, so that after a crash in between this step simply runs again.
  */
 function noteGuests(storage: Storage, done: Completion<void>): void {
   storage.list('guest/', (guests) => {

@@ -44,19 +44,22 @@ export class NodeView {
   readonly problems: Map<string, DwcpError> = new Map();
   /** The effective bandwidth limit of each link, in bytes per second; 0 is unlimited. */
   readonly bandwidth: Map<string, number> = new Map();
-  /** The modes that links have reported. Any other link is in the initial mode. */
+  /** The mode that each peer's link last reported. A link with no entry is in its initial mode. */
   readonly modes: Map<string, LinkModeStatus> = new Map();
   readonly migrations: Map<string, MigrationStatus> = new Map();
   readonly flags: FlagChoices = new FlagChoices();
   /** The health of suspect and dead hosts. All other hosts are alive. */
   readonly unhealthy: Map<string, HostHealth> = new Map();
-  /** A host's latest self-report. Null until a report arrives. */
+  /** Returns the latest status record that a host published about itself, or null if none came. */
   recordOf: (host: string) => HostRecord | null = () => null;
   readonly events$: Subject<NodeEvent> = new Subject();
   readonly #progress = new Map<string, Subject<MigrationStatus>>();
   #leader: string | null = null;
 
-  /** Emits an event only for changes that subscribers act on. Workload and memory figures must be polled. */
+  /**
+   * Updates a VM's status. An event is emitted only if its state, migration, epoch or pid changed;
+   * subscribers must poll for workload and memory figures.
+   */
   showGuest(status: GuestStatus): void {
     const before = this.guests.get(status.name);
     this.guests.set(status.name, status);

@@ -11,7 +11,8 @@ type Reading = Pick<HostFacts, 'memoryBytes' | 'machine'>;
 
 const LASTS_US = 2_000_000;
 /**
- * A migration changes the memory that is used and the memory that is free, but hardly their sum.
+ * How long a measurement stays cached during a migration. This can be long, because a migration
+ * changes the VMs' memory and the free memory, but hardly their sum, which is what is cached.
  */
 const LASTS_DURING_MOVES_US = 60_000_000;
 const ENDED = ['completed', 'failed', 'cancelled'];

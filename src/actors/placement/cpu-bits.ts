@@ -24,7 +24,10 @@ export function cpuToWire(
   return { cpuKind: cpu.kind, cpuFeatureBits: bits };
 }
 
-/** Returns an empty object if the VM's host has no feature list for its CPU kind. */
+/**
+ * Decodes a VM's CPU features from a bitmap over its host's feature list. Returns an empty object
+ * if the host has no list for that kind of CPU.
+ */
 export function cpuFromWire(
   { cpuKind: kind, cpuFeatureBits: bits }: WireCpu,
   host: QemuOffer['cpuFeatures'],

@@ -17,7 +17,10 @@ const LOOK_US = 1_000_000;
 interface Watched {
   readonly meter: PathMeter;
   readonly forecaster: LinkForecaster;
-  /** The rates of the saturated seconds since the last complete sample. */
+  /**
+   * One throughput value for each second in which the link was saturated. Every `SAMPLE_SECONDS`
+   * values are averaged into one sample for the forecaster.
+   */
   seconds: readonly number[];
   samples: number;
 }
@@ -38,7 +41,8 @@ export class LinkForecasts {
       const limitBytesPerSec = this.#view.bandwidth.get(peer) ?? 0;
       const facts = bulk.pathFacts();
       const seen = link.meter.sample({ nowUs, facts, pingUs: null, limitBytesPerSec });
-      // The upper bound is known only while the link is saturated.
+      // `most`, the upper bound of the link's bandwidth, is known only while the link is saturated.
+      // Skip any other second.
       const rate = seen?.bytesPerSec.most ?? null;
       if (rate === null) continue;
       link.seconds = [...link.seconds, rate];

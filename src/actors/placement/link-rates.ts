@@ -1,6 +1,6 @@
 /**
- * The bandwidth that plans assume for this host's links: the forecast, or else what earlier
- * migrations reached, capped by any limit.
+ * Estimates the bandwidth of this host's links for placement plans: the forecast if there is one,
+ * or else the rate of earlier migrations, capped by any configured limit.
  */
 import type { PeerForecast } from '../../ports/placement.ts';
 import type { LinkRate } from '../../protocols/placement/cluster.ts';
@@ -9,12 +9,13 @@ import type { MigrationHistory } from './migration-history.ts';
 
 const MOVES_CONSIDERED = 5;
 /**
- * The low estimate as a fraction of the expected bandwidth, when there is no prediction interval.
+ * A link's pessimistic bandwidth estimate is this fraction of its expected bandwidth, unless its
+ * forecast provides a prediction interval.
  */
 const CAUTION = 0.8;
 
 export class LinkRates {
-  /** Set by a node that samples its links. */
+  /** Returns the bandwidth forecast of each link. Replaced by a node that measures its links. */
   forecasts: () => readonly PeerForecast[] = () => [];
   readonly #view: NodeView;
   readonly #history: MigrationHistory;
@@ -50,7 +51,7 @@ export class LinkRates {
     return Math.max(0, ...this.#history.ratesTo(peer).slice(-MOVES_CONSIDERED));
   }
 
-  /** Links with unknown bandwidth are omitted. */
+  /** The bandwidth estimate of each link that is up. Links of unknown bandwidth are omitted. */
   list(nowUs: number): readonly LinkRate[] {
     const forecasts = this.#forecastsByPeer();
     return [...this.#view.links.keys()].flatMap((peer): readonly LinkRate[] => {
@@ -69,7 +70,7 @@ export class LinkRates {
   }
 }
 
-/** Limits are bytes per second, and 0 is unlimited. */
+/** The stricter of two bandwidth limits in bytes per second, where 0 means unlimited. */
 export function lowestLimit(one: number, other: number): number {
   return Math.min(one || other, other || one);
 }

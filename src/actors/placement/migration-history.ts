@@ -16,7 +16,7 @@ interface Entry {
 }
 
 const ENDED_MAX = 256;
-/** More than the number of migrations that a host can queue. */
+/** For how many migrations the requester is remembered. This exceeds what a host can queue. */
 const ASKERS_MAX = 2_048;
 /**
  * A link counts as idle only this long after a migration's last status, because its bandwidth limit
@@ -85,8 +85,8 @@ export class MigrationHistory {
 }
 
 /**
- * A migration that was interrupted, copied disks or used post-copy is a poor predictor for the next
- * one.
+ * Whether a finished migration can predict the speed of the next one. It cannot if it was
+ * interrupted, copied disks or used post-copy.
  */
 function isTypical({ receipt }: MigrationStatus): boolean {
   if (receipt === null) return false;

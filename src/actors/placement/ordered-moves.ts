@@ -50,7 +50,10 @@ export class OrderedMoves {
     });
   }
 
-  /** Returns the report for the planner. */
+  /**
+   * Handles a plan's order to migrate a VM, or the end of that migration. Returns the status to
+   * report to the host that runs the plan.
+   */
   step<M>(input: OrderInput, context: ActorContext<M | MigrationEnded>): MoveReport {
     const { effects, report } = this.#orders.step(input);
     for (const effect of effects) this.#perform(effect, input, context);
@@ -85,8 +88,8 @@ export class OrderedMoves {
     const options = { to, maxBandwidth, ...(maxDowntimeMs > 0 && { maxDowntimeMs }) };
     const ids = newMigrationId(random);
     history.attribute(ids.migrationId, { operator, planId });
-    // Record the `prediction` flag for this migration, because it chose the bandwidths that the
-    // plan used.
+    // Note that this migration depends on the `prediction` feature flag, so that a rollout of the
+    // flag can judge the result. The flag decided which bandwidth estimates the plan used.
     view.flags.choose('prediction', ids.migrationId);
     context.effect(() => {
       const told = node.tell({ type: 'migrate', guestName, options, done, ...ids });

@@ -12,9 +12,9 @@ import type { MigrationHistory } from './migration-history.ts';
 export interface HostCapacity {
   /** Memory that is still available for VMs. */
   readonly roomBytes: number;
-  /** As in {@link HostFacts}. */
+  /** The properties of this host that VMs may require, as in {@link HostFacts}. */
   readonly machine: HostFacts['machine'];
-  /** The same object at every call. Absent if the host has no QEMU. */
+  /** Queries the capabilities of this host's QEMU. Always the same object; absent without QEMU. */
   readonly probe?: QemuProbe;
 }
 
@@ -81,9 +81,10 @@ function vmFacts(
 }
 
 /**
- * Adds a VM's CPU features and migration blocker to its facts. Some features never show in a host's
- * probe, such as those that depend on machine options. Features missing from this host's own list
- * are therefore omitted, and left to the migration's preflight check.
+ * Adds a VM's CPU features, and any reason why QEMU cannot migrate it, to the facts used for
+ * planning. Features that this host's own QEMU does not list, such as those that depend on machine
+ * options, are omitted, because no host would list them. The migration's preflight check covers
+ * them.
  */
 export function withNeeds(
   vm: VmFacts,

@@ -75,7 +75,7 @@ export interface PlacementOptions extends OrderedMovesParts {
   readonly probe?: QemuProbe | undefined;
   /** If absent, plans come from the heuristic search alone. */
   readonly solver?: Solver | undefined;
-  /** The message is dropped if the link to `peer` is down. */
+  /** Sends a message to a peer. The message is dropped if the link to `peer` is down. */
   readonly send: (peer: string, body: Uint8Array) => void;
   /** This host's plans. Only this actor changes the table. */
   readonly plans: PlanTable;
@@ -86,8 +86,8 @@ type Context = ActorContext<PlacementNews>;
 
 const BEAT_US = 250_000;
 /**
- * Planning proceeds without hosts that have not answered within this time. It must be short enough
- * that the other answers are still fresh.
+ * How long planning waits for the other hosts to report their resources, before it proceeds without
+ * them. It must be short enough that the reports which did arrive are still fresh.
  */
 const ANSWER_WITHIN_US = 4_000_000;
 const MAILBOX_LIMIT = 1_024;
@@ -120,7 +120,7 @@ class PlacementActor {
   /** The requests that wait for the answers of hosts. */
   #waiting: readonly Waiting[] = [];
   #isBeating = false;
-  /** The number of plan records being written. No migration is ordered meanwhile. */
+  /** The number of plans being written to disk. No plan starts a migration until this is 0. */
   #storing = 0;
   /**
    * Only one solver runs at a time, because it occupies a core. Plans requested meanwhile use the
@@ -133,11 +133,11 @@ class PlacementActor {
    */
   #hasReadLog = false;
   /**
-   * This host reports its facts only after its QEMU was probed, or the first plan would ignore
-   * machine types and CPUs.
+   * The state of the query for this host's QEMU capabilities. The host reports nothing to planners
+   * until it is answered, or the first plan would ignore machine types and CPU features.
    */
   #probe: 'unasked' | 'asked' | 'answered' = 'unasked';
-  /** The peers whose queries wait for the probe. */
+  /** The peers whose request for this host's resources waits until QEMU has been queried. */
   readonly #askers = new Set<string>();
 
   constructor(options: PlacementOptions, context: Context) {
@@ -228,7 +228,7 @@ class PlacementActor {
     }
   }
 
-  /** Whether this host's QEMU has been probed. The first call starts the probe. */
+  /** Whether the capabilities of this host's QEMU are known. The first call starts the query. */
   #knowsHost(context: Context): boolean {
     const { probe } = this.#options;
     if (probe === undefined || this.#probe === 'answered') return true;
@@ -333,7 +333,8 @@ class PlacementActor {
   #reported(source: string, attempt: Attempt, report: MoveReport, context: Context): void {
     this.#plans.report(source, attempt, report);
     if (report.type !== 'moved') return;
-    // Step the plan immediately, or the link would stay idle until the next timer tick.
+    // A migration of the plan has finished. Fire the timer now so that the next one starts, or the
+    // link would stay idle until the next regular tick.
     this.#isBeating = true;
     context.setTimer('beat', context.nowUs(), { type: 'beat' });
   }

@@ -9,7 +9,10 @@ import { readJson } from '../../util/input/json.ts';
 import { planSchema } from './schemas.ts';
 
 const PREFIX = 'plans/';
-/** A VM has a refusal for each host. Only a few are stored, to keep the record small. */
+/**
+ * A VM that a plan cannot move has a reason for every host that refuses it. Only this many reasons
+ * are stored, to keep the record small.
+ */
 const REFUSALS_KEPT = 4;
 
 export class PlanRecords {
@@ -27,16 +30,16 @@ export class PlanRecords {
     });
     const value = new TextEncoder().encode(JSON.stringify({ ...plan, stays }));
     this.#storage.put(`${PREFIX}${plan.id}`, value, (outcome) => {
-      // After a failed write, remember a copy. It fails the identity check in `save`, which then
-      // writes the plan again.
+      // `save` skips a plan that is the same object as in `#saved`. After a failed write, put a
+      // copy there, so that the next `save` writes the plan again.
       if (!outcome.ok && this.#saved.get(plan.id) === plan) this.#saved.set(plan.id, { ...plan });
       done(outcome);
     });
   }
 
   /**
-   * Writes the plans that changed. A lost write is harmless: a plan that resumes from an older
-   * record queries the sources again.
+   * Writes the plans that changed, and removes those that are gone. A lost write is harmless: a
+   * plan that resumes from an older record asks the source hosts for the state of its migrations.
    */
   save(plans: readonly Plan[]): void {
     for (const plan of plans) if (this.#saved.get(plan.id) !== plan) this.put(plan, () => {});

@@ -29,7 +29,7 @@ export const RULES: DocumentKind<VmRules> = { prefix: 'rules/', schema };
 
 const JSON_MAX = 10_000;
 
-/** Throws `ERR_DWCP_USAGE` that names what is wrong. */
+/** Parses a VM's placement rules. Throws `ERR_DWCP_USAGE`, naming what is wrong. */
 export function parseRules(json: string): VmRules {
   const hint = 'See the available rules with: dwcp vm set --help';
   return checked(schema, json.length > JSON_MAX ? null : readJson(json), 'rules of a VM', hint);

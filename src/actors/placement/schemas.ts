@@ -143,7 +143,10 @@ export const hostReplySchema: z.ZodType<Omit<HostFacts, 'name'>> = hostReply.tra
   })),
 }));
 
-/** Throws `ERR_DWCP_USAGE` that names `what` and the first wrong field. */
+/**
+ * Validates `said` against the schema. Throws `ERR_DWCP_USAGE`, naming `what` and the first invalid
+ * field.
+ */
 export function checked<T>(schema: z.ZodType<T>, said: unknown, what: string, hint: string): T {
   const result = schema.safeParse(said);
   if (result.success) return result.data;

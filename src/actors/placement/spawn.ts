@@ -20,7 +20,7 @@ export interface PlacementParts
     StartNodeOptions,
     'placement' | 'maxConcurrentMigrations' | 'migrationBandwidth'
   >;
-  /** The peers change while the node runs. */
+  /** Lists the current peers, which may change while the node runs. */
   readonly peers: { list(): readonly { readonly id: string }[] };
   readonly capacity: () => HostCapacity;
   readonly links: PeerLinks;

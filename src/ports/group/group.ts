@@ -11,7 +11,10 @@ export interface GroupMember {
   readonly host: string;
   /** A `joining` host becomes a voter as soon as it has caught up with the log. */
   readonly vote: 'yes' | 'joining' | 'no';
-  /** The listening address as `host:port`. Null when only configuration files name the address. */
+  /**
+   * The member's listening address as `host:port`. Null if the replicated log has none, so that it
+   * is known only from configuration files.
+   */
   readonly address: string | null;
   /**
    * True when a link to the member is up or, in a large cluster, will be opened on demand. Null for
@@ -22,16 +25,19 @@ export interface GroupMember {
   readonly health: HostHealth;
   /** The VMs that the member owns or is receiving. */
   readonly vms: readonly string[];
-  /** The member's latest self-report. Null or absent until a report arrives. */
+  /** The latest status that the member published about itself. Null or absent until one arrives. */
   readonly record?: HostRecord | null;
 }
 
 /** The cluster's consensus engine and its status. */
 export interface GroupConsensus {
   readonly engine: 'raft' | 'pbft';
-  /** The era starts at 1. A change of engine starts a new era, as does a change of hosts under PBFT. */
+  /**
+   * Numbers the periods with one consensus engine and one log, from 1. A new era begins when the
+   * engine changes, or when the set of hosts changes under PBFT.
+   */
   readonly era: number;
-  /** When the era began, in Unix time; null in the first era. */
+  /** When the current engine and log took over, in Unix time; null if they are the first. */
   readonly sinceMs: number | null;
   readonly why: string;
   /**
@@ -53,7 +59,7 @@ export interface HostRepute {
   readonly suspicion: number;
   readonly suspectedOf: string | null;
   readonly convictedOf: string | null;
-  /** This host migrates no VM to that host. */
+  /** If true, the local host migrates no VM to `host`. */
   readonly isQuarantined: boolean;
 }
 
@@ -64,8 +70,8 @@ export type GroupChange =
   /** Under PBFT: withdraws this host's consent to a change that still waits for other voters. */
   | { readonly type: 'withdraw' }
   /**
-   * Under PBFT: the operator asserts that the owner of `vm` is fenced, so that `host` may claim the
-   * VM.
+   * Under PBFT: the operator confirms that the owner of `vm` is powered off, so that `host` may
+   * take the VM over.
    */
   | { readonly type: 'vouch'; readonly vm: string; readonly host: string };
 
@@ -73,8 +79,8 @@ export type SeatChange =
   /** Gives a vote to a host that has joined. */
   | { readonly type: 'add'; readonly host: string }
   /**
-   * The cluster ignores a removed host. A host that owns VMs can be removed only with
-   * `hostIsFenced`.
+   * Removes a host, which the cluster ignores from then on. A host that owns VMs can be removed
+   * only with `hostIsFenced`, the operator's statement that it is powered off.
    */
   | { readonly type: 'remove'; readonly host: string; readonly hostIsFenced?: boolean }
   /** Atomically removes `host` and makes `by` a voter in its place. */

@@ -13,7 +13,7 @@ export interface HostFigures {
 }
 
 export interface HostReport extends HostFigures {
-  /** As in the host's configuration. */
+  /** The labels from the host's configuration, such as its site or rack. */
   readonly labels: Readonly<Record<string, string>>;
   readonly guests: number;
   readonly guestBytes: number;

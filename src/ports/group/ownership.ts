@@ -24,20 +24,20 @@ export interface Ownership {
     done: Completion<OwnershipAnswer>,
   ): void;
   /**
-   * Reports that this host froze its copy for switchover. A PBFT cluster commits a migration only
-   * after that report is in its log.
+   * Reports that this host has frozen the source VM of a migration for switchover. A PBFT cluster
+   * commits a migration only after that report is in its log.
    */
   fenced?(migrationId: string): void;
   readonly runAttestations?: RunAttestations | undefined;
   /**
-   * The state that this host has applied. It may be stale, so use it only to show status or to
-   * refuse a request.
+   * The VM's owner according to the log entries that this host has applied. It may be stale, so use
+   * it only to show status or to refuse a request, never to let a VM run.
    */
   get(vm: string): VmOwnership | null;
   list(): readonly VmOwnership[];
   /**
-   * The VM's history as applied on this host, even if the VM has stopped. Null until the log's
-   * upgrade entry is applied.
+   * The VM's history as applied on this host, even if the VM has stopped. Null while the cluster
+   * keeps no histories, which it does only once all hosts run a release that supports them.
    */
   history(vm: string): VmHistory | null;
   /** The listener runs for each change of a VM, in log order, including changes from a snapshot. */
@@ -48,7 +48,7 @@ export interface Ownership {
    * implementations that never replay.
    */
   hasCaughtUp?(): boolean;
-  /** The highest epoch under which any VM was unregistered. */
+  /** The highest ownership epoch that any VM had when it was removed from the log. */
   highestEpochGone(): number;
 }
 
@@ -59,7 +59,8 @@ export interface Ownership {
 export interface RunAttestations {
   sign(migrationId: string): Uint8Array | null;
   /**
-   * Verifies the statement. If this returns false, the source keeps its frozen copy and asks again.
+   * Verifies the destination's signed statement that the migrated VM runs there. If this returns
+   * false, the source keeps its frozen copy of the VM and asks again.
    */
   accept(migrationId: string, attestation: Uint8Array | null): boolean;
 }
@@ -86,11 +87,11 @@ export interface GroupView {
 
 /** Which cluster this host is in, and whether it holds the same state as the others. */
 export interface ClusterView {
-  /** Null until every host has started with a release that knows data format 3. */
+  /** The cluster's unique id. Null until every host runs a release that supports data format 3. */
   readonly identity: string | null;
-  /** The hosts that have not yet started with such a release. */
+  /** The hosts that have not yet started with a release that supports data format 3. */
   readonly upgradeWaitsFor: readonly string[];
-  /** The hosts whose state differs from this host's at the same index. */
+  /** The hosts whose replicated state differs from this host's at the same log index. */
   readonly disagreeing: readonly string[];
   /** Most voters have a different state, so this host makes no decisions about VMs. */
   readonly isOutvoted: boolean;

@@ -7,7 +7,7 @@ import type {
 } from '../../protocols/raft/types.ts';
 import type { Completion } from '../../util/errors.ts';
 
-/** The writes of a Raft core, which must be performed strictly in order. */
+/** The storage writes that the Raft state machine requests. They must be performed in order. */
 export type RaftWrite =
   | Persist
   | PersistSnapshotChunk
@@ -48,7 +48,9 @@ export interface RaftLogIdentity {
 export interface OpenedRaftLog {
   readonly log: RaftLog;
   readonly restored: Restored;
-  /** When absent, all snapshots are sent in Raft messages. */
+  /**
+   * Sends snapshots to followers over the bulk connections. If absent, they go in Raft messages.
+   */
   readonly carrier?: SnapshotCarrier;
 }
 

@@ -12,7 +12,10 @@ export const STATE_LIMITS = {
   receivers: 16,
 } as const;
 
-/** A state has one writer, its `origin`. Both names have the form of a node id. */
+/**
+ * Identifies a shared state by the only host that writes it (`origin`) and by its name. Both have
+ * the form of a node id.
+ */
 export interface StateName {
   readonly origin: string;
   readonly name: string;
@@ -30,8 +33,8 @@ export interface StateProgress {
   readonly heldBytes: number;
   readonly totalBytes: number;
   /**
-   * The part of `heldBytes` that was transferred since the host's agent accepted the offer. The
-   * rest was already on its disk.
+   * The part of `heldBytes` that was transferred to the host since its agent accepted this version.
+   * The rest was already on its disk.
    */
   readonly fetchedBytes: number;
 }
@@ -89,7 +92,10 @@ export interface ChunkTransfer {
   readonly transferId: number;
 }
 
-/** `ready`: the peer may send. `verified`: the chunk is durable under its hash. */
+/**
+ * The progress of receiving one chunk. `ready`: the peer may start sending. `verified`: the chunk
+ * matched its hash and is stored durably.
+ */
 export type LandingEvent =
   | { readonly type: 'ready' | 'verified' }
   | { readonly type: 'failed'; readonly error: DwcpError };
@@ -100,7 +106,10 @@ export interface ChunkLanding {
   close(): void;
 }
 
-/** The sync protocol's port: stores chunks, and transfers them over a link. */
+/**
+ * The I/O interface that the state sync protocol uses to store chunks and transfer them to or from
+ * a peer.
+ */
 export interface StateShelf {
   /**
    * Prepares to store a new version next to the last complete one. Completes with the hashes of the
@@ -112,8 +121,8 @@ export interface StateShelf {
     transfer: ChunkTransfer,
     listener: (event: LandingEvent) => void,
   ): ChunkLanding;
-  /** Completes when the peer has acknowledged the chunk. */
+  /** Sends a stored chunk to the peer. Completes when the peer has acknowledged it. */
   serve(link: BulkLink, transfer: ChunkTransfer, done: Completion<void>): { close(): void };
-  /** Atomically replaces the last complete version. */
+  /** Atomically makes this version, whose chunks are all stored, the state's current version. */
   commit(manifest: StateManifest, done: Completion<void>): void;
 }

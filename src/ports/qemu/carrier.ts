@@ -16,27 +16,33 @@ export interface Carrier {
   counters(): Carried;
   /** Passes the destination QEMU's return-path bytes to the source QEMU. */
   writeReturn(bytes: Uint8Array): void;
-  /** `sentPages` is the number of pages that QEMU wrote in the round. */
+  /** Called when a pre-copy round has ended, with the number of pages that QEMU wrote in it. */
   roundEnded(sentPages: number): void;
-  /** QEMU's stream stalls while the carrier does not read. The guest keeps running. */
+  /** Pauses or resumes reading from QEMU. A pause stalls QEMU's migration, but not the guest. */
   setReading(reading: boolean): void;
   /** Calls back once every byte read from QEMU has reached the destination. A failed transfer never calls back. */
   whenCarried(done: () => void): void;
   /** The estimated time that the destination QEMU needs to load its outstanding pages. */
   loadMs(): number;
-  /** Calls back once `loadMs` covers every round, or when the destination's report times out. */
+  /**
+   * Calls back once the destination has reported its loading progress for every round, so that
+   * `loadMs` is up to date, or when that report times out.
+   */
   whenLoadIsKnown(done: () => void): void;
   close(): void;
 }
 
 export interface CarrierOptions extends TransferName {
   readonly link: BulkLink;
-  /** Where QEMU will connect. */
+  /** The path of the Unix socket to which QEMU will write its migration stream. */
   readonly listenPath: string;
   /** The encoding profile for pages that are extracted from the stream and sent separately. */
   readonly profile: TransferProfile;
   readonly windowBytes?: number;
-  /** Called when QEMU has written its whole stream. A pass-through carrier cannot tell, and never calls. */
+  /**
+   * Called when QEMU has written its whole stream. Never called if the stream is forwarded
+   * unparsed, because its end cannot be recognised then.
+   */
   readonly onWritten: () => void;
   readonly onFailure: (error: DwcpError) => void;
 }

@@ -9,8 +9,8 @@ import type { ImageStore, Target } from './disk-images.ts';
 import type { CopiedDisk, OutgoingDisk } from './disk-terms.ts';
 
 /**
- * Identifies a disk's transfer on a link. The blocks travel to the destination under this id, and
- * the survey travels back.
+ * Identifies one disk's transfer between two hosts. The disk's blocks travel to the destination
+ * under this id, and the hashes of the blocks that the destination already has travel back.
  */
 export interface Lane extends Pick<PageSendOptions, 'transferId' | 'epoch' | 'profile'> {
   readonly link: BulkLink;
@@ -18,24 +18,30 @@ export interface Lane extends Pick<PageSendOptions, 'transferId' | 'epoch' | 'pr
 }
 
 export interface Closable {
-  /** Idempotent. Pending requests fail, or are never answered. */
+  /** Closes the resource. Pending requests fail or are never answered. Idempotent. */
   close(): void;
 }
 
-/** The calls that open a transfer throw when the link is closed. */
+/**
+ * The I/O interface for copying disks between hosts. A call that opens a transfer throws if the
+ * link to the peer is closed.
+ */
 export interface DiskHost extends ImageStore {
-  /** `socketPath` is where the NBD server of the disk's QEMU listens. */
+  /** Opens a disk for sending. Its blocks are read from QEMU's NBD server at `socketPath`. */
   openReader(disk: OutgoingDisk, lane: Lane, socketPath: string): DiskReader;
-  /** Opens the image of a frozen source for its digests. */
+  /**
+   * Opens a disk image of the frozen source VM, to compute digests for comparison with the copy.
+   */
   openSourceImage(disk: CopiedDisk, digestKey: DigestKey): SourceImage;
   /**
-   * The caller must have claimed the target. If the target `holds` `zeros`, the image is created,
-   * on top of its base image if that can be opened.
+   * Opens the destination image for writing. The caller must have reserved it for this migration.
+   * If `target.holds` is `zeros`, the image is created, on top of its base image if that can be
+   * opened.
    */
   openWriter(target: Target, digestKey: DigestKey, done: Completion<DiskWriter>): void;
   /**
-   * Tells the destination that the source is ready to receive surveys. This is needed because a
-   * transfer fails if its receiver is not open yet.
+   * Tells the destination that the source is ready to receive the hashes of its existing blocks.
+   * The destination must wait for this, because a transfer fails if its receiver is not open yet.
    */
   sendCue(lane: Lane, done: Completion<void>): Closable;
   awaitCue(lane: Lane, done: Completion<void>): Closable;
@@ -50,9 +56,12 @@ export interface ProcessDisks {
 }
 
 export type WantedBlocks =
-  /** Sends the blocks that differ from the survey, or without a survey those that are not zero. */
+  /**
+   * Sends the blocks that differ from the destination's hashes, or without hashes, all non-zero
+   * blocks.
+   */
   | { readonly kind: 'different' }
-  /** Sends the blocks that a bitmap of the export marks. */
+  /** Sends the blocks that this dirty bitmap of QEMU's NBD export marks as written. */
   | { readonly kind: 'dirty'; readonly bitmap: string }
   /**
    * Sends nothing, and only indexes the disk's contents, so that identical memory pages can be sent
@@ -60,24 +69,26 @@ export type WantedBlocks =
    */
   | { readonly kind: 'index' };
 
-/** The source's end of one disk. One request at a time. */
+/** Reads one disk at the source and sends its blocks. Only one request may run at a time. */
 export interface DiskReader extends Closable {
-  /** The total over all reads. */
+  /** The number of pages sent by all calls of `read` together. */
   readonly sentPages: number;
   /** The bytes that the current read has scanned. 0 between reads. */
   readonly seenBytes: number;
   /**
-   * Completes when the destination's survey has fully arrived. Only for an offer with `isSurveyed`.
+   * Completes when the hashes of the destination's existing blocks have all arrived. Call it only
+   * if the destination announced them with `isSurveyed`.
    */
   awaitSurvey(done: Completion<void>): void;
   /**
-   * Completes when the last wanted block is queued. Fails if a block would have to be written to a
-   * read-only `medium` that the destination offered.
+   * Reads the selected blocks and completes when the last is queued for sending. Fails if the
+   * destination uses its own copy of a read-only medium, such as an ISO, and a block of that copy
+   * differs.
    */
   read(exportName: string, wanted: WantedBlocks, done: Completion<void>): void;
   /** Completes when the destination has written every queued block. */
   awaitLanded(done: Completion<void>): void;
-  /** The wire byte count includes the survey. */
+  /** The transfer's counters. The wire bytes include the block hashes that the destination sent. */
   counters(): PageSendCounters;
   /**
    * From now on, memory pages that equal a block of this disk are sent as references to that block.
@@ -89,26 +100,29 @@ export interface DiskReader extends Closable {
 export interface SourceImage {
   /** Reads the image itself, so that the digests reveal a block that was never sent. */
   digests(firstPage: number, pageCount: number, done: Completion<Uint8Array>): void;
-  /** Never fails. */
+  /** Closes the image. Never fails. */
   close(done: Completion<void>): void;
 }
 
-/** The destination's end of one disk. */
+/** Writes the received blocks of one disk to its image at the destination. */
 export interface DiskWriter {
   /** The backing chain that the image's own header names. */
   readonly backingFiles: readonly string[];
-  /** The key of the survey's hashes, in hex. */
+  /** The key, in hex, with which the image's existing blocks are hashed for the source. */
   readonly secret: string;
-  /** Starts writing the blocks that arrive on `lane` to the image. */
+  /** Starts writing the blocks that arrive from the source to the image. */
   receive(lane: Lane, onFailure: (error: DwcpError) => void): void;
   /**
-   * Reads the whole image to compute its digests, and sends the survey. If `hasHashes` is false,
-   * only the survey's end marker is sent.
+   * Reads the whole image to compute its digests, and sends the hashes of its blocks to the source,
+   * which can then skip equal blocks. If `hasHashes` is false, only an end marker is sent.
    */
   survey(hasHashes: boolean, done: Completion<void>): void;
-  /** Does nothing unless blocks arrived since the last flush. */
+  /** Makes the received blocks durable. Does nothing if none arrived since the last flush. */
   flush(done: Completion<void>): void;
-  /** Afterwards dwcp cannot write the image. Succeeds only if every acknowledged block is durable. Idempotent. */
+  /**
+   * Closes the image, after which dwcp cannot write to it. Succeeds only if every acknowledged
+   * block is durable. Idempotent.
+   */
   close(done: Completion<void>): void;
   /** Digests of the image at `close`, before any write of the guest. Reading the last page frees all digests. */
   digests(firstPage: number, pageCount: number, done: Completion<Uint8Array>): void;

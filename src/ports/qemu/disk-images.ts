@@ -9,12 +9,15 @@ export interface FoundImage {
   readonly fileBytes: number;
   readonly usedBytes: number;
   readonly writtenMs: number;
-  /** Null without a qcow2 header. The guest of a raw image may have written such a header itself. */
+  /**
+   * The fields of the file's qcow2 header, or null if it has none. The file may still be a raw
+   * image, whose guest wrote such a header itself.
+   */
   readonly qcow2: { readonly sizeBytes: number; readonly snapshots: number } | null;
 }
 
 export interface FreeSpace {
-  /** Equal for files that take their space from the same file system. */
+  /** Identifies the file system, so that images which compete for the same space can be summed. */
   readonly fileSystem: number;
   readonly directory: string;
   readonly freeBytes: number;
@@ -22,7 +25,7 @@ export interface FreeSpace {
 
 /** Read-only queries about image files. */
 export interface ImageFacts {
-  /** Null where there is no file or block device. */
+  /** Returns the facts about an image, or null if the path is neither a file nor a block device. */
   inspect(file: string): FoundImage | null;
   /** An id that is the same for every path to one file or block device. Null for anything else. */
   identityOf(file: string): string | null;
@@ -31,10 +34,13 @@ export interface ImageFacts {
   isDevice(file: string): boolean;
   /** The modification time. Throws when the file is gone. */
   writtenMs(file: string): number;
-  /** Null for anything but a regular file. */
+  /** Identifies the inode of a regular file. Null for anything else. */
   inodeOf(file: string): string | null;
   isOnNetworkStorage(file: string): boolean;
-  /** Why no image can be created under this path, or null. dwcp creates directories only for a path that it chose. */
+  /**
+   * Why no image can be created under this path, or null if one can. Missing directories are an
+   * obstacle only for a path that the operator chose; dwcp creates them for its own paths.
+   */
   whyNoPlace(file: string, isOperatorsPath: boolean): string | null;
   freeSpaceFor(file: string): FreeSpace;
 }
@@ -61,21 +67,21 @@ export interface ImageRecord {
    * with the image. `left`: the VM continued on another host, in epoch `epoch`.
    */
   readonly state: 'arriving' | 'here' | 'left';
-  /** The VM's epoch since which `state` applies. */
+  /** The VM's ownership epoch, which rises with each new owner, in which `state` began to apply. */
   readonly epoch: number;
   readonly migrationId: string;
   /**
    * The file's mtime when dwcp stopped using the image, which reveals later writes. 0 before that.
    */
   readonly writtenMs: number;
-  /** The copy of a read-only medium never becomes stale. */
+  /** True for the copy of a read-only medium, such as an ISO, which never becomes outdated. */
   readonly isReadOnly?: boolean | undefined;
 }
 
 export interface StoredRecord extends ImageRecord {
   /** The path of the record file. */
   readonly path: string;
-  /** The `identityOf` the image. */
+  /** The image's path-independent id, from `ImageFacts.identityOf`. */
   readonly identity: string | null;
 }
 
@@ -113,7 +119,7 @@ export interface ImageStore extends ImageView {
 /** The image in which an incoming disk is written. */
 export interface Target extends IncomingDisk {
   readonly file: string;
-  /** What the image contains before the copy. `zeros` means that it has yet to be created. */
+  /** What the image contains before the disk is copied into it. `zeros`: it does not exist yet. */
   readonly holds: Holding;
   /** The target is a block device that is larger than the raw disk. */
   readonly isOversized: boolean;

@@ -13,11 +13,13 @@ export interface DiskTerms {
 export interface CopiedDisk extends DiskDescription {
   /** The path at the source. */
   readonly file: string;
-  /** The block node whose dirty bitmaps see every write. */
+  /**
+   * The name of QEMU's block node through which every write passes, for attaching dirty bitmaps.
+   */
   readonly nodeName: string;
-  /** The part of `usedBytes` that is in `file` itself. */
+  /** The part of `usedBytes` that is in `file` itself, and not in its backing files. */
   readonly topBytes: number;
-  /** Null for a raw image. */
+  /** The image's cluster size, or null for a raw image. */
   readonly clusterBytes: number | null;
   /**
    * A hash of samples of a read-only medium, by which the destination can find its own copy. Null
@@ -26,7 +28,10 @@ export interface CopiedDisk extends DiskDescription {
   readonly likeness: string | null;
   /** The backing files, nearest first. */
   readonly bases: readonly Base[];
-  /** The epoch from whose start QEMU's dirty bitmap has recorded every write, or null. */
+  /**
+   * QEMU's dirty bitmap has recorded every write to the disk since the start of this ownership
+   * epoch of the VM. Null if there is no such bitmap.
+   */
   readonly recordedEpoch: number | null;
   /** Where the operator wants the image; null leaves that to the destination. */
   readonly target: string | null;
@@ -42,7 +47,10 @@ export interface Base {
 
 export interface SharedDisk {
   readonly file: string;
-  /** The inode proves that the destination sees the same file. Null when the operator declared the disk shared. */
+  /**
+   * The file's inode, with which the destination checks that it sees the same file. Null if the
+   * operator declared the disk shared.
+   */
   readonly inode: string | null;
 }
 
@@ -67,7 +75,7 @@ export interface DiskOffer {
   readonly secret: string;
 }
 
-/** A disk to copy, with the destination's offer for it. */
+/** A disk to copy, with the destination's description of the image that will receive it. */
 export interface OutgoingDisk {
   readonly disk: CopiedDisk;
   readonly offer: DiskOffer;

@@ -1,4 +1,7 @@
-/** What the driver needs of a managed QEMU beyond its process: its files, its definition, its memory and its disks. */
+/**
+ * The interfaces through which the QEMU driver reaches a managed VM's files, configuration, memory
+ * and disks. `process.ts` has the interface to its process.
+ */
 import type { ImagePlaces } from '../../protocols/qemu/open-images.ts';
 import type { MigrationSettings } from '../../protocols/qemu/settings.ts';
 import type { Completion } from '../../util/errors.ts';
@@ -16,29 +19,32 @@ import type { PageHost } from '../memory-process.ts';
 import type { Carrier, CarrierOptions } from './carrier.ts';
 import type { RamRegion } from './launch.ts';
 
-/** `unknown` stands in for the settings that an agent of an earlier release did not save. */
+/**
+ * QEMU's migration settings from before dwcp changed them, kept so that they can be restored.
+ * `unknown` means that an agent of an earlier release changed them without saving them.
+ */
 export type SavedSettings = MigrationSettings | 'unknown';
 
 /** The VM's run directory, which outlives the agent. A write throws when the disk is full. */
 export interface GuestFiles {
-  /** A free path for the socket into which QEMU writes the stream of a transfer. */
+  /** Returns an unused path for the socket to which QEMU will write its migration stream. */
   streamSocket(transferId: number): string;
   savedSettings(): SavedSettings | null;
   saveSettings(settings: MigrationSettings): void;
   forgetSettings(): void;
-  /** Puts the operator's monitor sockets where they were declared. */
+  /** Makes the operator's own QEMU monitor sockets available at the paths that were declared. */
   placeMonitors(): void;
   /** Marks the VM as released, so that no later agent kills it as an orphan. */
   release(): void;
 }
 
-/** Reads the VM and its host. Nothing here changes whether the VM runs. */
+/** Read-only queries about a VM and its host. None of them pauses or resumes the VM. */
 export interface QemuInspector {
   /** Reads what the VM requires of a host, and reuses the parts of `known` that cannot change. */
   readNeeds(known: GuestNeeds, done: Completion<GuestNeeds>): void;
   probeRam(done: Completion<RamProbe>): void;
   describeLaunch(wishes: DiskCopyOptions, done: Completion<DescribedLaunch>): void;
-  /** Fails with a preflight code for every obstacle that the source can foresee. */
+  /** Checks that the VM can migrate, and fails for any obstacle that the source can foresee. */
   checkSource(options: PreflightOptions, isDirect: boolean, done: Completion<void>): void;
   /** Fails when the VM differs from the one that `launch` describes. */
   checkUnchanged(launch: GuestDescription['launch'] | undefined, done: Completion<void>): void;
@@ -47,14 +53,14 @@ export interface QemuInspector {
 }
 
 export interface RamProbe {
-  /** Why the RAM cannot use the direct path, with the remedy if there is one. Null if it can. */
+  /** Why dwcp cannot copy the VM's RAM itself, with the remedy if there is one. Null if it can. */
   readonly obstacle: string | null;
   /** The size of the shared RAM files, memory modules included. */
   readonly sharedBytes: number;
 }
 
 export interface DescribedLaunch {
-  /** The description's `launch` without `memory` and `settings`. */
+  /** The data from which the destination starts its QEMU, still without `memory` and `settings`. */
   readonly launch: GuestDescription['launch'];
   /** The disks to copy. */
   readonly disks: readonly DiskDescription[];
@@ -66,17 +72,21 @@ export interface SourceMemory {
   /** Maps the shared RAM, and starts to track QEMU's writes to it. */
   trackRam(done: Completion<TrackedRam>): void;
   /**
-   * Queries QEMU for the memory layout now, because QEMU will be frozen when the digests are read.
+   * Prepares to compute digests of the VM's memory. QEMU is asked for the memory layout now,
+   * because it will be frozen, and unable to answer, when the digests are read.
    */
   openDigests(key: DigestKey, done: Completion<MemoryDigests>): void;
   /** The host has free memory for a second copy of the VM's RAM. */
   hasRoomToStage(): boolean;
   /**
-   * Reserves that memory until the page carrier allocates it. Returns an idempotent function that
-   * cancels the reservation.
+   * Reserves host memory for the agent's copy of the VM's RAM, until `openPageCarrier` allocates
+   * it. Returns an idempotent function that cancels the reservation.
    */
   reserveStaging(): () => void;
-  /** Throws when the link is closed. */
+  /**
+   * Opens a transfer that extracts the RAM pages from QEMU's migration stream and sends them
+   * separately. Throws if the link to the destination is closed.
+   */
   openPageCarrier(options: CarrierOptions, key: DigestKey): Carrier;
   /**
    * Checks that the destination sees the disks that are not copied, and indexes them, so that
@@ -91,7 +101,9 @@ export interface TrackedRam {
   readonly tracker: DirtyTracker;
   /** Lists the pages that have never been touched. */
   readonly holes: () => PageSet;
-  /** Fails when QEMU's running migration is about to send this RAM in its own stream. */
+  /**
+   * Checks that QEMU's running migration leaves this RAM out of its stream, since dwcp sends it.
+   */
   readonly checkLeftOut: (done: Completion<void>) => void;
 }
 
@@ -111,14 +123,14 @@ export interface SourceDisks {
     openMemory: (done: Completion<OutgoingMigration>) => void,
     done: Completion<OutgoingMigration>,
   ): void;
-  /** Stops dwcp's NBD server, if there is one, and removes its dirty bitmaps. */
+  /** Stops the NBD server that dwcp started in QEMU, if any, and removes its dirty bitmaps. */
   stopServer(done: Completion<void>): void;
   /**
    * Starts and stops the NBD server as a test. QEMU has only one, and there is no other way to
    * learn whether another program uses it.
    */
   tryServer(done: Completion<void>): void;
-  /** Removes the server and the dirty bitmaps of an agent that died during a migration. */
+  /** Removes the NBD server and dirty bitmaps that an agent left in QEMU by dying mid-migration. */
   removeLeftovers(done: Completion<void>): void;
   /** Records that the images in use are this VM's current ones. Throws when that cannot be written. */
   settle(): void;

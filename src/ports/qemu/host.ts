@@ -1,7 +1,7 @@
 /** A host's QEMU: its binary, its settings, and the features that it supports. */
 import type { Completion } from '../../util/errors.ts';
 
-/** The QEMU of a host. */
+/** How to run QEMU on this host. */
 export interface QemuBinary {
   readonly binary: string;
   /** Arguments placed before all others, such as `-L` paths. */
@@ -15,21 +15,25 @@ export const DIRECT_UNDER_KVM: boolean = true;
 
 export interface QemuSettings {
   readonly qemu?: QemuBinary | undefined;
-  /** VMs under KVM may take the direct path; default {@link DIRECT_UNDER_KVM}. */
+  /**
+   * Whether dwcp may copy the shared RAM of KVM guests itself; default {@link DIRECT_UNDER_KVM}.
+   */
   readonly directUnderKvm?: boolean | undefined;
 }
 
 /** The machine types and CPU features that a host's QEMU supports. An absent key means unknown. */
 export interface QemuOffer {
-  /** The keys are those of `GuestDescription.machine`. */
+  /** The values that this QEMU supports for each key of `GuestDescription.machine`. */
   readonly machine: Readonly<Record<string, readonly string[]>>;
-  /** An empty list means that the accelerator does not work on the host. */
+  /**
+   * The available CPU features by accelerator. An empty list: that accelerator does not work here.
+   */
   readonly cpuFeatures: Readonly<Record<string, readonly string[]>>;
 }
 
 export interface QemuProbe {
-  /** Completes when QEMU has answered, or after a few seconds. Never fails. */
+  /** Queries QEMU's capabilities. Completes when it answers or after a few seconds; never fails. */
   ask(done: Completion<void>): void;
-  /** Empty until QEMU has answered. */
+  /** The capabilities that QEMU reported. Empty until it has answered. */
   offer(): QemuOffer;
 }

@@ -10,12 +10,15 @@ import type { ByteReceiveEvent } from '../transport.ts';
 import type { QemuProcess } from './process.ts';
 
 export interface QemuLauncher {
-  /** As `Hypervisor.adopt`. The process is not touched. */
+  /**
+   * Connects to a QEMU that an earlier agent process left, without changing its state. Fails as
+   * `Hypervisor.adopt` does.
+   */
   attach(reference: GuestReference, done: Completion<Guest>): void;
   /**
-   * Validates the description's `launch`, and reserves RAM and a run directory. The RAM is taken
-   * over from `former` if that QEMU is still alive. Throws a preflight error when the host cannot
-   * accept the VM.
+   * Validates the incoming VM's launch data, and reserves RAM and a run directory for it. If the
+   * QEMU of an earlier attempt (`options.former`) is still alive, its RAM is reused. Throws a
+   * preflight error if this host cannot accept the VM.
    */
   reserve(options: IncomingOptions): DestinationSlot;
   /**
@@ -30,7 +33,10 @@ export interface QemuLauncher {
 }
 
 export interface RunDirectory {
-  /** The QMP socket of the VM's `GuestReference`. Null when the QEMU never became a VM, or was released. */
+  /**
+   * The path of the QEMU's QMP socket, by which the VM's record identifies it. Null if the QEMU
+   * never became a managed VM, or was released.
+   */
   readonly socketPath: string | null;
   /**
    * The QEMU is alive and was once a managed VM, so it is no orphan: it may have been released, or
@@ -38,45 +44,51 @@ export interface RunDirectory {
    */
   readonly isProtected: boolean;
   /**
-   * Kills the QEMUs that dwcp started here, and removes the directory. Completes with their socket path, or with null
-   * when there was none. An adopted QEMU is left to its owner.
+   * Kills the QEMUs that dwcp started from this directory, and removes the directory. Completes
+   * with their QMP socket path, or null if there were none. An adopted QEMU is not killed.
    */
   destroy(done: Completion<string | null>): void;
 }
 
 /**
- * The resources reserved for one incoming VM. A slot holds one QEMU at a time: the first, or a
- * replacement.
+ * The RAM and run directory reserved for one incoming VM. They are used by one QEMU at a time: the
+ * first one, or a replacement if that dies.
  */
 export interface DestinationSlot {
-  /** The source's `launch` asks for the direct path. */
+  /** The source offers to have dwcp copy the shared RAM itself, outside QEMU's migration stream. */
   readonly isDirectOffered: boolean;
   /** The RAM outlives a QEMU, so that a replacement finds the same pages. */
   readonly keepsRam: boolean;
-  /** The RAM was taken over from the previous attempt. */
+  /** The RAM was taken over from the QEMU of an earlier attempt at this migration. */
   readonly hasFormerRam: boolean;
   /**
-   * Starts a QEMU with `-S -incoming defer` and the pause cause `stopped`, checks that it matches
-   * the source VM, and saves the migration settings to restore afterwards. A failure may leave a
-   * process that `killAll` must kill.
+   * Starts a paused QEMU that waits for a migration (`-S -incoming defer`), and records that dwcp
+   * paused it. Checks that it matches the source VM, and saves its migration settings to restore
+   * afterwards. A failure may leave a process that `killAll` must kill.
    */
   launch(done: Completion<LaunchedQemu>): void;
-  /** Completes when no process of this slot is left. The RAM stays. */
+  /**
+   * Kills every QEMU started for this incoming VM, and completes when they are gone. The RAM is
+   * kept.
+   */
   killAll(done: Completion<void>): void;
   /** Maps the shared RAM of the current QEMU and its replacements. Throws when it cannot. */
   mapRam(): DestinationRam;
-  /** Throws when the link is closed, or when no QEMU listens. */
+  /**
+   * Starts passing the received migration stream to QEMU. Throws if the link to the source is
+   * closed, or no QEMU listens for the stream.
+   */
   openFeeder(options: FeederOptions): Feeder;
   /**
-   * Offers the disks that both hosts see, so that memory pages that equal a disk block can be sent
-   * as references.
+   * Opens the disks that both hosts see, so that the source can send a memory page that equals a
+   * block of such a disk as a reference to that block.
    */
   offerKeptDisks(options: IncomingOptions): KeptDisksOffer;
   /** Digests of the current QEMU's own memory. Throws `ERR_DWCP_UNSUPPORTED` when it cannot be read. */
   readDigests(firstPage: number, pageCount: number, key: DigestKey): Uint8Array;
   /** Closes the agent's handles to the RAM. A live QEMU keeps its own. Idempotent. */
   close(): void;
-  /** Does `close` and `killAll`, and removes the run directory. */
+  /** Closes the RAM, kills the incoming VM's QEMUs and removes their run directory. */
   destroy(done: Completion<void>): void;
 }
 
@@ -104,7 +116,7 @@ export interface ArrivingGuest extends Guest {
 
 /** The destination's end of a QEMU migration, without its disks. */
 export interface IncomingQemu extends IncomingGuest {
-  /** The current QEMU. A replacement is another process. */
+  /** The current QEMU process. It changes if QEMU dies and is replaced during the migration. */
   readonly process: QemuProcess;
   arrivePaused(done: Completion<Guest>): void;
   detach(): void;
@@ -128,8 +140,8 @@ export interface DestinationRam {
 export interface FeederOptions {
   readonly incoming: IncomingOptions;
   /**
-   * The source was told that it may send pages separately, for staging. Otherwise it must send the
-   * stream unchanged.
+   * True if the source was told that it may send RAM pages separately, to be buffered here and
+   * merged into QEMU's stream. Otherwise it must send the stream unchanged.
    */
   readonly mayStage: boolean;
   /** The socket on which QEMU listens for the stream. */
@@ -142,13 +154,16 @@ export interface FeederOptions {
 /** Brings QEMU's migration stream from the link to the waiting QEMU. */
 export interface Feeder {
   /**
-   * True while everything received so far could be replayed to a new QEMU. Device state is never
-   * kept.
+   * True while a replacement QEMU could be given everything received so far. That ends when the
+   * device state arrives, which is not buffered.
    */
   readonly isRepeatable: boolean;
-  /** Sends return-path bytes to the source. */
+  /** Sends the destination QEMU's replies (its return path) to the source. */
   say(bytes: Uint8Array): void;
-  /** Feeds a fresh QEMU from the beginning. Throws when no QEMU listens at `qemuPath`, or the link is closed. */
+  /**
+   * Replays the migration stream from its beginning to a replacement QEMU. Throws if no QEMU
+   * listens at `qemuPath`, or the link is closed.
+   */
   replace(qemuPath: string): void;
   /**
    * Returns a snapshot of the digests of the RAM that was fed to QEMU, which stays valid after
@@ -159,7 +174,7 @@ export interface Feeder {
 }
 
 export interface KeptDisksOffer {
-  /** The hash secrets in hex, keyed by file. */
+  /** For each shared disk file, the key in hex with which both hosts hash its blocks. */
   readonly secrets: Readonly<Record<string, string>>;
   close(): void;
 }

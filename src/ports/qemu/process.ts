@@ -1,6 +1,6 @@
 /**
- * One QEMU process, as the driver's state machines reach it. Production implements the port with a QMP socket and signals,
- * and the simulator with a model of QEMU.
+ * The interface to one QEMU process, for the QEMU driver's state machines. Production implements it
+ * with a QMP socket and signals, and the simulator with a model of QEMU.
  */
 import type { Completion, DwcpError } from '../../util/errors.ts';
 import type { GuestReference } from '../hypervisor.ts';
@@ -32,7 +32,8 @@ export interface QemuProcess {
    */
   execute(command: string, args: QmpArguments, done: Completion<unknown>): void;
   /**
-   * Returns the function that unsubscribes. Events that occur while QMP is disconnected are lost.
+   * Subscribes to QMP events, and returns a function that unsubscribes. Events that occur while QMP
+   * is disconnected are lost.
    */
   onEvent(listener: (event: QmpEvent) => void): () => void;
   /** The listener is called once, when the process is known to be gone. Returns the function that unsubscribes. */
@@ -43,7 +44,10 @@ export interface QemuProcess {
    */
   exitError(): DwcpError | null;
   isFrozen(): boolean;
-  /** Completes when every thread is stopped. A frozen QEMU answers no command. */
+  /**
+   * Stops the QEMU process with a signal, and completes when every thread is stopped. It answers no
+   * command until `thaw`.
+   */
   freeze(done: Completion<void>): void;
   thaw(): void;
   /** Completes when the process has exited and its run directory is gone. Idempotent. */
@@ -55,8 +59,8 @@ export interface QemuProcess {
   detach(): void;
   /** The end of QEMU's log, for error messages. Empty when QEMU has printed nothing. */
   lastOutput(): string;
-  /** Returns `stopped` when no cause was recorded. */
+  /** Returns who paused the VM, as recorded by `notePauseCause`, or `stopped` without a record. */
   pauseCause(): PauseCause;
-  /** Records the cause on disk. Throws when it cannot be written. */
+  /** Records on disk who controls whether the VM runs. Throws if that cannot be written. */
   notePauseCause(cause: PauseCause): void;
 }

@@ -1,6 +1,7 @@
 /**
- * What QEMU's migration stream adds to the Hypervisor port: a return path, a visible end, and post-copy. A hypervisor
- * without such a stream ignores the options and omits the methods.
+ * The parts of the hypervisor interface that only QEMU's migration stream needs: a return path from
+ * destination to source, a notification of the stream's end, and post-copy. A hypervisor without
+ * such a stream ignores these options and omits these methods.
  */
 import type { Completion } from '../../util/errors.ts';
 
@@ -15,7 +16,7 @@ export interface StreamSourceOptions {
 }
 
 export interface StreamDestinationOptions {
-  /** As {@link StreamSourceOptions.mayPostcopy}. */
+  /** Whether the destination must prepare for post-copy; default false. */
   readonly mayPostcopy?: boolean;
   /**
    * Receives the destination QEMU's return-path bytes, at most 64 KiB per call. The session carries them in order over
@@ -30,8 +31,8 @@ export interface ReturnPathSource {
 
 export interface PostcopySource {
   /**
-   * Replaces `stopAndCopy` and `fence`. The VM is paused, and only `abort` resumes it. The process is not frozen,
-   * because it must serve pages.
+   * Pauses the VM before post-copy, in place of `stopAndCopy` and `fence`. Only `abort` resumes it.
+   * The QEMU process is not frozen, because it must still send pages.
    */
   stopForPostcopy(done: Completion<void>): void;
   /**

@@ -1,4 +1,4 @@
-/** The control half of the Transport port: one small channel of envelopes for each peer. */
+/** The interface for control messages between hosts: one authenticated channel for each peer. */
 import type { Completion, DwcpError } from '../../util/errors.ts';
 
 export interface ControlTransport {
@@ -33,13 +33,16 @@ export interface ControlChannel {
   /** Node id from the peer's verified certificate. */
   readonly peer: string;
   /**
-   * 32 bytes from the TLS exporter, equal on both sides and unique to the channel. The channel's
-   * owner must wipe them when done.
+   * A shared secret of 32 bytes from the TLS exporter, equal on both sides and unique to this
+   * channel. The channel's owner must wipe it when done.
    */
   readonly secret: Uint8Array;
   /** Frames arrive whole, in order. Must be called once, before any frame can arrive. */
   subscribe(listener: (event: ControlEvent) => void): void;
-  /** `full` when more than the configured bytes wait in the socket: the link is then treated as lost. */
+  /**
+   * Queues a frame. Returns `full` if too many bytes already wait in the socket; the caller then
+   * treats the link as lost.
+   */
   send(frame: Uint8Array): 'accepted' | 'full' | 'closed';
   close(): void;
 }
@@ -53,7 +56,7 @@ export type ControlEvent =
  * flood the log.
  */
 export interface RefusedConnections {
-  /** The number of connections in this report. `error` belongs to the last connection. */
+  /** The number of refused connections in this report. `error` is the reason for the last one. */
   readonly count: number;
   readonly error: DwcpError;
 }

@@ -1,9 +1,14 @@
-/** The transfers on a bulk link: pages of a region, or bytes of a local socket. */
+/**
+ * The two kinds of data transfer to a peer: pages of a memory region, or bytes of a local socket.
+ */
 import type { DwcpError } from '../../util/errors.ts';
 import type { DigestKey, PageSet, Region } from '../memory.ts';
 import type { TransferProfile } from '../transfer-profile.ts';
 
-/** (transferId, epoch, sequence) names a chunk. `transferId` is a safe integer, unique per pair of hosts. */
+/**
+ * Identifies a transfer. Each of its chunks is named by these fields and a sequence number.
+ * `transferId` is a safe integer, unique per pair of hosts.
+ */
 export interface TransferName {
   readonly transferId: number;
   readonly epoch: number;
@@ -12,12 +17,15 @@ export interface TransferName {
 export interface PageSendOptions extends TransferName {
   readonly region: Region;
   /**
-   * RDMA NICs may read the region without a copy. `sendPages` pins the region, so it must be
-   * write-protected only afterwards.
+   * Allows RDMA NICs to read the region directly, without a copy. `sendPages` then pins the region,
+   * so write protection for dirty tracking must be set up only after that call.
    */
   readonly isZeroCopy?: boolean;
   readonly profile?: TransferProfile;
-  /** Must be the receiver's. Without a key, no page goes as a delta or as a copy of another page. */
+  /**
+   * The key for page digests, which must equal the receiver's. Without a key, no page is sent as a
+   * delta or as a reference to an identical page.
+   */
   readonly digestKey?: DigestKey;
 }
 
@@ -69,30 +77,33 @@ export type SendEvent =
 export interface PageReceiveOptions extends TransferName {
   readonly region: Region;
   /**
-   * The peer's RDMA NICs may write into the region, which is pinned. No page may be read before
-   * `revoke`.
+   * Allows the peer's RDMA NICs to write directly into the region, which is then pinned. No page
+   * may be read until `PageReceiver.revoke` has ended that access.
    */
   readonly isZeroCopy?: boolean;
-  /** Must be the sender's. */
+  /** The key for page digests, which must equal the sender's. */
   readonly digestKey?: DigestKey;
 }
 
 export interface PageReceiver {
-  /** `PAGE_DIGEST_BYTES` per page as it was written; all ones for a page that never arrived. */
+  /**
+   * Returns a digest of `PAGE_DIGEST_BYTES` for each page, as it was written to the region. A page
+   * that never arrived has a digest of all ones.
+   */
   digests(firstPage: number, pageCount: number): Uint8Array;
   /**
-   * Adds the pages that were written since the last call. A page that is still being written
-   * appears in a later call.
+   * Adds to `into` the pages that were written to the region since the last call. A page that is
+   * still being written appears in a later call.
    */
   takeLanded(into: PageSet): void;
   /**
-   * Whether every chunk up to `sequence` is written, and every refused page was received again.
-   * Simulated links omit it.
+   * Whether every chunk up to `sequence` has been written to the region, including pages that this
+   * side could not decode and asked for again. Simulated links omit this method.
    */
   hasLanded?(sequence: number): boolean;
   /**
-   * Ends the RDMA writes of the peer. Must precede running the guest or tracking its writes. Returns false when a
-   * device refused to drop its key.
+   * Ends the peer's RDMA write access to the region. Call it before running the guest or tracking
+   * its writes. Returns false if a device refused to deregister the memory.
    */
   revoke(): boolean;
   counters(): PageReceiveCounters;
@@ -125,7 +136,7 @@ export interface ByteSendOptions extends TransferName {
 }
 
 export interface ByteSender {
-  /** Writes a small reply from the peer's side back to the local connection. */
+  /** Writes a small reply from the remote program to the local connection that is being read. */
   writeReturn(bytes: Uint8Array): void;
   counters(): ByteCounters;
   close(): void;
@@ -150,7 +161,7 @@ export interface ByteReceiver {
 
 export type ByteReceiveEvent =
   | { readonly type: 'connected' }
-  /** Bytes that the local side wrote back, at most 64 KiB per event. */
+  /** A reply that the local program wrote to its socket, at most 64 KiB per event. */
   | { readonly type: 'return'; readonly bytes: Uint8Array }
   | { readonly type: 'closed' }
   | { readonly type: 'failed'; readonly error: DwcpError };

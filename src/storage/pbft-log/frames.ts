@@ -31,7 +31,9 @@ export interface ReadWrites {
   readonly records: readonly Uint8Array[];
   /** The byte offset at which the last whole record ends. */
   readonly endsAt: number;
-  /** The bytes after `endsAt` are more than a torn last write. */
+  /**
+   * True if the bytes after `endsAt` are corrupt, and not just a last write cut short by a crash.
+   */
   readonly isDamaged: boolean;
 }
 
@@ -44,7 +46,8 @@ export function decodeWrites(bytes: Uint8Array): ReadWrites {
       continue;
     }
     const end = endOfRecord(bytes, at);
-    // Zeros would pass as an empty record with a valid checksum, and no record is empty.
+    // Stop at a record of length 0. No real record is empty, but a run of zero bytes would parse as
+    // one, with a valid checksum.
     if (end === at + RECORD_HEADER_BYTES) break;
     if (end === null || crcOf(bytes, at) !== crc32c(bytes, at + RECORD_HEADER_BYTES, end)) break;
     records.push(bytes.slice(at + RECORD_HEADER_BYTES, end));
@@ -77,7 +80,10 @@ function isCutShort(bytes: Uint8Array, at: number): boolean {
   return end === null || bytes[end - 1] === 0 || hasBlankSector(bytes, at, end);
 }
 
-/** A disk writes the sectors of one write in any order, so a power loss can leave holes. */
+/**
+ * Whether a sector in the range is all zeros, and so was probably never written. A disk writes the
+ * sectors of one write in any order, so a power loss can leave such holes.
+ */
 function hasBlankSector(bytes: Uint8Array, from: number, to: number): boolean {
   for (let at = from; at < to; ) {
     const sectorEnd = (Math.floor(at / SECTOR_BYTES) + 1) * SECTOR_BYTES;

@@ -77,7 +77,10 @@ class FilePbftLog implements PbftLog {
   readonly #disk: Disk;
   #file: number;
   #endsAt: number;
-  /** Writes that queue behind a busy disk share one sync. `#replaces`: they replace the whole log. */
+  /**
+   * Writes that arrived while the disk was busy; they will share one sync. `#replaces` is true if
+   * they replace the whole log instead of being appended.
+   */
   #waiting: Waiting[] = [];
   #replaces = false;
   #isBusy = false;
@@ -90,7 +93,8 @@ class FilePbftLog implements PbftLog {
 
   write(records: readonly PbftRecord[], replaces: boolean, done: Completion<void>): void {
     if (replaces) {
-      // The replacement covers the waiting records, so its write completes their callers too.
+      // This write replaces the whole log, so the queued records need not be written. Keep their
+      // callbacks, which complete together with this write.
       this.#waiting = this.#waiting.map((each) => ({ ...each, records: [] }));
       this.#replaces = true;
     }

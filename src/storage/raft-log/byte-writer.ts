@@ -33,7 +33,7 @@ export class ByteWriter {
     this.length += 4;
   }
 
-  /** A safe integer that is not negative. */
+  /** Writes a non-negative safe integer as 8 bytes. */
   u64(value: number): void {
     assert(Number.isSafeInteger(value) && value >= 0, 'a number on the disk is a safe integer');
     this.u32(value >>> 0);

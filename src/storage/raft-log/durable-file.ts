@@ -13,7 +13,7 @@ export function createDurably(
 ): void {
   const temporary = `${name}${TEMPORARY_SUFFIX}`;
   const work: readonly Step[] = [
-    // An earlier attempt may have left a longer file.
+    // Remove any temporary file left by an earlier attempt, whose tail would otherwise survive.
     (next) => disk.remove(temporary, next),
     (next) => disk.writeAt(temporary, 0, bytes, next),
     (next) => disk.fdatasync(temporary, next),

@@ -43,7 +43,7 @@ export class DurableRaftLog implements RaftLog {
   #summary: LogSummary;
   /** All segments but the newest, oldest first. */
   readonly #older: SegmentSpan[];
-  /** The highest index that the newest segment mentions. */
+  /** The highest log index that appears in the newest segment file. */
   #newestIndex: number;
   readonly #queue: Waiting[] = [];
   #busy = false;
@@ -139,8 +139,8 @@ export class DurableRaftLog implements RaftLog {
       return;
     }
     const over = this.#over;
-    // A failed or closed log still performs an empty read, so that `done` is never called
-    // synchronously.
+    // If the log has failed or is closed, write nothing. Do an empty read instead, so that the
+    // error is still delivered asynchronously.
     const work = over === null ? this.#stepsOf(round, head) : [this.#look];
     steps(work, (outcome) => this.#finish(round, over === null ? outcome : failed(over)));
   }
@@ -231,7 +231,8 @@ export class DurableRaftLog implements RaftLog {
     }
     const { term, vote } = hardState ?? this.#vote;
     const isNew = term !== this.#vote.term || vote !== this.#vote.vote;
-    // A round without records rewrites the vote, so that `done` is never called synchronously.
+    // Write the vote file if the term or vote changed. Also write it if there is nothing else to
+    // write, so that the callers' callbacks are never called synchronously.
     if (isNew || records.length === 0) work.push(...this.#voteSteps({ term, vote }));
     if (records.length === 0) return work;
     if (this.#segment.isFull) work.push((next) => this.#beginSegment(next));
@@ -255,7 +256,10 @@ export class DurableRaftLog implements RaftLog {
     return work;
   }
 
-  /** Writes both copies of the vote in one call. A disk writes their blocks independently. */
+  /**
+   * Returns the steps that store the term and vote. The file's two copies are written in one call,
+   * but lie in separate disk blocks, so that damage to one spares the other.
+   */
   #voteSteps({ term, vote }: Pick<HardState, 'term' | 'vote'>): readonly Step[] {
     const { damaged, sequence } = this.#vote;
     const newestSegment = this.#segment.sequence;
@@ -272,7 +276,10 @@ export class DurableRaftLog implements RaftLog {
     ];
   }
 
-  /** Removes compacted segments, oldest first, so that a crash leaves no gap. */
+  /**
+   * Removes the segment files whose entries have all been compacted. The oldest goes first, so that
+   * a crash leaves no gap in the log.
+   */
   #drop(throughIndex: number, done: Completion<void>): void {
     const work: Step[] = [];
     while ((this.#older[0]?.lastIndex ?? Number.POSITIVE_INFINITY) <= throughIndex) {

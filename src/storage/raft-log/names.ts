@@ -4,9 +4,12 @@ import { DwcpError } from '../../util/errors.ts';
 
 export const FOLDER = 'raft/';
 export const STATE_FILE = 'raft/state';
-/** The received part of a snapshot. */
+/** The file that holds a snapshot while it is being received from the leader. */
 export const PARTIAL_FILE = 'raft/partial';
-/** Marks a file before its rename. Recovery removes such files. */
+/**
+ * The suffix of a file that is still being written and will be renamed. Recovery removes such
+ * files.
+ */
 export const TEMPORARY_SUFFIX = '.tmp~';
 
 const SEGMENT = /^raft\/(\d{12})\.log$/;
@@ -21,7 +24,10 @@ export function segmentOf(name: string): number | null {
   return digits === undefined ? null : Number(digits);
 }
 
-/** Throws `ERR_DWCP_PROTOCOL` for an unsafe digest: a peer's text becomes part of a file name. */
+/**
+ * The file name of a snapshot. Throws `ERR_DWCP_PROTOCOL` if the digest has unsafe characters,
+ * because it comes from a peer and becomes part of the name.
+ */
 export function snapshotFile({ index, digest }: Snapshot): string {
   if (!DIGEST.test(digest)) {
     throw new DwcpError(

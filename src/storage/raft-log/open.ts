@@ -15,7 +15,7 @@ import { SnapshotFiles } from './snapshot-files.ts';
 import { steps } from './steps.ts';
 import { type StoredVote, writeVote } from './vote-file.ts';
 
-/** A replica without a log starts from the given initial state. */
+/** Opens the replica's log. If there is none, creates one that starts from `initialState`. */
 export function openRaftLog(
   disk: Disk,
   identity: RaftLogIdentity,
@@ -37,8 +37,8 @@ export function openRaftLog(
 }
 
 /**
- * Creates a new log. The vote file is written first, because recovery treats a segment without one
- * as a lost vote.
+ * Creates a new log. The file with the term and vote is written before the first segment, because
+ * recovery would take a segment without that file to mean that the vote was lost.
  */
 function found(
   disk: Disk,

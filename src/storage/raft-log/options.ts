@@ -1,11 +1,15 @@
 export interface RaftLogOptions {
   /** The size at which a new segment begins. Compaction drops whole segments. */
   readonly segmentBytes: number;
-  /** The most bytes of queued writes that share one sync. A larger write gets a sync of its own. */
+  /**
+   * Queued writes are combined under one sync up to this many bytes. A larger write is synced
+   * alone.
+   */
   readonly batchBytes: number;
   /**
-   * The newest segment grows by its own length, within these bounds. The growth is synced ahead of
-   * use, so that later syncs do not touch the file system's journal.
+   * When the newest segment file runs out of preallocated space, it grows by its current length,
+   * within these bounds. The new length is synced in advance, so that later syncs need not touch
+   * the file system's journal.
    */
   readonly growthBytesMin: number;
   readonly growthBytesMax: number;

@@ -59,10 +59,10 @@ interface Read {
   readonly from: number;
 }
 
-/** Enough for a snapshot's header with any cluster configuration. */
+/** How many bytes to read for a snapshot's header: enough for any cluster configuration. */
 const SNAPSHOT_HEADER_BYTES_MAX = 256 * 1024;
 
-/** Null when there is no log yet. */
+/** Reads and checks the log's files. Completes with null if there is no log yet. */
 export function recover(
   disk: Disk,
   identity: RaftLogIdentity,
@@ -106,8 +106,8 @@ function attempt<T>(work: () => T): Outcome<T> {
 }
 
 /**
- * The vote file is durable before the first segment, so a vote file alone may mean that creating
- * the log was interrupted.
+ * Finds the stored vote and the segment files to read, or returns null if there is no log. A vote
+ * file that names no segment yet counts as no log: a crash interrupted the log's creation.
  */
 function segmentsAndVote(
   files: readonly DiskFile[],
@@ -214,8 +214,8 @@ function replay(segments: readonly Read[], stored: StoredVote | null): Omit<Reco
 }
 
 /**
- * A term is stored before its entries. So if the stored term is below the last entry's, the vote
- * was lost.
+ * Returns the stored term and vote, or marks the vote as lost. A term is always stored before its
+ * entries, so a missing term, or one below the last entry's, means that the vote was lost.
  */
 function voteOf(stored: StoredVote | null, last: LogPosition): StoredVote {
   if (stored !== null && stored.term >= last.term) return stored;
@@ -272,7 +272,7 @@ function checkSnapshot(
   });
 }
 
-/** A damaged or outdated partial snapshot counts as absent. */
+/** Reads the state of a partly received snapshot. Null if it is absent, damaged or outdated. */
 function readPartial(
   disk: Disk,
   identity: RaftLogIdentity,

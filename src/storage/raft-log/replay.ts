@@ -71,7 +71,8 @@ export class Replay {
         this.#compacted = record.through;
         return record.through.index <= this.#snapshot.index;
       case 'snapshot':
-        // The leader's snapshot may have been installed while this replica was saving an older one.
+        // Ignore a snapshot that this replica took itself if a newer one is already in place. The
+        // leader's snapshot may have been installed while this replica was still saving its own.
         if (!record.replacesLog && record.snapshot.index <= this.#snapshot.index) return true;
         this.#snapshot = record.snapshot;
         if (record.replacesLog) this.#replace(record.snapshot);

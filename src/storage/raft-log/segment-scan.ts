@@ -30,8 +30,8 @@ export interface ScannedSegment {
 }
 
 /**
- * Describes a damaged last batch: by the log's end if its header is intact, or else by the most
- * entries that it could have held.
+ * What is known about the entries lost in a damaged last batch. If its header is intact, `last` is
+ * the last entry that it held. Otherwise `entriesMax` bounds how many it could have held.
  */
 export type TailDamage =
   | { readonly at: number; readonly last: LogPosition }
@@ -85,7 +85,10 @@ export function scanSegment(bytes: Uint8Array, options: ScanOptions): ScannedSeg
   }
 }
 
-/** Returns null if only zeros follow: the log simply ends. */
+/**
+ * Examines the rest of the newest segment when no valid batch header is at `at`. Returns null if
+ * only zeros follow, which is the log's normal end. Throws if an intact later batch follows.
+ */
 function damagedFrom(
   bytes: Uint8Array,
   at: number,

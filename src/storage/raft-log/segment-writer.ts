@@ -26,8 +26,8 @@ export interface SegmentEnd {
 }
 
 /**
- * New space is filled with zeros if more than this many batches fit into it. Their syncs then avoid
- * the file system's journal.
+ * When a segment grows, the new space is filled with zeros if more than this many batches of the
+ * current size fit into it. Syncing those batches then avoids the file system's journal.
  */
 const SHORT_BATCHES = 4;
 
@@ -108,8 +108,8 @@ export class SegmentWriter {
   }
 
   /**
-   * At least one sector stays free after a batch, so that a truncation exactly at its end is
-   * detected.
+   * The file length needed for a batch that ends at `end`. At least one sector stays free after the
+   * batch, so that a truncation exactly at its end is detected.
    */
   #fileBytesFor(end: number): number {
     const { fileBytes } = this.#end;
@@ -119,7 +119,10 @@ export class SegmentWriter {
     return sectorEnd(end + growth);
   }
 
-  /** Grows the file by a hole. For large batches, writing zeros would double the disk's work. */
+  /**
+   * Grows the file sparsely. Used for large batches, where writing zeros first would double the
+   * disk's work.
+   */
   #lengthen(to: number, done: Completion<void>): void {
     const name = segmentFile(this.sequence);
     this.#synced(to, (next) => this.#disk.truncate(name, to, next), done);

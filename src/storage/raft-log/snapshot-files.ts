@@ -101,7 +101,10 @@ export class SnapshotFiles {
     });
   }
 
-  /** Renames the partial file. An empty snapshot has no partial file and is created directly. */
+  /**
+   * Gives a fully received snapshot its final file name. An empty snapshot has no partial file to
+   * rename, and is created directly.
+   */
   install(snapshot: Snapshot, done: Completion<void>): void {
     const name = snapshotFile(snapshot);
     const partial = this.#partial;
@@ -126,8 +129,8 @@ export class SnapshotFiles {
     const partial = this.#partial;
     const isOther = partial !== null && !isSame(partial.layout.snapshot, snapshot);
     if (!isOther) this.#partial = null;
-    // Keep the partial file if it belongs to another snapshot. Removing an unused name instead
-    // still calls `done` asynchronously.
+    // Keep the partial file if it belongs to another snapshot. In that case remove a file that does
+    // not exist, only so that `done` is still called asynchronously.
     this.#disk.remove(isOther ? `${PARTIAL_FILE}${TEMPORARY_SUFFIX}` : PARTIAL_FILE, done);
   }
 

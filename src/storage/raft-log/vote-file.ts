@@ -18,15 +18,18 @@ export interface StoredVote {
   readonly term: Term;
   readonly vote: ReplicaId | null;
   /**
-   * This segment or a newer one must exist. That way a missing segment is not mistaken for a
-   * shorter log.
+   * The number of the newest log segment when this was written. Recovery requires that segment or a
+   * newer one, so that a deleted segment file is not mistaken for a shorter log.
    */
   readonly newestSegment: number;
-  /** The vote was once lost. The replica never votes again under this identity. */
+  /**
+   * True if the stored vote was ever lost. The replica then never votes again under this identity,
+   * because it might vote twice in one term.
+   */
   readonly damaged: boolean;
 }
 
-/** The whole file: both copies. */
+/** Encodes the vote file, which holds two identical copies of the term and vote. */
 export function writeVote(identity: RaftLogIdentity, stored: StoredVote): Uint8Array<ArrayBuffer> {
   const copy = writeFileHeader(MAGIC_STATE, identity, (to) => {
     to.u64(stored.sequence);
@@ -41,7 +44,10 @@ export function writeVote(identity: RaftLogIdentity, stored: StoredVote): Uint8A
   return file;
 }
 
-/** The newer good copy; null if both are damaged. Throws for another replica or another format. */
+/**
+ * Decodes the vote file, and returns the newer of its intact copies, or null if both are damaged.
+ * Throws if the file belongs to another replica or has another format.
+ */
 export function readVote(
   file: Uint8Array,
   identity: RaftLogIdentity,

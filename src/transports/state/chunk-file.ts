@@ -35,8 +35,8 @@ function isChunk(value: Partial<StateChunk> | null): boolean {
 }
 
 /**
- * Compresses a chunk if a sample of it compresses well. Only the origin does this, and every other
- * host then transfers, hashes and stores fewer bytes.
+ * Prepares a chunk for storage: compresses it if a sample compresses well, and hashes the result.
+ * Only the publishing host does this; the others transfer and store the compressed bytes.
  */
 export async function pack(bytes: Uint8Array): Promise<{ chunk: StateChunk; stored: Uint8Array }> {
   const stored =
@@ -53,7 +53,7 @@ async function smaller(bytes: Uint8Array): Promise<Uint8Array | null> {
   return packed.length <= PACKED_SHARE_MAX * bytes.length ? packed : null;
 }
 
-/** Null for bytes that do not unpack to the size of the chunk. */
+/** Decompresses a stored chunk if necessary. Null if the result does not have the chunk's size. */
 export async function unpack(
   { sizeBytes }: StateChunk,
   stored: Buffer,

@@ -1,6 +1,6 @@
 /**
- * Implements `StateShelf` with a directory `ORIGIN@NAME` for each state. Operations on whole states
- * run one at a time.
+ * Stores the chunks of shared states in files, with a directory `ORIGIN@NAME` for each state.
+ * Operations on whole states run one at a time.
  */
 import { mkdir, readdir, rm } from 'node:fs/promises';
 import { basename, join } from 'node:path';

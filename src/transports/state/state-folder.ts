@@ -9,7 +9,10 @@ import { DwcpError } from '../../util/errors.ts';
 import { areChunks, pack, paddedBytes, unpack, verified, withFile } from './chunk-file.ts';
 
 const MANIFEST = 'manifest.json';
-/** libuv has four threads, and one must stay free for the replicated log. */
+/**
+ * How many chunk files are processed concurrently. libuv has four threads, and one must stay free
+ * for the replicated log's disk writes.
+ */
 const AT_ONCE = 3;
 
 export class StateFolder {

@@ -41,7 +41,9 @@ export function formatAddress({ host: name, port: number }: Address): string {
   return name.includes(':') ? `[${name}]:${number}` : `${name}:${number}`;
 }
 
-/** An IPv6 address needs brackets, or its last group could be taken for the port. */
+/**
+ * Splits `HOST:PORT`. An IPv6 address needs brackets, or its last group would look like the port.
+ */
 function partsOf(text: string): object | null {
   const match = /^(\[[^\]]*\]|[^:]*):(\d{1,5})$/.exec(text);
   return match === null ? null : { host: match[1], port: match[2] };
@@ -52,7 +54,7 @@ function isIpv4(text: string): boolean {
   return parts.length === 4 && parts.every((part) => /^\d{1,3}$/.test(part) && Number(part) < 256);
 }
 
-/** The zone, as in fe80::1%eth0, is left for the kernel to check. */
+/** Whether the text is an IPv6 address. A zone, as in fe80::1%eth0, is accepted without a check. */
 function isIpv6(text: string): boolean {
   return URL.canParse(`http://[${text.replace(/%[A-Za-z0-9._-]+$/, '')}]/`);
 }

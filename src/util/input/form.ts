@@ -5,7 +5,7 @@
 import { DwcpError, type ErrorCode } from '../errors.ts';
 
 export interface Form<T> {
-  /** Ends the sentence "NAME must be ...". */
+  /** Describes the valid values for error messages, so as to complete "It must be ...". */
   readonly allowed: string;
   /** Returns the parsed value, or null for invalid input. */
   readonly read: (value: unknown) => T | null;
@@ -13,7 +13,10 @@ export interface Form<T> {
 
 const SHOWN_MAX = 60;
 
-/** Throws a coded error that names `what`, its value and what is allowed. */
+/**
+ * Parses `value` with `form`. If it is invalid, throws a `DwcpError` that names `what`, the value
+ * and what is allowed.
+ */
 export function accept<T>(
   form: Form<T>,
   what: string,

@@ -40,7 +40,7 @@ export function amount(allowed: string, range: Range): Form<number> {
   return { allowed, read: (value) => read(typeof value === 'string' ? sizeOf(value) : value) };
 }
 
-/** Letter case does not matter. */
+/** Accepts one of the keywords in any letter case, and returns its canonical spelling. */
 export function word<W extends string>(words: readonly W[]): Form<W> {
   return {
     allowed: words.length === 1 ? `${words[0]}` : `one of: ${words.join(', ')}`,
@@ -61,7 +61,7 @@ const FLAGS: ReadonlyMap<unknown, boolean> = new Map([
   ['false', false],
 ]);
 
-/** Accepts either form. The first form wins. */
+/** Accepts a value that either validator accepts. If both do, the first one's result is used. */
 export function either<A, B>(one: Form<A>, other: Form<B>): Form<A | B> {
   return {
     allowed: `${one.allowed}, or ${other.allowed}`,

@@ -1,4 +1,4 @@
-/** Why a claim is refused, and what the operator can do. */
+/** Builds the error for a refused `dwcp vm claim`, with a hint on what the operator can do. */
 import type { ClaimRefusal } from '../../../protocols/ownership/claim.ts';
 import type { VmOwnership } from '../../../protocols/ownership/types.ts';
 import { DwcpError } from '../../../util/errors.ts';

@@ -1,7 +1,8 @@
 /**
- * Durable notes on the VMs that this host owns and knows are not running here: claimed but not yet
- * started, or exited but not yet unregistered. An owned VM may start only if it has such a note, so
- * a lost note causes a refusal, never a second copy.
+ * An "off note" is a durable record that a VM which this host owns is not running here: it was
+ * taken over from another host but not yet started, or has exited but is not yet unregistered. An
+ * owned VM may start only if it has such a note, so a lost note causes a refusal, never a second
+ * copy.
  */
 import type { Ownership } from '../../../ports/group/ownership.ts';
 import type { Storage, StoredRecord } from '../../../ports/storage.ts';

@@ -20,15 +20,15 @@ export type ReportNews =
       readonly run: Run;
       readonly outcome: Outcome<readonly OpenImage[]>;
     }
-  /** `text` is null when the log did not answer. */
+  /** A report to the log has ended. `text` is the report, or null if the log did not answer. */
   | { readonly type: 'runReported'; readonly run: Run; readonly text: string | null }
   | { readonly type: 'flushLate'; readonly run: Run };
 
 type Context = Pick<ActorContext<ReportNews>, 'completion' | 'effect' | 'nowUs' | 'setTimer'>;
 
 /**
- * Only one check per VM runs at a time. Otherwise an older report could overtake a newer one and
- * undo it.
+ * The reporting state of one VM. A check reads the VM's disk images and reports any change to the
+ * log. Only one check per VM runs at a time, so that an older report cannot overwrite a newer one.
  */
 interface Reporting {
   /** The callbacks that wait for the running check. Null while no check runs. */
@@ -41,7 +41,10 @@ interface Reporting {
 }
 
 const CHECK_EVERY_US = 1_000_000;
-/** A hung QEMU, or a cluster without a quorum, delays a stop by no more than this. */
+/**
+ * The longest that stopping a VM waits for its disk images to be reported to the log, in case QEMU
+ * hangs or the cluster has no quorum.
+ */
 const FLUSH_WITHIN_US = 2_000_000;
 
 export class RunReports {
@@ -89,7 +92,10 @@ export class RunReports {
     if (reporting.waiting.length > 0) this.#check(run, context);
   }
 
-  /** The log accepts these reports only after its upgrade entry. */
+  /**
+   * Whether the replicated log accepts reports of running VMs. It does only after the log entry
+   * that upgrades the cluster to keep a history of each VM.
+   */
   #takesReports({ guest }: Run): boolean {
     return this.#ownership.history(guest.reference.name) !== null;
   }

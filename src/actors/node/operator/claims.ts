@@ -1,6 +1,7 @@
 /**
- * Performs the effects of `protocols/vms/claim.ts`. It runs inside the node's actor, because a
- * claim may resume a frozen copy.
+ * Carries out `dwcp vm claim`, an operator's forced takeover of a VM from a dead host. The
+ * decisions are made in `protocols/vms/claim.ts`. This runs inside the node's actor, because a
+ * claim may resume a VM that a migration left frozen.
  */
 import type { ClaimReceipt } from '../../../api.ts';
 import { undecidedCopy } from '../../../protocols/migration/source/claimed-copy.ts';
@@ -35,13 +36,16 @@ export interface ClaimParts {
 
 interface OpenClaim {
   readonly core: Claim;
-  /** The link on which the owner was pinged. */
+  /** The link over which the VM's owner was last pinged, to check that it really is dead. */
   pinged: SessionLink | null;
 }
 
-/** Short, because an operator is waiting for the answer. */
+/** How long a claim waits for the replicated log. Short, because an operator is waiting. */
 const PROPOSAL_TIMEOUT_MS = 5_000;
-/** Longer than it takes to detect a dead link in any link mode. */
+/**
+ * How long a claim waits for the link to the VM's owner to go down, before it is refused. This is
+ * longer than it takes to detect a dead link in any link mode.
+ */
 const OWNER_SILENCE_US = 17_000_000;
 const REVIEW_US = 100_000;
 const WAITING_MAX = 256;
@@ -79,7 +83,8 @@ export class Claims {
     const { id: self, ownership, view, awaitsLink } = options;
     return {
       self,
-      // In a large cluster a host without a link counts as alive until a link to it fails.
+      // Large clusters open links on demand, so a host without a link counts as alive until an
+      // attempt to connect to it has failed.
       answers: (host) => view.links.has(host) || awaitsLink?.(host) === true,
       entry: () => ownership.get(vm),
       history: () => ownership.history(vm),

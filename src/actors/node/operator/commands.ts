@@ -54,7 +54,7 @@ export class NodeCommands {
     this.#parts = parts;
   }
 
-  /** Null removes the definition. */
+  /** Stores the VM's definition in the cluster, or removes it if `spec` is null. */
   define(vm: string, spec: VmSpec | null, done: Completion<void>): void {
     const { known } = this.#parts.vms;
     this.#run(() => new Define(vmName(vm), spec === null ? null : acceptSpec(spec), known), done);
@@ -89,7 +89,7 @@ export class NodeCommands {
     }));
   }
 
-  /** Null clears the rules. */
+  /** Sets the VM's placement rules, or clears them if `rules` is null. */
   setRules(vm: string, rules: VmRules | null, done: Completion<void>): void {
     const accepted = outcomeOf(() => {
       return { name: vmName(vm), parsed: parseRules(JSON.stringify(rules ?? NO_RULES)) };
@@ -132,7 +132,8 @@ export class NodeCommands {
   }
 
   /**
-   * Returns the id of the migration. A caller that needs the id beforehand generates `ids` itself.
+   * Requests a migration and returns its id. A caller that needs the id before this call can
+   * generate `ids` itself.
    */
   migrate(
     vm: string,
@@ -155,7 +156,7 @@ export class NodeCommands {
     this.#tell<NodeMessage>(this.#parts.actor, done, () => ({ type: 'cancel', migrationId, done }));
   }
 
-  /** A host leaves its cluster by removing itself. */
+  /** Changes the cluster's membership. A host leaves the cluster by removing itself. */
   changeGroup(change: GroupChange, done: Completion<readonly GroupMember[]>): void {
     this.#tell<ChangesMessage>(this.#parts.changes, done, () => {
       return { type: 'change', change: acceptChange(change), done };
@@ -168,14 +169,17 @@ export class NodeCommands {
     });
   }
 
-  /** `core` throws a coded error for bad input. */
+  /** Runs the VM operation that `core` creates. If `core` throws for bad input, `done` fails. */
   #run<T>(core: () => VmCore<T>, done: Completion<T>): void {
     const accepted = outcomeOf(core);
     if (accepted.ok) this.#parts.vms.run(accepted.value, done);
     else done(accepted);
   }
 
-  /** `message` throws a coded error for bad input. */
+  /**
+   * Sends the actor the message that `message` builds. If `message` throws for bad input, or the
+   * actor refuses the message, `done` fails.
+   */
   #tell<M>(actor: ActorRef<M>, done: Completion<never>, message: () => M): void {
     const accepted = outcomeOf(message);
     if (!accepted.ok) return done(accepted);

@@ -13,7 +13,7 @@ import { acceptSpec, checkImages, type Definition, topFilesOf } from './definiti
 
 /** What a host knows about where the current disks of VMs are. */
 export interface DiskFacts extends Pick<VmPorts, 'lastImageEpoch'> {
-  /** The host whose image records `lastImageEpoch` reads. */
+  /** This host's name. `lastImageEpoch` reads this host's records of disk images. */
   readonly self: string;
   readonly machine: OwnershipMachine;
 }
@@ -42,9 +42,9 @@ export function diskHost(vm: string, definition: Definition, facts: DiskFacts): 
 }
 
 /**
- * Returns the spec with which `host` may boot the VM, pointing at its current disk images, or
- * throws a `DwcpError`. It is called when a host is chosen, and again on that host just before it
- * registers the VM. A failover target also calls it after its claim.
+ * Returns the VM's spec for booting on `host`, with its disk paths updated to the current images.
+ * Throws a `DwcpError` if the VM must not boot there. It is called when a host is chosen, again on
+ * that host just before it registers the VM, and in a failover after that host has taken ownership.
  */
 export function bootSpec(
   vm: string,
@@ -101,8 +101,8 @@ function checkFollowed(
   if (image.format === '' || !image.file.startsWith('/')) {
     throw notCurrent(vm, `${what}, which cannot be opened from its name alone`);
   }
-  // Under PBFT a malicious owner could report any file. So its report is trusted only for files on
-  // its own host, or for shared files that the voters declared.
+  // The name of the current image was reported by the VM's owner, and under PBFT that host may be
+  // malicious. So accept only a file on that host itself, or a shared file in the VM's definition.
   const isDeclared = sharedDisks.includes(image.file);
   if (machine.charter.era.engine === 'pbft' && image.host === null && !isDeclared) {
     throw notCurrent(vm, `${what}, according to only one host, which is not enough under pbft`);
@@ -143,13 +143,13 @@ function withCurrentImage(spec: QemuSpec, { declaredFile, image }: FollowedDisk)
 }
 
 /**
- * The VM's last known epoch, for checking local disks that the log's history does not cover. 0 if
- * neither the log nor the host's records know the VM.
+ * The VM's latest known ownership epoch, which rises with each new owner. It reveals whether the VM
+ * ran elsewhere since its local disks were declared. 0 if neither the log nor this host knows it.
  */
 function lastEpoch(vm: string, host: string, { self, machine, lastImageEpoch }: DiskFacts): number {
   const entry = machine.get(vm);
-  // A registration by this same host is not a change of hosts, even if its agent died before the VM
-  // ran.
+  // If the VM's current epoch comes from its registration by `host` itself, ignore it: the VM did
+  // not change hosts, even if that agent died before the VM ran.
   const isOwnStart = entry?.owner === host && entry.by.type === 'registered';
   return Math.max(isOwnStart ? 0 : (entry?.epoch ?? 0), host === self ? lastImageEpoch(vm) : 0);
 }

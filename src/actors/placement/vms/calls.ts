@@ -37,13 +37,16 @@ export type CallNews =
 
 export interface CallParts {
   readonly send: (peer: string, body: Uint8Array) => void;
-  /** `request` is not validated yet. */
+  /** Handles a peer's request, which has not been validated yet. */
   readonly serve: (request: unknown, done: Completion<unknown>) => void;
 }
 
 type Context = ActorContext<CallNews>;
 
-/** Long enough for a QEMU to start, and shorter than the command line's timeout of 30 s. */
+/**
+ * How long to wait for a peer's answer. It is long enough for the peer to start a QEMU, and shorter
+ * than the command line's timeout of 30 s.
+ */
 const ANSWER_WITHIN_US = 25_000_000;
 const OPEN_MAX = 1_024;
 

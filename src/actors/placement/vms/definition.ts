@@ -1,4 +1,4 @@
-/** The definition of a VM: its schema, and its needs of a host. */
+/** A VM's definition: its schema, its validation, and what it requires of a host. */
 import { z } from 'zod';
 import {
   type CommandOption,
@@ -19,9 +19,15 @@ import { amount, checked, name, text } from '../schemas.ts';
 
 export interface Definition {
   readonly spec: VmSpec;
-  /** The host that has the local disks, and the epoch of the VM up to which those images are current; null without any. */
+  /**
+   * The host that has the VM's local disks, and the VM's last ownership epoch for which those
+   * images are current. Null if the VM has no local disks.
+   */
   readonly images: { readonly host: string; readonly epoch: number } | null;
-  /** The revision of the VM's history when it was defined, and whether the operator overruled that history. */
+  /**
+   * The revision of the VM's disk history in the log when the VM was defined. `areCurrent` means
+   * that the operator declared the named files current, whatever that history says.
+   */
   readonly disks?: { readonly revision: number; readonly areCurrent: boolean } | undefined;
 }
 
@@ -52,8 +58,9 @@ export const DEFINITIONS: DocumentKind<Definition> = {
     images: z.object({ host: name, epoch: amount }).nullable(),
     disks: z.object({ revision: amount, areCurrent: z.boolean() }).optional(),
   }),
-  // Whether another voter's proposal counts as consent to the same definition. The local disks
-  // belong to the voter that defined the VM first, and the VM's history may have grown since then.
+  // Under PBFT several voters must submit the same definition. This decides whether another voter's
+  // proposal matches ours. It may differ in two ways: its local disks are on that voter's host, and
+  // it may be based on an older revision of the VM's history.
   seconds: (own, { spec, images, disks }, voter) =>
     JSON.stringify(spec) === JSON.stringify(own.spec) &&
     (own.images === null ? images === null : images?.host === voter) &&
@@ -61,7 +68,10 @@ export const DEFINITIONS: DocumentKind<Definition> = {
     (disks?.revision ?? 0) <= (own.disks?.revision ?? 0),
 };
 
-/** Checked when a VM is defined, and again by the host that starts the VM. Throws a coded error. */
+/**
+ * Validates a VM's spec, and throws a `DwcpError` if it is invalid. Called when the VM is defined,
+ * and again by the host that starts it.
+ */
 export function acceptSpec(said: unknown): VmSpec {
   const spec = checked(specSchema, said, 'the definition', HINT);
   if (spec.kind === 'memory') return spec;

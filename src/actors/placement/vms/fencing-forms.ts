@@ -4,7 +4,10 @@ import type { Form } from '../../../util/input/form.ts';
 import { argument } from '../../../util/input/name.ts';
 import { whole } from '../../../util/input/number.ts';
 
-/** A command that does not name the dead host would succeed without fencing that host. */
+/**
+ * The fencing command must contain `@HOST@`. A command that does not name the dead host could
+ * succeed without powering that host off.
+ */
 const command: Form<readonly string[]> = {
   allowed:
     'a list of a program and its arguments that has @HOST@ in it, such as [/etc/dwcp/power-off, "@HOST@"]',

@@ -23,7 +23,10 @@ export interface FencingParts extends Pick<VmPorts, 'fence'> {
 type Asker = Completion<FenceProof>;
 
 export type FencingNews =
-  /** If `tell` returns `full` or `dead`, the sender must call `asker` itself. */
+  /**
+   * Asks for proof that the owner of `vm` is powered off; `asker` receives the result. If the actor
+   * refuses this message, the sender must call `asker` itself.
+   */
   | { readonly type: 'prove'; readonly vm: string; readonly asker: Asker }
   | { readonly type: 'look' | 'watchCommands' }
   | { readonly type: 'commandLate'; readonly run: number }
@@ -90,7 +93,10 @@ class FencingActor {
     }
   }
 
-  /** A command that outlived its agent could power a host off much later. */
+  /**
+   * Kills the running fencing commands when the agent stops. A command that outlived its agent
+   * could power a host off much later.
+   */
   killCommands(): void {
     for (const kill of this.#kills.values()) kill();
   }

@@ -1,6 +1,6 @@
 /**
- * Gives the cores of `protocols/vms/` read access to this host's copy of the log and its view of
- * the other hosts.
+ * Gives the state machines of `protocols/vms/` read access to this host's copy of the replicated
+ * log, and to what it knows about the other hosts.
  */
 import type { Ownership } from '../../../ports/group/ownership.ts';
 import type { VmPorts } from '../../../ports/vms.ts';

@@ -1,6 +1,6 @@
 /**
- * The actor that runs the procedures of `protocols/vms/` (define, start, stop, failover). It steps
- * each state machine and passes its actions to the ports.
+ * The actor that runs the VM operations of `protocols/vms/` (define, start, stop, failover). It
+ * steps each operation's state machine and passes the actions that it requests to `perform`.
  */
 import type { VmAction, VmCore, VmInput } from '../../../protocols/vms/procedure.ts';
 import { assert } from '../../../util/assert.ts';
@@ -16,14 +16,16 @@ export interface ProcedureParts {
   readonly audit: (vm: string, message: string) => void;
 }
 
-/** `done` gets the result of `core`. */
+/** A running VM operation: its state machine, and the callback that gets its result. */
 interface Run {
   readonly core: VmCore<unknown>;
   readonly done: Completion<never>;
 }
 
 export type ProcedureNews =
-  /** If `tell` returns `full` or `dead`, the sender must call `done` itself. */
+  /**
+   * Starts a VM operation. If the actor refuses this message, the sender must call `done` itself.
+   */
   | ({ readonly type: 'run' } & Run)
   | { readonly type: 'input'; readonly id: number; readonly input: VmInput }
   | { readonly type: 'logChanged'; readonly vm: string };
@@ -47,14 +49,14 @@ export function procedureActor(parts: ProcedureParts): SpawnOptions<Procedures, 
 class Procedures {
   readonly #parts: ProcedureParts;
   readonly #running = new Map<number, Run>();
-  /** The VM of each procedure that watches the log. */
+  /** The operations that wait for a change in the replicated log: the VM's name by operation id. */
   readonly #watching = new Map<number, string>();
   #lastId = 0;
 
   constructor(parts: ProcedureParts, context: Context) {
     this.#parts = parts;
-    // If the mailbox is full, the notification is lost, and the procedure notices the change at its
-    // timeout.
+    // If our mailbox is full, a notification of a log change is lost. The waiting operation then
+    // notices the change when its timeout fires.
     const changed = context.listener<string>((vm) => ({ type: 'logChanged', vm }));
     parts.onLogChange((vm) => {
       if (this.#watching.size > 0) changed(vm);

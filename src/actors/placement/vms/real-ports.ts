@@ -35,8 +35,8 @@ export function realVmPorts(options: StartNodeOptions): VmPorts {
 }
 
 /**
- * A definition comes from another host, so its QEMU is sandboxed like the destination QEMU of a
- * migration.
+ * Creates the handle that starts a defined VM. Its QEMU is sandboxed, because the definition and
+ * its QEMU arguments may come from another host.
  */
 function guestOf(vm: string, spec: VmSpec, qemu: QemuBinary): GuestHandle {
   if (spec.kind === 'memory') return memoryGuest({ ...spec, name: vm });

@@ -14,7 +14,7 @@ const FORMAT_VERSION = 1;
 const PREFIX_BYTES = 16;
 const GROUP_BYTES_MAX = 256;
 
-/** The magic numbers are unlike the start of a zeroed file or a text file. */
+/** The magic numbers that start each kind of log file. None resembles zeros or plain text. */
 export const MAGIC_SEGMENT = 0x53574344;
 export const MAGIC_STATE = 0x56574344;
 export const MAGIC_SNAPSHOT = 0x50574344;

@@ -10,7 +10,7 @@ import type { ByteWriter } from '../byte-writer.ts';
 import { crc32c } from '../crc32c.ts';
 
 export const RECORD_HEADER_BYTES = 8;
-/** Kind, index and term: no entry is shorter. */
+/** The size of the smallest log entry record: the header, a kind byte, an index and a term. */
 export const ENTRY_RECORD_BYTES_MIN: number = RECORD_HEADER_BYTES + 17;
 const DIGEST_BYTES_MAX = 256;
 
@@ -137,7 +137,7 @@ export function readSnapshot(from: ByteReader): Snapshot {
   return { index, term, configuration: readConfiguration(from), sizeBytes, digest };
 }
 
-/** Members are sorted, so that each configuration has exactly one encoding. */
+/** Writes a Raft membership configuration. Ids are sorted, so that it has exactly one encoding. */
 function writeConfiguration(to: ByteWriter, configuration: Configuration): void {
   const { voters, votersOutgoing, learners, learnersNext, autoLeave } = configuration;
   for (const set of [voters, votersOutgoing, learners, learnersNext]) {

@@ -35,7 +35,7 @@ export interface SegmentHeader extends LogSummary {
   readonly fileBytes: number;
 }
 
-/** Padded to whole sectors. */
+/** Encodes the header of a log segment file, padded to whole sectors. */
 export function writeSegmentHeader(
   identity: RaftLogIdentity,
   header: SegmentHeader,
@@ -56,7 +56,10 @@ export function writeSegmentHeader(
   return padded;
 }
 
-/** Throws as `readFileHeader` does. `end` is the offset of the first batch. */
+/**
+ * Decodes a segment's header; `end` is the offset of the first batch. Throws a `DwcpError` if the
+ * header is damaged, has another format, or belongs to another replica.
+ */
 export function readSegmentHeader(
   bytes: Uint8Array,
   identity: RaftLogIdentity,

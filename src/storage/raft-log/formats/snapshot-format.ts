@@ -14,14 +14,17 @@ import { readSnapshot, writeSnapshot } from './record-format.ts';
 
 export interface SnapshotLayout {
   readonly snapshot: Snapshot;
-  /** The offset of `received`, which has a sector of its own. */
+  /** The file offset of the count of received bytes, which has a sector of its own. */
   readonly receivedAt: number;
   readonly dataAt: number;
-  /** The header's CRC. It seeds the CRC of `received`, which ties the count to this snapshot. */
+  /**
+   * The header's CRC. It seeds the CRC of the count of received bytes, so that a count left from
+   * another snapshot fails its check.
+   */
   readonly seed: number;
 }
 
-/** Header, and `received` = 0. */
+/** Encodes the start of a snapshot file: its header, and a count of 0 received bytes. */
 export function writeSnapshotHeader(
   identity: RaftLogIdentity,
   snapshot: Snapshot,
@@ -34,7 +37,10 @@ export function writeSnapshotHeader(
   return { bytes, layout };
 }
 
-/** Throws as `readFileHeader` does. */
+/**
+ * Decodes a snapshot file's header. Throws a `DwcpError` if it is damaged, has another format, or
+ * belongs to another replica.
+ */
 export function readSnapshotHeader(
   file: Uint8Array,
   identity: RaftLogIdentity,
@@ -54,7 +60,10 @@ export function writeReceived({ seed }: SnapshotLayout, bytes: number): Uint8Arr
   return to.written;
 }
 
-/** Returns 0 for a damaged count, so that the transfer restarts from the beginning. */
+/**
+ * Reads how many bytes of a partial snapshot were received. Returns 0 if the count is damaged, so
+ * that the transfer restarts from the beginning.
+ */
 export function readReceived(file: Uint8Array, { seed, receivedAt }: SnapshotLayout): number {
   const from = new ByteReader(file, receivedAt);
   const crc = from.u32();
