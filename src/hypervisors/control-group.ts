@@ -24,7 +24,8 @@ export function sharedGroup(): string | null {
  */
 export function leaveOurGroup(pid: number, done: () => void): void {
   const finish = (problem: string | null): void => {
-    // The root cgroup is never killed, so a VM may safely stay there.
+    // If the agent is in the root cgroup, a failed move is harmless: no service manager kills that
+    // cgroup.
     refusal = groupOf('self') === '/' ? null : problem;
     done();
   };
@@ -40,7 +41,7 @@ function enterScope(pid: number, finish: (problem: string | null) => void): void
   // The timestamp keeps the name unique if an old scope outlives its process and the PID is reused.
   const unit = `dwcp-guest-${pid}-${Date.now().toString(36)}.scope`;
   const look = (looks: number): void => {
-    // Each hierarchy has a line, so this works with cgroup v1 too.
+    // /proc/PID/cgroup has one line per cgroup hierarchy. Searching all lines covers cgroup v1 too.
     const groups = groupsOf(pid);
     if (groups === null || groups.includes(`/${unit}`)) finish(null);
     else if (looks === LOOKS_MAX) finish(`systemd did not move the VM into ${unit}`);

@@ -10,10 +10,16 @@ import { complete } from '../util/promised.ts';
 import { hostCpuFeatures } from './qemu/cpu/host-cpu.ts';
 
 const HELP_WITHIN_MS = 30_000;
-/** Shorter than the four seconds that a planner waits for a host's answer. */
+/**
+ * How long a caller waits for QEMU to list its machine types and CPU features. It must be shorter
+ * than the four seconds that the host making a placement plan waits for this host's answer.
+ */
 const WAIT_MS = 3_000;
 
-/** Uses the same keys as `GuestDescription.machine`. */
+/**
+ * This host's architecture and CPU models, under the keys that a VM's `GuestDescription.machine`
+ * uses.
+ */
 export function hostMachine(): QemuOffer['machine'] {
   const processors = [...new Set(cpus().map(({ model }) => model.trim()))];
   return { architecture: [process.arch], processor: processors };

@@ -19,7 +19,7 @@ const STAT_BLOCK_BYTES = 512;
 const SAMPLES = 64;
 const SAMPLE_BYTES = 65_536;
 
-/** Null where there is no file or block device. */
+/** Reads an image's size, use and qcow2 header. Null if the path is no file or block device. */
 export function inspectImage(file: string): FoundImage | null {
   if (identityOf(file) === null) return null;
   const { blocks, mtimeMs } = statSync(file);

@@ -26,9 +26,9 @@ export interface WrittenMemory {
   readonly region: Region;
   readonly tracker: DirtyTracker;
   /**
-   * Completes when the device writes (DMA) in flight at the call have finished. Scans miss such
-   * writes, because the kernel pinned their pages before they were write-protected. Absent if only
-   * the guest writes.
+   * Completes when the device writes (DMA) that were in flight at the call have finished. A dirty
+   * page scan misses such writes, because the kernel pinned their pages before they were
+   * write-protected. Absent if only the guest's CPUs write.
    */
   readonly settle?: (done: Completion<void>) => void;
   /** Lists the pages that were never touched (holes). Reading them would allocate memory. */
@@ -61,7 +61,10 @@ export class PageRounds {
   #dirtyBytesPerSec = 0;
   #skippedPages = 0;
   #firstHoles: PageSet | null = null;
-  /** The holes of the paused VM's memory, read once for the verification. */
+  /**
+   * The pages that the guest never touched (holes), listed once after the final pause. The
+   * verification does not read them, because that would allocate memory.
+   */
   #lastHoles: PageSet | null = null;
   #isScanned = false;
   #isClosed = false;
@@ -207,7 +210,8 @@ export class PageRounds {
   }
 
   /**
-   * Holes are listed after write protection is on, so a write that fills a hole appears in the next
+   * Lists the never-touched pages (holes), and skips sending them if the destination's memory is
+   * all zeros. Write protection is already on, so a later write to a hole appears in the next dirty
    * scan.
    */
   #skipHoles(): void {

@@ -16,8 +16,9 @@ const EXIT_TIMEOUT_MS = 10_000;
 const POLL_INTERVAL_MS = 1;
 
 /**
- * Null if the process is gone or a zombie. It counts as alive until all its threads have ended,
- * because threads that outlive the main thread still run the VM and hold its memory and devices.
+ * The start time of a process, or null if the process is gone or a zombie. A process counts as
+ * alive until all its threads have ended, because threads that outlive the main thread still run
+ * the VM and hold its memory and devices.
  */
 export function readStartTicks(pid: number): number | null {
   const stat = readStat(`/proc/${pid}/stat`);

@@ -1,6 +1,7 @@
 /**
- * A sequence of port calls, written as a generator. It reads like `await`, but each step runs
- * inside the previous step's completion, so the simulator, which cannot run promises, can run it.
+ * A sequence of callback-style calls, written as a generator. It reads like `await`, but each step
+ * runs inside the previous step's callback, so it also works in the simulator, which cannot run
+ * promises.
  */
 import type { Clock } from '../ports/clock.ts';
 import { AssertionError } from '../util/assert.ts';
@@ -9,12 +10,12 @@ import { guestError } from '../util/promised.ts';
 
 export type Steps<T> = Generator<(done: Completion<unknown>) => void, T, Outcome<unknown>>;
 
-/** Returns the outcome of a port call. */
+/** Makes a callback-style call, and returns its outcome (success or failure) without throwing. */
 export function* outcomeOf<T>(ask: (done: Completion<T>) => void): Steps<Outcome<T>> {
   return (yield ask) as Outcome<T>;
 }
 
-/** Returns the value of a port call, or throws its error. */
+/** Makes a callback-style call, and returns its value or throws its error. */
 export function* call<T>(ask: (done: Completion<T>) => void): Steps<T> {
   const outcome = yield* outcomeOf(ask);
   if (!outcome.ok) throw outcome.error;

@@ -13,7 +13,7 @@ const MANAGER = [
   'org.freedesktop.systemd1.Manager',
 ];
 
-/** The test that sd_booted(3) makes. */
+/** Whether the host was booted with systemd, by the same test as sd_booted(3). */
 export function isManagedBySystemd(): boolean {
   return existsSync('/run/systemd/system');
 }

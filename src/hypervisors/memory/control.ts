@@ -72,7 +72,10 @@ export class GuestControl {
     this.#onClose = listener;
   }
 
-  /** Fails with `ERR_DWCP_TIMEOUT` for a frozen guest, which cannot answer. */
+  /**
+   * Sends a command and validates the reply. A frozen (SIGSTOPped) guest cannot reply, so the call
+   * then fails with `ERR_DWCP_TIMEOUT`.
+   */
   ask<T>(command: string, schema: z.ZodType<T>, done: Completion<T>): void {
     if (this.#isClosed) {
       setImmediate(() => done(failed(gone(this.#path))));

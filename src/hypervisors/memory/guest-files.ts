@@ -24,7 +24,10 @@ export interface GuestFile {
   readonly startTicks: number;
   /** Null until the guest first answered. */
   readonly process: GuestProcess | null;
-  /** The guest was once recorded as a VM, so it is never killed as an orphan. */
+  /**
+   * True once an agent has managed this guest as a VM. The clean-up of orphaned processes then
+   * never kills it.
+   */
   readonly isProtected?: boolean | undefined;
 }
 
@@ -44,7 +47,10 @@ export function guestDirectory(dataDir: string): string {
   return join(shortPath(dataDir, 'memory-guests/0123456789ab.sock'), 'memory-guests');
 }
 
-/** The file is not synced, because its process does not survive a power loss either. */
+/**
+ * Writes the guest's record atomically. There is no fsync, because the process that it describes
+ * would not survive a power loss either.
+ */
 export function writeGuestFile(socketPath: string, file: GuestFile): void {
   const path = pathOf(socketPath);
   writeFileSync(`${path}.new`, `${JSON.stringify(file)}\n`, { mode: 0o600 });

@@ -76,8 +76,8 @@ export class MemoryGuest implements Guest {
   }
 
   /**
-   * A timeout does not mean failure: a guest that is starved of CPU reads the command later and
-   * resumes.
+   * Resumes a guest that was frozen for switchover. A timeout does not count as failure, because a
+   * guest that is starved of CPU reads the command later and still resumes.
    */
   unfence(done: Completion<void>): void {
     const answered: Completion<unknown> = (outcome) => {

@@ -19,7 +19,10 @@ import type { MemoryGuest } from './guest.ts';
 import { PAGE_BYTES } from './memory.ts';
 
 export interface MemoryIncomingOptions extends IncomingOptions {
-  /** An earlier agent or link has already filled part of the guest's memory. */
+  /**
+   * True when continuing an interrupted migration: part of the guest's memory was already received,
+   * by an earlier agent process or over an earlier connection.
+   */
   readonly isResumed: boolean;
 }
 
@@ -40,7 +43,8 @@ export class MemoryIncoming implements IncomingGuest {
   readonly #digestKey: DigestKey;
   readonly #hasBefore: boolean;
   /**
-   * Digests of the memory as it was before this link wrote to it, keyed by each block's first page.
+   * Digests of the pages received before the migration was interrupted. Each entry covers a block
+   * of pages, and its key is the block's first page.
    */
   readonly #before = new Map<number, Uint8Array>();
   #isResumed = false;
@@ -67,7 +71,8 @@ export class MemoryIncoming implements IncomingGuest {
       this.#receiver.close();
       region.close();
     };
-    // The receiver outlives the resume, because the comparison needs its digests.
+    // Keep the page receiver open after the VM resumes: it holds the page digests, which the
+    // verification against the source still needs.
     guest.onDetach(this.#closeReceiver);
   }
 
@@ -151,7 +156,9 @@ export class MemoryIncoming implements IncomingGuest {
 }
 
 /**
- * For each page that was not received over this link, fills in the digest from before the reattach.
+ * Completes `digests` after an interrupted migration. A page that was not sent again over the
+ * current connection takes its digest from `before`, which was computed when the migration
+ * continued.
  */
 function fillIn(
   digests: Uint8Array,

@@ -1,4 +1,4 @@
-/** The guest's own memory, shared with this process. */
+/** Maps a memory guest's memory into the agent's process. */
 import { closeSync, constants, openSync } from 'node:fs';
 import { mapRegion, type NativeRegion } from '../../native.ts';
 import type { GuestProcess } from './control.ts';

@@ -63,7 +63,8 @@ export class MemoryOutgoing implements OutgoingMigration {
       this.#process.freeze((frozen) => {
         if (!frozen.ok) return done(frozen);
         if (rounds.isClosed) return done(failed(rounds.aborted()));
-        // The process has nothing to write, because the agent reads the memory directly.
+        // Report at once that the guest has written its state. Unlike QEMU, a memory guest has no
+        // state to write, because the agent reads its memory directly.
         this.#onWritten();
         rounds.lastRound(done);
       });

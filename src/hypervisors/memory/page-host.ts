@@ -1,4 +1,4 @@
-/** The native implementation of `PageHost`. */
+/** The real `PageHost`: hashes and compares guest pages with the native addon. */
 import { randomBytes } from 'node:crypto';
 import { createPageSet, digestPages, hashPages, removeEqualPages } from '../../native.ts';
 import type { PageHost } from '../../ports/memory-process.ts';

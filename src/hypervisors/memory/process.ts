@@ -98,8 +98,8 @@ export function openGuest(
 }
 
 /**
- * Connects to a frozen guest. It cannot answer until it is thawed, so the caller supplies its
- * description.
+ * Connects to a frozen (SIGSTOPped) guest. Such a process cannot describe itself, so the caller
+ * supplies the description.
  */
 export function openFrozenGuest(
   reference: GuestReference,

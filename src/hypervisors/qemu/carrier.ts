@@ -1,6 +1,6 @@
 /**
- * The carrier that forwards QEMU's migration stream unparsed, and the stream's flow control
- * windows.
+ * A carrier transports QEMU's migration stream to the destination. This file has the carrier that
+ * forwards the stream unparsed, and the stream's flow control windows.
  */
 import type { Carrier, CarrierOptions } from '../../ports/qemu/carrier.ts';
 import type { ByteSendEvent } from '../../ports/transport.ts';
@@ -11,7 +11,10 @@ export const WINDOW_BYTES: number = 8 * 2 ** 20;
 /** The window is smaller in post-copy, because a page that the guest requests queues behind the bytes in flight. */
 export const POSTCOPY_WINDOW_BYTES: number = 2 * 2 ** 20;
 
-/** `later` runs its argument soon, never inside the call. */
+/**
+ * Creates a carrier that sends QEMU's migration stream as it is. `later` must run its argument
+ * asynchronously.
+ */
 export function passThrough(carried: CarrierOptions, later: (run: () => void) => void): Carrier {
   const { link, transferId, epoch, listenPath, windowBytes = WINDOW_BYTES, onFailure } = carried;
   const onEvent = (event: ByteSendEvent): void => {
@@ -26,7 +29,8 @@ export function passThrough(carried: CarrierOptions, later: (run: () => void) =>
     writeReturn: (bytes) => sender.writeReturn(bytes),
     roundEnded: () => {},
     setReading: () => {},
-    // This carrier has no backlog to wait for, because the window applies backpressure to QEMU.
+    // This carrier buffers nothing, so there is never a backlog to wait for: when the flow control
+    // window is full, QEMU's writes block.
     whenCarried: later,
     loadMs: () => 0,
     whenLoadIsKnown: later,

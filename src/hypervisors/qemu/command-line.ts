@@ -116,7 +116,7 @@ export class Settings {
   }
 }
 
-/** A comma in a value is written twice. */
+/** Splits an option's value at single commas. QEMU escapes a literal comma by doubling it. */
 function splitAtCommas(text: string): readonly string[] {
   return text.match(/(?:[^,]|,,)+/g) ?? [];
 }

@@ -61,7 +61,10 @@ export function differenceBetween(wanted: VmDefinition, found: VmDefinition): st
   return null;
 }
 
-/** The keys appear in error messages, so they use the operator's terms. */
+/**
+ * Flattens a VM's definition into named values for comparison. The names appear in error messages,
+ * so they use the operator's terms.
+ */
 function factsOf(vm: VmDefinition): ReadonlyMap<string, string> {
   return new Map([
     ['the machine type', vm.machine],
@@ -127,7 +130,10 @@ const limitedDevice = z.strictObject({
   file: z.strictObject({ driver: z.literal('host_device'), filename: z.string() }),
 });
 
-/** The path of a device that QEMU calls `json:{...}` only because of `size=`. Every other name stays unchanged. */
+/**
+ * Recovers a block device's path from the `json:{...}` file name that QEMU reports when the drive
+ * has a `size=` limit. Any other name is returned unchanged.
+ */
 export function withoutSizeLimit(name: string): string {
   if (!name.startsWith('json:')) return name;
   try {

@@ -59,7 +59,10 @@ const offerSchema: z.ZodType<DiskOffer> = z.object({
   secret: secretSchema,
 });
 
-/** Throws `ERR_DWCP_PROTOCOL` unless `launch` lists exactly the disks that the migration copies. */
+/**
+ * Parses the lists of copied and shared disks from a VM's launch description. Throws
+ * `ERR_DWCP_PROTOCOL` if they are malformed, or if the copied disks differ from `disks`.
+ */
 export function readDiskTerms({
   launch,
   disks = [],
@@ -77,7 +80,8 @@ export function readDiskTerms({
 }
 
 /**
- * Reads the destination's offer for each copied disk. Throws for an older release, which sends no
+ * Reads the destination's answer (offer) for each copied disk: where it will store the disk, and
+ * what that image already contains. Throws if the destination runs an older release, which sends no
  * offers and has not checked the shared disks either.
  */
 export function readOffers(endpoint: IncomingEndpoint, terms: DiskTerms): readonly DiskOffer[] {

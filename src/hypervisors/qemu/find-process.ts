@@ -40,7 +40,10 @@ export function socketOwner(path: string): number | null {
   return null;
 }
 
-/** Checks the kernel's table, because a socket's file exists before the socket accepts connections. */
+/**
+ * Whether a Unix socket accepts connections. This reads `/proc/net/unix`, because the socket's file
+ * appears before the socket listens.
+ */
 export function isListening(path: string): boolean {
   return listeningSockets().some(({ name }) => name === path);
 }
@@ -83,7 +86,7 @@ export function allPids(): readonly number[] {
   return readdirSync('/proc').map(Number).filter(Number.isInteger);
 }
 
-/** Empty when the file is gone. */
+/** Reads a text file. Returns an empty string if it cannot be read. */
 export function textOf(path: string): string {
   try {
     return readFileSync(path, 'utf8');

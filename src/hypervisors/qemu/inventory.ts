@@ -67,7 +67,7 @@ export async function readDrives(qmp: Qmp, folder: string): Promise<readonly Dri
   return drivesIn(await qmp.ask('query-block'), folder);
 }
 
-/** `answer` is that of `query-block`. Throws when it is malformed. */
+/** Parses QEMU's reply to `query-block` into drives. Throws if the reply is malformed. */
 export function drivesIn(answer: unknown, folder: string): readonly DriveDefinition[] {
   return (answer as readonly BlockInfo[]).map((block) => driveOf(block, folder));
 }

@@ -23,8 +23,8 @@ const FILES_MAX = 16;
 const PAGES_MAX = 2 ** 24;
 const SCAN_PAGES = 4096;
 /**
- * The time budget for indexing, which delays the first round. It is half of what 1 Gbit/s needs for
- * a GiB.
+ * The time allowed for hashing the disks' contents, per GiB of the VM's RAM. Hashing delays the
+ * first pre-copy round, so it gets only half the time that sending a GiB takes at 1 Gbit/s.
  */
 const INDEX_MS_PER_GIB = 4_000;
 
@@ -32,7 +32,10 @@ const secretsSchema = z.record(z.string(), secretSchema);
 
 /** The non-migrated disks that one side of a migration has open for deduplication. */
 export class KeptDisks {
-  /** The hash secrets in hex, keyed by file, for the endpoint. Empty at the source. */
+  /**
+   * The key for each file's block hashes, in hex. The destination sends these keys to the source;
+   * on the source this is empty.
+   */
   readonly secrets: Record<string, string> = {};
   readonly #open: { readonly image: DiskImage; readonly contents: DiskContents }[] = [];
 
@@ -101,15 +104,16 @@ interface PlainFile {
 }
 
 /**
- * O_DIRECT keeps blocks of a shared volume out of the page cache, where QEMU could later read them
- * stale.
+ * Opens a disk file as plain bytes, or returns null. O_DIRECT keeps blocks of a shared volume out
+ * of this host's page cache, from which QEMU could later read stale data.
  */
 function openPlain(file: string): PlainFile | null {
   try {
     const fd = openSync(file, constants.O_RDONLY | constants.O_DIRECT | constants.O_NONBLOCK);
     try {
       const pageCount = Math.min(PAGES_MAX, Math.floor(inspectFile(fd).sizeBytes / PAGE_BYTES));
-      // Unkeyed digests are enough for an index that only suggests pages.
+      // Pass no digest key. These digests only suggest which disk block may equal a memory page, so
+      // they need not be secure.
       return pageCount > 0
         ? { image: new DiskImage(pageCount * PAGE_BYTES, null, fd), pageCount }
         : null;

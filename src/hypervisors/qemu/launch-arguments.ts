@@ -19,7 +19,10 @@ const OWN_OPTIONS: ReadonlySet<string> = new Set([
   ...['readconfig', 'add-fd', 'semihosting-config'],
 ]);
 
-/** The shutdown behaviour must move with the VM. Earlier releases accept that setting only as `-action`. */
+/**
+ * Per-process options that are translated instead of dropped. `-no-shutdown` must move with the VM,
+ * and older dwcp releases accept it from a peer only in its `-action` spelling.
+ */
 const KEPT: ReadonlyMap<string, CommandOption> = new Map([
   ['no-shutdown', { name: 'action', value: 'shutdown=pause' }],
 ]);
@@ -37,7 +40,8 @@ export function portableArguments(args: readonly string[], runDirectory: string 
     if (OWN_OPTIONS.has(name)) return KEPT.get(name) ?? [];
     if (chardevMonitorOf(option) !== null) return [];
     const chardev = Settings.read(value ?? '', 'backend');
-    // A multiplexed chardev serves devices too.
+    // Drop the chardevs of monitors, except a multiplexed one, which devices such as a serial port
+    // also use.
     const isMonitor = monitors.has(chardev.get('id') ?? '') && !chardev.isOn('mux');
     return name === 'chardev' && isMonitor ? [] : [option];
   });

@@ -1,4 +1,7 @@
-/** Runs one of the driver's state machines against a QEMU process and a clock, real or simulated. */
+/**
+ * Runs a state machine that controls QEMU: performs its QMP commands, signals and timers, and
+ * passes the results back as inputs. The process and the clock may be real or simulated.
+ */
 import type { Clock, Timer } from '../../ports/clock.ts';
 import type { QemuProcess } from '../../ports/qemu/process.ts';
 import type { Machine, ProcessEffect, ProcessInput } from '../../protocols/qemu/machine.ts';
@@ -8,7 +11,7 @@ export interface RunnerParts<Tag, Input, Effect> {
   readonly machine: Machine<Input | ProcessInput<Tag>, Effect | ProcessEffect<Tag>>;
   readonly process: QemuProcess;
   readonly clock: Clock;
-  /** Carries out the machine's own effects. It may call `send`. */
+  /** Performs the effects that are specific to this state machine. It may call `send`. */
   readonly perform: (effect: Effect) => void;
 }
 

@@ -64,7 +64,10 @@ export function asMonitors(value: unknown): readonly Monitor[] {
   return checked.success ? checked.data : [];
 }
 
-/** A destination's monitors listen in its run directory, because a source on this host may still use their paths. */
+/**
+ * The arguments that recreate the operator's monitors on a destination QEMU. They listen in its run
+ * directory, because a source QEMU on the same host may still be using the original socket paths.
+ */
 export function monitorArguments(monitors: readonly Monitor[]): readonly string[] {
   return monitors.flatMap((monitor, index) => {
     const socket = {
@@ -73,7 +76,8 @@ export function monitorArguments(monitors: readonly Monitor[]): readonly string[
       path: destinationPath(monitor, index),
     };
     const chardev = Settings.of({ ...socket, server: 'on', wait: 'off' }, false);
-    // Every QEMU takes this spelling. `-mon` is deprecated since 11.1, and older QEMUs lack its successor.
+    // Use `-qmp` or `-monitor`, which every QEMU accepts. `-mon` is deprecated since 11.1, and
+    // older QEMUs lack its replacement.
     const option = monitor.isControl ? '-qmp' : '-monitor';
     return ['-chardev', String(chardev), option, `chardev:${socket.id}`];
   });

@@ -1,4 +1,6 @@
-/** The `QemuProcess` port over a QMP socket, signals and the VM's run directory. */
+/**
+ * The real implementation of `QemuProcess`, using a QMP socket, signals and the VM's run directory.
+ */
 import { readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { GuestReference } from '../../ports/hypervisor.ts';
@@ -10,7 +12,10 @@ import { asSaid, openQmp, stderrTail } from './launch.ts';
 import type { Qmp, QmpListener } from './qmp.ts';
 import { removeRunDirectory } from './run-directory.ts';
 
-/** A dying QEMU exits within this time of closing its socket. After that, only the connection counts as lost. */
+/**
+ * How long to wait for QEMU to exit after its QMP socket closes. If it is still alive after that,
+ * we assume that only the connection was lost.
+ */
 const EXIT_WITHIN_MS = 30_000;
 const PAUSE_CAUSE_FILE = 'standing';
 
@@ -124,8 +129,9 @@ export class RealQemuProcess implements QemuProcess {
   }
 
   /**
-   * Defaults to `stopped` without a file, because older releases recorded no cause and resumed
-   * every VM.
+   * Reads from the run directory whether a migration or the operator controls the VM's pause.
+   * Without that file the answer is `stopped` (paused by dwcp), because older releases wrote no
+   * such file and resumed every VM.
    */
   pauseCause(): PauseCause {
     try {
@@ -149,8 +155,9 @@ export class RealQemuProcess implements QemuProcess {
   }
 
   /**
-   * Polls for the exit, because the socket closes before the process ends. A new connection attempt meanwhile does not
-   * prove that the process lives.
+   * Handles the loss of the QMP connection by polling for QEMU's exit, because a dying QEMU closes
+   * its socket before the process ends. Polling continues even if a new connection is attempted
+   * meanwhile.
    */
   #disconnected(): void {
     this.#qmp = null;

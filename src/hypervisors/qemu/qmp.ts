@@ -60,7 +60,10 @@ export class Qmp {
     this.socket.on('close', () => this.fail(lost(options.path, undefined)));
   }
 
-  /** Hands the connection to a new listener. A reconnect could race with the close, as QEMU takes one client. */
+  /**
+   * Hands the open connection to a new listener. Closing and reconnecting instead could fail,
+   * because QEMU accepts only one client and may not have noticed the close yet.
+   */
   subscribe(listener: QmpListener): void {
     this.listener = listener;
   }

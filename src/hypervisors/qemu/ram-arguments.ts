@@ -24,7 +24,10 @@ const MIB = 2 ** 20;
 /** QEMU's RAM size without `-m`. */
 const DEFAULT_BYTES = 128 * MIB;
 
-/** `pid` is the running QEMU's, or null before the start. */
+/**
+ * The size and page size of each part of a VM's RAM. `pid` is the running QEMU's, or null if it has
+ * not started yet.
+ */
 export function ramParts(args: readonly string[], pid: number | null): readonly RamPart[] {
   const options = readCommandLine(args);
   const { machine, modules } = memdevs(options);

@@ -24,7 +24,10 @@ export function readyPath(qmpPath: string): string {
   return `${qmpPath}.ready`;
 }
 
-/** A temporary monitor for a QEMU that dwcp starts. QEMU is the client here, so it accepts nothing too early. */
+/**
+ * Listens on a socket to which a starting QEMU connects a temporary QMP monitor. An answer on it
+ * shows that QEMU's main loop runs, so that its regular QMP socket is now safe to use.
+ */
 export async function listenForReady(qmpPath: string): Promise<ReadyMonitor> {
   const path = readyPath(qmpPath);
   rmSync(path, { force: true });
@@ -77,7 +80,8 @@ function isStarting(pid: number): boolean {
     const stat = textOf(`/proc/${pid}/task/${thread}/stat`);
     const [state, ...fields] = stat.slice(stat.lastIndexOf(')') + 2).split(' ');
     if (state !== 'R' && state !== 'D') return false;
-    // A busy vCPU never sleeps, but it has used processor time: fields 14 and 15 of `stat`.
+    // The main thread counts as starting while it is busy. Any other thread does only if it has
+    // used no CPU time yet (fields 14 and 15 of `stat`), because a working vCPU may never sleep.
     return thread === String(pid) || Number(fields[10]) + Number(fields[11]) === 0;
   });
 }

@@ -6,7 +6,10 @@ import { attempt, call, type Steps } from '../steps.ts';
 
 type Monitor = Pick<QemuProcess, 'execute'>;
 
-/** A malformed answer that makes the dialogue throw becomes `ERR_DWCP_GUEST_FAILED`. */
+/**
+ * Sends each batch of QMP commands that the generator yields, and resumes it with the replies. If a
+ * malformed reply makes the generator throw, the result is `ERR_DWCP_GUEST_FAILED`.
+ */
 export function runDialogue<T>(qemu: Monitor, dialogue: Dialogue<T>, done: Completion<T>): void {
   const resume = (answers: readonly Outcome<unknown>[]): void => {
     const next = attempt(() => dialogue.next(answers));
@@ -25,7 +28,7 @@ export function runDialogue<T>(qemu: Monitor, dialogue: Dialogue<T>, done: Compl
   resume([]);
 }
 
-/** `converse` in the form that a `Steps` generator can `yield*`. */
+/** Wraps `runDialogue` so that a `Steps` generator can `yield*` it. */
 export function talk<T>(qemu: Monitor, dialogue: Dialogue<T>): Steps<T> {
   return call((done) => runDialogue(qemu, dialogue, done));
 }

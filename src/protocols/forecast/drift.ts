@@ -6,14 +6,20 @@
 /** How many consecutive outliers count as a lasting change. */
 const RUN = 3;
 const FACTOR = 1.5;
-/** The window holds between two and five minutes of samples. */
+/**
+ * Bounds on the number of earlier samples to compare with: two to five minutes, at one sample per
+ * five seconds.
+ */
 const SAMPLES_MIN = 24;
 const SAMPLES_MAX = 60;
 
 export class Drift {
   #samples: readonly number[] = [];
 
-  /** The samples since the change, once `value` proves a change; null otherwise. */
+  /**
+   * Adds a sample of the link's rate. If it confirms a lasting change, returns the samples since
+   * that change; otherwise null.
+   */
   add(value: number): readonly number[] | null {
     this.#samples = [...this.#samples.slice(1 - SAMPLES_MAX), value];
     const [before, run] = [this.#samples.slice(0, -RUN), this.#samples.slice(-RUN)];

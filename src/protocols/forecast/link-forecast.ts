@@ -11,13 +11,14 @@ import { Ar1, Ewma, type Predictor } from './predictors.ts';
 export const SAMPLE_SECONDS = 5;
 /** The forecast is the mean of this many future samples. */
 export const HORIZON = 6;
-/** An hour of samples. */
+/** How many recent forecast errors are kept for each predictor: one hour's worth. */
 const ERRORS_MAX = 720;
 /** A floor for samples, because errors are ratios and a rate of 0 would break them. */
 const BYTES_PER_SEC_MIN = 1;
 /**
- * With this exponent, a third more error gives a tenth of the weight. Predictors with similar
- * errors are averaged, which beats either one alone.
+ * Each predictor's weight is inversely proportional to its recent error raised to this power, so a
+ * third more error gives a tenth of the weight. Predictors with similar errors are averaged, which
+ * beats either one alone.
  */
 const WEIGHT_POWER = 8;
 
@@ -27,7 +28,10 @@ interface Contender {
   errorSum: number;
 }
 
-/** A forecast that waits to be scored, once the samples of its horizon have arrived. */
+/**
+ * A past forecast, kept until the period that it predicted is over and its error can be measured.
+ * `forecasts` has each predictor's value, and `spoken` their weighted average.
+ */
 interface Open {
   readonly forecasts: readonly number[];
   readonly spoken: number;
@@ -59,7 +63,7 @@ export class LinkForecaster {
     this.#open.push({ forecasts, spoken: ewma + this.#shareOfAr1() * (ar1 - ewma) });
   }
 
-  /** Null before the first sample. */
+  /** The current forecast of the link's rate. Null before the first sample. */
   forecast(): LinkForecast | null {
     const spoken = this.#open.at(-1)?.spoken;
     const by = this.#contenders[this.#shareOfAr1() > 0.5 ? 1 : 0]?.predictor.name;

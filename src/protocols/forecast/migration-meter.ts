@@ -26,11 +26,16 @@ export interface GuestProfile {
 
 const PAGE_BYTES = 4096;
 /**
- * If the first round's dirty rate is below this fraction of the later rate, the guest kept
- * rewriting the same pages, which reveals its working set.
+ * The threshold for detecting a guest that keeps rewriting the same pages. Such a page counts only
+ * once per pre-copy round, so the dirty rate looks lower in the long first round than in the
+ * shorter second one. If the first rate is below this fraction of the second, the memory dirtied in
+ * the first round is taken as the guest's write working set.
  */
 const HOT_SHARE = 0.7;
-/** A smaller transfer would measure latency and buffers rather than bandwidth. */
+/**
+ * A migration must send at least this many bytes to give a usable link rate. A smaller transfer
+ * would measure latency and buffers rather than bandwidth.
+ */
 const RATE_BYTES_MIN = 4 * 2 ** 20;
 /** A rate above this fraction of the bandwidth limit reflects the limit, not the link. */
 const LIMIT_SHARE = 0.8;
@@ -41,7 +46,9 @@ export class MigrationMeter {
   #copyingUs = 0;
   #leastLimit = Number.POSITIVE_INFINITY;
   #firstRound: { readonly rate: number; readonly seconds: number } | null = null;
-  /** The rate in the second round. Later rounds are too short to measure a rate. */
+  /**
+   * The guest's dirty rate in the second pre-copy round. Later rounds are too short to measure it.
+   */
   #laterRate = 0;
 
   constructor(first: MigrationSample) {
@@ -59,7 +66,10 @@ export class MigrationMeter {
     if (rate !== this.#firstRound.rate) this.#laterRate ||= rate;
   }
 
-  /** Valid once the migration has completed. */
+  /**
+   * Summarises the guest's behaviour, for estimating its next migration. Call it after the
+   * migration has completed.
+   */
   profile(): GuestProfile {
     const { totalBytes, zeroPages, wireBytes, nowUs } = this.#last;
     const { duplicatePages, deltaPages, compressedPages, rawPages } = this.#last;

@@ -18,11 +18,14 @@ export interface ConvergenceInput {
   readonly dirtyBytesPerSec: number;
   /** The link's current limit, which caps the measured rate; 0 is unlimited. */
   readonly maxBytesPerSec: number;
-  /** The shortest duration of a nearly empty round; 0 until there was such a round. */
+  /**
+   * The shortest time that a pre-copy round with almost no pages has taken, which measures the
+   * link's latency. 0 until there was such a round.
+   */
   readonly emptyRoundMs: number;
-  /** The current downtime limit, which the convergence ladder may have raised. */
+  /** The current downtime limit. It may have been raised because pre-copy was not converging. */
   readonly maxDowntimeMs: number;
-  /** The trend including this round. */
+  /** How the number of dirty bytes has developed over the recent rounds, including this one. */
   readonly trend: Trend;
   /** The hypervisor has paused the VM by itself, so the switchover must follow. */
   readonly stopped: boolean;
@@ -34,13 +37,19 @@ export interface ConvergenceDecision {
   /** Null when the VM dirties memory at least as fast as the link sends it. */
   readonly etaMs: Interval | null;
   readonly predictedDowntimeMs: number;
-  /** The downtime that the smallest remainder of the recent rounds would have caused. */
+  /** The downtime predicted for the fewest dirty bytes that any recent round left. */
   readonly leastDowntimeMs: number;
 }
 
-/** Rounds in a row without progress, after which the convergence ladder takes its next step. */
+/**
+ * After this many pre-copy rounds in a row without progress, the next measure to force convergence
+ * is taken, such as more compression or throttling.
+ */
 export const STALLED_ROUNDS_MAX = 3;
-/** Without this cap, a VM whose dirty set shrinks only slightly each round would never finish. */
+/**
+ * The limit on pre-copy rounds. Without it, a VM whose dirty set shrinks only slightly each round
+ * would never finish.
+ */
 export const ROUNDS_MAX = 40;
 /**
  * Once the downtime limit is met, run another round only if it would leave less than this share of
@@ -50,8 +59,9 @@ const WORTHWHILE_SHARE = 0.6;
 /** Below this downtime, the fixed cost of pausing outweighs what one more round could save. */
 const NEGLIGIBLE_DOWNTIME_MS = 8;
 /**
- * On a high-latency link, a downtime is also negligible if it is below both of these shares: the
- * first of an empty round's duration, the second of the downtime limit.
+ * On a high-latency link, another round cannot usefully reduce a small downtime. So a downtime is
+ * also negligible if it is below both half the duration of a round with almost no pages and a tenth
+ * of the downtime limit.
  */
 const NEGLIGIBLE_ROUND_SHARE = 0.5;
 const NEGLIGIBLE_SHARE = 0.1;

@@ -16,7 +16,10 @@ export interface GovernorSample {
 const TELLING_BYTES = 2 ** 20;
 /** The lowest limit in bytes per second, so that a migration still ends. */
 const RATE_MIN = 2 ** 20;
-/** The weight of the newest sample. Costs change with the phase, but a sample may be an outlier. */
+/**
+ * The weight of the newest sample in the moving average of CPU time per byte. That cost changes
+ * during a migration, but a single sample may be an outlier.
+ */
 const NEWEST_SHARE = 0.4;
 
 export class CpuGovernor {
@@ -28,7 +31,10 @@ export class CpuGovernor {
     this.#cpuUsPerSec = maxCpuPercent * 10_000;
   }
 
-  /** Bytes per second that keep within the limit; 0 while nothing is known. */
+  /**
+   * Adds a sample, and returns the send rate in bytes per second that keeps within the CPU limit.
+   * Returns 0 (unlimited) until a cost has been measured.
+   */
   step(sample: GovernorSample): number {
     if (sample.sentBytes >= TELLING_BYTES && sample.elapsedUs > 0) {
       const cost = sample.cpuUs / sample.sentBytes;

@@ -106,7 +106,8 @@ function take(state: DestinationState, input: DestinationInput): void {
     case 'linkUp':
       return linkUp(state, input.peerRestarted);
     case 'linkDown':
-      // The source also abandons the verification when the link breaks.
+      // The VM is already committed here, and only the memory verification remains. Abandon it, as
+      // the source also does when the link breaks.
       if (state.phase === 'committed') return comparisonOver(state);
       return linkDown(state, input.error, input.isRefusal ?? false);
     case 'timer':

@@ -2,21 +2,33 @@
  * Tracks the dirty bytes left after each round: whether they still shrink, and their recent minima.
  */
 
-/** A round counts as progress if it leaves less than this share of the best remainder so far. */
+/**
+ * A pre-copy round counts as progress if it leaves fewer dirty bytes than this share of the best
+ * round so far.
+ */
 const PROGRESS_SHARE = 0.9;
-/** A remainder within this factor of the recent minimum counts as a low point. */
+/**
+ * A round counts as a dip in the workload, and so a good moment to pause the VM, if its dirty bytes
+ * are within this factor of the recent minimum.
+ */
 const LOW_POINT_SHARE = 1.1;
-/** The number of recent rounds in which a periodic workload is expected to show its low point. */
+/**
+ * How many recent rounds are searched for the fewest dirty bytes, and how many may be spent waiting
+ * for a periodic workload to dip that low again.
+ */
 export const LOW_POINT_ROUNDS = 6;
 
 export interface Trend {
-  /** The smallest remainder of the recent rounds, including this round. */
+  /** The fewest dirty bytes left by any recent round, including this one. */
   readonly leastBytes: number;
-  /** The last remainder that counted as progress since the convergence ladder's last step. */
+  /**
+   * The dirty bytes left by the last round that made progress. Reset whenever a new measure, such
+   * as throttling, is taken to force convergence.
+   */
   readonly bestBytes: number;
   /** Rounds in a row without progress against `bestBytes`. */
   readonly stalledRounds: number;
-  /** The remainder grew, or barely shrank, since the previous round. */
+  /** This round left more dirty bytes than the previous round, or barely fewer. */
   readonly grew: boolean;
   /**
    * A recent round left fewer bytes, and we may still spend rounds waiting for another such dip.
@@ -30,7 +42,7 @@ export class RoundTrend {
   #stalledRounds = 0;
   #waitedRounds = 0;
 
-  /** Records a round's remainder and returns the new trend. */
+  /** Records the dirty bytes left after a pre-copy round, and returns the new trend. */
   add(remainingBytes: number): Trend {
     const previous = this.#recent.at(-1);
     this.#recent = [...this.#recent, remainingBytes].slice(-LOW_POINT_ROUNDS);
@@ -51,7 +63,7 @@ export class RoundTrend {
     };
   }
 
-  /** Counts a round that was spent waiting for a low point. */
+  /** Counts an extra pre-copy round that was run only to wait for a dip in the guest's writes. */
   waited(): void {
     this.#waitedRounds += 1;
   }

@@ -30,13 +30,16 @@ export interface LadderOptions {
   readonly mayPostcopy?: boolean;
 }
 
-/** A step that the ladder's caller performs. */
+/** A measure to make pre-copy converge. The ladder only chooses it; the caller carries it out. */
 export type LadderHelp =
   | { readonly type: 'compress' }
   | { readonly type: 'streams' }
   | { readonly type: 'throttle'; readonly percent: number };
 
-/** The measurements of one round. The ladder adds the limit and the history. */
+/**
+ * The measurements of one pre-copy round. `ConvergenceLadder` adds the downtime limit and the
+ * history of earlier rounds.
+ */
 export type LadderRound = Omit<ConvergenceInput, 'maxDowntimeMs' | 'trend' | 'emptyRoundMs'>;
 
 export type LadderDecision = {
@@ -49,12 +52,18 @@ export type LadderDecision = {
   | { readonly action: 'abort'; readonly error: DwcpError }
 );
 
-/** Steps are few and large, because each step takes several rounds to judge. */
+/**
+ * How much the vCPU throttle rises at a time. Steps are large, because it takes several rounds to
+ * see the effect of each.
+ */
 const THROTTLE_STEP_PERCENT = 25;
-/** The safety factor on the lowest recently predicted downtime, which varies between rounds. */
+/**
+ * When the downtime limit must be raised, it is set to the lowest recently predicted downtime times
+ * this factor, because predictions vary between rounds.
+ */
 const DOWNTIME_SHARE = 1.1;
 
-/** The least a round must send for its rate to count. */
+/** A round must send at least this many bytes for its transfer rate to be meaningful. */
 const TELLING_BYTES = 2 ** 20;
 const POSTCOPY = 'post-copy';
 
@@ -63,7 +72,10 @@ type WireRate = Pick<LadderRound, 'sentBytes' | 'elapsedUs'>;
 interface Asked {
   readonly help: LadderHelp;
   readonly stalled: ConvergenceDecision;
-  /** Decides the same round again under the current downtime limit. */
+  /**
+   * Repeats the decision about the same pre-copy round, for use after the downtime limit was
+   * raised.
+   */
   readonly again: () => ConvergenceDecision;
 }
 
@@ -111,7 +123,10 @@ export class ConvergenceLadder {
     return this.#climb(decision, (): ConvergenceDecision => this.#decide(round, trend));
   }
 
-  /** A nearly empty round measures only round trips, so the previous rate is kept. */
+  /**
+   * The bytes and time from which the link's rate is computed. A round that sent very little
+   * measures only latency, so the last larger round is used instead.
+   */
   #rateBy({ sentBytes, elapsedUs }: LadderRound): WireRate {
     if (this.#rate === null || sentBytes >= TELLING_BYTES) this.#rate = { sentBytes, elapsedUs };
     return this.#rate;
@@ -125,8 +140,9 @@ export class ConvergenceLadder {
   }
 
   /**
-   * Takes the outcome of a `help`. `text` describes the outcome. `next` is the following step if
-   * the help failed, or null if another round should show its effect.
+   * Takes the outcome of a measure that the caller was asked to carry out, such as throttling.
+   * `text` describes the outcome. If the measure failed, `next` is what to do instead; otherwise it
+   * is null, and another round should show the effect.
    */
   helped(outcome: Outcome<void>): { readonly text: string; readonly next: LadderDecision | null } {
     const asked = this.#asked;

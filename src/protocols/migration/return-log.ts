@@ -1,6 +1,7 @@
 /**
- * The return path from an incoming VM to its source, over a link that may break. Each byte
- * arrives once and in order: the destination keeps unacknowledged bytes and sends them again.
+ * Reliable delivery for the bytes that a destination QEMU sends back to its source (the migration
+ * return path), over a link that may break. Each byte arrives once and in order: the destination
+ * keeps unacknowledged bytes and sends them again.
  */
 export interface ReturnPiece {
   /** The position of `data` in the return path, in bytes. */

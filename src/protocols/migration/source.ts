@@ -110,7 +110,10 @@ export class SourceMachine {
   get remainingBytes(): number {
     return this.#state.remainingBytes;
   }
-  /** The steps that the convergence ladder has tried. */
+  /**
+   * The measures tried so far to make pre-copy converge, such as throttling, as human-readable
+   * text.
+   */
   get ladderSteps(): readonly string[] {
     return this.#state.ladder.steps;
   }
@@ -307,7 +310,8 @@ function linkDown(state: SourceState, error: DwcpError, isRefusal: boolean): voi
 function timer(state: SourceState, id: string): void {
   const { to } = state.options;
   const isAsking = state.phase === 'preparing' || state.phase === 'reattaching';
-  // While the link is down, the grace timer decides instead.
+  // Ignore this timeout while the link is down. The separate timer for reconnecting then decides
+  // when to give up.
   if (id === 'prepare' && isAsking && state.cut === null) {
     return fail(state, timedOut(`${to} did not answer the preflight check in time`));
   }

@@ -29,10 +29,16 @@ export const DIGEST_BLOCK_PAGES = 8192;
  */
 export const DIGEST_BLOCKS_IN_FLIGHT_MAX = 4;
 
-/** The grace period is bounded, because a half-moved VM occupies memory on both hosts. */
+/**
+ * The longest that a migration may wait for a broken link to recover. It is bounded because a
+ * half-migrated VM occupies memory on both hosts.
+ */
 export const RESUME_GRACE_MS_MAX = 3_600_000;
 
-/** Pages per block of hashes, which makes a block 64 KiB. */
+/**
+ * How many page hashes the source requests at once when it asks which pages the destination already
+ * has. The reply is then 64 KiB.
+ */
 export const RECEIVED_BLOCK_PAGES = 4096;
 export const RECEIVED_REQUESTS_MAX = 4;
 
@@ -41,7 +47,10 @@ export interface MigrationTerms {
   readonly guestName: string;
   readonly guestKind: GuestKind;
   readonly transferId: number;
-  /** The epoch under which the destination will own the VM. */
+  /**
+   * The ownership epoch (a counter that rises with each new owner) under which the destination will
+   * own the VM.
+   */
   readonly epoch: number;
   readonly memoryBytes: number;
   readonly pageBytes: number;
@@ -81,7 +90,10 @@ export type MigrationMessage =
       readonly remainingBytes: number;
     }
   | { readonly type: 'copied' }
-  /** The link was down, and the last messages may be lost. */
+  /**
+   * Sent by the source after a broken link is back: the migration continues, and the destination
+   * should repeat its last message, which may have been lost.
+   */
   | { readonly type: 'reattach' }
   /**
    * After an agent restart: asks the destination to continue with the pages that it already has.
@@ -148,7 +160,10 @@ export interface FenceRecord {
   readonly isOutdated?: boolean;
 }
 
-/** `arrival/<migrationId>` at the destination: locates the VM until a VM record exists. */
+/**
+ * Stored at the destination as `arrival/<migrationId>` just before the commit. It lets a restarted
+ * agent find the received VM and finish the migration.
+ */
 export interface ArrivalRecord {
   readonly migrationId: string;
   readonly guestName: string;
@@ -156,7 +171,10 @@ export interface ArrivalRecord {
   /** The epoch under which this host will own the VM. */
   readonly epoch: number;
   readonly reference: GuestReference;
-  /** Pages are still missing, so the VM depends on the post-copy stream through its agent. */
+  /**
+   * True for post-copy: pages are still missing, and the VM fetches them from the source through
+   * this agent.
+   */
   readonly postcopy: boolean;
   /** The VM stays paused until an operator resumes it. */
   readonly isHeld?: boolean;
@@ -209,7 +227,10 @@ export type StorageEffect =
 export type CommonEffect =
   | StorageEffect
   | { readonly type: 'send'; readonly after: string | null; readonly message: MigrationMessage }
-  /** Answered with `proposed`. With a null timeout it waits for a quorum indefinitely. */
+  /**
+   * Proposes a command to the replicated log; answered with the input `proposed`. With a null
+   * timeout it waits for a quorum indefinitely.
+   */
   | {
       readonly type: 'propose';
       readonly token: string;
@@ -251,7 +272,7 @@ export function isReattachable(terms: MigrationTerms): boolean {
   return ABILITIES[terms.guestKind].canReattach && outlivesAgents(terms);
 }
 
-/** The log message for a peer that does not support keyed digests. */
+/** The log message for a peer whose release cannot compare pages by keyed hash. */
 export function olderPeer(host: string): string {
   return `${host} runs an older release, so pages are compared by CRC32C, which misses some differences`;
 }

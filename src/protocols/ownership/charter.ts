@@ -1,8 +1,8 @@
 /**
- * Tracks the cluster's current era (one log under one consensus engine) and the votes, called
- * consents, for a motion to end it. Under Raft one consent passes a motion; under PBFT it takes a
- * quorum. The deciding consent is the last entry of its era: nothing changes the state after it, so
- * all hosts start the next era from identical bytes.
+ * Tracks the cluster's current era (a period with one log under one consensus engine) and the
+ * votes, called consents, for a proposal (motion) to start the next era. Under Raft one vote passes
+ * a motion; under PBFT it takes a quorum. The deciding vote is the last entry of its era: nothing
+ * changes the state after it, so all hosts start the next era from identical bytes.
  */
 import { isEqual } from '../../util/equal-bytes.ts';
 import { MEMBERS_MIN, quorumOf } from '../consensus/quorum.ts';
@@ -11,10 +11,12 @@ import { readConsent, readEra, writeConsent, writeEra, writeMotion } from './era
 import type { HostTable } from './hosts.ts';
 import type { Consent, EngineName, Era, EraCommand, Motion, OwnershipRefusal } from './types.ts';
 
-/** The consents to one motion, the oldest first. */
+/** The votes for one proposal to change the consensus engine or its voters, oldest first. */
 export type Backing = [Consent, ...Consent[]];
 
-/** The hosts, or the voters, of the era that `motion` begins; sorted. */
+/**
+ * Applies a proposed membership change to a list of host names, and returns the new list, sorted.
+ */
 export function namesAfter(
   names: readonly string[],
   { adds, removes }: Pick<Motion, 'adds' | 'removes'>,
@@ -28,7 +30,7 @@ export class Charter {
   readonly #hosts: HostTable;
   #era: Era;
   #consents: readonly Consent[] = [];
-  /** Derived from the consents. */
+  /** The votes in `#consents`, grouped by the proposal that they support. */
   #backings: readonly Backing[] = [];
   #carried: Consent | null = null;
 
@@ -42,7 +44,10 @@ export class Charter {
     return this.#era;
   }
 
-  /** The motion that ended this era; null while the era lasts. */
+  /**
+   * The proposal to change the consensus engine or its voters that has won enough votes, which ends
+   * the current log. Null until one has.
+   */
   get carried(): Motion | null {
     return this.#carried?.motion ?? null;
   }
@@ -55,12 +60,18 @@ export class Charter {
     return this.#era.engine === 'raft' ? 1 : quorumOf(this.#hosts.voters().length);
   }
 
-  /** True if nothing has changed since bootstrap, so that snapshots can omit the charter. */
+  /**
+   * True if the cluster is still on its first log and nobody has voted to replace it. Snapshots can
+   * then omit this state.
+   */
   get isBootstrapping(): boolean {
     return this.#era.number === 1 && this.#consents.length === 0;
   }
 
-  /** Returns null unless the command is refused. A command for another era changes nothing. */
+  /**
+   * Records or withdraws a host's vote to change the consensus engine or its voters. Returns a
+   * refusal code, or null. A command from another era (period of one log) is ignored.
+   */
   apply(command: EraCommand, isInUse: (host: string) => boolean): OwnershipRefusal | null {
     if (command.era !== this.#era.number) return null;
     const consents = this.#consents.filter(({ host }) => host !== command.host);
@@ -73,7 +84,10 @@ export class Charter {
     return null;
   }
 
-  /** Turns the last state of an era into the first state of the next. */
+  /**
+   * Applies the change of consensus engine or voters that won the vote, giving the initial state of
+   * the new log (era). Does nothing if no proposal has won.
+   */
   beginNextEra(): void {
     if (this.#carried === null) return;
     const { motion, atMs: sinceMs, why } = this.#carried;
@@ -90,8 +104,8 @@ export class Charter {
     if (this.#era.engine === 'pbft' && !voters.includes(host)) return 'otherSeat';
     if (hosts.some(({ seat }) => seat === 'learner')) return 'otherSeat';
     if (removes?.isFenced === false && isInUse(removes.host)) return 'hostInUse';
-    // A motion changes either the engine or PBFT's membership. Raft changes its membership within
-    // an era.
+    // A proposal must change either the consensus engine or PBFT's membership, not both. Raft needs
+    // no such proposal, because it changes membership within its log.
     const changesVoters = adds !== null || removes !== null;
     if (changesVoters !== (engine === this.#era.engine)) return 'unfitMotion';
     if (engine === 'raft') return changesVoters || voterKeys.length > 0 ? 'unfitMotion' : null;
@@ -127,7 +141,10 @@ export class Charter {
     writer.list(this.#consents, (consent) => writeConsent(writer, consent));
   }
 
-  /** The host table must be read first, because it determines how many consents pass a motion. */
+  /**
+   * Restores this state from a snapshot. The host table must be read first, because the number of
+   * voters determines how many votes pass a proposal.
+   */
   read(reader: ByteReader): void {
     this.#era = readEra(reader);
     this.#count(reader.list(() => readConsent(reader)));

@@ -1,7 +1,8 @@
 /**
- * Decides whether a host may propose an operator's claim. The operator asserts that one host is
- * dead, but the command may arrive late, after the VM has been restarted on another host. The claim
- * is conditional on the epoch checked here, so a decision based on a stale entry has no effect.
+ * Decides whether a host may propose a claim: taking over a VM because an operator asserts that its
+ * owner is dead. The operator's command may arrive late, after the VM has been restarted on another
+ * host. The claim is conditional on the ownership epoch checked here, so a decision based on stale
+ * state has no effect.
  */
 import type { VmHistory } from './history/types.ts';
 import type { VmOwnership } from './types.ts';
@@ -15,13 +16,22 @@ export type FrozenCopy =
    * this copy.
    */
   | 'last'
-  /** The VM may have run there, but a claim resumes the copy: the VM has no writable disk that the log knows of. */
+  /**
+   * The VM may have run at the destination, but resuming this copy is safe: the VM has no known
+   * writable disk.
+   */
   | 'harmless'
-  /** The VM may have run there and written to its disks. A claim does not resume the copy. */
+  /**
+   * The VM may have run at the destination and written to its disks, so taking the VM back does not
+   * resume this copy.
+   */
   | 'unknown'
   /** As `unknown`, and the destination reported that the VM does not run there now. */
   | 'abandoned'
-  /** As `unknown`, and the VM is claimed. The copy waits for the operator's choice. */
+  /**
+   * As `unknown`, and the VM was already taken back. The operator must choose to resume or discard
+   * the copy.
+   */
   | 'undecided';
 
 export interface ClaimFacts {
@@ -32,8 +42,8 @@ export interface ClaimFacts {
   readonly from: string | null;
   readonly answers: (host: string) => boolean;
   /**
-   * The claimant's frozen copy from the migration that gave the VM to its owner; null if there is
-   * none.
+   * The state of the frozen copy that this host kept when it migrated the VM to its current owner;
+   * null if there is no such copy.
    */
   readonly copy: FrozenCopy | null;
 }
@@ -43,8 +53,8 @@ export type ClaimRefusal =
   /** The VM got a new owner while the claim waited for the old one to answer. */
   | { readonly type: 'overtaken' }
   /**
-   * Two hosts are unreachable, and the operator may mean `absent`, from which the VM was already
-   * claimed.
+   * Both the owner and `absent`, the host from which the VM was taken earlier, are unreachable. It
+   * is unclear which of the two the operator knows to be off.
    */
   | { readonly type: 'ambiguous'; readonly absent: string };
 
@@ -54,7 +64,8 @@ export function claimRefusal(facts: ClaimFacts): ClaimRefusal | null {
   if (owner === self) return { type: 'ownVm' };
   if (from !== null && from !== owner) return { type: 'otherOwner' };
   if (answers(owner) && copy !== 'last' && copy !== 'abandoned') return { type: 'ownerAnswers' };
-  // Before the upgrade entry the log remembers a claim only while the claimant owns the VM.
+  // Find the host from which the VM was last taken by a claim. The older log format keeps no
+  // history, so there this is known only if the current owner got the VM by that claim.
   const absent =
     history === null && by.type === 'claimed' ? by.from : (history?.claimedFrom ?? null);
   if (from !== null || absent === null || absent === self || absent === owner) return null;

@@ -62,7 +62,7 @@ const REFUSALS: readonly OwnershipRefusal[] = [
   'otherRevision',
 ];
 
-/** A seat's index is its encoded byte. */
+/** The roles that a host can have in consensus. A role's index is its encoded byte. */
 const SEATS: readonly Seat[] = ['none', 'learner', 'voter'];
 
 const ORIGINS = ['registered', 'migrated', 'claimed'] as const;

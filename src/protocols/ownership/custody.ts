@@ -5,19 +5,28 @@
 import type { VmHistory } from './history/types.ts';
 import type { VmOwnership } from './types.ts';
 
-/** A host's local record that it runs no process for a VM under `epoch`. */
+/** A host's local record that it runs no process for a VM under this ownership epoch. */
 export interface OffNote {
   readonly epoch: number;
-  /** The VM ran under this epoch, or failed to start. False: the epoch is still unused. */
+  /**
+   * True if the VM ran under this epoch, or failed to start. False if no start has been attempted
+   * yet.
+   */
   readonly isEnded: boolean;
 }
 
 export type StartVerdict =
   | 'start'
-  /** The entry belongs to an earlier process. It is unregistered first, so that each process has an epoch of its own. */
+  /**
+   * The VM's entry in the replicated log belongs to an earlier process. Unregister it before
+   * starting, so that each process gets its own ownership epoch.
+   */
   | 'renew'
   | 'migrating'
-  /** A process that the host has no record of may still run. */
+  /**
+   * Do not start: this host has no record that the VM is off, so a process of it may still be
+   * running.
+   */
   | 'mayRun';
 
 /** Decides whether to start a VM that this host owns in the log but manages no process for. */

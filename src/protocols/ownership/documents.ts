@@ -22,9 +22,15 @@ export interface LoggedDocument {
 
 /** The limit on all documents, in characters, because every snapshot contains them all. */
 const SIZE_MAX = 8 << 20;
-/** The limit on one voter's drafts. Beyond it, that voter's oldest drafts are dropped. */
+/**
+ * The limit on the size of one voter's drafts: changes that still wait for other voters to submit
+ * the same text. Beyond it, that voter's oldest drafts are dropped.
+ */
 const DRAFTS_SIZE_MAX = 256 << 10;
-/** Counted for each document and draft, so that empty texts are bounded too. */
+/**
+ * A fixed size added for each document and draft, so that the size limits also bound the number of
+ * empty ones.
+ */
 const OVERHEAD = 300;
 const NOTES_MAX = 4096;
 
@@ -32,7 +38,10 @@ export class Documents {
   readonly #hosts: HostTable;
   readonly #charter: Charter;
   #byKey = new Map<string, LoggedDocument>();
-  /** In log order. Each voter has at most one draft per key. */
+  /**
+   * Under PBFT, the changes that too few voters have submitted so far, in log order. Each voter has
+   * at most one per key.
+   */
   #drafts: readonly DocumentDraft[] = [];
   #lastRevision = 0;
   #size = 0;
@@ -99,7 +108,7 @@ export class Documents {
     revision,
     note,
   }: DocumentCommand & { type: 'annotate' }): OwnershipRefusal | null {
-    // A note comes from a single host, which PBFT does not trust.
+    // Refuse notes under PBFT: a note comes from a single host, and PBFT trusts no single host.
     if (this.#isVerifying) return 'notVouched';
     const known = this.#byKey.get(key);
     if (known?.revision !== revision) return 'otherRevision';
@@ -122,7 +131,10 @@ export class Documents {
     return this.#charter.era.engine === 'pbft';
   }
 
-  /** The order of the keys follows from the log, and so is the same on every replica. */
+  /**
+   * Writes the documents to a snapshot. No sorting is needed: the map's order follows from the log,
+   * so it is the same on every replica.
+   */
   write(writer: ByteWriter): void {
     writer.number(this.#lastRevision).list([...this.#byKey], ([key, { revision, text, notes }]) => {
       writer.name(key).number(revision).document(text);
@@ -131,7 +143,10 @@ export class Documents {
     writer.list(this.#drafts, (draft) => writeDraft(writer, draft));
   }
 
-  /** A snapshot that ends before this section has no documents. */
+  /**
+   * Restores the documents from a snapshot. If the snapshot ends before this section, there are
+   * none.
+   */
   read(reader: ByteReader): void {
     this.#byKey = new Map();
     this.#drafts = [];

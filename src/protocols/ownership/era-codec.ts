@@ -1,4 +1,7 @@
-/** The binary encoding of eras, motions and testimonies, with the conventions of `codec.ts`. */
+/**
+ * The binary encoding of the log's entries about changing the consensus engine, and of the
+ * supporting statements that PBFT requires. It follows the conventions of `codec.ts`.
+ */
 import type { VoterKey } from '../../ports/group/signatures.ts';
 import type { ByteReader, ByteWriter } from './bytes.ts';
 import type { Consent, EngineName, Era, Motion, Testimony } from './types.ts';
@@ -46,7 +49,10 @@ function readMotion(reader: ByteReader): Motion {
   };
 }
 
-/** Writes a testimony's fields. The caller writes its type. */
+/**
+ * Encodes a host's statement in support of a VM's change of owner. The caller writes the
+ * statement's type.
+ */
 export function writeTestimony(
   writer: ByteWriter,
   { vm, epoch, host, inFavourOf }: Testimony,

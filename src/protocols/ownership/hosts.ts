@@ -3,8 +3,8 @@
  * consensus engine, and whether it votes. The engine's own configuration follows this table, never
  * the other way round.
  *
- * A host joins with the seat `none`, and may then become a `learner` and a `voter`. `dismiss`
- * removes a host whatever its seat.
+ * A host's role is called its seat. A host joins with the seat `none`, and may then become a
+ * `learner` and a `voter`. `dismiss` removes a host whatever its role.
  */
 import type { ByteReader, ByteWriter } from './bytes.ts';
 import { readSeat, writeSeat } from './codec.ts';
@@ -42,7 +42,7 @@ export class HostTable {
     this.found();
   }
 
-  /** Grows with every change. */
+  /** A counter that increases with every change to the membership table. */
   get version(): number {
     return this.#version;
   }
@@ -74,7 +74,7 @@ export class HostTable {
     return [...this.#hosts.values()].sort((a, b) => (a.host < b.host ? -1 : 1));
   }
 
-  /** Sorted. */
+  /** The names of the voting hosts, sorted. */
   voters(): readonly string[] {
     return this.list().flatMap(({ host, seat }) => (seat === 'voter' ? host : []));
   }
@@ -108,8 +108,9 @@ export class HostTable {
   }
 
   /**
-   * Applies a motion's membership change between two eras. A new voter skips the learner stage,
-   * because all voters begin the era with the same state.
+   * Applies a membership change that the PBFT voters agreed on, when the cluster switches to a new
+   * log. A new voter need not catch up as a learner first, because all voters begin that log with
+   * the same state.
    */
   reseat({ adds, removes }: Motion): void {
     if (adds !== null) {

@@ -92,7 +92,7 @@ export class OwnershipMachine implements Application {
     );
   }
 
-  /** The rules of data format 3 are in force. Until then, state and answers must be those of the older releases. */
+  /** Whether the cluster uses data format 3. Before that, it must behave like older releases. */
   get isUpgraded(): boolean {
     return this.upgrade.identity !== null;
   }
@@ -168,8 +168,8 @@ export class OwnershipMachine implements Application {
       case 'put':
       case 'annotate':
       case 'barrier':
-        // The first release gives this answer to an unknown command. Ours must match, because
-        // snapshots contain answers.
+        // Refuse as the first release refuses an unknown command, while any host may still run it.
+        // Snapshots contain the answers, so all replicas must give the same one.
         if (this.notUpgraded().length > 0) return refused('unknownVm');
         return answerOf(this.documents.apply(command));
       default:
@@ -177,7 +177,7 @@ export class OwnershipMachine implements Application {
     }
   }
 
-  /** Begins an era from `lastState`, the output of `encode` at the end of the previous era. */
+  /** Starts a new log (era) from `lastState`, which `encode` wrote as the previous log ended. */
   beginEra(lastState: Uint8Array): void {
     this.restore(lastState);
     // A host that is added again has lost its data directory, so its boot count starts over.
@@ -203,10 +203,7 @@ export class OwnershipMachine implements Application {
     return this.histories.lastCopiesOn(host, (vm) => this.#vms.has(vm));
   }
 
-  /**
-   * Whether a VM depends on the host. Such a host is removed only if an operator asserts that it is
-   * fenced.
-   */
+  /** Whether a VM depends on the host, which then can be removed only if declared powered off. */
   isNeeded(host: string): boolean {
     return this.inUse(host).length > 0 || this.lastCopiesOn(host).length > 0;
   }
@@ -279,7 +276,7 @@ export class OwnershipMachine implements Application {
     }
     this.#boots.set(host, { bootCount, nonce });
     this.histories.hostStarted(host);
-    // A host that starts is no longer fenced, so drop the voters' statements that it is.
+    // A host that starts is no longer powered off, so drop the voters' statements that it is.
     this.testimonies.forget(({ type, vm }) => type === 'vouch' && this.get(vm)?.owner === host);
     return { ok: true, vm: null };
   }

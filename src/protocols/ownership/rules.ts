@@ -21,7 +21,10 @@ export interface VmRecord {
   readonly aborted: readonly string[];
 }
 
-/** Enough, because a retried command arrives seconds late, not sixteen migrations late. */
+/**
+ * How many aborted migration ids are remembered per VM, to refuse their late commands. This is
+ * enough, because a retried command arrives seconds late, not sixteen migrations late.
+ */
 const ABORTED_KEPT_MAX = 16;
 
 export type VmCommand = Exclude<

@@ -13,7 +13,7 @@ import type { OwnershipRefusal, Testimony, VmOwnership } from './types.ts';
 
 export class Testimonies {
   readonly #hosts: HostTable;
-  /** In the order of the log. */
+  /** All recorded statements, in log order. */
   #all: readonly Testimony[] = [];
 
   constructor(hosts: HostTable) {
@@ -24,7 +24,10 @@ export class Testimonies {
     return this.#all.length === 0;
   }
 
-  /** Returns null if the testimony was recorded. */
+  /**
+   * Records a host's statement in support of a VM's change of owner. Returns null on success, or
+   * else a refusal code.
+   */
   apply(testimony: Testimony, state: VmOwnership | null): OwnershipRefusal | null {
     const { type, vm, epoch, host, inFavourOf } = testimony;
     if (state === null) return 'unknownVm';
@@ -40,7 +43,11 @@ export class Testimonies {
     return null;
   }
 
-  /** Refuses a commit or claim that lacks the required testimonies; null if it may proceed. */
+  /**
+   * Under PBFT, refuses a change of owner that lacks support in the log: a migration needs the
+   * source's statement that it froze the VM, and a takeover needs statements from f + 1 voters.
+   * Null if the command may proceed.
+   */
   refusalOf(command: VmCommand): OwnershipRefusal | null {
     if (command.type === 'commit') {
       return this.isFenced(command.vm, command.migrationId) ? null : 'notFenced';
@@ -53,7 +60,10 @@ export class Testimonies {
     return this.#witnesses('fence', vm, migrationId).length > 0;
   }
 
-  /** How many more voters must vouch for the claim. The claimant counts as one if it is a voter. */
+  /**
+   * How many more voters must confirm that the VM's owner is off before `claimant` may take over
+   * the VM. The claimant counts as one if it is a voter.
+   */
   vouchesMissing(vm: string, claimant: string): number {
     const voters = this.#hosts.voters();
     const witnesses = [claimant, ...this.#witnesses('vouch', vm, claimant)];

@@ -16,7 +16,10 @@ export interface VmOwnership {
   readonly epoch: number;
   /** How the owner acquired the VM in this epoch. */
   readonly by: OwnershipOrigin;
-  /** Prepared and neither committed nor aborted. */
+  /**
+   * The migration in progress: its `prepare` is in the log, but no commit or abort yet. Null if
+   * there is none.
+   */
   readonly migration: PreparedMigration | null;
 }
 
@@ -54,7 +57,10 @@ export interface ReplacedHost {
 
 /** Commands that change the cluster's membership. */
 export type HostCommand =
-  /** A host joins once, before its first `begin`. It may then run VMs, but does not vote. */
+  /**
+   * Adds a host to the cluster, before it logs its first start. It may then run VMs, but does not
+   * vote.
+   */
   | { readonly type: 'join'; readonly host: string }
   /** A host announces its own address. */
   | { readonly type: 'locate'; readonly host: string; readonly address: string }
@@ -70,7 +76,7 @@ export type HostCommand =
     }
   /**
    * Removes a host; later commands that name it are refused. A host that a VM depends on is removed
-   * only if it is fenced.
+   * only if `isFenced` asserts that it is powered off.
    */
   | { readonly type: 'dismiss'; readonly host: string; readonly isFenced: boolean };
 
@@ -85,26 +91,32 @@ export interface Era {
   readonly number: number;
   readonly engine: EngineName;
   /**
-   * When the era began, in Unix time by the clock of the last consenting host. For display only; 0
-   * in the first era.
+   * When this period began, in Unix time by the clock of the host that cast the deciding vote. For
+   * display only; 0 for the cluster's first period.
    */
   readonly sinceMs: number;
   readonly why: string;
   /**
-   * The keys of all hosts, sorted by name. Empty under Raft, and in the first era, where the
-   * initial voters exchange keys directly.
+   * The PBFT keys of all hosts, sorted by name. Empty under Raft, and for a cluster bootstrapped
+   * with PBFT until its first change, because the initial voters exchange keys directly.
    */
   readonly voterKeys: readonly VoterKey[];
 }
 
-/** A proposal for the next era. Only consents to identical motions are counted together. */
+/**
+ * A proposal to start a new log (era) with another consensus engine or other PBFT voters. Only
+ * votes for identical proposals are counted together.
+ */
 export interface Motion extends Pick<Era, 'engine' | 'voterKeys'> {
-  /** The host that gets a vote. */
+  /** The host to add as a voter, if any. */
   readonly adds: string | null;
   readonly removes: ReplacedHost | null;
 }
 
-/** A host's vote for a motion. Each host has at most one consent at a time. */
+/**
+ * A host's vote for a `Motion`, a proposal to change the consensus engine or its voters. Each host
+ * has at most one vote at a time.
+ */
 export interface Consent {
   readonly host: string;
   readonly motion: Motion;
@@ -112,25 +124,31 @@ export interface Consent {
   readonly why: string;
 }
 
-/** Commands about ending the era whose number is `era`. */
+/**
+ * Casts or withdraws a vote to change the consensus engine or its voters. `era` numbers the log
+ * that the change would end.
+ */
 export type EraCommand =
   | ({ readonly type: 'consent'; readonly era: number } & Consent)
   | { readonly type: 'withdraw'; readonly era: number; readonly host: string };
 
 /**
- * A statement by `host` about a VM under `epoch`. Required under PBFT, where hosts do not trust
- * each other.
+ * A statement by `host` in support of a VM's change of owner. Required under PBFT, where hosts do
+ * not trust each other.
  */
 export interface Testimony {
   /**
-   * `fence`: the owner froze its copy for switchover. `vouch`: a voter's operator asserts that the
-   * owner is fenced.
+   * `fence`: the owner states that it froze the VM for a migration's switchover. `vouch`: a voter
+   * states that the VM's owner is powered off.
    */
   readonly type: 'fence' | 'vouch';
   readonly vm: string;
   readonly epoch: number;
   readonly host: string;
-  /** The migration that may commit, or the host that may claim. */
+  /**
+   * For `fence`, the id of the migration that may commit. For `vouch`, the host that may take over
+   * the VM.
+   */
   readonly inFavourOf: string;
 }
 
@@ -148,15 +166,18 @@ export const DEFINITION_PREFIX = 'vm/';
 
 export type DocumentCommand =
   | ({ readonly type: 'put' } & DocumentDraft)
-  /** Adds a note, no longer than a name, to a revision. */
+  /** Attaches a note of at most 255 bytes to one revision of a document. */
   | ({ readonly type: 'annotate'; readonly note: string } & Omit<DocumentDraft, 'text'>)
-  /** Changes nothing. A host that has applied its barrier has applied all that was decided before. */
+  /**
+   * A no-op. Once a host has applied its own barrier, it has also applied everything committed
+   * before it.
+   */
   | { readonly type: 'barrier'; readonly host: string };
 
 /**
- * The nonce prefix of an agent that supports documents. The first release stores nonces without
- * interpreting them, so old and new replicas agree on which hosts were upgraded. The first
- * release's own nonces are hexadecimal.
+ * The prefix of the nonce that an agent logs when it starts, marking a release that supports
+ * documents. The first release's nonces are hexadecimal, and it stores others without interpreting
+ * them, so old and new replicas agree on which hosts were upgraded.
  */
 export const UPGRADED_MARK = 'v2';
 
@@ -199,14 +220,14 @@ export type OwnershipCommand =
       readonly from: string;
       readonly to: string;
       /**
-       * The migration copies disks. Allowed only after the upgrade entry, because older releases
-       * cannot decode it.
+       * The migration copies disks. Allowed only after the cluster has upgraded to data format 3,
+       * because older releases cannot decode it.
        */
       readonly copiesDisks?: true;
     }
   /**
-   * Only the destination commits, once it has received `fenced` and the VM's state. It then owns
-   * the VM under epoch + 1.
+   * Completes a migration. Only the destination commits, once it has the VM's state and the source
+   * has frozen the VM. It then owns the VM under epoch + 1.
    */
   | {
       readonly type: 'commit';
@@ -233,8 +254,8 @@ export type OwnershipCommand =
       readonly operator: string;
     }
   /**
-   * Records an agent's start. `life` is the boot count of its data directory, one more than the
-   * last stored there. `nonce` distinguishes this start from a start on a copy of the directory.
+   * Records an agent's start. `bootCount` is one more than the count last stored in its data
+   * directory. `nonce` distinguishes this start from a start on a copy of the directory.
    */
   | {
       readonly type: 'begin';
@@ -266,14 +287,21 @@ export type OwnershipRefusal =
    */
   | 'otherSeat'
   /**
-   * The command came after the last entry of its era, and must be proposed again in the next era.
+   * The command came after a change of consensus engine or voters had closed this log. It must be
+   * proposed again in the new log.
    */
   | 'eraOver'
-  /** The motion leaves too few voters, or its keys are not those of the hosts. */
+  /**
+   * The proposed change of consensus engine or voters is invalid: for example, it leaves too few
+   * voters, or its keys do not match the hosts.
+   */
   | 'unfitMotion'
   /** The source's statement that it froze the VM is not in the log yet. */
   | 'notFenced'
-  /** Too few voters vouch for the claim, or for the text of a document. */
+  /**
+   * Under PBFT, too few voters have confirmed this takeover of a VM, or submitted this text of a
+   * document.
+   */
   | 'notVouched'
   /** The document changed meanwhile. */
   | 'otherRevision';

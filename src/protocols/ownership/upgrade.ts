@@ -10,7 +10,10 @@
 import type { ByteReader, ByteWriter } from './bytes.ts';
 import { UPGRADED_MARK } from './types.ts';
 
-/** Nonces of format 2 continue with hexadecimal digits after their mark. */
+/**
+ * The prefix of the start nonce of an agent that supports data format 3. It cannot occur in a
+ * format 2 nonce, which has only hexadecimal digits after `UPGRADED_MARK`.
+ */
 const FORMAT_3_MARK = `${UPGRADED_MARK}v3`;
 export const DIRECTORY_ID_BYTES = 8;
 export const NONCE_BYTES = 8;
@@ -21,7 +24,10 @@ export function nonceOf(directoryId: string, random: string): string {
   return `${FORMAT_3_MARK}${directoryId}.${random}`;
 }
 
-/** Null for the nonce of an older release. */
+/**
+ * Extracts the data directory's id from an agent's start nonce. Null if an older release made the
+ * nonce.
+ */
 export function directoryIdOf(nonce: string): string | null {
   const end = nonce.indexOf('.');
   return nonce.startsWith(FORMAT_3_MARK) && end > 0 ? nonce.slice(FORMAT_3_MARK.length, end) : null;
@@ -47,7 +53,10 @@ export class Upgrade {
     this.#nonces = nonces;
   }
 
-  /** Random, so that a second bootstrap cannot repeat it. Null before the entry, and never changed after it. */
+  /**
+   * The cluster's id. It is random, so that a second bootstrap with the same hosts gets another.
+   * Null until the upgrade is in the log, and constant after that.
+   */
   get identity(): string | null {
     return this.#identity;
   }
@@ -63,24 +72,33 @@ export class Upgrade {
     );
   }
 
-  /** Ignored if a host has yet to upgrade or the cluster already has an identity. */
+  /**
+   * Performs the upgrade and sets the cluster's id. Ignored if a host may still run an older
+   * release, or if the cluster already has an id.
+   */
   apply(identity: string): void {
     if (isIdentity(identity) && this.waitsFor().length === 0) this.#identity ??= identity;
   }
 
-  /** After the entry, a host starts only with this format, and only on the data directory of its last start. */
+  /**
+   * Whether an agent may start with this nonce. After the upgrade, it must support data format 3
+   * and use the same data directory as at its last start.
+   */
   admits(nonce: string, lastNonce: string | null): boolean {
     if (this.#identity === null) return true;
     const directoryId = directoryIdOf(nonce);
     return directoryId !== null && directoryId === directoryIdOf(lastNonce ?? nonce);
   }
 
-  /** Call only after the upgrade entry was applied. */
+  /** Writes the cluster's id to a snapshot. Call it only after the upgrade has been applied. */
   write(writer: ByteWriter): void {
     writer.name(this.#identity ?? '');
   }
 
-  /** A snapshot that ends before this section predates the upgrade entry. */
+  /**
+   * Restores the cluster's id from a snapshot. A snapshot that ends before this section predates
+   * the upgrade.
+   */
   read(reader: ByteReader): void {
     this.#identity = reader.isWhole ? null : reader.name();
   }

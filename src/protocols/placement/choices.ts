@@ -1,4 +1,7 @@
-/** Candidate migrations, given as a `Judge`'s VM and host indices: their cost and a legal order. */
+/**
+ * Helpers for candidate migrations, each given as a VM index and a host index: their cost, and an
+ * order that obeys the placement rules.
+ */
 import type { Judge } from './judge.ts';
 
 export interface Choice {
@@ -19,8 +22,8 @@ export function costOf({ evaluator }: Judge, { vm, host }: Choice): number {
 }
 
 /**
- * Reorders `choices` as little as possible so that each is legal after those before it. Returns
- * null if no such order was found. Leaves the judge unchanged.
+ * Reorders the migrations as little as possible so that each obeys the placement rules after those
+ * before it. Returns null if no such order was found. The placement in `judge` is left unchanged.
  */
 export function inLegalOrder(judge: Judge, choices: readonly Choice[]): readonly Choice[] | null {
   const { evaluator } = judge;

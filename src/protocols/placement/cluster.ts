@@ -24,7 +24,9 @@ export interface HostFacts extends HostLimits {
    * is unknown.
    */
   readonly machine: Readonly<Record<string, readonly string[]>>;
-  /** Absent or empty from a host of an earlier release. */
+  /**
+   * The CPU features that this host can offer to VMs. Absent or empty if it runs an older release.
+   */
   readonly cpuFeatures?: QemuOffer['cpuFeatures'];
   /** The plans that this host is executing. */
   readonly plans: readonly RunningPlan[];
@@ -46,7 +48,10 @@ export interface LinkRate {
 export type Way = Pick<GroupMove, 'vm' | 'from' | 'to'>;
 
 export interface MigrationFacts extends GroupMove {
-  /** Null unless the migration completed without interruption. */
+  /**
+   * Measurements of the VM, such as its dirty rate, for estimating its next migration. Null unless
+   * this migration completed without interruption.
+   */
   readonly profile: GuestProfile | null;
 }
 
@@ -59,7 +64,10 @@ export interface VmFacts {
   /** A human-readable reason why the VM cannot migrate now; null if it can. */
   readonly held: string | null;
   readonly machine: Readonly<Record<string, string>>;
-  /** Only features that the VM's own host lists. Absent when unknown. */
+  /**
+   * The CPU features that the VM needs, limited to those that its current host reports. Absent when
+   * unknown.
+   */
   readonly cpu?: CpuNeeds;
 }
 

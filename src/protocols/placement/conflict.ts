@@ -4,7 +4,10 @@
  */
 import type { HostRefusal } from '../../ports/placement.ts';
 
-/** The search is exponential in the size of the answer. */
+/**
+ * The limit on search steps. It is needed because the search time is exponential in the size of the
+ * answer.
+ */
 const TRIES_MAX = 20_000;
 
 /**

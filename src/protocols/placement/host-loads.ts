@@ -5,7 +5,10 @@ import type { Problem, ProblemHost, ProblemVm } from './problem.ts';
 export class HostLoads {
   readonly #problem: Problem;
   readonly #resourceCount: number;
-  /** The VMs' needs, by host and resource. `#held` adds the amounts that departed VMs still hold. */
+  /**
+   * Resource use by host and resource. `#load` counts the VMs now placed on a host. `#held` also
+   * counts VMs that are migrating away, whose memory stays occupied until the migrations end.
+   */
   readonly #load: Float64Array;
   readonly #held: Float64Array;
   readonly #costs: Float64Array;
@@ -50,7 +53,10 @@ export class HostLoads {
     return capacity - (this.#held[this.#at(host, resource)] as number);
   }
 
-  /** True if the VM's needs are free on `host`, or still held there since the VM left. */
+  /**
+   * Whether `host` has room for the VM. On its original host, a VM's transient resources (memory)
+   * always fit, because they stay reserved there.
+   */
   fits(vm: number, host: number): boolean {
     const { host: first, needs } = this.#vm(vm);
     for (let resource = 0; resource < this.#resourceCount; resource += 1) {

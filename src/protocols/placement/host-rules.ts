@@ -16,13 +16,16 @@ export function hostRefusals(vm: VmFacts, rules: VmRules, host: HostFacts): read
   return reasons.map((reason) => ({ host: host.name, ...reason }));
 }
 
-/** A property that either side does not report is left to the migration's preflight check. */
+/**
+ * Why the host cannot provide the VM's machine properties, such as its architecture. A property
+ * that either side does not report is not checked here, but later when the migration starts.
+ */
 function machineReasons(vm: VmFacts, host: HostFacts): readonly Reason[] {
   return Object.entries(vm.machine).flatMap(([what, needed]) => {
     const there = host.machine[what];
     if (there === undefined || there.includes(needed)) return [];
-    // Prefer comparing CPU features over models: a newer CPU can mask the features that the guest
-    // lacks.
+    // Ignore a different CPU model if the host reports its CPU features, which are compared
+    // instead. A newer CPU is fine, because QEMU can hide its extra features.
     if (what === 'processor' && offeredTo(vm, host) !== undefined) return [];
     return [{ rule: 'machine', reason: `that host lacks the ${what} ${needed}` }];
   });

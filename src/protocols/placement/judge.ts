@@ -1,6 +1,6 @@
 /**
- * Wraps the evaluator for a real cluster: maps names to indices, and explains each refusal in a
- * sentence.
+ * Checks placements of a real cluster against the rules. It wraps the numeric `Evaluator`: maps
+ * names to indices, and explains each refusal in a sentence.
  */
 import {
   type HostRefusal,
@@ -225,8 +225,8 @@ function mismatches({ vm, rules }: Place, host: HostFacts): readonly HostRefusal
 }
 
 /**
- * Maps each host being evacuated to its plan. If two concurrent plans target each other's hosts,
- * the one with the lower id wins.
+ * Maps each host that is being evacuated to the plan that does so. If two concurrent plans each
+ * move VMs onto the host that the other evacuates, the plan with the lower id wins.
  */
 function leavingHosts(
   hosts: readonly HostFacts[],

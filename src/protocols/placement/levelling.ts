@@ -8,7 +8,10 @@ import type { Judge } from './judge.ts';
 
 /** A host is too full if its memory use exceeds the cluster's mean share by this much. */
 const TOLERANCE = 0.05;
-/** Keeps a plan short enough to review. Rebalancing again continues from there. */
+/**
+ * The limit on migrations in one rebalancing plan, to keep it short enough to review. Rebalancing
+ * again continues from there.
+ */
 const MOVES_MAX = 100;
 /** The number of hosts tried for each VM, the emptiest first. */
 const TARGETS_MAX = 16;
@@ -23,7 +26,10 @@ export function evenShare({ hosts }: Cluster): number {
   return total === 0 ? 1 : Math.min(1, taken / total + TOLERANCE);
 }
 
-/** Returns the balancing migrations, and leaves them applied in the judge's evaluator. */
+/**
+ * Chooses migrations that balance memory use. As a side effect, the placement in `judge.evaluator`
+ * is updated as if they had happened.
+ */
 export function level(judge: Judge, cluster: Cluster): readonly Choice[] {
   const { evaluator } = judge;
   const there: Set<number>[] = cluster.hosts.map(() => new Set());
@@ -49,7 +55,10 @@ export function level(judge: Judge, cluster: Cluster): readonly Choice[] {
   return moves;
 }
 
-/** Returns null if no migration lowers the cost. Each VM migrates at most once. */
+/**
+ * The legal migration of one of `vms` to one of `targets` that lowers the cost most; null if none
+ * lowers it. VMs that the plan already moves are skipped.
+ */
 function bestMove(judge: Judge, vms: readonly number[], targets: readonly number[]): Choice | null {
   const { evaluator } = judge;
   const { cost } = evaluator;

@@ -35,7 +35,10 @@ export function plan(goal: PlanGoal, cluster: Cluster): PlannedSteps | null {
   return planner.finish();
 }
 
-/** The plan for `choices`, which are legal in their order. */
+/**
+ * Builds a plan from the given migrations, which must obey the placement rules when run in the
+ * given order.
+ */
 export function planOf(goal: PlanGoal, cluster: Cluster, choices: readonly Choice[]): PlannedSteps {
   const planner = new Planner(judgeFor(goal, cluster), cluster, goal);
   planner.follow(choices);
@@ -202,8 +205,8 @@ class Planner {
   }
 
   /**
-   * An unmeasured link is assumed to be as fast as the host's best link. Otherwise no migration
-   * would ever use and measure it.
+   * The estimated duration of a migration, for ranking destinations. An unmeasured link is assumed
+   * to be as fast as the host's best link; otherwise no migration would ever use and measure it.
    */
   #lengthMs(choice: Choice): number {
     const demand = this.#demands.of(this.#way(choice));

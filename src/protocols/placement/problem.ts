@@ -14,13 +14,16 @@ export interface Problem {
 }
 
 export interface Resource {
-  /** A migrating VM occupies this resource on both hosts until all migrations are over. */
+  /**
+   * True for a resource, such as memory, that a migrating VM occupies on both hosts until all
+   * migrations are over.
+   */
   readonly isTransient: boolean;
-  /** The cost of each unit above a host's safety level. */
+  /** The cost of each unit that a host uses above its overload threshold, `ProblemHost.safety`. */
   readonly loadWeight: number;
 }
 
-/** Both lists have an entry for each resource. */
+/** A host's hard limit (`capacity`) and overload threshold (`safety`) for each resource. */
 export interface ProblemHost {
   readonly capacity: readonly number[];
   readonly safety: readonly number[];

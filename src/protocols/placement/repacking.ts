@@ -8,13 +8,16 @@ import { Evaluator } from './evaluator.ts';
 import type { Judge } from './judge.ts';
 import { Search } from './search.ts';
 
-/** Limits the search to tens of milliseconds, because it runs on the agent's main thread. */
+/**
+ * The search runs at most `ROUNDS` times `STEPS` steps. That takes tens of milliseconds, and must
+ * stay short because it blocks the agent's main thread.
+ */
 const ROUNDS = 20;
 const STEPS = 2_000;
 
 /**
- * Returns legal migrations that take all of `leaving` off their host, or null if none were found.
- * The judge must be in its initial state.
+ * Returns legal migrations that take all VMs in `leaving` off their host, or null if none were
+ * found. No moves may have been applied to `judge` yet.
  */
 export function repacked(judge: Judge, leaving: readonly number[]): readonly Choice[] | null {
   const { problem } = judge.evaluator;
@@ -25,7 +28,8 @@ export function repacked(judge: Judge, leaving: readonly number[]): readonly Cho
     );
     return { ...vm, allowed };
   });
-  // Without costs the search wanders freely among placements that break equally many rules.
+  // Set all costs to zero. The search then only minimises rule violations, and moves freely among
+  // placements with equally many.
   const evaluator = new Evaluator({
     ...problem,
     vms,

@@ -11,8 +11,8 @@ export interface ReserveTerms {
 }
 
 /**
- * Bin packing is NP-hard, so a host counts as uncovered if no packing is found within this many
- * backtracking steps.
+ * The limit on backtracking steps when fitting a failed host's VMs onto the other hosts. Bin
+ * packing is NP-hard, so beyond this limit the VMs are assumed not to fit.
  */
 const RETREATS_MAX = 2_000;
 

@@ -1,5 +1,6 @@
 /**
- * Converts operators' affinity rules to the evaluator's numeric ties, and describes them as text.
+ * Converts operators' affinity rules to the numeric form that the evaluator uses (`Tie`), and
+ * describes them as text.
  */
 import type { VmRules, VmTie } from '../../ports/placement.ts';
 import type { HostFacts } from './cluster.ts';
@@ -11,8 +12,8 @@ export interface NamedTie {
 }
 
 /**
- * VMs with the same rule type, affinity group and zone form one tie. If their counts differ, the
- * strictest applies.
+ * Combines the VMs' affinity rules. VMs that name the same rule type, affinity group and zone share
+ * one combined rule. If they give different counts, the strictest applies.
  */
 export function tiesOf(
   places: readonly { readonly rules: VmRules }[],
@@ -39,7 +40,10 @@ export function tiesOf(
   });
 }
 
-/** Hosts without the label could be anywhere, so together they count as one zone. */
+/**
+ * Numbers each host's zone by its value of the label `zone`, such as its rack. Hosts without that
+ * label could be anywhere, so together they count as one zone.
+ */
 function zonesOf(zone: string, hosts: readonly HostFacts[]): Int32Array {
   if (zone === 'host') return Int32Array.from(hosts.keys());
   const names = [...new Set(hosts.map(({ labels }) => labels[zone]))];
@@ -52,7 +56,7 @@ export function tieReason({ type, group, zone, count }: VmTie): string {
   return `"${group}" must be spread over ${count} values of ${zone}`;
 }
 
-/** The tie in the syntax of `dwcp vm set`. */
+/** Formats an affinity rule in the syntax of `dwcp vm set`. */
 export function tieName({ type, group, zone, count }: VmTie): string {
   return `${type} ${group}@${zone}${type === 'together' ? '' : `=${count}`}`;
 }

@@ -4,7 +4,10 @@ import { costOf } from './choices.ts';
 import { type Cluster, EMPTY_HOST, type VmFacts } from './cluster.ts';
 import { Judge } from './judge.ts';
 
-/** The best host first: legal before illegal, then the cheapest, then the emptiest. */
+/**
+ * Evaluates every host for the VM, and sorts the best first: legal before illegal, then the
+ * cheapest, then the emptiest.
+ */
 export function verdicts(vm: number, judge: Judge, cluster: Cluster): readonly HostVerdict[] {
   const { evaluator } = judge;
   const here = evaluator.hostOf(vm);

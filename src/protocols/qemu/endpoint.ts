@@ -6,7 +6,10 @@ import type { IncomingEndpoint } from '../../ports/hypervisor.ts';
 
 export interface QemuEndpoint {
   readonly memory: DirectOffer | StreamOffer;
-  /** The hash secrets of the disks that both hosts can read, keyed by file. */
+  /**
+   * For deduplicating memory pages against disks that both hosts can read: the key for each file's
+   * block hashes.
+   */
   readonly keptDisks: Readonly<Record<string, string>>;
 }
 
@@ -14,7 +17,10 @@ export interface DirectOffer {
   readonly path: 'direct';
   /** The RAM is untouched, so the source may skip the pages that its guest never touched. */
   readonly isEmpty: boolean;
-  /** The RAM has pages of a former attempt, whose hashes the source may ask for. */
+  /**
+   * The RAM still has pages from an interrupted attempt. The source may ask for their hashes to
+   * skip unchanged ones.
+   */
   readonly holdsPages: boolean;
 }
 
@@ -31,7 +37,10 @@ export interface StreamOffer {
 
 const REASON_LENGTH_MAX = 200;
 
-/** The disk code adds its offers under the key `disks`, and checks them itself. */
+/**
+ * Encodes the destination's answer for the wire. The key `disks` is not written here: the disk
+ * migration code adds and validates it.
+ */
 export function writeEndpoint({ memory, keptDisks }: QemuEndpoint): IncomingEndpoint {
   if (memory.path === 'direct') {
     const { isEmpty, holdsPages } = memory;
@@ -45,7 +54,10 @@ export function writeEndpoint({ memory, keptDisks }: QemuEndpoint): IncomingEndp
   };
 }
 
-/** Never throws. A value of the wrong type counts as absent, which always means the slower and safe choice. */
+/**
+ * Decodes the destination's answer, and never throws. A value of the wrong type counts as absent,
+ * which always means the slower and safe choice.
+ */
 export function readEndpoint(endpoint: IncomingEndpoint): QemuEndpoint {
   const { memory, isEmpty, holdsPages, stagingBytes, reason } = endpoint;
   const keptDisks = textsOf(endpoint['keptDisks']);

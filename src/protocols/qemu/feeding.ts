@@ -1,27 +1,35 @@
 /**
- * Decides which pages of the staging buffer are fed to the destination QEMU, and when. A page is
- * fed only after a whole round without a change, so that QEMU does not load hot pages repeatedly.
- * The first round sends no page twice, so its pages are fed as they arrive; otherwise the link
- * would wait for QEMU afterwards. When the stream's RAM section ends, all remaining pages are fed.
+ * Decides when the pages that have arrived in the destination's staging buffer are written (fed) to
+ * the destination QEMU. A page is fed only after a whole round without a change, so that QEMU does
+ * not load hot pages repeatedly. The first round sends no page twice, so its pages are fed as they
+ * arrive; otherwise the link would wait for QEMU afterwards. When the stream's RAM section ends,
+ * all remaining pages are fed.
  *
  * A VM has millions of pages, so they are handled as whole sets, never one by one.
  */
 import type { PageSet } from '../../ports/memory.ts';
 
-/** The sets are valid until the next call of `Feeding`. */
+/**
+ * The pages to write to the destination QEMU now. The sets are reused, and are valid only until the
+ * next call to a method of `Feeding`.
+ */
 export interface PagesToFeed {
   readonly pages: PageSet;
-  /** Pages to feed as zeros, without reading staging. */
+  /** Pages to write as zeros, without reading them from the staging buffer. */
   readonly zeros: PageSet;
 }
 
 export class Feeding {
-  /** Pages that were never received. Once a round has ended, they are known to be zeros. */
+  /**
+   * Pages that were never received. The source skips zero pages in the first pre-copy round, so
+   * after that round these are known to be zeros.
+   */
   readonly #absent: PageSet;
   #zeros: 'coming' | 'due' | 'given' = 'coming';
   #isLost = false;
   /**
-   * Unfed pages by age: received since the last check, in the interval before that, and earlier.
+   * Received pages that QEMU has not been given yet, by age: `#fresh` arrived since the last call
+   * of `looked`, `#recent` between the last two calls, and `#still` earlier.
    */
   #fresh: PageSet;
   #recent: PageSet;
@@ -30,7 +38,7 @@ export class Feeding {
   #given: PageSet;
   readonly #none: PageSet;
 
-  /** `createSet` returns an empty set over the pages of staging. */
+  /** `createSet` must return an empty page set that covers the whole staging buffer. */
   constructor(createSet: () => PageSet) {
     this.#absent = createSet();
     this.#absent.addAll();
@@ -44,8 +52,9 @@ export class Feeding {
   }
 
   /**
-   * The periodic check during the first round. Returns the pages received before the previous
-   * check; null while QEMU is busy or gone.
+   * Picks the received pages to write to the destination QEMU now: those that have not changed
+   * since the previous call. The caller runs this on a timer during the first pre-copy round.
+   * Returns null while QEMU is gone or is still loading earlier pages (`isFeeding`).
    */
   looked(isFeeding: boolean): PagesToFeed | null {
     this.#still.include(this.#recent);
@@ -59,7 +68,10 @@ export class Feeding {
     return this.looked(isFeeding);
   }
 
-  /** Returns all unfed pages. Precondition: no more pages will arrive. */
+  /**
+   * Returns all pages that QEMU has not been given yet. Call it only when no more pages will
+   * arrive.
+   */
   ramEnded(): PagesToFeed {
     this.#zerosAreKnown();
     for (const set of [this.#recent, this.#fresh]) {
@@ -69,7 +81,10 @@ export class Feeding {
     return this.#give();
   }
 
-  /** QEMU is gone, so every page must be fed again. */
+  /**
+   * Call when the destination QEMU has died. Every received page must then be written again, to its
+   * replacement.
+   */
   lost(): void {
     this.#isLost = true;
     this.#still.addAll();
@@ -77,7 +92,10 @@ export class Feeding {
     if (this.#zeros === 'given') this.#zeros = 'due';
   }
 
-  /** A new, empty QEMU waits. Calling `lost` first is optional. */
+  /**
+   * Call when a replacement QEMU is ready, so that all received pages are written to it. Calling
+   * `lost` first is optional.
+   */
   replaced(): void {
     this.lost();
     this.#isLost = false;

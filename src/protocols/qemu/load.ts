@@ -4,10 +4,10 @@
  * limit.
  */
 export interface LoadReport {
-  /** Rounds that had ended when this was measured. */
+  /** How many pre-copy rounds had ended when the destination made this report. */
   readonly round: number;
   readonly unfedPages: number;
-  /** 0 while nothing was fed. */
+  /** The rate at which the destination QEMU loads pages; 0 until it has been given any. */
   readonly loadBytesPerSec: number;
 }
 
@@ -19,12 +19,17 @@ const PAGE_BYTES = 4096;
 const UNMEASURED_BYTES_PER_SEC = 100e6;
 
 export class Load {
-  /** Pages of each round that no report covers yet. */
+  /**
+   * The page count of each finished pre-copy round that the destination has not yet reported on.
+   */
   #sent: number[] = [];
   #firstRound = 0;
   #report: LoadReport = { round: 0, unfedPages: 0, loadBytesPerSec: 0 };
 
-  /** `sentPages` counts the round's pages that the waiting QEMU must load. */
+  /**
+   * Records the end of a pre-copy round. `sentPages` is how many of its pages the destination QEMU
+   * must load.
+   */
   roundEnded(sentPages: number): void {
     this.#sent.push(sentPages);
   }
@@ -43,12 +48,15 @@ export class Load {
     return this.#sent.length === 0;
   }
 
-  /** An upper bound: a page that was sent in two rounds counts twice. */
+  /**
+   * How many pages the destination QEMU has yet to load. This is an upper bound, because a page
+   * that was sent in two rounds counts twice.
+   */
   unfedPages(): number {
     return this.#report.unfedPages + this.#sent.reduce((sum, pages) => sum + pages, 0);
   }
 
-  /** The time that the waiting QEMU needs for its unfed pages. */
+  /** The estimated time that the destination QEMU needs to load its backlog of pages. */
   loadMs(): number {
     const { loadBytesPerSec } = this.#report;
     const rate = loadBytesPerSec > 0 ? loadBytesPerSec : UNMEASURED_BYTES_PER_SEC;

@@ -1,6 +1,6 @@
 /**
- * What the QEMU driver's state machines have in common: the effects that go to the `QemuProcess` port and the clock, and
- * the inputs that come back. A `Tag` says which request an answer belongs to.
+ * The types shared by the state machines that control QEMU: the effects on the process and the
+ * clock, and the inputs that come back. A `Tag` says which request an answer belongs to.
  */
 import type { QmpArguments, QmpEvent } from '../../ports/qemu/process.ts';
 import { DwcpError, type Outcome } from '../../util/errors.ts';

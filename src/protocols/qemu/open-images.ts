@@ -4,7 +4,10 @@ import { readJson } from '../../util/input/json.ts';
 import type { OpenImage } from '../ownership/history/types.ts';
 import { type Fields, fieldsOf, listOf } from './answers.ts';
 
-/** QEMU lists a filter above its image as if the image were its backing file. */
+/**
+ * QEMU's filter block drivers. They are skipped when reading a backing chain, because QEMU lists a
+ * filter as if it were an image with the real image as its backing file.
+ */
 const FILTERS: ReadonlySet<unknown> = new Set([
   ...['throttle', 'copy-on-read', 'copy-before-write', 'preallocate', 'compress'],
   ...['blkdebug', 'mirror_top', 'commit_top'],
@@ -12,8 +15,8 @@ const FILTERS: ReadonlySet<unknown> = new Set([
 /** Matches the temporary overlay of `snapshot=on`, whose writes are meant to be lost. */
 const TEMPORARY = /\/vl\.\w{6}$/;
 /**
- * An image with any other option, such as a secret or a custom backing file, cannot be opened by
- * its file name alone.
+ * The options of an image that can be reopened from its file name and format alone. Any other
+ * option, such as a secret or a custom backing file, rules that out.
  */
 const PLAIN_OPTIONS: ReadonlySet<string> = new Set(['driver', 'file', 'filename', 'size']);
 

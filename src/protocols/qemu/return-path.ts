@@ -13,9 +13,13 @@ import { DwcpError } from '../../util/errors.ts';
 export interface ReturnPathStep {
   /** The complete messages to pass on to the source, in order; may be empty. */
   readonly forward: Uint8Array;
-  /** SHUT(0) was seen, now or before, and withheld. */
+  /**
+   * QEMU has reported that the VM is loaded (message SHUT with status 0), in this step or earlier.
+   */
   readonly loaded: boolean;
-  /** The error of a SHUT that passed, or null. */
+  /**
+   * The error status of a SHUT message, with which QEMU reports a failed load; null if none came.
+   */
   readonly failure: number | null;
 }
 
@@ -23,7 +27,10 @@ const HEADER_BYTES = 4;
 const SHUT = 1;
 const PONG = 2;
 const RECV_BITMAP = 5;
-/** `len` is exact, or bounded by a block name of 255 bytes; from QEMU 10's `rp_cmd_args`. */
+/**
+ * The minimum and maximum data length of each message type, from QEMU 10's `rp_cmd_args`. The only
+ * variable part is a RAM block name of up to 255 bytes.
+ */
 const LENGTH_BYTES: ReadonlyMap<number, readonly [number, number]> = new Map([
   [SHUT, [4, 4]],
   [PONG, [4, 4]],
@@ -73,7 +80,10 @@ export class ReturnPath {
     this.held = new Uint8Array(0);
   }
 
-  /** Lets SHUT(0) pass from now on, after the commit. Returns the bytes withheld so far. */
+  /**
+   * Stops withholding QEMU's "VM loaded" message, SHUT(0); call it after the commit. Returns that
+   * message if it has already been withheld.
+   */
   letGo(): Uint8Array {
     const isWithheld = this.loaded && !this.isOpen;
     this.isOpen = true;

@@ -38,15 +38,21 @@ export const OWN_PARAMETERS: ReadonlySet<string> = new Set([
   ...['cpu-throttle-initial', 'cpu-throttle-increment', 'max-cpu-throttle'],
 ]);
 
-/** Each is false by default. */
+/**
+ * The options that decide which QEMU migration capabilities are turned on. Each is false by
+ * default.
+ */
 export interface MigrationFeatures {
-  /** Pages are staged outside QEMU's stream. */
+  /** dwcp takes the RAM pages out of QEMU's migration stream and sends them separately. */
   readonly byPages?: boolean;
   /** QEMU may throttle the vCPUs when we ask for it. */
   readonly mayThrottle?: boolean;
   /** Disks are being copied, so QEMU must wait in `pre-switchover` before it gives them up. */
   readonly hasDisks?: boolean;
-  /** For a destination that has the RAM in shared files. A source sets the capability at its switchover. */
+  /**
+   * The direct path: QEMU must leave shared RAM out of its stream (`x-ignore-shared`). Only a
+   * destination passes this; a source sets the capability later, at its switchover.
+   */
   readonly isDirect?: boolean;
   /** Post-copy changes the stream's format from the first byte, and only QEMU can parse that format. */
   readonly mayPostcopy?: boolean;
@@ -68,7 +74,10 @@ export function setCapabilities(wanted: MigrationSettings['capabilities']): QmpC
   return command('migrate-set-capabilities', { capabilities });
 }
 
-/** Sets every capability, because the operator may have set any. Save the operator's values first: see `Restorer`. */
+/**
+ * Configures QEMU for a migration. Every capability is set explicitly, because the operator may
+ * have turned on any of them. Save the operator's values first, with `Restorer`.
+ */
 export function* prepareMigration(
   side: 'source' | 'destination',
   features: MigrationFeatures = {},

@@ -9,11 +9,15 @@
  */
 const BESIDE_RAM_BYTES = 256 * 2 ** 20;
 const PAGE_BYTES = 4096;
-/** The offset of a migration's second transfer id. The first id has 48 bits. */
+/**
+ * Added to a migration's 48-bit transfer id to get the id of its page transfer, when pages are sent
+ * separately from QEMU's stream.
+ */
 const PAGES_TRANSFER = 2 ** 48;
 
 /**
- * The size depends on `memoryBytes` alone, so both sides agree before QEMU lists its RAM blocks.
+ * The size of the buffer that holds a copy of the VM's RAM during a migration. It depends on
+ * `memoryBytes` alone, so both hosts agree on it before QEMU lists its RAM blocks.
  */
 export function stagingBytes(memoryBytes: number): number {
   return Math.ceil((memoryBytes + BESIDE_RAM_BYTES) / PAGE_BYTES) * PAGE_BYTES;

@@ -8,13 +8,17 @@ import { DwcpError } from '../../util/errors.ts';
 import { shellQuote } from '../../util/input/name.ts';
 import type { BootAction, HostKnowledge } from './procedure.ts';
 
-/** `spec` must have been derived from the current state of `known`. */
+/**
+ * The action that boots the VM from `spec`. It notes the current version of the VM's definition and
+ * disks, so that a later change can be detected; `spec` must have been made from that version.
+ */
 export function bootAction(vm: string, spec: VmSpec, known: HostKnowledge): BootAction {
   return { type: 'boot', spec, version: known.bootVersion(vm) };
 }
 
 /**
- * Call after this host has applied its registration. Returns null if the VM's process may start.
+ * Returns an error if the VM's definition or disks changed since the boot was planned, or null if
+ * its process may start. Call it after this host is registered as the VM's owner.
  */
 export function refusalToOpen(
   vm: string,

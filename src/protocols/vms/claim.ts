@@ -25,11 +25,14 @@ export interface ClaimRequest {
   /** The host that the operator knows to be off; null when the claim names none. */
   readonly from: string | null;
   /**
-   * What the operator wants done with a frozen copy on this host; null decides from the known
-   * facts.
+   * What the operator wants done with a copy of the VM that a migration left frozen on this host.
+   * With null, dwcp resumes the copy only if that is known to be safe.
    */
   readonly choice: 'discard' | 'resume' | null;
-  /** The claim is refused if the owner's link is still up by then. */
+  /**
+   * The deadline for the link to the VM's owner to fail. If it is still up by then, the takeover is
+   * refused.
+   */
   readonly untilUs: number;
 }
 
@@ -46,20 +49,25 @@ export interface ClaimKnowledge extends Pick<ClaimFacts, 'self' | 'answers'> {
 }
 
 export type ClaimInput =
-  /** The first input, and the answer to `awaitOwner`. */
+  /** Evaluates the claim. It is the first input, and is repeated after each `awaitOwner` effect. */
   | { readonly type: 'review'; readonly nowUs: number }
   /** The owner answered a ping that was sent after the claim arrived. */
   | { readonly type: 'ownerHeard' }
-  /** The host from which the VM was last claimed answered such a ping. */
+  /**
+   * The host from which the VM was previously taken answered a ping sent after this claim arrived.
+   */
   | { readonly type: 'formerOwnerHeard' }
   | { readonly type: 'answered'; readonly outcome: Outcome<OwnershipAnswer> };
 
 export type ClaimEffect =
   /** Pings the owner once on each link, and reviews the claim again soon. */
   | { readonly type: 'awaitOwner' | 'awaitFormerOwner'; readonly owner: string }
-  /** Both effects are delivered to the VM's outgoing migration on this host. */
+  /**
+   * Both go to the migration that left a frozen copy on this host. `discardCopy` destroys the copy,
+   * and `tellSource` reports that this host owns the VM again.
+   */
   | { readonly type: 'discardCopy' | 'tellSource' }
-  /** Answered by `answered`. */
+  /** Proposes the command to the replicated log. The result comes back as the input `answered`. */
   | { readonly type: 'propose'; readonly command: OwnershipCommand }
   | { readonly type: 'finish'; readonly result: ClaimResult };
 
@@ -67,7 +75,10 @@ export type CopyFate = 'none' | 'resumed' | 'undecided';
 
 export type ClaimResult =
   | { readonly type: 'claimed'; readonly epoch: number; readonly copy: CopyFate }
-  /** An earlier claim left the copy undecided, and this one does not choose either. */
+  /**
+   * An earlier claim left a frozen copy waiting for `--resume-copy` or `--discard-copy`, and this
+   * claim gives neither.
+   */
   | { readonly type: 'choiceMissing' }
   | { readonly type: 'unknownVm' }
   | { readonly type: 'refused'; readonly refusal: ClaimRefusal; readonly entry: VmOwnership }
@@ -90,7 +101,7 @@ export class Claim {
   readonly #request: ClaimRequest;
   readonly #known: ClaimKnowledge;
   readonly #phases = new Phases<Phase>('a claim', TRANSITIONS, 'new');
-  /** The log's entry when the claim arrived. */
+  /** The VM's owner and epoch in the replicated log when the operator's command arrived. */
   readonly #entry: VmOwnership | null;
   /**
    * The outgoing migration that gave the VM to its owner, if it was still open when the claim was
@@ -171,14 +182,17 @@ export class Claim {
       : [propose];
   }
 
-  /** An accepted claim is already applied here, so a frozen local copy may run again. */
+  /**
+   * Handles the replicated log's answer to the claim. If it was accepted, this host owns the VM,
+   * and a copy that a migration left frozen here may run again.
+   */
   #answered(outcome: Outcome<OwnershipAnswer>): readonly ClaimEffect[] {
     if (!outcome.ok) return this.#finish({ type: 'failed', error: outcome.error });
     const answer = outcome.value;
     if (!answer.ok) return this.#finish({ type: 'notTaken', code: answer.code });
     const source = this.#known.source();
-    // A copy from an earlier migration is destroyed by that migration, which sees the claim in the
-    // log.
+    // Only the copy frozen by the migration to the dead owner may be resumed. A copy from an
+    // earlier migration is destroyed by that migration when it sees the claim in the log.
     const isOwnCopy = source !== null && source.migrationId === this.#migrationId;
     const epoch = answer.vm?.epoch ?? 0;
     const copy = source === null || isOwnCopy ? this.#fateOf(source?.copy ?? null, epoch) : 'none';
@@ -187,8 +201,9 @@ export class Claim {
   }
 
   /**
-   * Predicts what will happen to the frozen copy. The outgoing migration decides from the same
-   * facts, but may not have seen the latest history yet.
+   * Predicts, for the operator, whether the frozen copy on this host will be resumed. The migration
+   * that froze it makes the actual decision from the same facts, but may not have seen the latest
+   * log entries yet.
    */
   #fateOf(copy: FrozenCopy | null, epoch: number): CopyFate {
     const hasRunElsewhere = copy !== null && this.#known.history()?.ranEpoch === epoch - 1;

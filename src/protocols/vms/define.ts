@@ -20,7 +20,7 @@ const TRANSITIONS: ProcedureTransitions<Phase> = {
 export class Define extends Procedure<Phase, void> {
   readonly #spec: VmSpec | null;
 
-  /** Null removes the definition. */
+  /** `spec` is the VM's new definition; null removes the definition. */
   constructor(vm: string, spec: VmSpec | null, known: HostKnowledge) {
     super(vm, known, TRANSITIONS);
     this.#spec = spec;

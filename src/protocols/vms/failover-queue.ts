@@ -5,12 +5,15 @@ import { Phases, type Transitions } from '../phases.ts';
 import type { HostKnowledge } from './procedure.ts';
 
 export type QueueInput =
-  /** The hosts that have been dead for long enough. Ignored during a round. */
+  /**
+   * Starts a round of failovers for these hosts, which have been dead for long enough. Ignored
+   * while a round is running.
+   */
   | { readonly type: 'due'; readonly hosts: readonly string[] }
   | { readonly type: 'tried'; readonly vm: string; readonly outcome: Outcome<void> };
 
 export type QueueEffect =
-  /** Answered by `tried`. */
+  /** Tries to restart the VM on another host. The outcome comes back as the input `tried`. */
   | { readonly type: 'failOver'; readonly vm: string }
   /** Sends a request to the log, so that the voters notice a dead leader. */
   | { readonly type: 'pokeLog' }
@@ -40,7 +43,8 @@ export class FailoverQueue {
   }
 
   #beginRound(hosts: readonly string[]): readonly QueueEffect[] {
-    // An idle PBFT cluster does not replace a dead primary, and only the primary starts failovers.
+    // If the leader itself is dead, send a request to the log to trigger its replacement. An idle
+    // PBFT cluster does not replace a dead primary, and only the primary starts failovers.
     const { leader } = this.#known.group();
     if (leader !== null && this.#known.deadHosts().includes(leader)) return [{ type: 'pokeLog' }];
     const entries = hosts.length === 0 ? [] : this.#known.log().list();

@@ -27,7 +27,7 @@ const TRANSITIONS: ProcedureTransitions<Phase> = {
 };
 
 export class Failover extends Procedure<Phase, void> {
-  /** Chosen at the end of `surveying`. */
+  /** The host that will restart the VM, chosen once the state of all hosts has been collected. */
   #target = '';
 
   constructor(vm: string, known: HostKnowledge) {
@@ -64,7 +64,8 @@ export class Failover extends Procedure<Phase, void> {
     if (!needs.ok) return this.fail(needs.error);
     const refusal = secondCopy(vm, null, cluster);
     if (refusal !== null) return this.fail(refusal);
-    // The destination of a broken migration may still have a process under the name of the VM.
+    // Avoid the destination of an unfinished migration, which may still have a process under the
+    // VM's name.
     const avoided = known.log().get(vm)?.migration?.to;
     const chosen = chooseHost(needs.value.facts, cluster, { avoided }, known);
     if (!chosen.ok) return this.fail(chosen.error);

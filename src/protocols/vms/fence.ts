@@ -8,7 +8,10 @@ import type { VmOwnership } from '../ownership/types.ts';
 import { Phases, type Transitions } from '../phases.ts';
 import type { FenceProof, HostKnowledge } from './procedure.ts';
 
-/** `Asker` identifies the caller that waits for a proof. */
+/**
+ * `prove` asks for proof that a VM's owner is powered off, and `asker` identifies the caller to
+ * answer. `look` only updates the list of dead hosts.
+ */
 export type FenceInput<Asker> = { readonly nowUs: number } & (
   | { readonly type: 'look' }
   | { readonly type: 'prove'; readonly vm: string; readonly asker: Asker }
@@ -16,7 +19,10 @@ export type FenceInput<Asker> = { readonly nowUs: number } & (
 );
 
 export type FenceEffect<Asker> =
-  /** Answered by `commandEnded`. */
+  /**
+   * Runs the operator's fencing command to power `host` off. The result comes back as
+   * `commandEnded`.
+   */
   | { readonly type: 'runCommand'; readonly run: number; readonly host: string }
   | { readonly type: 'killCommand'; readonly run: number }
   | { readonly type: 'answer'; readonly asker: Asker; readonly outcome: Outcome<FenceProof> };
@@ -41,14 +47,14 @@ interface Death<Asker> {
   /** If the host's boot count changes, its agent has restarted and this record is dropped. */
   readonly bootCount: number | undefined;
   dueUs: number;
-  /** The number of the last command for this host; 0 before the first. */
+  /** The sequence number of the last fencing command run for this host; 0 before the first. */
   run: number;
   /**
-   * The VMs that the host owned when the command started. Its success proves nothing about VMs that
-   * the host acquired later.
+   * The VMs that the host owned when its fencing command started. The command's success proves
+   * nothing about VMs that the host acquired later.
    */
   vms: readonly VmOwnership[];
-  /** Empty unless the command is running. */
+  /** The callers waiting for the running fencing command to end. Empty if none is running. */
   readonly waiting: Question<Asker>[];
 }
 
@@ -67,8 +73,8 @@ export class Fence<Asker> {
   }
 
   /**
-   * The hosts that had been dead for long enough at the last step, counted from the first step that
-   * saw them dead.
+   * The hosts that have been dead long enough to be fenced (powered off): `fencing.afterMs` since
+   * this host first saw them dead, or since the last failed attempt.
    */
   get due(): readonly string[] {
     const deaths = [...this.#deaths.values()];
@@ -85,8 +91,9 @@ export class Fence<Asker> {
 
   #look(): Effects<Asker> {
     const { log, group, deadHosts } = this.#known;
-    // Without a leader, this host may be the one that is cut off, so that time does not count. A
-    // host whose state differs from the quorum's cannot tell who owns which VM.
+    // Treat no host as dead in these cases: no fencing command is configured; there is no leader,
+    // so this host may be the one that is cut off; or this host's state differs from the quorum's,
+    // so it cannot tell who owns which VM.
     const { leader, cluster } = group();
     const isBlind = this.#settings.command.length === 0 || leader === null || cluster?.isOutvoted;
     const dead = isBlind ? [] : deadHosts();
@@ -118,7 +125,8 @@ export class Fence<Asker> {
     phases.enter('returned');
     this.#deaths.delete(host);
     const answers = waiting.map((each) => this.#refuse(each, host, 'that host came back'));
-    // Kill the command, or it would power off a healthy host together with its VMs.
+    // The host is alive again, so kill a running fencing command. It would power off a healthy host
+    // together with its VMs.
     return wasFencing ? [{ type: 'killCommand', run }, ...answers] : answers;
   }
 

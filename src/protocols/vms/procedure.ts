@@ -24,9 +24,9 @@ export interface HostKnowledge {
    * This host has a process of the VM: running, frozen, or unresponsive since the agent started.
    */
   readonly hasProcess: (vm: string) => boolean;
-  /** Also true of a definition that this release cannot read. */
+  /** Whether the VM has a definition, even one that this release cannot read. */
   readonly isDefined: (vm: string) => boolean;
-  /** Fails for a VM without a definition. */
+  /** What the VM requires of a host, according to its definition. Fails if it has none. */
   readonly needsOf: (vm: string) => Outcome<VmNeeds>;
   /** Whether the VM may boot on `host`, and from which files. */
   readonly bootSpec: (vm: string, host: string) => Outcome<VmSpec>;
@@ -41,35 +41,50 @@ export interface VmNeeds {
 }
 
 interface MeantEpoch {
-  /** The VM's epoch when the operator asked. Agents of earlier releases send none, and ignore it. */
+  /**
+   * The VM's ownership epoch when the operator gave the command, so that a delayed request cannot
+   * affect a later run of the VM. Older releases neither send nor check it.
+   */
   readonly epoch?: number | undefined;
 }
 
 /** A request from one host to another, as sent over the link. */
 export type VmRequest =
-  /** Asks the receiver to give up a VM that it has claimed, so that the VM can start elsewhere. */
+  /**
+   * Asks the receiver to give up a VM that it owns but does not run, so that the VM can start
+   * elsewhere.
+   */
   | { readonly type: 'giveUp'; readonly vm: string }
   /** Like `giveUp`, after an operator asserted that the VM does not run on the receiver. */
   | ({ readonly type: 'alreadyOff'; readonly vm: string } & MeantEpoch)
   | { readonly type: 'start'; readonly vm: string }
-  /** The receiver is the failover target of a dead host's VM. */
+  /** Asks the receiver to take over a dead host's VM and restart it (failover). */
   | { readonly type: 'inherit'; readonly vm: string }
-  /** Under PBFT, asks a voter to support the failover target's claim. `heir` is that host. */
+  /**
+   * Under PBFT, asks a voter to power off the VM's dead owner and then state in the log that the
+   * host `heir` may take over the VM.
+   */
   | { readonly type: 'vouch'; readonly vm: string; readonly heir: string }
   | ({ readonly type: 'stop'; readonly vm: string; readonly force: boolean } & MeantEpoch);
 
-/** This host's fencing command succeeded while `owner` had the VM under `epoch`. */
+/**
+ * Proof that `owner` was powered off: this host's fencing command succeeded while `owner` had the
+ * VM under `epoch`.
+ */
 export interface FenceProof {
   readonly owner: string;
   readonly epoch: number;
-  /** How often the owner's agent had started by then. */
+  /**
+   * How often the owner's agent had started when it was powered off. A higher count later means
+   * that it is back.
+   */
   readonly bootCount: number | undefined;
 }
 
 export interface BootAction {
   readonly type: 'boot';
   readonly spec: VmSpec;
-  /** The `bootVersion` from which `spec` was made. */
+  /** The version of the VM's definition and disks (`bootVersion`) from which `spec` was made. */
   readonly version: string;
 }
 
@@ -85,7 +100,10 @@ export type VmAction =
   | { readonly type: 'ask'; readonly host: string; readonly request: VmRequest }
   /** Done once every host has answered or failed. */
   | { readonly type: 'askAll'; readonly hosts: readonly string[]; readonly request: VmRequest }
-  /** Answered by `logChanged` at each change of the VM's entry, and last by `timeout`. */
+  /**
+   * Watches the VM's entry in the replicated log. Each change yields the input `logChanged`, until
+   * `timeout` ends the watch.
+   */
   | { readonly type: 'watchLog'; readonly timeoutMs: number }
   | { readonly type: 'putDefinition'; readonly spec: VmSpec | null }
   /** Fails if the log refuses the command. */
@@ -94,9 +112,12 @@ export type VmAction =
       readonly command: OwnershipCommand;
       readonly timeoutMs: number | null;
     }
-  /** Answered by `fenced`. */
+  /**
+   * Powers off the VM's owner with the fencing command. Answered by `fenced`, which carries the
+   * proof.
+   */
   | { readonly type: 'fenceOwner' }
-  /** Fails if this host could not open the spec. Starts nothing. */
+  /** Checks that this host could start a VM from `spec`, without starting anything. */
   | { readonly type: 'check'; readonly spec: VmSpec }
   /** Registers the VM in the log, and then starts its process, unless `refusalToOpen` objects. */
   | BootAction
@@ -159,7 +180,10 @@ export abstract class Procedure<Phase extends string, Result> implements VmCore<
 
 export type ProcedureTransitions<Phase extends string> = Transitions<Phase | 'new' | 'ended'>;
 
-/** Under PBFT a host does not act on the request of a single peer. */
+/**
+ * Whether this host may act on a single peer's request: true under Raft, false under PBFT, where a
+ * peer may be malicious.
+ */
 export function trustsPeers({ group }: HostKnowledge): boolean {
   return group().consensus?.engine === 'raft';
 }

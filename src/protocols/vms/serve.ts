@@ -49,7 +49,10 @@ const BOOT: ProcedureTransitions<BootPhase> = {
   ended: [],
 };
 
-/** Catches up first, so that no VM boots from a definition or from disks that were replaced before the request. */
+/**
+ * Boots a VM on this host. It first catches up with the replicated log, so that the VM does not
+ * boot from a definition or from disks that were replaced before the request.
+ */
 class Boot extends Procedure<BootPhase, void> {
   constructor(vm: string, known: HostKnowledge) {
     super(vm, known, BOOT);
@@ -80,7 +83,9 @@ const SHUTDOWN: ProcedureTransitions<ShutdownPhase> = {
   ended: [],
 };
 
-/** Stops the VM's process, or frees the name of a VM that has none. */
+/**
+ * Stops the VM's process. If the VM has none, removes this host as its owner in the replicated log.
+ */
 class Shutdown extends Procedure<ShutdownPhase, void> {
   readonly #request: ShutdownRequest;
 

@@ -27,7 +27,7 @@ const TRANSITIONS: ProcedureTransitions<Phase> = {
 
 export class Start extends Procedure<Phase, VmPlace> {
   readonly #wanted: string | undefined;
-  /** Chosen at the end of `surveying`. */
+  /** The host that will boot the VM, chosen once the state of all hosts has been collected. */
   #host = '';
 
   constructor(vm: string, wanted: string | undefined, known: HostKnowledge) {

@@ -43,8 +43,8 @@ export class Stop extends Procedure<Phase, VmPlace> {
         return this.#begin();
       case 'surveying': {
         assert(input.type === 'surveyed', 'a survey is answered with the cluster');
-        // Unregistering the VM would also destroy a frozen copy on another host, which may be the
-        // last copy.
+        // With `--already-off`, refuse if any host still has a process of the VM. Unregistering the
+        // VM would destroy a frozen copy on another host, which may be the last copy.
         const refusal = this.#options.alreadyOff ? secondCopy(vm, host, input.cluster) : null;
         return refusal === null ? this.#ask() : this.fail(refusal);
       }
@@ -66,7 +66,8 @@ export class Stop extends Procedure<Phase, VmPlace> {
     if (entry === null) return this.fail(unknownVm(this.vm, []));
     this.#host = entry.owner;
     this.#epoch = entry.epoch;
-    // In a large cluster, a survey opens the link to the owner.
+    // In a large cluster, this host may have no link to the owner yet. Collecting the state of all
+    // hosts (`survey`) opens one.
     const isReachable = entry.owner === self || isLinked(entry.owner);
     if (isReachable && !this.#options.alreadyOff) return this.#ask();
     return this.enter('surveying', { type: 'survey' });
@@ -82,7 +83,10 @@ export class Stop extends Procedure<Phase, VmPlace> {
     return this.enter('stopping', { type: 'ask', host: this.#host, request });
   }
 
-  /** Also true if the VM was started again before this host saw it without an owner. */
+  /**
+   * Whether this host has seen the stop in the replicated log: the VM has no owner, or has already
+   * been started again.
+   */
   #isApplied(): boolean {
     const entry = this.known.log().get(this.vm);
     return entry === null || (entry.by.type === 'registered' && entry.epoch > this.#epoch);

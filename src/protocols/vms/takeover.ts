@@ -17,7 +17,10 @@ import {
 
 type TakeoverPhase = 'catchingUp' | 'checking' | 'fencing' | 'claiming' | 'booting';
 
-/** `claiming` and `booting` can be reached only through `fencing`. */
+/**
+ * The phases of a failover on the new host. It can take ownership (`claiming`) and boot the VM only
+ * after powering off the old owner (`fencing`).
+ */
 const TAKEOVER: ProcedureTransitions<TakeoverPhase> = {
   new: ['catchingUp'],
   catchingUp: ['checking', 'ended'],
@@ -62,13 +65,14 @@ export class Takeover extends Procedure<TakeoverPhase, void> {
   #claim(proof: FenceProof): VmEffects<void> {
     this.#proof = proof;
     const { vm, known } = this;
-    // Check again, since fencing may have taken a minute. A VM that cannot boot here stays with its
-    // owner until the next round.
+    // Check again that the VM can boot here, since powering off its owner may have taken a minute.
+    // If it cannot, ownership stays unchanged until the next failover attempt.
     const spec = this.#spec();
     if (!spec.ok) return this.fail(spec.error);
     const { epoch } = proof;
     const command = { type: 'claim', vm, epoch, host: known.self, operator: 'fencing' } as const;
-    // The claim has no timeout: if it were applied after one, no host would start the VM.
+    // Propose the change of owner without a timeout. If we gave up and it took effect later, this
+    // host would own the VM but never start it.
     return this.enter('claiming', { type: 'propose', command, timeoutMs: null });
   }
 
@@ -76,7 +80,8 @@ export class Takeover extends Procedure<TakeoverPhase, void> {
     const { vm, known } = this;
     assert(this.#proof !== null, 'the owner was fenced before the claim');
     if (hasReturned(this.#proof, known)) return this.fail(cameBack(vm, this.#proof.owner));
-    // Booting registers the VM, and so would undo a stop that came right behind the claim.
+    // Do not boot if the VM was stopped or taken by another host right after this host took it
+    // over. Booting registers the VM again, which would undo such a stop.
     if (known.log().get(vm)?.epoch !== this.#proof.epoch + 1) return this.fail(overtaken(vm));
     const spec = this.#spec();
     if (!spec.ok) return this.fail(spec.error);
@@ -84,8 +89,8 @@ export class Takeover extends Procedure<TakeoverPhase, void> {
   }
 
   /**
-   * Refuses if this host still has an old process of the VM: the claim would revive it, with memory
-   * older than its disks.
+   * The definition from which to boot the VM here. Fails if this host still has an old process of
+   * the VM: taking ownership would revive that process, whose memory is older than the disks.
    */
   #spec(): Outcome<VmSpec> {
     const { self, hasProcess, bootSpec } = this.known;
@@ -105,7 +110,10 @@ const VOUCH: ProcedureTransitions<VouchPhase> = {
 
 const VOUCH_TIMEOUT_MS = 10_000;
 
-/** A voter fences the owner itself before it states in the log that `target` may claim the VM. */
+/**
+ * A voter's part in a failover under PBFT: it powers off the VM's owner itself, and then states in
+ * the replicated log that the host `target` may take over the VM.
+ */
 export class Vouch extends Procedure<VouchPhase, void> {
   readonly #target: string;
 

@@ -25,7 +25,10 @@ export async function readRamBlocks(qmp: Pick<Qmp, 'ask'>): Promise<RamBlocks> {
   return Object.fromEntries(fixed.slice(0, BLOCKS_MAX));
 }
 
-/** Validates a peer's blocks. An earlier release sends none. */
+/**
+ * Validates the RAM block sizes sent by a source. Empty if they are malformed, or if the source
+ * runs an older release that sends none.
+ */
 export function asRamBlocks(value: unknown): RamBlocks {
   return schema.safeParse(value).data ?? {};
 }

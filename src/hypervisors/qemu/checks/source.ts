@@ -27,7 +27,10 @@ export interface CheckedSource {
   readonly isDirect: boolean;
 }
 
-/** Runs for a migration and for `--check` alike. Every refusal that the source can foresee belongs here. */
+/**
+ * Throws if the VM cannot migrate from this host. Both a real migration and a dry run (`--check`)
+ * call it, so every problem that the source can foresee should be checked here.
+ */
 export async function checkSource(vm: CheckedSource, options: PreflightOptions): Promise<void> {
   const { verify, disks = [], launchJson = '{}' } = options;
   const { qmp, runDirectory } = vm;
@@ -54,10 +57,13 @@ function checkMigratable(vm: string, info: MigrationInfo): void {
   refuseOtherMigration(vm, info);
 }
 
-/** QEMU sends its stream to a socket in the run directory, which only the agent's user may enter. */
+/**
+ * Checks that QEMU can reach the agent's socket, to which it will write its migration stream. That
+ * socket is in the VM's run directory, which only the agent's user may enter.
+ */
 function checkReachesAgent(vm: string, pid: number, runDirectory: string): void {
   const own = statSync(runDirectory);
-  // The last of the four ids is the one that file access is checked with.
+  // The `Uid:` line lists four ids. The last is the file system uid, which governs file access.
   const uid = /^Uid:.*\s(\d+)$/m.exec(textOf(`/proc/${pid}/status`))?.[1];
   if (uid !== undefined && uid !== '0' && Number(uid) !== own.uid) {
     const what = `QEMU of "${vm}" runs as user ${uid}, who may not use the sockets of an agent that runs as user ${own.uid}`;

@@ -25,7 +25,10 @@ export interface GuestCpu {
 export type CpuProperties = Readonly<Record<string, unknown>>;
 
 const IDENTITY = ['vendor', 'family', 'model', 'stepping', 'model-id', 'min-level', 'min-xlevel'];
-/** These follow from the number of vCPUs, and QEMU's releases differ in whether they report them. */
+/**
+ * CPUID flags that are left out of a guest's feature list: they follow from the number of vCPUs,
+ * and only some QEMU releases report them.
+ */
 const TOPOLOGY: ReadonlySet<string> = new Set(['ht', 'cmp-legacy']);
 const FEATURES_MAX = 2048;
 
@@ -44,8 +47,9 @@ export function asGuestCpu(value: unknown): GuestCpu | null {
 }
 
 /**
- * Null if the QEMU does not emulate x86. QEMU applies `-cpu` and `-global` options to the model
- * expansion too, so two queries replace one query per feature.
+ * Reads the CPU that a running guest sees, or returns null if the guest is not x86. QEMU's model
+ * expansion already reflects the `-cpu` and `-global` options, so there is no need to query each
+ * feature.
  */
 export async function readGuestCpu(qmp: Pick<Qmp, 'ask'>): Promise<GuestCpu | null> {
   const [first] = await qmp.ask<readonly { readonly 'qom-path': string }[]>('query-cpus-fast');

@@ -8,7 +8,10 @@ import { type CpuProperties, featuresIn, type GuestCpu } from './guest-cpu.ts';
 const PROBE_WITHIN_MS = 30_000;
 const ADDRESS_BITS_MIN = 32;
 
-/** An address width counts as a feature, which every host with at least that width has. */
+/**
+ * The CPU features that a host must offer to run this guest. The physical address width is encoded
+ * as a feature, `phys-bits=N`, which every host with at least N bits offers.
+ */
 export function cpuNeeds(cpu: GuestCpu, accelerator: string): CpuNeeds {
   const width = cpu.hostAddressBits === null ? [] : [widthFeature(cpu.hostAddressBits)];
   return { kind: kindOf(accelerator, cpu.model), features: [...cpu.features, ...width] };
@@ -31,8 +34,9 @@ export async function hostCpuFeatures(
 }
 
 /**
- * Every named model is a subset of `max`. `host` is a kind of its own, because a host's `qemu.args`
- * may restrict it.
+ * The key under which a host lists the CPU features that it offers: normally the accelerator,
+ * because every named model is a subset of `max`. The model `host` has its own key, because a
+ * host's `qemu.args` may restrict that model.
  */
 function kindOf(accelerator: string, model: string): string {
   return model === 'host' ? `${accelerator} host` : accelerator;

@@ -45,7 +45,8 @@ export function maskingArguments(
   found: GuestCpu,
 ): readonly string[] {
   const typed = readCommandLine(args).findLast(({ name }) => name === 'cpu')?.value ?? found.model;
-  // Only the spelling `-feature` overrules a `+feature` that the source's host could not provide.
+  // Turn features off with the spelling `-feature`. Only that spelling overrides a `+feature` in
+  // the VM's arguments, which the source's host may have been unable to provide.
   const masks = without(found.features, wanted.features).map((feature) => `-${feature}`);
   if (spareAddressBits(wanted, found) > 0) {
     masks.push(`host-phys-bits-limit=${wanted.hostAddressBits}`);
@@ -54,7 +55,8 @@ export function maskingArguments(
   // properties or none.
   const keys = Object.keys(found.identity).filter((key) => key in wanted.identity);
   const isSame = keys.every((key) => wanted.identity[key] === found.identity[key]);
-  // `-cpu` cannot quote the comma that a brand may contain, and `-global` can.
+  // Set these properties with `-global`, because a CPU brand string may contain a comma, which
+  // `-cpu` cannot escape.
   const globals = (isSame ? [] : keys).map((property) => {
     const settings = { driver: found.type, property, value: wanted.identity[property] };
     return { name: 'global', value: String(Settings.of(settings, false)) };

@@ -19,12 +19,13 @@ export class ArrivingMemory {
   readonly #digestKey: DigestKey;
   readonly #receiver: PageReceiver;
   /**
-   * Digests of the pages left by an earlier attempt. Null until the source asks for their hashes.
+   * Digests of the pages that an interrupted attempt of this migration left in the RAM. Computed
+   * when the source asks which pages are already here; null until then.
    */
   #before: BigUint64Array | null = null;
   /**
-   * The untouched pages (holes) before the transfer began, and after QEMU has loaded. They are
-   * never read, because that would allocate them.
+   * The never-touched pages (holes) of the RAM: `#firstHoles` before the transfer began,
+   * `#lastHoles` after QEMU loaded the VM. Holes are never read, because that would allocate them.
    */
   readonly #firstHoles: PageSet;
   #lastHoles: PageSet | null = null;

@@ -66,7 +66,10 @@ export function isKernelTooOld(kernelRelease: string): boolean {
   return major < NEEDED.major || (major === NEEDED.major && minor < NEEDED.minor);
 }
 
-/** What to do about a failed probe of any of the kernel's dirty trackers. */
+/**
+ * Advises the operator how to fix `error`, which came from testing the kernel's dirty page
+ * tracking.
+ */
 export function trackingFix(error: unknown, kernelRelease: string): string {
   if (isKernelTooOld(kernelRelease)) return `Boot Linux ${NEEDED_TEXT} or newer.`;
   const errno = error instanceof DwcpError ? error.errno : null;

@@ -19,7 +19,8 @@ export async function directObstacle(
   ram: FoundRam,
   directUnderKvm: boolean,
 ): Promise<string | null> {
-  // This comes first, because the setting is also why dwcp gave such a VM no shared RAM.
+  // Check this setting before checking for shared RAM. With it off, dwcp starts KVM guests without
+  // shared RAM, so "no shared RAM" would hide the real cause.
   if (!directUnderKvm && (await acceleratorOf(qmp)) === 'kvm') return UNDER_KVM;
   if ('reason' in ram) return `${ram.reason}; for shared RAM, start QEMU with: ${SHARED_RAM}`;
   const problem = trackingProblem(thisTrackingHost);

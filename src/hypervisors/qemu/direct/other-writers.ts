@@ -19,7 +19,10 @@ const KERNEL_DEVICES: ReadonlyMap<string, string> = new Map([
 /** The types of devices and objects for which QEMU hands the RAM's descriptors to another process. */
 const EXTERNAL_TYPE = /^child<(.*(?:vhost-user|vfio-user|x-pci-proxy).*)>$/;
 const OBJECT_PARENTS = ['/machine/peripheral', '/machine/peripheral-anon', '/objects'];
-/** A process may be unreadable for a moment while it starts. */
+/**
+ * The delay before rereading a process's memory map, which may be unreadable for a moment while the
+ * process starts.
+ */
 const LOOK_AGAIN_MS = 100;
 const INIT_PID = 1;
 
@@ -48,7 +51,11 @@ function kernelDevice(pid: number): string | null {
   return null;
 }
 
-/** Asks QEMU, because the other process maps the RAM only once the guest's driver starts, and may be hidden from us. */
+/**
+ * Names a device, such as vhost-user, whose back-end runs in another process and writes to guest
+ * RAM; null if there is none. This asks QEMU instead of searching /proc, because that process maps
+ * the RAM only once the guest's driver starts, and may be hidden from us.
+ */
 async function externalDevice(qmp: Pick<Qmp, 'ask'>): Promise<string | null> {
   for (const path of OBJECT_PARENTS) {
     const children = await qmp.ask<readonly { readonly type: string }[]>('qom-list', { path });
@@ -68,7 +75,10 @@ async function externalDevice(qmp: Pick<Qmp, 'ask'>): Promise<string | null> {
   }
 }
 
-/** `/proc/PID/maps` identifies a file by device and inode. */
+/**
+ * Whether the process maps any of these files. `/proc/PID/maps` identifies a file by device and
+ * inode.
+ */
 function mapsAny(pid: number, files: readonly RamFile[]): 'yes' | 'no' | 'unreadable' {
   try {
     const text = readFileSync(`/proc/${pid}/maps`, 'utf8');
@@ -80,9 +90,9 @@ function mapsAny(pid: number, files: readonly RamFile[]): 'yes' | 'no' | 'unread
 }
 
 /**
- * Decides whether processes whose mappings we cannot read might write to the RAM. They could have
- * opened a RAM file that has a path. An anonymous file they could get only from QEMU, which we
- * already know has no device that passes it on.
+ * Says why a process whose mappings we cannot read might write to the RAM; null if none can. Such a
+ * process could have opened a RAM file that has a path. It could get an anonymous file only from
+ * QEMU, and the caller has checked that QEMU has no device that passes the file on.
  */
 async function unseenWriter(
   pid: number,
@@ -105,12 +115,13 @@ async function unseenWriter(
       'run the agent as root, or give a directory as mem-path so that the file has no name'
     );
   }
-  // During a migration the agent's own mapping makes pages shared.
+  // Shared pages indicate that another process maps the RAM. The test is skipped while the agent
+  // maps the RAM for a migration, because that mapping makes pages shared too.
   if (mapsAny(process.pid, files) === 'yes' || !(await hasSharedPages(pid, files))) return null;
   return 'a process that the agent may not inspect maps its RAM';
 }
 
-/** The kernel counts a page of QEMU's mapping as shared while another mapping has it too. */
+/** Whether another process also maps pages of QEMU's RAM, which `smaps` then counts as shared. */
 async function hasSharedPages(pid: number, files: readonly RamFile[]): Promise<boolean> {
   // The kernel walks all page tables for this file, which is too slow for the event loop.
   return (await readFile(`/proc/${pid}/smaps`, 'utf8'))

@@ -1,6 +1,7 @@
 /**
- * RAM for the QEMUs that dwcp starts: an anonymous file, freed when its last user exits. QEMU inherits the descriptor
- * as a file backend, because several releases leave only file-backed RAM out of their stream.
+ * Allocates shared RAM for the QEMUs that dwcp starts: an anonymous file, freed when its last user
+ * exits. QEMU inherits the descriptor and uses it as a `memory-backend-file`, because several QEMU
+ * releases can omit only file-backed RAM from their migration stream.
  */
 import { closeSync, openSync } from 'node:fs';
 import { createRegion, mapRegion, type NativeRegion } from '../../../native.ts';
@@ -19,7 +20,10 @@ const INHERITED_FD = 3;
 const MIB = 2 ** 20;
 
 export interface OwnRamUse {
-  /** A destination's named RAM files are replaced too, because their paths belong to the VM's first host. */
+  /**
+   * True for the destination of a migration. RAM files that the arguments name by path are then
+   * replaced by anonymous files too, because those paths belong to the VM's first host.
+   */
   readonly isDestination?: boolean;
   /** Whether KVM guests also get shared RAM. */
   readonly directUnderKvm?: boolean;
@@ -88,7 +92,10 @@ interface WantedRam {
   readonly files: readonly RamPart[];
 }
 
-/** Replaces shared memfd and file backends with inherited files. Null unless every backend is such guest RAM. */
+/**
+ * Rewrites shared memfd and file memory backends to use files that QEMU inherits from the agent.
+ * Returns null unless every memory backend is guest RAM that can be rewritten this way.
+ */
 function ofBackends(options: readonly CommandOption[], isDestination: boolean): WantedRam | null {
   const files: RamPart[] = [];
   const { machine, modules } = memdevs(options);
@@ -125,9 +132,10 @@ function inherited(index: number): Readonly<Record<string, string | null>> {
 }
 
 /**
- * Adds an inherited backend to a command line that gives only `-m`. The backend keeps QEMU's default name, because
- * migration matches RAM blocks by name. KVM guests keep private memory when `directUnderKvm` is off: private memory
- * gets huge pages on more hosts.
+ * Adds a shared RAM backend to a command line that specifies memory only with `-m`; otherwise
+ * returns null. The backend keeps QEMU's default name, because migration matches RAM blocks by
+ * name. KVM guests keep private memory when `directUnderKvm` is off, because more hosts back
+ * private memory with huge pages.
  */
 function ofNothingSaid(
   options: readonly CommandOption[],

@@ -35,7 +35,11 @@ interface Backend {
   readonly sizeBytes: number;
 }
 
-/** Only shared file backends qualify: some QEMU releases send other backends in the stream even when shared. */
+/**
+ * Finds the shared files that hold the VM's RAM, or says why there are none. Only
+ * `memory-backend-file` with `share=on` qualifies, because some QEMU releases send other backends
+ * in the migration stream even when they are shared.
+ */
 export async function findRam(qmp: Qmp, pid: number): Promise<FoundRam> {
   const listed = await qmp.ask<readonly { readonly id?: string }[]>('query-memdev');
   const mapped = sharedFiles(pid);
@@ -131,8 +135,8 @@ export function holesOf(files: readonly RamFile[]): PageSet {
 }
 
 /**
- * `files` is called on every use, because the files' `/proc` paths change when the QEMU is
- * replaced.
+ * Maps a destination QEMU's RAM. `files` is a function because the files' `/proc/PID` paths change
+ * when a crashed QEMU is replaced by a new process.
  */
 export function destinationRam(files: () => readonly RamFile[]): DestinationRam {
   return { host: nativePageHost, holes: () => holesOf(files()), region: mapRam(files()) };

@@ -18,7 +18,8 @@ export async function checkTargets(dataDir: string, description: GuestDescriptio
   const wanted = terms.copied.flatMap(filesToLookFor);
   const likenesses = await promised<ImageFingerprints>((done) => files.sample(wanted, done));
   const view = { files, records: new ImageRecords(dataDir) };
-  // Any epoch will do: it only selects the blocks to send, and never makes a target unusable.
+  // A dry run has no ownership epoch, so use 0. The epoch only affects which blocks would be sent,
+  // not whether a destination image is usable.
   const migration = { vm: description.name, epoch: 0 };
   try {
     for (const { file, hasMedium } of findTargets(terms, likenesses, view, migration)) {

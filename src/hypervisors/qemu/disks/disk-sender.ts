@@ -1,4 +1,7 @@
-/** Runs the copy of one disk against its QEMU and its reader. */
+/**
+ * Copies one disk to the destination: runs the `DiskCopy` state machine against the source QEMU and
+ * the reader of the disk's blocks.
+ */
 import type { Clock } from '../../../ports/clock.ts';
 import type { DiskReader, Lane } from '../../../ports/qemu/disk-host.ts';
 import type { CopiedDisk, DiskOffer, OutgoingDisk } from '../../../ports/qemu/disk-terms.ts';
@@ -45,13 +48,16 @@ export class DiskSender {
     return unreadBytes + this.reader.counters().pendingPages * BLOCK_BYTES;
   }
 
-  /** One task at a time. */
+  /**
+   * Starts a step of the disk copy, such as one pass over the dirty blocks. The previous step must
+   * have finished.
+   */
   run(task: CopyTask, done: Completion<void>): void {
     this.#done = done;
     this.#runner.send({ type: 'begin', task });
   }
 
-  /** Sends no command to QEMU, which may be frozen or gone. */
+  /** Cancels the disk copy. It sends no command to QEMU, because QEMU may be frozen or gone. */
   close(): void {
     this.#runner.send({ type: 'close' });
     this.reader.close();

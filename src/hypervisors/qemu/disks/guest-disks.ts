@@ -1,4 +1,7 @@
-/** The disks of one QEMU that this host manages: their records, their NBD server, and their migration. */
+/**
+ * Manages the disks of one QEMU VM on this host: the records of which images are current, the NBD
+ * server from which they are read, and their outgoing migration.
+ */
 import type { Clock } from '../../../ports/clock.ts';
 import type {
   GuestDescription,
@@ -39,7 +42,10 @@ export class GuestDisks implements SourceDisks {
     applyChanges(host, settle(description.name, kernel.openFiles(), host));
   }
 
-  /** Fails while another program uses QEMU's NBD server. */
+  /**
+   * Starts QEMU's NBD server so that dwcp can read the disks. Fails while another program uses that
+   * server.
+   */
   startServer(done: Completion<void>): void {
     const { process, kernel } = this.#parts;
     runDialogue(process, startServer(kernel.socketPath, kernel.hasSocket()), done);

@@ -1,6 +1,6 @@
 /**
- * The destination side of a migration with disks. It wraps the incoming memory, and runs
- * `IncomingDisks`.
+ * The destination side of a migration with disks. It wraps the object that receives the VM's RAM,
+ * and adds the disks by running the `IncomingDisks` state machine.
  */
 
 import type { Clock, Timer } from '../../../ports/clock.ts';
@@ -34,7 +34,10 @@ import { forAll, forAllSettled } from './fan-out.ts';
 import { addHomeBitmaps } from './home-bitmaps.ts';
 import { applyChanges } from './image-changes.ts';
 
-/** A target image that has been reserved for this migration and opened. */
+/**
+ * An image on this host that receives one of the VM's disks. It is reserved for this migration and
+ * open.
+ */
 export interface OpenTarget {
   readonly target: Target;
   readonly writer: DiskWriter;
@@ -60,7 +63,7 @@ export class IncomingWithDisks implements IncomingGuest {
   #arrived: Completion<Guest> = () => {};
   #flushTimer: Timer | null = null;
 
-  /** Begins to receive. Throws when the link is closed. */
+  /** Starts receiving the blocks of all disks. Throws if the link to the source is closed. */
   constructor(parts: IncomingWithDisksParts) {
     const { memory, disks, options, host, clock } = parts;
     const offers = disks.map(({ offer }) => offer);
@@ -140,8 +143,9 @@ export class IncomingWithDisks implements IncomingGuest {
         });
         return;
       case 'keepForRetry':
-        // Ignore failures: a full disk cannot take this record, and the earlier one that reserved
-        // the target is enough.
+        // Record the partly copied images so that a retry can reuse them. Errors, such as a full
+        // disk, are ignored: the record written when the image was reserved already marks it as
+        // incomplete.
         for (const { target } of disks) {
           attempt(() => applyChanges(host, keepForRetry(target, migration, host.files)));
         }
@@ -185,8 +189,9 @@ export class IncomingWithDisks implements IncomingGuest {
 }
 
 /**
- * If the target is the unchanged image that the VM left here, the source needs no hashes: its home
- * bitmap lists the changed blocks.
+ * Reads an existing destination image and sends its block hashes, so that the source can skip equal
+ * blocks. No hashes are sent for the unchanged image that the VM left here earlier, because the
+ * source has a dirty bitmap of all writes since then.
  */
 function survey({ writer, offer }: OpenTarget, done: Completion<void>): void {
   if (offer.isSurveyed) writer.survey(offer.holds !== 'departure', done);

@@ -1,6 +1,6 @@
 /**
- * The source side of a migration with disks. It wraps the migration of the memory, and runs
- * `OutgoingDisks`.
+ * The source side of a migration with disks. It wraps the object that sends the VM's RAM, and adds
+ * the disks by running the `OutgoingDisks` state machine.
  */
 import type { Clock } from '../../../ports/clock.ts';
 import type {
@@ -81,7 +81,8 @@ export class OutgoingWithDisks implements OutgoingMigration {
     const disks = senders.map(({ offer, reader }) => {
       return { file: offer.file, wireBytes: reader.counters().wireBytes };
     });
-    // QEMU reports remaining memory only after its migration starts.
+    // QEMU's RAM migration starts only after the first pass over the disks. Until then QEMU reports
+    // no remaining memory, so count all of it.
     const waiting = this.#machine.areDisksWhole ? {} : { remainingBytes: description.memoryBytes };
     return senders.reduce(withDisk, { ...memory.progress(), ...waiting, disks });
   }

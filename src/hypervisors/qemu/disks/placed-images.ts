@@ -32,7 +32,11 @@ type Launch = GuestDescription['launch'];
 
 const NAMES_BACKING = /^backing(?:\.|$)/;
 
-/** The definition is rewritten too, so the check of the destination QEMU catches a file that the argument rewrite missed. */
+/**
+ * Returns the launch description with the source's image paths replaced by this host's. Both the
+ * arguments and the expected VM definition are rewritten, so that comparing the started QEMU with
+ * the definition catches any path missed in the arguments.
+ */
 export function withImages(launch: Launch, images: readonly PlacedImage[]): Launch {
   const vm = asDefinition(launch['vm']);
   if (vm === null)
@@ -69,7 +73,7 @@ function placedOption(
   const own = settings.without((key) => NAMES_BACKING.test(key)).with({ size });
   const placed = below ? own : withFile(own, image);
   if (drive === null) return { name: 'blockdev', value: String(placed) };
-  // The format is explicit, because QEMU would otherwise probe a target that is still unfilled.
+  // State the format explicitly. Otherwise QEMU would guess it from an image that is still empty.
   const format = placed.get('driver') === null ? { format: image.format } : {};
   return { name: 'drive', value: String(placed.with(format)) };
 }
@@ -89,7 +93,8 @@ function withFile(settings: Settings, { file, isDevice }: PlacedImage): Settings
   // With a plain `file=`, QEMU picks the protocol driver itself.
   const namesDriver = key !== 'file' || settings.get(driverKey) !== null;
   const driver = isDevice ? 'host_device' : 'file';
-  // This host wrote the image, so its page cache is current. Dropping that cache takes `cont` 0.2 s per GiB.
+  // Stop QEMU from dropping the image's page cache when the VM resumes, which takes 0.2 s per GiB.
+  // The cache is current, because this host wrote the image.
   const cache = { [`${node}${DROP_CACHE}`]: 'off' };
   return settings.with({ [key]: file, [driverKey]: namesDriver ? driver : null, ...cache });
 }

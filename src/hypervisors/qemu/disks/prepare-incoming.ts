@@ -1,5 +1,6 @@
 /**
- * Prepares the target images for a VM's migrated disks, and starts the destination QEMU with them.
+ * Prepares the images that receive a VM's migrated disks, and starts the destination QEMU with
+ * them.
  */
 import type { Clock } from '../../../ports/clock.ts';
 import type { IncomingGuest, IncomingOptions } from '../../../ports/hypervisor.ts';
@@ -46,8 +47,8 @@ export function prepareWithDisks(parts: PreparationParts, done: Completion<Incom
 }
 
 /**
- * Chooses each disk's target image, or throws the reason why a disk cannot migrate. Changes
- * nothing.
+ * Chooses the image on this host that will receive each copied disk, or throws the reason why a
+ * disk cannot migrate. Changes nothing.
  */
 export function findTargets(
   { copied, shared }: DiskTerms,
@@ -60,7 +61,10 @@ export function findTargets(
   return chooseTargets(incoming, { files, records, vm, epoch });
 }
 
-/** Gives a failed system call on a target its code and hint. Other errors stay as they are. */
+/**
+ * Converts a system call error on a destination image into `ERR_DWCP_STORAGE` with a hint. Other
+ * errors are returned unchanged.
+ */
 export function targetError(error: DwcpError): DwcpError {
   const { cause } = error;
   const isUncoded = error.code === 'ERR_DWCP_GUEST_FAILED';
@@ -169,7 +173,8 @@ class Preparation {
 
   #connect(memory: IncomingQemu): void {
     const disks = this.#opened;
-    // An empty list of offers tells the source that its shared disks were verified here.
+    // Even when no disk is copied, reply with an empty `disks` list. It tells the source that this
+    // host has verified the shared disks, which an older release would not do.
     this.#incoming =
       disks.length === 0
         ? Object.assign(memory, { endpoint: { ...memory.endpoint, disks: [] } })

@@ -1,4 +1,7 @@
-/** Describes a QEMU VM for a migration, and caches the last probe of which data path it can use. */
+/**
+ * Describes a QEMU VM for a migration. It also remembers whether the VM's RAM can be copied
+ * directly (shared RAM) or must go through QEMU's migration stream.
+ */
 import type {
   GuestDescription,
   MemoryPath,
@@ -20,7 +23,10 @@ export class Describer {
   readonly #parts: QemuGuestParts;
   readonly #settings: Restorer;
   #found: FoundDataPath | null = null;
-  /** Overlapping polls share the first probe, so that no late answer replaces a newer one. */
+  /**
+   * The callers waiting for the first probe of the VM's RAM. Concurrent callers share one probe, so
+   * that a late result cannot overwrite a newer one.
+   */
   readonly #awaitingProbe: Completion<RamProbe>[] = [];
 
   constructor(parts: QemuGuestParts, settings: Restorer) {
@@ -32,7 +38,10 @@ export class Describer {
     return this.#found ?? NO_OBSTACLE;
   }
 
-  /** The data path of a migration without options. Null before the first probe. */
+  /**
+   * How the VM's RAM would be sent by a migration with default options. Null until the RAM has been
+   * probed.
+   */
   get memory(): MemoryPath | null {
     if (this.#found === null) return null;
     const plain = { mayThrottle: false, mayPostcopy: false, prepared: null };
@@ -59,7 +68,8 @@ export class Describer {
     );
     const copiesDisks = disks.length > 0;
     const ram = copiesDisks ? null : yield* call<RamProbe>((done) => inspector.probeRam(done));
-    // Call `mayGoDirect` at most once, and keep its value for the migration that follows.
+    // `mayGoDirect` reads the feature flag `direct-memory`. Call it at most once and keep the
+    // value, so that the migration that follows makes the same choice as this description.
     let flag: boolean | undefined;
     const isFlagOn = (): boolean => (flag ??= mayGoDirect?.() ?? true);
     const found = { copiesDisks, obstacle: ram?.obstacle ?? null, isFlagOn };
@@ -72,7 +82,8 @@ export class Describer {
     this.#found = { ...found, isFlagOn: () => flag ?? true };
     return {
       ...description,
-      // Memory modules count only on the direct path, where they travel like all other RAM.
+      // On the direct path dwcp copies all shared RAM itself, so the size must include memory
+      // modules (DIMMs).
       ...(dataPath === 'direct' && ram !== null ? { memoryBytes: ram.sharedBytes } : {}),
       launch: { ...launch, settings, ...launchMemory(dataPath) },
       ...(copiesDisks ? { disks } : {}),

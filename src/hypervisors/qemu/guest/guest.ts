@@ -75,8 +75,9 @@ export class QemuGuest implements Guest {
   }
 
   /**
-   * Refreshes the VM's CPU needs and migration blockers, which change with hot-plugged devices
-   * without any event. Never fails, because the preflight checks again.
+   * Refreshes the CPU features that the VM needs, and QEMU's reason for refusing migration, if any.
+   * Hot-plugging a device can change that reason without any event. Errors are ignored, because
+   * every migration checks again before it starts.
    */
   lookAtNeeds(done: Completion<void>): void {
     this.#parts.inspector.readNeeds(this.needs, (needs) => {
@@ -186,7 +187,7 @@ export class QemuGuest implements Guest {
     if (exit !== null) throw exit;
     if (process.isFrozen()) return 'fenced';
     yield* this.#describer.probeOnce();
-    // During a migration the queries could add to the downtime.
+    // Skip these extra QMP queries during a migration, where they could add to the downtime.
     if (!this.settings.isMigrating) yield* call<void>((done) => this.lookAtNeeds(done));
     const { running } = yield* talk(process, ask<{ readonly running: unknown }>('query-status'));
     const runs = running === true;
@@ -196,11 +197,15 @@ export class QemuGuest implements Guest {
 
   *#unfence(): Steps<void> {
     yield* this.#reclaim(() => this.settle());
-    // A failure is harmless: the VM runs, and the next migration cleans up.
+    // Stop the NBD server that a disk migration may have left. A failure is harmless: the VM runs,
+    // and the next migration cleans up.
     yield* outcomeOf<void>((done) => this.#parts.disks.stopServer(done));
   }
 
-  /** Resumes a VM that a migration paused. The settings are restored afterwards, so they add nothing to the downtime. */
+  /**
+   * Resumes a VM that a migration paused. QEMU's original migration settings are restored only
+   * afterwards, so that this adds nothing to the downtime.
+   */
   *#reclaim(note: () => void): Steps<void> {
     try {
       yield* call<void>((done) => {
@@ -237,8 +242,8 @@ export class QemuGuest implements Guest {
       throw new DwcpError('ERR_DWCP_GUEST_STATE', what, { hint });
     }
     // A crashed agent may have left the VM paused, which this migration would mistake for an
-    // operator's pause. Resuming is safe: the log has prepared the migration, so this host owns the
-    // VM.
+    // operator's pause. Resuming it is safe: the replicated log has just accepted this migration,
+    // which proves that this host owns the VM.
     if (this.process.pauseCause() !== 'own') yield* this.#reclaim(() => this.#noteOwn());
     this.#runner.send({ type: 'beginOutgoing' });
     const vm = {
@@ -254,7 +259,8 @@ export class QemuGuest implements Guest {
       yield* call<void>((done) => this.settings.begin(null, done));
       return yield* openOutgoing(vm, this.#describer.found, options);
     } catch (error) {
-      // The recorded pause cause may still say that the VM is migrating. The next poll corrects it.
+      // The migration failed to start, but the VM's run directory may still record it as migrating.
+      // The next poll of the VM's state corrects that record.
       this.#runner.send({ type: 'noted', isDone: false });
       this.settings.end();
       yield* this.settings.restore();

@@ -12,7 +12,10 @@ import type { QemuProcess } from '../../../ports/qemu/process.ts';
 export interface QemuGuestParts {
   readonly process: QemuProcess;
   readonly clock: Clock;
-  /** As recorded when the VM came under management, because a frozen QEMU cannot be asked. */
+  /**
+   * The VM's description, saved when dwcp began to manage it, because a frozen QEMU cannot be
+   * queried.
+   */
   readonly description: GuestDescription;
   readonly files: GuestFiles;
   readonly inspector: QemuInspector;

@@ -49,14 +49,17 @@ export class Restorer {
     return this.#phases.is('due');
   }
 
-  /** The operator's settings, even while dwcp's own are in force. */
+  /**
+   * Reads the migration settings that the operator configured in QEMU, even while a migration has
+   * replaced them with dwcp's own.
+   */
   original(done: Completion<MigrationSettings>): void {
     this.#inTurn(this.#original(), done);
   }
 
   /**
-   * Saves the settings; call before the first change. A destination passes the source's settings,
-   * which are the ones to restore there.
+   * Saves QEMU's migration settings; call it before changing any. On a destination, `source` holds
+   * the source QEMU's original settings, which are restored here after the migration.
    */
   begin(source: MigrationSettings | null, done: Completion<void>): void {
     this.#phases.enter('migrating');
@@ -69,14 +72,17 @@ export class Restorer {
   }
 
   /**
-   * Restores the settings if that is due and QEMU's own migration is over. Never fails: after an
-   * error the restore stays due.
+   * Puts back QEMU's original migration settings, if both dwcp's migration and QEMU's have ended.
+   * Never fails: after an error, the next call tries again.
    */
   *restore(): Steps<void> {
     if (this.isDue) yield* outcomeOf<void>((done) => this.#inTurn(this.#restore(), done));
   }
 
-  /** Runs a trial that changes QEMU and changes it back, unless a migration is under way. */
+  /**
+   * Runs `trial`, a check that temporarily changes QEMU's state. During a migration the check is
+   * skipped and counts as passed.
+   */
   whileIdle(trial: (done: Completion<void>) => void, done: Completion<void>): void {
     this.#inTurn(this.#try(trial), done);
   }

@@ -1,6 +1,6 @@
 /**
- * The feeder for the direct path, where QEMU's migration stream holds only the device state and is
- * piped straight into QEMU.
+ * Delivers the incoming migration stream to the destination QEMU on the direct path. There the RAM
+ * is copied separately, so the stream holds only the device state and is piped straight into QEMU.
  */
 import type { IncomingOptions } from '../../../ports/hypervisor.ts';
 import type { Feeder, FeederOptions } from '../../../ports/qemu/launch.ts';
@@ -19,8 +19,8 @@ export class DevicePipe implements Feeder {
   }
 
   /**
-   * The stream can go to a replacement QEMU only if no byte has arrived yet, whether or not a QEMU
-   * has read it.
+   * Whether a replacement QEMU could still receive the whole stream. No bytes are kept for replay,
+   * so this is true only until the first byte arrives.
    */
   get isRepeatable(): boolean {
     return this.#receiver.counters().wireBytes === 0;

@@ -1,4 +1,4 @@
-/** The `Hypervisor` port for QEMU, on a real or a simulated host. */
+/** Implements the `Hypervisor` interface for QEMU, on a real or a simulated host. */
 import type { Clock } from '../../../ports/clock.ts';
 import type {
   Guest,
@@ -51,8 +51,8 @@ export class QemuHypervisor implements Hypervisor {
   #prepareMemory(options: IncomingOptions, done: Completion<IncomingQemu>): void {
     const { launcher, clock } = this.#parts;
     const { former, mayPostcopy = false, digestKey } = options;
-    // Take over the previous QEMU's RAM before killing it, because the RAM would be freed with that
-    // process.
+    // Reserve RAM before the QEMU of an earlier attempt is killed. The reservation takes over that
+    // QEMU's RAM with the pages already received, which would otherwise be freed with the process.
     const reserved = attempt(() => launcher.reserve(options));
     if (!reserved.ok) return launcher.defer(() => done(reserved));
     const slot = reserved.value;

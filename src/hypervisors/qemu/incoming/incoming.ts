@@ -36,7 +36,7 @@ import { IncomingTransfers } from './transfers.ts';
 export interface IncomingParts {
   readonly clock: Clock;
   readonly launcher: Pick<QemuLauncher, 'defer'>;
-  /** Closed when the migration ends. */
+  /** The RAM and run directory reserved for the incoming VM. Closed when the migration ends. */
   readonly slot: DestinationSlot;
   readonly wishes: DataPathOptions;
   readonly qemu: WaitingQemu;

@@ -18,7 +18,7 @@ import { runDialogue } from '../run-dialogue.ts';
 export interface StartRequest {
   readonly slot: DestinationSlot;
   readonly wishes: DataPathOptions;
-  /** The QEMU of a former attempt, which is killed first. */
+  /** The destination QEMU of an interrupted attempt at this migration. It is killed first. */
   readonly former?: Guest | undefined;
   /** When replacing a QEMU that died: the data path that was already agreed with the source. */
   readonly agreedPath?: DestinationPath;
@@ -28,7 +28,10 @@ export interface WaitingQemu extends LaunchedQemu {
   readonly path: DestinationPath;
 }
 
-/** Completes with a QEMU that waits for its stream. A failure leaves no process in the slot. */
+/**
+ * Starts a destination QEMU, and completes once it listens for the migration stream. After a
+ * failure, no QEMU process is left running.
+ */
 export function startDestination(request: StartRequest, done: Completion<WaitingQemu>): void {
   const { slot, wishes, former, agreedPath = null } = request;
   const machine = new Startup({ wishes, hasFormer: former !== undefined, agreedPath });

@@ -29,14 +29,20 @@ export class IncomingTransfers {
   readonly feeder: Feeder;
   readonly #slot: DestinationSlot;
   readonly #options: IncomingOptions;
-  /** Null unless the path is direct. */
+  /**
+   * Receives pages straight into QEMU's shared RAM. Null if they come through QEMU's migration
+   * stream.
+   */
   readonly #memory: ArrivingMemory | null;
   readonly #keptDisks: KeptDisksOffer;
   #isKept = false;
-  /** The snapshot of `keepDigests`, until its last page is read. */
+  /**
+   * The page digests saved by `keepDigests` for verification after the VM resumes. Freed once the
+   * last page's digest has been read.
+   */
   #kept: LandedDigests | null = null;
 
-  /** Leaves nothing open after a throw. */
+  /** Opens the transfers. If it throws, it first closes those that it had opened. */
   constructor(parts: TransferParts) {
     const { slot, path, incoming } = parts;
     this.#slot = slot;
@@ -66,7 +72,7 @@ export class IncomingTransfers {
     return { path: 'stream', stagingBytes: staging, reason };
   }
 
-  /** Revokes the source's write access to the RAM. Throws unless that certainly succeeded. */
+  /** Revokes the source's RDMA write access to the RAM. Throws unless that certainly succeeded. */
   revoke(): void {
     this.#memory?.revoke();
   }
@@ -83,11 +89,15 @@ export class IncomingTransfers {
     if (this.#memory !== null) return this.#memory.digests(firstPage, pageCount);
     const fed = this.feeder.fedDigests();
     if (fed !== null) return fed(firstPage, pageCount);
-    // The feeder could not parse the stream, so compute the digests from QEMU's memory.
+    // No digests were taken as the pages arrived, because the migration stream could not be parsed.
+    // Compute them from QEMU's memory instead.
     return this.#slot.readDigests(firstPage, pageCount, this.#options.digestKey);
   }
 
-  /** From now on `digests` answers from a snapshot, which outlives `close`. */
+  /**
+   * Saves the digests of the received pages before the running VM changes its memory. From now on
+   * `digests` returns the saved values, even after `close`.
+   */
   keepDigests(): void {
     this.#isKept = true;
     if (this.#options.verify !== 'after') return;

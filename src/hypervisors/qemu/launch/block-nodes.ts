@@ -5,7 +5,10 @@ import { isDevice } from '../../image-files.ts';
 import { type CommandOption, Settings } from '../command-line.ts';
 import type { MediumDefinition } from '../definition.ts';
 
-/** `media` maps each node name that a device uses to the medium that the node must hold. */
+/**
+ * Returns the options with exactly the `-blockdev` nodes that the VM's devices use now. `media`
+ * maps the name of each such node to its current image.
+ */
 export function withNodes(
   options: readonly CommandOption[],
   media: ReadonlyMap<string, MediumDefinition>,
@@ -32,7 +35,7 @@ export function withoutUnusedNodes(options: readonly CommandOption[]): readonly 
   return withOnly(options, new Set(used));
 }
 
-/** Null for every option but `-blockdev`. */
+/** Parses the value of a `-blockdev` option. Null for any other option. */
 export function nodeSettings({ name, value }: CommandOption): Settings | null {
   return name === 'blockdev' ? Settings.read(value ?? '', 'driver') : null;
 }

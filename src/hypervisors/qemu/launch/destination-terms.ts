@@ -24,19 +24,24 @@ export interface DestinationTerms {
   /** Null if the source runs an older release, which sends only the command line. */
   readonly vm: VmDefinition | null;
   /**
-   * Null if the source runs an older release. The guest then gets whatever CPU its arguments yield
-   * on this host.
+   * The CPU that the guest sees on the source. Null if the source runs an older release; the guest
+   * then gets whatever CPU its arguments yield on this host.
    */
   readonly cpu: GuestCpu | null;
   readonly ramBlocks: RamBlocks;
-  /** The operator's settings at the source. Null from an earlier release. */
+  /**
+   * The source QEMU's own migration settings, to be restored here after the migration. Null if the
+   * source runs an older release.
+   */
   readonly settings: MigrationSettings | null;
 }
 
 export function readDestinationTerms(launch: Readonly<Record<string, unknown>>): DestinationTerms {
   const argv = checkArguments(launch['args']);
   const taps = asTapLinks(launch['taps']);
-  // `taps` replaces the source's scripts. Without `taps` the scripts stay, and `checkPeerArguments` refuses them.
+  // If the source described its tap interfaces, drop its network scripts, because this host sets
+  // the taps up itself. Otherwise the scripts stay in the arguments, and `checkPeerArguments`
+  // refuses them.
   const args = taps === null ? argv : writeCommandLine(plainTaps(readCommandLine(argv)));
   const { folder, sharedDisks } = launch;
   return {
@@ -67,7 +72,11 @@ export function checkDefinition(name: string, wanted: VmDefinition, found: VmDef
   });
 }
 
-/** The fallback check for a source of an earlier release, which sends no definition. */
+/**
+ * Throws `ERR_DWCP_INCOMPATIBLE` if the machine type, CPU or memory size differs from the source's.
+ * This coarse check is used when the source runs an older release, which sends no full VM
+ * definition.
+ */
 export function checkMachine(wanted: GuestDescription, found: GuestDescription): void {
   const keys = new Set([...Object.keys(wanted.machine), ...Object.keys(found.machine)]);
   const pairs = [...keys].map((key) => [key, wanted.machine[key], found.machine[key]] as const);

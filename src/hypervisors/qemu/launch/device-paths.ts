@@ -4,8 +4,8 @@ import type { VmDefinition } from '../definition.ts';
 import { driveSettings } from './drive-names.ts';
 
 /**
- * Omits a device without an id if the VM has another type at its number, because its path is then
- * unknown.
+ * Maps each `-device` option to the device's path in QEMU's object tree. A device without an id is
+ * found by its creation order, and is omitted if the device at that position has another type.
  */
 export function devicePaths(
   options: readonly CommandOption[],
@@ -29,7 +29,8 @@ export function devicePaths(
   const turns = [...nameless, ...Array.from({ length: disks }, () => null), ...fromJson];
   turns.forEach((turn, index) => {
     const path = `/machine/peripheral-anon/device[${index}]`;
-    // `virtio-blk` is `virtio-blk-pci` on a machine with PCI.
+    // Match the type by prefix, because QEMU expands an alias such as `virtio-blk` to
+    // `virtio-blk-pci`.
     if (turn !== null && types.get(path)?.startsWith(turn[1])) paths.set(turn[0], path);
   });
   return paths;

@@ -31,7 +31,8 @@ export function withDrives(
       ),
     ];
   });
-  // Drives named by a path belong to a device. Empty drives are QEMU's defaults.
+  // Add options for the drives attached at run time. Skip drives named by a device path, which come
+  // from `-blockdev`, and empty drives, which QEMU creates by default.
   const added = [...drives.values()].filter(({ name, medium }) => {
     return !name.startsWith('/') && medium !== null;
   });

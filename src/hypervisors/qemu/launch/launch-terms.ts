@@ -12,7 +12,10 @@ import type { QemuRecord } from '../run-directory.ts';
 import { destinationArguments } from './destination-arguments.ts';
 import { readNetworks, tapLinks } from './networks.ts';
 
-/** The caller adds the CPU and the disk terms. */
+/**
+ * The VM's configuration as sent to the destination. The caller adds the CPU and the lists of
+ * copied and shared disks.
+ */
 export interface LaunchTerms extends Readonly<Record<string, unknown>> {
   readonly vm: VmDefinition;
   readonly sharedDisks: readonly string[];

@@ -7,7 +7,10 @@ import { type CommandOption, Settings } from '../command-line.ts';
 import type { Qmp } from '../qmp.ts';
 
 export interface Network {
-  /** As given, or `#0` and so on in the order of the command line. */
+  /**
+   * The backend's `id=`. Backends without one are numbered `#0`, `#1` and so on, in command-line
+   * order.
+   */
   readonly id: string;
   /** QEMU's backend type, such as `tap` or `user`. */
   readonly type: string;
@@ -53,7 +56,7 @@ export function tapLinks(networks: readonly Network[], pid: number): readonly Ta
     if (network.type !== 'tap') return [];
     const { id, settings } = network;
     const name = interfaceOf(network, pid);
-    // QEMU reports the bridge of a helper's tap, but not the interface name.
+    // For a tap created by qemu-bridge-helper, QEMU reports the bridge but not the interface name.
     if (name === null) return [{ id, isUp: true, bridge: settings.get('br') }];
     return [{ id, ...linkOf(name) }];
   });

@@ -32,7 +32,9 @@ const MODULES: ReadonlySet<string> = new Set(['pc-dimm', 'virtio-mem-pci']);
  * Objects that can be recreated from their type and id alone. Other objects hold secrets or files.
  */
 const PLAIN_OBJECTS: ReadonlySet<string> = new Set(['iothread', 'rng-builtin', 'rng-random']);
-/** Concurrent queries, kept below the limit of pending QMP commands. */
+/**
+ * How many device properties are queried at once. It stays below the limit on pending QMP commands.
+ */
 const AT_ONCE = 32;
 const OBJECTS = '/objects/';
 

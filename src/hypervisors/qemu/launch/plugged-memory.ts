@@ -2,7 +2,10 @@
 import { type CommandOption, Settings } from '../command-line.ts';
 import type { Qmp } from '../qmp.ts';
 
-/** `host-nodes` and `policy` are omitted, because NUMA placement is specific to a host. */
+/**
+ * The memory backend properties that are copied to the destination. `host-nodes` and `policy` are
+ * omitted, because NUMA placement is specific to a host.
+ */
 const SETTINGS = [
   ...['size', 'share', 'merge', 'dump', 'prealloc', 'reserve'],
   ...['mem-path', 'align', 'discard-data', 'hugetlb', 'hugetlbsize', 'seal'],

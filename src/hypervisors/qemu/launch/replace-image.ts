@@ -44,12 +44,17 @@ export function withImage(args: readonly string[], oldFile: string, image: Image
 function inDrive(option: CommandOption, oldFile: string, { file, format }: Image): CommandOption {
   const drive = driveSettings(option);
   if (drive === null || !drive.texts().includes(oldFile)) return option;
-  // Keep `snapshot=on`: the operator wants no image written, whichever one is current.
+  // Keep `snapshot=on`. With it, the operator asked that the VM never write to its image, and that
+  // also applies to the new image.
   const kept = drive.without((key) => key !== 'snapshot' && OF_MEDIUM.test(key));
   return { name: 'drive', value: String(kept.with({ file, format })) };
 }
 
-/** The top node keeps its name, because a device refers to it. QEMU opens the backing files that the image names. */
+/**
+ * Replaces the `-blockdev` chain that contains `oldFile` with one node for the new image. That node
+ * keeps the name of the chain's top node, because a device refers to it. QEMU finds any backing
+ * files from the image's header.
+ */
 function inNodes(
   options: readonly CommandOption[],
   oldFile: string,
@@ -70,7 +75,7 @@ function inNodes(
     format === driver
       ? { ...protocol, 'node-name': top }
       : { driver: format, 'node-name': top, cache, file: protocol };
-  // Another disk may have the same backing node.
+  // Keep the nodes of the old chain that another disk still uses, such as a common backing image.
   const others = [...nodes.keys()].filter((name) => !longest.includes(name));
   const needed = new Set(others.flatMap((name) => [...reachable(name, nodes)]));
   return options.flatMap((option) => {

@@ -53,7 +53,10 @@ export function withEmptyScripts(args: readonly string[]): readonly string[] {
   });
 }
 
-/** Throws `ERR_DWCP_INCOMPATIBLE` where `connectTaps` would, and touches no interface. */
+/**
+ * The dry run of `connectTaps`: throws `ERR_DWCP_INCOMPATIBLE` if a bridge or the `ip` program is
+ * missing. Changes no interface.
+ */
 export async function checkTaps(links: readonly TapLink[]): Promise<void> {
   for (const { id, bridge } of links) {
     if (bridge !== null && !isBridge(bridge)) throw noBridge(id, bridge);

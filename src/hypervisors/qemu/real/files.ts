@@ -1,4 +1,6 @@
-/** The `GuestFiles` port over a VM's run directory. */
+/**
+ * The real implementation of `GuestFiles`: the sockets and saved settings in a VM's run directory.
+ */
 import { existsSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { GuestFiles, SavedSettings } from '../../../ports/qemu/guest.ts';

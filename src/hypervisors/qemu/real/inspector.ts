@@ -1,4 +1,6 @@
-/** The `QemuInspector` port over QMP and `/proc`. */
+/**
+ * The real implementation of `QemuInspector`: reads a VM's configuration through QMP and `/proc`.
+ */
 import type {
   DiskCopyOptions,
   GuestDescription,
@@ -128,7 +130,8 @@ export class RealInspector implements QemuInspector {
     { vm: { drives }, sharedDisks }: LaunchTerms,
     wishes: DiskCopyOptions,
   ): Promise<DiskTerms> {
-    // A choice for a disk that the VM lacks must still be refused.
+    // Skip the search for a VM without disks, unless the operator named a disk with `--disk`:
+    // `findDisks` must then report that no such disk exists.
     const hasChoices = Object.keys(wishes.diskChoices ?? {}).length > 0;
     if (!hasChoices && drives.every(({ medium }) => medium === null)) return NO_DISKS;
     const source = {
@@ -140,7 +143,10 @@ export class RealInspector implements QemuInspector {
     return promised((done) => runSteps(systemClock(), findDisks(source, wishes), done));
   }
 
-  /** The record is reread, because the shared disks may have been declared again. */
+  /**
+   * Rereads the VM's record from its run directory, because the operator may have changed the list
+   * of shared disks since it was loaded.
+   */
   #recordNow(): QemuRecord {
     return readRecord(this.#process.runDirectory) ?? this.#record;
   }

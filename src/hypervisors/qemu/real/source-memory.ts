@@ -1,4 +1,7 @@
-/** The `SourceMemory` port over the addon and the kernel's tracking of writes. */
+/**
+ * The real implementation of `SourceMemory`: reads a migrating VM's RAM with the native addon, and
+ * finds its dirty pages with the kernel's write tracking.
+ */
 import type { SourceMemory, TrackedRam } from '../../../ports/qemu/guest.ts';
 import { migrationInfo } from '../../../protocols/qemu/status.ts';
 import { DwcpError } from '../../../util/errors.ts';
@@ -56,7 +59,9 @@ async function track(qmp: Qmp, pid: number, vm: string): Promise<TrackedRam> {
 async function checkLeftOut(qmp: Qmp, sharedBytes: number): Promise<void> {
   const { totalBytes } = migrationInfo(await qmp.ask('query-migrate'));
   if (totalBytes < sharedBytes) return;
-  // Video memory may be larger than the RAM. The margin is for ACPI tables, which the list of blocks leaves out.
+  // A large total does not yet prove that QEMU will send the shared RAM, because video memory may
+  // be larger than that RAM. So compare with the size of all other RAM blocks, plus a margin for
+  // the ACPI tables, which `readRamBlocks` omits.
   const sizes = Object.values(await readRamBlocks(qmp));
   const otherBytes = sizes.reduce((sum, bytes) => sum + bytes, -sharedBytes);
   if (totalBytes < otherBytes + sharedBytes / 2) return;

@@ -87,7 +87,10 @@ export class DirectOutgoing implements OutgoingMigration {
     this.#runner.request({ type: 'stopAndCopy' }, done);
   }
 
-  /** The device state must be at the destination already: a frozen QEMU cannot send it. */
+  /**
+   * Freezes the QEMU process for switchover. The device state must already be at the destination,
+   * because a frozen QEMU cannot send it.
+   */
   fence(done: Completion<void>): void {
     this.#runner.request({ type: 'fence' }, done);
   }

@@ -23,7 +23,7 @@ import { DirectOutgoing } from './direct.ts';
 import type { SourceParts, SourceVm } from './runner.ts';
 import { StreamOutgoing } from './stream.ts';
 
-/** The facts found when the VM was last described. */
+/** What was found out about the VM's ability to use the direct path when it was last described. */
 export type FoundDataPath = Pick<DataPathFacts, 'copiesDisks' | 'obstacle' | 'isFlagOn'>;
 
 type Opening = Pick<SourceParts, 'vm' | 'options' | 'stopNaming'>;
@@ -36,7 +36,8 @@ export function* openOutgoing(
   const copiesDisks = (options.disks ?? []).length > 0;
   const memory = openMemory(vm, { ...found, copiesDisks }, options);
   if (!copiesDisks) return yield* memory;
-  // Copying a disk may take hours, so a VM that has changed since its description is refused first.
+  // Check now that the VM's devices and drives are still as described to the destination. Otherwise
+  // a change would be noticed only after the disk copy, which may take hours.
   yield* call<void>((done) => vm.inspector.checkUnchanged(options.launch, done));
   const open = (done: Completion<OutgoingMigration>): void => runSteps(vm.clock, memory, done);
   return yield* call<OutgoingMigration>((done) => vm.disks.openOutgoing(options, open, done));

@@ -38,8 +38,9 @@ export interface SourceParts {
   readonly socketPath: string;
   readonly isPausedByOperator: boolean;
   /**
-   * Stops sending pages as hashes. Called before the VM pauses, because a hash that the destination
-   * cannot resolve would add a round trip to the downtime. Idempotent.
+   * Stops deduplication against disks, which sends a memory page as the hash of an equal disk
+   * block. Called before the VM pauses, because a hash that the destination cannot resolve would
+   * add a round trip to the downtime. Idempotent.
    */
   readonly stopNaming: () => void;
 }
@@ -81,7 +82,10 @@ export class SourceRunner<Tag, Input, Effect extends { readonly type: string }> 
     this.#runner.send(input);
   }
 
-  /** `input.type` names the request. */
+  /**
+   * Passes a request to the state machine, and calls `done` with its result. Only one request of
+   * each type may be pending.
+   */
   request<T>(input: Input & { readonly type: Request }, done: Completion<T>): void {
     assert(!this.#pending.has(input.type), `one ${input.type} at a time`);
     this.#pending.set(input.type, done as Completion<unknown>);
@@ -89,12 +93,14 @@ export class SourceRunner<Tag, Input, Effect extends { readonly type: string }> 
     else this.#runner.send(input);
   }
 
-  /** The completion that answers an effect of the machine. */
+  /** Returns a callback that passes an effect's outcome back to the state machine under `tag`. */
   answer(tag: Tag): Completion<unknown> {
     return (outcome) => this.#runner.send({ type: 'answer', tag, outcome });
   }
 
-  /** Pending requests fail, and the machine sends QEMU no further command. */
+  /**
+   * Stops the state machine: pending requests fail as cancelled, and QEMU gets no further command.
+   */
   close(): void {
     this.#isClosed = true;
     this.#runner.send({ type: 'close' });

@@ -1,6 +1,6 @@
 /**
  * The source side of a migration through QEMU's migration stream. Connects the `StreamSource` state
- * machine to the carrier, which transports the stream.
+ * machine to a `Carrier`, which transports the stream to the destination.
  */
 import type {
   MemoryPath,
@@ -85,7 +85,10 @@ export class StreamOutgoing implements OutgoingMigration {
     };
   }
 
-  /** QEMU sends the remainder by itself. The destination's `loaded` confirms the arrival. */
+  /**
+   * Pauses the VM, after which QEMU sends the remaining pages by itself. Completion does not mean
+   * that they have arrived: the destination confirms that with its `loaded` message.
+   */
   stopAndCopy(done: Completion<RoundReport>): void {
     this.#parts.stopNaming();
     this.#runner.request({ type: 'stopAndCopy', nowUs: this.#parts.vm.clock.nowUs() }, done);

@@ -40,7 +40,10 @@ export interface DestinationParts extends QemuHost {
   readonly ram: OwnRam;
 }
 
-/** If `start` rejects, the caller must kill the processes of the run directory. */
+/**
+ * Launches and checks a destination QEMU. If `start` rejects, a QEMU may still be running, and the
+ * caller must kill it with `killAll`.
+ */
 export class DestinationQemu {
   readonly #parts: DestinationParts;
   /**

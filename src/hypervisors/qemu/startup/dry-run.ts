@@ -13,7 +13,10 @@ import { killAll } from './managed.ts';
 import { RealSlot } from './slot.ts';
 import { withTrialImages } from './trial-images.ts';
 
-/** Rejects where `prepareIncoming` would fail, and leaves nothing behind. */
+/**
+ * Throws the error that a real incoming migration of this VM would fail with. Leaves no process or
+ * file behind.
+ */
 export async function checkDestination(
   host: QemuHost,
   description: GuestDescription,
@@ -28,7 +31,8 @@ export async function checkDestination(
   try {
     const trial = readDestinationTerms(await withTrialImages(host, description, runDirectory));
     await checkTaps(trial.taps);
-    // The taps stay unconnected, because a new port can disturb a bridge.
+    // Do not connect the trial QEMU's tap interfaces, because adding an interface can disturb a
+    // bridge.
     const terms = { ...trial, taps: [] };
     const slot = new RealSlot({ host, description, terms, runDirectory, former: null });
     opened = slot;

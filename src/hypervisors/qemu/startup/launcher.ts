@@ -1,4 +1,7 @@
-/** The `QemuLauncher` port on a real host. */
+/**
+ * The real implementation of `QemuLauncher`: reserves resources for incoming VMs, and finds the
+ * QEMUs that an earlier agent process left.
+ */
 import { join } from 'node:path';
 import type { Guest, GuestReference, IncomingOptions } from '../../../ports/hypervisor.ts';
 import type { DestinationSlot, QemuLauncher, RunDirectory } from '../../../ports/qemu/launch.ts';
@@ -43,7 +46,9 @@ export class RealLauncher implements QemuLauncher {
         });
       }
       if (found.record.restoresSettings !== true) {
-        // A full disk must not keep a VM from being managed. The next agent tries again.
+        // An older release managed this QEMU, so mark its migration settings as needing a reset.
+        // Errors are ignored, because a full disk must not keep a VM from being managed. The next
+        // agent start tries again.
         attempt(() => {
           markUnrestored(found.runDirectory);
           writeRecord(found.runDirectory, { ...found.record, restoresSettings: true });

@@ -49,7 +49,8 @@ export async function manage(managed: Managed): Promise<RealQemuGuest> {
   const reference: GuestReference = { kind: 'qemu', name, ...process, socketPath: qmpPath };
   const { directUnderKvm, qemu } = managed;
   const guest = new RealQemuGuest({ reference, record, runDirectory, qmp, directUnderKvm, qemu });
-  // Read the VM's needs now, because a plan may be made before the first poll has completed.
+  // Read the VM's required CPU features now, because a placement plan may need them before the VM's
+  // state is first polled.
   await promised<void>((done) => guest.lookAtNeeds(done));
   return guest;
 }
@@ -59,8 +60,8 @@ export function isInUse(runDirectory: string): boolean {
 }
 
 /**
- * Checks both paths, because an older release used the directory's long path instead of its short
- * symlink.
+ * The PIDs of the QEMUs started for this run directory. A long directory path is normally used
+ * through a short symlink, but an older release used the long path, so both are searched for.
  */
 function processesOf(runDirectory: string): readonly number[] {
   const names = new Set([runDirectory, longPath(runDirectory)]);

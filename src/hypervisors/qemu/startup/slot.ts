@@ -1,4 +1,7 @@
-/** The `DestinationSlot` port on a real host: a run directory, RAM in anonymous files, and the native feeder. */
+/**
+ * The resources reserved for one incoming VM on a real host: a run directory, and RAM in anonymous
+ * files. They outlast a destination QEMU that crashes and is replaced.
+ */
 import { join } from 'node:path';
 import type {
   GuestDescription,
@@ -65,7 +68,8 @@ export class RealSlot implements DestinationSlot {
   launch(done: Completion<LaunchedQemu>): void {
     const { description, terms, runDirectory } = this.#parts;
     complete(async () => {
-      // Reserve the memory until the process exists, from when it counts toward the host's usage.
+      // Reserve the VM's memory while QEMU starts. Once the process exists, the host's free memory
+      // calculation counts it, and the reservation is released.
       const release = reserveMemory(smallPagesBytes(ramParts(terms.args, null)));
       const guest = await this.#destination.start().finally(release);
       const { pid } = guest.reference;
@@ -77,7 +81,8 @@ export class RealSlot implements DestinationSlot {
         guest,
         streamPath: join(runDirectory, 'in'),
         hasSharedRam: 'files' in ram,
-        // Staging needs a second copy of the RAM; QEMU's own copy is already counted.
+        // Buffering incoming pages outside QEMU (staging) needs room for a second copy of the RAM.
+        // QEMU's own copy is already subtracted from the free memory.
         hasRoomToStage: freeMemoryBytes() > description.memoryBytes,
         connectNetworks: (connected) =>
           complete(() => connectTaps(qmp, pid, terms.taps), connected),

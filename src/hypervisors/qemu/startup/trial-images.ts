@@ -10,8 +10,9 @@ import { type ImageHost, Qcow2Server } from '../disks/images/qcow2-server.ts';
 import { type PlacedImage, withImages } from '../disks/placed-images.ts';
 
 /**
- * Returns the VM's launch description with sparse images in a directory that the caller removes. No
- * real target is touched.
+ * Creates an empty sparse image in `folder` for each copied disk, and returns the VM's launch
+ * description rewritten to use them. The caller removes `folder`. The images that a real migration
+ * would write to are not touched.
  */
 export async function withTrialImages(
   host: ImageHost,
@@ -34,7 +35,8 @@ export async function withTrialImages(
       return { sourceFile: disk.file, file, format, ...plain };
     }),
   );
-  // Every image has been waited for, so that a failure leaves no helper process behind.
+  // Throw a failure only now that every image creation has finished, so that no helper QEMU is left
+  // running.
   const made = images.map((image) => {
     if (image.status === 'rejected') throw image.reason;
     return image.value;

@@ -28,9 +28,15 @@ import { POSTCOPY_WINDOW_BYTES, WINDOW_BYTES } from '../carrier.ts';
 import type { LandedDigests } from '../digests/landed-digests.ts';
 import { PAGE_BYTES } from '../memory.ts';
 
-/** The interval between feeds during the first round, which may take minutes. */
+/**
+ * How often buffered pages are written to the destination QEMU during the first pre-copy round.
+ * That round may take minutes, so QEMU should not have to wait for its end.
+ */
 const LOOK_EVERY_MS = 250;
-/** The wait for the last pages counts as downtime. */
+/**
+ * How often to check whether the final pages have arrived. It is short, because the VM is paused
+ * meanwhile.
+ */
 const LAST_PAGES_POLL_MS = 1;
 
 export class QemuFeeder implements Feeder {
@@ -40,7 +46,7 @@ export class QemuFeeder implements Feeder {
   readonly #target: NativeQemuTarget;
   readonly #pages: PageReceiver;
   readonly #control: ByteReceiver;
-  /** The pages received since the last check. */
+  /** A scratch set for collecting the pages that have newly arrived in the staging buffer. */
   readonly #news: NativePageSet;
   #feeding: Feeding | null = null;
   /**
@@ -48,10 +54,16 @@ export class QemuFeeder implements Feeder {
    * header is read.
    */
   #form: 'whole' | 'pages' | null = null;
-  /** Return-path bytes that QEMU sent before `#form` was known. */
+  /**
+   * Bytes that QEMU sent back toward the source before `#form` was known. They wait here, because
+   * `#form` decides how they are framed.
+   */
   #unsaid: Uint8Array[] = [];
   #hasRamEnded = false;
-  /** True while a replacement is pending. A `lost` event then concerns the old QEMU. */
+  /**
+   * True while switching to a replacement QEMU. A `lost` event in that time is about the old QEMU,
+   * and is not reported again.
+   */
   #awaitsFresh = false;
   #rounds = 0;
   #fed: Uint8Array | null = null;
@@ -85,7 +97,8 @@ export class QemuFeeder implements Feeder {
         (event) => this.#tell(event),
       );
     } catch (error) {
-      // The source died meanwhile, and its link with it.
+      // Opening a transfer throws if the link to the source has closed. Release what was already
+      // opened.
       pages?.close();
       this.#target.close();
       this.#staging.close();
@@ -94,15 +107,19 @@ export class QemuFeeder implements Feeder {
     this.#releaseMemory = reserveMemory(options.mayStage ? sizeBytes : 0);
   }
 
-  /** Sends return-path bytes to the source, framed if pages are sent separately. */
+  /**
+   * Sends the destination QEMU's replies (its migration return path) to the source. If pages travel
+   * separately from the stream, the bytes are framed, because progress reports share the channel.
+   */
   say(bytes: Uint8Array): void {
     if (this.#form === null) this.#unsaid.push(bytes);
     else this.#options.incoming.onReturn(this.#form === 'whole' ? bytes : encodeReturn(bytes));
   }
 
   /**
-   * True while a replacement QEMU could be fed from the start. Device state is not staged, so this
-   * ends with the RAM section.
+   * Whether a replacement QEMU could still be given the whole migration stream. Only RAM pages are
+   * buffered for replay, so this becomes false when the stream's RAM section ends and the device
+   * state begins.
    */
   get isRepeatable(): boolean {
     return !this.#isClosed && this.#form !== 'whole' && !this.#hasRamEnded;
@@ -141,7 +158,10 @@ export class QemuFeeder implements Feeder {
     this.#whileLinked(() => this.#take(event));
   }
 
-  /** The link owns the record of received pages, so `work` may throw once the link has closed. */
+  /**
+   * Runs `work`, and reports a `DwcpError` from it as a failed transfer. Such an error is expected
+   * once the link has closed, because the link holds the list of received pages.
+   */
   #whileLinked(work: () => void): void {
     if (this.#isClosed) return;
     try {
@@ -177,7 +197,8 @@ export class QemuFeeder implements Feeder {
       case 'replaced':
         this.#awaitsFresh = false;
         this.#feeding?.replaced();
-        // The fresh QEMU gets the stable pages now. The other pages follow when their round ends.
+        // Start loading the replacement QEMU with the pages that have not changed recently. The
+        // other pages follow when their pre-copy round ends.
         if (this.#rounds === 0) this.#look();
         else this.#roundEnded();
         return this.#report();
@@ -191,8 +212,8 @@ export class QemuFeeder implements Feeder {
   }
 
   /**
-   * Waits for the last pages before feeding them. They use other connections, so the device state
-   * can overtake them.
+   * Writes the final pages to QEMU once they have all arrived. Pages travel on other connections
+   * than the device state, so the device state may get here first.
    */
   #feedLastPages(): void {
     const lastSequence = this.#target.counters()?.lastSequence ?? 0;

@@ -23,17 +23,29 @@ import { reserveMemory } from '../../free-memory.ts';
 import { WINDOW_BYTES } from '../carrier.ts';
 import { PAGE_BYTES } from '../memory.ts';
 
-/** The backlog's limit. The backlog drains after each round, so that no old pages add to the downtime. */
+/**
+ * The limit on pages that were read from QEMU but not yet sent. This backlog is drained after each
+ * pre-copy round, so that no old pages add to the downtime.
+ */
 const BACKLOG_BYTES = 8 * 2 ** 20;
-/** A batch stays open until acknowledged, so a long round trip needs many batches. */
+/**
+ * The limit on unacknowledged batches of pages. It takes many to keep a link with a long round trip
+ * busy.
+ */
 const BATCHES_MAX = 16;
-/** A smaller batch waits while this many pages are in flight, because pages encode better together. */
+/**
+ * The smallest batch worth sending while the link is busy, because pages compress better together.
+ * The link counts as busy with this many pages in flight.
+ */
 const BATCH_PAGES_MIN = 256;
-/** The wait for the last pages to leave counts as downtime. */
+/**
+ * How often to check whether the final pages have been sent. It is short, because the VM is paused
+ * meanwhile.
+ */
 const LAST_PAGES_POLL_MS = 1;
 /**
- * The longest wait for the destination's report on its loading. After that the last estimate is
- * used.
+ * How long to wait for the destination to report how many pages its QEMU has yet to load. After
+ * that, the previous estimate is used.
  */
 const SILENT_MS = 2_000;
 
@@ -194,7 +206,8 @@ export class PageCarrier implements Carrier {
     if (this.#isClosed) return;
     let waiting = this.#source.counters()?.dirtyPages ?? 0;
     const underWay = this.#batches.reduce((sum, pages) => sum + pages, 0);
-    // A nearly idle link takes small batches too, because each wait at a round's end costs a round trip.
+    // Send even a small batch if little is in flight. Holding it back for an acknowledgement would
+    // add a round trip at the end of each pre-copy round.
     const isWorth = waiting >= BATCH_PAGES_MIN || underWay < BATCH_PAGES_MIN;
     if (waiting > 0 && (isWorth || this.#ramEnded) && this.#batches.length < BATCHES_MAX) {
       this.#dirty.clear();

@@ -43,7 +43,8 @@ export class SourceDigests implements MemoryDigests {
     this.uncompared = vm.hasModules ? 'memory modules are verified only on the direct path' : null;
     this.#guest = guest;
     this.#key = key;
-    // An older destination would mistake the marker of a discarded page for a digest.
+    // Pages that the guest gave to its balloon get a marker instead of a digest. Without a digest
+    // key, the destination runs an older release, which would mistake that marker for a digest.
     this.#excusesDiscards = vm.hasBalloon && key !== null;
   }
 

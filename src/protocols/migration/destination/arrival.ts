@@ -20,7 +20,8 @@ export function prepare(state: DestinationState, terms: MigrationTerms): void {
 export function prepared(state: DestinationState, outcome: Outcome<PreparedGuest>): void {
   state.busy = null;
   const { terms } = state;
-  // When reattaching, the incoming VM already exists, so a failure must discard it.
+  // When continuing an interrupted migration, the partly received VM still exists on this host, so
+  // a failure must also discard it.
   const isHere = state.isReattaching && state.keepsPages;
   if (!outcome.ok && isHere) {
     return state.wantDiscard ? discardNow(state) : fail(state, outcome.error);
@@ -38,7 +39,8 @@ export function prepared(state: DestinationState, outcome: Outcome<PreparedGuest
   state.isReattaching = false;
   state.needsReattach = false;
   state.enter('receiving', 'receiving memory');
-  // The link broke meanwhile. The source will ask again and must get only one reply.
+  // The link broke while we were preparing, so do not reply now. The source will repeat its request
+  // after it reconnects, and must get only one reply.
   if (state.isCut) return;
   const keyed = terms?.digestKey === undefined ? {} : ({ usesDigestKey: true } as const);
   state.send({ type: 'prepareReply', outcome: succeeded(outcome.value.endpoint), ...keyed });
@@ -66,7 +68,7 @@ export function loaded(state: DestinationState, outcome: Outcome<void>): void {
   if (state.busy === 'clearing') return;
   state.busy = null;
   if (state.isPostcopy) return memoryCame(state, outcome);
-  // The discard has begun without waiting for this load.
+  // The migration was aborted during the load, and the VM is already being discarded.
   if (state.wantDiscard) return;
   if (state.phase !== 'loading') return;
   if (!outcome.ok) return fail(state, outcome.error);

@@ -17,7 +17,10 @@ import type { DestinationState } from './state.ts';
 /** The delay before a refused proposal is repeated. Only a full log refuses. */
 const PROPOSE_AGAIN_US = 1_000_000;
 
-/** Continues from the arrival record of an earlier agent process. */
+/**
+ * Continues a migration whose VM had fully arrived when the agent died. Proposes the commit if the
+ * VM's process survived, and otherwise the abort.
+ */
 export function restore(state: DestinationState, record: ArrivalRecord, isAlive: boolean): void {
   state.reference = record.reference;
   state.hasArrivalRecord = true;
@@ -48,8 +51,8 @@ export function fenced(
   if (!isReady || epoch !== state.epoch) {
     const what = `${state.options.from} announced the switchover of "${state.guestName}" (epoch ${epoch}) when the destination did not expect it (${state.phase})`;
     const error = protocolViolation(what);
-    // The source VM stays frozen until an abort is applied. Reporting the failure makes the source
-    // propose that abort.
+    // Always report the error to the source. It has frozen the VM and may resume it only after an
+    // abort is in the replicated log; this report makes it propose that abort.
     if (!state.isUndecided) return state.send({ type: 'migrationFailed', error });
     return fail(state, error);
   }
@@ -59,7 +62,10 @@ export function fenced(
   arrive(state);
 }
 
-/** Writes the arrival record. Called once the source VM is frozen and this copy is ready to run. */
+/**
+ * Stores the arrival record, which lets a restarted agent find the VM and finish the commit. Called
+ * once the source VM is frozen and this host's copy is ready to run.
+ */
 export function arrive(state: DestinationState): void {
   state.enter('arriving', 'the source VM is frozen, recording the switchover on disk');
   const { migrationId, from } = state.options;
@@ -112,9 +118,10 @@ export function proposeAgain(state: DestinationState): void {
 }
 
 /**
- * Decides between resuming and discarding from the result of our own commit or abort command. An
- * `applied` event is not enough: a restarted host replays the log, and may see the commit before a
- * later claim that undid it.
+ * Resumes or discards the incoming VM, according to the replicated log's answer to our own commit
+ * or abort command. Merely seeing the commit applied is not enough: a restarted host replays the
+ * log, and may see the commit before a later entry in which an operator gave the VM to another
+ * host.
  */
 export function commandApplied(state: DestinationState, outcome: Outcome<OwnershipAnswer>): void {
   if (state.phase !== 'committing') return;
@@ -156,7 +163,8 @@ export function resumed(state: DestinationState, outcome: Outcome<GuestReference
   if (!outcome.ok && hasNeverRun) return discardUnresumed(state, outcome.error);
   state.enter('committed', 'the VM runs here');
   if (!outcome.ok) {
-    // The source still has its frozen copy, so an operator can claim the VM back to the source.
+    // The resume failed after the commit. The source still has its frozen copy, so an operator can
+    // return the VM to the source with `dwcp vm claim`.
     state.failure = outcome.error;
     state.resumeFailed = true;
     sayResumeFailed(state, outcome.error);
@@ -173,8 +181,9 @@ export function resumed(state: DestinationState, outcome: Outcome<GuestReference
 }
 
 /**
- * Destroys a copy that failed to resume, before the source hears of the failure. The source takes
- * that news as proof that the VM never runs here, and a restarted agent would resume a live copy.
+ * Destroys a VM that failed to resume, and only then reports the failure to the source. The source
+ * takes that report as proof that the VM never runs here, which a surviving process would break: a
+ * restarted agent would resume it.
  */
 function discardUnresumed(state: DestinationState, error: DwcpError): void {
   state.failure = error;
@@ -229,7 +238,10 @@ function nameOf(state: DestinationState): {
   return { vm: state.guestName, epoch: state.epoch - 1, migrationId, host: self };
 }
 
-/** Whether an operator claimed the VM for this host before the commit. If so, the VM may run. */
+/**
+ * Whether an operator made this host the owner with `dwcp vm claim` before the commit. If so, the
+ * VM may run here.
+ */
 function isClaimed(state: DestinationState, vm: VmOwnership | null): boolean {
   return vm?.owner === state.options.self && vm.by.type === 'claimed' && vm.epoch >= state.epoch;
 }

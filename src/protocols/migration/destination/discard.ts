@@ -19,7 +19,8 @@ export function fail(state: DestinationState, error: DwcpError): void {
  */
 export function incomingFailed(state: DestinationState, error: DwcpError): void {
   if (!state.isUndecided) return state.note('incoming failed', error.message);
-  // The failure belongs to the VM of an earlier attempt.
+  // Ignore the failure: it comes from the process of an interrupted attempt, which is being
+  // replaced.
   if (state.busy === 'clearing' || (state.busy === 'prepareIncoming' && state.keepsPages)) return;
   // A transfer that failed because its link broke is not fatal: the source may reattach or restart
   // it. QEMU may report the lost stream first, under another error code.
@@ -37,7 +38,10 @@ export function sourceAborted(state: DestinationState, code: string, reason: str
   beginDiscard(state, reason);
 }
 
-/** Removes the incoming VM. This is safe because only the destination proposes the commit. */
+/**
+ * Aborts the migration by destroying the incoming VM. No commit can follow, because only the
+ * destination proposes the commit.
+ */
 export function beginDiscard(state: DestinationState, reason: string): void {
   state.wantDiscard = true;
   state.emit({ type: 'cancelTimer', id: 'grace' });
@@ -49,7 +53,10 @@ export function beginDiscard(state: DestinationState, reason: string): void {
   if (!state.isDiscarding && isFree) discardNow(state);
 }
 
-/** Precondition: the hypervisor runs no operation that the discard must wait for. */
+/**
+ * Destroys the incoming VM at once. The caller must ensure that no hypervisor operation other than
+ * loading is still running on it.
+ */
 export function discardNow(state: DestinationState): void {
   state.isDiscarding = true;
   state.enter('discarding', state.reason);
@@ -61,7 +68,8 @@ export function afterDiscard(state: DestinationState, outcome: Outcome<void>): v
   const error = state.failure ?? new DwcpError('ERR_DWCP_CANCELLED', state.reason);
   state.failure = error;
   if (state.resumeFailed) {
-    // While the copy exists, nobody can promise that it will never run.
+    // Report the failed resume to the source. If the VM's process could not be destroyed, it might
+    // still run later, so report the outcome as unknown.
     const told = outcome.ok ? error : new DwcpError('ERR_DWCP_OUTCOME_UNKNOWN', error.message);
     state.send({ type: 'migrationFailed', error: told });
   }

@@ -9,7 +9,10 @@ import { beginDiscard, fail } from './discard.ts';
 import { loseTransfer, mayHandOn } from './loss.ts';
 import type { DestinationState } from './state.ts';
 
-/** The margin over the source's grace period, for its abort to arrive through the log. */
+/**
+ * How much longer than the source the destination waits for a broken link to recover. It gives the
+ * source's abort time to arrive through the replicated log.
+ */
 const LONGER_US = 10_000_000;
 /**
  * How long to wait for a message after a reconnect. A restarted source first checks in the
@@ -35,7 +38,8 @@ export function waitForSource(state: DestinationState): void {
 export function linkUp(state: DestinationState, peerRestarted: boolean): void {
   if (!state.isCut || !state.isUndecided) return;
   if (peerRestarted) loseTransfer(state);
-  // The source may have aborted meanwhile, so keep a timeout until it sends a message.
+  // The link is back, but the source may have aborted the migration meanwhile. Keep a timeout
+  // running until it sends a message.
   setGrace(state, SPEAKS_WITHIN_US);
 }
 
@@ -48,7 +52,10 @@ export function graceOver(state: DestinationState): void {
     beginDiscard(state, `the source ${state.options.from} did not reconnect in time`);
 }
 
-/** The source has reconnected and may have missed our last message. */
+/**
+ * Handles the source's `reattach` message after a broken link: continues the migration, and repeats
+ * our last message, which the source may have missed.
+ */
 export function reattach(state: DestinationState): void {
   // The source wants to continue a stream that no longer exists here, so the migration fails.
   const awaitsSuccessor = mayHandOn(state) && state.terms !== null && !isReattachable(state.terms);
@@ -71,14 +78,15 @@ export function reattach(state: DestinationState): void {
 }
 
 /**
- * Learns from the log that the source gave up, even if the source is unreachable. A restarted host
- * replays the whole log, so only states after this migration's `prepare` count.
+ * Aborts when the replicated log shows that the source gave up, which works even if the source is
+ * unreachable. A restarted host replays the whole log, so states before this migration's `prepare`
+ * entry are ignored.
  */
 export function applied(state: DestinationState, vm: VmOwnership | null): void {
   const isPrepared = vm?.migration?.migrationId === state.options.migrationId;
   if (isPrepared) state.isPrepared = true;
   if (isPrepared || !state.isPrepared || !state.isUndecided) return;
-  // The source is told as well, because its replica may lag behind.
+  // `fail` also notifies the source, whose copy of the replicated log may lag behind ours.
   fail(
     state,
     new DwcpError(

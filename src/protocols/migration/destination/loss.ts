@@ -18,10 +18,12 @@ export function mayHandOn({ keepsPages, phase }: DestinationState): boolean {
 }
 
 /**
- * Removes the incoming VM first, because its replacement needs the same name and as much memory.
+ * Destroys an incoming VM whose migration stream was lost, so that the source can restart the
+ * transfer. This must finish first, because the new process needs the same name and as much memory.
  */
 export function clear(state: DestinationState): void {
-  // A VM that is still being prepared has no stream to lose.
+  // Nothing to do if the VM is already being destroyed, or is still being prepared and so has not
+  // received any of the stream.
   if (state.busy === 'clearing' || state.busy === 'prepareIncoming') return;
   state.keepsPages = false;
   state.isReattaching = true;

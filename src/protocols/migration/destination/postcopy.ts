@@ -7,12 +7,18 @@ import type { Outcome } from '../../../util/errors.ts';
 import { finishWhenCompared, sayRuns } from './settlement.ts';
 import type { DestinationState } from './state.ts';
 
-/** Whether a post-copy `fenced` is acceptable: both sides must have prepared for post-copy. */
+/**
+ * Whether the source may switch over by post-copy now: memory is still being received, and the
+ * migration was prepared with post-copy allowed.
+ */
 export function mayFollow({ phase, terms }: DestinationState): boolean {
   return phase === 'receiving' && (terms?.allowPostcopy ?? false);
 }
 
-/** Resumes the VM while it still loads. Precondition: the commit is applied. */
+/**
+ * Post-copy: resumes the VM while its memory is still arriving. This host must already have applied
+ * the commit that makes it the owner.
+ */
 export function runEarly(state: DestinationState): void {
   state.awaitsMemory = true;
   state.emit({ type: 'resume' });

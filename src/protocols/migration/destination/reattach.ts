@@ -31,7 +31,10 @@ export function restorePartial(state: DestinationState, { reference }: IncomingR
   waitForSource(state);
 }
 
-/** Records the incoming VM, which a restarted agent would otherwise treat as an orphan. */
+/**
+ * Stores a record of the partly received VM. Without it, a restarted agent would kill the VM's
+ * process as an orphan.
+ */
 export function noteIncoming(state: DestinationState, reference: GuestReference): void {
   const { terms } = state;
   const isNoted = state.hasIncomingRecord && state.reference?.pid === reference.pid;
@@ -60,7 +63,7 @@ export function reattachAfterRestart(state: DestinationState): void {
   state.isCut = false;
   state.failure = null;
   state.emit({ type: 'cancelTimer', id: 'grace' });
-  // The reply to an earlier request answers this request too.
+  // If an earlier request to continue is still being handled, its reply serves for this one too.
   if (!isAnswering) resumeIncoming(state, terms);
 }
 
@@ -84,7 +87,8 @@ export function hashReceived(
     pageCount <= RECEIVED_BLOCK_PAGES &&
     firstPage + pageCount <= state.pageCount &&
     key.length === PAGE_HASH_KEY_BYTES &&
-    // Requests from before a link broke may still be in progress.
+    // Allow twice the source's limit on pending requests, because requests from before a broken
+    // link may still be in progress.
     state.receivedInFlight < 2 * RECEIVED_REQUESTS_MAX;
   if (!fits) {
     const what = `sent an invalid request for the hashes of ${pageCount} pages, starting at page ${firstPage}`;

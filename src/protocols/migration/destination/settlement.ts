@@ -10,7 +10,11 @@ import type { DestinationResult } from './types.ts';
 /** Ends the session if the source never sends the digests to verify. */
 const COMPARE_TIMEOUT_US = 180_000_000;
 
-/** The arrival record is removed only once the VM record is durable or the process is gone. */
+/**
+ * Called after the attempt to store the VM's permanent record. The temporary arrival record also
+ * lets a restarted agent find the VM, so it is deleted only if the permanent one is durable or the
+ * VM's process is gone.
+ */
 export function afterGuestRecord(state: DestinationState, outcome: Outcome<unknown>): void {
   if (!state.isCompared) awaitComparison(state);
   if (outcome.ok || state.isGone) return forgetArrival(state);
@@ -18,7 +22,10 @@ export function afterGuestRecord(state: DestinationState, outcome: Outcome<unkno
   finishWhenCompared(state);
 }
 
-/** Restarts the timeout. Called for every block, because a large disk takes long. */
+/**
+ * Restarts the timeout for the source's next block of verification digests. The timeout is per
+ * block, because verifying a large disk takes long.
+ */
 export function awaitComparison(state: DestinationState): void {
   const atUs = state.nowUs + COMPARE_TIMEOUT_US;
   state.emit({ type: 'setTimer', id: 'compare', atUs });
@@ -29,7 +36,10 @@ export function forgetArrival(state: DestinationState): void {
   state.emit({ type: 'forget', token: 'arrivalForgotten', key });
 }
 
-/** A record that could not be removed is settled when the agent next starts. */
+/**
+ * Called after the attempt to delete the migration's arrival record. A failure is only logged,
+ * because the agent cleans up leftover records when it next starts.
+ */
 export function arrivalForgotten(state: DestinationState, outcome: Outcome<void>): void {
   if (!outcome.ok) state.note('record kept', outcome.error.message);
   if (state.phase === 'discarding') return finish(state, resultOf(state));
@@ -44,8 +54,8 @@ export function comparisonOver(state: DestinationState): void {
 }
 
 /**
- * Sends `resumed`. If the last acknowledgement was lost, only `isWhole` tells the source that all
- * pages arrived.
+ * Tells the source that the VM runs here. In post-copy, `isWhole` also tells it that all pages have
+ * arrived, in case the acknowledgement of the last pages was lost.
  */
 export function sayRuns(state: DestinationState): void {
   state.send({ type: 'resumed', isWhole: !state.awaitsMemory && state.failure === null });

@@ -20,7 +20,10 @@ const BEFORE_FENCED: ReadonlySet<DestinationPhase> = new Set([
   'loaded',
 ]);
 
-/** Null if the VM had fully arrived before an agent restart and only awaits its commit. */
+/**
+ * The migration's parameters as the source sent them. Null after an agent restart if the VM had
+ * already fully arrived and only awaits its commit.
+ */
 export function termsOf(begin: DestinationBeginning): MigrationTerms | null {
   if (begin.type === 'arrived') return null;
   return begin.type === 'asked' ? begin.terms : begin.record.terms;
@@ -38,7 +41,10 @@ export class DestinationState {
   readonly options: DestinationOptions;
   readonly pageCount: number;
   readonly guestName: string;
-  /** The epoch under which this host owns or will own the VM. */
+  /**
+   * The ownership epoch (a counter that rises with each new owner) under which this host will own
+   * the VM.
+   */
   epoch: number;
   phase: DestinationPhase = 'idle';
   reason = 'not started';
@@ -51,7 +57,7 @@ export class DestinationState {
   // Recovery from a broken link
   readonly resumeGraceMs: number;
   isCut = false;
-  /** This host applied the migration's `prepare`. */
+  /** This host has seen the migration's `prepare` entry in the replicated log. */
   isPrepared = false;
 
   // Recovery from an agent restart
@@ -59,23 +65,36 @@ export class DestinationState {
   hasIncomingRecord = false;
   /** The received pages survive the loss of the transfer. */
   keepsPages = false;
-  /** The transfer is dead until the source sends `regain` or a new `prepareRequest`. */
+  /**
+   * The page transfer was lost. Nothing more arrives until the source asks to continue (`regain`)
+   * or to start over (`prepareRequest`).
+   */
   needsReattach = false;
   isReattaching = false;
-  /** A new `prepareRequest` waits until the earlier incoming VM is removed. */
+  /**
+   * The source asked to start the transfer over. That waits until the previous attempt's VM process
+   * has been destroyed.
+   */
   isRestartAsked = false;
   receivedInFlight = 0;
 
   // The commit
   /** The VM was paused at the source and stays paused here. */
   staysPaused = false;
-  /** `fenced` arrived while the VM was still loading. */
+  /**
+   * The source reported that it has frozen the VM (`fenced`) while this host was still loading it.
+   */
   isFenced = false;
   /** The last proposed command, kept for a retry. */
   command: OwnershipCommand | null = null;
-  /** The arrival record may be on the disk and must be removed at the end. */
+  /**
+   * The record that lets a restarted agent finish the commit may be on disk, and must be deleted at
+   * the end.
+   */
   hasArrivalRecord = false;
-  /** The process named in the previous agent's arrival record no longer exists. */
+  /**
+   * The agent restarted after the VM had arrived, and found that the VM's process no longer exists.
+   */
   isGone = false;
   /** Committed, but the VM does not run. */
   resumeFailed = false;
@@ -123,7 +142,7 @@ export class DestinationState {
     return BEFORE_FENCED.has(this.phase);
   }
 
-  /** Resets the comparison for a new attempt. */
+  /** Resets the progress of the memory verification, for when the transfer starts over. */
   forgetComparison(): void {
     this.blocks = [];
     this.isComparing = false;

@@ -15,7 +15,9 @@ export type DestinationPhase =
   | 'receiving'
   | 'loading'
   | 'loaded'
-  /** `fenced` has arrived: from now on only the applied log decides. */
+  /**
+   * The source has frozen the VM. From now on only the replicated log decides where the VM runs.
+   */
   | 'arriving'
   | 'committing'
   | 'resuming'
@@ -83,7 +85,10 @@ export interface DestinationOptions {
 
 export type DestinationBeginning =
   | { readonly type: 'asked'; readonly terms: MigrationTerms }
-  /** An earlier agent process died after `fenced`. `isAlive`: the VM's process survived. */
+  /**
+   * An earlier agent process died after the source had frozen the VM, but before the migration
+   * finished. `isAlive` says whether the VM's process here survived.
+   */
   | { readonly type: 'arrived'; readonly record: ArrivalRecord; readonly isAlive: boolean }
   /** An earlier agent process died during the transfer, and the received pages survived. */
   | { readonly type: 'partial'; readonly record: IncomingRecord };

@@ -19,22 +19,30 @@ export function cancel(state: SourceState): void {
   );
 }
 
-/** Aborts the migration. Does nothing past the point of no return. */
+/**
+ * Aborts the migration. Does nothing once the destination has been told that the VM is frozen,
+ * because the destination may then commit.
+ */
 export function fail(state: SourceState, error: DwcpError): void {
   if (state.isPastNoReturn) return;
   abort(state, error, true);
 }
 
 /**
- * Handles the destination's failure message. Its transfers may have been reset before the message
- * arrived, so the real cause replaces the protocol error that the reset produced.
+ * Handles the destination's report that the migration failed. The destination may have reset its
+ * transfers first, which shows up here as a protocol error. In that case the reported cause
+ * replaces that error.
  */
 export function peerGaveUp(state: SourceState, error: DwcpError): void {
   if (state.wantAbort?.code !== 'ERR_DWCP_PROTOCOL') return fail(state, error);
   state.failure = staysHere(error, state.options.terms.guestName);
 }
 
-/** Legal only before `fenced` was sent. Waits for an operation that could still stop the VM. */
+/**
+ * Aborts the migration and keeps the VM on the source. Allowed only before the destination has been
+ * told that the VM is frozen. If an operation that could still pause the VM is running, the VM is
+ * resumed after it ends.
+ */
 export function abort(state: SourceState, error: DwcpError, tellPeer: boolean): void {
   assert(!state.isPastNoReturn, 'nothing is aborted after fenced was sent');
   if (state.wantAbort !== null) return;
@@ -66,7 +74,10 @@ function staysHere(error: DwcpError, guestName: string): DwcpError {
   });
 }
 
-/** Precondition: no operation is in flight that could still stop the VM. */
+/**
+ * Closes the outgoing migration and lets the VM run again. The caller must ensure that no operation
+ * that could still pause the VM is running.
+ */
 export function abortNow(state: SourceState): void {
   state.enter('aborting', state.reason);
   if (!state.isOpen) return forgetFence(state);
@@ -74,7 +85,9 @@ export function abortNow(state: SourceState): void {
   state.emit({ type: 'abortGuest' });
 }
 
-/** Removes the migration's records, so that a restarted agent finds nothing to settle. */
+/**
+ * Deletes the migration's stored records, so that a restarted agent does not try to continue it.
+ */
 export function forgetFence(state: SourceState): void {
   const { migrationId } = state.options.terms;
   if (state.hasOutgoingRecord) {

@@ -6,7 +6,10 @@ import { OUTCOME_TIMEOUT_US, type SourceState } from './state.ts';
 /** The retry interval after the log refused a proposal or the peer did not answer. */
 export const ASK_AGAIN_US = 1_000_000;
 
-/** Waits for `resumed`. The frozen copy is kept meanwhile. */
+/**
+ * Waits for the destination to confirm that the VM runs there. The frozen source copy is kept until
+ * then.
+ */
 export function awaitRunning(state: SourceState): void {
   const { to } = state.options;
   state.enter('committed', `${to} owns the VM, waiting for confirmation that it runs there`);
@@ -22,11 +25,15 @@ export function unconfirmed(state: SourceState, why: string): void {
   const message = `${to} owns "${guestName}" under epoch ${epoch} but has not confirmed that it runs there: ${why}`;
   const hint = `The source copy stays frozen until ${to} answers. If you are certain that this host is dead or powered off, run: dwcp vm claim ${shellQuote(guestName)} --host-is-fenced --from ${to}`;
   state.failure = new DwcpError('ERR_DWCP_OUTCOME_UNKNOWN', message, { hint });
-  // The reason includes the hint, because watchers see no error until a migration has failed.
+  // Put the hint into the progress text, because clients that watch a migration are shown no error
+  // until it has failed.
   state.enter('unconfirmed', `${message}. ${hint}`);
 }
 
-/** Called repeatedly: a query or its answer may be lost, and the peer may have come back. */
+/**
+ * Asks the destination whether the VM runs there. Called repeatedly, because the query or its
+ * answer may be lost, and an unreachable destination may come back.
+ */
 export function askPeer(state: SourceState): void {
   state.send({ type: 'resumedQuery' });
 }

@@ -45,15 +45,19 @@ export function fenceStored(state: SourceState, outcome: Outcome<void>): void {
     'the fence is persisted once',
   );
   state.busy = null;
-  // A cancel or a failure arrived during the write. `fenced` was not sent, so an abort is safe.
+  // The migration was cancelled or failed while the record was being written. Aborting is safe,
+  // because the destination has not yet been told that the VM is frozen.
   if (state.wantAbort !== null) return abortNow(state);
   if (!outcome.ok) return abort(state, outcome.error, true);
   state.isFenceDurable = true;
-  // If the link broke meanwhile, `reattached` sends `fenced`.
+  // If the link broke meanwhile, the message is sent after reconnecting, by `reattached`.
   if (state.cut === null) sendFenced(state);
 }
 
-/** The point of no return. */
+/**
+ * Tells the destination that the VM is frozen, which allows it to commit. This is the point of no
+ * return: from now on the source may resume the VM only if the replicated log says so.
+ */
 export function sendFenced(state: SourceState): void {
   state.enter('fenced', 'waiting for the destination to commit the change of owner');
   const { epoch } = state.options.terms;
@@ -65,7 +69,8 @@ export function sendFenced(state: SourceState): void {
     ...(staysPaused ? { staysPaused } : {}),
   } as const;
   state.emit({ type: 'send', after: 'fence', message });
-  // If the destination is still loading, extend the timeout by the downtime limit.
+  // Wait for the commit. If the destination is still loading the VM, allow extra time, up to the
+  // downtime limit.
   const loadUs = state.isLoaded ? 0 : state.ladder.maxDowntimeMs * 1000;
   state.setTimer('outcome', OUTCOME_TIMEOUT_US + loadUs);
 }

@@ -45,7 +45,10 @@ export function interrupted(state: SourceState, error: DwcpError, isRefusal = fa
   limitWait(state);
 }
 
-/** Sets the grace timer. Called again when the VM is paused, because waiting is then downtime. */
+/**
+ * Sets how long to wait for a broken link to recover. Called again when the VM is paused, because
+ * waiting then counts as downtime and gets a shorter limit.
+ */
 export function limitWait(state: SourceState): void {
   if (state.cut !== null) state.setTimer('grace', graceMs(state) * 1000);
 }

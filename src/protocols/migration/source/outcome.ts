@@ -21,13 +21,18 @@ import { destroySource } from './settlement.ts';
 import type { SourceState } from './state.ts';
 import { startVerification } from './verification.ts';
 
-/** Continues from the fence record of an earlier agent process. */
+/**
+ * Continues after an agent restart that found the VM frozen for switchover. The outcome is unknown,
+ * so it is looked up in the replicated log.
+ */
 export function restore(state: SourceState): void {
   doubt(state, new DwcpError('ERR_DWCP_PEER_UNREACHABLE', 'this agent restarted'));
 }
 
 /**
- * Handles a failure after `fenced`. The source only proposes the abort and does not resume the VM.
+ * Handles a failure after the destination was told that the VM is frozen. The destination may have
+ * committed, so the source must not resume the VM. It proposes an abort instead, and the log's
+ * answer says who owns the VM.
  */
 export function doubt(state: SourceState, cause: DwcpError): void {
   if (state.phase !== 'fenced' && state.phase !== 'idle') return;
@@ -42,7 +47,10 @@ export function doubt(state: SourceState, cause: DwcpError): void {
   ask(state);
 }
 
-/** Proposes the abort without a time limit. A late abort changes nothing and returns the owner. */
+/**
+ * Finds out who owns the VM by proposing an abort to the replicated log, without a time limit. If
+ * the commit came first, the abort changes nothing, and its answer still names the owner.
+ */
 export function ask(state: SourceState): void {
   if (state.isAsking || !isAwaited(state)) return;
   state.isAsking = true;
@@ -67,8 +75,8 @@ export function abortApplied(state: SourceState, outcome: Outcome<OwnershipAnswe
   if (isShort(state)) return lost(state, vm);
   const { epoch } = state.options.terms;
   if (vm.by.type === 'claimed' && vm.epoch >= epoch) {
-    // The frozen copy is current only if the claim directly followed the commit and the VM never
-    // resumed on the destination.
+    // An operator gave the VM back to this host with `dwcp vm claim`. The frozen copy is current
+    // only if the claim directly followed the commit and the VM never resumed on the destination.
     if (state.peerResumed || vm.epoch > epoch + 1) return outdated(state);
     return claimed(state, vm.by.operator);
   }
@@ -81,7 +89,10 @@ export function applied(state: SourceState, vm: VmOwnership | null): void {
   if (!isPrepared(state, vm)) ask(state);
 }
 
-/** The frozen copy is kept until the destination confirms the resume: it may be the last copy. */
+/**
+ * Handles the commit, which makes the destination the owner. The frozen source copy is kept until
+ * the destination confirms that the VM runs, because it may be the only usable copy.
+ */
 function committed(state: SourceState): void {
   if (state.isCommitted) return;
   const { to } = state.options;
@@ -97,14 +108,20 @@ function committed(state: SourceState): void {
   awaitRunning(state);
 }
 
-/** `resumed` is no proof of ownership. Until the commit is applied here it is only remembered. */
+/**
+ * Handles the destination's message that the VM runs there. A message does not prove ownership, so
+ * the frozen copy is destroyed only once this host has also seen the commit in the replicated log.
+ */
 export function resumed(state: SourceState, isWhole: boolean): void {
   takeResumed(state, isWhole);
   if (isAwaited(state) || state.phase === 'verifying') recordOutdated(state);
   if (state.isAwaitingChoice) ask(state);
 }
 
-/** The destination's report in the log counts like its `resumed`, which may have been lost. */
+/**
+ * Handles a change to the VM's history in the replicated log. If the destination has logged that
+ * the VM ran there, that counts as its `resumed` message, which may have been lost.
+ */
 export function historyChanged(state: SourceState, history: VmHistory | null): void {
   state.history = history;
   const hasRunThere = history?.ranEpoch === state.options.terms.epoch;
@@ -122,7 +139,8 @@ function takeResumed(state: SourceState, isWhole: boolean): void {
   if (state.phase !== 'committed' && state.phase !== 'unconfirmed') return;
   state.cancelTimer('outcome');
   state.failure = null;
-  // A restarted agent has no outgoing migration, hence nothing that reads the frozen memory.
+  // Verify only if the outgoing migration is still open. After an agent restart it is not, and
+  // nothing can read the frozen VM's memory.
   if (isComparedAfterwards({ ...state.options.terms, verify: state.verify }) && state.isOpen)
     return startVerification(state);
   destroySource(state);
@@ -141,7 +159,10 @@ export function outcomeTimedOut(state: SourceState): void {
   state.setTimer('outcome', ASK_AGAIN_US);
 }
 
-/** An operator's claim is applied, and makes this host the owner. */
+/**
+ * Handles an operator's `dwcp vm claim` that gave the VM back to this host. Resumes the frozen
+ * copy, unless the VM may have run on the destination and written to its disks.
+ */
 export function claimed(state: SourceState, operator: string): void {
   if (!isAwaited(state)) return;
   if (state.peerResumed) return ask(state);
@@ -173,12 +194,16 @@ function unfence(state: SourceState): void {
   state.isAwaitingChoice = false;
   state.cancelTimer('outcome');
   state.enter('unfencing', state.failure?.message ?? 'the migration was aborted');
-  // With the outgoing migration open, its abort also restores what stopAndCopy changed.
+  // If the hypervisor's migration is still open, resume the VM by aborting it, which also undoes
+  // the changes made for the final copy.
   state.busy = state.isOpen ? 'abortGuest' : 'unfence';
   state.emit({ type: state.busy });
 }
 
-/** The VM moved on, ended or was claimed elsewhere. The frozen copy must never run again. */
+/**
+ * Destroys the frozen copy, which must never run again: the VM has since migrated further, been
+ * stopped, or been given to another host by an operator.
+ */
 function lost(state: SourceState, vm: VmOwnership | null): void {
   const { guestName, epoch } = state.options.terms;
   const owner = vm === null ? 'it ended' : `"${vm.owner}" owns it under epoch ${vm.epoch}`;
@@ -208,7 +233,10 @@ function lost(state: SourceState, vm: VmOwnership | null): void {
   destroySource(state);
 }
 
-/** The VM was claimed for this host, but has run elsewhere since this copy was frozen. */
+/**
+ * Destroys the frozen copy although an operator gave the VM back to this host: the VM has run
+ * elsewhere since the freeze, so the copy is stale.
+ */
 function outdated(state: SourceState): void {
   const what = `the frozen copy of "${state.options.terms.guestName}" is destroyed: the VM has run elsewhere since`;
   state.note('lost', what);

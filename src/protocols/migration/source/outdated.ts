@@ -20,7 +20,10 @@ export function recordOutdated(state: SourceState): void {
   });
 }
 
-/** If the mark could not be written, skip the verification and destroy the frozen copy now. */
+/**
+ * Called after the attempt to record on disk that the frozen copy is stale. If that failed, skip
+ * the verification and destroy the copy now, so that a restarted agent cannot resume it.
+ */
 export function outdatedStored(state: SourceState, outcome: Outcome<void>): void {
   state.outdatedRecord = outcome.ok ? 'written' : 'none';
   if (!outcome.ok && state.phase === 'verifying') verificationFailed(state, outcome.error);

@@ -1,8 +1,9 @@
 /**
- * Post-copy, the last step of the convergence ladder: the VM runs on the destination before all of
- * its memory is there. The pause, the fence record and the commit happen as in any migration, and
- * only then does QEMU start post-copy. After that no abort is possible, and losing either host
- * loses the VM. The source QEMU only serves pages, and is killed once the last page has arrived.
+ * Post-copy, the last resort when pre-copy does not converge: the VM runs on the destination before
+ * all of its memory is there. The pause, the fence record and the commit happen as in any
+ * migration, and only then does QEMU start post-copy. After that no abort is possible, and losing
+ * either host loses the VM. The source QEMU only serves pages, and is killed once the last page has
+ * arrived.
  *
  * Phases: precopy, fencing, fencePersisting, fenced, switching, postcopy, releasing.
  */
@@ -13,7 +14,8 @@ import { destroySource } from './settlement.ts';
 import type { SourceState } from './state.ts';
 
 /**
- * Pauses the VM through QEMU's run state. The process is not frozen, because it must serve pages.
+ * Pauses the VM for a post-copy switchover. Unlike in pre-copy, the QEMU process is not frozen with
+ * SIGSTOP, because it must keep serving pages.
  */
 export function beginPostcopy(state: SourceState, reason: string): void {
   state.isPostcopy = true;
@@ -82,7 +84,8 @@ export function broken(state: SourceState, error: DwcpError): void {
 export function wholeAfterAll(state: SourceState): boolean {
   if (state.shortBecause === null || !state.isWholeThere) return false;
   state.failure = null;
-  // The post-copy operation will never complete.
+  // Stop waiting for the hypervisor to report the end of post-copy: its stream broke, so it never
+  // will.
   if (state.busy === 'postcopy') state.busy = null;
   postcopyDone(state, succeeded(undefined));
   return true;
@@ -93,7 +96,10 @@ export function askWhetherWhole(state: SourceState): void {
   state.setTimer('outcome', ASK_AGAIN_US);
 }
 
-/** The link is back. Pages resume by themselves, but QEMU's return path may have lost bytes. */
+/**
+ * Continues post-copy after the link is back. The page transfer resumes by itself, but the
+ * destination must be asked to resend any lost bytes of QEMU's return path, such as page requests.
+ */
 export function goOn(state: SourceState): void {
   state.send({ type: 'reattach' });
   askPeer(state);

@@ -94,11 +94,11 @@ export function opened(state: SourceState, outcome: Outcome<OutgoingMigration | 
   const hasNoDigests = isBefore && state.digestKey === null;
   state.isBeyondComparison = hasNoDigests && state.verify === 'after' && !isVerifyAsked;
   state.uncompared = (outcome.ok && outcome.value?.uncompared) || null;
-  // Forget a `written` event from the previous attempt's stream.
+  // Reset this flag, which an interrupted earlier attempt may have set.
   state.isWritten = false;
   if (state.wantAbort !== null) return abortNow(state);
-  // The incoming VM was lost while we were opening. If the link is down, `reattached` retries
-  // later.
+  // The destination lost its incoming VM while we were opening the transfer, so start over. If the
+  // link is down, `reattached` does that after reconnecting.
   if (state.isTransferLost) return state.linkIsUp ? beginAgain(state) : undefined;
   if (!outcome.ok) return abort(state, outcome.error, true);
   if (state.isReattaching && state.isPeerHolding) return askReceived(state);
@@ -172,7 +172,10 @@ function follow(state: SourceState, decision: LadderDecision): void {
   state.emit({ type: 'stopAndCopy' });
 }
 
-/** After a successful ladder step, another round measures its effect. A failed step is skipped. */
+/**
+ * Takes the outcome of a measure to make pre-copy converge, such as throttling. If it succeeded,
+ * another round measures its effect. If it failed, the next measure is tried.
+ */
 export function helped(state: SourceState, outcome: Outcome<void>): void {
   if (state.phase !== 'precopy' || state.busy !== 'help') return;
   state.busy = null;

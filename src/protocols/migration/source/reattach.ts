@@ -26,7 +26,8 @@ import { nextRound } from './rounds.ts';
 import { PREPARE_TIMEOUT_US, type SourceState } from './state.ts';
 
 /**
- * Continues from an outgoing record. The log must first confirm that the migration is still valid.
+ * Continues a pre-copy that the previous agent process had started. It first repeats the `prepare`
+ * command, so that the replicated log confirms that the migration is still valid.
  */
 export function resume(state: SourceState): void {
   state.isProposed = true;
@@ -50,7 +51,10 @@ export function resumeApplied(state: SourceState, outcome: Outcome<OwnershipAnsw
   state.emit({ type: 'unfence' });
 }
 
-/** The link is back, but the transfer is lost. The old outgoing migration is closed first. */
+/**
+ * Continues after a reconnect in which the page transfer was lost, usually because the
+ * destination's agent restarted. The old transfer is closed before a new one is requested.
+ */
 export function reattachAfterRestart(state: SourceState): void {
   state.isReattaching = true;
   state.restarts += 1;
@@ -59,9 +63,13 @@ export function reattachAfterRestart(state: SourceState): void {
   beginAgain(state);
 }
 
-/** Asks the destination to continue, once the VM's pending operation has ended. */
+/**
+ * Closes the old page transfer, if any, and then asks the destination to continue the migration.
+ * Waits if a hypervisor operation is still pending.
+ */
 export function beginAgain(state: SourceState): void {
-  // An open in flight targets the peer's old endpoint. `opened` calls this function again.
+  // A transfer that is still being opened would go to the destination's old process. Mark it as
+  // lost; `opened` then calls this function again.
   state.isTransferLost = state.busy === 'openOutgoing';
   if (state.isTransferLost || isGoingOn(state)) return;
   if (!state.isOpen) return askToReattach(state);
@@ -92,7 +100,11 @@ function askToReattach(state: SourceState): void {
   state.setTimer('prepare', PREPARE_TIMEOUT_US);
 }
 
-/** Fills the window of hash requests. Every answer restarts the timeout. */
+/**
+ * Asks the destination for the hashes of the pages that it already has, keeping up to
+ * `RECEIVED_REQUESTS_MAX` requests pending. Called again for every answer, which restarts the
+ * timeout.
+ */
 export function askReceived(state: SourceState): void {
   state.setTimer('prepare', PREPARE_TIMEOUT_US);
   const { pageCount } = state;

@@ -43,8 +43,9 @@ export function guestSettled(
   }
   if (operation !== 'destroySource') return forgetFence(state);
   state.enter('settling', state.reason);
-  // The process is dead. Delete the VM's record before the fence record: after a crash in between,
-  // the fence record lets the agent finish. In the other order, a dead VM would look like ours.
+  // The source VM's process is dead. Delete the VM's record first and the migration's fence record
+  // second: after a crash in between, the fence record lets the agent finish the clean-up. In the
+  // other order, the agent would believe that it still runs the dead VM.
   const key = recordKey('guest', state.options.terms.guestName);
   state.emit({ type: 'forget', token: 'forgetGuest', key });
   forgetFence(state);

@@ -18,8 +18,8 @@ import {
 } from './types.ts';
 
 /**
- * After this long without an outcome the source proposes the abort. A timeout alone never resumes
- * the VM.
+ * How long the source waits for the commit after freezing the VM, before it proposes an abort. A
+ * timeout alone never resumes the VM.
  */
 export const OUTCOME_TIMEOUT_US = 10_000_000;
 
@@ -57,22 +57,33 @@ export class SourceState {
   /** The VM's process has written its whole state and may be frozen while the destination QEMU loads. */
   isWritten = false;
   isLoaded = false;
-  /** The mode in effect: `terms.verify`, adjusted to the hypervisor's abilities. */
+  /**
+   * When memory is verified: the requested mode, or `strict` (before the switchover) if the
+   * hypervisor prefers that and it fits into the downtime.
+   */
   verify: VerifyMode;
   /**
-   * The default verification is impossible after the switchover and too slow before it, so none is
-   * reported.
+   * True if the default memory verification is left out of the migration's result, because it is
+   * impossible after the switchover and would take too long before it.
    */
   isBeyondComparison = false;
-  /** The key that both hosts agreed on for the current attempt. */
+  /**
+   * The key for page digests that both hosts agreed on. Null if the destination runs an older
+   * release.
+   */
   digestKey: DigestKey = null;
   /** Describes the part of the VM's memory that the verification cannot cover, if any. */
   uncompared: string | null = null;
-  /** Why the comparison after the commit ended early. */
+  /** Why the memory verification after the commit ended early; null if it did not. */
   cutShortBy: string | null = null;
-  /** The destination restarted after `fenced`, and so lost the digests of the received pages. */
+  /**
+   * The destination's agent restarted after the VM was frozen, and so lost the digests needed for
+   * verification.
+   */
   hasPeerForgotten = false;
-  /** The link broke after the fence, so the destination may have given up on the comparison. */
+  /**
+   * The link broke after the VM was frozen, so the destination may have abandoned the verification.
+   */
   wasCutAfterFence = false;
 
   // Recovery from a broken link
@@ -87,11 +98,17 @@ export class SourceState {
   /** The transfer died with its link, and the chunks in flight are lost. */
   isTransferLost = false;
   isReattaching = false;
-  /** The destination has pages of an earlier attempt. */
+  /**
+   * The destination still has pages from an interrupted attempt, which need not be sent again if
+   * unchanged.
+   */
   isPeerHolding = false;
   restarts = 0;
   hasOutgoingRecord = false;
-  /** Pages whose hashes were requested, received, compared and found equal. */
+  /**
+   * Progress in finding out which pages the destination already has: the numbers of pages whose
+   * hashes were requested, received, compared and found equal.
+   */
   receivedAskedPages = 0;
   receivedPages = 0;
   receivedComparedPages = 0;
@@ -102,29 +119,48 @@ export class SourceState {
   wantAbort: DwcpError | null = null;
 
   // The replicated log
-  /** The prepare was proposed and may be applied at any time, so a failure must log an abort. */
+  /**
+   * This migration's `prepare` command was proposed to the replicated log and may take effect at
+   * any time, so a failure must log an abort.
+   */
   isProposed = false;
   proposeUntilUs = 0;
   isCommitted = false;
   /** Our abort has been proposed; its result will say who owns the VM. */
   isAsking = false;
-  /** The reason for our abort, reported if the abort wins. */
+  /**
+   * Why this host proposed to abort. It is reported if the abort reaches the log before the commit.
+   */
   cause: DwcpError | null = null;
-  /** `resumed` has arrived, possibly before this host applied the commit. */
+  /**
+   * The destination has reported that the VM runs there, possibly before this host saw the commit.
+   */
   peerResumed: boolean;
   /** The destination reported after the commit that the VM does not run there. */
   hasPeerFailed = false;
   /** The destination saw its resume fail, so the VM has written nothing there. */
   hasNeverRunThere = false;
-  /** Whether the fence record says that the VM has run at the destination. */
+  /**
+   * Progress in recording on disk that the VM has run at the destination, which makes the frozen
+   * copy stale.
+   */
   outdatedRecord: 'none' | 'writing' | 'written';
-  /** The deadline for `resumed`, after which the phase becomes `unconfirmed`. */
+  /**
+   * When the destination must have confirmed that the VM runs. After that, the phase becomes
+   * `unconfirmed`.
+   */
   confirmByUs = 0;
   /** The VM ended, or another host got it by other means than this migration. */
   isLost = false;
-  /** The VM's history in the log. Null until the cluster has logged the data format upgrade. */
+  /**
+   * What the replicated log remembers about the VM, such as where it last ran and on which disks.
+   * Null while the cluster uses an older log format.
+   */
   history: VmHistory | null;
-  /** The VM was claimed back, and the operator must say what becomes of the frozen copy. */
+  /**
+   * An operator gave the VM back to this host with `dwcp vm claim`, and must still choose between
+   * resuming and discarding the frozen copy.
+   */
   isAwaitingChoice = false;
   /** The operator said that the VM never ran at the destination. */
   mayResume = false;
@@ -167,7 +203,10 @@ export class SourceState {
     this.differentIn = this.stretches.map(() => 0);
   }
 
-  /** From here on, neither a cancel nor a failure may resume the VM on the source. */
+  /**
+   * True once the destination may commit. From then on, neither a cancel nor a failure may resume
+   * the VM on the source.
+   */
   get isPastNoReturn(): boolean {
     return PAST_NO_RETURN.has(this.phase);
   }
@@ -187,7 +226,10 @@ export class SourceState {
     this.#effects.push(...effects);
   }
 
-  /** Drops the message while the link is down. A timer or the next `linkUp` covers the loss. */
+  /**
+   * Sends a message to the destination, or drops it while the link is down. Lost messages are
+   * handled by timeouts, or repeated after reconnecting.
+   */
   send(message: MigrationMessage): void {
     if (this.linkIsUp) this.emit({ type: 'send', after: null, message });
   }

@@ -13,7 +13,10 @@ import type { CommonEffect, CommonInput, FenceRecord, MigrationTerms } from '../
 
 export type SourcePhase =
   | 'idle'
-  /** The prepare is proposed. No page is sent until it is applied. */
+  /**
+   * The migration's `prepare` command is proposed to the replicated log. No page is sent until it
+   * is applied.
+   */
   | 'proposing'
   | 'preparing'
   | 'opening'
@@ -25,7 +28,10 @@ export type SourcePhase =
   | 'strictVerify'
   | 'fencing'
   | 'fencePersisting'
-  /** `fenced` was sent and may have arrived: the point of no return has passed. */
+  /**
+   * The destination was told that the VM is frozen, and may commit at any time: the point of no
+   * return.
+   */
   | 'fenced'
   /** The abort is proposed. This host does not know yet whether commit or abort won. */
   | 'outcomeUnknown'
@@ -87,7 +93,10 @@ export type SourceInput =
     }
   /** The number of compared pages that the destination already has with equal content. */
   | { readonly type: 'compareReceived'; readonly outcome: Outcome<number> }
-  /** The outcome of a ladder step; an error says why the step was impossible. */
+  /**
+   * The outcome of a measure to make pre-copy converge, such as throttling. An error says why it
+   * was impossible.
+   */
   | { readonly type: 'helped'; readonly outcome: Outcome<void> }
   | { readonly type: 'copied'; readonly outcome: Outcome<RoundReport> }
   /** The stopped VM's process has written all the state that the destination QEMU needs. */
@@ -101,9 +110,12 @@ export type SourceInput =
   /** The outgoing migration failed outside an operation. */
   | { readonly type: 'outgoingFailed'; readonly error: DwcpError }
   | { readonly type: 'cancel' }
-  /** The commit is in the log, and an operator says that the VM may have run at the destination. */
+  /**
+   * The migration has committed, and an operator ordered the frozen copy discarded because the VM
+   * may have run at the destination.
+   */
   | { readonly type: 'discardCopy' }
-  /** An operator's claim is applied, and makes this host the owner. */
+  /** An operator's `dwcp vm claim` has taken effect, and makes this host the owner. */
   | { readonly type: 'claimed'; readonly operator: string; readonly resumeCopy?: boolean }
   /** The log's history of the VM has changed. */
   | { readonly type: 'history'; readonly history: VmHistory | null };
@@ -122,13 +134,19 @@ export type SourceEffect =
   | { readonly type: 'askReceived'; readonly firstPage: number; readonly pageCount: number }
   | { readonly type: 'compareReceived'; readonly firstPage: number; readonly hashes: Uint8Array }
   | { readonly type: 'round' }
-  /** Answered with `helped`. */
+  /**
+   * Takes a measure to make pre-copy converge, such as throttling. Answered with the input
+   * `helped`.
+   */
   | { readonly type: 'help'; readonly help: LadderHelp }
   | { readonly type: 'stopAndCopy' }
   | { readonly type: 'fence' }
   /** Pauses the VM without freezing its process. Answered like `fence`. */
   | { readonly type: 'stopForPostcopy' }
-  /** Emitted only after the commit is applied. Done when every page is at the destination. */
+  /**
+   * Starts post-copy, only after the commit is applied. Completes when every page is at the
+   * destination.
+   */
   | { readonly type: 'postcopy' }
   | { readonly type: 'digests'; readonly firstPage: number; readonly pageCount: number }
   | { readonly type: 'abortGuest' }
@@ -146,7 +164,10 @@ export interface Verification {
   readonly comparedPages: number;
   readonly differentPages: number;
   readonly complete: boolean;
-  /** False when a host of an older release allowed only CRCs. */
+  /**
+   * True if pages were compared by keyed hash. False if one host runs an older release, which has
+   * only CRCs.
+   */
   readonly isKeyed: boolean;
   /** Why the verification did not cover every page; null if it did, or if the cause is unknown. */
   readonly cutShortBy: string | null;
@@ -169,13 +190,18 @@ export interface SourceMove {
    * throttling, extra downtime or post-copy.
    */
   readonly asked?: MigrateOptions;
-  /** A fence record was found at startup: a previous agent process had already frozen the VM. */
+  /**
+   * True if the agent restarted and found that its previous process had already frozen the VM for
+   * switchover.
+   */
   readonly isRestored?: boolean;
-  /** The restored fence record belongs to a post-copy. */
+  /** With `isRestored`: the interrupted switchover was a post-copy. */
   readonly isPostcopy?: boolean;
-  /** The restored fence record says that the VM has run at the destination. */
+  /**
+   * With `isRestored`: the VM is known to have run at the destination, so the frozen copy is stale.
+   */
   readonly isOutdated?: boolean;
-  /** An outgoing record was found at startup: continue the previous agent process's pre-copy. */
+  /** True if the agent restarted during pre-copy, and this migration continues that pre-copy. */
   readonly isResumed?: boolean;
 }
 
@@ -184,6 +210,6 @@ export interface SourceOptions extends SourceMove {
   readonly linkIsUp: boolean;
   /** The VM's history as this host has applied it when the migration begins. */
   readonly history?: VmHistory | null;
-  /** The frozen process did not outlive the agent that froze it. */
+  /** The agent restarted, and found that the frozen VM's process no longer exists. */
   readonly isGone?: boolean;
 }

@@ -21,12 +21,14 @@ import type { SourceMove } from './types.ts';
 type VerifyResult = MigrationMessage & { type: 'verifyResult' };
 
 /**
- * After the commit, a timeout only skips the verification, because the VM already runs elsewhere.
+ * How long to wait for the destination's next verification result. After the commit, a timeout only
+ * skips the verification, because the VM already runs elsewhere.
  */
 const VERIFY_TIMEOUT_US = 120_000_000;
 /**
- * A destination that saw the link break ends its session, and digests that arrive just then get no
- * answer. The frozen copy blocks the VM's way back, so it is not kept long for that answer.
+ * A shorter verification timeout, used if the link broke after the VM was frozen. The destination
+ * may then have abandoned the verification and never answer. The source should not wait long,
+ * because the VM cannot migrate back while its frozen copy is kept.
  */
 const VERIFY_AFTER_CUT_TIMEOUT_US = 5_000_000;
 
@@ -55,7 +57,8 @@ export function startStrictVerification(state: SourceState): void {
 }
 
 export function startVerification(state: SourceState): void {
-  // Digests would go unanswered, and the frozen copy would wait for the timeout.
+  // Skip the verification if the destination is unreachable or has restarted. It would never
+  // answer, and the frozen copy would be kept until the timeout.
   if (!state.linkIsUp || state.hasPeerForgotten) {
     return verificationFailed(state, unreachablePeer(state.options.to));
   }
@@ -82,7 +85,10 @@ function nextDigests(state: SourceState): void {
   state.emit({ type: 'digests', firstPage, pageCount: blockAt(state, firstPage) });
 }
 
-/** Before the VM resumes only its memory is compared. */
+/**
+ * The page number at which verification ends. Before the switchover only RAM is verified; disks
+ * follow afterwards.
+ */
 function endOf({ phase, stretches, pageCount }: SourceState): number {
   return phase === 'strictVerify' ? (stretches[0]?.endPage ?? 0) : pageCount;
 }

@@ -1,4 +1,7 @@
-/** The binary encoding of VM histories and `ran` reports. */
+/**
+ * The binary encoding of VM histories, and of the `ran` command with which an owner reports the
+ * images that its VM has open.
+ */
 import type { ByteReader, ByteWriter } from '../bytes.ts';
 import type { CurrentImage, OpenImage, RanCommand, VmHistory } from './types.ts';
 

@@ -77,8 +77,9 @@ function isAsDeclared(
 }
 
 /**
- * Whether `image` may have replaced `file` although their names do not match: the definition may
- * spell the path differently, or the disk may have moved before the log tracked images.
+ * Whether `image` may be a newer version of the declared `file` although their names do not match:
+ * the VM's definition may spell the path differently, or the disk may have moved before the log
+ * tracked images.
  */
 function maySucceed(
   image: CurrentImage,

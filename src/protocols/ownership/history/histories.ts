@@ -1,6 +1,7 @@
 /**
- * The replicated table of VM histories: the facts that decide whether a VM may run, and that must survive the VM's stop
- * and the loss of any host's records. The table exists from the upgrade entry on.
+ * The replicated table of VM histories: the facts that decide whether a VM may run, and that must
+ * survive the VM's stop and the loss of any host's records. The table is kept only after the
+ * cluster has upgraded to data format 3.
  */
 import type { ByteReader, ByteWriter } from '../bytes.ts';
 import type { OwnershipRefusal, VmOwnership } from '../types.ts';
@@ -24,7 +25,10 @@ const HISTORY_LIMITS: HistoryLimits = {
   vmImagesSizeMax: 32 << 10,
   imagesSizeMax: 8 << 20,
 };
-/** Counted for each name, so that empty names are bounded too. */
+/**
+ * A fixed size added for each file or drive name, so that the size limits also bound the number of
+ * empty names.
+ */
 const NAME_OVERHEAD = 16;
 
 const NO_HISTORY: VmHistory = {
@@ -43,7 +47,10 @@ const NO_HISTORY: VmHistory = {
 export class VmHistories {
   readonly #isInUse: (vm: string) => boolean;
   readonly #limits: HistoryLimits;
-  /** In the order of their last change of owner, which follows from the log. */
+  /**
+   * The histories, ordered by each VM's last change of owner. That order is the same on every
+   * replica.
+   */
   #byVm = new Map<string, VmHistory>();
   #lastRevision = 0;
   #imagesSize = 0;
@@ -58,7 +65,7 @@ export class VmHistories {
     return this.#byVm.get(vm) ?? null;
   }
 
-  /** The VM has a new owner, or a new epoch. */
+  /** Updates a VM's history when the VM gets a new owner or a new ownership epoch. */
   ownerChanged({ vm, owner, epoch, by }: VmOwnership): void {
     const before = this.get(vm) ?? NO_HISTORY;
     const hasCopiedDisks = by.type === 'migrated' && by.migrationId === before.copyingMigration;
@@ -137,7 +144,10 @@ export class VmHistories {
     writer.list([...this.#byVm], ([vm, history]) => writeHistory(writer.name(vm), history));
   }
 
-  /** A snapshot that ends before this section has no histories. */
+  /**
+   * Restores the histories from a snapshot. If the snapshot ends before this section, there are
+   * none.
+   */
   read(reader: ByteReader): void {
     const isAbsent = reader.isWhole;
     this.#lastRevision = isAbsent ? 0 : reader.number();

@@ -2,13 +2,17 @@
 import type { CurrentImage, OpenImage, RanCommand, VmHistory } from './types.ts';
 
 /**
- * A definition names either a disk's first file or a recent one, so the middle of a long list is
+ * How many of a disk's previous file names are remembered. They serve to match the file named in a
+ * VM's definition, which is usually the first or a recent one, so the middle of a long list is
  * dropped.
  */
 const FORMER_FILES_KEPT = { newest: 8, oldest: 8 };
 const DETACHED_MAX = 16;
 
-/** `revision` is the revision of the history that will hold the result. */
+/**
+ * Merges an owner's report of its VM's open images into the images known so far. A disk whose file
+ * or host changed is stamped with `revision`, the history's next revision.
+ */
 export function imagesAfter(
   history: VmHistory,
   { host, images }: RanCommand,

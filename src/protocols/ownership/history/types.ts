@@ -7,7 +7,8 @@ export interface OpenImage {
   /** The top image, to which the VM writes. */
   readonly file: string;
   /**
-   * Empty if the file name and format alone are not enough to reopen the image as the VM has it.
+   * The image's format, such as `qcow2`. Empty if the file name and format alone are not enough to
+   * reopen the image as the VM has it.
    */
   readonly format: string;
   /** The backing chain, starting with the top image's direct backing file. */
@@ -33,16 +34,22 @@ export interface VmHistory {
   readonly lastOwner: string;
   /** The source of the migration that began `lastEpoch`. Null when a start or a claim began it. */
   readonly migratedFrom: string | null;
-  /** The host from which the VM was last claimed, until that host starts again. */
+  /**
+   * The host from which the VM was last taken because that host was declared dead. Cleared when its
+   * agent starts again.
+   */
   readonly claimedFrom: string | null;
-  /** The highest epoch under which an owner reported that it has the VM's process; 0 if none did. */
+  /**
+   * The highest ownership epoch under which an owner reported having a process of the VM; 0 if none
+   * did.
+   */
   readonly ranEpoch: number;
   /** The id of the last prepared migration that copies disks. */
   readonly copyingMigration: string | null;
   readonly images: readonly CurrentImage[];
   /**
-   * True if no start or claim followed the last report. After either, the same drive name may
-   * denote an unrelated disk.
+   * True if the VM has not been restarted or taken from a dead host since its images were last
+   * reported. Only then does the same drive name still denote the same disk.
    */
   readonly isSameRun: boolean;
   /** A host that has newer images than `images`, under names that the log does not know. */

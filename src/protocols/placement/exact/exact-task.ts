@@ -3,7 +3,8 @@
  * exists.
  *
  * The model ignores failover capacity and the order of migrations. Its optimum is therefore a lower
- * bound for every plan, but its solution is used only after the judge has checked each step.
+ * bound for every plan, but its solution is used only after each step has been checked against all
+ * placement rules.
  */
 import type { PlanGoal } from '../../../ports/placement.ts';
 import type { Solution } from '../../../ports/solver.ts';
@@ -23,13 +24,16 @@ export interface ExactTask {
 
 /** The limit on VMs times hosts. Larger models are rarely solved while an operator waits. */
 const PLACES_MAX = 2_000;
-/** Costs within this distance are equal. It is less than the cost of one VM or of one MiB. */
+/**
+ * Two plan costs that differ by at most this much count as equal, which absorbs the solver's
+ * rounding errors.
+ */
 const TOLERANCE = 0.5;
 const MIB = 2 ** 20;
 
 /**
- * Returns null if the cluster is too large, already violates a rule, or `searched` cannot be
- * improved.
+ * Builds the solver's task for improving on `searched`, the heuristic plan. Returns null if the
+ * cluster is too large or already violates a rule, or if that plan cannot be improved.
  */
 export function exactTask(
   goal: PlanGoal,

@@ -32,7 +32,8 @@ export function linearModel(problem: Problem): string {
       costs.push(...terms([[loadWeight, over]]));
     }
     for (const [at, { against, of, target, weight }] of balances.entries()) {
-      // lacking >= target x (free of `against`) - (free of `of`)
+      // The variable `lacking` is this host's shortfall of resource `of` under the balance rule:
+      // lacking >= target * (free amount of `against`) - (free amount of `of`).
       const lacking = `b${host}_${at}`;
       const taken = all.map((vm): Term => {
         const { needs = [] } = vms[vm] ?? {};

@@ -1,7 +1,8 @@
 /**
- * Executes the migrations that plans order from this host, their source. An order may arrive twice,
- * so a repeated order only gets a status report. After a restart, the outcome of an order is
- * derived from the VM's process and the log.
+ * The source host's side of a placement plan. The host that runs the plan sends an order for each
+ * migration, and this class carries it out. An order may arrive twice, so a repeated order only
+ * gets a status report. After a restart, the outcome of an order is derived from the VM's process
+ * and the replicated log.
  */
 import type { PlacementProblem } from '../../../ports/placement.ts';
 import { assert } from '../../../util/assert.ts';
@@ -12,7 +13,7 @@ import type { MoveOrder, MoveReport } from './plan-run.ts';
 export interface OrderedMove extends Omit<MoveOrder, 'from'> {
   readonly planId: string;
   readonly operator: string;
-  /** 0 selects the source's default. */
+  /** The downtime limit for this migration; 0 selects the source's default. */
   readonly maxDowntimeMs: number;
 }
 
@@ -35,29 +36,38 @@ export interface SourceKnowledge {
 
 export type OrderInput =
   | ({ readonly type: 'order' } & Order)
-  /** A successful migration carries a problem if verification found differing pages. */
+  /**
+   * The ordered migration has ended. A success may still carry a problem, if verification found
+   * differing pages.
+   */
   | ({ readonly type: 'ended'; readonly outcome: Outcome<PlacementProblem | null> } & Order);
 
 export type OrderEffect =
-  /** Answered by `ended`. */
+  /** Starts the ordered migration. Its result comes back as the input `ended`. */
   | { readonly type: 'migrate' }
   /** `attribute` notes which plan and operator asked for the migration. */
   | { readonly type: 'attribute' | 'cancel' | 'limit'; readonly migrationId: string };
 
-/** The effects and the report both refer to the order in the input. */
+/**
+ * The result of handling one input: the effects to perform, and the status report for the host that
+ * runs the plan.
+ */
 export interface OrderStep {
   readonly effects: readonly OrderEffect[];
   readonly report: MoveReport;
 }
 
-/** The number of reports kept for planners that repeat an order. */
+/**
+ * How many migration results are remembered, so that a repeated request gets the same answer
+ * instead of starting another migration.
+ */
 const REPORTS_MAX = 4_096;
 
 export class Orders {
   readonly #known: SourceKnowledge;
   /** The latest report of each attempt: first `moving`, then its result. */
   readonly #reports = new Map<string, MoveReport>();
-  /** By VM, the last order that was carried out for a running migration. */
+  /** For each VM that is migrating for a plan, the latest order received for that migration. */
   readonly #orders = new Map<string, OrderedMove>();
 
   constructor(known: SourceKnowledge) {
@@ -101,8 +111,9 @@ export class Orders {
   }
 
   /**
-   * Applies a repeated order to its running migration. The bandwidth is set only when the plan
-   * changes it, so that an operator's own `dwcp limit` is not overwritten.
+   * Updates a running migration when the plan repeats its order, which may cancel it or change its
+   * bandwidth. The bandwidth is set only when the plan changes it, so that an operator's own `dwcp
+   * limit` is not overwritten.
    */
   #steer(move: OrderedMove): readonly OrderEffect[] {
     const migrationId = this.#known.guest(move.vm)?.migrationId ?? null;
@@ -116,7 +127,10 @@ export class Orders {
     return [...effects, { type: 'limit', migrationId }];
   }
 
-  /** Reports on a migration that began before this order arrived; null if it should start now. */
+  /**
+   * The status of an ordered VM that is already migrating or has already arrived, for example after
+   * an agent restart. Null if the migration should start now.
+   */
   #earlier({ vm, to }: OrderedMove): MoveReport | null {
     const entry = this.#known.entry(vm);
     const guest = this.#known.guest(vm);

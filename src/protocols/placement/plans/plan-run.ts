@@ -13,7 +13,7 @@ import { isOpen, StepCheck } from './step-check.ts';
 
 export type PlanInput =
   | { readonly type: 'beat'; readonly nowUs: number; readonly cluster: Cluster }
-  /** The answer of a source to an order. */
+  /** A source host's status report on a migration that this plan asked it to run. */
   | { readonly type: 'report'; readonly vm: string; readonly report: MoveReport }
   | { readonly type: 'stop' };
 
@@ -56,7 +56,8 @@ const SOURCE_TIMEOUT_US = 60_000_000;
 /** The timeout for an unreachable destination. It is short, because another host can replace it. */
 const DESTINATION_TIMEOUT_US = 15_000_000;
 /**
- * How long to let the cluster settle: hosts report their load late, and an election takes a moment.
+ * How long to wait before retrying or giving up on a migration. Hosts report changes in their load
+ * with a delay, and a leader election takes a moment.
  */
 const SETTLE_US = 2_000_000;
 const RETRIES_MAX = 3;
@@ -225,7 +226,10 @@ export class PlanRun {
   }
 }
 
-/** Checks the state transition. The state lives in the plan, because the plan is what is stored. */
+/**
+ * Returns the plan in its new state, and asserts that the transition is allowed. The state is kept
+ * in the plan object itself, because that object is what gets stored.
+ */
 function entering(plan: Plan, state: Plan['state']): Plan {
   new Phases('a plan', PLAN_TRANSITIONS, plan.state).enter(state);
   return { ...plan, state };

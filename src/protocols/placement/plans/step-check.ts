@@ -18,7 +18,8 @@ export class StepCheck {
       plan.moves.filter(({ state }) => state === wanted);
     const options = { planId: plan.id, goal: plan.goal };
     this.#plan = plan;
-    // A migration's report is newer than the load that its hosts last reported.
+    // Treat the plan's finished migrations as done, even if the hosts' last load reports do not
+    // show them yet.
     this.#cluster = after(inState('moved'), cluster);
     this.#without = new Judge(this.#cluster, options);
     const underWay = [...openMoves(cluster), ...inState('moving')];

@@ -19,7 +19,9 @@ export interface Demand extends Way {
   durationMs(bytesPerSec: number): number | null;
 }
 
-/** The rest of an uplink is left to the VMs' own traffic. */
+/**
+ * The share of a host's uplink that migrations may use. The rest is left for the VMs' own traffic.
+ */
 const UPLINK_SHARE = 0.9;
 const DOWNTIME_MS = 300;
 /**

@@ -1,8 +1,11 @@
-/** Weighted max-min shares of one capacity (water filling), with a floor and a cap for each claim. */
+/**
+ * Divides a bandwidth among consumers by weighted max-min fairness (water filling). A `Claim` is
+ * one consumer, with a minimum and a maximum share.
+ */
 
 export interface Claim {
   readonly weight: number;
-  /** At most `cap`. */
+  /** The minimum share. It must not exceed `cap`, the maximum. */
   readonly floor: number;
   readonly cap: number;
 }
@@ -10,7 +13,10 @@ export interface Claim {
 /** The number of bisection steps: one for each bit of a double. */
 const HALVINGS = 64;
 
-/** One share for each claim. Floors that exceed the capacity together shrink in proportion. */
+/**
+ * Returns each consumer's share of `capacity`. If the minimum shares add up to more than the
+ * capacity, they are all scaled down in proportion.
+ */
 export function fairShares(capacity: number, claims: readonly Claim[]): readonly number[] {
   const at = (level: number): readonly number[] =>
     claims.map(({ weight, floor, cap }) => Math.min(cap, Math.max(floor, weight * level)));

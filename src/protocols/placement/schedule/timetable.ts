@@ -4,7 +4,10 @@ import { type Cluster, openMoves, type Way } from '../cluster.ts';
 import { type Demand, Demands } from './demands.ts';
 import { Traffic } from './traffic.ts';
 
-/** Times are infinite for a migration of unknown duration, and for those that wait for it. */
+/**
+ * One migration's place in the simulated schedule. Times are infinite if its duration is unknown,
+ * or if it waits for such a migration.
+ */
 interface Slot {
   readonly demand: Demand;
   startMs: number;
@@ -16,7 +19,8 @@ interface Slot {
 const NEVER = Number.POSITIVE_INFINITY;
 
 /**
- * Returns one estimate per migration. Those already in progress are assumed to have just started.
+ * Estimates the start and end of each migration in `ways`. Other migrations already in progress
+ * compete for bandwidth, and are assumed to have just started.
  */
 export function timetable(
   ways: readonly Way[],

@@ -41,8 +41,8 @@ export class Traffic {
   }
 
   /**
-   * The token bucket rate for a running migration; 0 is unlimited. The whole uplink is distributed,
-   * so that a link can run faster than its forecast.
+   * The bandwidth limit for a running migration, in bytes per second; 0 is unlimited. The source's
+   * whole uplink is divided among its migrations, so that a link can run faster than its forecast.
    */
   limit(demand: Demand): number {
     if (!Number.isFinite(demand.uplinkBytesPerSec)) return 0;
@@ -66,7 +66,10 @@ export class Traffic {
  */
 const FLOOR_SHARE_MIN = 0.05;
 
-/** A VM whose minimum rate exceeds its link's rate claims the whole link. */
+/**
+ * A migration's weight, minimum rate and maximum rate for sharing the uplink. The minimum is capped
+ * at the rate that the migration would get alone.
+ */
 function claimOf(demand: Demand): Claim {
   const cap = aloneBytesPerSec(demand);
   const floor = Math.min(cap, Math.max(demand.floorBytesPerSec, cap * FLOOR_SHARE_MIN));

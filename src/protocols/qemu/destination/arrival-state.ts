@@ -1,4 +1,7 @@
-/** What the parts of `Arrival` share: the phase, the open requests and the effects of the current step. */
+/**
+ * The state shared by the parts of `Arrival`, the state machine of a destination QEMU: its phase,
+ * its pending requests and the effects of the current step.
+ */
 import { Phases } from '../../phases.ts';
 import { ReturnPath } from '../return-path.ts';
 import {
@@ -16,7 +19,10 @@ export class ArrivalState {
   readonly options: ArrivalOptions;
   readonly phase: Phases<ArrivalPhase> = new Phases('arrival', ARRIVAL_TRANSITIONS, 'receiving');
   readonly returnPath: ReturnPath = new ReturnPath();
-  /** QEMU reports a finished load twice: on the return path, and by a QMP event. */
+  /**
+   * QEMU reports a finished load twice, and both are awaited: by a message on the migration return
+   * path (`saidLoaded`), and by a QMP event (`isCompleted`).
+   */
   saidLoaded = false;
   isCompleted = false;
   /**
@@ -28,7 +34,8 @@ export class ArrivalState {
   /** The migration has failed at some point, even if the phase has moved on since. */
   hasGivenUp = false;
   /**
-   * In `resumingEarly`: the progress of the `cont` command, and a failure that is not reported yet.
+   * For post-copy, where `cont` is sent before QEMU has loaded the VM: the progress of that
+   * command, and a failure that is held back until it is known whether the VM runs.
    */
   earlyCont: 'sent' | 'answered' | 'repeated' = 'sent';
   earlyFailure: Failure | null = null;
@@ -85,9 +92,9 @@ export class ArrivalState {
   }
 
   /**
-   * Fails the migration. Precondition: no QEMU here runs the VM or can start to. Nothing is
-   * discarded after the commit, so a failed resume frees the RAM itself, unless QEMU is still
-   * loading from the stream (`stillLoads`).
+   * Fails the migration. Call it only when no QEMU here runs the VM or can still start it. After
+   * the commit, the caller will not discard the incoming VM, so a failed resume frees the RAM here,
+   * unless QEMU is still loading from the stream (`stillLoads`).
    */
   giveUp(failure: Failure, stillLoads = false): void {
     const isFinal = this.isResumeAsked && !stillLoads;

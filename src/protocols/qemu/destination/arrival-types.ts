@@ -15,11 +15,14 @@ export type ArrivalPhase =
   | 'resumingEarly'
   /** The VM runs while its memory arrives. */
   | 'postcopy'
-  /** The post-copy stream broke before the VM ran. */
+  /** The post-copy stream broke before the VM ran, so QEMU is being killed. */
   | 'killing'
   /** No QEMU here will run the VM. */
   | 'failed'
-  /** The migration is over, but a replacement is still starting. */
+  /**
+   * The migration is over, but a replacement for a crashed QEMU is still starting and must be
+   * waited for.
+   */
   | 'closing'
   | 'closed';
 
@@ -48,8 +51,8 @@ export type Ending = 'arrivePaused' | 'suspend' | 'discard' | 'detach';
 export type Failure = DwcpError | string;
 
 /**
- * `isRepeatable` is the feeder's state at the time of the input: a new QEMU could still receive the
- * whole stream.
+ * In these inputs, `isRepeatable` is true if the migration stream could still be replayed in full
+ * to a replacement QEMU.
  */
 export type ArrivalInput =
   | Exclude<ProcessInput<ArrivalTag>, { readonly type: 'exited' }>
@@ -61,7 +64,10 @@ export type ArrivalInput =
       readonly event: Extract<ByteReceiveEvent, { readonly type: 'closed' | 'failed' }>;
       readonly isRepeatable: boolean;
     }
-  /** `droppedStream`: the feeder lost its connection to QEMU, which may still live. */
+  /**
+   * `droppedStream`: the socket that delivers the migration stream to QEMU closed, but QEMU may
+   * still be alive.
+   */
   | { readonly type: 'exited' | 'droppedStream'; readonly isRepeatable: boolean }
   | {
       readonly type: 'relaunched';
@@ -76,11 +82,14 @@ export type ArrivalEffect =
   | { readonly type: 'revoke' }
   /** Kills the current QEMU and starts another. Answered by `relaunched`. */
   | { readonly type: 'relaunch' }
-  /** Directs the stream to the new QEMU, and listens to it. Answered by `reconnected`. */
+  /**
+   * Directs the migration stream to the replacement QEMU, and subscribes to its events. Answered by
+   * `reconnected`.
+   */
   | { readonly type: 'reconnect' }
   /** Records that the migration is over and the VM belongs to this host. Answered by `settled`. */
   | { readonly type: 'settle' }
-  /** Causes `exited` if the process is gone. */
+  /** Checks whether QEMU is still alive. If not, the input `exited` follows. */
   | { readonly type: 'checkAlive' }
   /** Saves the digests of the received pages, because a running guest changes its memory. */
   | { readonly type: 'keepDigests' }
@@ -93,6 +102,9 @@ export type AnyArrivalEffect = ArrivalEffect | ProcessEffect<ArrivalTag>;
 
 export interface ArrivalOptions {
   readonly isDirect: boolean;
-  /** The pages are in RAM that outlives QEMU. */
+  /**
+   * The received pages are in RAM that outlives the QEMU process, so a replacement QEMU can reuse
+   * them.
+   */
   readonly keepsPages: boolean;
 }

@@ -103,7 +103,8 @@ function streamEnded(
 ): void {
   const error = event.type === 'failed' ? event.error : null;
   if (error?.code === 'ERR_DWCP_PEER_UNREACHABLE') return fail(state, error);
-  // A dying QEMU's stream ends before its exit is noticed.
+  // Treat the end of the stream as QEMU's death and start a replacement, because a dying QEMU
+  // closes its stream before its exit is noticed.
   if (state.options.isDirect && mayReplace(state, isRepeatable)) return replace(state);
   if (error !== null) return fail(state, `failed (${error.message})`);
   if (!state.saidLoaded) fail(state, 'closed the stream before the VM was loaded');

@@ -40,8 +40,8 @@ export function chooseDestinationPath(
       reason: `${reason}, and the destination has no free memory to buffer pages`,
     };
   }
-  // A source without a digest key identifies its last pages by CRC, which cannot prove that they
-  // have arrived.
+  // A source without a digest key runs an older release. It identifies its final pages by CRC,
+  // which cannot prove that they have arrived, so its pages must stay inside QEMU's stream.
   if (!wishes.hasDigestKey) {
     return { kind: 'whole', reason: `${reason}, and the source's release cannot stage pages` };
   }

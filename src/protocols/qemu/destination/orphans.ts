@@ -2,8 +2,9 @@
 import type { RunDirectory } from '../../../ports/qemu/launch.ts';
 
 /**
- * `keep` holds the QMP sockets of the VMs that the agent has a record of. A protected VM without a
- * record is left to its operator.
+ * Whether a QEMU found at agent start should be killed. It is spared if its QMP socket is in
+ * `keep`, the VMs that the agent has a record of. It is also spared if it was ever a managed VM
+ * (`isProtected`), and is then left to its operator.
  */
 export function isOrphan(
   { socketPath, isProtected }: Omit<RunDirectory, 'destroy'>,

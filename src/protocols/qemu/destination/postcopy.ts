@@ -36,7 +36,10 @@ export function runsEarly(state: ArrivalState): void {
   else if (state.earlyFailure !== null) state.report(state.earlyFailure);
 }
 
-/** Delays reporting a failure until it is known whether the VM runs. */
+/**
+ * Handles a failure in post-copy after QEMU was told to run the VM. The VM may still start from
+ * device state that has already arrived, so the report waits until that is known.
+ */
 export function brokeEarly(state: ArrivalState, failure: Failure): void {
   if (state.earlyFailure !== null) return;
   state.earlyFailure = failure;
@@ -44,19 +47,21 @@ export function brokeEarly(state: ArrivalState, failure: Failure): void {
 }
 
 /**
- * Kills QEMU before reporting that the VM does not run, because QEMU still remembers the `cont` and
- * could start it.
+ * Called when the post-copy stream broke and the VM did not start in time. Kills QEMU before
+ * reporting the failure, because QEMU still remembers the `cont` command and could start the VM
+ * later.
  */
 export function lastChancePassed(state: ArrivalState): void {
-  // A QEMU that has all memory needs no stream.
+  // Do not kill a QEMU that has already loaded all memory: it can run the VM without the stream.
   if (!state.phase.is('resumingEarly') || state.isCompleted) return;
   state.phase.enter('killing');
   state.emit({ type: 'kill', tag: 'kill' });
 }
 
 /**
- * Forwards the withheld "loaded" message. The VM can no longer return to its source, so the source
- * QEMU may finish.
+ * Forwards the destination QEMU's "VM loaded" message, which was withheld until the commit, to the
+ * source QEMU. The VM can no longer return to its source, so the source QEMU may now finish its
+ * migration.
  */
 export function passLoaded(state: ArrivalState): void {
   const withheld = state.returnPath.letGo();

@@ -8,8 +8,9 @@ import type { Failure } from './arrival-types.ts';
 import { resume } from './resume.ts';
 
 /**
- * The retry limits. Feeding a new QEMU means loading all memory again; one that reuses the RAM
- * costs only its start.
+ * How often a crashed destination QEMU is replaced. The limit is low if each new QEMU must load all
+ * memory again (`fed`), and higher if it reuses the RAM and costs only a process start
+ * (`onKeptRam`).
  */
 const REPLACEMENTS_MAX = { fed: 3, onKeptRam: 16 };
 
@@ -20,7 +21,8 @@ const REPLACEMENTS_MAX = { fed: 3, onKeptRam: 16 };
 export function mayReplace(state: ArrivalState, isRepeatable: boolean): boolean {
   const { isDirect, keepsPages } = state.options;
   if (!state.phase.is('receiving', 'replacing') || !isRepeatable) return false;
-  // After `load` the source has sent its device state, even if that is still in flight.
+  // On the direct path, replacing is possible only before the `load` request. By then the source
+  // has sent the device state, even if it has not arrived yet.
   return !isDirect || (keepsPages && state.load === 'unasked');
 }
 

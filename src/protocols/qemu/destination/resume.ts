@@ -16,12 +16,14 @@ export function resume(state: ArrivalState): void {
     state.answerResume(GONE);
     return state.close();
   }
-  // In post-copy the commit does not wait for QEMU. The replacement is resumed once it has started.
+  // In post-copy the commit can happen while a crashed QEMU is being replaced. The new QEMU is then
+  // resumed once it has started.
   if (state.phase.is('replacing')) return;
   // QEMU remembers an early `cont`, and runs once the device state has arrived.
   state.phase.enter(state.phase.is('loaded') ? 'resuming' : 'resumingEarly');
   state.emit(execute('cont', 'cont'));
-  // Only post-copy resumes before `load`. Its source waits for "loaded" even if QEMU has finished by pre-copy.
+  // A resume before the `load` request means post-copy. The source QEMU then waits for the withheld
+  // "VM loaded" message, even if it managed to finish by pre-copy, so forward that message now.
   if (state.phase.is('resuming') && state.load === 'unasked') passLoaded(state);
 }
 
@@ -53,7 +55,11 @@ function runs(state: ArrivalState): void {
   state.emit({ type: 'settle' });
 }
 
-/** Reports the resume as successful even if recording it failed, because the VM runs either way. */
+/**
+ * Called after the attempt to record in the run directory that the migration is over. Announces the
+ * VM on the network, and reports the resume as successful even if the record failed, because the VM
+ * runs either way.
+ */
 export function settled(state: ArrivalState, outcome: Outcome<unknown>): void {
   if (!outcome.ok) state.emit({ type: 'reportFailure', failure: outcome.error });
   state.emit(execute('announce', 'announce-self', ANNOUNCE));

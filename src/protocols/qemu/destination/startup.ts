@@ -19,7 +19,10 @@ export type StartupPhase =
   | 'clearing'
   | 'launching'
   | 'configuring'
-  /** QEMU 9.1 and later can outlive a broken stream, and so keep the RAM that has arrived. */
+  /**
+   * Asking QEMU to listen with `exit-on-error` off. From 9.1 on, it then survives a broken stream
+   * and keeps the RAM that has arrived.
+   */
   | 'listeningToOutlive'
   | 'listening'
   | 'connectingNetworks'
@@ -56,7 +59,7 @@ type Launched = PathAbilities & Pick<LaunchedQemu, 'streamPath'>;
 export type StartupInput =
   | { readonly type: 'start' }
   | { readonly type: 'launched'; readonly outcome: Outcome<Launched> }
-  /** Answers every other request. */
+  /** The outcome of any effect other than `launch`. */
   | { readonly type: 'answer'; readonly outcome: Outcome<unknown> };
 
 export type StartupEffect =

@@ -11,7 +11,8 @@ import { BLOCK_BYTES } from './terms.ts';
 const PREFIX = 'dwcp-';
 const HOME = `${PREFIX}home-`;
 /**
- * Limits a bitmap to 8 MiB of QEMU's memory. That gives one bit per block for disks up to 256 GiB.
+ * Limits a dirty bitmap to 8 MiB of QEMU's memory. That gives one bit per 4 KiB block for disks up
+ * to 256 GiB; larger disks get a coarser bitmap.
  */
 const BITS_MAX = 2 ** 26;
 
@@ -37,15 +38,19 @@ export function exportName(disk: string): string {
 }
 
 /**
- * QEMU refuses `loadvm` on a disk that has any bitmap, and gives no warning in time to remove it.
- * So a format with internal snapshots gets no home bitmap, and a migration back compares hashes (a
- * survey) instead. That also detects what a `loadvm` changed.
+ * Whether a disk of this format gets a home bitmap, which records all writes since the VM arrived
+ * so that a migration back sends only those. Formats with internal snapshots get none, because QEMU
+ * refuses `loadvm` on a disk that has any bitmap. For those, a migration back compares block hashes
+ * instead, which also detects what a `loadvm` changed.
  */
 export function mayHaveHomeBitmap(format: string): boolean {
   return format === 'raw';
 }
 
-/** The epoch of the node's home bitmap. Null when that bitmap is missing or may lack writes. */
+/**
+ * The ownership epoch since which the disk's home bitmap (all writes since the VM arrived on this
+ * host) has been recording. Null if that bitmap is missing or may lack writes.
+ */
 export function recordedEpochOf(node: BlockNode, disk: string): number | null {
   for (const { name, isRecording } of node.bitmaps) {
     const epoch = Number.parseInt(name.slice(HOME.length), 10);

@@ -14,7 +14,7 @@ export interface NodeImage {
   readonly file: string;
   readonly format: string;
   readonly sizeBytes: number;
-  /** 0 for a device. */
+  /** The space that the image occupies on its file system; 0 for a block device. */
   readonly usedBytes: number;
   readonly clusterBytes: number | null;
   readonly isEncrypted: boolean;
@@ -30,7 +30,7 @@ export interface NodeBitmap {
   readonly isRecording: boolean;
 }
 
-/** `answer` is that of `query-named-block-nodes`. */
+/** Parses QEMU's reply to `query-named-block-nodes`. */
 export function nodesIn(answer: unknown): readonly BlockNode[] {
   return listOf(answer).map((node) => ({
     name: textOf(node['node-name']),
@@ -52,7 +52,7 @@ export function removedNode(name: string): DwcpError {
   return new DwcpError('ERR_DWCP_GUEST_STATE', what, { hint: 'Migrate the VM again.' });
 }
 
-/** `answer` is that of `query-block-exports`. */
+/** The export ids in QEMU's reply to `query-block-exports`. */
 export function exportsIn(answer: unknown): readonly string[] {
   return listOf(answer).map(({ id }) => textOf(id));
 }

@@ -15,7 +15,7 @@ import { type BlockNode, exportsIn, nodeIn, removedNode } from './block-nodes.ts
 import { notCopied, whatCopyLoses } from './selection.ts';
 
 export type CopyTask =
-  /** Sends every block that the target lacks, and waits for the acknowledgement. */
+  /** Sends every block that the destination's image lacks, and waits for the acknowledgement. */
   | 'firstPass'
   /** Sends the blocks dirtied since the previous pass began, and waits for the acknowledgement. */
   | 'pass'
@@ -60,7 +60,10 @@ const TRANSITIONS: Transitions<Phase> = {
   ended: [],
 };
 
-/** One tag is enough, because a copy has at most one request pending. */
+/**
+ * The tag that matches an answer to its request. One is enough, because a disk copy has at most one
+ * request pending.
+ */
 export type CopyTag = 'copy';
 export type CopyInput =
   | { readonly type: 'begin'; readonly task: CopyTask }
@@ -80,7 +83,10 @@ export interface CopyOptions extends OutgoingDisk {
   readonly namesPages: () => boolean;
 }
 
-/** The poll needs no delay: QEMU's main loop makes progress during each query. */
+/**
+ * How often to ask QEMU whether an NBD export has been removed before giving up. There is no delay
+ * between polls, because QEMU's main loop makes progress during each query.
+ */
 const DELETION_POLLS_MAX = 1_000;
 const AGAIN = { hint: 'Migrate the VM again.' };
 
@@ -90,7 +96,9 @@ export class DiskCopy implements Machine<CopyInput | ProcessInput<CopyTag>, Effe
   readonly #options: CopyOptions;
   readonly #phases = new Phases<Phase>('the copy of a disk', TRANSITIONS, 'idle');
   #task: CopyTask | null = null;
-  /** The number of the pass bitmap that records. */
+  /**
+   * The number of the dirty bitmap that is recording writes now. Each copy pass starts a new one.
+   */
   #pass = 0;
   #wanted: WantedBlocks = { kind: 'different' };
   #deletionPolls = 0;
@@ -164,15 +172,19 @@ export class DiskCopy implements Machine<CopyInput | ProcessInput<CopyTag>, Effe
     return [{ type: 'awaitSurvey' }];
   }
 
-  /** Recording must begin before the first block is read. */
+  /**
+   * Adds the dirty bitmap for the first pass. It must record before any block is read, or a write
+   * during the pass could be missed.
+   */
   #addBitmap(): Effects {
     const bitmap = newBitmap(this.#options.disk, passBitmap(this.#pass));
     return this.#ask('addingBitmap', 'block-dirty-bitmap-add', bitmap);
   }
 
   /**
-   * Starts from the home bitmap, because the target lacks exactly the writes since the VM arrived
-   * here.
+   * For a migration back to the VM's previous host: marks as dirty every block written since the VM
+   * arrived here, as recorded in the home bitmap. The image left on that host lacks exactly those
+   * writes.
    */
   #mergeHomeBitmap(): Effects {
     const { disk, epoch } = this.#options;
@@ -204,7 +216,10 @@ export class DiskCopy implements Machine<CopyInput | ProcessInput<CopyTag>, Effe
     return isClean ? this.#passEnded() : this.#rotateBitmaps();
   }
 
-  /** One transaction, so that no write falls between the two bitmaps. */
+  /**
+   * Starts a new dirty bitmap and stops the current one, whose blocks are copied next. Both happen
+   * in one transaction, so that no write falls between the two bitmaps.
+   */
   #rotateBitmaps(): Effects {
     const { disk } = this.#options;
     const full = { node: disk.nodeName, name: passBitmap(this.#pass) };
@@ -226,7 +241,10 @@ export class DiskCopy implements Machine<CopyInput | ProcessInput<CopyTag>, Effe
     return this.#ask('exporting', 'block-export-add', args);
   }
 
-  /** A bitmap cannot be removed while its export is still there. */
+  /**
+   * Polls until QEMU has removed the NBD export, because the dirty bitmap that it uses cannot be
+   * removed before that.
+   */
   #pollDeletion(): Effects {
     this.#deletionPolls += 1;
     if (this.#deletionPolls <= DELETION_POLLS_MAX) {
@@ -245,8 +263,8 @@ export class DiskCopy implements Machine<CopyInput | ProcessInput<CopyTag>, Effe
   }
 
   /**
-   * The last pass does not wait for its acknowledgement, so that its blocks travel while QEMU
-   * writes the device state.
+   * Ends a pass over the disk by waiting for the destination's acknowledgement. The last pass skips
+   * that wait, so that its blocks travel while QEMU writes the device state.
    */
   #passEnded(): Effects {
     return this.#task === 'lastPass'

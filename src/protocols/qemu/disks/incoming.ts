@@ -37,13 +37,19 @@ const TRANSITIONS: Transitions<Phase> = {
 /** Whether the VM resumes or stays paused after the commit. */
 export type Takeover = 'resume' | 'arrivePaused';
 
-/** A request whose outcome comes back as `done`. */
+/**
+ * An operation that the state machine asks its caller to run. The outcome comes back as the input
+ * `done`.
+ */
 export type IncomingTask =
   | 'survey'
   | 'flush'
   | 'closeImages'
   | 'loadMemory'
-  /** A failure is harmless: without a home bitmap, a migration back compares hashes instead. */
+  /**
+   * Adds dirty bitmaps that record all writes on this host, so that a migration back sends only
+   * those. A failure is harmless: a migration back then compares block hashes instead.
+   */
   | 'addHomeBitmaps'
   | 'settleRecords'
   | 'discardMemory';
@@ -59,7 +65,10 @@ export type IncomingEffect =
   | { readonly type: 'run'; readonly task: IncomingTask }
   | { readonly type: 'scheduleFlush'; readonly afterMs: number }
   | { readonly type: 'keepForRetry' }
-  /** Delegates to the incoming memory, whose result goes straight to the caller. */
+  /**
+   * Resumes the VM or leaves it paused, by passing the request to the state machine that receives
+   * the VM's RAM. That machine answers the caller directly.
+   */
   | { readonly type: 'takeOver'; readonly takeover: Takeover }
   | { readonly type: 'notArrived'; readonly outcome: Outcome<Guest> }
   | { readonly type: 'failure'; readonly error: DwcpError }
@@ -67,7 +76,10 @@ export type IncomingEffect =
 
 type Effects = readonly IncomingEffect[];
 
-/** Regular flushes keep the last flush short, which counts as downtime. */
+/**
+ * Flush the disk images regularly while receiving. This keeps the final flush short, during which
+ * the VM is paused.
+ */
 const SCHEDULE_FLUSH: IncomingEffect = { type: 'scheduleFlush', afterMs: 250 };
 
 export class IncomingDisks implements Machine<IncomingInput, IncomingEffect> {
@@ -134,15 +146,17 @@ export class IncomingDisks implements Machine<IncomingInput, IncomingEffect> {
     if (!outcome.ok && task !== 'addHomeBitmaps') {
       return this.#enter('ended', [{ type: 'loaded', outcome }]);
     }
-    // The home bitmaps must record before the guest runs.
+    // Once QEMU has loaded the VM, add the dirty bitmaps that speed up a later migration back. They
+    // must exist before the guest runs, or they would miss writes.
     if (task === 'loadMemory') return this.#run('addHomeBitmaps');
     if (this.#awaits('loadMemory', 'addHomeBitmaps', 'closeImages')) return [];
     return this.#enter('loaded', [{ type: 'loaded', outcome: succeeded(undefined) }]);
   }
 
   /**
-   * Marks the images as `here` before the guest can write, because a later migration may overwrite
-   * an `arriving` image.
+   * Hands the disk images over to the VM after the commit. Their records are first changed from
+   * `arriving` to `here`, before the guest can write, because a later migration may overwrite an
+   * image that is still marked `arriving`.
    */
   #arrive(takeover: Takeover): Effects {
     if (!this.#phases.is('loaded', 'arrived')) {
@@ -154,7 +168,10 @@ export class IncomingDisks implements Machine<IncomingInput, IncomingEffect> {
     return this.#enter('settling', this.#run('settleRecords'));
   }
 
-  /** A second request shares the answer of the first. */
+  /**
+   * Closes the disk images and kills the destination QEMU. A second request meanwhile gets the same
+   * answer as the first.
+   */
   #discard(): Effects {
     if (this.#phases.is('discarding')) return [];
     const cancelled: Effects = this.#phases.is('loading')
@@ -164,8 +181,9 @@ export class IncomingDisks implements Machine<IncomingInput, IncomingEffect> {
   }
 
   /**
-   * Keeps an image for a retry only after it is closed, because its record stores the time of the
-   * last write.
+   * Finishes a discard once the images are closed and QEMU is gone. Only then are the partly copied
+   * images recorded for reuse by a retry, because that record stores each image's final
+   * modification time.
    */
   #discardGoesOn(task: IncomingTask, outcome: Outcome<unknown>): Effects {
     if (task === 'discardMemory')

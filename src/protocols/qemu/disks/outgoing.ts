@@ -33,7 +33,10 @@ type Phase =
   | 'cleaning'
   | 'aborted';
 
-/** The work can fail, or be aborted, in each of its phases. */
+/**
+ * The phases that follow a failure (`ended`) or an abort (`revoking`). Every phase of the copy can
+ * lead to them.
+ */
 const ENDS = ['ended', 'revoking'] as const;
 const TRANSITIONS: Transitions<Phase> = {
   opened: ['cueing', 'copyingWhole', ...ENDS],
@@ -74,14 +77,17 @@ export type OutgoingEffect =
       readonly tag: OutgoingTag;
     }
   | { readonly type: 'startNaming' | 'stopNaming' | 'closeTransfers' }
-  /** Answers a round or `stopAndCopy` with the memory's report. */
+  /** Answers a `round` or `stopAndCopy` request with the statistics of the RAM transfer. */
   | { readonly type: 'report'; readonly outcome: Outcome<RoundReport> }
   | { readonly type: 'fenced' | 'aborted'; readonly outcome: Outcome<void> };
 
 type Input = OutgoingInput | ProcessInput<OutgoingTag>;
 type Effects = readonly (OutgoingEffect | ProcessEffect<OutgoingTag>)[];
 
-/** QEMU's event normally comes first. The poll covers one that was lost with its connection. */
+/**
+ * How often to ask whether QEMU is ready for the switchover. QEMU normally says so with an event
+ * first; polling covers an event that was lost with the QMP connection.
+ */
 const POLL_MS = 100;
 const POLL = execute<OutgoingTag>('poll', 'query-migrate');
 
@@ -90,15 +96,15 @@ export class OutgoingDisks implements Machine<Input, Effects[number]> {
   areDisksWhole = false;
   readonly #phases = new Phases<Phase>('the source of disks', TRANSITIONS, 'opened');
   readonly #isSurveyed: boolean;
-  /** The effect that answers the pending request. */
+  /** The type of effect that will answer the caller's pending request; null if none is pending. */
   #owed: 'report' | 'fenced' | null = null;
   #memoryReport: RoundReport | null = null;
   #arePassesLanded = false;
   #abortOutcome: Outcome<void> = succeeded(undefined);
 
   /**
-   * `isSurveyed`: the destination hashes at least one existing target image, and waits for our cue
-   * to start.
+   * `isSurveyed` is true if the destination will hash an existing image so that equal blocks can be
+   * skipped. It then waits for a start signal (the cue) from this host.
    */
   constructor(isSurveyed: boolean) {
     this.#isSurveyed = isSurveyed;
@@ -116,8 +122,8 @@ export class OutgoingDisks implements Machine<Input, Effects[number]> {
         return this.#enter('cueing', { type: 'sendCue', tag: 'work' });
       case 'stopAndCopy':
         this.#owed = 'report';
-        // Stop sending pages as hashes, because an unresolved hash would add a round trip to the
-        // downtime.
+        // Stop sending memory pages as hashes of equal disk blocks. A hash that the destination
+        // cannot resolve would add a round trip to the downtime.
         return this.#enter('pausing', { type: 'stopNaming' }, memory('stopAndCopy'));
       case 'fence':
         this.#owed = 'fenced';
@@ -187,7 +193,9 @@ export class OutgoingDisks implements Machine<Input, Effects[number]> {
   }
 
   /**
-   * In `pre-switchover`, QEMU has drained its disks, still owns them, and refuses to resume the VM.
+   * Handles a `query-migrate` reply, and starts the last disk pass once QEMU is in
+   * `pre-switchover`. In that state QEMU has drained its disks, still owns them, and refuses to
+   * resume the VM.
    */
   #polled(answer: unknown): Effects {
     const info = migrationInfo(answer);
@@ -225,8 +233,9 @@ export class OutgoingDisks implements Machine<Input, Effects[number]> {
   }
 
   /**
-   * Removes the images' stale marks before the VM resumes. A second request shares the answer of
-   * the first.
+   * Aborts the migration. The source's disk images may already be marked as out of date, so those
+   * marks are removed before the VM resumes. A second request meanwhile gets the same answer as the
+   * first.
    */
   #abort(): Effects {
     if (this.#phases.is('aborted')) return [{ type: 'aborted', outcome: succeeded(undefined) }];
@@ -242,7 +251,8 @@ export class OutgoingDisks implements Machine<Input, Effects[number]> {
 
   #abortGoesOn(outcome: Outcome<unknown>): Effects {
     if (this.#phases.is('revoking')) {
-      // The VM resumes even if its images stay marked.
+      // Resume the VM even if its images could not be marked as current again. The error is
+      // reported at the end.
       this.#abortOutcome = outcome.ok ? succeeded(undefined) : outcome;
       return this.#enter('resuming', { type: 'memory', tag: 'abort', request: 'abort' });
     }
@@ -250,7 +260,7 @@ export class OutgoingDisks implements Machine<Input, Effects[number]> {
       if (!outcome.ok) return this.#enter('ended', { type: 'aborted', outcome });
       return this.#enter('cleaning', { type: 'cleanUp', tag: 'abort' });
     }
-    // A server that did not stop is harmless: the VM runs, and the next migration cleans up.
+    // Ignore a failure to stop the NBD server: the VM runs, and the next migration cleans up.
     const answer = { type: 'aborted', outcome: this.#abortOutcome } as const;
     return this.#enter(answer.outcome.ok ? 'aborted' : 'ended', answer);
   }

@@ -1,7 +1,7 @@
 /**
- * Prepares the destination of a migration with disks: reserves (claims) the target images, opens
- * them, starts the destination QEMU on them, and begins to receive. After a failure it undoes those
- * steps and leaves nothing behind.
+ * Prepares the destination of a migration with disks: reserves an image for each disk, opens the
+ * images, starts the destination QEMU on them, and begins to receive. After a failure it undoes
+ * those steps and leaves nothing behind.
  */
 import { type DwcpError, failed, type Outcome, succeeded } from '../../../util/errors.ts';
 import { Phases, type Transitions } from '../../phases.ts';
@@ -38,10 +38,16 @@ const TRANSITIONS: Transitions<Phase> = {
 export type PreparationInput = Outcome<unknown>;
 
 export type PreparationEffect =
-  /** `claim` chooses and claims in one step, so that no other migration takes the same target in between. */
+  /**
+   * `claim` chooses the destination images and reserves them in one step, so that no other
+   * migration can take the same image in between.
+   */
   | { readonly type: 'sample' | 'claim' | 'launch' | 'connect' }
   | { readonly type: 'open'; readonly disk: number }
-  /** Each undoes as much as was done, which may be nothing. */
+  /**
+   * The rollback steps: close the images, kill the destination QEMU, and release the images'
+   * reservations. Each may have nothing to undo.
+   */
   | { readonly type: 'close' | 'discard' | 'unclaim' }
   | { readonly type: 'finish'; readonly outcome: Outcome<void> };
 
@@ -79,8 +85,8 @@ export class DiskPreparation implements Machine<PreparationInput, PreparationEff
   }
 
   /**
-   * Undoes one step. A target is unclaimed only after it is closed, and a failing step does not
-   * stop the later ones.
+   * Runs the next rollback step. The order is: close the destination images, kill the destination
+   * QEMU, then release the images' reservations. A failed step does not stop the rest.
    */
   #undo(error: DwcpError): readonly PreparationEffect[] {
     if (this.#phases.is('closing')) return this.#enter('discarding', { type: 'discard' });

@@ -1,9 +1,10 @@
 /**
- * The state changes of an image's record, each a list of steps that are applied in order. A record
- * is made durable before its image is written or left behind, so an agent may die between any two
- * steps.
+ * The state changes of a disk image's record, each a list of steps that are applied in order. A
+ * record is made durable before its image is written or left behind, so an agent may die between
+ * any two steps.
  *
- * - `claim` marks a target as `arriving`. After a failure, `unclaim` or `keepForRetry` follows.
+ * - `claim` reserves an image for an incoming disk by marking it `arriving`. After a failure,
+ *   `unclaim` or `keepForRetry` follows.
  * - `settle` marks an image as `here` when the VM runs with it, also after an aborted migration.
  * - `depart` marks it as `left` when the VM migrates away.
  */
@@ -18,7 +19,10 @@ import type { CopiedDisk } from '../../../ports/qemu/disk-terms.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { isReadOnly } from './terms.ts';
 
-/** `epoch` is the one under which the VM runs at the destination. */
+/**
+ * Identifies a migration in an image's record. `epoch` is the ownership epoch that the VM gets at
+ * the destination.
+ */
 export type MigrationName = Pick<ImageRecord, 'vm' | 'migrationId' | 'epoch'>;
 
 export type ImageChange =
@@ -30,8 +34,8 @@ export type ImageChange =
 type Changes = readonly ImageChange[];
 
 /**
- * Reserves a target. The record is written before the first block, because from then on the image
- * is inconsistent.
+ * Reserves an image for an incoming disk, creating the file if needed. The image is recorded as
+ * incomplete before the first block is written, because from then on it is inconsistent.
  */
 export function claim(target: Target, migration: MigrationName, files: ImageFacts): Changes {
   const { disk, file, holds } = target;
@@ -47,12 +51,16 @@ export function claim(target: Target, migration: MigrationName, files: ImageFact
   return [...emptied, { type: 'resizeFile', file, sizeBytes: disk.sizeBytes }];
 }
 
-/** Undoes the claim of a migration that failed before any block arrived. */
+/**
+ * Releases the image reserved for a migration that failed before any block arrived: restores its
+ * previous record, or deletes it if it was new.
+ */
 export function unclaim({ file, holds, record }: Target, files: ImageFacts): Changes {
   if (holds === 'medium') return [];
   const forgotten: ImageChange = { type: 'removeRecord', file };
   if (holds !== 'zeros') return [record === null ? forgotten : { type: 'writeRecord', record }];
-  // A device may have a new header already, so its record has to stay.
+  // Delete a newly created file and its record. A block device keeps its record as incomplete,
+  // because a new image header may already have been written to it.
   return files.isDevice(file) ? [] : [forgotten, { type: 'removeFile', file }];
 }
 
@@ -71,15 +79,18 @@ export function settle(
 ): Changes {
   const unsettled = records.about(used, vm).filter(({ state }) => state !== 'here');
   return unsettled.map((record) => {
-    // A read-only copy is never marked as `left`, so store its modification time now, to detect
-    // later writes.
+    // For a read-only image, store the modification time now, so that a later migration can tell
+    // whether the file was changed. Writable images get that time when the VM migrates away.
     const isTimed = record.isReadOnly === true && files.identityOf(record.file) !== null;
     const writtenMs = isTimed ? files.writtenMs(record.file) : record.writtenMs;
     return { type: 'writeRecord', record: { ...record, state: 'here', writtenMs } };
   });
 }
 
-/** Marks the images of a frozen source stale. The marks must be durable before the destination may commit. */
+/**
+ * Marks the source's writable images as out of date, once the VM is frozen for switchover. The
+ * marks must be durable before the destination may commit.
+ */
 export function depart(
   disks: readonly CopiedDisk[],
   migration: MigrationName,

@@ -67,7 +67,10 @@ export function selectDisks(
   return { copied, shared };
 }
 
-/** The files of a disk that the destination may already have. */
+/**
+ * The files to fingerprint because the destination may already have them: a read-only image itself,
+ * and the disk's backing files.
+ */
 export function filesToSample(selected: SelectedDisk): readonly string[] {
   const { isReadOnly, file } = selected.medium;
   return [...(isReadOnly ? [file] : []), ...basesOf(selected).map((base) => base.file)];

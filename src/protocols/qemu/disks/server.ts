@@ -4,7 +4,11 @@ import { ask, type Dialogue } from '../dialogue.ts';
 import { isOurs, isPassBitmap } from './bitmaps.ts';
 import { exportsIn, nodesIn } from './block-nodes.ts';
 
-/** Fails while another program has an export. `isLeftOver`: dwcp's server of an earlier migration still runs. */
+/**
+ * Starts QEMU's NBD server on the socket `path`. Fails while another program has an export.
+ * `isLeftOver` says that dwcp's server from an earlier migration still runs and must be stopped
+ * first.
+ */
 export function* startServer(path: string, isLeftOver: boolean): Dialogue<void> {
   const other = exportsIn(yield* ask('query-block-exports')).find((id) => !isOurs(id));
   if (other !== undefined) {
@@ -17,7 +21,10 @@ export function* startServer(path: string, isLeftOver: boolean): Dialogue<void> 
   yield* ask('nbd-server-start', { addr: { type: 'unix', data: { path } } });
 }
 
-/** Removes dwcp's server, if it runs, and the pass bitmaps of all disks. Home bitmaps and another program's server stay. */
+/**
+ * Cleans up after a disk copy: stops dwcp's NBD server, if it runs, and removes the temporary dirty
+ * bitmaps. Another program's server stays, as do the bitmaps kept for a migration back.
+ */
 export function* removeLeftovers(isServing: boolean): Dialogue<void> {
   if (isServing) yield* ask('nbd-server-stop');
   for (const { name: node, bitmaps } of nodesIn(yield* ask('query-named-block-nodes'))) {
@@ -27,7 +34,10 @@ export function* removeLeftovers(isServing: boolean): Dialogue<void> {
   }
 }
 
-/** Sends no command if dwcp runs no server in this QEMU. */
+/**
+ * Stops dwcp's NBD server and removes its temporary dirty bitmaps. Does nothing if no such server
+ * runs.
+ */
 export function* stopServer(isServing: boolean): Dialogue<void> {
   if (isServing) yield* removeLeftovers(true);
 }

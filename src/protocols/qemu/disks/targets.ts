@@ -1,6 +1,6 @@
 /**
- * Chooses the target images for an incoming VM's disks. All refusals happen here, before anything
- * is changed.
+ * Chooses the images on this host (targets) that will receive an incoming VM's disks. All refusals
+ * happen here, before anything is changed.
  */
 import type {
   FoundImage,
@@ -44,7 +44,10 @@ export function proveShared({ file, inode }: SharedDisk, files: ImageFacts): voi
   });
 }
 
-/** The source's paths under which this host may have parts of the disk. */
+/**
+ * The paths to check on this host for identical files that need not be copied: the source's path of
+ * a read-only image, and those of the disk's backing files.
+ */
 export function filesToLookFor(disk: CopiedDisk): readonly string[] {
   const medium = isReadOnly(disk) && disk.target === null ? [disk.file] : [];
   return [...medium, ...disk.bases.map(({ file }) => file)];
@@ -55,14 +58,18 @@ export function lookFor(
   found: ImageFingerprints,
   records: RecordedImages,
 ): IncomingDisk {
-  // An image with a record may be overwritten by a later migration, so it is never used as a base.
+  // A local file can be reused if its fingerprint matches and dwcp has no record of it. An image
+  // with a record came from a migration, and a later migration may overwrite it.
   const isHere = ({ file, likeness }: Pick<CopiedDisk, 'file' | 'likeness'>): boolean =>
     found.get(file) === likeness && records.about([file]).length === 0;
   const hasMedium = disk.target === null && isHere(disk);
   return { disk, base: disk.bases.find(isHere) ?? null, hasMedium };
 }
 
-/** Throws `ERR_DWCP_LOCAL_DISK` or `ERR_DWCP_NO_ROOM`. */
+/**
+ * Chooses the image that will receive each disk. Throws `ERR_DWCP_LOCAL_DISK` if a path is
+ * unsuitable, or `ERR_DWCP_NO_ROOM` if space is short.
+ */
 export function chooseTargets(disks: readonly IncomingDisk[], arrival: Arrival): readonly Target[] {
   const { files } = arrival;
   const targets = disks.map((incoming) => chooseTarget(incoming, arrival));
@@ -76,16 +83,22 @@ export function chooseTargets(disks: readonly IncomingDisk[], arrival: Arrival):
   return targets;
 }
 
-/** The offer sent to the source for an opened target: its path, and what it already contains. */
+/**
+ * Describes an opened destination image to the source: its path, what it already contains, and
+ * whether this host will read it in full before the copy.
+ */
 export function offerOf(
   target: Target,
   image: { readonly backingFiles: readonly string[]; readonly secret: string },
   isCompared: boolean,
 ): DiskOffer {
-  // An overlay includes its base's contents, and no record says whether that base has changed.
+  // Treat the contents of an image with a backing file as unknown, because no record says whether
+  // that backing file has changed.
   const isOverlay = image.backingFiles.length > 0;
   const holds = isOverlay && target.holds !== 'medium' ? 'unknown' : target.holds;
-  // Verification after the migration also needs the digests of the blocks that are not sent.
+  // Decide whether to read the whole image first. Unknown contents must be hashed. The unchanged
+  // image that the VM left here is read only for verification, which also needs the digests of the
+  // blocks that are not sent.
   const isSurveyed = holds === 'departure' ? isCompared : holds !== 'zeros';
   return { file: target.file, holds, isSurveyed, secret: image.secret };
 }
@@ -105,7 +118,8 @@ function chooseTarget(incoming: IncomingDisk, arrival: Arrival): Target {
 function usualFile({ name, format }: CopiedDisk, { files, records, vm }: Arrival): string {
   const directory = records.directoryOf(vm);
   const last = records.of(vm).find(({ file, ...record }) => {
-    // The drive may hold another disc by now, which must not overwrite the operator's own file.
+    // Do not reuse the path of a read-only image that the operator chose, outside dwcp's directory.
+    // The drive may hold another disc by now, which would overwrite that file.
     if (record.isReadOnly && file.slice(0, file.lastIndexOf('/')) !== directory) return false;
     return record.disk === name && record.format === format && files.identityOf(file) !== null;
   });

@@ -6,7 +6,10 @@ import { diskTransferId } from '../../migration/page-space.ts';
 
 export const BLOCK_BYTES = 4096;
 export const COPIED_FORMATS = ['raw', 'qcow2'] as const;
-/** Blocks are numbered by 32 bits on the wire. */
+/**
+ * The largest disk that can be copied, 8 TiB. It is limited because block numbers have 32 bits on
+ * the wire.
+ */
 export const DISK_BYTES_MAX: number = 2 ** 31 * BLOCK_BYTES;
 export const BASES_MAX = 8;
 
@@ -19,8 +22,8 @@ export function pagesOf({ sizeBytes }: DiskDescription): number {
 }
 
 /**
- * The transfer parameters of the disk at `index`. The index after the last disk carries the signal
- * that starts the surveys.
+ * The transfer id and parameters for the disk at `index`. The index after the last disk is used for
+ * the signal that tells the destination to start hashing its existing images.
  */
 export function laneOf(
   { link, transferId, epoch, digestKey, profile = 'v3' }: Lane,

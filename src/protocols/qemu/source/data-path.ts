@@ -7,7 +7,10 @@ export interface DataPathFacts {
   readonly copiesDisks: boolean;
   /** Why this QEMU cannot use the direct path, with the remedy if there is one. Null if it can. */
   readonly obstacle: string | null;
-  /** The flag `direct-memory`. It is evaluated only when nothing else rules out the direct path. */
+  /**
+   * Reads the feature flag `direct-memory`. It is called only when nothing else rules out the
+   * direct path.
+   */
   readonly isFlagOn: () => boolean;
   readonly mayThrottle: boolean;
   readonly mayPostcopy: boolean;
@@ -16,10 +19,13 @@ export interface DataPathFacts {
 }
 
 export interface PreparedFacts {
-  /** The destination offers the direct path only when the source asked for it. */
+  /**
+   * How the destination is prepared to receive the RAM. It offers the direct path only if the
+   * source asked for it.
+   */
   readonly offer: QemuEndpoint['memory'];
   readonly memoryBytes: number;
-  /** The link sends pages unencoded. */
+  /** The link sends pages as they are, without compression or deduplication. */
   readonly isRaw: boolean;
   /** Memory is compared after the VM has resumed. */
   readonly comparesAfter: boolean;
@@ -31,7 +37,10 @@ export interface PreparedFacts {
 
 export interface DataPath {
   readonly memory: MemoryPath;
-  /** Pages are taken out of QEMU's stream, and staged on both hosts. */
+  /**
+   * dwcp takes the pages out of QEMU's migration stream and sends them itself, with a buffer on
+   * each host.
+   */
   readonly byPages: boolean;
 }
 
@@ -55,8 +64,9 @@ export function chooseDataPath(facts: DataPathFacts): DataPath {
 }
 
 /**
- * Whether to take pages out of QEMU's stream. Unencoded pages stay in the stream, which saves a
- * copy, unless they are verified after the switchover: only staged pages get digests.
+ * Whether dwcp should take the pages out of QEMU's migration stream and send them itself. That
+ * costs an extra copy, so it is done only if pages are to be compressed, or verified after the
+ * switchover, which needs their digests.
  */
 function stagesPages(prepared: PreparedFacts): boolean {
   const pays = prepared.comparesAfter || !prepared.isRaw;
@@ -65,7 +75,10 @@ function stagesPages(prepared: PreparedFacts): boolean {
   return pays && isOffered && prepared.hasRoom && prepared.awaitsSwitchover;
 }
 
-/** From this machine version on, QEMU awaits the switchover ack only if a device asks or `AS_BEFORE` is set. */
+/**
+ * From this machine type version on, QEMU waits for the destination's switchover acknowledgement
+ * only if a device asks for it, or if the legacy property `AS_BEFORE` is set.
+ */
 const NEW_SWITCHOVER = [11, 1] as const;
 const AS_BEFORE = 'migration.switchover-ack-legacy=on';
 

@@ -35,7 +35,10 @@ const LEAVE_RAM_OUT = setCapabilities({ 'x-ignore-shared': true, 'pause-before-s
 /** A phase that waits for an answer is also the tag of that answer. */
 type Phase =
   | 'copying'
-  /** An operator may have paused the VM during the rounds, or plugged a device in. */
+  /**
+   * Querying the VM again, because an operator may have paused it or plugged in a device during
+   * pre-copy.
+   */
   | 'checking'
   | 'notingCause'
   | 'leavingRamOut'
@@ -95,7 +98,10 @@ export class DirectSource {
    * pending.
    */
   #sideCheck: Outcome<unknown> | null = succeeded(undefined);
-  /** The current phase has its answer, and waits only for the side check. */
+  /**
+   * The current phase is done, and the next one waits only for the concurrent check in
+   * `#sideCheck`.
+   */
   #awaitsSideCheck = false;
   #endedAs = '';
 
@@ -117,7 +123,8 @@ export class DirectSource {
       case 'answer':
         return this.#answered(input.tag, input.outcome);
       case 'timer':
-        // A QEMU that hangs sends no event, and only a command's timeout shows the hang.
+        // Poll QEMU while waiting for it to pause the VM. A hung QEMU sends no event, so only a
+        // command that times out reveals the hang.
         return [WATCH, execute('watch', 'query-status')];
       case 'event':
         return this.#happened(input.event);
@@ -214,7 +221,10 @@ export class DirectSource {
     return [execute('whyEnded', 'query-migrate')];
   }
 
-  /** QEMU resumes a VM by itself when its migration fails. What the destination has is then out of date. */
+  /**
+   * Fails the switchover if the VM resumed after its final copy, which makes the destination's copy
+   * stale. QEMU resumes a VM by itself when its migration fails.
+   */
   #resumed(): Effects {
     if (this.#phases.is('confirming', 'freezing')) return this.#fail(stillRuns(this.#vm));
     return this.#phases.is('frozen') ? [{ type: 'fail', error: stillRuns(this.#vm) }] : [];
@@ -235,8 +245,9 @@ export class DirectSource {
   }
 
   /**
-   * Handles an asynchronous error. It fails the request only while we wait for QEMU's pause, the
-   * one phase with no pending answer that would end it.
+   * Handles an error that is not the answer to a command. While we wait for QEMU to pause the VM,
+   * it fails the pending request, because nothing else would end that wait. In other phases it is
+   * reported separately.
    */
   #interrupt(error: DwcpError): Effects {
     return this.#isPausing ? this.#fail(error) : [{ type: 'fail', error }];

@@ -32,7 +32,10 @@ export class SourcePostcopy {
     return this.ask();
   }
 
-  /** The command is idempotent. */
+  /**
+   * Tells QEMU to switch to post-copy. The command is idempotent, so it is safe to repeat after a
+   * timeout.
+   */
   ask(): Effects {
     return this.isUnderWay ? [execute('startPostcopy', 'migrate-start-postcopy')] : [];
   }

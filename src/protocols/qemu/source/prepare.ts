@@ -1,16 +1,22 @@
-/** The commands that make a QEMU ready to be a source. None of them touches the run state. */
+/**
+ * The QMP commands that configure a QEMU as the source of a migration. None of them pauses or
+ * resumes the VM.
+ */
 import { DwcpError } from '../../../util/errors.ts';
 import { ask, type Dialogue } from '../dialogue.ts';
 import { type MigrationFeatures, prepareMigration, throttleMigration } from '../settings.ts';
 import { isOver, type MigrationInfo, migrationInfo } from '../status.ts';
 
 /**
- * QEMU switches over as soon as the remaining memory fits its downtime limit, which would use the
- * whole budget. This low limit keeps QEMU copying until dwcp, which knows the link's rates, pauses
- * the VM.
+ * The `downtime-limit` given to QEMU. QEMU pauses the VM as soon as the remaining memory fits its
+ * limit, and would use all of a generous one. This low limit keeps QEMU copying until dwcp, which
+ * knows the link's rates, pauses the VM.
  */
 const STREAM_LIMIT_MS = 5;
-/** On the direct path the limit covers only memory that is not shared, such as video RAM. */
+/**
+ * QEMU's `downtime-limit` on the direct path, where QEMU sends only unshared memory, such as video
+ * RAM.
+ */
 const DIRECT_LIMIT_MS = 20;
 
 export function refuseOtherMigration(vm: string, info: MigrationInfo): void {
@@ -32,8 +38,8 @@ export function* prepareStream(features: MigrationFeatures): Dialogue<void> {
   yield* prepareMigration('source', features);
   if (features.mayThrottle) yield* throttleMigration(0);
   yield* ask('migrate-set-parameters', {
-    // The link's rate limit and window already apply backpressure to QEMU. A second limit would
-    // only mask the first.
+    // Turn off QEMU's own bandwidth limit. dwcp's rate limit and flow control already slow QEMU
+    // down, and a second limit would only mask them.
     'max-bandwidth': 0,
     'downtime-limit': STREAM_LIMIT_MS,
     ...(features.mayPostcopy ? { 'max-postcopy-bandwidth': 0 } : {}),

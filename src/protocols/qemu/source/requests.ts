@@ -15,7 +15,10 @@ export type SourceEffect<Tag> =
     }
   /** A failure that no pending request reports. */
   | { readonly type: 'fail'; readonly error: DwcpError }
-  /** Writes the pause cause into the run directory. Answered like a command. */
+  /**
+   * Records in the VM's run directory who paused the VM, so that a restarted agent knows whether to
+   * resume it. Answered like a QMP command.
+   */
   | { readonly type: 'note'; readonly tag: Tag; readonly cause: PauseCause }
   /**
    * Answered with an error if the VM has changed since the description from which the destination
@@ -31,7 +34,10 @@ export function refused(request: Request, error: DwcpError): SourceEffect<never>
   return { type: 'done', request, outcome: failed(error) };
 }
 
-/** The pause cause to record for a migrating VM that dwcp has not paused. */
+/**
+ * The `PauseCause` to record while dwcp has not paused the migrating VM. It tells a restarted agent
+ * whether it may resume the VM: not if the operator had paused it.
+ */
 export function causeWhileMigrating(isPausedByOperator: boolean): PauseCause {
   return isPausedByOperator ? 'own' : 'moving';
 }
@@ -41,7 +47,10 @@ export function migrationStatus({ name, data }: QmpEvent): string | null {
   return name === 'MIGRATION' ? String(data['status']) : null;
 }
 
-/** `query` is the outcome of a `query-migrate` after QEMU's migration has failed or was cancelled. */
+/**
+ * The error for a QEMU migration that failed or was cancelled. QEMU's reason is taken from `query`,
+ * the outcome of a `query-migrate`.
+ */
 export function endedEarly(status: string, query: Outcome<unknown>): DwcpError {
   const why = query.ok ? (migrationInfo(query.value).errorText ?? 'no reason given') : '';
   return new DwcpError('ERR_DWCP_GUEST_FAILED', `QEMU's migration ${status}: ${why}`, {

@@ -55,16 +55,21 @@ export type RunStateInput =
    */
   | { readonly type: 'reclaim'; readonly cause: PauseCause }
   | { readonly type: 'beginOutgoing' }
-  /** An attempt to record in the run directory that the VM is settled has finished. */
+  /**
+   * Reports an attempt to record in the run directory that no migration controls the VM. `isDone`
+   * is true if it succeeded.
+   */
   | { readonly type: 'noted'; readonly isDone: boolean }
-  /** A poll has read the run state. */
+  /**
+   * The agent has polled the VM's state: whether it runs, and who is recorded as having paused it.
+   */
   | { readonly type: 'polled'; readonly runs: boolean; readonly cause: PauseCause }
   | { readonly type: 'killing' | 'detached' };
 
 export type RunStateEffect =
-  /** Answers every pending `reclaim`. */
+  /** Completes every pending request to resume the VM (`reclaim`). */
   | { readonly type: 'reclaimed'; readonly outcome: Outcome<void> }
-  /** Records in the run directory that the VM is settled. Answered with `noted`. */
+  /** Records in the run directory that no migration controls the VM. Answered with `noted`. */
   | { readonly type: 'settle' }
   | { readonly type: 'restoreSettings' }
   /** Checks whether the process has exited, which no event reports while we are disconnected. */
@@ -113,12 +118,12 @@ export class RunState {
         return this.#rest(input.isDone ? 'settled' : 'unsettled');
       case 'polled':
         if (input.runs && this.#phases.is('unsettled')) return [{ type: 'settle' }];
-        // If a migration paused the VM, restore the settings only after the log has said where the
-        // VM runs.
+        // Restore QEMU's original migration settings, unless a migration still has the VM paused.
+        // In that case, wait until the replicated log has decided where the VM runs.
         return input.runs || input.cause === 'own' ? [{ type: 'restoreSettings' }] : [];
       case 'event': {
-        // Try again on each migration event, because post-copy ends long after the VM has resumed
-        // here.
+        // QEMU's settings can be restored only after its migration has ended, which in post-copy is
+        // long after the VM resumed here. So try again on each migration event.
         const isDue = input.event.name === 'MIGRATION' && this.#phases.is('settled');
         return isDue ? [{ type: 'restoreSettings' }] : [];
       }
@@ -174,8 +179,8 @@ export class RunState {
   }
 
   /**
-   * A timeout is not a refusal: a QEMU with a lost destination or slow disks may not answer for
-   * minutes.
+   * Starts the resume over after a timeout or a lost connection. A timeout is not a refusal: a QEMU
+   * with a lost destination or slow disks may not answer for minutes.
    */
   #retry(): Effects {
     this.#polls = 0;

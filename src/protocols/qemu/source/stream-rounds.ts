@@ -10,15 +10,23 @@ import { type MigrationInfo, migrationInfo } from '../status.ts';
 import { granted, refused, type SourceEffect } from './requests.ts';
 
 const PAGE_BYTES = 4096;
-/** The share of the downtime budget that the destination QEMU may spend on loading its backlog. */
+/**
+ * The share of the downtime limit that the destination QEMU may need for loading pages that have
+ * arrived but are not loaded yet (its backlog).
+ */
 const LOAD_SHARE = 0.5;
-/** The pause before each extra pass while the destination's backlog exceeds that share. */
+/**
+ * While the destination QEMU is too far behind in loading pages, a round is extended by extra
+ * passes over the RAM. This is the delay before each, which lets the destination catch up.
+ */
 const FEED_PAUSE_MS = 50;
-/** The round ends anyway after this many passes that do not shrink the destination's backlog. */
+/**
+ * A round ends anyway after this many extra passes in which the destination QEMU did not catch up.
+ */
 const FEED_PASSES_MAX = 10;
 /**
- * The least reduction of the backlog that counts as progress. It is absolute, because a large
- * backlog shrinks by only a tiny share per pass.
+ * How much the destination's estimated loading time must drop for an extra pass to count as
+ * progress. It is absolute, because a large backlog shrinks by only a tiny share per pass.
  */
 const FEED_GAIN_MS = 5;
 
@@ -39,9 +47,16 @@ export type CarrierEffect =
   | { readonly type: 'setReading'; readonly isReading: boolean }
   /** Answered with `carried` once every byte read from QEMU has reached the destination. */
   | { readonly type: 'drain' }
-  /** Tells the carrier how many non-zero pages QEMU sent in the round. Answered with `measured`. */
+  /**
+   * Ends the round in the stream's transport, and asks it how much is still unsent or unloaded.
+   * `pageCount` is the number of non-zero pages that QEMU sent in the round. Answered with
+   * `measured`.
+   */
   | { readonly type: 'measure'; readonly pageCount: number }
-  /** Answered with `loadKnown`. */
+  /**
+   * Waits for the destination to report how many pages its QEMU has yet to load. Answered with
+   * `loadKnown`.
+   */
   | { readonly type: 'awaitLoad' };
 
 export interface Measurement {
@@ -100,7 +115,8 @@ export class StreamRounds {
     const { byPages, socketPath } = this.#options;
     const isFirst = this.#phases.is('unstarted');
     this.#phases.enter('copying');
-    // QEMU counts the scan at the beginning as its first pass.
+    // Choose the QEMU pass number at which this round ends. QEMU announces pass 1 when the
+    // migration starts, so the first round is over when pass 2 begins.
     this.#endsAtPass = Math.max(this.#roundsDone + 2, byPages ? this.#pass + 1 : 0);
     this.#startedUs = nowUs;
     this.#fruitlessPasses = 0;
@@ -130,7 +146,10 @@ export class StreamRounds {
     return query.ok ? this.measure(query.value) : [READ, ...this.fail(query.error)];
   }
 
-  /** `answer` is that of a `query-migrate` at the end of a round. */
+  /**
+   * Takes QEMU's page counters from a `query-migrate` reply at the end of a round, and asks the
+   * transport for its own figures.
+   */
   measure(answer: unknown): Effects {
     this.info = migrationInfo(answer);
     const { normalPages, zeroPages } = this.info;
@@ -154,12 +173,17 @@ export class StreamRounds {
     const { loadMs } = measurement;
     this.#report = this.reportOf(this.#startedUs, measurement);
     if (!this.#isTooMuch(loadMs)) return this.#end(loadMs);
-    // The estimate may be stale, so the VM keeps running until the destination reports again.
+    // The destination seems too far behind in loading pages, but that estimate may be stale. Keep
+    // the VM running and wait for the destination's next report.
     this.#phases.enter('awaitingLoad');
     return [{ type: 'awaitLoad' }];
   }
 
-  /** Extends the round by a delayed pass, so that the destination can catch up, until extra passes stop helping. */
+  /**
+   * Takes the destination's new estimate of its loading time. If that is too long, extends the
+   * round by another pass after a delay, so that the destination can catch up. Gives up when extra
+   * passes stop helping.
+   */
   loadKnown(loadMs: number): Effects {
     if (!this.#phases.is('awaitingLoad')) return [];
     this.#fruitlessPasses =
@@ -178,8 +202,9 @@ export class StreamRounds {
   }
 
   /**
-   * Stops reading from QEMU and waits until the carrier's backlog has arrived before measuring the
-   * round. On a slow link, rounds that made no progress would otherwise be counted.
+   * If the round is due to end, stops reading from QEMU and waits until everything read so far has
+   * reached the destination. Otherwise, on a slow link, rounds would be counted whose pages had
+   * only been buffered.
    */
   #drain(): Effects {
     const isDue = this.#hasQemuPaused || this.#pass >= this.#endsAtPass;

@@ -10,7 +10,10 @@ import { execute, type ProcessEffect } from '../machine.ts';
 import { isLive, isPausedByMigration, isPausedByUs, mayBeRunning, statusOf } from '../status.ts';
 import { causeWhileMigrating, granted, refused, type SourceEffect, stillRuns } from './requests.ts';
 
-/** QEMU's maximum, so that nothing delays the last pass of a paused VM. */
+/**
+ * The largest `downtime-limit` that QEMU accepts. It is set once the VM is paused, so that QEMU
+ * sends all remaining pages at once.
+ */
 const UNLIMITED_DOWNTIME_MS = 2_000_000;
 
 /** A phase that waits for an answer is also the tag of that answer. */
@@ -53,7 +56,10 @@ const TRANSITIONS: Transitions<SwitchoverPhase> = {
   failed: [],
 };
 
-/** `lastCounts` is asked once the VM is paused. The report that answers `stopAndCopy` is made from it. */
+/**
+ * The tags of pending requests. `lastCounts` is the query for QEMU's page counters after the VM is
+ * paused, from which the final round's report is made.
+ */
 export type SwitchoverTag = SwitchoverPhase | 'lastCounts' | 'cause';
 type Effects = readonly (ProcessEffect<SwitchoverTag> | SourceEffect<SwitchoverTag>)[];
 
@@ -78,7 +84,10 @@ export class StreamSwitchover {
     return this.#isPausedByOperator;
   }
 
-  /** Records a run state that no migration caused. */
+  /**
+   * Records in the run directory that the operator or the guest has paused or resumed the VM, so
+   * that dwcp does not undo it.
+   */
   observe(status: string, tag: SwitchoverTag = 'cause'): Effects {
     this.#isPausedByOperator = !isLive(status);
     return [{ type: 'note', tag, cause: causeWhileMigrating(this.#isPausedByOperator) }];
@@ -94,7 +103,10 @@ export class StreamSwitchover {
     return this.#ask('reconfirming', 'query-status');
   }
 
-  /** QEMU resumes a VM by itself when its stream breaks. What the destination has is then out of date. */
+  /**
+   * Fails the switchover if the VM resumed after its final copy, which makes the destination's copy
+   * stale. QEMU resumes a VM by itself when its stream breaks.
+   */
   resumed(): Effects {
     if (this.#phases.is('reconfirming', 'comparing', 'freezing'))
       return this.#fail(stillRuns(this.#vm));
@@ -147,8 +159,9 @@ export class StreamSwitchover {
   }
 
   /**
-   * A QEMU that paused the VM itself resumes it when the stream breaks, and a later `stop` does not prevent that. Only
-   * the freeze does, which post-copy cannot use.
+   * Continues when QEMU paused the VM by itself. Such a QEMU resumes the VM if the stream breaks,
+   * and a later `stop` does not prevent that. Only freezing the process does, so post-copy, which
+   * needs a live QEMU, is refused here.
    */
   #afterQemuPaused(): Effects {
     if (this.#request !== 'stopForPostcopy') return this.#afterPause();

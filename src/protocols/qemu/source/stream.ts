@@ -47,7 +47,10 @@ export class StreamSource {
   readonly #postcopy = new SourcePostcopy();
   #pauseAskedUs = 0;
   #isSampling = false;
-  /** The last attempt to read the run state failed, and no event will prompt another. */
+  /**
+   * The last `query-status` failed. No event will prompt another, so it is repeated on the sampling
+   * timer.
+   */
   #isRunStateStale = false;
   #endedAs = '';
   #isClosed = false;
@@ -150,7 +153,10 @@ export class StreamSource {
     return [execute('whyEnded', 'query-migrate')];
   }
 
-  /** Only one sample is pending at a time: a silent QEMU would otherwise fill the QMP queue and block a cancel. */
+  /**
+   * Polls QEMU's migration progress. Only one query is pending at a time, because an unresponsive
+   * QEMU would otherwise fill the QMP queue and block a cancel.
+   */
   #sample(): Effects {
     if (this.#isSampling) return [NEXT_SAMPLE];
     this.#isSampling = true;
@@ -164,7 +170,10 @@ export class StreamSource {
     return this.#switchover.phase === 'copying' ? [execute('runState', 'query-status')] : [];
   }
 
-  /** A pause by QEMU's migration ends the round. An operator's pause does not, and the passes continue. */
+  /**
+   * Handles a change of the VM's run state. If QEMU's migration paused the VM, the pre-copy round
+   * ends. If an operator paused it, that is recorded and copying continues.
+   */
   #runStateRead(status: string): Effects {
     if (isPausedByMigration(status)) return this.#rounds.qemuPaused();
     return this.#switchover.phase === 'copying' ? this.#switchover.observe(status) : [];

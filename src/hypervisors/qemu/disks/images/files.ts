@@ -1,4 +1,6 @@
-/** The `ImageFiles` port on this host's file systems. */
+/**
+ * The real implementation of `ImageFiles`: inspects, creates and removes disk images on this host.
+ */
 import {
   appendFileSync,
   existsSync,

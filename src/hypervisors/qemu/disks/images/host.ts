@@ -1,4 +1,7 @@
-/** The disk ports of a real host. */
+/**
+ * The real implementation of `DiskHost`: reads and writes the disk images of migrations on this
+ * host.
+ */
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import type { DiskHost, ProcessDisks, SourceImage } from '../../../../ports/qemu/disk-host.ts';
@@ -36,7 +39,10 @@ export function realDiskHost(host: ImageHost): DiskHost {
   };
 }
 
-/** The NBD socket is in the run directory, which only the agent's user may enter. */
+/**
+ * The disk-related resources of a real QEMU process. Its NBD socket is placed in the VM's run
+ * directory, which only the agent's user may enter.
+ */
 export function realProcessDisks(pid: number, runDirectory: string): ProcessDisks {
   const socketPath = join(runDirectory, 'nbd');
   return {

@@ -16,7 +16,9 @@ export interface ImageUse extends ImageHost {
 export interface OpenImage {
   readonly image: DiskImage;
   readonly backingFiles: readonly string[];
-  /** After this, dwcp can no longer write to the image. Resolves only if all writes are durable. */
+  /**
+   * Closes the image, after which dwcp cannot write to it. Resolves only if all writes are durable.
+   */
   close(): Promise<void>;
 }
 
@@ -24,7 +26,10 @@ export function openToRead(host: ImageUse, disk: CopiedDisk): Promise<OpenImage>
   return open(host, disk, disk.file, false);
 }
 
-/** The target must already be claimed. */
+/**
+ * Opens the image that receives a migrated disk, and formats it first if it is a new qcow2 image.
+ * The caller must already have reserved the image for this migration (see `claim`).
+ */
 export async function openTarget(host: ImageUse, target: Target): Promise<OpenImage> {
   const { disk, file, holds, base } = target;
   if (holds !== 'zeros' || disk.format === 'raw') return open(host, disk, file, holds !== 'medium');
@@ -33,8 +38,8 @@ export async function openTarget(host: ImageUse, target: Target): Promise<OpenIm
   } catch (error) {
     if (base === null || !(error instanceof DwcpError && error.code === 'ERR_DWCP_QMP'))
       throw error;
-    // The base image is locked by a writer or lacks its own backing file, so copy the whole disk
-    // without a base.
+    // QEMU could not use the backing image: a writer has locked it, or its own backing file is
+    // missing. Create a standalone image instead, into which the whole disk is copied.
     if (!isDevice(file)) truncateSync(file, 0);
     return openTarget(host, { ...target, base: null });
   }

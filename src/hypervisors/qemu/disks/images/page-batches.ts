@@ -34,7 +34,10 @@ export class PageBatches {
     return this.#sender.counters();
   }
 
-  /** Returns an empty batch as soon as another may be in flight. */
+  /**
+   * Waits until fewer than `BATCHES_MAX` batches are in flight, then returns an empty batch to
+   * fill.
+   */
   async begin(): Promise<NativePageSet> {
     await this.#atMost(BATCHES_MAX - 1);
     return createPageSet(this.#pageCount);
@@ -62,7 +65,8 @@ export class PageBatches {
       'the disk copy was cancelled because its migration has ended',
       { hint: 'See why the migration ended with: dwcp migrations' },
     );
-    // Close the region first, or the content cache would scan the whole sparse region.
+    // Close the region before the sender. Otherwise the link's deduplication cache would scan the
+    // whole sparse region for pages to keep.
     this.region.close();
     this.#sender.close();
     this.#wake();

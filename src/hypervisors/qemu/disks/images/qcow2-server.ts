@@ -34,7 +34,10 @@ const POLL_MS = 5;
 export class Qcow2Server {
   readonly #qmp: Qmp;
   readonly #process: ProcessIdentity;
-  /** A run directory like a VM's, so that a restarted agent kills this QEMU as an orphan. */
+  /**
+   * This helper QEMU's directory. It is laid out like a VM's run directory, so that a restarted
+   * agent finds the leftover process and kills it.
+   */
   readonly #folder: string;
 
   static async start({ dataDir, qemu }: ImageHost): Promise<Qcow2Server> {
@@ -57,7 +60,10 @@ export class Qcow2Server {
     this.#folder = folder;
   }
 
-  /** `filename` must be an existing empty file, or a device. */
+  /**
+   * Formats `filename` as qcow2, with `base` as its backing file. It must be an existing empty
+   * file, or a device.
+   */
   async create(filename: string, disk: CopiedDisk, base: Base | null): Promise<void> {
     const options = {
       driver: 'qcow2',

@@ -37,7 +37,7 @@ export class ImageRecords implements ImageRecordStore {
     this.#directory = resolve(dataDir, 'disks');
   }
 
-  /** VM and disk names are already valid file names. */
+  /** The directory for a VM's image records. A VM's name is always a valid file name. */
   directoryOf(vm: string): string {
     return join(this.#directory, vm);
   }

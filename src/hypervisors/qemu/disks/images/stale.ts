@@ -10,7 +10,10 @@ import { nodeSettings } from '../../launch/block-nodes.ts';
 import { driveSettings } from '../../launch/drive-names.ts';
 import { ImageRecords } from './records.ts';
 
-/** The check runs before QEMU starts, so that a stale image is never modified. */
+/**
+ * Throws if QEMU's arguments name an out-of-date disk image. Call it before QEMU starts, so that
+ * such an image is never modified.
+ */
 export function refuseStaleArguments(dataDir: string, args: readonly string[]): void {
   const texts = readCommandLine(args).flatMap((option) => {
     return (nodeSettings(option) ?? driveSettings(option))?.texts() ?? [];
@@ -21,14 +24,18 @@ export function refuseStaleArguments(dataDir: string, args: readonly string[]): 
   );
 }
 
-/** A running QEMU also shows the files that no argument names, such as backing files. */
+/**
+ * Throws if a running QEMU has an out-of-date disk image open. This also covers files that no
+ * argument names, such as backing files.
+ */
 export function refuseStaleProcess(dataDir: string, pid: number): void {
   refuseStale(new ImageRecords(dataDir), filesOpenIn(pid) ?? []);
 }
 
 /**
- * Checks a destination QEMU. Its own migration's targets are in state `arriving`, so only images
- * that a VM has left are refused.
+ * Throws if a destination QEMU has opened an image that became out of date when its VM migrated
+ * away. Partly copied images are allowed here, because the incoming migration is still filling
+ * them.
  */
 export function refuseStaleDestination(dataDir: string, pid: number): void {
   refuseStale(new ImageRecords(dataDir), filesOpenIn(pid) ?? [], ['left']);

@@ -26,11 +26,17 @@ import { PAGE_BYTES } from '../../memory.ts';
 import { PageBatches } from './page-batches.ts';
 
 const HASHES_PER_PAGE = PAGE_BYTES / PAGE_HASH_BYTES;
-/** Each scan fills whole pages of hashes, so that no page of hashes is sent twice. */
+/**
+ * How many disk pages are hashed per step. Their hashes fill whole pages, so that no page of hashes
+ * has to be sent twice.
+ */
 const SCAN_PAGES = 64 * HASHES_PER_PAGE;
 const POLL_MS = 5;
 
-/** A survey is the pages of hashes plus one page as end mark. The cue is the survey of an empty disk. */
+/**
+ * How many pages it takes to send the hashes of a disk (a survey): the pages of hashes plus one as
+ * an end mark. The source's start signal is sent as the survey of an empty disk.
+ */
 function surveyPagesOf(diskPages: number): number {
   return Math.ceil(diskPages / HASHES_PER_PAGE) + 1;
 }
