@@ -1,4 +1,4 @@
-// The cost of finding out which pages a peer already has, for `bench encoding`.
+// Measures the CPU cost of finding out which pages a peer already has, for `dwcp bench encoding`.
 #pragma once
 #include <napi.h>
 

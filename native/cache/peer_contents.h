@@ -1,5 +1,5 @@
-// The pages that a peer's cache summary lists, indexed for lookup by the encoder. Only the counters
-// change after construction.
+// The fingerprints of the pages that a peer says it has cached, indexed for lookup by the page
+// encoder. Only the counters change after construction.
 #pragma once
 #include <atomic>
 #include <memory>

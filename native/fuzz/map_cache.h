@@ -1,4 +1,4 @@
-// A relay's page cache in memory.
+// An in-memory `PageCache` (the pages that a host has already received), for fuzzing.
 #pragma once
 #include <map>
 #include <vector>

@@ -75,7 +75,7 @@ void RamSections::WriteRecord(uint64_t page, bool zero, size_t* block, std::vect
   Append(record, out);
   if (zero) return fed_->NoteZeros(page);
   out->insert(out->end(), staging_->page(page), staging_->page(page) + kPageBytes);
-  // Digest the bytes just copied to `out`, not the page in the staging region, where a newer
+  // Digest the bytes just copied to `out`, not the page in the receive buffer, where a newer
   // version may be arriving right now.
   fed_->Note(page, out->data() + out->size() - kPageBytes);
 }

@@ -136,7 +136,8 @@ void Source::Prepare(std::vector<pollfd>* wanted) {
   if (qemu_.open()) {
     short events = MayRead() ? POLLIN : 0;
     if (qemu_.queued_bytes() > 0) events |= POLLOUT;
-    // Do not poll without an interest: a hung-up socket would wake the thread for ever.
+    // Skip the socket if no event is wanted: poll always reports a hang-up, so the thread would
+    // spin.
     if (events != 0) wanted->push_back({qemu_.fd(), events, 0});
   }
   if (control_.open()) {
@@ -266,7 +267,8 @@ void Source::PassThrough(const std::string& why) {
 void Source::OnToken(const Token& token) {
   const bool begins = token.kind == TokenKind::kSectionPart || token.kind == TokenKind::kSectionEnd;
   if (mode_ == Mode::kUndecided && begins) Decide();
-  // Shared memory is not in the stream, so there are no pages to take from it.
+  // The VM's RAM is shared memory that QEMU leaves out of the stream, so there are no pages to
+  // extract.
   if (mode_ == Mode::kUndecided && token.kind == TokenKind::kGuestAddress) {
     PassThrough("the VM's RAM is shared and is not in the migration stream");
   }

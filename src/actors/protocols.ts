@@ -15,9 +15,15 @@ import type { PeerNews } from './router.ts';
 import { recordsProtocol } from './sync/records.ts';
 
 export interface Protocol {
-  /** The first segment of the paths to which this protocol's envelopes are addressed. */
+  /**
+   * The first segment of the destination path in this protocol's messages, by which they are routed
+   * to its actor.
+   */
   readonly prefix: string;
-  /** Envelopes are dropped while the actor's mailbox is full, so the protocol must retransmit. */
+  /**
+   * Starts the protocol's actor. Messages from peers are dropped while its mailbox is full, so the
+   * protocol must retransmit.
+   */
   readonly spawn: (host: ActorHost, parts: ProtocolParts) => ActorRef<PeerNews>;
 }
 

@@ -37,7 +37,10 @@ export interface StandaloneOptions {
 export interface StandaloneParts {
   readonly host: ActorHost;
   readonly disk: Disk;
-  /** Envelopes to `replica` reach the peer's engine. */
+  /**
+   * The links to the peers. A message addressed to `replica` reaches the peer's Raft or PBFT
+   * replica.
+   */
   readonly links: PeerLinks;
   /** This host, then its peers. */
   readonly members: readonly string[];

@@ -54,7 +54,10 @@ import {
 } from './plan-wire.ts';
 
 const ANSWER_WITHIN_MS = 30_000;
-/** gRPC's default is 4 MiB, but the log alone holds 8 MiB of definitions, and lists grow with the cluster. */
+/**
+ * The size limit of a reply. gRPC's default of 4 MiB is too small: VM definitions alone may take 8
+ * MiB, and lists grow with the cluster.
+ */
 const ANSWER_BYTES_MAX = 256 * 2 ** 20;
 
 export interface AdminClientOptions {

@@ -1,4 +1,7 @@
-/** Appends each migration's error message and hint to the table, which has room only for the code. */
+/**
+ * Appends each migration's error message and hint below the status table, which has room only for
+ * the error code.
+ */
 import type { MigrationStatus } from '../api.ts';
 
 export function withFaults(table: string, migrations: readonly MigrationStatus[]): string {

@@ -33,7 +33,9 @@ export interface WrittenMemory {
   readonly settle?: (done: Completion<void>) => void;
   /** Lists the pages that were never touched (holes). Reading them would allocate memory. */
   readonly holes?: () => PageSet;
-  /** The destination's memory is all zeros, so holes are not sent. */
+  /**
+   * The destination's memory is all zeros, so pages that the guest never touched need not be sent.
+   */
   readonly isPeerEmpty?: boolean;
 }
 
@@ -62,8 +64,9 @@ export class PageRounds {
   #skippedPages = 0;
   #firstHoles: PageSet | null = null;
   /**
-   * The pages that the guest never touched (holes), listed once after the final pause. The
-   * verification does not read them, because that would allocate memory.
+   * The pages that the guest never touched (holes), listed once after the final pause. They are not
+   * read when memory is compared with the destination's, because reading them would allocate
+   * memory.
    */
   #lastHoles: PageSet | null = null;
   #isScanned = false;

@@ -41,7 +41,10 @@ export interface BulkTransport {
   ): Outcome<{ readonly port: number }>;
   dial(options: BulkDialOptions): BulkStream;
   openLink(options: BulkLinkOptions): BulkLink;
-  /** The counters of this host's content cache. Null without a cache. */
+  /**
+   * The counters of this host's cache of pages from earlier migrations, or null if it has no such
+   * cache.
+   */
   contentCache(): ContentCacheCounters | null;
   /** Stops the native threads, closes all sockets and frees the transfer buffers. Idempotent. */
   close(): void;
@@ -138,8 +141,8 @@ export interface BulkKeys {
   readonly sendSecret: Uint8Array;
   readonly receiveSecret: Uint8Array;
   /**
-   * The bytes encrypted under one key before the next key is derived. Must exceed the window.
-   * Default 1 TiB.
+   * The bytes encrypted under one key before the next key is derived. Must exceed the link's
+   * `windowBytes`. Default 1 TiB.
    */
   readonly bytesPerKey?: number;
 }
@@ -161,8 +164,9 @@ export interface BulkLink {
   setCodecPolicy(policy: CodecPolicy): void;
   codecPolicy(): CodecPolicy;
   /**
-   * Enables the content cache for transfers opened from now on. Both hosts must have announced a cache. The receiver
-   * lists its cached pages, and a sender that encodes sends only their hashes.
+   * Lets transfers opened from now on skip pages that the receiver has cached: the receiver lists
+   * those pages, and a sender whose policy is not `raw` sends only their hashes. Both hosts must
+   * have announced a cache.
    */
   shareContent(): void;
   /**
@@ -231,8 +235,8 @@ export interface BulkTuning {
   readonly effectiveStreams: number;
   readonly effectiveUs: number;
   /**
-   * The longest gap between two received chunks since the change, including the gap that spans the
-   * change.
+   * The longest gap between two received chunks since the link's settings last changed, including
+   * the gap during which they changed.
    */
   readonly stallUs: number;
 }
@@ -248,10 +252,13 @@ export interface BulkPathFacts {
   readonly rttVarUs: number;
   readonly segmentsSent: number;
   readonly segmentsResent: number;
-  /** The time with data to send. `heldUs` is the part limited by the peer's window or the send buffer. */
+  /**
+   * `busyUs` is how long TCP had data to send. `heldUs` is the part of that time in which the
+   * peer's receive window or the send buffer limited sending.
+   */
   readonly busyUs: number;
   readonly heldUs: number;
-  /** The total over all open streams. */
+  /** The bytes that the peer has acknowledged, summed over all open streams. */
   readonly ackedBytes: number;
   /**
    * How often a stream could have sent but had nothing to send: {@link BulkLinkLanes.idlePulls}.

@@ -22,7 +22,8 @@ bool Stream::is_direct() const {
   return !grants_.empty() || std::any_of(told_.begin(), told_.end(), granted);
 }
 
-// Queues one frame per call, for a receiver whose grant has changed since it was last sent.
+// Tells the peer that it may now, or may no longer, write into a receiver's memory by RDMA. Queues
+// at most one frame per call.
 bool Stream::NextGrant() {
   if (!by_rdma_) return false;
   for (size_t slot = 0; slot < kReceiversMax; slot++) {

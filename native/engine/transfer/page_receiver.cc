@@ -110,8 +110,9 @@ PageReceiver::Landed PageReceiver::LandKnown(uint64_t seq, uint64_t page, const 
   return LandBuilt(seq, page, has ? built : nullptr, digest);
 }
 
-// Copies another page of the region. That page may have changed since, so its digest is verified. A
-// CRC is too weak for that, so an unkeyed transfer refuses every copy record.
+// Fills `page` by copying another page of the same memory region. The other page may have changed
+// since the sender referred to it, so its digest is verified. A CRC is too weak for that check, so
+// a transfer without a digest key refuses every such copy.
 PageReceiver::Landed PageReceiver::LandCopy(uint64_t seq, uint64_t page, const CopyRecord& copy,
                                             uint8_t* built) {
   bool has = digester_.keyed() && copy.page < region_->page_count();
@@ -204,7 +205,8 @@ bool PageReceiver::Take(const FrameHeader& header, Buffer* buffer, const Landing
     const MapEntry entry = buffer->map()[i];
     news_.AddRange(entry.first_page, entry.count());
   }
-  // Log the refusals first, so that the chunk's acknowledgement includes them in its count.
+  // Record the pages that could not be decoded first, so that the chunk's acknowledgement counts
+  // them.
   for (const uint32_t page : missing) refusals_.Add(page);
   core_.Landed(header.seq);
   return false;

@@ -1,6 +1,6 @@
 /**
- * The messages of a replica. Messages identify hosts by name; the core's numbers for hosts stay
- * inside the replica.
+ * The messages to a consensus replica. They identify hosts by name; the numeric ids that the
+ * consensus algorithm uses stay inside the replica.
  */
 import type { dwcp } from '#wire';
 import type { DepartureFacts } from '../../protocols/consensus/departure.ts';
@@ -8,9 +8,9 @@ import type { ReadGuarantee, Role } from '../../protocols/consensus/replica.ts';
 import { type Completion, DwcpError } from '../../util/errors.ts';
 
 /**
- * If `tell` returns `full`, the sender treats a proposal or a read as `ERR_DWCP_LIMIT`, and an
- * envelope as lost. A stopped replica drops its unread messages, so the sender must also watch it
- * for termination.
+ * The commands to a replica. If its mailbox is full, the sender fails a proposal or a read with
+ * `ERR_DWCP_LIMIT`, and treats a peer's message (`envelope`) as lost. A stopped replica drops its
+ * unread messages, so the sender must also watch it for termination.
  */
 export type ReplicaCommand =
   /**

@@ -1,6 +1,7 @@
 /**
- * The stored state from which the current era began. An era is a period with one consensus engine
- * and one log, and the first has no record. It is made durable before the engine sends anything.
+ * The stored snapshot from which the current replicated log started. The cluster starts a new log
+ * (an era) when it changes its consensus engine or its PBFT voters; the first log has no such
+ * record. The record is made durable before the new engine sends anything.
  */
 import { dwcp } from '#wire';
 import type { Storage } from '../../ports/storage.ts';
@@ -9,7 +10,10 @@ import type { InheritedState } from '../../protocols/consensus/succession.ts';
 import { type Completion, succeeded } from '../../util/errors.ts';
 
 export interface EraRecord extends InheritedState {
-  /** The replica number of an earlier host that had this host's name, if the state contains one. */
+  /**
+   * The replica number of an earlier cluster member with the same name as this host, if the
+   * inherited state lists one.
+   */
   readonly namesake: number | null;
 }
 
@@ -27,7 +31,10 @@ export function keepEra(
   );
 }
 
-/** Reads the stored era. In the first era, its certificate chain is empty. */
+/**
+ * Reads the record of how the current replicated log (era) began. For the cluster's first log, its
+ * certificate chain is empty.
+ */
 export function readEra(storage: Storage, done: Completion<EraRecord>): void {
   storage.list(KEY, (listed) => {
     if (!listed.ok) return done(listed);

@@ -53,8 +53,9 @@ export interface StewardOptions
 type Convictions = readonly Conviction[];
 
 /**
- * If `tell` returns `full` or `dead`, the sender must complete `done` itself. A `suspected` message
- * that is not accepted is simply lost.
+ * The messages to this actor. If sending one (`tell`) returns `full` or `dead`, it was not
+ * delivered: the sender must then call the `done` callback itself, and a `suspected` message is
+ * simply lost.
  */
 export type StewardMessage =
   | { readonly type: 'change'; readonly change: GroupChange; readonly done: Completion<void> }
@@ -67,7 +68,9 @@ export type StewardMessage =
 interface UnderWay {
   readonly draft: Draft;
   readonly why: string;
-  /** The era that this change will end. */
+  /**
+   * The number of the current replicated log (era), which this change will replace with a new log.
+   */
   readonly era: number;
   readonly untilUs: number;
   readonly done: Completion<void>;
@@ -209,9 +212,9 @@ class Steward {
   }
 
   /**
-   * Polls until this host's removal of itself takes effect, then reports success. The usual signs
-   * never come: the host is not in the new voter set, so it never sees the new leader, and its
-   * proposal gets no reply if the old log ends before the host has applied it.
+   * When this host is removing itself from the cluster, polls until the removal takes effect and
+   * then reports success. Polling is needed because a removed host never sees the next leader, and
+   * may get no reply to its proposal.
    */
   #lookForOwnEnd(context: Context): void {
     const { host, log } = this.#options;
@@ -248,7 +251,8 @@ class Steward {
   }
 
   /**
-   * Updates reputations and switches to PBFT if needed. Only an operator can switch back to Raft.
+   * Updates how far each other host is trusted, and switches the cluster from Raft to PBFT if there
+   * is reason for distrust. Only an operator can switch back to Raft.
    */
   #review(context: Context): void {
     const { host, trust, log, ownership, report } = this.#options;

@@ -23,7 +23,7 @@ export type LinkMessage =
       readonly lane: number;
       readonly stream: number;
     }
-  /** A stream that this side dialled failed to join. */
+  /** A data connection (stream) that this host dialled failed before its handshake was complete. */
   | { readonly type: 'streamTrouble'; readonly session: number; readonly error: DwcpError }
   | { readonly type: 'streamGone'; readonly session: number; readonly gone: Terminated }
   | { readonly type: 'tick' }

@@ -19,7 +19,7 @@ import { acceptedStream, dialledStream, type StreamMessage, type StreamOptions }
 export interface LinkStreamsOptions {
   readonly links: LinksOptions;
   readonly peer: PeerOptions;
-  /** The session number, used to ignore events from earlier sessions. */
+  /** Numbers this connection to the peer, so that events from before a reconnect can be ignored. */
   readonly session: number;
   readonly key: JoinKey;
   readonly bulk: BulkLink;
@@ -116,7 +116,8 @@ export class LinkStreams {
   }
 
   /**
-   * Measures throughput and adjusts the stream count. If the peer dials, returns requests for it.
+   * Measures throughput and adjusts the number of data connections (streams). Only the host that
+   * dialled can change that number, so the other host returns requests to send to it.
    */
   climb(context: LinkContext): readonly dwcp.ILinkLaneWish[] {
     const nowUs = context.nowUs();
@@ -148,7 +149,10 @@ export class LinkStreams {
     if (lane !== undefined) this.#drop(lane[0], reason, context);
   }
 
-  /** Adds one stream if the limit allows. If the peer dials, returns a request for it instead. */
+  /**
+   * Adds one data connection (stream) if the limit allows. Only the host that dialled can add one,
+   * so the other host returns a request to send to it.
+   */
   press(context: LinkContext): { wish: dwcp.ILinkLaneWish | null; problem: string | null } {
     const { max } = this.#settings.streams;
     const count = this.#lanes.size;

@@ -1,6 +1,6 @@
 /**
- * Publishes this host's address in the log, and updates the peer book from the other hosts'
- * addresses.
+ * Publishes this host's address in the replicated log, and learns the other hosts' addresses from
+ * that log.
  */
 import type { Ownership } from '../../ports/group/ownership.ts';
 import { formatAddress } from '../../util/input/address.ts';

@@ -77,7 +77,10 @@ export class SessionTable {
     return this.#sessions.get(migrationId);
   }
 
-  /** Finds a session by the id that the user sees, whichever attempt is running. */
+  /**
+   * Finds a migration's session by the id that the user sees. Each retry has its own id, with a
+   * suffix such as `.2` that is ignored here.
+   */
   ofMove(migrationId: string): Session | undefined {
     return [...this.#sessions.values()].find((each) => askedId(each.migrationId) === migrationId);
   }
@@ -240,7 +243,10 @@ export class SessionTable {
     return ref;
   }
 
-  /** `to` is null at the destination, because only the sender has a bandwidth limit. */
+  /**
+   * Publishes a migration's status. `to` is the peer whose bandwidth limit is shown. It is null for
+   * an incoming migration, because only the sender has a limit.
+   */
   #publish(status: SessionStatus, to: string | null): void {
     const { view } = this.#options;
     const maxBandwidth = to === null ? 0 : this.#limitTo(to);

@@ -72,8 +72,8 @@ export class SourceReport {
    */
   afterRound(nowUs: number): { dirtyBytesPerSec: number; maxBytesPerSec: number } {
     this.sample(nowUs);
-    // The limit counts wire bytes. Multiplying by the compression ratio converts it to bytes of
-    // guest memory.
+    // The bandwidth limit counts bytes on the wire. Multiplying it by the compression ratio
+    // converts it to bytes of guest memory.
     const maxBytesPerSec = this.#options.maxBandwidth() * this.#gain.sample(this.#transfer);
     return { dirtyBytesPerSec: this.#transfer.dirtyBytesPerSec, maxBytesPerSec };
   }
@@ -146,8 +146,8 @@ export class SourceReport {
   }
 
   /**
-   * Appends the reason why there is no leader, if the frozen VM is waiting for the cluster's
-   * decision.
+   * Returns the migration's status text. If the stopped VM is waiting for the cluster to decide its
+   * owner, appends why the cluster has no leader.
    */
   #reason(): string {
     const { reason, phase } = this.#machine;

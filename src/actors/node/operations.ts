@@ -32,7 +32,7 @@ export class Operations {
     this.#parts = parts;
   }
 
-  /** Asks the VM for its current description. The migration continues in `migrate`. */
+  /** Starts reading the VM's current configuration. `migrate` continues with the result. */
   begin(command: MigrateCommand, context: NodeContext): void {
     const { guestName, migrationId } = command;
     const managed = this.#parts.guests.get(guestName);
@@ -43,14 +43,14 @@ export class Operations {
   }
 
   /**
-   * Starts the migration's session once the VM has returned its description. Whether the migration
-   * may begin is checked again, because that may have changed while waiting for the VM.
+   * Starts the migration once the VM's configuration has been read. Whether the migration may begin
+   * is checked again, because that may have changed in the meantime.
    */
   migrate({ migrationId, described }: DescribedMove, context: NodeContext): void {
     const { guests, sessions, admission, queue, bandwidth, links, migrationBandwidth } =
       this.#parts;
     const begun = queue.begun(migrationId);
-    // The migration was cancelled while the VM was being asked for its description.
+    // The migration was cancelled while the VM's configuration was being read.
     if (begun === null) return;
     const { command } = begun;
     const { guestName, options, mayWait = false, done } = command;
@@ -94,7 +94,8 @@ export class Operations {
     const { guest } = managed;
     managed.isStopping = true;
     if (!force && guest.powerOff) return context.effect(() => guest.powerOff?.(done));
-    // `kill` does not call the exit listener, so remove the VM's records as for a released VM.
+    // `kill` does not call the exit listener, so send the `released` message, which removes the
+    // VM's records.
     const killed = context.completion<void>((outcome) => {
       return { type: 'released', guest, outcome, done };
     });
@@ -154,7 +155,10 @@ function describe(
   context.effect(() => describeFor(guest, command.options, host, answered, mayGoDirect));
 }
 
-/** Why the VM cannot be released, or null if it can. */
+/**
+ * Returns why dwcp cannot stop managing the VM while leaving it running ("release" it), or null if
+ * it can.
+ */
 function refusalToRelease(name: string, { guest, migrationId }: ManagedGuest): DwcpError | null {
   if (migrationId !== null) {
     const what = `"${name}" is in migration ${migrationId}`;

@@ -50,8 +50,9 @@ export async function openKeyring(
     await put(KEY, `${privateKey.export({ format: 'pem', type: 'pkcs8' })}`);
   }
   await put(BOOT_COUNT_KEY, `${bootCount}`);
-  // Reuse the stored certified key. Signing it again would give different bytes, and hosts'
-  // proposals for a cluster change count as the same only if the keys in them are identical.
+  // Reuse the stored signature on this host's voting key. Signing the key again would give
+  // different bytes, and hosts' proposals for a cluster change match only if their signed keys are
+  // identical.
   const kept = JSON.parse(texts.get(OWN_KEY) ?? 'null') as VoterKey | null;
   const publicKey = Buffer.from(rawPublicKey(privateKey)).toString('hex');
   const isCurrent =

@@ -1,4 +1,4 @@
-/** The production dependencies of a PBFT replica: its keys and logs in the data directory. */
+/** Gives a PBFT replica its real keys and logs, which are stored in the data directory. */
 import type { KeyObject } from 'node:crypto';
 import type { NodeIdentity } from '../../identity/authority.ts';
 import type { Disk } from '../../ports/disk.ts';
@@ -17,7 +17,10 @@ export interface PbftPlace {
 /** Makes a replica Byzantine for demonstrations. Like a real attacker, it has only its own key. */
 export type Tamper = (privateKey: KeyObject) => OpenedKeys['tampered'];
 
-/** Lazy: nothing is read or written until it is needed, so a Raft cluster generates no keys. */
+/**
+ * Returns the functions that open PBFT's keys and logs. Nothing is read or written until they are
+ * called, so a Raft cluster generates no keys.
+ */
 export function pbftParts({ disk, storage, identity }: PbftPlace, tamper?: Tamper): PbftParts {
   let keys: Promise<OpenedKeys> | null = null;
   const open = async (group: string): Promise<OpenedKeys> => {

@@ -14,8 +14,8 @@ export interface PbftReplicaOptions {
   /** The hosts that vote; the same set everywhere. */
   readonly members: readonly string[];
   /**
-   * The log's era number and all hosts' keys, including non-voters'. Absent for a cluster's first
-   * log, where the replicas exchange their keys at bootstrap instead.
+   * The number (era) of this replicated log, and all hosts' keys, including non-voters'. Absent for
+   * a cluster's first log, where the replicas exchange their keys at bootstrap instead.
    */
   readonly era?: Pick<Era, 'number' | 'voterKeys'>;
   /** The boot count. Must be higher than at any earlier start on this data directory. */
@@ -33,7 +33,10 @@ export interface PbftReplicaOptions {
   readonly onStatus?: (status: ReplicaStatus) => void;
   readonly onApplied?: (appliedIndex: number) => void;
   readonly onEvidence?: (evidence: Evidence) => void;
-  /** The replica has stopped because its data directory is an outdated copy. */
+  /**
+   * Called when the replica has stopped because its data directory is outdated, such as a restored
+   * backup.
+   */
   readonly onHalt?: (error: DwcpError) => void;
   readonly onSuspicion?: (host: string, reason: string) => void;
   readonly report?: (fields: Readonly<Record<string, unknown>>, message: string) => void;
@@ -47,7 +50,7 @@ export interface PbftParts {
    */
   readonly openKeys: (group: string, done: Completion<OpenedKeys>) => void;
   readonly openLog: (era: number, done: Completion<OpenedPbftLog>) => void;
-  /** Unix time, used only to display when an era began. */
+  /** Unix time, used only to display when the cluster switched to a new replicated log. */
   readonly dateMs: () => number;
 }
 

@@ -10,7 +10,7 @@ export interface HostReader {
   cluster(nowUs: number): Cluster;
 }
 
-/** A host's facts are not used for planning once they are older than this. */
+/** What a host has reported about itself is not used for placing VMs once it is older than this. */
 const AGE_MAX_US = 5_000_000;
 
 export interface HostTableParts {

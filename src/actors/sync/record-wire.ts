@@ -1,4 +1,7 @@
-/** Encodes and decodes host record messages. All validation of a peer's message happens here. */
+/**
+ * Encodes and decodes the messages that spread each host's signed resource report ("record"). All
+ * validation of a peer's message happens here.
+ */
 import { dwcp } from '#wire';
 import type { HostRecord, HostReport } from '../../ports/group/host-record.ts';
 import type { RecordVersion } from '../../protocols/sync/record-table.ts';

@@ -81,8 +81,8 @@ export class MigrationStoryBuilder {
 }
 
 /**
- * Estimates the time left. Null until the first round has measured both rates, and when the
- * migration does not converge.
+ * Estimates the time left. Null until the first round has measured the throughput and the dirty
+ * rate, and when the migration does not converge.
  */
 function endOf(move: MigrationStatus): MigrationStory['endsInMs'] {
   const { round, remainingBytes, goodputBytesPerSec: carries, dirtyBytesPerSec: writes } = move;

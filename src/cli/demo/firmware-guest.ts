@@ -6,15 +6,23 @@ import { runScript } from './linux-guest.ts';
 
 const MIB = 2 ** 20;
 const PAGE_BYTES = 4096;
-/** The fraction of memory to fill, the same as in the Linux guest. */
+/**
+ * The fraction of its RAM that this guest fills with data, the same as in the demo's Linux guest.
+ */
 const FILL_SHARE = 0.8;
-/** The guest uses 32-bit addresses, and QEMU may map all RAM after the first 2 GiB above 4 GiB. */
+/**
+ * The guest uses 32-bit addresses, so it fills only the first 2 GiB: QEMU may place the rest of the
+ * RAM above 4 GiB.
+ */
 const FILL_BYTES_MAX = 2047 * MIB;
 
 export interface FirmwareGuestOptions {
   readonly memoryBytes: number;
   readonly dirtyBytesPerSec: number;
-  /** Default 50, like the Linux guest. */
+  /**
+   * How often per second the guest rewrites pages and prints a line. Default 50, like the demo's
+   * Linux guest.
+   */
   readonly ticksPerSec?: number;
 }
 

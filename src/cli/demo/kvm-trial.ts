@@ -22,7 +22,9 @@ const FIRMWARE_WITHIN_MS = 30_000;
 const LINUX_WITHIN_MS = 6_000;
 const OUTPUT_CHARS_KEPT = 1000;
 
-/** Null when the firmware guest runs under KVM, and otherwise the reason. */
+/**
+ * Boots a minimal firmware-only VM under KVM. Returns null if it runs, or else the reason why not.
+ */
 export async function whyNoKvm(qemu: QemuBinary, signal?: AbortSignal): Promise<string | null> {
   const directory = mkdtempSync(join(tmpdir(), 'dwcp-kvm-trial-'));
   try {

@@ -93,8 +93,8 @@ export interface DemoDocument {
   readonly transport: MigrationReceipt['transport'];
   readonly transportFallback: string | null;
   /**
-   * Whether memory took the direct path or QEMU's migration stream. `memoryReason` says why it took
-   * the stream.
+   * Whether dwcp copied the VM's RAM itself (`direct`) or QEMU's migration stream carried it
+   * (`stream`). `memoryReason` says why the stream was used.
    */
   readonly memory: MigrationReceipt['memory'];
   readonly memoryReason: string | null;

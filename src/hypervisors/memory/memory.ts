@@ -1,4 +1,4 @@
-/** Maps a memory guest's memory into the agent's process. */
+/** Maps the memory of the built-in test VM (a "memory guest") into the agent's process. */
 import { closeSync, constants, openSync } from 'node:fs';
 import { mapRegion, type NativeRegion } from '../../native.ts';
 import type { GuestProcess } from './control.ts';

@@ -16,7 +16,9 @@ import { MemoryGuest } from './guest.ts';
 import { mapGuestMemory } from './memory.ts';
 import { nativePageHost } from './page-host.ts';
 
-/** A memory guest in a real process. */
+/**
+ * The built-in test VM (a "memory guest"), running as a real process rather than in the simulator.
+ */
 export class NativeMemoryGuest extends MemoryGuest {
   readonly process: GuestProcess;
   readonly control: GuestControl;

@@ -1,6 +1,7 @@
 /**
- * Parses the disk terms: which disks a migration copies and which are shared. The source sends them
- * in `launch`, and the destination answers in its endpoint.
+ * Parses which disks a migration copies and which are on shared storage. The source sends these
+ * lists in the VM's launch description, and the destination answers where it will store each copied
+ * disk.
  */
 import { z } from 'zod';
 import { DISK_SECRET_BYTES } from '../../native.ts';
@@ -93,7 +94,10 @@ export function readOffers(endpoint: IncomingEndpoint, terms: DiskTerms): readon
   });
 }
 
-/** The disks that a source copies, each with the destination's offer. */
+/**
+ * The disks that a source copies, each with the destination's answer (`offer`): where it will store
+ * the disk, and what that image already contains.
+ */
 export function readOutgoingDisks(options: OutgoingOptions): readonly OutgoingDisk[] {
   const terms = readDiskTerms(options);
   const offers = readOffers(options.endpoint, terms);

@@ -12,7 +12,10 @@ import { chardevMonitorOf, RUN_DIRECTORY } from './launch-arguments.ts';
 import { readyPath } from './ready.ts';
 
 export interface Monitor {
-  /** The socket path. A path under `@RUN@` differs on each host. */
+  /**
+   * The socket path. It may start with `@RUN@`, a placeholder for the VM's run directory on each
+   * host.
+   */
   readonly path: string;
   /** True for a QMP monitor, false for a human monitor (HMP). */
   readonly isControl: boolean;
@@ -98,7 +101,8 @@ export function placeMonitors(monitors: readonly Monitor[], runDirectory: string
       symlinkSync(target, `${path}.new`);
       renameSync(`${path}.new`, path);
     } catch {
-      // The link is optional: the monitor still answers in the run directory.
+      // The symlink is optional: the monitor is still reachable at its socket in the VM's run
+      // directory.
     }
   }
 }

@@ -34,7 +34,7 @@ export interface GuestFiles {
   forgetSettings(): void;
   /** Makes the operator's own QEMU monitor sockets available at the paths that were declared. */
   placeMonitors(): void;
-  /** Marks the VM as released, so that no later agent kills it as an orphan. */
+  /** Records that dwcp no longer manages the VM, so that no later agent kills it as an orphan. */
   release(): void;
 }
 
@@ -55,12 +55,18 @@ export interface QemuInspector {
 export interface RamProbe {
   /** Why dwcp cannot copy the VM's RAM itself, with the remedy if there is one. Null if it can. */
   readonly obstacle: string | null;
-  /** The size of the shared RAM files, memory modules included. */
+  /**
+   * The total size of the shared files that hold the VM's RAM, including added memory modules
+   * (DIMMs).
+   */
   readonly sharedBytes: number;
 }
 
 export interface DescribedLaunch {
-  /** The data from which the destination starts its QEMU, still without `memory` and `settings`. */
+  /**
+   * The data from which the destination starts its QEMU. The fields `memory` and `settings` are
+   * added later.
+   */
   readonly launch: GuestDescription['launch'];
   /** The disks to copy. */
   readonly disks: readonly DiskDescription[];
@@ -108,7 +114,9 @@ export interface TrackedRam {
 }
 
 export interface MemoryDigests {
-  /** Guest memory that the comparison leaves out, or null. */
+  /**
+   * A message that says which guest memory these digests do not cover, or null if they cover all.
+   */
   readonly uncompared: string | null;
   read(firstPage: number, pageCount: number, done: Completion<Uint8Array>): void;
   close(): void;
@@ -116,7 +124,8 @@ export interface MemoryDigests {
 
 export interface SourceDisks {
   /**
-   * Opens a migration that copies `options.disks` and wraps the memory migration from `openMemory`.
+   * Opens a migration that copies `options.disks` as well as the VM's memory. `openMemory` opens
+   * the part that copies the memory.
    */
   openOutgoing(
     options: OutgoingOptions,
@@ -132,6 +141,9 @@ export interface SourceDisks {
   tryServer(done: Completion<void>): void;
   /** Removes the NBD server and dirty bitmaps that an agent left in QEMU by dying mid-migration. */
   removeLeftovers(done: Completion<void>): void;
-  /** Records that the images in use are this VM's current ones. Throws when that cannot be written. */
+  /**
+   * Records that the disk images which the VM has open hold its current data. Throws if the record
+   * cannot be written.
+   */
   settle(): void;
 }

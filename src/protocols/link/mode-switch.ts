@@ -30,7 +30,7 @@ export type ModeSwitchInput = { readonly nowUs: number } & (
       readonly forced: boolean;
       readonly reason: string;
     }
-  /** The answer to `apply`: null, or why it failed. */
+  /** The result of an `apply` effect. `error` is null if the step succeeded. */
   | { readonly type: 'applied'; readonly step: ModeStep; readonly error: string | null }
   | {
       readonly type: 'told';

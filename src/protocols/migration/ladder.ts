@@ -22,7 +22,7 @@ import { RoundTrend, type Trend } from './ladder-trend.ts';
 export interface LadderOptions {
   /** The downtime allowed at the start. */
   readonly maxDowntimeMs: number;
-  /** The highest value to which the ladder may raise `maxDowntimeMs`. */
+  /** The highest value to which `maxDowntimeMs` may be raised when pre-copy does not converge. */
   readonly maxDowntimeCeilingMs: number;
   /** The maximum vCPU throttle in percent, 0 to 99. 0 disables throttling. */
   readonly throttlePercentMax: number;
@@ -30,7 +30,10 @@ export interface LadderOptions {
   readonly mayPostcopy?: boolean;
 }
 
-/** A measure to make pre-copy converge. The ladder only chooses it; the caller carries it out. */
+/**
+ * A measure to make pre-copy converge. `ConvergenceLadder` only chooses it; the caller carries it
+ * out.
+ */
 export type LadderHelp =
   | { readonly type: 'compress' }
   | { readonly type: 'streams' }
@@ -105,7 +108,7 @@ export class ConvergenceLadder {
     return this.#maxDowntimeMs;
   }
 
-  /** The steps tried so far, as human-readable text. */
+  /** The measures tried so far to make pre-copy converge, as human-readable text. */
   get steps(): readonly string[] {
     return this.#steps;
   }
@@ -180,8 +183,8 @@ export class ConvergenceLadder {
     if (this.#maxDowntimeMs < maxDowntimeCeilingMs) {
       const before = this.#maxDowntimeMs;
       const needed = Math.ceil(leastDowntimeMs * DOWNTIME_SHARE);
-      // The first raise covers the lowest recently predicted downtime; the second goes to the
-      // ceiling.
+      // The downtime limit is raised at most twice: first to just above the lowest recently
+      // predicted downtime, then to the operator's ceiling.
       const isFirst = before === this.#options.maxDowntimeMs && needed > before;
       this.#maxDowntimeMs = isFirst ? Math.min(maxDowntimeCeilingMs, needed) : maxDowntimeCeilingMs;
       const step = `${this.#maxDowntimeMs} ms of downtime instead of ${before} ms`;

@@ -96,7 +96,8 @@ export type MigrationMessage =
    */
   | { readonly type: 'reattach' }
   /**
-   * After an agent restart: asks the destination to continue with the pages that it already has.
+   * Sent after an agent restart. Asks the destination to continue the migration with the pages that
+   * it already has.
    */
   | { readonly type: 'regain' }
   /** Asks for hashes of received pages. At most {@link RECEIVED_REQUESTS_MAX} are unanswered. */
@@ -109,7 +110,8 @@ export type MigrationMessage =
   | { readonly type: 'heldPages'; readonly firstPage: number; readonly hashes: Uint8Array }
   | { readonly type: 'loaded' }
   /**
-   * The source has frozen the VM for switchover. With `postcopy`, pages follow after the commit.
+   * The source has stopped the VM for the switchover. With `postcopy`, the remaining pages follow
+   * after the destination has become the VM's owner.
    */
   | {
       readonly type: 'fenced';
@@ -121,7 +123,10 @@ export type MigrationMessage =
   /** The VM runs at the destination. The source never takes this as proof of ownership. */
   /** `isWhole`: all pages have arrived, which in post-copy happens after the resume. */
   | { readonly type: 'resumed'; readonly isWhole: boolean }
-  /** The source has applied the commit and asks whether the VM runs. */
+  /**
+   * The source has seen the change of owner in the replicated log, and asks whether the VM runs at
+   * the destination.
+   */
   | { readonly type: 'resumedQuery' }
   | { readonly type: 'abort'; readonly errorCode: string; readonly reason: string }
   | {
@@ -130,8 +135,8 @@ export type MigrationMessage =
       readonly digests: Uint8Array;
       readonly last: boolean;
       /**
-       * The block belongs to a disk, so identical digests (holes) may be sent as one. Every peer
-       * that accepts disks can decode that form.
+       * These digests are of disk pages. If all are identical (as for holes), they may be sent as
+       * one digest. Every release that can migrate disks can decode that form.
        */
       readonly isOfDisk?: true;
     }
@@ -145,8 +150,8 @@ export type MigrationMessage =
   | { readonly type: 'migrationFailed'; readonly error: DwcpError };
 
 /**
- * `fence/<migrationId>` on the source. While this record exists, the VM stays frozen, even across
- * an agent restart.
+ * Stored on the source as `fence/<migrationId>`. While this record exists, the source must not run
+ * the VM, even after an agent restart.
  */
 export interface FenceRecord {
   readonly migrationId: string;
@@ -154,21 +159,29 @@ export interface FenceRecord {
   readonly to: string;
   readonly epoch: number;
   readonly reference: GuestReference;
-  /** The VM is only paused and its process is not frozen, because the process must serve pages. */
+  /**
+   * True for post-copy, where the VM is paused but its process is not stopped, because it must
+   * serve pages.
+   */
   readonly postcopy: boolean;
-  /** The VM has run at the destination, so this copy must never run again. */
+  /**
+   * The VM has run at the destination, so its stopped process on the source must never run again.
+   */
   readonly isOutdated?: boolean;
 }
 
 /**
- * Stored at the destination as `arrival/<migrationId>` just before the commit. It lets a restarted
- * agent find the received VM and finish the migration.
+ * Stored at the destination as `arrival/<migrationId>` just before it becomes the VM's owner. It
+ * lets a restarted agent find the received VM and finish the migration.
  */
 export interface ArrivalRecord {
   readonly migrationId: string;
   readonly guestName: string;
   readonly from: string;
-  /** The epoch under which this host will own the VM. */
+  /**
+   * The ownership epoch (a counter that rises with each new owner) under which this host will own
+   * the VM.
+   */
   readonly epoch: number;
   readonly reference: GuestReference;
   /**
@@ -237,7 +250,10 @@ export type CommonEffect =
       readonly command: OwnershipCommand;
       readonly timeoutMs: number | null;
     }
-  /** Proposes the command until it is applied, even after this migration ends. Has no answer. */
+  /**
+   * Proposes the command to the replicated log until it is applied, even after this migration ends.
+   * No result is reported back.
+   */
   | { readonly type: 'insist'; readonly command: OwnershipCommand }
   | { readonly type: 'setTimer'; readonly id: string; readonly atUs: number }
   | { readonly type: 'cancelTimer'; readonly id: string }
@@ -262,7 +278,7 @@ export type CommonInput =
 
 export type Timed<I> = I & { readonly nowUs: number };
 
-/** Whether the migration continues when an agent dies during the rounds. */
+/** Whether the migration continues when an agent dies and restarts during pre-copy. */
 export function outlivesAgents({ resumeGraceMs }: MigrationTerms): boolean {
   return resumeGraceMs > 0;
 }

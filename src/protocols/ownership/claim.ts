@@ -7,30 +7,39 @@
 import type { VmHistory } from './history/types.ts';
 import type { VmOwnership } from './types.ts';
 
-/** What the source of a migration knows about its frozen copy. */
+/**
+ * The source of a migration keeps its stopped VM process (the frozen copy) after the switchover.
+ * This says whether that copy could safely run again.
+ */
 export type FrozenCopy =
-  /** The VM has run at the destination since. The copy is older than the VM's disks, and must never run again. */
+  /**
+   * The VM has run at the destination, so the source's stopped copy is older than the VM's disks
+   * and must never run again.
+   */
   | 'outdated'
   /**
    * The destination reported that the VM does not run there, and no disk write can be newer than
-   * this copy.
+   * the source's stopped copy of the VM.
    */
   | 'last'
   /**
-   * The VM may have run at the destination, but resuming this copy is safe: the VM has no known
-   * writable disk.
+   * The VM may have run at the destination, but it has no known writable disk, so the source's
+   * stopped copy is safe to resume.
    */
   | 'harmless'
   /**
-   * The VM may have run at the destination and written to its disks, so taking the VM back does not
-   * resume this copy.
+   * The VM may have run at the destination and written to its disks. If the source takes the VM
+   * back, it does not resume its stopped copy automatically.
    */
   | 'unknown'
-  /** As `unknown`, and the destination reported that the VM does not run there now. */
+  /**
+   * The VM may have written to its disks at the destination, which reports that it does not run
+   * there now.
+   */
   | 'abandoned'
   /**
-   * As `unknown`, and the VM was already taken back. The operator must choose to resume or discard
-   * the copy.
+   * The VM may have written to its disks at the destination, and the source has taken it back. The
+   * operator must choose to resume or discard the source's stopped copy.
    */
   | 'undecided';
 
@@ -38,12 +47,12 @@ export interface ClaimFacts {
   readonly self: string;
   readonly entry: VmOwnership;
   readonly history: VmHistory | null;
-  /** The host that the operator knows to be off; null when the claim names none. */
+  /** The host that the operator says is powered off, or null if the operator named no host. */
   readonly from: string | null;
   readonly answers: (host: string) => boolean;
   /**
-   * The state of the frozen copy that this host kept when it migrated the VM to its current owner;
-   * null if there is no such copy.
+   * The state of the stopped VM process that this host kept when it migrated the VM to its current
+   * owner; null if there is no such process.
    */
   readonly copy: FrozenCopy | null;
 }

@@ -31,8 +31,8 @@ export function signed(state: PbftState, id: number, signature: Uint8Array): voi
   saying.signature = signature;
   state.gate.remember({ member: state.self, statement: saying.statement, signature });
   if (saying.body.type === 'newView') {
-    // Persist it first. Signing a different NEW-VIEW for this view after a crash would be
-    // equivocation.
+    // Persist the NEW-VIEW message before sending it. Signing a different one for this view after a
+    // crash would be equivocation.
     state.enteredBy = { statement: saying.statement, signature };
     state.persist({ type: 'entered', newView: state.enteredBy });
     saying.token = state.tokenOfStep;

@@ -1,6 +1,7 @@
 /**
- * The launch field `memory`: the data path that the source asks for. Older releases use the same
- * wire key.
+ * How the source wants to send the VM's RAM: copied by dwcp itself (`direct`), or in QEMU's
+ * migration stream (`stream`). It is sent in the field `memory` of the VM's launch description, a
+ * name that older releases rely on.
  */
 import type { GuestDescription, MemoryPath } from '../../ports/hypervisor.ts';
 
@@ -10,7 +11,9 @@ export function launchMemory(path: DataPathName): GuestDescription['launch'] {
   return { memory: path };
 }
 
-/** Null if the launch description names no data path, as with an older source. */
+/**
+ * Returns how the source wants to send the VM's RAM, or null if it does not say (an older release).
+ */
 export function readLaunchMemory({ memory }: GuestDescription['launch']): DataPathName | null {
   return memory === 'direct' || memory === 'stream' ? memory : null;
 }

@@ -47,14 +47,20 @@ export interface MigrationFeatures {
   readonly byPages?: boolean;
   /** QEMU may throttle the vCPUs when we ask for it. */
   readonly mayThrottle?: boolean;
-  /** Disks are being copied, so QEMU must wait in `pre-switchover` before it gives them up. */
+  /**
+   * Disks are being copied, so QEMU must wait in its `pre-switchover` state before it releases the
+   * disks.
+   */
   readonly hasDisks?: boolean;
   /**
-   * The direct path: QEMU must leave shared RAM out of its stream (`x-ignore-shared`). Only a
-   * destination passes this; a source sets the capability later, at its switchover.
+   * dwcp copies the shared RAM itself, so QEMU must leave it out of its stream (`x-ignore-shared`).
+   * Only a destination passes this; a source sets the capability later, at its switchover.
    */
   readonly isDirect?: boolean;
-  /** Post-copy changes the stream's format from the first byte, and only QEMU can parse that format. */
+  /**
+   * Prepares QEMU for post-copy. That changes the migration stream's format from the first byte, so
+   * dwcp cannot parse the stream.
+   */
   readonly mayPostcopy?: boolean;
 }
 

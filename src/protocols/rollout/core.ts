@@ -7,13 +7,16 @@ import type { Flag } from '../../ports/rollout.ts';
 import { atStep, decided, isOpen, type Rollout } from './rollout.ts';
 import { judge } from './verdict.ts';
 
-/** The roll-out of a flag as the log has it now. */
+/** The current state of a feature flag's roll-out, according to the replicated log. */
 export interface RolloutInput {
   readonly flag: Flag;
-  /** Changes with each decision; 0 without a roll-out. */
+  /** Changes whenever the feature flag's roll-out changes; 0 if the flag has no roll-out. */
   readonly revision: number;
   readonly rollout: Rollout | null;
-  /** This host decides: it is the leader, and the hosts trust each other's measurements. */
+  /**
+   * True if this host decides whether the feature flag's roll-out advances: it is the leader, and
+   * it trusts the other hosts' measurements.
+   */
   readonly isJudge: boolean;
   readonly nowUs: number;
 }
@@ -45,8 +48,8 @@ export class RolloutCore {
   }
 
   /**
-   * Returns the roll-out's next state according to its migrations' results, or null for no change.
-   * A paused roll-out does not advance, but can still be rolled back.
+   * Returns the next state of a feature flag's roll-out, judged by the results of its migrations,
+   * or null for no change. A paused roll-out does not advance, but can still be rolled back.
    */
   #judge(rollout: Rollout, soakedUs: number): Rollout | null {
     if (!isOpen(rollout)) return null;

@@ -1,4 +1,6 @@
-/** Applies an operator's command to a roll-out. */
+/**
+ * Applies an operator's command, such as pause or abort, to the gradual roll-out of a feature flag.
+ */
 import type { RolloutOrder, RolloutPhase, RolloutTerms } from '../../ports/rollout.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import { cutFor } from './buckets.ts';
@@ -13,7 +15,10 @@ export const DEFAULT_TERMS: RolloutTerms = {
 
 type Phase = RolloutPhase | 'cleared';
 
-/** The phases in which each command is allowed. A flag without a roll-out is `cleared`. */
+/**
+ * The phases of a feature flag's roll-out in which each operator command is allowed. A flag without
+ * a roll-out counts as `cleared`.
+ */
 const TAKEN_IN: Readonly<Record<RolloutOrder['type'], readonly Phase[]>> = {
   start: ['completed', 'rolledBack', 'aborted', 'cleared'],
   pause: ['soaking', 'paused'],
@@ -35,7 +40,10 @@ export interface GivenOrder {
   readonly hosts: readonly string[];
 }
 
-/** Returns the roll-out after the command. In both the argument and the result, null means none. */
+/**
+ * Returns the state of a feature flag's roll-out after an operator's command. For both `known` and
+ * the result, null means that the flag has no roll-out.
+ */
 export function obey(known: Rollout | null, given: GivenOrder): Outcome<Rollout | null> {
   const { order, operator } = given;
   const { type } = order;

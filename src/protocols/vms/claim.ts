@@ -1,7 +1,7 @@
 /**
- * `dwcp vm claim`: an operator asserts that a VM's owner is powered off. A link still looks up for
- * a few seconds after its peer lost power, so a claim waits until the owner answers a ping or the
- * link fails.
+ * `dwcp vm claim`: an operator asserts that a VM's owner is powered off, so that this host may take
+ * the VM over. A link still appears connected for a few seconds after its peer lost power, so the
+ * command waits until the owner answers a ping or the link fails.
  */
 import type { DwcpError, Outcome } from '../../util/errors.ts';
 import {
@@ -22,7 +22,7 @@ import { Phases, type Transitions } from '../phases.ts';
 export interface ClaimRequest {
   readonly vm: string;
   readonly operator: string;
-  /** The host that the operator knows to be off; null when the claim names none. */
+  /** The host that the operator says is powered off, or null if the operator named no host. */
   readonly from: string | null;
   /**
    * What the operator wants done with a copy of the VM that a migration left frozen on this host.
@@ -60,11 +60,14 @@ export type ClaimInput =
   | { readonly type: 'answered'; readonly outcome: Outcome<OwnershipAnswer> };
 
 export type ClaimEffect =
-  /** Pings the owner once on each link, and reviews the claim again soon. */
+  /**
+   * Pings `owner`, unless it was already pinged over the current link, and sets a timer to evaluate
+   * the takeover request (claim) again.
+   */
   | { readonly type: 'awaitOwner' | 'awaitFormerOwner'; readonly owner: string }
   /**
-   * Both go to the migration that left a frozen copy on this host. `discardCopy` destroys the copy,
-   * and `tellSource` reports that this host owns the VM again.
+   * Both effects go to the outgoing migration that left a stopped process of the VM on this host.
+   * `discardCopy` destroys that process, and `tellSource` reports that this host owns the VM again.
    */
   | { readonly type: 'discardCopy' | 'tellSource' }
   /** Proposes the command to the replicated log. The result comes back as the input `answered`. */
@@ -76,13 +79,16 @@ export type CopyFate = 'none' | 'resumed' | 'undecided';
 export type ClaimResult =
   | { readonly type: 'claimed'; readonly epoch: number; readonly copy: CopyFate }
   /**
-   * An earlier claim left a frozen copy waiting for `--resume-copy` or `--discard-copy`, and this
-   * claim gives neither.
+   * An earlier `dwcp vm claim` left a stopped process of the VM waiting for `--resume-copy` or
+   * `--discard-copy`, and this command gives neither option.
    */
   | { readonly type: 'choiceMissing' }
   | { readonly type: 'unknownVm' }
   | { readonly type: 'refused'; readonly refusal: ClaimRefusal; readonly entry: VmOwnership }
-  /** This host has a stale process from an earlier epoch, which the claim would revive. */
+  /**
+   * This host has an outdated process of the VM from an earlier ownership, which taking the VM over
+   * would revive.
+   */
   | { readonly type: 'oldCopyHere'; readonly entry: VmOwnership }
   | { readonly type: 'silentCopyHere'; readonly pid: number }
   | { readonly type: 'notTaken'; readonly code: OwnershipRefusal }
@@ -125,7 +131,8 @@ export class Claim {
     }
     const entry = this.#known.entry();
     if (entry === null) return this.#finish({ type: 'unknownVm' });
-    // The operator's assertion does not cover a host that became the owner while the claim waited.
+    // The operator asserted that the earlier owner is dead, so refuse if the VM has changed owner
+    // since.
     if (entry.epoch !== this.#entry?.epoch) return this.#refuse({ type: 'overtaken' }, entry);
     if (input.type === 'ownerHeard') return this.#refuse({ type: 'ownerAnswers' }, entry);
     const isChoice = entry.owner === this.#known.self && this.#known.source()?.copy === 'undecided';
@@ -133,8 +140,8 @@ export class Claim {
   }
 
   /**
-   * Handles a second claim, which resumes or discards the frozen copy that the first left
-   * undecided.
+   * Handles a repeated `dwcp vm claim`. The first one took the VM back but left its stopped process
+   * on this host waiting; this one resumes or discards that process.
    */
   #choose({ epoch }: VmOwnership): readonly ClaimEffect[] {
     const { choice } = this.#request;
@@ -153,8 +160,8 @@ export class Claim {
       entry,
       history: this.#known.history(),
       from,
-      // A link looks up for seconds after its peer died, so only a ping proves that the former
-      // owner is back.
+      // A link still appears connected for seconds after its peer died, so only a ping proves that
+      // the former owner is back.
       answers: (host) => (host === entry.owner || this.#isFormerOwnerHeard) && answers(host),
       copy,
     });
@@ -191,8 +198,9 @@ export class Claim {
     const answer = outcome.value;
     if (!answer.ok) return this.#finish({ type: 'notTaken', code: answer.code });
     const source = this.#known.source();
-    // Only the copy frozen by the migration to the dead owner may be resumed. A copy from an
-    // earlier migration is destroyed by that migration when it sees the claim in the log.
+    // This host may still have a stopped process of the VM from migrating it away. It may be
+    // resumed only if that migration went to the owner that is now dead. An earlier migration
+    // destroys its own process when it sees the takeover in the replicated log.
     const isOwnCopy = source !== null && source.migrationId === this.#migrationId;
     const epoch = answer.vm?.epoch ?? 0;
     const copy = source === null || isOwnCopy ? this.#fateOf(source?.copy ?? null, epoch) : 'none';
@@ -201,9 +209,9 @@ export class Claim {
   }
 
   /**
-   * Predicts, for the operator, whether the frozen copy on this host will be resumed. The migration
-   * that froze it makes the actual decision from the same facts, but may not have seen the latest
-   * log entries yet.
+   * Predicts, for the operator, whether the stopped VM process that a migration left on this host
+   * will be resumed. That migration makes the actual decision from the same facts, but may not have
+   * seen the latest log entries yet.
    */
   #fateOf(copy: FrozenCopy | null, epoch: number): CopyFate {
     const hasRunElsewhere = copy !== null && this.#known.history()?.ranEpoch === epoch - 1;

@@ -1,4 +1,7 @@
-/** `dwcp vm stop` at the agent that took the command: it asks the VM's owner, and waits until the log has no owner. */
+/**
+ * Runs `dwcp vm stop` on the agent that received the command: asks the VM's owner to stop it, and
+ * waits until the replicated log shows that the VM has no owner.
+ */
 import type { StopOptions, VmPlace } from '../../ports/vms.ts';
 import { assert } from '../../util/assert.ts';
 import { DwcpError } from '../../util/errors.ts';

@@ -1,6 +1,6 @@
 /**
- * Copies one chunk from a file on one host to a file on another, as a page transfer of the native
- * engine.
+ * Copies one chunk from a file on one host to a file on another, using the same native transfer
+ * code as for VM memory.
  */
 import { rename, rm } from 'node:fs/promises';
 import { createPageSet, DiskImage, mapRegion } from '../../native.ts';

@@ -1,6 +1,7 @@
 /**
- * One state on disk: a file for each chunk, named by its hash, and the manifest of the last
- * complete version. Renaming the manifest is the only step that changes what a reader sees.
+ * Stores one named byte array that hosts share: a file for each chunk, named by its hash, and a
+ * manifest that lists the chunks of the last complete version. Readers see a new version only when
+ * its manifest is renamed into place.
  */
 import { readdir, readFile, rename, rm } from 'node:fs/promises';
 import { dirname, join } from 'node:path';

@@ -1,6 +1,6 @@
 /**
- * The actor that watches for dead hosts. It runs the fencing command and, on the leader, starts
- * failovers.
+ * The actor that watches for dead hosts. It runs the command that powers such a host off (fencing)
+ * and, on the leader, starts the failover of its VMs.
  */
 import type { VmRules } from '../../../ports/placement.ts';
 import type { Fencing, VmPorts } from '../../../ports/vms.ts';

@@ -1,6 +1,6 @@
 /**
- * Encodes and decodes bulk state messages. Names and hashes become file paths, so they are
- * validated.
+ * Encodes and decodes the messages that distribute large byte arrays between hosts. Names and
+ * hashes in them become file paths, so they are validated.
  */
 import { dwcp } from '#wire';
 import type { StateMessage } from '../../../protocols/sync/state/types.ts';

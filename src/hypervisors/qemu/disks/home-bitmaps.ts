@@ -1,6 +1,7 @@
 /**
- * Adds the home bitmaps, which record the blocks written on this host so that a migration back
- * copies only those. Call after the VM has loaded and before it runs.
+ * Adds dirty bitmaps ("home bitmaps") that record the disk blocks written on this host, so that a
+ * migration back to the previous host copies only those. Call after the VM has loaded and before it
+ * runs.
  */
 import type { Target } from '../../../ports/qemu/disk-images.ts';
 import { ask, command, type Dialogue, offer } from '../../../protocols/qemu/dialogue.ts';

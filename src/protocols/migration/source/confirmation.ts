@@ -1,4 +1,7 @@
-/** After the commit: the source asks until the destination confirms that the VM runs. */
+/**
+ * Once the replicated log names the destination as the VM's owner, the source asks it repeatedly
+ * until it confirms that the VM runs.
+ */
 import { DwcpError } from '../../../util/errors.ts';
 import { shellQuote } from '../../../util/input/name.ts';
 import { OUTCOME_TIMEOUT_US, type SourceState } from './state.ts';
@@ -7,8 +10,8 @@ import { OUTCOME_TIMEOUT_US, type SourceState } from './state.ts';
 export const ASK_AGAIN_US = 1_000_000;
 
 /**
- * Waits for the destination to confirm that the VM runs there. The frozen source copy is kept until
- * then.
+ * Waits for the destination to confirm that the VM runs there. The source keeps its stopped VM
+ * process until then.
  */
 export function awaitRunning(state: SourceState): void {
   const { to } = state.options;

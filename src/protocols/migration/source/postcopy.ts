@@ -26,7 +26,10 @@ export function beginPostcopy(state: SourceState, reason: string): void {
   state.emit({ type: 'stopForPostcopy' });
 }
 
-/** Starts post-copy after this host has applied the commit. The VM now depends on both hosts. */
+/**
+ * Starts post-copy once the replicated log names the destination as the owner. The VM now depends
+ * on both hosts.
+ */
 export function startPostcopy(state: SourceState): void {
   const { to } = state.options;
   state.enter('switching', `${to} owns the VM, sending the device state`);
@@ -37,7 +40,10 @@ export function startPostcopy(state: SourceState): void {
   if (state.peerResumed) runsThere(state);
 }
 
-/** The destination has confirmed the resume. The copy here is stale and must never run again. */
+/**
+ * The destination has confirmed that the VM runs there. The source's copy of the VM is now stale
+ * and must never run again.
+ */
 export function runsThere(state: SourceState): void {
   const { to } = state.options;
   state.failure = null;
@@ -46,7 +52,8 @@ export function runsThere(state: SourceState): void {
     'postcopy',
     `post-copy: the VM runs at ${to} and fetches its remaining memory from the source`,
   );
-  // If the stream broke before the confirmation, handle that error again in the new phase.
+  // If the post-copy stream broke before the destination confirmed that the VM runs, handle that
+  // error again in the new phase.
   if (state.shortBecause !== null) broken(state, state.shortBecause);
 }
 

@@ -92,9 +92,9 @@ export class ArrivalState {
   }
 
   /**
-   * Fails the migration. Call it only when no QEMU here runs the VM or can still start it. After
-   * the commit, the caller will not discard the incoming VM, so a failed resume frees the RAM here,
-   * unless QEMU is still loading from the stream (`stillLoads`).
+   * Fails the migration. Call it only when no QEMU here runs the VM or can still start it. Once
+   * this host owns the VM and was asked to resume it, the caller no longer cleans up, so the RAM is
+   * freed here, unless QEMU is still loading from the stream (`stillLoads`).
    */
   giveUp(failure: Failure, stillLoads = false): void {
     const isFinal = this.isResumeAsked && !stillLoads;

@@ -1,6 +1,7 @@
 /**
- * Replacing a destination QEMU that died. Its pages are kept outside the process, in shared RAM or in staging, so the
- * source only sees more pages to load.
+ * Replaces a destination QEMU that died during a migration. The received pages are kept outside
+ * that process, in shared RAM files or in the agent's buffer, so the source need not send them
+ * again.
  */
 import type { DwcpError, Outcome } from '../../../util/errors.ts';
 import { type ArrivalState, GONE } from './arrival-state.ts';
@@ -21,8 +22,8 @@ const REPLACEMENTS_MAX = { fed: 3, onKeptRam: 16 };
 export function mayReplace(state: ArrivalState, isRepeatable: boolean): boolean {
   const { isDirect, keepsPages } = state.options;
   if (!state.phase.is('receiving', 'replacing') || !isRepeatable) return false;
-  // On the direct path, replacing is possible only before the `load` request. By then the source
-  // has sent the device state, even if it has not arrived yet.
+  // When dwcp copies the RAM itself (`isDirect`), QEMU can be replaced only until it is asked to
+  // load the VM. By then the source has sent the device state, even if it has not arrived yet.
   return !isDirect || (keepsPages && state.load === 'unasked');
 }
 

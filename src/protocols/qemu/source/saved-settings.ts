@@ -11,7 +11,10 @@ import {
   readSettings,
 } from '../settings.ts';
 
-/** Derives the operator's settings from the current ones and those that a migration saved. */
+/**
+ * Returns QEMU's migration settings as they were before dwcp changed them, from the current
+ * settings (`found`) and those that an earlier migration saved.
+ */
 export function originalSettings(
   found: MigrationSettings,
   saved: SavedSettings | null,

@@ -28,7 +28,7 @@ function discardOvertaken(
   state: ReplicaState,
   taken: Pick<Snapshot, 'index' | 'sizeBytes' | 'digest'>,
 ): void {
-  // Keep it if it is identical to a snapshot in use, because they share a file.
+  // Do not discard `taken` if it is identical to a snapshot in use, because the two share a file.
   for (const used of [state.snapshot, state.partial?.snapshot]) {
     if (used?.index === taken.index && used.digest === taken.digest) return;
   }

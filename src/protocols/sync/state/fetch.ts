@@ -1,6 +1,6 @@
 /**
- * A receiver's side of a publication. It requests only the chunks that it lacks, so a restart, a
- * new supplier and a new version of the state need no special handling.
+ * Downloads a byte array that another host published. It requests only missing chunks, so a restart, a
+ * new supplying host and a new version of the data need no special handling.
  *
  *   beginning -> fetching -> committing -> done        failed, from each of the first three
  */
@@ -15,7 +15,10 @@ import { byHash, type Offer, type Surroundings, storedBytesOf } from './types.ts
 
 /** The most chunks in flight. */
 const WINDOW = 8;
-/** If the upstream host delivers no chunk for this long, fetch from the original sender instead. */
+/**
+ * If the forwarding host delivers no chunk for this long, fetch from the host that published the
+ * data.
+ */
 const STALLED_US = 10_000_000;
 const ORIGIN_FAILURES_MAX = 2 * WINDOW;
 
@@ -31,7 +34,8 @@ export class Fetch {
   #phase: 'beginning' | 'fetching' | 'committing' | 'done' | 'failed' = 'beginning';
   #supplier: string;
   /**
-   * The last upstream host that stalled or sent a bad chunk. The original sender is used instead.
+   * The last forwarding host that stalled or sent a bad chunk. Chunks are then fetched from the
+   * host that published them.
    */
   #shunned: string | null = null;
   #advancedUs: number;
@@ -100,8 +104,8 @@ export class Fetch {
   }
 
   /**
-   * Runs after each input. Requests missing chunks, up to `WINDOW` at a time, or commits the state
-   * to the store once all have arrived.
+   * Runs after each input. Requests missing chunks, up to `WINDOW` at a time, or commits the data
+   * to this host's store once all chunks have arrived.
    */
   advance(): void {
     const { effects, linked, drawId } = this.#around;

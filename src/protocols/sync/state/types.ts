@@ -1,4 +1,7 @@
-/** The inputs, messages and effects of bulk state distribution. */
+/**
+ * The inputs, messages and effects of the protocol that distributes large named byte arrays
+ * ("states") between hosts.
+ */
 import type {
   ChunkTransfer,
   LandingEvent,
@@ -10,8 +13,9 @@ import type {
 import type { DwcpError, Outcome } from '../../../util/errors.ts';
 
 /**
- * Announces a state and its chunk hashes. The publishing host sends it directly to each receiver,
- * so the hosts that forward the chunks cannot tamper with the hashes.
+ * Announces a named byte array (a "state") and the hashes of its chunks. The publishing host sends
+ * this directly to each receiver, so the hosts that forward the chunks cannot tamper with the
+ * hashes.
  */
 export interface Offer {
   readonly type: 'offer';
@@ -48,7 +52,10 @@ export type StateMessage =
   | { readonly type: 'sent'; readonly transferId: number };
 
 export type StateInput =
-  /** All chunks must already be in this host's store. */
+  /**
+   * Sends the data that `manifest` lists to the hosts `to`. All its chunks must already be stored
+   * on this host.
+   */
   | { readonly type: 'publish'; readonly manifest: StateManifest; readonly to: readonly string[] }
   | { readonly type: 'heard'; readonly from: string; readonly message: StateMessage }
   | { readonly type: 'linkUp' | 'linkDown'; readonly peer: string }
@@ -88,7 +95,7 @@ export type StateEffect =
       readonly outcome: Outcome<readonly StateProgress[]>;
     };
 
-/** The context that the parts of the core share during a step. */
+/** What the parts of the data distribution state machine share while it handles one input. */
 export interface Surroundings {
   nowUs: number;
   readonly effects: StateEffect[];
