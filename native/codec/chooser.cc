@@ -28,8 +28,9 @@ constexpr double kChunkWeight = 1.0 / 16, kTrialWeight = 1.0 / 8;
 // A comparison of two codecs is ignored if either saves less than this fraction of the bytes.
 constexpr double kGainMin = 0.02;
 constexpr double kGainMost = 0.99;
-// Chunks between two trials of a neighbouring codec. Incompressible content gets more trials: they
-// are cheap, and soon notice when the content compresses again.
+// How many chunks pass between two trials, in which a chunk is also compressed with the next weaker
+// or stronger codec for comparison. Incompressible data gets trials more often: they are cheap on
+// such data, and soon show when it becomes compressible again.
 constexpr uint32_t kTrialEvery = 32, kTrialEveryInVain = 4;
 // Assume that encoder threads get at most this fraction of a CPU each, since VMs need CPU too.
 constexpr double kPlanned = 0.85;
@@ -44,9 +45,9 @@ constexpr double kTurnMostUs = 100e3, kWorkMost = 4;
 // what the encoder threads can produce.
 constexpr double kStarvedGrowth = 1.02, kNearly = 0.95, kMost = 0.8;
 constexpr double kWireWeight = 0.2;
-// How `spare_` changes, the factor by which encoder threads are assumed to be faster than measured
-// (they work ahead of the link). It grows while the link stays busy, and shrinks when the link has
-// to wait for them.
+// Encoder threads work ahead of the link, so their measured speed is multiplied by a factor,
+// `spare_`. These constants grow that factor while the link stays busy, shrink it when the link has
+// unused capacity, and cap it.
 constexpr double kSpareGrowth = 1.05, kSpareLoss = 0.8, kSpareMost = 2;
 // The cap on the estimated link rate, in bytes per second. Compression never pays on a faster link.
 constexpr double kWireMax = 20e9;

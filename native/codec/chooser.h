@@ -1,5 +1,6 @@
-// Chooses the codec that gets the most page bytes per second across, from each codec's cost and
-// gain and the wire's rate. Pure: the caller supplies all measurements and times.
+// Chooses the compression codec that transfers the most page bytes per second, given each codec's
+// CPU cost and compression ratio and the link's rate. It does no I/O and reads no clock: the caller
+// supplies all measurements.
 #pragma once
 #include <array>
 #include <cstdint>
@@ -49,7 +50,7 @@ class CodecChooser {
     double rate;   // page bytes per second of processor time
     double ratio;  // page bytes per encoded byte
   };
-  // The fraction of elapsed time for which the workers actually get a CPU.
+  // The fraction of elapsed time for which the encoder threads actually get a CPU.
   double Share() const;
   Estimate Of(size_t step) const;
   size_t BestStep() const;
@@ -59,8 +60,8 @@ class CodecChooser {
 
   CodecPolicy policy_;
   uint32_t workers_;
-  // In bytes per second. The initial estimate is low, because compression is mostly enabled on slow
-  // links, and an estimate that is too low corrects itself.
+  // The estimated link rate in bytes per second. It starts low, because compression is mostly
+  // enabled on slow links, and an estimate that is too low corrects itself.
   double wire_rate_ = 15e6;
   bool wire_measured_ = false;
   // Moving sums of the CPU time and the elapsed time spent on encoding. They start equal, which

@@ -40,8 +40,8 @@ class PageBatches {
   uint64_t pending_pages() const { return pending_pages_; }
   uint64_t refusals_heard() const { return refusals_heard_; }
 
-  // Queues a batch, to be taken in slices of at most `share_pages`. Here and in Built, `last_seq`
-  // is the highest sequence number assigned so far.
+  // Queues a batch of pages, to be taken in slices of at most `share_pages` pages. `last_seq` is
+  // the highest chunk sequence number assigned so far.
   void Add(const PageSet& pages, uint64_t share_pages, uint64_t last_seq);
   bool HasWork() { return Next() != nullptr; }
   Share Take(uint64_t pages_max);
@@ -57,14 +57,16 @@ class PageBatches {
   // Whether more pages may be sent in a form that the receiver can refuse (delta, reference or
   // zero-copy write). Their number is limited, because the receiver's log of refusals is bounded.
   bool MayName() const;
-  // Records the receiver's total count of refusals, modulo 2^16, from an acknowledgement.
+  // Records how many pages the receiver has refused in total (modulo 2^16), as reported in an
+  // acknowledgement. A refused page must be resent in full.
   void Told(uint16_t refusals);
-  // Handles a list of refusals numbered from `first`, and calls `heard` once for each new one.
-  // Returns false if the peer refuses more pages than it could, or a page outside the region.
+  // Handles a list of pages that the receiver refused and needs resent in full. Refusals are
+  // numbered, and this list starts at number `first`. Calls `heard` for each new one. Returns false
+  // if the peer refuses more pages than it could, or a page outside the region.
   template <typename OnHeard>
   bool Refused(uint64_t first, const uint32_t* pages, size_t count, OnHeard heard) {
-    // Refusals are numbered, and some before this list were lost. Ignore the list: the receiver
-    // repeats all refusals that we have not confirmed.
+    // The receiver numbers the pages that it refuses, and a gap shows that an earlier list was
+    // lost. Ignore this list: the receiver repeats all refusals that we have not confirmed.
     if (first > refusals_heard_ + 1) return true;
     for (size_t i = static_cast<size_t>(refusals_heard_ + 1 - first); i < count; i++) {
       if (!Refuse(pages[i])) return false;

@@ -30,8 +30,9 @@ void LinkContents::ShareDisk(ContentExchange* exchange, std::weak_ptr<const Disk
   const auto is_gone = [](const auto& each) { return each.expired(); };
   disks.erase(std::remove_if(disks.begin(), disks.end(), is_gone), disks.end());
   disks.push_back(std::move(disk));
-  // Receiving a summary of the peer's cache replaces the exchange's filter. If that has happened,
-  // keep that filter as one of our parts before installing this object as the filter again.
+  // This object tells the sender which pages the peer already has. It is displaced from that role
+  // whenever the peer sends a filter of the pages in its cache. If that has happened, keep the
+  // peer's filter as one of this object's sources, and then reinstall this object.
   if (exchange->filter() != contents) parts.peer_cache = exchange->filter();
   contents->set_parts(parts);
   exchange->Set(contents, contents);

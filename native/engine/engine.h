@@ -24,12 +24,14 @@ namespace dwcp {
 
 constexpr size_t kUnjoinedMax = 1024;
 constexpr uint64_t kJoinTimeoutUs = 5000000;
-// Errors of unauthenticated connections are reported at most once per this interval and error code.
+// Errors on unauthenticated connections are rate-limited: each error code is reported at most once
+// in this interval.
 constexpr uint64_t kRefusalsGatheredUs = 1000000;
 // New streams are refused while this many events are waiting for JavaScript.
 constexpr size_t kEventsMax = 8192;
 
-// An event for JavaScript. `id` is a stream or transfer handle, or a connection count, by type.
+// An event for JavaScript. Depending on `type`, `id` is a stream handle, a transfer handle or a
+// number of connections.
 struct Event {
   const char* type;
   int id;

@@ -13,7 +13,9 @@ using dwcp::BusyBytes;
 
 constexpr int kTicks = 2000;
 
-// The share of ticks at `watched` bytes. Each doubling away from `best` costs 15 % of the rate.
+// Runs the BusyBytes tuner on a simulated machine, and returns the fraction of ticks in which it
+// chose the size `watched`. The machine is fastest at the size `best`, and loses 15 % of its rate
+// for each doubling or halving from there.
 double ShareAt(uint64_t watched, uint64_t best, double top_rate) {
   std::mt19937 random(1);
   std::uniform_real_distribution<double> noise(0.9, 1.1);

@@ -1,7 +1,7 @@
 // A 16-byte hash by which two hosts find equal pages: GMAC as a keyed universal hash. Two different
-// pages collide with a chance below 2^-119, provided that their author did not know the key. The
-// key is therefore drawn for one exchange, after the pages were written, and only the two agents
-// learn it.
+// pages collide with a chance below 2^-119, provided that whoever wrote them did not know the key.
+// A new key is therefore drawn for each exchange of hashes, after the pages were written, and only
+// the two agents learn it.
 #pragma once
 #include <openssl/evp.h>
 

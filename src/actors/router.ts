@@ -76,7 +76,7 @@ function protocolOf({ to }: dwcp.IEnvelope): string {
   return end < 0 ? path : path.slice(0, end);
 }
 
-/** The links that are up. */
+/** The links that are currently up, by peer name. */
 export class PeerLinks {
   readonly #links = new Map<string, ActorRef<LinkCommand>>();
 

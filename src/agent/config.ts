@@ -14,8 +14,9 @@ import { decodeConfigText, withoutEmpty } from './config-text.ts';
 export type { AgentConfig } from './config-schema.ts';
 
 /**
- * Resolves paths relative to the file. Paths under `cache` stay relative to the working directory,
- * so that existing caches are still found.
+ * Loads the configuration file and resolves the paths in it against the file's directory. Paths in
+ * the `cache` section stay relative to the working directory, so that existing caches are still
+ * found.
  */
 export function loadAgentConfig(
   file: string,
@@ -118,7 +119,7 @@ function applyEnvironment(document: Record<string, unknown>, environment: NodeJS
   }
 }
 
-/** The names of the variables in `environment` that override a key. */
+/** The names of the variables in `environment` that override a configuration key. */
 export function overridesIn(environment: NodeJS.ProcessEnv): readonly string[] {
   return leafPaths()
     .map(variableName)

@@ -19,7 +19,10 @@ const STAT_BLOCK_BYTES = 512;
 const SAMPLES = 64;
 const SAMPLE_BYTES = 65_536;
 
-/** Reads an image's size, use and qcow2 header. Null if the path is no file or block device. */
+/**
+ * Reads a disk image's size, allocated bytes and qcow2 header. Null if the path is neither a file
+ * nor a block device.
+ */
 export function inspectImage(file: string): FoundImage | null {
   if (identityOf(file) === null) return null;
   const { blocks, mtimeMs } = statSync(file);

@@ -27,7 +27,8 @@ export function shortPath(dataDir: string, longestSocket: string): string {
     if (lstatSync(link, { throwIfNoEntry: false }) === undefined) symlinkSync(target, link);
     return link;
   } catch {
-    // Fall back to the long path, so that VMs with short enough socket paths are still found.
+    // The symlink could not be created. The long path still works for any socket whose full path
+    // fits the length limit.
     return dataDir;
   }
 }

@@ -31,7 +31,10 @@ export interface NativePageSet extends PageSet {
 export interface PageKernels {
   readonly name: string;
   crc32c(crc: number, bytes: Uint8Array, scalar: boolean): number;
-  /** Without `key`, a random key of this process is used. */
+  /**
+   * Returns a keyed digest of the page. Without `key`, a random key generated for this process is
+   * used.
+   */
   digestPage(page: Uint8Array, scalar: boolean, key?: Uint8Array | null): bigint;
   /** The CRC32C of each half of the page, combined into one 64-bit value. */
   crcOfPage(page: Uint8Array, scalar: boolean): bigint;
@@ -158,11 +161,17 @@ export function createTracker(options: CreateTrackerOptions): DirtyTracker {
 
 export interface OutsideOptions {
   readonly pid: number;
-  /** The address ranges in that process that correspond, in order, to the agent's region. */
+  /**
+   * The address ranges at which process `pid` maps the guest's memory, in the order of the agent's
+   * own mapping.
+   */
   readonly ranges: readonly {
     readonly address: bigint;
     readonly sizeBytes: number;
-    /** The mapped file, which the tracker duplicates. Without it, punched holes are not tracked. */
+    /**
+     * The descriptor of the mapped file; the tracker keeps a duplicate. Without it, holes punched
+     * in the file go unnoticed.
+     */
     readonly fd?: number;
   }[];
   /**
@@ -249,13 +258,19 @@ export function digestProcessPages(
 export interface PageHashOptions {
   readonly region: Region;
   readonly firstPage: number;
-  /** A random key of `PAGE_HASH_KEY_BYTES` for this exchange. */
+  /**
+   * A random key of `PAGE_HASH_KEY_BYTES` bytes, which both hosts use for one comparison of their
+   * pages.
+   */
   readonly key: Uint8Array;
   /** Pages that count as zeros without being read. */
   readonly holes?: PageSet | null;
 }
 
-/** `PAGE_HASH_BYTES` per page, by which two hosts know whether their pages are equal. */
+/**
+ * Returns a hash of `PAGE_HASH_BYTES` bytes for each page. Two hosts compare these hashes to find
+ * equal pages.
+ */
 export function hashPages(options: PageHashOptions, pageCount: number): Uint8Array {
   const { region, firstPage, key, holes = null } = options;
   return coded(() => addon.hashPages(region, firstPage, pageCount, key, holes));

@@ -62,15 +62,19 @@ export interface QemuSourceEvent {
 }
 
 export interface NativeQemuSource {
-  /** Moves the pages that must be sent into the set, and returns their number. */
+  /**
+   * Adds the pages that are waiting to be sent to `pages`, stops counting them as waiting, and
+   * returns their number.
+   */
   takeDirty(pages: PageSet): number;
   /** While reading is off, QEMU blocks on writing its stream, but its guest keeps running. */
   setReading(reading: boolean): void;
   /** Tells the destination that a pre-copy round has ended. */
   endRound(): void;
   /**
-   * Lets QEMU's device state be sent, once the last page has been taken. The destination holds the
-   * device state back until all chunks up to `lastSequence` are written; 0 means that they are.
+   * Lets QEMU's device state be sent; call it after taking the last dirty page. The destination
+   * holds the device state back until it has written all chunks of pages up to `lastSequence`. Pass
+   * 0 if they are already written.
    */
   release(lastSequence: number): void;
   counters(): QemuSourceCounters | null;

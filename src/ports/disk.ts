@@ -11,7 +11,10 @@ import type { Completion } from '../util/errors.ts';
 export interface Disk {
   /** Yields fewer bytes at the end of the file, and no bytes for a missing file. */
   readAt(name: string, offset: number, length: number, done: Completion<Uint8Array>): void;
-  /** Creates a missing file and fills a gap with zeros. Leave `bytes` unchanged until `done`. */
+  /**
+   * Writes `bytes`, creating the file if needed and filling any gap before `offset` with zeros. The
+   * caller must not change `bytes` until `done` is called.
+   */
   writeAt(name: string, offset: number, bytes: Uint8Array, done: Completion<void>): void;
   truncate(name: string, length: number, done: Completion<void>): void;
   /**

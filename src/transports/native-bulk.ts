@@ -37,7 +37,7 @@ export interface NativeBulkOptions {
   readonly ioThreads?: number;
   /** The number of threads that compress and encode pages. Default: one per core, at most 4. */
   readonly encodeThreads?: number;
-  /** The cache that keeps the pages of migrated regions. The transport closes it. */
+  /** A cache of previously migrated pages, for deduplication. The transport closes it. */
   readonly contentCache?: NativeContentCache | null;
 }
 

@@ -1,5 +1,5 @@
-// Exposes the pure classes of core/ to the simulator and to tests, in the order of
-// src/native/core.ts.
+// Exposes the I/O-free classes of native/core/ to the simulator and to tests. They appear here in
+// the same order as their declarations in src/native/core.ts.
 #include <utility>
 
 #include "binding/engine/core_wrap.h"

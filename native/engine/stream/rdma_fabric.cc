@@ -41,7 +41,8 @@ const sockaddr* Plain(const sockaddr_storage& address) {
   return reinterpret_cast<const sockaddr*>(&address);
 }
 
-// Polls a descriptor that the RDMA library owns. It uses a duplicate, so that each closes its own.
+// Polls a file descriptor that the RDMA library owns. It polls a duplicate, so that the library and
+// this object can each close their own descriptor.
 class Ears final : public Pollable {
  public:
   using Hear = void (*)(void* owner);

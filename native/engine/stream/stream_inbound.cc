@@ -1,5 +1,6 @@
-// An attached stream's inbound frames: acknowledgements, refusals and chunks. A chunk is verified,
-// decoded and checked before any of it is written to the destination.
+// Handles the frames that arrive on a link's data connection: acknowledgements, requests to resend
+// pages in full, and chunks of data. A chunk is verified, decoded and checked before any of it is
+// written to the destination.
 #include <cstring>
 
 #include "core/reuse.h"

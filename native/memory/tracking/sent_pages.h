@@ -7,17 +7,18 @@
 
 namespace dwcp {
 
-// No two threads may handle the same page at a time.
+// The digest of each page as it was last sent. No two threads may handle the same page at a time.
 class SentPages {
  public:
   explicit SentPages(uint64_t page_count) : digests_(page_count) {}
 
-  // True when the guest's page still has the noted content. A write during the call may go either
-  // way, because the next scan reports that write.
+  // True if the guest's page still has the content that was last sent. If the guest writes to it
+  // during the call, either result is safe, because the next dirty page scan reports that write.
   bool IsUnchanged(uint64_t page, const uint8_t* live) const {
     return digests_[page] != kNeverLanded && digests_[page] == digester_.Digest(live);
   }
-  // Records a sent page. `copy` is the staging copy, which cannot change.
+  // Records the digest of a sent page. `copy` is the page in the send buffer, which the guest
+  // cannot change.
   void Note(uint64_t page, const uint8_t* copy) { digests_.Set(page, digester_.Digest(copy)); }
   // Call when the page is sent as a zero page, so that any later content counts as changed.
   void Forget(uint64_t page) { digests_.Set(page, kNeverLanded); }

@@ -75,7 +75,10 @@ export class Shelf<T> {
     this.#propose({ type: 'barrier', host: this.#parts.self }, done);
   }
 
-  /** Catches up with the log, then stores the value that `next` returns. */
+  /**
+   * Waits until this host has applied all committed log entries, then stores the value that `next`
+   * returns as the document `name`.
+   */
   change(name: string, next: () => Outcome<T | null>, done: Completion<void>): void {
     this.catchUp((caughtUp) => {
       const value = caughtUp.ok ? next() : caughtUp;

@@ -19,8 +19,9 @@ type KeyExchangeOptions = Pick<EraParts, 'pbft' | 'digest'> &
   Pick<EngineWiring, 'log' | 'send' | 'onHalt'>;
 
 /**
- * A request to collect the voting keys of `hosts`. Only one runs at a time. Under PBFT only
- * `newcomer` is asked, because the log already has the other hosts' keys, even those of dead hosts.
+ * A request to collect the public signing keys of `hosts`. Only one runs at a time. If the cluster
+ * already runs PBFT, only `newcomer` is asked, because the replicated log has the other hosts'
+ * keys, even those of dead hosts.
  */
 interface Collect {
   readonly type: 'collect';

@@ -13,7 +13,10 @@ const CALLERS_MAX = 64;
 
 export class LinkCalls {
   readonly #options: LinksOptions;
-  /** Oldest first. At the limit, the oldest connection is closed. */
+  /**
+   * The accepted connections that have not sent a frame yet, oldest first. Beyond `CALLERS_MAX`,
+   * the oldest is closed.
+   */
   readonly #callers: ControlChannel[] = [];
 
   constructor(options: LinksOptions) {
@@ -33,7 +36,7 @@ export class LinkCalls {
       let isRefused = false;
       channel.subscribe((event) => {
         if (isRefused) return;
-        // The callee acknowledges the call by closing the connection.
+        // The other host acknowledges our request for a link by closing the connection.
         if (event.type === 'closed') return done(succeeded(channel.peer));
         if (!callIn(event.frame)?.isNameTaken) return;
         isRefused = true;
@@ -89,7 +92,10 @@ function nameTaken(name: string, by: string): DwcpError {
   });
 }
 
-/** Decodes a frame. Returns null if it is not a call. */
+/**
+ * Decodes a frame in which a host asks for a link to be opened to it, or is refused one. Null for
+ * any other frame.
+ */
 function callIn(frame: Uint8Array): dwcp.ILinkCall | null {
   try {
     return dwcp.Envelope.decode(frame).linkCall ?? null;

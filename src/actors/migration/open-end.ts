@@ -18,8 +18,8 @@ export class OpenEnd {
   }
 
   /**
-   * Wraps `done` to remember the migration that it receives. A migration that opens after the node
-   * stopped is detached immediately.
+   * Wraps the callback `done` so that the newly opened migration is remembered for `detach`. If the
+   * node has already stopped, the migration is detached at once and `done` is not called.
    */
   opening<E extends End>(done: Completion<E>): Completion<E> {
     return (outcome) => {

@@ -1,10 +1,10 @@
 /**
- * Keeps the node consistent with the replicated ownership log. It notifies sessions of changes,
- * aborts migrations that have no session, and kills VMs that this host no longer owns.
+ * Keeps the node consistent with the replicated log of VM owners. It tells running migrations of
+ * changes, aborts migrations that the log lists but this node no longer runs, and kills VMs that
+ * this host no longer owns.
  *
- * A notification may be outdated, because a restarted node replays the whole log. So the node never
- * acts on a VM because of a notification alone: it proposes a query to the log, and acts on the
- * applied answer.
+ * A notification from the log may be outdated, because a restarted node replays the whole log. So
+ * before acting on a VM, the node proposes a query to the log and waits for the applied answer.
  */
 import type { Guest } from '../../ports/hypervisor.ts';
 import { copyVerdict } from '../../protocols/ownership/custody.ts';
@@ -27,7 +27,7 @@ import type {
 import { type NodeActorOptions, reportFault } from './options.ts';
 import { unloggedKey } from './upgrade.ts';
 
-/** The delay before a refused proposal is repeated. */
+/** The delay before a command that the replicated log refused is proposed again. */
 const AGAIN_US = 1_000_000;
 /**
  * New migrations are refused once this many commands are waiting to be applied by the log. This
@@ -41,7 +41,7 @@ export class NodeOwnership {
   readonly #sessions: SessionTable;
   /** Commands that are retried until applied, keyed by type and by VM or migration. */
   readonly #insisted = new Map<string, OwnershipCommand>();
-  /** The keys of `#insisted` whose proposal awaits an answer. */
+  /** The keys of the retried commands (`#insisted`) that currently await the log's answer. */
   readonly #proposed = new Set<string>();
   /** VMs with an ownership query that the log has not answered yet. */
   readonly #asked = new Set<Guest>();
@@ -50,7 +50,7 @@ export class NodeOwnership {
    * confirmation resumes a paused VM, which would otherwise stay paused for the whole migration.
    */
   readonly #waiting = new Map<string, MigrateCommand>();
-  /** VMs from a release without the replicated log, which are not registered in the log yet. */
+  /** VMs that were started before dwcp had a replicated log, and are not registered in it yet. */
   readonly #unlogged: Set<string>;
 
   constructor(
@@ -74,8 +74,8 @@ export class NodeOwnership {
   }
 
   /**
-   * Refuses a new migration if too many aborts are pending, since it might add another. Null
-   * otherwise.
+   * Returns an error if too many abort commands are waiting for the replicated log, since a new
+   * migration might add another. Otherwise null.
    */
   refusalToMigrate(): DwcpError | null {
     if (this.#insisted.size < INSISTED_MAX) return null;
@@ -97,8 +97,8 @@ export class NodeOwnership {
   }
 
   /**
-   * Postpones the migration and returns true if its VM's owner is still being confirmed. {@link
-   * settledMove} returns it later.
+   * If the replicated log has yet to confirm the VM's owner, postpones the migration and returns
+   * true. {@link settledMove} returns the request once the log has answered.
    */
   postpones(command: MigrateCommand): boolean {
     const { guestName } = command;
@@ -110,7 +110,7 @@ export class NodeOwnership {
     return true;
   }
 
-  /** Returns the migration that was postponed until this ownership answer, if any. */
+  /** Returns the migration request, if any, that waited for the log to confirm this VM's owner. */
   settledMove({ guest, outcome }: Confirmed): MigrateCommand | null {
     if (!outcome.ok) return null;
     const { name } = guest.reference;
@@ -211,10 +211,10 @@ export class NodeOwnership {
   }
 
   /**
-   * Kills this host's VMs after it was removed from the cluster. A host that owns VMs is removed
-   * only if an operator asserts that it is off, so its VMs may run elsewhere by now. Two kinds are
-   * kept: a frozen copy, which never resumes by itself and may be the last one, and a VM that
-   * predates the log, which cannot have been started elsewhere.
+   * Kills this host's VMs after the host was removed from the cluster. A host that owns VMs is
+   * removed only if an operator asserts that it is off, so its VMs may run elsewhere by now. Two
+   * kinds are kept: a VM frozen by a migration, which never resumes by itself and may be the last
+   * copy, and a VM not yet registered in the log, which cannot have been started elsewhere.
    */
   removed(done: () => void, context: NodeContext): void {
     const { id, view } = this.#options;
@@ -264,7 +264,10 @@ export class NodeOwnership {
     context.effect(() => storage.remove(unloggedKey(name), () => {}));
   }
 
-  /** Aborts a prepared migration that has no session, because its agent restarted or gave up. */
+  /**
+   * Aborts a migration that the replicated log lists as under way, but that this agent is not
+   * running because it restarted or gave up.
+   */
   #abortForgotten({ vm, epoch, migration }: VmOwnership, context: NodeContext): void {
     if (migration === null) return;
     const { migrationId } = migration;

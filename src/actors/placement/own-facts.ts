@@ -1,4 +1,4 @@
-/** The facts that this host reports to planners. */
+/** What this host reports about itself and its VMs, as input for planning where VMs should run. */
 import type { GuestStatus } from '../../api.ts';
 import type { GuestNeeds } from '../../ports/hypervisor.ts';
 import type { HostLimits } from '../../ports/placement.ts';

@@ -20,7 +20,10 @@ import { decodeRaft } from './wire-decode.ts';
 export interface CourierOptions extends Pick<ReplicaOptions, 'group' | 'send' | 'report'> {
   readonly log: Pick<RaftLog, 'readSnapshot'>;
   readonly carrier: SnapshotCarrier;
-  /** Bulk transfers are accepted only from hosts that are in our log. */
+  /**
+   * Whether the replicated log lists `peer`. Snapshots are accepted by bulk transfer only from such
+   * hosts.
+   */
   readonly isKnown: (peer: string) => boolean;
 }
 
@@ -148,7 +151,10 @@ function nameFor({ raftMessage }: dwcp.IEnvelope): string {
   return `for-${raftMessage?.to}`;
 }
 
-/** Replaces a chunk's data. Null marks the chunk as delivered by bulk transfer. */
+/**
+ * Copies a Raft snapshot chunk message with other `data`. Null marks the snapshot as already
+ * delivered over the bulk data connections.
+ */
 function withData(envelope: dwcp.IEnvelope, data: Uint8Array | null): dwcp.IEnvelope {
   const { raftMessage } = envelope;
   const snapshotChunk = { ...raftMessage?.snapshotChunk, data, isDelivered: data === null };

@@ -115,7 +115,9 @@ class Following {
   readonly member: Member;
   readonly #options: RaftOptions;
   #initialVoters: readonly string[];
-  /** The replica's log is open or being opened. This happens at most once. */
+  /**
+   * True once this host has begun to open its Raft log as a replica, which it does at most once.
+   */
   #hasReplica = false;
 
   constructor(options: RaftOptions, log: OpenedRaftLog | null) {

@@ -1,6 +1,7 @@
 /**
- * Runs the core's state machine work strictly in order: applying entries, restoring snapshots and
- * taking snapshots. A restore waits for the disk, and blocks all later work.
+ * Runs the work that Raft requests of the replicated state machine strictly in order: applying
+ * entries, restoring snapshots and taking snapshots. A restore waits for the disk, and blocks all
+ * later work.
  */
 import type { Application, SnapshotDigest } from '../../protocols/consensus/application.ts';
 import { DIGEST_EVERY_ENTRIES } from '../../protocols/consensus/digests.ts';
@@ -52,7 +53,10 @@ export class ReplicaMachine {
     this.#run();
   }
 
-  /** Returns false if `data` does not match the snapshot's digest. */
+  /**
+   * Restores the state from a snapshot that has been read. Returns false if `data` does not match
+   * the snapshot's digest.
+   */
   restored(snapshot: Snapshot, data: Uint8Array): boolean {
     if (this.#digest(data) !== snapshot.digest) return false;
     this.#restoring = null;

@@ -16,7 +16,10 @@ export class ReplicaNumbers {
   /** The host names that peers reported, by number. */
   readonly #told = new Map<number, string>();
 
-  /** Without a host table, the membership is fixed. */
+  /**
+   * `hosts` is the replicated table of the cluster's hosts. If it is null, the membership is fixed
+   * to `members`.
+   */
   constructor(members: readonly string[], hosts: HostTable | null) {
     this.#members = initialVoterNumbers(members);
     this.#hosts = hosts;

@@ -1,4 +1,7 @@
-/** Performs the core's effects that read a stored snapshot, and feeds the results back as inputs. */
+/**
+ * Reads or verifies a stored snapshot when the Raft algorithm asks for it, and passes the result
+ * back as an input.
+ */
 import type { RaftLog } from '../../ports/group/raft-log.ts';
 import type { Effect } from '../../protocols/raft/types.ts';
 import type { ActorContext } from '../host/system.ts';

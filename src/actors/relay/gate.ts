@@ -1,7 +1,7 @@
 /**
- * The gate refuses an incoming VM that the cluster's log assigns to another host. It checks the log
- * before a connection's first byte, and again before the source learns that the VM has been loaded.
- * It never writes to the log.
+ * Makes the migration relay refuse an incoming VM that the cluster's replicated log assigns to
+ * another host. The log is checked before connecting to the destination QEMU, and again before the
+ * source learns that the VM has been loaded. It is never written here.
  */
 import { setTimeout as delay } from 'node:timers/promises';
 import type { GroupView, VmOwner } from '../../api.ts';

@@ -20,7 +20,10 @@ export interface Moved {
 }
 
 export class FlagChoices {
-  /** Every flag is on in a host that does not run the roll-out protocol. */
+  /**
+   * Evaluates a feature flag. The default turns every flag on, for hosts that take no part in
+   * staged roll-outs.
+   */
   isOn: (flag: Flag) => boolean = () => true;
   readonly #chosen = new Map<string, Map<Flag, boolean>>();
 
@@ -36,7 +39,10 @@ export class FlagChoices {
     return isOn;
   }
 
-  /** The migration's result for each flag it used. Empty until it ends, and if it was cancelled. */
+  /**
+   * Returns the migration's result once for each feature flag that it used. Empty if the migration
+   * is still running or was cancelled.
+   */
   evidenceIn({ migrationId: id, phase, receipt, totalBytes }: MigrationStatus): readonly Moved[] {
     if (receipt === null && phase !== 'failed' && phase !== 'cancelled') return [];
     const chosen = this.#chosen.get(id) ?? [];

@@ -6,7 +6,7 @@ import type { Flags, RolloutOrder } from '../../ports/rollout.ts';
 import { DwcpError } from '../../util/errors.ts';
 
 /**
- * An empty `orderJson` only lists the flags. Otherwise the node validates and applies the request.
+ * Applies the roll-out request in `orderJson`, unless it is empty, and returns all feature flags.
  */
 export async function answerRollout(
   flags: Flags,

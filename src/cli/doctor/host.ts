@@ -34,7 +34,7 @@ export interface DoctorHost {
    * exist.
    */
   fileSystem(path: string): FileSystem | null;
-  /** Throws the kernel's error when the backend does not work. */
+  /** Tests a method of dirty page tracking. Throws the kernel's error if it does not work. */
   tryWriteTracking(backend: KernelTracking | 'outside'): void;
   /** The ports that the RDMA libraries see. The kernel may have more. */
   rdmaPorts(): RdmaPorts;

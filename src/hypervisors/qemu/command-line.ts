@@ -40,7 +40,10 @@ export function writeCommandLine(options: readonly CommandOption[]): string[] {
 
 type Pair = readonly [key: string, value: unknown];
 
-/** The value of one option. Keys may repeat, and their order may matter. */
+/**
+ * The `key=value` pairs of one QEMU command-line option. Keys may repeat, and their order may
+ * matter.
+ */
 export class Settings {
   readonly #pairs: readonly Pair[];
   readonly #isJson: boolean;
@@ -101,7 +104,7 @@ export class Settings {
     return this.#isJson ? new Settings(this.#pairs.flatMap(flatPairs), false) : this;
   }
 
-  /** Every string value, at any depth. */
+  /** Every string among the option's values, including those nested in JSON. */
   texts(): readonly string[] {
     return this.#pairs.flatMap(([, value]) => textsIn(value));
   }

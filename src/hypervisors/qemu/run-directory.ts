@@ -25,7 +25,9 @@ export interface QemuRecord {
   readonly machine: Readonly<Record<string, string>>;
   readonly args: readonly string[];
   readonly sharedDisks: readonly string[];
-  /** The operators' monitors. Absent in records of earlier releases. */
+  /**
+   * The QEMU monitors that are meant for operators. Absent in records written by earlier releases.
+   */
   readonly monitors?: readonly Monitor[] | undefined;
   /**
    * True if migrations restore QEMU's settings afterwards. Absent in records of older releases,

@@ -8,7 +8,7 @@ export const STATE_LIMITS = {
   chunks: 128,
   /** The number of states that a host stores, from all origins together. */
   states: 16,
-  /** Receivers per call of `publish`. */
+  /** The most hosts that one call of `publish` may send to. */
   receivers: 16,
 } as const;
 
@@ -76,7 +76,7 @@ export interface StateChunk {
   /** SHA-256 of the stored bytes, in hex. */
   readonly hash: string;
   readonly sizeBytes: number;
-  /** Below `sizeBytes` for a chunk that is compressed. */
+  /** The size on the wire and on disk. Less than `sizeBytes` if the chunk is compressed. */
   readonly storedBytes: number;
 }
 

@@ -47,8 +47,8 @@ export interface EraCertificate {
 }
 
 /**
- * Signs and verifies statements with the hosts' voting keys. It is synchronous, which is acceptable
- * because it is used rarely.
+ * Signs and verifies statements with the keys that hosts use to sign consensus votes. It is
+ * synchronous, which is acceptable because it is used rarely.
  */
 export interface Signer {
   sign(statement: Uint8Array): HostSignature;

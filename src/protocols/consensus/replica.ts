@@ -15,7 +15,7 @@ export interface Lease {
   readonly maxDriftPpm: number;
 }
 
-/** Whatever this replica has applied, however old. */
+/** A read of whatever state this replica has applied, however outdated. */
 export interface Stale {
   readonly kind: 'stale';
 }

@@ -22,7 +22,10 @@ export class Confidence {
     this.#level = this.#missed;
   }
 
-  /** Null while there are too few samples. */
+  /**
+   * The range in which the actual value is expected, given `forecast`. Null while there are too few
+   * samples.
+   */
   interval(forecast: number): Interval | null {
     const width = this.#width();
     return width === null

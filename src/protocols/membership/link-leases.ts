@@ -3,13 +3,16 @@
  * link that neither end has needed for a while is closed.
  */
 export type LeaseInput =
-  /** `open` lists the peers whose link is up or being dialled, whichever end initiated it. */
+  /**
+   * A request to review the links. `wanted` lists the peers that this host needs a link to, and
+   * `open` those whose link is up or being dialled by either end.
+   */
   | {
       readonly type: 'look';
       readonly wanted: ReadonlySet<string>;
       readonly open: readonly string[];
     }
-  /** `kept`: the peer has renewed its lease on the link. */
+  /** The link to `peer` came up or went down, or (`kept`) the peer asked to keep it open. */
   | { readonly type: 'linkUp' | 'linkDown' | 'kept'; readonly peer: string };
 
 /**
@@ -24,7 +27,7 @@ export interface LeaseEffect {
 interface Lease {
   /** When either end last wanted the link. */
   wantedUs: number;
-  /** When this host next sends a renewal. */
+  /** When this host next asks the peer to keep the link open. */
   sayUs: number;
   /** When the peer starts to count as unreachable. Null while the link is up. */
   overdueUs: number | null;

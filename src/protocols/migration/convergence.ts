@@ -25,7 +25,10 @@ export interface ConvergenceInput {
   readonly emptyRoundMs: number;
   /** The current downtime limit. It may have been raised because pre-copy was not converging. */
   readonly maxDowntimeMs: number;
-  /** How the number of dirty bytes has developed over the recent rounds, including this one. */
+  /**
+   * How the number of dirty bytes has developed over the pre-copy rounds, up to the one that just
+   * ended.
+   */
   readonly trend: Trend;
   /** The hypervisor has paused the VM by itself, so the switchover must follow. */
   readonly stopped: boolean;

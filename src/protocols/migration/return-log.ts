@@ -4,14 +4,20 @@
  * keeps unacknowledged bytes and sends them again.
  */
 export interface ReturnPiece {
-  /** The position of `data` in the return path, in bytes. */
+  /** The offset of `data` among all bytes that the destination QEMU has sent back to the source. */
   readonly offset: number;
   readonly data: Uint8Array;
 }
 
-/** The bound on unacknowledged bytes. A healthy VM returns only a few bytes per round. */
+/**
+ * The limit on bytes that the destination QEMU has sent back and the source has not acknowledged. A
+ * healthy QEMU sends only a few per pre-copy round.
+ */
 const RETURN_UNTAKEN_BYTES_MAX: number = 2 ** 20;
-/** The source acknowledges after this many bytes. */
+/**
+ * The source sends an acknowledgement each time it has received this many bytes from the
+ * destination QEMU.
+ */
 const TELL_EVERY_BYTES = 64 * 1024;
 
 export class ReturnLog {
@@ -28,7 +34,10 @@ export class ReturnLog {
     return piece;
   }
 
-  /** Acknowledges the first `bytes` bytes. Returns false if fewer were sent. */
+  /**
+   * Records that the source has acknowledged the first `bytes` bytes. Returns false if that is more
+   * than was sent.
+   */
   taken(bytes: number): boolean {
     if (bytes > this.#saidBytes) return false;
     this.#takenBytes = Math.max(this.#takenBytes, bytes);
@@ -51,7 +60,10 @@ export class ReturnReader {
     return this.#takenBytes;
   }
 
-  /** Returns the piece's new bytes: empty for a repetition, null after a gap. */
+  /**
+   * Returns the bytes of the piece that were not received before: none for a duplicate, and null if
+   * earlier bytes are missing.
+   */
   take({ offset, data }: ReturnPiece): Uint8Array | null {
     if (offset > this.#takenBytes) return null;
     const known = this.#takenBytes - offset;

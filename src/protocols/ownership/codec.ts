@@ -67,7 +67,10 @@ const SEATS: readonly Seat[] = ['none', 'learner', 'voter'];
 
 const ORIGINS = ['registered', 'migrated', 'claimed'] as const;
 const OK = 255;
-/** An optional trailing byte of `prepare`. Older releases neither write nor read it. */
+/**
+ * This byte is appended to a `prepare` command if the migration copies disks. Older releases
+ * neither write nor read it.
+ */
 const COPIES_DISKS = 1;
 
 export function encodeCommand(command: OwnershipCommand): Uint8Array {

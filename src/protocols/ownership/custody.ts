@@ -1,6 +1,8 @@
 /**
- * What a host may do with a VM, given the log's entry and what the host itself knows. The log says who owns a VM, not
- * whether a process of it lives. A missing record proves nothing: the data directory may have been emptied or restored.
+ * Decides what a host may do with a VM, given the VM's entry in the replicated log and the host's
+ * local records. The log says who owns a VM, but not whether it has a live process. A missing local
+ * record proves nothing, because the data directory may have been emptied or restored from a
+ * backup.
  */
 import type { VmHistory } from './history/types.ts';
 import type { VmOwnership } from './types.ts';
@@ -38,7 +40,8 @@ export function startVerdict(
   if (entry.migration !== null) return 'migrating';
   if (note?.epoch !== entry.epoch) return 'mayRun';
   if (note.isEnded) return 'renew';
-  // The log says that the VM ran, so the local record must come from a backup taken before that.
+  // The local record says that the VM was never started. If the replicated log says that it ran,
+  // the record was restored from an older backup, and the VM may still be running.
   if (history?.ranEpoch === entry.epoch && entry.by.type !== 'migrated') return 'mayRun';
   return entry.by.type === 'migrated' ? 'renew' : 'start';
 }
@@ -46,7 +49,10 @@ export function startVerdict(
 export interface LocalCopy {
   readonly host: string;
   readonly epoch: number;
-  /** The process is older than the cluster's log, and has not been registered yet. */
+  /**
+   * The VM's process was started before the cluster had a replicated log, and is not registered in
+   * it yet.
+   */
   readonly isUnlogged: boolean;
 }
 
@@ -58,12 +64,13 @@ export type CopyVerdict =
   | 'kill';
 
 /**
- * Decides what to do with a VM process found on this host. `entry` must be the log's answer to a
- * proposal, because replayed state may be stale.
+ * Decides what to do with a VM process found on this host. `entry` must be the replicated log's
+ * answer to a new query, because state replayed after a restart may be stale.
  *
- * `lastEpoch` is the VM's last epoch or, if the log has no history of the VM, the highest epoch of
- * any stopped VM. A copy with no entry and an epoch below that was claimed and stopped elsewhere.
- * Otherwise the log never took the VM from this host.
+ * `lastEpoch` is the VM's last ownership epoch or, if the log has no history of the VM, the highest
+ * epoch of any stopped VM. If there is no entry and the process has a lower epoch, another host
+ * took the VM over and stopped it, so the process is killed. Otherwise a VM without an entry is
+ * registered again.
  */
 export function copyVerdict(
   copy: LocalCopy,

@@ -1,5 +1,6 @@
 /**
- * Tracks the cost of the migrations themselves, from each VM's original host to its current one.
+ * Tracks the cost of the migrations that a candidate placement would need, from each VM's original
+ * host to its planned one.
  */
 import type { Problem } from './problem.ts';
 

@@ -27,19 +27,22 @@ export interface DirectOffer {
 export interface StreamOffer {
   readonly path: 'stream';
   /**
-   * The size of the staging buffer for pages sent separately. Null if QEMU's stream must be sent
-   * unparsed.
+   * The size of the destination's buffer for RAM pages that are sent separately from QEMU's
+   * migration stream. Null if the stream must be sent unparsed.
    */
   readonly stagingBytes: number | null;
-  /** Why the destination chose this path. Null from an earlier release. */
+  /**
+   * Why the destination chose QEMU's migration stream over a direct copy of the RAM. Null if it
+   * runs an earlier release.
+   */
   readonly reason: string | null;
 }
 
 const REASON_LENGTH_MAX = 200;
 
 /**
- * Encodes the destination's answer for the wire. The key `disks` is not written here: the disk
- * migration code adds and validates it.
+ * Encodes the destination's answer that tells the source how memory may be sent. The answer's
+ * `disks` key is not written here: the disk migration code adds and validates it.
  */
 export function writeEndpoint({ memory, keptDisks }: QemuEndpoint): IncomingEndpoint {
   if (memory.path === 'direct') {

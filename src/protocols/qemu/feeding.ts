@@ -34,7 +34,7 @@ export class Feeding {
   #fresh: PageSet;
   #recent: PageSet;
   #still: PageSet;
-  /** The set that the last call returned, and an empty set. */
+  /** The pages most recently returned for writing to QEMU. `#none` is always empty. */
   #given: PageSet;
   readonly #none: PageSet;
 

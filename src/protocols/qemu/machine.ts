@@ -23,7 +23,7 @@ export type ProcessEffect<Tag> =
   | { readonly type: 'cancelTimer'; readonly tag: Tag };
 
 export type ProcessInput<Tag> =
-  /** Answers `execute`, `freeze` and `kill`. */
+  /** The outcome of the `execute`, `freeze` or `kill` effect that had the same `tag`. */
   | { readonly type: 'answer'; readonly tag: Tag; readonly outcome: Outcome<unknown> }
   | { readonly type: 'timer'; readonly tag: Tag }
   | { readonly type: 'event'; readonly event: QmpEvent }

@@ -1,4 +1,7 @@
-/** A relay's operator settings, and the choice of connections to encode. */
+/**
+ * The operator's settings for the relay, which carries QEMU migration connections between hosts,
+ * and the rule for which connections are compressed.
+ */
 import type { BulkPathFacts } from '../../ports/transport.ts';
 
 export const ENCODE_CHOICES = ['auto', 'always', 'never'] as const;
@@ -13,7 +16,7 @@ export interface RelaySettings {
   readonly maxBytesPerSec: number;
   /** How long a client may wait for the NBD server's handshake. The VM is paused meanwhile. */
   readonly handshakeTimeoutMs: number | 'auto';
-  /** How long connections wait for a link that is down. */
+  /** How long relayed connections are kept open while the link to their peer is down. */
   readonly maxCutMs: number;
 }
 

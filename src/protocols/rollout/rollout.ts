@@ -17,11 +17,11 @@ export interface Rollout {
    * fixed when the roll-out starts, so a host that joins later changes no other host's flag.
    */
   readonly cuts: readonly number[];
-  /** Index into `terms.steps`. */
+  /** The roll-out's current step, as an index into `terms.steps`. */
   readonly step: number;
   readonly phase: RolloutPhase;
   readonly decisions: readonly RolloutDecision[];
-  /** The sampled migrations that ended during this step. */
+  /** A sample of the migrations that ended during the roll-out's current step. */
   readonly moves: readonly SeenMigration[];
 }
 

@@ -1,7 +1,7 @@
 /**
- * The leader's part in a failover: it picks a failover target for each defined VM of a dead host,
- * and the target does the rest. The dead host owns the VM until the target claims it, so a new
- * leader needs no handover.
+ * The leader's part in a failover. For each VM of a dead host that has a stored definition, it
+ * picks another host, which then takes the VM over and restarts it. The dead host remains the owner
+ * until then, so a new leader can simply start again.
  */
 import { assert } from '../../util/assert.ts';
 import { DwcpError } from '../../util/errors.ts';

@@ -33,8 +33,8 @@ std::string ProgramPath() {
   return path.substr(0, path.rfind('/') + 1) + "dwcp-inject";
 }
 
-// The session and the signal mask are set before the program starts, so a signal to the agent's
-// process group either ends the program before it has touched the process or does not reach it.
+// Starts the dwcp-inject helper in its own session, with all signals blocked. A signal to the
+// agent's process group thus cannot interrupt the helper while it manipulates the `target` process.
 pid_t Spawn(pid_t target, int reply_socket) {
   std::string path = ProgramPath();
   std::string pid = std::to_string(target);

@@ -1,7 +1,7 @@
 /**
- * Reports to the log that this host runs a VM, and which images the VM writes to. QEMU sends no
- * event when a snapshot changes the images, so they are read again every second, and also before
- * the VM is stopped or released.
+ * Reports to the replicated log that this host runs a VM, and which disk images the VM writes to.
+ * QEMU sends no event when a snapshot changes the images, so it is asked for them every second, and
+ * also before the VM is stopped or released.
  */
 import type { Ownership } from '../../../ports/group/ownership.ts';
 import type { Guest } from '../../../ports/hypervisor.ts';
@@ -20,7 +20,10 @@ export type ReportNews =
       readonly run: Run;
       readonly outcome: Outcome<readonly OpenImage[]>;
     }
-  /** A report to the log has ended. `text` is the report, or null if the log did not answer. */
+  /**
+   * An attempt to record the VM's disk images in the replicated log has ended. `text` is what was
+   * reported, or null if the log did not answer.
+   */
   | { readonly type: 'runReported'; readonly run: Run; readonly text: string | null }
   | { readonly type: 'flushLate'; readonly run: Run };
 
@@ -33,10 +36,13 @@ type Context = Pick<ActorContext<ReportNews>, 'completion' | 'effect' | 'nowUs' 
 interface Reporting {
   /** The callbacks that wait for the running check. Null while no check runs. */
   served: (() => void)[] | null;
-  /** The callbacks that arrived after the running check began, and so wait for the next one. */
+  /**
+   * The callbacks that arrived while the VM's disk images were already being checked, and so wait
+   * for the next check.
+   */
   waiting: (() => void)[];
   nextCheckUs: number;
-  /** The last report that the log acknowledged. */
+  /** The last report of the VM's disk images that the replicated log acknowledged. */
   answered: string | null;
 }
 
@@ -62,8 +68,8 @@ export class RunReports {
   }
 
   /**
-   * Reports the VM's current images to the log, waiting at most `FLUSH_WITHIN_US`, and then runs
-   * `next` as an effect.
+   * Reports the VM's current disk images to the replicated log, waiting at most `FLUSH_WITHIN_US`,
+   * and then calls `next`.
    */
   flush(run: Run, next: () => void, context: Context): void {
     if (run.guest.images === undefined || !this.#takesReports(run)) return context.effect(next);

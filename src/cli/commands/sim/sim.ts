@@ -198,7 +198,10 @@ function addCheckCommand(sim: Command): void {
     });
 }
 
-/** Counts the random draws that do not match the recording because the code has changed. */
+/**
+ * Returns a line that counts the random draws in which a replay differed from its recording, as
+ * happens after a code change. Empty if there were none.
+ */
 function misfit(fit: ReplayFit | null): readonly string[] {
   if (fit === null || fit.missing + fit.unused + fit.newLabels.length === 0) return [];
   const { missing, unused, newLabels } = fit;

@@ -1,12 +1,13 @@
 /**
- * The sizes of QEMU's RAM blocks. Firmware and option ROMs are RAM blocks as large as their files, and QEMU refuses to
- * load a block of another size. On the direct path it would find that out only after all memory was copied.
+ * The sizes of QEMU's RAM blocks. Firmware and option ROMs are RAM blocks as large as their files,
+ * and QEMU refuses to load a block of another size. When dwcp copies the VM's RAM itself, QEMU
+ * would notice a mismatch only after all memory was copied.
  */
 import { z } from 'zod';
 import { DwcpError } from '../../../util/errors.ts';
 import type { Qmp } from '../qmp.ts';
 
-/** Bytes by block name. */
+/** The size in bytes of each of QEMU's RAM blocks, by name. */
 export type RamBlocks = Readonly<Record<string, number>>;
 
 const BLOCKS_MAX = 256;

@@ -3,7 +3,10 @@ import { type Completion, type Outcome, succeeded } from '../../../util/errors.t
 
 export type DiskWork<T> = (disk: T, done: Completion<void>) => void;
 
-/** Completes with the first failure at once, or with success when the work has ended for all. */
+/**
+ * Runs `work` on all disks concurrently. Completes at the first failure, or when all have
+ * succeeded.
+ */
 export function forAll<T>(disks: readonly T[], work: DiskWork<T>, done: Completion<void>): void {
   let left = disks.length;
   if (left === 0) return done(succeeded(undefined));
@@ -17,7 +20,7 @@ export function forAll<T>(disks: readonly T[], work: DiskWork<T>, done: Completi
   }
 }
 
-/** Like `forAll`, but a failure is reported only when the work has ended for all. */
+/** Like `forAll`, but waits for the work on every disk to end before reporting a failure. */
 export function forAllSettled<T>(
   disks: readonly T[],
   work: DiskWork<T>,

@@ -1,6 +1,6 @@
 /**
- * Runs the source state machine of either data path, and passes its results to the callers'
- * completions.
+ * Runs the state machine of an outgoing QEMU migration, whether dwcp copies the RAM itself or QEMU
+ * streams it, and passes the results to the callers' callbacks.
  */
 import type { Clock } from '../../../ports/clock.ts';
 import type { GuestDescription, OutgoingOptions, RoundReport } from '../../../ports/hypervisor.ts';
@@ -18,7 +18,7 @@ import { type Completion, DwcpError, failed, type Outcome } from '../../../util/
 import { attempt } from '../../steps.ts';
 import { MachineRunner } from '../machine-runner.ts';
 
-/** The VM as its outgoing migration sees it. */
+/** The information about a VM, and the operations on it, that an outgoing migration needs. */
 export interface SourceVm {
   readonly process: QemuProcess;
   readonly clock: Clock;

@@ -1,4 +1,7 @@
-/** Starts managing a running QEMU, and finds or kills the processes of a run directory. */
+/**
+ * Starts managing a running QEMU. Also finds or kills the QEMU processes whose QMP socket is in a
+ * given VM's run directory.
+ */
 import type { GuestReference } from '../../../ports/hypervisor.ts';
 import type { QemuBinary } from '../../../ports/qemu/host.ts';
 import { promised } from '../../../util/promised.ts';

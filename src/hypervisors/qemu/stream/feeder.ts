@@ -160,7 +160,8 @@ export class QemuFeeder implements Feeder {
 
   /**
    * Runs `work`, and reports a `DwcpError` from it as a failed transfer. Such an error is expected
-   * once the link has closed, because the link holds the list of received pages.
+   * once the link to the source has closed, because the received pages can then no longer be
+   * queried.
    */
   #whileLinked(work: () => void): void {
     if (this.#isClosed) return;

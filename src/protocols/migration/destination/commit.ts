@@ -1,7 +1,7 @@
 /**
- * The destination proposes the commit once it has received `fenced`, loaded the VM and written a
- * durable arrival record. From then on only the applied log decides whether the VM is resumed or
- * discarded.
+ * The destination proposes the change of owner (the commit) to the replicated log once the source
+ * has reported the VM frozen, the VM is loaded here, and its arrival is recorded on disk. From then
+ * on only the log decides whether the VM is resumed or discarded.
  */
 
 import type { GuestReference } from '../../../ports/hypervisor.ts';
@@ -14,7 +14,9 @@ import { mayFollow, runEarly } from './postcopy.ts';
 import { afterGuestRecord, sayRuns } from './settlement.ts';
 import type { DestinationState } from './state.ts';
 
-/** The delay before a refused proposal is repeated. Only a full log refuses. */
+/**
+ * The delay before a command is proposed again after the replicated log refused it for being full.
+ */
 const PROPOSE_AGAIN_US = 1_000_000;
 
 /**
@@ -92,7 +94,8 @@ export function arrivalStored(state: DestinationState, outcome: Outcome<void>): 
   if (state.phase !== 'arriving') return;
   state.hasArrivalRecord = true;
   if (outcome.ok) return proposeCommit(state);
-  // The record may have reached the disk despite the error, so it is deleted after the abort.
+  // The write failed, but the record of the VM's arrival may still have reached the disk. It is
+  // therefore deleted after the abort.
   state.failure = outcome.error;
   state.send({ type: 'migrationFailed', error: outcome.error });
   proposeAbort(state, outcome.error.message);
@@ -163,8 +166,8 @@ export function resumed(state: DestinationState, outcome: Outcome<GuestReference
   if (!outcome.ok && hasNeverRun) return discardUnresumed(state, outcome.error);
   state.enter('committed', 'the VM runs here');
   if (!outcome.ok) {
-    // The resume failed after the commit. The source still has its frozen copy, so an operator can
-    // return the VM to the source with `dwcp vm claim`.
+    // The VM failed to resume after this host became its owner. The source still has the VM's
+    // paused process, so an operator can return the VM there with `dwcp vm claim`.
     state.failure = outcome.error;
     state.resumeFailed = true;
     sayResumeFailed(state, outcome.error);
@@ -193,7 +196,7 @@ function discardUnresumed(state: DestinationState, error: DwcpError): void {
 
 /**
  * Tells the source whether the VM resumed here. A source asks after a disconnect or a restart,
- * because it must know before it destroys its frozen copy.
+ * because it must know before it destroys its own paused copy of the VM.
  */
 export function answerQuery(state: DestinationState): void {
   if (state.phase !== 'committed') return;

@@ -1,7 +1,7 @@
 /**
- * Handles a transfer that failed with its link, losing the chunks in flight. Pages already in
- * shared memory are kept so that the source can reattach. A QEMU that was loading a migration
- * stream is removed at once.
+ * Handles a page transfer that ended because its link broke. Pages already in shared memory are
+ * kept, so that the source can reconnect and continue. A QEMU that was loading a migration stream
+ * is destroyed at once, unless a replacement can reuse its memory.
  */
 import { isReattachable } from '../types.ts';
 import type { DestinationState } from './state.ts';

@@ -1,15 +1,17 @@
 /**
- * Decides about the frozen copy of a VM that an operator has claimed back from its destination. If
- * the VM ran there, the copy's memory is older than the disks. The log normally records that the VM
- * ran, but the destination may have died before reporting it.
+ * Decides whether the source may resume its paused copy of a migrated VM, after an operator has
+ * taken the VM back from the destination. If the VM ran there, the copy's memory is older than the
+ * disks. The replicated log normally records that the VM ran, but the destination may have died
+ * before reporting it.
  */
 import { DwcpError } from '../../../util/errors.ts';
 import { shellQuote } from '../../../util/input/name.ts';
 import type { SourceState } from './state.ts';
 
 /**
- * Whether the operator must choose between resuming and discarding the frozen copy. A VM without
- * writable disks needs no choice, because it has no disk that could be newer than its memory.
+ * Whether the operator must choose between resuming and discarding the source's paused copy of a VM
+ * that may have run on the destination. A VM without writable disks needs no choice, because no
+ * disk can be newer than its memory.
  */
 export function needsChoice({
   history,

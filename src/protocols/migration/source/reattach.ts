@@ -3,11 +3,12 @@
  * the pages that differ are sent again. The destination hashes the memory that it has received. The
  * source first starts dirty tracking, then compares those hashes with its own memory.
  *
- * A restarted source first confirms its `prepare` in the log and resumes the VM. It then asks the
- * destination to continue, reopens the transfer, exchanges the hashes and starts a round.
+ * A restarted source first has the replicated log confirm the migration, and resumes the VM. It
+ * then asks the destination to continue, reopens the transfer, exchanges the hashes and starts a
+ * round.
  *
- * A destination QEMU cannot survive the loss of its stream, so the source asks for a new one with
- * `prepareRequest`. Hashes are then exchanged only if the new QEMU reused the old one's memory.
+ * A destination QEMU cannot survive the loss of its migration stream, so the source asks for a new
+ * QEMU. Hashes are then exchanged only if the new QEMU reused the old one's memory.
  */
 
 import { PAGE_HASH_BYTES } from '../../../ports/memory.ts';
@@ -45,7 +46,8 @@ export function resumeApplied(state: SourceState, outcome: Outcome<OwnershipAnsw
     return abort(state, refusedPrepare(state, outcome.value), false);
   }
   state.restarts += 1;
-  // The previous agent may have left the VM paused. The log has just confirmed that we own it.
+  // Resume the VM, which the previous agent process may have left paused. That is safe, because the
+  // replicated log has just confirmed that this host owns it.
   state.enter('reattaching', 'the agent restarted, continuing the migration');
   state.busy = 'unfence';
   state.emit({ type: 'unfence' });
@@ -133,7 +135,8 @@ export function receivedPages(
   state: SourceState,
   { firstPage, hashes }: MigrationMessage & { type: 'heldPages' },
 ): void {
-  // A repeated request may be answered twice.
+  // Ignore hashes other than the ones expected next: a request that was repeated may be answered
+  // twice.
   if (state.phase !== 'reattaching' || firstPage !== state.receivedPages) return;
   const pages = Math.min(RECEIVED_BLOCK_PAGES, state.pageCount - firstPage);
   if (firstPage >= state.receivedAskedPages || hashes.length !== pages * PAGE_HASH_BYTES) {
@@ -155,7 +158,8 @@ function compareReceived(state: SourceState): void {
 }
 
 export function receivedCompared(state: SourceState, outcome: Outcome<number>): void {
-  // The result belongs to an outgoing migration that is being closed or aborted.
+  // Ignore the result of comparing page hashes if the transfer has meanwhile been closed or
+  // aborted.
   if (state.busy !== 'compareReceived') return;
   state.busy = null;
   if (!outcome.ok) return abort(state, outcome.error, true);

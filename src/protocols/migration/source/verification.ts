@@ -1,7 +1,7 @@
 /**
- * Verifies the destination's pages against the source's frozen memory. In `strict` mode this
- * happens before the switchover and a difference aborts. In `after` mode it follows the commit and
- * a difference can only be reported.
+ * Verifies the destination's pages against the memory of the paused source VM. In `strict` mode
+ * this happens before the switchover, and a difference aborts the migration. In `after` mode the VM
+ * already runs at the destination, so a difference can only be reported.
  */
 
 import { DwcpError, type Outcome } from '../../../util/errors.ts';
@@ -26,9 +26,9 @@ type VerifyResult = MigrationMessage & { type: 'verifyResult' };
  */
 const VERIFY_TIMEOUT_US = 120_000_000;
 /**
- * A shorter verification timeout, used if the link broke after the VM was frozen. The destination
- * may then have abandoned the verification and never answer. The source should not wait long,
- * because the VM cannot migrate back while its frozen copy is kept.
+ * A shorter timeout for comparing the two hosts' pages, used if the link broke after the VM was
+ * frozen. The destination may then have given up comparing and never answer. The source should not
+ * wait long, because the VM cannot migrate back while its old process is kept here.
  */
 const VERIFY_AFTER_CUT_TIMEOUT_US = 5_000_000;
 
@@ -57,8 +57,8 @@ export function startStrictVerification(state: SourceState): void {
 }
 
 export function startVerification(state: SourceState): void {
-  // Skip the verification if the destination is unreachable or has restarted. It would never
-  // answer, and the frozen copy would be kept until the timeout.
+  // Skip comparing the two hosts' pages if the destination is unreachable or has restarted. It
+  // would never answer, and the VM's paused process would be kept here until the timeout.
   if (!state.linkIsUp || state.hasPeerForgotten) {
     return verificationFailed(state, unreachablePeer(state.options.to));
   }
@@ -130,7 +130,8 @@ export function compared(state: SourceState, message: VerifyResult): void {
     const what = `${state.options.to} reported a verification result for pages that were not sent`;
     return verificationFailed(state, protocolViolation(what));
   }
-  // Results come block by block, so all new differences lie in the memory or in one disk.
+  // A result covers one block of pages, and no block crosses the end of the RAM or of a disk. So
+  // all newly found differences can be attributed to the RAM or to a single disk.
   const stretch = stretchAt(state.stretches, Math.max(0, comparedPages - 1));
   const found = differentPages - state.differentPages;
   if (found > 0 && state.differentIn[stretch] === 0) noteDifference(state, stretch, message);
@@ -138,7 +139,8 @@ export function compared(state: SourceState, message: VerifyResult): void {
   state.comparedPages = comparedPages;
   state.differentPages = differentPages;
   if (comparedPages < endOf(state)) {
-    // Every result restarts the timeout, because a large disk takes long.
+    // Restart the timeout after each partial result, because verifying a large disk takes a long
+    // time.
     awaitResult(state);
     return nextDigests(state);
   }
@@ -166,8 +168,8 @@ function noteDifference(state: SourceState, stretch: number, result: VerifyResul
   const { terms, to } = state.options;
   const [from, end] = [state.comparedPages, result.comparedPages];
   const page = result.firstDifferent.find((each) => each >= from && each < end);
-  // The peer lists only the VM's first few differing pages. For a later one, report the block's
-  // range.
+  // The destination names only the first few differing pages of the whole VM. If none of them is in
+  // the range just compared, report that range instead.
   const where =
     page === undefined
       ? `among pages ${from - firstPage} to ${end - 1 - firstPage}`

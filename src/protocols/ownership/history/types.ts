@@ -1,4 +1,7 @@
-/** What the log remembers of a VM beyond its current owner. A history outlives the VM's stop. */
+/**
+ * What the replicated log remembers about a VM besides its current owner. This history is kept
+ * after the VM stops.
+ */
 
 /** A writable image that a running VM has open. */
 export interface OpenImage {
@@ -19,20 +22,26 @@ export interface OpenImage {
 
 /** The image that holds the last writes to one disk. */
 export interface CurrentImage extends Pick<OpenImage, 'file' | 'format'> {
-  /** Null when the VM last ran without this disk. */
+  /** The hypervisor's name for the drive. Null if the VM last ran without this disk. */
   readonly drive: string | null;
   /** The only host that has the file. Null for a shared image. */
   readonly host: string | null;
   /** Files that held this disk before a snapshot or a migration, newest first. They lack the last writes. */
   readonly formerFiles: readonly string[];
-  /** The revision at which the disk last changed its file or its host while the VM ran; 0 if it never did. */
+  /**
+   * The value of `VmHistory.revision` when the disk last changed its file or its host while the VM
+   * ran; 0 if it never did.
+   */
   readonly movedAt: number;
 }
 
 export interface VmHistory {
   readonly lastEpoch: number;
   readonly lastOwner: string;
-  /** The source of the migration that began `lastEpoch`. Null when a start or a claim began it. */
+  /**
+   * The host from which the VM migrated to its last owner. Null if that owner started the VM or
+   * took it over without a migration.
+   */
   readonly migratedFrom: string | null;
   /**
    * The host from which the VM was last taken because that host was declared dead. Cleared when its
@@ -55,8 +64,8 @@ export interface VmHistory {
   /** A host that has newer images than `images`, under names that the log does not know. */
   readonly unreportedOn: string | null;
   /**
-   * Increases whenever the images may have received writes under a new epoch or file name. Unique
-   * among all VMs.
+   * A version number of this history, unique among all VMs. It increases whenever the VM's disk
+   * images may have been written under a new ownership epoch or file name.
    */
   readonly revision: number;
 }

@@ -15,7 +15,11 @@ export function shareIfStrange(state: PbftState, body: Body, signed: Signed): vo
   if (accepted !== null && isContradiction(accepted.vote, body.vote)) share(state, signed);
 }
 
-/** Shares the contradicting votes that arrived before the proposal was accepted. */
+/**
+ * After this replica accepts a proposal, broadcasts the peers' earlier votes that contradict it.
+ * Another replica may hold a different vote from the same peer, and can then prove that peer
+ * faulty.
+ */
 export function shareStrangeVotes(state: PbftState, { accepted, prepares, commits }: Slot): void {
   if (accepted === null) return;
   for (const [type, votes] of [['prepare', prepares] as const, ['commit', commits] as const]) {

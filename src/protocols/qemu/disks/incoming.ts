@@ -1,7 +1,8 @@
 /**
- * The destination of a migration with disks. Blocks are written to the images while the destination QEMU waits with its
- * disks inactive. The VM counts as loaded only when every image is durable and closed, because the commit follows, and
- * QEMU cannot stop dwcp's writes under a running guest.
+ * The destination of a migration that copies disks. Blocks are written to the images while the
+ * destination QEMU waits with its disks inactive. The VM counts as loaded only when every image is
+ * durable and closed. The guest may resume right after that, and dwcp's own writes must not reach a
+ * disk that it is using.
  */
 
 import type { Guest } from '../../../ports/hypervisor.ts';
@@ -61,7 +62,10 @@ export type IncomingInput =
   | { readonly type: 'done'; readonly task: IncomingTask; readonly outcome: Outcome<unknown> };
 
 export type IncomingEffect =
-  /** A task on the images is answered when it has finished for all of them. */
+  /**
+   * Asks the caller to run `task`. A task on disk images is answered once, when it has finished for
+   * every image.
+   */
   | { readonly type: 'run'; readonly task: IncomingTask }
   | { readonly type: 'scheduleFlush'; readonly afterMs: number }
   | { readonly type: 'keepForRetry' }

@@ -22,11 +22,11 @@ const RETRY_MS = 1_000;
 export type RunStateTag = 'querying' | 'cancelling' | 'waiting' | 'deciding' | 'resuming';
 
 type Phase =
-  /** No migration controls the VM, and the run directory records that. */
+  /** No migration controls the VM, and that fact is recorded on disk. */
   | 'settled'
   /**
-   * As `settled`, but not recorded in the run directory yet, because an agent died or the disk was
-   * full.
+   * No migration controls the VM, but that is not recorded on disk yet, because an agent died or
+   * the disk was full.
    */
   | 'unsettled'
   /** An outgoing migration controls the VM. */
@@ -50,8 +50,8 @@ const TRANSITIONS: Transitions<Phase> = {
 
 export type RunStateInput =
   /**
-   * Resumes the VM if a migration paused it. Precondition: no other host may run the VM. `cause` is
-   * the pause cause in the run directory.
+   * Resumes the VM if a migration paused it. Precondition: no other host may run the VM. `cause`
+   * says who paused the VM, as recorded on disk.
    */
   | { readonly type: 'reclaim'; readonly cause: PauseCause }
   | { readonly type: 'beginOutgoing' }
@@ -69,7 +69,9 @@ export type RunStateInput =
 export type RunStateEffect =
   /** Completes every pending request to resume the VM (`reclaim`). */
   | { readonly type: 'reclaimed'; readonly outcome: Outcome<void> }
-  /** Records in the run directory that no migration controls the VM. Answered with `noted`. */
+  /**
+   * Records on disk that no migration controls the VM. The result comes back as the input `noted`.
+   */
   | { readonly type: 'settle' }
   | { readonly type: 'restoreSettings' }
   /** Checks whether the process has exited, which no event reports while we are disconnected. */
@@ -97,8 +99,8 @@ export class RunState {
   }
 
   /**
-   * True while the VM is being resumed. A migration started now would be cancelled, and its pause
-   * undone.
+   * True while the VM is being resumed after a migration. No new migration may start meanwhile,
+   * because resuming would cancel it and undo its pause.
    */
   get isReclaiming(): boolean {
     return this.#phases.is('querying', 'cancelling', 'waiting', 'deciding', 'resuming');

@@ -14,7 +14,10 @@ import { Inflights } from './inflights.ts';
 export interface SnapshotTransfer {
   readonly snapshot: Snapshot;
   acknowledgedBytes: number;
-  /** The offset of the chunk being read or sent. Null while waiting for the reply to an offer. */
+  /**
+   * The offset of the snapshot chunk being read or sent. Null until the follower has answered the
+   * leader's offer of the snapshot.
+   */
   requestedOffset: number | null;
   lastSentUs: number;
 }
