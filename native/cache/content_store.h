@@ -45,7 +45,8 @@ class ContentStore final : public ContentSource {
   // Only one thread may append at a time. A page already held is not stored again. False when the
   // write to disk fails.
   bool Append(const uint8_t* page, const SegmentEntry& entry);
-  // Returns the summary that the last call of Summarise computed.
+  // Returns the compact list of cached pages that is sent to peers, as the last call of Summarise
+  // computed it.
   std::shared_ptr<const ContentSummary> summary();
   void Summarise();
   StoreCounters counters();

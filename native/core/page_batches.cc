@@ -29,7 +29,7 @@ PageBatches::Batch* PageBatches::Next() {
   }
   if (resend_ != nullptr && !resend_->handed_out()) return resend_.get();
   // Do not start the next batch of pages while zero-copy RDMA writes of an earlier batch are in
-  // flight. Both may contain the same page, and the older write could arrive last.
+  // flight. Both batches may contain the same page, and the older write could arrive last.
   if (staged_ > 0 && direct_chunks_ > 0) return nullptr;
   if (staged_ == batches_.size() || batches_[staged_].handed_out()) return nullptr;
   return &batches_[staged_];
@@ -73,7 +73,8 @@ void PageBatches::Released(uint64_t pages, uint64_t named) {
 }
 
 size_t PageBatches::TakeLanded(uint64_t cumulative) {
-  // No batch is complete until all refused pages have been resent and acknowledged.
+  // No batch is complete until every page that the receiver could not use (a refused page) has been
+  // resent and acknowledged.
   if (refusals_heard_ < refusals_told_ || refused_ != nullptr) return 0;
   if (resend_ != nullptr || resend_seq_ > cumulative) return 0;
   size_t landed = 0;
@@ -104,8 +105,9 @@ bool PageBatches::Refuse(uint32_t page) {
   return true;
 }
 
-// A refused page is resent from a staging copy, so that it cannot change in flight again. Zero-copy
-// also waits for earlier batches to complete, because they may contain the same page.
+// Whether the next pages may be sent by zero-copy RDMA. A page that the receiver asked for again is
+// sent from a copy, so that the guest cannot change it in flight. Zero-copy also waits for earlier
+// batches of pages to complete, because they may contain the same page.
 bool PageBatches::MayWriteDirectly() {
   const Batch* batch = Next();
   return batch != nullptr && batch != resend_.get() && staged_ == 0 && MayName();

@@ -31,8 +31,8 @@ class StagingTarget {
     // Keep a slowly decaying peak: acknowledgements are bursty, and a pause is not a slower path.
     peak_rate_ = std::max(rate, peak_rate_ * kPeakKept);
     rtt_us_ = std::max(static_cast<double>(rtt_us), rtt_us_ * kPeakKept);
-    // Twice the bandwidth-delay product, so that a target that is too small doubles every round
-    // trip.
+    // Keep twice the bandwidth-delay product in flight. If this limit is what holds the measured
+    // rate down, the factor of two makes the limit double every round trip.
     path_bytes_ = static_cast<uint64_t>(2 * peak_rate_ * rtt_us_);
   }
 

@@ -86,8 +86,8 @@ class Link {
   ContentSource* source() const { return content_.source(); }
   // Sets the keys for streams attached from now on. Null means unencrypted frames with a CRC.
   // Closes all existing streams; their unacknowledged chunks are re-encrypted when they are resent.
-  // Returns false if this would turn encryption on or off while transfers are open. Requires a
-  // Guard.
+  // Returns false if this would turn encryption on or off while transfers are open. The caller must
+  // hold the engine's lock (Engine::Guard).
   bool SetKeys(std::shared_ptr<LinkKeys> keys);
   // Sets the RDMA mode for streams that are attached from now on.
   void SetRdma(RdmaWish wish, const std::string& why_off, bool is_direct) {
@@ -112,7 +112,7 @@ class Link {
     return direct_fallback_ + (has_both ? "; " : "") + direct_refusal_;
   }
   size_t direct_streams() const;
-  // Closes every stream that uses RDMA. The caller must hold an Engine::Guard.
+  // Closes every stream that uses RDMA. The caller must hold the engine's lock (Engine::Guard).
   void CloseRdmaStreams();
   Stream* FindByToken(const RdmaToken& token) const;
   // Sets `token` to the next failed RDMA queue pair whose destruction the peer must be asked to
@@ -152,9 +152,11 @@ class Link {
     counters_.wire_bytes_sent += bytes;
     bucket_.Take(bytes);
   }
-  // A chunk was acknowledged; it counts for the stream that carried it last.
+  // Adds an acknowledged chunk's bytes to the totals of the link and of the stream that last sent
+  // it.
   void Acked(const Buffer& buffer);
-  // Periodic work: repeats refusals, updates the limit on bytes in flight, and wakes idle streams.
+  // Periodic work: repeats unconfirmed requests to resend pages, updates the limit on bytes in
+  // flight, and wakes idle streams.
   void Tick(uint64_t now_us);
   bool HasTransfers() const { return !senders_.empty() || HasReceivers(); }
   // Kick wakes every idle stream to look for work. KickOne is for events that occur with every

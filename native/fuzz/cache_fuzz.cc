@@ -1,5 +1,6 @@
-// libFuzzer target for the content cache. With arbitrary cache files and peer summaries, nothing is
-// read out of bounds, and every page that is served matches its hash. See scripts/sanitize.mjs.
+// libFuzzer target for the on-disk page cache. It supplies arbitrary cache files, and arbitrary
+// lists of the pages that a peer has cached. Nothing may be read out of bounds, and every page that
+// is served must match its hash. See scripts/sanitize.mjs.
 #include <fcntl.h>
 #include <unistd.h>
 
@@ -105,7 +106,8 @@ void OpenDamaged(uint8_t how, const uint8_t* data, size_t bytes) {
   }
 }
 
-// Feeds summary pieces to a ContentExchange, with headers that a stream would have accepted.
+// Feeds fuzzed pieces of a peer's list of cached pages to a ContentExchange. The frame headers are
+// kept valid, because a stream would have rejected invalid ones earlier.
 void Hear(const uint8_t* data, size_t bytes) {
   static const auto store = [] {
     const std::string folder = Folder() + "-heard";
@@ -141,7 +143,8 @@ void Hear(const uint8_t* data, size_t bytes) {
   }
 }
 
-// A summary must decode to the fingerprints that went in.
+// Encodes a list of page fingerprints as it is sent to a peer, and checks that it decodes
+// unchanged.
 void Tell(const uint8_t* data, size_t bytes) {
   std::vector<uint32_t> told(bytes / 4);
   for (size_t i = 0; i < told.size(); i++) std::memcpy(&told[i], data + i * 4, 4);

@@ -59,7 +59,8 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t bytes) {
     if (!entry.zero()) payload_pages += entry.count();
   }
   if (dwcp::IsPlain(header, map.data())) {
-    // A zero-copy chunk carries only digests, but uses as much of the window as an ordinary one.
+    // A zero-copy chunk carries only the digests of its pages, but counts against the flow-control
+    // window as if it carried the pages.
     const uint64_t record_bytes = is_direct ? dwcp::kDirectRecordBytes : 4096;
     Require(payload_pages * record_bytes == header.encoded_bytes);
     const uint64_t copied_bytes = dwcp::kHeaderBytes + map.size() * 8 + payload_pages * 4096;

@@ -1,4 +1,5 @@
-// Generates the RAM sections of a migration stream for the destination QEMU, from staging pages.
+// Generates the RAM sections of a migration stream for the destination QEMU, from the memory region
+// in which received pages are buffered (`staging`).
 #pragma once
 #include <cstddef>
 #include <cstdint>
@@ -22,7 +23,8 @@ class RamSections {
   RamSections(std::shared_ptr<Region> staging, FedPages* fed)
       : staging_(std::move(staging)), fed_(fed) {}
 
-  // Reads a kControlLayout body. Returns false if it is invalid or does not fit in staging.
+  // Reads the names and sizes of the VM's RAM blocks from a kControlLayout message. Returns false
+  // if the message is invalid, or the blocks do not fit in the region that buffers received pages.
   bool ReadLayout(const uint8_t* bytes, size_t count);
   uint64_t page_count() const { return page_count_; }  // 0 before the layout is known
   // Appends one section to `out`.

@@ -1,5 +1,5 @@
-// The registrations of one group of queue pairs on one device. A key is valid for all queue pairs
-// of its group and for no others. A group is a link, so no peer can use another peer's keys.
+// An RDMA protection domain: the memory registrations that one group of queue pairs shares on one
+// device. Each peer's link is a separate group, so no peer can use another peer's memory keys.
 #pragma once
 #include <cstdint>
 #include <memory>
@@ -13,7 +13,8 @@ namespace dwcp {
 
 class ProtectionDomain {
  public:
-  // The group's shared domain on the connection's device. Returns null and sets `why` on failure.
+  // Returns the protection domain that the queue pairs of `group` share on the connection's device.
+  // Returns null and sets `why` on failure.
   static std::shared_ptr<ProtectionDomain> Of(std::shared_ptr<Connection> connection,
                                               uint64_t group, std::string* why);
   ProtectionDomain(std::shared_ptr<Connection> connection, ibv_pd* domain)

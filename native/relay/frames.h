@@ -47,7 +47,8 @@ inline void BeginFrame(ByteQueue* out, FrameKind kind, size_t body_bytes) {
   out->Put(static_cast<uint32_t>(body_bytes));
 }
 
-// Counts the pages and round trips that did not have to cross the link.
+// Counts the pages that did not have to be sent, and the disk writes that were acknowledged without
+// waiting for the remote NBD server.
 struct Savings {
   uint64_t zero_pages = 0, known_pages = 0, unchanged_pages = 0, early_writes = 0;
 };

@@ -15,19 +15,23 @@ class Packer {
   Packer(ByteQueue* to_peer, Savings* savings);
 
   Pace& pace() { return pace_; }
-  // Whether the window is open. After checking, the caller may add up to about one batch.
+  // Whether flow control allows more data. After checking, the caller may add up to about one
+  // batch.
   bool HasRoom() const;
   void AddBytes(const uint8_t* bytes, size_t count);
-  // `may_be_known`: asking the peer's cache for this page is worth a round trip.
+  // Adds a page to send. If `may_be_known` is true, the peer may have the page in its cache, and it
+  // is worth a round trip to ask.
   void AddPage(const uint8_t* page, bool may_be_known);
   // Adds a barrier: the peer delivers the bytes added after it only once the receiving program (the
   // NBD server) has written `written_bytes` bytes of replies in total.
   void AddBarrier(uint64_t written_bytes);
   void End();
-  // Sends added data that needs no answer from the peer. Stops early while `to_peer` is long, so
-  // that the link carries one batch while the next is compressed.
+  // Sends the added data, except data that still waits for the peer to say which pages it has
+  // cached. Stops early while the output queue `to_peer` is long, so that the link carries one
+  // batch while the next is compressed.
   void Flush(uint64_t now_us);
-  // Whether the peer's program has received all data and the end of the stream.
+  // Whether the program at the far end of the relay has received all data and the end of the
+  // stream.
   bool done() const { return end_sent_ && sent_.empty(); }
 
   void OnHello(bool peer_caches);

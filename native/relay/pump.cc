@@ -12,7 +12,8 @@
 namespace dwcp::relay {
 namespace {
 
-// The kernel would let a TCP socket's buffer grow to megabytes, which would add to the downtime.
+// A fixed, small socket buffer. Otherwise the kernel would let it grow to megabytes, and the data
+// queued there would add to the VM's downtime.
 constexpr int kSocketBufferBytes = kBatchBytesMax;
 constexpr int kBrakedWaitMs = 2;
 

@@ -58,7 +58,7 @@ export interface PageBatches {
   hasWork(): boolean;
   /** Returns the pages for the next chunk. The caller must call `built` before the next `take`. */
   take(pagesMax: number): number[];
-  /** Whether the pages just taken are being resent because the peer refused them. */
+  /** Whether the pages that `take` just returned are being resent at the peer's request. */
   isResend(): boolean;
   built(named: number, lastSeq: number): void;
   released(pages: number, named: number): void;
@@ -67,8 +67,9 @@ export interface PageBatches {
   mayName(): boolean;
   told(refusals: number): void;
   /**
-   * Records pages that the peer asks to have sent again. Returns those that were not known yet, or
-   * null if the peer refuses a page that was never sent as a reference to data that it might have.
+   * Records pages that the peer asks to have sent again, and returns those not recorded before.
+   * Returns null if a page is out of range, or if the peer asks for more pages than were sent in a
+   * form that can fail (deltas, references and zero-copy writes).
    */
   refused(first: number, pages: readonly number[]): number[] | null;
   refusalsHeard(): number;

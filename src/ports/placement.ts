@@ -122,7 +122,9 @@ export interface PlanGoal {
    */
   readonly type: 'evacuate' | 'place' | 'rebalance';
   readonly subject: string;
-  /** The deadline, counted from the proposal; see {@link MoveEstimate.lateMs}. */
+  /**
+   * The plan's deadline, in milliseconds from when it is proposed; see {@link MoveEstimate.lateMs}.
+   */
   readonly withinMs?: number | undefined;
   /** The rate to assume for links that were never measured. */
   readonly assumedBytesPerSec?: number | undefined;
@@ -152,8 +154,8 @@ export interface PlannedMove {
 }
 
 /**
- * The source of a link's estimated bandwidth: its forecast, earlier migrations, a configured limit,
- * the goal's assumption, or none.
+ * Where a link's bandwidth estimate comes from: its forecast, earlier migrations, a configured
+ * limit, a rate that the operator told the plan to assume, or nowhere.
  */
 export const RATE_BASES = ['forecast', 'moves', 'limit', 'assumed', 'none'] as const;
 

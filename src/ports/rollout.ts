@@ -42,11 +42,11 @@ export interface RolloutTerms {
    * The percentage of hosts that have the flag at each step, rising to 100. Default 10, 50, 100.
    */
   readonly steps: readonly number[];
-  /** How long each step collects migration results. Default an hour. */
+  /** How long each step of the rollout collects migration results. Default: one hour. */
   readonly soakMs: number;
   /**
-   * The migrations needed to judge a step: this many with the flag, and as many without. 5 to 250;
-   * default 20.
+   * The number of migrations needed to judge a step of the rollout: this many with the feature flag
+   * on, and as many with it off. 5 to 250; default 20.
    */
   readonly minMoves: number;
   /** How much longer migrations with the flag may take, in percent. Default 10. */
@@ -56,8 +56,9 @@ export interface RolloutTerms {
 export const ROLLOUT_ORDERS = ['pause', 'resume', 'promote', 'abort', 'clear'] as const;
 
 /**
- * `promote` advances to the next step without waiting for a verdict. `abort` turns the flag off.
- * `clear` removes the rollout, so that the hosts' rules decide again.
+ * An operator's command for the rollout of a feature flag. `promote` advances to the next step
+ * without waiting for migration results. `abort` turns the flag off. `clear` removes the rollout,
+ * so that each host's own rules decide again.
  */
 export type RolloutOrder =
   | { readonly type: 'start'; readonly flag: Flag; readonly terms?: Partial<RolloutTerms> }
@@ -67,12 +68,16 @@ export const ROLLOUT_PHASES = ['soaking', 'completed', 'paused', 'rolledBack', '
 export type RolloutPhase = (typeof ROLLOUT_PHASES)[number];
 
 export interface RolloutDecision {
-  /** The operator who decided, or the host that was leader. */
+  /** The operator who made the decision or, if it was automatic, the host that was leader. */
   readonly by: string;
   readonly phase: RolloutPhase;
-  /** The percentage of hosts after the decision; 0 after a rollback. */
+  /**
+   * The percentage of hosts that have the feature flag on after this decision; 0 after a rollback.
+   */
   readonly percent: number;
-  /** The operator's order or the evidence, as human-readable text. */
+  /**
+   * Why the decision was made, as text: an operator's command, or the migration results behind it.
+   */
   readonly reason: string;
 }
 
@@ -99,8 +104,8 @@ export interface FlagStatus extends FlagValue {
 export interface Flags {
   list(): readonly FlagStatus[];
   /**
-   * Replaces this host's rules until the node stops. Invalid rules throw `ERR_DWCP_CONFIG` and
-   * change nothing.
+   * Replaces this host's rules for feature flags until the node stops. Invalid rules throw
+   * `ERR_DWCP_CONFIG` and change nothing.
    */
   setRules(rules: FlagRules): void;
   /**

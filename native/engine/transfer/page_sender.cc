@@ -161,7 +161,8 @@ bool PageSender::AwaitsContent() {
   if (content_since_us_ == 0) content_since_us_ = now_us;
   if (link_->content().Awaits(name_, content_since_us_, now_us)) return true;
   content_settled_ = true;
-  // Count the cache summary that the peer sent as part of this transfer's network traffic.
+  // The peer sent a list of the pages in its cache. Count that list as part of this transfer's
+  // network traffic.
   wire_bytes_ += link_->content().HeardBytes(name_);
   return false;
 }

@@ -188,7 +188,8 @@ class Changes {
   }
 
   /**
-   * The VMs whose only up-to-date disks or last frozen copy are on the host that `change` removes.
+   * The VMs whose only up-to-date disks or memory are on the host that `change` removes. A
+   * migration's source keeps the VM's memory until the VM has run on the destination.
    */
   #lastCopies(change: GroupChange): readonly string[] {
     const isRemoval = change.type === 'remove' || change.type === 'replace';
@@ -294,7 +295,10 @@ class Changes {
     context.effect(() => done?.(outcome));
   }
 
-  /** Checks a change against this host's view only. The log and the leader check it again. */
+  /**
+   * Returns why a membership change must be refused, or null. It uses only what this host knows;
+   * the change is checked again by the leader and when its log entry is applied.
+   */
   #refusal(change: SeatChange): DwcpError | null {
     const members = membersOf(this.#options);
     const { leader, problem } = this.#options.log.group();

@@ -13,7 +13,7 @@ export interface ClusterMemory {
   readonly outvotedAt: LogPoint | null;
 }
 
-/** A `PastStart` as stored, where the boot count is named `life`. */
+/** One past start of the agent, as stored on disk. `life` is its boot count. */
 interface StoredStart {
   readonly life: number;
   readonly nonce: string;

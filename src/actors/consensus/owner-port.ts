@@ -42,8 +42,9 @@ export class OwnerPort implements Ownership {
   ): void {
     const refusal = this.#refusalOf(command);
     if (refusal !== null) return done(failed(refusal));
-    // While the proposal was pending, this host may have found that its state has diverged or that
-    // an earlier cluster still exists, so check again. Reporting failure is safe: no VM is started.
+    // Check again when the answer arrives. Meanwhile this host may have found that its replicated
+    // state differs from the majority's, or that a peer still belongs to an older cluster that may
+    // run the same VMs. Reporting failure is safe, because no VM is started.
     const answered: Completion<OwnershipAnswer> = (outcome) => {
       const late = this.#distrustOf(command);
       done(late === null ? outcome : failed(late));
@@ -111,8 +112,9 @@ export class OwnerPort implements Ownership {
   }
 
   /**
-   * An error if this host must not act on the log's answer to a command: its state has diverged, or
-   * the command starts a VM that an earlier cluster of these hosts may still be running.
+   * Returns an error if this host must not act on a command's result. That is so if its replicated
+   * state differs from the majority's, or if the command starts a VM while a peer still belongs to
+   * an older cluster of the same hosts, which may be running that VM.
    */
   #distrustOf({ type }: OwnershipCommand): DwcpError | null {
     const startsVm = type === 'register' || type === 'claim';

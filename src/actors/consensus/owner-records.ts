@@ -37,7 +37,10 @@ export interface OwnerPlace {
    * under an older release, which did not store it.
    */
   readonly joinedAt: LogPosition | null;
-  /** Set if this host became a voter after the bootstrap. Its log is stored under this number. */
+  /**
+   * This host's replica number, under which its log is stored. Set only if the host became a voter
+   * after the cluster was bootstrapped.
+   */
   readonly seat: OwnerSeat | null;
   readonly cluster: ClusterMemory;
 }
@@ -48,7 +51,10 @@ export interface LogPosition {
 }
 
 export interface OwnerSeat {
-  /** The era for which this record is valid. Absent means the first era. */
+  /**
+   * The era in which this replica number is valid. An era is a period with one consensus engine and
+   * one log. Absent means the first era.
+   */
   readonly era?: number;
   readonly number: number;
   /**
@@ -110,8 +116,9 @@ export function beginBoot(
 }
 
 /**
- * Undoes the boot count increment of a start that the log rejected. Otherwise a copied data
- * directory that is started often enough would overtake the original's count.
+ * Lowers the stored count of agent starts again after the cluster rejected this start. The cluster
+ * detects a cloned data directory by its lower count, so a clone must not be able to overtake the
+ * original by starting repeatedly.
  */
 export function undoBoot(
   storage: Storage,

@@ -68,8 +68,8 @@ export function openGroup(
         initialVoters: initialVoters ?? [],
         voters: initialVoters ?? voters,
       };
-      // A host that joined under a removed initial voter's name must not take over that voter's
-      // number.
+      // A host that joined under the name of a removed initial voter must not take over that
+      // voter's replica number.
       const isNamesake = regime.era === 1 && !boot.value.isInitialVoter;
       const namesake = isNamesake
         ? initialVoterNumbers(regime.initialVoters).get(parts.host)

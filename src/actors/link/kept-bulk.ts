@@ -43,7 +43,10 @@ export class KeptBulk {
     this.#kept?.bulk.setMaxBandwidth(bytesPerSec);
   }
 
-  /** Uses adaptive compression until every migration that asked for it has ended its request. */
+  /**
+   * Turns adaptive compression on for this link. It stays on until `endForcedCompression` has been
+   * called for every migration that asked for it.
+   */
   forceCompression(migrationId: string): void {
     this.#compressing.add(migrationId);
     this.#kept?.bulk.setCodecPolicy({ kind: 'adaptive' });

@@ -29,14 +29,20 @@ export class LinkReports {
     this.flush(context);
   }
 
-  /** Reports why a session has no bulk streams, or null once it has. Repeats are dropped. */
+  /**
+   * Reports why the connection to the peer has no data streams, or null once it has them. A
+   * repeated report is dropped.
+   */
   trouble(error: DwcpError | null, context: LinkContext): void {
     if ((error?.message ?? null) === this.#reportedTrouble) return;
     this.#reportedTrouble = error?.message ?? null;
     this.tell({ type: 'linkTrouble', peer: this.#peer, error }, context);
   }
 
-  /** Reports the end of a session. Repeats of the same failure to connect are dropped. */
+  /**
+   * Reports that the connection to the peer ended or could not be made. Repeats of the same failure
+   * to connect are dropped.
+   */
   down(error: DwcpError, wasUp: boolean, context: LinkContext): void {
     this.#reportedTrouble = null;
     if (!wasUp && this.#reportedFailure === error.code) return;

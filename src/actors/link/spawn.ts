@@ -69,7 +69,7 @@ export interface LinkGuard {
   refusalOf(peer: string): DwcpError | null;
 }
 
-/** The thresholds and rate limits for mode changes under `auto`. */
+/** The thresholds and rate limits that apply when a link chooses its tuning mode automatically. */
 export interface ModeRules extends ModeThresholds, ModeLimits {}
 
 export interface PeerOptions {

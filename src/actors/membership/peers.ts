@@ -156,7 +156,10 @@ export class PeerBook {
     this.#keep();
   }
 
-  /** Records a peer, and returns true if the book changed. Never overrides a configured address. */
+  /**
+   * Stores a peer's address, and returns true if anything changed. Never overrides an address from
+   * the configuration.
+   */
   #note(peer: MetPeer): boolean {
     const { id, host, port, isSeated } = peer;
     const known = this.#met.get(id);
@@ -174,7 +177,8 @@ export class PeerBook {
   }
 
   /**
-   * Announces this host to the host at `address`. Completes with its id, once the two are peers.
+   * Announces this host to the host at `address`. Completes with that host's id once the two are
+   * peers.
    */
   call(address: HostPort, done: Completion<string>): void {
     const links = this.#links;

@@ -329,7 +329,10 @@ export class DestinationSession {
     context.effect(() => (left ? resumeLeft(left, done) : prepared(this.#incoming).resume(done)));
   }
 
-  /** Once the migration is committed, takes the VM over paused. Resumes it if unsupported. */
+  /**
+   * After the migration is committed, takes over the VM and leaves it paused. A VM that does not
+   * support this is resumed.
+   */
   #arriveHeld(context: Context): void {
     const arrived = this.#left ?? prepared(this.#incoming);
     if (arrived.arrivePaused === undefined) return this.#resume(context);

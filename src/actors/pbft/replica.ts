@@ -27,8 +27,8 @@ type Told<T extends PbftReplicaMessage['type']> = Extract<PbftReplicaMessage, { 
 
 const MAILBOX_LIMIT = 16_384;
 /**
- * Larger messages are not sent. A faulty peer's statement may fill a whole control frame, and would
- * overflow the frame in which this host forwards it.
+ * The size limit for a PBFT message; larger ones are not sent. A faulty peer may send a message of
+ * the maximum frame size, which would overflow the frame once this host wraps it for forwarding.
  */
 const BODY_BYTES_MAX = 2 ** 20 - 1024;
 const INTRODUCE_US = 500_000;
@@ -176,7 +176,7 @@ class PbftReplica {
     if (!outcome.ok) return this.#halted(diskFailed(outcome.error.message));
     assert(initialVoters !== null, 'the persisted initial voters are known');
     context.cancelTimer('introduce');
-    // Send the complete key list once more, because a peer may still be missing a key.
+    // Send all initial voters' public keys once more, because a peer may still be missing one.
     for (const host of this.#hosts) {
       if (host !== this.#options.self) this.#options.send(host, this.#bootstrap.encode());
     }

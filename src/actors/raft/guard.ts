@@ -11,7 +11,7 @@ export class ReplicaGuard {
    * that term is impossible.
    */
   #ledTerm = 0;
-  /** The latest heartbeat round of that term. */
+  /** The latest heartbeat round that this replica started as leader in term `#ledTerm`. */
   #round = 0;
   #lastIndex: number;
 

@@ -6,7 +6,10 @@ import type { AppendRequest, Message, ReplicaId } from '../../protocols/raft/typ
 
 export class ReplicaOutbox {
   readonly #transmit: (message: Message) => void;
-  /** The delayed empty appends, at most one per follower. */
+  /**
+   * AppendEntries requests without entries, at most one per follower. They are delayed because a
+   * request with entries may soon make them redundant.
+   */
   readonly #held = new Map<ReplicaId, AppendRequest>();
 
   constructor(transmit: (message: Message) => void) {

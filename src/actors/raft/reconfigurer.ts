@@ -1,4 +1,7 @@
-/** On the leader, changes the Raft configuration step by step until it matches the host table. */
+/**
+ * On the leader, changes the Raft configuration step by step until it matches the replicated list
+ * of hosts and their roles (the host table).
+ */
 import { encodeCommand } from '../../protocols/ownership/codec.ts';
 import type { OwnershipMachine } from '../../protocols/ownership/machine.ts';
 import { nextReconfiguration } from '../../protocols/raft/configuration/reconfiguration.ts';
@@ -7,14 +10,17 @@ import type { ReplicaProposals } from './proposals.ts';
 
 /**
  * The request id used for Raft configuration changes. Replies to it are ignored, because the leader
- * polls the configuration until it matches the host table.
+ * polls the configuration until the change has taken effect.
  */
 export const RECONFIGURATION_REQUEST = -1;
 
 /** The check interval while a change is in progress. */
 const LOOK_EVERY_US = 100_000;
 const TIMEOUT_US = 5_000_000;
-/** A peer counts as down after this many election timeouts, the longest that a follower waits. */
+/**
+ * A peer counts as down after this many election timeouts of silence. That is also the longest that
+ * a follower waits before it starts an election.
+ */
 const HEARD_WITHIN_ELECTIONS = 2;
 
 export interface ReconfigurerOptions {
@@ -34,7 +40,7 @@ export class Reconfigurer {
     this.#seenVersion = options.machine.hosts.version;
   }
 
-  /** Whether the host table has changed since the last call. */
+  /** Whether the replicated list of hosts and their roles has changed since the last call. */
   takeChange(): boolean {
     const { version } = this.#options.machine.hosts;
     const have = version !== this.#seenVersion;
@@ -43,8 +49,9 @@ export class Reconfigurer {
   }
 
   /**
-   * Works out the next step toward the voter set that the host table asks for. Returns an input for
-   * the Raft core, if any, and when to call again (null if nothing is left to do).
+   * Works out the next step in making Raft's voters match the replicated list of hosts and their
+   * roles. Returns an input for the Raft core, if any, and when to call again (null if nothing is
+   * left to do).
    */
   look(nowUs: number): { readonly input: Input | null; readonly againUs: number | null } {
     const { machine, raft, electionUs } = this.#options;

@@ -6,7 +6,7 @@ import { type MigrationStory, MigrationStoryBuilder } from './migration-story.ts
 export const VIEWS = ['moves', 'vms', 'hosts', 'group'] as const;
 export type View = (typeof VIEWS)[number];
 
-/** Documents by `view/name`. */
+/** The JSON objects that the web UI displays, keyed by `view/name`. */
 export type Documents = ReadonlyMap<string, object>;
 
 const ENDED: ReadonlySet<string> = new Set(['completed', 'failed', 'cancelled', 'outcomeUnknown']);

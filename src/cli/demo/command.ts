@@ -47,7 +47,10 @@ export async function demo(options: DemoCommandOptions): Promise<void> {
   await demoOver(path, wanted, options, say);
 }
 
-/** The arguments that repeat this demo inside the WAN's namespace. */
+/**
+ * The command-line arguments that run this demo again inside the network namespace that emulates a
+ * WAN.
+ */
 function argumentsOf(
   { transport, allowPostcopy, disk, electionMs, isTrusting, ...wanted }: Wanted,
   { json, requireTransport }: DemoCommandOptions,
@@ -168,7 +171,7 @@ type Wanted = RequestedAccelerator &
     readonly transport: string;
     readonly requireTransport: boolean;
     readonly electionMs: number;
-    /** False for `--trust none`, where one of four hosts lies. */
+    /** False for `--trust none`, in which the demo runs four hosts and one of them is Byzantine. */
     readonly isTrusting: boolean;
   };
 

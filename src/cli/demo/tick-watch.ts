@@ -9,14 +9,17 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { DwcpError } from '../../util/errors.ts';
 
 export interface TickReport {
-  /** The last count seen. */
+  /** The last value of the counter that the guest prints on its serial port. */
   readonly operations: number;
   /**
-   * The longest time between two counts since the last {@link TickWatch.reset}. It includes the
-   * guest's own interval between counts.
+   * The longest time between two counter values printed by the guest since the last {@link
+   * TickWatch.reset}. It includes the guest's normal interval between them.
    */
   readonly longestGapMs: number;
-  /** No count was skipped or repeated, and the guest reported no memory corruption. */
+  /**
+   * The guest's printed counter never skipped or repeated a value, and the guest reported no memory
+   * corruption.
+   */
   readonly invariantHeld: boolean;
 }
 
@@ -77,7 +80,7 @@ export class TickWatch {
     };
   }
 
-  /** The first violation of the invariant, or null. */
+  /** The first error seen in the guest's output, such as a skipped counter value, or null. */
   get fault(): string | null {
     return this.#fault;
   }
@@ -87,7 +90,7 @@ export class TickWatch {
     for (const reader of this.#readers.values()) reader.close();
   }
 
-  /** Called for each line that is not a count. */
+  /** Called for each line of the guest's serial output that is not a counter value. */
   protected onOtherLine(_line: string): void {}
 
   #findSerials(): void {
@@ -122,8 +125,8 @@ export class TickWatch {
   #line(line: string, atMs: number): void {
     const digits = TICK.exec(line)?.[1];
     if (digits === undefined) {
-      // Lines before the first count are boot messages, so "tick" in one of them is not a truncated
-      // count.
+      // Lines before the guest's first counter value are boot messages, so "tick" in one of them
+      // does not indicate a truncated counter line.
       const isFault = line.startsWith('BAD') || (line.includes('tick') && this.#count !== null);
       if (isFault) this.#fault ??= `the guest said "${line}"`;
       this.onOtherLine(line);

@@ -13,8 +13,9 @@ export interface OpenReplay extends Disposable {
 }
 
 /**
- * A replay from `sim museum` needs its bug injected again. That is done in a temporary copy of the
- * code, which is removed on dispose.
+ * Opens a simulator replay file. A replay from `sim museum`, which injects known bugs on purpose,
+ * needs its bug injected again. That is done in a temporary copy of the code, which is removed on
+ * dispose.
  */
 export async function openReplay(file: string): Promise<OpenReplay> {
   const text = readText(file);

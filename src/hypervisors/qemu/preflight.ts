@@ -4,7 +4,9 @@ import { DwcpError } from '../../util/errors.ts';
 import { type DriveDefinition, idOf, type MediumDefinition } from './definition.ts';
 import type { Qmp } from './qmp.ts';
 
-/** Refuses a disk that the guest writes and the destination would not have. */
+/**
+ * Refuses the migration if the VM has a writable disk that is not declared as shared between hosts.
+ */
 export function checkDisks(
   drives: readonly DriveDefinition[],
   shared: ReadonlySet<string>,
@@ -40,7 +42,9 @@ function checkFiles(
   }
 }
 
-/** The identities of a process's open files. Null when the process cannot be inspected. */
+/**
+ * The device and inode numbers of a process's open files. Null if the process cannot be inspected.
+ */
 function openFiles(pid: number): ReadonlySet<string> | null {
   const folder = `/proc/${pid}/fd`;
   try {

@@ -129,9 +129,9 @@ export class RealQemuProcess implements QemuProcess {
   }
 
   /**
-   * Reads from the run directory whether a migration or the operator controls the VM's pause.
-   * Without that file the answer is `stopped` (paused by dwcp), because older releases wrote no
-   * such file and resumed every VM.
+   * Reads, from a file in the VM's run directory, whether a migration or the operator is
+   * responsible if the VM is paused. If the file is missing, the answer is `stopped` (paused by
+   * dwcp), because older releases wrote no such file and resumed every VM.
    */
   pauseCause(): PauseCause {
     try {

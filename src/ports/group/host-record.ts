@@ -23,6 +23,6 @@ export interface HostReport extends HostFigures {
 export interface HostRecord extends HostReport {
   /** Time since the host wrote the record, computed without comparing the clocks of two hosts. */
   readonly ageMs: number;
-  /** The host has missed three renewals of its record, so it is down or unreachable. */
+  /** The host has missed three periodic updates of its report, so it is down or unreachable. */
   readonly isStale: boolean;
 }

@@ -14,7 +14,10 @@ export function nameHash(host: string, salt: number): number {
   return (hash ^ (hash >>> 15)) >>> 0;
 }
 
-/** Hashes a name together with a safe integer. Digests are sums of these hashes. */
+/**
+ * Hashes a host name together with a safe integer. Hosts compare their per-host tables through
+ * checksums that are sums of these hashes.
+ */
 export function countHash(host: string, count: number): number {
   return nameHash(host, nameHash(host, Math.floor(count / 2 ** 32)) ^ count);
 }

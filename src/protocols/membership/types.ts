@@ -23,7 +23,10 @@ export type MembershipMessage = {
   readonly incarnation: number;
   /** The sender's signature of its incarnation number. Null if the receiver already has it. */
   readonly proof: Uint8Array | null;
-  /** The digest of the sender's member table. */
+  /**
+   * A checksum of the sender's table of members and their health, to detect that the receiver's
+   * differs.
+   */
   readonly digest: number;
   readonly statements: readonly Statement[];
 } & (
@@ -32,7 +35,8 @@ export type MembershipMessage = {
   /** SWIM's ping-req: asks the receiver to probe `member` on the sender's behalf. */
   | { readonly type: 'ask'; readonly sequence: number; readonly member: string }
   /**
-   * Acknowledges an `ask`, whatever the probe's result, which shows that the helper is reachable.
+   * Confirms that a request for an indirect probe (`ask`) arrived, whatever the probe's result. It
+   * shows the requester that the helping host is reachable.
    */
   | { readonly type: 'asked'; readonly sequence: number }
   | { readonly type: 'news' }

@@ -1,4 +1,4 @@
-/** The replicated table of owners: an {@link Application} of either engine, the same on every replica. */
+/** The replicated state machine that records which host owns each VM. It runs on Raft or PBFT. */
 import { assert } from '../../util/assert.ts';
 import type { Application } from '../consensus/application.ts';
 import { ByteReader, ByteWriter } from './bytes.ts';
@@ -35,7 +35,7 @@ const OWNERSHIP_LIMITS: OwnershipLimits = { vms: 4096, hosts: 4096 };
  */
 const WITH_HOSTS = 2 ** 52;
 
-/** The log's record of one host's data directory. */
+/** A host's latest agent start, as recorded in the log to detect cloned data directories. */
 export interface HostBoot {
   readonly bootCount: number;
   readonly nonce: string;
@@ -43,7 +43,7 @@ export interface HostBoot {
 
 export interface OwnershipMachineOptions {
   readonly limits?: OwnershipLimits;
-  /** The engine with which the cluster was bootstrapped; default `raft`. */
+  /** The consensus engine with which the cluster was bootstrapped; default `raft`. */
   readonly engine?: EngineName;
   /** The initial voters, the same on every replica. If absent, every host counts as a member. */
   readonly initialVoters?: readonly string[];
@@ -52,7 +52,7 @@ export interface OwnershipMachineOptions {
    * names.
    */
   readonly onChange?: (vm: string, now: VmOwnership | null) => void;
-  /** After {@link OwnershipMachine.hosts} changed. */
+  /** Called after the cluster's list of hosts has changed. */
   readonly onHosts?: () => void;
 }
 
@@ -120,8 +120,7 @@ export class OwnershipMachine implements Application {
   }
 
   /**
-   * The hosts that may still run the first release. It supported only initial voters, and only
-   * Raft.
+   * The hosts that may still run dwcp's first release, which had only Raft and a fixed voter set.
    */
   notUpgraded(): readonly string[] {
     const { number, engine } = this.charter.era;
@@ -131,7 +130,7 @@ export class OwnershipMachine implements Application {
   }
 
   /**
-   * The hosts known to run the first release, which could not apply `command` and would diverge.
+   * The hosts known to run dwcp's first release, which cannot apply `command` and would diverge.
    */
   outdatedBy(command: HostCommand | null): readonly string[] {
     const leaving = command?.type === 'dismiss' ? command.host : null;
@@ -168,8 +167,9 @@ export class OwnershipMachine implements Application {
       case 'put':
       case 'annotate':
       case 'barrier':
-        // Refuse as the first release refuses an unknown command, while any host may still run it.
-        // Snapshots contain the answers, so all replicas must give the same one.
+        // While any host may still run dwcp's first release, which does not know these commands,
+        // refuse them with the same code as it does. Snapshots contain the answers, so all replicas
+        // must give the same one.
         if (this.notUpgraded().length > 0) return refused('unknownVm');
         return answerOf(this.documents.apply(command));
       default:
@@ -177,7 +177,10 @@ export class OwnershipMachine implements Application {
     }
   }
 
-  /** Starts a new log (era) from `lastState`, which `encode` wrote as the previous log ended. */
+  /**
+   * Starts a new log after a change of consensus engine or PBFT voters. `lastState` is the encoded
+   * state at the end of the previous log.
+   */
   beginEra(lastState: Uint8Array): void {
     this.restore(lastState);
     // A host that is added again has lost its data directory, so its boot count starts over.
@@ -198,7 +201,7 @@ export class OwnershipMachine implements Application {
     return this.list().filter((vm) => hostsNeededBy(vm).includes(host));
   }
 
-  /** The VMs that would lose their current disks, or their last frozen copy, with this host. */
+  /** The VMs whose only up-to-date disks or memory may be on `host`. */
   lastCopiesOn(host: string): readonly string[] {
     return this.histories.lastCopiesOn(host, (vm) => this.#vms.has(vm));
   }
@@ -214,7 +217,7 @@ export class OwnershipMachine implements Application {
   }
 
   #applyToHosts(command: HostCommand): OwnershipAnswer {
-    // The first release has no host table, and refuses these commands with this code.
+    // dwcp's first release cannot change membership, and refuses such commands with this code.
     if (this.outdatedBy(command).length > 0) return refused('unknownVm');
     const before = this.hosts.list();
     const refusal = this.hosts.apply(command, (host) => this.isNeeded(host));

@@ -16,7 +16,8 @@ import type {
 export interface VmRecord {
   readonly state: VmOwnership;
   /**
-   * The most recent migrations aborted under this epoch. They can never be prepared or committed.
+   * The ids of the latest migrations that were aborted since the VM's ownership epoch last changed.
+   * They can never be prepared or committed.
    */
   readonly aborted: readonly string[];
 }
@@ -120,8 +121,8 @@ function abort(record: VmRecord, command: Command<'abort'>): Ruling {
   if (aborted.includes(migrationId)) return ruled(record);
   const { migration } = state;
   if (migration === null) {
-    // The owner's abort arrived before its `prepare`. Remember it, so that the late `prepare` is
-    // refused.
+    // The owner's abort reached the log before the `prepare` command that starts the migration.
+    // Remember the abort, so that the late `prepare` is refused.
     if (state.owner !== host) return refused('otherMigration');
     return ruled(withAborted(record, migrationId));
   }

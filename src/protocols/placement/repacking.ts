@@ -1,6 +1,7 @@
 /**
- * Local search for an evacuation that largest-first placement could not finish, because in a nearly
- * full cluster the early choices block later VMs.
+ * A local search for a way to move all VMs off a host. It is used when placing the largest VMs
+ * first has failed, because in a nearly full cluster the early choices can leave no room for later
+ * VMs.
  */
 import { seededStream } from '../../util/seeded-stream.ts';
 import { type Choice, inLegalOrder } from './choices.ts';

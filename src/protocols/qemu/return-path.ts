@@ -81,8 +81,8 @@ export class ReturnPath {
   }
 
   /**
-   * Stops withholding QEMU's "VM loaded" message, SHUT(0); call it after the commit. Returns that
-   * message if it has already been withheld.
+   * Stops withholding QEMU's "VM loaded" message, SHUT(0), from the source. Call it once the
+   * migration is committed. Returns that message if QEMU has already sent it.
    */
   letGo(): Uint8Array {
     const isWithheld = this.loaded && !this.isOpen;

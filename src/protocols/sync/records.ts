@@ -22,7 +22,9 @@ export interface RecordsOptions {
   readonly random: RandomStream;
 }
 
-/** The time between two inputs of type `round`. */
+/**
+ * The time between two rounds of anti-entropy, in which a host compares its table with a peer's.
+ */
 export const ROUND_US = 2_000_000;
 /** The most records per message, because their signatures are verified in one event loop turn. */
 export const RECORDS_MAX = 64;
@@ -33,12 +35,15 @@ const RENEWAL_MIN_US = 10_000_000;
 const RENEWAL_PER_HOST_US = 1_000_000;
 const NEWS_PER_RENEWAL = 10;
 const STALE_RENEWALS = 3;
-/** How many peers a host pushes its own new record to, without waiting for a round. */
+/**
+ * How many peers a host sends its new status report to at once, without waiting for the periodic
+ * exchange.
+ */
 const TOLD_MAX = 12;
 
 /**
- * How often a host republishes its record. The interval grows with the cluster, so that each host
- * receives about one record per second when nothing changes.
+ * How often a host republishes its status report. The interval grows with the cluster, so that each
+ * host receives about one report per second when nothing changes.
  */
 function renewalUs(hosts: number): number {
   return Math.max(RENEWAL_MIN_US, hosts * RENEWAL_PER_HOST_US);

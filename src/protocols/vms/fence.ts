@@ -44,7 +44,10 @@ interface Question<Asker> {
 interface Death<Asker> {
   readonly host: string;
   readonly phases: Phases<Phase>;
-  /** If the host's boot count changes, its agent has restarted and this record is dropped. */
+  /**
+   * The dead host's count of agent starts. If it changes, the agent has restarted, and the host no
+   * longer counts as dead.
+   */
   readonly bootCount: number | undefined;
   dueUs: number;
   /** The sequence number of the last fencing command run for this host; 0 before the first. */

@@ -49,7 +49,7 @@ const MAILBOX_LIMIT = 16_384;
 const MESSAGE_BYTES = REPLICA_LIMITS.messageBytes;
 const TICK_US = 200_000;
 const ASK_EVERY_US = 1_000_000;
-/** After this much silence from its log source, the follower switches to another. */
+/** If the host that supplies the replicated log is silent for this long, switch to another host. */
 const SILENT_US = 2_500_000;
 
 export function followerActor(options: FollowerOptions): SpawnOptions<Follower, ReplicaMessage> {
@@ -150,8 +150,8 @@ class Follower {
     if (this.#group !== null && header.group !== this.#group) {
       return this.#refuse(peer, `it belongs to cluster ${header.group}`, context);
     }
-    // A source that is cut off from the leader still sends empty replies. Those do not count as
-    // signs of life, so the silence timeout makes us switch to another source.
+    // A host that supplies us with the log but is cut off from the leader still sends empty
+    // replies. Those do not count as signs of life, so we time out and switch to another host.
     if (header.leader !== null || followed.type !== 'nothing') this.#heardUs = context.nowUs();
     if (this.#header?.leader !== header.leader) this.#proposals.sendAgain();
     this.#header = header;
@@ -160,7 +160,10 @@ class Follower {
     this.#tellStatus();
   }
 
-  /** Returns true if the message made progress, so the source should be asked for more. */
+  /**
+   * Handles a reply from the host that supplies the log. Returns true if it brought something new,
+   * in which case that host should be asked for more.
+   */
   #take(followed: Followed): boolean {
     if (followed.type === 'founders') {
       this.#machine ??= this.#bootstrap(followed.founders);
@@ -307,7 +310,10 @@ class Follower {
       this.#forward(this.#proposals.take(context.nowUs()));
   }
 
-  /** Sends commands to the leader if we have a link to it, and otherwise through our log source. */
+  /**
+   * Sends commands to the leader if we have a link to it, and otherwise through the host that
+   * supplies us with the log.
+   */
   #forward(commands: readonly Command[]): void {
     const leader = this.#header?.leader ?? null;
     if (leader === null || this.#feeder === null) return;

@@ -1,6 +1,7 @@
 /**
- * Sends Raft snapshots between hosts as bulk state transfers. They use their own namespace, so the
- * embedding application never sees them among its states.
+ * Sends Raft snapshots between hosts with the chunked transfer that dwcp also offers to
+ * applications for their own data. Snapshots use a separate namespace, so applications never see
+ * them.
  */
 import type { OpenRaftLog, SnapshotCarrier } from '../../../ports/group/raft-log.ts';
 import { type Completion, succeeded } from '../../../util/errors.ts';
@@ -16,7 +17,8 @@ export class StateCarrier implements SnapshotCarrier {
   }
 
   /**
-   * Wraps the function that opens Raft logs, so that each opened log sends its snapshots this way.
+   * Wraps the function that opens Raft logs, so that each opened log sends its snapshots through
+   * this object.
    */
   serving(open: OpenRaftLog): OpenRaftLog {
     return (era, identity, initialState, done) =>

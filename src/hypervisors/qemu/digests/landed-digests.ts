@@ -3,7 +3,7 @@ import { keyBytes, pageKernels } from '../../../native.ts';
 import { type DigestKey, PAGE_DIGEST_BYTES } from '../../../ports/memory.ts';
 import { PAGE_BYTES } from '../memory.ts';
 
-/** Returns `PAGE_DIGEST_BYTES` per page. */
+/** Returns the digests of a range of received pages, `PAGE_DIGEST_BYTES` bytes for each page. */
 export type LandedDigests = (firstPage: number, pageCount: number) => Uint8Array;
 
 /**

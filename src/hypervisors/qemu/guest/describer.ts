@@ -68,8 +68,9 @@ export class Describer {
     );
     const copiesDisks = disks.length > 0;
     const ram = copiesDisks ? null : yield* call<RamProbe>((done) => inspector.probeRam(done));
-    // `mayGoDirect` reads the feature flag `direct-memory`. Call it at most once and keep the
-    // value, so that the migration that follows makes the same choice as this description.
+    // `mayGoDirect` reads the feature flag that lets dwcp copy the RAM itself, bypassing QEMU's
+    // stream. Read the flag at most once and keep the value, so that the migration uses the same
+    // method that is announced to the destination here.
     let flag: boolean | undefined;
     const isFlagOn = (): boolean => (flag ??= mayGoDirect?.() ?? true);
     const found = { copiesDisks, obstacle: ram?.obstacle ?? null, isFlagOn };
@@ -82,8 +83,8 @@ export class Describer {
     this.#found = { ...found, isFlagOn: () => flag ?? true };
     return {
       ...description,
-      // On the direct path dwcp copies all shared RAM itself, so the size must include memory
-      // modules (DIMMs).
+      // When dwcp copies the RAM itself (`direct`), it copies all shared RAM, so the size must
+      // include memory modules (DIMMs).
       ...(dataPath === 'direct' && ram !== null ? { memoryBytes: ram.sharedBytes } : {}),
       launch: { ...launch, settings, ...launchMemory(dataPath) },
       ...(copiesDisks ? { disks } : {}),

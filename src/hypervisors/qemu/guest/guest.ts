@@ -226,7 +226,8 @@ export class QemuGuest implements Guest {
     const activated = yield* outcomeOf((done) =>
       this.process.execute('blockdev-set-active', { active: true }, done),
     );
-    // The source destroys its copy once the VM has arrived, so a QEMU that is gone must not count as an arrival.
+    // Fail if QEMU has died. Reporting success would make the source destroy its copy of the VM,
+    // which is then the only one.
     if (!activated.ok && isDisconnection(activated.error)) {
       throw this.process.exitError() ?? activated.error;
     }

@@ -1,6 +1,6 @@
 /**
- * Delivers the incoming migration stream to the destination QEMU on the direct path. There the RAM
- * is copied separately, so the stream holds only the device state and is piped straight into QEMU.
+ * Delivers the incoming migration stream to the destination QEMU when dwcp copies the RAM
+ * separately. The stream then holds only the device state, and is piped straight into QEMU.
  */
 import type { IncomingOptions } from '../../../ports/hypervisor.ts';
 import type { Feeder, FeederOptions } from '../../../ports/qemu/launch.ts';

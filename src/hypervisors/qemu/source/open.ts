@@ -1,4 +1,7 @@
-/** Opens the outgoing migration of a QEMU VM on the data path that `chooseDataPath` picks. */
+/**
+ * Opens the outgoing migration of a QEMU VM. `chooseDataPath` decides whether dwcp copies the RAM
+ * itself or QEMU sends it in its migration stream.
+ */
 import type { OutgoingMigration, OutgoingOptions } from '../../../ports/hypervisor.ts';
 import type { MemoryDigests, TrackedRam } from '../../../ports/qemu/guest.ts';
 import { ask } from '../../../protocols/qemu/dialogue.ts';
@@ -23,7 +26,10 @@ import { DirectOutgoing } from './direct.ts';
 import type { SourceParts, SourceVm } from './runner.ts';
 import { StreamOutgoing } from './stream.ts';
 
-/** What was found out about the VM's ability to use the direct path when it was last described. */
+/**
+ * The results of the VM's last inspection that decide whether dwcp can copy its RAM directly,
+ * bypassing QEMU's migration stream.
+ */
 export type FoundDataPath = Pick<DataPathFacts, 'copiesDisks' | 'obstacle' | 'isFlagOn'>;
 
 type Opening = Pick<SourceParts, 'vm' | 'options' | 'stopNaming'>;

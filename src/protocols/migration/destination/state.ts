@@ -1,4 +1,6 @@
-/** The state and the effect queue that all parts of the destination's machine share. */
+/**
+ * The state and the effect queue that all parts of the migration destination's state machine share.
+ */
 import type { GuestReference } from '../../../ports/hypervisor.ts';
 import { assert } from '../../../util/assert.ts';
 import type { DwcpError } from '../../../util/errors.ts';
@@ -51,7 +53,10 @@ export class DestinationState {
   nowUs = 0;
   failure: DwcpError | null = null;
   reference: GuestReference | null = null;
-  /** The hypervisor operation in flight. `clearing` removes a VM that lost its stream. */
+  /**
+   * The hypervisor operation in progress. `clearing` destroys a partly received VM whose transfer
+   * was interrupted.
+   */
   busy: 'prepareIncoming' | 'load' | 'clearing' | null = null;
 
   // Recovery from a broken link
@@ -63,7 +68,7 @@ export class DestinationState {
   // Recovery from an agent restart
   readonly terms: MigrationTerms | null;
   hasIncomingRecord = false;
-  /** The received pages survive the loss of the transfer. */
+  /** The pages received so far are kept if the transfer is interrupted, so that it can continue. */
   keepsPages = false;
   /**
    * The page transfer was lost. Nothing more arrives until the source asks to continue (`regain`)
@@ -78,14 +83,14 @@ export class DestinationState {
   isRestartAsked = false;
   receivedInFlight = 0;
 
-  // The commit
+  // Committing the change of owner in the replicated log
   /** The VM was paused at the source and stays paused here. */
   staysPaused = false;
   /**
    * The source reported that it has frozen the VM (`fenced`) while this host was still loading it.
    */
   isFenced = false;
-  /** The last proposed command, kept for a retry. */
+  /** The last command that this host proposed to the replicated log, kept for a retry. */
   command: OwnershipCommand | null = null;
   /**
    * The record that lets a restarted agent finish the commit may be on disk, and must be deleted at
@@ -96,7 +101,7 @@ export class DestinationState {
    * The agent restarted after the VM had arrived, and found that the VM's process no longer exists.
    */
   isGone = false;
-  /** Committed, but the VM does not run. */
+  /** The migration is committed, so this host owns the VM, but resuming the VM failed. */
   resumeFailed = false;
   isRecordSettled = false;
 
@@ -109,10 +114,13 @@ export class DestinationState {
   wantDiscard = false;
   isDiscarding = false;
 
-  // Verification
+  // Verifying the received data against the source's page digests
   blocks: DigestBlock[] = [];
   isComparing = false;
-  /** The verification is finished, was abandoned, or is not needed. */
+  /**
+   * The comparison of the received pages with the source's digests is finished, was abandoned, or
+   * is not needed.
+   */
   isCompared: boolean;
   nextBlockPage = 0;
   comparedPages = 0;
@@ -142,7 +150,10 @@ export class DestinationState {
     return BEFORE_FENCED.has(this.phase);
   }
 
-  /** Resets the progress of the memory verification, for when the transfer starts over. */
+  /**
+   * Resets the comparison of the received pages with the source's digests, for when the transfer
+   * starts over.
+   */
   forgetComparison(): void {
     this.blocks = [];
     this.isComparing = false;

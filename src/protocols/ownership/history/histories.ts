@@ -1,7 +1,7 @@
 /**
- * The replicated table of VM histories: the facts that decide whether a VM may run, and that must
- * survive the VM's stop and the loss of any host's records. The table is kept only after the
- * cluster has upgraded to data format 3.
+ * The replicated table of VM histories. A history holds the facts that decide whether a VM may run,
+ * such as where its current disks are. They must survive the VM's stop and the loss of any host's
+ * local records. The table is kept only after the cluster has upgraded to data format 3.
  */
 import type { ByteReader, ByteWriter } from '../bytes.ts';
 import type { OwnershipRefusal, VmOwnership } from '../types.ts';
@@ -9,7 +9,10 @@ import { readHistory, writeHistory } from './codec.ts';
 import { imagesAfter, isReported } from './images.ts';
 import type { CurrentImage, RanCommand, VmHistory } from './types.ts';
 
-/** Limits that keep snapshots small, since each contains all histories. Sizes are in characters. */
+/**
+ * Limits on the VM histories. They keep log snapshots small, since each snapshot contains every
+ * history. Sizes are in characters.
+ */
 export interface HistoryLimits {
   /**
    * The number of histories kept for VMs that are neither running nor defined. The oldest are
@@ -127,7 +130,10 @@ export class VmHistories {
     }
   }
 
-  /** The VMs in use whose current disks, or possibly last frozen copy, exist only on `host`. */
+  /**
+   * The VMs in use whose only current disks or memory may be on `host`. The memory counts if the VM
+   * migrated away from `host` and has not yet been reported as running on its new owner.
+   */
   lastCopiesOn(host: string, isOwned: (vm: string) => boolean): readonly string[] {
     return [...this.#byVm].flatMap(([vm, history]) => {
       const { images, unreportedOn, migratedFrom, ranEpoch, lastEpoch } = history;

@@ -1,4 +1,4 @@
-/** The inputs, effects and phases of `Arrival`. */
+/** The inputs, effects and phases of `Arrival`, the state machine of a destination QEMU. */
 import type { ByteReceiveEvent } from '../../../ports/transport.ts';
 import type { DwcpError, Outcome } from '../../../util/errors.ts';
 import type { Transitions } from '../../phases.ts';
@@ -8,7 +8,9 @@ export type ArrivalPhase =
   | 'receiving'
   /** The destination QEMU died, and another is being started. */
   | 'replacing'
-  /** QEMU has the whole VM and waits for the commit. */
+  /**
+   * QEMU has loaded the whole VM, and waits until the migration is committed in the replicated log.
+   */
   | 'loaded'
   | 'resuming'
   /** Post-copy: QEMU was told to run the VM as soon as it has the device state. */
@@ -17,7 +19,7 @@ export type ArrivalPhase =
   | 'postcopy'
   /** The post-copy stream broke before the VM ran, so QEMU is being killed. */
   | 'killing'
-  /** No QEMU here will run the VM. */
+  /** The migration failed: no QEMU on this host will run the VM. */
   | 'failed'
   /**
    * The migration is over, but a replacement for a crashed QEMU is still starting and must be

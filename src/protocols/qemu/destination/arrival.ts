@@ -121,8 +121,8 @@ function happened(state: ArrivalState, { name, data }: QmpEvent): void {
     case 'postcopy-paused':
       return fail(state, 'lost the stream');
     case 'failed':
-      // On the direct path QEMU survives a failed load, and gives the reason only in
-      // `query-migrate`.
+      // When dwcp copies the RAM itself (`isDirect`), QEMU survives a failed load, and gives the
+      // reason only in `query-migrate`.
       if (state.options.isDirect) return state.emit(execute('failureReason', 'query-migrate'));
       return fail(state, loadFailure(null));
   }
@@ -149,8 +149,8 @@ function died(state: ArrivalState, hasExited: boolean, isRepeatable: boolean): v
 }
 
 /**
- * Reports a failure without failing a pending resume, because a broken stream does not say whether
- * the VM runs.
+ * Reports a failure. A pending request to resume the VM is not failed, because the VM may be
+ * running even though the migration stream broke.
  */
 function fail(state: ArrivalState, failure: Failure): void {
   if (state.phase.is('resumingEarly', 'killing')) brokeEarly(state, failure);

@@ -1,7 +1,7 @@
 /**
- * Post-copy on the destination. The commit precedes the memory, so QEMU is told to run the VM as
- * soon as it has the device state. From then on the VM may start at any moment, so the resume is
- * reported as failed only once that is impossible.
+ * Post-copy on the destination. The migration is committed before all memory has arrived, so QEMU
+ * is told to run the VM as soon as it has the device state. From then on the VM may start at any
+ * moment, so resuming is reported as failed only once the VM can no longer start.
  */
 import { execute } from '../machine.ts';
 import type { ArrivalState } from './arrival-state.ts';

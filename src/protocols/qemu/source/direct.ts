@@ -1,6 +1,6 @@
 /**
- * The source's switchover on the direct path. dwcp copies the shared RAM, and QEMU's stream carries
- * only the device state. Any order other than this one loses writes:
+ * The source's switchover when dwcp copies the shared RAM itself and QEMU's stream carries only the
+ * device state. Any order other than this one loses writes:
  *
  * 1. Pre-copy rounds.
  * 2. QEMU pauses the VM, drains its disks and waits.
@@ -32,7 +32,9 @@ const WATCH_EVERY_MS = 5_000;
  */
 const LEAVE_RAM_OUT = setCapabilities({ 'x-ignore-shared': true, 'pause-before-switchover': true });
 
-/** A phase that waits for an answer is also the tag of that answer. */
+/**
+ * The phases of the switchover. A request that a phase waits for is tagged with that phase's name.
+ */
 type Phase =
   | 'copying'
   /**
@@ -79,7 +81,10 @@ export type DirectInput =
 export type DirectEffect =
   /** Scans and sends the last pages. Answered with their `RoundReport`. */
   | { readonly type: 'lastRound'; readonly tag: DirectTag }
-  /** Answered with an error when QEMU is about to send the shared RAM after all. */
+  /**
+   * Checks that QEMU will skip the shared RAM, which dwcp copies itself. Fails if QEMU would send
+   * it.
+   */
   | { readonly type: 'checkRamLeftOut'; readonly tag: DirectTag };
 
 type Effects = readonly (ProcessEffect<DirectTag> | SourceEffect<DirectTag> | DirectEffect)[];
@@ -179,7 +184,8 @@ export class DirectSource {
       case 'continuing':
         this.#phases.enter('sendingDevices');
         return [
-          // QEMU now inactivates its disks, so they cannot change after this check.
+          // Check once more that the VM's devices and drives are unchanged. QEMU now inactivates
+          // its disks, so they cannot change after this check.
           this.#checkBeside('checkUnchanged'),
           granted('stopAndCopy', { ...this.#lastRound, staysPaused: this.#isPausedByOperator }),
         ];

@@ -14,8 +14,8 @@ import { isOver, type MigrationInfo, migrationInfo } from '../status.ts';
  */
 const STREAM_LIMIT_MS = 5;
 /**
- * QEMU's `downtime-limit` on the direct path, where QEMU sends only unshared memory, such as video
- * RAM.
+ * QEMU's `downtime-limit` when dwcp copies the shared RAM itself. QEMU then sends only unshared
+ * memory, such as video RAM.
  */
 const DIRECT_LIMIT_MS = 20;
 

@@ -1,6 +1,6 @@
 /**
- * Serves peers' chunk requests. A request waits until this host has received and verified the
- * chunk.
+ * Serves peers' requests for chunks of data that is being distributed through the cluster. A
+ * request waits until this host has itself received and verified the chunk.
  */
 import type { ChunkTransfer, StateChunk } from '../../../ports/group/shared-state.ts';
 import type { Surroundings, Want } from './types.ts';

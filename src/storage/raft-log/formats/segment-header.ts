@@ -20,8 +20,8 @@ export interface LogSummary {
   readonly snapshot: Snapshot;
   readonly compacted: LogPosition | null;
   /**
-   * The furthest log position that may have been lost in a damaged tail; null once the log has
-   * grown past it again.
+   * The furthest log position that may have been lost when the end of the log was found damaged.
+   * Null once the log has grown past that position again.
    */
   readonly lostEnd: LogPosition | null;
 }

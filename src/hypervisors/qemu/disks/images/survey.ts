@@ -34,8 +34,8 @@ const SCAN_PAGES = 64 * HASHES_PER_PAGE;
 const POLL_MS = 5;
 
 /**
- * How many pages it takes to send the hashes of a disk (a survey): the pages of hashes plus one as
- * an end mark. The source's start signal is sent as the survey of an empty disk.
+ * The number of pages needed to send a disk's page hashes: the pages that hold the hashes, plus one
+ * as an end mark. The source's start signal uses the same format, for a disk of zero pages.
  */
 function surveyPagesOf(diskPages: number): number {
   return Math.ceil(diskPages / HASHES_PER_PAGE) + 1;
@@ -51,8 +51,9 @@ export class SurveySender {
   }
 
   /**
-   * Reads the image and sends its hashes. Without a secret, only the verification digests are
-   * computed.
+   * Reads the destination's existing image and sends the source a hash of each page, keyed with
+   * `secret`. If `secret` is null, it only computes the digests with which the copy is later
+   * verified.
    */
   async scan(image: DiskImage, secret: Uint8Array | null): Promise<void> {
     const hashes = this.#batches.region;
