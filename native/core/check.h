@@ -12,7 +12,8 @@ namespace dwcp {
 // The simulator's binding sets this hook to throw, so that a failure is reported with its seed.
 inline thread_local void (*on_check_failed)(const char* expected) = nullptr;
 
-// Exits with 70, as a failed assertion in TypeScript does. VMs keep running without the agent.
+// Prints the failed assertion and exits with status 70, as dwcp's TypeScript code does. The VMs are
+// separate processes and keep running.
 [[noreturn, gnu::cold, gnu::noinline]] inline void CheckFailed(const char* expected,
                                                                const char* file, int line) {
   if (on_check_failed != nullptr) on_check_failed(expected);

@@ -8,8 +8,9 @@
 
 namespace dwcp {
 
-// Chunks and control frames use separate lanes. Otherwise a flood of acknowledgements could push
-// the nonce of a chunk that is queued on a slow stream out of the replay window.
+// A lane is an independent nonce counter. Data chunks and control frames use separate lanes, or a
+// flood of acknowledgements could push the nonce of a chunk that is queued on a slow connection out
+// of the replay window.
 constexpr uint32_t kChunkLanes = 16;
 constexpr uint32_t kSmallLanes = 4;
 constexpr uint32_t kLanes = kChunkLanes + kSmallLanes;

@@ -1,5 +1,5 @@
-// Makes one pass over the disk of a running QEMU, and copies the pages that the destination lacks
-// into a region, a limited amount per call.
+// Makes one pass over the disk of a running QEMU, and copies the pages that the migration's
+// destination lacks into a memory buffer, a limited amount per call.
 #pragma once
 #include <cstdint>
 #include <memory>
@@ -25,7 +25,7 @@ struct Pass {
 
 class DiskReader {
  public:
-  // Throws std::system_error, as Next does.
+  // Throws std::system_error on failure. So does the Next method.
   explicit DiskReader(Pass pass);
   // Examines about `bytes_max` more bytes and adds the selected pages to `pages`. Returns the
   // number of bytes examined, which is less than `bytes_max` at the end of the disk.
@@ -35,7 +35,7 @@ class DiskReader {
  private:
   // The extent in which `next_page_` begins.
   const Extent& CurrentExtent();
-  // Both advance to page `end`, and return how many pages they examined.
+  // Each of these two methods advances to page `end`, and returns how many pages it examined.
   uint64_t ReadPages(uint64_t end, PageSet* pages);
   uint64_t SkipPages(uint64_t end, PageSet* pages);
   // Whether the destination needs this page. A null `bytes` means a zero page.

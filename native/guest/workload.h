@@ -33,7 +33,7 @@ class Workload {
 
   // Writes the initial state of a new guest.
   void Initialize(const WorkloadOptions& options);
-  // False when the memory holds no guest of this size.
+  // Whether the memory holds an initialized workload of the expected size.
   bool IsValid() const;
   // Starts the worker threads, or resumes paused ones.
   void Resume();

@@ -3,13 +3,13 @@
 
 namespace dwcp {
 
-// The socket is the program's standard input.
+// dwcp-inject sends its reply on a socket that it is given as its standard input.
 constexpr int kInjectReplyFd = 0;
 
 struct InjectReply {
   // An errno, or 0 on success.
   int error;
-  // The step that failed.
+  // The name of the step that failed, if `error` is not 0.
   char step[124];
 };
 

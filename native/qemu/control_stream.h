@@ -11,9 +11,9 @@ namespace dwcp::qemu {
 constexpr uint8_t kControlLayout = 1;  // be32 section, be32 count, then str8 name, be64 bytes each
 constexpr uint8_t kControlBytes = 2;   // bytes to pass to the destination QEMU unchanged
 constexpr uint8_t kControlRound = 3;   // a round of pages ended
-// RAM is complete, and the rest of the stream goes to the destination QEMU unchanged. An empty body
-// means that every page has arrived. Otherwise the body is the be64 sequence of the last chunk of
-// pages, which may still be in flight.
+// This frame type says that QEMU has written all RAM, and that the rest of its stream goes to the
+// destination QEMU unchanged. An empty body means that every page has arrived. Otherwise the body
+// is the be64 sequence number of the last chunk of pages, which may still be in flight.
 constexpr uint8_t kControlRamEnded = 4;
 constexpr uint8_t kPassThrough = kFileMagic >> 24;
 constexpr size_t kControlHeaderBytes = 5;

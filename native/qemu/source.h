@@ -23,20 +23,22 @@ struct SourceCounters {
 
 class Source final : public Relay, private TokenSink {
  public:
-  // Listens at `listen_path` for QEMU and connects to the control stream at `control_path`. Throws
-  // std::system_error.
+  // Listens at `listen_path` for QEMU's migration stream. Everything in that stream except page
+  // contents is forwarded to the socket at `control_path`. Throws std::system_error.
   Source(Notify notify, std::shared_ptr<Region> shadow, std::string listen_path,
          const std::string& control_path, uint64_t backlog_bytes);
   ~Source() override;
 
-  // Moves the dirty set into `pages`, which must have the shadow's size. Returns the number moved.
+  // Moves the set of dirty pages into `pages`, which must be sized for page_count() pages. Returns
+  // the number of dirty pages.
   uint64_t TakeDirty(PageSet* pages);
   // Pauses or resumes reading from QEMU. QEMU's writes block during a pause.
   void SetReading(bool reading);
   uint64_t page_count() const { return shadow_->page_count(); }
   void EndRound();
-  // Sends the device state. Call it once the last dirty page was taken. The Target holds it back
-  // until all chunks up to `last_sequence` have arrived; 0 means that they already have.
+  // Sends the VM's device state. Call it after TakeDirty has returned the last dirty page. The
+  // destination's relay withholds the device state from its QEMU until all chunks of pages up to
+  // `last_sequence` have arrived; 0 means that they already have.
   void Release(uint64_t last_sequence);
   SourceCounters counters();
 

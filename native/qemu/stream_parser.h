@@ -13,7 +13,7 @@
 namespace dwcp::qemu {
 
 constexpr size_t kRamBlocksMax = 256;
-// The limit for all blocks together.
+// The largest accepted total size of a VM's RAM blocks.
 constexpr uint64_t kRamBytesMax = uint64_t{1} << 44;
 
 struct RamBlock {

@@ -43,7 +43,8 @@ class Brake {
   bool is_on() const { return state_ == State::kFalling || state_ == State::kHolding; }
   // Whether reading must wait for more time to pass.
   bool blocks() const { return is_on() && credit_bytes_ < 0; }
-  // Whether the first round's end is far enough away for queues to drain before the VM is paused.
+  // Whether the first pre-copy pass over RAM will last long enough for queued data to drain before
+  // QEMU pauses the VM.
   bool is_far() const { return is_far_; }
 
  private:
@@ -53,7 +54,7 @@ class Brake {
   static constexpr double kRestUs = 500e3, kBurstUs = 25e3;
   static constexpr double kLinkShare = 0.35;
   static constexpr double kFarUs = 1e6;
-  // A read may overdraw the budget by this much, since smaller batches compress badly.
+  // A read may exceed the rate limit's allowance by this much, since small reads compress badly.
   static constexpr size_t kStepBytes = 64 * 1024;
 
   State state_ = State::kUnused;

@@ -6,7 +6,8 @@
 
 namespace dwcp::relay {
 
-// The queues of a relay stage between an NBD client here and a server at the peer.
+// The input and output queues of a proxy between an NBD client on this host and an NBD server on
+// the peer.
 struct NbdWays {
   ByteQueue* from_client;
   ByteQueue* to_client;

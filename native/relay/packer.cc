@@ -165,7 +165,7 @@ void Packer::OnHello(bool peer_caches) {
   Require(!greeted_, "the peer relay sent a second hello frame");
   greeted_ = true;
   peer_caches_ = peer_caches;
-  // An empty batch measures the round trip before any queue builds up.
+  // Send an empty batch now, to measure the round-trip time before any queue builds up.
   waiting_.emplace_back();
 }
 

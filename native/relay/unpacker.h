@@ -1,6 +1,6 @@
-// The receiving half of a transcoder: answers the peer's cache queries (offers), and unpacks
-// batches into the original bytes. Batches are queued still packed, so that frames behind them are
-// not delayed.
+// The receiving half of a compressed relay connection. It tells the peer which pages are already in
+// this host's cache, and unpacks the peer's batches into the original bytes. Batches are queued
+// while still packed, so that the frames behind them are not delayed.
 #pragma once
 #include <deque>
 #include <vector>
@@ -21,7 +21,8 @@ class Unpacker {
   void OnEnd();
 
   // Appends the next batch to `out`, or handles the end of the stream. Returns false if there is
-  // nothing to deliver, or if the batch's barrier is beyond `written_bytes`.
+  // nothing to deliver, or if the batch must wait until the local NBD server has written more than
+  // its current `written_bytes` bytes of replies (the batch's barrier).
   bool Deliver(uint64_t written_bytes, ByteQueue* out);
   bool HasBarrierBeyond(uint64_t written_bytes) const {
     return !batches_.empty() && batches_.front().barrier > written_bytes;

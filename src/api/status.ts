@@ -1,4 +1,6 @@
-/** What a running node reports: progress, receipts, VMs, peers and events. */
+/**
+ * The types in which a node reports its migrations and their results, its VMs, peers and events.
+ */
 import type { Cipher } from '../ports/encryption.ts';
 import type { HostHealth } from '../ports/group/group.ts';
 import type {
@@ -84,7 +86,9 @@ export interface MigrationReceipt extends PageClasses {
    * stream). Null if the transfer ended before the agent last restarted.
    */
   readonly memory: MemoryPath['dataPath'] | null;
-  /** Why the direct path was not used; null if it was. */
+  /**
+   * Why dwcp did not copy the VM's shared RAM itself (`memory` is not `direct`); null if it did.
+   */
   readonly memoryReason: string | null;
   /**
    * True when every page of RAM and disks was compared and is equal. False when a page differs: the VM runs at its destination, and its
@@ -126,8 +130,8 @@ export interface VmOwner {
 
 export interface ClaimTerms {
   /**
-   * The host that the operator knows to be powered off. The claim is refused if another host owns
-   * the VM by now.
+   * The VM's current owner, which the operator knows to be powered off. The request to take over
+   * the VM is refused if another host owns it by now.
    */
   readonly from?: string | undefined;
   /**
@@ -146,13 +150,14 @@ export interface ClaimReceipt {
   readonly guest: string;
   readonly epoch: number;
   /**
-   * True if this host had a frozen copy, which now runs. False if this host now owns the VM but has
-   * not resumed it.
+   * True if this host resumed a suspended copy of the VM that a migration had left here. False if
+   * this host now owns the VM but has not resumed it.
    */
   readonly resumed: boolean;
   /**
-   * Present when this host's frozen copy may be older than the VM's disks. The copy stays frozen
-   * until a claim with `discardCopy` or `resumeCopy`.
+   * Present when a migration left a suspended copy of the VM on this host, and its memory may be
+   * older than the VM's disks. The copy stays suspended until the operator claims the VM again with
+   * `discardCopy` or `resumeCopy`.
    */
   readonly isCopyUndecided?: true;
 }
@@ -179,9 +184,9 @@ export interface PeerStatus {
   readonly connected: boolean;
   readonly streams: number;
   readonly mode: LinkMode;
-  /** The operator's setting for the mode. */
+  /** The network type that the operator set this link to be tuned for, or `auto` to detect it. */
   readonly modePolicy: LinkMode | 'auto';
-  /** The last change of the mode; null while there was none. */
+  /** The last change of the network type that the link is tuned for; null if there was none. */
   readonly modeChange: LinkModeChange | null;
   /** The cipher for memory to and from the peer; null without a link. */
   readonly encryption: Cipher | 'off' | null;
@@ -216,7 +221,10 @@ export interface MigrationStatus extends MigrationProgress {
   readonly receipt: MigrationReceipt | null;
 }
 
-/** An attempted change of a link's mode. Times are null where nothing could be measured. */
+/**
+ * An attempt to change a link's mode: the network type, such as datacenter or internet, that it is
+ * tuned for. A duration is null if it could not be measured.
+ */
 export interface LinkModeChange {
   /** The change's sequence number on this link, from 1. */
   readonly number: number;
@@ -229,16 +237,19 @@ export interface LinkModeChange {
    * or `rolledBack` on both hosts.
    */
   readonly outcome: 'inForce' | 'agreed' | 'rolledBack';
-  /** The reason for the rollback, or null. */
+  /** Why the change was rolled back; null if it was not. */
   readonly problem: string | null;
   /**
-   * The time from the first sample that favoured the new mode to the decision; null when an
-   * operator or the peer decided.
+   * The time from the first network measurement that favoured the new tuning mode until the
+   * decision to switch. Null when an operator or the peer decided.
    */
   readonly detectedMs: number | null;
   /** The time from the decision until all new settings were applied on this host. */
   readonly appliedMs: number;
-  /** The further time until every stream had a chunk acknowledged under the new settings. */
+  /**
+   * The time from applying the new settings until every connection of the link had delivered data
+   * with them.
+   */
   readonly effectiveMs: number | null;
   /** The longest gap between two chunks written on this host during the change. */
   readonly stallMs: number | null;
@@ -257,7 +268,8 @@ export type NodeEvent =
   | { readonly type: 'peerUp' | 'peerDown'; readonly peer: string; readonly detail: string }
   | { readonly type: 'migration'; readonly status: MigrationStatus }
   /**
-   * A link's mode change was applied, confirmed by the peer, became effective, or was rolled back.
+   * A change of the network type that a link is tuned for (its mode) was applied, was confirmed by
+   * the peer, took effect, or was rolled back.
    */
   | { readonly type: 'linkMode'; readonly peer: string; readonly change: LinkModeChange }
   /**
@@ -274,7 +286,9 @@ export type NodeEvent =
   | { readonly type: 'leader'; readonly leader: string | null; readonly term: number }
   /** A host of the cluster became unreachable, or reachable again. */
   | { readonly type: 'member'; readonly host: string; readonly health: HostHealth }
-  /** A version of a shared state has arrived completely on this host, and can be read. */
+  /**
+   * A version of the data that host `origin` shares as `name` has fully arrived and can be read.
+   */
   | { readonly type: 'state'; readonly origin: string; readonly name: string }
   | { readonly type: 'fault'; readonly error: DwcpError }
   /** The identity files were reloaded: all of them, or only the revocation files. */

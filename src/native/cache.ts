@@ -30,12 +30,12 @@ export interface CacheAddon {
 
 /** The result of `fingerprintSample`: CPU times of one thread, each for all pages together. */
 export interface FingerprintSample {
-  /** The encoder's pass without cache lookups: zero scan, copy and digest. */
+  /** The time to encode the pages without cache lookups: zero scan, copy and digest. */
   readonly rawNs: number;
   readonly fingerprintNs: number;
   /**
-   * The encoder's pass with cache lookups: it also fingerprints non-zero pages, and computes the
-   * strong hash of candidates.
+   * The time to encode the pages with cache lookups. That adds a cheap fingerprint of each non-zero
+   * page, and a strong hash of each page that the peer may have cached.
    */
   readonly bothNs: number;
   readonly strongNs: number;

@@ -15,7 +15,7 @@ export interface HashedPages {
   readonly holes?: PageSet | null;
 }
 
-/** Reads guest memory on behalf of JavaScript. A call on a closed region throws. */
+/** Native operations on a guest's memory. They throw if the memory region has been closed. */
 export interface PageHost {
   nowUs(): number;
   /** Runs `run` soon, never inside the call. */
@@ -35,7 +35,10 @@ export interface PageHost {
   removeEqualPages(pages: HashedPages, hashes: Uint8Array, set: PageSet): number;
 }
 
-/** An agent's connection to the process of one memory guest. Commands take effect in order. */
+/**
+ * An agent's connection to the process of one memory guest, dwcp's built-in test workload. Commands
+ * take effect in order.
+ */
 export interface MemoryProcess {
   readonly reference: GuestReference;
   readonly sizeBytes: number;

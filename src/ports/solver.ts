@@ -10,6 +10,6 @@ export interface Solution {
    */
   readonly isProven: boolean;
   readonly cost: number;
-  /** The variables that are 1. */
+  /** The names of the variables that have the value 1 in this solution. */
   readonly ones: ReadonlySet<string>;
 }

@@ -34,7 +34,7 @@ class Stream final : public Pollable {
   void Close(const std::string& code, const std::string& message, int error_number = 0);
   void Arm() { Want(kOut, true); }
   bool armed() const { return Wants(kOut); }
-  // Whether a chunk is partly sent.
+  // Whether this stream is in the middle of sending a chunk of pages.
   bool writes() const { return tx_ != nullptr; }
   void AcksDue() {
     acks_due_ = true;
@@ -53,7 +53,8 @@ class Stream final : public Pollable {
   void SetUnreadTimeout(uint32_t timeout_ms);
   void SetUnsentLimit(uint32_t bytes);
   void OnEvents(uint32_t events) override;
-  // A queue pair carries the stream. The socket only signals the stream's end.
+  // Whether this stream's data travels over an RDMA queue pair. The TCP socket then only signals
+  // the stream's end.
   bool by_rdma() const { return by_rdma_; }
   RdmaCounters rdma_counters() const {
     return rdma_ == nullptr ? RdmaCounters{} : rdma_->counters();
@@ -68,16 +69,18 @@ class Stream final : public Pollable {
   RdmaPath* rdma() const { return rdma_.get(); }
   // Identifies this stream's queue pair on both hosts. All zeros if RDMA was not offered.
   const RdmaToken& rdma_token() const { return rdma_token_; }
-  // The peer's memory range for zero-copy writes of this transfer, or null.
+  // The range of the peer's memory into which this transfer may write pages with RDMA, or null.
   const DirectGrant* GrantOf(const TransferName& name) const;
-  // Whether this stream has a zero-copy grant, in either direction.
+  // Whether either end of this stream may write pages straight into the other's memory with RDMA.
   bool is_direct() const;
-  // The peer asked to destroy this queue pair. The stream's own I/O thread will close the stream.
+  // Called when the peer asks to destroy this stream's RDMA queue pair. Wakes the stream's I/O
+  // thread, which then closes the stream.
   void GiveUp() {
     given_up_ = true;
     Arm();
   }
-  // Reads arrivals and resumes writing. Runs on the stream's own loop.
+  // Reads the data that has arrived over RDMA, and resumes writing. Runs on this stream's I/O
+  // thread.
   void OnRdma();
   // Called when the setup deadline passes. An outgoing RDMA connection attempt fails; in any other
   // state the stream closes.
@@ -165,7 +168,7 @@ class Stream final : public Pollable {
   bool given_up_ = false;
   RdmaToken rdma_token_{};
   uint32_t tx_entry_ = 0;  // the next map entry to post, in a zero-copy chunk
-  // The peer's grants, by transfer.
+  // For each outgoing transfer, the memory range into which the peer lets us write with RDMA.
   std::vector<std::pair<TransferName, DirectGrant>> grants_;
   // For each incoming transfer, what this stream last told the peer: whether it may write into the
   // transfer's memory with RDMA.

@@ -131,7 +131,7 @@ void Stream::RdmaFailed(const std::string& why) {
     Arm();
     return;
   }
-  // Only the connecting side decides to fall back. The listening side waits for its frame.
+  // Only the connecting side decides to fall back to TCP. The listening side waits to be told.
   if (state_ != State::kUpgrading || !dialled_ || rdma_connected_) return;
   TellRdmaFailed(why);
   FallBack(why);

@@ -179,7 +179,8 @@ bool PageReceiver::Revoke() {
     if (!revoke()) return false;
   }
   pins_.clear();
-  // Tell the peer that the grant is revoked, so that it stops posting writes.
+  // Tell the peer that it may no longer write into this memory, so that it stops posting RDMA
+  // writes.
   for (Stream* stream : link_->streams()) stream->AcksDue();
   return true;
 }

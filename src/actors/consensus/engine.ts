@@ -31,9 +31,11 @@ export interface OpenedEngine {
    * same name but another data directory.
    */
   readonly isOfNamesake: (machine: OwnershipMachine) => boolean;
-  /** This host's replica number at the start of the era, or null if it has no replica. */
+  /** This host's replica number when the log was started, or null if it has no replica. */
   readonly number: number | null;
-  /** Returns null if this host does not take part in the era. */
+  /**
+   * Starts this host's replica. Returns null if this host takes no part in this log's consensus.
+   */
   readonly spawn: (wiring: EngineWiring) => ActorRef<ReplicaCommand> | null;
 }
 
@@ -53,9 +55,12 @@ export interface EngineParts {
 export interface EraPlace {
   /** The cluster's initial voters. Empty until this host has learned about its cluster. */
   readonly initialVoters: readonly string[];
-  /** The first state of the era. */
+  /** The replicated state from which this log starts. */
   readonly first: OwnershipMachine;
-  /** The replica number of an earlier host that had this host's name, if `first` contains one. */
+  /**
+   * The replica number of an earlier host with the same name as this host, if the log's initial
+   * state (`first`) lists such a host.
+   */
   readonly namesake: number | null;
   /**
    * This host's stored replica number, if it became a Raft voter or learner after the era began.
@@ -70,7 +75,10 @@ export interface EngineWiring {
   /** A random value that identifies this start of the agent. */
   readonly nonce: string;
   readonly electionMs: number;
-  /** Delivered to the peer's engine only if the peer is in the same era. */
+  /**
+   * Sends a message to the peer's consensus engine. The message is delivered only if both hosts are
+   * on the same log; the cluster starts a new log when it changes its engine or its PBFT voters.
+   */
   readonly send: (peer: string, envelope: dwcp.IEnvelope) => void;
   readonly report: (fields: Readonly<Record<string, unknown>>, message: string) => void;
   readonly onSuspicion: (host: string, reason: string) => void;
@@ -90,8 +98,8 @@ const GROUP_DIGITS = 16;
 
 /**
  * The consensus group's name, used in messages and log files. It is derived from the initial
- * voters' names, so a second bootstrap gets the same name. `protocols/consensus/introduction.ts`
- * keeps such clusters apart.
+ * voters' names, so two clusters that were bootstrapped with the same host names share it.
+ * `protocols/consensus/introduction.ts` tells such clusters apart.
  */
 export function groupOf(initialVoters: readonly string[], digest: SnapshotDigest): string {
   const name = digest(new TextEncoder().encode(initialVoters.join('\n')));

@@ -44,7 +44,10 @@ export interface OwnerOptions {
   readonly onHalt: (error: DwcpError) => void;
 }
 
-/** If `tell` returns `full` or `dead`, the sender must complete `done` itself. */
+/**
+ * The messages to this actor. If sending one fails because the mailbox is full or the actor has
+ * stopped, the sender must call the message's `done` callback itself.
+ */
 export type OwnerMessage =
   | {
       readonly type: 'propose';
@@ -63,7 +66,7 @@ export type OwnerMessage =
   | { readonly type: 'expired'; readonly proposal: Proposal }
   /** The log records a later start of this host's agent, so this data directory is a copy. */
   | { readonly type: 'superseded' }
-  /** A peer knows of a start of this host that did not happen on this data directory. */
+  /** A peer knows of a start of this host's agent that this data directory has no record of. */
   | { readonly type: 'outdated'; readonly error: DwcpError }
   /** Every host now runs this release, so propose the log entry that upgrades the data format. */
   | { readonly type: 'upgradeDue'; readonly done: () => void }

@@ -1,7 +1,7 @@
 /**
- * The destination's signed confirmation that it runs a migrated VM. Under PBFT the source destroys
- * its frozen copy only after receiving this, and logs it so that the destination cannot deny it
- * later. Under Raft the authenticated link is enough.
+ * A migration's destination signs a confirmation that it runs the VM. Under PBFT the source kills
+ * its own, suspended process of the VM only after receiving that confirmation, and logs it so that
+ * the destination cannot deny it later. Under Raft the authenticated link is enough.
  */
 import { dwcp } from '#wire';
 import type { RunAttestations } from '../../ports/group/ownership.ts';

@@ -20,7 +20,9 @@ export interface RuntimeOptions {
   /** Called when an assertion fails. That is a bug in dwcp, after which no state can be trusted. */
   readonly onFatal: (error: Error) => void;
   readonly onDeadLetter: (letter: DeadLetter) => void;
-  /** Called when an actor throws any other error. The actor is then stopped. */
+  /**
+   * Called when an actor throws an error other than a failed assertion. The actor is then stopped.
+   */
   readonly onCrash: (crash: ActorCrash) => void;
   /** Called at shutdown. Calls `done` once the scheduler has no more actor code to run. */
   readonly settle: (done: () => void) => void;
@@ -31,7 +33,7 @@ export interface ActorCrash {
   readonly error: unknown;
 }
 
-/** Maintains the actor tree and enforces the contract of `system.ts`, for any scheduler. */
+/** Maintains the actor tree and enforces the rules for actors in `system.ts`, for any scheduler. */
 export class ActorRuntime implements ActorHost {
   readonly clock: Clock;
   readonly #options: RuntimeOptions;

@@ -1,6 +1,7 @@
 /**
- * Encryption and authentication of bulk frames. The configuration decides whether this host asks
- * for it, and the handshake derives each session's keys. The link mode affects neither.
+ * Encryption and authentication of the frames that carry VM memory and disks. The configuration
+ * decides whether this host asks for encryption, and the handshake derives each session's keys.
+ * Neither depends on whether the link is tuned for a datacenter or the internet.
  */
 import { type Cipher, DEFAULT_CIPHER } from '../../ports/encryption.ts';
 import type { BulkKeys } from '../../ports/transport.ts';
@@ -24,7 +25,7 @@ export function encryptionPolicy(
 interface Ends {
   readonly nodeId: string;
   readonly peer: string;
-  /** The control channel's secret. */
+  /** A secret exported from the TLS session of the control connection between the two hosts. */
   readonly secret: Uint8Array;
 }
 

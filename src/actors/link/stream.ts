@@ -28,7 +28,7 @@ export interface StreamOptions {
   readonly link: BulkLink;
   /** The stream has joined the link. Called again with a new id after each reconnect. */
   readonly onJoined: (stream: number) => void;
-  /** The stream failed to join and will be dialled again. */
+  /** Called when a data connection to the peer could not be set up. It will be dialled again. */
   readonly onTrouble: (error: DwcpError) => void;
   /**
    * Called when a working stream fails, for example on corrupt data. The link's other streams
@@ -59,7 +59,7 @@ const JOIN_TIMEOUT_US = 5_000_000;
  * event, so this only catches losses that were not signalled.
  */
 const SAMPLE_US = 5_000_000;
-/** A stream produces few events: its join handshake and its close. */
+/** A small mailbox is enough: a connection reports little more than its handshake and its close. */
 const MAILBOX_LIMIT = 16;
 
 /** A stream that this host dials, and redials whenever it is lost. */
@@ -152,7 +152,7 @@ class DialledStream {
       }
       case 'closed':
         lost(event, this.#joined, this.#options, context);
-        // The line above has already reported the failure of a working stream. Report it as a
+        // `lost` has already reported the failure of an established connection. Report it as a
         // failure to connect as well only if the transport is unsupported.
         this.#retry(context, this.#joined && !isUnsupported(event) ? null : event.error);
         return;

@@ -19,7 +19,10 @@ export type KeeperNews =
   | PeerNews
   | HostsNews
   | { readonly type: 'look' }
-  /** `onLinked` is called when every link that a placement plan needs is up or has timed out. */
+  /**
+   * Opens links to the hosts that the placement planner may migrate VMs to. `onLinked` is called
+   * when each of those links is up or has timed out.
+   */
   | { readonly type: 'survey'; readonly onLinked: () => void };
 
 export interface KeeperParts extends LinkNeedsParts {

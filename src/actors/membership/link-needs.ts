@@ -24,12 +24,16 @@ const ENDED: ReadonlySet<MigrationPhase> = new Set(['completed', 'failed', 'canc
 
 export class LinkNeeds {
   neighbours: readonly string[] = [];
-  /** Requested peers and when each request expires. The time is null until `wanted` next runs. */
+  /**
+   * The peers to which `use` requested a link, and when each request expires. The time is null
+   * until the next call of `wanted` sets it.
+   */
   readonly #used = new Map<string, number | null>();
   readonly #parts: LinkNeedsParts;
   #sources: readonly string[] = [];
   /**
-   * The cached hosts from which this host should fetch the log. Null after the host table changes.
+   * The hosts from which this host should fetch the replicated log. The list is computed on demand,
+   * and reset to null when the cluster's membership changes.
    */
   #feeders: readonly string[] | null = null;
   #ledUs: number | null = null;
@@ -76,7 +80,10 @@ export class LinkNeeds {
     return voters.length === 0 || voters.includes(peer) || this.#sources.includes(peer);
   }
 
-  /** The live peers that a plan may use, sorted by free memory, most first. */
+  /**
+   * The live peers that the placement planner may migrate VMs to, those with most free memory
+   * first.
+   */
   surveyed(): readonly string[] {
     const { peers, view } = this.#parts;
     return peers

@@ -117,8 +117,8 @@ function parse(record: StoredRecord): Fields {
     const value: unknown = JSON.parse(new TextDecoder().decode(record.value));
     if (typeof value === 'object' && value !== null) return value as Fields;
   } catch {
-    // Reported below. The file's checksum was valid, so another program must have written this
-    // record.
+    // Invalid JSON is reported by the `throw` below. The file's checksum was valid, so another
+    // program must have written this record.
   }
   throw damaged(record, 'JSON');
 }
@@ -130,7 +130,7 @@ function reference(record: StoredRecord, fields: Fields): GuestReference {
   const kind = GUEST_KINDS.find((each) => each === inner['kind']);
   if (kind === undefined) throw damaged(record, 'kind');
   return {
-    // Keep unknown fields, because a kind of VM may store more in its reference.
+    // Keep unknown fields, because some kinds of VM store extra data to find their process again.
     ...inner,
     kind,
     name: text(record, inner, 'name'),

@@ -1,4 +1,4 @@
-/** Failures that the session actors find themselves, outside their state machines. */
+/** Errors that the actors which run a migration raise themselves, outside its state machines. */
 import { DwcpError } from '../../util/errors.ts';
 
 export function notReattachable(): DwcpError {

@@ -130,7 +130,7 @@ export const NODE_FORMS: Forms<OneValue> = {
   maxCpuPercent: whole({ min: 0, max: 6400 }),
 };
 
-/** Options that hold several values, or a value that has no text form. */
+/** The node options that are not a single scalar value, such as lists and objects. */
 const OTHERS = [
   'listen',
   'peers',

@@ -32,7 +32,10 @@ export class NodeView {
    * migration.
    */
   readonly needs: Map<string, GuestNeeds> = new Map();
-  /** The pids, by guest name, of guests that may run but have not answered since the node started. */
+  /**
+   * The pid of each VM, by name, whose process may be running but has not answered since this agent
+   * started.
+   */
   readonly silent: Map<string, number> = new Map();
   /**
    * VMs whose process exited during an outgoing migration. They count as off only once that
@@ -40,7 +43,7 @@ export class NodeView {
    */
   readonly endedInMigration: Set<string> = new Set();
   readonly links: Map<string, BulkLink> = new Map();
-  /** Why a link is down or carries no memory. */
+  /** For each peer whose link is down or cannot transfer VM memory, the error that says why. */
   readonly problems: Map<string, DwcpError> = new Map();
   /** The effective bandwidth limit of each link, in bytes per second; 0 is unlimited. */
   readonly bandwidth: Map<string, number> = new Map();

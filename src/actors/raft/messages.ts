@@ -15,7 +15,7 @@ export type ReplicaInternal =
   | { readonly type: 'flush' }
   | { readonly type: 'tick' }
   | { readonly type: 'timer'; readonly id: TimerId }
-  /** Makes the leader check whether the Raft configuration still matches the host table. */
+  /** Makes the leader check that the Raft configuration matches the cluster's list of hosts. */
   | { readonly type: 'seats' }
   | {
       readonly type: 'written';
@@ -29,5 +29,5 @@ export type ReplicaInternal =
       readonly snapshot: Snapshot;
       readonly outcome: Outcome<Uint8Array>;
     }
-  /** The completion of any other effect of the core. */
+  /** The result of any other I/O that the Raft state machine requested, to be fed back into it. */
   | { readonly type: 'input'; readonly input: Input };

@@ -47,7 +47,7 @@ type Told<T extends ReplicaMessage['type']> = Extract<ReplicaMessage, { readonly
 const MAILBOX_LIMIT = 16_384;
 /** How often timeouts and retries are checked while requests are pending. */
 const TICK_US = 50_000;
-/** The most peers for which an invalid message is logged. */
+/** Invalid messages are logged once per peer, for at most this many peers. */
 const REFUSED_MAX = 64;
 /** The replica number used for a sender that is not a Raft member. No real host has it. */
 const NOBODY = 0;

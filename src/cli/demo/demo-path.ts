@@ -11,7 +11,7 @@ import { DwcpError } from '../../util/errors.ts';
 import type { DemoClusterOptions } from './cluster.ts';
 
 export interface DemoPath {
-  /** The description in the printed result and the JSON document. */
+  /** Describes the network between the demo's hosts, for the printed result and the JSON output. */
   readonly describe: string;
   readonly cluster: Pick<DemoClusterOptions, 'hosts' | 'prefix'>;
 }
@@ -23,7 +23,9 @@ export function pathAt(address: string): DemoPath {
   return { describe: address, cluster: { hosts: { a: address, b: address, c: address } } };
 }
 
-/** The JSON value of `--inside`. */
+/**
+ * The emulated network, which the demo passes as JSON in `--inside` when it reruns itself there.
+ */
 interface Inside {
   readonly describe: string;
   readonly addresses: { readonly a: string; readonly b: string };
@@ -46,7 +48,10 @@ export function pathInside(json: string): DemoPath {
   };
 }
 
-/** Reruns the demo inside a WAN. Resolves with the exit code, or with the reason why no WAN could be made. */
+/**
+ * Reruns the demo in network namespaces that emulate a WAN. Resolves with its exit code, or with
+ * the reason why the WAN could not be set up.
+ */
 export async function demoOnWan(
   args: readonly string[],
 ): Promise<{ readonly exitCode: number } | { readonly whyNot: string }> {

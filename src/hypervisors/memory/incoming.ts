@@ -1,6 +1,6 @@
 /**
- * The destination side of a memory guest's migration: an empty process whose memory receives the
- * pages.
+ * The destination side of migrating a memory guest, dwcp's built-in test workload: an empty process
+ * whose memory receives the pages.
  */
 
 import type {
@@ -27,8 +27,8 @@ export interface MemoryIncomingOptions extends IncomingOptions {
 }
 
 /**
- * The value of every digest byte for a page that was not received over this link; see
- * `native/engine/transfer/transfer.h`.
+ * Every byte of a page's digest has this value if the page was not received over the current
+ * connection; see `native/engine/transfer/transfer.h`.
  */
 const NEVER_LANDED = 0xff;
 
@@ -71,8 +71,8 @@ export class MemoryIncoming implements IncomingGuest {
       this.#receiver.close();
       region.close();
     };
-    // Keep the page receiver open after the VM resumes: it holds the page digests, which the
-    // verification against the source still needs.
+    // Keep the page receiver open after the VM resumes. It holds the digests of the received pages,
+    // which are later compared with the source's to verify the memory.
     guest.onDetach(this.#closeReceiver);
   }
 
@@ -156,9 +156,8 @@ export class MemoryIncoming implements IncomingGuest {
 }
 
 /**
- * Completes `digests` after an interrupted migration. A page that was not sent again over the
- * current connection takes its digest from `before`, which was computed when the migration
- * continued.
+ * Fills the gaps in `digests` after an interrupted migration has continued. A page that arrived
+ * only before the interruption gets its digest from `before`, which covers the pages received then.
  */
 function fillIn(
   digests: Uint8Array,

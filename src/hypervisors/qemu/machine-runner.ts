@@ -52,8 +52,8 @@ export class MachineRunner<Tag, Input, Effect extends { readonly type: string }>
   }
 
   /**
-   * Steps the machine. An input caused by an effect is queued until all effects of the current step
-   * are performed.
+   * Feeds an input to the state machine. An input caused by one of the resulting effects is queued
+   * until all of those effects have been performed.
    */
   send(input: Input | ProcessInput<Tag>): void {
     this.#inputs.push(input);

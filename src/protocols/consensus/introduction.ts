@@ -12,8 +12,8 @@ import { directoryIdOf } from '../ownership/upgrade.ts';
 export interface KnownStart {
   readonly host: string;
   /**
-   * The host's replica number. Within one log (`era`) it identifies one data directory, because a
-   * host that leaves and rejoins gets a new number.
+   * The host's replica number. Within the log numbered `era`, it identifies one data directory,
+   * because a host that leaves and rejoins gets a new replica number.
    */
   readonly number: number;
   readonly era: number;

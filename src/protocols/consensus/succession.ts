@@ -56,7 +56,7 @@ export type SuccessionEffect =
   | { readonly type: 'enter'; readonly heritage: InheritedState };
 
 interface Peer {
-  /** The era that the peer last reported. */
+  /** The number of the log (era) that the peer last reported using. */
   era: number;
   /** The peer's signed statement of the current log's final state. Null until one is verified. */
   word: EraCertificate | null;

@@ -3,7 +3,7 @@
 /** Names one write: the replica that made it, and that replica's count of writes, from 1 on. */
 export type Dot = readonly [replica: string, count: number];
 
-/** The dots of one replica from `first` to `last`, both included. */
+/** The writes of one replica that are numbered `first` to `last`, both included. */
 export type DotRange = readonly [replica: string, first: number, last: number];
 
 export function compareDots([a, countA]: Dot, [b, countB]: Dot): number {

@@ -30,7 +30,7 @@ export class LaneMeter {
     this.#carriedUs = nowUs;
   }
 
-  /** Whether none of the link's streams has carried data for `IDLE_AFTER_US`. */
+  /** Whether none of the link's data connections has carried data for `IDLE_AFTER_US`. */
   get isIdle(): boolean {
     return this.#sampledUs - this.#carriedUs >= IDLE_AFTER_US;
   }

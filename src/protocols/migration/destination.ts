@@ -1,11 +1,12 @@
 /**
- * The destination's state machine for one migration. Only the destination proposes the commit,
- * after it has received `fenced` (the source VM is frozen) and is ready to run the VM. It runs the
- * VM only after this host has applied that commit.
+ * The destination's state machine for one migration. Only the destination proposes the commit, the
+ * log entry that makes it the VM's owner. It does so once the source has reported the VM frozen
+ * (the `fenced` message) and it is ready to run the VM. It runs the VM only after applying the
+ * commit.
  *
  * The steps are in destination/: arrival, then commit, then settlement. The other files there
  * verify memory, discard the VM before the commit, and recover from a broken link or an agent
- * restart before `fenced`.
+ * restart before `fenced` has arrived.
  */
 
 import { assert } from '../../util/assert.ts';
@@ -82,7 +83,10 @@ export class DestinationMachine {
   get awaitsMemory(): boolean {
     return this.#state.awaitsMemory;
   }
-  /** True while the destination may still abort without consulting the replicated log. */
+  /**
+   * True until the source has reported the VM frozen for switchover. Until then the destination may
+   * abort without consulting the replicated log.
+   */
   get isUndecided(): boolean {
     return this.#state.isUndecided;
   }
@@ -106,8 +110,8 @@ function take(state: DestinationState, input: DestinationInput): void {
     case 'linkUp':
       return linkUp(state, input.peerRestarted);
     case 'linkDown':
-      // The VM is already committed here, and only the memory verification remains. Abandon it, as
-      // the source also does when the link breaks.
+      // This host already owns the VM, and only the comparison of its memory with the source's
+      // remains. Abandon that comparison, as the source also does when the link breaks.
       if (state.phase === 'committed') return comparisonOver(state);
       return linkDown(state, input.error, input.isRefusal ?? false);
     case 'timer':
@@ -161,8 +165,8 @@ function start(state: DestinationState): void {
 function linkUp(state: DestinationState, peerRestarted: boolean): void {
   linkIsBack(state, peerRestarted);
   answerQuery(state);
-  // A source that restarted after freezing the VM cannot verify memory any more. If it restarted
-  // earlier, it restarts the transfer.
+  // A source that restarted after freezing the VM can no longer compare its memory with ours, so
+  // stop waiting for that. A source that restarted earlier restarts the transfer instead.
   if (peerRestarted && !state.isUndecided) comparisonOver(state);
 }
 

@@ -141,8 +141,8 @@ export class SourceMachine {
     return hasPeerFailed ? 'last' : 'harmless';
   }
   /**
-   * True while we persist that the frozen copy is outdated. Callers must not report that the VM
-   * runs on the destination until that record would survive an agent restart.
+   * True while this host is recording on disk that its suspended process of the VM is outdated.
+   * Callers must not report that the VM runs on the destination until that record is durable.
    */
   get isRecordingOutdated(): boolean {
     return this.#state.outdatedRecord === 'writing';

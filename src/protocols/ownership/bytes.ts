@@ -9,7 +9,9 @@ import { joined } from '../consensus/sessions/table.ts';
 const U64_BYTES = 8;
 const utf8 = new TextEncoder();
 const fromUtf8 = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
-/** The limit of a file name, because every name here ends up as a file name. */
+/**
+ * Names are limited to the maximum length of a file name, because they are also used as file names.
+ */
 const NAME_BYTES_MAX = 255;
 
 export class ByteWriter {

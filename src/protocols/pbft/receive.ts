@@ -118,7 +118,7 @@ function takeBatch(
 ): void {
   if (state.batches.has(digest)) return then();
   const requests = decodeBatch(state.rules.domain, bytes);
-  // `batchBytes` counts only statements, so allow 50% more for their signatures.
+  // The limit `batchBytes` does not count the requests' signatures, so allow 50% more for those.
   if (requests === null || bytes.length > 1.5 * state.limits.batchBytes) return;
   const checks = requests.map(({ member, signed }) => checkOf(member, signed));
   state.gate.ask(from, checks, (forged) => {

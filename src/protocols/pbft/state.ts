@@ -61,7 +61,10 @@ export interface Stable {
   readonly chunks: readonly Digest[];
 }
 
-/** A PRE-PREPARE that is buffered until this replica enters its view and has its batch. */
+/**
+ * A PRE-PREPARE that is buffered until this replica has entered the message's view and has received
+ * the batch of requests that the message proposes.
+ */
 export interface EarlyProposal {
   readonly vote: Vote;
   readonly signature: Uint8Array;
@@ -115,7 +118,7 @@ export class PbftState {
   timedView = 0;
   /** The number of consecutive views in which nothing executed. */
   failedViews = 0;
-  /** See `PbftStatus`. */
+  /** Why the cluster executes nothing, once every voter has failed as primary. Otherwise null. */
   stuck: string | null = null;
 
   // ordering of batches

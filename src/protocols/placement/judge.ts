@@ -23,7 +23,7 @@ const SAFE_SHARE = 0.8;
 /** Migrating this many MiB costs as much as one MiB of overload on a host. */
 const MOVED_PER_OVERLOAD = 10;
 const MIB = 2 ** 20;
-/** The resource index of CPUs; memory has index 0. */
+/** The position of the CPU count in arrays of resources. Memory is at position 0. */
 const CPUS = 1;
 
 interface Place {

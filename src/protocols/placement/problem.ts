@@ -39,7 +39,10 @@ export interface ProblemVm {
    * array.
    */
   readonly allowed: Uint8Array | null;
-  /** The service that the VM belongs to. Migrating many VMs of one service costs extra. */
+  /**
+   * The index of the service (a group of VMs) that this VM belongs to. A plan costs extra if it
+   * migrates many VMs of one service.
+   */
   readonly service: number;
 }
 
@@ -54,7 +57,7 @@ export type Tie = {
   | { readonly type: 'together' }
   /** The members span at least `least` zones, or a zone each if there are fewer members. */
   | { readonly type: 'spread'; readonly least: number }
-  /** Each zone that has a member has one of `others` too. */
+  /** Every zone that holds a VM of `members` must also hold a VM of `others`. */
   | { readonly type: 'near'; readonly others: readonly number[] }
 );
 
@@ -71,7 +74,10 @@ export interface Balance {
 
 export interface MoveCosts {
   readonly perVm: number;
-  /** The cost per migrated VM of the service that has the most migrated VMs. */
+  /**
+   * This cost is multiplied by the largest number of VMs that are migrated from any one service (a
+   * group of VMs).
+   */
   readonly perService: number;
   /** An extra cost for each pair of source and destination host; null for none. */
   readonly between: readonly (readonly number[])[] | null;

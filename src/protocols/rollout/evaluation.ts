@@ -1,4 +1,4 @@
-/** The value of a flag on a host. */
+/** Computes the value of a feature flag on one host. */
 import type { Flag, FlagRule, FlagValue } from '../../ports/rollout.ts';
 import { BUCKETS, bucketOf } from './buckets.ts';
 import { includes, type Rollout } from './rollout.ts';

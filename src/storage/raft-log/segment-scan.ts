@@ -43,9 +43,11 @@ export interface ScanOptions {
   /** The first batch's offset and sequence number. */
   readonly from: number;
   readonly nextBatch: number;
-  /** The minimum length that the file must have. */
+  /** A length that the file is known to have been synced at. A shorter file is corrupt. */
   readonly fileBytes: number;
-  /** The synced length according to the next segment; null for the newest segment. */
+  /**
+   * This segment file's synced length, as recorded in the next segment; null for the newest one.
+   */
   readonly syncedEnd: number | null;
 }
 

@@ -1,6 +1,7 @@
 /**
- * One chunk of shared state as a file, padded to whole pages so that the engine can map it.
- * Hashing, LZ4 and disk I/O run on libuv's thread pool.
+ * Stores one chunk of the data that hosts share with each other as a file. The file is padded to
+ * whole pages so that the native transfer code can map it. Hashing, LZ4 and disk I/O run on libuv's
+ * thread pool.
  */
 import { webcrypto } from 'node:crypto';
 import { type FileHandle, open } from 'node:fs/promises';

@@ -19,8 +19,9 @@
 
 namespace dwcp {
 
-// Writes must be tracked before a page is watched: a hole is not watched, and stays zero only until
-// it is written. All methods throw std::system_error.
+// Detects pages of a file that were zeroed by punching a hole. Only pages that hold data can be
+// watched, so the caller must already be tracking writes in order to learn when a hole gets data.
+// All methods throw std::system_error.
 class PunchedPages {
  public:
   // Duplicates `fd`, which must be open for reading and writing.
@@ -31,7 +32,7 @@ class PunchedPages {
   // Watches those of the pages that have data and are not watched yet. The caller must read these
   // pages afterwards.
   void Watch(uint64_t first_page, uint64_t page_count);
-  // Reports the watched pages that were punched. They are no longer watched then.
+  // Passes to `found` the watched pages in which a hole was punched, and stops watching them.
   void Scan(const WrittenPages::Found& found);
 
  private:
@@ -47,7 +48,7 @@ class PunchedPages {
   bool Map(uint64_t first_page, uint64_t page_count);
 
   Descriptor file_;
-  // The small pages in a page of hugetlbfs; 0 on other file systems.
+  // How many small pages make up one huge page if the file is on hugetlbfs; otherwise 0.
   uint64_t pages_per_huge_page_;
   std::unique_ptr<uint8_t, Unmap> mapping_;
   PageSet watched_;

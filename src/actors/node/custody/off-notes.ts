@@ -22,7 +22,10 @@ export interface OffNotesParts {
 export class OffNotes {
   readonly #parts: OffNotesParts;
   readonly #notes: Map<string, OffNote>;
-  /** The last epoch seen of each VM that this host owns. */
+  /**
+   * For each VM that this host owns, the last seen ownership epoch, which rises with each new
+   * owner.
+   */
   readonly #owned = new Map<string, number>();
 
   constructor(parts: OffNotesParts, recovered: ReadonlyMap<string, OffNote>) {
@@ -60,7 +63,8 @@ export class OffNotes {
     const entry = now?.owner === host ? now : null;
     if (entry === null) this.#owned.delete(vm);
     else this.#owned.set(vm, entry.epoch);
-    // Ignore entries replayed at startup: an earlier agent process may have started the VM since.
+    // Ignore log entries that are replayed at startup. They do not prove that the VM is off,
+    // because an earlier agent process may have started the VM after they were written.
     if (before === entry?.epoch || ownership.hasCaughtUp?.() === false) return;
     if (entry === null || entry.by.type === 'migrated') return this.drop(vm);
     this.#put(vm, { epoch: entry.epoch, isEnded: false });

@@ -1,4 +1,4 @@
-/** Whether a defined VM may boot on a host, and from which files. */
+/** Decides whether a VM may boot on a given host, and from which disk files. */
 import { withImage } from '../../../hypervisors/qemu/launch/replace-image.ts';
 import type { VmPorts, VmSpec } from '../../../ports/vms.ts';
 import {
@@ -13,7 +13,7 @@ import { acceptSpec, checkImages, type Definition, topFilesOf } from './definiti
 
 /** What a host knows about where the current disks of VMs are. */
 export interface DiskFacts extends Pick<VmPorts, 'lastImageEpoch'> {
-  /** This host's name. `lastImageEpoch` reads this host's records of disk images. */
+  /** This host's name. */
   readonly self: string;
   readonly machine: OwnershipMachine;
 }
@@ -148,8 +148,9 @@ function withCurrentImage(spec: QemuSpec, { declaredFile, image }: FollowedDisk)
  */
 function lastEpoch(vm: string, host: string, { self, machine, lastImageEpoch }: DiskFacts): number {
   const entry = machine.get(vm);
-  // If the VM's current epoch comes from its registration by `host` itself, ignore it: the VM did
-  // not change hosts, even if that agent died before the VM ran.
+  // Ignore the VM's ownership epoch if it rose only because `host` itself registered the VM in
+  // order to start it. The VM did not change hosts then, even if that host's agent died before the
+  // VM ran.
   const isOwnStart = entry?.owner === host && entry.by.type === 'registered';
   return Math.max(isOwnStart ? 0 : (entry?.epoch ?? 0), host === self ? lastImageEpoch(vm) : 0);
 }

@@ -58,9 +58,9 @@ export const DEFINITIONS: DocumentKind<Definition> = {
     images: z.object({ host: name, epoch: amount }).nullable(),
     disks: z.object({ revision: amount, areCurrent: z.boolean() }).optional(),
   }),
-  // Under PBFT several voters must submit the same definition. This decides whether another voter's
-  // proposal matches ours. It may differ in two ways: its local disks are on that voter's host, and
-  // it may be based on an older revision of the VM's history.
+  // Under PBFT several voters must submit the same VM definition. This function decides whether
+  // another voter's definition matches ours. It may differ in two ways: its local disks are on that
+  // voter's host, and it may be based on an older revision of the VM's disk history.
   seconds: (own, { spec, images, disks }, voter) =>
     JSON.stringify(spec) === JSON.stringify(own.spec) &&
     (own.images === null ? images === null : images?.host === voter) &&

@@ -1,6 +1,7 @@
 /**
- * Routes this host's consensus messages: to its follower until it is a voter, then to its replica.
- * While the replica catches up as a learner, both run and each gets its own kind of message.
+ * Routes this host's consensus messages. A non-voting host runs a follower actor, which only copies
+ * the log, and a voter runs a Raft replica. While a host is catching up to become a voter, both
+ * actors run and each gets its own kind of message.
  */
 
 import type { ActorRef, TellResult } from '../../host/system.ts';

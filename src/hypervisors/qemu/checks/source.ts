@@ -23,7 +23,9 @@ export interface CheckedSource {
   readonly memoryBytes: number;
   /** The absolute paths of the disks that are declared as shared. */
   readonly sharedDisks: readonly string[];
-  /** The migration is to take the direct path. */
+  /**
+   * True if dwcp is to copy the VM's shared RAM itself, instead of using QEMU's migration stream.
+   */
   readonly isDirect: boolean;
 }
 

@@ -6,9 +6,9 @@ import { z } from 'zod';
 import type { Qmp } from '../qmp.ts';
 
 export interface GuestCpu {
-  /** As `-cpu` takes it, such as `host`. */
+  /** The CPU model's name as QEMU's `-cpu` option takes it, such as `host`. */
   readonly model: string;
-  /** As `-global` takes it, such as `host-x86_64-cpu`. */
+  /** The CPU's type name as QEMU's `-global` option takes it, such as `host-x86_64-cpu`. */
   readonly type: string;
   /** QEMU's names of the features that the guest has, sorted. */
   readonly features: readonly string[];
@@ -67,7 +67,8 @@ export async function readGuestCpu(qmp: Pick<Qmp, 'ask'>): Promise<GuestCpu | nu
     get<readonly string[]>('unavailable-features'),
     get<boolean>('host-phys-bits'),
     get<number>('phys-bits'),
-    // The expansion lacks the family and stepping that QEMU fills in for `max` when it creates the CPU.
+    // Read these properties from the live CPU: for the model `max`, `query-cpu-model-expansion`
+    // omits the family and stepping, which QEMU fills in only when it creates the CPU.
     Promise.all(IDENTITY.map(async (key) => [key, await get<string | number>(key)] as const)),
   ]);
   const { props } = expansion.model;

@@ -1,6 +1,6 @@
 /**
- * Probes whether a running QEMU can take the direct path. That needs RAM in shared files that only QEMU writes, and a
- * kernel that tracks QEMU's writes.
+ * Probes whether dwcp can copy a running QEMU's RAM itself (the "direct path"). That needs RAM in
+ * shared files that only QEMU writes, and a kernel that tracks QEMU's writes.
  */
 import { DwcpError } from '../../../util/errors.ts';
 import { acceleratorOf } from '../accelerator.ts';
@@ -12,7 +12,9 @@ import { type FoundRam, type RamFile, trackRam } from './ram-files.ts';
 
 const UNDER_KVM = 'it runs under KVM, and migrations.directUnderKvm is set to false on this host';
 
-/** Says why the VM cannot use the direct path, and the remedy if there is one. Null if it can. */
+/**
+ * Says why dwcp cannot copy the VM's RAM directly, and the remedy if there is one. Null if it can.
+ */
 export async function directObstacle(
   qmp: Pick<Qmp, 'ask'>,
   pid: number,

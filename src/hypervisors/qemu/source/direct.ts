@@ -1,6 +1,6 @@
 /**
- * The source side of the direct path. Connects the `DirectSource` state machine to the pre-copy
- * rounds and the device state stream.
+ * The source side of a migration in which dwcp copies QEMU's shared RAM itself. Connects the
+ * `DirectSource` state machine to the pre-copy rounds and to QEMU's stream of device state.
  */
 import type {
   OutgoingMigration,
@@ -29,8 +29,8 @@ export class DirectOutgoing implements OutgoingMigration {
   readonly #runner: SourceRunner<DirectTag, DirectInput, DirectEffect>;
 
   /**
-   * Takes ownership of `ram`, and closes it even if it throws. With `isPeerEmpty`, untouched pages
-   * are not sent.
+   * Takes ownership of `ram`, and closes it even if the constructor throws. `isPeerEmpty` says that
+   * the destination's memory is all zeros, so pages that the VM never touched are not sent.
    */
   constructor(parts: SourceParts, ram: TrackedRam, isPeerEmpty: boolean) {
     const { vm, options, socketPath, isPausedByOperator } = parts;

@@ -1,6 +1,7 @@
 /**
- * Handles a link that breaks before `fenced` has arrived. The destination keeps the received pages
- * a little longer than the source waits, so that the source times out first and logs the abort.
+ * Handles a link that breaks before the source has reported the VM frozen for switchover. The
+ * destination keeps the received pages a little longer than the source waits for the link, so that
+ * the source times out first and records the abort in the replicated log.
  */
 import { DwcpError } from '../../../util/errors.ts';
 import type { VmOwnership } from '../../ownership/types.ts';
@@ -57,7 +58,7 @@ export function graceOver(state: DestinationState): void {
  * our last message, which the source may have missed.
  */
 export function reattach(state: DestinationState): void {
-  // The source wants to continue a stream that no longer exists here, so the migration fails.
+  // Fail if the source wants to continue a transfer whose received data this host has lost.
   const awaitsSuccessor = mayHandOn(state) && state.terms !== null && !isReattachable(state.terms);
   if ((state.phase === 'preparing' || awaitsSuccessor) && state.needsReattach) {
     const what = `the data received for "${state.guestName}" was lost while the link was down`;

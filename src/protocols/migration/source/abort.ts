@@ -1,7 +1,7 @@
 /**
- * Aborts before `fenced` was sent. The VM resumes on the source at once, because no commit is
- * possible without `fenced`. The abort still goes into the log, so that a later migration can be
- * prepared.
+ * Aborts a migration before the source has told the destination that the VM is frozen. Until then
+ * the destination cannot take ownership, so the VM resumes on the source at once. The abort still
+ * goes into the replicated log, so that a later migration of the VM can start.
  */
 import { assert } from '../../../util/assert.ts';
 import { DwcpError } from '../../../util/errors.ts';
@@ -30,8 +30,8 @@ export function fail(state: SourceState, error: DwcpError): void {
 
 /**
  * Handles the destination's report that the migration failed. The destination may have reset its
- * transfers first, which shows up here as a protocol error. In that case the reported cause
- * replaces that error.
+ * page transfers first, which the source sees as a protocol error. In that case the cause that the
+ * destination reports replaces the protocol error.
  */
 export function peerGaveUp(state: SourceState, error: DwcpError): void {
   if (state.wantAbort?.code !== 'ERR_DWCP_PROTOCOL') return fail(state, error);

@@ -1,9 +1,10 @@
 /**
- * A link that breaks before `fenced` was sent. Rounds pause, and the link keeps the chunks in
- * flight. The migration continues when the same peer process reconnects.
+ * Handles a link that breaks before the source has told the destination that the VM is frozen.
+ * Copying pauses, and unacknowledged data is kept for resending. The migration continues when the
+ * same peer process reconnects.
  *
- * The source waits up to `resumeGraceMs` while the VM runs, and at most the allowed downtime
- * while the VM is stopped. A peer whose certificate is refused ends the wait at once.
+ * The source waits up to `resumeGraceMs` while the VM runs, and at most the allowed downtime while
+ * the VM is stopped. The wait ends at once if the peer's certificate is refused.
  */
 import { DwcpError } from '../../../util/errors.ts';
 import { isReattachable, outlivesAgents } from '../types.ts';
@@ -25,7 +26,10 @@ const HOLDS_OUT: ReadonlySet<SourcePhase> = new Set([
   'fencePersisting',
 ]);
 
-/** The phases in which `copied` was sent and may have been lost with the link. */
+/**
+ * The phases in which the source has reported that all memory is sent (the `copied` message). A
+ * broken link may have lost that message, so it is sent again after a reconnect.
+ */
 const HAS_COPIED: ReadonlySet<SourcePhase> = new Set(['awaitLoaded', 'fencing', 'fencePersisting']);
 
 /** The time that a peer with a revoked certificate gets to reconnect with a new certificate. */
@@ -103,8 +107,8 @@ function goesOnIn({ phase, options }: SourceState): boolean {
 }
 
 /**
- * Whether the broken link caused `error`; if so, the transfer is marked as lost. QEMU may report a
- * lost stream first, under another error code.
+ * Whether the broken link to the destination caused `error`; if so, marks the transfer as lost. The
+ * error code alone does not tell, because QEMU may report its broken migration stream first.
  */
 export function isOfLink(state: SourceState, error: DwcpError): boolean {
   if (state.cut === null || !goesOnIn(state)) return false;

@@ -1,4 +1,4 @@
-/** How long a proposed plan may wait before it is run. */
+/** Keeps track of this host's placement plans: those that are proposed, running or have ended. */
 import type { Plan, PlanGoal } from '../../../ports/placement.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../../util/errors.ts';
 import { unknownVm } from '../../vms/errors.ts';
@@ -8,6 +8,7 @@ import type { Attempt, OrderedMove } from './orders.ts';
 import { type MoveReport, PlanRun } from './plan-run.ts';
 import { isOpen } from './step-check.ts';
 
+/** How long a proposed plan may wait before it is run. */
 const PROPOSAL_LASTS_US = 600_000_000;
 const PLANS_MAX = 64;
 
@@ -33,7 +34,9 @@ export class PlanTable {
     return this.list().some(({ state }) => state !== 'ended');
   }
 
-  /** The plans that have not ended, as other planners see them. */
+  /**
+   * Summarises each unfinished plan for planners on other hosts: which hosts it empties and fills.
+   */
   running(): readonly RunningPlan[] {
     const open = this.list().filter(({ state }) => state !== 'ended');
     return open.map(({ id, goal, moves }) => {

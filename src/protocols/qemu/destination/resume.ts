@@ -1,6 +1,7 @@
 /**
- * Resumes the VM after the commit. Once `cont` is sent, only QEMU's refusal or death may fail the
- * resume, because an operator who sees a failure may resume the source's copy.
+ * Resumes the VM at the destination once this host owns it. After QEMU has been sent `cont`, the
+ * resume is reported as failed only if QEMU refuses or dies. A false report could lead an operator
+ * to resume the VM on the source as well.
  */
 import type { Outcome } from '../../../util/errors.ts';
 import { execute, isRefusal } from '../machine.ts';
@@ -16,14 +17,15 @@ export function resume(state: ArrivalState): void {
     state.answerResume(GONE);
     return state.close();
   }
-  // In post-copy the commit can happen while a crashed QEMU is being replaced. The new QEMU is then
-  // resumed once it has started.
+  // In post-copy this host can become the VM's owner while a crashed QEMU is being replaced. The
+  // new QEMU is then resumed once it has started.
   if (state.phase.is('replacing')) return;
   // QEMU remembers an early `cont`, and runs once the device state has arrived.
   state.phase.enter(state.phase.is('loaded') ? 'resuming' : 'resumingEarly');
   state.emit(execute('cont', 'cont'));
-  // A resume before the `load` request means post-copy. The source QEMU then waits for the withheld
-  // "VM loaded" message, even if it managed to finish by pre-copy, so forward that message now.
+  // Being asked to resume before being asked to finish loading means post-copy. The source QEMU
+  // then waits for our QEMU's "VM loaded" message, even if it managed to finish by pre-copy. That
+  // message has been held back so far, so forward it now.
   if (state.phase.is('resuming') && state.load === 'unasked') passLoaded(state);
 }
 

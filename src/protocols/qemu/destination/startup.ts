@@ -46,11 +46,14 @@ const TRANSITIONS: Transitions<StartupPhase> = {
 export interface StartupOptions {
   readonly wishes: DataPathOptions;
   /**
-   * The QEMU of a previous attempt is still alive. Its RAM has been taken over, if that was
-   * possible.
+   * True if the QEMU process that this one replaces is still alive. Its RAM has been taken over for
+   * the new process, if that was possible.
    */
   readonly hasFormer: boolean;
-  /** When replacing a QEMU: the data path already agreed with the source. Otherwise null. */
+  /**
+   * When replacing a QEMU process: the way of transferring memory that was already agreed with the
+   * source. Otherwise null.
+   */
   readonly agreedPath: DestinationPath | null;
 }
 

@@ -68,7 +68,10 @@ export type CopyTag = 'copy';
 export type CopyInput =
   | { readonly type: 'begin'; readonly task: CopyTask }
   | { readonly type: 'close' };
-/** Every effect except `finish` is answered with the tag `copy`. */
+/**
+ * The actions that a disk copy requests. The result of each, except `finish`, comes back as an
+ * input with the tag `copy`.
+ */
 export type CopyEffect =
   | { readonly type: 'awaitSurvey' | 'awaitLanded' }
   | { readonly type: 'read'; readonly exportName: string; readonly wanted: WantedBlocks }
@@ -124,8 +127,8 @@ export class DiskCopy implements Machine<CopyInput | ProcessInput<CopyTag>, Effe
     if (task !== 'firstPass') return this.#measure();
     const { offer, namesPages } = this.#options;
     if (!offer.isSurveyed) return this.#addBitmap();
-    // While the destination reads its image, there is time to index the disk here for
-    // deduplication.
+    // While the destination hashes its existing image, there is time to index this host's disk, so
+    // that memory pages can later be sent as references to equal disk blocks.
     const mayIndex = offer.holds === 'departure' && namesPages();
     return mayIndex ? this.#export({ kind: 'index' }) : this.#awaitSurvey();
   }

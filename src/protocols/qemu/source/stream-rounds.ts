@@ -61,9 +61,9 @@ export type CarrierEffect =
 
 export interface Measurement {
   readonly nowUs: number;
-  /** Read from QEMU, and not at the destination yet. */
+  /** The bytes that were read from the source QEMU but have not reached the destination yet. */
   readonly waitingBytes: number;
-  /** The time that the destination QEMU needs to load its backlog. */
+  /** The time that the destination QEMU needs to load the pages that have already arrived. */
   readonly loadMs: number;
 }
 
@@ -222,7 +222,7 @@ export class StreamRounds {
     this.#roundsDone += 1;
     this.#pagesBefore = this.#pagesMeasured;
     const { sentPages, elapsedUs, remainingBytes } = this.#report;
-    // The destination's backlog adds to the downtime just as unsent bytes do.
+    // Pages that the destination QEMU has yet to load add to the downtime just as unsent bytes do.
     const loadBytes = Math.ceil((loadMs * sentPages * PAGE_BYTES * 1000) / elapsedUs);
     return [
       READ,

@@ -1,7 +1,7 @@
 /**
- * The source of a migration through QEMU's migration stream. QEMU finds its own dirty pages and
- * writes them to the agent's socket. This machine watches QEMU, and dispatches each input to the
- * rounds, the switchover or post-copy.
+ * The source's state machine for a migration through QEMU's own migration stream. QEMU finds the
+ * dirty pages and writes them to the agent's socket. The state machine watches QEMU, and passes
+ * each input to the code for pre-copy rounds, switchover or post-copy.
  */
 import type { QmpEvent } from '../../../ports/qemu/process.ts';
 import { assert, unreachable } from '../../../util/assert.ts';
