@@ -10,12 +10,12 @@
 
 namespace dwcp {
 
-// Two million pages (8 GiB) make a summary of 4 MiB.
+// The most cached pages that are listed for a peer. Two million pages (8 GiB) take 4 MiB to list.
 constexpr size_t kSummaryPagesMax = 1u << 21;
 
 struct ContentSummary {
-  // The encoded summary, split into pieces of at most kContentPieceBytesMax bytes. There is always
-  // at least one piece, which may be empty.
+  // The encoded list of cached pages, split into pieces of at most kContentPieceBytesMax bytes.
+  // There is always at least one piece, which may be empty.
   std::vector<std::vector<uint8_t>> pieces;
 };
 
@@ -23,7 +23,8 @@ inline uint32_t ShortFingerprint(uint64_t fingerprint) {
   return static_cast<uint32_t>(fingerprint >> 32);
 }
 
-// Sorts `fingerprints` in place. Fingerprints that do not fit are left out.
+// Encodes the fingerprints of cached pages as a compact list for a peer, leaving out those beyond
+// the list's size limit. Sorts and deduplicates `fingerprints` in place.
 ContentSummary Summarise(std::vector<uint32_t>* fingerprints);
 // Appends the fingerprints of a piece from the wire. False when the piece is malformed.
 bool ReadPiece(const uint8_t* bytes, size_t size, std::vector<uint32_t>* fingerprints);

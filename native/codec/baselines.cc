@@ -65,7 +65,8 @@ int Baselines::Advance(uint64_t page, uint64_t seq, uint64_t acked_seq, const ui
     if (slots_[slot].seq >= seq) return -1;
     *base = slots_[slot].digest;
     if (MayBase(slots_[slot].seq, acked_seq)) length = EncodeDelta(Sent(slot), bytes, out);
-    // An empty delta: the page equals the version that the peer acknowledged, so keep that record.
+    // The page equals the version that the peer has acknowledged. Keep that version as the base for
+    // later deltas.
     if (length == 0) return 0;
   } else {
     slot = Claim(stripe, place == kSent);

@@ -22,7 +22,8 @@ class HeldPaths {
     const auto is_settled = [&](const Path& path) { return !holds_back(path.stream); };
     paths_.erase(std::remove_if(paths_.begin(), paths_.end(), is_settled), paths_.end());
   }
-  // Returns the next queue pair for which a query to the peer is due, if any.
+  // Returns the next failed RDMA queue pair about which the peer should be asked whether it has
+  // destroyed its end, if such a query is due.
   std::optional<Token> NextAsk(uint64_t now_us) {
     for (Path& path : paths_) {
       if (path.asked_us != 0 && now_us - path.asked_us < kAskEveryUs) continue;
@@ -31,8 +32,8 @@ class HeldPaths {
     }
     return std::nullopt;
   }
-  // The peer confirmed that its end is destroyed. Returns the stream whose chunks may now be
-  // resent.
+  // Handles the peer's confirmation that it destroyed its end of a failed RDMA queue pair. Returns
+  // the stream that used the queue pair, whose chunks may now be resent.
   std::optional<int> Gone(const Token& token) {
     const auto path = std::find_if(paths_.begin(), paths_.end(),
                                    [&](const Path& each) { return each.token == token; });

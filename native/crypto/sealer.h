@@ -34,7 +34,8 @@ class Sealer {
   // Decrypts in place a frame that this object encrypted, so that it can be re-encrypted.
   bool Unseal(const uint8_t* nonce, const SealPart& associated, const SealPart* parts, size_t count,
               const uint8_t* tag);
-  // Whether the nonce is half a replay window old or belongs to an earlier key.
+  // Whether a frame with this nonce must be re-encrypted before it is resent: it used an earlier
+  // key, or the nonce counter has since advanced by half of the receiver's replay window.
   bool IsStale(const uint8_t* nonce);
 
  private:

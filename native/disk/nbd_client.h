@@ -12,7 +12,7 @@ namespace dwcp::disk {
 constexpr char kAllocation[] = "base:allocation";
 constexpr uint32_t kReadsAsZero = 2;
 
-// The status that QEMU reports for a range of the disk, in one context.
+// The status flags that QEMU's NBD server reports for a range of the disk, such as zero or dirty.
 struct Extent {
   uint64_t offset;
   uint64_t bytes;
@@ -56,7 +56,7 @@ class NbdClient {
   void AwaitDone();
   void Put(const void* bytes, size_t count);
   void Take(void* bytes, size_t count);
-  // Whether to go on waiting after this many time-outs of the socket.
+  // Whether to keep waiting for the NBD server after `silences` socket timeouts.
   bool MayStillAnswer(int silences) const;
   [[noreturn]] void Broken(const char* what) const;
 

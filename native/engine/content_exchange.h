@@ -1,6 +1,6 @@
-// A link's exchange of cache summaries. The receiver sends its summary when a transfer opens.
-// Pieces may come over any stream, in any order. A piece that is lost with a stream is not resent,
-// because the loss costs only the bytes that the piece would have saved.
+// Lets the two hosts of a link tell each other which pages they have cached. The receiver sends
+// that list (its "summary") when a transfer opens. Its pieces may come over any stream, in any
+// order. A piece that is lost with a stream is not resent: its pages are simply sent in full.
 #pragma once
 #include <cstdint>
 #include <deque>
@@ -22,25 +22,27 @@ class ContentExchange {
     store_ = std::move(store);
   }
   // Sets directly how the peer's pages are recognized (`filter`) and how ours are looked up
-  // (`source`). For hosts that know each other's contents without exchanging cache summaries.
+  // (`source`). For hosts that know each other's pages without exchanging lists of them.
   void Set(std::shared_ptr<ContentFilter> filter, std::shared_ptr<ContentSource> source) {
     filter_ = std::move(filter);
     source_ = std::move(source);
   }
   ContentSource* source() const { return source_.get(); }
-  // The contents that the peer is known to hold, or null.
+  // The filter that tells which pages the peer already has, or null if that is unknown.
   const std::shared_ptr<ContentFilter>& filter() const { return filter_; }
 
-  // Queues the cache summary for the sender of this incoming transfer.
+  // Queues the list of this host's cached pages for the peer, so that the peer need not send those
+  // pages in full in the transfer `name`.
   void Announce(const TransferName& name);
   bool NextPiece(FrameHeader* header, const uint8_t** body);
 
-  // The sender's handler for a checked frame. False for a piece that no correct peer sends.
+  // Handles a received piece of the peer's list of cached pages. Returns false for a piece that no
+  // correct peer would send.
   bool OnPiece(const FrameHeader& header, const uint8_t* body, uint64_t now_us);
-  // Whether the transfer should delay its first page because the peer's cache summary is still
-  // arriving. If no piece comes for a while, the wait ends and the partial summary is used.
+  // Whether the transfer should delay its first page because the peer's list of cached pages is
+  // still arriving. If no piece comes for a while, the wait ends and the partial list is used.
   bool Awaits(const TransferName& name, uint64_t since_us, uint64_t now_us);
-  // The wire size of the summary received for this transfer.
+  // How many bytes the peer's list of cached pages took on the wire for this transfer.
   uint64_t HeardBytes(const TransferName& name);
 
  private:
@@ -57,8 +59,8 @@ class ContentExchange {
     uint64_t wire_bytes = 0;
     std::vector<uint32_t> fingerprints;
   };
-  // Returns null if no piece has arrived for this transfer, or if newer transfers evicted its
-  // entry.
+  // Returns what has arrived of the peer's list of cached pages for this transfer. Null if nothing
+  // has arrived, or if the entry was evicted to make room for newer transfers.
   Hearing* HearingOf(const TransferName& name);
   void Settle(Hearing* hearing);
 
@@ -67,8 +69,8 @@ class ContentExchange {
   std::shared_ptr<ContentFilter> filter_;
   std::deque<Telling> telling_;
   std::shared_ptr<const ContentSummary> told_;  // keeps NextPiece's last result alive
-  // The peer's cache summaries, by transfer. Several can be incomplete at once, because their
-  // pieces arrive over any stream and in any order.
+  // The peer's lists of the pages that it has cached, one per transfer. Several can be incomplete
+  // at once, because their pieces arrive over any stream and in any order.
   std::deque<Hearing> heard_;
 };
 

@@ -1,5 +1,6 @@
-// Threads that build expensive chunks before the streams pull them. The threads serve any sender
-// that has work and an open window. The sender limits the number of chunks built ahead.
+// Threads that build CPU-intensive (compressed) chunks ahead of time, before a stream is ready to
+// send them. They serve any sender that has work and room in its flow control window. Each sender
+// limits how many of its chunks are built ahead.
 #pragma once
 #include <atomic>
 #include <condition_variable>

@@ -22,7 +22,8 @@ constexpr uint32_t kRdmaReasonBytesMax = 240;
 constexpr uint32_t kRdmaTokenFrameBytes = 16;
 // In a zero-copy chunk, the payload holds only the digest of each page.
 constexpr uint32_t kDirectRecordBytes = 8;
-// A receiver's cache summary comes in pieces of bounded size and number.
+// A receiver tells the sender which pages it has cached. That list is sent in pieces, whose size
+// and number have these limits.
 constexpr uint32_t kContentPieceBytesMax = 1024;
 constexpr uint32_t kContentPiecesMax = 4096;
 // The most pages in a chunk. The limit on a chunk's bytes is not enough, because zero pages add no
@@ -43,7 +44,8 @@ enum class FrameType : uint8_t {
   kReset = 7,          // from the receiver: unknown transfer, so the sender must fail
   kPagesRefused = 8,   // from the receiver: pages to resend in full; `seq` numbers the first
   kRefusalsHeard = 9,  // from the sender: confirms all refusals up to number `seq`
-  // From the receiver: piece `seq` (from 0) of its cache summary, which has `raw_bytes` pieces.
+  // From the receiver: a piece of the list of pages that it has cached. `seq` is the piece's index,
+  // and `raw_bytes` is the number of pieces.
   kContent = 10,
   // RDMA setup, after the stream is attached and before its first chunk:
   kRdmaOffer = 11,   // from the listener: the token and rdma_cm port to connect with

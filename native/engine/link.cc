@@ -226,7 +226,7 @@ Buffer* Link::Pull(Stream* stream) {
     if (reinjected) counters_.chunks_reinjected++;
     if (buffer->tuning == tuning_progress_.number() && stream->tuning.given != buffer->tuning) {
       stream->tuning.given = buffer->tuning;
-      // Other streams paused until this one had a chunk with the new settings. Wake them.
+      // Other streams were paused so that this one could try the link's new settings. Wake them.
       Kick();
     }
     if (!Renew(buffer))
@@ -326,7 +326,7 @@ bool Link::AddSender(std::unique_ptr<Sender> sender) {
 }
 
 void Link::HeardEarly(const TransferName& name, const AckState& ack) {
-  // Ignore an acknowledgement of actual chunks: it is meant for an earlier, closed sender.
+  // The transfer has sent nothing yet, so an acknowledgement of chunks is for an earlier sender.
   if (ack.cumulative > 0 || ack.word_count > 0) return;
   for (const EarlyCredit& early : early_) {
     // The same credit arrives on every stream, so store it only once.

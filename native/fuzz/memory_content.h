@@ -1,5 +1,5 @@
-// An in-memory content cache for tests, for both sides. Its filter can report pages that its store
-// lacks, so that refusals are tested.
+// An in-memory page cache for tests, used by both sender and receiver. It can tell the sender that
+// a page is cached when it is not, to test that the receiver refuses a reference to such a page.
 #pragma once
 #include <atomic>
 #include <cstring>
@@ -30,7 +30,8 @@ class MemoryContent final : public ContentSource, public ContentFilter {
     return true;
   }
   void Refused() override { refused++; }
-  // Adds the page to the filter, and to the store too if `really` is true.
+  // Makes the sender believe that the receiver has cached this page. The page is actually stored
+  // only if `really` is true.
   void Learn(const uint8_t* page, bool really) {
     std::lock_guard<std::mutex> lock(mutex_);
     const PageCrc crc = CrcOfPage(page);

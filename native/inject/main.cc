@@ -22,7 +22,7 @@ namespace {
 
 // UFFD_USER_MODE_ONLY, which needs no privileges. Writes by the kernel are still tracked.
 constexpr int kUserModeOnly = 1;
-// Since Linux 5.3 and 5.6; older headers do not name them.
+// The system call numbers of pidfd_open (Linux 5.3) and pidfd_getfd (5.6), which old headers lack.
 constexpr long kPidfdOpen = 434;
 constexpr long kPidfdGetfd = 438;
 

@@ -277,7 +277,7 @@ void Target::QemuGone() {
   qemu_.Close();
   busy_since_us_ = 0;
   if (!MayBeReplaced()) {
-    // Forward QEMU's last bytes to the source before closing the control stream.
+    // Forward QEMU's last bytes to the source before closing the connection to the source.
     control_.EndAfterQueue();
     return;
   }

@@ -1,7 +1,8 @@
-// The destination's relay, which feeds a QEMU that waits for an incoming migration. It generates
-// RAM sections from a staging region, and takes the bytes before and after them from the control
-// stream. QEMU's return path is forwarded to the source. If QEMU dies before RAM is complete, it
-// can be replaced: the other bytes are kept, and the pages are still in staging.
+// Writes the migration stream that a destination QEMU reads. The pages arrive separately in a
+// buffer (`staging`), from which this class generates the stream's RAM sections. All other bytes
+// come from the source in an ordered "control stream". QEMU's return path is forwarded to the
+// source. A QEMU that dies before it has all RAM can be replaced, because everything that it was
+// given is still here.
 #pragma once
 #include <memory>
 
@@ -19,23 +20,24 @@ struct TargetCounters {
   uint64_t queued_pages = 0, queued_zero_pages = 0;
   // The time that data pages have spent waiting for QEMU to read them.
   uint64_t busy_us = 0;
-  // Valid after the "ramEnded" event: call Finish only once all chunks up to this one have arrived.
+  // The sequence number of the last chunk of pages, valid after the "ramEnded" event. Call Finish
+  // only once all chunks up to that number have arrived.
   uint64_t last_sequence = 0;
 };
 
 class Target final : public Relay {
  public:
-  // Listens at `listen_path` for the control stream and connects to QEMU at `qemu_path`. Throws
-  // std::system_error.
+  // Listens at `listen_path` for the part of the source's migration stream that is not pages, and
+  // connects to QEMU at `qemu_path`. Throws std::system_error.
   Target(Notify notify, std::shared_ptr<Region> staging, std::string listen_path,
          const std::string& qemu_path, PageDigester digester, uint64_t ram_pages);
   ~Target() override;
 
-  // Queues `pages` to be sent to QEMU from staging, and `zeros` as zero pages. Pages beyond the
-  // last RAM block are ignored.
+  // Queues `pages` to be written to QEMU from the buffer of received pages, and `zeros` to be
+  // written as zero pages. Pages beyond the last RAM block are ignored.
   void Feed(const PageSet& pages, const PageSet& zeros);
-  // Like Feed, for the last pages, and then sends the device state. Call it once RAM has ended and
-  // every page has arrived.
+  // Queues the last pages for QEMU, as Feed does, and then passes on the device state. Call it once
+  // the source has finished sending RAM and every page has arrived.
   void Finish(const PageSet& pages, const PageSet& zeros);
   // Switches to a new QEMU that listens at this path, after the old one died (the "lost" event,
   // which may still be pending). Throws std::system_error.

@@ -30,11 +30,12 @@ enum class TokenKind : uint8_t {
   kCompressed,     // block, offset, named; zlib follows
   kEndOfRecords,
   kMultifdFlush,
-  kMultifdHello,   // value: the channel; text: uuid and unused bytes
-  kMultifdPacket,  // value: its number; flags, pages allocated, normal, zero; text: the rest of its
-                   // header; pages follow
-  kMultifdState,   // flags; text: the device; instance; its state follows
-  kOpaque,         // the rest of the connection is not parsed; text says why
+  kMultifdHello,  // value: the channel; text: uuid and unused bytes
+  // A multifd packet, followed by its pages. `value` is the packet's number. Its header is split
+  // into `flags`, the three page counts, and the remaining bytes in `text`.
+  kMultifdPacket,
+  kMultifdState,  // flags; text: the device; instance; its state follows
+  kOpaque,        // the rest of the connection is not parsed; text says why
 };
 
 struct Token {

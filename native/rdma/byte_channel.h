@@ -17,7 +17,7 @@
 namespace dwcp {
 
 struct ByteChannelLimits {
-  // An upper bound. The size is halved until the process can lock the ring.
+  // The largest size to try for the receive ring. It is halved until the ring can be locked in RAM.
   uint32_t ring_bytes = 4u << 20;
   uint32_t receives = 128;
   uint32_t sends = 64;
@@ -39,7 +39,8 @@ struct ByteChannelCounters {
 
 class ByteChannel {
  public:
-  // Registered memory. It must not change until completed() reaches posted() as read after Post.
+  // A range of registered memory to send. Read posted() after passing it to Post, and leave the
+  // memory unchanged until completed() reaches that value.
   struct Piece {
     const void* start;
     size_t bytes;
@@ -57,7 +58,7 @@ class ByteChannel {
 
   const RingGrant& grant() const { return grant_; }
   const std::shared_ptr<ProtectionDomain>& domain() const { return domain_; }
-  // Takes the peer's grant. Returns false for an invalid grant.
+  // Takes the peer's description of its ring buffer. Returns false if that is invalid.
   bool Open(const RingGrant& peer);
   int fd() const { return completions_->fd(); }
   QueuePair& pair() { return *pair_; }

@@ -27,7 +27,8 @@ struct RingGrant {
 };
 static_assert(sizeof(RingGrant) == 24, "this struct is the wire format");
 
-// The counts are totals, so a newer credit replaces all older credits.
+// A message that tells the sender how much the receiver has freed. The counts are running totals,
+// so a newer message replaces all older messages.
 struct RingCredit {
   static constexpr uint32_t kMagic = 0x43525744;  // "DWRC"
   uint32_t magic = kMagic;

@@ -8,8 +8,8 @@
 
 namespace dwcp::relay {
 
-// The key is public, so that a source needs no configuration. Hashes travel only on encrypted
-// links.
+// The key for hashing cached pages. It is public, so that a source host needs no configuration. The
+// hashes travel only on encrypted links.
 inline const std::shared_ptr<const ContentKey>& PageKey() {
   static const uint8_t kName[] = "the pages that dwcp's relays carry";
   static const auto key = std::make_shared<const ContentKey>(kName, sizeof kName);
@@ -31,7 +31,8 @@ class StoredPageCache final : public PageCache {
       : store_(ContentStore::Open(directory, bytes_max, PageKey())) {}
 
   bool Read(const ContentHash& hash, uint8_t* out) override { return store_->Read(hash, out); }
-  // Write errors are ignored: they only cost later hits. Relays do not use the fingerprint field.
+  // Stores a page in the cache. A write error is ignored, because it only causes a later cache
+  // miss. The 0 is the store's page fingerprint, which this cache does not use.
   void Keep(const ContentHash& hash, const uint8_t* page) override {
     std::lock_guard<std::mutex> lock(appending_);
     store_->Append(page, {hash, 0});

@@ -60,7 +60,10 @@ export class Credentials {
     return this.#stamp !== before;
   }
 
-  /** Throws a coded error and changes nothing if the new files are invalid or name another node. */
+  /**
+   * Rereads the certificate, key and revocation files. Throws and changes nothing if they are
+   * invalid or belong to another node.
+   */
   reload(): void {
     if (this.#files === null) return;
     const now = read(this.#files, { identity: this.#identity, revoked: this.#revoked });

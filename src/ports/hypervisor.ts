@@ -1,18 +1,17 @@
 /**
- * The Hypervisor port: running VMs, and the source and destination of a migration. The migration
- * protocol drives every kind of VM through the same steps; each kind decides how it finds dirty pages
- * and transfers its state. Every hypervisor implements the required members, and the protocol works
- * without the optional ones. `ports/qemu/` has what only QEMU needs.
+ * The interface to a hypervisor: running VMs, and the source and destination of a migration. Every
+ * kind of VM migrates by the calls below (`*` means repeated), and decides itself how to find dirty
+ * pages and transfer its state. Optional members may be left out. `ports/qemu/` has QEMU's extras.
  *
- *   source  preflight -> openOutgoing -> round* -> stopAndCopy -> fence -> (fenced is durable, then sent) -> digests -> destroySource
- *                                                                     \-> abort, before `fenced` was sent
- *   target  prepareIncoming -> loaded -> (the commit is applied) -> resume
- *                                    \-> discard
+ *   source       preflight -> openOutgoing -> round* -> stopAndCopy -> fence (freezes the VM)
+ *                -> (the freeze is recorded, and the destination told) -> digests -> destroySource
+ *   destination  prepareIncoming -> loaded -> (the log commits the new owner) -> resume
  *
- * If an agent crashes during pre-copy, both VM processes survive, and the destination keeps the pages
- * that it has received. The migration then continues like this:
+ * A failed migration ends with `abort` at the source and `discard` at the destination. If an agent
+ * crashes during pre-copy, both VM processes and the received pages survive. The hosts continue:
  *
- *   source  openOutgoing -> held* -> round* ...      target  [adopt, or suspend] -> resumeIncoming -> held* ...
+ *   source       openOutgoing -> compareReceived* -> round* ...
+ *   destination  adopt or suspend -> resumeIncoming -> hashReceived* ...
  */
 import type { OpenImage } from '../protocols/ownership/history/types.ts';
 import type { Completion, DwcpError } from '../util/errors.ts';
@@ -85,11 +84,13 @@ export interface GuestReference {
 export interface Guest extends Partial<PostcopyGuest> {
   readonly reference: GuestReference;
   readonly description: GuestDescription;
-  /** How a migration would send the memory. Null until checked; absent if always `direct`. */
+  /**
+   * How a migration would send the RAM. Null until known; absent if dwcp always copies it itself.
+   */
   readonly memory?: MemoryPath | null;
   /**
-   * What the VM requires of a host, as of the last call of `state`. Absent for kinds that any host
-   * can run.
+   * What the VM requires of a host, as of the last call of `state`. Absent for kinds of VM that any
+   * host can run.
    */
   readonly needs?: GuestNeeds;
   /** The guest's current description, with the disks to copy. Absent when `description` cannot change. */
@@ -97,7 +98,7 @@ export interface Guest extends Partial<PostcopyGuest> {
   /** Called once when the process is gone. */
   onExit(listener: (error: DwcpError | null) => void): void;
   state(done: Completion<GuestState>): void;
-  /** The writable images that the VM has open now. Absent for kinds without disks. */
+  /** The writable disk images that the VM has open now. Absent for kinds of VM without disks. */
   images?(done: Completion<readonly OpenImage[]>): void;
   /** The statistics that the guest's workload reports, or null if it reports none. */
   workload(done: Completion<WorkloadReport | null>): void;
@@ -115,7 +116,9 @@ export interface Guest extends Partial<PostcopyGuest> {
   unfence(done: Completion<void>): void;
   /** Takes over a VM that was received before an agent restart, and leaves it paused. */
   arrivePaused?(done: Completion<Guest>): void;
-  /** Whether a guest that arrived by post-copy has all of its memory. Absent for kinds without post-copy. */
+  /**
+   * Whether a VM that arrived by post-copy has all its memory. Absent without post-copy support.
+   */
   hasAllMemory?(done: Completion<boolean>): void;
   openOutgoing(options: OutgoingOptions, done: Completion<OutgoingMigration>): void;
   /**
@@ -123,23 +126,20 @@ export interface Guest extends Partial<PostcopyGuest> {
    * an agent restart.
    */
   resumeIncoming?(options: IncomingOptions, done: Completion<IncomingGuest>): void;
-  /**
-   * Presses the virtual power button, which the guest may handle slowly or ignore. Absent for kinds
-   * without one.
-   */
+  /** Presses the VM's power button, if it has one. The guest may react slowly or not at all. */
   powerOff?(done: Completion<void>): void;
   /** Completes when the process has exited. */
   kill(done: Completion<void>): void;
   /** Drops the agent's handles. The guest's process is not touched. */
   detach(): void;
   /**
-   * Detaches permanently, so that no later agent kills the VM. Absent for kinds that only an agent
-   * can manage.
+   * Stops managing the VM for good, so that no later agent kills it. Absent for kinds of VM that
+   * cannot exist without an agent.
    */
   release?(done: Completion<void>): void;
 }
 
-/** What placement must know of a guest beyond its description. */
+/** What a VM requires of a host. Used to choose the hosts that it may migrate to. */
 export interface GuestNeeds {
   /** The CPU features that the VM uses. Null while unknown. */
   readonly cpu: CpuNeeds | null;
@@ -148,7 +148,10 @@ export interface GuestNeeds {
 }
 
 export interface CpuNeeds {
-  /** The key in `QemuOffer.cpuFeatures` to compare with: the accelerator, followed by ` host` for `-cpu host`. */
+  /**
+   * The key of the host's feature list to compare with: `kvm` or `tcg`, plus ` host` for `-cpu
+   * host`.
+   */
   readonly kind: string;
   readonly features: readonly string[];
 }
@@ -165,7 +168,7 @@ export interface GuestHandle {
   /** Throws a `DwcpError` for invalid options. Runs before the guest is registered or started. */
   readonly check?: () => void;
   readonly open: (host: GuestHost) => Promise<Guest>;
-  /** `open` takes over a process that is running already. Default false: `open` starts one. */
+  /** True if `open` takes over a running process. By default, `open` starts a new process. */
   readonly adoptsProcess?: boolean;
   /**
    * Applies this handle's declarations (such as shared disks) to an already managed VM of the same
@@ -192,11 +195,11 @@ export interface WorkloadReport {
 }
 
 export interface PreflightOptions {
-  /** When memory will be compared. Not every VM can be compared once it runs at the destination. */
+  /** Whether the two hosts compare memory `after` the VM resumes, before (`strict`), or never. */
   readonly verify: 'after' | 'strict' | 'off';
   /** The disks that are copied with the VM, and so need not be on shared storage. */
   readonly disks?: readonly DiskDescription[];
-  /** The `launch` field of the VM's description, as JSON. */
+  /** The QEMU launch settings that the destination will get, as JSON. */
   readonly launchJson?: string;
   /** Post-copy may be used, so memory goes in the hypervisor's own stream. Default false. */
   readonly allowPostcopy?: boolean;
@@ -209,8 +212,8 @@ export interface OutgoingOptions extends TransferName, StreamSourceOptions {
   /** The parameters that the destination's `prepareIncoming` returned for this migration. */
   readonly endpoint: IncomingEndpoint;
   /**
-   * The `launch` from which the destination VM was built. The source VM must still match it at
-   * switchover.
+   * The QEMU launch settings from which the destination VM was built. The source VM must still
+   * match them at switchover.
    */
   readonly launch?: GuestDescription['launch'];
   /** The disks announced to the destination. Absent means none. */
@@ -239,7 +242,10 @@ export type MemoryPath =
 export interface OutgoingMigration extends Partial<ReturnPathSource>, Partial<PostcopySource> {
   /** How the memory is sent. Absent for kinds of VM whose RAM dwcp always copies itself. */
   readonly memory?: MemoryPath;
-  /** True when the default comparison should run before the switchover, if it fits into the downtime. */
+  /**
+   * True if source and destination memory should by default be compared before the VM resumes
+   * instead of afterwards, provided that this fits into the allowed downtime.
+   */
   readonly comparesBefore?: boolean;
   /**
    * Describes any guest memory that `digests` does not cover. The migration is then not reported as
@@ -248,10 +254,7 @@ export interface OutgoingMigration extends Partial<ReturnPathSource>, Partial<Po
   readonly uncompared?: string | null;
   /** The first round sends all pages, and later rounds the dirtied pages. Completes when all are acknowledged. */
   round(done: Completion<RoundReport>): void;
-  /**
-   * A random key for this migration, with which the destination hashes the pages that it has
-   * already received.
-   */
+  /** A random key with which the destination hashes the pages that it has already received. */
   readonly holdKey?: Uint8Array;
   /**
    * Compares the hashes of the destination's pages (`PAGE_HASH_BYTES` each) before the first round, which then skips
@@ -267,8 +270,8 @@ export interface OutgoingMigration extends Partial<ReturnPathSource>, Partial<Po
   progress(): TransferProgress;
   /**
    * Pauses the VM, confirms that nothing writes to its memory any more, and sends the remaining
-   * dirty pages. For a memory guest it completes when all pages are acknowledged. For QEMU it
-   * completes when they are handed to the destination, whose `loaded` confirms the rest.
+   * dirty pages. For the built-in test VM it completes when all pages are acknowledged. For QEMU it
+   * completes when they are handed to the destination, whose `loaded` call confirms their arrival.
    */
   stopAndCopy(done: Completion<RoundReport>): void;
   /**
@@ -324,7 +327,7 @@ export interface IncomingOptions extends TransferName, StreamDestinationOptions 
   readonly migrationId: string;
   readonly digestKey: DigestKey;
   readonly description: GuestDescription;
-  /** The source's verify mode. When absent, no comparison is possible once the guest runs. */
+  /** When the hosts compare memory. If absent, they cannot compare it after the VM has resumed. */
   readonly verify?: 'after' | 'strict' | 'off';
   readonly onFailure: (error: DwcpError) => void;
   /**
@@ -376,8 +379,7 @@ export interface IncomingGuest {
   /** Resumes the VM. Call it only after the migration's commit entry has been applied. */
   resume(done: Completion<Guest>): void;
   /**
-   * Used instead of `resume` for a VM that was already paused at its source. Absent for kinds that
-   * cannot be paused.
+   * Replaces `resume` for a VM that was paused at its source. Absent if the VM cannot be paused.
    */
   arrivePaused?(done: Completion<Guest>): void;
   /** Called when the node stops: closes the agent's handles, and leaves the VM's process alone. */

@@ -1,4 +1,7 @@
-/** VMs that the cluster can start by name. Under `pbft` an agent starts and stops VMs on its own host only. */
+/**
+ * Defines, starts and stops VMs by name, anywhere in the cluster. If the cluster uses PBFT, an
+ * agent starts and stops VMs on its own host only.
+ */
 import type { Completion, DwcpError } from '../util/errors.ts';
 import type { Guest } from './hypervisor.ts';
 

@@ -46,9 +46,9 @@ struct RdmaCounters {
 constexpr size_t kRdmaTokenBytes = 16;
 using RdmaToken = std::array<uint8_t, kRdmaTokenBytes>;
 
-// One stream's queue pair. Setup reports through Stream::RdmaConnected and RdmaFailed. A started
-// path reports through Stream::OnRdma, on the stream's own loop. The device touches none of our
-// memory once this object is destroyed.
+// The RDMA queue pair of one stream. It reports the result of its setup by calling
+// Stream::RdmaConnected or RdmaFailed. After Start, it reports activity by calling Stream::OnRdma
+// on the stream's I/O thread. The device touches none of our memory once this object is destroyed.
 class RdmaPath {
  public:
   virtual ~RdmaPath() = default;

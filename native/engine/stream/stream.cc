@@ -223,7 +223,8 @@ void Stream::Connected() {
   if (out_bytes_ == out_offset_) Want(kOut, false);
 }
 
-// Only an attached stream releases the lock for I/O. Any thread may close an unattached stream.
+// Runs the I/O `call`, releasing the engine's lock meanwhile only if the stream is attached to a
+// link. An unattached stream must keep the lock, because any thread may close it.
 template <typename Call>
 ssize_t Stream::Transfer(Call call) {
   if (state_ != State::kAttached) return call();
@@ -253,7 +254,8 @@ void Stream::Read() {
       wanted = frame_.body_bytes - body_got_;
     }
     uint8_t next_header[kHeaderBytes];
-    // Read ahead only once attached: bytes after a handshake frame belong to the next state.
+    // Also read the next frame's header, but only once the stream is attached to a link. During the
+    // handshake, the bytes that follow a frame must stay in the socket.
     if (in_body_ && state_ == State::kAttached) parts[count++] = {next_header, kHeaderBytes};
     const ssize_t got = Transfer([&] {
       return by_rdma_ ? static_cast<ssize_t>(rdma_->Read(parts, count)) : readv(fd(), parts, count);

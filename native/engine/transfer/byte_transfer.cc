@@ -18,7 +18,8 @@ namespace {
 
 constexpr size_t kReturnBytesMax = 1 << 20;
 constexpr size_t kReturnPieceBytes = 64 * 1024;
-// Reading the reverse direction pauses while this many bytes are waiting for JavaScript.
+// The local process can send bytes back to the source. Reading them pauses while this many have
+// been read but not yet taken by JavaScript.
 constexpr size_t kReturnUntakenBytesMax = 4 * kReturnPieceBytes;
 
 }  // namespace

@@ -1,4 +1,5 @@
-// A transfer's name. The name and a sequence number identify a chunk.
+// Identifies a transfer of pages or bytes between two hosts. Together with a sequence number, it
+// identifies one chunk of that transfer.
 #pragma once
 #include <cstdint>
 

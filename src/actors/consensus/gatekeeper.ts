@@ -32,8 +32,8 @@ export interface GatekeeperOptions extends Pick<EngineWiring, 'send'> {
   readonly host: string;
   readonly start: OwnStart;
   /**
-   * The introduction (cluster identity and known agent starts) that the previous run stored. It is
-   * needed at startup, because rebuilding it from the log may require a quorum.
+   * The cluster's identity and the voters' latest agent starts, as stored before this agent
+   * restarted. They are needed at startup, when reading them from the log may lack a quorum.
    */
   readonly known: Introduction;
   readonly keep: (known: Introduction) => void;
@@ -43,7 +43,7 @@ export interface GatekeeperOptions extends Pick<EngineWiring, 'send'> {
 }
 
 interface Peer {
-  /** Null if the peer runs an older release, which sends no introduction. */
+  /** What the peer said about its cluster on connecting. Null if it runs an older release. */
   readonly introduction: IntroducedHost | null;
   readonly refusal: DwcpError | null;
 }
@@ -67,8 +67,8 @@ export class Gatekeeper implements LinkGuard, ActorRef<PeerNews> {
   #log: AppliedLog | null = null;
   #known: Introduction;
   /**
-   * The current and former voters. This host tells its peers the latest agent start that it knows
-   * for each of them.
+   * The current and former voters. For each, this host tells its peers about the most recent start
+   * of that voter's agent process that it knows of.
    */
   #watched: readonly string[] = [];
   #era = 0;
@@ -142,7 +142,7 @@ export class Gatekeeper implements LinkGuard, ActorRef<PeerNews> {
     else if (news.type === 'linkDown') this.#linked.delete(news.peer);
     else {
       this.#linked.add(news.peer);
-      // This host may have learned the cluster's identity since the handshake.
+      // Tell the peer again which cluster we are in: we may have learned that since the handshake.
       this.#introduce(news.peer);
     }
     return 'accepted';

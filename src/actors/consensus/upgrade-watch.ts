@@ -44,7 +44,7 @@ export class UpgradeWatch {
       this.#phase = 'done';
       tell({ type: 'upgradeOver' });
       return barOlderReleases(storage, (barred) => {
-        // Retry after the next entry.
+        // If marking the data directory against older releases failed, retry after the next entry.
         if (!barred.ok) this.#phase = 'waiting';
       });
     }

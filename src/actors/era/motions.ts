@@ -1,6 +1,6 @@
 /**
- * A motion proposes the engine and voters of the next era. This file builds one from an operator's
- * change, checks it, and formats it as a command.
+ * A "motion" is a proposal to change the cluster's consensus engine or voters. This file builds one
+ * from an operator's request, checks it, and formats it as a `dwcp group` command.
  */
 import type { GroupChange } from '../../ports/group/group.ts';
 import { PBFT_HOSTS_MAX } from '../../protocols/consensus/hand-over.ts';

@@ -25,7 +25,7 @@ interface WaitingCommit {
 }
 
 export class VerifyingOwnership implements Ownership {
-  /** The other hosts' reputations, kept up to date by the actor in `steward.ts`. */
+  /** The hosts that are suspected or convicted of misbehaviour. Updated by `steward.ts`. */
   reputes: readonly HostRepute[] = [];
   readonly runAttestations: RunAttestations | undefined;
   readonly #self: string;
@@ -47,7 +47,7 @@ export class VerifyingOwnership implements Ownership {
     this.#self = self;
     this.#inner = inner;
     this.#log = log;
-    // This also fires for every VM when a new era begins.
+    // When the consensus engine changes, this listener is called for every VM as well.
     inner.onChange((_, now) => now !== null && this.#testify(now));
     log.entryListeners.push(() => this.#releaseCommits());
   }

@@ -1,7 +1,7 @@
 /**
- * Filters `linkUp` events on their way to this host's replica or follower, passing only peers that
- * may supply the log. A follower tries every peer that it knows, and would waste seconds on each
- * one that does not serve it.
+ * Hides new connections (`linkUp` events) from the actor that receives this host's copy of the
+ * replicated log, unless the peer may supply that log. The actor asks every peer that it knows of,
+ * and would waste seconds on each that does not supply it.
  */
 import type { ActorRef, TellResult } from '../host/system.ts';
 import type { PeerNews } from '../router.ts';

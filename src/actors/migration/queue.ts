@@ -182,8 +182,8 @@ export class MigrationQueue {
   }
 
   /**
-   * Cancels a queued migration. Returns false if it is unknown, or has a session that must cancel
-   * it instead.
+   * Cancels a queued migration. Returns false if the migration is unknown, or is already running
+   * and so must be cancelled through its own actor.
    */
   cancel(migrationId: string, context: NodeContext): boolean {
     const move = this.#moves.get(migrationId);
@@ -251,8 +251,8 @@ export class MigrationQueue {
   }
 
   /**
-   * Why the migration cannot begin now. One that was queued also keeps waiting while the cluster
-   * has no leader.
+   * Why the migration cannot begin now, or null. For a migration that has had to wait in the queue,
+   * a cluster without a leader also counts as a reason.
    */
   #refusal({ command, isShown }: QueuedMigration): DwcpError | null {
     const { guestName, options } = command;

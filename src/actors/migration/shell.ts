@@ -21,8 +21,8 @@ import { encodeRecordValue } from './records.ts';
 import { decodeMessage, encodeMessage } from './wire.ts';
 
 /**
- * Messages from the node to a session. None is lost, because the mailbox holds far more than can be
- * in flight.
+ * Messages from the node to the actor that runs one migration. None is lost, because the mailbox
+ * holds far more than can be in flight.
  */
 export type SessionCommand =
   | { readonly type: 'news'; readonly news: LinkNews }
@@ -44,14 +44,12 @@ export interface SessionLink {
   readonly bulk: BulkLink;
 }
 
-/**
- * The status that a session publishes. The node adds the link's bandwidth limit and `isWaiting`.
- */
+/** The status that a migration's actor publishes. The node adds the two omitted fields. */
 export type SessionStatus = Omit<MigrationStatus, 'maxBandwidth' | 'isWaiting'>;
 
 export type SessionLog = (what: string, reason: string) => void;
 
-/** A session's dependencies, besides its guest. */
+/** What the actor that runs one migration depends on, besides the VM itself. */
 export interface SessionParts {
   readonly storage: Storage;
   readonly ownership: Ownership;

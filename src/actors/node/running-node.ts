@@ -188,7 +188,7 @@ export class RunningNode implements DwcpNode {
       commands.migrate(guestName, options, answer, ids);
     });
     const done = cancelled(moved, { signal, timeoutMs }, cancel);
-    // A refused migration has no session to complete `progress$`, so complete it here, or
+    // A refused migration never starts, so nothing else would complete `progress$`, and its
     // subscribers would hang.
     done.catch(() => view.complete(migrationId));
     return { id: migrationId, progress$, done, cancel };

@@ -36,7 +36,7 @@ interface Proposal {
   readonly command: Uint8Array;
   readonly deadlineUs: number | null;
   readonly done: Completion<Uint8Array>;
-  /** The bytes for the log, once the proposal has a sequence. */
+  /** The encoded log entry. It is set when the proposal gets its sequence number. */
   data: Uint8Array;
   sentUs: number | null;
   /** A snapshot was installed while the command was in flight, so it may have run unobserved. */
@@ -67,7 +67,7 @@ export class ReplicaProposals {
 
   constructor(limits: ProposalLimits, messageBytes: number, nonce: () => Uint8Array) {
     this.#limits = limits;
-    // Each command is one log entry. Leave room for the core's per-entry overhead.
+    // Each command is one log entry. Leave room for the bytes that Raft adds to each entry.
     this.#commandBytesMax = messageBytes - SESSION_OVERHEAD_BYTES - 64;
     this.#nonce = nonce;
   }

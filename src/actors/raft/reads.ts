@@ -1,4 +1,7 @@
-/** Reads that wait for the core's answer. A refused read is retried until its deadline. */
+/**
+ * Tracks read requests until the Raft state machine answers them. A refused read is retried until
+ * its deadline.
+ */
 import type { Input, ReadGuarantee } from '../../protocols/raft/types.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
 import type { ReadPoint } from '../consensus/messages.ts';
@@ -13,7 +16,7 @@ type ReadInput = Extract<Input, { readonly type: 'read' }>;
 
 export class ReplicaReads {
   readonly #waitingMax: number;
-  /** The key is the request id that the core knows. */
+  /** The pending reads, by the request id under which they were passed to Raft. */
   readonly #asked = new Map<number, WaitingRead>();
   #refused: WaitingRead[] = [];
   #requestId = 0;
@@ -27,8 +30,8 @@ export class ReplicaReads {
   }
 
   /**
-   * Returns the input for the core, or null after failing `done` because too many reads are
-   * waiting.
+   * Returns the input to pass to Raft. If too many reads are waiting, fails `done` and returns
+   * null.
    */
   add(
     guarantee: ReadGuarantee,

@@ -71,7 +71,7 @@ const rollout = z
     moves: z.array(move).max(2 * MOVES_MAX),
   })
   .refine((each) => each.cuts.length === each.terms.steps.length)
-  // An unfinished roll-out must have a next step.
+  // `step` must be a valid index, and must not be the last one while the roll-out is unfinished.
   .refine((each) => each.step + Number(isOpen(each)) < each.cuts.length);
 
 export const ROLLOUTS: DocumentKind<Rollout> = {

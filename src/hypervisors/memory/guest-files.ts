@@ -22,7 +22,7 @@ export interface GuestFile {
   readonly name: string;
   readonly pid: number;
   readonly startTicks: number;
-  /** Null until the guest first answered. */
+  /** What the guest process reported about itself. Null until its first reply. */
   readonly process: GuestProcess | null;
   /**
    * True once an agent has managed this guest as a VM. The clean-up of orphaned processes then
@@ -71,7 +71,7 @@ export function removeGuestFiles(socketPath: string): void {
     try {
       unlinkSync(path);
     } catch {
-      // The file is already gone.
+      // The file was already removed, which is fine.
     }
   }
 }
@@ -101,8 +101,8 @@ export function listUnfiledGuests(dataDir: string): readonly FoundGuest[] {
   return allPids().flatMap((pid) => {
     const args = commandLine(pid);
     const socketPath = args[args.lastIndexOf('--socket') + 1] ?? '';
-    // For another agent's guest the same path may name another directory, so check that the socket
-    // exists here.
+    // The process may belong to another agent, for which the same path names a different directory.
+    // So also check that the socket exists in ours.
     const isOurs = dirname(socketPath) === directory && existsSync(socketPath);
     if (!isOurs || readGuestFile(socketPath) !== null) return [];
     const startTicks = readStartTicks(pid);

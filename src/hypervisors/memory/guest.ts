@@ -1,4 +1,7 @@
-/** A running memory guest: a process that outlives its agent, with its own memory and tracking. */
+/**
+ * A running "memory guest", dwcp's built-in test VM: a process that runs a workload in its own
+ * memory, and that survives a restart of the agent.
+ */
 import type {
   Guest,
   GuestDescription,
@@ -70,7 +73,7 @@ export class MemoryGuest implements Guest {
     this.#process.command('pause', done);
   }
 
-  /** Always succeeds: nothing ties a memory guest to its host. */
+  /** Always succeeds, because this built-in test VM has nothing that ties it to its host. */
   preflight(_options: PreflightOptions, done: Completion<void>): void {
     this.#answer(done, undefined);
   }
@@ -82,7 +85,7 @@ export class MemoryGuest implements Guest {
   unfence(done: Completion<void>): void {
     const answered: Completion<unknown> = (outcome) => {
       if (outcome.ok) return done(succeeded(undefined));
-      // Answers come in order, so the answer to any later question proves the resume.
+      // The guest answers commands in order, so a reply to `isRunning` shows that it has resumed.
       if (outcome.error.code === 'ERR_DWCP_TIMEOUT') return this.#process.isRunning(answered);
       done(outcome);
     };

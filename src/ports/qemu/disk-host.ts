@@ -71,7 +71,7 @@ export type WantedBlocks =
 
 /** Reads one disk at the source and sends its blocks. Only one request may run at a time. */
 export interface DiskReader extends Closable {
-  /** The number of pages sent by all calls of `read` together. */
+  /** The total number of disk pages that this reader has sent. */
   readonly sentPages: number;
   /** The bytes that the current read has scanned. 0 between reads. */
   readonly seenBytes: number;
@@ -124,6 +124,9 @@ export interface DiskWriter {
    * block is durable. Idempotent.
    */
   close(done: Completion<void>): void;
-  /** Digests of the image at `close`, before any write of the guest. Reading the last page frees all digests. */
+  /**
+   * Returns digests of the image as it was at `close`, before the guest could write to it. The
+   * stored digests are freed once those of the last page have been requested.
+   */
   digests(firstPage: number, pageCount: number, done: Completion<Uint8Array>): void;
 }

@@ -1,17 +1,18 @@
 /**
- * Finds the mode that fits the measurements. The medians of a window choose the mode, and the share
- * of samples that agree is the confidence. Without enough evidence the current mode stays.
+ * Chooses a link's mode (`datacenter`, `hybrid` or `internet`) from the medians of its recent
+ * measurements. The confidence is the fraction of those measurements that suggest the same mode.
+ * Without enough evidence the current mode stays.
  */
 import type { LinkMode } from '../../ports/link-mode.ts';
 import { assert } from '../../util/assert.ts';
 import type { Bounds, PathSample } from './mode-path.ts';
 
 export interface ModeThresholds {
-  /** A round-trip time below this, on a high-bandwidth path, means `datacenter`. */
+  /** A fast link with a round-trip time below this is classified as a `datacenter` link. */
   readonly nearUs: number;
-  /** A round-trip time above this means `internet`. */
+  /** A link with a round-trip time above this is classified as an `internet` link. */
   readonly farUs: number;
-  /** A rate below this means `internet`. */
+  /** A link with less bandwidth than this is classified as an `internet` link. */
   readonly wideBytesPerSec: number;
   /** To leave the current mode, a threshold must be exceeded by this fraction. */
   readonly hysteresis: number;
@@ -29,7 +30,7 @@ export const MODE_THRESHOLDS: ModeThresholds = {
   samples: 10,
 };
 
-/** The medians of a path's samples over the window. */
+/** The medians of a link's recent measurements. */
 export interface PathEstimate {
   readonly rttUs: Bounds;
   readonly bytesPerSec: Bounds;

@@ -10,7 +10,7 @@ import { dwcp } from '#wire';
 import { DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import { equalBytes } from './handshake.ts';
 
-/** HMAC-SHA-256. It is injected, because pure cores may not import `node:crypto`. */
+/** HMAC-SHA-256. It is passed in, because protocol state machines may not import `node:crypto`. */
 export type Hmac = (key: Uint8Array, data: Uint8Array) => Uint8Array;
 
 /** The key that both ends derive from the control channel. The key is never sent. */

@@ -390,8 +390,8 @@ export class Membership {
   }
 
   /**
-   * A full table may come from a host that was partitioned, so its `dead` entries are downgraded to
-   * `suspect` until the member has had time to refute.
+   * Treats a peer's claim that a member is `dead` as only `suspect`, until the member has had time
+   * to refute it. Used for a peer's full member table, since that peer may have been partitioned.
    */
   #doubtful(statement: Statement): Statement {
     const { member, health } = statement;
@@ -457,7 +457,8 @@ export class Membership {
   }
 
   #tell(statement: Statement, heardFrom: string | null): void {
-    // Forward only a signature that this host has verified.
+    // Attach the member's signature from our own table, which we have verified, and not the one
+    // that came with the statement.
     const { proof } = this.#members.get(statement.member);
     this.#gossip.add({ ...statement, proof }, heardFrom);
     if (this.#isTelling || this.#gossip.isEmpty) return;

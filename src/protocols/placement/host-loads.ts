@@ -73,8 +73,7 @@ export class HostLoads {
       const at = this.#at(host, resource);
       const amount = by * (needs[resource] as number);
       this.#load[at] = (this.#load[at] as number) + amount;
-      // A transient resource stays reserved on the VM's original host until all migrations are
-      // over.
+      // Some resources (memory) stay reserved on the VM's original host until all migrations end.
       if (first === host && this.#isTransient(resource)) continue;
       this.#overfull -= this.#isOver(host, resource);
       this.#held[at] = (this.#held[at] as number) + amount;

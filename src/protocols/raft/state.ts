@@ -51,7 +51,9 @@ export interface PartialSnapshot {
   readonly snapshot: Snapshot;
   readonly term: Term;
   issuedBytes: number;
-  /** `verifying` once complete; `installing` once the write that installs it is issued. */
+  /**
+   * `verifying` once all bytes have arrived; `installing` once the final disk write is requested.
+   */
   phase: 'receiving' | 'verifying' | 'installing';
 }
 
@@ -71,7 +73,7 @@ export class ReplicaState {
   isStarted = false;
   halted: string | null = null;
 
-  // the term
+  // The current term and its election.
   term: Term;
   vote: ReplicaId | null;
   role: Role = 'follower';
@@ -87,13 +89,13 @@ export class ReplicaState {
   /** The furthest position that the log may have reached before its end was damaged. */
   lostEnd: LogPosition | null;
 
-  // the log
+  // The log and its pending disk writes.
   readonly log: RaftLog;
   readonly configurations: ConfigurationHistory;
   commit: LogIndex;
   readonly disk: DiskQueue = new DiskQueue();
 
-  // the state machine
+  // How far the state machine has applied the log.
   applied: LogIndex;
   /**
    * The last index passed to the state machine. `applying` lists the batches that are not applied
@@ -103,22 +105,25 @@ export class ReplicaState {
   readonly applying: { index: LogIndex; bytes: number }[] = [];
   applyingBytes = 0;
 
-  // snapshots
+  // The latest snapshot, and those being read, taken or received.
   snapshot: Snapshot;
   /** Older snapshots that a transfer or the state machine is still reading. */
   readonly pinned: Snapshot[] = [];
   takingSnapshotAt: LogIndex | null = null;
   partial: PartialSnapshot | null;
 
-  // following
-  /** The last acknowledgement sent, so that it is not repeated within a round. */
+  // State that only a follower uses.
+  /**
+   * The last acknowledgement sent to the leader, kept so as not to repeat it in one heartbeat
+   * round.
+   */
   acknowledged: { term: Term; round: number; matchIndex: LogIndex } = {
     term: 0,
     round: 0,
     matchIndex: 0,
   };
 
-  // time
+  // Election timing.
   /**
    * When this replica last heard from a leader, or restarted. It refuses to vote for other
    * candidates for one election timeout after this.
@@ -128,7 +133,7 @@ export class ReplicaState {
   electionDeadlineUs = 0;
   #electionTimerAtUs: number | null = null;
 
-  // leading
+  // State that only a leader uses.
   readonly peers: Map<ReplicaId, Progress> = new Map();
   uncommittedBytes = 0;
   transfer: Transfer | null = null;

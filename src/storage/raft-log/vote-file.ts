@@ -8,7 +8,7 @@ import type { ReplicaId, Term } from '../../protocols/raft/types.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { MAGIC_STATE, readFileHeader, writeFileHeader } from './formats/file-header.ts';
 
-/** Each copy has a disk block of its own, which is written as a whole. */
+/** The vote file holds two copies of the term and vote, each in a disk block of its own. */
 const COPY_BYTES = 4096;
 export const VOTE_FILE_BYTES: number = 2 * COPY_BYTES;
 

@@ -1,5 +1,6 @@
 /**
- * The actor for bulk state transfers. Performs the core's effects on the store and on the links.
+ * The actor that transfers large named blobs between hosts. It performs the file and network
+ * operations that the transfer's state machine requests.
  */
 import type {
   ChunkTransfer,

@@ -49,7 +49,8 @@ function probe(
 ): Promise<Record<string, readonly string[]>> {
   const args = [...qemu.args, '-machine', 'none', '-accel', accelerator, '-nodefaults'];
   const options = { env: { ...process.env, ...qemu.env }, timeout: PROBE_WITHIN_MS };
-  // Without `migratable` the answer lacks features that a guest may still be given by name, such as `invtsc`.
+  // Pass `migratable: false`, or QEMU omits features that a guest can still be given by name, such
+  // as `invtsc`.
   const queries = models.map((name) => ({
     execute: 'query-cpu-model-expansion',
     arguments: { type: 'static', model: { name, props: { migratable: false } } },

@@ -1,6 +1,6 @@
 /**
- * The destination side of the direct path: pages are written into the shared RAM of a QEMU that is
- * still waiting for its device state.
+ * The destination side of a migration in which dwcp copies the RAM itself (the "direct path"). It
+ * writes the pages into the shared RAM of a QEMU that is still waiting for its device state.
  */
 import type { IncomingOptions } from '../../../ports/hypervisor.ts';
 import { type DigestKey, PAGE_DIGEST_BYTES, type PageSet } from '../../../ports/memory.ts';

@@ -32,7 +32,7 @@ export interface OwnRamUse {
 }
 
 export class OwnRam {
-  /** The arguments for this process only. Other hosts receive the original arguments. */
+  /** QEMU's arguments, rewritten to use this RAM. Other hosts are sent the original arguments. */
   readonly args: readonly string[];
   /** True if the previous QEMU's RAM was reused, including the pages already received. */
   readonly isTakenOver: boolean;
@@ -78,7 +78,7 @@ function takeOver(former: ProcessIdentity, files: readonly RamPart[]): NativeReg
         closeSync(fd);
       }
     }
-    // Check afterwards, because the PID may have been reused by another process.
+    // Check only after opening the files that the PID still belongs to the previous QEMU.
     if (isAlive(former)) return regions;
   } catch {
     // Fall back to fresh RAM, which only means sending all memory again.

@@ -20,7 +20,7 @@ export interface SourceDrives {
   readonly process: Pick<QemuProcess, 'execute'>;
   readonly files: ImageFiles;
   readonly drives: readonly DriveDefinition[];
-  /** The files that were declared shared for the VM. */
+  /** The disk files that the operator declared to be on storage that all hosts share. */
   readonly declared: ReadonlySet<string>;
 }
 

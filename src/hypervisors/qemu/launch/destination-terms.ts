@@ -14,7 +14,7 @@ import { plainTaps } from './tap-links.ts';
 
 export interface DestinationTerms {
   readonly args: readonly string[];
-  /** The source asks for the direct path. */
+  /** The source asks that dwcp copy the RAM itself, outside QEMU's migration stream. */
   readonly isDirectOffered: boolean;
   /** The directory against which relative paths resolve. */
   readonly folder: string;

@@ -7,7 +7,7 @@ import type { CommandOption } from '../command-line.ts';
 import { nodeSettings } from './block-nodes.ts';
 import { driveSettings } from './drive-names.ts';
 
-/** QEMU's option for this on a file or device node. The default is on. */
+/** The QEMU block node option that drops the host's page cache after a migration. On by default. */
 export const DROP_CACHE = 'drop-cache';
 
 export function droppingCache(option: CommandOption): CommandOption {

@@ -74,8 +74,8 @@ export class DestinationQemu {
       refuseOtherCpu(name, terms.cpu, cpu);
       return guest;
     }
-    // Only a running QEMU shows which CPU its arguments yield here, so QEMU is restarted if
-    // features must be hidden.
+    // Only a running QEMU shows which CPU features the guest would get on this host. If some must
+    // be hidden to match the source, restart QEMU with arguments that hide them.
     this.#masks = maskingArguments(terms.args, terms.cpu, cpu);
     if (this.#masks.length === 0) return guest;
     guest.detach();

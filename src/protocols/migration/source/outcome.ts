@@ -1,12 +1,15 @@
 /**
- * Determines the outcome after `fenced` was sent. Commit and abort race in the log, and the first
- * entry wins. The source accepts two proofs of the outcome:
+ * Determines whether a migration committed or aborted, after the source has told the destination
+ * that the VM is frozen. The destination's commit and the source's abort race in the replicated
+ * log, and the first entry wins. The source accepts two proofs of the outcome:
  *
- * - The result of its own abort command, which follows its prepare in the log.
- * - An applied state that names this migration, if this same process proposed the prepare.
+ * - The result of its own abort command, which the log orders after the migration's first entry
+ *   (`prepare`).
+ * - An applied ownership record that names this migration, unless the agent has restarted since it
+ *   proposed `prepare`.
  *
- * Any other applied state may be stale, because a restarted host replays the whole log. Such a
- * state only makes the source propose the abort.
+ * Any other applied record may be stale, because a restarted host replays the whole log. Such a
+ * record only makes the source propose the abort.
  */
 import { DwcpError, type Outcome } from '../../../util/errors.ts';
 import type { VmHistory } from '../../ownership/history/types.ts';
@@ -75,8 +78,8 @@ export function abortApplied(state: SourceState, outcome: Outcome<OwnershipAnswe
   if (isShort(state)) return lost(state, vm);
   const { epoch } = state.options.terms;
   if (vm.by.type === 'claimed' && vm.epoch >= epoch) {
-    // An operator gave the VM back to this host with `dwcp vm claim`. The frozen copy is current
-    // only if the claim directly followed the commit and the VM never resumed on the destination.
+    // An operator gave the VM back to this host with `dwcp vm claim`. The VM frozen here is still
+    // current only if the claim directly followed the commit and the destination never resumed it.
     if (state.peerResumed || vm.epoch > epoch + 1) return outdated(state);
     return claimed(state, vm.by.operator);
   }
@@ -110,7 +113,7 @@ function committed(state: SourceState): void {
 
 /**
  * Handles the destination's message that the VM runs there. A message does not prove ownership, so
- * the frozen copy is destroyed only once this host has also seen the commit in the replicated log.
+ * the source destroys its own frozen VM only once it has also seen the commit in the log.
  */
 export function resumed(state: SourceState, isWhole: boolean): void {
   takeResumed(state, isWhole);
@@ -139,8 +142,8 @@ function takeResumed(state: SourceState, isWhole: boolean): void {
   if (state.phase !== 'committed' && state.phase !== 'unconfirmed') return;
   state.cancelTimer('outcome');
   state.failure = null;
-  // Verify only if the outgoing migration is still open. After an agent restart it is not, and
-  // nothing can read the frozen VM's memory.
+  // Compare the two hosts' memory only if the hypervisor's outgoing migration is still open. After
+  // an agent restart it is not, and nothing can read the frozen VM's memory.
   if (isComparedAfterwards({ ...state.options.terms, verify: state.verify }) && state.isOpen)
     return startVerification(state);
   destroySource(state);
@@ -160,8 +163,8 @@ export function outcomeTimedOut(state: SourceState): void {
 }
 
 /**
- * Handles an operator's `dwcp vm claim` that gave the VM back to this host. Resumes the frozen
- * copy, unless the VM may have run on the destination and written to its disks.
+ * Handles an operator's `dwcp vm claim` that gave the VM back to this host. Resumes the VM that is
+ * frozen here, unless it may have run on the destination and written to its disks.
  */
 export function claimed(state: SourceState, operator: string): void {
   if (!isAwaited(state)) return;
@@ -201,8 +204,8 @@ function unfence(state: SourceState): void {
 }
 
 /**
- * Destroys the frozen copy, which must never run again: the VM has since migrated further, been
- * stopped, or been given to another host by an operator.
+ * Destroys the VM that is frozen on this host, which must never run again: the VM has since
+ * migrated further, been stopped, or been given to another host by an operator.
  */
 function lost(state: SourceState, vm: VmOwnership | null): void {
   const { guestName, epoch } = state.options.terms;
@@ -228,14 +231,14 @@ function lost(state: SourceState, vm: VmOwnership | null): void {
     });
   }
   state.cancelTimer('outcome');
-  // Destroying the source VM does not wait for the post-copy operation.
+  // Stop waiting for the pending post-copy call, so that the source VM is destroyed at once.
   if (state.busy === 'postcopy') state.busy = null;
   destroySource(state);
 }
 
 /**
- * Destroys the frozen copy although an operator gave the VM back to this host: the VM has run
- * elsewhere since the freeze, so the copy is stale.
+ * Destroys the source's frozen VM although an operator gave ownership back to this host. The VM has
+ * run elsewhere since it was frozen here, so the state here is stale.
  */
 function outdated(state: SourceState): void {
   const what = `the frozen copy of "${state.options.terms.guestName}" is destroyed: the VM has run elsewhere since`;

@@ -26,7 +26,8 @@ export function imagesAfter(
       history.images.find((known) => isSameDisk(known, open));
     if (before !== undefined) unmatched.delete(before);
     const current = followed(before, open, open.isShared ? null : host);
-    // A file that keeps its name on another host is a copy only if the migration copied disks.
+    // A disk with an unchanged file name on another host counts as a new copy only if the migration
+    // copied disks, which `unreportedOn` records.
     const isCopy =
       history.unreportedOn !== null && current.host !== null && current.host !== before?.host;
     const hasMoved = isSameRun && before !== undefined && (before.file !== open.file || isCopy);

@@ -19,7 +19,9 @@ export type PlanInput =
 
 export type MoveReport =
   | { readonly type: 'moving' }
-  /** `problem`: the VM runs on its destination, but verification found differing pages. */
+  /**
+   * `problem` is set if the VM runs on its destination, but its memory differed from the source's.
+   */
   | { readonly type: 'moved'; readonly problem?: PlacementProblem }
   /** The source has reached its limit on concurrent migrations: repeat the order later. */
   | { readonly type: 'busy' }
@@ -166,7 +168,7 @@ export class PlanRun {
     const isStuck = this.#nowUs - (this.#activeUs ?? 0) >= SETTLE_US;
     if (!isStuck && !this.#isLost(to)) return false;
     const message = `"${vm}" can no longer migrate to "${to}": ${refusal}`;
-    // Only an evacuation accepts any destination; other goals chose this one deliberately.
+    // Only an evacuation may switch to another destination. Other plans chose `to` on purpose.
     const instead = this.#plan.goal.type === 'evacuate' ? check.alternative(vm) : undefined;
     if (instead !== undefined) {
       this.#activeUs = this.#nowUs;

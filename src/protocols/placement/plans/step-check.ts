@@ -44,8 +44,7 @@ export class StepCheck {
     const targets = new Map<number, number>();
     for (const move of this.#plan.moves.filter(isOpen)) {
       const [member, target] = [judge.vm(move.vm), judge.host(move.to)];
-      // If a migration's destination is gone, assume that its VM will go to the same host as this
-      // one.
+      // If another planned migration's destination is gone, assume that its VM will go to `to`.
       if (member !== undefined) targets.set(member, target ?? host);
     }
     return judge.refusals(index, host, targets.set(index, host))[0]?.reason ?? null;
@@ -57,8 +56,8 @@ export function isOpen({ state }: PlannedMove): boolean {
 }
 
 /**
- * The cluster as it will be after these migrations. A VM that is already on a third host stays
- * there.
+ * The cluster as it will be after the migrations in `ways`. A VM that is on neither the source nor
+ * the destination of its migration stays where it is.
  */
 function after(
   ways: readonly (Way & { readonly memoryBytes: number })[],

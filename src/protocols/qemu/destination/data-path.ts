@@ -1,10 +1,10 @@
 /** The destination's choice of how a VM's memory arrives. */
 
-/** What the source asks for. */
+/** The source's wishes for how the VM's RAM is transferred. */
 export interface DataPathOptions {
   readonly isDirectOffered: boolean;
   readonly mayPostcopy: boolean;
-  /** False if the source runs an older release. */
+  /** Whether the source sent a key for page digests. Older releases send none. */
   readonly hasDigestKey: boolean;
 }
 

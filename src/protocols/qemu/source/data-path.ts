@@ -5,23 +5,25 @@ import { stagingBytes } from '../staging.ts';
 
 export interface DataPathFacts {
   readonly copiesDisks: boolean;
-  /** Why this QEMU cannot use the direct path, with the remedy if there is one. Null if it can. */
+  /**
+   * Why dwcp cannot copy this QEMU's RAM directly, with the remedy if there is one. Null if it can.
+   */
   readonly obstacle: string | null;
   /**
-   * Reads the feature flag `direct-memory`. It is called only when nothing else rules out the
-   * direct path.
+   * Reads the feature flag `direct-memory`, which lets dwcp copy the RAM itself, outside QEMU's
+   * migration stream. It is called only when nothing else rules that out.
    */
   readonly isFlagOn: () => boolean;
   readonly mayThrottle: boolean;
   readonly mayPostcopy: boolean;
-  /** Null until the destination has prepared. */
+  /** What is known once the destination is ready to receive the VM. Null before that. */
   readonly prepared: PreparedFacts | null;
 }
 
 export interface PreparedFacts {
   /**
-   * How the destination is prepared to receive the RAM. It offers the direct path only if the
-   * source asked for it.
+   * How the destination is prepared to receive the RAM. It offers direct writes into its QEMU's RAM
+   * only if the source asked for that.
    */
   readonly offer: QemuEndpoint['memory'];
   readonly memoryBytes: number;
@@ -31,7 +33,7 @@ export interface PreparedFacts {
   readonly comparesAfter: boolean;
   /** This host has enough free memory for a second copy of the VM's RAM. */
   readonly hasRoom: boolean;
-  /** See {@link awaitsSwitchover}. */
+  /** QEMU lets dwcp decide when the VM pauses for switchover. See {@link awaitsSwitchover}. */
   readonly awaitsSwitchover: boolean;
 }
 
