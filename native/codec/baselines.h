@@ -30,15 +30,16 @@ class Baselines final : public PageKeeper {
   // base's digest to `base`. Returns the delta's length, or -1 for no delta. Thread-safe.
   int Advance(uint64_t page, uint64_t seq, uint64_t acked_seq, const uint8_t* bytes,
               PageDigest digest, uint8_t* out, PageDigest* base);
-  // Returns another acknowledged page with exactly these bytes, or page_count() if none is known.
-  // Call after Advance. Thread-safe.
+  // Returns another page with exactly these bytes that the peer has acknowledged, or page_count()
+  // if none is known. Call after Advance. Thread-safe.
   uint64_t FindDuplicate(uint64_t page, uint64_t acked_seq, const uint8_t* bytes,
                          PageDigest digest);
   // Forgets the last sent version of a page, so that no delta is based on it. Call this after the
   // peer refused the page, or after it was sent as a zero page.
   void Forget(uint64_t page);
   void Change(uint64_t page, size_t offset, const uint8_t* bytes, size_t count) override;
-  // The keyed digester by which the receiver checks deltas and copies.
+  // The keyed hash with which the receiver checks a page that it rebuilt from a delta or copied
+  // from another page.
   const PageDigester& digester() const { return digester_; }
   uint64_t page_count() const { return slot_of_.size(); }
   uint64_t bytes() const { return used_.load(std::memory_order_relaxed) * uint64_t{kPageBytes}; }
@@ -81,7 +82,8 @@ class Baselines final : public PageKeeper {
   std::array<Stripe, kStripes> stripes_;
   PageTable<uint32_t> slot_of_;  // for each page: its index in `slots_` plus 1, kNever or kSent
   std::vector<Slot> slots_;
-  // A lossy table from digest to the first page seen with that digest.
+  // Maps a page digest to the first page seen with that digest, to find duplicate pages. Entries
+  // may be lost.
   std::unique_ptr<std::atomic<uint32_t>[]> duplicates_;
   int duplicate_shift_ = 63;
   std::shared_ptr<Region> arena_;  // holds the copies; memory is allocated as it fills

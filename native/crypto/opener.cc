@@ -39,7 +39,8 @@ bool Opener::Prepare(Context* context, uint32_t generation) {
   return true;
 }
 
-// Only an authentic frame advances the keys, so a forged generation has no effect.
+// Called after a frame was authenticated. If it used the newest key, derives the next key. A forged
+// frame never gets here, so it cannot advance the keys.
 void Opener::Opened(uint32_t generation) {
   std::lock_guard<std::mutex> lock(keys_mutex_);
   if (generation != newest_) return;

@@ -5,7 +5,8 @@
 namespace dwcp {
 namespace {
 
-// Stop waiting for a summary after this much silence, which is longer than any round trip.
+// When a transfer opens, the receiver lists the pages in its cache. The sender stops waiting for
+// that list after this much silence, which is longer than any round trip.
 constexpr uint64_t kQuietUs = 1000000;
 constexpr uint64_t kAwaitedUsMax = 10000000;
 constexpr size_t kTellingMax = 64;
@@ -44,8 +45,8 @@ bool ContentExchange::OnPiece(const FrameHeader& header, const uint8_t* body, ui
     hearing = &heard_.emplace_back();
     hearing->name = name;
   }
-  // This piece begins a new cache summary, so discard the previous one. The peer sends a new
-  // summary if it reopens a transfer with the same name.
+  // This piece begins a new list of the pages in the peer's cache, so discard the previous list.
+  // The peer sends a new one if it reopens a transfer with the same name.
   if (hearing->got.size() != header.raw_bytes || hearing->missing == 0) {
     *hearing = Hearing{};
     hearing->name = name;

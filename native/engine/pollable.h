@@ -1,5 +1,6 @@
-// An entry of a loop's epoll set: a descriptor, an interest and a handler. Only the owning loop
-// handles the events. Any thread that holds the engine's lock may change the interest.
+// An entry of an I/O loop's epoll set: a descriptor, the events to wait for, and a handler. Only
+// the owning loop runs the handler. Any thread that holds the engine's lock may change which events
+// are awaited.
 #pragma once
 #include <cstdint>
 

@@ -107,7 +107,7 @@ std::vector<uint8_t> DamagedFrame(Random& random, dwcp::TransferName name, uint6
   header.epoch = name.epoch;
   header.seq = 1 + random() % 2000;
   if (random() % 6 == 0) {
-    // A cache summary: noise, or a well-formed but false list.
+    // A list of cached pages: either random bytes, or well-formed but false.
     header.type = FrameType::kContent;
     header.raw_bytes = static_cast<uint32_t>(random() % 4);
     header.seq = random() % 3;

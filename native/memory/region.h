@@ -42,14 +42,15 @@ class Region {
   static std::shared_ptr<Region> Scratch(uint64_t size_bytes);
   // Maps `size_bytes` of `fd` from `offset_bytes`, shared and writable; duplicates `fd`.
   static std::shared_ptr<Region> Map(int fd, uint64_t size_bytes, uint64_t offset_bytes);
-  // Join maps whole files one after the other. The joined region has no descriptor.
+  // One of the files that `Join` maps, whole and one after the other, into a single region. A
+  // joined region has no file descriptor.
   struct Part {
     int fd;
     uint64_t size_bytes;
   };
   static std::shared_ptr<Region> Join(const std::vector<Part>& parts, bool coarse);
 
-  // An unmapped region whose pages live in `file`.
+  // Creates a region that is not mapped into memory. Its pages are read and written through `file`.
   static std::shared_ptr<Region> Of(std::unique_ptr<PageFile> file, uint64_t size_bytes);
 
   Region(const Region&) = delete;

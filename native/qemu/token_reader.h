@@ -16,9 +16,10 @@ class TokenReader {
   virtual ~TokenReader() = default;
 
   void Feed(const uint8_t* bytes, size_t count);
-  // The connection ended. The kept bytes of an unfinished token are passed on unchanged.
+  // Call when the connection has ended. The buffered bytes of an unfinished token are passed on
+  // unchanged.
   void Finish();
-  // All further bytes of the connection are passed on unread.
+  // True once parsing was given up, so that all further bytes are passed on unparsed.
   bool opaque() const { return opaque_; }
 
  protected:

@@ -11,7 +11,8 @@ namespace dwcp {
 // The writing side.
 class RingWriter {
  public:
-  // The receives reserved for credits, which data never uses.
+  // The number of the peer's posted receive requests that are reserved for flow-control credits.
+  // Data never uses them.
   static constexpr uint64_t kReserved = 8;
 
   void Open(const RingGrant& peer) {
@@ -33,7 +34,7 @@ class RingWriter {
     messages_++;
   }
   void Credited() { messages_++; }
-  // Takes the peer's credit. Returns false for an impossible credit.
+  // Applies a flow-control credit from the peer. Returns false if its values are impossible.
   bool Hear(const RingCredit& credit) {
     if (credit.magic != RingCredit::kMagic) return false;
     if (credit.taken_bytes < taken_ || credit.taken_bytes > written_) return false;
@@ -73,7 +74,8 @@ class RingReader {
   uint64_t offset() const { return taken_ % ring_bytes_; }
   void Took(uint64_t bytes) { taken_ += bytes; }
   void Posted(uint64_t receives) { posted_ += receives; }
-  // A credit is due after a quarter of the ring or of the receives, so that the peer never stalls.
+  // Whether to send the writer a flow-control credit. One is due once a quarter of the ring was
+  // read, or a quarter of the receive requests were reposted, so that the writer never stalls.
   bool OwesCredit() const {
     return (taken_ - told_taken_) * 4 >= ring_bytes_ || (posted_ - told_posted_) * 4 >= receives_;
   }

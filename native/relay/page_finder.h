@@ -1,5 +1,6 @@
-// Finds the pages in QEMU's migration stream and its multifd channels. Every byte goes to the
-// packer in order, so a parsing mistake only loses savings and cannot corrupt the stream.
+// Finds the memory pages in QEMU's migration stream and its multifd channels. Every byte, page or
+// not, is passed in order to the compressor (`Packer`). A parsing mistake therefore only makes the
+// output larger, and cannot corrupt the stream.
 #pragma once
 #include <algorithm>
 #include <memory>

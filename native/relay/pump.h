@@ -1,5 +1,5 @@
-// The thread that drives a transcoder. It moves bytes between the local program's socket and a
-// socket that the engine forwards over a link.
+// The thread that compresses and decompresses a relayed connection. It moves bytes between the
+// local program's socket and a socket that dwcp forwards to the other host.
 #pragma once
 #include <unistd.h>
 
@@ -45,7 +45,7 @@ class Pump {
   };
 
   void Run();
-  // False when the pump is to stop.
+  // Runs one iteration of the thread's loop. Returns false when the thread should stop.
   bool Turn();
 
   std::shared_ptr<PageCache> cache_;

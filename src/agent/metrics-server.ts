@@ -22,8 +22,8 @@ export interface MetricsServer {
 }
 
 /**
- * If `hosts` is not empty, the web UI's check of the Host header also applies to `/metrics` and
- * `/health`.
+ * If `hosts` is not empty, `/metrics` and `/health` refuse requests with an unknown Host header, as
+ * the web UI does.
  */
 export interface MetricsOptions extends PageOptions {
   /** The URL of an OpenTelemetry collector. Without it, no spans are recorded. */

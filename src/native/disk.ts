@@ -158,7 +158,9 @@ export interface WantedPages {
 }
 
 export interface DiskReaderOptions extends WantedPages {
-  /** Sparse memory with one page for each page of the disk. */
+  /**
+   * The buffer that the disk is read into: sparse memory with one page for each page of the disk.
+   */
   readonly region: Region;
   readonly socketPath: string;
   readonly exportName: string;

@@ -1,6 +1,7 @@
 /**
- * Bindings for the relay, which carries another program's connection between hosts: the transcoders
- * that encode its data, and their page cache. See `native/relay/`.
+ * Bindings for the relay, which carries another program's connection between hosts. They cover the
+ * transcoders, which compress and deduplicate that data, and their cache of pages. See
+ * `native/relay/`.
  */
 import type { Transcoder } from '../ports/local-sockets.ts';
 import { addon, coded } from './addon.ts';

@@ -1,4 +1,5 @@
-// Builds a JavaScript class around a pure class of core/, from a table of methods.
+// Wraps a C++ class from core/, which does no I/O, in a JavaScript class, given a table of its
+// methods.
 #pragma once
 #include <napi.h>
 

@@ -1,4 +1,5 @@
-// Writes the page map of a chunk of whole and zero pages, in ascending order.
+// Writes a chunk's page map, which lists the runs of pages that the chunk carries in full and the
+// runs that are all zeros. Pages are added in ascending order.
 #pragma once
 #include <cstdint>
 

@@ -7,7 +7,7 @@ namespace dwcp {
 // step that the kernel refused, ENOTSUP if the scan finds nothing, or EIO for wrong pages.
 void ProbePagemapScan();
 void ProbeSoftDirty();
-// Probes the tracking of another process that does not cooperate, punched holes included.
+// Tests tracking the writes and punched holes of another process, without that process's help.
 void ProbeOutside();
 
 }  // namespace dwcp

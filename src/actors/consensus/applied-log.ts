@@ -26,9 +26,9 @@ export type OwnershipListener = (vm: string, now: VmOwnership | null) => void;
 /** The initial state of the log in one era, which is a period with one consensus engine. */
 export interface Beginning {
   readonly initialVoters: readonly string[];
-  /** The engine of the first era; default `raft`. */
+  /** The consensus engine of the cluster's first log; default `raft`. */
   readonly engine?: EngineName;
-  /** The final state of the previous era. Absent in the first era. */
+  /** The final state of the previous log, if the cluster has replaced its log before. */
   readonly lastState?: Uint8Array;
 }
 
@@ -51,7 +51,7 @@ export class AppliedLog {
   readonly listeners: OwnershipListener[] = [];
   /** Called after the host table changes. */
   readonly hostListeners: (() => void)[] = [];
-  /** Called after entries were applied, and when an era begins. */
+  /** Called after log entries were applied, and when the cluster starts a new log (an era). */
   readonly entryListeners: (() => void)[] = [];
   /**
    * True once the log has recorded the current start of this agent. That proves that this host has
@@ -99,13 +99,17 @@ export class AppliedLog {
   }
 
   /**
-   * Where this host's state diverged from the majority's, or null. A diverged host must not act.
+   * The log position at which this host's replicated state diverged from the majority's, or null. A
+   * diverged host must make no decisions about VMs.
    */
   get outvotedAt(): LogPoint | null {
     return this.#outvoted?.at ?? null;
   }
 
-  /** Suppresses VM notifications while the state is diverged, and replays all VMs on recovery. */
+  /**
+   * Records where this host's state diverged from the majority's, or null once it agrees again.
+   * Listeners hear of no VM changes in between, and are brought up to date afterwards.
+   */
   setOutvoted(at: LogPoint | null): void {
     const before = this.#outvoted;
     this.#outvoted = at === null ? null : { at, vms: this.machine.list() };

@@ -56,8 +56,9 @@ export function successorActor(
 class Successor {
   readonly #options: SuccessorOptions;
   /**
-   * The state machine for era changes, and its signing keys. Null until the first change of engine
-   * or PBFT voters, so a cluster that never has one never loads the keys.
+   * The state machine that moves this host to a new log, and its signing keys. Null until the
+   * cluster first changes its consensus engine or PBFT voters, so the keys are loaded only if
+   * needed.
    */
   #running: { readonly core: Succession; readonly signer: Keyring } | null = null;
   #isWoken = false;
@@ -71,8 +72,8 @@ class Successor {
       const { era, carried } = options.log.machine.charter;
       if (carried === null || era.number === endedEra) return;
       endedEra = era.number;
-      // Uses a completion because, unlike an ordinary message, it cannot be dropped by a full
-      // mailbox.
+      // Send this actor the message through `completion`, because a full mailbox would drop an
+      // ordinary message.
       context.completion<void>(() => ({ type: 'ended' }))(succeeded(undefined));
     };
     options.log.entryListeners.push(look);

@@ -1,6 +1,7 @@
 /**
- * The actor interface, independent of the scheduler. Two hosts implement the interface: nact in
- * production (`nact-host.ts`) and the simulator's scheduler. One contract suite tests both.
+ * The actor interface, independent of the scheduler. It has two implementations: one on the nact
+ * library for production (`nact-host.ts`), and one in the simulator. The same test suite checks
+ * both.
  */
 import type { Completion, Outcome } from '../../util/errors.ts';
 

@@ -177,7 +177,7 @@ export class Link {
     return succeeded(undefined);
   }
 
-  // ---- opening ------------------------------------------------------------------------------------
+  // ---- opening a session ------------------------------------------------------------------------
 
   #dial(context: LinkContext): void {
     if (this.#session !== null) return;
@@ -301,7 +301,7 @@ export class Link {
     for (const envelope of early) this.#reportEnvelope(session, envelope, context);
   }
 
-  // ---- carrying -----------------------------------------------------------------------------------
+  // ---- handling messages on the control channel -------------------------------------------------
 
   #onControl(event: ControlEvent, context: LinkContext): void {
     const session = this.#session;
@@ -386,7 +386,7 @@ export class Link {
     context.setTimer('climb', nextBeatUs(context.nowUs(), periodUs), { type: 'climb' });
   }
 
-  // ---- ending -------------------------------------------------------------------------------------
+  // ---- ending a session -------------------------------------------------------------------------
 
   /** Closes the session and returns to waiting. */
   #fail(error: DwcpError, context: LinkContext): void {

@@ -48,14 +48,14 @@ interface Carrying {
   readonly takePingUs: () => number | null;
 }
 
-/** The sampling interval under traffic. Choosing a mode takes ten samples, so under 2 s. */
+/** How often a busy link is measured. Choosing its mode takes ten samples, so under 2 s. */
 const BUSY_SAMPLE_US = 150_000;
 const IDLE_SAMPLE_US = 1_000_000;
 const TIMEOUT_US = 10_000_000;
-/** After a mode change, how often and how long to poll for all streams using the new settings. */
+/** How often, and for how long, to check that all streams have adopted a new link mode. */
 const LOOK_US = 20_000;
 const LOOKS_END_US = 10_000_000;
-/** The delay after which a mode change's pause is reported, even if the streams are still idle. */
+/** Report how long a mode change stalled the data after this delay, even if streams are idle. */
 const STALL_TOLD_US = 1_000_000;
 const ASSUMED: LinkMode = 'datacenter';
 
@@ -169,7 +169,7 @@ export class LinkModes {
     return true;
   }
 
-  // ---- measuring ----------------------------------------------------------------------------------
+  // ---- measuring the network path ---------------------------------------------------------------
 
   #sample({ bulk, takePingUs }: Carrying, context: LinkContext): void {
     const nowUs = context.nowUs();
@@ -245,7 +245,7 @@ export class LinkModes {
     return true;
   }
 
-  // ---- changing -----------------------------------------------------------------------------------
+  // ---- changing the link's mode -----------------------------------------------------------------
 
   #run(input: ModeSwitchInput, context: LinkContext): void {
     this.#perform(this.#switch.step(input), context);
@@ -330,7 +330,7 @@ export class LinkModes {
     const goesOn = !isEffective && passedUs < LOOKS_END_US;
     this.#isLooked = !goesOn;
     if (goesOn) {
-      // Poll idle links slowly: an overloaded host changes the mode of all of them at once.
+      // Poll idle links slowly, since an overloaded host may switch the mode of all links at once.
       context.setTimer('mode-look', nowUs + (isIdle ? IDLE_SAMPLE_US : LOOK_US), {
         type: 'mode',
         what: 'look',

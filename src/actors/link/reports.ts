@@ -9,8 +9,8 @@ import type { Completion, DwcpError } from '../../util/errors.ts';
 import type { ActorRef } from '../host/system.ts';
 
 /**
- * From a link to the node actor. On `full` the link queues its reports, and drops the connection if
- * too many pile up.
+ * A report from a link to the node actor. If that actor's mailbox is full, the link queues its
+ * reports, and drops the connection if too many pile up.
  */
 export type LinkReport =
   | {
@@ -33,7 +33,9 @@ export type LinkReport =
   | { readonly type: 'linkMode'; readonly peer: string; readonly status: LinkModeStatus }
   | { readonly type: 'envelope'; readonly peer: string; readonly envelope: dwcp.IEnvelope };
 
-/** From any actor to a link. On `full`, or while the link is down, the message counts as lost. */
+/**
+ * A command from any actor to a link. It is lost if the link's mailbox is full or the link is down.
+ */
 export type LinkCommand =
   | { readonly type: 'send'; readonly envelope: dwcp.IEnvelope }
   | { readonly type: 'setMaxBandwidth'; readonly bytesPerSec: number }
@@ -54,7 +56,10 @@ export type LinkCommand =
       readonly what: 'compress' | 'streams';
       readonly done: Completion<void>;
     }
-  /** The migration ended and needs no extra effort from the link any more. */
+  /**
+   * The migration has ended, so the link can drop the extra compression or streams that it asked
+   * for.
+   */
   | { readonly type: 'release'; readonly migrationId: string };
 
 export interface LinkModeStatus {

@@ -79,7 +79,7 @@ function proofIn(bytes: Uint8Array | null | undefined): Uint8Array | null {
     : null;
 }
 
-/** Returns null if the bytes cannot be decoded as that type. */
+/** Decodes a protobuf message of the given `type`. Returns null if the bytes are not valid. */
 export function decoded<T>(type: { decode(bytes: Uint8Array): T }, bytes: Uint8Array): T | null {
   try {
     return type.decode(bytes);

@@ -64,7 +64,10 @@ export function bytesOf({ memoryBytes, disks = [] }: MigrationTerms): number {
   return disks.reduce((sum, { usedBytes }) => sum + usedBytes, memoryBytes);
 }
 
-/** Rebuilds the VM's description from the terms, for the destination. */
+/**
+ * Rebuilds the VM's description on the destination, from the migration parameters that the source
+ * sent.
+ */
 export function descriptionOf(terms: MigrationTerms): GuestDescription {
   return {
     kind: terms.guestKind,

@@ -148,10 +148,13 @@ export class GuestTable {
   }
 
   /**
-   * Frees the name of a VM that has exited or was released. The VM's stored record is replaced by a
-   * note that it is off, which is kept until the log has applied the `unregister`, possibly after
-   * an agent restart. The record is removed before the log is told, because a restarted agent kills
-   * any recorded VM that the log does not know, and a released VM must survive.
+   * Frees the name of a VM that has exited or is no longer managed by dwcp ("released"). The VM's
+   * record on disk is replaced by a note that it is off. That note stays until the replicated log
+   * has unregistered the VM, even across an agent restart.
+   *
+   * The record is removed before the VM is unregistered. In the other order, an agent that
+   * restarted in between would kill a released VM, because it kills every recorded VM that the log
+   * does not know.
    */
   ended(name: string, epoch: number, context: NodeContext, onReleased?: () => void): void {
     const { offNotes, storage } = this.#options;
@@ -210,8 +213,8 @@ export class GuestTable {
   }
 
   /**
-   * Starts managing a VM that was migrated here. The log is told at once that the VM runs, because
-   * the source host keeps its frozen copy until it learns that.
+   * Starts managing a VM that was migrated here. The replicated log is told at once that the VM
+   * runs, because the source host keeps its old, frozen VM process until it learns that.
    */
   received(guest: Guest, epoch: number, state: GuestState, context: NodeContext): void {
     this.manage(guest, epoch, context, state);
@@ -309,7 +312,8 @@ export class GuestTable {
     const managed = this.#guests.get(name);
     if (managed?.guest !== guest) return;
     this.#options.view.hideGuest(name);
-    // If the VM is migrating, only note that it is gone. `stayed` cleans up if the migration fails.
+    // If the VM is migrating, only note that its process is gone. The `stayed` method cleans up
+    // later if the migration fails.
     managed.isGone = true;
     if (managed.migrationId !== null) return void this.#options.view.endedInMigration.add(name);
     this.forget(name);

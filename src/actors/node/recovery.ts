@@ -1,6 +1,7 @@
 /**
  * Recovers VMs and unfinished migrations from the data directory, before the node contacts any
- * peer. Recovery resumes no VM, because only the log may decide that.
+ * peer. It resumes no VM, because only the cluster's replicated log can say whether this host still
+ * owns it.
  */
 import type { Guest, GuestKind, GuestReference, Hypervisor } from '../../ports/hypervisor.ts';
 import type { Storage, StoredRecord } from '../../ports/storage.ts';
@@ -32,8 +33,8 @@ export interface Recovery {
     readonly guest: Guest | null;
   }[];
   /**
-   * VMs that fully arrived but have no `guest/` record yet. `guest` is null when the process is
-   * gone.
+   * VMs that a migration had fully delivered, but whose permanent record was not yet stored when
+   * the agent stopped. `guest` is null if the VM's process is gone.
    */
   readonly arrivals: readonly { readonly record: ArrivalRecord; readonly guest: Guest | null }[];
   /**
@@ -50,7 +51,10 @@ export interface Recovery {
   readonly off: ReadonlyMap<string, OffNote>;
   /** VMs whose processes did not respond, and so may be running. */
   readonly silent: readonly SilentGuest[];
-  /** VMs from a release without the replicated log, which are not registered yet. */
+  /**
+   * VMs that were started by an old dwcp release that had no replicated log, and so are not
+   * registered in it yet.
+   */
   readonly unlogged: ReadonlySet<string>;
   readonly faults: readonly DwcpError[];
 }
@@ -187,8 +191,8 @@ class RecoveryRun {
   }
 
   /**
-   * Looks for the process of a VM that had fully arrived by migration. The arrival record is
-   * obsolete, and is removed, if the same process already has a `guest/` record.
+   * Looks for the process of a VM that a migration had fully delivered. The temporary record of its
+   * arrival is removed if the same process already has a permanent record.
    */
   #find(record: ArrivalRecord, done: Completion<void>): void {
     const { guestName, migrationId, reference } = record;
@@ -204,7 +208,8 @@ class RecoveryRun {
   }
 
   /**
-   * Recovers a partly received VM. Its record is obsolete if the VM has fully arrived or is gone.
+   * Recovers a VM that a migration had only partly delivered. The record of that migration is
+   * obsolete if the VM has since fully arrived or its process is gone.
    */
   #findHalf(record: IncomingRecord, done: Completion<void>): void {
     const { reference, terms } = record;

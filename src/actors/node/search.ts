@@ -98,9 +98,9 @@ export function findGuest(
 }
 
 /**
- * Like {@link findGuest}, but kills a post-copy arrival that neither runs nor has all of its
- * memory, because the stream with the remaining pages ended when the agent stopped. A VM that does
- * not respond may be the only complete copy, so it is kept.
+ * Like {@link findGuest}, for a VM that was migrating to this host. Kills a post-copy VM that
+ * neither runs nor has all of its memory, because the stream with the remaining pages ended when
+ * the agent stopped. A VM that does not respond may be the only complete copy, so it is kept.
  */
 export function findArrival(
   hypervisors: Hypervisors,

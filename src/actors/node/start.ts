@@ -56,8 +56,8 @@ export interface NodeParts {
   /** Why the VMs that this process starts would be killed together with its cgroup, or null. */
   readonly sharedGroup: () => string | null;
   /**
-   * Exposes the node's actors, so that the demo's deliberately dishonest agent can bypass its own
-   * checks.
+   * Exposes the node's actors, so that the demo's deliberately dishonest agent can bypass the
+   * node's checks.
    */
   readonly onSpawned?: (node: SpawnedNode) => void;
 }
@@ -111,7 +111,8 @@ export async function startNodeFrom(said: StartNodeOptions, parts: NodeParts): P
     const flags = new NodeFlags(options.id);
     const protocols = [...PROTOCOLS, flags.protocol, state.protocol, carrier.state.protocol];
     const node = await promised<SpawnedNode>((done) => {
-      // A verification mismatch is logged as an error, so that it shows at every log level.
+      // If a migrated VM's memory or disks differ from the source's, log that as an error, so that
+      // it shows at every log level.
       const log = (fields: Readonly<Record<string, unknown>>, message: string): void =>
         logger?.[fields['what'] === 'different' ? 'error' : 'info'](fields, message);
       const warn: typeof log = (fields, message) => logger?.warn(fields, message);
@@ -177,7 +178,7 @@ class HaltSignal {
 }
 
 interface OpenedNode {
-  /** The options as `limits.ts` normalised them. */
+  /** The node's options, after validation and normalisation. */
   readonly options: StartNodeOptions;
   readonly credentials: Credentials;
   readonly storage: NodeStorage;

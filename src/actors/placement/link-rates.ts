@@ -15,14 +15,17 @@ const MOVES_CONSIDERED = 5;
 const CAUTION = 0.8;
 
 export class LinkRates {
-  /** Returns the bandwidth forecast of each link. Replaced by a node that measures its links. */
+  /**
+   * Returns the bandwidth forecast of each link. The default returns none; a node that measures its
+   * links overwrites this field.
+   */
   forecasts: () => readonly PeerForecast[] = () => [];
   readonly #view: NodeView;
   readonly #history: MigrationHistory;
   readonly #migrationBandwidth: number;
   /**
-   * Each link's configured limit. It is read only while the link is idle, because during a
-   * migration the effective limit is the share that a plan gave to it.
+   * Each link's configured bandwidth limit. An entry is refreshed only when its link is idle,
+   * because a placement plan temporarily changes the limit while its migrations run.
    */
   readonly #limits = new Map<string, number>();
 

@@ -1,6 +1,6 @@
 /**
- * Orders the core's disk writes. Writes are issued and completed in the core's order, and a message
- * is sent only once the write that it depends on is durable.
+ * Orders the Raft state machine's disk writes. They are issued and completed in the order in which
+ * it requested them, and a message is sent only once the write that it depends on is durable.
  */
 import type { RaftLog, RaftWrite } from '../../ports/group/raft-log.ts';
 import type { Message, Send } from '../../protocols/raft/types.ts';
@@ -10,7 +10,10 @@ import type { Completion } from '../../util/errors.ts';
 export class ReplicaDisk {
   readonly #log: RaftLog;
   readonly #transmit: (message: Message) => void;
-  /** Messages that wait for a write, in the order in which the core emitted them. */
+  /**
+   * Outgoing messages that wait for a disk write, in the order in which the Raft state machine
+   * emitted them.
+   */
   #held: Send[] = [];
   #asked = 0;
   #completed = 0;

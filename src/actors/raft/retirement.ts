@@ -1,6 +1,6 @@
 /**
- * Tells a removed voter when it may shut down. The leader stops replicating to it after the
- * configuration that removes it, so it cannot see that configuration commit. See
+ * Tells a voter that was removed from the Raft configuration when it may shut down. The voter
+ * cannot see its own removal commit, because the leader has stopped replicating to it by then. See
  * `protocols/consensus/departure.ts`.
  */
 import type { dwcp } from '#wire';
@@ -32,7 +32,10 @@ export class ReplicaRetirement {
     return { vote, isReconfiguring };
   }
 
-  /** Call after entries were applied. True when a configuration was committed, which changes the status. */
+  /**
+   * Call after log entries were applied. Returns true if a pending configuration change has now
+   * committed, so that this replica's status has changed.
+   */
   applied(): boolean {
     if (!this.#isReconfiguring) return false;
     const raft = this.#status();

@@ -1,6 +1,6 @@
 /**
  * The actions that an operator can trigger from the web UI. A response only means that the work has
- * started; the views show its result.
+ * started; the result appears later on the UI's pages.
  */
 import { z } from 'zod';
 import type { DwcpNode } from '../../api.ts';
@@ -15,7 +15,7 @@ export type Wish =
   | { readonly type: 'evacuate'; readonly host: string }
   | { readonly type: 'cancel' | 'runPlan' | 'stopPlan'; readonly id: string };
 
-/** The entry in `page.actions` that each request needs. */
+/** The permission that each web UI request needs in the `page.actions` setting. */
 export const NEEDS: Readonly<Record<Wish['type'], PageAction>> = {
   move: 'move',
   cancel: 'cancel',
@@ -58,7 +58,7 @@ export async function perform(node: DwcpNode, wish: Wish, operator: string): Pro
 
 /**
  * Starts a migration and waits for its first progress report. A migration that is refused at once
- * appears in no view, so its error must be returned here.
+ * never appears in the web UI, so its error must be returned here.
  */
 function begun(node: DwcpNode, vm: string, to: string, operator: string): Promise<object> {
   const { id, progress$, done } = node.migrate(vm, { to });

@@ -23,8 +23,8 @@ export class Carousel {
   }
 
   /**
-   * Starts a test VM once its host has a leader and all links are up. After a minute it tries
-   * anyway, so that the error says what is missing.
+   * Starts a test VM once its host knows the cluster's leader and all links are up. After a minute
+   * it tries anyway, so that the error says what is missing.
    */
   async board(vm: string, host: string, guestOptions: object): Promise<void> {
     const deadlineMs = performance.now() + GROUP_WITHIN_MS;

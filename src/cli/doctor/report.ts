@@ -32,8 +32,8 @@ export function examine(host: DoctorHost, options: ExamineOptions): DoctorReport
 }
 
 /**
- * The libvirt checks get a report of their own, because a relay has none of an agent's
- * requirements.
+ * The libvirt checks get a report of their own. They concern dwcp's relay for libvirt's migrations,
+ * which has none of an agent's requirements.
  */
 export function examineLibvirt(host: DoctorHost): DoctorReport {
   return reportOf(probeLibvirt(host));

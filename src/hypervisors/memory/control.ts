@@ -1,4 +1,7 @@
-/** The control socket of one guest process: each command line gets one line of JSON, in order. */
+/**
+ * The control socket of a built-in test VM's process. Each command is one line, and is answered in
+ * order by one line of JSON.
+ */
 import { connect, type Socket } from 'node:net';
 import { z } from 'zod';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';

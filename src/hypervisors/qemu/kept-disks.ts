@@ -19,7 +19,7 @@ import { readDiskTerms, secretSchema } from './disk-terms.ts';
 import { PAGE_BYTES } from './memory.ts';
 
 const FILES_MAX = 16;
-/** An index holds at most the first 64 GiB of a file. */
+/** Only the first 64 GiB of a disk file are searched for blocks that equal memory pages. */
 const PAGES_MAX = 2 ** 24;
 const SCAN_PAGES = 4096;
 /**
@@ -39,7 +39,11 @@ export class KeptDisks {
   readonly secrets: Record<string, string> = {};
   readonly #open: { readonly image: DiskImage; readonly contents: DiskContents }[] = [];
 
-  /** Opens the files at the destination. The destination QEMU's drives must already have been checked against the source's. */
+  /**
+   * At the destination, opens the disk files that both hosts can read, to look up the memory pages
+   * that arrive as hashes. The destination QEMU's drives must already have been checked against the
+   * source's.
+   */
   static offer({ description, link }: IncomingOptions): KeptDisks {
     const kept = new KeptDisks();
     for (const file of keptFiles(description)) {
@@ -54,7 +58,10 @@ export class KeptDisks {
     return kept;
   }
 
-  /** Indexes the files at the source. An unreadable file is skipped, and its pages travel in full. */
+  /**
+   * At the source, indexes the contents of the disk files that both hosts can read, so that a
+   * memory page equal to a disk block can be sent as a hash. An unreadable file is skipped.
+   */
   static async index(options: OutgoingOptions, memoryBytes: number): Promise<KeptDisks> {
     const { link, endpoint } = options;
     const kept = new KeptDisks();
@@ -72,7 +79,10 @@ export class KeptDisks {
     return kept;
   }
 
-  /** Stops deduplicating against these disks. Idempotent. */
+  /**
+   * Closes the disk files, so that memory pages are no longer matched against their blocks.
+   * Idempotent.
+   */
   close(): void {
     for (const { image, contents } of this.#open.splice(0)) {
       contents.close();
@@ -82,8 +92,8 @@ export class KeptDisks {
 }
 
 /**
- * The files of the drives that are not copied. Empty unless the migration was asked to deduplicate
- * against them.
+ * The files of the drives that the migration does not copy. Empty unless the migration may send
+ * memory pages as references to equal blocks of those files.
  */
 function keptFiles({
   launch = {},

@@ -31,7 +31,9 @@ const KEPT: ReadonlyMap<string, CommandOption> = new Map([
 const RUNS_PROGRAMS =
   /(?:^|[,=-])(?:exec:|cmd:)|(?:^|,)(?:down)?script=(?!(?:no)?(?:,|$))|(?:^|,)helper=/;
 
-/** The arguments of a running QEMU that a QEMU on another host needs. */
+/**
+ * Returns those arguments of a running QEMU that are needed to start the same VM on another host.
+ */
 export function portableArguments(args: readonly string[], runDirectory: string | null): string[] {
   const options = readCommandLine(args);
   const monitors = new Set(options.flatMap((option) => chardevMonitorOf(option)?.chardev ?? []));

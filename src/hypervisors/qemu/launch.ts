@@ -79,7 +79,10 @@ interface Start {
   readonly inherited: readonly number[];
 }
 
-/** Resolves with the pid once `isReady` has resolved. Otherwise the process is killed. */
+/**
+ * Starts QEMU and resolves with its pid once `isReady` has resolved. If the start fails, the
+ * process is killed.
+ */
 async function spawnUntil(isReady: Promise<void>, start: Start): Promise<number> {
   const { command, env, runDirectory, folder, inherited } = start;
   const log = openSync(join(runDirectory, 'log'), 'w', 0o600);

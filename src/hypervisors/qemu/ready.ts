@@ -12,7 +12,10 @@ import type { ProcessIdentity } from '../process-fence.ts';
 import { textOf } from './find-process.ts';
 
 export interface ReadyMonitor {
-  /** Arguments that make QEMU connect to the agent. They must follow all other monitors. */
+  /**
+   * QEMU arguments that add a temporary monitor, which connects to the agent. They must come after
+   * the arguments of all other monitors.
+   */
   readonly args: readonly string[];
   /** Resolves once QEMU's main loop has answered a command. Never settles if QEMU does not get that far. */
   readonly answered: Promise<void>;

@@ -60,7 +60,7 @@ export interface RunAttestations {
   sign(migrationId: string): Uint8Array | null;
   /**
    * Verifies the destination's signed statement that the migrated VM runs there. If this returns
-   * false, the source keeps its frozen copy of the VM and asks again.
+   * false, the source keeps its own frozen VM process and asks again.
    */
   accept(migrationId: string, attestation: Uint8Array | null): boolean;
 }
@@ -87,9 +87,15 @@ export interface GroupView {
 
 /** Which cluster this host is in, and whether it holds the same state as the others. */
 export interface ClusterView {
-  /** The cluster's unique id. Null until every host runs a release that supports data format 3. */
+  /**
+   * The cluster's unique id. Null until every host runs a release that supports version 3 of the
+   * replicated data format.
+   */
   readonly identity: string | null;
-  /** The hosts that have not yet started with a release that supports data format 3. */
+  /**
+   * The hosts that have not yet started a release that supports version 3 of the replicated data
+   * format.
+   */
   readonly upgradeWaitsFor: readonly string[];
   /** The hosts whose replicated state differs from this host's at the same log index. */
   readonly disagreeing: readonly string[];

@@ -57,7 +57,10 @@ export interface RunDirectory {
 export interface DestinationSlot {
   /** The source offers to have dwcp copy the shared RAM itself, outside QEMU's migration stream. */
   readonly isDirectOffered: boolean;
-  /** The RAM outlives a QEMU, so that a replacement finds the same pages. */
+  /**
+   * True if the VM's RAM survives the death of the destination QEMU, so that a replacement QEMU
+   * finds the pages received so far.
+   */
   readonly keepsRam: boolean;
   /** The RAM was taken over from the QEMU of an earlier attempt at this migration. */
   readonly hasFormerRam: boolean;
@@ -123,7 +126,10 @@ export interface IncomingQemu extends IncomingGuest {
 }
 
 export interface RamRegion extends Region {
-  /** A file was truncated or its file system is full, so that pages read as zeros. */
+  /**
+   * True if a file that backs the RAM was truncated or its file system is full, so that pages read
+   * as zeros.
+   */
   readonly isLost: boolean;
 }
 
@@ -132,7 +138,10 @@ export interface DestinationRam {
   readonly host: PageHost;
   /** Lists the pages that have never been touched. */
   readonly holes: () => PageSet;
-  /** Whether QEMU itself has read or written the page. Absent where loading the devices never writes to RAM. */
+  /**
+   * Whether QEMU itself has read or written the page, as it may while it loads the device state.
+   * Absent if loading the device state never writes to RAM.
+   */
   readonly isTouchedByQemu?: (page: number) => boolean;
   readonly region: RamRegion;
 }

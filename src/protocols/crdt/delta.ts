@@ -1,4 +1,7 @@
-/** Deltas, the plain JSON that replicas exchange. A whole state is a delta too. Outside input is checked here. */
+/**
+ * Defines and validates deltas: the changes that CRDT replicas exchange, as plain JSON. A replica's
+ * whole state can be sent as a delta too.
+ */
 import { DwcpError } from '../../util/errors.ts';
 import { CausalContext, type Dot, type DotRange } from './causal-context.ts';
 import type { Position } from './position.ts';

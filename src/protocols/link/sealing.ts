@@ -5,7 +5,10 @@
  */
 import type { Cipher } from '../../ports/encryption.ts';
 
-/** One side's cipher; `off` where the operator declared the network to the peer trusted. */
+/**
+ * The cipher that this host wants on a link, or `off` if the operator has declared the network to
+ * that peer trusted.
+ */
 export type EncryptionPolicy = Cipher | 'off';
 
 const SEALED = 'sealed-bulk';

@@ -1,6 +1,7 @@
 /**
- * Decides whether to compress a transfer on a link in `hybrid` mode, by estimating which way it
- * arrives sooner. While the network's rate is unknown, only small transfers go uncompressed.
+ * Decides whether to compress a transfer, by estimating whether it arrives sooner with or without
+ * compression. Links in `hybrid` mode decide this per transfer. While the network's rate is
+ * unknown, only small transfers go uncompressed.
  */
 import type { CodecPolicy } from '../../ports/transport.ts';
 import { assert } from '../../util/assert.ts';
@@ -17,7 +18,7 @@ export interface SendPlan {
   readonly reason: string;
 }
 
-/** Smaller transfers go raw while the rate is unknown. */
+/** While the network's rate is unknown, transfers smaller than this are sent uncompressed. */
 const SMALL_BYTES = 2 ** 20;
 /** The start-up cost of encoding: starting worker threads and sampling the data. */
 const ENCODE_START_SEC = 0.005;

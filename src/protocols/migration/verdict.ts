@@ -1,4 +1,4 @@
-/** The three results of a comparison. */
+/** The verdict of comparing a VM's pages on the source and on the destination. */
 
 /**
  * True for equal, false for different, null for unknown. One difference settles the matter, but only a complete

@@ -51,7 +51,7 @@ export interface GroupHost {
 
 export interface ReplacedHost {
   readonly host: string;
-  /** An operator asserted that the host is fenced, so none of its VMs runs any more. */
+  /** An operator asserted that the host is powered off, so none of its VMs runs any more. */
   readonly isFenced: boolean;
 }
 
@@ -87,7 +87,7 @@ export type EngineName = 'raft' | 'pbft';
  * their keys are fixed too.
  */
 export interface Era {
-  /** Starts at 1. */
+  /** The era's sequence number. A cluster's first era is 1. */
   readonly number: number;
   readonly engine: EngineName;
   /**
@@ -175,13 +175,15 @@ export type DocumentCommand =
   | { readonly type: 'barrier'; readonly host: string };
 
 /**
- * The prefix of the nonce that an agent logs when it starts, marking a release that supports
- * documents. The first release's nonces are hexadecimal, and it stores others without interpreting
- * them, so old and new replicas agree on which hosts were upgraded.
+ * An agent logs a nonce when it starts. This prefix on the nonce says that its release supports
+ * documents (named texts in the log). The first release writes hexadecimal nonces and stores any
+ * other nonce unchanged, so old and new replicas agree on which hosts were upgraded.
  */
 export const UPGRADED_MARK = 'v2';
 
-/** The entry that begins data format 3; see `upgrade.ts`. */
+/**
+ * The log entry that switches the cluster's replicated data to format version 3; see `upgrade.ts`.
+ */
 export interface UpgradeCommand {
   readonly type: 'upgrade';
   readonly host: string;
@@ -211,7 +213,10 @@ export type OwnershipCommand =
       readonly host: string;
       readonly epoch: number;
     }
-  /** The owner prepares before any data is sent. `epoch` is the owner's current epoch. */
+  /**
+   * Announces a migration. The VM's owner logs this before it sends any data, with its current
+   * ownership `epoch`.
+   */
   | {
       readonly type: 'prepare';
       readonly vm: string;
@@ -245,7 +250,10 @@ export type OwnershipCommand =
       readonly host: string;
       readonly reason: string;
     }
-  /** An operator says that the owner under `epoch` is dead or fenced: `host` owns the VM under epoch + 1. */
+  /**
+   * A forced takeover: `host` becomes the VM's owner under `epoch` + 1, on an operator's word that
+   * the owner under `epoch` is dead or powered off.
+   */
   | {
       readonly type: 'claim';
       readonly vm: string;
@@ -303,7 +311,7 @@ export type OwnershipRefusal =
    * document.
    */
   | 'notVouched'
-  /** The document changed meanwhile. */
+  /** The document is no longer at the revision that the command names. */
   | 'otherRevision';
 
 /** `vm` is the state after the command, null when there is no such VM (any more). */

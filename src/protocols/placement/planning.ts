@@ -21,7 +21,10 @@ const NOMINAL_BYTES_PER_SEC = 125e6;
 /** The duration given to a migration whose pre-copy would not converge, so that it ranks last. */
 const ENDLESS_MS = 1e9;
 
-/** Returns null if no host that answered knows the goal's VM or host. */
+/**
+ * Plans the migrations that achieve the goal. Returns null if the goal names a VM or host that none
+ * of the responding hosts knows.
+ */
 export function plan(goal: PlanGoal, cluster: Cluster): PlannedSteps | null {
   const { type, subject } = goal;
   const judge = judgeFor(goal, cluster);

@@ -6,7 +6,8 @@ import type { Tie } from './problem.ts';
 export class TieCounts {
   readonly tie: Tie;
   /**
-   * The number of members in each zone. For a `near` rule, `#others` counts its `others` likewise.
+   * The number of the affinity rule's VMs in each zone. For a `near` rule, `#others` counts the VMs
+   * that they must be near.
    */
   readonly #members: Int32Array;
   readonly #others: Int32Array;
@@ -27,7 +28,9 @@ export class TieCounts {
     return Math.max(0, Math.min(tie.least, tie.members.length) - this.#zonesUsed);
   }
 
-  /** `by` is 1 for a member that came to a host, -1 for one that left. */
+  /**
+   * Updates the counts when one of the rule's VMs arrives on `host` (`by` is 1) or leaves it (-1).
+   */
   count(host: number, by: 1 | -1): void {
     const zone = this.tie.zones[host] as number;
     const before = this.brokenAt(host);
@@ -45,7 +48,7 @@ export class TieCounts {
     this.#brokenZones += this.brokenAt(host) - before;
   }
 
-  /** Whether a member on `host` contributes to the rule's violation. */
+  /** Whether one of the rule's VMs on `host` contributes to the rule's violation. */
   blames(host: number): boolean {
     const { type, zones } = this.tie;
     if (type === 'apart' || type === 'near') return this.brokenAt(host) > 0;

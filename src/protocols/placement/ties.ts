@@ -1,6 +1,6 @@
 /**
- * Converts operators' affinity rules to the numeric form that the evaluator uses (`Tie`), and
- * describes them as text.
+ * Converts operators' affinity rules to the numeric form used in placement calculations (`Tie`),
+ * and describes them as text.
  */
 import type { VmRules, VmTie } from '../../ports/placement.ts';
 import type { HostFacts } from './cluster.ts';

@@ -1,4 +1,4 @@
-/** Host by host: whether a VM may run there, and at what cost. */
+/** Evaluates, for each host, whether a VM may run there and at what cost. */
 import { type HostVerdict, NO_RULES } from '../../ports/placement.ts';
 import { costOf } from './choices.ts';
 import { type Cluster, EMPTY_HOST, type VmFacts } from './cluster.ts';

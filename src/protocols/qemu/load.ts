@@ -37,13 +37,13 @@ export class Load {
   reported(report: LoadReport): void {
     if (report.round < this.#report.round) return;
     this.#report = report;
-    // The report includes every round that had ended before it.
+    // The destination's report covers every pre-copy round that had ended when it was made.
     const covered = Math.min(this.#sent.length, Math.max(0, report.round - this.#firstRound));
     this.#sent = this.#sent.slice(covered);
     this.#firstRound += covered;
   }
 
-  /** Whether the last report covers every round that has ended. */
+  /** Whether the destination's last progress report covers every pre-copy round that has ended. */
   isKnown(): boolean {
     return this.#sent.length === 0;
   }
@@ -63,7 +63,7 @@ export class Load {
     return ((this.unfedPages() * PAGE_BYTES) / rate) * 1000;
   }
 
-  /** Whether the backlog can be loaded within the downtime limit. */
+  /** Whether the destination QEMU can load its backlog of pages within the downtime limit. */
   fits(maxDowntimeMs: number): boolean {
     return this.loadMs() <= maxDowntimeMs;
   }

@@ -117,8 +117,9 @@ function tally(state: ReplicaState): void {
 }
 
 /**
- * Counts the pre-votes. A quorum of voters with intact logs is enough. If the quorum depends on a
- * voter that lost the end of its log to corruption, including this one, all voters must agree.
+ * Counts the pre-votes. A quorum of voters with intact logs is enough. But if the quorum needs a
+ * voter that lost the end of its log to corruption, then all voters must agree. The same holds if
+ * the candidate itself lost the end of its log.
  */
 function preVoteResult(state: ReplicaState): VoteResult | 'unanimous' {
   const { configuration, votes, damagedGrants, lostEnd } = state;
@@ -162,7 +163,8 @@ function becomeLeader(state: ReplicaState): void {
   }
   trackMembers(state);
   for (const peer of state.peers.values()) peer.probeFrom(state.log.lastIndex + 1);
-  // The leader's log is authoritative, so entries lost from its tail no longer matter.
+  // This replica is now the leader, so its log is authoritative. Entries that it lost to corruption
+  // no longer matter.
   state.lostEnd = null;
   appendOwn(state, { kind: 'noop' });
   replicate(state);

@@ -261,7 +261,7 @@ export type Input =
   | { readonly type: 'transferLeadership'; readonly to: ReplicaId }
   /** Answered by `readReady` or `readRejected`. `requestId` is unique among the waiting reads. */
   | { readonly type: 'read'; readonly requestId: number; readonly guarantee: ReadGuarantee }
-  /** Everything up to and including `token` is durable. */
+  /** All disk writes up to and including the write numbered `token` are durable. */
   | { readonly type: 'persisted'; readonly token: number }
   /** A write or its fdatasync failed. The disk's contents are unknown, so the replica halts. */
   | { readonly type: 'persistFailed'; readonly reason: string }
@@ -410,7 +410,7 @@ export interface PersistSnapshotChunk {
   readonly type: 'persistSnapshotChunk';
   readonly token: number;
   readonly snapshot: Snapshot;
-  /** Offset 0 restarts the file. */
+  /** The position of `data` in the snapshot file. Writing at offset 0 starts the file over. */
   readonly offset: number;
   readonly data: Uint8Array;
 }
@@ -460,7 +460,8 @@ export type ConfigurationRejectionCode =
 export interface Restored {
   readonly hardState: HardState;
   /**
-   * The log starts after this. For an initial voter it has index 0 and the bootstrap configuration.
+   * The snapshot that the log follows. A new cluster's voters start with one at index 0, which
+   * holds the bootstrap configuration.
    */
   readonly snapshot: Snapshot;
   /**

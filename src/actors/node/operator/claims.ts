@@ -40,7 +40,10 @@ interface OpenClaim {
   pinged: SessionLink | null;
 }
 
-/** How long a claim waits for the replicated log. Short, because an operator is waiting. */
+/**
+ * How long a forced takeover of a VM (`dwcp vm claim`) waits for the replicated log. It is short,
+ * because an operator is waiting.
+ */
 const PROPOSAL_TIMEOUT_MS = 5_000;
 /**
  * How long a claim waits for the link to the VM's owner to go down, before it is refused. This is

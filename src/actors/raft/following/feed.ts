@@ -117,7 +117,8 @@ export class ReplicaFeed {
     this.#hasNews = false;
     for (const [peer, follower] of this.#followers) {
       if (this.#holdsAfter(follower.sentIndex)) this.#feed(peer, follower);
-      // The entries that it needs are no longer buffered, so its next request gets a snapshot.
+      // The entries that this follower needs are no longer buffered. Skip them; its next request
+      // gets a snapshot.
       else follower.sentIndex = this.#lastIndex;
     }
   }

@@ -1,6 +1,6 @@
 /**
- * Checks whether this host can track a QEMU's writes. `dwcp doctor` and migrations share this
- * check, so they agree.
+ * Checks whether this host can track which memory pages a QEMU writes. `dwcp doctor` and migrations
+ * share this check, so they agree.
  */
 import { release } from 'node:os';
 import { probeWriteTracking } from '../../../native.ts';

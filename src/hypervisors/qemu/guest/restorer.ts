@@ -28,7 +28,10 @@ const TRANSITIONS: Transitions<Phase> = {
 export class Restorer {
   readonly #parts: QemuGuestParts;
   readonly #phases: Phases<Phase>;
-  /** An agent died during a migration, and may have left its NBD server and dirty bitmaps. */
+  /**
+   * True if a previous agent process died during a migration, and so may have left an NBD server
+   * and dirty bitmaps in QEMU.
+   */
   #isInherited: boolean;
   /**
    * Serialises saving and restoring, so that dwcp's own values are never saved as the operator's.

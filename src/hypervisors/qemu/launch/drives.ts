@@ -43,7 +43,8 @@ function holds(settings: Settings, medium: MediumDefinition | null, folder: stri
   const file = settings.get('file');
   if (medium === null) return file === null || file === '';
   if (file === null) return settings.texts().includes(medium.file);
-  // A relative path would name a different file on another host.
+  // Also require an absolute path, because a relative one would name a different file on another
+  // host.
   return file === medium.file && placed(file, folder) === file;
 }
 

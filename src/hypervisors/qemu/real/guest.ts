@@ -21,7 +21,7 @@ export interface RealQemuGuestParts {
   readonly runDirectory: string;
   /** Null if no connection is open yet. */
   readonly qmp: Qmp | null;
-  /** The host's `migrations.directUnderKvm`. */
+  /** Whether dwcp may copy a KVM guest's shared RAM itself, outside QEMU's migration stream. */
   readonly directUnderKvm?: boolean;
   /** This host's QEMU binary, needed to read the qcow2 images that the VM leaves behind. */
   readonly qemu?: QemuBinary;

@@ -1,4 +1,7 @@
-/** The steps from `prepareRequest` until the VM is ready to run: reserve memory, receive, load. */
+/**
+ * The destination's steps from the source's first request until the VM is ready to run: reserve
+ * memory, receive the pages, and load the VM's state.
+ */
 import type { GuestReference } from '../../../ports/hypervisor.ts';
 import { type Outcome, succeeded } from '../../../util/errors.ts';
 import { isReattachable, type MigrationTerms, olderPeer, outlivesAgents } from '../types.ts';

@@ -1,13 +1,16 @@
 /**
- * The destination's last steps: replace the arrival record with the VM's record, and wait for the
- * verification.
+ * The destination's last steps in a migration. It replaces its temporary record of the arriving VM
+ * with a permanent one, and waits until the VM's memory has been compared with the source's.
  */
 import { DwcpError, type Outcome } from '../../../util/errors.ts';
 import { recordKey } from '../types.ts';
 import type { DestinationState } from './state.ts';
 import type { DestinationResult } from './types.ts';
 
-/** Ends the session if the source never sends the digests to verify. */
+/**
+ * How long the destination waits for the source's next block of page digests, which verify the
+ * migrated data, before it ends the migration session.
+ */
 const COMPARE_TIMEOUT_US = 180_000_000;
 
 /**
@@ -47,7 +50,9 @@ export function arrivalForgotten(state: DestinationState, outcome: Outcome<void>
   finishWhenCompared(state);
 }
 
-/** Called when the verification has completed or was abandoned. */
+/**
+ * Called when the comparison of the VM's memory with the source's has completed or was abandoned.
+ */
 export function comparisonOver(state: DestinationState): void {
   state.isCompared = true;
   finishWhenCompared(state);

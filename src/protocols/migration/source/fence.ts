@@ -1,6 +1,6 @@
 /**
- * Freezes the VM for switchover: pause it, write the durable fence record, then send `fenced`.
- * Sending `fenced` is the point of no return.
+ * Freezes the source VM for the switchover: pauses it, records that on disk, and then tells the
+ * destination (the `fenced` message). Sending that message is the point of no return.
  */
 import { assert } from '../../../util/assert.ts';
 import type { Outcome } from '../../../util/errors.ts';
@@ -45,12 +45,13 @@ export function fenceStored(state: SourceState, outcome: Outcome<void>): void {
     'the fence is persisted once',
   );
   state.busy = null;
-  // The migration was cancelled or failed while the record was being written. Aborting is safe,
-  // because the destination has not yet been told that the VM is frozen.
+  // The migration was cancelled or failed while the freeze of the VM was being recorded on disk.
+  // Aborting is safe, because the destination has not yet been told that the VM is frozen.
   if (state.wantAbort !== null) return abortNow(state);
   if (!outcome.ok) return abort(state, outcome.error, true);
   state.isFenceDurable = true;
-  // If the link broke meanwhile, the message is sent after reconnecting, by `reattached`.
+  // If the link is down, `reattached` tells the destination after reconnecting that the VM is
+  // frozen.
   if (state.cut === null) sendFenced(state);
 }
 

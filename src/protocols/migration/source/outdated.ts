@@ -1,7 +1,8 @@
 /**
- * Once the VM has run on the destination, the frozen copy is older than the VM's disks. While that
- * copy is kept for verification or post-copy, its fence record is marked as outdated. Otherwise a
- * claim after an agent restart would resume the copy.
+ * After the switchover, the source may keep its frozen VM process to verify memory or to serve
+ * post-copy. Once the VM has run on the destination, that process's memory is older than the VM's
+ * disks, and this file records that fact on disk. Otherwise, after an agent restart, an operator's
+ * `dwcp vm claim` would resume the stale process.
  */
 import type { Outcome } from '../../../util/errors.ts';
 import { recordKey } from '../types.ts';
@@ -21,8 +22,9 @@ export function recordOutdated(state: SourceState): void {
 }
 
 /**
- * Called after the attempt to record on disk that the frozen copy is stale. If that failed, skip
- * the verification and destroy the copy now, so that a restarted agent cannot resume it.
+ * Called after the attempt to record on disk that the source's frozen VM process is stale. If that
+ * failed, skip the memory comparison and destroy the process now, so that a restarted agent cannot
+ * resume it.
  */
 export function outdatedStored(state: SourceState, outcome: Outcome<void>): void {
   state.outdatedRecord = outcome.ok ? 'written' : 'none';

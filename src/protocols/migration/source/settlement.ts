@@ -43,9 +43,10 @@ export function guestSettled(
   }
   if (operation !== 'destroySource') return forgetFence(state);
   state.enter('settling', state.reason);
-  // The source VM's process is dead. Delete the VM's record first and the migration's fence record
-  // second: after a crash in between, the fence record lets the agent finish the clean-up. In the
-  // other order, the agent would believe that it still runs the dead VM.
+  // The source VM's process is dead. Delete the VM's record first, and the record that it was
+  // frozen for this migration second. After a crash in between, the remaining record lets the agent
+  // finish the clean-up. In the other order, the agent would believe that it still runs the dead
+  // VM.
   const key = recordKey('guest', state.options.terms.guestName);
   state.emit({ type: 'forget', token: 'forgetGuest', key });
   forgetFence(state);

@@ -1,4 +1,7 @@
-/** The state and the effect queue that all parts of the source's machine share. */
+/**
+ * The state and the queue of effects of a migration's source. All files of the source's state
+ * machine share them.
+ */
 
 import type { DigestKey } from '../../../ports/memory.ts';
 import type { Interval } from '../../../ports/placement.ts';
@@ -36,7 +39,7 @@ export class SourceState {
   reason = 'not started';
   nowUs = 0;
   linkIsUp: boolean;
-  /** Operation in flight; an abort waits for those that could still act on the VM. */
+  /** The operation in progress, if any. An abort waits for it if it could still affect the VM. */
   busy: SourceOperation | 'persistFence' | null = null;
   /**
    * The hypervisor has an open outgoing migration, which ends only by an abort or by destroying the
@@ -63,8 +66,9 @@ export class SourceState {
    */
   verify: VerifyMode;
   /**
-   * True if the default memory verification is left out of the migration's result, because it is
-   * impossible after the switchover and would take too long before it.
+   * True if the migration's result omits the comparison of the two hosts' memory. This happens when
+   * the operator did not ask for one, it is impossible after the switchover, and it would take too
+   * long before it.
    */
   isBeyondComparison = false;
   /**
@@ -72,17 +76,20 @@ export class SourceState {
    * release.
    */
   digestKey: DigestKey = null;
-  /** Describes the part of the VM's memory that the verification cannot cover, if any. */
+  /**
+   * Describes the part of the VM's memory that cannot be compared between the two hosts, if any.
+   */
   uncompared: string | null = null;
   /** Why the memory verification after the commit ended early; null if it did not. */
   cutShortBy: string | null = null;
   /**
-   * The destination's agent restarted after the VM was frozen, and so lost the digests needed for
-   * verification.
+   * The destination's agent restarted after the VM was frozen, and so lost the page digests needed
+   * to compare the two hosts' memory.
    */
   hasPeerForgotten = false;
   /**
-   * The link broke after the VM was frozen, so the destination may have abandoned the verification.
+   * The link broke after the VM was frozen, so the destination may have given up comparing its
+   * memory with the source's.
    */
   wasCutAfterFence = false;
 
@@ -95,7 +102,10 @@ export class SourceState {
   isFenceDurable = false;
 
   // Recovery from an agent restart
-  /** The transfer died with its link, and the chunks in flight are lost. */
+  /**
+   * The memory transfer must be opened again, because its link broke or the destination's agent
+   * restarted.
+   */
   isTransferLost = false;
   isReattaching = false;
   /**
@@ -115,7 +125,8 @@ export class SourceState {
   receivedEqualPages = 0;
   receivedBlocks: { readonly firstPage: number; readonly hashes: Uint8Array }[] = [];
 
-  // Aborting before `fenced`
+  // The reason for a requested abort, which is possible only until the destination is told that the
+  // VM is frozen. Null if no abort was requested.
   wantAbort: DwcpError | null = null;
 
   // The replicated log
@@ -126,7 +137,10 @@ export class SourceState {
   isProposed = false;
   proposeUntilUs = 0;
   isCommitted = false;
-  /** Our abort has been proposed; its result will say who owns the VM. */
+  /**
+   * This host has proposed to the replicated log to abort the migration. The result will say who
+   * owns the VM.
+   */
   isAsking = false;
   /**
    * Why this host proposed to abort. It is reported if the abort reaches the log before the commit.
@@ -138,11 +152,11 @@ export class SourceState {
   peerResumed: boolean;
   /** The destination reported after the commit that the VM does not run there. */
   hasPeerFailed = false;
-  /** The destination saw its resume fail, so the VM has written nothing there. */
+  /** The destination's attempt to resume the VM failed, so the VM has written nothing there. */
   hasNeverRunThere = false;
   /**
-   * Progress in recording on disk that the VM has run at the destination, which makes the frozen
-   * copy stale.
+   * Progress in recording on disk that the VM has run at the destination. From then on, the frozen
+   * VM process on this host is stale and must not be resumed.
    */
   outdatedRecord: 'none' | 'writing' | 'written';
   /**
@@ -158,11 +172,11 @@ export class SourceState {
    */
   history: VmHistory | null;
   /**
-   * An operator gave the VM back to this host with `dwcp vm claim`, and must still choose between
-   * resuming and discarding the frozen copy.
+   * An operator gave the VM back to this host with `dwcp vm claim`, and must still choose whether
+   * to resume or discard the VM process that this host froze for the switchover.
    */
   isAwaitingChoice = false;
-  /** The operator said that the VM never ran at the destination. */
+  /** The operator stated that the VM never ran at the destination, so the source may resume it. */
   mayResume = false;
 
   // Post-copy

@@ -13,24 +13,36 @@ export interface DeclaredDisks {
    * unused.
    */
   readonly topFiles: readonly string[];
-  /** The revision of the VM's history when the definition was written; 0 without one. */
+  /**
+   * The revision of the VM's history in the replicated log when the VM was defined; 0 if it had no
+   * history.
+   */
   readonly revision: number;
-  /** The operator asserted that these files were current at that revision, overriding the log. */
+  /**
+   * The operator asserted that the declared files were current when the VM was defined, whatever
+   * the replicated log said then.
+   */
   readonly areCurrent: boolean;
 }
 
 export interface FollowedDisk {
-  /** The file name in the definition. */
+  /** The name of the disk's file in the VM's definition. */
   readonly declaredFile: string;
   readonly image: CurrentImage;
 }
 
 export type CurrentDisks =
-  /** A declared file that is not among `followed` is current as the definition declares it. */
+  /**
+   * `followed` lists the disks that have moved since the VM was defined. All other files in the
+   * VM's definition are still current.
+   */
   | { readonly type: 'known'; readonly followed: readonly FollowedDisk[] }
   /** `host` has newer images, but has not reported their file names. */
   | { readonly type: 'unreported'; readonly host: string }
-  /** The VM wrote to `image`, which may have replaced `declaredFile`. */
+  /**
+   * The VM wrote to `image`, which its definition does not account for. That image may have
+   * replaced the definition's `declaredFile`.
+   */
   | ({ readonly type: 'unmatched' } & FollowedDisk);
 
 export function currentDisks(declared: DeclaredDisks, history: VmHistory | null): CurrentDisks {
@@ -64,12 +76,14 @@ function isAsDeclared(
   { sharedFiles, localFiles, topFiles, revision }: DeclaredDisks,
   history: VmHistory,
 ): boolean {
-  // A backing file is expected to be older than the top image. But an outdated top image is wrong
-  // even if the current image is also declared, because the VM would not write to that one.
+  // The VM now writes to another image than the declared `file`. That is fine if `file` is only a
+  // backing file and the current image is declared too. It is wrong if `file` is declared as a top
+  // image, because the VM would boot from outdated data.
   if (image.file !== file) {
     return !topFiles.includes(file) && [...sharedFiles, ...localFiles].includes(image.file);
   }
-  // A VM that was adopted without `--shared-disk` reports a shared volume as local.
+  // A VM adopted without `--shared-disk` reports a shared volume as local to one host. So trust the
+  // definition, which calls the file shared, unless the disk has moved since the VM was defined.
   if (sharedFiles.includes(file)) return image.host === null || image.movedAt <= revision;
   // Defining a VM asserts that its local disks are on the defining host, for example after a manual
   // copy.

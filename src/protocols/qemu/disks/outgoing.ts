@@ -70,7 +70,7 @@ export type OutgoingInput = { readonly type: OutgoingRequest | 'close' };
 
 export type OutgoingEffect =
   | { readonly type: 'memory'; readonly tag: OutgoingTag; readonly request: OutgoingRequest }
-  /** Answered when every disk has done the task, or when the first has failed. */
+  /** Runs `task` on every disk. It is answered when all disks are done, or as soon as one fails. */
   | { readonly type: 'disks'; readonly tag: OutgoingTag; readonly task: CopyTask }
   | {
       readonly type: 'sendCue' | 'noteDeparture' | 'revokeDeparture' | 'cleanUp';
@@ -225,7 +225,7 @@ export class OutgoingDisks implements Machine<Input, Effects[number]> {
     return type === null ? [] : [{ type, outcome: failed<never>(error) }];
   }
 
-  /** After the work has ended, requests fail and late answers are dropped. */
+  /** Handles input after the migration has ended: requests fail, and late answers are dropped. */
   #refuse({ type }: Input): Effects {
     const outcome = failed<never>(migrationEnded());
     if (type === 'round' || type === 'stopAndCopy') return [{ type: 'report', outcome }];

@@ -96,9 +96,10 @@ export function offerOf(
   // that backing file has changed.
   const isOverlay = image.backingFiles.length > 0;
   const holds = isOverlay && target.holds !== 'medium' ? 'unknown' : target.holds;
-  // Decide whether to read the whole image first. Unknown contents must be hashed. The unchanged
-  // image that the VM left here is read only for verification, which also needs the digests of the
-  // blocks that are not sent.
+  // Decide whether to read the whole image before the copy. Unknown contents must be hashed, so
+  // that equal blocks can be skipped. An unchanged image from the VM's earlier stay on this host is
+  // read only if the copy will be verified, which also needs the digests of the blocks that are not
+  // sent.
   const isSurveyed = holds === 'departure' ? isCompared : holds !== 'zeros';
   return { file: target.file, holds, isSurveyed, secret: image.secret };
 }

@@ -1,10 +1,16 @@
-/** The requests that the source state machines of both data paths handle, and their results. */
+/**
+ * The requests to the state machine that drives the source QEMU, and their results. They are the
+ * same whether dwcp copies the RAM itself or QEMU's migration stream carries it.
+ */
 import type { RoundReport } from '../../../ports/hypervisor.ts';
 import type { PauseCause, QmpEvent } from '../../../ports/qemu/process.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../../util/errors.ts';
 import { migrationInfo } from '../status.ts';
 
-/** The methods of `OutgoingMigration` that a machine answers. */
+/**
+ * The methods of `OutgoingMigration` that are passed as requests to the state machine that drives
+ * the source QEMU.
+ */
 export type Request = 'round' | 'stopAndCopy' | 'fence' | 'stopForPostcopy' | 'postcopy';
 
 export type SourceEffect<Tag> =
@@ -21,8 +27,8 @@ export type SourceEffect<Tag> =
    */
   | { readonly type: 'note'; readonly tag: Tag; readonly cause: PauseCause }
   /**
-   * Answered with an error if the VM has changed since the description from which the destination
-   * QEMU was built.
+   * Fails if the VM's configuration has changed since it was sent to the destination, which started
+   * its QEMU from it.
    */
   | { readonly type: 'checkUnchanged'; readonly tag: Tag };
 
