@@ -1,4 +1,5 @@
-// JavaScript's handle of a content cache: the store and its filler.
+// The JavaScript wrapper of this host's page cache. It owns the on-disk store, and the background
+// thread that adds migrated pages to it.
 #pragma once
 #include <napi.h>
 

@@ -334,7 +334,8 @@ void ContentStore::Summarise() {
   std::vector<std::shared_ptr<Segment>> segments;
   {
     std::lock_guard<std::mutex> lock(mutex_);
-    // The newest segments go first, so that a full summary leaves out the oldest pages.
+    // The summary tells peers which pages this cache holds, and its size is limited. List the
+    // newest segments first, so that it is the oldest pages that are left out.
     for (auto at = segments_.rbegin(); at != segments_.rend(); ++at) segments.push_back(at->second);
   }
   std::vector<uint32_t> fingerprints;

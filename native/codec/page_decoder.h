@@ -13,8 +13,8 @@ namespace dwcp {
 
 class PageDecoder {
  public:
-  // Returns the decompressed and fully checked records, valid until the next call. Returns null if
-  // the records do not match header and map. Precondition: the map was checked.
+  // Decompresses a chunk's payload and returns its page records, valid until the next call. Returns
+  // null if they do not match the header and `map`, the chunk's already validated list of pages.
   const uint8_t* Decode(const FrameHeader& header, const MapEntry* map, const uint8_t* encoded);
   // A scratch page.
   uint8_t* page() { return page_; }

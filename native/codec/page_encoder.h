@@ -47,13 +47,15 @@ struct EncodedPages {
 
 class PageEncoder {
  public:
-  // `map` has room for kMapEntriesMax entries and is filled as pages are added.
+  // Starts a new chunk. `map` receives the list of the chunk's pages, one entry per run of pages,
+  // and must have room for kMapEntriesMax entries.
   void Begin(MapEntry* map, uint32_t chunk_bytes, const EncodeContext& context);
-  // Whether another page might not fit.
+  // Whether the chunk is so full that one more page might not fit into it.
   bool full() const;
   // Pages must ascend. `bytes` may change during the call: encoding works on one copy.
   void Add(uint64_t page, const void* bytes);
-  // `out` has room for `chunk_bytes`.
+  // Writes the chunk's payload to `out`, compressed if that saves enough. `out` must have room for
+  // the `chunk_bytes` that were passed to Begin.
   EncodedPages Finish(const CodecTrial& trial, uint8_t* out);
 
  private:

@@ -1,4 +1,5 @@
-// A sender's page encoding: the requested policy, and one concrete choice.
+// How a sender compresses pages: the policy that was requested (`CodecPolicy`), and a concrete
+// codec and level (`CodecChoice`).
 #pragma once
 #include <cstdint>
 

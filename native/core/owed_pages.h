@@ -10,7 +10,8 @@
 
 namespace dwcp {
 
-// No two threads may handle the same page at a time.
+// The pages that the receiver refused and that the sender still has to resend. No two threads may
+// handle the same page at a time.
 class OwedPages {
  public:
   explicit OwedPages(uint64_t page_count) : refused_in_(page_count) {}

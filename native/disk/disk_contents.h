@@ -16,22 +16,25 @@
 
 namespace dwcp::disk {
 
-// A hash key followed by the disk token. The destination generates it per disk and migration.
+// A 16-byte hash key, followed by 8 bytes that identify the disk in references to its pages. The
+// destination generates one for each disk of each migration.
 using DiskSecret = std::array<uint8_t, kPageHashKeyBytes + 8>;
 
 class DiskContents {
  public:
   // Creates the source's side, which indexes the disk's pages.
   DiskContents(const DiskSecret& secret, uint64_t page_count);
-  // Adds a disk page to the index, unless the index is full. Call from one thread only, and before
-  // the first call of Name.
+  // Note adds a disk page to the index, unless the index is full. Name looks up a memory page in
+  // the index and makes a reference to the disk page. Call Note from one thread only, before any
+  // Name.
   void Note(uint64_t page, PageCrc crc);
   bool Name(const uint8_t* bytes, PageCrc crc, ContentHash* name) const;
 
   // Creates the destination's side, which resolves references.
   DiskContents(const DiskSecret& secret, std::shared_ptr<OpenImage> image);
-  // Reads the referenced page. Returns false on a mismatch, and for every page once the image has
-  // proved slower than the network.
+  // Reads the disk page that `name` refers to. Returns false if the page does not match the hash in
+  // `name`. Also returns false for all pages once the local disk has proved slower than the
+  // network.
   bool Read(const ContentHash& name, uint8_t* out) const;
 
  private:
@@ -47,7 +50,8 @@ class DiskContents {
   const DiskSecret secret_;
   PageTable<Slot> slots_;
   const std::shared_ptr<OpenImage> image_;
-  // The accumulated time by which reads have exceeded their budget.
+  // The total time by which disk reads have been slower than receiving the pages over a slow
+  // network. Once it exceeds a second, Read stops using the disk.
   mutable std::atomic<int64_t> overdue_us_{0};
 };
 

@@ -34,8 +34,9 @@ class OpenImage {
   // Each of these returns 0 or an errno.
   int Read(uint64_t page, uint8_t* to);
   int Write(uint64_t page, const uint8_t* bytes);
-  // Reads pages and records their digests. No page may be written meanwhile. With a survey, also
-  // stores each page's hash there, and adds the survey pages that were written to `filled`.
+  // Reads pages and records their digests. No page may be written meanwhile. If `survey` is given,
+  // also stores a keyed hash of each page in its table, and adds the table's changed pages to
+  // `filled`.
   int Scan(uint64_t first, uint64_t end, Survey* survey, PageSet* filled);
   int Flush();
   // Waits for calls in progress, then closes the image.

@@ -13,7 +13,8 @@ constexpr const char* kCommandNames[] = {"READ", "WRITE", "DISC",        "FLUSH"
                                          "TRIM", "CACHE", "WRITE_ZEROES"};
 constexpr uint16_t kForceUnitAccess = 1, kFastZero = 16;
 constexpr size_t kUnansweredMax = 4096;
-// A long WRITE is split into pieces that each fit into one batch together with a request header.
+// A long NBD WRITE is split into pieces of this size, so that each piece and its request header fit
+// into one frame sent to the peer.
 constexpr uint64_t kPieceBytes = kBatchBytesMax - kPage;
 
 uint64_t NextPage(uint64_t offset) { return offset - offset % kPage + kPage; }

@@ -19,24 +19,27 @@ enum class Stage { kSilent, kHandshake, kDisk, kStream };
 
 class Transcoder {
  public:
-  // `cache` may be null.
+  // `cache` holds pages that this host received earlier, which the peer need not resend. May be
+  // null.
   explicit Transcoder(PageCache* cache)
       : packer_(&to_peer, &savings_), unpacker_(&to_peer, cache) {}
 
   ByteQueue from_program, to_program, from_peer, to_peer;
 
-  // Does all that the queues allow. Throws Broken.
+  // Translates as much data from the two input queues as the output queues have room for. Throws
+  // `Broken` on an error that is fatal to the connection.
   void Step(uint64_t now_us);
   // Nothing more will be added to `from_program`.
   void ProgramEnded() { program_ended_ = true; }
 
-  // How many bytes the driver may add to `from_program`, and to `from_peer`.
+  // How many more bytes the caller may append to the input queues `from_program` and `from_peer`.
   size_t program_room() const;
   size_t peer_room() const;
   // Whether the local program has received everything up to the end of the peer's stream.
   bool delivered_all() const { return unpacker_.done() && to_program.empty() && unpacked_.empty(); }
   bool done() const { return delivered_all() && packer_.done() && to_peer.empty(); }
-  // The driver has to step again soon, even if no queue changes.
+  // Whether reading is being rate-limited. The caller must then call Step again soon, even if no
+  // queue changes.
   bool awaits_time() const { return brake_.blocks(); }
   Stage stage() const { return stage_; }
   const Savings& savings() const { return savings_; }

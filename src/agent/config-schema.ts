@@ -89,7 +89,7 @@ export interface MigrationsConfig {
    */
   readonly allowPostcopy: boolean;
   readonly directUnderKvm: boolean;
-  /** Percent of one core; 0 is unlimited. */
+  /** The CPU limit for sending migrations, in percent of one core; 0 is unlimited. */
   readonly maxCpuPercent: number;
   /** The limit in bytes per second for a migration that sets none; 0 is unlimited. */
   readonly maxBandwidth: number;

@@ -71,8 +71,8 @@ function addGuestSeries(registry: Registry, node: DwcpNode): void {
   perGuest(
     'dwcp_guest_epoch',
     'Ownership epoch; exported only where the VM is running or paused.',
-    // The alert DwcpTwoOwners counts these series, so a frozen or incoming copy must not export
-    // one.
+    // The alert DwcpTwoOwners fires if two hosts export this metric for one VM. So a host must not
+    // export it for a VM that is frozen after leaving, or that is still arriving.
     ({ state, epoch }) => (state === 'running' || state === 'paused' ? epoch : null),
   );
   perGuest(

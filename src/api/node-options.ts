@@ -79,11 +79,14 @@ export interface StartNodeOptions {
    * raise the throughput, within the bounds of the link's mode.
    */
   readonly streams?: number | 'auto';
-  /** The TCP congestion control. `auto`, the default, follows the link's mode. */
+  /**
+   * The TCP congestion control algorithm. `auto`, the default, takes it from the link's tuning
+   * preset (see `linkMode`).
+   */
   readonly congestionControl?: CongestionControl | 'auto';
   /**
    * How many bytes of pages are sent together as one chunk, 16 KiB to 16 MiB. `auto`, the default,
-   * follows the link's mode.
+   * takes the size from the link's tuning preset (see `linkMode`).
    */
   readonly chunkBytes?: number | 'auto';
   /**
@@ -145,19 +148,36 @@ export interface StartNodeOptions {
  * `farMs` or its bandwidth is below `wideBytesPerSec`.
  */
 export interface LinkModeRules {
-  /** A `datacenter` link has a round-trip time below this; default 10. */
+  /**
+   * A link gets the `datacenter` tuning preset only if its round-trip time is below this; default
+   * 10.
+   */
   readonly nearMs: number;
-  /** A link with a round-trip time above this is `internet`; default 50. */
+  /** A link whose round-trip time is above this gets the `internet` tuning preset; default 50. */
   readonly farMs: number;
-  /** A link with less bandwidth than this is `internet`; default 125e6, which is 1 Gbit/s. */
+  /**
+   * A link with less bandwidth than this gets the `internet` tuning preset; default 125e6, which is
+   * 1 Gbit/s.
+   */
   readonly wideBytesPerSec: number;
-  /** The fraction by which a measurement must exceed a threshold to leave a mode; default 0.2. */
+  /**
+   * A link leaves its tuning preset only when a measurement is beyond a threshold by this fraction
+   * of the threshold; default 0.2.
+   */
   readonly hysteresis: number;
-  /** The fraction of samples that must agree on the new mode; default 0.7. */
+  /**
+   * The fraction of a link's measurements that must favour another tuning preset before the link
+   * switches to it; default 0.7.
+   */
   readonly confidence: number;
-  /** Samples per decision; default 10. */
+  /**
+   * How many measurements of a link are considered when its tuning preset is chosen; default 10.
+   */
   readonly samples: number;
-  /** The minimum time that a link stays in a mode; default 60000. */
+  /**
+   * The minimum time that a link keeps a tuning preset before it switches automatically; default
+   * 60000.
+   */
   readonly minStayMs: number;
   /** The minimum time after a mode change, even a failed one, before the next; default 30000. */
   readonly coolDownMs: number;

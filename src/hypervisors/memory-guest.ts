@@ -41,7 +41,7 @@ export interface MemoryGuestOptions {
   readonly memoryBytes: number;
   /** Distinct pages written per second, times the page size. Default 0. */
   readonly dirtyBytesPerSec?: number;
-  /** Default: all of the memory. */
+  /** The size of the part of memory that the guest keeps rewriting. Default: all of the memory. */
   readonly workingSetBytes?: number;
   /** Share of pages that start as zeros, 0 to 1. Default 0.25. */
   readonly zeroShare?: number;

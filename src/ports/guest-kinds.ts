@@ -12,7 +12,8 @@ export interface GuestAbilities {
   /** The VM can run at its destination before all of its memory has arrived. */
   readonly postcopy: boolean;
   /**
-   * The destination process survives an agent restart. A QEMU does not: it exits when its migration
+   * Whether the half-received VM at the destination survives an agent restart, so that the
+   * migration can continue into the same process. A QEMU does not: it exits when its migration
    * stream breaks.
    */
   readonly canReattach: boolean;

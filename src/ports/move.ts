@@ -68,7 +68,10 @@ export interface MoveCheck {
    * One of the hosts is at its limit of concurrent migrations, so this migration would be queued.
    */
   readonly wouldWait: boolean;
-  /** The lowest of the link's measured rate and the limits; null when none of them is known. */
+  /**
+   * The expected transfer rate: the link's measured rate, capped by any bandwidth limits. Null if
+   * the link has neither a measurement nor a limit.
+   */
   readonly bytesPerSec: number | null;
   /** Null when the hypervisor cannot measure the dirty rate. */
   readonly dirtyBytesPerSec: number | null;

@@ -163,7 +163,8 @@ class PageSender final : public Sender {
   void Count(const EncodedPages& built);
   void Released(const Buffer& buffer) override;
   void Advanced() override;
-  // Whether to wait for the peer's cache summary, which lets cached pages be sent by hash.
+  // Whether to delay sending until the peer has listed the pages that its cache holds, so that
+  // those pages can be sent as hashes.
   bool AwaitsContent();
 
   std::shared_ptr<Region> region_;
@@ -180,8 +181,9 @@ class PageSender final : public Sender {
   CodecChooser& chooser() const;
   std::unique_ptr<CodecChooser> own_chooser_;
   std::shared_ptr<Baselines> baselines_;
-  // Digests of the pages sent from a coarse region (see Region::coarse), used to skip unchanged
-  // pages. Discarded whenever a chunk is built without updating them.
+  // Digests of the pages already sent. Where writes are tracked per huge page, most pages reported
+  // dirty are unchanged, and these digests let them be skipped. Discarded whenever a chunk is built
+  // without updating them.
   std::shared_ptr<SentPages> sent_;
   std::vector<std::shared_ptr<const RegionPin>> pins_;  // one per protection domain
 };
@@ -204,8 +206,8 @@ class Receiver {
   const TransferName& name() const { return name_; }
   int handle() const { return handle_; }
   ReceiveCore& core() { return core_; }
-  // Whether this transfer receives pages, which the sender may look up in this host's cache
-  // summary.
+  // Whether this transfer receives memory or disk pages, rather than a byte stream. Only pages can
+  // be taken from this host's page cache instead of being sent.
   virtual bool takes_pages() const { return false; }
   // The reason why the chunk is invalid for this transfer, or null.
   virtual const char* Check(const FrameHeader& header, Buffer* buffer) = 0;
@@ -314,7 +316,8 @@ class LocalSocket final : public Pollable {
 
 class ByteSender final : public Sender {
  public:
-  // `listen_fd` accepts one connection at `path`. If `path` is empty, it is already connected.
+  // Sends the bytes of a local socket. `listen_fd` listens at `path` and accepts one connection. If
+  // `path` is empty, `listen_fd` is an already connected socket.
   ByteSender(Link* link, int handle, TransferName name, uint64_t window_bytes, int listen_fd,
              std::string path);
   ~ByteSender() override;
@@ -355,7 +358,8 @@ class ByteReceiver final : public Receiver {
   const char* Check(const FrameHeader& header, Buffer* buffer) override;
   bool Take(const FrameHeader& header, Buffer* buffer, const Landing& landing) override;
   void Fail(const std::string& code, const std::string& message) override;
-  // JavaScript has consumed this many bytes of the reverse direction, so more may be read.
+  // Reports that JavaScript has consumed this many of the bytes that the local program wrote back
+  // to the socket, so that more of them may be read.
   void ReturnTaken(size_t bytes);
 
  private:

@@ -12,7 +12,8 @@
 namespace dwcp {
 namespace {
 
-// Debian 12's headers are older than these (Linux 6.7).
+// These userfaultfd constants are defined here because Debian 12's kernel headers predate Linux 6.7
+// and lack some of them.
 constexpr uint64_t kFeatureWpHugetlbfsShmem = 1 << 12;
 constexpr uint64_t kFeatureWpUnpopulated = 1 << 13;
 constexpr uint64_t kFeatureWpAsync = 1 << 15;

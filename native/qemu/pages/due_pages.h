@@ -1,5 +1,5 @@
-// The pages queued for the destination QEMU, either from staging or as zero pages. A page that is
-// added several times is sent once.
+// The pages that wait to be written to the destination QEMU, either as zero pages or from the
+// buffer in which this host received them. A page that is added several times is written once.
 #pragma once
 #include <cstddef>
 #include <cstdint>
@@ -9,7 +9,7 @@
 
 namespace dwcp::qemu {
 
-// The pages of one RAM section.
+// The page numbers to write in one RAM section of QEMU's migration stream.
 struct RamPart {
   std::vector<uint32_t> pages;
   std::vector<uint32_t> zeros;

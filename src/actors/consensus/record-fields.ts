@@ -1,4 +1,7 @@
-/** The records under `owner/`, most of which are JSON objects. */
+/**
+ * Reads the records that a host stores about itself in the `owner/` folder of its data directory.
+ * Most of them are JSON objects.
+ */
 import type { StoredRecord } from '../../ports/storage.ts';
 import { DwcpError } from '../../util/errors.ts';
 
@@ -13,7 +16,10 @@ export class Records {
     return this.#records.find((record) => record.key === key)?.value ?? null;
   }
 
-  /** Null if there is no such record. Throws `ERR_DWCP_CORRUPT`. */
+  /**
+   * Parses the record `key` as a JSON object. Returns null if there is no such record, and throws
+   * `ERR_DWCP_CORRUPT` if it is not a JSON object.
+   */
   fields(key: string): Readonly<Record<string, unknown>> | null {
     const bytes = this.bytes(key);
     if (bytes === null) return null;

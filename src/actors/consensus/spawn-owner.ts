@@ -1,4 +1,7 @@
-/** Wires up one host's ownership log: the state machine, its replica, and the owner actor. */
+/**
+ * Sets up this host's copy of the replicated log that records which host owns each VM: the state
+ * machine, the consensus replica, and the actor that submits this host's commands.
+ */
 import type { Ownership } from '../../ports/group/ownership.ts';
 import type { Storage } from '../../ports/storage.ts';
 import type { OwnershipMachine } from '../../protocols/ownership/machine.ts';
@@ -19,10 +22,15 @@ export interface SpawnOwnerOptions extends Pick<EngineParts, 'flags'> {
   readonly voters: readonly string[];
   readonly dataDir: string;
   readonly boot: OwnerBoot;
-  /** False if the log does not know this host yet. It then proposes `join` before `begin`. */
+  /**
+   * False if this host is not yet a member according to the replicated log. It then proposes a
+   * `join` command before the `begin` command that records its agent's start.
+   */
   readonly isJoined?: boolean;
   readonly joinedAt?: LogPosition | null;
-  /** Defaults to the first era, under Raft. */
+  /**
+   * The initial state of the replicated log. The default is that of a new cluster that uses Raft.
+   */
   readonly beginning?: Beginning;
   /**
    * Whether this host's name in `machine` refers to the host as it was before it left and rejoined
@@ -30,7 +38,10 @@ export interface SpawnOwnerOptions extends Pick<EngineParts, 'flags'> {
    */
   readonly isOfNamesake?: (machine: OwnershipMachine) => boolean;
   readonly storage: Storage;
-  /** Absent in setups without links between hosts. */
+  /**
+   * Supplies the cluster's id, and may refuse a VM's start. Absent in setups without links between
+   * hosts.
+   */
   readonly gate?: ClusterGate;
   readonly spawnReplica: (hooks: ReplicaHooks, log: AppliedLog) => ActorRef<ReplicaCommand>;
   /**
@@ -81,8 +92,9 @@ export function spawnOwner(spawner: Spawner, options: SpawnOwnerOptions): Spawne
     const { machine } = log;
     if (isHalted || !isAboutThisHost()) return;
     const known = machine.bootOf(host);
-    // A higher boot count in the log means that a copy of our data directory is in use, so stop. If
-    // the owner actor's mailbox is full, this check runs again after the next entry.
+    // If the replicated log has counted more starts of this host than we have, another agent is
+    // running on a copy of our data directory, so this agent must stop. If the stop message is
+    // dropped by a full mailbox, it is sent again after the next log entry.
     if (known !== null && known.bootCount > boot.bootCount) owner?.tell({ type: 'superseded' });
     lookForDeparture();
     upgrade.look();

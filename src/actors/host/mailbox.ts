@@ -1,4 +1,7 @@
-/** A message in its queue. A cancelled letter keeps its place and is skipped. */
+/**
+ * A message in an actor's mailbox. If it is cancelled, it stays in the queue and is skipped when
+ * its turn comes.
+ */
 export interface Letter<M> {
   readonly message: M;
   readonly reserved: boolean;

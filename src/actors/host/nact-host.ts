@@ -57,8 +57,8 @@ class NactBell implements Bell {
 
   constructor(system: SystemRef, cell: AnyCell) {
     const parent = cell.parent === null ? system : (cell.parent.bell as NactBell).#door;
-    // nact looks actors up by path. The incarnation in the name keeps a late wake-up from reaching
-    // a newer actor of the same name.
+    // nact looks actors up by path. The name includes a number that is unique to this actor
+    // instance, so that a late wake-up cannot reach a newer actor of the same name.
     const name = `${cell.name}!${cell.self.incarnation}`;
     const turn = (): void => {
       // `#rung` means that a turn is already scheduled. It stays set while the actor runs, so that

@@ -201,7 +201,8 @@ class Transport {
     const options = {
       links: this.#options,
       peer,
-      // A new incarnation tells the peer to discard any transfers that it kept from the last link.
+      // A fresh random id makes this host look restarted to the peer, which then discards any
+      // transfers that it kept from the previous link.
       incarnation: this.#options.random.bytes(INCARNATION_BYTES),
       bulkPort: this.#bulkPort,
     };

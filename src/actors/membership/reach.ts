@@ -11,7 +11,10 @@ type Routes = Readonly<Record<string, ActorRef<PeerNews>>>;
 
 export interface ReachParts extends LinkNeedsParts {
   readonly links: PeerLinks;
-  /** The consensus routes, by path prefix. `replica` is this host's replica or follower. */
+  /**
+   * The actors that receive consensus messages from peers, by path prefix. The entry `replica` is
+   * the actor that keeps this host's copy of the replicated log.
+   */
   readonly routes: Routes;
 }
 
@@ -21,7 +24,11 @@ interface Planner<M> {
 }
 
 export class Reach {
-  /** The routes that the router must use instead of `parts.routes`. */
+  /**
+   * The actors that receive peers' messages, by path prefix: those given to the constructor, plus
+   * the actor that keeps links open. The message router must use this table instead of the
+   * original.
+   */
   readonly routes: Routes;
   readonly #keeper: ActorRef<KeeperNews>;
   readonly #parts: ReachParts;
@@ -78,7 +85,7 @@ export class Reach {
    */
   use(peer: string): boolean {
     if (!this.#parts.peers.isOnDemand(peer)) return false;
-    // Do this even if the link is up, because the peer may be about to close it.
+    // Mark the link as in use even if it is already up, because the peer may be about to close it.
     if (this.#needs.use(peer)) this.#keeper.tell({ type: 'look' });
     return this.isIdle(peer);
   }

@@ -103,7 +103,7 @@ export type ModeNews =
 
 export type GuestState = 'running' | 'paused' | 'fenced';
 
-/** The result of storing an adopted VM's record. */
+/** The result of writing the on-disk record of a VM that this node is starting to manage. */
 export interface GuestNoted {
   readonly type: 'noted';
   readonly guest: Guest;
@@ -130,8 +130,8 @@ export interface RecordRemoved {
 }
 
 /**
- * A stop or release command that may now proceed, because the VM's images were reported to the log
- * or the report timed out.
+ * A command to stop or release a VM that may now proceed. It was waiting until the VM's current
+ * disk files were recorded in the replicated log, or until that timed out.
  */
 export interface ReportedCommand {
   readonly type: 'reported';
@@ -170,7 +170,10 @@ export interface Insisted {
   readonly outcome: Outcome<OwnershipAnswer>;
 }
 
-/** The log's answer on who owns a guest of this host. */
+/**
+ * The replicated log's answer to the question of which host owns a VM that has a process on this
+ * host.
+ */
 export interface Confirmed {
   readonly type: 'confirmed';
   readonly guest: Guest;

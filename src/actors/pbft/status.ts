@@ -1,4 +1,7 @@
-/** A member's status in the form that all engines share. The PBFT view is reported as the term. */
+/**
+ * Converts a PBFT replica's status to the format that Raft replicas also use. The PBFT view is
+ * reported as the term.
+ */
 
 import { GROUP_IS_STUCK } from '../../ports/group/ownership.ts';
 import { MEMBERS_MIN, quorumOf } from '../../protocols/consensus/quorum.ts';

@@ -19,8 +19,8 @@ const ENDED_MAX = 256;
 /** For how many migrations the requester is remembered. This exceeds what a host can queue. */
 const ASKERS_MAX = 2_048;
 /**
- * A link counts as idle only this long after a migration's last status, because its bandwidth limit
- * is lifted slightly later.
+ * How long after a migration has ended its link still counts as busy. The delay is needed because
+ * the migration's bandwidth limit is removed from the link slightly after the end.
  */
 const QUIET_US = 1_000_000;
 const ENDINGS: Partial<Record<MigrationPhase, GroupMove['state']>> = {

@@ -1,6 +1,7 @@
 /**
- * Collects local and forwarded commands for one step of the core. The core accepts or rejects them
- * in order, so each rejection can be routed back to the host that sent the command.
+ * Collects the commands that are passed to the Raft state machine in one call, both from this host
+ * and forwarded by others. Raft accepts or rejects them in order, so each rejection can be routed
+ * back to the host that sent the command.
  */
 import type { dwcp } from '#wire';
 import type { Command, RejectionCode } from '../../protocols/raft/types.ts';
@@ -31,7 +32,7 @@ export class ReplicaBatch {
     this.#bytes += command.data.length;
   }
 
-  /** The commands for the core's next step. */
+  /** The commands to propose to the Raft state machine in its next call. */
   get commands(): readonly Command[] {
     return this.#commands;
   }
@@ -60,7 +61,10 @@ export class ReplicaBatch {
     return origin;
   }
 
-  /** Empties the batch after the step. Returns the refused proposals by origin. */
+  /**
+   * Empties the batch once Raft has accepted or rejected each command. Returns the rejected ones,
+   * grouped by the replica that sent them.
+   */
   end(): ReadonlyMap<number, readonly RejectedProposal[]> {
     assert(this.#answered === this.#commands.length, 'the core answers every command');
     this.#commands = [];

@@ -42,7 +42,10 @@ export interface ReplicaOptions {
   readonly report?: (fields: Readonly<Record<string, unknown>>, message: string) => void;
 }
 
-/** Limits on one host's waiting requests. The first two count proposals and reads separately. */
+/**
+ * Limits on one host's requests that are waiting for the Raft group. Proposals and reads are
+ * counted separately against the limits on waiting requests.
+ */
 export interface ProposalLimits {
   readonly waiting: number;
   readonly waitingBytes: number;

@@ -1,6 +1,7 @@
 /**
- * The roll-outs in the replicated log: one document per flag, with one note per migration that has
- * ended since the last decision.
+ * Stores the gradual roll-outs of feature flags in the replicated log. Each flag has one document,
+ * to which the result of a finished migration is added as a note until the roll-out's next
+ * decision.
  */
 import type { Flag } from '../../ports/rollout.ts';
 import { isOpen, type Rollout, withMoves } from '../../protocols/rollout/rollout.ts';

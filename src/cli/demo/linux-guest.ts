@@ -31,12 +31,16 @@ export interface LinuxGuestOptions {
   readonly disk?: boolean;
 }
 
-/** Downloads missing parts on first use. The resulting `args` are for StartGuest. */
+/**
+ * Returns the QEMU and the arguments that start the demo's Linux VM. Whatever is missing is
+ * downloaded on first use.
+ */
 export async function linuxGuest(
   options: LinuxGuestOptions,
   accel: Accelerator = 'tcg',
 ): Promise<LinuxGuest> {
-  // A guest with a disk fills less, because its kernel needs extra memory.
+  // A guest with a disk fills a smaller share of its RAM with test data, because its kernel needs
+  // extra memory.
   const { fillPercent = options.disk ? 10 : 80 } = options;
   const workload = `dwcp.dirty=${options.dirtyBytesPerSec} dwcp.fill=${fillPercent}`;
   if (!options.disk) return await linuxMachine('counter', options.memoryBytes, workload, accel);

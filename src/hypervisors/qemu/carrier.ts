@@ -5,7 +5,10 @@
 import type { Carrier, CarrierOptions } from '../../ports/qemu/carrier.ts';
 import type { ByteSendEvent } from '../../ports/transport.ts';
 
-/** QEMU counts bytes in flight as sent, so a larger window would make QEMU misjudge the downtime. */
+/**
+ * The most unacknowledged bytes of QEMU's migration stream. QEMU counts them as already delivered,
+ * so a larger value would make it underestimate the downtime.
+ */
 export const WINDOW_BYTES: number = 8 * 2 ** 20;
 
 /** The window is smaller in post-copy, because a page that the guest requests queues behind the bytes in flight. */
@@ -29,8 +32,8 @@ export function passThrough(carried: CarrierOptions, later: (run: () => void) =>
     writeReturn: (bytes) => sender.writeReturn(bytes),
     roundEnded: () => {},
     setReading: () => {},
-    // This carrier buffers nothing, so there is never a backlog to wait for: when the flow control
-    // window is full, QEMU's writes block.
+    // The stream is forwarded without buffering, so there is never a backlog to wait for: when the
+    // flow control window is full, QEMU's writes block.
     whenCarried: later,
     loadMs: () => 0,
     whenLoadIsKnown: later,

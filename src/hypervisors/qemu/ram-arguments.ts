@@ -10,8 +10,8 @@ export interface RamPart {
 }
 
 /**
- * The arguments that give a VM shared RAM for the direct path. `mem-path` is a directory, so that
- * the file is freed when QEMU exits.
+ * The QEMU arguments that put a VM's RAM in a shared file, which dwcp can map and copy itself.
+ * `mem-path` is a directory, so that the file is freed when QEMU exits.
  */
 export const SHARED_RAM =
   '-object memory-backend-file,id=ram0,size=SIZE,share=on,mem-path=/dev/shm -machine memory-backend=ram0';
@@ -45,8 +45,8 @@ export function ramParts(args: readonly string[], pid: number | null): readonly 
 }
 
 /**
- * Rewrites a running QEMU's arguments to state the huge page size of each inherited RAM file, which
- * no other host could look up.
+ * Rewrites a running QEMU's arguments to state the huge page size of each RAM file that is named as
+ * `/proc/self/fd/N`. Another host could not find the page size from such a path.
  */
 export function withExplicitHugePages(args: readonly string[], pid: number): readonly string[] {
   if (!args.some((arg) => arg.includes(DESCRIPTORS))) return args;

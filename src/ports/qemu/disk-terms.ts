@@ -82,8 +82,8 @@ export interface OutgoingDisk {
 }
 
 /**
- * A disk to receive, with the base image or medium that the destination already has at the source's
- * path.
+ * A disk to receive. `base` is a backing image of it that the destination already has at the same
+ * path as the source. `hasMedium` says the same of a read-only medium, such as an ISO.
  */
 export interface IncomingDisk {
   readonly disk: CopiedDisk;

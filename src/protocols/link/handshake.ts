@@ -15,7 +15,10 @@ export interface HandshakeOptions {
   readonly peer: string;
   /** 16 bytes that identify this process. */
   readonly incarnation: Uint8Array;
-  /** The peer's incarnation on the last link; null if there was no link. */
+  /**
+   * The id of the peer's process during the previous link, which reveals whether it has restarted
+   * since. Null if there was no previous link.
+   */
   readonly lastPeerIncarnation: Uint8Array | null;
   /** Features that this build knows, by name. */
   readonly features: readonly string[];
@@ -26,8 +29,8 @@ export interface HandshakeOptions {
   /** Which cluster this host is in; see `protocols/consensus/introduction.ts`. */
   readonly introduction?: Uint8Array | undefined;
   /**
-   * Returns a reason to reject the peer's introduction, or null. Called after all other checks
-   * pass.
+   * Checks the peer's statement of which cluster it is in, and returns a reason to reject the peer,
+   * or null. Called after all other checks pass.
    */
   readonly objectionTo?: (introduction: Uint8Array) => DwcpError | null;
 }
@@ -194,8 +197,8 @@ function secondHello(peer: string): DwcpError {
 }
 
 /**
- * Known error codes are passed through. An unknown one, from a newer peer, becomes a protocol
- * error.
+ * Converts the peer's refusal of the handshake into an error with the same code. An unknown code,
+ * from a newer peer, becomes `ERR_DWCP_PROTOCOL`.
  */
 function refusalError(peer: string, refused: dwcp.ILinkRefused): DwcpError {
   const known = ['ERR_DWCP_VERSION', 'ERR_DWCP_FEATURE', 'ERR_DWCP_IDENTITY'] as const;

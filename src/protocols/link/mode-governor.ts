@@ -8,7 +8,10 @@ export type ModePolicy = 'auto' | LinkMode;
 export interface ModeLimits {
   /** The shortest time between a change and the next automatic change. */
   readonly minStayMs: number;
-  /** The pause after an automatic or a failed change. */
+  /**
+   * How long a link must keep its mode (its tuning preset) after an automatic or a failed mode
+   * change.
+   */
   readonly coolDownMs: number;
   /** The most automatic changes in any minute. */
   readonly maxPerMinute: number;
@@ -88,7 +91,10 @@ export class ModeGovernor {
     this.#failedUntilUs = nowUs + this.#limits.coolDownMs * 1000;
   }
 
-  /** Call when an operator sets the mode. It ends the cool-down that follows a failed change. */
+  /**
+   * Call when an operator sets the link's mode (its tuning preset). It ends the waiting time after
+   * a failed mode change, so that the operator's choice applies at once.
+   */
   asked(): void {
     this.#failedUntilUs = 0;
   }

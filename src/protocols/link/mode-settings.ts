@@ -2,7 +2,10 @@
 import type { LinkMode } from '../../ports/link-mode.ts';
 import type { CodecPolicy, CongestionControl } from '../../ports/transport.ts';
 
-/** The operator's settings for all links; `auto` leaves a value to the mode. */
+/**
+ * The operator's settings for all links. `auto` takes the value from each link's mode, which is a
+ * tuning preset such as `datacenter`.
+ */
 export interface AskedSettings {
   readonly streams: number | 'auto';
   readonly congestionControl: CongestionControl | 'auto';
@@ -40,7 +43,8 @@ const SETTINGS: Readonly<Record<LinkMode, LinkSettings>> = {
   datacenter: {
     mode: 'datacenter',
     streams: { start: 4, min: 1, max: 64 },
-    // On short paths loss means congestion, and every kernel has CUBIC.
+    // On a short network path, packet loss does mean congestion, as CUBIC assumes. Every kernel has
+    // CUBIC.
     congestionControl: 'cubic',
     // Large chunks, because each costs a thread wake-up, and resending one is cheap on this
     // network.

@@ -13,7 +13,8 @@ export interface FeedingGroup {
   /** The hosts without a vote, in the order in which they joined. */
   readonly others: readonly string[];
   /**
-   * How many hosts one host forwards the log to. Exceeded only when all sources are at the limit.
+   * The most hosts to which one host forwards the replicated log. It is exceeded only when every
+   * host that could forward the log has reached this limit.
    */
   readonly fedMax: number;
 }

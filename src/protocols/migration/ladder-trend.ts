@@ -26,12 +26,17 @@ export interface Trend {
    * as throttling, is taken to force convergence.
    */
   readonly bestBytes: number;
-  /** Rounds in a row without progress against `bestBytes`. */
+  /**
+   * How many pre-copy rounds in a row have failed to leave clearly fewer dirty bytes than
+   * `bestBytes`.
+   */
   readonly stalledRounds: number;
   /** This round left more dirty bytes than the previous round, or barely fewer. */
   readonly grew: boolean;
   /**
-   * A recent round left fewer bytes, and we may still spend rounds waiting for another such dip.
+   * Whether to delay the switchover for another pre-copy round. True if a recent round left clearly
+   * fewer dirty bytes than this one, so that the guest's writes may dip again, and the limit on
+   * such extra rounds is not reached.
    */
   readonly isWorthWaiting: boolean;
 }

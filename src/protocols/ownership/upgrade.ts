@@ -1,18 +1,19 @@
 /**
- * The upgrade to data format 3. One log entry gives the cluster its identity and enables the rules
- * of this format.
+ * Upgrades the cluster's replicated log to data format 3. One log entry gives the cluster its id
+ * and enables the rules of this format.
  *
- * Until that entry, state and answers must match those of older releases. A host therefore
- * announces its release in the nonce of its `begin`, which older releases store without
- * interpreting. An upgrade entry that comes too early gets the answer that they give to any unknown
- * command.
+ * Until that entry, every replica must have the same state and give the same results as one that
+ * runs an older release. An agent therefore announces its release inside the nonce that it logs at
+ * each start, which older releases store without interpreting. An upgrade entry that comes too
+ * early is rejected just as older releases reject any unknown command.
  */
 import type { ByteReader, ByteWriter } from './bytes.ts';
 import { UPGRADED_MARK } from './types.ts';
 
 /**
- * The prefix of the start nonce of an agent that supports data format 3. It cannot occur in a
- * format 2 nonce, which has only hexadecimal digits after `UPGRADED_MARK`.
+ * Each agent writes a nonce to the replicated log when it starts. This prefix in the nonce shows
+ * that the agent supports data format 3. Nonces of format 2 never have it, because they have only
+ * hexadecimal digits after `UPGRADED_MARK`.
  */
 const FORMAT_3_MARK = `${UPGRADED_MARK}v3`;
 export const DIRECTORY_ID_BYTES = 8;
@@ -25,15 +26,18 @@ export function nonceOf(directoryId: string, random: string): string {
 }
 
 /**
- * Extracts the data directory's id from an agent's start nonce. Null if an older release made the
- * nonce.
+ * Extracts the data directory's id from the nonce that an agent logs when it starts. Null if an
+ * older release made the nonce.
  */
 export function directoryIdOf(nonce: string): string | null {
   const end = nonce.indexOf('.');
   return nonce.startsWith(FORMAT_3_MARK) && end > 0 ? nonce.slice(FORMAT_3_MARK.length, end) : null;
 }
 
-/** The cluster identity that an agent proposes: the 128 random bits of its start nonce. */
+/**
+ * The cluster id that an agent proposes: the 128 random bits of the nonce that it logged when it
+ * started.
+ */
 export function identityFrom(nonce: string): string {
   return nonce.slice(FORMAT_3_MARK.length).replace('.', '');
 }

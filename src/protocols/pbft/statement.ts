@@ -1,6 +1,7 @@
 /**
- * The codec of signed statements. A statement has exactly one encoding, so that the statements
- * behind a certificate's signatures can be rebuilt from their shared vote.
+ * Encodes and decodes the messages that PBFT replicas sign (statements). Each has exactly one
+ * encoding. A certificate therefore stores its vote only once, and the bytes that each replica
+ * signed are rebuilt from that vote.
  */
 import { dwcp } from '#wire';
 import { isEqual } from '../../util/equal-bytes.ts';
@@ -103,7 +104,10 @@ function decode(domain: Domain, bytes: Uint8Array): Statement | null {
   }
 }
 
-/** The group and era that a signed message claims to belong to, or null if it is malformed. */
+/**
+ * The PBFT group and the log number (`epoch`) that a signed message claims to belong to, or null if
+ * the message is malformed.
+ */
 export function domainIn(bytes: Uint8Array): Domain | null {
   try {
     const { group, epoch } = dwcp.PbftStatement.decode(bytes);

@@ -66,8 +66,8 @@ export interface Statement {
 }
 
 /**
- * Messages between replicas. Only `said` is signed by its author. The data in the others is
- * verified by certificate or digest.
+ * Messages between replicas. Only those of the type `Said` are signed by their author. Data in the
+ * other types is verified by a certificate or a digest.
  */
 export type Message =
   | Said
@@ -120,7 +120,7 @@ export type PbftRecord =
    * the primary, `signature` may be null, because the primary can sign its proposal again.
    */
   | { readonly type: 'accepted'; readonly vote: Vote; readonly signature: Uint8Array | null }
-  /** Written before a COMMIT. */
+  /** Records that a batch is prepared. Written to disk before this replica sends its COMMIT. */
   | { readonly type: 'prepared'; readonly certificate: Certificate }
   /** Written before a VIEW-CHANGE. This replica no longer votes in older views. */
   | { readonly type: 'closed'; readonly view: number }
@@ -196,7 +196,10 @@ export type Offence =
   | 'two prepares'
   | 'two commits'
   | 'two checkpoints'
-  /** Votes of different phases, such as a PREPARE for one batch and a COMMIT for another. */
+  /**
+   * The replica signed conflicting votes in different phases, such as a PREPARE for one batch and a
+   * COMMIT for another.
+   */
   | 'two votes'
   | 'forgotten commit'
   | 'invalid view change'
@@ -256,8 +259,8 @@ export interface PbftOptions {
 export interface PbftStatus extends ViewStatus {
   readonly primary: MemberId;
   /**
-   * The view in which the cluster appears to make progress, even without this host. Null during a
-   * view change.
+   * The view in which the cluster is making progress, or null if none is known. If this host has no
+   * vote or is changing views alone, it is the view that f + 1 voters report as active.
    */
   readonly workingView: number | null;
   readonly halted: string | null;

@@ -40,7 +40,10 @@ export interface HostFacts extends HostLimits {
 export interface LinkRate {
   readonly peer: string;
   readonly bytesPerSec: number;
-  /** A pessimistic rate, used to check deadlines. */
+  /**
+   * A pessimistic estimate of the link's bandwidth, used to check whether migrations will meet a
+   * deadline.
+   */
   readonly lowBytesPerSec: number;
   readonly basis: MoveEstimate['basis'];
 }

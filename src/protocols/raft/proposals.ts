@@ -6,7 +6,10 @@ import { replicate } from './replication/replication.ts';
 import type { ReplicaState } from './state.ts';
 import type { Command, Entry, Input, RejectionCode } from './types.ts';
 
-/** The commands of one step share a write and, as far as they fit, a message. */
+/**
+ * Appends commands to the leader's log. Commands that are proposed together share one disk write
+ * and, as far as they fit, one message to each follower.
+ */
 export function propose(state: ReplicaState, commands: readonly Command[]): void {
   for (const { requestId, data } of commands) {
     const code = refusal(state, data);

@@ -12,7 +12,10 @@ import type { OwnershipCommand } from '../ownership/types.ts';
 import { Phases, type Transitions } from '../phases.ts';
 import type { Cluster, VmFacts } from '../placement/cluster.ts';
 
-/** What this host knows at the moment of a step. Its copy of the log may be old, unless `catchUp` has just answered. */
+/**
+ * What this host currently knows about the cluster and its VMs. Its copy of the replicated log may
+ * be out of date, unless a `catchUp` action has just completed.
+ */
 export interface HostKnowledge {
   readonly self: string;
   readonly log: () => OwnershipMachine;
@@ -55,14 +58,17 @@ export type VmRequest =
    * elsewhere.
    */
   | { readonly type: 'giveUp'; readonly vm: string }
-  /** Like `giveUp`, after an operator asserted that the VM does not run on the receiver. */
+  /**
+   * Asks the receiver to give up its ownership of a VM. An operator has asserted that the VM does
+   * not run there, so the receiver complies even if it cannot confirm that.
+   */
   | ({ readonly type: 'alreadyOff'; readonly vm: string } & MeantEpoch)
   | { readonly type: 'start'; readonly vm: string }
   /** Asks the receiver to take over a dead host's VM and restart it (failover). */
   | { readonly type: 'inherit'; readonly vm: string }
   /**
-   * Under PBFT, asks a voter to power off the VM's dead owner and then state in the log that the
-   * host `heir` may take over the VM.
+   * Under PBFT, asks a voter to power off the VM's dead owner, and then to state in the replicated
+   * log that the host named in this request may take over the VM.
    */
   | { readonly type: 'vouch'; readonly vm: string; readonly heir: string }
   | ({ readonly type: 'stop'; readonly vm: string; readonly force: boolean } & MeantEpoch);
@@ -98,7 +104,7 @@ export type VmAction =
   /** Collects the state of all hosts. Answered by `surveyed`. */
   | { readonly type: 'survey' }
   | { readonly type: 'ask'; readonly host: string; readonly request: VmRequest }
-  /** Done once every host has answered or failed. */
+  /** Sends `request` to all of `hosts`. Completes once each of them has answered or failed. */
   | { readonly type: 'askAll'; readonly hosts: readonly string[]; readonly request: VmRequest }
   /**
    * Watches the VM's entry in the replicated log. Each change yields the input `logChanged`, until
@@ -106,7 +112,7 @@ export type VmAction =
    */
   | { readonly type: 'watchLog'; readonly timeoutMs: number }
   | { readonly type: 'putDefinition'; readonly spec: VmSpec | null }
-  /** Fails if the log refuses the command. */
+  /** Proposes a command to the replicated log. Fails if the log refuses it. */
   | {
       readonly type: 'propose';
       readonly command: OwnershipCommand;
@@ -119,7 +125,10 @@ export type VmAction =
   | { readonly type: 'fenceOwner' }
   /** Checks that this host could start a VM from `spec`, without starting anything. */
   | { readonly type: 'check'; readonly spec: VmSpec }
-  /** Registers the VM in the log, and then starts its process, unless `refusalToOpen` objects. */
+  /**
+   * Registers this host as the VM's owner in the replicated log, and then starts the VM's process,
+   * unless its definition or disks have changed in the meantime.
+   */
   | BootAction
   | { readonly type: 'unregister'; readonly isConfirmedOff: boolean }
   | { readonly type: 'stopGuest'; readonly force: boolean };
@@ -142,7 +151,10 @@ export interface VmCore<Result> {
   step(input: VmInput): VmEffects<Result>;
 }
 
-/** Begins in `new`. An action that fails ends the procedure with its error. */
+/**
+ * The base class of a state machine for one operation on a VM, such as a start. Its first phase is
+ * `new`. If one of its actions fails, the operation ends with that error.
+ */
 export abstract class Procedure<Phase extends string, Result> implements VmCore<Result> {
   readonly vm: string;
   protected readonly known: HostKnowledge;

@@ -1,6 +1,6 @@
 /**
- * Stores the chunks of shared states in files, with a directory `ORIGIN@NAME` for each state.
- * Operations on whole states run one at a time.
+ * Stores shared states, which are named blobs that one host publishes to the others. Each is kept
+ * as chunk files in a directory `ORIGIN@NAME`. Operations on whole states run one at a time.
  */
 import { mkdir, readdir, rm } from 'node:fs/promises';
 import { basename, join } from 'node:path';

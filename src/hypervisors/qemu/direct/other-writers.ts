@@ -26,7 +26,10 @@ const OBJECT_PARENTS = ['/machine/peripheral', '/machine/peripheral-anon', '/obj
 const LOOK_AGAIN_MS = 100;
 const INIT_PID = 1;
 
-/** Says why QEMU may not be the only writer of its RAM. Null when it is the only one. */
+/**
+ * Checks whether a device or another process could write to the VM's RAM without going through
+ * QEMU. Returns a description of that writer, or null if there is none.
+ */
 export async function otherWriter(
   qmp: Pick<Qmp, 'ask'>,
   pid: number,
@@ -103,7 +106,8 @@ async function unseenWriter(
   const isListPartial = !existsSync(`/proc/${INIT_PID}`);
   if (unreadable.length === 0 && !isListPartial) return null;
   const named = files.find(({ path }) => statSync(path).nlink > 0);
-  // Some hosts hide their init process even from root, and it runs no devices.
+  // Ignore the init process: some hosts hide it even from root, and it never emulates a VM's
+  // device.
   let suspects = unreadable.filter((each) => each !== INIT_PID);
   if (named !== undefined && suspects.length > 0) {
     await delay(LOOK_AGAIN_MS);

@@ -27,8 +27,8 @@ export function guestFiles(runDirectory: string, record: QemuRecord): GuestFiles
 }
 
 /**
- * Marks a QEMU's settings as needing a reset, because an older release managed it and left
- * migration capabilities on.
+ * Records that this QEMU's migration settings must be reset. Used for a QEMU that was managed by an
+ * older dwcp release, which left migration capabilities switched on.
  */
 export function markUnrestored(runDirectory: string): void {
   if (savedSettings(runDirectory) === null) save(runDirectory, 'unknown');

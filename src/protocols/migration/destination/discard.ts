@@ -1,4 +1,7 @@
-/** Aborts before the commit by removing the incoming VM. */
+/**
+ * The destination's steps to abort a migration that has not committed, by destroying the partly
+ * received VM.
+ */
 import { DwcpError, type Outcome } from '../../../util/errors.ts';
 import { isReattachable } from '../types.ts';
 import { loseTransfer } from './loss.ts';
@@ -14,8 +17,8 @@ export function fail(state: DestinationState, error: DwcpError): void {
 }
 
 /**
- * Handles the hypervisor's report that the incoming VM failed. After `fenced` it is only logged,
- * because the resume will fail and report it.
+ * Handles the hypervisor's report that the incoming VM failed. Once the source has said that its VM
+ * is frozen, the failure is only logged, because resuming the VM will then fail and report it.
  */
 export function incomingFailed(state: DestinationState, error: DwcpError): void {
   if (!state.isUndecided) return state.note('incoming failed', error.message);
@@ -48,7 +51,8 @@ export function beginDiscard(state: DestinationState, reason: string): void {
   state.note('discarding', reason);
   state.enter('discarding', reason);
   if (state.isGone) return afterDiscard(state, { ok: true, value: undefined });
-  // A load may wait for bytes that an aborted source never sends, so the discard does not wait for it.
+  // Do not wait for the VM to finish loading: it may be waiting for bytes that the source, having
+  // aborted, never sends.
   const isFree = state.busy === null || state.busy === 'load';
   if (!state.isDiscarding && isFree) discardNow(state);
 }

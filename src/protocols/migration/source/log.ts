@@ -7,8 +7,8 @@ export function prepareCommand(state: SourceState): OwnershipCommand {
   const { terms, self, to } = state.options;
   const { guestName: vm, epoch, migrationId } = terms;
   const prepare = { type: 'prepare', vm, epoch: epoch - 1, migrationId, from: self, to } as const;
-  // Mention copied disks only if the cluster has upgraded its log format, which is when VMs have a
-  // history. Hosts on the older format cannot decode `copiesDisks`.
+  // Hosts on the older log format cannot decode `copiesDisks`, so set it only if the cluster has
+  // upgraded. `state.history` is null until that upgrade.
   const isMarked = (terms.disks ?? []).length > 0 && state.history !== null;
   return isMarked ? { ...prepare, copiesDisks: true } : prepare;
 }

@@ -1,4 +1,7 @@
-/** Pre-copy: the steps from logging `prepare` until the VM is paused and all memory is sent. */
+/**
+ * The source's steps for pre-copy, from recording the migration in the replicated log until the VM
+ * is paused and all memory is sent.
+ */
 import type { OutgoingMigration, RoundReport } from '../../../ports/hypervisor.ts';
 import type { Outcome } from '../../../util/errors.ts';
 import type { OwnershipAnswer } from '../../ownership/types.ts';
@@ -49,7 +52,8 @@ export function prepareApplied(state: SourceState, outcome: Outcome<OwnershipAns
     if (isAlone) interrupted(state, unreachablePeer(state.options.to));
     return resumeApplied(state, outcome);
   }
-  // The prepare may still be applied after the timeout. The abort that follows undoes it.
+  // Even after a timeout, the `prepare` command may still reach the replicated log. The `abort`
+  // command that is proposed here then undoes it.
   if (!outcome.ok) return abort(state, outcome.error, false);
   if (outcome.value.ok) return prepare(state);
   state.isProposed = false;
@@ -90,11 +94,13 @@ export function opened(state: SourceState, outcome: Outcome<OutgoingMigration | 
   const isBefore = outcome.ok && outcome.value?.comparesBefore === true;
   const isVerifyAsked = state.options.asked?.verify !== undefined;
   if (isBefore && mayCompareBefore(state.options)) state.verify = 'strict';
-  // A destination of an older release keeps no digests of the QEMU stream that it forwards.
+  // Without a digest key the destination runs an older release. It does not hash the pages that it
+  // passes to its QEMU, so it has no digests to compare with ours.
   const hasNoDigests = isBefore && state.digestKey === null;
   state.isBeyondComparison = hasNoDigests && state.verify === 'after' && !isVerifyAsked;
   state.uncompared = (outcome.ok && outcome.value?.uncompared) || null;
-  // Reset this flag, which an interrupted earlier attempt may have set.
+  // Forget that the paused VM had written all its state, in case an interrupted attempt got that
+  // far.
   state.isWritten = false;
   if (state.wantAbort !== null) return abortNow(state);
   // The destination lost its incoming VM while we were opening the transfer, so start over. If the
@@ -209,7 +215,8 @@ export function written(state: SourceState): void {
 }
 
 /**
- * The destination is ready to run the VM. Verify first in `strict` mode, then freeze the source.
+ * Handles the destination's report that it is ready to run the VM, by freezing the VM's process on
+ * the source. With `verify: 'strict'`, the memory of the two hosts is compared first.
  */
 export function loaded(state: SourceState): void {
   state.isLoaded = true;

@@ -33,13 +33,25 @@ export type SourcePhase =
    * return.
    */
   | 'fenced'
-  /** The abort is proposed. This host does not know yet whether commit or abort won. */
+  /**
+   * This host has proposed to abort the migration, while the destination may have proposed to
+   * commit it. It is not yet known which of the two reached the replicated log first.
+   */
   | 'outcomeUnknown'
-  /** The commit is applied. The frozen copy is kept until the destination sends `resumed`. */
+  /**
+   * The replicated log has made the destination the VM's owner. The source keeps its frozen VM
+   * process until the destination reports that the VM runs there.
+   */
   | 'committed'
-  /** Committed, but the destination is silent or failed to resume. This copy may be the last. */
+  /**
+   * The destination owns the VM, but does not answer or failed to resume it. The frozen process on
+   * this host may be the only remaining copy of the VM.
+   */
   | 'unconfirmed'
-  /** Post-copy is committed, and the destination has not sent `resumed` yet. */
+  /**
+   * The destination has become the VM's owner for post-copy, but has not yet reported that the VM
+   * runs there.
+   */
   | 'switching'
   /** The VM runs at the destination, and its missing pages exist only here. */
   | 'postcopy'
@@ -91,7 +103,10 @@ export type SourceInput =
       /** The link's current limit; 0 is unlimited. */
       readonly maxBytesPerSec: number;
     }
-  /** The number of compared pages that the destination already has with equal content. */
+  /**
+   * The result of comparing page hashes with the destination: how many of those pages it already
+   * has with the same content.
+   */
   | { readonly type: 'compareReceived'; readonly outcome: Outcome<number> }
   /**
    * The outcome of a measure to make pre-copy converge, such as throttling. An error says why it
@@ -107,17 +122,20 @@ export type SourceInput =
       readonly outcome: Outcome<void>;
     }
   | { readonly type: 'digests'; readonly firstPage: number; readonly outcome: Outcome<Uint8Array> }
-  /** The outgoing migration failed outside an operation. */
+  /**
+   * The transfer failed in the background, rather than as the result of an operation that this
+   * state machine requested.
+   */
   | { readonly type: 'outgoingFailed'; readonly error: DwcpError }
   | { readonly type: 'cancel' }
   /**
-   * The migration has committed, and an operator ordered the frozen copy discarded because the VM
-   * may have run at the destination.
+   * An operator ordered this host to kill its frozen process of the VM. The migration has
+   * committed, and the VM may already have run at the destination.
    */
   | { readonly type: 'discardCopy' }
   /** An operator's `dwcp vm claim` has taken effect, and makes this host the owner. */
   | { readonly type: 'claimed'; readonly operator: string; readonly resumeCopy?: boolean }
-  /** The log's history of the VM has changed. */
+  /** The replicated log's record of the VM's past owners has changed. */
   | { readonly type: 'history'; readonly history: VmHistory | null };
 
 export type SourceEffect =
@@ -141,7 +159,10 @@ export type SourceEffect =
   | { readonly type: 'help'; readonly help: LadderHelp }
   | { readonly type: 'stopAndCopy' }
   | { readonly type: 'fence' }
-  /** Pauses the VM without freezing its process. Answered like `fence`. */
+  /**
+   * Pauses the VM for post-copy, without freezing its process. The result arrives as the input
+   * `done` with the operation `fence`.
+   */
   | { readonly type: 'stopForPostcopy' }
   /**
    * Starts post-copy, only after the commit is applied. Completes when every page is at the
@@ -157,7 +178,10 @@ export type SourceEffect =
 export type SourceResult =
   | { readonly type: 'moved'; readonly verification: Verification | null }
   | { readonly type: 'stayed'; readonly error: DwcpError }
-  /** The VM ended or changed owner outside this migration. The frozen copy is destroyed. */
+  /**
+   * The VM ended or changed owner for a reason other than this migration. Its frozen process on
+   * this host is killed.
+   */
   | { readonly type: 'lost'; readonly error: DwcpError };
 
 export interface Verification {
@@ -169,7 +193,10 @@ export interface Verification {
    * only CRCs.
    */
   readonly isKeyed: boolean;
-  /** Why the verification did not cover every page; null if it did, or if the cause is unknown. */
+  /**
+   * Why the comparison of source and destination memory stopped before the last page. Null if it
+   * covered every page, or if the cause is unknown.
+   */
   readonly cutShortBy: string | null;
   /**
    * The migrated disks. `isEqual` is null if a disk was only partly verified and showed no
@@ -195,10 +222,14 @@ export interface SourceMove {
    * switchover.
    */
   readonly isRestored?: boolean;
-  /** With `isRestored`: the interrupted switchover was a post-copy. */
+  /**
+   * Set together with `isRestored` if the switchover that the agent's restart interrupted was a
+   * switch to post-copy.
+   */
   readonly isPostcopy?: boolean;
   /**
-   * With `isRestored`: the VM is known to have run at the destination, so the frozen copy is stale.
+   * Set together with `isRestored` if the VM is known to have run at the destination, which makes
+   * the VM's frozen process on this host out of date.
    */
   readonly isOutdated?: boolean;
   /** True if the agent restarted during pre-copy, and this migration continues that pre-copy. */
@@ -208,7 +239,10 @@ export interface SourceMove {
 export interface SourceOptions extends SourceMove {
   readonly self: string;
   readonly linkIsUp: boolean;
-  /** The VM's history as this host has applied it when the migration begins. */
+  /**
+   * The record of the VM's past owners, from this host's copy of the replicated log when the
+   * migration begins.
+   */
   readonly history?: VmHistory | null;
   /** The agent restarted, and found that the frozen VM's process no longer exists. */
   readonly isGone?: boolean;

@@ -37,15 +37,18 @@ export interface SourceKnowledge {
 export type OrderInput =
   | ({ readonly type: 'order' } & Order)
   /**
-   * The ordered migration has ended. A success may still carry a problem, if verification found
-   * differing pages.
+   * The migration that the plan ordered has ended. Even a success may carry a problem, if the
+   * comparison of source and destination memory found pages that differ.
    */
   | ({ readonly type: 'ended'; readonly outcome: Outcome<PlacementProblem | null> } & Order);
 
 export type OrderEffect =
   /** Starts the ordered migration. Its result comes back as the input `ended`. */
   | { readonly type: 'migrate' }
-  /** `attribute` notes which plan and operator asked for the migration. */
+  /**
+   * Actions on a running migration: `attribute` records which plan and operator asked for it,
+   * `cancel` cancels it, and `limit` sets its bandwidth limit.
+   */
   | { readonly type: 'attribute' | 'cancel' | 'limit'; readonly migrationId: string };
 
 /**
@@ -65,7 +68,10 @@ const REPORTS_MAX = 4_096;
 
 export class Orders {
   readonly #known: SourceKnowledge;
-  /** The latest report of each attempt: first `moving`, then its result. */
+  /**
+   * The latest status of each migration attempt that a plan ordered: `moving` while it runs, and
+   * then its result.
+   */
   readonly #reports = new Map<string, MoveReport>();
   /** For each VM that is migrating for a plan, the latest order received for that migration. */
   readonly #orders = new Map<string, OrderedMove>();

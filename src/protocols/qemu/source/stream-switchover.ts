@@ -16,19 +16,25 @@ import { causeWhileMigrating, granted, refused, type SourceEffect, stillRuns } f
  */
 const UNLIMITED_DOWNTIME_MS = 2_000_000;
 
-/** A phase that waits for an answer is also the tag of that answer. */
+/**
+ * The phases of the switchover. A request that is made in a phase is tagged with the phase's name,
+ * so that its reply can be matched to it.
+ */
 export type SwitchoverPhase =
   | 'copying'
-  /** Has QEMU paused the VM already? */
+  /** Asking QEMU whether it has already paused the VM by itself. */
   | 'checking'
   | 'notingPause'
   | 'pausing'
-  /** Did our `stop` pause the VM, or did the guest shut down at that moment? */
+  /**
+   * Asking QEMU whether our `stop` command paused the VM, or the guest shut down at the same
+   * moment.
+   */
   | 'attributing'
   | 'notingOwn'
   | 'liftingLimit'
   | 'confirming'
-  /** QEMU sends the rest by itself. */
+  /** The VM is paused, and QEMU is sending the remaining pages and the device state. */
   | 'paused'
   | 'reconfirming'
   | 'comparing'
@@ -79,7 +85,10 @@ export class StreamSwitchover {
     return this.#phases.current;
   }
 
-  /** The VM was paused or shut down outside the migration, and must arrive so. */
+  /**
+   * True if something other than this migration paused or shut down the VM. It must then stay in
+   * that state at the destination.
+   */
   get isPausedByOperator(): boolean {
     return this.#isPausedByOperator;
   }
@@ -114,7 +123,10 @@ export class StreamSwitchover {
     return isGranted ? [{ type: 'fail', error: stillRuns(this.#vm) }] : [];
   }
 
-  /** Takes the answer that the current phase waits for. */
+  /**
+   * Handles the reply to the request that the current phase made, such as a QMP command, and moves
+   * on to the next phase.
+   */
   answered(outcome: Outcome<unknown>): Effects {
     if (!outcome.ok) return this.#fail(outcome.error);
     const status = statusOf(outcome.value);

@@ -35,7 +35,10 @@ export function armHeartbeat(state: ReplicaState): void {
   state.emit({ type: 'setTimer', id: 'heartbeat', atUs });
 }
 
-/** Assigns the waiting reads to a new round, and sends a heartbeat to every follower. */
+/**
+ * Starts a round of heartbeats to all followers. Once a quorum has replied, this replica has
+ * confirmed its leadership for the reads that are waiting now.
+ */
 export function beginRound(state: ReplicaState): void {
   const { reads } = state;
   const round = reads.beginRound(state.nowUs);
@@ -104,7 +107,7 @@ export function quorumContactUs(state: ReplicaState): number {
   );
 }
 
-/** The start time of the latest round that a quorum has acknowledged. */
+/** The start time of the latest round of heartbeats that a quorum has acknowledged. */
 export function confirmedRoundUs(state: ReplicaState): number {
   return quorumValue(state.configuration, (id) =>
     id === state.id ? state.nowUs : (state.peers.get(id)?.ackedRoundUs ?? Number.NEGATIVE_INFINITY),
