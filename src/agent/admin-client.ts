@@ -274,9 +274,13 @@ function clientCredentials(options: AdminClientOptions): ChannelCredentials {
     checkServerIdentity: (_host, certificate) => {
       const name = nodeIdOf(new X509Certificate(certificate.raw));
       if (expectedNode === null || name === expectedNode) return undefined;
-      return new DwcpError('ERR_DWCP_IDENTITY', `the agent is "${name}", not "${expectedNode}"`, {
-        hint: 'Check that --config and --agent refer to the same host.',
-      });
+      return new DwcpError(
+        'ERR_DWCP_IDENTITY',
+        `connected to the wrong host: the agent is "${name}", not "${expectedNode}"`,
+        {
+          hint: 'Check that --config and --agent refer to the same host.',
+        },
+      );
     },
   });
 }

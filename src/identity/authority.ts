@@ -100,9 +100,13 @@ export async function importKey(pem: string): Promise<webcrypto.CryptoKey> {
     const bytes = x509.PemConverter.decodeFirst(pem);
     return await webcrypto.subtle.importKey('pkcs8', bytes, ALGORITHM, false, ['sign']);
   } catch (cause) {
-    throw new DwcpError('ERR_DWCP_IDENTITY', "the CA's private key cannot be read", {
-      hint: 'It must be an unencrypted EC P-256 key in PKCS#8 PEM, as "dwcp keys init" writes it.',
-      cause,
-    });
+    throw new DwcpError(
+      'ERR_DWCP_IDENTITY',
+      "the CA's private key cannot be read as a signing key: the file is damaged, encrypted, or in an unsupported format",
+      {
+        hint: 'It must be an unencrypted EC P-256 key in PKCS#8 PEM, as "dwcp keys init" writes it.',
+        cause,
+      },
+    );
   }
 }

@@ -70,9 +70,13 @@ export class Credentials {
     const before = this.#identity.nodeId;
     if (now.identity.nodeId !== before) {
       const found = `${this.#files.certFile} is now the certificate of "${now.identity.nodeId}"`;
-      throw new DwcpError('ERR_DWCP_IDENTITY', `${found}, not of "${before}"`, {
-        hint: `Issue one with: dwcp keys issue ${before}`,
-      });
+      throw new DwcpError(
+        'ERR_DWCP_IDENTITY',
+        `cannot reload the TLS certificate: ${found}, not of "${before}"`,
+        {
+          hint: `Issue one with: dwcp keys issue ${before}`,
+        },
+      );
     }
     this.#use(now);
   }

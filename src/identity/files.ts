@@ -81,8 +81,13 @@ function write(path: string, text: string, flag: 'w' | 'wx'): void {
     const exists = (cause as NodeJS.ErrnoException).code === 'EEXIST';
     throw new DwcpError(
       'ERR_DWCP_IDENTITY',
-      exists ? `${path} already exists and was not overwritten` : `cannot write ${path}`,
-      { hint: 'Choose another directory, or move the old file away.', cause },
+      exists
+        ? `${path} already exists and was not overwritten`
+        : `cannot write ${path}: ${(cause as NodeJS.ErrnoException).code ?? 'error'}`,
+      {
+        hint: 'Choose another directory, or move the old file away if there is one. The directory must exist, have free space and be writable by this user.',
+        cause,
+      },
     );
   }
 }
@@ -106,9 +111,13 @@ function read(path: string): string {
 function readKey(path: string): string {
   const text = read(path);
   if ((statSync(path).mode & 0o077) !== 0) {
-    throw new DwcpError('ERR_DWCP_IDENTITY', `other users can read the private key ${path}`, {
-      hint: `Run: chmod 600 ${path}`,
-    });
+    throw new DwcpError(
+      'ERR_DWCP_IDENTITY',
+      `refusing an unsafe key file: other users can read the private key ${path}`,
+      {
+        hint: `Run: chmod 600 ${path}`,
+      },
+    );
   }
   return text;
 }

@@ -25,9 +25,13 @@ export function nodeIdOf(certificate: X509Certificate): string {
     .map((name) => name.slice(`URI:${URI_PREFIX}`.length));
   const nodeId = names[0];
   if (names.length !== 1 || nodeId === undefined || form.read(nodeId) === null) {
-    throw new DwcpError('ERR_DWCP_IDENTITY', 'the certificate names no dwcp node', {
-      hint: 'Issue one with "dwcp keys issue NODE".',
-    });
+    throw new DwcpError(
+      'ERR_DWCP_IDENTITY',
+      'cannot tell which host a TLS certificate belongs to: the certificate names no dwcp node',
+      {
+        hint: 'Issue one with "dwcp keys issue NODE".',
+      },
+    );
   }
   return nodeId;
 }

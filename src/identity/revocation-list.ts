@@ -89,7 +89,7 @@ function readText(path: string): string {
     if (cause instanceof DwcpError) throw cause;
     const errno = (cause as NodeJS.ErrnoException).code ?? 'error';
     throw new DwcpError('ERR_DWCP_IDENTITY', `cannot read ${path}: ${errno}`, {
-      hint: 'It is the crl.pem that "dwcp keys init" and "dwcp keys revoke" write.',
+      hint: 'Put a readable certificate revocation list at this path. It is the crl.pem that "dwcp keys init" and "dwcp keys revoke" write.',
       errno,
       cause,
     });

@@ -62,7 +62,7 @@ function linesOf(path: string): string[] {
   } catch (cause) {
     const errno = (cause as NodeJS.ErrnoException).code ?? 'error';
     throw new DwcpError('ERR_DWCP_IDENTITY', `cannot read ${path}: ${errno}`, {
-      hint: 'It lists revoked node ids and serial numbers, one per line; it may be empty.',
+      hint: "Create this file and let the agent's user read it, or correct identity.revokedFile in the configuration. It lists revoked node ids and serial numbers, one per line; it may be empty.",
       errno,
       cause,
     });

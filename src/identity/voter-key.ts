@@ -28,9 +28,13 @@ export function issueVoterKey(identity: NodeIdentity, group: string, publicKey: 
 export function checkVoterKey(voterKey: VoterKey, authorityPem: string): void {
   const why = problemOf(voterKey, authorityPem);
   if (why === null) return;
-  throw new DwcpError('ERR_DWCP_IDENTITY', `the voting key of "${voterKey.nodeId}": ${why}`, {
-    hint: 'All hosts of a cluster need certificates from the same CA.',
-  });
+  throw new DwcpError(
+    'ERR_DWCP_IDENTITY',
+    `cannot verify the key with which host "${voterKey.nodeId}" signs its cluster votes: ${why}`,
+    {
+      hint: 'All hosts of a cluster need certificates from the same CA.',
+    },
+  );
 }
 
 function problemOf(voterKey: VoterKey, authorityPem: string): string | null {

@@ -61,7 +61,7 @@ function openFirst(disk: Disk, engine: EngineName, done: Completion<Disk>): void
   disk.list(`${other}/`, (listed) => {
     if (!listed.ok) return done(listed);
     if (listed.value.length === 0) return done(succeeded(disk));
-    const what = `this data directory was created for a cluster with consensus "${other}"`;
+    const what = `the agent cannot start: this data directory was created for a cluster with consensus "${other}", but the configuration selects the consensus protocol "${engine}"`;
     const hint = `Set group.consensus to ${other}. To switch a running cluster, use: dwcp group consensus ${engine}`;
     done(failed(new DwcpError('ERR_DWCP_CONFIG', what, { hint })));
   });

@@ -44,9 +44,13 @@ export function decodeRecord(key: string, file: Uint8Array): Uint8Array {
     length === String(value.length) &&
     words.join(' ') === key;
   if (!isGood) {
-    throw new DwcpError('ERR_DWCP_CORRUPT', `the record "${key}" is damaged`, {
-      hint: 'The agent does not start with a damaged record, because it may say that a VM is frozen for switchover. Check the disk. Move the file out of the data directory only when you know where the VM runs.',
-    });
+    throw new DwcpError(
+      'ERR_DWCP_CORRUPT',
+      `a file in the data directory fails its integrity check: the record "${key}" is damaged`,
+      {
+        hint: 'The agent does not start with a damaged record, because it may say that a VM is frozen for switchover. Check the disk. Move the file out of the data directory only when you know where the VM runs.',
+      },
+    );
   }
   return value;
 }

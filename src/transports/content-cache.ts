@@ -42,9 +42,13 @@ function readSecret(path: string): Uint8Array {
   const hint = `Create a secret, and copy it to every host: openssl rand -hex 32 > ${path}; chmod 600 ${path}`;
   try {
     if ((statSync(path).mode & 0o077) !== 0) {
-      throw new DwcpError('ERR_DWCP_IDENTITY', `other users can read the secret ${path}`, {
-        hint: `Run: chmod 600 ${path}`,
-      });
+      throw new DwcpError(
+        'ERR_DWCP_IDENTITY',
+        `refusing an unsafe key file for the content cache: other users can read the secret ${path}`,
+        {
+          hint: `Run: chmod 600 ${path}`,
+        },
+      );
     }
     const text = readFileSync(path, 'latin1').trim();
     if (text.length >= SECRET_BYTES_MIN && text.length <= SECRET_BYTES_MAX) {

@@ -372,9 +372,13 @@ function checkPeer(raw: Buffer, expectedPeer: string | null, ours: Credentials):
     const found = nodeIdOf(certificate);
     if (ours.isRevoked(certificate)) return revokedError(expectedPeer ?? found);
     if (expectedPeer === null || found === expectedPeer) return undefined;
-    return new DwcpError('ERR_DWCP_IDENTITY', `expected node ${expectedPeer}, found ${found}`, {
-      hint: 'Check the address of that peer in the configuration.',
-    });
+    return new DwcpError(
+      'ERR_DWCP_IDENTITY',
+      `the TLS certificate at the address of a peer is for another host: expected node ${expectedPeer}, found ${found}`,
+      {
+        hint: 'Check the address of that peer in the configuration.',
+      },
+    );
   } catch (error) {
     return error as Error;
   }

@@ -31,7 +31,7 @@ export function dialError(
   if (cause.code === 'CERT_REVOKED') return revokedError(peer ?? `${address.host}:${address.port}`);
   return new DwcpError(
     'ERR_DWCP_IDENTITY',
-    `${formatAddress(address)} was refused: ${VERDICTS[cause.code ?? ''] ?? cause.message}`,
+    `the TLS handshake failed, so the peer at ${formatAddress(address)} was refused: ${VERDICTS[cause.code ?? ''] ?? cause.message}`,
     { hint: 'Both hosts need certificates from the same CA; see "dwcp keys issue".', cause },
   );
 }
@@ -46,7 +46,7 @@ export function handshakeError(from: string, cause: NodeJS.ErrnoException): Dwcp
 }
 
 export function refusedError(code: ErrorCode, from: string, why: string): DwcpError {
-  return new DwcpError(code, `control connection from ${from}: ${why}`, {
+  return new DwcpError(code, `rejected a control connection from ${from}: ${why}`, {
     hint: "If that address is a host of this cluster, check its certificate and its agent's log.",
   });
 }

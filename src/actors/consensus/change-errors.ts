@@ -90,9 +90,13 @@ export function distrusting(reason: string): DwcpError {
 }
 
 export function pbftIsOff(host: string): DwcpError {
-  return new DwcpError('ERR_DWCP_CONFIG', `the flag "pbft" is off on ${host}`, {
-    hint: 'See why with: dwcp rollout status pbft',
-  });
+  return new DwcpError(
+    'ERR_DWCP_CONFIG',
+    `cannot switch the cluster to consensus "pbft": the flag "pbft" is off on ${host}`,
+    {
+      hint: 'See why with: dwcp rollout status pbft',
+    },
+  );
 }
 
 export function unfinished(): DwcpError {

@@ -133,7 +133,7 @@ export class Shelf<T> {
     const { self, applied } = this.#parts;
     if (code === 'unknownVm') {
       const hosts = applied.machine.notUpgraded().join(', ');
-      const what = `VM definitions, rules and roll-outs cannot be stored until this release has run on ${hosts}`;
+      const what = `dwcp must be upgraded on more hosts: VM definitions, rules and roll-outs cannot be stored until this release has run on ${hosts}`;
       const hint =
         'Upgrade and start the agents there, or remove a dead host with: dwcp group remove';
       return new DwcpError('ERR_DWCP_UNSUPPORTED', what, { hint });

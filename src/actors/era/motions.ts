@@ -117,7 +117,7 @@ export function consentMissing(
   const backing = charter.backings.find((consents) => consents.some(({ host }) => host === self));
   if (backing === undefined || charter.carried !== null) return null;
   const others = hosts.voters().filter((voter) => !backing.some(({ host }) => host === voter));
-  const what = `the consent of ${self} is recorded, but the change has only ${backing.length} of the ${charter.consentsNeeded} that it needs`;
+  const what = `more voters must approve this cluster change: the consent of ${self} is recorded, but the change has only ${backing.length} of the ${charter.consentsNeeded} that it needs`;
   return new DwcpError('ERR_DWCP_CONSENT', what, {
     hint: `On ${charter.consentsNeeded - backing.length} of ${others.join(', ')} run: dwcp group ${describeMotion(backing[0].motion)}`,
   });

@@ -153,7 +153,11 @@ function count(record: StoredRecord, fields: Fields, name: string): number {
 }
 
 function damaged(record: StoredRecord, name: string): DwcpError {
-  return new DwcpError('ERR_DWCP_CORRUPT', `the record "${record.key}" has a bad ${name}`, {
-    hint: 'Another release wrote this record in the data directory, or it was edited. Run that release, or restore the record; the agent does not start until then.',
-  });
+  return new DwcpError(
+    'ERR_DWCP_CORRUPT',
+    `cannot load a saved migration from the data directory: the record "${record.key}" has a bad ${name}`,
+    {
+      hint: 'Another release wrote this record in the data directory, or it was edited. Run that release, or restore the record; the agent does not start until then.',
+    },
+  );
 }

@@ -216,9 +216,13 @@ function entryOf(
   const owner = value.vm?.owner;
   if (owner !== undefined && owner !== host) {
     return failed(
-      new DwcpError('ERR_DWCP_NOT_OWNER', `the VM "${name}" is owned by "${owner}"`, {
-        hint: `Choose another name, or migrate the VM from "${owner}". If that host is dead and powered off: dwcp vm claim ${shellQuote(name)} --host-is-fenced`,
-      }),
+      new DwcpError(
+        'ERR_DWCP_NOT_OWNER',
+        `the VM "${name}" is owned by "${owner}", so this host cannot run a VM of that name`,
+        {
+          hint: `Choose another name, or migrate the VM from "${owner}". If that host is dead and powered off: dwcp vm claim ${shellQuote(name)} --host-is-fenced`,
+        },
+      ),
     );
   }
   return failed(

@@ -194,7 +194,7 @@ export function refuseOtherNode(
 ): void {
   const { nodeId } = credentials.identity;
   if (nodeId === id) return;
-  const what = `${identity.certFile} is the certificate of "${nodeId}", not "${id}"`;
+  const what = `the TLS certificate does not match the configured name of this host: ${identity.certFile} is the certificate of "${nodeId}", not "${id}"`;
   throw new DwcpError('ERR_DWCP_IDENTITY', what, {
     hint: `Issue one with: dwcp keys issue ${id}`,
   });

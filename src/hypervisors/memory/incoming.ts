@@ -87,7 +87,7 @@ export class MemoryIncoming implements IncomingGuest {
       : failed(
           new DwcpError(
             'ERR_DWCP_NATIVE',
-            'cannot revoke the RDMA access of the source to the memory of the VM',
+            'the migration failed: the destination cannot revoke the RDMA access of the source to the memory of the VM, so the source host could still overwrite that memory after the VM resumes',
             {
               hint: 'Set link.transport to tcp, and check the kernel log (dmesg) for errors of the RDMA device.',
             },
@@ -133,10 +133,14 @@ export class MemoryIncoming implements IncomingGuest {
       return succeeded(digests);
     } catch (cause) {
       return failed(
-        new DwcpError('ERR_DWCP_CLOSED', 'the link broke, and the page digests were lost with it', {
-          hint: 'The VM runs at the destination; only its verification is missing.',
-          cause,
-        }),
+        new DwcpError(
+          'ERR_DWCP_CLOSED',
+          "cannot compare the VM's memory with the source by checksums: the link broke, and the page digests were lost with it",
+          {
+            hint: 'The VM runs at the destination; only its verification is missing.',
+            cause,
+          },
+        ),
       );
     }
   }

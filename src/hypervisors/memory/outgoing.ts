@@ -44,7 +44,8 @@ export class MemoryOutgoing implements OutgoingMigration {
 
   /** Always fails: a memory guest's writers keep their initial rate. */
   throttle(_percent: number, done: Completion<void>): void {
-    const what = 'a memory guest cannot be throttled';
+    const what =
+      'a memory guest cannot be throttled: it is a test process of dwcp, not a QEMU VM, and has no vCPUs to slow down';
     this.#process.host.later(() =>
       done(
         failed(

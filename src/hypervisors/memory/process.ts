@@ -85,7 +85,7 @@ export function openGuest(
           failed(
             new DwcpError(
               'ERR_DWCP_GUEST_UNKNOWN',
-              `another process answers at ${reference.socketPath}`,
+              `cannot reconnect to the VM's process: another process answers at ${reference.socketPath}`,
               { hint: 'The original guest has ended. Start it again.' },
             ),
           ),

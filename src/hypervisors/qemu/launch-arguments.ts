@@ -102,7 +102,11 @@ function optionName(arg: string): string {
 }
 
 function refused(what: string): DwcpError {
-  return new DwcpError('ERR_DWCP_PROTOCOL', `QEMU: ${what}`, {
-    hint: 'Restart the VM at its source without that argument, then migrate again.',
-  });
+  return new DwcpError(
+    'ERR_DWCP_PROTOCOL',
+    `refusing the command line for the destination QEMU: ${what}`,
+    {
+      hint: 'Restart the VM at its source without that argument, then migrate again.',
+    },
+  );
 }

@@ -19,7 +19,7 @@ export function checkDisks(
     if (medium.isReadOnly || shared.has(medium.file)) continue;
     throw new DwcpError(
       'ERR_DWCP_LOCAL_DISK',
-      `disk "${idOf(name)}" writes to ${medium.file}, which is not declared shared`,
+      `the destination may not have a disk of the VM: disk "${idOf(name)}" writes to ${medium.file}, which is not declared shared`,
       {
         hint: 'Copy it with --disks auto, or put it on storage that both hosts can access and declare it shared.',
       },

@@ -199,9 +199,13 @@ function lost(path: string, cause: unknown): DwcpError {
 }
 
 function malformed(what: string): DwcpError {
-  return new DwcpError('ERR_DWCP_PROTOCOL', `QMP: ${what}`, {
-    hint: 'Check that the socket is a QMP monitor (-qmp), not a human monitor or a console.',
-  });
+  return new DwcpError(
+    'ERR_DWCP_PROTOCOL',
+    `unexpected data on QEMU's monitor socket, which must speak QMP: ${what}`,
+    {
+      hint: 'Check that the socket is a QMP monitor (-qmp), not a human monitor or a console.',
+    },
+  );
 }
 
 function tooMany(): DwcpError {

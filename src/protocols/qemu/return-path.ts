@@ -114,9 +114,13 @@ function checkHeader(type: number, length: number): void {
 }
 
 function protocolError(what: string): DwcpError {
-  return new DwcpError('ERR_DWCP_PROTOCOL', `QEMU's return path: ${what}`, {
-    hint: 'The destination QEMU is faulty or of an unsupported version. Check its version and its log.',
-  });
+  return new DwcpError(
+    'ERR_DWCP_PROTOCOL',
+    `the destination QEMU sent an invalid migration reply on QEMU's return path: ${what}`,
+    {
+      hint: 'The destination QEMU is faulty or of an unsupported version. Check its version and its log.',
+    },
+  );
 }
 
 function joined(first: Uint8Array, second: Uint8Array): Uint8Array {

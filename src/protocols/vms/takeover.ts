@@ -163,7 +163,7 @@ function overtaken(vm: string): DwcpError {
 function cameBack(vm: string, owner: string): DwcpError {
   return new DwcpError(
     'ERR_DWCP_NOT_OWNER',
-    `"${owner}" came back while "${vm}" was being claimed`,
+    `the failover was abandoned: host "${owner}" came back while "${vm}" was being claimed`,
     {
       hint: 'Make sure that the VM does not run there, then start the VM with dwcp vm start.',
     },

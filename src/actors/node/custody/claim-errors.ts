@@ -34,7 +34,7 @@ export function unknownVm(vm: string): DwcpError {
 }
 
 export function oldCopyHere({ vm, owner }: VmOwnership): DwcpError {
-  const what = `a process of "${vm}" from before "${owner}" got the VM is still on this host`;
+  const what = `cannot take over the VM yet: a process of "${vm}" from before "${owner}" got the VM is still on this host`;
   return new DwcpError('ERR_DWCP_GUEST_STATE', what, {
     hint: 'The agent kills it once the cluster has a quorum. Claim again when "dwcp vm list" no longer shows it.',
   });

@@ -86,9 +86,13 @@ export function acceptSpec(said: unknown): VmSpec {
       );
     }
     if (spec.sharedDisks.includes(file) || spec.localDisks.includes(file)) continue;
-    throw new DwcpError('ERR_DWCP_LOCAL_DISK', `the VM writes to ${file}, which is not declared`, {
-      hint: `Add --shared-disk ${shellQuote(file)} if every host sees that disk, and --local-disk otherwise.`,
-    });
+    throw new DwcpError(
+      'ERR_DWCP_LOCAL_DISK',
+      `cannot tell whether a disk is shared or local: the VM writes to ${file}, which is not declared`,
+      {
+        hint: `Add --shared-disk ${shellQuote(file)} if every host sees that disk, and --local-disk otherwise.`,
+      },
+    );
   }
   return spec;
 }

@@ -157,9 +157,13 @@ function addShrinkCommand(sim: Command): void {
         onProgress: (faults, runs) => process.stderr.write(`${faults} faults after ${runs} runs\n`),
       });
       if (shrunk === null) {
-        throw new DwcpError('ERR_DWCP_USAGE', `${file} does not fail on this commit`, {
-          hint: `It was recorded at commit ${replay.commit}. Check that commit out to shrink it.`,
-        });
+        throw new DwcpError(
+          'ERR_DWCP_USAGE',
+          `there is no failure to minimize: the simulation recorded in ${file} does not fail on this commit`,
+          {
+            hint: `It was recorded at commit ${replay.commit}. Check that commit out to shrink it.`,
+          },
+        );
       }
       const { scenario: name, bug } = replay;
       const planted = bug === undefined ? {} : { bug };

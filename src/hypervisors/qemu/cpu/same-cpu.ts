@@ -17,7 +17,7 @@ export function refuseLesserCpu(vm: string, wanted: GuestCpu, found: GuestCpu): 
     throw new DwcpError('ERR_DWCP_INCOMPATIBLE', what, { hint });
   }
   if (spareAddressBits(wanted, found) >= 0) return;
-  const what = `"${vm}" has ${wanted.hostAddressBits} physical address bits (phys-bits), and the destination's CPU has ${found.hostAddressBits}`;
+  const what = `incompatible CPUs: "${vm}" has ${wanted.hostAddressBits} physical address bits (phys-bits), and the destination's CPU has ${found.hostAddressBits}`;
   throw new DwcpError('ERR_DWCP_INCOMPATIBLE', what, {
     hint: `Choose another host, or restart the VM with host-phys-bits-limit=${found.hostAddressBits} in its -cpu.`,
   });

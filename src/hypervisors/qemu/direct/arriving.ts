@@ -78,7 +78,7 @@ export class ArrivingMemory {
     if (this.#receiver.revoke()) return;
     throw new DwcpError(
       'ERR_DWCP_NATIVE',
-      'cannot revoke the RDMA access of the source to the memory of the VM',
+      'the migration failed: the destination cannot revoke the RDMA access of the source to the memory of the VM, so the source host could still overwrite that memory after the VM resumes',
       {
         hint: 'Set link.transport to tcp, and check the kernel log (dmesg) for errors of the RDMA device.',
       },

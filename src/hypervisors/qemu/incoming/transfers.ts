@@ -107,7 +107,8 @@ export class IncomingTransfers {
   #keptDigests(firstPage: number, pageCount: number): Uint8Array {
     const kept = this.#kept;
     if (kept === null) {
-      const what = "dwcp could not read the pages in QEMU's migration stream";
+      const what =
+        "the VM's memory cannot be compared with the source: dwcp could not read the pages in QEMU's migration stream";
       throw new DwcpError('ERR_DWCP_UNSUPPORTED', what, {
         hint: 'The VM runs at the destination; only its verification is missing. Use --verify strict to verify before the switchover.',
       });

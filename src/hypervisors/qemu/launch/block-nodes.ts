@@ -69,7 +69,7 @@ function blockdev(node: string, medium: MediumDefinition): object {
   const own = { 'node-name': node, 'read-only': isReadOnly, cache: { direct: isDirect } };
   if (file.startsWith('json:')) return { ...(JSON.parse(file.slice(5)) as object), ...own };
   if (!file.startsWith('/')) {
-    const what = `${file} was attached while the VM ran, and such an address cannot be passed to the destination`;
+    const what = `cannot recreate a hot-plugged disk on the destination: ${file} was attached while the VM ran, and such an address cannot be passed to the destination`;
     throw new DwcpError('ERR_DWCP_UNSUPPORTED', what, {
       hint: 'Attach it with -blockdev when the VM starts, or as a file or device.',
     });

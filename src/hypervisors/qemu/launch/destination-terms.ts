@@ -87,7 +87,7 @@ export function checkMachine(wanted: GuestDescription, found: GuestDescription):
     if (theirs === ours) continue;
     throw new DwcpError(
       'ERR_DWCP_INCOMPATIBLE',
-      `${key} of "${wanted.name}" is ${theirs} at the source and ${ours} at the destination`,
+      `the virtual hardware would differ after the migration: ${key} of "${wanted.name}" is ${theirs} at the source and ${ours} at the destination`,
       { hint: 'Both hosts need a QEMU that has this machine type and CPU model.' },
     );
   }

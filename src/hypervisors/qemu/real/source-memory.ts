@@ -67,7 +67,7 @@ async function checkLeftOut(qmp: Qmp, sharedBytes: number): Promise<void> {
   if (totalBytes < otherBytes + sharedBytes / 2) return;
   throw new DwcpError(
     'ERR_DWCP_UNSUPPORTED',
-    'this QEMU ignores x-ignore-shared and sends shared RAM in its migration stream',
+    'dwcp cannot copy the RAM directly from shared memory: this QEMU ignores x-ignore-shared and sends shared RAM in its migration stream',
     {
       hint: "Please report its version. A VM with private memory migrates by QEMU's stream.",
     },

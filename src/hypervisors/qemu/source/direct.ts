@@ -70,7 +70,8 @@ export class DirectOutgoing implements OutgoingMigration {
   }
 
   throttle(_percent: number, done: Completion<void>): void {
-    const what = 'a VM on the direct path cannot be throttled';
+    const what =
+      'a VM on the direct path cannot be throttled: dwcp is copying its RAM from shared memory, and QEMU can slow the vCPUs only when it sends the RAM itself';
     const error = new DwcpError('ERR_DWCP_UNSUPPORTED', what, {
       hint: 'Migrate again with --throttle.',
     });

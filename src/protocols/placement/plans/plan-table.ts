@@ -156,9 +156,13 @@ function clashOf({ type, subject }: PlanGoal, { hosts }: Cluster): DwcpError | n
 function absent({ type, subject }: PlanGoal, { silent }: Cluster): DwcpError {
   if (type === 'place') return unknownVm(subject, silent);
   if (silent.includes(subject)) {
-    return new DwcpError('ERR_DWCP_PEER_UNREACHABLE', `"${subject}" does not answer`, {
-      hint: 'Only the agent of that host can migrate its VMs. Start the agent, or find out why it is unreachable with: dwcp status',
-    });
+    return new DwcpError(
+      'ERR_DWCP_PEER_UNREACHABLE',
+      `cannot plan the migrations: host "${subject}" does not answer`,
+      {
+        hint: 'Only the agent of that host can migrate its VMs. Start the agent, or find out why it is unreachable with: dwcp status',
+      },
+    );
   }
   return new DwcpError('ERR_DWCP_PEER_UNKNOWN', `no host "${subject}" is in the cluster`, {
     hint: '"dwcp status" lists the hosts.',

@@ -12,7 +12,7 @@ import { exportsIn, nodesIn } from './block-nodes.ts';
 export function* startServer(path: string, isLeftOver: boolean): Dialogue<void> {
   const other = exportsIn(yield* ask('query-block-exports')).find((id) => !isOurs(id));
   if (other !== undefined) {
-    const what = `QEMU is serving a disk to another program, as NBD export "${other}"`;
+    const what = `cannot copy the disks: QEMU is serving a disk to another program, as NBD export "${other}"`;
     throw new DwcpError('ERR_DWCP_GUEST_STATE', what, {
       hint: 'Wait until that backup or copy has ended, or end it with block-export-del.',
     });

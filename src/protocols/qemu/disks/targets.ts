@@ -38,9 +38,9 @@ export type Arrival = ImageView & Pick<MigrationName, 'vm' | 'epoch'>;
 export function proveShared({ file, inode }: SharedDisk, files: ImageFacts): void {
   if (inode === null) return;
   if (files.inodeOf(file) === inode && files.inspect(file)?.isBusy === true) return;
-  const what = `${file} is on a network file system, but the destination does not see the file that the VM has open`;
+  const what = `cannot treat the disk as shared storage: ${file} is on a network file system, but the destination does not see the file that the VM has open (there, that path is missing, is another file, or does not show the source QEMU's file lock)`;
   throw new DwcpError('ERR_DWCP_LOCAL_DISK', what, {
-    hint: 'Mount the file system there, with locks. Or choose explicitly: --disk NAME=copy or --disk NAME=shared.',
+    hint: 'Mount the file system on the destination at the same path, with file locking enabled (on NFS, without nolock). Or choose explicitly: --disk NAME=copy or --disk NAME=shared.',
   });
 }
 
@@ -212,7 +212,7 @@ function requireSpace(targets: readonly Target[], files: ImageFacts): void {
     const sumBytes = (needed.get(fileSystem) ?? 0) + moreBytes;
     needed.set(fileSystem, sumBytes);
     if (sumBytes <= freeBytes) continue;
-    const what = `with disk "${disk.name}" the VM needs ${formatBytes(sumBytes)} in ${directory}, where ${formatBytes(freeBytes)} are free`;
+    const what = `not enough disk space on the destination: with disk "${disk.name}" the VM needs ${formatBytes(sumBytes)} in ${directory}, where ${formatBytes(freeBytes)} are free`;
     throw new DwcpError('ERR_DWCP_NO_ROOM', what, {
       hint: `Free space there, or choose another path: --disk ${disk.name}=PATH.`,
     });

@@ -177,7 +177,7 @@ export class StreamSwitchover {
    */
   #afterQemuPaused(): Effects {
     if (this.#request !== 'stopForPostcopy') return this.#afterPause();
-    const what = `QEMU began the switchover of "${this.#vm}" just as post-copy was to start`;
+    const what = `cannot switch to post-copy: QEMU began the switchover of "${this.#vm}" just as post-copy was to start`;
     const hint = 'Its dirty rate has dropped, so migrate it again.';
     return this.#fail(new DwcpError('ERR_DWCP_GUEST_STATE', what, { hint }));
   }

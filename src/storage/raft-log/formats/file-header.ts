@@ -60,7 +60,7 @@ export function readFileHeader(
     throw corrupt(file, at, 'its header is damaged');
   }
   if (version !== FORMAT_VERSION) {
-    const message = `${file}, offset ${at + 4}: format ${version}, this program reads ${FORMAT_VERSION}`;
+    const message = `unsupported file format of the cluster log: ${file}, offset ${at + 4}: format ${version}, this program reads ${FORMAT_VERSION}`;
     const hint =
       'A newer dwcp wrote this log: run that release, or give this one another data directory.';
     throw new DwcpError('ERR_DWCP_VERSION', message, { hint });
