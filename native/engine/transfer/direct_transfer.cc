@@ -186,8 +186,8 @@ bool PageReceiver::Revoke() {
 }
 
 // Verifies pages that the peer wrote directly with RDMA, and adds those that must be resent to
-// `missing`. The NIC cannot check versions, so this includes a page whose newer version it
-// overwrote.
+// `missing`. The NIC cannot check versions, so a late write may overwrite a newer version of a
+// page. Such a page is resent too.
 uint32_t PageReceiver::TakeWritten(uint64_t seq, uint64_t first, uint64_t end,
                                    const uint8_t* records, std::vector<uint32_t>* missing) {
   DWCP_CHECK(takes_writes_, "zero-copy writes are enabled for this receiver");

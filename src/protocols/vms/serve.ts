@@ -1,5 +1,6 @@
 /** This host's part in starting or stopping a VM, whichever agent received the command. */
 import { DwcpError } from '../../util/errors.ts';
+import { shellQuote } from '../../util/input/name.ts';
 import { bootAction } from './boot.ts';
 import {
   type HostKnowledge,
@@ -16,13 +17,16 @@ import { Takeover, Vouch } from './takeover.ts';
  * Under PBFT, a single host must not be able to start or stop a VM on another. Returns null if the
  * request may be served.
  */
-export function refusalOfPeer({ type }: VmRequest, known: HostKnowledge): DwcpError | null {
+export function refusalOfPeer({ type, vm }: VmRequest, known: HostKnowledge): DwcpError | null {
   const isProvenHere = type === 'inherit' || type === 'vouch';
   if (isProvenHere || trustsPeers(known)) return null;
   const what = `"${known.self}" accepts no requests from other hosts while the cluster runs pbft`;
-  return new DwcpError('ERR_DWCP_UNSUPPORTED', what, {
-    hint: `Run the command through the agent of ${known.self}.`,
-  });
+  // A start that needs the name back cannot simply run here, because the disks may be elsewhere.
+  const hint =
+    type === 'giveUp'
+      ? `${known.self} owns "${vm}" but does not run it. Free the name on ${known.self} with: dwcp vm stop ${shellQuote(vm)} --already-off. Then start the VM again.`
+      : `Run the command through the agent of ${known.self}.`;
+  return new DwcpError('ERR_DWCP_UNSUPPORTED', what, { hint });
 }
 
 export function procedureFor(request: VmRequest, known: HostKnowledge): VmCore<void> {

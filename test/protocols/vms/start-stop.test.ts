@@ -106,3 +106,9 @@ it('under PBFT a host serves only those requests of a peer that it can prove its
     ['inherit', 'vouch'],
   );
 });
+
+it('under PBFT an owner that does not run the VM says how to free its name', () => {
+  const { known } = Object.assign(new Scene(), { engine: 'pbft' });
+  const refusal = refusalOfPeer({ type: 'giveUp', vm: 'v' }, known);
+  assert.match(refusal?.hint ?? '', /dwcp vm stop v --already-off/);
+});

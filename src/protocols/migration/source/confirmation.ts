@@ -6,7 +6,7 @@ import { DwcpError } from '../../../util/errors.ts';
 import { shellQuote } from '../../../util/input/name.ts';
 import { OUTCOME_TIMEOUT_US, type SourceState } from './state.ts';
 
-/** The retry interval after the log refused a proposal or the peer did not answer. */
+/** The retry interval when the cluster's log rejects a proposal or the peer does not answer. */
 export const ASK_AGAIN_US = 1_000_000;
 
 /**
