@@ -362,7 +362,7 @@ class SimBulkStream implements BulkStream, Carrier {
   }
 
   #unreachable(errno: string): DwcpError {
-    const who = this.#isDialler ? 'cannot connect bulk stream to' : 'lost';
+    const who = this.#isDialler ? 'cannot open a data connection for migrations to' : 'lost';
     return new DwcpError('ERR_DWCP_PEER_UNREACHABLE', `${who} ${this.remote}`, { errno });
   }
 }

@@ -182,7 +182,7 @@ function silent(reference: GuestReference, cause: DwcpError): DwcpError {
 
 function preflight(description: GuestDescription): DwcpError | null {
   if (description.pageBytes !== PAGE_BYTES) {
-    const message = `page size ${description.pageBytes} of "${description.name}" is not the ${PAGE_BYTES} of this host`;
+    const message = `the destination cannot run "${description.name}": the VM has a memory page size of ${description.pageBytes} bytes, and the destination uses ${PAGE_BYTES}`;
     return new DwcpError('ERR_DWCP_INCOMPATIBLE', message, { hint: 'Choose another destination.' });
   }
   if (description.memoryBytes % PAGE_BYTES !== 0) {
@@ -192,7 +192,7 @@ function preflight(description: GuestDescription): DwcpError | null {
   }
   const architecture = description.machine['architecture'];
   if (architecture !== process.arch) {
-    const message = `architecture ${architecture} of "${description.name}" is not the ${process.arch} of this host`;
+    const message = `the destination cannot run "${description.name}": the VM needs CPU architecture ${architecture}, and the destination is ${process.arch}`;
     return new DwcpError('ERR_DWCP_INCOMPATIBLE', message, { hint: 'Choose another destination.' });
   }
   return lacksMemory(description.name, [{ sizeBytes: description.memoryBytes, hugePageBytes: 0 }]);

@@ -62,7 +62,7 @@ export function allThreadsStopped(identity: ProcessIdentity): boolean {
 export function freeze(identity: ProcessIdentity, done: Completion<void>): void {
   const tracer = tracerOf(identity.pid);
   if (tracer !== null) {
-    const what = `the VM's process ${identity.pid} cannot be frozen for switchover: process ${tracer} traces it`;
+    const what = `the VM's process ${identity.pid} cannot be paused for the switchover: process ${tracer} traces it`;
     const hint = 'End that debugger or strace, and migrate the VM again.';
     setImmediate(() => done(failed(new DwcpError('ERR_DWCP_GUEST_STATE', what, { hint }))));
     return;

@@ -46,9 +46,9 @@ export function decodeRecord(key: string, file: Uint8Array): Uint8Array {
   if (!isGood) {
     throw new DwcpError(
       'ERR_DWCP_CORRUPT',
-      `a file in the data directory fails its integrity check: the record "${key}" is damaged`,
+      `a file in the data directory fails its integrity check: the agent's saved state "${key}" is damaged`,
       {
-        hint: 'The agent does not start with a damaged record, because it may say that a VM is frozen for switchover. Check the disk. Move the file out of the data directory only when you know where the VM runs.',
+        hint: 'The agent does not start with this file damaged, because it may say that a migration paused a VM that must not resume. Check the disk. Move the file out of the data directory only when you know where the VM runs.',
       },
     );
   }

@@ -123,7 +123,7 @@ export class DiskStorage implements Storage {
           failed(
             new DwcpError(
               'ERR_DWCP_CLOSED',
-              "cannot use the agent's records in the data directory: the storage is closed",
+              "cannot read or save the agent's state in the data directory: the storage is closed",
               { hint: 'This is expected while the agent stops. Otherwise restart the agent.' },
             ),
           ),

@@ -108,7 +108,7 @@ class NativeBulkTransport implements BulkTransport {
     } else {
       const error = new DwcpError(
         'ERR_DWCP_PEER_UNREACHABLE',
-        `cannot connect bulk stream to ${where}`,
+        `cannot open a data connection for migrations to ${where}`,
         {
           errno: id,
           hint: 'Check that the agent there runs and that no firewall blocks this port.',

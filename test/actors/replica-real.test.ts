@@ -52,7 +52,10 @@ describe('replicas over TLS links, with their logs in files', () => {
     const options = { ...placeOf('a'), application: new Recorder(), peers: [], listen };
     await assert.rejects(startReplica({ ...options, group: 'g' }), { code: 'ERR_DWCP_STORAGE' });
     await stop('a');
-    await assert.rejects(startReplica({ ...options, group: 'h' }), /group/);
+    await assert.rejects(
+      startReplica({ ...options, group: 'h' }),
+      /belongs to another host or cluster/,
+    );
     await start('a');
     assert.match(await propose('a', 'unharmed'), /unharmed$/);
   });

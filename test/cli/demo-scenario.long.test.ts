@@ -169,7 +169,8 @@ describe('the demo scenario', { concurrency: true }, () => {
   test('a guest that runs where the log does not say fails the demo', async () => {
     await assert.rejects(
       runDemo(clusterOf({ log: 'a' }), OPTIONS),
-      (error) => error instanceof DwcpError && /its owner in the log is a/.test(error.message),
+      (error) =>
+        error instanceof DwcpError && /the cluster lists its owner as a/.test(error.message),
     );
   });
 });

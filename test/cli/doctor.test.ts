@@ -188,7 +188,7 @@ const CASES: readonly [string, Differences, string, Finding['status'], RegExp, R
     { ...refusing('EINVAL', ['outside']), kernelRelease: '6.1.0-56' },
     "QEMU guests' memory",
     'warn',
-    /runs Linux 6\.1\.0-56, and the direct path needs 6\.7/,
+    /runs Linux 6\.1\.0-56, and copying .* \(the direct path\) needs 6\.7/,
     /Boot Linux 6\.7/,
   ],
   ['a scan that loses writes', refusing('EIO'), 'dirty tracking', 'warn', /rehash/, /Report/],

@@ -140,7 +140,7 @@ test('raw and qcow2 move beside a shared disk; a base and a disc that are there 
   assert.deepEqual(await basesOfTop(), [path('base.raw')]);
   await assert.rejects(
     host('a').client.startGuest('qemu', 'copy', { args }),
-    /migrated away under epoch 2/,
+    /migrated away and took its disk .*\(epoch 2\)/,
   );
 });
 

@@ -20,7 +20,10 @@ import { MIB, makeQcow2, testQemu } from './images.ts';
 
 const MACHINE = ['-M', 'q35,accel=tcg', '-m', '32M', '-nodefaults', '-display', 'none'];
 const code = 'ERR_DWCP_LOCAL_DISK';
-const LEFT = { code, message: /image\.raw is out of date: "vm1" migrated away under epoch 2/ };
+const LEFT = {
+  code,
+  message: /image\.raw is out of date: "vm1" migrated away and took its disk .*\(epoch 2\)/,
+};
 const ARRIVING = { code, message: /image\.raw is out of date: .* was only partly copied/ };
 let dataDir: string;
 let image: string;

@@ -192,7 +192,7 @@ describe('a stale image', () => {
     const file = left(image());
     symlinkSync(file, join(folder, 'link'));
     for (const name of [file, join(folder, 'link'), relative('.', file)]) {
-      assert.throws(start(name), /migrated away under epoch 2/);
+      assert.throws(start(name), /migrated away and took its disk .*\(epoch 2\)/);
     }
     assert.doesNotThrow(start(image('own.raw.copy')));
   });

@@ -186,7 +186,10 @@ describe('a log of which every byte was damaged', () => {
       const result = openOn(copy, who);
       assert.ok(result instanceof DwcpError);
       assert.equal(result.code, 'ERR_DWCP_STORAGE');
-      assert.match(result.message, /offset 16: the log of replica 2 of group "owners"/);
+      assert.match(
+        result.message,
+        /offset 16: this cluster state file belongs to another host or cluster: to member 2 of "owners"/,
+      );
       assert.deepEqual(copy.files, disk.files);
     }
   });

@@ -16,7 +16,7 @@ export function isBeyondTheLog(op: Operator, vm: string, refusal: Outcome<unknow
   if (/not enough under pbft|file names were never reported/.test(text)) return true;
   // Disks that only the operator has declared current become uncertain again after the next change
   // of owner.
-  return op.site.redefinedVms.has(vm) && text.includes('changed hosts under epoch');
+  return op.site.redefinedVms.has(vm) && text.includes('changed hosts after it was defined');
 }
 
 /**

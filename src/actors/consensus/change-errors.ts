@@ -9,7 +9,7 @@ const REFUSALS: Partial<Record<OwnershipRefusal, string>> = {
   otherSeat: 'a host is not a voter, or is still being promoted to one',
   otherEpoch: "the VM's owner changed in the meantime",
   unfitMotion: "the cluster's hosts changed in the meantime",
-  eraOver: 'another change was committed first',
+  eraOver: 'another change to the cluster was accepted first',
 };
 
 export function notTaken(code: OwnershipRefusal): DwcpError {
@@ -50,15 +50,15 @@ export function notConnected(host: string): DwcpError {
 export function stillNeeded({ host, vms }: Pick<GroupMember, 'host' | 'vms'>): DwcpError {
   const what = `"${host}" still owns or is receiving ${vms.map((vm) => `"${vm}"`).join(', ')}`;
   return new DwcpError('ERR_DWCP_GUEST_STATE', what, {
-    hint: 'Migrate these VMs to other hosts first. If the host is powered off and cannot run them any more, add --host-is-fenced.',
+    hint: 'Migrate these VMs to other hosts first. If the host being removed is powered off and cannot run them any more, add --host-is-fenced.',
   });
 }
 
 export function hasLastCopies(host: string, vms: readonly string[]): DwcpError {
   const names = vms.map((vm) => `"${vm}"`).join(', ');
-  const what = `"${host}" holds the only up-to-date disks, or the last frozen copy, of ${names}`;
+  const what = `"${host}" holds the only up-to-date disks, or the last paused process left by a migration, of ${names}`;
   return new DwcpError('ERR_DWCP_GUEST_STATE', what, {
-    hint: 'Start each VM and migrate it with --disks copy, or discard it with "dwcp vm undefine". If the host is dead, add --host-is-fenced.',
+    hint: 'Start each VM and migrate it with --disks copy, or discard it with "dwcp vm undefine". If the host being removed is dead, add --host-is-fenced.',
   });
 }
 
@@ -102,7 +102,7 @@ export function pbftIsOff(host: string): DwcpError {
 export function unfinished(): DwcpError {
   return new DwcpError(
     'ERR_DWCP_TIMEOUT',
-    'the change is committed, but has not taken effect yet',
+    'the cluster accepted the change, but it has not taken effect yet',
     {
       hint: 'It completes automatically once more than two thirds of the voters are up and connected: see "dwcp group list".',
     },

@@ -35,14 +35,14 @@ export function earlierCluster(peer: string): DwcpError {
 }
 
 export function outdatedDirectory(host: string, dataDir: string, witness: Witness): DwcpError {
-  const what = `the data directory ${dataDir} is a copy, or was emptied: "${witness.peer}" has seen start ${witness.start.bootCount} of "${host}", which this directory has no record of`;
+  const what = `the data directory ${dataDir} is a copy, or was emptied: "${witness.peer}" remembers an agent run of "${host}" that left no trace in this directory (agent start ${witness.start.bootCount})`;
   return new DwcpError('ERR_DWCP_STORAGE', what, {
     hint: `Voting with it is unsafe. Use the data directory that ran last. If that is lost, run "dwcp group remove ${host}" on another host, then on ${host} ${JOIN_AGAIN}. Under PBFT, start it with an empty directory and run "dwcp group add ${host}". ${KEEP_OLD_DIRECTORY}`,
   });
 }
 
 export function outvoted(host: string, { era, index }: LogPoint): DwcpError {
-  const what = `the replicated state of "${host}" differs from that of most voters at log entry ${index} of era ${era}, so it refuses VM operations`;
+  const what = `"${host}" refuses VM operations: its copy of the cluster state differs from that of most voters (log entry ${index}, era ${era})`;
   return new DwcpError('ERR_DWCP_CORRUPT', what, {
     hint: 'Its VMs keep running. Restart its agent to reload the state. If the difference remains, see "A host whose state differs" in docs/how-to/recovery.md.',
   });

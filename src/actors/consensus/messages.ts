@@ -84,7 +84,8 @@ export interface ReplicaStatus {
 /** The error for a request that timed out. The message names the missing hosts or the leader. */
 export function noQuorum({ group, problem, leader, missing }: ReplicaStatus): DwcpError {
   const silent = missing.length === 0 ? '' : `; ${missing.join(', ')} unreachable`;
-  const why = problem ?? `its leader ${leader} did not commit the request in time${silent}`;
+  const why =
+    problem ?? `its leader ${leader} did not get a quorum to confirm the request in time${silent}`;
   return new DwcpError('ERR_DWCP_NO_QUORUM', `the cluster "${group}" did not answer: ${why}`, {
     hint:
       missing.length === 0

@@ -41,7 +41,7 @@ export function encode(fields: object): Uint8Array {
 export function damaged(key: string): DwcpError {
   return new DwcpError(
     'ERR_DWCP_CORRUPT',
-    `the record "${key}" in the data directory cannot be read`,
+    `the agent's saved state "${key}" in the data directory cannot be read`,
     {
       hint: 'It was written by another version of dwcp or edited by hand. Run the version that wrote it, or see docs/how-to/recovery.md.',
     },

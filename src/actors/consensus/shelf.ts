@@ -148,7 +148,7 @@ export class Shelf<T> {
       const hint = 'Review the other change, and repeat yours if it is still needed.';
       return new DwcpError(
         'ERR_DWCP_USAGE',
-        'another change to the same definition, rule or roll-out was committed first',
+        'another change to the same definition, rule or roll-out was accepted first',
         {
           hint,
         },

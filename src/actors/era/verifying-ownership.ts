@@ -149,7 +149,7 @@ export class VerifyingOwnership implements Ownership {
     const missing = this.#log.machine.testimonies.vouchesMissing(vm, this.#self);
     return new DwcpError(
       'ERR_DWCP_CONSENT',
-      `under consensus "pbft", other voters must confirm that the owner of "${vm}" is fenced`,
+      `under consensus "pbft", other voters must confirm that the host that owns "${vm}" is powered off before another host may take the VM over`,
       {
         hint: `On ${missing} more of the voters run: dwcp group vouch ${vm} --for ${this.#self} --host-is-fenced. Then claim it again.`,
       },

@@ -4,7 +4,7 @@ import { DwcpError } from '../../util/errors.ts';
 /** The error for when this host dials the peer's bulk data port and no connection succeeds. */
 export function unreachedBulk(peer: string, port: number, why: DwcpError | null): DwcpError {
   const reason = why === null ? 'no answer' : `${why.message}${why.errno ? ` (${why.errno})` : ''}`;
-  const what = `no data connection for migrations: ${peer} is connected, but no bulk stream to its port ${port} could be opened: ${reason}`;
+  const what = `no data connection for migrations: ${peer} is connected, but its migration data port ${port} could not be reached: ${reason}`;
   return new DwcpError('ERR_DWCP_PEER_UNREACHABLE', what, {
     hint: `Allow connections from this host to TCP port ${port} of ${peer} in the firewall. Set bulkPort on ${peer} to use a fixed port.`,
   });
@@ -12,7 +12,7 @@ export function unreachedBulk(peer: string, port: number, why: DwcpError | null)
 
 /** The error for when the peer should dial this host's bulk data port and nothing arrives. */
 export function unreachedByPeer(peer: string, port: number): DwcpError {
-  const what = `no data connection for migrations: ${peer} is connected, but none of its bulk streams reached port ${port} of this host`;
+  const what = `no data connection for migrations: ${peer} is connected, but none of its data connections reached port ${port} of this host`;
   return new DwcpError('ERR_DWCP_PEER_UNREACHABLE', what, {
     hint: `Allow connections from ${peer} to TCP port ${port} of this host in the firewall. Set bulkPort on this host to use a fixed port.`,
   });

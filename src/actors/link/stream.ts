@@ -228,7 +228,7 @@ function sample(stream: BulkStream | null, context: ActorContext<StreamMessage>)
 }
 
 function joinTimedOut({ host, port }: HostPort): DwcpError {
-  const what = `a data connection for migrations timed out: the bulk stream to ${host}:${port} did not complete its handshake in ${JOIN_TIMEOUT_US / 1e6} s`;
+  const what = `a data connection for migrations timed out: ${host}:${port} did not complete its handshake in ${JOIN_TIMEOUT_US / 1e6} s`;
   return new DwcpError('ERR_DWCP_TIMEOUT', what, {
     hint: 'Check that no firewall blocks this port.',
   });

@@ -350,7 +350,7 @@ export class DestinationSession {
       failed(
         new DwcpError(
           'ERR_DWCP_CLOSED',
-          `the agent of ${this.#options.to} restarted and lost its page digests, the checksums that verify "${this.#guestName}"`,
+          `cannot verify that the memory of "${this.#guestName}" arrived intact: the agent of ${this.#options.to} restarted and lost the checksums of the pages it had received`,
           { hint: 'Only the verification of memory is missing. Check the VM with: dwcp vm list' },
         ),
       ),

@@ -155,9 +155,9 @@ function count(record: StoredRecord, fields: Fields, name: string): number {
 function damaged(record: StoredRecord, name: string): DwcpError {
   return new DwcpError(
     'ERR_DWCP_CORRUPT',
-    `cannot load a saved migration from the data directory: the record "${record.key}" has a bad ${name}`,
+    `cannot load a saved migration from the data directory: the entry "${record.key}" has a bad ${name}`,
     {
-      hint: 'Another release wrote this record in the data directory, or it was edited. Run that release, or restore the record; the agent does not start until then.',
+      hint: 'Another release wrote this entry in the data directory, or it was edited. Run that release, or restore the entry; the agent does not start until then.',
     },
   );
 }

@@ -22,7 +22,7 @@ export function returnPathStalled(): DwcpError {
 export function replacementLost(): DwcpError {
   return new DwcpError(
     'ERR_DWCP_LIMIT',
-    'the migration cannot continue: the destination agent was too busy to record that its QEMU was replaced by a new process',
+    'the migration cannot continue: the destination agent was overloaded and missed that its QEMU was replaced by a new process',
     { hint: 'Start the migration again.' },
   );
 }
@@ -40,7 +40,7 @@ export function linkDown(to: string): DwcpError {
 
 export function sourceGone(vm: string): DwcpError {
   return new DwcpError('ERR_DWCP_GUEST_FAILED', `the process of "${vm}" is gone`, {
-    hint: 'Its memory on this host is lost. Check whether it runs at the destination; if not, start it again.',
+    hint: 'The VM memory on the source host is lost. Check whether the VM runs at the destination; if not, start it again.',
   });
 }
 

@@ -172,7 +172,7 @@ export class MigrationShell<M> {
 
 export function nothingToClaim(guestName: string): DwcpError {
   return new DwcpError('ERR_DWCP_GUEST_STATE', `this host already owns "${guestName}"`, {
-    hint: 'No claim is needed. A paused VM resumes by itself once the cluster has a quorum; "dwcp vm list" says what it waits for.',
+    hint: 'There is nothing to take over. A paused VM resumes by itself once the cluster has a quorum; "dwcp vm list" says what it waits for.',
   });
 }
 

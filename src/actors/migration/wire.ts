@@ -260,7 +260,10 @@ export function decodeTerms(migrationId: string, request: dwcp.IPrepareRequest):
 }
 
 function decodeDigestKey(hex: string): string {
-  check(hex.length === 2 * DIGEST_KEY_BYTES && /^[0-9a-f]+$/.test(hex), 'a bad digest key');
+  check(
+    hex.length === 2 * DIGEST_KEY_BYTES && /^[0-9a-f]+$/.test(hex),
+    'a bad key for memory checksums',
+  );
   return hex;
 }
 
@@ -295,7 +298,7 @@ function decodeDigestBlock(block: dwcp.IDigestBlock): MigrationMessage {
     digests.length > 0 &&
       digests.length % PAGE_DIGEST_BYTES === 0 &&
       digests.length <= DIGEST_BLOCK_PAGES * PAGE_DIGEST_BYTES,
-    `digest block of ${digests.length} bytes`,
+    `a list of memory checksums of ${digests.length} bytes`,
   );
   return {
     type: 'digestBlock',

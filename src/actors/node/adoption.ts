@@ -220,7 +220,7 @@ function entryOf(
         'ERR_DWCP_NOT_OWNER',
         `the VM "${name}" is owned by "${owner}", so this host cannot run a VM of that name`,
         {
-          hint: `Choose another name, or migrate the VM from "${owner}". If that host is dead and powered off: dwcp vm claim ${shellQuote(name)} --host-is-fenced`,
+          hint: `Choose another name, or migrate the VM from "${owner}". If "${owner}" is dead and powered off: dwcp vm claim ${shellQuote(name)} --host-is-fenced`,
         },
       ),
     );
@@ -243,7 +243,7 @@ function guestState(message: string): DwcpError {
 }
 
 function unrecorded(vm: string, host: string): DwcpError {
-  const what = `"${vm}" may still run on "${host}": that host owns it, but its agent has no record of the process`;
+  const what = `"${vm}" may still run on "${host}": that host owns it, but its agent does not know which process runs the VM`;
   return new DwcpError('ERR_DWCP_GUEST_STATE', what, {
     hint: `This happens after a data directory was emptied or restored. Look for the process on ${host}, and adopt or kill it. Once no process is left: dwcp vm stop ${shellQuote(vm)} --already-off`,
   });

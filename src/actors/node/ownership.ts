@@ -225,7 +225,7 @@ export class NodeOwnership {
     let left = names.length;
     if (left === 0) return context.effect(done);
     for (const name of names) {
-      const what = `"${id}" was removed from the cluster as fenced, so its copy of "${name}" is killed`;
+      const what = `"${id}" was declared powered off and removed from the cluster, so its process of "${name}" is killed to keep the VM from running twice`;
       reportFault(
         this.#options,
         new DwcpError('ERR_DWCP_NOT_OWNER', what, {
@@ -312,8 +312,12 @@ function superseded(name: string, vm: VmOwnership | null): DwcpError {
   const now =
     vm === null
       ? 'was claimed by another host and has stopped since'
-      : `is owned by "${vm.owner}" under epoch ${vm.epoch}`;
-  return new DwcpError('ERR_DWCP_NOT_OWNER', `"${name}" ${now}: its copy here is killed`, {
-    hint: 'An operator or fencing took it from this host. See who owns it with: dwcp status',
-  });
+      : `is owned by "${vm.owner}" now`;
+  return new DwcpError(
+    'ERR_DWCP_NOT_OWNER',
+    `"${name}" ${now}: its process on this host is killed to keep the VM from running twice`,
+    {
+      hint: 'An operator or automatic failover gave the VM to another host. See who owns it with: dwcp status',
+    },
+  );
 }

@@ -11,7 +11,7 @@ export function stuck(why: string): DwcpError {
 }
 
 export function wentBack(self: string, witness: string, what: string): DwcpError {
-  const message = `the data directory of "${self}" is an old copy: ${witness} has this host's signature on ${what}, which the directory has no record of`;
+  const message = `the data directory of "${self}" is an old copy: ${witness} has the signature of "${self}" on ${what}, which is missing from the directory`;
   return new DwcpError('ERR_DWCP_STORAGE', message, {
     hint: `This host must not vote with its current key again. Start it with an empty data directory, and run "dwcp group add ${self}" on the other voters. ${KEEP_OLD_DIRECTORY}`,
   });

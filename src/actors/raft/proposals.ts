@@ -250,7 +250,7 @@ export class ReplicaProposals {
       }
       this.#end(sequence, proposal);
       const message =
-        "the command's outcome is unknown: this host's session expired while it caught up from a snapshot";
+        'it is unknown whether the request took effect: this host fell behind the cluster and lost track of the request while resynchronizing';
       const hint = 'Check whether the command took effect before you repeat it.';
       proposal.done(failed(new DwcpError('ERR_DWCP_OUTCOME_UNKNOWN', message, { hint })));
     }

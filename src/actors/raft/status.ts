@@ -89,7 +89,7 @@ function problemOf(
   missing: readonly string[],
 ): string | null {
   if (phase === 'halted') return `this host's consensus service has stopped: ${raft.halted}`;
-  if (phase === 'loading') return 'this replica is still reading its snapshot';
+  if (phase === 'loading') return 'this host is still loading the cluster state from its disk';
   if (raft.leader !== null) return null;
   if (missing.length === 0) return 'no leader is elected yet';
   const heard = voters - missing.length;

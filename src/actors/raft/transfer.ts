@@ -11,7 +11,9 @@ export class ReplicaTransfer {
       return true;
     }
     const why =
-      this.#done === null ? 'this replica is not running' : 'another transfer is in progress';
+      this.#done === null
+        ? "this host's consensus service is not running"
+        : 'another transfer is in progress';
     done(failed(notHandedOver(to, why)));
     return false;
   }

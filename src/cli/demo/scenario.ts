@@ -229,7 +229,7 @@ async function ownerInLog(
   const said = seen.map((each) => (each ? `${each.owner} (epoch ${each.epoch})` : 'nobody'));
   throw new DwcpError(
     'ERR_DWCP_GUEST_STATE',
-    `VM "${GUEST}" runs on ${runsOn}, but its owner in the log is ${said.join(' at a, ')} at b`,
+    `VM "${GUEST}" runs on ${runsOn}, but the cluster lists its owner as ${said.join(' at a, ')} at b`,
     { hint: SEE_LOG },
   );
 }

@@ -95,7 +95,7 @@ export class GuestControl {
       once(
         failed(
           new DwcpError('ERR_DWCP_TIMEOUT', `guest at ${this.#path} did not answer "${command}"`, {
-            hint: 'It may be frozen or starved of CPU.',
+            hint: 'Its process may be stopped (SIGSTOP) or starved of CPU.',
           }),
         ),
       );

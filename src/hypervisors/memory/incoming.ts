@@ -135,7 +135,7 @@ export class MemoryIncoming implements IncomingGuest {
       return failed(
         new DwcpError(
           'ERR_DWCP_CLOSED',
-          "cannot compare the VM's memory with the source by checksums: the link broke, and the page digests were lost with it",
+          "cannot compare the VM's memory with the source: the connection between the hosts broke before all checksums were compared",
           {
             hint: 'The VM runs at the destination; only its verification is missing.',
             cause,

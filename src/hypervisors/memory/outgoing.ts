@@ -82,7 +82,7 @@ export class MemoryOutgoing implements OutgoingMigration {
           : failed(
               new DwcpError(
                 'ERR_DWCP_GUEST_STATE',
-                `"${name}" could not be frozen for switchover`,
+                `"${name}" could not be paused for the switchover: its process is not stopped`,
                 { hint: 'Check that no other program sends it SIGCONT, then migrate again.' },
               ),
             ),

@@ -41,9 +41,9 @@ export class DotStore {
     if (delta.seen.some(([replica, , last]) => replica === this.id && last >= next)) {
       throw new DwcpError(
         'ERR_DWCP_IDENTITY',
-        `two copies of a replicated document (CRDT) share an id: another replica has written under the id "${this.id}"`,
+        `the calling program gave two copies of a shared document (CRDT) the same id: another copy has written under the id "${this.id}"`,
         {
-          hint: 'Give a replica a new id at each start, or omit the id.',
+          hint: 'Give each copy a new id at each start, or omit the id.',
         },
       );
     }

@@ -162,7 +162,7 @@ export class LinkHandshake {
     if ((hello.incarnation ?? []).length !== 16) {
       return new DwcpError(
         'ERR_DWCP_PROTOCOL',
-        `the handshake from ${peer} lacks a 16-byte incarnation (the id of its agent process)`,
+        `${peer} sent an invalid handshake: it lacks the 16-byte id of its agent process`,
         INCOMPATIBLE,
       );
     }

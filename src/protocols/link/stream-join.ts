@@ -59,9 +59,13 @@ export function checkJoin(
   const join = decoded(() => dwcp.StreamJoin.decode(message));
   const refuse = (why: string): Outcome<JoinRequest> =>
     failed(
-      new DwcpError('ERR_DWCP_IDENTITY', `a bulk stream for ${peer} was refused: ${why}`, {
-        hint: 'The data connection is retried automatically. If this repeats, check what else connects to the bulk port.',
-      }),
+      new DwcpError(
+        'ERR_DWCP_IDENTITY',
+        `an incoming data connection for migrations with ${peer} was refused: ${why}`,
+        {
+          hint: 'The data connection is retried automatically. If this repeats, check what else connects to the bulk port.',
+        },
+      ),
     );
   if (join === null) return refuse('its handshake is malformed');
   const linkId = linkIdOf(key);

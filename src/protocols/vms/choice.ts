@@ -25,7 +25,7 @@ export function secondCopy(vm: string, owner: string | null, cluster: Cluster): 
   if (owner === null || hostOf(cluster, owner) !== undefined) return null;
   const what = `"${vm}" may still run on "${owner}", which does not answer`;
   return new DwcpError('ERR_DWCP_NOT_OWNER', what, {
-    hint: `Make sure that the host is off, and then: dwcp vm claim ${shellQuote(vm)} --host-is-fenced --from ${owner}`,
+    hint: `Make sure that ${owner} is off, and then: dwcp vm claim ${shellQuote(vm)} --host-is-fenced --from ${owner}`,
   });
 }
 

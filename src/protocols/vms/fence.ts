@@ -193,7 +193,7 @@ export class Fence<Asker> {
   }
 
   #refuse({ asker }: Question<Asker>, owner: string, why: string): FenceEffect<Asker> {
-    const what = `"${this.#known.self}" has not fenced "${owner}": ${why}`;
+    const what = `"${this.#known.self}" has not fenced (powered off) "${owner}", so its VMs cannot fail over yet: ${why}`;
     return {
       type: 'answer',
       asker,

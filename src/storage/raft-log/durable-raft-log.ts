@@ -156,7 +156,7 @@ export class DurableRaftLog implements RaftLog {
     if (closes)
       this.#over ??= new DwcpError(
         'ERR_DWCP_CLOSED',
-        "cannot use this host's copy of the cluster log: the log is closed",
+        'cannot read or save the cluster state on this host: its files are already closed',
         { hint: 'This is expected while the agent stops. Otherwise restart the agent.' },
       );
     for (const { done } of round) done(closes ? succeeded(undefined) : outcome);

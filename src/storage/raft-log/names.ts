@@ -32,9 +32,9 @@ export function snapshotFile({ index, digest }: Snapshot): string {
   if (!DIGEST.test(digest)) {
     throw new DwcpError(
       'ERR_DWCP_PROTOCOL',
-      `invalid checksum for a copy of the cluster state, not the digest of a snapshot: ${JSON.stringify(digest.slice(0, 80))}`,
+      `another host sent a copy of the cluster state with a malformed checksum: ${JSON.stringify(digest.slice(0, 80))}`,
       {
-        hint: 'A digest is letters, digits and dashes, at most 128: the peer that sent it is faulty.',
+        hint: 'A checksum is letters, digits and dashes, at most 128: the peer that sent it is faulty.',
       },
     );
   }

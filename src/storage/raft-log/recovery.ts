@@ -260,12 +260,16 @@ function checkSnapshot(
       attempt(() => {
         const bytes = outcome.value;
         if (bytes.length === 0)
-          throw corrupt(file, 0, 'the snapshot that the log begins with is missing');
+          throw corrupt(file, 0, 'this saved copy of the cluster state is missing or empty');
         const { dataAt, snapshot: stored } = readSnapshotHeader(bytes, identity, file);
         const data = bytes.subarray(dataAt, dataAt + snapshot.sizeBytes);
         const isIt = stored.index === snapshot.index && stored.digest === snapshot.digest;
         if (!isIt || data.length !== snapshot.sizeBytes || digest(data) !== snapshot.digest) {
-          throw corrupt(file, dataAt, 'the snapshot does not match the digest in its name');
+          throw corrupt(
+            file,
+            dataAt,
+            'this saved copy of the cluster state does not match the checksum in its name',
+          );
         }
       }),
     );

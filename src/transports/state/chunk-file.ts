@@ -97,5 +97,9 @@ export function shelfError(cause: unknown): DwcpError {
   if (cause instanceof DwcpError) return cause;
   const { message, code: errno = 'error' } = cause as NodeJS.ErrnoException;
   const hint = 'Check the free space and the permissions of the data directory.';
-  return new DwcpError('ERR_DWCP_STORAGE', message, { cause, errno, hint });
+  return new DwcpError(
+    'ERR_DWCP_STORAGE',
+    `cannot read or write the file of a state that an application published to the cluster: ${message}`,
+    { cause, errno, hint },
+  );
 }

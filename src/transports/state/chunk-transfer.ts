@@ -19,7 +19,7 @@ interface Running {
 const EPOCH = 1;
 const CLOSED = new DwcpError(
   'ERR_DWCP_CLOSED',
-  'the transfer of a chunk was cancelled before the published state was complete',
+  'copying the data that an application published was cancelled before all of it was transferred',
 );
 
 /** Keeps a region and its transfer open until the first call of `end`, and then closes both. */
@@ -91,7 +91,7 @@ export function landChunk(
     });
     await carried.finally(() => image.close({ flushes: false }));
     if ((await verified(file, chunk)) === null) {
-      const what = `a chunk of "${state.name}" from ${peer} does not match the hash that ${state.origin} announced`;
+      const what = `a part of the published state "${state.name}" received from ${peer} does not match the hash that ${state.origin} announced`;
       throw new DwcpError('ERR_DWCP_CORRUPT', what, {
         hint: 'Publish the state again. If this repeats, check the disk and memory of the sending host.',
       });

@@ -115,7 +115,7 @@ export class StateFolder {
   }
 
   #damaged(name: string): DwcpError {
-    const hint = 'Publish the state again at its origin: only the damaged chunks are sent.';
+    const hint = 'Publish the state again at its origin: only the damaged parts are sent.';
     return new DwcpError('ERR_DWCP_CORRUPT', `${join(this.path, name)} is damaged or missing`, {
       hint,
     });

@@ -207,7 +207,7 @@ test('a bulk port that refuses is told with the reason of the kernel and what to
   const port = b.ports.bulkPort;
   assert.match(
     troubleOf(a)?.message ?? '',
-    new RegExp(`port ${port} could be opened: .*ECONNREFUSED`),
+    new RegExp(`port ${port} could not be reached: .*ECONNREFUSED`),
   );
   assert.match(troubleOf(a)?.hint ?? '', new RegExp(`TCP port ${port} of b`));
   assert.match(troubleOf(b)?.message ?? '', new RegExp(`reached port ${port} of this host`));

@@ -141,13 +141,13 @@ onWorld('a blocked bulk port is told by both sides, and that it was opened', (wo
   assert.equal(told?.length, 1, 'the same reason is told once');
   assert.match(
     told?.[0]?.message ?? '',
-    /b is connected, but no bulk stream to its port 40\d+ could be opened/,
+    /b is connected, but its migration data port 40\d+ could not be reached/,
   );
-  assert.match(told?.[0]?.message ?? '', /cannot connect bulk stream to b:40\d+/);
+  assert.match(told?.[0]?.message ?? '', /cannot open a data connection for migrations to b:40\d+/);
   assert.match(told?.[0]?.hint ?? '', /TCP port 40\d+ of b/);
   assert.match(
     toldByB?.[0]?.message ?? '',
-    /none of its bulk streams reached port 40\d+ of this host/,
+    /none of its data connections reached port 40\d+ of this host/,
   );
   assert.equal(ups(a).length + ups(b).length, 0);
   world.network.blocksBulk = false;

@@ -14,9 +14,15 @@ export function claimError(refusal: ClaimRefusal, { vm, owner }: VmOwnership): D
     case 'ownVm':
       return nothingToClaim(vm);
     case 'otherOwner':
-      return refused(`"${vm}" is owned by "${owner}", not by the host that the claim names`, ifOff);
+      return refused(
+        `"${vm}" is owned by "${owner}", not by the host that you named as powered off`,
+        ifOff,
+      );
     case 'overtaken':
-      return refused(`"${vm}" became owned by "${owner}" while the claim was waiting`, ifOff);
+      return refused(
+        `"${vm}" became owned by "${owner}" while the request to take it over was waiting`,
+        ifOff,
+      );
     case 'ambiguous':
       return refused(`"${vm}" was already claimed from "${refusal.absent}" by "${owner}"`, ifOff);
     case 'ownerAnswers':
@@ -29,7 +35,7 @@ export function claimError(refusal: ClaimRefusal, { vm, owner }: VmOwnership): D
 
 export function unknownVm(vm: string): DwcpError {
   return new DwcpError('ERR_DWCP_GUEST_UNKNOWN', `the cluster has no record of a VM "${vm}"`, {
-    hint: 'No host owns it, so no claim is needed. Check the name, or start the VM.',
+    hint: 'No host owns it, so there is nothing to take over. Check the name, or start the VM.',
   });
 }
 
@@ -41,7 +47,11 @@ export function oldCopyHere({ vm, owner }: VmOwnership): DwcpError {
 }
 
 export function contradictoryChoice(): DwcpError {
-  return new DwcpError('ERR_DWCP_USAGE', 'a claim cannot both discard and resume the frozen copy', {
-    hint: 'Give --discard-copy or --resume-copy.',
-  });
+  return new DwcpError(
+    'ERR_DWCP_USAGE',
+    'cannot both discard and resume the paused VM process that a migration left on this host',
+    {
+      hint: 'Give --discard-copy or --resume-copy.',
+    },
+  );
 }

@@ -166,7 +166,7 @@ function receiptOf(vm: string, host: string, result: ClaimResult): Outcome<Claim
     case 'silentCopyHere':
       return failed(mayRun(vm, host, result.pid));
     case 'notTaken': {
-      const what = `the cluster rejected the claim of "${vm}" (${result.code})`;
+      const what = `the cluster rejected the request to take over "${vm}" (${result.code})`;
       const hint = 'Its owner changed meanwhile. See who owns it with: dwcp status';
       return failed(new DwcpError('ERR_DWCP_NOT_OWNER', what, { hint }));
     }

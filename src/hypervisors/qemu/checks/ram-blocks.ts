@@ -42,7 +42,7 @@ export function checkRamBlocks(vm: string, wanted: RamBlocks, found: RamBlocks):
   for (const [name, here] of Object.entries(found)) {
     const there = wanted[name] ?? here;
     if (there === here) continue;
-    const what = `the memory region ${name} of "${vm}" has ${there} bytes at the source and ${here} at the destination`;
+    const what = `the QEMU RAM block ${name} of "${vm}" has ${there} bytes at the source and ${here} at the destination`;
     throw new DwcpError('ERR_DWCP_INCOMPATIBLE', what, {
       hint: 'Give the destination the firmware and ROM files that the VM was started with.',
     });

@@ -44,7 +44,7 @@ export function trackingProblem(host: TrackingHost): TrackingProblem | null {
     if (!(error instanceof DwcpError)) throw error;
     const { kernelRelease } = host;
     if (isKernelTooOld(kernelRelease)) {
-      const reason = `this host runs Linux ${kernelRelease}, and the direct path needs ${NEEDED_TEXT} or newer (${error.message})`;
+      const reason = `this host runs Linux ${kernelRelease}, and copying a VM's RAM straight from shared memory (the direct path) needs ${NEEDED_TEXT} or newer (${error.message})`;
       return { reason, fix: trackingFix(error, kernelRelease) };
     }
     const reason = `this host cannot track what QEMU writes: ${error.message}`;

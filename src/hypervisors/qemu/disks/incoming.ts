@@ -103,7 +103,9 @@ export class IncomingWithDisks implements IncomingGuest {
     if (firstPage + pageCount <= stretch.endPage) {
       return disk.writer.digests(firstPage - stretch.firstPage, pageCount, done);
     }
-    const error = protocolViolation('the source sent a digest block that spans more than one disk');
+    const error = protocolViolation(
+      'the source sent an invalid message: a list of checksums that spans more than one disk',
+    );
     clock.setTimer(clock.nowUs(), () => done(failed(error)));
   }
 

@@ -80,7 +80,7 @@ export class IncomingTransfers {
   hashReceived(firstPage: number, pageCount: number, key: Uint8Array): Uint8Array {
     if (this.#memory !== null) return this.#memory.hashReceived(firstPage, pageCount, key);
     throw protocolViolation(
-      'the source asked for page hashes, which only the direct path supports',
+      'the source sent an invalid request: it asked for page hashes, which are not available when QEMU itself transfers the RAM',
     );
   }
 

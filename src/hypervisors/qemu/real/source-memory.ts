@@ -41,7 +41,7 @@ async function track(qmp: Qmp, pid: number, vm: string): Promise<TrackedRam> {
   if ('reason' in ram)
     throw new DwcpError(
       'ERR_DWCP_GUEST_STATE',
-      `cannot migrate "${vm}" over the direct path: ${ram.reason}`,
+      `cannot migrate "${vm}" by copying its RAM straight from shared memory (the direct path): ${ram.reason}`,
       {
         hint: 'The RAM of the VM changed after it was checked. Migrate it again.',
       },

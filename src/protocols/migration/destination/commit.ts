@@ -51,7 +51,7 @@ export function fenced(
   }
   const isReady = postcopy ? mayFollow(state) : state.phase === 'loaded';
   if (!isReady || epoch !== state.epoch) {
-    const what = `${state.options.from} announced the switchover of "${state.guestName}" (epoch ${epoch}) when the destination did not expect it (${state.phase})`;
+    const what = `${state.options.from} announced the switchover of "${state.guestName}" when the destination did not expect it (phase ${state.phase}, epoch ${epoch})`;
     const error = protocolViolation(what);
     // Always report the error to the source. It has frozen the VM and may resume it only after an
     // abort is in the replicated log; this report makes it propose that abort.
@@ -135,8 +135,8 @@ export function commandApplied(state: DestinationState, outcome: Outcome<Ownersh
   }
   const { vm } = outcome.value;
   if (isOurs(state, vm) || isClaimed(state, vm)) return resume(state, vm);
-  const owner = vm === null ? 'nobody owns it' : `${vm.owner} owns it under epoch ${vm.epoch}`;
-  const what = `the cluster did not commit the migration of "${state.guestName}": ${owner}`;
+  const owner = vm === null ? 'nobody owns it' : `${vm.owner} owns it (epoch ${vm.epoch})`;
+  const what = `the cluster did not hand "${state.guestName}" over to the destination: ${owner}`;
   state.failure ??= new DwcpError('ERR_DWCP_CANCELLED', what, {
     hint: 'See who owns the VM with: dwcp status',
   });
@@ -155,7 +155,7 @@ function resume(state: DestinationState, vm: VmOwnership | null): void {
   resumed(state, {
     ok: false,
     error: new DwcpError('ERR_DWCP_GUEST_FAILED', what, {
-      hint: 'See the state of the VM and of its frozen source copy with: dwcp status',
+      hint: 'See the state of the VM and of its paused process on the source host with: dwcp status',
     }),
   });
 }
@@ -207,7 +207,9 @@ export function answerQuery(state: DestinationState): void {
       new DwcpError(
         'ERR_DWCP_GUEST_FAILED',
         `"${state.guestName}" did not resume on ${state.options.self}`,
-        { hint: 'See the state of the VM and of its frozen source copy with: dwcp status' },
+        {
+          hint: 'See the state of the VM and of its paused process on the source host with: dwcp status',
+        },
       ),
   );
 }

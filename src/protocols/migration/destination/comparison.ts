@@ -29,7 +29,7 @@ export function takeBlock(state: DestinationState, block: DigestBlock): void {
     block.firstPage === state.nextBlockPage &&
     block.firstPage + pages <= state.pageCount;
   if (!fits) {
-    const what = `${state.options.from} sent a digest block out of order`;
+    const what = `${state.options.from} sent an invalid message: a list of memory checksums out of order`;
     return digestFault(state, protocolViolation(what));
   }
   state.nextBlockPage += pages;

@@ -46,8 +46,8 @@ export function awaitChoice(state: SourceState): void {
 
 export function undecidedCopy(vm: string): DwcpError {
   const claim = `dwcp vm claim ${shellQuote(vm)} --host-is-fenced`;
-  const what = `the copy of "${vm}" stays frozen: it is unknown whether the VM ran at its destination and wrote to its disks`;
+  const what = `the process of "${vm}" that a migration left on this host stays paused: it is unknown whether the VM ran at its destination and wrote to its disks`;
   return new DwcpError('ERR_DWCP_OUTCOME_UNKNOWN', what, {
-    hint: `To boot it from its disks: ${claim} --discard-copy, then start it. Only if it never ran there: ${claim} --resume-copy`,
+    hint: `To boot it from its disks: ${claim} --discard-copy, then start it. Only if the VM never ran at the destination: ${claim} --resume-copy`,
   });
 }

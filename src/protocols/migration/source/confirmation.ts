@@ -25,8 +25,8 @@ export function awaitRunning(state: SourceState): void {
 export function unconfirmed(state: SourceState, why: string): void {
   const { terms, to } = state.options;
   const { guestName, epoch } = terms;
-  const message = `${to} owns "${guestName}" under epoch ${epoch} but has not confirmed that it runs there: ${why}`;
-  const hint = `The source copy stays frozen until ${to} answers. If you are certain that this host is dead or powered off, run: dwcp vm claim ${shellQuote(guestName)} --host-is-fenced --from ${to}`;
+  const message = `${to} owns "${guestName}" now, but has not confirmed that it runs there: ${why} (epoch ${epoch})`;
+  const hint = `The VM's process on the source stays paused until ${to} answers. If you are certain that ${to} is dead or powered off, run: dwcp vm claim ${shellQuote(guestName)} --host-is-fenced --from ${to}`;
   state.failure = new DwcpError('ERR_DWCP_OUTCOME_UNKNOWN', message, { hint });
   // Put the hint into the progress text, because clients that watch a migration are shown no error
   // until it has failed.

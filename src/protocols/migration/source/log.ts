@@ -39,7 +39,7 @@ export function refusedPrepare(
       hint: 'Choose another host as the destination.',
     });
   }
-  const owner = vm === null ? 'nobody' : `"${vm.owner}" under epoch ${vm.epoch}`;
+  const owner = vm === null ? 'nobody' : `"${vm.owner}"`;
   const what = `the cluster refused to prepare the migration (${code}): ${owner} owns "${guestName}"`;
   return new DwcpError('ERR_DWCP_NOT_OWNER', what, {
     hint: 'See who owns it with: dwcp status',

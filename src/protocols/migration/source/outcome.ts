@@ -42,9 +42,9 @@ export function doubt(state: SourceState, cause: DwcpError): void {
   const { terms, to } = state.options;
   state.cause = cause;
   state.cancelTimer('outcome');
-  const message = `"${terms.guestName}" is frozen for switchover to ${to}, and ${cause.message}`;
+  const message = `"${terms.guestName}" is paused for the switchover to ${to}, and ${cause.message}`;
   const hint =
-    'The VM stays frozen until this host learns whether the cluster committed or aborted the migration, which needs a quorum. It then resumes automatically on the right host.';
+    'The VM stays paused until the source learns whether the cluster completed or aborted the migration, which needs a quorum. It then resumes automatically on the right host.';
   state.failure = new DwcpError('ERR_DWCP_OUTCOME_UNKNOWN', message, { hint });
   state.enter('outcomeUnknown', `${message}. ${hint}`);
   ask(state);
@@ -153,7 +153,10 @@ export function outcomeTimedOut(state: SourceState): void {
   const { to } = state.options;
   if (state.phase === 'postcopy') return askWhetherWhole(state);
   if (state.phase === 'fenced') {
-    return doubt(state, new DwcpError('ERR_DWCP_PEER_UNREACHABLE', `${to} did not commit in time`));
+    return doubt(
+      state,
+      new DwcpError('ERR_DWCP_PEER_UNREACHABLE', `${to} did not take the VM over in time`),
+    );
   }
   if (state.phase !== 'committed' && state.phase !== 'unconfirmed') return;
   const isLate = state.phase === 'committed' && state.nowUs >= state.confirmByUs;
@@ -209,7 +212,8 @@ function unfence(state: SourceState): void {
  */
 function lost(state: SourceState, vm: VmOwnership | null): void {
   const { guestName, epoch } = state.options.terms;
-  const owner = vm === null ? 'it ended' : `"${vm.owner}" owns it under epoch ${vm.epoch}`;
+  const owner =
+    vm === null ? 'the VM has ended' : `"${vm.owner}" owns the VM now (epoch ${vm.epoch})`;
   state.note('lost', owner);
   if (isShort(state)) {
     state.isLost = true;
@@ -219,15 +223,15 @@ function lost(state: SourceState, vm: VmOwnership | null): void {
     });
   } else if (!state.isCommitted) {
     state.isLost = true;
-    const what = `the frozen copy of "${guestName}" is destroyed: ${owner}`;
+    const what = `the paused process of "${guestName}" that a migration left on this host was killed: ${owner}`;
     state.failure = new DwcpError('ERR_DWCP_NOT_OWNER', what, {
       hint: 'See where it is with: dwcp status',
     });
   } else if (!state.peerResumed && state.history !== null && state.history.ranEpoch < epoch) {
     state.isLost = true;
-    const what = `"${guestName}" was committed to ${state.options.to}, which never reported that it runs: ${owner}`;
+    const what = `"${guestName}" was handed over to ${state.options.to}, which never reported that the VM runs: ${owner}`;
     state.failure = new DwcpError('ERR_DWCP_GUEST_FAILED', what, {
-      hint: 'Its frozen copy here is destroyed. See who owns it with: dwcp status',
+      hint: 'The paused process that the migration left on the source was killed. See who owns the VM with: dwcp status',
     });
   }
   state.cancelTimer('outcome');
@@ -241,11 +245,11 @@ function lost(state: SourceState, vm: VmOwnership | null): void {
  * run elsewhere since it was frozen here, so the state here is stale.
  */
 function outdated(state: SourceState): void {
-  const what = `the frozen copy of "${state.options.terms.guestName}" is destroyed: the VM has run elsewhere since`;
+  const what = `the paused process of "${state.options.terms.guestName}" that a migration left on this host was killed: the VM ran, or may have run, on another host after the pause, so the memory of that process cannot be trusted`;
   state.note('lost', what);
   state.isLost = true;
   state.failure = new DwcpError('ERR_DWCP_GUEST_FAILED', what, {
-    hint: 'This host owns the VM by a claim. Start the VM again from its disks.',
+    hint: 'The VM has been given back to the source host. Start it there from its disks.',
   });
   state.cancelTimer('outcome');
   if (state.busy === 'postcopy') state.busy = null;

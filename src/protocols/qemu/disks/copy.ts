@@ -312,7 +312,7 @@ export class DiskCopy implements Machine<CopyInput | ProcessInput<CopyTag>, Effe
 export function migrationEnded(): DwcpError {
   return new DwcpError(
     'ERR_DWCP_CANCELLED',
-    'the disk copy was cancelled: the migration has ended',
+    'copying the disks of the VM was cancelled: the migration has ended, so the copy is no longer needed',
     { hint: 'See why the migration ended with: dwcp migrations' },
   );
 }

@@ -118,7 +118,7 @@ export function refuseStale(
   const { file, vm, disk, state, epoch, path } = stale;
   const what =
     state === 'left'
-      ? `"${vm}" migrated away under epoch ${epoch} and took its disk "${disk}" along`
+      ? `"${vm}" migrated away and took its disk "${disk}" along, so later writes are missing from this file (epoch ${epoch})`
       : `disk "${disk}" of "${vm}" was only partly copied`;
   throw new DwcpError('ERR_DWCP_LOCAL_DISK', `${file} is out of date: ${what}`, {
     hint: `Start the VM where it is now, or migrate it here. If no newer copy is left, remove ${path} to use this image as it is.`,

@@ -70,8 +70,8 @@ export function readFileHeader(
   const replica = body.u64();
   if (body.failed) throw corrupt(file, at, 'its header is damaged');
   if (group !== identity.group || replica !== identity.replica) {
-    const message = `${file}, offset ${at + PREFIX_BYTES}: the log of replica ${replica} of group "${group}", not of replica ${identity.replica} of "${identity.group}"`;
-    const hint = 'Check the data directory: a log must never be used by another replica or group.';
+    const message = `${file}, offset ${at + PREFIX_BYTES}: this cluster state file belongs to another host or cluster: to member ${replica} of "${group}", not to member ${identity.replica} of "${identity.group}"`;
+    const hint = 'Check the data directory: it must never be used by another host or cluster.';
     throw new DwcpError('ERR_DWCP_STORAGE', message, { hint });
   }
   return { body, end, crc };
