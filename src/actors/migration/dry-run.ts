@@ -223,7 +223,7 @@ function silence({ guestName, options, examined }: DryRun): DwcpError {
 export function tooManyDryRuns(host: string): DwcpError {
   return new DwcpError(
     'ERR_DWCP_LIMIT',
-    `"${host}" is already checking ${DRY_RUNS_MAX} migrations`,
+    `"${host}" is already checking ${DRY_RUNS_MAX} migrations (migrate --check), which is the most that it checks at once`,
     {
       hint: 'Try again in a few seconds.',
     },

@@ -171,9 +171,13 @@ export class MigrationShell<M> {
 }
 
 export function nothingToClaim(guestName: string): DwcpError {
-  return new DwcpError('ERR_DWCP_GUEST_STATE', `this host already owns "${guestName}"`, {
-    hint: 'There is nothing to take over. A paused VM resumes by itself once the cluster has a quorum; "dwcp vm list" says what it waits for.',
-  });
+  return new DwcpError(
+    'ERR_DWCP_GUEST_STATE',
+    `cannot take the VM over from another host: this host already owns "${guestName}"`,
+    {
+      hint: 'There is nothing to take over. A paused VM resumes by itself once the cluster has a quorum; "dwcp vm list" says what it waits for.',
+    },
+  );
 }
 
 export function tooLate(migrationId: string): DwcpError {

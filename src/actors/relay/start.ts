@@ -154,7 +154,7 @@ function requirePeers(forwards: readonly Forward[], peers: readonly PeerOptions[
   if (stranger === undefined) return;
   throw new DwcpError(
     'ERR_DWCP_CONFIG',
-    `cannot forward to "${stranger.peer}", which is not a peer`,
+    `the relay cannot forward to "${stranger.peer}", which is not a peer: no --peer option names that host`,
     {
       hint: `Give its address with: --peer ${stranger.peer}=HOST:PORT`,
     },

@@ -31,7 +31,11 @@ function policyOf({ force, auto }: ModeOptions): LinkMode | 'auto' {
   if (auto === true && force === undefined) return 'auto';
   const mode = LINK_MODES.find((each) => each === force);
   if (mode !== undefined && auto === undefined) return mode;
-  throw new DwcpError('ERR_DWCP_USAGE', 'mode needs either --force MODE or --auto', {
-    hint: `Modes: ${LINK_MODES.join(', ')}.`,
-  });
+  throw new DwcpError(
+    'ERR_DWCP_USAGE',
+    'dwcp mode needs either --force MODE or --auto, but not both',
+    {
+      hint: `MODE tunes the link to the other host for a kind of network, and must be one of: ${LINK_MODES.join(', ')}.`,
+    },
+  );
 }

@@ -9,9 +9,13 @@ export function parseSeeds(text: string): readonly number[] {
   const last = Number(match?.[2] ?? match?.[1]);
   const count = last - first + 1;
   if (!Number.isSafeInteger(last) || !(count >= 1 && count <= SEEDS_MAX)) {
-    throw new DwcpError('ERR_DWCP_USAGE', `"${text}" is not a seed or a range of seeds`, {
-      hint: `Give a number, or two such as 1..200, at most ${SEEDS_MAX} seeds.`,
-    });
+    throw new DwcpError(
+      'ERR_DWCP_USAGE',
+      `"${text}" is not a seed or a range of seeds for the simulator's random numbers`,
+      {
+        hint: `Give a number, or two such as 1..200, at most ${SEEDS_MAX} seeds.`,
+      },
+    );
   }
   return Array.from({ length: count }, (_, index) => first + index);
 }
@@ -25,9 +29,9 @@ export function parseShard(text: string | undefined, seeds: readonly number[]): 
   if (match === null || !(shard >= 1 && shard <= of) || part.length === 0) {
     throw new DwcpError(
       'ERR_DWCP_USAGE',
-      `"${text}" is not a valid shard of ${seeds.length} seeds`,
+      `--shard "${text}" is not a valid way to split the ${seeds.length} simulation jobs into parts and run one part`,
       {
-        hint: 'Use I/N, such as 1/4, with no more shards than seeds.',
+        hint: 'Give PART/PARTS: --shard 1/4 runs the first of four parts. PART must be at least 1, and at most PARTS and the number of jobs.',
       },
     );
   }

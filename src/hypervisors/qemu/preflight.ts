@@ -19,9 +19,9 @@ export function checkDisks(
     if (medium.isReadOnly || shared.has(medium.file)) continue;
     throw new DwcpError(
       'ERR_DWCP_LOCAL_DISK',
-      `the destination may not have a disk of the VM: disk "${idOf(name)}" writes to ${medium.file}, which is not declared shared`,
+      `cannot migrate the VM: disk "${idOf(name)}" writes to ${medium.file}, which is not declared shared between the hosts and is not set to be copied to the destination`,
       {
-        hint: 'Copy it with --disks auto, or put it on storage that both hosts can access and declare it shared.',
+        hint: 'Copy it with --disks auto, or put it on storage that both hosts can access and declare it shared with --shared-disk.',
       },
     );
   }
@@ -35,7 +35,7 @@ function checkFiles(
 ): void {
   for (const path of [file, ...backingFiles]) {
     if (!path.startsWith('/') || open === null || open.has(identityOf(path) ?? '')) continue;
-    const what = `disk "${idOf(drive)}" is not ${path} any more: that file was renamed, replaced or removed while the VM ran`;
+    const what = `cannot migrate the VM: the file that QEMU has open for disk "${idOf(drive)}" is not ${path} any more: that file was renamed, replaced or removed while the VM ran`;
     throw new DwcpError('ERR_DWCP_LOCAL_DISK', what, {
       hint: 'Restore the file under that name, eject the disc, or restart the VM.',
     });
@@ -90,7 +90,7 @@ export async function checkJobs(qmp: Qmp): Promise<void> {
       'query-block-jobs',
     );
   if (job === undefined) return;
-  const what = `cannot migrate while a ${job.type} job runs on disk "${job.device}"`;
+  const what = `cannot migrate while a ${job.type} job runs on disk "${job.device}" (a QEMU block job)`;
   throw new DwcpError('ERR_DWCP_GUEST_STATE', what, {
     hint: 'Wait until it has ended, or end it with block-job-cancel.',
   });

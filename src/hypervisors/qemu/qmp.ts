@@ -96,9 +96,13 @@ export class Qmp {
   /** Closes the connection without calling `onClose`. QEMU keeps running. Idempotent. */
   close(): void {
     this.end(
-      new DwcpError('ERR_DWCP_CLOSED', `the agent closed the QMP connection ${this.path}`, {
-        hint: 'The agent is stopping or no longer manages this VM. See: dwcp vm list',
-      }),
+      new DwcpError(
+        'ERR_DWCP_CLOSED',
+        `a command to QEMU got no answer because the agent closed the QMP connection ${this.path}`,
+        {
+          hint: 'The agent is shutting down, or this VM was removed from its list of VMs. See: dwcp vm list',
+        },
+      ),
     );
   }
 
@@ -186,9 +190,13 @@ function refusal(command: string, error: unknown): DwcpError {
 }
 
 function timedOut(what: string, path: string): DwcpError {
-  return new DwcpError('ERR_DWCP_TIMEOUT', `no answer to ${what} on ${path} in ${TIMEOUT_MS} ms`, {
-    hint: 'QEMU allows one QMP client at a time, and a stopped process does not answer. Disconnect other clients, and check the process with ps.',
-  });
+  return new DwcpError(
+    'ERR_DWCP_TIMEOUT',
+    `QEMU gave no answer to ${what} on its QMP socket ${path} in ${TIMEOUT_MS} ms`,
+    {
+      hint: 'QEMU allows one QMP client at a time, and a stopped process does not answer. Disconnect other clients, and check the process with ps.',
+    },
+  );
 }
 
 function lost(path: string, cause: unknown): DwcpError {
@@ -209,7 +217,11 @@ function malformed(what: string): DwcpError {
 }
 
 function tooMany(): DwcpError {
-  return new DwcpError('ERR_DWCP_LIMIT', `${MAX_PENDING} QMP commands are already waiting`, {
-    hint: 'QEMU is slow to answer. Check its process, and try again.',
-  });
+  return new DwcpError(
+    'ERR_DWCP_LIMIT',
+    `cannot send another command to QEMU: ${MAX_PENDING} QMP commands are already waiting for its answer`,
+    {
+      hint: 'QEMU is slow to answer. Check its process, and try again.',
+    },
+  );
 }

@@ -61,9 +61,9 @@ function opened(
 function forgotten(name: string, offset: number): DwcpError {
   return new DwcpError(
     'ERR_DWCP_CORRUPT',
-    `${name}, offset ${offset}: the stored PBFT log is damaged`,
+    `${name}, offset ${offset}: the stored PBFT log is damaged (the file in the data directory where this host records its votes on cluster decisions)`,
     {
-      hint: `This host has lost track of its earlier votes, so it must not vote with its current key again. Check the disk; then start it with an empty data directory, and run "dwcp group add" with its name on the other voters. ${KEEP_OLD_DIRECTORY}`,
+      hint: `This host could contradict its earlier votes, so it must rejoin the cluster as a new member. Check the disk; then start its agent with an empty data directory, and run "dwcp group add" with its name on the other voting hosts. ${KEEP_OLD_DIRECTORY}`,
     },
   );
 }

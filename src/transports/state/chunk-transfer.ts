@@ -19,7 +19,7 @@ interface Running {
 const EPOCH = 1;
 const CLOSED = new DwcpError(
   'ERR_DWCP_CLOSED',
-  'copying the data that an application published was cancelled before all of it was transferred',
+  'a transfer between hosts was cancelled before it finished; it carried data that an application had published to the cluster through the dwcp library',
 );
 
 /** Keeps a region and its transfer open until the first call of `end`, and then closes both. */
@@ -91,9 +91,9 @@ export function landChunk(
     });
     await carried.finally(() => image.close({ flushes: false }));
     if ((await verified(file, chunk)) === null) {
-      const what = `a part of the published state "${state.name}" received from ${peer} does not match the hash that ${state.origin} announced`;
+      const what = `received corrupt data from ${peer}: a part of "${state.name}", which an application on ${state.origin} published to the cluster, does not match the hash that ${state.origin} announced`;
       throw new DwcpError('ERR_DWCP_CORRUPT', what, {
-        hint: 'Publish the state again. If this repeats, check the disk and memory of the sending host.',
+        hint: 'Have the application publish the data again. If this repeats, check the disk and memory of the sending host.',
       });
     }
     await file.datasync();

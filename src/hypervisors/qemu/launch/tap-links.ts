@@ -86,10 +86,14 @@ export async function connectTaps(qmp: Qmp, pid: number, links: readonly TapLink
 }
 
 function notConnected(what: string, cause: unknown): DwcpError {
-  return new DwcpError('ERR_DWCP_INCOMPATIBLE', `${what} cannot be connected: ${cause}`, {
-    hint: 'The agent needs the program ip (iproute2) and permission to configure interfaces.',
-    cause,
-  });
+  return new DwcpError(
+    'ERR_DWCP_INCOMPATIBLE',
+    `the VM's ${what} cannot be connected on the destination, because the ip command failed: ${cause}`,
+    {
+      hint: 'The agent needs the program ip (iproute2) and permission to configure interfaces.',
+      cause,
+    },
+  );
 }
 
 function isBridge(name: string): boolean {

@@ -54,7 +54,7 @@ export function reattachAfterRestart(state: DestinationState): void {
   const isHere = state.phase === 'receiving' || state.phase === 'loaded' || isAnswering;
   if (state.phase === 'discarding') return reattach(state);
   if (!isHere || terms === null || !isReattachable(terms)) {
-    const what = `the transfer of "${state.guestName}" cannot continue after the agent restart (the destination is ${state.phase})`;
+    const what = `the transfer of "${state.guestName}" cannot continue after the agent restart: the destination cannot resume this migration from where it stopped (its phase: ${state.phase})`;
     return fail(
       state,
       new DwcpError('ERR_DWCP_GUEST_STATE', what, { hint: 'Start the migration again.' }),

@@ -175,7 +175,7 @@ export function claimed(state: SourceState, operator: string): void {
   if (needsChoice(state)) return awaitChoice(state);
   state.failure = new DwcpError(
     'ERR_DWCP_CANCELLED',
-    `the migration of "${state.options.terms.guestName}" ended because the VM was claimed by ${operator}`,
+    `the migration of "${state.options.terms.guestName}" ended because an operator gave the VM back to the source host with "dwcp vm claim" (claimed by ${operator})`,
     {
       hint: 'The VM runs at the source again.',
     },
@@ -212,8 +212,7 @@ function unfence(state: SourceState): void {
  */
 function lost(state: SourceState, vm: VmOwnership | null): void {
   const { guestName, epoch } = state.options.terms;
-  const owner =
-    vm === null ? 'the VM has ended' : `"${vm.owner}" owns the VM now (epoch ${vm.epoch})`;
+  const owner = vm === null ? 'the VM has ended' : `"${vm.owner}" owns the VM now`;
   state.note('lost', owner);
   if (isShort(state)) {
     state.isLost = true;

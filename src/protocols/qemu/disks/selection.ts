@@ -179,9 +179,9 @@ function whyNotBeside(
  * would lack the writes to the copy.
  */
 function declaredShared(name: string, file: string): DwcpError {
-  const what = `disk "${name}" cannot be copied: ${file} is declared shared`;
+  const what = `disk "${name}" cannot be copied: ${file} is declared shared between the hosts (--shared-disk), and other hosts would keep using the outdated original`;
   return new DwcpError('ERR_DWCP_LOCAL_DISK', what, {
-    hint: 'Adopt the VM again without that --shared-disk, and define it again if it has a definition.',
+    hint: 'Migrate without copying this disk. If it is not really shared, repeat "dwcp vm adopt" without that --shared-disk, and also "dwcp vm define" if the VM was defined with it.',
   });
 }
 

@@ -195,7 +195,7 @@ export class StreamSwitchover {
 
   #readyForPostcopy(): Effects {
     if (this.#isPausedByOperator) {
-      const what = `"${this.#vm}" was paused by another program or by its guest`;
+      const what = `cannot switch the migration to post-copy: "${this.#vm}" was paused by another program or by its guest`;
       const hint = 'A paused VM needs no post-copy: migrate it again.';
       return this.#fail(new DwcpError('ERR_DWCP_GUEST_STATE', what, { hint }));
     }
