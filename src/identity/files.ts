@@ -126,7 +126,10 @@ function parse<T>(path: string, make: () => T): T {
   try {
     return make();
   } catch (cause) {
-    throw refused(`${path} is not a PEM file of the right kind`, cause);
+    throw refused(
+      `${path} is not a PEM file of the right kind: it is damaged, or a certificate and a key were mixed up`,
+      cause,
+    );
   }
 }
 

@@ -306,7 +306,7 @@ export class NodeDisk implements Disk {
       if (this.#isClosed) {
         done(
           failed(
-            new DwcpError('ERR_DWCP_CLOSED', 'cannot use the data directory: the disk is closed', {
+            new DwcpError('ERR_DWCP_CLOSED', 'the agent has already closed its data directory', {
               hint: 'This is expected while the agent stops. Otherwise restart the agent.',
             }),
           ),

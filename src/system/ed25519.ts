@@ -34,9 +34,9 @@ export function ed25519({ privateKey, publicKeys }: GroupKeys): Signatures {
           failed(
             new DwcpError(
               'ERR_DWCP_IDENTITY',
-              `this host's voting key cannot sign: ${error.message}`,
+              `this host cannot sign its messages to the cluster (PBFT consensus) with its Ed25519 private key: ${error.message}`,
               {
-                hint: "Check this host's voting key and the OpenSSL of its Node.js, then restart the agent.",
+                hint: 'The agent generates this key and keeps it in its data directory. Check that the OpenSSL of Node.js allows Ed25519, then restart the agent.',
               },
             ),
           ),

@@ -56,7 +56,7 @@ export function stillNeeded({ host, vms }: Pick<GroupMember, 'host' | 'vms'>): D
 
 export function hasLastCopies(host: string, vms: readonly string[]): DwcpError {
   const names = vms.map((vm) => `"${vm}"`).join(', ');
-  const what = `"${host}" holds the only up-to-date disks, or the last paused process left by a migration, of ${names}`;
+  const what = `removing "${host}" could lose the data of ${names}: that host holds the only up-to-date disks, or a paused VM process that a migration left as the last copy`;
   return new DwcpError('ERR_DWCP_GUEST_STATE', what, {
     hint: 'Start each VM and migrate it with --disks copy, or discard it with "dwcp vm undefine". If the host being removed is dead, add --host-is-fenced.',
   });
@@ -94,7 +94,7 @@ export function pbftIsOff(host: string): DwcpError {
     'ERR_DWCP_CONFIG',
     `cannot switch the cluster to consensus "pbft": the flag "pbft" is off on ${host}`,
     {
-      hint: 'See why with: dwcp rollout status pbft',
+      hint: 'This feature flag must be on before the switch. See why with: dwcp rollout status pbft',
     },
   );
 }
@@ -110,7 +110,7 @@ export function unfinished(): DwcpError {
 }
 
 export function outdated(hosts: readonly string[]): DwcpError {
-  const what = `hosts cannot be added or removed until this release has run on ${hosts.join(', ')}`;
+  const what = `hosts cannot be added or removed until dwcp is upgraded to this release on ${hosts.join(', ')}`;
   return new DwcpError('ERR_DWCP_UNSUPPORTED', what, {
     hint: 'Upgrade the agents on those hosts. If only one is left, you can remove it instead.',
   });

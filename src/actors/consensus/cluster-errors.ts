@@ -28,16 +28,16 @@ export function twoClusters(own: IntroducedHost, peer: IntroducedHost): DwcpErro
 }
 
 export function earlierCluster(peer: string): DwcpError {
-  const what = `cannot start a VM: "${peer}" is in an earlier cluster of these hosts, which may still be running it`;
+  const what = `cannot start a VM: "${peer}" is in an earlier cluster, from before these hosts were bootstrapped again, and the VM may still be running in that cluster`;
   return new DwcpError('ERR_DWCP_IDENTITY', what, {
     hint: `To abandon that cluster, shut down the VMs on "${peer}" and ${JOIN_AGAIN}. See "A second bootstrap" in docs/how-to/recovery.md. ${KEEP_OLD_DIRECTORY}`,
   });
 }
 
 export function outdatedDirectory(host: string, dataDir: string, witness: Witness): DwcpError {
-  const what = `the data directory ${dataDir} is a copy, or was emptied: "${witness.peer}" remembers an agent run of "${host}" that left no trace in this directory (agent start ${witness.start.bootCount})`;
+  const what = `the data directory ${dataDir} is a copy, or was emptied, so it is out of date: host "${witness.peer}" saw the agent of "${host}" start (start number ${witness.start.bootCount}), but this directory has no record of that start`;
   return new DwcpError('ERR_DWCP_STORAGE', what, {
-    hint: `Voting with it is unsafe. Use the data directory that ran last. If that is lost, run "dwcp group remove ${host}" on another host, then on ${host} ${JOIN_AGAIN}. Under PBFT, start it with an empty directory and run "dwcp group add ${host}". ${KEEP_OLD_DIRECTORY}`,
+    hint: `Voting with it is unsafe: the host may have forgotten cluster changes that it confirmed. Use the data directory that ran last. If that is lost, run "dwcp group remove ${host}" on another host, then on ${host} ${JOIN_AGAIN}. Under PBFT, start it with an empty directory and run "dwcp group add ${host}". ${KEEP_OLD_DIRECTORY}`,
   });
 }
 

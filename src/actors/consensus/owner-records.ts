@@ -210,9 +210,13 @@ function isNames(value: unknown): value is readonly string[] {
 }
 
 export function dismissed(host: string): DwcpError {
-  return new DwcpError('ERR_DWCP_CONFIG', `"${host}" was removed from its group`, {
-    hint: `To let it join again, start it with an empty data directory. ${KEEP_OLD_DIRECTORY}`,
-  });
+  return new DwcpError(
+    'ERR_DWCP_CONFIG',
+    `"${host}" was removed from its group (the cluster of dwcp hosts), so its agent can no longer take part in it`,
+    {
+      hint: `To let it join again, start it with an empty data directory. ${KEEP_OLD_DIRECTORY}`,
+    },
+  );
 }
 
 function hex(bytes: Uint8Array): string {

@@ -151,7 +151,7 @@ function decodeVoterKey(body: Uint8Array): VoterKey | null {
 function noKeys(hosts: readonly string[]): DwcpError {
   return new DwcpError(
     'ERR_DWCP_PEER_UNREACHABLE',
-    `consensus "pbft" needs the public key with which each voter signs its votes: ${hosts.join(', ')} did not send a voting key, so nothing was changed`,
+    `consensus "pbft" needs the public key with which each voter signs its votes: ${hosts.join(', ')} did not send that key, so nothing was changed`,
     {
       hint: 'Each of them must run this version of dwcp and be connected to this host: see "dwcp status".',
     },

@@ -456,7 +456,7 @@ class Replica {
     if (this.#phase === 'halted') return;
     if (!outcome.ok) return this.#fail(outcome.error);
     if (!this.#machine.restored(snapshot, outcome.value)) {
-      const message = `this host's copy of the cluster state is damaged: the file it is saved in does not match its checksum (snapshot ${snapshot.index})`;
+      const message = `this host's copy of the cluster state is damaged: the file it is saved in does not match its checksum (saved at log entry ${snapshot.index})`;
       return this.#fail(
         new DwcpError('ERR_DWCP_CORRUPT', message, { hint: 'Check the disk for errors.' }),
       );

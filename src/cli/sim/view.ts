@@ -57,9 +57,13 @@ async function view(file: string, options: ViewOptions): Promise<void> {
 async function openSeed(name: string, word: string): Promise<OpenReplay> {
   const [seed, ...others] = parseSeeds(word);
   if (seed === undefined || others.length > 0) {
-    throw new DwcpError('ERR_DWCP_USAGE', `sim view shows one seed, not ${word}`, {
-      hint: 'Give one number, such as --seed 7.',
-    });
+    throw new DwcpError(
+      'ERR_DWCP_USAGE',
+      `"dwcp sim view" shows one simulation run, so --seed must be a single number, not "${word}"`,
+      {
+        hint: 'Give one number, such as --seed 7.',
+      },
+    );
   }
   const tools = await loadTools();
   const scenario = await tools.loadScenario(name);

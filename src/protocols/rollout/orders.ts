@@ -68,6 +68,6 @@ function wrongMoment({ type, flag }: RolloutOrder, phase: Phase): DwcpError {
     phase === 'cleared' ? `${flag} has no roll-out` : `the roll-out of ${flag} is ${phase}`;
   const possible = Object.entries(TAKEN_IN).filter(([, phases]) => phases.includes(phase));
   return new DwcpError('ERR_DWCP_USAGE', `cannot ${type}: ${state}`, {
-    hint: `Allowed in this state: ${possible.map(([name]) => name).join(', ')}.`,
+    hint: `The "dwcp rollout" commands allowed for this feature flag now are: ${possible.map(([name]) => name).join(', ')}.`,
   });
 }

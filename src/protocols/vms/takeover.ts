@@ -154,7 +154,7 @@ function oldProcess(vm: string, host: string): DwcpError {
 }
 
 function overtaken(vm: string): DwcpError {
-  const what = `"${vm}" was stopped or taken by another host right after it was claimed`;
+  const what = `the failover was abandoned: right after this host took over "${vm}", the VM was stopped or taken by another host`;
   return new DwcpError('ERR_DWCP_NOT_OWNER', what, {
     hint: 'See where the VM is with: dwcp status',
   });
@@ -163,7 +163,7 @@ function overtaken(vm: string): DwcpError {
 function cameBack(vm: string, owner: string): DwcpError {
   return new DwcpError(
     'ERR_DWCP_NOT_OWNER',
-    `the failover was abandoned: host "${owner}" came back while "${vm}" was being claimed`,
+    `the failover was abandoned: host "${owner}" came back online while its VM "${vm}" was being taken over`,
     {
       hint: 'Make sure that the VM does not run there, then start the VM with dwcp vm start.',
     },

@@ -27,7 +27,7 @@ export function claimError(refusal: ClaimRefusal, { vm, owner }: VmOwnership): D
       return refused(`"${vm}" was already claimed from "${refusal.absent}" by "${owner}"`, ifOff);
     case 'ownerAnswers':
       return refused(
-        `"${vm}" is owned by "${owner}", whose agent answers`,
+        `"${vm}" is owned by "${owner}", whose agent answers: a VM can only be taken over from a host that is down`,
         'Migrate or stop the VM instead.',
       );
   }
@@ -40,7 +40,7 @@ export function unknownVm(vm: string): DwcpError {
 }
 
 export function oldCopyHere({ vm, owner }: VmOwnership): DwcpError {
-  const what = `cannot take over the VM yet: a process of "${vm}" from before "${owner}" got the VM is still on this host`;
+  const what = `cannot take over the VM yet: this host still has an outdated process of "${vm}", left from before the VM moved to "${owner}"`;
   return new DwcpError('ERR_DWCP_GUEST_STATE', what, {
     hint: 'The agent kills it once the cluster has a quorum. Claim again when "dwcp vm list" no longer shows it.',
   });

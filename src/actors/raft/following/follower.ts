@@ -104,9 +104,18 @@ class Follower {
         return this.#propose(context);
       }
       case 'read':
-        return message.done(failed(noVote(this.#options.self, 'read')));
+        return message.done(
+          failed(
+            noVote(
+              this.#options.self,
+              'serve a read of the cluster state that is guaranteed to be current',
+            ),
+          ),
+        );
       case 'transferLeadership':
-        return message.done(failed(noVote(this.#options.self, 'lead')));
+        return message.done(
+          failed(noVote(this.#options.self, 'lead the cluster or transfer its leadership')),
+        );
       case 'status':
         return message.done(succeeded(this.#status()));
       case 'linkUp':
@@ -131,7 +140,8 @@ class Follower {
    * replica that replaces this follower after a promotion to voter.
    */
   close(): void {
-    const what = "this host stopped following the cluster's log while the command was pending";
+    const what =
+      'the outcome of the command is unknown: while it was pending, this host became a voter or its consensus service was stopped';
     this.#proposals.close(
       new DwcpError('ERR_DWCP_OUTCOME_UNKNOWN', what, {
         hint: 'Check with "dwcp status" whether the command took effect before you repeat it.',

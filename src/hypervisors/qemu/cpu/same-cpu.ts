@@ -28,7 +28,7 @@ export function refuseOtherCpu(vm: string, wanted: GuestCpu, found: GuestCpu): v
   refuseLesserCpu(vm, wanted, found);
   const added = without(found.features, wanted.features);
   if (added.length === 0) return;
-  const what = `the destination cannot hide CPU features that "${vm}" does not have: ${added.join(', ')}`;
+  const what = `the CPU of "${vm}" must not change in a migration, but QEMU on the destination would add CPU features that it cannot hide: ${added.join(', ')}`;
   throw new DwcpError('ERR_DWCP_INCOMPATIBLE', what, {
     hint: 'Restart the VM with a -cpu model that is the same on both hosts.',
   });

@@ -138,7 +138,7 @@ export function commandApplied(state: DestinationState, outcome: Outcome<Ownersh
   const owner = vm === null ? 'nobody owns it' : `${vm.owner} owns it (epoch ${vm.epoch})`;
   const what = `the cluster did not hand "${state.guestName}" over to the destination: ${owner}`;
   state.failure ??= new DwcpError('ERR_DWCP_CANCELLED', what, {
-    hint: 'See who owns the VM with: dwcp status',
+    hint: 'The migration was abandoned. The owner is the one host allowed to run the VM; the epoch counts changes of owner. See who owns the VM with: dwcp status',
   });
   beginDiscard(state, what);
 }

@@ -65,7 +65,11 @@ export function endedEarly(status: string, query: Outcome<unknown>): DwcpError {
 }
 
 export function stillRuns(vm: string): DwcpError {
-  return new DwcpError('ERR_DWCP_GUEST_STATE', `"${vm}" still runs after it was paused`, {
-    hint: 'Check that no other program resumes the VM, then migrate again.',
-  });
+  return new DwcpError(
+    'ERR_DWCP_GUEST_STATE',
+    `dwcp paused "${vm}" for the migration, but QEMU reports that it still runs`,
+    {
+      hint: 'Check that no other program resumes the VM, then migrate again.',
+    },
+  );
 }
