@@ -81,7 +81,7 @@ export async function startAdminService(options: AdminServiceOptions): Promise<A
 function listenError(listen: HostPort, cause: Error): DwcpError {
   return new DwcpError(
     'ERR_DWCP_LISTEN',
-    `cannot listen on ${formatAddress(listen)} for admin: ${cause.message}`,
+    `cannot listen on ${formatAddress(listen)} for admin connections from the dwcp command: ${cause.message}`,
     { hint: 'Free the port, or choose another with admin.listen.', cause },
   );
 }

@@ -158,8 +158,15 @@ export class VerifyingOwnership implements Ownership {
 }
 
 function quarantined({ host, convictedOf, suspectedOf }: HostRepute): DwcpError {
-  const why = convictedOf === null ? suspectedOf : `convicted of ${convictedOf}`;
-  return new DwcpError('ERR_DWCP_QUARANTINE', `"${host}" is in quarantine: ${why}`, {
-    hint: 'Choose another host, or change group.quarantineAt. "dwcp status" shows the suspicion score, which decays over time.',
-  });
+  const why =
+    convictedOf === null
+      ? `this host suspects it of misbehaving (${suspectedOf})`
+      : `this host has proof that it lied to other hosts (${convictedOf})`;
+  return new DwcpError(
+    'ERR_DWCP_QUARANTINE',
+    `no VM may migrate to "${host}", which is in quarantine: ${why}`,
+    {
+      hint: 'Choose another destination. "dwcp status" shows what that host did. A suspicion fades with time, but a proof does not. To turn quarantine off, set group.quarantineAt to 0.',
+    },
+  );
 }

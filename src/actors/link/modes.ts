@@ -396,5 +396,5 @@ function modeNamed(name: string | null | undefined): LinkMode | null {
 }
 
 function broken(peer: string, why: string): DwcpError {
-  return new DwcpError('ERR_DWCP_NATIVE', `the link to ${peer} could not be tuned: ${why}`);
+  return new DwcpError('ERR_DWCP_NATIVE', `cannot change settings of the link to ${peer}: ${why}`);
 }

@@ -41,9 +41,13 @@ export class Admission {
     if (this.#links.get(to) === null) {
       const { leader, problem } = this.#options.ownership.group();
       if (leader === null && problem !== null) return noMajority(guestName, problem);
-      return new DwcpError('ERR_DWCP_PEER_UNREACHABLE', `"${to}" is not connected`, {
-        hint: `Check that the agent on ${to} is running and that it is a member of this cluster: dwcp host list`,
-      });
+      return new DwcpError(
+        'ERR_DWCP_PEER_UNREACHABLE',
+        `the destination "${to}" is not connected`,
+        {
+          hint: `Check that the agent on ${to} is running and that it is a member of this cluster: dwcp host list`,
+        },
+      );
     }
     return null;
   }
@@ -86,7 +90,7 @@ export function limitReached(host: string, max: number): DwcpError {
  * if the destination is also disconnected, because bringing back only that host might not help.
  */
 export function noMajority(guestName: string, problem: string): DwcpError {
-  const what = `"${guestName}" stays here: ${problem}`;
+  const what = `"${guestName}" cannot be migrated while the cluster has no quorum, so it stays here: ${problem}`;
   return new DwcpError('ERR_DWCP_NO_QUORUM', what, {
     hint: 'Bring back enough voters for a quorum; "dwcp group list" shows them. The VM keeps running meanwhile.',
   });
@@ -99,7 +103,7 @@ export function noMajority(guestName: string, problem: string): DwcpError {
 export function mayRun(guestName: string, host: string, pid: number): DwcpError {
   const what = `"${guestName}" may already be running on "${host}": its process ${pid} does not answer`;
   return new DwcpError('ERR_DWCP_GUEST_STATE', what, {
-    hint: `The agent retries every few seconds. If the process stays unresponsive, kill process ${pid} first.`,
+    hint: `The agent on ${host} tries to reach that process every few seconds. If it stays unresponsive, kill process ${pid} there, which ends that VM, and try again.`,
   });
 }
 

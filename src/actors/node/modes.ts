@@ -81,7 +81,7 @@ export class ModeTable {
     const policy = policyIn(value);
     if (policy !== null && !this.#policies.has(peer)) return this.#say(peer, policy);
     if (policy !== null) return;
-    const message = `the stored link mode for "${peer}" (entry ${key} in the data directory) is invalid and was ignored`;
+    const message = `the link mode (transfer tuning) that was saved for the connection to "${peer}" (entry ${key} in the data directory) is invalid and was ignored`;
     reportFault(
       this.#options,
       new DwcpError('ERR_DWCP_STORAGE', message, { hint: 'Set the mode again with: dwcp mode' }),

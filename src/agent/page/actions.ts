@@ -35,7 +35,11 @@ export function parseWish(json: string): Wish {
     return wishes.parse(JSON.parse(json));
   } catch (cause) {
     const hint = 'Send JSON such as {"type":"move","vm":"vm1","to":"host-b"}.';
-    throw new DwcpError('ERR_DWCP_USAGE', 'the web UI has no such action', { hint, cause });
+    throw new DwcpError(
+      'ERR_DWCP_USAGE',
+      'a request to the web UI is not valid JSON, or describes no action that the web UI supports',
+      { hint, cause },
+    );
   }
 }
 

@@ -56,9 +56,13 @@ export function addEvidenceCommands(program: Command): void {
   ).action(async (name: string, options: PlaceOptions) => {
     const found = (await recordsIn(options)).find((record) => record.name === name);
     if (found === undefined) {
-      throw new DwcpError('ERR_DWCP_USAGE', `this host has no evidence named "${name}"`, {
-        hint: 'Use a name that "dwcp evidence list" prints.',
-      });
+      throw new DwcpError(
+        'ERR_DWCP_USAGE',
+        `this host has no evidence named "${name}" (evidence is a stored proof that another host lied)`,
+        {
+          hint: 'Use a name that "dwcp evidence list" prints.',
+        },
+      );
     }
     const { parseEvidence } = await import('../../actors/pbft/evidence.ts');
     const document = parseEvidence(found.text);
@@ -101,9 +105,13 @@ interface NamedText {
 async function recordsIn({ config, dataDir }: PlaceOptions): Promise<readonly NamedText[]> {
   const directory = dataDir ?? (config === undefined ? null : (await loadConfig(config)).dataDir);
   if (directory === null || !existsSync(directory)) {
-    throw new DwcpError('ERR_DWCP_USAGE', `no data directory ${directory ?? 'was named'}`, {
-      hint: "Pass the agent's configuration with --config FILE, or --data-dir DIRECTORY.",
-    });
+    throw new DwcpError(
+      'ERR_DWCP_USAGE',
+      `cannot read this host's evidence against other hosts: no data directory ${directory ?? 'was named'}`,
+      {
+        hint: "Pass the agent's configuration with --config FILE, or --data-dir DIRECTORY.",
+      },
+    );
   }
   const { EVIDENCE_FOLDER } = await import('../../actors/pbft/evidence.ts');
   const { NodeDisk } = await import('../../storage/node-disk.ts');

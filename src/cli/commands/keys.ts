@@ -126,7 +126,7 @@ function daysOf({ days }: RevokeOptions): number {
   const count = Number(days);
   if (Number.isInteger(count) && count >= 1 && count <= LIST_DAYS_MAX) return count;
   throw new DwcpError('ERR_DWCP_USAGE', `--days cannot be "${days}"`, {
-    hint: `Use a whole number from 1 to ${LIST_DAYS_MAX}.`,
+    hint: `Use a whole number from 1 to ${LIST_DAYS_MAX}: the days for which the certificate revocation list stays valid.`,
   });
 }
 

@@ -62,7 +62,11 @@ async function firstEvidence(dataDir: string): Promise<string> {
   } finally {
     await promised<void>((done) => disk.close(done));
   }
-  throw new DwcpError('ERR_DWCP_TIMEOUT', 'host d lied, but no host produced evidence in time', {
-    hint: 'The log of the agents above says what happened.',
-  });
+  throw new DwcpError(
+    'ERR_DWCP_TIMEOUT',
+    'the demo failed: its host d deliberately lies to the other hosts, but host a recorded no proof of that in time',
+    {
+      hint: 'The log of the agents above says what happened.',
+    },
+  );
 }

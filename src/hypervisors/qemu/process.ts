@@ -56,7 +56,7 @@ export class RealQemuProcess implements QemuProcess {
       const what = `this agent no longer manages "${this.reference.name}"`;
       return Promise.reject(
         new DwcpError('ERR_DWCP_CLOSED', what, {
-          hint: 'The VM was released or migrated, or the agent is stopping. See: dwcp vm list',
+          hint: 'The VM moved to another host, "dwcp vm release" took it out of the control of dwcp, or the agent is stopping. See: dwcp vm list',
         }),
       );
     }

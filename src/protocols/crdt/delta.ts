@@ -52,7 +52,9 @@ export function canonical<T>(value: T, depthLeft: number = DEPTH_MAX): T {
     return Object.freeze(Object.fromEntries(fields.map(([key, each]) => [key, inner(each)]))) as T;
   }
   const what =
-    depthLeft > 0 ? `${String(value)} is not a JSON value` : 'a value is nested too deeply';
+    depthLeft > 0
+      ? `the calling program passed data that cannot be shared between hosts: ${String(value)} is not a JSON value`
+      : 'the calling program passed data that cannot be shared between hosts: a value is nested too deeply';
   throw new DwcpError('ERR_DWCP_USAGE', what, {
     hint: 'Use null, booleans, finite numbers, strings, arrays and plain objects.',
   });
@@ -69,8 +71,12 @@ export function acceptDelta(said: unknown): Delta {
     cause = error;
   }
   const hint =
-    'Pass the value that a change or state() returned, either unchanged or through JSON.';
-  throw new DwcpError('ERR_DWCP_PROTOCOL', 'the value is not a valid CRDT delta', { hint, cause });
+    'The program must pass what state() or a method that changes the data returned, either unchanged or through JSON.';
+  throw new DwcpError(
+    'ERR_DWCP_PROTOCOL',
+    'cannot merge an update into data shared between hosts: what the calling program or a peer supplied is not a valid CRDT delta',
+    { hint, cause },
+  );
 }
 
 function isDot([replica, count]: Dot): boolean {

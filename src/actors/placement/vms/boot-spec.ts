@@ -157,7 +157,7 @@ function lastEpoch(vm: string, host: string, { self, machine, lastImageEpoch }: 
 
 function notCurrent(vm: string, what: string, firstRemedy?: string): DwcpError {
   const define = `dwcp vm define ${shellQuote(vm)} --disks-are-current`;
-  const remedy = `To choose its files yourself, or to discard the later writes, define the VM again: ${define} ...`;
+  const remedy = `Started this way, the VM could boot from outdated disk files. To name the right files yourself, or to accept losing the newer writes, define the VM again: ${define} ...`;
   return new DwcpError('ERR_DWCP_LOCAL_DISK', what, {
     hint: firstRemedy === undefined ? remedy : `${firstRemedy} ${remedy}`,
   });

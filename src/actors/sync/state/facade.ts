@@ -129,9 +129,13 @@ function acceptReceivers(to: readonly string[], { self, group }: ProtocolParts):
   for (const host of to) {
     if (host !== self && group.hosts().includes(host)) continue;
     const hint = "List the cluster's hosts with: dwcp host list";
-    throw new DwcpError('ERR_DWCP_PEER_UNKNOWN', `"${host}" is not another host of this cluster`, {
-      hint,
-    });
+    throw new DwcpError(
+      'ERR_DWCP_PEER_UNKNOWN',
+      `cannot send the state to "${host}": it is either the sending host itself or not a member of this cluster`,
+      {
+        hint,
+      },
+    );
   }
   return [...to];
 }
@@ -144,12 +148,14 @@ function checkBytes(name: string, bytes: unknown): void {
       { hint: 'Fix the calling program: encode the state as a Buffer or Uint8Array first.' },
     );
   if (bytes.length <= BYTES_MAX) return;
-  const what = `the state "${name}" has ${bytes.length} bytes, more than ${formatBytes(BYTES_MAX)}`;
+  const what = `the calling program passed too much data to publish: the state "${name}" has ${bytes.length} bytes, more than ${formatBytes(BYTES_MAX)}`;
   throw new DwcpError('ERR_DWCP_LIMIT', what, { hint: 'Split it into several states.' });
 }
 
 function busy(what: string): DwcpError {
-  return new DwcpError('ERR_DWCP_LIMIT', what, { hint: 'Wait for running publications to end.' });
+  return new DwcpError('ERR_DWCP_LIMIT', what, {
+    hint: 'The calling program must wait for its earlier publish() calls to end, then try again.',
+  });
 }
 
 function summaryOf({ origin, name, chunks }: StateManifest): StateSummary {

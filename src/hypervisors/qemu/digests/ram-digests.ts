@@ -71,6 +71,6 @@ function privateMappings(pid: number, sizeBytes: number): readonly bigint[] {
 function notComparable(pid: number, why: string): DwcpError {
   const what = `the RAM of QEMU process ${pid} cannot be read for verification: ${why}`;
   return new DwcpError('ERR_DWCP_UNSUPPORTED', what, {
-    hint: 'Migrate with --verify off, or start the VM with RAM in shared files (memory-backend-file, share=on).',
+    hint: 'Migrate with --verify off, or start QEMU with its RAM backed by a file that dwcp can read (-object memory-backend-file,share=on).',
   });
 }

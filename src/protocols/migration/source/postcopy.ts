@@ -77,7 +77,7 @@ export function broken(state: SourceState, error: DwcpError): void {
   if (state.phase !== 'postcopy' || wholeAfterAll(state)) return;
   state.setTimer('outcome', ASK_AGAIN_US);
   const { terms, to } = state.options;
-  const message = `"${terms.guestName}" runs at ${to} without all of its memory: ${error.message}`;
+  const message = `post-copy was interrupted, so "${terms.guestName}" runs at ${to} without all of its memory: ${error.message}`;
   const hint =
     'The missing pages are in the paused source process, which is kept. Keep both hosts up and restore the link between them: if either host fails, the VM is lost.';
   state.failure = new DwcpError('ERR_DWCP_GUEST_FAILED', message, { hint });

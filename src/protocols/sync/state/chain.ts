@@ -96,7 +96,7 @@ export class Chain {
     if (first === undefined) return succeeded(receivers.map(({ progress }) => progress));
     const reasons = failures.map(({ host, error }) => `${host} (${error.message})`).join(', ');
     const hint =
-      'All other hosts have the state. Publish it again: only the missing parts are sent.';
+      'A program published this named data to several hosts, and all but those listed received it. Publish it again: only the missing parts are sent.';
     return failed(
       new DwcpError(first.error.code, `"${this.#manifest.name}" did not reach ${reasons}`, {
         hint,
@@ -107,6 +107,6 @@ export class Chain {
 
 function stalled(): DwcpError {
   return new DwcpError('ERR_DWCP_TIMEOUT', `no progress for ${TIMEOUT_US / 1e6} s`, {
-    hint: 'The transfer of the state has stalled. Check the links with "dwcp status", then publish the state again.',
+    hint: 'Sending data that a program published to other hosts has stalled. Check the links with "dwcp status", then publish it again.',
   });
 }
