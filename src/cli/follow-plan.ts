@@ -39,7 +39,7 @@ export async function runAndFollow(
     });
   }
   if (left.length === 0) return;
-  throw new DwcpError('ERR_DWCP_PLACEMENT', `not migrated: ${names}`, {
+  throw new DwcpError('ERR_DWCP_PLACEMENT', `these VMs were not migrated: ${names}`, {
     hint: 'The lines above say why. Fix the cause and run the command again.',
   });
 }
@@ -63,7 +63,7 @@ async function lookAt(client: AdminClient, id: string): Promise<Plan> {
   }
   throw new DwcpError(
     'ERR_DWCP_PEER_UNREACHABLE',
-    `the agent that runs plan ${id} is unreachable`,
+    `cannot show the progress of the planned migrations: the agent that runs plan ${id} is unreachable`,
     {
       hint: 'The plan continues when that agent restarts. Until then, follow it from another host: dwcp moves',
     },

@@ -46,7 +46,7 @@ export function makeGuest(
     }
     default:
       throw new DwcpError('ERR_DWCP_USAGE', `VM "${name}" has the unknown kind "${kind}"`, {
-        hint: 'Use memory or qemu.',
+        hint: 'Use the kind qemu (a QEMU VM) or memory (a test process that stands in for a VM).',
       });
   }
 }

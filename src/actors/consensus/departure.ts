@@ -85,7 +85,7 @@ class Departing {
 }
 
 function unconfirmed(host: string): DwcpError {
-  const what = `${dismissed(host).message}, and no voter has confirmed that its vote is no longer needed`;
+  const what = `${dismissed(host).message}, so its agent stops; but no remaining voter has confirmed the removal, and the cluster may still need this host for a quorum`;
   return new DwcpError('ERR_DWCP_CONFIG', what, {
     hint: 'If "dwcp status" on the other voters shows a leader, nothing is left to do. Otherwise start this agent again, with the same data directory.',
   });

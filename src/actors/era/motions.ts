@@ -86,9 +86,13 @@ export function refusalOf(
   }
   const learner = hosts.list().find(({ seat }) => seat === 'learner');
   if (learner !== undefined) {
-    return new DwcpError('ERR_DWCP_LIMIT', `"${learner.host}" is still being promoted to voter`, {
-      hint: 'Wait for that change to finish, then try again.',
-    });
+    return new DwcpError(
+      'ERR_DWCP_LIMIT',
+      `the cluster cannot be changed now: host "${learner.host}" is still being promoted to voter (a host that counts toward the quorum)`,
+      {
+        hint: 'Wait for that change to finish, then try again.',
+      },
+    );
   }
   if (keyedHosts(draft, machine).length > PBFT_HOSTS_MAX) {
     return new DwcpError(
@@ -100,7 +104,7 @@ export function refusalOf(
   const voters = namesAfter(hosts.voters(), draft);
   const silent = voters.filter((host) => !isReached(host));
   if (voters.length - silent.length >= quorumOf(voters.length)) return tooFewVoters(voters);
-  const what = `the cluster would have no quorum: it would have ${voters.length} voters, and ${silent.join(', ')} cannot be reached`;
+  const what = `the change is refused because the cluster would have no quorum: it would have ${voters.length} voters, and ${silent.join(', ')} cannot be reached`;
   const needed = quorumOf(voters.length) - (voters.length - silent.length);
   const hint = `Bring back at least ${needed} of these hosts, then try again: ${silent.join(', ')}.`;
   return new DwcpError('ERR_DWCP_NO_QUORUM', what, { hint });

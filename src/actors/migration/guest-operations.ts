@@ -15,7 +15,7 @@ export function compareReceived(
     failed(
       new DwcpError(
         'ERR_DWCP_UNSUPPORTED',
-        'the interrupted migration cannot continue: this VM cannot reuse pages that were sent',
+        'the interrupted migration cannot continue: with the transfer method used for this VM, dwcp cannot check which memory pages already reached the destination',
         { hint: 'Start the migration again.' },
       ),
     ),
@@ -26,9 +26,13 @@ export function stopForPostcopy(outgoing: OutgoingMigration, done: Completion<vo
   if (outgoing.stopForPostcopy !== undefined) return outgoing.stopForPostcopy(done);
   done(
     failed(
-      new DwcpError('ERR_DWCP_UNSUPPORTED', 'this VM cannot migrate by post-copy', {
-        hint: 'Migrate it without --allow-postcopy.',
-      }),
+      new DwcpError(
+        'ERR_DWCP_UNSUPPORTED',
+        'this VM cannot migrate by post-copy: the method used to transfer its memory does not support that',
+        {
+          hint: 'Migrate it without --allow-postcopy.',
+        },
+      ),
     ),
   );
 }

@@ -218,7 +218,9 @@ function refuseMisspelt(said: object, known: readonly string[]): void {
     const meant = known.find((each) => each.toLowerCase() === name.toLowerCase());
     if (meant === undefined || meant === name) continue;
     const what = `there is no option "${name}"`;
-    throw new DwcpError('ERR_DWCP_USAGE', what, { hint: `Write ${meant}.` });
+    throw new DwcpError('ERR_DWCP_USAGE', what, {
+      hint: `Option names are case-sensitive. Write ${meant}.`,
+    });
   }
 }
 

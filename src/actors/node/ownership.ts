@@ -302,7 +302,7 @@ export class NodeOwnership {
  * They are different VMs with the same name, so both keep running.
  */
 function namesake(name: string, owner: string): DwcpError {
-  const what = `"${name}" has been running here since before the upgrade to a replicated log, and "${owner}" has registered another VM with the same name`;
+  const what = `two VMs are named "${name}": one has been running on this host since before the cluster kept a shared record of VM names, and host "${owner}" has registered another VM with the same name`;
   return new DwcpError('ERR_DWCP_NOT_OWNER', what, {
     hint: `The VM keeps running but cannot be migrated. Stop either this VM or the one on "${owner}", then restart this agent.`,
   });
@@ -311,7 +311,7 @@ function namesake(name: string, owner: string): DwcpError {
 function superseded(name: string, vm: VmOwnership | null): DwcpError {
   const now =
     vm === null
-      ? 'was claimed by another host and has stopped since'
+      ? 'was taken over by another host and has stopped since'
       : `is owned by "${vm.owner}" now`;
   return new DwcpError(
     'ERR_DWCP_NOT_OWNER',

@@ -148,16 +148,24 @@ export class LinkHandshake {
     }
     const unknown = (hello.requiredFeatures ?? []).find((feature) => !features.includes(feature));
     if (unknown !== undefined) {
-      return new DwcpError('ERR_DWCP_FEATURE', `${peer} requires the feature "${unknown}"`, {
-        hint: 'Upgrade dwcp on this host, or turn the feature off on the peer.',
-      });
+      return new DwcpError(
+        'ERR_DWCP_FEATURE',
+        `${peer} requires the feature "${unknown}" for connections between agents, and this host does not offer it`,
+        {
+          hint: 'Upgrade dwcp on this host, or turn the feature off on the peer.',
+        },
+      );
     }
     const offered = [...(hello.requiredFeatures ?? []), ...(hello.optionalFeatures ?? [])];
     const missing = requiredFeatures.find((feature) => !offered.includes(feature));
     if (missing !== undefined) {
-      return new DwcpError('ERR_DWCP_FEATURE', `${peer} lacks the feature "${missing}"`, {
-        hint: 'Upgrade dwcp on the peer, or turn the feature off on this host.',
-      });
+      return new DwcpError(
+        'ERR_DWCP_FEATURE',
+        `${peer} lacks the feature "${missing}", which this host requires for connections between agents`,
+        {
+          hint: 'Upgrade dwcp on the peer, or turn the feature off on this host.',
+        },
+      );
     }
     if ((hello.incarnation ?? []).length !== 16) {
       return new DwcpError(

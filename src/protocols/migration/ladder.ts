@@ -206,7 +206,7 @@ export class ConvergenceLadder {
     const tried = this.#steps.length === 0 ? '' : ` (tried: ${this.#steps.join('; ')})`;
     const slower = throttlePercentMax === 0 ? ', allow vCPU throttling (--throttle)' : '';
     return new DwcpError('ERR_DWCP_NOT_CONVERGING', `${reason}${tried}`, {
-      hint: `Allow more downtime or a higher downtime ceiling${slower}, raise the bandwidth limit, or lower the write rate in the guest.`,
+      hint: `Allow more downtime (--max-downtime, or --max-downtime-ceiling to let dwcp raise it as needed)${slower}, raise the bandwidth limit (--max-bandwidth), or lower the write rate in the guest.`,
     });
   }
 }

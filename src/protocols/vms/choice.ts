@@ -60,5 +60,9 @@ export function chooseHost(
 
 function absent(host: string): DwcpError {
   const hint = 'See which hosts are reachable with: dwcp status';
-  return new DwcpError('ERR_DWCP_PEER_UNREACHABLE', `no host "${host}" answers`, { hint });
+  return new DwcpError(
+    'ERR_DWCP_PEER_UNREACHABLE',
+    `host "${host}" does not answer, or the cluster has no host of that name`,
+    { hint },
+  );
 }

@@ -71,9 +71,9 @@ export class DirectOutgoing implements OutgoingMigration {
 
   throttle(_percent: number, done: Completion<void>): void {
     const what =
-      'a VM on the direct path cannot be throttled: dwcp is copying its RAM from shared memory, and QEMU can slow the vCPUs only when it sends the RAM itself';
+      'the vCPUs of the VM cannot be throttled in this migration: dwcp is copying its RAM directly from shared memory, and QEMU can slow the vCPUs only when it sends the RAM itself';
     const error = new DwcpError('ERR_DWCP_UNSUPPORTED', what, {
-      hint: 'Migrate again with --throttle.',
+      hint: 'Migrate again with --throttle, which makes QEMU send the RAM.',
     });
     this.#parts.vm.memory.host.later(() => done(failed(error)));
   }
@@ -142,7 +142,8 @@ export class DirectOutgoing implements OutgoingMigration {
     return (outcome) => {
       if (!this.#ram.region.isLost) return done(outcome);
       const what = `a RAM file of "${this.#parts.vm.description.name}" was truncated, or its file system is full`;
-      const hint = 'Check the size of mem-path, and the free space there with df.';
+      const hint =
+        "Check the size of the file that backs the VM's RAM (mem-path of QEMU's memory-backend-file), and the free space there with df.";
       done(failed(new DwcpError('ERR_DWCP_GUEST_STATE', what, { hint })));
     };
   }

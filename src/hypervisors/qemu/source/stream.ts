@@ -54,7 +54,8 @@ export class StreamOutgoing implements OutgoingMigration {
   throttle(percent: number, done: Completion<void>): void {
     const { vm, options } = this.#parts;
     if (options.mayThrottle) return runDialogue(vm.process, throttleMigration(percent), done);
-    const what = 'cannot throttle: the migration was started without --throttle';
+    const what =
+      'cannot throttle the vCPUs of the VM: the migration was started without --throttle';
     vm.memory.host.later(() =>
       done(
         failed(

@@ -30,9 +30,13 @@ export function refusedPrepare(
   const { guestName } = state.options.terms;
   if (code === 'migrationPrepared') {
     const other = vm?.migration?.migrationId ?? 'another migration';
-    return new DwcpError('ERR_DWCP_GUEST_STATE', `"${guestName}" is in migration ${other}`, {
-      hint: 'That migration has neither finished nor been aborted. Wait for it or cancel it. See: dwcp status',
-    });
+    return new DwcpError(
+      'ERR_DWCP_GUEST_STATE',
+      `a second migration cannot start while "${guestName}" is in migration ${other}`,
+      {
+        hint: 'That migration has neither finished nor been aborted. Wait for it or cancel it. See: dwcp status',
+      },
+    );
   }
   if (code === 'sameHost') {
     return new DwcpError('ERR_DWCP_USAGE', `"${guestName}" is on this host already`, {
@@ -40,7 +44,7 @@ export function refusedPrepare(
     });
   }
   const owner = vm === null ? 'nobody' : `"${vm.owner}"`;
-  const what = `the cluster refused to prepare the migration (${code}): ${owner} owns "${guestName}"`;
+  const what = `the cluster refused to prepare the migration (reason code: ${code}); according to the cluster's record of which host may run each VM, ${owner} owns "${guestName}"`;
   return new DwcpError('ERR_DWCP_NOT_OWNER', what, {
     hint: 'See who owns it with: dwcp status',
   });

@@ -105,7 +105,7 @@ export class Startup implements Machine<StartupInput, StartupEffect> {
     const path = agreedPath ?? chooseDestinationPath(wishes, launched);
     if (path.kind === 'direct' && !launched.hasSharedRam) {
       const what =
-        'the interrupted migration cannot continue: the new destination QEMU does not have its RAM in shared files (shared memory: memory-backend-file with share=on), which the agent needs to write the pages directly into that RAM';
+        'the interrupted migration cannot continue: it was writing pages directly into the RAM of the destination QEMU, but that QEMU was restarted without shared memory (memory-backend-file with share=on)';
       return this.#refused(
         new DwcpError('ERR_DWCP_GUEST_FAILED', what, {
           hint: 'Check the log of the agent on the destination, then migrate again.',

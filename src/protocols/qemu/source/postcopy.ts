@@ -55,7 +55,7 @@ export class SourcePostcopy {
       return [granted('postcopy')];
     }
     if (status !== 'postcopy-paused' && status !== 'failed') return [];
-    const what = `QEMU's post-copy is ${status}: the stream to the destination QEMU is gone`;
+    const what = `the post-copy migration broke off before all memory was sent: the stream to the destination QEMU is gone (QEMU reports "${status}")`;
     return this.fail(
       new DwcpError('ERR_DWCP_GUEST_FAILED', what, {
         hint: 'Keep the source host up, and check the VM on the destination with: dwcp status',
