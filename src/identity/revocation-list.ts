@@ -172,7 +172,7 @@ function checkDates(path: string, { thisUpdate, nextUpdate }: x509.X509Crl): voi
 
 function refused(path: string, why: string, cause?: unknown): DwcpError {
   return new DwcpError('ERR_DWCP_IDENTITY', `${path} ${why}`, {
-    hint: 'Sign a new one with "dwcp keys crl", and put its crl.pem there.',
+    hint: 'Sign a new certificate revocation list (CRL) with "dwcp keys crl", and copy the resulting crl.pem to this path.',
     ...(cause === undefined ? {} : { cause }),
   });
 }

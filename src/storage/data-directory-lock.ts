@@ -27,7 +27,9 @@ export async function lockDataDirectory(path: string): Promise<DataDirectoryLock
       reject(
         new DwcpError(
           'ERR_DWCP_STORAGE',
-          isTaken ? `data directory ${path} is in use by another node` : error.message,
+          isTaken
+            ? `data directory ${path} is in use by another node (a dwcp agent running on this host)`
+            : error.message,
           {
             cause: error,
             hint: 'Stop the other agent, or give this one a data directory of its own.',

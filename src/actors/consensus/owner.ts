@@ -317,7 +317,7 @@ class Owner {
     if (!this.#waiting.delete(id)) return;
     const error = new DwcpError(
       'ERR_DWCP_NO_QUORUM',
-      "the cluster has not registered this host's start yet, so the host cannot start or migrate VMs",
+      'this host cannot start or migrate VMs yet: its agent has started, but is still waiting to register with the cluster',
       {
         hint: 'A quorum of the hosts in group.voters must be up and connected. Check with: dwcp status',
       },
@@ -335,7 +335,7 @@ function answerOf(bytes: Uint8Array): Outcome<OwnershipAnswer> {
 function betweenEras(): DwcpError {
   return new DwcpError(
     'ERR_DWCP_NO_QUORUM',
-    'a cluster change is still waiting for the voters to sign it',
+    'the cluster cannot take requests yet: an earlier change to its voters or consensus protocol is still waiting for the voters to sign it',
     {
       hint: 'More than two thirds of the voters must be up and connected. See which are missing with: dwcp group list',
     },
@@ -345,7 +345,7 @@ function betweenEras(): DwcpError {
 function cloned({ host, dataDir, boot }: OwnerOptions): DwcpError {
   return new DwcpError(
     'ERR_DWCP_STORAGE',
-    `the data directory ${dataDir} is a copy: another directory of "${host}" was used for start ${boot.bootCount} or a later one`,
+    `the data directory ${dataDir} is a copy: the cluster has already seen the agent of "${host}" start from another data directory (agent start number ${boot.bootCount} or later)`,
     {
       hint: 'Run the agent on the data directory that ran last. A restored copy could start a VM that already runs elsewhere.',
     },

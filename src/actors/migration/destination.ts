@@ -156,7 +156,7 @@ export class DestinationSession {
     if (returnTaken && !this.#returns.taken(returnTaken.bytes ?? 0)) {
       const error = new DwcpError(
         'ERR_DWCP_PROTOCOL',
-        `protocol error in a migration: ${this.#options.from} acknowledged more return-path bytes of "${this.#guestName}" than were sent`,
+        `protocol error in a migration: the source ${this.#options.from} acknowledged more bytes than the destination QEMU of "${this.#guestName}" had sent back to it`,
         { hint: 'Check that both hosts run the same release of dwcp. Then migrate again.' },
       );
       return this.#step({ type: 'incomingFailed', error }, context);

@@ -11,9 +11,9 @@ export function stuck(why: string): DwcpError {
 }
 
 export function wentBack(self: string, witness: string, what: string): DwcpError {
-  const message = `the data directory of "${self}" is an old copy: ${witness} has the signature of "${self}" on ${what}, which is missing from the directory`;
+  const message = `the data directory of "${self}" is an old copy, such as a restored backup: it has no record of a consensus message that ${witness} holds with the signature of "${self}" (${what})`;
   return new DwcpError('ERR_DWCP_STORAGE', message, {
-    hint: `This host must not vote with its current key again. Start it with an empty data directory, and run "dwcp group add ${self}" on the other voters. ${KEEP_OLD_DIRECTORY}`,
+    hint: `This host has lost track of its earlier votes, so it must not vote with its current key again. Start it with an empty data directory, and run "dwcp group add ${self}" on the other voters. ${KEEP_OLD_DIRECTORY}`,
   });
 }
 
@@ -28,7 +28,7 @@ export function noHandOver(): DwcpError {
     'ERR_DWCP_UNSUPPORTED',
     'leadership cannot be transferred under consensus "pbft"',
     {
-      hint: 'The primary is replaced automatically when it is unreachable or slow.',
+      hint: 'No action is needed: the leader is replaced automatically when it is unreachable or slow.',
     },
   );
 }

@@ -94,9 +94,13 @@ export class GuestControl {
     const timer = setTimeout(() => {
       once(
         failed(
-          new DwcpError('ERR_DWCP_TIMEOUT', `guest at ${this.#path} did not answer "${command}"`, {
-            hint: 'Its process may be stopped (SIGSTOP) or starved of CPU.',
-          }),
+          new DwcpError(
+            'ERR_DWCP_TIMEOUT',
+            `the built-in test VM did not answer "${command}" on its control socket ${this.#path} within ${REPLY_TIMEOUT_MS / 1000} s`,
+            {
+              hint: 'Its process may be stopped (SIGSTOP) or starved of CPU.',
+            },
+          ),
         ),
       );
     }, REPLY_TIMEOUT_MS);
@@ -166,15 +170,19 @@ function parse<T>(line: string, schema: z.ZodType<T>, command: string): Outcome<
   return failed(
     new DwcpError(
       'ERR_DWCP_GUEST_FAILED',
-      `the guest answered "${command}" with ${line.slice(0, 200)}`,
-      { hint: 'Restart the guest with the same release of dwcp as this agent.' },
+      `the built-in test VM sent an invalid reply to the command "${command}": ${line.slice(0, 200)}`,
+      { hint: 'Restart the test VM with the same release of dwcp as this agent.' },
     ),
   );
 }
 
 function gone(path: string, cause?: unknown): DwcpError {
-  return new DwcpError('ERR_DWCP_GUEST_FAILED', `no guest answers at ${path}`, {
-    hint: 'Its process is gone. A guest is started with memoryGuest(...) or `dwcp demo`.',
-    cause,
-  });
+  return new DwcpError(
+    'ERR_DWCP_GUEST_FAILED',
+    `the built-in test VM does not answer on its control socket ${path}`,
+    {
+      hint: 'Its process is gone. Start a new one with `dwcp demo`, or from a program with memoryGuest(...).',
+      cause,
+    },
+  );
 }

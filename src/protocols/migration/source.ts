@@ -235,9 +235,13 @@ function receive(state: SourceState, message: MigrationMessage): void {
     case 'abort':
       return fail(
         state,
-        new DwcpError('ERR_DWCP_CANCELLED', `${to} aborted: ${message.reason}`, {
-          hint: 'Check the log of the destination host, then migrate again.',
-        }),
+        new DwcpError(
+          'ERR_DWCP_CANCELLED',
+          `the migration failed because the destination ${to} aborted: ${message.reason}`,
+          {
+            hint: 'Check the log of the destination host, then migrate again.',
+          },
+        ),
       );
     default: {
       // A source never expects this message. A confused peer harms only its own migration.

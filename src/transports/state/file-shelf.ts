@@ -99,8 +99,10 @@ export class FileShelf implements StateShelf {
     const folder = this.#folder(state);
     const names = await this.#names();
     if (names.length >= STATE_LIMITS.states && !names.includes(basename(folder.path))) {
-      const what = `${this.#root} is at its limit of ${names.length} states: ${names.join(', ')}`;
-      throw new DwcpError('ERR_DWCP_LIMIT', what, { hint: 'Remove one with state.remove().' });
+      const what = `cannot store another shared state (named data that a program publishes to other hosts): ${this.#root} is at its limit of ${names.length} states: ${names.join(', ')}`;
+      throw new DwcpError('ERR_DWCP_LIMIT', what, {
+        hint: 'The calling program must first remove one with state.remove().',
+      });
     }
     await mkdir(folder.path, { recursive: true, mode: 0o700 });
     return folder;

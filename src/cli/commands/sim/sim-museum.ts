@@ -99,9 +99,13 @@ function choose(bugs: readonly Bug[], only: string | undefined): readonly Bug[] 
   return only.split(',').map((id) => {
     const bug = bugs.find((each) => each.id === id);
     if (bug !== undefined) return bug;
-    throw new DwcpError('ERR_DWCP_USAGE', `no bug "${id}" in the museum`, {
-      hint: `There are: ${bugs.map((each) => each.id).join(', ')}.`,
-    });
+    throw new DwcpError(
+      'ERR_DWCP_USAGE',
+      `--only names "${id}", which is not one of the bugs that the simulator can inject`,
+      {
+        hint: `There are: ${bugs.map((each) => each.id).join(', ')}.`,
+      },
+    );
   });
 }
 

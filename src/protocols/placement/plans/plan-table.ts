@@ -74,7 +74,8 @@ export class PlanTable {
     const proposal = this.#proposals.get(id);
     this.#proposals.delete(id);
     if (proposal === undefined || proposal.untilUs < nowUs) {
-      const hint = 'A plan may be run once, within ten minutes. Plan again.';
+      const hint =
+        'A migration plan can be run once, within ten minutes of being made. Repeat the command that made it to get a new one.';
       return failed(
         new DwcpError(
           'ERR_DWCP_PLACEMENT',
@@ -100,7 +101,13 @@ export class PlanTable {
     const run = this.#runs.get(id);
     if (run === undefined) {
       const hint = 'See the plans of an agent with: dwcp plan list';
-      return failed(new DwcpError('ERR_DWCP_PLACEMENT', `no plan ${id} runs here`, { hint }));
+      return failed(
+        new DwcpError(
+          'ERR_DWCP_PLACEMENT',
+          `cannot stop plan ${id}: this agent is not running a migration plan with that id`,
+          { hint },
+        ),
+      );
     }
     run.step({ type: 'stop' });
     return succeeded(run.plan);

@@ -48,7 +48,7 @@ export function nodeIn(answer: unknown, name: string): BlockNode | null {
 }
 
 export function removedNode(name: string): DwcpError {
-  const what = `block node ${name} was removed during the migration`;
+  const what = `a disk of the VM (QEMU block node ${name}) was removed during the migration`;
   return new DwcpError('ERR_DWCP_GUEST_STATE', what, { hint: 'Migrate the VM again.' });
 }
 

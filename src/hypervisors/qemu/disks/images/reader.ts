@@ -117,9 +117,13 @@ export class NbdReader implements DiskReader {
   #send(batch: NativePageSet): void {
     const { disk, offer } = this.#outgoing;
     if (offer.holds === 'medium' && batch.size() > 0) {
-      throw new DwcpError('ERR_DWCP_LOCAL_DISK', `${disk.file} differs between the two hosts`, {
-        hint: `Replace the file on the destination, or copy the source's image to another path: --disk ${disk.name}=PATH.`,
-      });
+      throw new DwcpError(
+        'ERR_DWCP_LOCAL_DISK',
+        `the read-only image ${disk.file} differs between the two hosts, so the VM cannot use the destination's file`,
+        {
+          hint: `Replace the file on the destination, or copy the source's image to another path: --disk ${disk.name}=PATH.`,
+        },
+      );
     }
     this.sentPages += batch.size();
     this.#batches.send(batch);
