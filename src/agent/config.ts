@@ -69,7 +69,7 @@ function readConfigFile(file: string): string {
   } catch (cause) {
     const errno = (cause as NodeJS.ErrnoException).code ?? 'error';
     throw new DwcpError('ERR_DWCP_CONFIG', `cannot read ${file}: ${errno}`, {
-      hint: 'Pass --config FILE; docs/agent.example.yaml is an example.',
+      hint: 'Pass --config FILE with a readable agent configuration file; docs/agent.example.yaml is an example.',
       errno,
       cause,
     });
@@ -92,9 +92,13 @@ function readYaml(text: string, source: string): unknown {
 function parseDocument(text: string, source: string): Record<string, unknown> {
   const document = readYaml(text, source) ?? {};
   if (typeof document !== 'object' || document === null || Array.isArray(document)) {
-    throw new DwcpError('ERR_DWCP_CONFIG', `${source}: must be a map of keys`, {
-      hint: 'docs/agent.example.yaml is an example.',
-    });
+    throw new DwcpError(
+      'ERR_DWCP_CONFIG',
+      `${source}: must be a map of keys (YAML "key: value" lines), not a list or a single value`,
+      {
+        hint: 'docs/agent.example.yaml is an example.',
+      },
+    );
   }
   return withoutEmpty(document as Record<string, unknown>);
 }

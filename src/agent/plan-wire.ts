@@ -59,10 +59,14 @@ function parsed<T>(json: string, what: string): T | null {
   try {
     return JSON.parse(json) as T;
   } catch (cause) {
-    throw new DwcpError('ERR_DWCP_USAGE', `the ${what} of a VM must be JSON`, {
-      hint: 'Use the dwcp command of the same release as the agent.',
-      cause,
-    });
+    throw new DwcpError(
+      'ERR_DWCP_USAGE',
+      `the client program sent the agent a malformed request: the ${what} of a VM must be JSON`,
+      {
+        hint: 'Use the dwcp command of the same release as the agent.',
+        cause,
+      },
+    );
   }
 }
 

@@ -70,7 +70,10 @@ export function freeze(identity: ProcessIdentity, done: Completion<void>): void 
   signal(identity, 'SIGSTOP');
   pollUntil(
     { holds: () => allThreadsStopped(identity), isPossible: () => isAlive(identity) },
-    { timeoutMs: STOP_TIMEOUT_MS, complaint: `process ${identity.pid} did not stop` },
+    {
+      timeoutMs: STOP_TIMEOUT_MS,
+      complaint: `the VM cannot be paused: its process ${identity.pid} did not stop after SIGSTOP`,
+    },
     done,
   );
 }

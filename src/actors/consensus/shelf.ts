@@ -140,15 +140,15 @@ export class Shelf<T> {
     }
     if (code === 'notVouched' && command.type === 'put') {
       const missing = Math.max(1, applied.machine.documents.votersMissing(command));
-      const what = `the request from ${self} is recorded, but under consensus "pbft" other voters must confirm it`;
-      const hint = `Run the same command on ${missing} more of the voters.`;
+      const what = `the change requested on ${self} is recorded, but not in effect yet: under consensus "pbft" (Byzantine fault tolerance), other voters must confirm it`;
+      const hint = `Run the same command on ${missing} more of the voters (the hosts that vote on cluster changes).`;
       return new DwcpError('ERR_DWCP_CONSENT', what, { hint });
     }
     if (code === 'otherRevision') {
       const hint = 'Review the other change, and repeat yours if it is still needed.';
       return new DwcpError(
         'ERR_DWCP_USAGE',
-        'another change to the same definition, rule or roll-out was accepted first',
+        'your change was not saved: another change to the same VM definition, placement rule or roll-out was accepted first',
         {
           hint,
         },

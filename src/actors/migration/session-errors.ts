@@ -14,7 +14,7 @@ export function notReattachable(): DwcpError {
 export function returnPathStalled(): DwcpError {
   return new DwcpError(
     'ERR_DWCP_LIMIT',
-    "the source stopped acknowledging QEMU's return-path messages (the replies of the destination QEMU)",
+    'the migration failed: the source host stopped acknowledging the replies that the destination QEMU sends to it, and too many have piled up',
     { hint: 'Check the link between the hosts, and start the migration again.' },
   );
 }
@@ -28,7 +28,7 @@ export function replacementLost(): DwcpError {
 }
 
 export function returnPathGap(vm: string, to: string): DwcpError {
-  const what = `replies of the destination QEMU were lost: return-path bytes from ${to} are missing in the migration of "${vm}"`;
+  const what = `the migration of "${vm}" failed: some replies of the destination QEMU on ${to} were lost on their way to the source host`;
   return new DwcpError('ERR_DWCP_PROTOCOL', what, { hint: 'Start the migration again.' });
 }
 
@@ -39,15 +39,19 @@ export function linkDown(to: string): DwcpError {
 }
 
 export function sourceGone(vm: string): DwcpError {
-  return new DwcpError('ERR_DWCP_GUEST_FAILED', `the process of "${vm}" is gone`, {
-    hint: 'The VM memory on the source host is lost. Check whether the VM runs at the destination; if not, start it again.',
-  });
+  return new DwcpError(
+    'ERR_DWCP_GUEST_FAILED',
+    `the process of "${vm}" is gone: the VM exited or was killed on the source host during its migration`,
+    {
+      hint: 'The VM memory on the source host is lost. Check whether the VM runs at the destination; if not, start it again.',
+    },
+  );
 }
 
 export function postcopyInterrupted(from: string): DwcpError {
   return new DwcpError(
     'ERR_DWCP_CLOSED',
-    `the agent of ${from} restarted in the middle of post-copy`,
+    `the dwcp agent on the source host ${from} restarted in the middle of post-copy, before all memory of the VM had reached the destination`,
     { hint: 'Keep both hosts up, and check the VM with: dwcp status' },
   );
 }
@@ -55,7 +59,7 @@ export function postcopyInterrupted(from: string): DwcpError {
 export function fixedProfile(): DwcpError {
   return new DwcpError(
     'ERR_DWCP_UNSUPPORTED',
-    'profile v1 cannot add streams or change its encoding',
+    'profile v1 cannot add streams (parallel connections) or change the compression to speed up a migration: --profile v1 always uses one stream and zstd level 3',
     { hint: 'That profile is only a benchmark baseline. Migrate without --profile v1.' },
   );
 }

@@ -102,9 +102,13 @@ export class GuestTable {
   adopt(guest: Guest, epoch: number, done: Completion<string>, context: NodeContext): void {
     const { name } = guest.reference;
     if (this.#guests.has(name)) {
-      const error = new DwcpError('ERR_DWCP_GUEST_STATE', `"${name}" is already managed here`, {
-        hint: 'Choose another name, or see the existing VM with: dwcp vm list',
-      });
+      const error = new DwcpError(
+        'ERR_DWCP_GUEST_STATE',
+        `cannot add the VM: a VM named "${name}" is already managed here`,
+        {
+          hint: 'Choose another name, or see the existing VM with: dwcp vm list',
+        },
+      );
       return context.effect(() => done(failed(error)));
     }
     const noted = context.completion<void>((outcome) => ({ type: 'noted', guest, outcome, done }));
@@ -317,7 +321,7 @@ export class GuestTable {
     managed.isGone = true;
     if (managed.migrationId !== null) return void this.#options.view.endedInMigration.add(name);
     this.forget(name);
-    const what = `the process of "${name}" ended`;
+    const what = `the process of "${name}" ended although dwcp did not stop it: the VM shut down, crashed or was killed`;
     if (!managed.isStopping)
       reportFault(
         this.#options,

@@ -228,7 +228,7 @@ export class NodeState {
     if (!this.#sessions.isReceiving(name)) return this.#guests.adopt(guest, epoch, done, context);
     const error = new DwcpError(
       'ERR_DWCP_GUEST_STATE',
-      `"${name}" is being migrated to this host`,
+      `cannot add a VM named "${name}": a VM of that name is being migrated to this host`,
       { hint: 'Choose another name, or wait for that migration to end: dwcp migrations' },
     );
     context.effect(() => done(failed(error)));

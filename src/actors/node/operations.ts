@@ -130,8 +130,9 @@ export class Operations {
     }
     const session = sessions.ofMove(migrationId);
     if (session?.side !== 'source') {
-      const elsewhere = session === undefined ? '' : `, its source is ${session.peer}`;
-      const what = `no migration ${migrationId} runs from here${elsewhere}`;
+      const elsewhere =
+        session === undefined ? '' : `; run the command on its source host, ${session.peer}`;
+      const what = `cannot set the bandwidth limit: this host is not sending a migration with the id ${migrationId}${elsewhere}`;
       const hint = 'See what runs with: dwcp migrations';
       const error = new DwcpError('ERR_DWCP_MIGRATION_UNKNOWN', what, { hint });
       return context.effect(() => done(failed(error)));
@@ -161,11 +162,11 @@ function describe(
  */
 function refusalToRelease(name: string, { guest, migrationId }: ManagedGuest): DwcpError | null {
   if (migrationId !== null) {
-    const what = `"${name}" is in migration ${migrationId}`;
+    const what = `cannot release "${name}" (leave it running outside the control of dwcp) while it is in migration ${migrationId}`;
     const hint = 'Wait until the migration has ended, or cancel it.';
     return new DwcpError('ERR_DWCP_GUEST_STATE', what, { hint });
   }
   if (guest.release !== undefined) return null;
-  const what = `"${name}" cannot be released: only a dwcp agent can manage this kind of VM`;
+  const what = `"${name}" cannot be released (left running outside the control of dwcp): only a dwcp agent can manage this kind of VM`;
   return new DwcpError('ERR_DWCP_UNSUPPORTED', what, { hint: 'Stop the VM instead.' });
 }

@@ -164,8 +164,12 @@ function describe(body: Body | null): string {
 }
 
 function worthless(why: string, cause?: unknown): DwcpError {
-  return new DwcpError('ERR_DWCP_CORRUPT', `this evidence proves nothing: ${why}`, {
-    hint: 'Do not act on it. Get a new copy with "dwcp evidence show" on the host that recorded it.',
-    ...(cause === undefined ? {} : { cause }),
-  });
+  return new DwcpError(
+    'ERR_DWCP_CORRUPT',
+    `this evidence file, which should show that a cluster host misbehaved, proves nothing: ${why}`,
+    {
+      hint: 'Do not act on it. Get a new copy with "dwcp evidence show" on the host that recorded it.',
+      ...(cause === undefined ? {} : { cause }),
+    },
+  );
 }

@@ -43,7 +43,7 @@ export class ReplicaReads {
       failed(
         new DwcpError(
           'ERR_DWCP_LIMIT',
-          `too many reads (${this.count}) are waiting for the cluster`,
+          `the request to read the cluster state was refused: too many reads (${this.count}) are waiting for the cluster to answer`,
           { hint: 'Try again when some of them have completed.' },
         ),
       ),

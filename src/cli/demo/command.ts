@@ -184,7 +184,7 @@ function nearPath({ transport, requireTransport }: Wanted): DemoPath {
   if (!requireTransport) return LOOPBACK;
   throw new DwcpError(
     'ERR_DWCP_UNSUPPORTED',
-    `RDMA is required, but ${absent ?? 'no device has an IPv4 address'}`,
+    `RDMA is required, but ${absent ?? 'no RDMA device has an IPv4 address'}`,
     { hint: 'Run "dwcp doctor", or leave out --require-transport to fall back to TCP.' },
   );
 }

@@ -226,10 +226,12 @@ async function ownerInLog(
     if (isAgreed && one.owner === runsOn) return one;
     await delay(POLL_MS);
   }
-  const said = seen.map((each) => (each ? `${each.owner} (epoch ${each.epoch})` : 'nobody'));
+  const said = seen.map((each) =>
+    each ? `${each.owner} (ownership version ${each.epoch})` : 'nobody',
+  );
   throw new DwcpError(
     'ERR_DWCP_GUEST_STATE',
-    `VM "${GUEST}" runs on ${runsOn}, but the cluster lists its owner as ${said.join(' at a, ')} at b`,
+    `the demo hosts do not both record where VM "${GUEST}" is: it runs on host ${runsOn}, but the cluster lists its owner as ${said.join(' according to host a, and as ')} according to host b`,
     { hint: SEE_LOG },
   );
 }
@@ -270,7 +272,7 @@ async function ownerAtWork(cluster: DemoClients, watch: DemoOptions['watch']): P
   }
   throw new DwcpError(
     'ERR_DWCP_GUEST_FAILED',
-    `VM "${GUEST}" has made no progress since its migration, at ${workload?.operations} operations`,
+    `VM "${GUEST}" has made no progress since its migration: the test workload in it is stuck at ${workload?.operations} completed operations`,
     { hint: SEE_LOG },
   );
 }
@@ -334,7 +336,7 @@ async function linkTo(cluster: DemoClients, from: string, to: string): Promise<P
   }
   throw new DwcpError(
     'ERR_DWCP_PEER_UNREACHABLE',
-    `${from} and ${to} could not connect to each other`,
+    `the demo hosts ${from} and ${to} could not connect to each other`,
     {
       hint: SEE_LOG,
     },

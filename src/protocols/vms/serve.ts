@@ -20,11 +20,11 @@ import { Takeover, Vouch } from './takeover.ts';
 export function refusalOfPeer({ type, vm }: VmRequest, known: HostKnowledge): DwcpError | null {
   const isProvenHere = type === 'inherit' || type === 'vouch';
   if (isProvenHere || trustsPeers(known)) return null;
-  const what = `"${known.self}" accepts no requests from other hosts while the cluster runs pbft`;
+  const what = `"${known.self}" accepts no requests from other hosts while the cluster runs pbft (Byzantine fault tolerance), so that one compromised host cannot start or stop VMs on another`;
   // A start that needs the name back cannot simply run here, because the disks may be elsewhere.
   const hint =
     type === 'giveUp'
-      ? `${known.self} owns "${vm}" but does not run it. Free the name on ${known.self} with: dwcp vm stop ${shellQuote(vm)} --already-off. Then start the VM again.`
+      ? `The cluster lists "${vm}" on ${known.self}, but it does not run there. Free the name on ${known.self} with: dwcp vm stop ${shellQuote(vm)} --already-off. Then start the VM again.`
       : `Run the command through the agent of ${known.self}.`;
   return new DwcpError('ERR_DWCP_UNSUPPORTED', what, { hint });
 }

@@ -43,7 +43,7 @@ async function track(qmp: Qmp, pid: number, vm: string): Promise<TrackedRam> {
       'ERR_DWCP_GUEST_STATE',
       `cannot migrate "${vm}" by copying its RAM straight from shared memory (the direct path): ${ram.reason}`,
       {
-        hint: 'The RAM of the VM changed after it was checked. Migrate it again.',
+        hint: 'The memory configuration of the VM changed after the migration began, for example by memory hot-plug. Migrate it again.',
       },
     );
   const { region, tracker } = trackRam(pid, ram.files);
@@ -69,7 +69,7 @@ async function checkLeftOut(qmp: Qmp, sharedBytes: number): Promise<void> {
     'ERR_DWCP_UNSUPPORTED',
     'dwcp cannot copy the RAM directly from shared memory: this QEMU ignores x-ignore-shared and sends shared RAM in its migration stream',
     {
-      hint: "Please report its version. A VM with private memory migrates by QEMU's stream.",
+      hint: 'Please report this with the QEMU version. To migrate the VM with this QEMU, restart it with share=off on its memory backend.',
     },
   );
 }

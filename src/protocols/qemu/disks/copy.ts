@@ -206,13 +206,13 @@ export class DiskCopy implements Machine<CopyInput | ProcessInput<CopyTag>, Effe
     const { name } = this.#options.disk;
     const bitmap = bitmaps.find((each) => each.name === passBitmap(this.#pass));
     if (bitmap?.isRecording !== true) {
-      const what = `another program disabled or removed the dirty bitmap of disk "${name}"`;
+      const what = `another program disabled or removed the dirty bitmap of disk "${name}", which the migration needs to find the changed blocks`;
       return this.#fail(new DwcpError('ERR_DWCP_GUEST_STATE', what, AGAIN));
     }
     this.unreadBytes = bitmap.dirtyBytes;
     const isClean = bitmap.dirtyBytes === 0;
     if (this.#task === 'checkAllSent' && !isClean) {
-      const what = `disk "${name}" was written to after the VM was paused for switchover`;
+      const what = `disk "${name}" was written to after the VM was paused for switchover, so its copy at the destination is out of date`;
       return this.#fail(new DwcpError('ERR_DWCP_GUEST_STATE', what, AGAIN));
     }
     if (this.#task === 'checkAllSent' || this.#task === 'measure') return this.#succeed();
@@ -253,7 +253,7 @@ export class DiskCopy implements Machine<CopyInput | ProcessInput<CopyTag>, Effe
     if (this.#deletionPolls <= DELETION_POLLS_MAX) {
       return this.#ask('awaitingDeletion', 'query-block-exports');
     }
-    const what = `QEMU did not remove the NBD export of disk "${this.#options.disk.name}"`;
+    const what = `timed out waiting for QEMU to remove the temporary NBD export through which the migration reads disk "${this.#options.disk.name}"`;
     return this.#fail(new DwcpError('ERR_DWCP_TIMEOUT', what, AGAIN));
   }
 
