@@ -57,12 +57,12 @@ function readSecret(path: string): Uint8Array {
   } catch (cause) {
     if (cause instanceof DwcpError) throw cause;
     const errno = (cause as NodeJS.ErrnoException).code ?? 'error';
-    const message = `cannot read the secret ${path}: ${errno}`;
+    const message = `cannot read the secret ${path} (cache.secretFile): ${errno}`;
     throw new DwcpError('ERR_DWCP_IDENTITY', message, { hint, errno, cause });
   }
   throw new DwcpError(
     'ERR_DWCP_IDENTITY',
-    `the secret ${path} must have ${SECRET_BYTES_MIN} to ${SECRET_BYTES_MAX} bytes`,
+    `cache.secretFile has the wrong length: the secret ${path} must have ${SECRET_BYTES_MIN} to ${SECRET_BYTES_MAX} bytes`,
     { hint },
   );
 }

@@ -74,9 +74,13 @@ export function errorOf(event: EngineEvent): DwcpError {
 }
 
 function transferClosed(): DwcpError {
-  return new DwcpError('ERR_DWCP_CLOSED', 'no more data can be copied: the transfer was closed', {
-    hint: 'See why the migration ended with: dwcp migrations',
-  });
+  return new DwcpError(
+    'ERR_DWCP_CLOSED',
+    'no more data can be copied between the hosts: the transfer was closed, usually because its migration has ended',
+    {
+      hint: 'See why the migration ended with: dwcp migrations',
+    },
+  );
 }
 
 export class NativeBulkLink implements BulkLink {
@@ -209,7 +213,7 @@ export class NativeBulkLink implements BulkLink {
           answer === 'ENOSPC'
             ? new DwcpError(
                 'ERR_DWCP_LIMIT',
-                `memory cannot be sent: too many page sets are queued on one transfer to ${this.peer}`,
+                `the VM's memory cannot be sent to ${this.peer}: the send queue of this migration is full`,
                 { hint: 'Start the migration again.' },
               )
             : transferClosed();
@@ -366,9 +370,13 @@ export class NativeBulkLink implements BulkLink {
         hint: 'Wait until "dwcp status" shows that host as connected, then try again.',
       });
     if (answer === 'ENOSPC') {
-      throw new DwcpError('ERR_DWCP_LIMIT', `too many transfers on the link to ${this.peer}`, {
-        hint: 'Wait until a migration to or from that host ends.',
-      });
+      throw new DwcpError(
+        'ERR_DWCP_LIMIT',
+        `cannot start copying data: too many transfers on the link to ${this.peer} are running at once`,
+        {
+          hint: 'Wait until a migration to or from that host ends.',
+        },
+      );
     }
     throw new DwcpError('ERR_DWCP_NATIVE', `cannot open the local socket ${path}`, {
       errno: answer,

@@ -56,7 +56,7 @@ export class OwnerPort implements Ownership {
       failed(
         new DwcpError(
           code,
-          `this host cannot accept the request: ${told === 'full' ? 'too many are queued' : 'its agent is stopping'}`,
+          `this host cannot accept the request: ${told === 'full' ? 'too many requests are queued' : 'its agent is stopping'}`,
           { hint: 'Check the agent with "dwcp status", then try again.' },
         ),
       ),

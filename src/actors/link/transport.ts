@@ -218,7 +218,7 @@ class Transport {
     context.stop(link as ActorRef<never>);
     const error = new DwcpError(
       'ERR_DWCP_PEER_UNREACHABLE',
-      `the link to "${peer}" was closed because it is no longer needed`,
+      `the link to "${peer}" was closed on purpose: this host no longer needs a direct connection to it, or its address changed`,
       { hint: 'Check with "dwcp host list" that the host is still in the cluster.' },
     );
     context.effect(() => void this.#options.report.tell({ type: 'linkDown', peer, error }));

@@ -62,7 +62,7 @@ export class NodeInbox {
     if (fenced || digestBlock || reattach || regain) {
       const error = new DwcpError(
         'ERR_DWCP_MIGRATION_UNKNOWN',
-        `${this.#options.id} has no migration ${migrationId}`,
+        `the migration cannot continue: the destination ${this.#options.id} has no migration ${migrationId} in progress`,
         {
           hint: 'That agent may have restarted. Check where the VM is with "dwcp status" before you migrate it again.',
         },
@@ -124,7 +124,7 @@ export class NodeInbox {
       const isWhole = status?.phase === 'completed' && status.error === null;
       return this.#send(peer, migrationId, { type: 'resumed', isWhole }, context);
     }
-    const what = `${id} owns "${vm.vm}", but the VM is not running there`;
+    const what = `the migration made ${id} the owner of "${vm.vm}", but the VM is not running there: the VM may have exited, or that host restarted`;
     // The VM may have run here before the host restarted, so the error code must not claim that the
     // resume failed.
     const error = new DwcpError('ERR_DWCP_OUTCOME_UNKNOWN', what, {

@@ -168,7 +168,7 @@ export class Adoption {
       failed(
         new DwcpError(
           'ERR_DWCP_CLOSED',
-          `the agent of ${this.#parts.host} is stopping or overloaded, and cannot manage "${guest.reference.name}"`,
+          `the agent of ${this.#parts.host} is stopping or overloaded, and cannot take control of the VM "${guest.reference.name}"`,
           { hint: 'Try again once the agent responds: dwcp status' },
         ),
       ),
@@ -243,7 +243,7 @@ function guestState(message: string): DwcpError {
 }
 
 function unrecorded(vm: string, host: string): DwcpError {
-  const what = `"${vm}" may still run on "${host}": that host owns it, but its agent does not know which process runs the VM`;
+  const what = `"${vm}" may still run on "${host}": the cluster lists the VM on that host, but the agent there has no record of its process and cannot check or stop it`;
   return new DwcpError('ERR_DWCP_GUEST_STATE', what, {
     hint: `This happens after a data directory was emptied or restored. Look for the process on ${host}, and adopt or kill it. Once no process is left: dwcp vm stop ${shellQuote(vm)} --already-off`,
   });

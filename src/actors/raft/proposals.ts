@@ -94,7 +94,7 @@ export class ReplicaProposals {
       return done(failed(tooLarge(command.length, this.#commandBytesMax)));
     }
     if (this.#count >= waiting || this.#bytes + command.length > waitingBytes) {
-      const message = `too many proposals are waiting for the cluster: ${this.#count}, with ${this.#bytes} bytes`;
+      const message = `the request was refused: too many earlier requests (${this.#count}, with ${this.#bytes} bytes) are waiting for the cluster to confirm them`;
       return done(failed(new DwcpError('ERR_DWCP_LIMIT', message, { hint: HINT_LIMIT })));
     }
     this.#count += 1;
@@ -348,7 +348,7 @@ export class ReplicaProposals {
   }
 }
 
-const HINT_LIMIT = 'Wait for pending proposals to complete, then try again.';
+const HINT_LIMIT = 'Check with "dwcp status" that the cluster has a quorum, then try again.';
 
 function isDue({ isOver, deadlineUs }: Proposal, nowUs: number): boolean {
   return !isOver && deadlineUs !== null && deadlineUs <= nowUs;

@@ -396,5 +396,5 @@ function check(condition: boolean, what: () => string): void {
 }
 
 function problem(what: string): DwcpError {
-  return new DwcpError('ERR_DWCP_PROTOCOL', `invalid Raft message: the peer sent ${what}`);
+  return new DwcpError('ERR_DWCP_PROTOCOL', `a faulty peer sent an invalid Raft message: ${what}`);
 }

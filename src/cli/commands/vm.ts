@@ -140,9 +140,13 @@ function addClaimCommand(vm: Command): void {
       options: ConnectionOptions & ClaimTerms & { readonly hostIsFenced?: true },
     ) => {
       if (!options.hostIsFenced) {
-        throw new DwcpError('ERR_DWCP_USAGE', `claiming ${name} needs --host-is-fenced`, {
-          hint: "Power off the VM's current host first, then add the option. Two running copies would corrupt the VM.",
-        });
+        throw new DwcpError(
+          'ERR_DWCP_USAGE',
+          `claiming ${name} needs --host-is-fenced: a claim takes the VM over from its current host, and the option confirms that that host is powered off`,
+          {
+            hint: "Power off the VM's current host first, then add the option. Two running copies would corrupt the VM.",
+          },
+        );
       }
       if (options.from !== undefined) accept(nodeId, '--from', options.from);
       const receipt = await withAgent(options, (client) => client.claim(name, options));

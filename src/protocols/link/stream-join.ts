@@ -79,7 +79,8 @@ export function checkJoin(
   }
   const request = { node, streamIndex, nonce };
   const mac = key.hmac(key.secret, joined(challenge, linkId, request));
-  if (!equalBytes(mac, Uint8Array.from(join.mac ?? []))) return refuse('its MAC is wrong');
+  if (!equalBytes(mac, Uint8Array.from(join.mac ?? [])))
+    return refuse('its MAC is wrong (the authentication code of its handshake)');
   return succeeded(request);
 }
 

@@ -21,7 +21,7 @@ export function unknownVm(vm: string, silent: readonly string[]): DwcpError {
 export const APPLIED_WITHIN_MS = 20_000;
 
 export function notApplied(vm: string, host: string): DwcpError {
-  const what = `"${host}" carried out the request for "${vm}", but this host has not seen the result in the cluster log yet`;
+  const what = `"${host}" carried out the request for "${vm}", but the cluster did not confirm it to this host in time, so this host may still show the old state of the VM`;
   return new DwcpError('ERR_DWCP_TIMEOUT', what, {
     hint: 'Check the VM and the quorum with: dwcp status',
   });

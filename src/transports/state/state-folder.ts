@@ -115,10 +115,15 @@ export class StateFolder {
   }
 
   #damaged(name: string): DwcpError {
-    const hint = 'Publish the state again at its origin: only the damaged parts are sent.';
-    return new DwcpError('ERR_DWCP_CORRUPT', `${join(this.path, name)} is damaged or missing`, {
-      hint,
-    });
+    const hint =
+      'Publish the data again on the host that it came from: only the damaged parts are sent.';
+    return new DwcpError(
+      'ERR_DWCP_CORRUPT',
+      `cannot read this host's copy of data that another host published: the file ${join(this.path, name)} is damaged or missing`,
+      {
+        hint,
+      },
+    );
   }
 }
 

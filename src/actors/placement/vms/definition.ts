@@ -130,7 +130,7 @@ export function checkImages(vm: string, { images }: Definition, host: string, ep
   if (images === null || (images.host === host && epoch <= images.epoch)) return;
   const what =
     images.host === host
-      ? `the local disks of "${vm}" on "${host}" may be out of date: the VM changed hosts after it was defined, so newer data may be on another host (epoch ${epoch})`
+      ? `the local disks of "${vm}" on "${host}" may be out of date: the VM changed hosts after it was defined, so newer data may be on another host`
       : `the local disks of "${vm}" are on "${images.host}", not on "${host}"`;
   const hint = `Define the VM again on the host that has its current images: dwcp vm define ${shellQuote(vm)} ...`;
   throw new DwcpError('ERR_DWCP_LOCAL_DISK', what, { hint });
@@ -144,7 +144,7 @@ function refuseUnportable(arg: string): void {
       'ERR_DWCP_USAGE',
       `the QEMU argument "${arg}" is not allowed in a definition`,
       {
-        hint: 'Omit monitors, -daemonize and any option that makes QEMU run a program.',
+        hint: 'dwcp starts and controls QEMU itself. Omit monitors, -daemonize and any option that makes QEMU run a program.',
         cause,
       },
     );

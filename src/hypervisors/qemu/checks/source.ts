@@ -68,13 +68,13 @@ function checkReachesAgent(vm: string, pid: number, runDirectory: string): void 
   // The `Uid:` line lists four ids. The last is the file system uid, which governs file access.
   const uid = /^Uid:.*\s(\d+)$/m.exec(textOf(`/proc/${pid}/status`))?.[1];
   if (uid !== undefined && uid !== '0' && Number(uid) !== own.uid) {
-    const what = `QEMU of "${vm}" runs as user ${uid}, who may not use the sockets of an agent that runs as user ${own.uid}`;
+    const what = `cannot migrate "${vm}": its QEMU runs as user ${uid} and has no permission to open the migration sockets of the agent, which runs as user ${own.uid}`;
     throw new DwcpError('ERR_DWCP_UNSUPPORTED', what, {
       hint: "Restart the VM as the agent's user, without -run-with user= or -runas.",
     });
   }
   if (!isMissing(`/proc/${pid}/root${resolve(runDirectory)}`)) return;
-  const what = `QEMU of "${vm}" runs in a chroot or a container, and does not see ${runDirectory}`;
+  const what = `QEMU of "${vm}" runs in a chroot or a container, and does not see ${runDirectory}, where the agent creates the sockets for a migration`;
   throw new DwcpError('ERR_DWCP_UNSUPPORTED', what, {
     hint: "Mount the agent's data directory there under the same path.",
   });

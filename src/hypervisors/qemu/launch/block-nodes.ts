@@ -69,9 +69,9 @@ function blockdev(node: string, medium: MediumDefinition): object {
   const own = { 'node-name': node, 'read-only': isReadOnly, cache: { direct: isDirect } };
   if (file.startsWith('json:')) return { ...(JSON.parse(file.slice(5)) as object), ...own };
   if (!file.startsWith('/')) {
-    const what = `cannot recreate a hot-plugged disk on the destination: ${file} was attached while the VM ran, and such an address cannot be passed to the destination`;
+    const what = `cannot recreate a hot-plugged disk on the destination: ${file} was attached while the VM ran, and such a disk can be migrated only if it is named by an absolute path, not by a URL or a relative path`;
     throw new DwcpError('ERR_DWCP_UNSUPPORTED', what, {
-      hint: 'Attach it with -blockdev when the VM starts, or as a file or device.',
+      hint: 'Attach it with -blockdev when the VM starts, or hot-plug it by the absolute path of a file or device.',
     });
   }
   const driver = isDevice(file) ? 'host_device' : 'file';

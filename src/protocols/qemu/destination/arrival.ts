@@ -172,7 +172,7 @@ function end(state: ArrivalState, how: Ending): void {
     state.answerResume(
       new DwcpError(
         'ERR_DWCP_CLOSED',
-        'the resume on the destination was interrupted: the agent stopped managing the incoming VM',
+        'it is unknown whether the VM resumed on the destination: the agent there stopped waiting for QEMU to confirm the resume',
         {
           hint: 'The agent is stopping, or the migration has ended. See where the VM is and whether it runs with: dwcp status',
         },

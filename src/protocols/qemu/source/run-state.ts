@@ -134,9 +134,13 @@ export class RunState {
         return [];
       case 'detached':
         return this.#leave(
-          new DwcpError('ERR_DWCP_CLOSED', `this agent no longer manages "${this.#vm}"`, {
-            hint: 'The VM was released or migrated, or the agent is stopping. See: dwcp vm list',
-          }),
+          new DwcpError(
+            'ERR_DWCP_CLOSED',
+            `the operation was interrupted: this agent no longer manages "${this.#vm}" and has disconnected from its QEMU`,
+            {
+              hint: 'The VM was migrated or released with "dwcp vm release", or the agent is stopping. See: dwcp vm list',
+            },
+          ),
         );
       case 'exited':
         return [
