@@ -39,6 +39,11 @@ test('a last write is torn, not damaged, whichever of its sectors reached the di
   }
 });
 
+test('a blank sector in a checkpoint is damage, although no write follows', () => {
+  const checkpoint = encodeWrite(0, [new Uint8Array(2000).fill(7)]);
+  assert.equal(decodeWrites(checkpoint.fill(0, 512, 1024)).isDamaged, true);
+});
+
 test('a bit that turned in the last write is damage', () => {
   const { bytes } = twoWrites();
   bytes.set([0x7f], bytes.length - 1);

@@ -40,8 +40,10 @@ export interface ReadWrites {
 export function decodeWrites(bytes: Uint8Array): ReadWrites {
   const records: Uint8Array[] = [];
   let at = 0;
+  let isFirstWrite = true;
   while (at < bytes.length) {
     if (isWriteAt(bytes, at)) {
+      isFirstWrite = at === 0;
       at += WRITE_HEADER_BYTES;
       continue;
     }
@@ -53,7 +55,8 @@ export function decodeWrites(bytes: Uint8Array): ReadWrites {
     records.push(bytes.slice(at + RECORD_HEADER_BYTES, end));
     at = end;
   }
-  return { records, endsAt: at, isDamaged: at < bytes.length && !isCutShort(bytes, at) };
+  const isDamaged = at < bytes.length && !isCutShort(bytes, at, isFirstWrite);
+  return { records, endsAt: at, isDamaged };
 }
 
 function isWriteAt(bytes: Uint8Array, at: number): boolean {
@@ -72,12 +75,15 @@ function crcOf(bytes: Uint8Array, at: number): number {
 }
 
 /** Whether this is a torn last write: no write follows, and part of the record was never written. */
-function isCutShort(bytes: Uint8Array, at: number): boolean {
+function isCutShort(bytes: Uint8Array, at: number, isFirstWrite: boolean): boolean {
   for (let next = at + 1; next < bytes.length; next += 1) {
     if (bytes[next] === MARK[0] && isWriteAt(bytes, next)) return false;
   }
   const end = endOfRecord(bytes, at);
-  return end === null || bytes[end - 1] === 0 || hasBlankSector(bytes, at, end);
+  if (end === null || bytes[end - 1] === 0) return true;
+  // A file's first write is durable before the file gets its name, so its records have no holes.
+  // Only the header of the second write, which would begin at `at`, can be missing then.
+  return hasBlankSector(bytes, at, isFirstWrite ? at + 1 : end);
 }
 
 /**
