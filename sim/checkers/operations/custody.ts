@@ -26,6 +26,8 @@ export class Custody {
     journal.on('directoryReplaced', (host) => this.#recorded.delete(host));
     journal.on('answered', (host, { call: { command }, outcome }) => {
       if (command.type !== 'start' || outcome.ok) return;
+      // Under PBFT an owner refuses a peer's request, whatever it knows about the VM.
+      if (outcome.error.code === 'ERR_DWCP_UNSUPPORTED') return;
       const asksForConfirmation = outcome.error.hint?.includes('--already-off') === true;
       if (!asksForConfirmation || site.copies.of(command.vm).length > 0) return;
       if (!this.#isKnown(host, command.vm)) return;

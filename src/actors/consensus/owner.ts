@@ -199,7 +199,7 @@ class Owner {
         failed(
           new DwcpError(
             code,
-            `this host's consensus service is ${told === 'full' ? 'overloaded' : 'not running'}`,
+            `cannot record the change in the cluster: this host's agent is ${told === 'full' ? 'overloaded' : 'stopping'}`,
             { hint: 'Check the agent with "dwcp status", then try again.' },
           ),
         ),

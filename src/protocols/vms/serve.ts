@@ -24,7 +24,7 @@ export function refusalOfPeer({ type, vm }: VmRequest, known: HostKnowledge): Dw
   // A start that needs the name back cannot simply run here, because the disks may be elsewhere.
   const hint =
     type === 'giveUp'
-      ? `The cluster lists "${vm}" on ${known.self}, but it does not run there. Free the name on ${known.self} with: dwcp vm stop ${shellQuote(vm)} --already-off. Then start the VM again.`
+      ? `The cluster lists "${vm}" on ${known.self}. To start it elsewhere, look for its process on ${known.self}, and adopt or kill it. Once no process is left, run there: dwcp vm stop ${shellQuote(vm)} --already-off`
       : `Run the command through the agent of ${known.self}.`;
   return new DwcpError('ERR_DWCP_UNSUPPORTED', what, { hint });
 }

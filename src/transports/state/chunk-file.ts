@@ -99,7 +99,7 @@ export function shelfError(cause: unknown): DwcpError {
   const hint = 'Check the free space and the permissions of the data directory.';
   return new DwcpError(
     'ERR_DWCP_STORAGE',
-    `cannot read or write a file that holds data which an application shares between hosts through the dwcp library: ${message}`,
+    `${message}, on a file of the data that an application shares between hosts`,
     { cause, errno, hint },
   );
 }

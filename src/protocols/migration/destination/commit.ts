@@ -151,11 +151,11 @@ function resume(state: DestinationState, vm: VmOwnership | null): void {
   state.enter('resuming', `committed: the VM ${then}`);
   if (state.isPostcopy) return runEarly(state);
   if (!state.isGone) return state.emit({ type: state.staysPaused ? 'arrivePaused' : 'resume' });
-  const what = `"${state.guestName}" now belongs to ${state.options.self}, but its process is gone`;
+  const what = `"${state.guestName}" does not run: the migration made ${state.options.self} its owner, but its process is gone there`;
   resumed(state, {
     ok: false,
     error: new DwcpError('ERR_DWCP_GUEST_FAILED', what, {
-      hint: 'See the state of the VM and of its paused process on the source host with: dwcp status',
+      hint: 'The source host may still hold the original process, paused. Check with: dwcp status',
     }),
   });
 }
@@ -208,7 +208,7 @@ export function answerQuery(state: DestinationState): void {
         'ERR_DWCP_GUEST_FAILED',
         `"${state.guestName}" did not resume on ${state.options.self}`,
         {
-          hint: 'See the state of the VM and of its paused process on the source host with: dwcp status',
+          hint: 'The source host may still hold the original process, paused. Check with: dwcp status',
         },
       ),
   );
