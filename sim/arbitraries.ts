@@ -130,14 +130,14 @@ function faultPlan(shape: PlanShape): fc.Arbitrary<FaultPlan> {
   );
 }
 
-/** Adds one fault from each group in `shape.models`, so that every seed exercises every group. */
+/** Adds one fault from each group in `shape.models`, so that every seed with faults exercises every group. */
 function ofEveryModel(
   faults: fc.Arbitrary<readonly Fault[]>,
   shape: PlanShape,
   hosts: readonly number[],
 ): fc.Arbitrary<readonly Fault[]> {
   const { models = [] } = shape;
-  if (models.length === 0) return faults;
+  if (models.length === 0 || shape.faultsMax === 0) return faults;
   // Excludes clients, because not all of them use the network.
   const amongHosts = { ...shape, clients: 0 };
   const others = fc.tuple(...models.map((kinds) => fault(kinds, amongHosts, hosts)));
