@@ -50,6 +50,8 @@ function restoredLog({ snapshot, compacted, entries }: Restored): RaftLog {
 export interface PartialSnapshot {
   readonly snapshot: Snapshot;
   readonly term: Term;
+  /** The leader's heartbeat round in which it offered this snapshot. */
+  readonly round: number;
   issuedBytes: number;
   /**
    * `verifying` once all bytes have arrived; `installing` once the final disk write is requested.
@@ -184,6 +186,7 @@ export class ReplicaState {
         : {
             snapshot: partialSnapshot.snapshot,
             term: this.term,
+            round: 0,
             issuedBytes: partialSnapshot.receivedBytes,
             phase: 'receiving',
           };

@@ -28,3 +28,10 @@ test('no schedule breaks an invariant, and when it heals the group goes on', () 
     assert.ok((seen.get(type) ?? 0) > 0, `${type} never happened`);
   }
 });
+
+test('a follower with part of a newer snapshot takes the older one that its leader now offers', () => {
+  const schedule = { seed: 1316210571, length: 4704 };
+  const network = new Network({ voters: 3, joiners: 2, schedule });
+  network.runChaos();
+  assert.ok(network.makesProgress(20_000_000));
+});

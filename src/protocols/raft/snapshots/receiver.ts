@@ -16,7 +16,7 @@ export function snapshotOffer(state: ReplicaState, message: SnapshotOffer): void
   hearLeader(state, message.from);
   const { snapshot, from, round } = message;
   if (isHeld(state, snapshot)) return answerReceived(state, from, snapshot, round);
-  const partial = partialOf(state, snapshot) ?? beginReceiving(state, snapshot);
+  const partial = partialOf(state, snapshot) ?? beginReceiving(state, snapshot, round);
   answer(state, from, partial.snapshot, round, partial.issuedBytes);
 }
 
@@ -97,16 +97,21 @@ function partialOf(state: ReplicaState, { index, digest }: Snapshot): PartialSna
   return partial.snapshot.index === index && partial.snapshot.digest === digest ? partial : null;
 }
 
-function beginReceiving(state: ReplicaState, snapshot: Snapshot): PartialSnapshot {
+function beginReceiving(state: ReplicaState, snapshot: Snapshot, round: number): PartialSnapshot {
   const previous = state.partial;
   // A delayed offer from the same leader must not discard a newer, partly received snapshot.
+  // An offer from a later round is not delayed: the leader has gone back to an older snapshot.
   const isLate =
-    previous !== null && previous.term === state.term && previous.snapshot.index > snapshot.index;
+    previous !== null &&
+    previous.term === state.term &&
+    previous.snapshot.index > snapshot.index &&
+    round <= previous.round;
   if (previous !== null && (isLate || previous.phase === 'installing')) return previous;
   dropPartial(state);
   const partial: PartialSnapshot = {
     snapshot,
     term: state.term,
+    round,
     issuedBytes: 0,
     phase: 'receiving',
   };
