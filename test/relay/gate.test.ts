@@ -6,6 +6,7 @@ import { type AskAgent, gated } from '../../src/actors/relay/gate.ts';
 import type { LocalConnection, Place } from '../../src/ports/local-sockets.ts';
 import { createLocalSockets } from '../../src/transports/local-sockets.ts';
 import { promised } from '../../src/util/promised.ts';
+import { until } from '../util/until.ts';
 import { all, startPair } from './pair.ts';
 
 const LISTEN = `const server = net.createServer((socket) => socket.on('error', () => {}).pipe(socket)).listen(0, '127.0.0.1', () => console.log('%s', server.address().port))`;
@@ -69,7 +70,10 @@ for (const [encode, flags] of [
       owners = ['here', ownerAtCommit];
       const heard = await all(pair.dial().end(pong + LOADED, 'hex'));
       const isLoaded = heard.toString('hex').endsWith(LOADED);
-      assert.match(`${(await pair.ended()).reason}`, isLoaded ? /^null$/ : /assigns vm1 to there/);
+      assert.equal((await pair.ended()).reason === null, isLoaded);
+      // The reset of the transfer can overtake the reason on its way to the first relay.
+      const isRefusal = (reason: unknown) => /assigns vm1 to there/.test(`${reason}`);
+      if (!isLoaded) await until(() => pair.reasonsThere.some(isRefusal), 'the gate says why');
       return isLoaded;
     };
     assert.equal(await commits(OPENING_PONG, 'here'), true);

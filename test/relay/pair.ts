@@ -21,6 +21,8 @@ export interface Pair {
   dial(path?: string): Socket;
   /** Resolves with the first relay's log line for the next connection that ends. */
   ended(): Promise<Required<RelayLine>>;
+  /** Why the second relay ended each of its connections so far. */
+  readonly reasonsThere: readonly unknown[];
 }
 
 const authority = await createAuthority();
@@ -48,6 +50,7 @@ export async function startPair(
   const listen = { host: '127.0.0.1', port: 0 };
   const target = gated?.qemu ?? { path: there };
   const ends: unknown[] = [];
+  const reasonsThere: unknown[] = [];
   let links = 0;
   const count = (_: unknown, message: string): void => {
     if (message === 'a link is up') links += 1;
@@ -57,7 +60,10 @@ export async function startPair(
     identity: b,
     listen,
     forwards: [],
-    log: count,
+    log: (fields, message) =>
+      message === 'a connection ended'
+        ? reasonsThere.push(fields['reason'])
+        : count(fields, message),
     accept: [target],
     gate: gated?.gate ?? null,
     cache: { dir: join(folder, 'cache'), maxBytes: 2 ** 26 },
@@ -87,6 +93,7 @@ export async function startPair(
     here,
     refused,
     first,
+    reasonsThere,
     dial: (path = here) => kept(connect({ path, allowHalfOpen: true })),
     ended: async () => {
       await until(() => ends.length > 0, 'a connection ends', { withinMs: 300_000 });
