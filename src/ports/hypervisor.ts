@@ -133,7 +133,7 @@ export interface Guest extends Partial<PostcopyGuest> {
   /** Drops the agent's handles. The guest's process is not touched. */
   detach(): void;
   /**
-   * Stops managing the VM for good, so that no later agent kills it. Absent for kinds of VM that
+   * Permanently stops managing the VM, so no later agent kills it. Absent for kinds of VM that
    * cannot exist without an agent.
    */
   release?(done: Completion<void>): void;

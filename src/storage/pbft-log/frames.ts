@@ -9,11 +9,11 @@
 import { ByteReader } from '../raft-log/byte-reader.ts';
 import { ByteWriter } from '../raft-log/byte-writer.ts';
 import { crc32c } from '../raft-log/crc32c.ts';
+import { SECTOR_BYTES } from '../raft-log/formats/batch-format.ts';
 
 const MARK = new TextEncoder().encode('DWCPPBWR');
 const WRITE_HEADER_BYTES = MARK.length + 8;
 const RECORD_HEADER_BYTES = 8;
-const SECTOR_BYTES = 512;
 
 export function encodeWrite(offset: number, records: readonly Uint8Array[]): Uint8Array {
   const writer = new ByteWriter();
