@@ -68,7 +68,7 @@ export interface MigrationOptions extends Partial<AgentOptions> {
   readonly name?: string;
   /** The QEMU guest has a local disk, which moves along. Default false; `drawn` is every second world. */
   readonly hasDisk?: boolean | 'drawn';
-  /** A QEMU guest without a local disk takes the direct path. Default false; `drawn` is every second such world. */
+  /** The QEMU guest takes the direct path. Default false; `drawn` is every second world. */
   readonly hasSharedRam?: boolean | 'drawn';
   /**
    * In a third of the worlds, individual record writes fail until the faults are healed. Default
@@ -105,7 +105,7 @@ export class MigrationRun {
     const has = (label: string, wish: boolean | 'drawn' = false): boolean =>
       wish === 'drawn' ? world.random(label).below(2) === 0 : wish;
     this.#hasDisk = has('local disk', options.hasDisk);
-    this.#hasSharedRam = !this.#hasDisk && has('shared RAM', options.hasSharedRam);
+    this.#hasSharedRam = has('shared RAM', options.hasSharedRam);
     this.#hasPostcopy = !this.#hasDisk && options.hasPostcopy === true;
     this.#world = world;
     const records = world.random('bad records');

@@ -7,12 +7,14 @@ export function judgeReceipt(world: World, outcome: Outcome<MigrationReceipt>): 
   const receipt = outcome.ok ? outcome.value : null;
   const code = outcome.ok ? null : outcome.error.code;
   const isQemu = receipt?.guest.startsWith('vm-q') ?? false;
+  const isDirect = isQemu && receipt?.memory === 'direct';
   const hasRestarted = (receipt?.restarts ?? 0) > 0;
   world.sometimes('a migration committed', outcome.ok);
   world.sometimes('a move went on after a cut', (receipt?.cuts ?? 0) > 0);
   world.sometimes('a move went on after an agent died', hasRestarted);
   world.sometimes('a QEMU was sent again after an agent died', isQemu && hasRestarted);
-  world.sometimes('a QEMU arrived by the direct path', isQemu && receipt?.memory === 'direct');
+  world.sometimes('a QEMU arrived by the direct path', isDirect);
+  world.sometimes('a disk went along on the direct path', isDirect && receipt.disks.length > 0);
   world.sometimes('a QEMU arrived by post-copy', receipt?.postcopy === true);
   world.sometimes('memory was compared', receipt?.verified === true);
   world.sometimes('a disk was compared', receipt?.disks[0]?.verified === true);

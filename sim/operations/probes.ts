@@ -23,6 +23,7 @@ export const PROBES = [
   'a QEMU migrated by its stream',
   'a QEMU migrated by the direct path',
   'a VM migrated with a local disk',
+  'a local disk went along on the direct path',
   'a VM migrated on a shared disk',
   'a VM migrated under PBFT',
   'a VM migrated by post-copy',
@@ -136,6 +137,10 @@ function countMigration({ vms }: Site, count: Count, receipt: MigrationReceipt):
   );
   count('a VM migrated by post-copy', receipt.postcopy);
   count('a VM migrated with a local disk', receipt.disks.length > 0);
+  count(
+    'a local disk went along on the direct path',
+    receipt.disks.length > 0 && receipt.memory === 'direct',
+  );
   count('a VM migrated on a shared disk', spec.sharedDisks.length > 0);
 }
 

@@ -138,6 +138,7 @@ export function migrationScenario(change: MigrationOptions = {}): Scenario<Migra
       ...['a replayed frame ended its stream', 'a destination QEMU was fed again'],
       ...(change.hasDisk ? DISK_PROBES : []),
       ...(change.hasSharedRam ? SHARED_RAM_PROBES : []),
+      ...(change.hasDisk && change.hasSharedRam ? ['a disk went along on the direct path'] : []),
       ...(change.hasPostcopy ? POSTCOPY_PROBES : []),
       ...(change.hasQemuFaults ? [...Object.values(QEMU_FAULTS), 'a loaded QEMU was silent'] : []),
       ...(change.hasBadRecords ? ['one record alone failed'] : []),

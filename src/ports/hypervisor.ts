@@ -216,6 +216,8 @@ export interface OutgoingOptions extends TransferName, StreamSourceOptions {
    * match them at switchover.
    */
   readonly launch?: GuestDescription['launch'];
+  /** The memory size announced to the destination, if it may differ from the VM's description. */
+  readonly memoryBytes?: number;
   /** The disks announced to the destination. Absent means none. */
   readonly disks?: readonly DiskDescription[];
   readonly maxDowntimeMs: number;

@@ -13,8 +13,17 @@ import { releaseProgram } from './release.ts';
 const OLD = 'host-a';
 const NEW = 'host-b';
 
-for (const memory of ['direct', 'stream']) {
-  test(`a VM migrates from 35eca741 and back (${memory}), and the receipt names the CRC`, async (context) => {
+const PRIVATE = NOISY.map((arg) =>
+  arg.replace(/^memory-backend-memfd(.*),share=on$/, 'memory-backend-ram$1'),
+);
+
+for (const { vm, args, hasDisk, there, back } of [
+  { vm: 'shared RAM', args: NOISY, hasDisk: false, there: 'direct', back: 'direct' },
+  // As a source, the older release sends the memory of a VM with a disk in QEMU's stream.
+  { vm: 'shared RAM and a disk', args: NOISY, hasDisk: true, there: 'stream', back: 'direct' },
+  { vm: 'private RAM and a disk', args: PRIVATE, hasDisk: true, there: 'stream', back: 'stream' },
+]) {
+  test(`a VM with ${vm} migrates from 35eca741 and back, and the receipt names the CRC`, async (context) => {
     const program = releaseProgram('35eca741');
     if (typeof program !== 'string') return context.skip(program.whyNot);
     // In internet mode the link encodes pages, so they are sent as deltas and copies, and staged if
@@ -27,15 +36,13 @@ for (const memory of ['direct', 'stream']) {
     });
     await Promise.all(HOSTS.map((host) => group.start(host, host === NEW ? undefined : program)));
     await group.gathered();
-    // Migrating a disk as well makes the memory use QEMU's migration stream.
     const image = join(group.folder, 'disk.raw');
     writeFileSync(image, randomBytes(2 ** 18));
-    const drive =
-      memory === 'stream' ? ['-drive', `id=vda,if=virtio,format=raw,file=${image}`] : [];
-    await group.startGuest(OLD, 'qemu', 'counter', { args: [...NOISY, ...drive] });
+    const drive = hasDisk ? ['-drive', `id=vda,if=virtio,format=raw,file=${image}`] : [];
+    await group.startGuest(OLD, 'qemu', 'counter', { args: [...args, ...drive] });
     await watch.ready();
 
-    const migrate = async (from: Host, to: Host): Promise<void> => {
+    const migrate = async (from: Host, to: Host, memory: string): Promise<void> => {
       const options = ['--max-downtime', '5000', '--disks', 'copy', '--verify', 'after'];
       const { status, stderr, documents } = await group.ask(
         from,
@@ -53,7 +60,7 @@ for (const memory of ['direct', 'stream']) {
       );
       await countsOn(watch, 10);
     };
-    await migrate(OLD, NEW);
-    await migrate(NEW, OLD);
+    await migrate(OLD, NEW, there);
+    await migrate(NEW, OLD, back);
   });
 }

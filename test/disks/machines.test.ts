@@ -116,7 +116,7 @@ describe('the destination of disks', () => {
 });
 
 describe('the source of disks', () => {
-  function paused() {
+  function pausing() {
     const machine = new OutgoingDisks(false);
     const ask = (type: 'round' | 'stopAndCopy' | 'fence' | 'abort') =>
       named(machine.step({ type }));
@@ -129,15 +129,20 @@ describe('the source of disks', () => {
       [[], ['measure'], ['report ok']],
     );
     assert.deepEqual(ask('stopAndCopy'), ['stopNaming', 'stopAndCopy']);
-    assert.deepEqual(answer('memory'), ['query-migrate']);
-    const event = () =>
-      named(machine.step({ type: 'event', event: { name: 'MIGRATION', data: {} } }));
+    const event = (status = 'active') =>
+      named(machine.step({ type: 'event', event: { name: 'MIGRATION', data: { status } } }));
     return {
       ask,
       answer,
       event,
       status: (status: string) => answer('poll', succeeded({ status })),
     };
+  }
+
+  function paused() {
+    const machine = pausing();
+    assert.deepEqual(machine.answer('memory'), ['query-migrate']);
+    return machine;
   }
 
   function freezing() {
@@ -156,6 +161,20 @@ describe('the source of disks', () => {
     const { event, status } = paused();
     assert.deepEqual([event(), status('pre-switchover')], [['query-migrate'], ['lastPass']]);
     assert.deepEqual([status('pre-switchover'), event()], [[], []]);
+  });
+
+  it('reads the last blocks beside the last pages, and sends the devices after both', () => {
+    for (const order of [
+      ['memory', 'work'],
+      ['work', 'memory'],
+    ] as const) {
+      const { event, answer } = pausing();
+      assert.deepEqual([event('active'), event('pre-switchover')], [[], ['lastPass']]);
+      assert.deepEqual(
+        order.map((tag) => answer(tag)),
+        [[], ['migrate-continue']],
+      );
+    }
   });
 
   it('fails when QEMU ends its migration before the last pass', () => {

@@ -83,12 +83,13 @@ async function move(
     await monitor((qmp) => asGuest(qmp, name, `write -P ${turn} ${turn * 70_144} 5120`));
   }
   await calm();
-  const { disks, verified } = await at.client.migrate(
+  const { disks, verified, memory } = await at.client.migrate(
     VM,
     { to, disks: 'auto', ...wishes },
     onProgress,
   );
   at = host(to);
+  assert.equal(memory, 'direct');
   assert.ok(verified && disks.every((disk) => disk.verified), JSON.stringify(disks));
   await monitor(async (qmp) => {
     for (const [name, content] of Object.entries(model)) {

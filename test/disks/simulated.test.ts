@@ -5,14 +5,19 @@ import { simulate } from '../../sim/index.ts';
 import { migrationScenario } from '../../sim/scenarios/migration.ts';
 
 const small = { timing: { chaosUs: 4_000_000 }, workload: { operations: 100 } };
-const run = (seed: number) => simulate(migrationScenario({ hasDisk: true }), { seed, ...small });
 
-test('a disk migrates under faults, is compared, and returns to the image that it left', () => {
-  const missing = new Set(['a disk was compared', 'a VM returned to the image that it left']);
-  for (let seed = 1; seed <= 20 && missing.size > 0; seed += 1) {
-    const { violation, sometimes } = run(seed);
-    assert.equal(violation, null);
-    for (const probe of missing) if (sometimes[probe]) missing.delete(probe);
-  }
-  assert.deepEqual([...missing], []);
-});
+for (const hasSharedRam of [false, true]) {
+  const path = hasSharedRam ? 'the direct path' : "QEMU's stream";
+  const scenario = migrationScenario({ hasDisk: true, hasSharedRam });
+
+  test(`a disk migrates beside ${path} under faults, is compared, and returns to its image`, () => {
+    const missing = new Set(['a disk was compared', 'a VM returned to the image that it left']);
+    if (hasSharedRam) missing.add('a disk went along on the direct path');
+    for (let seed = 1; seed <= 20 && missing.size > 0; seed += 1) {
+      const { violation, sometimes } = simulate(scenario, { seed, ...small });
+      assert.equal(violation, null);
+      for (const probe of missing) if (sometimes[probe]) missing.delete(probe);
+    }
+    assert.deepEqual([...missing], []);
+  });
+}

@@ -309,6 +309,7 @@ export class SourceSession {
       profile: asked?.profile ?? 'v3',
       endpoint,
       digestKey,
+      memoryBytes: terms.memoryBytes,
       disks,
       launch,
       link: link.bulk,

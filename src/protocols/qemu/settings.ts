@@ -54,7 +54,7 @@ export interface MigrationFeatures {
   readonly hasDisks?: boolean;
   /**
    * dwcp copies the shared RAM itself, so QEMU must leave it out of its stream (`x-ignore-shared`).
-   * Only a destination passes this; a source sets the capability later, at its switchover.
+   * A source sets that capability later, at its switchover.
    */
   readonly isDirect?: boolean;
   /**
@@ -88,7 +88,7 @@ export function* prepareMigration(
   side: 'source' | 'destination',
   features: MigrationFeatures = {},
 ): Dialogue<void> {
-  const { byPages = false, hasDisks = false } = features;
+  const { byPages = false, hasDisks = false, isDirect = false } = features;
   const wanted: Record<(typeof OWN_CAPABILITIES)[number], boolean | undefined> = {
     'return-path': true,
     events: true,
@@ -96,12 +96,13 @@ export function* prepareMigration(
     // use them.
     'late-block-activate': side === 'destination',
     'pause-before-switchover': hasDisks,
-    'x-ignore-shared': features.isDirect,
+    'x-ignore-shared': isDirect && side === 'destination',
     'postcopy-ram': features.mayPostcopy,
     'auto-converge': features.mayThrottle,
     // QEMU 8.1 and later do not pause the VM until the destination acknowledges the switchover.
-    // dwcp never forwards that acknowledgement, and ends the wait by pausing the VM itself.
-    'switchover-ack': byPages || hasDisks,
+    // dwcp never forwards that acknowledgement, and ends the wait by pausing the VM itself. The
+    // direct path needs no such wait, because it starts QEMU's migration only to pause the VM.
+    'switchover-ack': !isDirect && (byPages || hasDisks),
   };
   const found = yield* readSettings();
   const states: Readonly<Record<string, boolean | undefined>> = {

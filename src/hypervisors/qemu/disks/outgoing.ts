@@ -45,6 +45,8 @@ export class OutgoingWithDisks implements OutgoingMigration {
   readonly comparesBefore: boolean;
   readonly uncompared: string | null;
   readonly #parts: OutgoingWithDisksParts;
+  /** On the direct path this includes memory modules, which the description leaves out. */
+  readonly #memoryBytes: number;
   readonly #stretches: readonly Stretch[];
   readonly #machine: OutgoingDisks;
   readonly #runner: MachineRunner<OutgoingTag, OutgoingInput, OutgoingEffect>;
@@ -55,12 +57,14 @@ export class OutgoingWithDisks implements OutgoingMigration {
   #cue: Closable | null = null;
 
   constructor(parts: OutgoingWithDisksParts) {
-    const { memory, senders, description, process, clock } = parts;
+    const { memory, senders, description, options, process, clock } = parts;
     this.#parts = parts;
     this.memory = memory.memory ?? { dataPath: 'direct', reason: null };
     this.comparesBefore = memory.comparesBefore ?? false;
     this.uncompared = memory.uncompared ?? null;
-    this.#stretches = stretchesOf({ ...description, disks: senders.map(({ disk }) => disk) });
+    this.#memoryBytes = options.memoryBytes ?? description.memoryBytes;
+    const disks = senders.map(({ disk }) => disk);
+    this.#stretches = stretchesOf({ ...description, memoryBytes: this.#memoryBytes, disks });
     this.#machine = new OutgoingDisks(senders.some(({ offer }) => offer.isSurveyed));
     const perform = (effect: OutgoingEffect): void => this.#perform(effect);
     this.#runner = new MachineRunner({ machine: this.#machine, process, clock, perform });
@@ -77,13 +81,12 @@ export class OutgoingWithDisks implements OutgoingMigration {
   }
 
   progress(): TransferProgress {
-    const { senders, memory, description } = this.#parts;
+    const { senders, memory } = this.#parts;
     const disks = senders.map(({ offer, reader }) => {
       return { file: offer.file, wireBytes: reader.counters().wireBytes };
     });
-    // QEMU's RAM migration starts only after the first pass over the disks. Until then QEMU reports
-    // no remaining memory, so count all of it.
-    const waiting = this.#machine.areDisksWhole ? {} : { remainingBytes: description.memoryBytes };
+    // Memory is sent only after the first pass over the disks, so until then all of it remains.
+    const waiting = this.#machine.areDisksWhole ? {} : { remainingBytes: this.#memoryBytes };
     return senders.reduce(withDisk, { ...memory.progress(), ...waiting, disks });
   }
 

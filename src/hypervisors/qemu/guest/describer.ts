@@ -17,7 +17,7 @@ import type { FoundDataPath } from '../source/open.ts';
 import type { QemuGuestParts } from './parts.ts';
 import type { Restorer } from './restorer.ts';
 
-const NO_OBSTACLE: FoundDataPath = { copiesDisks: false, obstacle: null, isFlagOn: () => true };
+const NO_OBSTACLE: FoundDataPath = { obstacle: null, isFlagOn: () => true };
 
 export class Describer {
   readonly #parts: QemuGuestParts;
@@ -66,14 +66,13 @@ export class Describer {
     const { launch, disks } = yield* call<DescribedLaunch>((done) =>
       inspector.describeLaunch(wishes, done),
     );
-    const copiesDisks = disks.length > 0;
-    const ram = copiesDisks ? null : yield* call<RamProbe>((done) => inspector.probeRam(done));
+    const ram = yield* call<RamProbe>((done) => inspector.probeRam(done));
     // `mayGoDirect` reads the feature flag that lets dwcp copy the RAM itself, bypassing QEMU's
     // stream. Read the flag at most once and keep the value, so that the migration uses the same
     // method that is announced to the destination here.
     let flag: boolean | undefined;
     const isFlagOn = (): boolean => (flag ??= mayGoDirect?.() ?? true);
-    const found = { copiesDisks, obstacle: ram?.obstacle ?? null, isFlagOn };
+    const found = { obstacle: ram.obstacle, isFlagOn };
     const { dataPath } = chooseDataPath({
       ...found,
       mayThrottle,
@@ -85,9 +84,9 @@ export class Describer {
       ...description,
       // When dwcp copies the RAM itself (`direct`), it copies all shared RAM, so the size must
       // include memory modules (DIMMs).
-      ...(dataPath === 'direct' && ram !== null ? { memoryBytes: ram.sharedBytes } : {}),
+      ...(dataPath === 'direct' ? { memoryBytes: ram.sharedBytes } : {}),
       launch: { ...launch, settings, ...launchMemory(dataPath) },
-      ...(copiesDisks ? { disks } : {}),
+      ...(disks.length > 0 ? { disks } : {}),
     };
   }
 }

@@ -33,7 +33,7 @@ export class DirectOutgoing implements OutgoingMigration {
    * the destination's memory is all zeros, so pages that the VM never touched are not sent.
    */
   constructor(parts: SourceParts, ram: TrackedRam, isPeerEmpty: boolean) {
-    const { vm, options, socketPath, isPausedByOperator } = parts;
+    const { vm, options, socketPath, isPausedByOperator, hasDisks } = parts;
     const { transferId, epoch, digestKey, link, profile } = options;
     const { host } = vm.memory;
     const guestName = vm.description.name;
@@ -53,7 +53,7 @@ export class DirectOutgoing implements OutgoingMigration {
       this.#rounds.close();
       throw error;
     }
-    const machine = new DirectSource(guestName, isPausedByOperator, socketPath);
+    const machine = new DirectSource(guestName, isPausedByOperator, { socketPath, hasDisks });
     this.#runner = new SourceRunner(parts, machine, (effect) => this.#perform(effect));
   }
 

@@ -30,23 +30,26 @@ import { StreamOutgoing } from './stream.ts';
  * The results of the VM's last inspection that decide whether dwcp can copy its RAM directly,
  * bypassing QEMU's migration stream.
  */
-export type FoundDataPath = Pick<DataPathFacts, 'copiesDisks' | 'obstacle' | 'isFlagOn'>;
+export type FoundDataPath = Pick<DataPathFacts, 'obstacle' | 'isFlagOn'>;
 
-type Opening = Pick<SourceParts, 'vm' | 'options' | 'stopNaming'>;
+type Opening = Pick<SourceParts, 'vm' | 'options' | 'hasDisks' | 'stopNaming'>;
 
 export function* openOutgoing(
   vm: SourceVm,
   found: FoundDataPath,
   options: OutgoingOptions,
 ): Steps<OutgoingMigration> {
-  const copiesDisks = (options.disks ?? []).length > 0;
-  const memory = openMemory(vm, { ...found, copiesDisks }, options);
-  if (!copiesDisks) return yield* memory;
+  const memory = openMemory(vm, found, options);
+  if (!hasDisks(options)) return yield* memory;
   // Check now that the VM's devices and drives are still as described to the destination. Otherwise
   // a change would be noticed only after the disk copy, which may take hours.
   yield* call<void>((done) => vm.inspector.checkUnchanged(options.launch, done));
   const open = (done: Completion<OutgoingMigration>): void => runSteps(vm.clock, memory, done);
   return yield* call<OutgoingMigration>((done) => vm.disks.openOutgoing(options, open, done));
+}
+
+function hasDisks({ disks = [] }: OutgoingOptions): boolean {
+  return disks.length > 0;
 }
 
 function* openMemory(
@@ -70,9 +73,9 @@ function* openMemory(
       awaitsSwitchover: awaitsSwitchover(capabilities, machine['machine'] ?? '', args),
     };
     const path = chooseDataPath({ ...found, mayThrottle, mayPostcopy, prepared });
-    const opening = { vm, options, stopNaming };
+    const opening = { vm, options, stopNaming, hasDisks: hasDisks(options) };
     if (path.memory.dataPath === 'stream')
-      return yield* openStream(opening, path, found.copiesDisks);
+      return yield* openStream(opening, path, opening.hasDisks);
     return yield* openDirect(opening, offer.path === 'direct' && offer.isEmpty);
   } catch (error) {
     stopNaming();
@@ -96,7 +99,7 @@ function* openStream(opening: Opening, path: DataPath, hasDisks: boolean): Steps
 
 function* openDirect(opening: Opening, isPeerEmpty: boolean): Steps<DirectOutgoing> {
   const { process, memory } = opening.vm;
-  yield* talk(process, prepareDirect());
+  yield* talk(process, prepareDirect(opening.hasDisks));
   const parts = yield* takeControl(opening);
   const ram = yield* call<TrackedRam>((done) => memory.trackRam(done));
   return new DirectOutgoing(parts, ram, isPeerEmpty);

@@ -37,6 +37,7 @@ export interface SourceParts {
   readonly options: OutgoingOptions;
   readonly socketPath: string;
   readonly isPausedByOperator: boolean;
+  readonly hasDisks: boolean;
   /**
    * Stops deduplication against disks, which sends a memory page as the hash of an equal disk
    * block. Called before the VM pauses, because a hash that the destination cannot resolve would

@@ -1,12 +1,13 @@
 /**
  * The source of a migration with disks. The disks are copied in full first, because memory sent
  * meanwhile would be dirtied again. Later rounds cover disks and memory. Once the VM is paused,
- * QEMU delays its switchover until the last block is read.
+ * QEMU holds back the device state until the last block is read and the memory is sent.
  */
 import type { RoundReport } from '../../../ports/hypervisor.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../../util/errors.ts';
 import { Phases, type Transitions } from '../../phases.ts';
 import { execute, type Machine, type ProcessEffect, type ProcessInput } from '../machine.ts';
+import { migrationStatus } from '../source/requests.ts';
 import { isOver, migrationInfo } from '../status.ts';
 import { type CopyTask, migrationEnded } from './copy.ts';
 
@@ -20,6 +21,7 @@ type Phase =
   | 'pausing'
   | 'awaitingSwitchover'
   | 'lastPass'
+  | 'awaitingMemory'
   | 'continuing'
   | 'landing'
   | 'copied'
@@ -45,9 +47,10 @@ const TRANSITIONS: Transitions<Phase> = {
   round: ['measuring', ...ENDS],
   measuring: ['betweenRounds', ...ENDS],
   betweenRounds: ['round', 'pausing', ...ENDS],
-  pausing: ['awaitingSwitchover', ...ENDS],
+  pausing: ['awaitingSwitchover', 'lastPass', ...ENDS],
   awaitingSwitchover: ['lastPass', ...ENDS],
-  lastPass: ['continuing', ...ENDS],
+  lastPass: ['awaitingMemory', 'continuing', ...ENDS],
+  awaitingMemory: ['continuing', ...ENDS],
   continuing: ['landing', ...ENDS],
   landing: ['copied', ...ENDS],
   copied: ['checkingAllSent', ...ENDS],
@@ -122,6 +125,7 @@ export class OutgoingDisks implements Machine<Input, Effects[number]> {
         return this.#enter('cueing', { type: 'sendCue', tag: 'work' });
       case 'stopAndCopy':
         this.#owed = 'report';
+        this.#memoryReport = null;
         // Stop sending memory pages as hashes of equal disk blocks. A hash that the destination
         // cannot resolve would add a round trip to the downtime.
         return this.#enter('pausing', { type: 'stopNaming' }, memory('stopAndCopy'));
@@ -133,9 +137,7 @@ export class OutgoingDisks implements Machine<Input, Effects[number]> {
       case 'timer':
         return this.#phases.is('awaitingSwitchover') ? [POLL] : [];
       case 'event':
-        return this.#phases.is('awaitingSwitchover') && input.event.name === 'MIGRATION'
-          ? [POLL]
-          : [];
+        return this.#migrationChanged(migrationStatus(input.event));
       case 'answer':
         if (input.tag === 'poll' && !this.#phases.is('awaitingSwitchover')) return [];
         if (!input.outcome.ok) return this.#fail(input.outcome.error);
@@ -165,13 +167,11 @@ export class OutgoingDisks implements Machine<Input, Effects[number]> {
         return this.#enter('awaitingSwitchover', POLL);
       case 'awaitingSwitchover':
         return this.#polled(answer);
-      case 'lastPass': {
-        const state = 'pre-switchover';
-        return this.#enter(
-          'continuing',
-          execute<OutgoingTag>('work', 'migrate-continue', { state }),
-        );
-      }
+      case 'lastPass':
+      case 'awaitingMemory':
+        if (tag !== 'memory') return this.#continue();
+        this.#memoryReport = answer as RoundReport;
+        return this.#phases.is('awaitingMemory') ? this.#continue() : [];
       case 'continuing':
         return this.#disks('landing', 'land');
       case 'landing':
@@ -190,6 +190,24 @@ export class OutgoingDisks implements Machine<Input, Effects[number]> {
     this.#memoryReport = null;
     this.#arePassesLanded = false;
     return [memory('round'), ...this.#disks('round', 'pass')];
+  }
+
+  /**
+   * On the direct path, the last pages are still under way when QEMU reaches `pre-switchover`. The
+   * last disk pass then runs beside them, to save downtime.
+   */
+  #migrationChanged(status: string | null): Effects {
+    if (status === 'pre-switchover' && this.#phases.is('pausing')) {
+      return this.#disks('lastPass', 'lastPass');
+    }
+    return status !== null && this.#phases.is('awaitingSwitchover') ? [POLL] : [];
+  }
+
+  /** Lets QEMU send the device state. Devices read memory while they load, so the pages go first. */
+  #continue(): Effects {
+    if (this.#memoryReport === null) return this.#enter('awaitingMemory');
+    const args = { state: 'pre-switchover' };
+    return this.#enter('continuing', execute<OutgoingTag>('work', 'migrate-continue', args));
   }
 
   /**

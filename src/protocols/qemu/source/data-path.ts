@@ -4,7 +4,6 @@ import type { QemuEndpoint } from '../endpoint.ts';
 import { stagingBytes } from '../staging.ts';
 
 export interface DataPathFacts {
-  readonly copiesDisks: boolean;
   /**
    * Why dwcp cannot copy this QEMU's RAM directly, with the remedy if there is one. Null if it can.
    */
@@ -57,7 +56,6 @@ export function chooseDataPath(facts: DataPathFacts): DataPath {
     byPages: prepared !== null && !facts.mayPostcopy && stagesPages(prepared),
   });
   if (prepared?.offer.path === 'direct') return DIRECT;
-  if (facts.copiesDisks) return stream('its local disks are copied too');
   if (obstacle !== null) return stream(obstacle);
   if (facts.mayPostcopy) return stream("post-copy was allowed, which needs QEMU's own stream");
   if (facts.mayThrottle) return stream("throttling was allowed, which needs QEMU's own stream");

@@ -4,7 +4,7 @@
  *
  * 1. Pre-copy rounds.
  * 2. QEMU pauses the VM, drains its disks and waits.
- * 3. The last dirty scan, and the last pages.
+ * 3. The last dirty scan, and the last pages. The last blocks of copied disks go at the same time.
  * 4. The device state.
  * 5. Freeze the process.
  */
@@ -62,7 +62,7 @@ const TRANSITIONS: Transitions<Phase> = {
   notingCause: ['leavingRamOut', ...ENDS],
   leavingRamOut: ['pausing', ...ENDS],
   pausing: ['lastRound', ...ENDS],
-  lastRound: ['continuing', ...ENDS],
+  lastRound: ['continuing', 'sendingDevices', ...ENDS],
   continuing: ['sendingDevices', ...ENDS],
   sendingDevices: ['confirming', 'closed'],
   confirming: ['freezing', ...ENDS],
@@ -92,9 +92,16 @@ type Effects = readonly (ProcessEffect<DirectTag> | SourceEffect<DirectTag> | Di
 const WATCH = { type: 'setTimer', tag: 'watch', afterMs: WATCH_EVERY_MS } as const;
 const UNWATCH = { type: 'cancelTimer', tag: 'watch' } as const;
 
+export interface DirectOptions {
+  /** Where QEMU writes the device state. */
+  readonly socketPath: string;
+  /** Disks are copied too, so `OutgoingDisks` lets QEMU continue once it has read their last blocks. */
+  readonly hasDisks: boolean;
+}
+
 export class DirectSource {
   readonly #vm: string;
-  readonly #socketPath: string;
+  readonly #options: DirectOptions;
   readonly #phases: Phases<Phase>;
   #isPausedByOperator: boolean;
   #lastRound: RoundReport = { sentPages: 0, remainingBytes: 0, elapsedUs: 1, stopped: true };
@@ -110,9 +117,9 @@ export class DirectSource {
   #awaitsSideCheck = false;
   #endedAs = '';
 
-  constructor(vm: string, isPausedByOperator: boolean, socketPath: string) {
+  constructor(vm: string, isPausedByOperator: boolean, options: DirectOptions) {
     this.#vm = vm;
-    this.#socketPath = socketPath;
+    this.#options = options;
     this.#isPausedByOperator = isPausedByOperator;
     this.#phases = new Phases(`the direct migration of "${vm}"`, TRANSITIONS, 'copying');
   }
@@ -124,7 +131,7 @@ export class DirectSource {
       case 'stopAndCopy':
         return [...this.#ask('checking', 'query-status'), this.#checkBeside('checkUnchanged')];
       case 'fence':
-        return this.#ask('confirming', 'query-status');
+        return [...this.#ask('confirming', 'query-status'), ...this.#checkAtFence()];
       case 'answer':
         return this.#answered(input.tag, input.outcome);
       case 'timer':
@@ -177,18 +184,14 @@ export class DirectSource {
         ];
       case 'leavingRamOut':
         this.#phases.enter('pausing');
-        return [execute('migrate', 'migrate', { uri: `unix:${this.#socketPath}` })];
+        return [execute('migrate', 'migrate', { uri: `unix:${this.#options.socketPath}` })];
       case 'lastRound':
         this.#lastRound = answer as RoundReport;
         return this.#afterSideCheck();
       case 'continuing':
-        this.#phases.enter('sendingDevices');
-        return [
-          // Check once more that the VM's devices and drives are unchanged. QEMU now inactivates
-          // its disks, so they cannot change after this check.
-          this.#checkBeside('checkUnchanged'),
-          granted('stopAndCopy', { ...this.#lastRound, staysPaused: this.#isPausedByOperator }),
-        ];
+        // Check once more that the VM's devices and drives are unchanged. QEMU now inactivates its
+        // disks, so they cannot change after this check.
+        return [this.#checkBeside('checkUnchanged'), ...this.#copied()];
       case 'confirming':
         return mayBeRunning(answer) ? this.#fail(stillRuns(this.#vm)) : this.#afterSideCheck();
       case 'freezing':
@@ -208,10 +211,21 @@ export class DirectSource {
       return [WATCH, ...this.#ask('leavingRamOut', LEAVE_RAM_OUT.command, LEAVE_RAM_OUT.args)];
     }
     if (this.#phases.is('lastRound')) {
+      if (this.#options.hasDisks) return this.#copied();
       return this.#ask('continuing', 'migrate-continue', { state: 'pre-switchover' });
     }
     this.#phases.enter('freezing');
     return [{ type: 'freeze', tag: 'freezing' }];
+  }
+
+  #copied(): Effects {
+    this.#phases.enter('sendingDevices');
+    return [granted('stopAndCopy', { ...this.#lastRound, staysPaused: this.#isPausedByOperator })];
+  }
+
+  /** With copied disks, the fence is the first sign here that QEMU has inactivated them. */
+  #checkAtFence(): Effects {
+    return this.#options.hasDisks ? [this.#checkBeside('checkUnchanged')] : [];
   }
 
   #happened(event: QmpEvent): Effects {

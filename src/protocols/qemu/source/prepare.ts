@@ -46,7 +46,7 @@ export function* prepareStream(features: MigrationFeatures): Dialogue<void> {
   });
 }
 
-export function* prepareDirect(): Dialogue<void> {
-  yield* prepareMigration('source');
+export function* prepareDirect(hasDisks: boolean): Dialogue<void> {
+  yield* prepareMigration('source', { hasDisks, isDirect: true });
   yield* ask('migrate-set-parameters', { 'max-bandwidth': 0, 'downtime-limit': DIRECT_LIMIT_MS });
 }

@@ -10,7 +10,6 @@ import { stagingBytes } from '../../../../src/protocols/qemu/staging.ts';
 
 const MEMORY_BYTES = 2 ** 30;
 const PLAIN: DataPathFacts = {
-  copiesDisks: false,
   obstacle: null,
   isFlagOn: () => true,
   mayThrottle: false,
@@ -31,7 +30,6 @@ test('each obstacle to the direct path is named, and the flag is evaluated last'
   const reason = (facts: Partial<DataPathFacts>): string =>
     chooseDataPath({ ...PLAIN, ...facts }).memory.reason ?? 'direct';
   assert.equal(reason({}), 'direct');
-  assert.match(reason({ isFlagOn, copiesDisks: true }), /local disks/);
   assert.equal(reason({ isFlagOn, obstacle: 'private RAM', mayThrottle: true }), 'private RAM');
   assert.match(reason({ isFlagOn, mayPostcopy: true }), /post-copy/);
   assert.match(reason({ isFlagOn, mayThrottle: true }), /throttling/);

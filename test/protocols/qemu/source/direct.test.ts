@@ -12,14 +12,14 @@ type Direct = Bench<DirectTag, DirectInput>;
 
 const CHANGED = new DwcpError('ERR_DWCP_GUEST_STATE', 'a disc was changed');
 
-function pausing(): Direct {
-  const bench: Direct = new Bench(new DirectSource('vm', false, '/out'));
+function pausing(hasDisks = false): Direct {
+  const bench: Direct = new Bench(new DirectSource('vm', false, { socketPath: '/out', hasDisks }));
   bench.send({ type: 'stopAndCopy' }).status('running').answer('note moving');
   return bench.answer('checkUnchanged').answer('migrate-set-capabilities').answer('migrate');
 }
 
-function inLastRound(): Direct {
-  return pausing().event('MIGRATION', { status: 'pre-switchover' });
+function inLastRound(hasDisks = false): Direct {
+  return pausing(hasDisks).event('MIGRATION', { status: 'pre-switchover' });
 }
 
 function fencing(): Direct {
@@ -33,6 +33,13 @@ test('the last scan waits for QEMU to pause, and the devices wait for the last p
   assert.deepEqual(inLastRound().answer('lastRound').pending, ['checkRamLeftOut']);
   const bench = fencing().status('finish-migrate').answer('checkUnchanged').answer('freeze');
   assert.deepEqual(bench.results, ['stopAndCopy ok', 'fence ok']);
+});
+
+test('with copied disks QEMU is left waiting, and the drives are checked before the freeze', () => {
+  const bench = inLastRound(true).answer('checkRamLeftOut').answer('lastRound');
+  assert.deepEqual([bench.pending, bench.results], [[], ['stopAndCopy ok']]);
+  bench.send({ type: 'fence' }).status('finish-migrate').answer('checkUnchanged', CHANGED);
+  assert.deepEqual([bench.pending, bench.results.at(-1)], [[], 'fence ERR_DWCP_GUEST_STATE']);
 });
 
 test('a VM that changed, runs, or has run again is not frozen for switchover', () => {
