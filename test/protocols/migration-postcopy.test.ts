@@ -5,8 +5,10 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import fc from 'fast-check';
-import type { SourceEffect } from '../../src/protocols/migration/source.ts';
+import type { SourceEffect, SourceInput } from '../../src/protocols/migration/source.ts';
+import type { Timed } from '../../src/protocols/migration/types.ts';
 import { check } from './migration-scenes.ts';
+import { GONE } from './migration-world/migration-script.ts';
 import {
   FAULTS,
   type Fault,
@@ -113,6 +115,24 @@ describe('a guest that does not converge and may be moved by post-copy', () => {
         assert.equal(world.guest.runningCount, 1, story);
       }));
   }
+
+  it('names the way out if the destination failed before the source saw the commit', () => {
+    const world = newWorld();
+    while (world.source.phase !== 'fenced') world.advance(0);
+    const { source, terms } = world;
+    const failure = { type: 'message', message: { type: 'migrationFailed', error: GONE } } as const;
+    const by = { type: 'migrated', migrationId: terms.migrationId };
+    const vm = { owner: 'b', epoch: terms.epoch, migration: null, by };
+    const step = (input: object) => source.step({ ...input, nowUs: 0 } as Timed<SourceInput>);
+
+    step(failure);
+    const timer = step({ type: 'applied', vm }).find((effect) => effect.type === 'setTimer');
+    assert.equal(source.phase, 'switching');
+    const asked = step({ type: 'timer', id: timer?.id }).find((effect) => effect.type === 'send');
+    assert.equal(asked?.message.type, 'resumedQuery');
+    step(failure);
+    assert.match(source.reason, /dwcp vm claim/);
+  });
 
   it('never runs twice under any interleaving of faults and of operators', () => {
     const fault = fc.constantFrom<Fault>(...FAULTS, 'claim', 'claimElsewhere');

@@ -19,7 +19,7 @@ import { awaitChoice, needsChoice } from './claimed-copy.ts';
 import { ASK_AGAIN_US, askPeer, awaitRunning, unconfirmed } from './confirmation.ts';
 import { abortCommand } from './log.ts';
 import { recordOutdated } from './outdated.ts';
-import { askWhetherWhole, isShort, runsThere, startPostcopy, wholeAfterAll } from './postcopy.ts';
+import { isShort, keepAsking, runsThere, startPostcopy, wholeAfterAll } from './postcopy.ts';
 import { destroySource } from './settlement.ts';
 import type { SourceState } from './state.ts';
 import { startVerification } from './verification.ts';
@@ -151,7 +151,7 @@ function takeResumed(state: SourceState, isWhole: boolean): void {
 
 export function outcomeTimedOut(state: SourceState): void {
   const { to } = state.options;
-  if (state.phase === 'postcopy') return askWhetherWhole(state);
+  if (state.phase === 'switching' || state.phase === 'postcopy') return keepAsking(state);
   if (state.phase === 'fenced') {
     return doubt(
       state,

@@ -37,7 +37,9 @@ export function startPostcopy(state: SourceState): void {
   state.busy = 'postcopy';
   state.emit({ type: 'postcopy' });
   if (state.options.isRestored) askPeer(state);
-  if (state.peerResumed) runsThere(state);
+  if (state.peerResumed) return runsThere(state);
+  // The destination may have failed before this host saw the commit. It says so again only if asked.
+  state.setTimer('outcome', ASK_AGAIN_US);
 }
 
 /**
@@ -98,7 +100,7 @@ export function wholeAfterAll(state: SourceState): boolean {
   return true;
 }
 
-export function askWhetherWhole(state: SourceState): void {
+export function keepAsking(state: SourceState): void {
   askPeer(state);
   state.setTimer('outcome', ASK_AGAIN_US);
 }
