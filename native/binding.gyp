@@ -12,8 +12,11 @@
       'target_name': 'dwcp',
       'sources': [
         'binding/addon.cc',
-        # crypto: Node's own OpenSSL, its headers come with Node's and nothing is linked (crypto/gcm.h)
+        # crypto: nothing is linked: OpenSSL is Node's own, and libgcrypt is looked for at run time
         'crypto/gcm.cc',
+        'crypto/gcm_gcrypt.cc',
+        'crypto/gcm_library.cc',
+        'crypto/gcm_openssl.cc',
         'crypto/key_chain.cc',
         'crypto/opener.cc',
         'crypto/sealer.cc',

@@ -2,6 +2,7 @@
  * The TypeScript interface to the native addon. Other modules import from here, and only
  * `native/addon.ts` loads the addon.
  */
+export * from './native/aes-gcm.ts';
 export * from './native/cache.ts';
 export * from './native/codec.ts';
 export * from './native/core.ts';

@@ -1,16 +1,10 @@
-// AES-GCM over OpenSSL's EVP interface. Keys are wiped when they are destroyed.
-//
-// The addon is compiled against Node's OpenSSL headers and does not link libcrypto, so its EVP
-// calls resolve to the library that the running Node uses. Linking the system's libcrypto too would
-// put two copies into one process, and the dynamic linker would decide which one is called.
-// Standalone programs (fuzzers, benchmarks) link libssl-dev instead. Only functions common to
-// BoringSSL and every OpenSSL since 1.1 are used.
+// AES-GCM for frames, by the fastest library that this host has (gcm_library.h). Keys are wiped
+// when they are destroyed.
 #pragma once
-#include <openssl/evp.h>
-
 #include <array>
 #include <cstddef>
 #include <cstdint>
+#include <memory>
 
 namespace dwcp {
 
@@ -30,29 +24,35 @@ struct SealKey {
 struct SealPart {
   uint8_t* data;
   size_t size;
+  // If set, the input is read from here, and `data` only takes the output. The two must not
+  // overlap, and the input must not change meanwhile.
+  const uint8_t* from = nullptr;
 };
+
+class GcmCipher;
+struct GcmLibrary;
 
 // A cipher context for one key, to either encrypt or decrypt many frames. Not thread-safe.
 class GcmContext {
  public:
   GcmContext();
-  ~GcmContext();  // OpenSSL wipes the key schedule
+  explicit GcmContext(const GcmLibrary& library);
+  ~GcmContext();
   GcmContext(const GcmContext&) = delete;
   GcmContext& operator=(const GcmContext&) = delete;
 
   void SetKey(const SealKey& key, bool for_sealing);
-  // Encrypts the parts in place, as one continuous text.
+  // Encrypts the parts as one continuous text.
   void Seal(const uint8_t* nonce, const SealPart& associated, const SealPart* parts, size_t count,
             uint8_t* tag);
-  // Decrypts the parts in place. Returns false if authentication fails; the parts are then garbage.
+  // Decrypts the parts. Returns false if authentication fails; the parts are then garbage.
   bool Open(const uint8_t* nonce, const SealPart& associated, const SealPart* parts, size_t count,
             const uint8_t* tag);
 
  private:
-  void Update(const SealPart& part, bool is_text);
+  void Run(const uint8_t* nonce, const SealPart& associated, const SealPart* parts, size_t count);
 
-  EVP_CIPHER_CTX* context_;
-  bool for_sealing_ = false;
+  const std::unique_ptr<GcmCipher> cipher_;
 };
 
 // HMAC-SHA-256 of a label, for key derivation. `out` takes 32 bytes.

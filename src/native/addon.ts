@@ -4,6 +4,7 @@
  */
 import { createRequire } from 'node:module';
 import { DwcpError } from '../util/errors.ts';
+import type { AesGcmAddon } from './aes-gcm.ts';
 import type { CacheAddon } from './cache.ts';
 import type { CodecAddon } from './codec.ts';
 import type { CoreAddon } from './core.ts';
@@ -19,6 +20,7 @@ type Addon = MemoryAddon &
   CoreAddon &
   CodecAddon &
   CacheAddon &
+  AesGcmAddon &
   QemuAddon &
   RdmaAddon &
   RelayAddon &

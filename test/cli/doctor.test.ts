@@ -83,6 +83,7 @@ function fakeHost(differences: Differences = {}): DoctorHost {
     fileSystem: () => ({ freeBytes: 2 ** 40, type: 0xef53 }),
     tryWriteTracking: () => {},
     tryFreezer: () => null,
+    aesGcmLibraries: () => [{ name: 'OpenSSL', version: '3.0.19', bytesPerSec: 3e9 }],
     rdmaPorts: () => ({ ports: [RDMA_PORT], why: '' }),
     ...rest,
   };
@@ -117,6 +118,14 @@ const CASES: readonly [string, Differences, string, Finding['status'], RegExp, R
     'warn',
     /none/,
     /software/,
+  ],
+  [
+    'VAES without libgcrypt',
+    { files: { '/proc/cpuinfo': 'flags : sse4_2 vaes' } },
+    'AES-GCM',
+    'warn',
+    /^OpenSSL 3\.0\.19, 3\.0 GB\/s per core$/,
+    /install libgcrypt20/,
   ],
   [
     'a slow clock',

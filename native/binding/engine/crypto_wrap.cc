@@ -1,7 +1,10 @@
 // Exposes frame encryption and decryption to tests and the simulator, on plain buffers.
 #include <napi.h>
 
+#include <algorithm>
+
 #include "binding/engine/engine_binding.h"
+#include "crypto/gcm_library.h"
 #include "crypto/opener.h"
 #include "crypto/sealer.h"
 
@@ -103,9 +106,75 @@ class FrameOpenerWrap : public Napi::ObjectWrap<FrameOpenerWrap> {
   Opener opener_;
 };
 
+// One named library's cipher, so that tests can reach the library that links do not use here.
+class AesGcmWrap : public Napi::ObjectWrap<AesGcmWrap> {
+ public:
+  static Napi::Function Define(Napi::Env env) {
+    return DefineClass(
+        env, "AesGcm",
+        {InstanceMethod<&AesGcmWrap::Seal>("seal"), InstanceMethod<&AesGcmWrap::Open>("open")});
+  }
+  // new AesGcm(library, key, forSealing)
+  explicit AesGcmWrap(const Napi::CallbackInfo& info) : ObjectWrap(info), context_(Named(info[0])) {
+    const SealPart given = PartOf(info[1]);
+    SealKey key;
+    key.size = std::min(given.size, key.bytes.size());
+    std::copy_n(given.data, key.size, key.bytes.begin());
+    context_.SetKey(key, info[2].As<Napi::Boolean>());
+  }
+
+ private:
+  static const GcmLibrary& Named(const Napi::Value& name) {
+    for (const GcmLibrary& library : GcmLibraries()) {
+      if (library.name == name.As<Napi::String>().Utf8Value()) return library;
+    }
+    throw Napi::RangeError::New(name.Env(), "no such AES-GCM library is usable here");
+  }
+  static std::vector<SealPart> PartsOf(const Napi::Value& inputs, const Napi::Value& outputs) {
+    std::vector<SealPart> parts;
+    for (uint32_t i = 0; i < inputs.As<Napi::Array>().Length(); i++) {
+      const SealPart from = PartOf(inputs.As<Napi::Array>().Get(i));
+      const SealPart to = PartOf(outputs.As<Napi::Array>().Get(i));
+      if (from.size != to.size) throw Napi::RangeError::New(inputs.Env(), "parts differ in size");
+      parts.push_back({to.data, to.size, from.data == to.data ? nullptr : from.data});
+    }
+    return parts;
+  }
+  // seal(nonce, header, from, to): returns the tag.
+  Napi::Value Seal(const Napi::CallbackInfo& info) {
+    const std::vector<SealPart> parts = PartsOf(info[2], info[3]);
+    Bytes tag = Bytes::New(info.Env(), kSealTagBytes);
+    context_.Seal(PartOf(info[0]).data, PartOf(info[1]), parts.data(), parts.size(), tag.Data());
+    return tag;
+  }
+  // open(nonce, header, from, to, tag): returns whether the tag is right.
+  Napi::Value Open(const Napi::CallbackInfo& info) {
+    const std::vector<SealPart> parts = PartsOf(info[2], info[3]);
+    return Napi::Boolean::New(
+        info.Env(), context_.Open(PartOf(info[0]).data, PartOf(info[1]), parts.data(), parts.size(),
+                                  PartOf(info[4]).data));
+  }
+
+  GcmContext context_;
+};
+
+Napi::Value AesGcmLibraries(const Napi::CallbackInfo& info) {
+  Napi::Array all = Napi::Array::New(info.Env());
+  for (const GcmLibrary& library : GcmLibraries()) {
+    Napi::Object one = Napi::Object::New(info.Env());
+    one.Set("name", library.name);
+    one.Set("version", library.version);
+    one.Set("bytesPerSec", library.bytes_per_sec);
+    all.Set(all.Length(), one);
+  }
+  return all;
+}
+
 }  // namespace
 
 void RegisterCrypto(Napi::Env env, Napi::Object exports) {
+  exports.Set("AesGcm", AesGcmWrap::Define(env));
+  exports.Set("aesGcmLibraries", Napi::Function::New(env, AesGcmLibraries));
   exports.Set("FrameSealer", FrameSealerWrap::Define(env));
   exports.Set("FrameOpener", FrameOpenerWrap::Define(env));
 }

@@ -12,7 +12,13 @@ import {
 } from 'node:fs';
 import { cpus, release } from 'node:os';
 import { join } from 'node:path';
-import { probeWriteTracking, type RdmaPorts, rdmaPorts } from '../../native.ts';
+import {
+  type AesGcmLibrary,
+  aesGcmLibraries,
+  probeWriteTracking,
+  type RdmaPorts,
+  rdmaPorts,
+} from '../../native.ts';
 import type { KernelTracking } from '../../ports/memory.ts';
 
 const TIMEOUT_MS = 5_000;
@@ -38,6 +44,8 @@ export interface DoctorHost {
   tryWriteTracking(backend: KernelTracking | 'outside'): void;
   /** The ports that the RDMA libraries see. The kernel may have more. */
   rdmaPorts(): RdmaPorts;
+  /** The libraries that can encrypt here, of which links use the first. */
+  aesGcmLibraries(): readonly AesGcmLibrary[];
   /**
    * Creates, freezes and removes a cgroup under `parent`. Returns null on success, otherwise the
    * errno name.
@@ -81,6 +89,7 @@ export function thisHost(): DoctorHost {
       }),
     tryWriteTracking: probeWriteTracking,
     rdmaPorts,
+    aesGcmLibraries,
     tryFreezer: freezeGroup,
   };
 }

@@ -1,4 +1,4 @@
-/** Checks the kernel, CPU, clock source, process limits and cgroup freezer. */
+/** Checks the kernel, CPU, cipher, clock source, process limits and cgroup freezer. */
 import { isKernelTooOld } from '../../hypervisors/qemu/direct/host-tracking.ts';
 import { type Finding, fine, missing, warning } from './finding.ts';
 import type { DoctorHost } from './host.ts';
@@ -21,6 +21,7 @@ export function probeMachine(host: DoctorHost): readonly Finding[] {
     probeKernel(host),
     probeCores(host),
     probeFlags(host),
+    probeCipher(host),
     probeClock(host),
     probeOpenFiles(host),
     probeFreezer(host),
@@ -44,9 +45,13 @@ function probeCores(host: DoctorHost): Finding {
   return fine('cores', `${host.cpuModels.length} x ${host.cpuModels[0] ?? 'unknown'}`);
 }
 
-function probeFlags(host: DoctorHost): Finding {
+function cpuFlags(host: DoctorHost): ReadonlySet<string> {
   const line = /^flags\s*:\s*(.*)$/m.exec(host.readText('/proc/cpuinfo') ?? '')?.[1] ?? '';
-  const flags = new Set(line.split(' '));
+  return new Set(line.split(' '));
+}
+
+function probeFlags(host: DoctorHost): Finding {
+  const flags = cpuFlags(host);
   const has = WANTED_FLAGS.filter((flag) => flags.has(flag));
   const value = has.length === 0 ? 'none that dwcp uses' : has.join(' ');
   return has.includes('sse4_2')
@@ -56,6 +61,20 @@ function probeFlags(host: DoctorHost): Finding {
         value,
         'Without sse4_2 CRC32C runs in software; expose it to this machine if it is a VM.',
       );
+}
+
+function probeCipher(host: DoctorHost): Finding {
+  const libraries = host.aesGcmLibraries();
+  const value = libraries
+    .map(({ name, version, bytesPerSec }, index) => {
+      const rate = `${(bytesPerSec / 1e9).toFixed(1)} GB/s`;
+      return index === 0 ? `${name} ${version}, ${rate} per core` : `(${name} ${version}: ${rate})`;
+    })
+    .join(' ');
+  if (libraries.length > 1 || !cpuFlags(host).has('vaes')) return fine('AES-GCM', value);
+  const fix =
+    'libgcrypt 1.10 or newer may be faster on this CPU: apt-get install libgcrypt20. FIPS mode and DWCP_AES_GCM=openssl rule it out.';
+  return warning('AES-GCM', value, fix);
 }
 
 function probeClock(host: DoctorHost): Finding {
