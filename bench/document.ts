@@ -27,6 +27,8 @@ export interface BenchResult {
    * a measurement error.
    */
   readonly floor: Floor | null;
+  /** Further figures of the same runs, such as their downtime. */
+  readonly details?: readonly BenchResult[];
 }
 
 export interface Summary {

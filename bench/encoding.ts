@@ -19,7 +19,7 @@ import { type Corpus, corpora, sampled } from './encoding-corpora.ts';
 import { benchDocument, formatFigure, sideResult } from './harness.ts';
 import { cleanedUp } from './interruption.ts';
 import { type ImageKind, memoryImage } from './memory-images.ts';
-import { killVms } from './migration/qemu.ts';
+import { killVms } from './migration/vm-folder.ts';
 import { chosen } from './settings.ts';
 import { atLeast, atMost, median, pairwise } from './statistics.ts';
 

@@ -106,3 +106,13 @@ export function formatFigure(value: number): string {
     ? Math.round(value).toLocaleString('en-US')
     : value.toPrecision(4).replace(/\.?0+$/, '');
 }
+
+/** A line for each target, which says whether it was met. */
+export function verdicts(results: readonly BenchResult[]): string[] {
+  return results.flatMap((result) =>
+    result.targets.map(
+      ({ what, target, measured, met }) =>
+        `${met ? 'met   ' : 'MISSED'} ${result.case}: ${what}: ${formatFigure(measured)}, target ${formatFigure(target)}`,
+    ),
+  );
+}

@@ -11,6 +11,7 @@ import { encodingBench } from './encoding.ts';
 import { enduranceBench } from './endurance/endurance.ts';
 import { fleetBench } from './fleet/fleet.ts';
 import { stateSyncBench } from './fleet/state-sync.ts';
+import { headlineBench } from './headline/headline.ts';
 import { labBench } from './lab/ceiling.ts';
 import { libvirtBench } from './libvirt/bench.ts';
 import { encryptionBench } from './link/encryption.ts';
@@ -39,6 +40,7 @@ export const benches: ReadonlyMap<string, Bench> = new Map(
     failoverBench,
     fleetBench,
     forecastBench,
+    headlineBench,
     labBench,
     libvirtBench,
     migrationBench,

@@ -9,7 +9,7 @@ import { accept, listOf } from '../../src/util/input/form.ts';
 import { whole, word } from '../../src/util/input/number.ts';
 import { formatBytes, parseBytes } from '../../src/util/units.ts';
 import type { Bench, BenchDocument, BenchResult, BenchRunOptions, Target } from '../document.ts';
-import { benchDocument, formatFigure, sideResult } from '../harness.ts';
+import { benchDocument, formatFigure, sideResult, verdicts } from '../harness.ts';
 import { chosen } from '../settings.ts';
 import { assertAboveFloor, atLeast, atMost, median, summarize } from '../statistics.ts';
 import { type Floors, measureFloors } from './floors.ts';
@@ -292,14 +292,5 @@ function describeFloors(floors: Floors): string {
     `transport ${formatBytes(floors.transportBytesPerSec)}/s, ` +
     `first touch ${formatFigure(floors.firstTouchSecondsPerGib)} s/GiB, ` +
     `memcpy ${formatBytes(floors.memcpyBytesPerSec)}/s`
-  );
-}
-
-function verdicts(results: readonly BenchResult[]): string[] {
-  return results.flatMap((result) =>
-    result.targets.map(
-      ({ what, target, measured, met }) =>
-        `${met ? 'met   ' : 'MISSED'} ${result.case}: ${what}: ${formatFigure(measured)}, target ${target}`,
-    ),
   );
 }

@@ -4,6 +4,9 @@ import { DwcpError } from '../../src/util/errors.ts';
 import { cleanedUp } from '../interruption.ts';
 
 export interface TwoHosts {
+  /** The names of the network namespaces. */
+  readonly a: string;
+  readonly b: string;
   readonly addresses: { readonly a: string; readonly b: string };
   /** A command prefix that runs the command on that host. */
   readonly enter: { readonly a: readonly string[]; readonly b: readonly string[] };
@@ -26,7 +29,11 @@ export async function onShapedLink<T>(
   return cleanedUp(remove, async () => {
     connect(names, bitsPerSec);
     const enter = (name: string): string[] => ['nsenter', `--net=/run/netns/${name}`, '--'];
-    return await work({ addresses: ADDRESSES, enter: { a: enter(names.a), b: enter(names.b) } });
+    return await work({
+      ...names,
+      addresses: ADDRESSES,
+      enter: { a: enter(names.a), b: enter(names.b) },
+    });
   });
 }
 

@@ -3,8 +3,10 @@ import type { MemoryPath } from '../../src/ports/hypervisor.ts';
 import { linked, onTwoHosts } from '../cluster.ts';
 import { cleanedUp } from '../interruption.ts';
 import { type Rounds, runRounds, serveLabProcess } from './lab-process.ts';
-import { moveByAgents, moveByQemu, type VmHosts } from './qemu-run.ts';
-import type { BenchVm } from './qemu-vm.ts';
+import { multifd, ONE_STREAM, type QemuTuning } from './qemu-alone.ts';
+import { DOWNTIME_LIMIT_MS, moveByAgents, moveByQemu, type VmHosts } from './qemu-run.ts';
+import { type BenchVm, serialFolderOf } from './qemu-vm.ts';
+import { tickWitness } from './witness.ts';
 
 /** `agents` is ours; `qemu` without channels is its plain migration, with channels multifd. `devices` moves no memory. */
 export type VmContender =
@@ -24,6 +26,7 @@ export interface VmLabPlan extends Rounds<VmContender> {
 
 /** A destination that saw the source's QEMU would count its untouched memory as promised, and refuse a large VM. */
 const OWN_PROCESSES = ['unshare', '--pid', '--mount-proc', '--kill-child'];
+const DEVICES_ALONE: QemuTuning = { capabilities: ['x-ignore-shared'] };
 
 async function runLab(plan: VmLabPlan): Promise<void> {
   const { vm, folder, hosts, addressA } = plan;
@@ -36,10 +39,15 @@ async function runLab(plan: VmLabPlan): Promise<void> {
   await cleanedUp(cluster.stop, async () => {
     await linked(cluster);
     await runRounds(plan, (contender, name) => {
-      const options = { vm, hosts, folder, name };
-      return contender.type === 'agents'
-        ? moveByAgents(options, cluster, contender)
-        : moveByQemu(options, contender);
+      const witness = () => tickWitness(serialFolderOf(folder, name));
+      const run = { vm, hosts, folder, name, witness, maxDowntimeMs: DOWNTIME_LIMIT_MS };
+      if (contender.type === 'devices') return moveByQemu(run, DEVICES_ALONE);
+      if (contender.type === 'agents')
+        return moveByAgents(run, cluster, {
+          dataPath: contender.dataPath,
+          verify: contender.verify,
+        });
+      return moveByQemu(run, contender.channels === 0 ? ONE_STREAM : multifd(contender.channels));
     });
   });
 }

@@ -6,6 +6,7 @@ import { DwcpError } from '../../src/util/errors.ts';
 import type { BenchResult, PeerResult, Target } from '../document.ts';
 import { sideResult } from '../harness.ts';
 import { atLeast, atMost, median, pairwise, summarize } from '../statistics.ts';
+import { totalCpuMs } from './process-meter.ts';
 import type { VmContender } from './qemu-lab.ts';
 import type { VmMove } from './qemu-run.ts';
 
@@ -33,7 +34,12 @@ export interface Course {
   readonly moves: readonly (VmMove | null)[][];
 }
 
-type Figure = keyof VmMove;
+type Figure = 'totalMs' | 'wholeMs' | 'downtimeMs' | 'agentBytes' | 'cpuSecondsPerGb';
+
+/** Source and destination together: agents, if any, and both QEMUs with the guest in them. */
+export function cpuSecondsPerGb({ wholeCpuMs, wireBytes }: VmMove): number {
+  return totalCpuMs(wholeCpuMs) / 1000 / (wireBytes / 1e9);
+}
 
 /** The rounds that every contender finished, so that samples stay paired. */
 function wholeRuns({ moves }: Course): VmMove[][] {
@@ -57,7 +63,9 @@ export function courseResults(course: Course): BenchResult[] {
   const { contenders, aims } = course;
   const runs = wholeRuns(course);
   const samples = (index: number, figure: Figure) =>
-    (runs[index] ?? []).map((each) => each[figure]);
+    (runs[index] ?? []).map((each) =>
+      figure === 'cpuSecondsPerGb' ? cpuSecondsPerGb(each) : each[figure],
+    );
   const count = runs[0]?.length ?? 0;
   if (count === 0) {
     throw new DwcpError('ERR_DWCP_GUEST_FAILED', `${course.name}: no run was finished by all`);

@@ -1,43 +1,39 @@
-/** One move of the saved VM: by our agents, or by QEMU itself. The same clocks for both. */
-import { readFileSync } from 'node:fs';
-import { join } from 'node:path';
-import { setTimeout as delay } from 'node:timers/promises';
+/** One migration of a saved VM, by dwcp's agents or by QEMU itself, with the same clocks for both. */
+import type { MigrateOptions, MigrationPhase, MigrationReceipt } from '../../src/api.ts';
 import type { DemoCluster } from '../../src/cli/demo/cluster.ts';
-import { TickWatch } from '../../src/cli/demo/tick-watch.ts';
-import { commandLine, processesWith } from '../../src/hypervisors/qemu/find-process.ts';
+import { freePort } from '../../src/cli/demo/free-ports.ts';
+import { processesWith } from '../../src/hypervisors/qemu/find-process.ts';
+import type { MemoryPath } from '../../src/ports/hypervisor.ts';
 import { assert } from '../../src/util/assert.ts';
+import { DwcpError } from '../../src/util/errors.ts';
 import { clientOf, removeVm } from '../cluster.ts';
-import { anonymousBytes } from '../endurance/growth.ts';
-import { until } from '../until.ts';
-import { prepareQemus, type QemuTuning, runs } from './qemu-alone.ts';
-import type { VmContender } from './qemu-lab.ts';
+import { type CpuTimes, ProcessMeter } from './process-meter.ts';
+import { listen, type QemuTuning, tuneSource } from './qemu-alone.ts';
 import {
   type BenchVm,
   killVm,
   launchDestination,
   migrated,
-  serialFolderOf,
+  serialArgument,
   startVm,
+  type VmHandle,
 } from './qemu-vm.ts';
-import { queryMigration } from './query-migration.ts';
+import type { Testimony, Witness } from './witness.ts';
 
 export interface VmMove {
-  /**
-   * The time from the command until the VM runs at its destination. For QEMU alone, the destination
-   * QEMU was started before.
-   */
-  readonly totalMs: number;
-  /**
-   * Also includes starting the destination QEMU and ending the source, as dwcp's command always
-   * does.
-   */
+  /** The time until the VM runs at its destination, including the start of the destination QEMU. */
+  readonly runningMs: number;
+  /** Also includes ending the source, and for dwcp the comparison of memory, if there is one. */
   readonly wholeMs: number;
-  /** Longest time between two counts of the guest, which come every 20 ms when nothing holds it up. */
+  /** The time that the command takes. QEMU's finds its destination started and leaves its source. */
+  readonly totalMs: number;
   readonly downtimeMs: number;
-  /** Source and destination together: agents, if any, and both QEMUs with the guest in them. */
-  readonly cpuSecondsPerGb: number;
   readonly wireBytes: number;
-  /** The most private memory that either agent had at a report of progress. 0 without agents. */
+  /** The processor time during `runningMs`. */
+  readonly cpuMs: CpuTimes;
+  /** The processor time during `wholeMs`. */
+  readonly wholeCpuMs: CpuTimes;
+  /** The most private memory that either agent had. 0 without agents. */
   readonly agentBytes: number;
 }
 
@@ -48,196 +44,165 @@ export interface VmHosts {
   readonly bytesPerSec?: number;
 }
 
-const DOWNTIME_LIMIT_MS = 300;
-const SETTLE_MS = 500;
-const TICKS_PER_SEC = 100;
-
-interface RunOptions {
+export interface VmRun<Seen extends Testimony = Testimony> {
   readonly vm: BenchVm;
   readonly hosts: VmHosts;
   readonly folder: string;
   readonly name: string;
+  readonly maxDowntimeMs: number;
+  readonly witness: () => Witness<Seen>;
+  /** Reports progress as the share of memory that is no longer outstanding, from 0 to 1. */
+  readonly onShare?: (share: number) => void;
 }
 
-type QemuWay = Exclude<VmContender, { readonly type: 'agents' }>;
+export interface AgentsWay extends Pick<MigrateOptions, 'verify' | 'profile'> {
+  /** The path that the migration must take. */
+  readonly dataPath: MemoryPath['dataPath'];
+}
 
-export async function moveByQemu(options: RunOptions, way: QemuWay): Promise<VmMove> {
-  const { vm, hosts, folder, name } = options;
-  const watch = new TickWatch([serialFolderOf(folder, name)]);
-  const sharesRam = way.type === 'devices';
-  const source = await startVm(vm, folder, name, sharesRam ? 'direct' : 'stream');
-  try {
-    const launchedAt = performance.now();
-    const target = await launchDestination(
-      vm,
-      folder,
-      name,
-      sharesRam ? source.running : hosts.enterB,
-    );
+/** dwcp's default, and QEMU's. */
+export const DOWNTIME_LIMIT_MS = 300;
+const MOVED_WITHIN_MS = 1_200_000;
+/** `query-migrate` takes QEMU's global lock, so frequent polls would slow the peer down. */
+const POLL_MS = 250;
+
+export async function moveByQemu<Seen extends Testimony>(
+  run: VmRun<Seen>,
+  tuning: QemuTuning,
+): Promise<VmMove & Seen> {
+  const { vm, hosts, folder, name, maxDowntimeMs } = run;
+  const sharesRam = tuning.capabilities.includes('x-ignore-shared');
+  return await withSource(run, sharesRam ? 'direct' : 'stream', async (source, witness) => {
+    const uri = `tcp:${hosts.addressB}:${await freePort()}`;
+    await tuneSource(source.qmp, tuning, { maxDowntimeMs, bytesPerSec: hosts.bytesPerSec ?? 0 });
+    await witness.before();
+    const meter = new ProcessMeter({ sourceQemu: source.running.process.pid });
+    let target: VmHandle | null = null;
     try {
-      const uri = await prepareQemus(source.qmp, target.qmp, tuningOf(way), {
-        addressB: hosts.addressB,
-        maxDowntimeMs: DOWNTIME_LIMIT_MS,
-        bytesPerSec: hosts.bytesPerSec ?? 0,
-      });
-      const destinationMs = performance.now() - launchedAt;
-      await settled(watch);
-      const cpu = new CpuMeter([source.running.process.pid, target.running.process.pid]);
       const startedAt = performance.now();
+      target = await launchDestination(vm, folder, name, sharesRam ? source.running : hosts.enterB);
+      meter.join('destinationQemu', target.running.process.pid);
+      await listen(target.qmp, tuning, uri);
+      const commandAt = performance.now();
       await source.qmp.ask('migrate', { uri });
-      await migrated(source.qmp);
-      await runs(target.qmp);
-      const totalMs = performance.now() - startedAt;
-      const cpuSeconds = cpu.seconds();
-      const info = (await queryMigration(source.qmp)) as { ram?: { transferred?: number } };
-      const wireBytes = info.ram?.transferred ?? 0;
+      const resumed = target.resumed.then((atMs) => ({ atMs, cpuMs: meter.cpuMs() }));
+      const { ram } = await migrated(source.qmp, {
+        withinMs: MOVED_WITHIN_MS,
+        seldom: { everyMs: POLL_MS, until: resumed },
+        onInfo: (info) => info.ram && share(run, info.ram.remaining),
+      });
+      const { atMs, cpuMs } = await resumed;
       await killVm(source.running);
-      const wholeMs = destinationMs + performance.now() - startedAt;
-      return {
-        totalMs,
-        wholeMs,
-        wireBytes,
-        agentBytes: 0,
-        ...(await arrived(watch)),
-        ...perGb(cpuSeconds, wireBytes),
+      const times = {
+        runningMs: atMs - startedAt,
+        wholeMs: performance.now() - startedAt,
+        totalMs: atMs - commandAt,
+        cpuMs,
+        wholeCpuMs: meter.cpuMs(),
       };
+      const seen = await witness.after();
+      if (seen.fault !== null)
+        throw new DwcpError('ERR_DWCP_GUEST_FAILED', `QEMU damaged the guest: ${seen.fault}`);
+      return { ...times, ...seen, wireBytes: ram?.transferred ?? 0, agentBytes: 0 };
     } finally {
-      target.qmp.close();
-      await killVm(target.running);
+      meter.close();
+      target?.qmp.close();
+      if (target !== null) await killVm(target.running);
     }
-  } finally {
-    watch.close();
-    source.qmp.close();
-    await killVm(source.running);
-  }
+  });
 }
 
-export async function moveByAgents(
-  options: RunOptions,
+export async function moveByAgents<Seen extends Testimony>(
+  run: VmRun<Seen>,
   cluster: DemoCluster,
-  { dataPath, verify }: Pick<VmContender & { readonly type: 'agents' }, 'dataPath' | 'verify'>,
-): Promise<VmMove> {
-  const { vm, folder, name } = options;
-  const [a, b] = [clientOf(cluster, 'a'), clientOf(cluster, 'b')];
-  const watch = new TickWatch([serialFolderOf(folder, name)]);
-  const source = await startVm(vm, folder, name, dataPath);
-  try {
+  way: AgentsWay,
+): Promise<VmMove & Seen> {
+  return await withSource(run, way.dataPath, async (source, witness) => {
     source.qmp.close(); // QEMU listens to one at a time, and from now on to the agent
-    await a.startGuest('qemu', name, { qmpPath: source.running.qmpPath });
-    await settled(watch);
-    const agents = agentPids(cluster);
-    const cpu = new CpuMeter([...agents, source.running.process.pid]);
-    let agentBytes = 0;
-    const startedAt = performance.now();
-    const move = { to: 'b', verify, maxDowntimeMs: DOWNTIME_LIMIT_MS };
-    const receipt = await a.migrate(name, move, () => {
-      cpu.sample();
-      agentBytes = Math.max(agentBytes, ...agents.map(anonymousBytes));
-    });
-    const totalMs = performance.now() - startedAt;
-    const qemus = processesWith(serialArgument(folder, name));
-    cpu.join(qemus);
-    const cpuSeconds = cpu.seconds();
-    assert(
-      receipt.memory === dataPath,
-      `the migration used the planned data path: ${receipt.memoryReason}`,
-    );
-    assert(receipt.verified === (verify === 'off' ? null : true), 'the memory arrived');
-    const moved = await arrived(watch);
-    const guest = (await b.guests()).find((each) => each.name === name);
-    assert(guest?.state === 'running', `"${name}" runs on b`);
-    for (const pid of qemus) process.kill(pid, 'SIGKILL');
-    await removeVm(cluster, name);
-    const { wireBytes } = receipt;
-    return {
-      totalMs,
-      wholeMs: totalMs,
-      wireBytes,
-      agentBytes,
-      ...moved,
-      ...perGb(cpuSeconds, wireBytes),
-    };
-  } finally {
-    watch.close();
-    await killVm(source.running);
-  }
-}
-
-/** An argument that only the two QEMUs of this run have on their command lines. */
-function serialArgument(folder: string, name: string): string {
-  const path = join(serialFolderOf(folder, name), 'qemu-guests', 'vm', 'serial');
-  return `file,id=serial0,path=${path},append=on`;
-}
-
-function tuningOf(way: QemuWay): QemuTuning {
-  if (way.type === 'devices') return { capabilities: ['x-ignore-shared'] };
-  if (way.channels === 0) return { capabilities: [] };
-  return { capabilities: ['multifd'], parameters: { 'multifd-channels': way.channels } };
-}
-
-async function settled(watch: TickWatch): Promise<void> {
-  await watch.ready();
-  await delay(SETTLE_MS);
-  watch.reset();
-}
-
-/** Checks that the guest keeps counting at the destination, with its memory intact. */
-async function arrived(watch: TickWatch): Promise<{ readonly downtimeMs: number }> {
-  const before = watch.report().operations;
-  await until(async () => watch.report().operations > before + 5, 'the guest counts on');
-  const { longestGapMs, invariantHeld } = watch.report();
-  assert(invariantHeld, `the guest's memory and counts are whole: ${watch.fault}`);
-  return { downtimeMs: longestGapMs };
-}
-
-function perGb(cpuSeconds: number, wireBytes: number): { readonly cpuSecondsPerGb: number } {
-  return { cpuSecondsPerGb: cpuSeconds / (wireBytes / 1e9) };
-}
-
-function agentPids(cluster: DemoCluster): number[] {
-  return ['a', 'b'].flatMap((node) => [
-    ...processesWith(join(cluster.directory, `${node}.yaml`)).filter((pid) =>
-      commandLine(pid).includes('agent'),
-    ),
-  ]);
-}
-
-/** CPU time of processes that may end meanwhile: the last that was seen of each counts. */
-class CpuMeter {
-  readonly #start = new Map<number, number>();
-  readonly #latest = new Map<number, number>();
-
-  constructor(pids: readonly number[]) {
-    this.sample(pids);
-    for (const [pid, seconds] of this.#latest) this.#start.set(pid, seconds);
-  }
-
-  /** Adds processes that started during the measurement, so all their CPU time counts. */
-  join(pids: readonly number[]): void {
-    for (const pid of pids) if (!this.#start.has(pid)) this.#start.set(pid, 0);
-  }
-
-  sample(pids: Iterable<number> = this.#start.keys()): void {
-    for (const pid of pids) {
-      const seconds = cpuSecondsOf(pid);
-      if (seconds !== null) this.#latest.set(pid, seconds);
+    await clientOf(cluster, 'a').startGuest('qemu', run.name, { qmpPath: source.running.qmpPath });
+    try {
+      await witness.before();
+      const { receipt, ...times } = await timedMigration(run, cluster, way, source);
+      checkReceipt(receipt, way);
+      const seen = await witness.after();
+      assert(seen.fault === null, `the guest is what it was: ${seen.fault}`);
+      const guest = (await clientOf(cluster, 'b').guests()).find((each) => each.name === run.name);
+      assert(guest?.state === 'running', `"${run.name}" runs on b`);
+      return { ...times, ...seen, wireBytes: receipt.wireBytes };
+    } finally {
+      await removeVm(cluster, run.name);
     }
-  }
+  });
+}
 
-  seconds(): number {
-    this.sample();
-    let total = 0;
-    for (const [pid, start] of this.#start) total += (this.#latest.get(pid) ?? start) - start;
-    return total;
+type Timed = Omit<VmMove, 'downtimeMs' | 'wireBytes'> & { readonly receipt: MigrationReceipt };
+
+/**
+ * The VM counts as running once the source agent has heard so and told its client. QEMU's own
+ * migration is spared those two hops, because its destination is watched directly.
+ */
+async function timedMigration(
+  run: VmRun,
+  cluster: DemoCluster,
+  { dataPath: _, ...options }: AgentsWay,
+  source: VmHandle,
+): Promise<Timed> {
+  const { folder, name, maxDowntimeMs } = run;
+  const sourceQemu = source.running.process.pid;
+  const agents = { sourceAgent: cluster.pid('a'), destinationAgent: cluster.pid('b') };
+  const meter = new ProcessMeter({ ...agents, sourceQemu });
+  const startedAt = performance.now();
+  const arrive = (): Pick<VmMove, 'runningMs' | 'cpuMs'> => {
+    const runningMs = performance.now() - startedAt;
+    const pid = processesWith(serialArgument(folder, name)).find((each) => each !== sourceQemu);
+    if (pid !== undefined) meter.join('destinationQemu', pid);
+    return { runningMs, cpuMs: meter.cpuMs() };
+  };
+  let arrival: ReturnType<typeof arrive> | undefined;
+  let previous: MigrationPhase = 'preflight';
+  try {
+    const move = { ...options, to: 'b', maxDowntimeMs };
+    const receipt = await clientOf(cluster, 'a').migrate(name, move, ({ phase, ...progress }) => {
+      // A comparison before the commit is also called `verifying`, but the VM is paused then.
+      if (phase === 'verifying' && previous === 'committing') arrival ??= arrive();
+      previous = phase;
+      share(run, progress.remainingBytes);
+    });
+    arrival ??= arrive();
+    const wholeMs = performance.now() - startedAt;
+    const whole = { wholeMs, totalMs: wholeMs, wholeCpuMs: meter.cpuMs() };
+    return { ...arrival, ...whole, agentBytes: meter.agentBytes, receipt };
+  } finally {
+    meter.close();
   }
 }
 
-function cpuSecondsOf(pid: number): number | null {
+function checkReceipt(receipt: MigrationReceipt, { dataPath, verify }: AgentsWay): void {
+  const { memory, memoryReason, verified, differentPages, unverifiedReason } = receipt;
+  assert(memory === dataPath, `the migration used the planned data path: ${memoryReason}`);
+  assert(
+    verified === (verify === 'off' ? null : true),
+    `the memory arrived: ${unverifiedReason ?? `${differentPages} pages differ`}`,
+  );
+}
+
+async function withSource<Seen extends Testimony, Result>(
+  { vm, folder, name, witness: watch }: VmRun<Seen>,
+  dataPath: MemoryPath['dataPath'],
+  work: (source: VmHandle, witness: Witness<Seen>) => Promise<Result>,
+): Promise<Result> {
+  const witness = watch();
+  let source: VmHandle | null = null;
   try {
-    const text = readFileSync(`/proc/${pid}/stat`, 'utf8');
-    const fields = text.slice(text.lastIndexOf(')') + 2).split(' ');
-    return (Number(fields[11]) + Number(fields[12])) / TICKS_PER_SEC;
-  } catch {
-    return null;
+    source = await startVm(vm, folder, name, dataPath);
+    return await work(source, witness);
+  } finally {
+    witness.close();
+    source?.qmp.close();
+    if (source !== null) await killVm(source.running);
   }
+}
+
+function share({ vm, onShare }: VmRun, remainingBytes: number): void {
+  onShare?.(1 - Math.min(1, remainingBytes / vm.memoryBytes));
 }

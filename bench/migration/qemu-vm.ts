@@ -1,6 +1,6 @@
 /** One Linux VM, booted once and saved: every run starts from the same memory. */
 import { spawn } from 'node:child_process';
-import { existsSync, mkdirSync } from 'node:fs';
+import { closeSync, existsSync, fsyncSync, mkdirSync, openSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { type LinuxGuestOptions, linuxGuest } from '../../src/cli/demo/linux-guest.ts';
@@ -13,7 +13,7 @@ import {
   qmpArgument,
   type RunningQemu,
 } from '../../src/hypervisors/qemu/launch.ts';
-import type { Qmp } from '../../src/hypervisors/qemu/qmp.ts';
+import type { Qmp, QmpOptions } from '../../src/hypervisors/qemu/qmp.ts';
 import type { MemoryPath } from '../../src/ports/hypervisor.ts';
 import type { QemuBinary } from '../../src/ports/qemu/host.ts';
 import { assert } from '../../src/util/assert.ts';
@@ -32,11 +32,15 @@ export interface SavedVm {
 export interface VmHandle {
   readonly running: RunningQemu;
   readonly qmp: Qmp;
+  /** Resolves with `performance.now()` when QEMU first resumes the VM. */
+  readonly resumed: Promise<number>;
 }
 
-const MIGRATED_WITHIN_MS = 120_000;
+const MIGRATED_WITHIN_MS = 300_000;
 const STARTED_WITHIN_MS = 10_000;
 const POLL_MS = 5;
+const SERIAL = 'file,id=serial0,path=@SERIAL@,append=on';
+const SHARED_RAM = /^memory-backend-memfd(.*),share=on/;
 /**
  * How many ticks the guest prints before it is saved. By then its memory is filled and its workload
  * is running.
@@ -49,7 +53,7 @@ export interface BenchVm extends SavedVm {
    * stream is used. Saving, loading or sending shared memory would read the untouched pages, which
    * allocates them.
    */
-  readonly isSparse: boolean;
+  readonly isSparse?: boolean;
 }
 
 export async function benchVm(
@@ -59,38 +63,65 @@ export async function benchVm(
   const { qemu, args: plain } = await linuxGuest(options);
   const pages = options.hasHugePages ? ',hugetlb=on,hugetlbsize=2M' : '';
   const all = plain.map((arg) => (arg.startsWith('memory-backend-memfd') ? arg + pages : arg));
-  const serial = all.indexOf('file:@RUN@/serial');
-  assert(serial > 0, 'the Linux guest writes its serial port to a file');
-  const args = [
-    ...['-chardev', 'file,id=serial0,path=@SERIAL@,append=on'],
-    ...all.with(serial, 'chardev:serial0'),
-  ];
-  const statePath = join(folder, 'saved-vm');
   const { memoryBytes, isSparse } = options;
-  const vm = { qemu, args, statePath, memoryBytes, isSparse };
-  if (!isSparse) await save(vm, folder);
+  const statePath = join(folder, `${memoryBytes}.state`);
+  const vm = { qemu, args: withOneSerialFile(all), statePath, memoryBytes, isSparse };
+  if (!isSparse) await bootAndSave(options.hasHugePages ? vm : withPrivateRam(vm), folder);
   return vm;
 }
 
-async function save(vm: SavedVm, folder: string): Promise<void> {
-  const { statePath } = vm;
-  const serialFolder = serialFolderOf(folder, 'boot');
-  const watch = new TickWatch([serialFolder]);
-  const { running, qmp } = await launchVm(vm, folder, 'boot', []);
+export function withOneSerialFile(args: readonly string[]): readonly string[] {
+  const serial = args.indexOf('file:@RUN@/serial');
+  assert(serial > 0, 'the Linux guest writes its serial port to a file');
+  return ['-chardev', SERIAL, ...args.with(serial, 'chardev:serial0')];
+}
+
+/** The same VM with ordinary RAM, which QEMU asks the kernel to back with transparent huge pages. */
+export function withPrivateRam<Vm extends SavedVm>(vm: Vm): Vm {
+  return { ...vm, args: vm.args.map((arg) => arg.replace(SHARED_RAM, 'memory-backend-ram$1')) };
+}
+
+/** The same VM with its RAM in an unnamed file in `directory`, aligned so that huge pages can map it. */
+export function withRamIn<Vm extends SavedVm>(vm: Vm, directory: string): Vm {
+  const backend = `memory-backend-file$1,share=on,align=2M,mem-path=${directory}`;
+  return { ...vm, args: vm.args.map((arg) => arg.replace(SHARED_RAM, backend)) };
+}
+
+async function bootAndSave(vm: SavedVm, folder: string): Promise<void> {
+  const name = `boot-${vm.memoryBytes}`;
+  const watch = new TickWatch([serialFolderOf(folder, name)]);
+  const { running, qmp } = await launchVm(vm, folder, name, []);
   try {
     await watch.ready();
     const first = watch.report().operations;
     while (watch.report().operations < first + TICKS_BEFORE_SAVE) await delay(POLL_MS);
-    await qmp.ask('stop');
-    await qmp.ask('migrate-set-parameters', { 'max-bandwidth': 0 });
-    await qmp.ask('migrate', { uri: `file:${statePath}` });
-    await migrated(qmp);
-    assert(existsSync(statePath), 'QEMU wrote the state of the VM');
+    await saveVm(qmp, vm.statePath);
   } finally {
     watch.close();
     qmp.close();
     await killVm(running);
   }
+}
+
+/** Flushes the file, because its write-back would otherwise disturb the first migrations. */
+export async function saveVm(qmp: Qmp, statePath: string): Promise<MigrationInfo> {
+  await qmp.ask('stop');
+  await qmp.ask('migrate-set-parameters', { 'max-bandwidth': 0 });
+  await qmp.ask('migrate', { uri: `file:${statePath}` });
+  const info = await migrated(qmp);
+  const fd = openSync(statePath, 'r');
+  fsyncSync(fd);
+  closeSync(fd);
+  return info;
+}
+
+/** An argument that only the two QEMUs of one run have on their command lines. */
+export function serialArgument(folder: string, name: string): string {
+  return SERIAL.replace('@SERIAL@', serialPath(folder, name));
+}
+
+function serialPath(folder: string, name: string): string {
+  return join(serialFolderOf(folder, name), 'qemu-guests', 'vm', 'serial');
 }
 
 /** The folder in which {@link TickWatch} looks for the serial port of the run. */
@@ -108,8 +139,7 @@ export async function launchVm(
   enter: readonly string[] = [],
   ram: OwnRamUse | null = null,
 ): Promise<VmHandle> {
-  const run = name.replace(/^dest-/, '');
-  const serial = join(serialFolderOf(folder, run), 'qemu-guests', 'vm', 'serial');
+  const serial = serialPath(folder, name.replace(/^dest-/, ''));
   const args = [...vm.args.map((arg) => arg.replaceAll('@SERIAL@', serial)), ...more];
   const runDirectory = join(folder, name);
   const running = await (enter.length > 0
@@ -117,7 +147,14 @@ export async function launchVm(
     : ram !== null
       ? launchWithOwnRam(vm.qemu, new OwnRam(args, ram), runDirectory)
       : launchQemu(vm.qemu, args, runDirectory));
-  return { running, qmp: await open(running.qmpPath) };
+  let onResume = (_atMs: number): void => {};
+  const resumed = new Promise<number>((resolve) => {
+    onResume = resolve;
+  });
+  const qmp = await open(running.qmpPath, (event) => {
+    if (event.name === 'RESUME') onResume(performance.now());
+  });
+  return { running, qmp, resumed };
 }
 
 /** Gives QEMU file-backed RAM as dwcp does, because a plain memfd would travel in QEMU's stream. */
@@ -156,16 +193,16 @@ async function launchOn(
   }
 }
 
-function open(path: string): Promise<Qmp> {
-  return openQmp({ path, onEvent: () => {}, onClose: () => {} });
+function open(path: string, onEvent: QmpOptions['onEvent'] = () => {}): Promise<Qmp> {
+  return openQmp({ path, onEvent, onClose: () => {} });
 }
 
 /** Starts a VM from the saved state. */
-export async function restoreVm(
+async function restoreVm(
   vm: SavedVm,
   folder: string,
   name: string,
-  dataPath: MemoryPath['dataPath'] = 'stream',
+  dataPath: MemoryPath['dataPath'],
 ): Promise<VmHandle> {
   const handle = await launchVm(
     vm,
@@ -219,9 +256,7 @@ function ramFor(dataPath: MemoryPath['dataPath']): OwnRamUse | null {
 }
 
 function forStream(vm: BenchVm): SavedVm {
-  if (!vm.isSparse) return vm;
-  const shared = /^memory-backend-memfd(.*),share=on/;
-  return { ...vm, args: vm.args.map((arg) => arg.replace(shared, 'memory-backend-ram$1')) };
+  return vm.isSparse ? withPrivateRam(vm) : vm;
 }
 
 export async function killVm({ process }: RunningQemu): Promise<void> {
@@ -232,6 +267,8 @@ export async function killVm({ process }: RunningQemu): Promise<void> {
 
 interface MigratedOptions {
   readonly withinMs?: number;
+  /** Polls less often until the promise resolves. */
+  readonly seldom?: { readonly everyMs: number; readonly until: Promise<unknown> };
   readonly onInfo?: (info: MigrationInfo) => void;
 }
 
@@ -239,7 +276,7 @@ interface MigratedOptions {
  * Resolves with the result of `query-migrate` once the incoming or outgoing migration is complete.
  */
 export async function migrated(qmp: Qmp, options: MigratedOptions = {}): Promise<MigrationInfo> {
-  const { withinMs = MIGRATED_WITHIN_MS, onInfo } = options;
+  const { withinMs = MIGRATED_WITHIN_MS, seldom, onInfo } = options;
   const deadlineMs = performance.now() + withinMs;
   for (;;) {
     const info = await queryMigration(qmp);
@@ -250,5 +287,6 @@ export async function migrated(qmp: Qmp, options: MigratedOptions = {}): Promise
       throw new DwcpError('ERR_DWCP_GUEST_FAILED', `QEMU's migration is ${info.status}: ${why}`);
     }
     await delay(POLL_MS);
+    if (seldom !== undefined) await Promise.race([delay(seldom.everyMs), seldom.until]);
   }
 }

@@ -1,18 +1,13 @@
-import { mkdtempSync, readdirSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
-import { commandLine } from '../../src/hypervisors/qemu/find-process.ts';
 import { formatBytes } from '../../src/util/units.ts';
-import { killIfAlive } from '../cluster.ts';
 import type { BenchResult, BenchRunOptions } from '../document.ts';
 import { formatFigure } from '../harness.ts';
-import { cleanedUp } from '../interruption.ts';
 import { type RunReport, runLabProcess } from './lab-process.ts';
 import { onShapedLink } from './namespaces.ts';
 import type { VmLabPlan } from './qemu-lab.ts';
-import { type Contender, type Course, courseResults } from './qemu-results.ts';
+import { type Contender, type Course, courseResults, cpuSecondsPerGb } from './qemu-results.ts';
 import type { VmMove } from './qemu-run.ts';
 import { type BenchVm, benchVm } from './qemu-vm.ts';
+import { inVmFolder } from './vm-folder.ts';
 
 const LINK_BITS_PER_SEC = 1e9;
 /** A guest that fills no more than this share stays sparse, and never gets huge pages. */
@@ -33,12 +28,7 @@ export async function qemuResults(
   options: BenchRunOptions,
   settings: VmSettings,
 ): Promise<BenchResult[]> {
-  const folder = mkdtempSync(join(tmpdir(), 'dwcp-bench-vm-'));
-  const remove = (): void => {
-    killVms(folder);
-    rmSync(folder, { recursive: true, force: true });
-  };
-  return cleanedUp(remove, async () => {
+  return inVmFolder(async (folder) => {
     const isSparse = settings.fillPercent <= SPARSE_PERCENT_MAX;
     const hasHugePages = settings.hasHugePages && !isSparse;
     const vm = await benchVm(folder, { ...settings, isSparse, hasHugePages });
@@ -145,17 +135,8 @@ async function runCourse(course: CourseOptions): Promise<Course> {
       `${who}: total ${formatFigure(report.move.totalMs)} ms, ` +
         `downtime ${formatFigure(report.move.downtimeMs)} ms, ` +
         `${formatBytes(report.move.wireBytes)} sent, ` +
-        `CPU ${formatFigure(report.move.cpuSecondsPerGb)} s/GB`,
+        `CPU ${formatFigure(cpuSecondsPerGb(report.move))} s/GB`,
     );
   });
   return { name, repetitions, aims, contenders, moves };
-}
-
-/** VMs outlive their parent, so the benchmark's VMs are found by the folder on their command line. */
-export function killVms(folder: string): void {
-  for (const pid of readdirSync('/proc').map(Number).filter(Number.isInteger)) {
-    if (pid === process.pid || !commandLine(pid).some((arg) => arg.includes(`${folder}/`)))
-      continue;
-    killIfAlive(pid);
-  }
 }

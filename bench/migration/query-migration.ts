@@ -10,6 +10,7 @@ export interface MigrationInfo {
   /** Why QEMU would refuse to migrate. Present before the first migration too. */
   readonly 'blocked-reasons'?: readonly string[];
   readonly ram?: {
+    readonly transferred: number;
     readonly normal: number;
     readonly duplicate: number;
     readonly remaining: number;

@@ -21,6 +21,7 @@ const ENTRIES: readonly Entry[] = [
   { group: 'byzantine', bench: 'quorum' },
   { group: 'placement', bench: 'placement' },
   { group: 'placement', bench: 'evacuate' },
+  { group: 'migration', bench: 'headline', quickSettings: ['cases=encrypted'] },
   { group: 'migration', bench: 'migration' },
   { group: 'migration', bench: 'wan-migration', quickSettings: ['arms=ours,multifd-zstd'] },
   { group: 'migration', bench: 'resume' },

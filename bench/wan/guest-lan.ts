@@ -25,7 +25,10 @@ const CLIENT_ADDRESS = '10.214.0.1/24';
  * Runs `work` and always removes the client's namespace. The other devices go away with the WAN's
  * namespaces.
  */
-export async function withGuestLan<T>(wan: Wan, work: (lan: GuestLan) => Promise<T>): Promise<T> {
+export async function withGuestLan<T>(
+  wan: Pick<Wan, 'a' | 'b'>,
+  work: (lan: GuestLan) => Promise<T>,
+): Promise<T> {
   const client = `dwcp-client-${process.pid}`;
   const remove = (): void => {
     try {

@@ -10,7 +10,14 @@ import { fileURLToPath } from 'node:url';
 import { linuxMachine } from '../../src/cli/demo/linux-guest.ts';
 import { assert } from '../../src/util/assert.ts';
 import { DwcpError } from '../../src/util/errors.ts';
-import { killVm, launchVm, migrated, type SavedVm } from '../migration/qemu-vm.ts';
+import {
+  killVm,
+  launchVm,
+  type SavedVm,
+  saveVm,
+  withOneSerialFile,
+  withPrivateRam,
+} from '../migration/qemu-vm.ts';
 import { GUEST_ADDRESS, GUEST_MAC, GUEST_PORT, GUEST_TAP } from './guest-lan.ts';
 import type { LoadCommand, LoadPlan, LoadReport, LoadSaid } from './guest-load.ts';
 
@@ -41,7 +48,6 @@ const FREE_SHARE = 0.08;
 /** The free memory that keeps the guest's kernel from reclaiming. */
 const FREE_BYTES_MIN = 24 * MIB;
 const WARM_UP_MS = 3_000;
-const SAVED_WITHIN_MS = 300_000;
 const ANSWER_WITHIN_MS = 600_000;
 
 export async function saveGuest(plan: GuestPlan): Promise<SavedGuest> {
@@ -67,7 +73,7 @@ export async function saveGuest(plan: GuestPlan): Promise<SavedGuest> {
     versionsPath,
     listPath,
   };
-  const { running, qmp } = await launchVm(vm, folder, `boot-${name}`, []);
+  const { running, qmp } = await launchVm(withPrivateRam(vm), folder, `boot-${name}`, []);
   const client = new LoadProcess(enterClient);
   try {
     const filled = await client.ask({
@@ -85,10 +91,7 @@ export async function saveGuest(plan: GuestPlan): Promise<SavedGuest> {
     const { fault } = await client.report();
     assert(fault === null, `the guest holds what was written: ${fault}`);
     await client.end();
-    await qmp.ask('stop');
-    await qmp.ask('migrate-set-parameters', { 'max-bandwidth': 0 });
-    await qmp.ask('migrate', { uri: `file:${vm.statePath}` });
-    const { ram } = await migrated(qmp, { withinMs: SAVED_WITHIN_MS });
+    const { ram } = await saveVm(qmp, vm.statePath);
     const pages = memoryBytes / (ram?.['page-size'] ?? 4096);
     const nonZeroShare = Math.min(1, (ram?.normal ?? 0) / pages);
     const { fileBytes, valueBytes } = filled;
@@ -101,11 +104,8 @@ export async function saveGuest(plan: GuestPlan): Promise<SavedGuest> {
 }
 
 function networked(all: readonly string[]): readonly string[] {
-  const serial = all.indexOf('file:@RUN@/serial');
-  assert(serial > 0, 'the Linux guest writes its serial port to a file');
   return [
-    ...['-chardev', 'file,id=serial0,path=@SERIAL@,append=on'],
-    ...all.with(serial, 'chardev:serial0'),
+    ...withOneSerialFile(all),
     ...['-netdev', `tap,id=net0,ifname=${GUEST_TAP},script=no,downscript=no`],
     ...['-device', `virtio-net-pci,netdev=net0,mac=${GUEST_MAC},romfile=`],
   ];

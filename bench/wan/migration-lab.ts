@@ -7,8 +7,7 @@ import {
 import { type GuestPlan, type SavedGuest, saveGuest } from './guest.ts';
 import {
   type LinkCount,
-  moveByAgents,
-  moveByQemu,
+  moveOverWan,
   type WanArm,
   type WanMove,
   type WanRunOptions,
@@ -45,7 +44,7 @@ async function runLab(plan: WanLabPlan): Promise<void> {
   await runRounds(plan, (arm, name, contender) => {
     const onShare = seldom((share) => report({ type: 'share', contender, share }));
     const options = { ...plan, vm, sibling, name, onShare, countLink };
-    return arm.type === 'agents' ? moveByAgents(options, arm) : moveByQemu(options, arm);
+    return moveOverWan(options, arm);
   });
 }
 

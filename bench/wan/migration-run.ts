@@ -2,17 +2,23 @@
 import { randomBytes } from 'node:crypto';
 import { existsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { setTimeout as delay } from 'node:timers/promises';
 import { type DemoCluster, startDemoCluster } from '../../src/cli/demo/cluster.ts';
 import type { MemoryPath } from '../../src/ports/hypervisor.ts';
 import type { TransferProfile } from '../../src/ports/transfer-profile.ts';
 import { assert } from '../../src/util/assert.ts';
 import { clientOf, linked, onTwoHosts } from '../cluster.ts';
-import { prepareQemus, type QemuTuning, runs } from '../migration/qemu-alone.ts';
-import type { VmHosts } from '../migration/qemu-run.ts';
-import { killVm, launchVm, migrated, restoreVm, type VmHandle } from '../migration/qemu-vm.ts';
+import { multifdZstd, ONE_STREAM, type QemuTuning } from '../migration/qemu-alone.ts';
+import {
+  moveByAgents,
+  moveByQemu,
+  type VmHosts,
+  type VmMove,
+  type VmRun,
+} from '../migration/qemu-run.ts';
+import type { Witness } from '../migration/witness.ts';
 import { until } from '../until.ts';
-import { LoadProcess, type SavedGuest } from './guest.ts';
+import { type ClientTestimony, clientWitness } from './client-witness.ts';
+import type { SavedGuest } from './guest.ts';
 
 /** The content that the destination has seen before: nothing, another VM of the same image, or this very VM. */
 export type SeenBefore = 'nothing' | 'image' | 'vm';
@@ -71,57 +77,23 @@ export interface WanRunOptions {
   readonly folder: string;
   readonly name: string;
   readonly maxDowntimeMs: number;
-  /** The link's rate. */
-  readonly rateBitsPerSec: number;
   readonly countLink: () => Promise<LinkCount>;
   /** Reports progress as the share of memory that is no longer outstanding, from 0 to 1. */
   readonly onShare: (share: number) => void;
 }
 
-/** A restored guest runs slowly at first, because TCG must translate its code again. */
-const SETTLE_MS = 3_000;
-const BEFORE_MS = 2_000;
-/** The time for which the client keeps checking the guest after the move. */
-const AFTERWARDS_MS = 1_500;
-const MOVED_WITHIN_MS = 1_200_000;
 const MIB = 2 ** 20;
 
-/** The move itself; resolves when the guest runs at its destination. */
-type Mover = (source: VmHandle) => Promise<void>;
-
-export async function moveByQemu(
-  options: WanRunOptions,
-  arm: WanArm & { type: 'qemu' },
-): Promise<WanMove> {
-  const { vm, hosts, folder, name, maxDowntimeMs } = options;
-  const more = ['-incoming', 'defer'];
-  return await withSource(options, 'stream', async (source, measured) => {
-    const target = await launchVm(vm, folder, `dest-${name}`, more, hosts.enterB);
-    try {
-      const uri = await prepareQemus(source.qmp, target.qmp, tuningOf(arm, vm.memoryBytes), {
-        addressB: hosts.addressB,
-        maxDowntimeMs,
-        bytesPerSec: options.rateBitsPerSec / 8,
-      });
-      return await measured(async () => {
-        await source.qmp.ask('migrate', { uri });
-        await migrated(source.qmp, {
-          withinMs: MOVED_WITHIN_MS,
-          onInfo: ({ ram }) => {
-            if (ram) options.onShare(1 - Math.min(1, ram.remaining / vm.memoryBytes));
-          },
-        });
-        await runs(target.qmp);
-      });
-    } finally {
-      target.qmp.close();
-      await killVm(target.running);
-    }
-  });
+export async function moveOverWan(options: WanRunOptions, arm: WanArm): Promise<WanMove> {
+  if (arm.type === 'agents') return await moveByNewAgents(options, arm);
+  return figuresOf(
+    await moveByQemu(runOf(options), tuningOf(arm, options.vm.memoryBytes)),
+    options,
+  );
 }
 
 function tuningOf(arm: WanArm & { type: 'qemu' }, memoryBytes: number): QemuTuning {
-  if (arm.how === 'plain') return { capabilities: [] };
+  if (arm.how === 'plain') return ONE_STREAM;
   if (arm.how === 'xbzrle') {
     const cacheBytes = 2 ** Math.floor(Math.log2(memoryBytes * arm.cacheShare));
     return {
@@ -129,16 +101,11 @@ function tuningOf(arm: WanArm & { type: 'qemu' }, memoryBytes: number): QemuTuni
       parameters: { 'xbzrle-cache-size': Math.max(MIB, cacheBytes) },
     };
   }
-  const parameters = {
-    'multifd-channels': arm.channels,
-    'multifd-compression': 'zstd',
-    'multifd-zstd-level': arm.level,
-  };
-  return { capabilities: ['multifd'], parameters };
+  return multifdZstd(arm.channels, arm.level);
 }
 
 /** A cluster of its own: nothing is left of earlier moves, in memory or on disk. */
-export async function moveByAgents(options: WanRunOptions, arm: AgentsArm): Promise<WanMove> {
+async function moveByNewAgents(options: WanRunOptions, arm: AgentsArm): Promise<WanMove> {
   const { vm, sibling, hosts, addressA } = options;
   const cluster = await startDemoCluster({
     settings: { qemu: { ...vm.qemu }, link: { mode: 'internet' } },
@@ -184,76 +151,50 @@ async function moveInCluster(
   cluster: DemoCluster,
   { dataPath, profile }: AgentsArm,
 ): Promise<WanMove> {
-  const { vm, name, maxDowntimeMs } = options;
-  const [a, b] = [clientOf(cluster, 'a'), clientOf(cluster, 'b')];
-  return await withSource(options, dataPath, async (source, measured) => {
-    source.qmp.close(); // QEMU listens to one at a time, and from now on to the agent
-    await a.startGuest('qemu', name, { qmpPath: source.running.qmpPath });
-    try {
-      return await measured(async () => {
-        const move = { to: 'b', verify: 'off', maxDowntimeMs, profile } as const;
-        const receipt = await a.migrate(name, move, ({ remainingBytes }) => {
-          options.onShare(1 - Math.min(1, remainingBytes / vm.memoryBytes));
-        });
-        assert(
-          receipt.memory === dataPath,
-          `the migration used the planned data path: ${receipt.memoryReason}`,
-        );
-      });
-    } finally {
-      const guest = (await b.guests()).find((each) => each.name === name);
-      if (guest !== undefined) process.kill(guest.pid, 'SIGKILL');
-    }
-  });
+  const move = await moveByAgents(runOf(options), cluster, { dataPath, profile, verify: 'off' });
+  return figuresOf(move, options);
 }
 
-/** Restores the saved guest for `work`, which passes its move to `measured` to be timed under load. */
-async function withSource(
-  options: WanRunOptions,
-  dataPath: MemoryPath['dataPath'],
-  work: (source: VmHandle, measured: (move: Mover) => Promise<WanMove>) => Promise<WanMove>,
-): Promise<WanMove> {
-  const { vm, folder, name, enterClient } = options;
-  const source = await restoreVm(vm, folder, name, dataPath);
-  const client = new LoadProcess(enterClient);
-  try {
-    return await work(source, (move) => measure(client, options, () => move(source)));
-  } finally {
-    client.kill();
-    source.qmp.close();
-    await killVm(source.running);
-  }
+/** What the client saw, and what passed the link meanwhile. */
+type Seen = ClientTestimony & { readonly link: LinkCount };
+
+function runOf(options: WanRunOptions): VmRun<Seen> {
+  const { vm, enterClient, countLink } = options;
+  const witness = (): Witness<Seen> => {
+    const client = clientWitness(vm, enterClient);
+    let start: LinkCount | null = null;
+    return {
+      before: async () => {
+        await client.before();
+        start = await countLink();
+      },
+      after: async () => {
+        const end = await countLink();
+        const passed = (what: keyof LinkCount): number => end[what] - (start?.[what] ?? 0);
+        const link = {
+          forwardBytes: passed('forwardBytes'),
+          backwardBytes: passed('backwardBytes'),
+          forwardPackets: passed('forwardPackets'),
+          queueDrops: passed('queueDrops'),
+        };
+        return { ...(await client.after()), link };
+      },
+      close: client.close,
+    };
+  };
+  return { ...options, witness };
 }
 
-async function measure(
-  client: LoadProcess,
-  { vm, countLink, rateBitsPerSec }: WanRunOptions,
-  move: () => Promise<void>,
-): Promise<WanMove> {
-  await client.ask(vm.load);
-  await delay(SETTLE_MS);
-  await client.ask({ type: 'mark' });
-  await delay(BEFORE_MS);
-  const before = await client.report();
-  assert(before.fault === null, `the guest answers as it should: ${before.fault}`);
-  await client.ask({ type: 'mark' });
-  const linkBefore = await countLink();
-  const startedAtMs = performance.now();
-  await move();
-  const totalMs = performance.now() - startedAtMs;
-  const link = await countLink();
-  await delay(AFTERWARDS_MS);
-  const after = await client.report();
-  assert(after.fault === null, `the guest is what it was: ${after.fault}`);
-  assert(after.operations > before.operations, 'the guest answers after its move');
-  const passed = (what: keyof LinkCount): number => link[what] - linkBefore[what];
+function figuresOf(move: VmMove & Seen, { hosts: { bytesPerSec = 0 } }: WanRunOptions): WanMove {
+  const { totalMs, downtimeMs, longestGapBeforeMs, link } = move;
+  const { forwardBytes } = link;
   return {
     totalMs,
-    downtimeMs: after.longestGapMs,
-    longestGapBeforeMs: before.longestGapMs,
-    wireBytes: passed('forwardBytes') + passed('backwardBytes'),
-    forwardBytes: passed('forwardBytes'),
-    linkUse: rateBitsPerSec === 0 ? 0 : (passed('forwardBytes') * 8000) / totalMs / rateBitsPerSec,
-    queueDropShare: passed('queueDrops') / passed('forwardPackets'),
+    downtimeMs,
+    longestGapBeforeMs,
+    wireBytes: forwardBytes + link.backwardBytes,
+    forwardBytes,
+    linkUse: bytesPerSec === 0 ? 0 : (forwardBytes * 1000) / totalMs / bytesPerSec,
+    queueDropShare: link.queueDrops / link.forwardPackets,
   };
 }

@@ -1,6 +1,3 @@
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
 import { linuxMachine } from '../../src/cli/demo/linux-guest.ts';
 import { assert } from '../../src/util/assert.ts';
 import { DwcpError } from '../../src/util/errors.ts';
@@ -14,11 +11,10 @@ import type {
   Target,
 } from '../document.ts';
 import { benchDocument, formatFigure, sideResult } from '../harness.ts';
-import { cleanedUp } from '../interruption.ts';
 import { PROFILES, type WanProfile } from '../lab/profiles.ts';
 import { type Wan, withWan } from '../lab/wan.ts';
 import { runLabProcess } from '../migration/lab-process.ts';
-import { killVms } from '../migration/qemu.ts';
+import { inVmFolder } from '../migration/vm-folder.ts';
 import { chosen } from '../settings.ts';
 import { atMost, pairwise, summarize } from '../statistics.ts';
 import { type GuestLan, withGuestLan } from './guest-lan.ts';
@@ -82,12 +78,7 @@ async function runWanMigration(options: BenchRunOptions): Promise<BenchDocument>
   if (!settings.arms.startsWith('ours')) throw wrong('arms', settings.arms, 'ours first');
   // Downloads happen now, because the lab's namespaces have no outside network.
   await linuxMachine('kv', sizeOf(settings), '');
-  const folder = mkdtempSync(join(tmpdir(), 'dwcp-bench-wan-'));
-  const remove = (): void => {
-    killVms(folder);
-    rmSync(folder, { recursive: true, force: true });
-  };
-  const course = await cleanedUp(remove, () =>
+  const course = await inVmFolder((folder) =>
     withWan({ profile: profileOf(settings.profile) }, (wan) =>
       withGuestLan(wan, (lan) => runCourse({ settings, contenders, folder, wan, lan, options })),
     ),
@@ -171,11 +162,14 @@ async function runCourse(course: CourseOptions): Promise<Course> {
     folder,
     enterClient: lan.enterClient,
     addressA: wan.addresses.a,
-    hosts: { addressB: wan.addresses.b, enterB: wan.enter.b },
+    hosts: {
+      addressB: wan.addresses.b,
+      enterB: wan.enter.b,
+      bytesPerSec: wan.shape.rateBitsPerSec / 8,
+    },
     repetitions: Number(settings.repetitions),
     contenders: contenders.map(({ arm }) => arm),
     maxDowntimeMs: Number.parseInt(settings.downtime, 10),
-    rateBitsPerSec: wan.shape.rateBitsPerSec,
     guest: {
       name: 'vm',
       memoryBytes,

@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { fileURLToPath } from 'node:url';
-import { killVms } from '../../bench/migration/qemu.ts';
+import { killVms } from '../../bench/migration/vm-folder.ts';
 import { shortPath } from '../../src/hypervisors/short-path.ts';
 
 const HOST = fileURLToPath(new URL('./stopping-host.js', import.meta.url));
