@@ -1,10 +1,17 @@
 #include "memory/huge_region.h"
 
+#include <fcntl.h>
+#include <linux/mount.h>
 #include <sys/mman.h>
+#include <sys/prctl.h>
+#include <sys/syscall.h>
+#include <sys/wait.h>
 #include <unistd.h>
 
 #include <cerrno>
 #include <system_error>
+
+#include "memory/tracking/descriptor.h"
 
 namespace dwcp {
 namespace {
@@ -19,6 +26,45 @@ int Reserve(int fd, uint64_t size_bytes) {
   if (data == MAP_FAILED) return errno;
   munmap(data, size_bytes);
   return 0;
+}
+
+[[noreturn]] void Refused(int error, const char* step) {
+  throw std::system_error(error, std::generic_category(), step);
+}
+
+int OpenTmpfs() { return static_cast<int>(syscall(SYS_fsopen, "tmpfs", FSOPEN_CLOEXEC)); }
+
+// A seccomp filter, such as systemd's SystemCallFilter, may kill a process for a call that mounts.
+// So a child tries first.
+bool SurvivesMounting() {
+  if (prctl(PR_GET_SECCOMP) == 0) return true;
+  const pid_t child = fork();
+  if (child < 0) Refused(errno, "fork");
+  if (child == 0) {
+    prctl(PR_SET_DUMPABLE, 0);
+    OpenTmpfs();
+    syscall(SYS_fsconfig, -1, 0, nullptr, nullptr, 0);
+    syscall(SYS_fsmount, -1, 0, 0);
+    _exit(0);
+  }
+  int status = 0;
+  while (waitpid(child, &status, 0) < 0) {
+    if (errno != EINTR) Refused(errno, "waitpid");
+  }
+  return WIFEXITED(status);
+}
+
+// Returns a descriptor of the root of a new tmpfs, or -1 with errno.
+int MountHugeTmpfs(int context) {
+  const auto set = [context](const char* key, const char* value) {
+    return syscall(SYS_fsconfig, context, FSCONFIG_SET_STRING, key, value, 0) == 0;
+  };
+  // The file's length is the limit. The default, half of the host's memory, would crash a large VM.
+  if (!set("huge", "within_size") || !set("size", "0") ||
+      syscall(SYS_fsconfig, context, FSCONFIG_CMD_CREATE, nullptr, nullptr, 0) != 0) {
+    return -1;
+  }
+  return static_cast<int>(syscall(SYS_fsmount, context, FSMOUNT_CLOEXEC, 0));
 }
 
 }  // namespace
@@ -44,6 +90,21 @@ std::shared_ptr<Region> CreateHugeRegion(const std::string& name, uint64_t size_
     close(fd);
     throw;
   }
+}
+
+std::shared_ptr<Region> CreateTransparentRegion(const std::string& name, uint64_t size_bytes) {
+  static const bool may_mount = SurvivesMounting();
+  if (!may_mount) Refused(EPERM, "a system call filter forbids fsopen");
+  const Descriptor context(OpenTmpfs(), "fsopen of a tmpfs");
+  const Descriptor root(MountHugeTmpfs(context.fd()), "mounting a tmpfs with huge=within_size");
+  const Descriptor file(openat(root.fd(), name.c_str(), O_RDWR | O_CREAT | O_CLOEXEC, 0600),
+                        "creating a file on the tmpfs");
+  // The name only labels the file in /proc. A file with a link counts as open to other writers.
+  if (unlinkat(root.fd(), name.c_str(), 0) != 0) Refused(errno, "unlink on the tmpfs");
+  if (ftruncate(file.fd(), static_cast<off_t>(size_bytes)) != 0) {
+    Refused(errno, "ftruncate on the tmpfs");
+  }
+  return Region::Map(file.fd(), size_bytes, 0);
 }
 
 }  // namespace dwcp

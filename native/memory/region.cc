@@ -120,6 +120,8 @@ std::shared_ptr<Region> Region::Join(const std::vector<Part>& parts, bool coarse
              part.fd, 0) == MAP_FAILED) {
       ThrowErrno(errno, "mmap of a part of the region");
     }
+    // QEMU gives the same advice, but arriving pages are first touched through this mapping.
+    (void)madvise(data, part.size_bytes, MADV_HUGEPAGE);
     data += part.size_bytes;
   }
   return region;

@@ -173,6 +173,7 @@ export function guestFromWire(wire: dwcp.AdminGuest.$Properties): GuestStatus {
     kind: GUEST_KINDS.find((kind) => kind === wire.kind) ?? 'memory',
     state: (wire.state ?? 'outcomeUnknown') as GuestStatus['state'],
     memoryBytes: wire.memoryBytes ?? 0,
+    pageBytes: wire.pageBytes || null,
     pid: wire.pid ?? 0,
     migrationId: wire.migrationId || null,
     epoch: wire.epoch ?? 0,

@@ -167,6 +167,8 @@ export interface GuestStatus {
   readonly kind: GuestKind;
   readonly state: 'running' | 'paused' | 'fenced' | 'incoming' | 'outcomeUnknown';
   readonly memoryBytes: number;
+  /** The size of the host's pages behind the VM's RAM, such as 4 KiB or 2 MiB. Null if unknown. */
+  readonly pageBytes?: number | null;
   /**
    * How a migration would send the VM's memory; null until that has been checked. `memoryReason`
    * says why it is not `direct`, in which dwcp copies the shared RAM itself.

@@ -52,6 +52,7 @@ export interface MemoryAddon {
     region?: Region,
   ) => DirtyTracker;
   createRegion(name: string, sizeBytes: number, hugePageBytes: number): NativeRegion;
+  createTransparentRegion(name: string, sizeBytes: number): NativeRegion;
   createScratchRegion(sizeBytes: number): NativeRegion;
   mapRegion(fd: number, sizeBytes: number, offsetBytes: number): NativeRegion;
   joinRegions(fdsAndSizes: readonly number[], isCoarse: boolean): NativeRegion;
@@ -105,6 +106,16 @@ export interface MapRegionOptions {
 export function createRegion(options: CreateRegionOptions): NativeRegion {
   const { name, sizeBytes, hugePageBytes = 0 } = options;
   return coded(() => addon.createRegion(name, sizeBytes, hugePageBytes));
+}
+
+/**
+ * Creates a region in transparent huge pages, on a tmpfs that has no mount point and is freed with
+ * the file. Throws if this process may not mount one.
+ */
+export function createTransparentRegion(
+  options: Omit<CreateRegionOptions, 'hugePageBytes'>,
+): NativeRegion {
+  return coded(() => addon.createTransparentRegion(options.name, options.sizeBytes));
 }
 
 /** Creates anonymous private memory, in huge pages if the kernel provides them. */

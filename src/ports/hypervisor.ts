@@ -88,6 +88,8 @@ export interface Guest extends Partial<PostcopyGuest> {
    * How a migration would send the RAM. Null until known; absent if dwcp always copies it itself.
    */
   readonly memory?: MemoryPath | null;
+  /** The size of the host's pages behind the RAM. Null if unknown; absent for small pages. */
+  readonly hostPageBytes?: number | null;
   /**
    * What the VM requires of a host, as of the last call of `state`. Absent for kinds of VM that any
    * host can run.

@@ -82,6 +82,7 @@ function fakeHost(differences: Differences = {}): DoctorHost {
     },
     fileSystem: () => ({ freeBytes: 2 ** 40, type: 0xef53 }),
     tryWriteTracking: () => {},
+    tryHugeTmpfs: () => null,
     tryFreezer: () => null,
     aesGcmLibraries: () => [{ name: 'OpenSSL', version: '3.0.19', bytesPerSec: 3e9 }],
     rdmaPorts: () => ({ ports: [RDMA_PORT], why: '' }),
@@ -211,11 +212,14 @@ const CASES: readonly [string, Differences, string, Finding['status'], RegExp, R
   ],
   [
     'small pages only',
-    { files: { '/sys/kernel/mm/transparent_hugepage/shmem_enabled': 'always [never]' } },
+    {
+      files: { '/sys/kernel/mm/transparent_hugepage/shmem_enabled': 'always [never]' },
+      tryHugeTmpfs: () => 'fsopen: not permitted',
+    },
     'huge pages',
     'warn',
-    /never/,
-    /echo advise > /,
+    /4 KiB pages.*fsopen: not permitted; shared memory never/,
+    /CAP_SYS_ADMIN, or: echo advise > /,
   ],
   ['pinning refused', { isRoot: false }, 'locked memory', 'warn', /8\.0 MiB/, /ulimit -l/],
   [

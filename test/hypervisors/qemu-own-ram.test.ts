@@ -27,6 +27,7 @@ test('a shared memfd becomes a file that QEMU inherits, with all else that was s
     merge: 'off',
     'qom-type': 'memory-backend-file',
     'mem-path': '/proc/self/fd/3',
+    align: '2097152',
   });
 });
 

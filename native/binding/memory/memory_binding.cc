@@ -31,6 +31,14 @@ Napi::Value CreateRegion(const Napi::CallbackInfo& info) {
   });
 }
 
+Napi::Value CreateTransparent(const Napi::CallbackInfo& info) {
+  const std::string name = info[0].As<Napi::String>();
+  const auto size_bytes = static_cast<uint64_t>(info[1].As<Napi::Number>().DoubleValue());
+  return WithNativeErrors(info.Env(), [&] {
+    return RegionWrap::New(info.Env(), CreateTransparentRegion(name, size_bytes));
+  });
+}
+
 Napi::Value CreateScratchRegion(const Napi::CallbackInfo& info) {
   const double size_bytes = info[0].As<Napi::Number>().DoubleValue();
   return WithNativeErrors(info.Env(), [&] {
@@ -279,6 +287,7 @@ void RegisterMemory(Napi::Env env, Napi::Object exports) {
   PageSetWrap::Register(env, exports);
   TrackerWrap::Register(env, exports);
   exports.Set("createRegion", Napi::Function::New<CreateRegion>(env));
+  exports.Set("createTransparentRegion", Napi::Function::New<CreateTransparent>(env));
   exports.Set("createScratchRegion", Napi::Function::New<CreateScratchRegion>(env));
   exports.Set("mapRegion", Napi::Function::New<MapRegion>(env));
   exports.Set("joinRegions", Napi::Function::New<JoinRegions>(env));

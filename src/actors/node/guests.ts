@@ -385,6 +385,7 @@ export class GuestTable {
       pid,
       state: migration?.phase === 'outcomeUnknown' ? 'outcomeUnknown' : state,
       memoryBytes: guest.description.memoryBytes,
+      pageBytes: 'hostPageBytes' in guest ? guest.hostPageBytes : guest.description.pageBytes,
       memory: guest.memory === undefined ? 'direct' : (guest.memory?.dataPath ?? null),
       memoryReason: guest.memory?.reason ?? null,
       migrationId,

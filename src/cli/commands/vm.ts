@@ -57,8 +57,19 @@ function addListCommand(vm: Command): void {
       ownerOf(guest.name)?.owner ?? '-',
       String(ownerOf(guest.name)?.epoch ?? '-'),
       guest.migrationId ?? '-',
+      guest.pageBytes ? formatBytes(guest.pageBytes) : '-',
     ]);
-    const header = ['NAME', 'KIND', 'STATE', 'MEMORY', 'PID', 'OWNER', 'EPOCH', 'MIGRATION'];
+    const header = [
+      'NAME',
+      'KIND',
+      'STATE',
+      'MEMORY',
+      'PID',
+      'OWNER',
+      'EPOCH',
+      'MIGRATION',
+      'PAGES',
+    ];
     const document = guests.map((guest) => ({
       ...guest,
       owner: ownerOf(guest.name),

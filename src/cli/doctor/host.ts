@@ -12,6 +12,7 @@ import {
 } from 'node:fs';
 import { cpus, release } from 'node:os';
 import { join } from 'node:path';
+import { hugeTmpfsProblem } from '../../hypervisors/qemu/direct/huge-pages.ts';
 import {
   type AesGcmLibrary,
   aesGcmLibraries,
@@ -42,6 +43,8 @@ export interface DoctorHost {
   fileSystem(path: string): FileSystem | null;
   /** Tests a method of dirty page tracking. Throws the kernel's error if it does not work. */
   tryWriteTracking(backend: KernelTracking | 'outside'): void;
+  /** Tries a tmpfs with huge pages, as for a VM's RAM. Returns null on success, otherwise the reason. */
+  tryHugeTmpfs(): string | null;
   /** The ports that the RDMA libraries see. The kernel may have more. */
   rdmaPorts(): RdmaPorts;
   /** The libraries that can encrypt here, of which links use the first. */
@@ -88,6 +91,7 @@ export function thisHost(): DoctorHost {
         return { freeBytes: bavail * bsize, type };
       }),
     tryWriteTracking: probeWriteTracking,
+    tryHugeTmpfs: hugeTmpfsProblem,
     rdmaPorts,
     aesGcmLibraries,
     tryFreezer: freezeGroup,

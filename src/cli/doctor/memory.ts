@@ -4,6 +4,7 @@
  */
 
 import { trackingFix, trackingProblem } from '../../hypervisors/qemu/direct/host-tracking.ts';
+import { chosenIn, SHMEM_SETTING } from '../../hypervisors/qemu/direct/huge-pages.ts';
 import { SHARED_RAM } from '../../hypervisors/qemu/ram-arguments.ts';
 import type { KernelTracking } from '../../ports/memory.ts';
 import { formatBytes } from '../../util/units.ts';
@@ -12,7 +13,7 @@ import type { DoctorHost } from './host.ts';
 
 /** The default demo holds 128 MiB at the source and at the destination, beside three agents. */
 const MEMORY_WANTED_BYTES = 2 ** 30;
-const SHMEM_PAGES = '/sys/kernel/mm/transparent_hugepage/shmem_enabled';
+const SHMEM_HUGE: readonly string[] = ['always', 'within_size', 'advise', 'force'];
 
 export function probeMemory(host: DoctorHost): readonly Finding[] {
   return [
@@ -72,22 +73,26 @@ function probeFreeMemory(host: DoctorHost): Finding {
 }
 
 /**
- * VM memory is a memfd, so the shmem setting decides about huge pages. The hugetlb pool matters
- * only for a QEMU configured to use it.
+ * The RAM that dwcp provides is on a tmpfs of its own, or else a memfd, which follows the host's
+ * setting. The hugetlb pool matters only for a QEMU configured to use it.
  */
 function probeHugePages(host: DoctorHost): Finding {
-  const setting = /\[(\w+)\]/.exec(host.readText(SHMEM_PAGES) ?? '')?.[1] ?? 'unsupported';
-  const pool = Math.round(meminfoBytes(host, 'HugePages_Total') / 1024);
+  const name = 'huge pages';
+  const setting = chosenIn(host.readText(SHMEM_SETTING) ?? '') ?? 'unsupported';
+  const total = Math.round(meminfoBytes(host, 'HugePages_Total') / 1024);
   const free = Math.round(meminfoBytes(host, 'HugePages_Free') / 1024);
-  const value = `shared memory ${setting}, pool ${free} free of ${pool}`;
-  if (setting !== 'never' && setting !== 'unsupported') return fine('huge pages', value);
-  return pool > 0
-    ? fine('huge pages', value)
-    : warning(
-        'huge pages',
-        `${value}: VMs get 4 KiB pages, which work but cause more page faults`,
-        `echo advise > ${SHMEM_PAGES}`,
-      );
+  const pool = `pool ${free} free of ${total}`;
+  const problem = host.tryHugeTmpfs();
+  if (problem === null) return fine(name, `VMs get 2 MiB pages from a private tmpfs; ${pool}`);
+  const shared = `shared memory ${setting}, ${pool}`;
+  if (SHMEM_HUGE.includes(setting)) return fine(name, `VMs get 2 MiB pages: ${shared}`);
+  const value = `VMs get 4 KiB pages, which are slower, unless they use the pool: ${problem}; ${shared}`;
+  const mount = setting === 'never' ? 'Run the agent as root with CAP_SYS_ADMIN, or: ' : '';
+  const fix =
+    setting === 'unsupported'
+      ? 'Boot a kernel with CONFIG_TRANSPARENT_HUGEPAGE=y.'
+      : `${mount}echo advise > ${SHMEM_SETTING}`;
+  return total > 0 ? fine(name, value) : warning(name, value, fix);
 }
 
 /** The locked-memory limit matters only for RDMA, which pins the memory that it registers. */

@@ -3,17 +3,19 @@ import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { closeSync, openSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { type TestContext, test } from 'node:test';
+import { hugeTmpfsProblem } from '../../../src/hypervisors/qemu/direct/huge-pages.ts';
 import { holesOf, trackRam } from '../../../src/hypervisors/qemu/direct/ram-files.ts';
 import { createPageSet, digestPages, joinRegions, trackOutside } from '../../../src/native.ts';
-import { startRamHolder } from './ram-holder.ts';
+import { type PageKind, startRamHolder } from './ram-holder.ts';
 
 const PAGE_BYTES = 4096;
 /** Two page tables, or two huge pages. */
 const PAGES = 1024;
 const FILES = 2;
+const TRANSPARENT = { skip: hugeTmpfsProblem() !== null && 'no tmpfs with huge pages' };
 
-async function start(t: TestContext, hasOwnTables: boolean, isHuge: boolean = false) {
-  const holder = await startRamHolder(t, FILES, PAGES, isHuge);
+async function start(t: TestContext, hasOwnTables: boolean, kind: PageKind = 'small') {
+  const holder = await startRamHolder(t, FILES, PAGES, kind);
   const ranges = holder.files.map((file) => ({ ...file, fd: openSync(file.path, 'r+') }));
   const region = joinRegions(ranges);
   const tracker = trackOutside({ pid: holder.pid, ranges, hasOwnTables });
@@ -89,8 +91,32 @@ for (const hasOwnTables of [false, true]) {
     assert.deepEqual(scan(), span(0, PAGES));
   });
 
-  test(`a copy of the reported pages ends equal after random steps, ${under}`, async (t) => {
-    const { holder, scan, send, content } = await start(t, hasOwnTables);
+  test(
+    `writes to transparent huge pages are tracked by 4 KiB, and holes in them are found, ${under}`,
+    TRANSPARENT,
+    async (t) => {
+      const { holder, scan, punch, send } = await start(t, hasOwnTables, 'transparent');
+      await holder.do('write', 0, PAGES);
+      scan();
+      await holder.do('read', 0, PAGES);
+      for (const page of [7, PAGES + 7]) await holder.do('write', page, 1);
+      assert.deepEqual(scan(), [7, PAGES + 7]);
+      for (const page of [600, PAGES + 7]) {
+        punch(page, 1);
+        send(page, 1);
+        const found = scan();
+        assert.ok(found.includes(page) && found.length <= 512, `${found.length} pages for ${page}`);
+        assert.deepEqual(scan(), []);
+      }
+    },
+  );
+
+  const title = `a copy of the reported pages ends equal after random steps, ${under}`;
+  test(title, (t) => copyAtRandom(t, 'small'));
+  test(`${title}, on transparent huge pages`, TRANSPARENT, (t) => copyAtRandom(t, 'transparent'));
+
+  async function copyAtRandom(t: TestContext, kind: PageKind): Promise<void> {
+    const { holder, scan, send, content } = await start(t, hasOwnTables, kind);
     let state = 12345;
     const below = (limit: number): number => {
       state = (state * 48271) % 2147483647;
@@ -118,7 +144,7 @@ for (const hasOwnTables of [false, true]) {
     }
     transfer(scan());
     assert.ok(copy.equals(content()));
-  });
+  }
 }
 
 /**
@@ -139,7 +165,7 @@ function allowHugePages(t: TestContext, count: number): boolean {
 
 test('a punched huge page is reported, and no huge page is allocated', async (t) => {
   if (!allowHugePages(t, 4)) return t.skip('this user may not allow huge pages');
-  const { holder, scan, punch, send, allocatedPages } = await start(t, true, true);
+  const { holder, scan, punch, send, allocatedPages } = await start(t, true, 'pool');
   await holder.do('write', 0, PAGES);
   scan();
   assert.equal(allocatedPages(), PAGES);

@@ -1,8 +1,10 @@
 /** A small process that maps RAM files as QEMU does, and reads, writes and punches pages on request. */
-import { spawn } from 'node:child_process';
+import { type ChildProcessByStdio, spawn } from 'node:child_process';
 import { basename } from 'node:path';
 import { createInterface } from 'node:readline';
+import type { Readable, Writable } from 'node:stream';
 import type { TestContext } from 'node:test';
+import { createRamFile } from '../../../src/hypervisors/qemu/direct/huge-pages.ts';
 import type { RamFile } from '../../../src/hypervisors/qemu/direct/ram-files.ts';
 import { sharedFiles } from '../../../src/hypervisors/qemu/memory.ts';
 
@@ -14,8 +16,8 @@ const PROGRAM = `
 import mmap, os, sys
 count, pages, flags = map(int, sys.argv[1:])
 rams = []
-for _ in range(count):
-    file = os.memfd_create("ram", flags)
+for index in range(count):
+    file = 3 + index if flags < 0 else os.memfd_create("ram", flags)
     os.ftruncate(file, pages * 4096)
     rams.append(mmap.mmap(file, 0))
 print(flush=True)
@@ -28,7 +30,9 @@ for line in sys.stdin:
     if verb == "drop": ram.madvise(mmap.MADV_DONTNEED, at, size)
     print(flush=True)
 `;
-const MFD_HUGETLB = 4;
+/** The flags of `memfd_create`. With -1 the files are inherited. */
+const FLAGS = { small: 0, pool: 4, transparent: -1 } as const;
+export type PageKind = keyof typeof FLAGS;
 
 export interface RamHolder {
   readonly pid: number;
@@ -41,10 +45,16 @@ export async function startRamHolder(
   t: TestContext,
   fileCount: number,
   pagesPerFile: number,
-  isHuge: boolean = false,
+  kind: PageKind = 'small',
 ): Promise<RamHolder> {
-  const sizes = [fileCount, pagesPerFile, isHuge ? MFD_HUGETLB : 0].map(String);
-  const child = spawn('python3', ['-c', PROGRAM, ...sizes], { stdio: ['pipe', 'pipe', 'inherit'] });
+  const sizes = [fileCount, pagesPerFile, FLAGS[kind]].map(String);
+  const inherited = Array.from({ length: kind === 'transparent' ? fileCount : 0 }, () =>
+    createRamFile({ sizeBytes: pagesPerFile * 4096, hugePageBytes: 0 }),
+  );
+  const child = spawn('python3', ['-c', PROGRAM, ...sizes], {
+    stdio: ['pipe', 'pipe', 'inherit', ...inherited.map(({ fd }) => fd)],
+  }) as ChildProcessByStdio<Writable, Readable, null>;
+  for (const region of inherited) region.close();
   t.after(() => child.kill('SIGKILL'));
   const lines = createInterface({ input: child.stdout })[Symbol.asyncIterator]();
   const answered = async (): Promise<void> => {

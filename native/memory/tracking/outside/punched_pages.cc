@@ -99,6 +99,8 @@ void PunchedPages::WatchAll() {
 void PunchedPages::Isolate() {
   const WatchedRange range{reinterpret_cast<uint64_t>(mapping_.get()),
                            watched_.page_count() * kPageBytes};
+  // A fault would otherwise map the whole of a transparent huge page, with the same result.
+  (void)madvise(mapping_.get(), range.size_bytes, MADV_NOHUGEPAGE);
   userfaultfd_.emplace(OpenUserfaultfd(), "userfaultfd");
   WatchWrites(userfaultfd_->fd(), {range}, pages_per_huge_page_ > 0 ? Holes::kFail : Holes::kFill);
   entries_.emplace(getpid(), range.address, range.size_bytes);

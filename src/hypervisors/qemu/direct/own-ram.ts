@@ -4,7 +4,7 @@
  * releases can omit only file-backed RAM from their migration stream.
  */
 import { closeSync, openSync } from 'node:fs';
-import { createRegion, mapRegion, type NativeRegion } from '../../../native.ts';
+import { mapRegion, type NativeRegion } from '../../../native.ts';
 import { DIRECT_UNDER_KVM } from '../../../ports/qemu/host.ts';
 import { isAlive, type ProcessIdentity } from '../../process-fence.ts';
 import {
@@ -14,6 +14,7 @@ import {
   writeCommandLine,
 } from '../command-line.ts';
 import { DESCRIPTORS, isBackend, memdevs, partOf, type RamPart, sizeOf } from '../ram-arguments.ts';
+import { createRamFile, HUGE_PAGE_BYTES, suitsHugePages } from './huge-pages.ts';
 
 /** The first inherited descriptor follows stdin, stdout and stderr. */
 const INHERITED_FD = 3;
@@ -43,11 +44,10 @@ export class OwnRam {
     const options = readCommandLine(args);
     const wanted = ofBackends(options, isDestination) ?? ofNothingSaid(options, directUnderKvm);
     this.args = wanted === null ? args : writeCommandLine(wanted.options);
-    const name = 'dwcp-guest-ram';
     const files = wanted?.files ?? [];
     const taken = former === null ? null : takeOver(former, files);
     this.isTakenOver = taken !== null;
-    this.#regions = taken ?? files.map((file) => createRegion({ name, ...file }));
+    this.#regions = taken ?? files.map(createRamFile);
   }
 
   /** The descriptors that QEMU must inherit, in order. */
@@ -107,7 +107,11 @@ function ofBackends(options: readonly CommandOption[], isDestination: boolean): 
     const file = isOurs ? partOf(settings) : null;
     if (file === null) return option;
     files.push(file);
-    return { ...option, value: String(settings.with(inherited(files.length - 1))) };
+    const aligned = settings.get('align') === null ? { align: alignmentOf(file) } : {};
+    return {
+      ...option,
+      value: String(settings.with({ ...inherited(files.length - 1), ...aligned })),
+    };
   });
   const count = options.filter(isBackend).length;
   return files.length > 0 && files.length === count ? { options: placed, files } : null;
@@ -131,11 +135,16 @@ function inherited(index: number): Readonly<Record<string, string | null>> {
   };
 }
 
+/** QEMU aligns a file only to its small pages, and the kernel then cannot map huge ones. */
+function alignmentOf(file: RamPart): number | null {
+  return suitsHugePages(file) ? HUGE_PAGE_BYTES : null;
+}
+
 /**
  * Adds a shared RAM backend to a command line that specifies memory only with `-m`; otherwise
  * returns null. The backend keeps QEMU's default name, because migration matches RAM blocks by
- * name. KVM guests keep private memory when `directUnderKvm` is off, because more hosts back
- * private memory with huge pages.
+ * name. KVM guests keep private memory when `directUnderKvm` is off, because private memory has
+ * huge pages even where the agent may not mount a tmpfs.
  */
 function ofNothingSaid(
   options: readonly CommandOption[],
@@ -151,16 +160,18 @@ function ofNothingSaid(
   const memory = options.findLast(({ name }) => name === 'm')?.value ?? '';
   const sizeBytes = sizeOf(Settings.read(memory, 'size').get('size') ?? '', MIB);
   if (isSaid || !/^(?:pc|q35)/.test(type) || sizeBytes === null) return null;
+  const file = { sizeBytes, hugePageBytes: 0 };
   const named = { id: 'pc.ram', size: String(sizeBytes), share: 'on' };
   const backend = Settings.of(named, false).with({
     ...inherited(0),
+    align: alignmentOf(file),
     'x-use-canonical-path-for-ramblock-id': 'off',
   });
   const added = [
     { name: 'object', value: String(backend) },
     { name: 'machine', value: 'memory-backend=pc.ram' },
   ];
-  return { options: [...options, ...added], files: [{ sizeBytes, hugePageBytes: 0 }] };
+  return { options: [...options, ...added], files: [file] };
 }
 
 function asksForKvm({ name, value }: CommandOption): boolean {

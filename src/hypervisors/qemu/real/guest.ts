@@ -2,7 +2,9 @@
 import type { GuestDescription, GuestReference } from '../../../ports/hypervisor.ts';
 import { DIRECT_UNDER_KVM, type QemuBinary } from '../../../ports/qemu/host.ts';
 import { systemClock } from '../../../system/clock.ts';
+import { attempt } from '../../steps.ts';
 import type { GuestCpu } from '../cpu/guest-cpu.ts';
+import { hostPageBytes } from '../direct/huge-pages.ts';
 import { GuestDisks } from '../disks/guest-disks.ts';
 import { realDiskHost, realProcessDisks } from '../disks/images/host.ts';
 import { QemuGuest } from '../guest/guest.ts';
@@ -31,6 +33,7 @@ export class RealQemuGuest extends QemuGuest {
   readonly runDirectory: string;
   readonly #process: RealQemuProcess;
   readonly #inspector: RealInspector;
+  #hostPageBytes: number | null = null;
 
   constructor(parts: RealQemuGuestParts) {
     const { reference, record, runDirectory, qmp, directUnderKvm = DIRECT_UNDER_KVM } = parts;
@@ -62,6 +65,13 @@ export class RealQemuGuest extends QemuGuest {
     this.runDirectory = runDirectory;
     this.#process = process;
     this.#inspector = inspector;
+  }
+
+  get hostPageBytes(): number | null {
+    if (this.#hostPageBytes !== null) return this.#hostPageBytes;
+    const found = attempt(() => hostPageBytes(this.reference.pid));
+    if (found.ok) this.#hostPageBytes = found.value;
+    return this.#hostPageBytes;
   }
 
   qmp(): Promise<Qmp> {

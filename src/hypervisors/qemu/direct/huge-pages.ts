@@ -1,0 +1,69 @@
+/** Transparent huge pages for a VM's RAM: how dwcp gets them, and which page size a running VM has. */
+import { fstatSync, readlinkSync, statfsSync, statSync } from 'node:fs';
+import { createRegion, createTransparentRegion, type NativeRegion } from '../../../native.ts';
+import { attempt } from '../../steps.ts';
+import { commandLine, textOf } from '../find-process.ts';
+import { type MappedFile, PAGE_BYTES, sharedFiles } from '../memory.ts';
+import { HUGETLBFS, type RamPart, ramParts } from '../ram-arguments.ts';
+
+export const HUGE_PAGE_BYTES: number = 2 ** 21;
+export const SHMEM_SETTING = '/sys/kernel/mm/transparent_hugepage/shmem_enabled';
+const PRIVATE_SETTING = '/sys/kernel/mm/transparent_hugepage/enabled';
+const TMPFS = 0x01021994;
+const NAME = 'dwcp-guest-ram';
+
+/** Whether the part is not from a pool of huge pages, and consists of whole transparent ones. */
+export function suitsHugePages({ sizeBytes, hugePageBytes }: RamPart): boolean {
+  return hugePageBytes === 0 && sizeBytes % HUGE_PAGE_BYTES === 0;
+}
+
+/** Creates an unnamed RAM file. Where a tmpfs cannot be mounted it is a memfd, and `shmem_enabled` decides. */
+export function createRamFile(part: RamPart): NativeRegion {
+  const options = { name: NAME, ...part };
+  const huge = suitsHugePages(part) ? attempt(() => createTransparentRegion(options)) : null;
+  return huge?.ok ? huge.value : createRegion(options);
+}
+
+/** Says why this process gets no tmpfs with huge pages. Null if it does. */
+export function hugeTmpfsProblem(): string | null {
+  const made = attempt(() => createTransparentRegion({ name: NAME, sizeBytes: HUGE_PAGE_BYTES }));
+  if (!made.ok) return made.error.message;
+  const { blksize } = fstatSync(made.value.fd);
+  made.value.close();
+  return blksize > PAGE_BYTES ? null : 'the kernel gives no tmpfs huge pages';
+}
+
+/** The choice in a kernel setting such as `always [madvise] never`. Null if the kernel lacks it. */
+export function chosenIn(setting: string): string | null {
+  return /\[(\w+)\]/.exec(setting)?.[1] ?? null;
+}
+
+/**
+ * The size of the host's pages behind most of a QEMU's RAM. Transparent huge pages count if the
+ * kernel tries them, although it falls back to small pages when memory is fragmented. Only `smaps`
+ * has the real share, and reading it walks every page table of the VM. Throws if QEMU is gone.
+ */
+export function hostPageBytes(pid: number): number {
+  const args = commandLine(pid).slice(1);
+  const part = largest(ramParts(args, pid));
+  if (part !== undefined && part.hugePageBytes > 0) return part.hugePageBytes;
+  const file = largest(sharedFiles(pid));
+  if (file !== undefined && file.sizeBytes >= (part?.sizeBytes ?? 0)) return pageBytesOf(file);
+  const isInFile = args.some((arg) => arg.includes('mem-path'));
+  const isOff = (chosenIn(textOf(PRIVATE_SETTING)) ?? 'never') === 'never';
+  return isInFile || isOff ? PAGE_BYTES : HUGE_PAGE_BYTES;
+}
+
+function pageBytesOf({ path, address }: MappedFile): number {
+  const { type, bsize } = statfsSync(path);
+  if (type === HUGETLBFS) return bsize;
+  if (type !== TMPFS || address % BigInt(HUGE_PAGE_BYTES) !== 0n) return PAGE_BYTES;
+  // The block size of a file shows huge pages, except those that QEMU gets by asking with madvise.
+  const isAdvised =
+    readlinkSync(path).startsWith('/memfd:') && chosenIn(textOf(SHMEM_SETTING)) === 'advise';
+  return isAdvised ? HUGE_PAGE_BYTES : statSync(path).blksize;
+}
+
+function largest<T extends { readonly sizeBytes: number }>(all: readonly T[]): T | undefined {
+  return all.toSorted((one, other) => other.sizeBytes - one.sizeBytes)[0];
+}

@@ -1,0 +1,70 @@
+/** The RAM that dwcp provides has huge pages where the host allows it, and leaves no mount behind. */
+import assert from 'node:assert/strict';
+import { execFileSync } from 'node:child_process';
+import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { type TestContext, test } from 'node:test';
+import {
+  HUGE_PAGE_BYTES,
+  hugeTmpfsProblem,
+} from '../../../src/hypervisors/qemu/direct/huge-pages.ts';
+import { sharedFiles } from '../../../src/hypervisors/qemu/memory.ts';
+import { qemuGuest } from '../../../src/hypervisors/qemu-guest.ts';
+import type { Guest } from '../../../src/ports/hypervisor.ts';
+import { promised } from '../../../src/util/promised.ts';
+import { testQemu } from '../../disks/images.ts';
+
+const MODULE = new URL('../../../src/hypervisors/qemu/direct/huge-pages.js', import.meta.url);
+const skip = hugeTmpfsProblem() !== null && 'no tmpfs with huge pages';
+
+async function start(t: TestContext, ...memory: readonly string[]): Promise<Guest> {
+  const dataDir = mkdtempSync(join(tmpdir(), 'dwcp-huge-'));
+  const args = ['-machine', 'q35', '-nodefaults', '-display', 'none', '-S', ...memory];
+  const guest = await qemuGuest({ name: 'vm', args, qemu: testQemu() }).open({ dataDir });
+  t.after(async () => {
+    await promised<void>((done) => guest.kill(done));
+    rmSync(dataDir, { recursive: true, force: true });
+  });
+  return guest;
+}
+
+test('a VM can map its RAM in huge pages, from a tmpfs that is mounted nowhere', {
+  skip,
+}, async (t) => {
+  const guest = await start(t, '-m', '64M');
+  const { pid } = guest.reference;
+  assert.equal(guest.hostPageBytes, HUGE_PAGE_BYTES);
+  const smaps = readFileSync(`/proc/${pid}/smaps`, 'utf8');
+  assert.equal(/dwcp-guest-ram.*?THPeligible: +(\d)/s.exec(smaps)?.[1], '1');
+  const mounted = readFileSync('/proc/self/mountinfo', 'utf8').match(/ \d+:\d+ /g) ?? [];
+  const devices = mounted.map((pair) =>
+    pair
+      .split(':')
+      .map((part) => Number(part).toString(16).padStart(2, '0'))
+      .join(':'),
+  );
+  assert.deepEqual(
+    sharedFiles(pid).map(({ device }) => devices.includes(device)),
+    [false],
+  );
+});
+
+test('RAM in a file of small pages is reported as that', async (t) => {
+  const backend = `memory-backend-file,id=ram,size=64M,share=on,mem-path=${tmpdir()}`;
+  const guest = await start(t, '-m', '64M', '-object', backend, '-machine', 'memory-backend=ram');
+  assert.equal(guest.hostPageBytes, 4096);
+});
+
+test('a process that may not mount gets a memfd, and is told why', { skip }, () => {
+  const program = `
+    const { createRamFile, hugeTmpfsProblem } = await import('${MODULE}');
+    const { readlinkSync } = await import('node:fs');
+    const { fd } = createRamFile({ sizeBytes: ${HUGE_PAGE_BYTES}, hugePageBytes: 0 });
+    console.log(readlinkSync('/proc/self/fd/' + fd), hugeTmpfsProblem());`;
+  const node = [process.execPath, '--input-type=module', '-e', program];
+  const said = execFileSync('setpriv', ['--bounding-set=-sys_admin', ...node], {
+    encoding: 'utf8',
+  });
+  assert.match(said, /^\/memfd:dwcp-guest-ram .*fsopen.*not permitted/);
+});
