@@ -1,4 +1,5 @@
 /** The headline's cases: which VM migrates how, against which of QEMU's own ways, and the targets. */
+import type { LinkMode } from '../../src/ports/link-mode.ts';
 import { formatBytes } from '../../src/util/units.ts';
 import { multifd, multifdZstd, ONE_STREAM, type QemuTuning } from '../migration/qemu-alone.ts';
 
@@ -14,6 +15,8 @@ export interface Workload {
   readonly memoryBytes: number;
   readonly dirtyBytesPerSec: number;
   readonly keyValueBytes: number;
+  /** `link.mode` of the agents. */
+  readonly mode: LinkMode | 'auto';
   /** The halves of `private-ram` to run. */
   readonly encryptions: readonly Encryption[];
   /** The numbers of multifd channels from which the best is found. */
@@ -61,13 +64,13 @@ const MATCHES: Readonly<Record<CaseName, (workload: Workload) => readonly Match[
   unencrypted: (workload) => [onSharedRam(workload, 'off', 1.15)],
   'private-ram': (workload) =>
     workload.encryptions.map((encryption) => ({
-      work: `${writer(workload)}, private RAM, loopback, ${settings(encryption)}`,
+      work: `${writer(workload)}, private RAM, loopback, ${settings(workload, encryption)}`,
       ours: ours('private', encryption),
       peers: [{ peer: oneStream('private', encryption), ratioMax: 1.15 }],
     })),
   'real-guest': (workload) => [
     {
-      work: `key-value server of ${formatBytes(workload.keyValueBytes)}, 1 Gbit/s, default settings, no warm cache`,
+      work: `key-value server of ${formatBytes(workload.keyValueBytes)}, 1 Gbit/s, ${settings(workload, 'on')}, no warm cache`,
       ours: ours('key-value', 'on'),
       peers: [
         { peer: oneStream('key-value', 'off'), ratioMax: 0.5 },
@@ -79,7 +82,7 @@ const MATCHES: Readonly<Record<CaseName, (workload: Workload) => readonly Match[
 
 function onSharedRam(workload: Workload, encryption: Encryption, ratioMax: number): Match {
   return {
-    work: `${writer(workload)}, huge pages, loopback, ${settings(encryption)}`,
+    work: `${writer(workload)}, huge pages, loopback, ${settings(workload, encryption)}`,
     ours: ours('shared', encryption),
     peers: [{ peer: bestMultifd(workload, encryption), ratioMax }],
   };
@@ -89,8 +92,9 @@ function writer({ memoryBytes, dirtyBytesPerSec }: Workload): string {
   return `${formatBytes(memoryBytes)}, ${FILL_PERCENT} % random, writing ${formatBytes(dirtyBytesPerSec)}/s`;
 }
 
-function settings(encryption: Encryption): string {
-  return encryption === 'on' ? 'default settings' : 'encryption off';
+function settings({ mode }: Workload, encryption: Encryption): string {
+  const changed = [encryption === 'off' && 'encryption off', mode !== 'auto' && `mode ${mode}`];
+  return changed.filter(Boolean).join(', ') || 'default settings';
 }
 
 function ours(guest: GuestName, encryption: Encryption): Ours {

@@ -1,6 +1,7 @@
 /** `dwcp bench headline`: the README's figures, from one run in which dwcp and QEMU take turns. */
 import { spawnSync } from 'node:child_process';
 import { linuxMachine } from '../../src/cli/demo/linux-guest.ts';
+import { LINK_MODES } from '../../src/ports/link-mode.ts';
 import { assert } from '../../src/util/assert.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 import { accept, type Form, listOf } from '../../src/util/input/form.ts';
@@ -36,6 +37,7 @@ const WHOLE = {
   small: '512MiB',
   'real-size': '1GiB',
   encryption: 'on,off',
+  mode: 'auto',
   peers: 'on',
   channels: '2,4,8',
 };
@@ -71,6 +73,7 @@ async function runHeadline(options: BenchRunOptions): Promise<BenchDocument> {
     memoryBytes: accept(GUEST_SIZE, 'size', set.size),
     dirtyBytesPerSec: parseBytes(set.writes),
     keyValueBytes: accept(GUEST_SIZE, 'real-size', set['real-size']),
+    mode: accept(word([...LINK_MODES, 'auto']), 'mode', set.mode),
     encryptions: list('encryption', word(ENCRYPTIONS)),
     channels: list('channels', whole({ min: 1, max: 64 })),
   };

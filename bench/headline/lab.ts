@@ -187,14 +187,14 @@ function withClusters(
 }
 
 async function withCluster<T>(
-  { qemu }: HeadlinePlan,
+  { qemu, workload }: HeadlinePlan,
   encryption: Encryption,
   link: HeadlinePlan['link'],
   work: (cluster: DemoCluster) => Promise<T>,
 ): Promise<T> {
   const stopping = new AbortController();
   const starting = startDemoCluster({
-    settings: { qemu, ...(encryption === 'off' ? { link: { encryption } } : {}) },
+    settings: { qemu, link: { encryption, mode: workload.mode }, log: { level: 'error' } },
     ...(link && onTwoHosts({ a: link.addressA, b: link.hosts.addressB }, link.hosts.enterB)),
     signal: stopping.signal,
   });
