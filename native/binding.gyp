@@ -145,6 +145,12 @@
       'ldflags': ['-static-libstdc++', '-static-libgcc'],
     },
     {
+      'target_name': 'dwcp-throttle',
+      'type': 'executable',
+      'sources': ['throttle/main.cc'],
+      'ldflags': ['-static-libstdc++', '-static-libgcc'],
+    },
+    {
       'target_name': 'dwcp-guest',
       'type': 'executable',
       'sources': [

@@ -17,7 +17,7 @@ import type { World } from '../world/world.ts';
 import type { AgentOptions } from './agent-options.ts';
 import { SimAgents } from './agents.ts';
 import { handleProcessFaults } from './process-faults.ts';
-import { slowDown, tendQemus } from './qemu-chores.ts';
+import { slowDown, THROTTLED, tendQemus } from './qemu-chores.ts';
 import { judgeReceipt } from './receipts.ts';
 
 export const SLOTS: readonly {
@@ -79,6 +79,8 @@ export interface MigrationOptions extends Partial<AgentOptions> {
   readonly hasQemuFaults?: boolean;
   /** Some migrations of a QEMU without a local disk are throttled and end by post-copy. Default false. */
   readonly hasPostcopy?: boolean;
+  /** Some migrations on the direct path are throttled. Default false; `drawn` is every second world. */
+  readonly hasThrottle?: boolean | 'drawn';
 }
 
 /** The state that the scenario's hooks share, per world. */
@@ -94,6 +96,7 @@ export class MigrationRun {
   readonly #hasDisk: boolean;
   readonly #hasSharedRam: boolean;
   readonly #hasPostcopy: boolean;
+  readonly #hasThrottle: boolean;
   #generation = 1;
   #settledSinceUs: number | null = null;
   #healedUs: number | null = null;
@@ -107,6 +110,7 @@ export class MigrationRun {
     this.#hasDisk = has('local disk', options.hasDisk);
     this.#hasSharedRam = has('shared RAM', options.hasSharedRam);
     this.#hasPostcopy = !this.#hasDisk && options.hasPostcopy === true;
+    this.#hasThrottle = this.#hasSharedRam && has('throttle', options.hasThrottle);
     this.#world = world;
     const records = world.random('bad records');
     const isQemuOnly = options.hasQemuFaults === true && world.plan.faults.length === 0;
@@ -235,6 +239,7 @@ export class MigrationRun {
             this.#interruptLater(host, this.#world.hostAt(input.to), id);
         }
         const mayPostcopy = this.#hasPostcopy && vm.startsWith('vm-q') && id % POSTCOPY_EVERY === 1;
+        const isThrottled = this.#hasThrottle && vm.startsWith('vm-q') && id % 2 === 0;
         if (mayPostcopy) slowDown(this.agents.processesOf(vm));
         node.actor.tell({
           type: 'migrate',
@@ -247,6 +252,7 @@ export class MigrationRun {
             maxDowntimeMs,
             disks: 'copy',
             ...(isSlow ? { maxBandwidth: SLOW } : {}),
+            ...(isThrottled ? THROTTLED : {}),
             ...(mayPostcopy
               ? { ...POSTCOPY, throttlePercentMax: input.to % 2 === 0 ? 50 : 0 }
               : {}),

@@ -6,6 +6,14 @@ import { SimQemu } from '../hypervisor/qemu/qemu.ts';
 
 const SLOW_PAGE_US = 4_000;
 
+/** Options with which rounds stall, so that the VM is throttled. The ceiling then ends them. */
+export const THROTTLED = {
+  maxBandwidth: 1_000_000,
+  maxDowntimeMs: 1,
+  maxDowntimeCeilingMs: 300,
+  throttlePercentMax: 60,
+} as const;
+
 /**
  * Makes pre-copy slower than the guest's writes, so that a migration needs throttling or post-copy.
  */

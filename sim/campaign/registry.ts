@@ -16,6 +16,7 @@ export const EVERY_GUEST = {
   hasBadRecords: true,
   hasQemuFaults: true,
   hasPostcopy: true,
+  hasThrottle: 'drawn',
 } as const;
 
 /** A thread loads only its own scenario, because the modules of whole agents take most of a second. */

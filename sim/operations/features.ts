@@ -14,6 +14,7 @@ const SHARES = {
   localDisk: 45,
   sharedRam: 35,
   postcopy: 30,
+  throttle: 35,
   migrations: 70,
   restarts: 60,
   plans: 40,

@@ -27,6 +27,7 @@ export const PROBES = [
   'a VM migrated on a shared disk',
   'a VM migrated under PBFT',
   'a VM migrated by post-copy',
+  'a VM was throttled on the direct path',
   'a paused VM migrated',
   'a VM booted from a snapshot',
   'a VM booted from a disk that had migrated',

@@ -139,6 +139,7 @@ export function migrationScenario(change: MigrationOptions = {}): Scenario<Migra
       ...(change.hasDisk ? DISK_PROBES : []),
       ...(change.hasSharedRam ? SHARED_RAM_PROBES : []),
       ...(change.hasDisk && change.hasSharedRam ? ['a disk went along on the direct path'] : []),
+      ...(change.hasThrottle ? ['a VM was throttled on the direct path'] : []),
       ...(change.hasPostcopy ? POSTCOPY_PROBES : []),
       ...(change.hasQemuFaults ? [...Object.values(QEMU_FAULTS), 'a loaded QEMU was silent'] : []),
       ...(change.hasBadRecords ? ['one record alone failed'] : []),

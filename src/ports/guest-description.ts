@@ -47,7 +47,6 @@ export interface DiskCopyOptions {
 
 /** The migration options that decide which disks are copied and which data path is used. */
 export interface MigrationRequestOptions extends DiskCopyOptions {
-  readonly mayThrottle: boolean;
   readonly mayPostcopy?: boolean;
   /**
    * Evaluates the feature flag `direct-memory`, which allows dwcp to copy the VM's shared RAM

@@ -39,7 +39,7 @@ const b = await start('b', 'a', 1);
 const a = await start('a', 'b', b.address.controlPort);
 await a.adopt(guest());
 const slowly = { to: 'b', maxBandwidth: 2 ** 18, disks: 'copy' } as const;
-const move = a.migrate('vm', { ...slowly, throttlePercentMax: kind === 'stream' ? 50 : 0 });
+const move = a.migrate('vm', { ...slowly, allowPostcopy: kind === 'stream' });
 await firstValueFrom(move.progress$.pipe(first(({ wireBytes }) => wireBytes > 0)));
 await Promise.all([a.stop(), b.stop()]);
 console.log(await move.done.catch(({ code }) => code));

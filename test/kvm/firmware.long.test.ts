@@ -74,8 +74,8 @@ test("a KVM guest with shared RAM migrates by QEMU's stream, and then directly a
   skip,
 }, async (t) => {
   const nodes = await withVm(t);
-  // Only QEMU can throttle a guest, so allowing that selects its stream.
-  assert.equal((await migrated(nodes, { throttlePercentMax: 50 })).memory, 'stream');
+  // Allowing post-copy selects QEMU's stream.
+  assert.equal((await migrated(nodes, { allowPostcopy: true, verify: 'after' })).memory, 'stream');
   assert.equal((await migrated(nodes)).memory, 'direct');
   await nodes.countsOn(LAP_TICKS);
 });

@@ -112,6 +112,7 @@ function takeDisks(qemu: SimQemu): void {
 function otherCommands(qemu: SimQemu): Commands {
   return {
     'announce-self': () => {},
+    'query-cpus-fast': () => [{ 'thread-id': qemu.pid + 1 }],
     'blockdev-set-active': ({ active }) => {
       if (qemu.isOld) throw refusal('The command blockdev-set-active has not been found');
       if (active) takeDisks(qemu);

@@ -7,8 +7,9 @@ import type {
   QemuProcess,
   QmpArguments,
   QmpEvent,
+  Throttle,
 } from '../../../src/ports/qemu/process.ts';
-import { type Completion, DwcpError, failed } from '../../../src/util/errors.ts';
+import { type Completion, DwcpError, failed, succeeded } from '../../../src/util/errors.ts';
 import type { HostGuests } from '../host-guests.ts';
 import type { SimQemu } from './qemu.ts';
 import { QmpConnection } from './qmp-connection.ts';
@@ -75,6 +76,17 @@ export class SimQemuProcess implements QemuProcess {
 
   thaw(): void {
     this.qemu.thaw();
+  }
+
+  throttle({ percent }: Throttle, done: Completion<void>): void {
+    const isRefused = this.#guests.host.world.buggify('the vCPUs cannot be traced');
+    if (!isRefused) this.qemu.threadThrottle.set(percent);
+    const refusal = failed<void>(new DwcpError('ERR_DWCP_UNSUPPORTED', 'cannot throttle the VM'));
+    this.#guests.answer(done, () => (isRefused ? refusal : succeeded(undefined)));
+  }
+
+  liftThrottle(): void {
+    this.qemu.threadThrottle.lift();
   }
 
   kill(done: Completion<void>): void {

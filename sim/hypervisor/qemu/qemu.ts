@@ -15,6 +15,7 @@ import type { Receiving } from './receiving.ts';
 import type { Sending } from './sending.ts';
 import { MigrationSettings } from './settings.ts';
 import type { MigrationStatus, RunState } from './states.ts';
+import { SimThreadThrottle } from './thread-throttle.ts';
 
 export interface QemuOptions {
   /** `-incoming defer`. Every QEMU starts with `-S`. */
@@ -26,6 +27,7 @@ export class SimQemu extends GuestProcess {
   readonly isIncoming: boolean;
   readonly monitor: Monitor = new Monitor(this);
   readonly settings: MigrationSettings = new MigrationSettings();
+  readonly threadThrottle: SimThreadThrottle = new SimThreadThrottle(this);
   /** The files of the run directory, which outlive the agent. */
   readonly notes: Map<string, string> = new Map();
   /** The latest migration in each direction. */
@@ -138,6 +140,8 @@ export class SimQemu extends GuestProcess {
   override forgetAgent(): void {
     super.forgetAgent();
     this.monitor.forgetClients();
+    this.simHost.world.sometimes('an agent died while it throttled a VM', this.threadThrottle.isOn);
+    this.threadThrottle.lift();
     this.onWritten = () => {};
   }
 

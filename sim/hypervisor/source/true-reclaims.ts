@@ -1,6 +1,7 @@
 /**
  * The checker `given-up`: only dwcp can resume a VM that a migration paused, so dwcp must keep
- * retrying while QEMU is unresponsive.
+ * retrying while QEMU is unresponsive. The checker `left-throttled`: it gives the VM back at full
+ * speed.
  */
 import type { Guest } from '../../../src/ports/hypervisor.ts';
 import type { Completion, ErrorCode } from '../../../src/util/errors.ts';
@@ -16,6 +17,9 @@ export function checkReclaims<G extends Guest>(guest: G, qemu: SimQemu): G {
         if (!outcome.ok && NO_ANSWER.has(outcome.error.code) && qemu.isAlive && !qemu.runs) {
           const what = `${qemu.vm} stays paused on ${qemu.host}: ${outcome.error.message}`;
           qemu.simHost.world.violate('given-up', what);
+        }
+        if (qemu.threadThrottle.isOn && qemu.isAlive) {
+          qemu.simHost.world.violate('left-throttled', `${qemu.vm} stays slow on ${qemu.host}`);
         }
         done(outcome);
       });

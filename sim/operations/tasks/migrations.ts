@@ -2,6 +2,7 @@
 import type { MigrationReceipt } from '../../../src/api.ts';
 import type { MigrateOptions } from '../../../src/ports/move.ts';
 import type { Outcome } from '../../../src/util/errors.ts';
+import { THROTTLED } from '../../agents/qemu-chores.ts';
 import { SimQemu } from '../../hypervisor/qemu/qemu.ts';
 import type { SimHost } from '../../world/host.ts';
 import type { Operator } from '../operator/operator.ts';
@@ -30,6 +31,7 @@ function drawOptions(op: Operator, vm: CatalogVm, to: SimHost): MigrateOptions {
   const isLocal = op.hasLocalDisk(vm.name);
   const mayPostcopy = features.has('postcopy') && vm.spec.kind === 'qemu' && !isLocal && !isCalm;
   const allowPostcopy = mayPostcopy && op.chance(60);
+  const mayThrottle = features.has('throttle') && features.has('sharedRam') && !isCalm;
   // Copying a disk on a shared volume is a mistake. It must be refused, or the log must end up
   // naming the right files.
   const copies = isLocal || (!isCalm && !allowPostcopy && op.chance(30));
@@ -44,6 +46,7 @@ function drawOptions(op: Operator, vm: CatalogVm, to: SimHost): MigrateOptions {
     ...(copies && !isLocal && op.chance(25) && { diskChoices: { vda: 'copy' } }),
     ...(copies && { disks: op.chance(70) ? 'auto' : 'copy' }),
     ...(!isCalm && !allowPostcopy && op.chance(25) && { maxBandwidth: SLOW }),
+    ...(mayThrottle && !allowPostcopy && op.chance(60) && THROTTLED),
   };
 }
 

@@ -20,13 +20,9 @@ export function describeFor(
   mayGoDirect = (): boolean => true,
 ): void {
   if (guest.describe === undefined) return done(succeeded(guest.description));
-  const { throttlePercentMax = 0 } = options;
   const mayPostcopy =
     options.verify !== 'strict' && (options.allowPostcopy ?? host.allowPostcopy ?? false);
-  guest.describe(
-    { ...options, mayThrottle: throttlePercentMax > 0, mayPostcopy, mayGoDirect },
-    done,
-  );
+  guest.describe({ ...options, mayPostcopy, mayGoDirect }, done);
 }
 
 export function termsOf(

@@ -4,12 +4,19 @@
 import { readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { GuestReference } from '../../ports/hypervisor.ts';
-import type { PauseCause, QemuProcess, QmpArguments, QmpEvent } from '../../ports/qemu/process.ts';
+import type {
+  PauseCause,
+  QemuProcess,
+  QmpArguments,
+  QmpEvent,
+  Throttle,
+} from '../../ports/qemu/process.ts';
 import { type Completion, DwcpError, failed } from '../../util/errors.ts';
 import { complete, guestError, promised } from '../../util/promised.ts';
 import * as fence from '../process-fence.ts';
 import { asSaid, openQmp, stderrTail } from './launch.ts';
 import type { Qmp, QmpListener } from './qmp.ts';
+import { ThreadThrottle } from './real/throttle.ts';
 import { removeRunDirectory } from './run-directory.ts';
 
 /**
@@ -36,6 +43,7 @@ export class RealQemuProcess implements QemuProcess {
     },
     onClose: () => this.#disconnected(),
   };
+  readonly #throttle: ThreadThrottle;
   #qmp: Promise<Qmp> | null;
   #isDetached = false;
   #hasExited = false;
@@ -44,6 +52,7 @@ export class RealQemuProcess implements QemuProcess {
   constructor(reference: GuestReference, runDirectory: string, qmp: Qmp | null) {
     this.reference = reference;
     this.runDirectory = runDirectory;
+    this.#throttle = new ThreadThrottle(reference.pid);
     qmp?.subscribe(this.#listener);
     this.#qmp = qmp === null ? null : Promise.resolve(qmp);
   }
@@ -109,6 +118,14 @@ export class RealQemuProcess implements QemuProcess {
 
   thaw(): void {
     fence.thaw(this.reference);
+  }
+
+  throttle(throttle: Throttle, done: Completion<void>): void {
+    this.#throttle.set(throttle, done);
+  }
+
+  liftThrottle(): void {
+    this.#throttle.lift();
   }
 
   kill(done: Completion<void>): void {

@@ -24,6 +24,15 @@ export type PauseCause =
   /** dwcp paused the VM, or the VM is arriving and has not run yet. */
   | 'stopped';
 
+export const THROTTLE_LEASE_MS = 5_000;
+
+export interface Throttle {
+  /** The vCPUs' thread ids. They must not change until the throttle is lifted. */
+  readonly threads: readonly number[];
+  /** The share of their time to take away, 1 to 99. */
+  readonly percent: number;
+}
+
 export interface QemuProcess {
   readonly reference: GuestReference;
   /**
@@ -50,6 +59,12 @@ export interface QemuProcess {
    */
   freeze(done: Completion<void>): void;
   thaw(): void;
+  /**
+   * Slows the vCPUs without QEMU's help. That ends with `liftThrottle`, with this agent, or
+   * `THROTTLE_LEASE_MS` after the last call.
+   */
+  throttle(throttle: Throttle, done: Completion<void>): void;
+  liftThrottle(): void;
   /** Completes when the process has exited and its run directory is gone. Idempotent. */
   kill(done: Completion<void>): void;
   /**

@@ -65,12 +65,17 @@ test('memory that a guest never touched takes none at its destination, and is co
     await countsOn(hosts.watch, 10);
   }));
 
-test('a guest that may be slowed down takes the data path on which QEMU can do that', () =>
-  withHosts(async (hosts) => {
-    await start(hosts, GUEST);
-    const receipt = await hosts.a.migrate('vm', { to: 'b', throttlePercentMax: 50 }, () => {});
-    assert.deepEqual([receipt.memory, receipt.verified], ['stream', true]);
-    assert.match(receipt.memoryReason ?? '', /throttling/);
+test('a guest that writes faster than the link carries is throttled on the direct path', () =>
+  withHosts(async ({ a }) => {
+    const bios = join(folder, 'scribbler.bin');
+    execFileSync('node', ['scripts/guests/counter.mjs', bios, 'scribbler']);
+    await a.startGuest('qemu', 'vm', { args: [...GUEST, '-bios', bios] });
+    const limits = { maxDowntimeMs: 1, maxDowntimeCeilingMs: 60_000, maxBandwidth: 2 ** 20 };
+    // Profile v1 goes straight to the throttle, because it neither compresses nor adds streams.
+    const options = { to: 'b', profile: 'v1', throttlePercentMax: 25, ...limits } as const;
+    const receipt = await a.migrate('vm', options, () => {});
+    assert.deepEqual([receipt.memory, receipt.verified], ['direct', true]);
+    assert.ok(receipt.steps.includes('throttle the vCPUs by 25 %'), receipt.steps.join('; '));
   }));
 
 test('with its flags off a guest moves within the stream of QEMU', () =>

@@ -136,13 +136,8 @@ test('RAM that the stream cannot compare is refused where the options need the s
     ...['-device', 'pc-dimm,memdev=more'],
   ]);
   assert.equal((await client('a').checkMove(vm, { to: 'c' })).memory, 'direct');
-  for (const needsStream of [{ allowPostcopy: true }, { throttlePercentMax: 50 }]) {
-    await isRefused(
-      { to: 'c', ...needsStream },
-      'ERR_DWCP_UNSUPPORTED',
-      /cannot be read for verification/,
-    );
-  }
+  const needsStream = { to: 'c', allowPostcopy: true };
+  await isRefused(needsStream, 'ERR_DWCP_UNSUPPORTED', /cannot be read for verification/);
 });
 
 test('a check with disks starts the destination QEMU too, and makes no image', async () => {

@@ -137,6 +137,9 @@ async function snapshotsWork(host: Host): Promise<void> {
   await tell(dirOf(host), 'cont');
 }
 
+/** Allowing post-copy selects QEMU's stream, where throttling changes further settings. */
+const BY_STREAM = { allowPostcopy: true, throttlePercentMax: 50 } as const;
+
 async function withDisk(name: string): Promise<readonly string[]> {
   const file = await makeQcow2(join(folder, name), 4 * MIB);
   return ['-drive', `id=vda,if=virtio,format=qcow2,file=${file}`];
@@ -147,13 +150,13 @@ test("the operator's settings arrive with a VM, by either path, running or pause
   assert.equal((await migrate('a', { to: 'b' })).memory, 'direct');
   await comesBack('b', settings);
   await tell(dirOf('b'), 'stop');
-  assert.equal((await migrate('b', { to: 'a', throttlePercentMax: 50 })).memory, 'stream');
+  assert.equal((await migrate('b', { to: 'a', ...BY_STREAM })).memory, 'stream');
   assert.deepEqual([await settingsOn('a'), await statusOf(dirOf('a'))], [settings, 'paused']);
 });
 
 test('a cancelled migration leaves the settings as they were, and announces the VM', async () => {
   const settings = await startTuned(NOISY);
-  for (const more of [{}, { throttlePercentMax: 50 }]) {
+  for (const more of [{}, BY_STREAM]) {
     const before = readFileSync(fileOf('a', 'frames')).length;
     let id = '';
     const options = { to: 'b', maxBandwidth: 20_000, ...more };

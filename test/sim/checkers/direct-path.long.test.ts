@@ -1,4 +1,4 @@
-/** Plants three ordering bugs in the direct path, which the `migration` scenario must find. */
+/** Plants bugs in the direct path, which the `migration` scenario must find. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { HostGuests } from '../../../sim/hypervisor/host-guests.ts';
@@ -45,6 +45,14 @@ test('a destination QEMU that starts on the file of an earlier visit is caught',
       return start.call(this, earlier ? { ...spec, ram: earlier.ram } : spec);
     };
   planted(HostGuests.prototype, 'start', onOldFile, finds('guest-writes', /vm-q.* it had done/));
+});
+
+test('a throttle that outlasts its migration is caught', () => {
+  const scenario = migrationScenario({ hasSharedRam: true, hasThrottle: true });
+  const throttling = (seed: number) => simulate(scenario, { seed, ...small });
+  const found = () =>
+    assertFound({ checker: 'left-throttled', pattern: /vm-q/, seeds: 20, run: throttling });
+  planted(SimQemuProcess.prototype, 'liftThrottle', () => () => {}, found);
 });
 
 test('a source that is frozen before its devices left is caught', () => {

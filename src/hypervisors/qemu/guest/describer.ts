@@ -44,8 +44,7 @@ export class Describer {
    */
   get memory(): MemoryPath | null {
     if (this.#found === null) return null;
-    const plain = { mayThrottle: false, mayPostcopy: false, prepared: null };
-    return chooseDataPath({ ...this.#found, ...plain }).memory;
+    return chooseDataPath({ ...this.#found, mayPostcopy: false, prepared: null }).memory;
   }
 
   *probeOnce(): Steps<void> {
@@ -61,7 +60,7 @@ export class Describer {
 
   *describe(wishes: MigrationRequestOptions): Steps<GuestDescription> {
     const { inspector, description } = this.#parts;
-    const { mayThrottle, mayPostcopy = false, mayGoDirect } = wishes;
+    const { mayPostcopy = false, mayGoDirect } = wishes;
     const settings = yield* call<MigrationSettings>((done) => this.#settings.original(done));
     const { launch, disks } = yield* call<DescribedLaunch>((done) =>
       inspector.describeLaunch(wishes, done),
@@ -73,12 +72,7 @@ export class Describer {
     let flag: boolean | undefined;
     const isFlagOn = (): boolean => (flag ??= mayGoDirect?.() ?? true);
     const found = { obstacle: ram.obstacle, isFlagOn };
-    const { dataPath } = chooseDataPath({
-      ...found,
-      mayThrottle,
-      mayPostcopy,
-      prepared: null,
-    }).memory;
+    const { dataPath } = chooseDataPath({ ...found, mayPostcopy, prepared: null }).memory;
     this.#found = { ...found, isFlagOn: () => flag ?? true };
     return {
       ...description,

@@ -69,13 +69,8 @@ export class DirectOutgoing implements OutgoingMigration {
     this.#rounds.round(this.#unlessLost(done));
   }
 
-  throttle(_percent: number, done: Completion<void>): void {
-    const what =
-      'the vCPUs of the VM cannot be throttled in this migration: dwcp is copying its RAM directly from shared memory, and QEMU can slow the vCPUs only when it sends the RAM itself';
-    const error = new DwcpError('ERR_DWCP_UNSUPPORTED', what, {
-      hint: 'Migrate again with --throttle, which makes QEMU send the RAM.',
-    });
-    this.#parts.vm.memory.host.later(() => done(failed(error)));
+  throttle(percent: number, done: Completion<void>): void {
+    this.#runner.request({ type: 'throttle', percent }, done);
   }
 
   progress(): TransferProgress {
@@ -121,10 +116,18 @@ export class DirectOutgoing implements OutgoingMigration {
     if (!this.#runner.isClosed) this.#devices.writeReturn(bytes);
   }
 
-  #perform({ type, tag }: DirectEffect): void {
-    const answer = this.#runner.answer(tag);
-    if (type === 'lastRound') this.#rounds.lastRound(this.#unlessLost(answer));
-    else this.#ram.checkLeftOut(answer);
+  #perform(effect: DirectEffect): void {
+    const { process } = this.#parts.vm;
+    switch (effect.type) {
+      case 'lastRound':
+        return this.#rounds.lastRound(this.#unlessLost(this.#runner.answer(effect.tag)));
+      case 'checkRamLeftOut':
+        return this.#ram.checkLeftOut(this.#runner.answer(effect.tag));
+      case 'throttle':
+        return process.throttle(effect, this.#runner.answer(effect.tag));
+      case 'liftThrottle':
+        return process.liftThrottle();
+    }
   }
 
   /** Waits for in-flight disk I/O: QEMU drains all disks for a transaction, even an empty one. */

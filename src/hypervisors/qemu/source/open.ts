@@ -57,7 +57,7 @@ function* openMemory(
   found: FoundDataPath,
   options: OutgoingOptions,
 ): Steps<OutgoingMigration> {
-  const { mayThrottle = false, mayPostcopy = false, comparesAfter = false } = options;
+  const { mayPostcopy = false, comparesAfter = false } = options;
   const { name, memoryBytes, machine } = vm.description;
   const offer = readEndpoint(options.endpoint).memory;
   const stopNaming = yield* call<() => void>((done) => vm.memory.shareKeptDisks(options, done));
@@ -72,7 +72,7 @@ function* openMemory(
       hasRoom: vm.memory.hasRoomToStage(),
       awaitsSwitchover: awaitsSwitchover(capabilities, machine['machine'] ?? '', args),
     };
-    const path = chooseDataPath({ ...found, mayThrottle, mayPostcopy, prepared });
+    const path = chooseDataPath({ ...found, mayPostcopy, prepared });
     const opening = { vm, options, stopNaming, hasDisks: hasDisks(options) };
     if (path.memory.dataPath === 'stream')
       return yield* openStream(opening, path, opening.hasDisks);

@@ -13,7 +13,6 @@ export interface DataPathFacts {
    * migration stream. It is called only when nothing else rules that out.
    */
   readonly isFlagOn: () => boolean;
-  readonly mayThrottle: boolean;
   readonly mayPostcopy: boolean;
   /** What is known once the destination is ready to receive the VM. Null before that. */
   readonly prepared: PreparedFacts | null;
@@ -58,7 +57,6 @@ export function chooseDataPath(facts: DataPathFacts): DataPath {
   if (prepared?.offer.path === 'direct') return DIRECT;
   if (obstacle !== null) return stream(obstacle);
   if (facts.mayPostcopy) return stream("post-copy was allowed, which needs QEMU's own stream");
-  if (facts.mayThrottle) return stream("throttling was allowed, which needs QEMU's own stream");
   if (!facts.isFlagOn()) return stream('the flag direct-memory is off');
   return prepared === null ? DIRECT : stream(prepared.offer.reason ?? NOT_OFFERED);
 }

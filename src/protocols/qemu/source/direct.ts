@@ -25,6 +25,7 @@ import {
   type SourceEffect,
   stillRuns,
 } from './requests.ts';
+import { type ThrottleEffect, type ThrottleTag, VcpuThrottle } from './throttle.ts';
 
 const WATCH_EVERY_MS = 5_000;
 /**
@@ -72,13 +73,15 @@ const TRANSITIONS: Transitions<Phase> = {
   closed: [],
 };
 
-export type DirectTag = Phase | 'migrate' | 'sideCheck' | 'watch' | 'whyEnded';
+export type DirectTag = Phase | ThrottleTag | 'migrate' | 'sideCheck' | 'watch' | 'whyEnded';
 
 export type DirectInput =
   | { readonly type: 'stopAndCopy' | 'fence' | 'close' }
+  | { readonly type: 'throttle'; readonly percent: number }
   | { readonly type: 'carrierFailed'; readonly error: DwcpError };
 
 export type DirectEffect =
+  | ThrottleEffect
   /** Scans and sends the last pages. Answered with their `RoundReport`. */
   | { readonly type: 'lastRound'; readonly tag: DirectTag }
   /**
@@ -103,6 +106,7 @@ export class DirectSource {
   readonly #vm: string;
   readonly #options: DirectOptions;
   readonly #phases: Phases<Phase>;
+  readonly #throttle = new VcpuThrottle();
   #isPausedByOperator: boolean;
   #lastRound: RoundReport = { sentPages: 0, remainingBytes: 0, elapsedUs: 1, stopped: true };
   /**
@@ -128,6 +132,8 @@ export class DirectSource {
     // After an abort no answer may lead to a further command, which could pause the VM again.
     if (this.#phases.is('closed')) return [];
     switch (input.type) {
+      case 'throttle':
+        return this.#throttle.set(input.percent);
       case 'stopAndCopy':
         return [...this.#ask('checking', 'query-status'), this.#checkBeside('checkUnchanged')];
       case 'fence':
@@ -135,6 +141,7 @@ export class DirectSource {
       case 'answer':
         return this.#answered(input.tag, input.outcome);
       case 'timer':
+        if (input.tag === 'renewal') return this.#throttle.renew();
         // Poll QEMU while waiting for it to pause the VM. A hung QEMU sends no event, so only a
         // command that times out reveals the hang.
         return [WATCH, execute('watch', 'query-status')];
@@ -146,7 +153,7 @@ export class DirectSource {
         return [];
       case 'close':
         this.#phases.enter('closed');
-        return [UNWATCH];
+        return [UNWATCH, ...this.#throttle.lift()];
       default:
         return unreachable(input);
     }
@@ -154,6 +161,10 @@ export class DirectSource {
 
   #answered(tag: DirectTag, outcome: Outcome<unknown>): Effects {
     switch (tag) {
+      case 'throttle':
+        return this.#throttle.answered(outcome);
+      case 'renewal':
+        return [];
       case 'migrate':
         return outcome.ok ? [] : this.#interrupt(outcome.error);
       case 'watch':
@@ -234,7 +245,8 @@ export class DirectSource {
     if (status === 'pre-switchover' && this.#phases.is('pausing')) {
       this.#phases.enter('lastRound');
       const check = this.#checkBeside('checkRamLeftOut');
-      return [UNWATCH, check, { type: 'lastRound', tag: 'lastRound' }];
+      // The throttle stays until now, or the VM would dirty more than the last round may carry.
+      return [UNWATCH, ...this.#throttle.lift(), check, { type: 'lastRound', tag: 'lastRound' }];
     }
     if (status !== 'failed' && status !== 'cancelled') return [];
     this.#endedAs = status;

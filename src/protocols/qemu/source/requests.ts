@@ -11,7 +11,13 @@ import { migrationInfo } from '../status.ts';
  * The methods of `OutgoingMigration` that are passed as requests to the state machine that drives
  * the source QEMU.
  */
-export type Request = 'round' | 'stopAndCopy' | 'fence' | 'stopForPostcopy' | 'postcopy';
+export type Request =
+  | 'round'
+  | 'throttle'
+  | 'stopAndCopy'
+  | 'fence'
+  | 'stopForPostcopy'
+  | 'postcopy';
 
 export type SourceEffect<Tag> =
   | {

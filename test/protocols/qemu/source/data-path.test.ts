@@ -12,7 +12,6 @@ const MEMORY_BYTES = 2 ** 30;
 const PLAIN: DataPathFacts = {
   obstacle: null,
   isFlagOn: () => true,
-  mayThrottle: false,
   mayPostcopy: false,
   prepared: null,
 };
@@ -30,9 +29,8 @@ test('each obstacle to the direct path is named, and the flag is evaluated last'
   const reason = (facts: Partial<DataPathFacts>): string =>
     chooseDataPath({ ...PLAIN, ...facts }).memory.reason ?? 'direct';
   assert.equal(reason({}), 'direct');
-  assert.equal(reason({ isFlagOn, obstacle: 'private RAM', mayThrottle: true }), 'private RAM');
+  assert.equal(reason({ isFlagOn, obstacle: 'private RAM', mayPostcopy: true }), 'private RAM');
   assert.match(reason({ isFlagOn, mayPostcopy: true }), /post-copy/);
-  assert.match(reason({ isFlagOn, mayThrottle: true }), /throttling/);
   assert.match(reason({ isFlagOn: () => false }), /flag direct-memory/);
   assert.equal(reason({ prepared: STAGED }), 'its own reason');
   const older = { path: 'stream', stagingBytes: null, reason: null } as const;

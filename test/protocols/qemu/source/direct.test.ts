@@ -57,6 +57,43 @@ test('a QEMU that hangs while it pauses fails the switchover', () => {
   assert.deepEqual([bench.results, bench.tick().pending], [['stopAndCopy ERR_DWCP_TIMEOUT'], []]);
 });
 
+function throttled(): Direct {
+  const bench: Direct = new Bench(
+    new DirectSource('vm', false, { socketPath: '/out', hasDisks: false }),
+  );
+  const cpus = [{ 'thread-id': 7 }, { 'thread-id': 7 }, { 'thread-id': 'eight' }];
+  return bench.send({ type: 'throttle', percent: 25 }).answer('query-cpus-fast', cpus);
+}
+
+function isLifted({ effects }: Direct): boolean {
+  return effects.some(({ type }) => type === 'liftThrottle');
+}
+
+test('a throttle is renewed until QEMU has paused the VM', () => {
+  const bench = throttled().answer('throttle').tick().answer('throttle', TIMEOUT).tick();
+  assert.deepEqual(bench.effects.at(-1), {
+    type: 'throttle',
+    tag: 'renewal',
+    threads: [7],
+    percent: 25,
+  });
+  bench.answer('throttle').send({ type: 'stopAndCopy' }).status('running').answer('note moving');
+  bench.answer('checkUnchanged').answer('migrate-set-capabilities').answer('migrate');
+  assert.deepEqual([bench.results, isLifted(bench)], [['throttle ok'], false]);
+  bench.event('MIGRATION', { status: 'pre-switchover' }).tick();
+  assert.deepEqual([bench.pending, isLifted(bench)], [['checkRamLeftOut', 'lastRound'], true]);
+});
+
+test('a throttle that fails or is aborted is lifted, and never renewed', () => {
+  for (const bench of [
+    throttled().answer('throttle', TIMEOUT),
+    throttled().send({ type: 'close' }).answer('throttle'),
+    throttled().answer('throttle').send({ type: 'close' }),
+  ]) {
+    assert.deepEqual([isLifted(bench), bench.tick().pending], [true, []]);
+  }
+});
+
 test('no device is sent after an abort', () => {
   const bench = inLastRound().answer('checkRamLeftOut').send({ type: 'close' });
   assert.deepEqual(bench.answer('lastRound').pending, []);

@@ -1,0 +1,63 @@
+/** Slows the vCPU threads of one process, by running `dwcp-throttle` (`native/throttle/main.cc`). */
+import { type ChildProcessWithoutNullStreams, spawn } from 'node:child_process';
+import { fileURLToPath } from 'node:url';
+import { THROTTLE_LEASE_MS, type Throttle } from '../../../ports/qemu/process.ts';
+import { type Completion, DwcpError } from '../../../util/errors.ts';
+import { complete } from '../../../util/promised.ts';
+
+const PROGRAM = fileURLToPath(
+  new URL('../../../../../native/build/Release/dwcp-throttle', import.meta.url),
+);
+
+interface Running {
+  readonly child: ChildProcessWithoutNullStreams;
+  readonly started: Promise<void>;
+}
+
+export class ThreadThrottle {
+  readonly #pid: number;
+  readonly #leaseMs: number;
+  #running: Running | null = null;
+
+  constructor(pid: number, leaseMs: number = THROTTLE_LEASE_MS) {
+    this.#pid = pid;
+    this.#leaseMs = leaseMs;
+  }
+
+  /** Starts the program if it does not run, also after somebody has killed it. */
+  set({ threads, percent }: Throttle, done: Completion<void>): void {
+    complete(async () => {
+      this.#running ??= this.#start(threads);
+      this.#running.child.stdin.write(Uint8Array.of(percent));
+      await this.#running.started;
+    }, done);
+  }
+
+  lift(): void {
+    this.#running?.child.kill('SIGKILL');
+    this.#running = null;
+  }
+
+  #start(threads: readonly number[]): Running {
+    const args = [this.#leaseMs, this.#pid, ...threads].map(String);
+    // In the agent's session, Ctrl-Z could stop the program while it holds the threads.
+    const child = spawn(PROGRAM, args, { detached: true, env: {} });
+    const started = new Promise<void>((resolve, reject) => {
+      let said = '';
+      const ended = (why: string): void => {
+        if (this.#running?.child === child) this.#running = null;
+        const hint = 'End any debugger or strace on QEMU, and run: dwcp doctor';
+        reject(new DwcpError('ERR_DWCP_UNSUPPORTED', `cannot throttle the VM: ${why}`, { hint }));
+      };
+      child.once('error', ({ message }) => ended(message));
+      child.once('close', () => ended(said.trim() || 'dwcp-throttle ended'));
+      // A write fails only if the program has ended, which `close` reports.
+      child.stdin.on('error', () => {});
+      child.stdout.once('data', () => resolve());
+      child.stderr.on('data', (text: Buffer) => {
+        said += text;
+      });
+    });
+    return { child, started };
+  }
+}
