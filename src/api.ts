@@ -92,6 +92,13 @@ export interface DwcpNode extends AsyncDisposable {
   migrations(): readonly MigrationStatus[];
   cancel(migrationId: string, options?: CallOptions): Promise<void>;
   /**
+   * Lets a held migration switch over; call it on the source. Resolves once the repeated preflight
+   * check has passed, and the migration then ends as any other. If it rejects, the migration stays
+   * held. It is also held again, with `hold.problem` set, if its link breaks or its rounds do not
+   * converge before the VM is paused.
+   */
+  cutover(migrationId: string, options?: CallOptions): Promise<void>;
+  /**
    * Forcibly records this host as the VM's owner. By calling this, the operator asserts that the
    * old owner is dead or powered off. Rejects with `ERR_DWCP_NOT_OWNER` if the owner is still
    * reachable. If the VM was already claimed from a host that is still absent, `from` must name the
@@ -146,5 +153,12 @@ export interface MigrationSession {
    * Resolves with the receipt, or rejects with a `DwcpError`. Either one says where the VM is now.
    */
   readonly done: Promise<MigrationReceipt>;
+  /**
+   * Resolves when a held migration has made its copy (`hold.isHolding`), or else with `done`. Rejects
+   * if the migration fails before that.
+   */
+  readonly held: Promise<void>;
+  /** See {@link DwcpNode.cutover}. */
+  cutover(): Promise<void>;
   cancel(): void;
 }

@@ -170,6 +170,7 @@ export class SimAgents {
       },
       {
         random: randomOf(host),
+        wallMs: () => host.clock.wallMs(),
         storage,
         digest: sha256,
         openRaftLog: tellingLogs(host, () => this.hurt.add(host)),

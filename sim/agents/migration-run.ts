@@ -5,6 +5,7 @@ import type { ClaimReceipt, MigrationReceipt } from '../../src/api.ts';
 import type { GuestKind } from '../../src/ports/hypervisor.ts';
 import type { Outcome } from '../../src/util/errors.ts';
 import { GuestWrites } from '../checkers/guest-writes.ts';
+import { HeldCopies } from '../checkers/held-copies.ts';
 import { OneRunner } from '../checkers/one-runner.ts';
 import { NeedlessPause } from '../checkers/qemu/needless-pause.ts';
 import { type SettledView, unsettled } from '../checkers/settled.ts';
@@ -16,6 +17,8 @@ import type { SimHost } from '../world/host.ts';
 import type { World } from '../world/world.ts';
 import type { AgentOptions } from './agent-options.ts';
 import { SimAgents } from './agents.ts';
+import { Holds } from './holds.ts';
+import type { MigrationInput, MigrationOptions } from './migration-options.ts';
 import { handleProcessFaults } from './process-faults.ts';
 import { slowDown, THROTTLED, tendQemus } from './qemu-chores.ts';
 import { judgeReceipt } from './receipts.ts';
@@ -56,33 +59,6 @@ const INTERRUPTED_US = 700_000;
 /** Operators stop starting migrations this long after the faults are healed. */
 const MOVES_END_US = 8_000_000;
 
-export interface MigrationInput {
-  readonly op: 'migrate' | 'cancel' | 'look' | 'limit' | 'stop' | 'mode';
-  readonly slot: number;
-  readonly to: number;
-  readonly verify: 'after' | 'strict' | 'off';
-  readonly maxDowntimeMs: number;
-}
-
-export interface MigrationOptions extends Partial<AgentOptions> {
-  readonly name?: string;
-  /** The QEMU guest has a local disk, which moves along. Default false; `drawn` is every second world. */
-  readonly hasDisk?: boolean | 'drawn';
-  /** The QEMU guest takes the direct path. Default false; `drawn` is every second world. */
-  readonly hasSharedRam?: boolean | 'drawn';
-  /**
-   * In a third of the worlds, individual record writes fail until the faults are healed. Default
-   * false.
-   */
-  readonly hasBadRecords?: boolean;
-  /** QEMU and its monitor misbehave until the healing. Default false. */
-  readonly hasQemuFaults?: boolean;
-  /** Some migrations of a QEMU without a local disk are throttled and end by post-copy. Default false. */
-  readonly hasPostcopy?: boolean;
-  /** Some migrations on the direct path are throttled. Default false; `drawn` is every second world. */
-  readonly hasThrottle?: boolean | 'drawn';
-}
-
 /** The state that the scenario's hooks share, per world. */
 export class MigrationRun {
   readonly agents: SimAgents;
@@ -92,6 +68,8 @@ export class MigrationRun {
   readonly needlessPause: NeedlessPause | null;
   /** The name of the current VM in each slot. */
   readonly vms: string[] = SLOTS.map(({ name }) => name);
+  readonly heldCopies: HeldCopies = new HeldCopies();
+  readonly #holds: Holds | null;
   readonly #world: World;
   readonly #hasDisk: boolean;
   readonly #hasSharedRam: boolean;
@@ -122,7 +100,15 @@ export class MigrationRun {
       options.hasQemuFaults === true &&
       this.#healedUs === null &&
       (fault === favoured ? 'often' : true);
-    this.agents = new SimAgents(world, { failsRecord, allowsQemuFault, ...options });
+    const onStarted: AgentOptions['onStarted'] = (host, node) => {
+      node.ownership.onChange((_, now) => this.heldCopies.applied(now));
+      options.onStarted?.(host, node);
+    };
+    this.agents = new SimAgents(world, { failsRecord, allowsQemuFault, ...options, onStarted });
+    const { hasHolds = false } = options;
+    const holds = hasHolds === 'drawn' ? world.random('holds').below(4) === 0 : hasHolds;
+    const isHealed = (): boolean => this.#healedUs !== null;
+    this.#holds = holds ? new Holds(this.agents, this.heldCopies, isHealed) : null;
     const copies = (vm: string): readonly GuestProcess[] => this.agents.processesOf(vm);
     this.needlessPause = isQemuOnly ? new NeedlessPause(this.agents.log, copies) : null;
     this.oneRunner = new OneRunner(this.agents.log);
@@ -256,6 +242,7 @@ export class MigrationRun {
             ...(mayPostcopy
               ? { ...POSTCOPY, throttlePercentMax: input.to % 2 === 0 ? 50 : 0 }
               : {}),
+            ...(mayPostcopy ? {} : this.#holds?.draw(`m${id}`, host)),
           },
           done: (outcome: Outcome<MigrationReceipt>) => {
             judgeReceipt(this.#world, outcome);

@@ -17,6 +17,7 @@ export const EVERY_GUEST = {
   hasQemuFaults: true,
   hasPostcopy: true,
   hasThrottle: 'drawn',
+  hasHolds: 'drawn',
 } as const;
 
 /** A thread loads only its own scenario, because the modules of whole agents take most of a second. */

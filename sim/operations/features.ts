@@ -30,6 +30,7 @@ const SHARES = {
   failingRecords: 20,
   qemuFaults: 30,
   sabotage: 65,
+  holds: 25,
 } as const;
 
 export type Feature = keyof typeof SHARES;

@@ -32,6 +32,8 @@ export const PROBES = [
   'a VM booted from a snapshot',
   'a VM booted from a disk that had migrated',
   'a migration was cancelled',
+  'a held migration was cut over',
+  'a stop ended a held migration',
   'a plan moved a VM',
   'a plan was stopped',
   'a voter was added',
@@ -61,6 +63,7 @@ export function countFeatures(site: Site): void {
       'a late claim was refused',
       command.type === 'claim' && /not by the host|already/.test(message),
     );
+    count('a stop ended a held migration', /cancelled by a stop/.test(message));
     count('a migration was cancelled', code === 'ERR_DWCP_CANCELLED');
   });
   journal.on('entry', (host, { now }) => {
@@ -129,6 +132,7 @@ function countSuccess(
 }
 
 function countMigration({ vms }: Site, count: Count, receipt: MigrationReceipt): void {
+  count('a held migration was cut over', receipt.cutoverMs !== null);
   const spec = vms.find(({ name }) => name === receipt.guest)?.spec;
   if (spec?.kind !== 'qemu') return count('a memory guest migrated');
   count(

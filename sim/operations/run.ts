@@ -13,6 +13,7 @@ import type { CatalogVm } from './site/catalog.ts';
 import { SECOND_US, Site } from './site/site.ts';
 import { drawTask } from './tasks/choice.ts';
 import { takeBackups } from './tasks/directories.ts';
+import { endHolds } from './tasks/holds.ts';
 import { bringUp } from './tasks/recovery.ts';
 import { install } from './tasks/vms.ts';
 
@@ -85,6 +86,8 @@ export class OperationsRun {
     site.failingRecords.clear();
     for (const end of [...this.#tasks]) end();
     for (const machine of site.machines) machine.hurry();
+    if (site.features.has('holds'))
+      perform(site.world, endHolds(new Operator(site, 'holds')), () => {});
     perform(site.world, this.#wrapUp(new Operator(site, 'last')), () => {});
   }
 

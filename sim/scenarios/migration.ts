@@ -3,12 +3,9 @@
  * kind of fault.
  */
 
-import {
-  type MigrationInput,
-  type MigrationOptions,
-  MigrationRun,
-  SLOTS,
-} from '../agents/migration-run.ts';
+import { HOLD_PROBES } from '../agents/holds.ts';
+import type { MigrationInput, MigrationOptions } from '../agents/migration-options.ts';
+import { MigrationRun, SLOTS } from '../agents/migration-run.ts';
 import { checkers } from '../checkers/checkers.ts';
 import { frozenTooEarly } from '../checkers/qemu/devices-left.ts';
 import { lostVms, unsettled } from '../checkers/settled.ts';
@@ -96,6 +93,7 @@ export function migrationScenario(change: MigrationOptions = {}): Scenario<Migra
     checkers: [
       rule('one-runner', (run) => run.oneRunner.look()?.message ?? null),
       rule('guest-writes', (run) => run.guestWrites.look()?.message ?? null),
+      rule('held-copies', (run) => run.heldCopies.look()),
       rule('image-records', (run) => recordsOf(run).look()),
       rule('devices-left', (run) => frozenTooEarly(run.agents.log)),
       rule('needless-pause', (run) => run.needlessPause?.look(run.agents.world.nowUs) ?? null),
@@ -140,6 +138,7 @@ export function migrationScenario(change: MigrationOptions = {}): Scenario<Migra
       ...(change.hasSharedRam ? SHARED_RAM_PROBES : []),
       ...(change.hasDisk && change.hasSharedRam ? ['a disk went along on the direct path'] : []),
       ...(change.hasThrottle ? ['a VM was throttled on the direct path'] : []),
+      ...(change.hasHolds ? HOLD_PROBES : []),
       ...(change.hasPostcopy ? POSTCOPY_PROBES : []),
       ...(change.hasQemuFaults ? [...Object.values(QEMU_FAULTS), 'a loaded QEMU was silent'] : []),
       ...(change.hasBadRecords ? ['one record alone failed'] : []),

@@ -64,6 +64,7 @@ export function operationsScenario({ features, onRun }: OperationsOptions = {}):
       rule('copies', ({ site }) => site.copies.look() ?? null),
       rule('one-runner', ({ checks }) => checks.oneRunner.look()?.message ?? null),
       rule('last-write', ({ checks }) => checks.lastWrite.look()),
+      rule('held-copies', ({ checks }) => checks.heldCopies.look()),
       rule('devices-left', ({ site }) => frozenTooEarly(site.agents.log)),
       rule('ledger', ({ site }) => site.agents.ledger.finding),
       rule('landings', ({ site }) => site.agents.landings.look()?.message ?? null),

@@ -5,6 +5,7 @@
 import { X509Certificate } from 'node:crypto';
 import { createSecureContext } from 'node:tls';
 import { ChannelCredentials, Client, type ServiceError } from '@grpc/grpc-js';
+import type { dwcp } from '#wire';
 import type {
   ClaimReceipt,
   ClaimTerms,
@@ -216,13 +217,50 @@ export class AdminClient {
     options: MigrateOptions,
     onProgress: (progress: MigrationProgress) => void,
   ): Promise<MigrationReceipt> {
-    const { path, requestSerialize, responseDeserialize } = adminMethods.migrate;
+    const isHeld = options.hold === true || options.cutoverAt !== undefined;
+    const method = isHeld ? adminMethods.migrateHeld : adminMethods.migrate;
+    return this.#follow(method, { guest, ...options }, onProgress);
+  }
+
+  /** Starts a held migration, and resolves once its copy is current. The agent goes on holding it. */
+  hold(
+    guest: string,
+    options: MigrateOptions,
+    onProgress: (progress: MigrationProgress) => void,
+  ): Promise<MigrationProgress | MigrationReceipt> {
+    return new Promise((resolve, reject) => {
+      const leaving = new AbortController();
+      const look = (progress: MigrationProgress): void => {
+        if (leaving.signal.aborted) return;
+        if (!progress.hold?.isHolding) return onProgress(progress);
+        resolve(progress);
+        leaving.abort();
+      };
+      const request = { guest, ...options, hold: true };
+      this.#follow(adminMethods.migrateHeld, request, look, leaving.signal).then(resolve, reject);
+    });
+  }
+
+  cutover(
+    migrationId: string,
+    onProgress: (progress: MigrationProgress) => void,
+  ): Promise<MigrationReceipt> {
+    return this.#follow(adminMethods.cutover, { migrationId }, onProgress);
+  }
+
+  #follow<Q extends MessageClass>(
+    { path, requestSerialize, responseDeserialize }: AdminMethod<Q, typeof dwcp.AdminMigrateEvent>,
+    request: Parameters<Q['encode']>[0],
+    onProgress: (progress: MigrationProgress) => void,
+    signal?: AbortSignal,
+  ): Promise<MigrationReceipt> {
     const stream = this.#client.makeServerStreamRequest(
       path,
       requestSerialize,
       responseDeserialize,
-      { guest, ...options },
+      request,
     );
+    signal?.addEventListener('abort', () => stream.cancel());
     return new Promise((resolve, reject) => {
       let receipt: MigrationReceipt | null = null;
       stream.on('data', (event: ReturnType<typeof responseDeserialize>) => {

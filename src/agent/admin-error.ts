@@ -75,6 +75,10 @@ export function fromGrpcError(error: ServiceError, address: string): DwcpError {
       cause: error,
     });
   }
+  if (error.code === status.UNIMPLEMENTED) {
+    const what = `the agent at ${address} runs an older release, which lacks this command or option`;
+    return new DwcpError('ERR_DWCP_PROTOCOL', what, { hint: 'Upgrade that agent.', cause: error });
+  }
   if (error.code === status.RESOURCE_EXHAUSTED) {
     const what = `a message to or from the agent at ${address} is too large: ${error.details}`;
     const hint = "Shorten the command's arguments, such as a VM's definition or rules.";

@@ -25,6 +25,8 @@ export interface AdminMethods {
   readonly listGuests: AdminMethod<Empty, typeof dwcp.AdminGuests>;
   readonly listMigrations: AdminMethod<Empty, typeof dwcp.AdminMigrations>;
   readonly migrate: AdminMethod<typeof dwcp.AdminMigrateRequest, typeof dwcp.AdminMigrateEvent>;
+  readonly migrateHeld: AdminMethods['migrate'];
+  readonly cutover: AdminMethod<typeof dwcp.AdminCancelRequest, typeof dwcp.AdminMigrateEvent>;
   readonly checkMove: AdminMethod<typeof dwcp.AdminMigrateRequest, typeof dwcp.AdminMoveCheck>;
   readonly cancel: AdminMethod<typeof dwcp.AdminCancelRequest, Empty>;
   readonly claim: AdminMethod<typeof dwcp.AdminClaimRequest, typeof dwcp.AdminClaimReply>;
@@ -61,6 +63,8 @@ export const adminMethods: AdminMethods = {
   listGuests: method('ListGuests', dwcp.AdminEmpty, dwcp.AdminGuests),
   listMigrations: method('ListMigrations', dwcp.AdminEmpty, dwcp.AdminMigrations),
   migrate: method('Migrate', dwcp.AdminMigrateRequest, dwcp.AdminMigrateEvent, true),
+  migrateHeld: method('MigrateHeld', dwcp.AdminMigrateRequest, dwcp.AdminMigrateEvent, true),
+  cutover: method('Cutover', dwcp.AdminCancelRequest, dwcp.AdminMigrateEvent, true),
   checkMove: method('CheckMove', dwcp.AdminMigrateRequest, dwcp.AdminMoveCheck),
   cancel: method('Cancel', dwcp.AdminCancelRequest, dwcp.AdminEmpty),
   claim: method('Claim', dwcp.AdminClaimRequest, dwcp.AdminClaimReply),

@@ -30,6 +30,7 @@ import {
   receiptToWire,
   statusToWire,
 } from './admin-wire.ts';
+import { type FollowedMigration, followCutover } from './follow-cutover.ts';
 import {
   forecastToWire,
   goalFromWire,
@@ -87,11 +88,12 @@ function listenError(listen: HostPort, cause: Error): DwcpError {
 }
 
 type MigrateCall = ServerWritableStream<dwcp.AdminMigrateRequest, object>;
+type CutoverCall = ServerWritableStream<dwcp.AdminCancelRequest, object>;
 type Reply<K extends keyof AdminMethods> = Parameters<AdminMethods[K]['responseSerialize']>[0];
 
 /** The methods with a single reply. The operator's name comes from the certificate, never from the request. */
 type Answers = {
-  readonly [K in Exclude<keyof AdminMethods, 'migrate'>]: (
+  readonly [K in Exclude<keyof AdminMethods, 'migrate' | 'migrateHeld' | 'cutover'>]: (
     request: ReturnType<AdminMethods[K]['requestDeserialize']>,
     operator: string,
   ) => Reply<K> | Promise<Reply<K>>;
@@ -99,7 +101,13 @@ type Answers = {
 
 function addHandlers(server: Server, options: AdminServiceOptions): void {
   const handlers: UntypedServiceImplementation = {
-    migrate: (call: MigrateCall) => streamMigration(call, options),
+    migrate: (call: MigrateCall) => stream(call, () => startMigration(call, options)),
+    migrateHeld: (call: MigrateCall) => stream(call, () => startMigration(call, options)),
+    cutover: (call: CutoverCall) =>
+      stream(call, () => {
+        authorize(call, options);
+        return followCutover(options.node, call.request.migrationId);
+      }),
   };
   for (const [name, answer] of Object.entries(answersOf(options))) {
     handlers[name] = (call: ServerUnaryCall<object, object>, reply: sendUnaryData<object>) => {
@@ -130,6 +138,7 @@ function answersOf(options: AdminServiceOptions): Answers {
         dirtyTracking: bestTracking(),
         warnings: node.warnings(),
         waitingMoves: node.migrations().filter(({ isWaiting }) => isWaiting).length,
+        heldMigrations: node.migrations().filter(({ hold }) => hold !== null),
       }),
     listGuests: () => ({ guests: [...node.guests()] }),
     listMigrations: () => ({
@@ -219,7 +228,7 @@ function answersOf(options: AdminServiceOptions): Answers {
 }
 
 function authorize(
-  call: ServerUnaryCall<object, object> | MigrateCall,
+  call: ServerUnaryCall<object, object> | MigrateCall | CutoverCall,
   options: AdminServiceOptions,
 ): string {
   const certificate = call.getAuthContext().sslPeerCertificate;
@@ -244,14 +253,17 @@ function guestOf(node: DwcpNode, name: string): GuestStatus {
   return guest;
 }
 
-/**
- * Starts a migration and streams its progress. If the client disconnects, the migration continues.
- */
-function streamMigration(call: MigrateCall, options: AdminServiceOptions): void {
+function startMigration(call: MigrateCall, options: AdminServiceOptions): FollowedMigration {
+  const operator = authorize(call, options);
+  const session = options.node.migrate(call.request.guest, migrateOptionsFromWire(call.request));
+  options.node.placement.attribute(session.id, operator);
+  return session;
+}
+
+/** Streams a migration's progress and result. If the client disconnects, the migration continues. */
+function stream(call: MigrateCall | CutoverCall, begin: () => FollowedMigration): void {
   try {
-    const operator = authorize(call, options);
-    const session = options.node.migrate(call.request.guest, migrateOptionsFromWire(call.request));
-    options.node.placement.attribute(session.id, operator);
+    const session = begin();
     const progress = session.progress$.subscribe({
       next: (each) => {
         // Drop progress samples while the client is slow. The receipt is always sent.

@@ -49,6 +49,8 @@ export interface AgentStatus {
   readonly warnings: readonly string[];
   /** The number of queued migrations. */
   readonly waitingMoves: number;
+  /** The migrations from and to this host that wait for their cutover, or are in it. */
+  readonly heldMigrations: readonly MigrationStatus[];
 }
 
 export function statusToWire(status: AgentStatus): dwcp.AdminStatus.$Properties {
@@ -64,6 +66,7 @@ export function statusToWire(status: AgentStatus): dwcp.AdminStatus.$Properties 
     ...status,
     guests: [...status.guests],
     warnings: [...status.warnings],
+    heldMigrations: status.heldMigrations.map(migrationToWire),
     peers,
     group: {
       ...group,
@@ -91,6 +94,7 @@ export function statusFromWire(wire: dwcp.AdminStatus): AgentStatus {
     dirtyTracking: (wire.dirtyTracking || 'rehash') as DirtyTrackingBackend,
     warnings: wire.warnings,
     waitingMoves: wire.waitingMoves,
+    heldMigrations: wire.heldMigrations.map(migrationFromWire),
   };
 }
 
@@ -279,7 +283,7 @@ function classesFromWire(
 }
 
 export function progressFromWire(wire: dwcp.AdminProgress.$Properties): MigrationProgress {
-  const eta = wire.eta ?? null;
+  const { eta = null, hold = null } = wire;
   return {
     migrationId: wire.migrationId ?? '',
     phase: (wire.phase ?? 'preflight') as MigrationProgress['phase'],
@@ -296,6 +300,13 @@ export function progressFromWire(wire: dwcp.AdminProgress.$Properties): Migratio
     etaMs: eta && { low: eta.lowMs ?? 0, high: eta.highMs ?? 0 },
     reason: wire.reason ?? '',
     maxBandwidth: wire.maxBandwidth ?? 0,
+    hold: hold && {
+      isHolding: hold.isHolding ?? false,
+      downtimeMs: hold.downtimeMs ?? null,
+      cutoverAt: hold.cutoverAt ?? null,
+      isCuttingOver: hold.isCuttingOver ?? false,
+      problem: hold.problem ? problemFromWire(hold.problem) : null,
+    },
   };
 }
 
@@ -310,6 +321,7 @@ export function receiptFromWire(wire: dwcp.AdminReceipt.$Properties): MigrationR
     postcopy: wire.postcopy ?? false,
     totalMs: wire.totalMs ?? 0,
     stoppedMs: wire.stoppedMs ?? 0,
+    cutoverMs: wire.cutoverMs ?? null,
     wireBytes: wire.wireBytes ?? 0,
     rawBytes: wire.rawBytes ?? 0,
     ...classesFromWire(wire),

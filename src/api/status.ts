@@ -30,6 +30,23 @@ export interface MigrationProgress extends TransferProgress {
   /** The estimated time left. Null when the migration cannot converge at the current rates. */
   readonly etaMs: { readonly low: number; readonly high: number } | null;
   readonly reason: string;
+  /** Null unless the migration was started with `hold` or `cutoverAt` and has not ended. */
+  readonly hold: HoldStatus | null;
+}
+
+export interface HoldStatus {
+  /** The copy is made, and paced rounds keep it current. The phase stays `precopy` meanwhile. */
+  readonly isHolding: boolean;
+  /**
+   * The downtime that a cutover would have now, predicted from the last round. Null until the copy
+   * is current, and while the link is down.
+   */
+  readonly downtimeMs: number | null;
+  /** When the migration cuts over by itself, in milliseconds since 1970; null if it never does. */
+  readonly cutoverAt: number | null;
+  readonly isCuttingOver: boolean;
+  /** Why the last cutover did not happen, so that the migration is still held; otherwise null. */
+  readonly problem: Problem | null;
 }
 
 export type MigrationPhase =
@@ -60,6 +77,11 @@ export interface MigrationReceipt extends PageClasses {
   readonly postcopy: boolean;
   readonly totalMs: number;
   readonly stoppedMs: number;
+  /**
+   * From the request to cut over until the source heard that the VM runs at its destination. Null
+   * if the migration was not held.
+   */
+  readonly cutoverMs: number | null;
   readonly wireBytes: number;
   readonly rawBytes: number;
   readonly comparedPages: number;

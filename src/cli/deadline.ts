@@ -10,13 +10,18 @@ const DATE = /^\d{4}-\d\d-\d\d[T ]\d\d:\d\d/;
  * next occurrence), a duration (`1h30min`) or a date (`2027-03-01T18:00Z`). Throws `ERR_DWCP_USAGE`
  * for any other text and for a time in the past.
  */
-export function msUntil(text: string, now: Date): number {
+export function msUntil(text: string, now: Date, option = '--by'): number {
   const ms = momentOf(text, now) - now.getTime();
   if (ms > 0) return Math.ceil(ms);
   const what = Number.isNaN(ms) ? 'is not a valid time' : 'is not in the future';
-  throw new DwcpError('ERR_DWCP_USAGE', `--by "${text}" ${what}`, {
+  throw new DwcpError('ERR_DWCP_USAGE', `${option} "${text}" ${what}`, {
     hint: 'Write a time of day (18:00), a duration (90s, 1h30min) or a date and time (2027-03-01T18:00).',
   });
+}
+
+/** The value of `--cutover-at`, in milliseconds since 1970. */
+export function cutoverTime(text: string, now: Date = new Date()): number {
+  return now.getTime() + msUntil(text, now, '--cutover-at');
 }
 
 function momentOf(text: string, now: Date): number {

@@ -7,6 +7,7 @@ import { addAgentCommand } from './commands/agent.ts';
 import { addBenchCommand } from './commands/bench.ts';
 import { addCancelCommand } from './commands/cancel.ts';
 import { addConfigCommands } from './commands/config.ts';
+import { addCutoverCommand } from './commands/cutover.ts';
 import { addDemoCommand } from './commands/demo.ts';
 import { addDoctorCommand } from './commands/doctor.ts';
 import { addEvidenceCommands } from './commands/evidence.ts';
@@ -71,6 +72,7 @@ const COMMAND_GROUPS: Readonly<Record<string, readonly ((program: Command) => vo
   'Run and migrate VMs:': [
     addVmCommands,
     addMigrateCommand,
+    addCutoverCommand,
     addLimitCommand,
     addCancelCommand,
     addRelayCommand,

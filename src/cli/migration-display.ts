@@ -3,7 +3,8 @@
  * or round.
  */
 import { Presets, SingleBar } from 'cli-progress';
-import type { MigrationProgress, MoveCheck } from '../api.ts';
+import { describeHold } from '../agent/hold-text.ts';
+import type { MigrationProgress, MigrationStatus, MoveCheck } from '../api.ts';
 import { formatBytes, formatRate } from '../util/units.ts';
 
 /** The name that users see for each phase. The web UI has the same table in `views.js`. */
@@ -51,7 +52,10 @@ function showLines(): MigrationDisplay {
   let last = '';
   return {
     update: (progress) => {
-      const step = `${progress.phase} ${progress.round} ${progress.isWaiting}`;
+      const { phase, round, isWaiting, hold } = progress;
+      // A held migration may run thousands of rounds.
+      const news = hold?.isHolding ? `${hold.downtimeMs === null} ${hold.problem?.message}` : round;
+      const step = `${phase} ${news} ${isWaiting}`;
       if (step === last) return;
       last = step;
       process.stderr.write(`${describeProgress(progress)}\n`);
@@ -73,6 +77,7 @@ function percentDone(progress: MigrationProgress): number {
 export function describeProgress(progress: MigrationProgress): string {
   const { phase, round, etaMs, reason } = progress;
   if (progress.isWaiting) return `waiting: ${reason}`;
+  if (progress.hold?.isHolding) return `holding: ${describeHold(progress)}`;
   // Rates are shown only while memory is being copied, and only once some of it has arrived.
   const isCopying = phase === 'precopy' || phase === 'postcopy';
   if (!isCopying || progress.goodputBytesPerSec === 0) return `${STEP_NAMES[phase]}: ${reason}`;
@@ -109,4 +114,11 @@ function describeTime({ bytesPerSec, totalMs }: MoveCheck): string {
   const rate = formatRate(bytesPerSec);
   if (totalMs !== null) return `about ${(totalMs / 1000).toFixed(1)} s at ${rate}`;
   return `may not converge at ${rate}; see --throttle and --max-downtime-ceiling`;
+}
+
+/** One line for each migration that waits for its cutover. */
+export function describeHolds(migrations: readonly MigrationStatus[]): readonly string[] {
+  return migrations
+    .filter(({ hold }) => hold !== null)
+    .map((each) => `${each.guest} (${each.migrationId}) is held: ${describeHold(each)}`);
 }

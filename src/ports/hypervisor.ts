@@ -205,6 +205,11 @@ export interface PreflightOptions {
   readonly launchJson?: string;
   /** Post-copy may be used, so memory goes in the hypervisor's own stream. Default false. */
   readonly allowPostcopy?: boolean;
+  /**
+   * The check is repeated for the cutover of a held migration, whose transfer is open. It then also
+   * fails if the VM no longer matches `launchJson`.
+   */
+  readonly isRepeat?: boolean;
 }
 
 export interface OutgoingOptions extends TransferName, StreamSourceOptions {
@@ -333,6 +338,8 @@ export interface IncomingOptions extends TransferName, StreamDestinationOptions 
   readonly description: GuestDescription;
   /** When the hosts compare memory. If absent, they cannot compare it after the VM has resumed. */
   readonly verify?: 'after' | 'strict' | 'off';
+  /** The migration is held, so the VM may take hours to arrive. */
+  readonly isHeld?: boolean;
   readonly onFailure: (error: DwcpError) => void;
   /**
    * Called when the destination process died and a new one replaced it, which receives all pages

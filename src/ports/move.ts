@@ -39,7 +39,21 @@ export interface MigrateOptions extends DiskCopyOptions {
   readonly verify?: 'after' | 'strict' | 'off';
   /** How pages are encoded and sent. Default `v3`; `v1` is a simple baseline for benchmarks. */
   readonly profile?: TransferProfile;
+  /**
+   * Copies the VM and then keeps the copy current, but switches over only after `cutover` is called.
+   * Needs the direct path (shared RAM), and so excludes post-copy.
+   */
+  readonly hold?: boolean;
+  /**
+   * Holds the migration, and cuts over at this time, or as soon afterwards as possible. In
+   * milliseconds since 1970, by the source's clock.
+   */
+  readonly cutoverAt?: number;
+  /** The pause between the rounds of a held migration. Default {@link HOLD_INTERVAL_MS}. */
+  readonly holdIntervalMs?: number;
 }
+
+export const HOLD_INTERVAL_MS = 500;
 
 /**
  * The result of a successful dry run. A migration that would be refused yields an error instead.

@@ -112,6 +112,9 @@ test('every option of a move reaches the node as it was given, and an empty one 
     disks: 'auto',
     diskChoices: { vda: '/images/vda' },
     overwriteDisks: true,
+    hold: true,
+    cutoverAt: 2 ** 41,
+    holdIntervalMs: 250,
   };
   const empty = { to: 'b', maxBandwidth: 0, allowPostcopy: false, diskChoices: {} };
   await asked(operator, async (client) => {

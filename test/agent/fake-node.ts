@@ -189,7 +189,18 @@ export class FakeNode implements DwcpNode {
         else reject(this.refusal);
       });
     });
-    return { id: 'm1', progress$, done, cancel: () => {} };
+    return {
+      id: 'm1',
+      progress$,
+      done,
+      held: Promise.resolve(),
+      cutover: () => this.cutover('m1'),
+      cancel: () => {},
+    };
+  }
+  cutover(migrationId: string): Promise<void> {
+    this.calls.push(['cutover', migrationId]);
+    return Promise.resolve();
   }
   checkMove(): never {
     throw new Error('dry runs are tested with real nodes');

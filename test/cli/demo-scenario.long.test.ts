@@ -47,6 +47,7 @@ function clusterOf({
       group: new FakeNode().groupView,
       contentCache: null,
       waitingMoves: 0,
+      heldMigrations: [],
       warnings: [],
       dirtyTracking: 'rehash',
       owners: [{ vm: 'demo', owner: moved ? log : 'a', epoch: moved ? 2 : 1, movingTo: null }],

@@ -3,6 +3,7 @@
  * violations themselves.
  */
 import type { Site } from '../../operations/site/site.ts';
+import type { HeldCopies } from '../held-copies.ts';
 import { OneRunner } from '../one-runner.ts';
 import { watchAnswers } from './answers.ts';
 import { Custody } from './custody.ts';
@@ -11,6 +12,7 @@ import { watchFencing } from './fenced-first.ts';
 import { watchFencingEnds } from './fencing-ends.ts';
 import { watchFreezes } from './frozen-first.ts';
 import { HealthyVms } from './healthy-vms.ts';
+import { watchHolds } from './holds.ts';
 import { LastWrite } from './last-write.ts';
 import { watchPlans } from './plans.ts';
 import { watchStates } from './same-state.ts';
@@ -20,6 +22,7 @@ export interface SiteChecks {
   readonly oneRunner: OneRunner;
   readonly lastWrite: LastWrite;
   readonly custody: Custody;
+  readonly heldCopies: HeldCopies;
   readonly unanswered: Unanswered;
 }
 
@@ -40,6 +43,7 @@ export function watchSite(site: Site): SiteChecks {
     oneRunner: new OneRunner(site.agents.log),
     lastWrite: new LastWrite(site),
     custody,
+    heldCopies: watchHolds(site),
     unanswered: new Unanswered(site),
   };
 }

@@ -1,4 +1,5 @@
 /** The commands of the command line that change something, as data. */
+import type { MigrationIds } from '../../../src/actors/migration/new-id.ts';
 import type { NodeCommands } from '../../../src/actors/node/operator/commands.ts';
 import type {
   ClaimReceipt,
@@ -20,8 +21,14 @@ export type Command =
   | { readonly type: 'stop'; readonly vm: string; readonly force: boolean }
   | { readonly type: 'alreadyOff'; readonly vm: string }
   | ({ readonly type: 'claim'; readonly vm: string } & ClaimTerms)
-  | { readonly type: 'migrate'; readonly vm: string; readonly options: MigrateOptions }
-  | { readonly type: 'cancel'; readonly migrationId: string }
+  /** Only a held migration has `ids`, because its operator needs them before it ends. */
+  | {
+      readonly type: 'migrate';
+      readonly vm: string;
+      readonly options: MigrateOptions;
+      readonly ids?: MigrationIds;
+    }
+  | { readonly type: 'cancel' | 'cutover'; readonly migrationId: string }
   | { readonly type: 'proposePlan'; readonly goal: PlanGoal }
   | { readonly type: 'runPlan'; readonly planId: string }
   | { readonly type: 'stopPlan'; readonly planId: string }
@@ -62,7 +69,9 @@ export function send(commands: NodeCommands, command: Command, done: Completion<
     case 'claim':
       return commands.claim(command.vm, OPERATOR, command, done);
     case 'migrate':
-      return void commands.migrate(command.vm, command.options, done);
+      return void commands.migrate(command.vm, command.options, done, command.ids);
+    case 'cutover':
+      return commands.cutover(command.migrationId, done);
     case 'cancel':
       return commands.cancel(command.migrationId, done);
     case 'proposePlan':

@@ -1,6 +1,6 @@
 /** An operator at a terminal, who knows only what the commands print. */
 import type { SpawnedNode } from '../../../src/actors/node/spawn.ts';
-import type { GroupMember, GroupView, GuestStatus } from '../../../src/api.ts';
+import type { GroupMember, GroupView, GuestStatus, MigrationStatus } from '../../../src/api.ts';
 import type { Plan } from '../../../src/ports/placement.ts';
 import { DwcpError, failed, type Outcome } from '../../../src/util/errors.ts';
 import { SHARED_VOLUME } from '../../hypervisor/disk/storage.ts';
@@ -49,6 +49,11 @@ export class Operator {
   /** `dwcp vm list` */
   listed(host: SimHost, vm: string): GuestStatus | null {
     return this.#node(host)?.view.guests.get(vm) ?? null;
+  }
+
+  /** `dwcp migrations` */
+  migrations(host: SimHost): readonly MigrationStatus[] {
+    return [...(this.#node(host)?.view.migrations.values() ?? [])];
   }
 
   /** `dwcp status` */

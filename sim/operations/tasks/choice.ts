@@ -5,6 +5,7 @@ import type { Script } from '../operator/script.ts';
 import type { CatalogVm } from '../site/catalog.ts';
 import { changeEngine, changeVoters, leaveTogether } from './cluster.ts';
 import { loseDirectory, reinstallVoters, takeBackups } from './directories.ts';
+import { holdMigration } from './holds.ts';
 import { migrate } from './migrations.ts';
 import { makeMistake } from './mistakes.ts';
 import { pauseAWhile, takeSnapshot } from './monitor.ts';
@@ -56,6 +57,7 @@ const TASKS: Readonly<Record<string, Task>> = {
   changeVoters: { needs: 'voterChanges', weight: 5, run: changeVoters },
   leaveTogether: { needs: 'voterChanges', weight: 1, run: leaveTogether },
   changeEngine: { needs: 'engineChanges', weight: 2, run: changeEngine },
+  hold: { needs: 'holds', weight: 12, run: holdMigration },
 };
 
 export function drawTask(op: Operator): Task & { readonly name: string } {

@@ -17,7 +17,6 @@ import {
   DestinationMachine,
   type DestinationResult,
   nameOf,
-  termsOf,
 } from '../../protocols/migration/destination.ts';
 import { ReturnLog, type ReturnPiece } from '../../protocols/migration/return-log.ts';
 import type { MigrationTerms } from '../../protocols/migration/types.ts';
@@ -26,17 +25,11 @@ import { assert } from '../../util/assert.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import type { ActorContext } from '../host/system.ts';
 import type { DestinationSessionOptions } from './destination-options.ts';
+import { DestinationReport } from './destination-report.ts';
 import { resumeLeft } from './guest-operations.ts';
 import { OpenEnd } from './open-end.ts';
-import { DESTINATION_PHASES, faultOf, finalPhase, NO_TRANSFER } from './progress.ts';
 import { notReattachable, replacementLost, returnPathStalled } from './session-errors.ts';
-import {
-  type LinkNews,
-  MigrationShell,
-  type SessionCommand,
-  type SessionStatus,
-  tooLate,
-} from './shell.ts';
+import { type LinkNews, MigrationShell, type SessionCommand, tooLate } from './shell.ts';
 import { descriptionOf } from './terms.ts';
 import { sessionPath } from './wire.ts';
 
@@ -67,8 +60,7 @@ export class DestinationSession {
    * retransmission until they are acknowledged. Each new QEMU process gets a new buffer.
    */
   #returns = new ReturnLog();
-  #round = 0;
-  #remainingBytes = 0;
+  readonly #report: DestinationReport;
   #isFinished = false;
 
   constructor(options: DestinationSessionOptions, context: Context) {
@@ -78,6 +70,7 @@ export class DestinationSession {
     this.#end = new OpenEnd(options.arrived);
     this.#shell = new MigrationShell(migrationId, link, options);
     this.#machine = new DestinationMachine({ migrationId, self: to, from, begin });
+    this.#report = new DestinationReport(options, this.#machine);
     this.#step({ type: 'start' }, context);
     // Pass in the VM's current ownership, because the migration's `prepare` entry in the replicated
     // log may have been applied before this session existed.
@@ -102,10 +95,11 @@ export class DestinationSession {
         return this.#cancel(message.done, context);
       case 'applied':
         return this.#applied(message.vm, context);
+      case 'cutover':
       case 'discardCopy':
       case 'claimed':
-        // An operator's forced takeover of a VM (a claim) affects only source sessions. Whether an
-        // incoming VM may run is decided by the migration's commit entry in the replicated log.
+        // These affect only source sessions. Whether an incoming VM may run is decided by the
+        // migration's commit entry in the replicated log.
         return;
       case 'input':
         return this.#step(message.input, context);
@@ -141,10 +135,10 @@ export class DestinationSession {
     const input = this.#shell.translate(news);
     if (input === null) return;
     if (input.type === 'message' && input.message.type === 'roundDone') {
-      this.#round = input.message.round;
-      this.#remainingBytes = input.message.remainingBytes;
+      this.#report.roundDone(input.message);
       this.#publish(null, context);
     }
+    if (input.type === 'linkDown' && this.#report.isHeld) this.#publish(null, context);
     this.#step(input, context);
   }
 
@@ -306,6 +300,7 @@ export class DestinationSession {
       link: link.bulk,
       description: descriptionOf(terms),
       mayPostcopy: terms.allowPostcopy,
+      isHeld: terms.isHeld ?? false,
       onFailure: (error) => void onFailure(error),
       onReplaced: (reference, reason) => {
         // Fail the migration if our mailbox refuses this news, because the stored record of the
@@ -365,25 +360,7 @@ export class DestinationSession {
   }
 
   #publish(result: DestinationResult | null, context: Context): void {
-    const { migrationId, from, to, begin } = this.#options;
-    const error = result?.type === 'refused' ? result.error : this.#machine.failure;
-    const status: SessionStatus = {
-      ...NO_TRANSFER,
-      remainingBytes: this.#remainingBytes,
-      migrationId,
-      guest: this.#guestName,
-      from,
-      to,
-      side: 'destination',
-      phase: result === null ? DESTINATION_PHASES[this.#machine.phase] : finalPhase(result),
-      round: this.#round,
-      totalBytes: termsOf(begin)?.memoryBytes ?? 0,
-      goodputBytesPerSec: 0,
-      etaMs: null,
-      reason: this.#machine.reason,
-      error: faultOf(error),
-      receipt: null,
-    };
+    const status = this.#report.status(result, this.#shell.link !== null);
     context.effect(() => this.#options.publish(status));
   }
 }

@@ -1,8 +1,59 @@
 /** Migration steps that take more than one call, or that not every kind of VM supports. */
 import type { Guest, OutgoingMigration } from '../../ports/hypervisor.ts';
+import type { LadderHelp } from '../../protocols/migration/ladder.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
-import { postcopyInterrupted, sourceGone } from './session-errors.ts';
+import type { ActorContext } from '../host/system.ts';
+import { fixedProfile, linkDown, postcopyInterrupted, sourceGone } from './session-errors.ts';
 import type { SourceSessionOptions } from './source-options.ts';
+
+/** With `isRepeat`, this is the check for the cutover of a held migration. */
+export function preflight(
+  { guest, terms }: SourceSessionOptions,
+  isRepeat: boolean,
+  done: Completion<void>,
+): void {
+  const { verify, disks = [], launchJson, allowPostcopy } = terms;
+  if (guest === null) return done(failed(sourceGone(terms.guestName)));
+  guest.preflight({ verify, disks, launchJson, allowPostcopy, isRepeat }, done);
+}
+
+/** Takes a measure to make pre-copy converge. */
+export function help(
+  measure: LadderHelp,
+  { outgoing, link, terms, asked, to }: SourceSessionOptions & { outgoing: OutgoingMigration },
+  done: Completion<void>,
+  context: Pick<ActorContext<unknown>, 'effect'>,
+): void {
+  if (measure.type === 'throttle')
+    return context.effect(() => outgoing.throttle(measure.percent, done));
+  if (asked?.profile === 'v1') return context.effect(() => done(failed(fixedProfile())));
+  const press = {
+    type: 'press',
+    migrationId: terms.migrationId,
+    what: measure.type,
+    done,
+  } as const;
+  if (link?.link.tell(press) !== 'accepted') context.effect(() => done(failed(linkDown(to))));
+}
+
+export function unfence({ guest, terms }: SourceSessionOptions, done: Completion<void>): void {
+  if (guest !== null) return guest.unfence(done);
+  done(failed(sourceGone(terms.guestName)));
+}
+
+/**
+ * Kills the source VM after a migration. After an agent restart `outgoing` is null, so the VM is
+ * killed through its own handle.
+ */
+export function destroySource(
+  outgoing: OutgoingMigration | null,
+  { guest }: SourceSessionOptions,
+  done: Completion<void>,
+): void {
+  if (outgoing !== null) return outgoing.destroySource(done);
+  if (guest !== null) return guest.kill(done);
+  done(succeeded(undefined));
+}
 
 export function compareReceived(
   outgoing: OutgoingMigration,

@@ -4,7 +4,8 @@
  * restart.
  */
 import type { MigrationPhase, MigrationStatus } from '../../api.ts';
-import { DwcpError, failed } from '../../util/errors.ts';
+import { notHeld } from '../../protocols/migration/source/hold.ts';
+import { DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import type { MigrateCommand, NodeContext } from '../node/messages.ts';
 import { type NodeActorOptions, reportFault } from '../node/options.ts';
 import { type Admission, limitReached, noMajority } from './admission.ts';
@@ -207,6 +208,17 @@ export class MigrationQueue {
     return true;
   }
 
+  /** Lets a held migration that has not begun run like any other. Null if it is not queued. */
+  cutover(migrationId: string, context: NodeContext): Outcome<void> | null {
+    const move = this.#moves.get(migrationId);
+    if (move === undefined) return null;
+    const { hold, cutoverAt: _, ...options } = move.command.options;
+    if (hold !== true) return failed(notHeld(migrationId));
+    move.command = { ...move.command, options };
+    if (move.stage === 'waiting') this.#wait(move, context);
+    return succeeded(undefined);
+  }
+
   /**
    * Removes a migration from the queue and fails it with `error`. It must have no session actor.
    */
@@ -332,7 +344,14 @@ export class MigrationQueue {
     move.isShown = true;
     const { id: from, view } = this.#parts.options;
     const { migrationId, guestName: guest, options } = move.command;
-    const { to } = options;
+    const { to, hold, cutoverAt = null } = options;
+    const held = {
+      isHolding: false,
+      downtimeMs: null,
+      cutoverAt,
+      isCuttingOver: false,
+      problem: null,
+    };
     const busy = this.#full.has(to) ? to : from;
     const status: MigrationStatus = {
       ...NO_TRANSFER,
@@ -351,6 +370,7 @@ export class MigrationQueue {
       reason: view.links.has(to)
         ? `queued: "${busy}" is at its limit of concurrent migrations`
         : `queued: waiting for a link to "${to}"`,
+      hold: hold === true && error === null ? held : null,
       error: faultOf(error),
       receipt: null,
     };

@@ -47,7 +47,9 @@ export function decodeIncoming(record: StoredRecord): IncomingRecord {
 export function decodeOutgoing(record: StoredRecord): OutgoingRecord {
   const fields = parse(record);
   const to = text(record, fields, 'to');
-  return { to, terms: terms(record, fields), reference: reference(record, fields) };
+  const options = fields['asked'] as MigrateOptions | undefined;
+  const asked = options && { asked: acceptMigrateOptions(options) };
+  return { to, terms: terms(record, fields), reference: reference(record, fields), ...asked };
 }
 
 /** Decodes a record's migration parameters, and validates them as if a peer had sent them. */

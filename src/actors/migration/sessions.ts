@@ -16,6 +16,7 @@ import { type NodeActorOptions, reportFault } from '../node/options.ts';
 import { differenceIn } from './comparison.ts';
 import { type DestinationMessage, DestinationSession } from './destination.ts';
 import type { DestinationSessionOptions, DestinationSpec } from './destination-options.ts';
+import type { HoldStage } from './hold.ts';
 import { askedId } from './new-id.ts';
 import type { LinkNews, SessionCommand, SessionParts, SessionStatus } from './shell.ts';
 import { type SourceMessage, SourceSession } from './source.ts';
@@ -35,6 +36,8 @@ export interface Session {
    * incoming migration.
    */
   readonly copy?: () => FrozenCopy;
+  /** Absent for an incoming migration. */
+  readonly holdStage?: () => HoldStage | null;
 }
 
 interface SessionState<M> {
@@ -61,8 +64,24 @@ export class SessionTable {
     this.#links = links;
   }
 
+  /** The migrations that count against the limit of concurrent migrations. */
   get size(): number {
-    return this.#sessions.size + this.#expected.size;
+    const active = [...this.#sessions.values()].filter((session) => !this.#isIdle(session));
+    return active.length + this.#expected.size;
+  }
+
+  /** Whether a held migration only waits, for its cutover or for its link. */
+  #isIdle({ migrationId, peer }: Session): boolean {
+    const { view } = this.#options;
+    return view.isHolding(migrationId) || (view.isHeld(migrationId) && !view.links.has(peer));
+  }
+
+  /** The incoming migrations that `peer` holds. */
+  heldFrom(peer: string): readonly Session[] {
+    const { view } = this.#options;
+    return [...this.#sessions.values()].filter(
+      (each) => each.side === 'destination' && each.peer === peer && view.isHeld(each.migrationId),
+    );
   }
 
   expect(migrationId: string): void {
@@ -128,6 +147,7 @@ export class SessionTable {
       from: id,
       link: this.#links.get(spec.to),
       maxBandwidth: () => this.#limitTo(spec.to),
+      wallMs: this.#options.wallMs,
       hasSuccessor: () => {
         const now = this.#guests.get(guestName)?.guest ?? spec.guest;
         return now !== spec.guest || this.isReceiving(guestName);
@@ -150,6 +170,7 @@ export class SessionTable {
       ref,
       isResumed: spec.isResumed ?? false,
       copy: () => session?.copy ?? 'unknown',
+      holdStage: () => session?.holdStage ?? null,
       done,
     });
   }

@@ -26,7 +26,13 @@ import { decodeMessage, encodeMessage } from './wire.ts';
  */
 export type SessionCommand =
   | { readonly type: 'news'; readonly news: LinkNews }
-  | { readonly type: 'cancel'; readonly done: Completion<void> }
+  | {
+      readonly type: 'cancel';
+      readonly reason?: DwcpError | undefined;
+      readonly done: Completion<void>;
+    }
+  /** Only for the source of a migration. */
+  | { readonly type: 'cutover'; readonly done: Completion<void> }
   /** This host applied a log entry about the VM. */
   | { readonly type: 'applied'; readonly vm: VmOwnership | null }
   /** An operator asked to kill the frozen source VM of a migration that has already committed. */

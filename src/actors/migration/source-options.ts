@@ -26,6 +26,7 @@ export interface SourceSessionOptions extends SourceSpec, SessionParts {
    * not delete the VM's record.
    */
   readonly hasSuccessor: () => boolean;
+  readonly wallMs: () => number;
   readonly publish: (status: SessionStatus) => void;
   /** Called once, even when the session fails. */
   readonly finished: Completion<SourceSessionResult>;

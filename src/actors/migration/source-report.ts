@@ -1,7 +1,7 @@
 /**
  * Collects the source's measurements of a migration, and builds the status and receipt for users.
  */
-import type { MigrationReceipt, MovedDisk } from '../../api.ts';
+import type { HoldStatus, MigrationReceipt, MovedDisk } from '../../api.ts';
 import type { OutgoingMigration, TransferProgress } from '../../ports/hypervisor.ts';
 import type { BulkLink } from '../../ports/transport.ts';
 import { timeLeftMs } from '../../protocols/forecast/duration.ts';
@@ -44,6 +44,7 @@ export class SourceReport {
   #spent: TransferProgress = NO_TRANSFER;
   #goodputBytesPerSec = 0;
   #stoppedMs = 0;
+  #cutoverMs: number | null = null;
 
   constructor(options: SourceSessionOptions, machine: SourceMachine, nowUs: number) {
     this.#options = options;
@@ -64,6 +65,8 @@ export class SourceReport {
     const { stoppedAtUs, phase } = this.#machine;
     if (stoppedAtUs === null || this.#stoppedMs !== 0 || !RUNS_AGAIN.has(phase)) return;
     this.#stoppedMs = (nowUs - stoppedAtUs) / 1000;
+    const requestedUs = this.#machine.hold?.requestedUs ?? null;
+    if (requestedUs !== null) this.#cutoverMs = (nowUs - requestedUs) / 1000;
   }
 
   /**
@@ -94,6 +97,7 @@ export class SourceReport {
       postcopy: this.#machine.isPostcopy,
       totalMs: (nowUs - this.#startedAtUs) / 1000,
       stoppedMs: this.#stoppedMs,
+      cutoverMs: this.#cutoverMs,
       wireBytes: this.#transfer.wireBytes,
       rawBytes: this.#transfer.rawBytes,
       zeroPages: this.#transfer.zeroPages,
@@ -140,9 +144,19 @@ export class SourceReport {
       goodputBytesPerSec: rate,
       etaMs: timeLeftMs(transfer.remainingBytes, rate, transfer.dirtyBytesPerSec),
       reason: this.#machine.interruption(nowUs) ?? this.#reason(),
+      hold: finish === null ? this.#hold() : null,
       error: faultOf(difference ?? error),
       receipt: finish?.receipt ?? null,
     };
+  }
+
+  #hold(): HoldStatus | null {
+    const { phase, hold, predictedDowntimeMs: downtimeMs } = this.#machine;
+    if (hold === null || phase === 'aborting') return null;
+    const { cutoverAt = null } = this.#options.terms;
+    const isCuttingOver = !hold.phases.is('holding');
+    const isHolding = phase === 'precopy' && hold.isHeld && hold.downtimeMs !== null;
+    return { isHolding, downtimeMs, cutoverAt, isCuttingOver, problem: faultOf(hold.problem) };
   }
 
   /**

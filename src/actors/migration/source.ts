@@ -4,13 +4,7 @@
  */
 
 import type { dwcp } from '#wire';
-import type {
-  Guest,
-  GuestDescription,
-  OutgoingMigration,
-  RoundReport,
-} from '../../ports/hypervisor.ts';
-import type { LadderHelp } from '../../protocols/migration/ladder.ts';
+import type { GuestDescription, OutgoingMigration, RoundReport } from '../../ports/hypervisor.ts';
 import { ReturnReader } from '../../protocols/migration/return-log.ts';
 import type { PlainOperation } from '../../protocols/migration/source/types.ts';
 import { mayCompareBefore } from '../../protocols/migration/source/verification.ts';
@@ -31,9 +25,18 @@ import {
   succeeded,
 } from '../../util/errors.ts';
 import type { ActorContext } from '../host/system.ts';
-import { compareReceived, runPostcopy, stopForPostcopy } from './guest-operations.ts';
+import {
+  compareReceived,
+  destroySource,
+  help,
+  preflight,
+  runPostcopy,
+  stopForPostcopy,
+  unfence,
+} from './guest-operations.ts';
+import { type HoldStage, holdStageOf, PendingCutovers } from './hold.ts';
 import { OpenEnd } from './open-end.ts';
-import { fixedProfile, linkDown, returnPathGap, sourceGone } from './session-errors.ts';
+import { linkDown, returnPathGap } from './session-errors.ts';
 import { type LinkNews, MigrationShell, type SessionCommand, tooLate } from './shell.ts';
 import type { SourceSessionOptions } from './source-options.ts';
 import { SourceReport } from './source-report.ts';
@@ -62,6 +65,7 @@ export class SourceSession {
   #returns: ReturnReader | null = null;
   readonly #end = new OpenEnd();
   readonly #report: SourceReport;
+  readonly #cutovers = new PendingCutovers();
   #outgoing: OutgoingMigration | null = null;
   /** The VM's ownership history as last passed to the state machine. */
   #history: VmHistory | null;
@@ -78,12 +82,16 @@ export class SourceSession {
     this.#machine = new SourceMachine({ ...options, self: from, ...facts });
     this.#report = new SourceReport(options, this.#machine, context.nowUs());
     if (isRestored || isResumed || options.guest === null) this.#step({ type: 'start' }, context);
-    else this.#preflight(options.guest, context);
+    else this.#preflight(context);
     context.setTimer('sample', context.nowUs() + SAMPLE_INTERVAL_US, { type: 'sample' });
   }
 
   get copy(): FrozenCopy {
     return this.#machine.copy;
+  }
+
+  get holdStage(): HoldStage | null {
+    return holdStageOf(this.#machine);
   }
 
   stopped(): void {
@@ -95,6 +103,8 @@ export class SourceSession {
     if (this.#isFinished) return;
     switch (message.type) {
       case 'sample':
+        if (this.#machine.hold)
+          this.#step({ type: 'clock', wallMs: this.#options.wallMs() }, context);
         this.#publish(context);
         return context.setTimer('sample', context.nowUs() + SAMPLE_INTERVAL_US, message);
       case 'news':
@@ -108,7 +118,10 @@ export class SourceSession {
         return this.#step({ type: 'roundDone', outcome: message.outcome, ...rates }, context);
       }
       case 'cancel':
-        return this.#cancel(message.done, context);
+        return this.#cancel(message, context);
+      case 'cutover':
+        this.#cutovers.add(message.done);
+        return this.#step({ type: 'cutover' }, context);
       case 'applied':
       case 'discardCopy':
       case 'claimed':
@@ -129,10 +142,9 @@ export class SourceSession {
     this.#step({ type: 'history', history }, context);
   }
 
-  #preflight(guest: Guest, context: Context): void {
-    const { verify, disks = [], launchJson, allowPostcopy } = this.#options.terms;
+  #preflight(context: Context): void {
     const done = context.completion<void>((outcome) => ({ type: 'checked', outcome }));
-    context.effect(() => guest.preflight({ verify, disks, launchJson, allowPostcopy }, done));
+    context.effect(() => preflight(this.#options, false, done));
   }
 
   #checked(outcome: Outcome<void>, context: Context): void {
@@ -142,11 +154,11 @@ export class SourceSession {
     this.#finish({ type: 'stayed', error: outcome.error }, context);
   }
 
-  #cancel(done: Completion<void>, context: Context): void {
+  #cancel({ reason, done }: SessionCommand & { type: 'cancel' }, context: Context): void {
     if (this.#machine.isPastNoReturn) {
       return context.effect(() => done(failed(tooLate(this.#options.terms.migrationId))));
     }
-    this.#step({ type: 'cancel' }, context);
+    this.#step({ type: 'cancel', reason }, context);
     context.effect(() => done(succeeded(undefined)));
   }
 
@@ -232,8 +244,20 @@ export class SourceSession {
         );
         return context.effect(() => compareReceived(opened(outgoing), effect, compared));
       }
-      case 'help':
-        return this.#help(effect.help, context);
+      case 'recheck': {
+        const checked = context.completion<void>((outcome) =>
+          toInput({ type: 'rechecked', outcome }),
+        );
+        return context.effect(() => preflight(this.#options, true, checked));
+      }
+      case 'cutoverAnswered':
+        this.#publish(context);
+        return this.#cutovers.answer(effect.outcome, context);
+      case 'help': {
+        const helped = context.completion<void>((outcome) => toInput({ type: 'helped', outcome }));
+        const parts = { ...this.#options, outgoing: opened(outgoing), link: this.#shell.link };
+        return help(effect.help, parts, helped, context);
+      }
       case 'stopAndCopy': {
         const copied = context.completion<RoundReport>((outcome) =>
           toInput({ type: 'copied', outcome }),
@@ -266,11 +290,11 @@ export class SourceSession {
       }
       case 'unfence': {
         const unfenced = done('unfence');
-        return context.effect(() => this.#unfence(unfenced));
+        return context.effect(() => unfence(this.#options, unfenced));
       }
       case 'destroySource': {
         const destroyed = done('destroySource');
-        return context.effect(() => this.#destroySource(destroyed));
+        return context.effect(() => destroySource(this.#outgoing, this.#options, destroyed));
       }
       case 'finished':
         return this.#finish(effect.result, context);
@@ -319,39 +343,9 @@ export class SourceSession {
     context.effect(() => guest.openOutgoing(options, this.#end.opening(opening)));
   }
 
-  #help(help: LadderHelp, context: Context): void {
-    const { migrationId } = this.#options.terms;
-    const done = context.completion<void>((outcome) => toInput({ type: 'helped', outcome }));
-    const outgoing = this.#outgoing;
-    const link = this.#shell.link?.link;
-    if (help.type === 'throttle') {
-      return context.effect(() => opened(outgoing).throttle(help.percent, done));
-    }
-    if (this.#options.asked?.profile === 'v1')
-      return context.effect(() => done(failed(fixedProfile())));
-    const told = link?.tell({ type: 'press', migrationId, what: help.type, done });
-    if (told === 'accepted') return;
-    context.effect(() => done(failed(linkDown(this.#options.to))));
-  }
-
-  #unfence(done: Completion<void>): void {
-    const { guest } = this.#options;
-    if (guest !== null) return guest.unfence(done);
-    done(failed(sourceGone(this.#options.terms.guestName)));
-  }
-
-  /**
-   * Kills the source VM after a migration. After an agent restart `#outgoing` is null, so the VM is
-   * killed through its own handle.
-   */
-  #destroySource(done: Completion<void>): void {
-    if (this.#outgoing !== null) return this.#outgoing.destroySource(done);
-    if (this.#options.guest !== null) return this.#options.guest.kill(done);
-    done(succeeded(undefined));
-  }
-
   #finish(result: SourceResult, context: Context): void {
     this.#isFinished = true;
+    if (result.type !== 'moved') this.#cutovers.answer(failed(result.error), context);
     const nowUs = context.nowUs();
     this.#report.sample(nowUs);
     const { migrationId } = this.#options.terms;

@@ -5,7 +5,7 @@
 import type { MigrateOptions } from '../../api.ts';
 import { ABILITIES, type GuestKind } from '../../ports/guest-kinds.ts';
 import type { Guest, GuestDescription } from '../../ports/hypervisor.ts';
-import type { MigrationTerms } from '../../protocols/migration/types.ts';
+import { type MigrationTerms, RESUME_GRACE_MS_MAX } from '../../protocols/migration/types.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import type { NodeActorOptions } from '../node/options.ts';
 
@@ -45,10 +45,12 @@ export function termsOf(
     machine,
     launchJson: JSON.stringify(launch),
     maxDowntimeMs: options.maxDowntimeMs ?? DEFAULT_MAX_DOWNTIME_MS,
-    resumeGraceMs: host.resumeGraceMs,
+    resumeGraceMs: options.hold ? RESUME_GRACE_MS_MAX : host.resumeGraceMs,
     verify: options.verify ?? 'after',
     allowPostcopy: unfit === null && (options.allowPostcopy ?? host.allowPostcopy ?? false),
     ...(disks.length === 0 ? {} : { disks }),
+    ...(options.hold ? { isHeld: true } : {}),
+    ...(options.hold && options.cutoverAt ? { cutoverAt: options.cutoverAt } : {}),
   });
 }
 
@@ -104,3 +106,22 @@ function unfitForPostcopy(
     hint: 'Choose either --allow-postcopy or --verify strict.',
   });
 }
+
+/**
+ * Placeholder migration parameters for a session that is restored after an agent restart. Such a
+ * session only finds out who owns the VM, and sends no memory.
+ */
+export const UNKNOWN_TERMS: Omit<
+  MigrationTerms,
+  'migrationId' | 'guestName' | 'guestKind' | 'epoch'
+> = {
+  transferId: 0,
+  memoryBytes: 4096,
+  pageBytes: 4096,
+  machine: {},
+  launchJson: '{}',
+  maxDowntimeMs: DEFAULT_MAX_DOWNTIME_MS,
+  resumeGraceMs: 0,
+  verify: 'off',
+  allowPostcopy: false,
+};

@@ -71,6 +71,7 @@ function payload(migrationId: string, message: MigrationMessage): dwcp.IEnvelope
           round: message.round,
           sentPages: message.sentPages,
           remainingBytes: message.remainingBytes,
+          heldDowntimeMs: message.heldDowntimeMs ?? null,
         },
       };
     case 'copied':
@@ -155,12 +156,13 @@ function decode(migrationId: string, envelope: dwcp.IEnvelope): MigrationMessage
   }
   if (envelope.prepareReply) return decodeReply(envelope.prepareReply);
   if (envelope.roundDone) {
-    const { round, sentPages, remainingBytes } = envelope.roundDone;
+    const { round, sentPages, remainingBytes, heldDowntimeMs = null } = envelope.roundDone;
     return {
       type: 'roundDone',
       round: integer(round, 'round'),
       sentPages: integer(sentPages, 'sentPages'),
       remainingBytes: integer(remainingBytes, 'remainingBytes'),
+      ...(heldDowntimeMs === null ? {} : { heldDowntimeMs: integer(heldDowntimeMs, 'downtime') }),
     };
   }
   if (envelope.copied) return { type: 'copied' };
@@ -256,6 +258,8 @@ export function decodeTerms(migrationId: string, request: dwcp.IPrepareRequest):
     allowPostcopy: request.allowPostcopy ?? false,
     ...(request.digestKey ? { digestKey: decodeDigestKey(request.digestKey) } : {}),
     ...(request.disks?.length ? { disks: decodeDisks(request.disks) } : {}),
+    ...(request.isHeld ? { isHeld: true } : {}),
+    ...(request.cutoverAt ? { cutoverAt: integer(request.cutoverAt, 'cutoverAt') } : {}),
   };
 }
 

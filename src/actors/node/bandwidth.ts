@@ -50,6 +50,13 @@ export class BandwidthTable {
     this.apply(peer);
   }
 
+  /** Follows migrations that began or ceased to hold, which changes whose limits count. */
+  review(): void {
+    for (const { peer } of this.#ofMigration.values()) {
+      if (this.#effective(peer) !== this.#view.bandwidth.get(peer)) this.apply(peer);
+    }
+  }
+
   apply(peer: string): void {
     const bytesPerSec = this.#effective(peer);
     this.#view.bandwidth.set(peer, bytesPerSec);
@@ -58,9 +65,10 @@ export class BandwidthTable {
 
   #effective(peer: string): number {
     const limits = [this.#ofPeer.get(peer) ?? this.#default, this.#cpuCaps.get(peer) ?? 0];
-    for (const limit of this.#ofMigration.values()) {
-      if (limit.peer === peer) limits.push(limit.bytesPerSec);
-    }
+    const onLink = [...this.#ofMigration].filter(([, limit]) => limit.peer === peer);
+    // The low limit of a held migration must not slow down the others for hours.
+    const active = onLink.filter(([migrationId]) => !this.#view.isHolding(migrationId));
+    for (const [, limit] of active.length > 0 ? active : onLink) limits.push(limit.bytesPerSec);
     const set = limits.filter((limit) => limit > 0);
     return set.length === 0 ? 0 : Math.min(...set);
   }

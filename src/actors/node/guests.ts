@@ -8,7 +8,7 @@ import { type Completion, DwcpError, failed, succeeded } from '../../util/errors
 import { nextBeatUs } from '../host/beat.ts';
 import { askedId } from '../migration/new-id.ts';
 import { encodeRecordValue } from '../migration/records.ts';
-import { RunReports } from './custody/run-reports.ts';
+import { isReported, RunReports } from './custody/run-reports.ts';
 import type {
   GuestNews,
   GuestNoted,
@@ -88,11 +88,12 @@ export class GuestTable {
 
   /**
    * Reports the VM's current disk images to the replicated log, and calls `next` once the log has
-   * answered or the report has timed out. A migrating VM is not reported.
+   * answered or the report has timed out.
    */
   afterReport(name: string, next: () => void, context: NodeContext): void {
     const managed = this.#guests.get(name);
-    if (managed?.migrationId === null) this.#reports.flush(managed, next, context);
+    if (managed && isReported(managed, this.#options.view))
+      this.#reports.flush(managed, next, context);
     else context.effect(next);
   }
 
@@ -299,9 +300,7 @@ export class GuestTable {
   poll(context: NodeContext): void {
     for (const managed of this.#guests.values()) {
       this.#look(managed.guest, context);
-      // Do not report a migrating VM: its source copy may be frozen, and is obsolete once the
-      // migration commits.
-      if (managed.migrationId === null) this.#reports.poll(managed, context);
+      if (isReported(managed, this.#options.view)) this.#reports.poll(managed, context);
     }
     context.setTimer('poll', nextBeatUs(context.nowUs(), POLL_INTERVAL_US), { type: 'poll' });
   }

@@ -30,6 +30,8 @@ const MIB = 2 ** 20;
 const PAGE_BYTES = 4 * KIB;
 const DOWNTIME_MS_MAX = 3_600_000;
 const DAY_MS = 86_400_000;
+/** The latest time that a `Date` can hold. */
+const DATE_MS_MAX = 8.64e15;
 
 type Forms<T> = { readonly [K in keyof T]-?: Form<NonNullable<T[K]>> };
 
@@ -92,6 +94,9 @@ const MIGRATION: Forms<MigrateOptions> = {
   disks: word(DISK_POLICIES),
   diskChoices,
   overwriteDisks: flag,
+  hold: flag,
+  cutoverAt: whole({ min: 1, max: DATE_MS_MAX }),
+  holdIntervalMs: whole({ min: 10, max: 600_000 }),
 };
 
 const LISTEN: Forms<Address> = { host, port };
@@ -189,7 +194,12 @@ export function acceptMigrateOptions(options: MigrateOptions): MigrateOptions {
   const accepted = acceptAll('', options, MIGRATION, ['to']);
   const { maxDowntimeMs: min = 0, maxDowntimeCeilingMs: ceiling = min } = accepted;
   accept(whole({ min, max: DOWNTIME_MS_MAX }), 'maxDowntimeCeilingMs', ceiling);
-  return accepted;
+  if (accepted.hold !== true && accepted.cutoverAt === undefined) return accepted;
+  // As the host's default, post-copy is simply skipped.
+  if (accepted.allowPostcopy !== true) return { ...accepted, hold: true, allowPostcopy: false };
+  const what =
+    "a migration that allows post-copy cannot be held: post-copy needs QEMU's own stream";
+  throw new DwcpError('ERR_DWCP_USAGE', what, { hint: 'Omit --allow-postcopy.' });
 }
 
 /**

@@ -17,7 +17,7 @@ import type {
   OwnershipCommand,
   VmOwnership,
 } from '../../protocols/ownership/types.ts';
-import type { Completion, Outcome } from '../../util/errors.ts';
+import type { Completion, DwcpError, Outcome } from '../../util/errors.ts';
 import type { ActorContext } from '../host/system.ts';
 import type { LinkReport } from '../link/reports.ts';
 import type { DryRunMessage } from '../migration/dry-run.ts';
@@ -68,7 +68,15 @@ export type NodeCommand =
       readonly done: Completion<void>;
     }
   | { readonly type: 'release'; readonly guestName: string; readonly done: Completion<void> }
-  | { readonly type: 'cancel'; readonly migrationId: string; readonly done: Completion<void> }
+  | {
+      readonly type: 'cancel';
+      readonly migrationId: string;
+      readonly done: Completion<void>;
+      readonly reason?: DwcpError;
+    }
+  | { readonly type: 'cutover'; readonly migrationId: string; readonly done: Completion<void> }
+  /** Discards the held copies of a dead host's VMs, so that those VMs can fail over. */
+  | { readonly type: 'dropCopies'; readonly from: string; readonly done: Completion<void> }
   | {
       readonly type: 'claim';
       readonly guestName: string;
@@ -136,6 +144,8 @@ export interface RecordRemoved {
 export interface ReportedCommand {
   readonly type: 'reported';
   readonly command: Extract<NodeCommand, { readonly type: 'stopGuest' | 'release' }>;
+  /** Until when a stop waits for the VM's held migration to end. */
+  readonly untilUs?: number;
 }
 
 export type GuestNews =

@@ -9,10 +9,11 @@ import { NodeInbox } from '../migration/inbox.ts';
 import { askedId } from '../migration/new-id.ts';
 import { MigrationQueue } from '../migration/queue.ts';
 import { SessionTable } from '../migration/sessions.ts';
-import { DEFAULT_MAX_DOWNTIME_MS } from '../migration/terms.ts';
+import { UNKNOWN_TERMS } from '../migration/terms.ts';
 import { BandwidthTable } from './bandwidth.ts';
 import { LinkGovernor } from './governor.ts';
 import { GuestTable } from './guests.ts';
+import { Holds } from './holds.ts';
 import { LinkTable } from './links.ts';
 import type { MigrateCommand, NodeContext, NodeMessage } from './messages.ts';
 import { ModeTable } from './modes.ts';
@@ -47,6 +48,7 @@ export class NodeState {
   readonly #links: LinkTable;
   readonly #sessions: SessionTable;
   readonly #operations: Operations;
+  readonly #holds: Holds;
   readonly #claims: Claims;
   readonly #queue: MigrationQueue;
   readonly #dryRuns: DryRuns;
@@ -83,6 +85,7 @@ export class NodeState {
       begin: (command, asking) => this.#operations.begin(command, asking),
     });
     this.#queue = queue;
+    this.#holds = new Holds(options.id, guests, sessions, queue);
     this.#operations = new Operations({
       options,
       queue,
@@ -153,7 +156,11 @@ export class NodeState {
       case 'incomingChecked':
         return this.#inbox.checked(message, context);
       case 'cancel':
-        return this.#operations.cancel(message.migrationId, message.done, context);
+        return this.#operations.cancel(message, context);
+      case 'cutover':
+        return this.#holds.cutover(message.migrationId, message.done, context);
+      case 'dropCopies':
+        return this.#holds.dropCopiesFrom(message.from, message.done, context);
       case 'claim':
       case 'claimInput':
       case 'reviewClaims':
@@ -191,13 +198,17 @@ export class NodeState {
       }
       case 'reported': {
         const { command } = message;
-        if (command.type === 'stopGuest') return this.#operations.stopGuest(command, context);
-        return this.#operations.release(command.guestName, command.done, context);
+        const { guestName, done } = command;
+        if (command.type === 'release') return this.#operations.release(guestName, done, context);
+        if (this.#holds.postponesStop(message, context)) return;
+        return this.#operations.stopGuest(command, context);
       }
+      case 'guestExited':
+        this.#guests.receive(message, context);
+        return this.#holds.guestExited(message.guest.reference.name);
       case 'noted':
       case 'released':
       case 'recordRemoved':
-      case 'guestExited':
       case 'observed':
       case 'confirmedState':
       case 'imagesRead':
@@ -207,6 +218,7 @@ export class NodeState {
       case 'poll':
         this.#options.view.showLeader(this.#options.ownership.group());
         this.#queue.advance(context);
+        this.#bandwidth.review();
         return this.#guests.receive(message, context);
       case 'sourceFinished':
         return this.#sourceFinished(message, context);
@@ -350,10 +362,10 @@ export class NodeState {
 
   /** Recovers an outgoing migration that was in pre-copy when the agent stopped. */
   #reattachOutgoing({ record, guest }: Recovery['outgoing'][number], context: NodeContext): void {
-    const { to, terms, reference } = record;
-    // The migration's own bandwidth limit was not stored, so the host's default applies.
-    this.#bandwidth.setMigration(terms.migrationId, to, this.#options.migrationBandwidth ?? 0);
-    this.#sessions.spawnSource({ terms, to, guest, reference, isResumed: true }, context);
+    // Only a held migration's own bandwidth limit is stored. For others the host's default applies.
+    const limit = record.asked?.maxBandwidth ?? this.#options.migrationBandwidth ?? 0;
+    this.#bandwidth.setMigration(record.terms.migrationId, record.to, limit);
+    this.#sessions.spawnSource({ ...record, guest, isResumed: true }, context);
   }
 
   /**
@@ -366,19 +378,3 @@ export class NodeState {
     this.#sessions.spawnDestination({ migrationId, from, begin, arrived: guest }, context);
   }
 }
-
-/**
- * Placeholder migration parameters for a session that is restored after an agent restart. Such a
- * session only finds out who owns the VM, and sends no memory.
- */
-const UNKNOWN_TERMS = {
-  transferId: 0,
-  memoryBytes: 4096,
-  pageBytes: 4096,
-  machine: {},
-  launchJson: '{}',
-  maxDowntimeMs: DEFAULT_MAX_DOWNTIME_MS,
-  resumeGraceMs: 0,
-  verify: 'off',
-  allowPostcopy: false,
-} as const;

@@ -89,7 +89,9 @@ export class Operations {
   ): void {
     const managed = this.#parts.guests.get(guestName);
     if (managed === undefined) return context.effect(() => done(failed(unknownGuest(guestName))));
-    const refusal = managed.migrationId === null ? null : refusalToRelease(guestName, managed);
+    const isAborted = this.#parts.sessions.sourceOf(guestName)?.holdStage?.() === 'aborting';
+    const isFree = managed.migrationId === null || isAborted;
+    const refusal = isFree ? null : refusalToRelease(guestName, managed);
     if (refusal !== null) return context.effect(() => done(failed(refusal)));
     const { guest } = managed;
     managed.isStopping = true;
@@ -102,7 +104,10 @@ export class Operations {
     context.effect(() => guest.kill(killed));
   }
 
-  cancel(migrationId: string, done: Completion<void>, context: NodeContext): void {
+  cancel(
+    { migrationId, reason, done }: NodeMessage & { type: 'cancel' },
+    context: NodeContext,
+  ): void {
     const { queue, sessions } = this.#parts;
     if (queue.cancel(migrationId, context)) return context.effect(() => done(succeeded(undefined)));
     const session = sessions.ofMove(migrationId);
@@ -113,7 +118,7 @@ export class Operations {
       });
       return context.effect(() => done(failed(error)));
     }
-    if (session.ref.tell({ type: 'cancel', done }) === 'accepted') return;
+    if (session.ref.tell({ type: 'cancel', reason, done }) === 'accepted') return;
     context.effect(() => done(failed(tooLate(migrationId))));
   }
 

@@ -13,6 +13,8 @@ export interface NodeActorOptions {
   readonly hypervisors: Hypervisors;
   readonly storage: Storage;
   readonly random: Random;
+  /** The time of day, in milliseconds since 1970. */
+  readonly wallMs: () => number;
   readonly ownership: Ownership;
   readonly recovery: Recovery;
   readonly offNotes: OffNotes;

@@ -191,7 +191,8 @@ export class RunningNode implements DwcpNode {
     // A refused migration never starts, so nothing else would complete `progress$`, and its
     // subscribers would hang.
     done.catch(() => view.complete(migrationId));
-    return { id: migrationId, progress$, done, cancel };
+    const cutover = (): Promise<void> => this.cutover(migrationId);
+    return { id: migrationId, progress$, done, held: whenHeld(progress$, done), cutover, cancel };
   }
 
   checkMove(
@@ -216,6 +217,10 @@ export class RunningNode implements DwcpNode {
 
   cancel(migrationId: string, options?: CallOptions): Promise<void> {
     return this.#calls.begin((done) => this.#node.commands.cancel(migrationId, done), options);
+  }
+
+  cutover(migrationId: string, options?: CallOptions): Promise<void> {
+    return this.#calls.begin((done) => this.#node.commands.cutover(migrationId, done), options);
   }
 
   claim(
@@ -343,6 +348,16 @@ async function cancelled<T>(
   } finally {
     stopWaiting();
   }
+}
+
+function whenHeld(progress$: Observable<MigrationProgress>, done: Promise<unknown>): Promise<void> {
+  const held = new Promise<void>((resolve, reject) => {
+    progress$.subscribe(({ hold }) => hold?.isHolding && resolve());
+    done.then(() => resolve(), reject);
+  });
+  // Most callers never look at this promise, and get the same error from `done`.
+  held.catch(() => {});
+  return held;
 }
 
 function vmOwner({ vm, owner, epoch, migration }: VmOwnership): VmOwner {

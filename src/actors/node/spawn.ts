@@ -76,6 +76,7 @@ export interface SpawnNodeOptions
  */
 export interface SpawnNodeParts extends Pick<ProtocolParts, 'notary' | 'figures'> {
   readonly random: Random;
+  readonly wallMs: () => number;
   readonly storage: Storage;
   readonly control: ControlTransport;
   readonly bulk: BulkTransport;
@@ -315,7 +316,7 @@ function joinGroup(
 function spawnActor(
   host: ActorHost,
   options: SpawnNodeOptions,
-  { hypervisors, storage, random, cpuUsedUs }: SpawnNodeParts,
+  { hypervisors, storage, random, wallMs, cpuUsedUs }: SpawnNodeParts,
   view: NodeView,
   recovery: Recovery,
   ownership: Ownership,
@@ -329,6 +330,7 @@ function spawnActor(
       hypervisors,
       storage,
       random,
+      wallMs,
       recovery,
       offNotes,
       ownership,

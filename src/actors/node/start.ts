@@ -128,6 +128,7 @@ export async function startNodeFrom(said: StartNodeOptions, parts: NodeParts): P
         solver,
         vms: parts.makeVmPorts(options),
         cpuUsedUs: processCpuUs,
+        wallMs: () => parts.clock.wallMs(),
         notary: new CertificateNotary(credentials),
         figures: parts.figures,
         openRaftLog: carrier.serving(raftLog.open),

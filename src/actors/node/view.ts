@@ -17,6 +17,7 @@ import { sealingName } from '../../protocols/link/sealing.ts';
 import type { DwcpError } from '../../util/errors.ts';
 import { transportOf } from '../link/rdma.ts';
 import type { LinkModeStatus } from '../link/reports.ts';
+import { askedId } from '../migration/new-id.ts';
 import { faultOf } from '../migration/progress.ts';
 import { FlagChoices } from '../rollout/choices.ts';
 
@@ -97,6 +98,16 @@ export class NodeView {
     this.events$.next({ type: 'leader', leader, term });
   }
 
+  /** Whether the migration waits for a cutover, even if its copy is not current yet. */
+  isHeld(migrationId: string): boolean {
+    return this.migrations.get(askedId(migrationId))?.hold?.isCuttingOver === false;
+  }
+
+  /** Whether the migration is held and has made its copy, so that it hardly needs its link. */
+  isHolding(migrationId: string): boolean {
+    return this.migrations.get(askedId(migrationId))?.hold?.isHolding === true;
+  }
+
   /** The stream of one migration's status; completes with the migration. */
   progressOf(migrationId: string): Subject<MigrationStatus> {
     let subject = this.#progress.get(migrationId);
@@ -112,8 +123,9 @@ export class NodeView {
     this.migrations.set(status.migrationId, status);
     for (const id of this.migrations.keys()) {
       if (this.migrations.size <= MIGRATIONS_KEPT_MAX) break;
-      if (!this.#progress.has(id) && !this.migrations.get(id)?.isWaiting)
-        this.migrations.delete(id);
+      const isOpen =
+        this.#progress.has(id) || this.migrations.get(id)?.isWaiting || this.isHeld(id);
+      if (!isOpen) this.migrations.delete(id);
     }
     this.#progress.get(status.migrationId)?.next(status);
     this.events$.next({ type: 'migration', status });

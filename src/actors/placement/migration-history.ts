@@ -86,9 +86,9 @@ export class MigrationHistory {
 
 /**
  * Whether a finished migration can predict the speed of the next one. It cannot if it was
- * interrupted, copied disks or used post-copy.
+ * interrupted or held, copied disks or used post-copy.
  */
 function isTypical({ receipt }: MigrationStatus): boolean {
-  if (receipt === null) return false;
+  if (receipt === null || receipt.cutoverMs !== null) return false;
   return receipt.cuts + receipt.restarts + receipt.disks.length === 0 && !receipt.postcopy;
 }

@@ -13,12 +13,13 @@ export type Wish =
   | { readonly type: 'move'; readonly vm: string; readonly to: string }
   /** Proposes a plan to evacuate the host. No VM migrates until a `runPlan` request follows. */
   | { readonly type: 'evacuate'; readonly host: string }
-  | { readonly type: 'cancel' | 'runPlan' | 'stopPlan'; readonly id: string };
+  | { readonly type: 'cancel' | 'cutover' | 'runPlan' | 'stopPlan'; readonly id: string };
 
 /** The permission that each web UI request needs in the `page.actions` setting. */
 export const NEEDS: Readonly<Record<Wish['type'], PageAction>> = {
   move: 'move',
   cancel: 'cancel',
+  cutover: 'move',
   evacuate: 'evacuate',
   runPlan: 'evacuate',
   stopPlan: 'evacuate',
@@ -27,7 +28,7 @@ export const NEEDS: Readonly<Record<Wish['type'], PageAction>> = {
 const wishes = z.discriminatedUnion('type', [
   z.strictObject({ type: z.literal('move'), vm: z.string(), to: z.string() }),
   z.strictObject({ type: z.literal('evacuate'), host: z.string() }),
-  z.strictObject({ type: z.enum(['cancel', 'runPlan', 'stopPlan']), id: z.string() }),
+  z.strictObject({ type: z.enum(['cancel', 'cutover', 'runPlan', 'stopPlan']), id: z.string() }),
 ]);
 
 export function parseWish(json: string): Wish {
@@ -50,6 +51,9 @@ export async function perform(node: DwcpNode, wish: Wish, operator: string): Pro
       return begun(node, wish.vm, wish.to, operator);
     case 'cancel':
       await node.cancel(wish.id);
+      return { id: wish.id };
+    case 'cutover':
+      await node.cutover(wish.id);
       return { id: wish.id };
     case 'evacuate':
       return node.placement.propose({ type: 'evacuate', subject: wish.host });

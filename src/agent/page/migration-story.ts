@@ -5,6 +5,7 @@
 import type { MigrationStatus } from '../../api.ts';
 import { timeLeftMs } from '../../protocols/forecast/duration.ts';
 import { formatRate } from '../../util/units.ts';
+import { describeHold } from '../hold-text.ts';
 
 const STILL_MS = 10_000;
 /**
@@ -65,6 +66,7 @@ export class MigrationStoryBuilder {
     }
     const isArrival = move.side === 'destination';
     if (isArrival && move.phase === 'completed') return `Arrived from ${move.from}.`;
+    if (move.hold?.isHolding) return `${capital(describeHold(move))}.`;
     if (!WAITS.has(move.phase)) return capital(move.reason);
     // Only the source host measures rates and progress, so the destination refers the user to it.
     if (isArrival) return `${capital(move.reason)}. The web UI of ${move.from} shows the progress.`;

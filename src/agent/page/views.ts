@@ -114,6 +114,7 @@ function moveDocument(move: MigrationStatus, story: MigrationStory): object {
     dirtyBytesPerSec,
     goodputBytesPerSec,
     maxBandwidth,
+    hold: move.hold,
     error,
   };
 }

@@ -34,7 +34,9 @@ class PeerSignals {
    * The link rate is sampled only over intervals in which a migration was copying the whole time.
    */
   samplesOf(status: MigrationStatus, nowMs: number, sentBytes: () => number): readonly Sample[] {
-    const { receipt, phase, totalBytes } = status;
+    const { receipt, phase, totalBytes, hold } = status;
+    // A held migration is slow on purpose.
+    if (receipt !== null && receipt.cutoverMs !== null) return [['stopped_ms', receipt.stoppedMs]];
     if (receipt !== null) {
       const pace = (receipt.totalMs * 2 ** 30) / Math.max(1, totalBytes);
       return [
@@ -42,7 +44,7 @@ class PeerSignals {
         ['stopped_ms', receipt.stoppedMs],
       ];
     }
-    if (phase !== 'precopy') return [];
+    if (phase !== 'precopy' || hold?.isHolding) return [];
     const wasIdle = nowMs - this.#heardMs > IDLE_MS;
     this.#heardMs = nowMs;
     const { atMs, bytes } = this.#since;

@@ -71,8 +71,9 @@ function stageSpan(whole: Span, { stage: name, stageStartMs: startMs }: OpenMigr
   return { ...whole, ...ids, name, startMs, attributes: {}, error: null };
 }
 
-function stageOf({ phase, round, isWaiting }: MigrationStatus): string {
+function stageOf({ phase, round, isWaiting, hold }: MigrationStatus): string {
   if (isWaiting) return 'waiting';
+  if (hold?.isHolding) return 'holding';
   return phase === 'precopy' ? `precopy round ${round}` : phase;
 }
 

@@ -1,10 +1,13 @@
 import { type Command, Option } from 'commander';
 import { differenceIn } from '../../actors/migration/comparison.ts';
-import type { MigrateOptions, MigrationReceipt } from '../../api.ts';
+import { describeHold } from '../../agent/hold-text.ts';
+import type { MigrateOptions, MigrationProgress, MigrationReceipt } from '../../api.ts';
+import { HOLD_INTERVAL_MS } from '../../ports/move.ts';
 import { TRANSFER_PROFILES } from '../../ports/transfer-profile.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { formatBytes, parseBytes } from '../../util/units.ts';
 import { addConnectionOptions, type ConnectionOptions, withAgent } from '../agent-connection.ts';
+import { cutoverTime } from '../deadline.ts';
 import { addDiskOptions, type DiskOptions, describeDisk, diskOptions } from '../disk-options.ts';
 import { describeCheck, showMigration } from '../migration-display.ts';
 import { addCommand, exitCodeOf, type JsonOption, printFailure, printResult } from '../output.ts';
@@ -12,6 +15,9 @@ import { addCommand, exitCodeOf, type JsonOption, printFailure, printResult } fr
 interface MigrateCommandOptions extends ConnectionOptions, DiskOptions {
   readonly to: string;
   readonly check?: true;
+  readonly hold?: true;
+  readonly cutoverAt?: string;
+  readonly holdInterval?: string;
   readonly maxDowntime?: string;
   readonly maxDowntimeCeiling?: string;
   readonly throttle?: string;
@@ -30,6 +36,15 @@ export function addMigrateCommand(program: Command): void {
   )
     .requiredOption('--to <node>', 'the destination host')
     .option('--check', 'dry run: check both hosts and estimate the duration')
+    .option('--hold', 'copy the VM and return; the copy is kept current until "dwcp cutover"')
+    .option(
+      '--cutover-at <time>',
+      'hold until then: 02:00, 45min, a date; waits unless --hold is given',
+    )
+    .option(
+      '--hold-interval <ms>',
+      `pause between the rounds of a held migration (default: ${HOLD_INTERVAL_MS})`,
+    )
     .option('--max-downtime <ms>', 'downtime limit in milliseconds (default: 300)')
     .option(
       '--max-downtime-ceiling <ms>',
@@ -55,27 +70,38 @@ export function addMigrateCommand(program: Command): void {
       return printResult(options, { check }, describeCheck(check));
     }
     warnOfPostcopy(options);
-    const display = options.json ? null : showMigration();
-    try {
-      const receipt = await withAgent(options, (client) =>
-        client.migrate(vm, migrateOptions(options), (progress) => {
-          if (display === null) process.stdout.write(`${JSON.stringify({ progress })}\n`);
-          else display.update(progress);
-        }),
-      );
-      display?.stop();
-      printReceipt(receipt, options);
-    } finally {
-      display?.stop();
-    }
+    const asked = migrateOptions(options);
+    const result = await withAgent(options, (client) =>
+      withProgress<MigrationProgress | MigrationReceipt>(options, (show) =>
+        options.hold ? client.hold(vm, asked, show) : client.migrate(vm, asked, show),
+      ),
+    );
+    if (!('phase' in result)) return printReceipt(result, options);
+    const { migrationId } = result;
+    const text = `${vm} is held for ${options.to}: ${describeHold(result)}\nswitch over with: dwcp cutover ${migrationId}`;
+    printResult(options, { migrationId, progress: result }, text);
   });
+}
+
+/** Shows the progress of `run`: on stderr, or with `--json` as one line for each sample. */
+export async function withProgress<T>(
+  { json }: JsonOption,
+  run: (show: (progress: MigrationProgress) => void) => Promise<T>,
+): Promise<T> {
+  if (json) return run((progress) => process.stdout.write(`${JSON.stringify({ progress })}\n`));
+  const display = showMigration();
+  try {
+    return await run(display.update);
+  } finally {
+    display.stop();
+  }
 }
 
 /**
  * Prints the receipt. If verification found differences, the command fails, and the last `--json`
  * line has both the receipt and the error.
  */
-function printReceipt(receipt: MigrationReceipt, options: JsonOption): void {
+export function printReceipt(receipt: MigrationReceipt, options: JsonOption): void {
   const difference = differenceIn(receipt);
   if (difference === null) return printResult(options, { receipt }, describeReceipt(receipt));
   if (!options.json) process.stdout.write(`${describeReceipt(receipt)}\n`);
@@ -114,6 +140,8 @@ function migrateOptions(options: MigrateCommandOptions): MigrateOptions {
   const maxDowntimeCeilingMs = whole('--max-downtime-ceiling', maxDowntimeCeiling, ms);
   const percent = 'Give a whole percentage, such as 60.';
   const throttlePercentMax = whole('--throttle', throttle, percent);
+  const { hold, cutoverAt, holdInterval } = options;
+  const holdIntervalMs = whole('--hold-interval', holdInterval, ms);
   const profile = TRANSFER_PROFILES.find((each) => each === options.profile);
   return {
     to,
@@ -125,6 +153,9 @@ function migrateOptions(options: MigrateCommandOptions): MigrateOptions {
     ...(allowPostcopy === undefined ? {} : { allowPostcopy }),
     ...(maxBandwidth === undefined ? {} : { maxBandwidth: parseBytes(maxBandwidth) }),
     ...(verify === undefined ? {} : { verify }),
+    ...(hold === undefined ? {} : { hold }),
+    ...(cutoverAt === undefined ? {} : { cutoverAt: cutoverTime(cutoverAt) }),
+    ...(holdInterval === undefined ? {} : { holdIntervalMs }),
   };
 }
 
@@ -138,6 +169,11 @@ function whole(option: string, text: string | undefined, hint: string): number {
   const value = Number(text ?? 0);
   if (Number.isSafeInteger(value) && value >= 0) return value;
   throw new DwcpError('ERR_DWCP_USAGE', `${option} cannot be "${text}"`, { hint });
+}
+
+function describeCutover({ cutoverMs }: MigrationReceipt): readonly string[] {
+  if (cutoverMs === null) return [];
+  return [`the cutover took ${cutoverMs.toFixed(0)} ms; the copy was made before it`];
 }
 
 function describeDataPath({ memory, memoryReason }: MigrationReceipt): readonly string[] {
@@ -166,6 +202,7 @@ function describeReceipt(receipt: MigrationReceipt): string {
   return [
     `${receipt.guest} moved ${receipt.from} -> ${receipt.to} in ${(receipt.totalMs / 1000).toFixed(2)} s`,
     `${receipt.rounds === 1 ? '1 round' : `${receipt.rounds} rounds`}, downtime ${receipt.stoppedMs.toFixed(1)} ms, ${formatBytes(receipt.wireBytes)} on the wire`,
+    ...describeCutover(receipt),
     ...describeDataPath(receipt),
     ...fallback(receipt),
     ...survived(receipt),

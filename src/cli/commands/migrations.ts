@@ -1,7 +1,7 @@
 import type { Command } from 'commander';
 import { formatBytes, formatRate } from '../../util/units.ts';
 import { addConnectionOptions, type ConnectionOptions, withAgent } from '../agent-connection.ts';
-import { STEP_NAMES } from '../migration-display.ts';
+import { describeHolds, STEP_NAMES } from '../migration-display.ts';
 import { withFaults } from '../migration-faults.ts';
 import { addCommand, formatTable, printResult } from '../output.ts';
 
@@ -18,13 +18,14 @@ export function addMigrationsCommand(program: Command): void {
       each.migrationId,
       each.guest,
       `${each.from} -> ${each.to}`,
-      each.isWaiting ? 'waiting' : STEP_NAMES[each.phase],
+      each.isWaiting ? 'waiting' : each.hold?.isHolding ? 'holding' : STEP_NAMES[each.phase],
       String(each.round),
       formatBytes(each.remainingBytes),
       each.maxBandwidth === 0 ? '-' : formatRate(each.maxBandwidth),
       each.error === null ? '-' : each.error.code,
     ]);
     const header = ['ID', 'VM', 'HOSTS', 'STEP', 'ROUND', 'REMAINING', 'LIMIT', 'ERROR'];
-    printResult(options, migrations, withFaults(formatTable(header, rows), migrations));
+    const table = [formatTable(header, rows), ...describeHolds(migrations)].join('\n');
+    printResult(options, migrations, withFaults(table, migrations));
   });
 }

@@ -84,7 +84,7 @@ interface Asked {
 
 export class ConvergenceLadder {
   readonly #options: LadderOptions;
-  readonly #trend = new RoundTrend();
+  #trend = new RoundTrend();
   readonly #helps: LadderHelp[];
   readonly #steps: string[] = [];
   #asked: Asked | null = null;
@@ -124,6 +124,20 @@ export class ConvergenceLadder {
     }
     if (action !== 'stalled') return { action, reason, etaMs };
     return this.#climb(decision, (): ConvergenceDecision => this.#decide(round, trend));
+  }
+
+  /** Judges a round of a held migration, for which no measure is taken. */
+  predict(measured: LadderRound): ConvergenceDecision {
+    // After an agent restart, a quiet VM may never send a round that is large enough to measure.
+    if (measured.sentBytes > (this.#rate?.sentBytes ?? 0)) this.#rate = null;
+    const round = { ...measured, ...this.#rateBy(measured) };
+    this.#noteEmpty(measured);
+    return this.#decide(round, this.#trend.add(round.remainingBytes));
+  }
+
+  /** Forgets how earlier rounds developed, because the VM has written for a while without one. */
+  forgetRounds(): void {
+    this.#trend = new RoundTrend();
   }
 
   /**

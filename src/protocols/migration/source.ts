@@ -6,7 +6,7 @@
  *
  * The steps are in source/: precopy, fence, outcome, settlement. Verification runs before the fence
  * step in `strict` mode, and otherwise after the outcome. Until `fenced` is sent, abort.ts can end
- * any step and interruption.ts handles a broken link.
+ * any step and interruption.ts handles a broken link. hold.ts delays the end of pre-copy.
  */
 
 import type { Interval } from '../../ports/placement.ts';
@@ -18,6 +18,16 @@ import { cancel, fail, peerGaveUp } from './source/abort.ts';
 import { needsChoice, provesNeverRan } from './source/claimed-copy.ts';
 import { askPeer, unconfirmed } from './source/confirmation.ts';
 import { fenceStored, guestFenced } from './source/fence.ts';
+import {
+  appliedWhileHeld,
+  clockRead,
+  cutover,
+  cutoverConfirmed,
+  holdConfirmed,
+  rechecked,
+  wake,
+} from './source/hold.ts';
+import type { HoldState } from './source/hold-state.ts';
 import {
   graceOver,
   interrupted,
@@ -117,6 +127,12 @@ export class SourceMachine {
   get ladderSteps(): readonly string[] {
     return this.#state.ladder.steps;
   }
+  get hold(): Readonly<HoldState> | null {
+    return this.#state.hold;
+  }
+  get predictedDowntimeMs(): number | null {
+    return this.#state.predictedDowntimeMs;
+  }
   get stoppedAtUs(): number | null {
     return this.#state.stoppedAtUs;
   }
@@ -191,13 +207,22 @@ function take(state: SourceState, input: SourceInput): void {
     case 'outgoingFailed':
       return outgoingFailed(state, input.error);
     case 'cancel':
-      return cancel(state);
+      return cancel(state, input.reason);
+    case 'cutover':
+      return cutover(state);
+    case 'rechecked':
+      return rechecked(state, input.outcome);
+    case 'clock':
+      return clockRead(state, input.wallMs);
     case 'discardCopy':
       return resumed(state, false);
     case 'proposed':
       if (input.token === 'prepare') return prepareApplied(state, input.outcome);
+      if (input.token === 'cutover') return cutoverConfirmed(state, input.outcome);
+      if (input.token === 'held') return holdConfirmed(state, input.outcome);
       return abortApplied(state, input.outcome);
     case 'applied':
+      appliedWhileHeld(state, input.vm);
       return applied(state, input.vm);
     case 'claimed':
       state.mayResume ||= input.resumeCopy === true;
@@ -322,6 +347,7 @@ function timer(state: SourceState, id: string): void {
   if (id === 'loaded' && state.phase === 'awaitLoaded') {
     return fail(state, timedOut(`${to} did not load "${state.options.terms.guestName}" in time`));
   }
+  if (id === 'pace') return wake(state);
   if (id === 'grace') return graceOver(state);
   if (id === 'propose') return proposePrepare(state);
   if (id === 'outcome') return outcomeTimedOut(state);

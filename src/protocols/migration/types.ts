@@ -16,6 +16,7 @@ import type {
   GuestReference,
   IncomingEndpoint,
 } from '../../ports/hypervisor.ts';
+import type { MigrateOptions } from '../../ports/move.ts';
 import type { DwcpError, Outcome } from '../../util/errors.ts';
 import type { OwnershipAnswer, OwnershipCommand, VmOwnership } from '../ownership/types.ts';
 
@@ -70,6 +71,13 @@ export interface MigrationTerms {
   readonly digestKey?: string;
   /** The disks that move with the VM; absent: none. */
   readonly disks?: readonly DiskDescription[];
+  /**
+   * The source waits for a cutover. A destination of an older release ignores this, and sees a
+   * migration with many rounds.
+   */
+  readonly isHeld?: true;
+  /** When a held migration cuts over by itself, in milliseconds since 1970. */
+  readonly cutoverAt?: number;
 }
 
 export type MigrationMessage =
@@ -88,6 +96,8 @@ export type MigrationMessage =
       readonly round: number;
       readonly sentPages: number;
       readonly remainingBytes: number;
+      /** The predicted downtime of a cutover. Present only while a held copy is current. */
+      readonly heldDowntimeMs?: number;
     }
   | { readonly type: 'copied' }
   /**
@@ -209,6 +219,8 @@ export interface OutgoingRecord {
   readonly to: string;
   readonly terms: MigrationTerms;
   readonly reference: GuestReference;
+  /** The operator's options. Stored only for a held migration, whose cutover needs them. */
+  readonly asked?: MigrateOptions;
 }
 
 /** `guest/<name>`: lets a restarted agent adopt the VM again. */

@@ -74,6 +74,7 @@ export async function startTestNode(
       ownership,
       offNotes,
       log: () => {},
+      wallMs: () => 0,
     }),
   );
   return { host, actor, view, hypervisor };

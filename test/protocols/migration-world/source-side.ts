@@ -214,6 +214,9 @@ export class SourceSide {
         // The guest may have been paused since its agent died. The log decides whether it may run.
         if (effect.result.type === 'stayed' && this.#isResumed) this.#confirmGuest();
         return;
+      case 'recheck':
+      case 'cutoverAnswered':
+        throw new Error('this world holds no migration');
       default:
         return this.#world.perform('source', effect, (input) => this.step(input));
     }

@@ -8,6 +8,7 @@ import type { Guest } from '../../../ports/hypervisor.ts';
 import type { OpenImage } from '../../../protocols/ownership/history/types.ts';
 import { type Outcome, succeeded } from '../../../util/errors.ts';
 import type { ActorContext } from '../../host/system.ts';
+import type { NodeView } from '../view.ts';
 
 interface Run {
   readonly guest: Guest;
@@ -52,6 +53,17 @@ const CHECK_EVERY_US = 1_000_000;
  * hangs or the cluster has no quorum.
  */
 const FLUSH_WITHIN_US = 2_000_000;
+
+/**
+ * A migrating VM is not reported: its source copy may be frozen, and is obsolete once the migration
+ * commits. A held one is, because a failover must know of a snapshot taken during those hours.
+ */
+export function isReported(
+  { migrationId }: { migrationId: string | null },
+  view: NodeView,
+): boolean {
+  return migrationId === null || view.isHeld(migrationId);
+}
 
 export class RunReports {
   readonly #host: string;

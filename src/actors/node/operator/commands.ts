@@ -156,6 +156,14 @@ export class NodeCommands {
     this.#tell<NodeMessage>(this.#parts.actor, done, () => ({ type: 'cancel', migrationId, done }));
   }
 
+  cutover(migrationId: string, done: Completion<void>): void {
+    this.#tell<NodeMessage>(this.#parts.actor, done, () => ({
+      type: 'cutover',
+      migrationId,
+      done,
+    }));
+  }
+
   /** Changes the cluster's membership. A host leaves the cluster by removing itself. */
   changeGroup(change: GroupChange, done: Completion<readonly GroupMember[]>): void {
     this.#tell<ChangesMessage>(this.#parts.changes, done, () => {

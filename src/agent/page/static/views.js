@@ -35,9 +35,14 @@ export const VIEWS = {
 function drawMoves(moves, { button }) {
   const cancel = ({ migrationId: id, vm }) =>
     button('cancel', 'Cancel', { type: 'cancel', id }, `Cancel the migration of ${vm}?`);
+  const cutover = ({ migrationId: id, vm, hold, side }) =>
+    hold?.isHolding && side === 'source'
+      ? button('move', 'Cut over', { type: 'cutover', id }, `Cut ${vm} over now?`)
+      : '';
   const isEnded = ({ phase }) => ENDED.has(phase);
   const ordered = [...moves.filter((move) => !isEnded(move)), ...moves.filter(isEnded)];
   const phase = (move) => {
+    if (move.hold?.isHolding) return 'holding';
     const kind = { completed: 'good', failed: 'bad', outcomeUnknown: 'bad' }[move.phase] ?? '';
     return html`<span class=${kind}>${STEP_NAMES[move.phase]}</span>${move.phase === 'precopy' && move.round > 0 ? `, round ${move.round}` : ''}`;
   };
@@ -56,7 +61,7 @@ function drawMoves(moves, { button }) {
       ['Guest writes#', ifRunning((move) => ifMeasured(move.dirtyBytesPerSec))],
       ['Throughput#', ifRunning((move) => ifMeasured(move.goodputBytesPerSec))],
       ['Left#', ifRunning((move) => bytes(move.remainingBytes))],
-      ['', ifRunning(cancel)],
+      ['', ifRunning((move) => html`${cutover(move)} ${cancel(move)}`)],
     ],
     'No migrations from or to this host since its agent started.',
   );

@@ -8,6 +8,7 @@ import type {
   MigrationRequestOptions,
 } from '../../../ports/hypervisor.ts';
 import type { DescribedLaunch, RamProbe } from '../../../ports/qemu/guest.ts';
+import { unholdable } from '../../../protocols/migration/unholdable.ts';
 import { launchMemory } from '../../../protocols/qemu/launch-memory.ts';
 import type { MigrationSettings } from '../../../protocols/qemu/settings.ts';
 import { chooseDataPath } from '../../../protocols/qemu/source/data-path.ts';
@@ -72,8 +73,9 @@ export class Describer {
     let flag: boolean | undefined;
     const isFlagOn = (): boolean => (flag ??= mayGoDirect?.() ?? true);
     const found = { obstacle: ram.obstacle, isFlagOn };
-    const { dataPath } = chooseDataPath({ ...found, mayPostcopy, prepared: null }).memory;
+    const { dataPath, reason } = chooseDataPath({ ...found, mayPostcopy, prepared: null }).memory;
     this.#found = { ...found, isFlagOn: () => flag ?? true };
+    if (wishes.hold && reason !== null) throw unholdable(description.name, reason);
     return {
       ...description,
       // When dwcp copies the RAM itself (`direct`), it copies all shared RAM, so the size must

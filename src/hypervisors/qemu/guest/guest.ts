@@ -117,6 +117,9 @@ export class QemuGuest implements Guest {
     const { inspector, disks } = this.#parts;
     const isDirect = options.allowPostcopy !== true && this.#offersDirect(options.launchJson);
     inspector.checkSource(options, isDirect, (checked) => {
+      if (checked.ok && options.isRepeat) {
+        return inspector.checkUnchanged(JSON.parse(options.launchJson ?? '{}'), done);
+      }
       if (!checked.ok || (options.disks ?? []).length === 0) return done(checked);
       this.settings.whileIdle((tried) => disks.tryServer(tried), done);
     });

@@ -3,7 +3,7 @@
  * received VM.
  */
 import { DwcpError, type Outcome } from '../../../util/errors.ts';
-import { isReattachable } from '../types.ts';
+import { isReattachable, type MigrationTerms } from '../types.ts';
 import { loseTransfer } from './loss.ts';
 import { finish, forgetArrival } from './settlement.ts';
 import type { DestinationState } from './state.ts';
@@ -46,6 +46,7 @@ export function sourceAborted(state: DestinationState, code: string, reason: str
  * destination proposes the commit.
  */
 export function beginDiscard(state: DestinationState, reason: string): void {
+  if (state.terms?.isHeld && state.isUndecided) abortInLog(state, state.terms);
   state.wantDiscard = true;
   state.emit({ type: 'cancelTimer', id: 'grace' });
   state.note('discarding', reason);
@@ -55,6 +56,14 @@ export function beginDiscard(state: DestinationState, reason: string): void {
   // aborted, never sends.
   const isFree = state.busy === null || state.busy === 'load';
   if (!state.isDiscarding && isFree) discardNow(state);
+}
+
+/** The source may be dead, and a failover avoids a host that the log lists as a destination. */
+function abortInLog(state: DestinationState, terms: MigrationTerms): void {
+  const { guestName: vm, epoch, migrationId } = terms;
+  const about = { vm, epoch: epoch - 1, migrationId, host: state.options.self };
+  const reason = 'its destination discarded the held copy';
+  state.emit({ type: 'insist', command: { type: 'abort', ...about, reason } });
 }
 
 /**

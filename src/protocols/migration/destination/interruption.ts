@@ -86,7 +86,9 @@ export function reattach(state: DestinationState): void {
 export function applied(state: DestinationState, vm: VmOwnership | null): void {
   const isPrepared = vm?.migration?.migrationId === state.options.migrationId;
   if (isPrepared) state.isPrepared = true;
-  if (isPrepared || !state.isPrepared || !state.isUndecided) return;
+  // The `prepare` entry of a held migration may be compacted away before a restarted host sees it.
+  const isOvertaken = state.terms?.isHeld === true && vm !== null && vm.epoch >= state.epoch;
+  if (isPrepared || !(state.isPrepared || isOvertaken) || !state.isUndecided) return;
   // `fail` also notifies the source, whose copy of the replicated log may lag behind ours.
   fail(
     state,

@@ -9,14 +9,9 @@ import { recordKey } from '../types.ts';
 import { abortCommand } from './log.ts';
 import type { SourceState } from './state.ts';
 
-export function cancel(state: SourceState): void {
-  fail(
-    state,
-    new DwcpError(
-      'ERR_DWCP_CANCELLED',
-      `the migration of "${state.options.terms.guestName}" was cancelled`,
-    ),
-  );
+export function cancel(state: SourceState, reason?: DwcpError): void {
+  const what = `the migration of "${state.options.terms.guestName}" was cancelled`;
+  fail(state, reason ?? new DwcpError('ERR_DWCP_CANCELLED', what));
 }
 
 /**

@@ -10,6 +10,7 @@ import { DwcpError } from '../../../util/errors.ts';
 import { isReattachable, outlivesAgents } from '../types.ts';
 import { fail } from './abort.ts';
 import { sendFenced } from './fence.ts';
+import { holdAgain } from './hold.ts';
 import { askReceivedAgain, reattachAfterRestart } from './reattach.ts';
 import { nextRound } from './rounds.ts';
 import { type SourceState, unreachablePeer } from './state.ts';
@@ -44,6 +45,7 @@ export function interrupted(state: SourceState, error: DwcpError, isRefusal = fa
   }
   state.cut = { sinceUs: state.nowUs, error };
   state.cuts += 1;
+  holdAgain(state, error);
   state.isRoundCut = true;
   state.note('interrupted', `${error.message}; waiting for ${seconds(graceMs(state))} s`);
   limitWait(state);
@@ -62,7 +64,8 @@ export function graceOver(state: SourceState): void {
   if (cut === null || !holdsOut(state)) return;
   const { to } = state.options;
   const what = `the link to ${to} was down for ${seconds((state.nowUs - cut.sinceUs) / 1000)} s`;
-  const limit = state.stoppedAtUs === null ? 'migrations.resumeGraceMs' : 'the downtime limit';
+  const grace = state.hold === null ? 'migrations.resumeGraceMs' : 'what a held migration waits';
+  const limit = state.stoppedAtUs === null ? grace : 'the downtime limit';
   const isRenewal = cut.error.code === 'ERR_DWCP_IDENTITY';
   const code = isRenewal ? 'ERR_DWCP_IDENTITY' : 'ERR_DWCP_PEER_UNREACHABLE';
   const error = new DwcpError(code, `${what}: ${cut.error.message}`, {

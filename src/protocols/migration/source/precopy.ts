@@ -3,6 +3,7 @@
  * is paused and all memory is sent.
  */
 import type { OutgoingMigration, RoundReport } from '../../../ports/hypervisor.ts';
+import { assert } from '../../../util/assert.ts';
 import type { Outcome } from '../../../util/errors.ts';
 import type { OwnershipAnswer } from '../../ownership/types.ts';
 import type { LadderDecision } from '../ladder.ts';
@@ -13,8 +14,10 @@ import {
   outlivesAgents,
   recordKey,
 } from '../types.ts';
+import { unholdable } from '../unholdable.ts';
 import { abort, abortNow } from './abort.ts';
 import { fence } from './fence.ts';
+import { forgetPrediction, heldRoundDone, holdAgain } from './hold.ts';
 import { interrupted, isOfLink, limitWait } from './interruption.ts';
 import { prepareCommand, refusedPrepare } from './log.ts';
 import { beginPostcopy } from './postcopy.ts';
@@ -107,6 +110,11 @@ export function opened(state: SourceState, outcome: Outcome<OutgoingMigration | 
   // link is down, `reattached` does that after reconnecting.
   if (state.isTransferLost) return state.linkIsUp ? beginAgain(state) : undefined;
   if (!outcome.ok) return abort(state, outcome.error, true);
+  const streamReason = outcome.value?.memory?.reason ?? null;
+  if (state.hold !== null && streamReason !== null) {
+    return abort(state, unholdable(state.options.terms.guestName, streamReason), true);
+  }
+  forgetPrediction(state);
   if (state.isReattaching && state.isPeerHolding) return askReceived(state);
   state.isReattaching = false;
   state.enter('precopy', 'sending all memory');
@@ -118,14 +126,17 @@ export function opened(state: SourceState, outcome: Outcome<OutgoingMigration | 
  * migration merely ends with this agent.
  */
 function noteOutgoing(state: SourceState): void {
-  const { terms, to, reference } = state.options;
+  const { terms, to, reference, asked } = state.options;
   if (!outlivesAgents(terms) || state.hasOutgoingRecord) return;
   state.hasOutgoingRecord = true;
   state.emit({
     type: 'persist',
     token: 'outgoing',
     key: recordKey('outgoing', terms.migrationId),
-    record: { kind: 'outgoing', value: { reference, to, terms } },
+    record: {
+      kind: 'outgoing',
+      value: { reference, to, terms, ...(terms.isHeld && asked && { asked }) },
+    },
   });
 }
 
@@ -141,32 +152,41 @@ export function roundDone(state: SourceState, input: SourceInput & { type: 'roun
   state.round += 1;
   const wasCut = state.isRoundCut;
   state.isRoundCut = state.cut !== null;
-  state.send({ type: 'roundDone', round: state.round, sentPages, remainingBytes });
+  const heldDowntimeMs = state.predictedDowntimeMs;
+  const held = heldDowntimeMs === null ? {} : { heldDowntimeMs };
+  state.send({ type: 'roundDone', round: state.round, sentPages, remainingBytes, ...held });
   if (wasCut && !stopped) {
     state.remainingBytes = remainingBytes;
     state.reason = 'the link was down during this round, so its rate is ignored';
     return nextRound(state);
   }
-  const decision = state.ladder.afterRound({
-    round: state.round,
+  const { hold } = state;
+  const measured = {
+    round: state.round - (hold?.roundsBefore ?? 0),
     sentBytes: sentPages * terms.pageBytes,
     elapsedUs,
     remainingBytes,
     dirtyBytesPerSec,
     maxBytesPerSec,
     stopped,
-  });
+  };
   state.remainingBytes = remainingBytes;
-  follow(state, decision);
+  if (hold?.isHeld) return heldRoundDone(state, hold, measured);
+  follow(state, state.ladder.afterRound(measured));
 }
 
 function follow(state: SourceState, decision: LadderDecision): void {
+  const { hold } = state;
+  assert(hold?.isHeld !== true, 'a held migration does not converge before its cutover');
   state.etaMs = decision.etaMs;
   state.reason = decision.reason;
   state.note(decision.action, decision.reason);
   if (decision.action === 'round') return nextRound(state);
-  if (decision.action === 'abort') return abort(state, decision.error, true);
+  if (decision.action === 'abort') {
+    return holdAgain(state, decision.error) ? nextRound(state) : abort(state, decision.error, true);
+  }
   if (decision.action === 'help') {
+    if (hold !== null) hold.isThrottled ||= decision.help.type === 'throttle';
     state.busy = 'help';
     return state.emit({ type: 'help', help: decision.help });
   }
@@ -185,6 +205,8 @@ function follow(state: SourceState, decision: LadderDecision): void {
 export function helped(state: SourceState, outcome: Outcome<void>): void {
   if (state.phase !== 'precopy' || state.busy !== 'help') return;
   state.busy = null;
+  // The link broke meanwhile, which ended the cutover.
+  if (state.hold?.isHeld) return nextRound(state);
   const { text, next } = state.ladder.helped(outcome);
   state.note(outcome.ok ? 'helped' : 'notHelped', text);
   if (next !== null) return follow(state, next);

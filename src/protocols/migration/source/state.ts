@@ -11,6 +11,7 @@ import type { VmHistory } from '../../ownership/history/types.ts';
 import { ConvergenceLadder } from '../ladder.ts';
 import { pageCountOf, type Stretch, stretchesOf } from '../page-space.ts';
 import type { MigrationMessage, VerifyMode } from '../types.ts';
+import { HoldState } from './hold-state.ts';
 import {
   PAST_NO_RETURN,
   type SourceEffect,
@@ -52,6 +53,8 @@ export class SourceState {
   // Pre-copy
   round = 0;
   readonly ladder: ConvergenceLadder;
+  /** Null unless the migration was started to wait for a cutover. */
+  readonly hold: HoldState | null;
   remainingBytes = 0;
   etaMs: Interval | null = null;
   stoppedAtUs: number | null = null;
@@ -206,6 +209,7 @@ export class SourceState {
     this.outdatedRecord = this.peerResumed ? 'written' : 'none';
     const { terms, asked } = options;
     this.verify = terms.verify;
+    this.hold = terms.isHeld ? new HoldState() : null;
     this.ladder = new ConvergenceLadder({
       maxDowntimeMs: terms.maxDowntimeMs,
       maxDowntimeCeilingMs: asked?.maxDowntimeCeilingMs ?? terms.maxDowntimeMs,
@@ -223,6 +227,12 @@ export class SourceState {
    */
   get isPastNoReturn(): boolean {
     return PAST_NO_RETURN.has(this.phase);
+  }
+
+  /** The downtime that a cutover would have now; null unless a held copy is current. */
+  get predictedDowntimeMs(): number | null {
+    const isCurrent = this.phase === 'precopy' && this.cut === null && this.hold?.isHeld === true;
+    return isCurrent ? (this.hold?.downtimeMs ?? null) : null;
   }
 
   begin(nowUs: number): void {

@@ -127,7 +127,12 @@ export type SourceInput =
    * state machine requested.
    */
   | { readonly type: 'outgoingFailed'; readonly error: DwcpError }
-  | { readonly type: 'cancel' }
+  /** `reason` replaces the usual error, if something other than an operator's cancel ends it. */
+  | { readonly type: 'cancel'; readonly reason?: DwcpError | undefined }
+  | { readonly type: 'cutover' }
+  | { readonly type: 'rechecked'; readonly outcome: Outcome<void> }
+  /** The time of day, which a held migration compares with the time of its cutover. */
+  | { readonly type: 'clock'; readonly wallMs: number }
   /**
    * An operator ordered this host to kill its frozen process of the VM. The migration has
    * committed, and the VM may already have run at the destination.
@@ -152,6 +157,10 @@ export type SourceEffect =
   | { readonly type: 'askReceived'; readonly firstPage: number; readonly pageCount: number }
   | { readonly type: 'compareReceived'; readonly firstPage: number; readonly hashes: Uint8Array }
   | { readonly type: 'round' }
+  /** Repeats the VM's preflight check for a cutover. Answered with the input `rechecked`. */
+  | { readonly type: 'recheck' }
+  /** Answers every pending request to cut over. */
+  | { readonly type: 'cutoverAnswered'; readonly outcome: Outcome<void> }
   /**
    * Takes a measure to make pre-copy converge, such as throttling. Answered with the input
    * `helped`.
@@ -213,8 +222,8 @@ export interface SourceMove {
   readonly to: string;
   readonly reference: FenceRecord['reference'];
   /**
-   * The operator's options. Absent for a migration restored from a record, which therefore uses no
-   * throttling, extra downtime or post-copy.
+   * The operator's options. Absent for a migration restored from a record, unless it is held. Such
+   * a migration uses no throttling, extra downtime or post-copy.
    */
   readonly asked?: MigrateOptions;
   /**

@@ -1,0 +1,104 @@
+/** The operators of scenario `migration` who hold migrations, disturb them, and cut them over. */
+import type { MigrateOptions } from '../../src/api.ts';
+import type { HeldCopies } from '../checkers/held-copies.ts';
+import type { LabelledStream } from '../world/decisions.ts';
+import type { SimHost } from '../world/host.ts';
+import type { SimAgents } from './agents.ts';
+
+export const HOLD_PROBES: readonly string[] = [
+  'a held migration was cut over',
+  'a held migration cut over at its time',
+  'a held migration went on after a cut',
+  'a held migration went on after its source restarted',
+  'a held migration went on after its destination restarted',
+  'a cutover was refused, and the migration stayed held',
+];
+
+const LOOK_EVERY_US = 700_000;
+/** Each look at a current copy ends the hold with this probability. */
+const CUTOVER_PERCENT = 35;
+const DISTURBANCES = ['cut', 'source', 'destination', 'none'] as const;
+
+export class Holds {
+  readonly #agents: SimAgents;
+  readonly #checker: HeldCopies;
+  readonly #isHealed: () => boolean;
+  readonly #random: LabelledStream;
+  /** What each migration has been put through. */
+  readonly #disturbed = new Map<string, (typeof DISTURBANCES)[number]>();
+
+  constructor(agents: SimAgents, checker: HeldCopies, isHealed: () => boolean) {
+    this.#agents = agents;
+    this.#checker = checker;
+    this.#isHealed = isHealed;
+    this.#random = agents.world.random('holds/operator');
+    this.#lookLater();
+  }
+
+  /** The options that make every second migration a held one. */
+  draw(migrationId: string, source: SimHost): Partial<MigrateOptions> {
+    const draw = this.#random.below(6);
+    if (draw < 3) return {};
+    const inMs = this.#random.between(100, 3_000);
+    const timed = draw === 3 ? { cutoverAt: source.clock.wallMs() + inMs } : {};
+    this.#checker.asked(migrationId, source, timed.cutoverAt);
+    return { hold: true, allowPostcopy: false, holdIntervalMs: 200, ...timed };
+  }
+
+  #lookLater(): void {
+    const { world } = this.#agents;
+    world.schedule(world.nowUs + LOOK_EVERY_US, 'holds', 'operator', null, () => {
+      for (const host of world.hosts) this.#look(host);
+      this.#lookLater();
+    });
+  }
+
+  #look(host: SimHost): void {
+    const { world } = this.#agents;
+    const statuses = [...(this.#agents.node(host)?.view.migrations.values() ?? [])];
+    for (const { migrationId, side, to, hold, receipt } of statuses) {
+      const disturbance = this.#disturbed.get(migrationId);
+      if (receipt !== null && receipt.cutoverMs !== null) {
+        const isAfterRestart = receipt.restarts > 0;
+        world.sometimes('a held migration was cut over');
+        world.sometimes('a held migration went on after a cut', receipt.cuts > 0);
+        for (const end of ['source', 'destination'] as const) {
+          const probe = `a held migration went on after its ${end} restarted`;
+          world.sometimes(probe, isAfterRestart && disturbance === end);
+        }
+      }
+      if (side !== 'source' || hold === null) continue;
+      const isOnTime = hold.isCuttingOver && hold.cutoverAt !== null && !this.#isHealed();
+      world.sometimes('a held migration cut over at its time', isOnTime);
+      if (this.#isHealed()) this.#end(host, migrationId, hold.problem !== null);
+      else if (hold.cutoverAt !== null) continue;
+      else if (disturbance === undefined && hold.downtimeMs !== null) {
+        this.#disturb(migrationId, host, world.hostNamed(to));
+      } else if (this.#random.below(100) < CUTOVER_PERCENT) this.#end(host, migrationId, false);
+    }
+  }
+
+  #disturb(migrationId: string, from: SimHost, to: SimHost): void {
+    const agents = this.#agents;
+    // A world without planned faults has a checker that expects healthy hosts.
+    const isCalm = agents.world.plan.faults.length === 0;
+    const kind = DISTURBANCES[isCalm ? 3 : this.#random.below(DISTURBANCES.length)] ?? 'none';
+    this.#disturbed.set(migrationId, kind);
+    if (kind === 'cut') agents.tcp.reset(from, to, [from, to]);
+    if (kind === 'source') agents.restart(from);
+    if (kind === 'destination' && to.up) agents.restart(to);
+  }
+
+  #end(host: SimHost, migrationId: string, givesUp: boolean): void {
+    const node = this.#agents.node(host);
+    if (givesUp) return node?.commands.cancel(migrationId, () => {});
+    this.#checker.released(migrationId);
+    node?.commands.cutover(migrationId, (outcome) => {
+      const isRefused = !outcome.ok && node.view.isHeld(migrationId);
+      this.#agents.world.sometimes(
+        'a cutover was refused, and the migration stayed held',
+        isRefused,
+      );
+    });
+  }
+}

@@ -1,0 +1,41 @@
+/** Checks that a held migration commits only after its cutover was requested or its time has come. */
+import type { VmOwnership } from '../../src/protocols/ownership/types.ts';
+import type { SimHost } from '../world/host.ts';
+
+interface Hold {
+  readonly source: SimHost;
+  readonly cutoverAt: number;
+}
+
+export class HeldCopies {
+  readonly #held = new Map<string, Hold>();
+  #finding: string | null = null;
+
+  asked(migrationId: string, source: SimHost, cutoverAt: number = Number.POSITIVE_INFINITY): void {
+    this.#held.set(migrationId, { source, cutoverAt });
+  }
+
+  released(migrationId: string): void {
+    this.#held.delete(migrationId);
+  }
+
+  /** Whether `text` names a migration that must not switch over yet. */
+  isNamedIn(text: string): boolean {
+    return [...this.#held.keys()].some((migrationId) => text.includes(migrationId));
+  }
+
+  applied(entry: VmOwnership | null): void {
+    if (entry?.by.type !== 'migrated') return;
+    const [migrationId = ''] = entry.by.migrationId.split('.');
+    if (!this.#held.has(migrationId)) return;
+    this.#finding ??= `${entry.vm} switched over to ${entry.owner} while ${migrationId} was held`;
+  }
+
+  /** Call it after every event, because a fault may set the source's clock back again. */
+  look(): string | null {
+    for (const [migrationId, { source, cutoverAt }] of this.#held) {
+      if (source.clock.wallMs() >= cutoverAt) this.released(migrationId);
+    }
+    return this.#finding;
+  }
+}

@@ -1,0 +1,68 @@
+/** Builds the destination's status of a migration from what the source reports about its rounds. */
+import type { HoldStatus } from '../../api.ts';
+import {
+  type DestinationMachine,
+  type DestinationResult,
+  nameOf,
+  termsOf,
+} from '../../protocols/migration/destination.ts';
+import type { MigrationMessage } from '../../protocols/migration/types.ts';
+import type { DestinationSessionOptions } from './destination-options.ts';
+import { DESTINATION_PHASES, faultOf, finalPhase, NO_TRANSFER } from './progress.ts';
+import type { SessionStatus } from './shell.ts';
+
+type RoundDone = MigrationMessage & { type: 'roundDone' };
+
+export class DestinationReport {
+  readonly #options: DestinationSessionOptions;
+  readonly #machine: DestinationMachine;
+  #last: RoundDone | null = null;
+
+  constructor(options: DestinationSessionOptions, machine: DestinationMachine) {
+    this.#options = options;
+    this.#machine = machine;
+  }
+
+  get isHeld(): boolean {
+    return termsOf(this.#options.begin)?.isHeld === true;
+  }
+
+  roundDone(message: RoundDone): void {
+    this.#last = message;
+  }
+
+  status(result: DestinationResult | null, isLinked: boolean): SessionStatus {
+    const { migrationId, from, to, begin } = this.#options;
+    const { phase, reason, failure } = this.#machine;
+    const { round = 0, remainingBytes = 0 } = this.#last ?? {};
+    return {
+      ...NO_TRANSFER,
+      remainingBytes,
+      migrationId,
+      guest: nameOf(begin).guestName,
+      from,
+      to,
+      side: 'destination',
+      phase: result === null ? DESTINATION_PHASES[phase] : finalPhase(result),
+      round,
+      totalBytes: termsOf(begin)?.memoryBytes ?? 0,
+      goodputBytesPerSec: 0,
+      etaMs: null,
+      reason,
+      hold: this.#hold(isLinked),
+      error: faultOf(result?.type === 'refused' ? result.error : failure),
+      receipt: null,
+    };
+  }
+
+  #hold(isLinked: boolean): HoldStatus | null {
+    const { cutoverAt = null } = termsOf(this.#options.begin) ?? {};
+    const { phase } = this.#machine;
+    if (!this.isHeld || phase === 'discarding' || phase === 'finished') return null;
+    const isCuttingOver = phase !== 'preparing' && phase !== 'receiving';
+    const told = this.#last?.heldDowntimeMs ?? null;
+    const isHolding = phase === 'receiving' && told !== null;
+    const downtimeMs = isHolding && isLinked ? told : null;
+    return { isHolding, downtimeMs, cutoverAt, isCuttingOver, problem: null };
+  }
+}

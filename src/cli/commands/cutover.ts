@@ -1,0 +1,18 @@
+import type { Command } from 'commander';
+import { addConnectionOptions, type ConnectionOptions, withAgent } from '../agent-connection.ts';
+import { addCommand } from '../output.ts';
+import { printReceipt, withProgress } from './migrate.ts';
+
+export function addCutoverCommand(program: Command): void {
+  const command = addCommand(
+    program,
+    'cutover <id>',
+    'switch over a migration that was started with --hold',
+    'dwcp cutover 7f3a --config agent.yaml',
+  );
+  addConnectionOptions(command).action((id: string, options: ConnectionOptions) =>
+    withAgent(options, async (client) => {
+      printReceipt(await withProgress(options, (show) => client.cutover(id, show)), options);
+    }),
+  );
+}

@@ -1,0 +1,44 @@
+/** The source's state of a held migration. The steps are in hold.ts. */
+import type { DwcpError } from '../../../util/errors.ts';
+import { Phases, type Transitions } from '../../phases.ts';
+
+export type HoldPhase =
+  /** Rounds keep the copy current, and none of them may lead to the switchover. */
+  | 'holding'
+  /** A cutover was requested. The VM's preflight check is being repeated. */
+  | 'preflight'
+  /** The replicated log is confirming the migration, which also proves that there is a quorum. */
+  | 'confirming'
+  /** The migration converges and switches over like any other. */
+  | 'cuttingOver';
+
+const TRANSITIONS: Transitions<HoldPhase> = {
+  holding: ['preflight', 'cuttingOver'],
+  preflight: ['confirming', 'holding'],
+  confirming: ['cuttingOver', 'holding'],
+  cuttingOver: ['holding'],
+};
+
+export class HoldState {
+  readonly phases: Phases<HoldPhase> = new Phases('a held migration', TRANSITIONS, 'holding');
+  /** The predicted downtime of a cutover. Null until the rounds have caught up with the VM. */
+  downtimeMs: number | null = null;
+  /** The rounds before the current series. Convergence is judged within one series. */
+  roundsBefore = 0;
+  seriesBeganUs = 0;
+  /** When the current cutover was requested. */
+  requestedUs: number | null = null;
+  /** Why the last cutover did not happen. */
+  problem: DwcpError | null = null;
+  /** A scheduled cutover that did not happen is not tried again before this time. */
+  retryAtUs = 0;
+  /** A throttle lasts until the migration ends, so a throttled VM is never held again. */
+  isThrottled = false;
+  /** The replicated log is being asked whether the migration is still valid. */
+  isAskingLog = false;
+
+  /** True while the VM must not be paused. */
+  get isHeld(): boolean {
+    return !this.phases.is('cuttingOver');
+  }
+}

@@ -1,0 +1,175 @@
+/**
+ * Holds a migration in pre-copy until its cutover. Rounds run in series: each series ends once the
+ * rest would fit into the downtime limit or stops shrinking, and a pause follows.
+ *
+ * A cutover repeats the preflight check and has the log confirm the migration. If either fails, or
+ * if the link breaks or the rounds do not converge before the VM is paused, the migration is held
+ * again, because its copy may have taken hours.
+ */
+import { HOLD_INTERVAL_MS } from '../../../ports/move.ts';
+import { DwcpError, failed, type Outcome, succeeded } from '../../../util/errors.ts';
+import type { OwnershipAnswer, VmOwnership } from '../../ownership/types.ts';
+import type { LadderRound } from '../ladder.ts';
+import { fail } from './abort.ts';
+import type { HoldState } from './hold-state.ts';
+import { prepareCommand, refusedPrepare } from './log.ts';
+import { nextRound } from './rounds.ts';
+import { type SourceState, unreachablePeer } from './state.ts';
+import type { SourcePhase } from './types.ts';
+
+const CONFIRM_TIMEOUT_MS = 5_000;
+const RETRY_US = 10_000_000;
+/** The longest pause after a series that did not converge. */
+const STALLED_PAUSE_US_MAX = 30_000_000;
+
+/** The phases after the log has accepted the migration, and before the VM is paused. */
+const COPYING: ReadonlySet<SourcePhase> = new Set([
+  'preparing',
+  'opening',
+  'precopy',
+  'reattaching',
+]);
+
+export function heldRoundDone(state: SourceState, hold: HoldState, round: LadderRound): void {
+  const { action, reason, predictedDowntimeMs } = state.ladder.predict(round);
+  const limitMs = state.ladder.maxDowntimeMs;
+  const fits = predictedDowntimeMs <= limitMs;
+  if (!fits && action !== 'stalled') {
+    if (hold.downtimeMs === null) state.reason = reason;
+    return nextRound(state);
+  }
+  state.reason = fits
+    ? 'the copy is current'
+    : `the VM writes too fast for the downtime limit of ${limitMs} ms`;
+  if (hold.downtimeMs === null) state.note('holding', state.reason);
+  hold.downtimeMs = predictedDowntimeMs;
+  const intervalUs = (state.options.asked?.holdIntervalMs ?? HOLD_INTERVAL_MS) * 1000;
+  // A VM that outruns the link would occupy it all the time, so leave it free for as long again.
+  const seriesUs = fits ? 0 : Math.min(state.nowUs - hold.seriesBeganUs, STALLED_PAUSE_US_MAX);
+  const pauseUs = Math.max(intervalUs, seriesUs);
+  beginSeries(state, hold, state.nowUs + pauseUs);
+  state.setTimer('pace', pauseUs);
+}
+
+function beginSeries(state: SourceState, hold: HoldState, atUs: number): void {
+  hold.roundsBefore = state.round;
+  hold.seriesBeganUs = atUs;
+  state.ladder.forgetRounds();
+}
+
+/** Ends the pause between two series. */
+export function wake(state: SourceState): void {
+  if (state.phase === 'precopy' && state.busy === null) nextRound(state);
+}
+
+/** Called when a transfer opens: after an agent restart the copy is not known to be current. */
+export function forgetPrediction(state: SourceState): void {
+  if (state.hold === null) return;
+  state.hold.downtimeMs = null;
+  beginSeries(state, state.hold, state.nowUs);
+}
+
+export function clockRead(state: SourceState, wallMs: number): void {
+  const { hold } = state;
+  const { cutoverAt = Number.POSITIVE_INFINITY } = state.options.terms;
+  if (hold === null || !hold.phases.is('holding') || state.predictedDowntimeMs === null) return;
+  if (wallMs >= cutoverAt && state.nowUs >= hold.retryAtUs) cutover(state);
+}
+
+/** Handles a request to cut over. It is answered by the effect `cutoverAnswered`. */
+export function cutover(state: SourceState): void {
+  const { hold } = state;
+  const { migrationId } = state.options.terms;
+  if (hold === null) return answer(state, failed(notHeld(migrationId)));
+  if (state.wantAbort !== null) return answer(state, failed(state.wantAbort));
+  if (!hold.isHeld) return answer(state, succeeded(undefined));
+  if (!hold.phases.is('holding')) return;
+  hold.problem = null;
+  hold.requestedUs = state.nowUs;
+  // The migration's first checks are still to come.
+  const isNew = state.phase === 'idle' || (state.phase === 'proposing' && !state.isReattaching);
+  if (isNew) return release(state, hold);
+  hold.phases.enter('preflight');
+  if (!state.linkIsUp) return refuse(state, hold, unreachablePeer(state.options.to));
+  state.emit({ type: 'recheck' });
+  // Catch up with the VM while the checks run.
+  wake(state);
+}
+
+export function rechecked(state: SourceState, outcome: Outcome<void>): void {
+  const { hold } = state;
+  if (hold === null || state.wantAbort !== null) return;
+  if (!outcome.ok) return refuse(state, hold, outcome.error);
+  hold.phases.enter('confirming');
+  const command = prepareCommand(state);
+  state.emit({ type: 'propose', token: 'cutover', command, timeoutMs: CONFIRM_TIMEOUT_MS });
+}
+
+export function cutoverConfirmed(state: SourceState, outcome: Outcome<OwnershipAnswer>): void {
+  const { hold } = state;
+  if (hold === null || state.wantAbort !== null) return;
+  if (!outcome.ok) return refuse(state, hold, outcome.error);
+  if (!outcome.value.ok) return fail(state, refusedPrepare(state, outcome.value));
+  if (!state.linkIsUp) return refuse(state, hold, unreachablePeer(state.options.to));
+  release(state, hold);
+}
+
+function release(state: SourceState, hold: HoldState): void {
+  hold.phases.enter('cuttingOver');
+  state.note('cutover', 'the checks have passed');
+  if (state.phase === 'precopy') state.reason = 'cutting over';
+  answer(state, succeeded(undefined));
+  wake(state);
+}
+
+function refuse(state: SourceState, hold: HoldState, cause: DwcpError): void {
+  answer(state, failed(stayHeld(state, hold, cause)));
+}
+
+/** Gives up a cutover that has not paused the VM yet. False if the migration cannot be held again. */
+export function holdAgain(state: SourceState, cause: DwcpError): boolean {
+  const { hold } = state;
+  if (hold === null || hold.isHeld || hold.isThrottled || !COPYING.has(state.phase)) return false;
+  stayHeld(state, hold, cause);
+  beginSeries(state, hold, state.nowUs);
+  return true;
+}
+
+function stayHeld(state: SourceState, hold: HoldState, cause: DwcpError): DwcpError {
+  const { guestName, migrationId } = state.options.terms;
+  const where = `"${guestName}" keeps running at the source, and migration ${migrationId} is still held.`;
+  const hint = cause.hint === null ? where : `${where} ${cause.hint}`;
+  hold.phases.enter('holding');
+  hold.problem = new DwcpError(cause.code, `no cutover: ${cause.message}`, { hint, cause });
+  hold.requestedUs = null;
+  hold.retryAtUs = state.nowUs + RETRY_US;
+  state.note('holding', hold.problem.message);
+  return hold.problem;
+}
+
+function answer(state: SourceState, outcome: Outcome<void>): void {
+  state.emit({ type: 'cutoverAnswered', outcome });
+}
+
+/**
+ * Ends a held migration that the log no longer lists, for example because another host has claimed
+ * the VM. An applied state may be a replay of old entries, so the log is asked first.
+ */
+export function appliedWhileHeld(state: SourceState, vm: VmOwnership | null): void {
+  const { hold } = state;
+  if (hold === null || hold.isAskingLog || !COPYING.has(state.phase)) return;
+  if (vm?.migration?.migrationId === state.options.terms.migrationId) return;
+  hold.isAskingLog = true;
+  state.emit({ type: 'propose', token: 'held', command: prepareCommand(state), timeoutMs: null });
+}
+
+export function holdConfirmed(state: SourceState, outcome: Outcome<OwnershipAnswer>): void {
+  if (state.hold !== null) state.hold.isAskingLog = false;
+  if (outcome.ok && !outcome.value.ok) fail(state, refusedPrepare(state, outcome.value));
+}
+
+export function notHeld(migrationId: string): DwcpError {
+  return new DwcpError('ERR_DWCP_GUEST_STATE', `migration ${migrationId} is not held`, {
+    hint: 'It switches over by itself. See its progress with: dwcp migrations',
+  });
+}

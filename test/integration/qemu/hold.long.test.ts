@@ -1,0 +1,89 @@
+import assert from 'node:assert/strict';
+import { execFile } from 'node:child_process';
+import { existsSync } from 'node:fs';
+import { join } from 'node:path';
+import { test } from 'node:test';
+import { promisify } from 'node:util';
+import type { AdminClient } from '../../../src/agent/admin-client.ts';
+import { ready } from '../../util/cluster.ts';
+import { anyError, until, untilEqual } from '../../util/until.ts';
+import { OPERATORS_MONITOR, tell } from '../operator.ts';
+import { countsOn, type Hosts, NOISY, qemuFolders, start, states, withHosts } from './hosts.ts';
+
+const ignore = (): void => {};
+
+async function dwcp({ cluster }: Hosts, ...args: readonly string[]): Promise<string> {
+  const config = ['--config', join(cluster.directory, 'a.yaml')];
+  return (await promisify(execFile)('node', ['bin/dwcp.js', ...args, ...config])).stdout;
+}
+
+function isCurrent(client: AdminClient): Promise<unknown> {
+  const look = async () => (await client.status()).heldMigrations[0]?.hold?.downtimeMs != null;
+  return until(look, 'the held copy is current', { retriesOn: anyError });
+}
+
+test('a held QEMU outlasts both agents and a refused cutover, and then arrives verified', async () => {
+  await withHosts(async (hosts) => {
+    const { cluster, a, b, watch } = hosts;
+    const dataDir = cluster.dataDirs[0] ?? '';
+    await start(hosts, [...NOISY, ...OPERATORS_MONITOR]);
+    const printed = await dwcp(hosts, 'migrate', 'vm', '--to', 'b', '--hold');
+    const id = /dwcp cutover (\w+)/.exec(printed)?.[1] ?? assert.fail(printed);
+    assert.match(await dwcp(hosts, 'status'), /vm \(\w+\) is held: .*predicted downtime \d+ ms/);
+    await isCurrent(b);
+    await assert.rejects(b.cutover(id, ignore), { hint: /source host, a/ });
+    for (const [host, record] of [
+      ['b', 'incoming'],
+      ['a', 'outgoing'],
+    ] as const) {
+      await until(() => existsSync(join(cluster.directory, host, 'data', record, id)));
+      await cluster.crash(host);
+      await cluster.restart(host);
+      await ready(cluster);
+      await isCurrent(a);
+      await isCurrent(b);
+    }
+    assert.deepEqual([await states(a), await states(b)], [['running'], []]);
+
+    const node = { driver: 'null-co', 'node-name': 'spare' };
+    await tell(dataDir, 'blockdev-add', node);
+    await tell(dataDir, 'blockdev-add', { ...node, 'node-name': 'other' });
+    const job = { 'job-id': 'job', device: 'spare', target: 'other', sync: 'none' };
+    await tell(dataDir, 'blockdev-backup', job);
+    await assert.rejects(a.cutover(id, ignore), { message: /^no cutover: /, hint: /still held/ });
+    await tell(dataDir, 'job-cancel', { id: 'job' });
+    await untilEqual(() => tell(dataDir, 'query-jobs'), [], 'the job has ended');
+    for (const name of ['spare', 'other'])
+      await tell(dataDir, 'blockdev-del', { 'node-name': name });
+
+    const lines = (await dwcp(hosts, 'cutover', id, '--json')).trim().split('\n');
+    const { receipt } = JSON.parse(lines.at(-1) ?? '');
+    assert.deepEqual([receipt.verified, receipt.memory], [true, 'direct']);
+    assert.ok(receipt.heldPages > 0, 'the pages at the destination were compared, and kept');
+    assert.ok(receipt.stoppedMs <= receipt.cutoverMs && receipt.cutoverMs < receipt.totalMs);
+    await countsOn(watch, 10);
+    assert.deepEqual([await states(a), await states(b)], [[], ['running']]);
+
+    const cutoverAt = Date.now() + 1_500;
+    const back = await b.migrate('vm', { to: 'a', cutoverAt }, ({ phase }) => {
+      if (phase === 'stopAndCopy') assert.ok(Date.now() >= cutoverAt);
+    });
+    assert.deepEqual([back.verified, back.cutoverMs !== null], [true, true]);
+
+    await untilEqual(() => qemuFolders(cluster, 1), [], 'the last source is gone');
+    await a.hold('vm', { to: 'b' }, ignore);
+    await a.stopVm('vm', true);
+    await untilEqual(() => qemuFolders(cluster, 1), [], 'the stop has ended the hold');
+  });
+});
+
+test("a VM that needs QEMU's stream is refused before its destination is started", async () => {
+  await withHosts(async (hosts) => {
+    await start(hosts, NOISY, 'stream');
+    await assert.rejects(hosts.a.hold('vm', { to: 'b' }, ignore), {
+      code: 'ERR_DWCP_UNSUPPORTED',
+      message: /cannot be held, because it needs QEMU's migration stream: ./,
+    });
+    assert.deepEqual(await hosts.b.migrations(), []);
+  });
+});
