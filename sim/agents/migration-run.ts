@@ -220,9 +220,11 @@ export class MigrationRun {
         maybeSnapshot(this.agents.guests(host), vm, id);
         const isSlow = id % SLOW_EVERY === 0;
         if (isSlow) {
-          this.#liftLater(vm, `m${id}`, SLOW_US + (id % 7) * 500_000);
+          // Pages follow the disk, so an early interruption would find none to keep.
+          const diskUs = this.#hasDisk && this.#hasSharedRam ? (id % 5) * 400_000 : 0;
+          this.#liftLater(vm, `m${id}`, diskUs + SLOW_US + (id % 7) * 500_000);
           if (this.needlessPause === null)
-            this.#interruptLater(host, this.#world.hostAt(input.to), id);
+            this.#interruptLater(host, this.#world.hostAt(input.to), id, diskUs + INTERRUPTED_US);
         }
         const mayPostcopy = this.#hasPostcopy && vm.startsWith('vm-q') && id % POSTCOPY_EVERY === 1;
         const isThrottled = this.#hasThrottle && vm.startsWith('vm-q') && id % 2 === 0;
@@ -237,8 +239,8 @@ export class MigrationRun {
             verify,
             maxDowntimeMs,
             disks: 'copy',
-            ...(isSlow ? { maxBandwidth: SLOW } : {}),
             ...(isThrottled ? THROTTLED : {}),
+            ...(isSlow ? { maxBandwidth: SLOW } : {}),
             ...(mayPostcopy
               ? { ...POSTCOPY, throttlePercentMax: input.to % 2 === 0 ? 50 : 0 }
               : {}),
@@ -296,9 +298,9 @@ export class MigrationRun {
    * Interrupts a migration during pre-copy, which planned faults rarely hit. Does nothing after
    * healing.
    */
-  #interruptLater(from: SimHost, to: SimHost, id: number): void {
+  #interruptLater(from: SimHost, to: SimHost, id: number, afterUs: number): void {
     const world = this.#world;
-    world.schedule(world.nowUs + INTERRUPTED_US, 'interrupt', 'operator', null, () => {
+    world.schedule(world.nowUs + afterUs, 'interrupt', 'operator', null, () => {
       if (this.#healedUs !== null) return;
       const kind = (id / SLOW_EVERY) % 4;
       if (kind === 0) this.agents.tcp.reset(from, to, [from, to]);

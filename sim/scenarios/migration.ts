@@ -49,6 +49,11 @@ const DISK_PROBES = [
   'a snapshot was taken during a migration',
 ];
 
+const DIRECT_DISK_PROBES = [
+  'a disk went along on the direct path',
+  'a VM with a disk kept its pages after an agent died',
+];
+
 export function migrationScenario(change: MigrationOptions = {}): Scenario<MigrationInput> {
   const runs = new WeakMap<World, MigrationRun>();
   const runOf = (world: World): MigrationRun => {
@@ -136,7 +141,7 @@ export function migrationScenario(change: MigrationOptions = {}): Scenario<Migra
       ...['a replayed frame ended its stream', 'a destination QEMU was fed again'],
       ...(change.hasDisk ? DISK_PROBES : []),
       ...(change.hasSharedRam ? SHARED_RAM_PROBES : []),
-      ...(change.hasDisk && change.hasSharedRam ? ['a disk went along on the direct path'] : []),
+      ...(change.hasDisk && change.hasSharedRam ? DIRECT_DISK_PROBES : []),
       ...(change.hasThrottle ? ['a VM was throttled on the direct path'] : []),
       ...(change.hasHolds ? HOLD_PROBES : []),
       ...(change.hasPostcopy ? POSTCOPY_PROBES : []),

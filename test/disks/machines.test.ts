@@ -105,6 +105,16 @@ describe('the destination of disks', () => {
     assert.deepEqual(done('closeImages'), ['keepForRetry', 'discarded ok']);
   });
 
+  it('hands its QEMU to the next attempt only after the last write to the images', () => {
+    const machine = new IncomingDisks();
+    const done = (task: IncomingTask, outcome: Outcome<unknown> = OK) =>
+      named(machine.step({ type: 'done', task, outcome }));
+    for (const type of ['start', 'cue'] as const) machine.step({ type });
+    assert.deepEqual(named(machine.step({ type: 'suspend' })), ['suspendMemory', 'closeImages']);
+    assert.deepEqual([done('suspendMemory'), done('survey', FULL)], [[], []]);
+    assert.deepEqual(done('closeImages'), ['suspended ok']);
+  });
+
   it('unclaims its targets after a failed preparation, once nobody has them open', () => {
     const machine = new DiskPreparation(2);
     const steps = [OK, OK, OK, OK, OK, FULL, FULL, OK, OK].flatMap((outcome) =>

@@ -173,6 +173,17 @@ describe('a target', () => {
     assert.throws(() => choose(...disks), { code: 'ERR_DWCP_NO_ROOM' });
   });
 
+  it('leaves the room that another migration still needs', () => {
+    const { bavail, bsize } = statfsSync(folder);
+    const large = { usedBytes: bavail * bsize * 0.7 };
+    const reserved = [choose({ ...large, name: 'other' })];
+    const coming = [{ disk: copiedDisk(large), base: null, hasMedium: false }];
+    assert.throws(() => chooseTargets(coming, { ...store, ...MIGRATION, reserved }), {
+      code: 'ERR_DWCP_NO_ROOM',
+      message: /other migrations need/,
+    });
+  });
+
   it('lies over a base only if this host has that base, and no move may write it', async () => {
     const file = image();
     const sample = () => promised<ImageFingerprints>((done) => files.sample([file], done));

@@ -107,7 +107,10 @@ export class SimSlot implements DestinationSlot {
     const ram = this.#ram;
     assert(ram !== null, 'the RAM is shared');
     const hasPages = ram.holes().size() < ram.pageCount;
-    this.#guests.host.world.sometimes('a destination QEMU took over former RAM', hasPages);
+    const { world } = this.#guests.host;
+    const hasDisks = (this.#options.description.disks ?? []).length > 0;
+    world.sometimes('a destination QEMU took over former RAM', hasPages);
+    world.sometimes('a VM with a disk kept its pages after an agent died', hasPages && hasDisks);
     const host = simPageHost(this.#guests, this.#qemu());
     return { host, holes: () => ram.holes(), region: new SimRegion(ram) };
   }

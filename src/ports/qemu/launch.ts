@@ -121,6 +121,9 @@ export interface ArrivingGuest extends Guest {
 export interface IncomingQemu extends IncomingGuest {
   /** The current QEMU process. It changes if QEMU dies and is replaced during the migration. */
   readonly process: QemuProcess;
+  readonly keepsPages: boolean;
+  hashReceived: NonNullable<IncomingGuest['hashReceived']>;
+  suspend(done: Completion<Guest>): void;
   arrivePaused(done: Completion<Guest>): void;
   detach(): void;
 }

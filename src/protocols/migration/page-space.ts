@@ -22,8 +22,13 @@ export interface Stretch {
 
 type Sizes = Pick<MigrationTerms, 'memoryBytes' | 'pageBytes' | 'disks'>;
 
-export function stretchesOf({ memoryBytes, pageBytes, disks = [] }: Sizes): readonly Stretch[] {
-  let endPage = Math.ceil(memoryBytes / pageBytes);
+export function memoryPagesOf({ memoryBytes, pageBytes }: Sizes): number {
+  return Math.ceil(memoryBytes / pageBytes);
+}
+
+export function stretchesOf(sizes: Sizes): readonly Stretch[] {
+  const { pageBytes, disks = [] } = sizes;
+  let endPage = memoryPagesOf(sizes);
   const stretches: Stretch[] = [{ disk: null, firstPage: 0, endPage }];
   for (const disk of disks) {
     const firstPage = endPage;

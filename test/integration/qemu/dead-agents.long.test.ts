@@ -1,9 +1,11 @@
 import assert from 'node:assert/strict';
+import { randomBytes } from 'node:crypto';
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import type { MigrationProgress } from '../../../src/api.ts';
 import { filledBytes, sharedFiles } from '../../../src/hypervisors/qemu/memory.ts';
+import { makeQcow2 } from '../../disks/images.ts';
 import { ready } from '../../util/cluster.ts';
 import { until, untilEqual } from '../../util/until.ts';
 import {
@@ -150,6 +152,62 @@ for (const { dataPath, mode } of WAYS) {
   test(`kill -9 of the source in mid-stream (${way}): the guest goes on, and the next agent moves it with a fresh destination QEMU`, () =>
     withHosts((hosts) => sourceDies(hosts, dataPath), mode, AGENT_BACK_WITHIN_MS));
 }
+
+test('a VM with local disks keeps its pages and blocks through a restart of each agent', () =>
+  withHosts(
+    async (hosts) => {
+      const { cluster, a, b, watch } = hosts;
+      const raw = join(cluster.directory, 'disk.raw');
+      writeFileSync(raw, randomBytes(2 ** 18));
+      const qcow2 = await makeQcow2(join(cluster.directory, 'disk.qcow2'), 2 ** 20);
+      await start(hosts, [
+        ...LOUD,
+        ...['-drive', `id=vda,if=virtio,format=raw,file=${raw}`],
+        ...['-drive', `id=vdb,if=virtio,format=qcow2,file=${qcow2}`],
+      ]);
+      const options = { to: 'b', disks: 'copy', maxDowntimeMs: 5_000 } as const;
+      for (const [client, from, to, victim] of [
+        [a, 'a', 'b', 'b'],
+        [b, 'b', 'a', 'b'],
+      ] as const) {
+        await client.setMaxBandwidth(to, 500_000);
+        let isMidway = false;
+        const moving = client.migrate('vm', { ...options, to }, ({ migrationId, ackedBytes }) => {
+          const records = [`${from}/data/outgoing`, `${to}/data/incoming`];
+          isMidway ||=
+            ackedBytes > 600_000 && records.every((each) => isNoted(hosts, each, migrationId));
+        });
+        moving.catch(() => {});
+        await until(() => isMidway, 'the disks have arrived, and some pages');
+        const ram = () => processesOf(cluster, to === 'a' ? 0 : 1).flatMap((pid) => ramOf(pid));
+        const before = ram();
+        await cluster.crash(victim);
+        if (victim === to) await client.setMaxBandwidth(to, 0);
+        await cluster.restart(victim);
+        const receipt = async () =>
+          (await client.migrations()).find((each) => each.receipt?.to === to)?.receipt;
+        await until(async () => Boolean(await receipt()), 'the migration ends');
+        const { memory, restarts, verified, disks = [] } = (await receipt()) ?? {};
+        assert.deepEqual([memory, restarts, verified], ['direct', 1, true]);
+        assert.deepEqual(
+          disks.map((disk) => [disk.verified, disk.wireBytes < 2 ** 16]),
+          [
+            [true, true],
+            [true, true],
+          ],
+        );
+        assert.deepEqual(ram(), before, 'the RAM was kept');
+        await countsOn(watch, 10);
+        await untilEqual(
+          () => qemuFolders(cluster, from === 'a' ? 0 : 1),
+          [],
+          'the source is gone',
+        );
+      }
+    },
+    'datacenter',
+    AGENT_BACK_WITHIN_MS,
+  ));
 
 test("a guest whose agent died right after its start is its operator's to pause", () =>
   withHosts(async (hosts) => {

@@ -51,16 +51,21 @@ export interface IncomingWithDisksParts {
   readonly options: IncomingOptions;
   readonly host: DiskHost;
   readonly clock: Clock;
+  /** The targets on this host that have space reserved. These disks leave it when they are closed. */
+  readonly reserved: Set<Target>;
 }
 
 export class IncomingWithDisks implements IncomingGuest {
   readonly endpoint: IncomingEndpoint;
+  readonly keepsPages: boolean;
   readonly #parts: IncomingWithDisksParts;
   readonly #stretches: readonly Stretch[];
   readonly #runner: MachineRunner<never, IncomingInput, IncomingEffect>;
   readonly #waiting = { loaded: [] as Completion<void>[], discarded: [] as Completion<void>[] };
   readonly #cue: Closable | null = null;
   #arrived: Completion<Guest> = () => {};
+  #suspended: Completion<Guest> = () => {};
+  #suspendedGuest: Guest | null = null;
   #flushTimer: Timer | null = null;
 
   /** Starts receiving the blocks of all disks. Throws if the link to the source is closed. */
@@ -69,6 +74,7 @@ export class IncomingWithDisks implements IncomingGuest {
     const offers = disks.map(({ offer }) => offer);
     this.#parts = parts;
     this.endpoint = { ...memory.endpoint, disks: offers };
+    this.keepsPages = memory.keepsPages;
     this.#stretches = stretchesOf(options.description);
     const perform = (effect: IncomingEffect): void => this.#perform(effect);
     const machine = new IncomingDisks();
@@ -107,6 +113,20 @@ export class IncomingWithDisks implements IncomingGuest {
       'the source sent an invalid message: a list of checksums that spans more than one disk',
     );
     clock.setTimer(clock.nowUs(), () => done(failed(error)));
+  }
+
+  hashReceived(
+    firstPage: number,
+    pageCount: number,
+    key: Uint8Array,
+    done: Completion<Uint8Array>,
+  ): void {
+    this.#parts.memory.hashReceived(firstPage, pageCount, key, done);
+  }
+
+  suspend(done: Completion<Guest>): void {
+    this.#suspended = done;
+    this.#runner.send({ type: 'suspend' });
   }
 
   resume(done: Completion<Guest>): void {
@@ -156,6 +176,10 @@ export class IncomingWithDisks implements IncomingGuest {
         return memory[effect.takeover](this.#arrived);
       case 'notArrived':
         return this.#arrived(effect.outcome);
+      case 'suspended':
+        return this.#suspended(
+          effect.outcome.ok ? succeeded(this.#suspendedGuest as Guest) : effect.outcome,
+        );
       case 'failure':
         return options.onFailure(effect.error);
       case 'loaded':
@@ -165,7 +189,7 @@ export class IncomingWithDisks implements IncomingGuest {
   }
 
   #run(task: IncomingTask, done: Completion<void>): void {
-    const { memory, disks, migration, host } = this.#parts;
+    const { memory, disks, migration, host, reserved } = this.#parts;
     const targets = disks.map(({ target }) => target);
     switch (task) {
       case 'survey':
@@ -175,6 +199,7 @@ export class IncomingWithDisks implements IncomingGuest {
       case 'closeImages':
         this.#flushTimer?.cancel();
         this.#cue?.close();
+        for (const target of targets) reserved.delete(target);
         return forAllSettled(disks, ({ writer }, closed) => writer.close(closed), done);
       case 'loadMemory':
         return memory.loaded(done);
@@ -184,6 +209,11 @@ export class IncomingWithDisks implements IncomingGuest {
         const files = targets.map(({ file }) => file);
         return done(attempt(() => applyChanges(host, settle(migration.vm, files, host))));
       }
+      case 'suspendMemory':
+        return memory.suspend((guest) => {
+          if (guest.ok) this.#suspendedGuest = guest.value;
+          done(guest.ok ? succeeded(undefined) : guest);
+        });
       case 'discardMemory':
         return memory.discard(done);
     }

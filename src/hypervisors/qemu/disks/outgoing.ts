@@ -44,6 +44,8 @@ export class OutgoingWithDisks implements OutgoingMigration {
   readonly memory: MemoryPath;
   readonly comparesBefore: boolean;
   readonly uncompared: string | null;
+  readonly holdKey?: Uint8Array;
+  readonly compareReceived?: NonNullable<OutgoingMigration['compareReceived']>;
   readonly #parts: OutgoingWithDisksParts;
   /** On the direct path this includes memory modules, which the description leaves out. */
   readonly #memoryBytes: number;
@@ -62,6 +64,8 @@ export class OutgoingWithDisks implements OutgoingMigration {
     this.memory = memory.memory ?? { dataPath: 'direct', reason: null };
     this.comparesBefore = memory.comparesBefore ?? false;
     this.uncompared = memory.uncompared ?? null;
+    if (memory.holdKey) this.holdKey = memory.holdKey;
+    if (memory.compareReceived) this.compareReceived = memory.compareReceived.bind(memory);
     this.#memoryBytes = options.memoryBytes ?? description.memoryBytes;
     const disks = senders.map(({ disk }) => disk);
     this.#stretches = stretchesOf({ ...description, memoryBytes: this.#memoryBytes, disks });

@@ -14,6 +14,7 @@ import {
 } from '../../../protocols/qemu/disks/preparation.ts';
 import { claim, type MigrationName, unclaim } from '../../../protocols/qemu/disks/records.ts';
 import {
+  type Arrival,
   chooseTargets,
   filesToLookFor,
   lookFor,
@@ -38,6 +39,8 @@ export interface PreparationParts {
   readonly clock: Clock;
   readonly terms: DiskTerms;
   readonly options: IncomingOptions;
+  /** The targets of all migrations that are writing disks on this host. */
+  readonly reserved: Set<Target>;
   /** Starts the destination QEMU. The options that it gets name this host's images. */
   readonly prepareMemory: (options: IncomingOptions, done: Completion<IncomingQemu>) => void;
 }
@@ -54,11 +57,11 @@ export function findTargets(
   { copied, shared }: DiskTerms,
   likenesses: ImageFingerprints,
   { files, records }: ImageView,
-  { vm, epoch }: Pick<MigrationName, 'vm' | 'epoch'>,
+  migration: Omit<Arrival, keyof ImageView>,
 ): readonly Target[] {
   for (const disk of shared) proveShared(disk, files);
   const incoming = copied.map((disk) => lookFor(disk, likenesses, records));
-  return chooseTargets(incoming, { files, records, vm, epoch });
+  return chooseTargets(incoming, { ...migration, files, records });
 }
 
 /**
@@ -103,7 +106,7 @@ class Preparation {
   }
 
   #perform(effect: PreparationEffect): void {
-    const { host, terms } = this.#parts;
+    const { host, terms, reserved } = this.#parts;
     const next = (outcome: Outcome<unknown>): void => this.step(outcome);
     switch (effect.type) {
       case 'sample':
@@ -124,8 +127,10 @@ class Preparation {
       case 'discard':
         return this.#memory === null ? next(succeeded(undefined)) : this.#memory.discard(next);
       case 'unclaim':
-        for (const target of this.#claimed)
+        for (const target of this.#claimed) {
+          reserved.delete(target);
           attempt(() => applyChanges(host, unclaim(target, host.files)));
+        }
         return next(succeeded(undefined));
       case 'finish':
         if (!effect.outcome.ok) return this.#done(failed(targetError(effect.outcome.error)));
@@ -134,9 +139,12 @@ class Preparation {
   }
 
   #claim(): void {
-    const { host, terms } = this.#parts;
-    for (const target of findTargets(terms, this.#likenesses, host, this.#migration)) {
+    const { host, terms, options, reserved } = this.#parts;
+    const resumes = options.former === undefined ? null : options.migrationId;
+    const arrival = { ...this.#migration, resumes, reserved: [...reserved] };
+    for (const target of findTargets(terms, this.#likenesses, host, arrival)) {
       this.#claimed.push(target);
+      reserved.add(target);
       applyChanges(host, claim(target, this.#migration, host.files));
     }
   }

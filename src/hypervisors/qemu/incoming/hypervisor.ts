@@ -8,6 +8,7 @@ import type {
   IncomingOptions,
 } from '../../../ports/hypervisor.ts';
 import type { DiskHost } from '../../../ports/qemu/disk-host.ts';
+import type { Target } from '../../../ports/qemu/disk-images.ts';
 import type { IncomingQemu, QemuLauncher } from '../../../ports/qemu/launch.ts';
 import { isOrphan } from '../../../protocols/qemu/destination/orphans.ts';
 import { type Completion, succeeded } from '../../../util/errors.ts';
@@ -29,6 +30,7 @@ export class QemuHypervisor implements Hypervisor {
   readonly kind = 'qemu';
   readonly checkIncoming?: NonNullable<Hypervisor['checkIncoming']>;
   readonly #parts: QemuHypervisorParts;
+  readonly #reserved = new Set<Target>();
 
   constructor(parts: QemuHypervisorParts) {
     this.#parts = parts;
@@ -45,7 +47,10 @@ export class QemuHypervisor implements Hypervisor {
     if (!terms.ok) return launcher.defer(() => done(terms));
     if (!concernsDestination(terms.value)) return this.#prepareMemory(options, done);
     const prepareMemory = this.#prepareMemory.bind(this);
-    prepareWithDisks({ host, clock, terms: terms.value, options, prepareMemory }, done);
+    prepareWithDisks(
+      { host, clock, terms: terms.value, options, reserved: this.#reserved, prepareMemory },
+      done,
+    );
   }
 
   #prepareMemory(options: IncomingOptions, done: Completion<IncomingQemu>): void {

@@ -8,6 +8,7 @@ import type { GuestReference } from '../../../ports/hypervisor.ts';
 import { PAGE_HASH_KEY_BYTES } from '../../../ports/memory.ts';
 import { DwcpError, type Outcome } from '../../../util/errors.ts';
 import { protocolViolation } from '../errors.ts';
+import { memoryPagesOf } from '../page-space.ts';
 import {
   type IncomingRecord,
   isReattachable,
@@ -85,7 +86,8 @@ export function hashReceived(
   const fits =
     pageCount > 0 &&
     pageCount <= RECEIVED_BLOCK_PAGES &&
-    firstPage + pageCount <= state.pageCount &&
+    state.terms !== null &&
+    firstPage + pageCount <= memoryPagesOf(state.terms) &&
     key.length === PAGE_HASH_KEY_BYTES &&
     // Allow twice the source's limit on pending requests, because requests from before a broken
     // link may still be in progress.

@@ -8,13 +8,15 @@
  * round.
  *
  * A destination QEMU cannot survive the loss of its migration stream, so the source asks for a new
- * QEMU. Hashes are then exchanged only if the new QEMU reused the old one's memory.
+ * QEMU. Hashes are then exchanged only if the new QEMU reused the old one's memory. Disks are
+ * compared by their own survey.
  */
 
 import { PAGE_HASH_BYTES } from '../../../ports/memory.ts';
 import type { Outcome } from '../../../util/errors.ts';
 import type { OwnershipAnswer } from '../../ownership/types.ts';
 import { protocolViolation } from '../errors.ts';
+import { memoryPagesOf } from '../page-space.ts';
 import {
   isReattachable,
   type MigrationMessage,
@@ -109,7 +111,7 @@ function askToReattach(state: SourceState): void {
  */
 export function askReceived(state: SourceState): void {
   state.setTimer('prepare', PREPARE_TIMEOUT_US);
-  const { pageCount } = state;
+  const pageCount = memoryPagesOf(state.options.terms);
   while (
     state.receivedAskedPages < pageCount &&
     state.receivedAskedPages - state.receivedPages < RECEIVED_REQUESTS_MAX * RECEIVED_BLOCK_PAGES
@@ -138,7 +140,7 @@ export function receivedPages(
   // Ignore hashes other than the ones expected next: a request that was repeated may be answered
   // twice.
   if (state.phase !== 'reattaching' || firstPage !== state.receivedPages) return;
-  const pages = Math.min(RECEIVED_BLOCK_PAGES, state.pageCount - firstPage);
+  const pages = Math.min(RECEIVED_BLOCK_PAGES, memoryPagesOf(state.options.terms) - firstPage);
   if (firstPage >= state.receivedAskedPages || hashes.length !== pages * PAGE_HASH_BYTES) {
     const what = `${state.options.to} sent page hashes that were not requested`;
     return fail(state, protocolViolation(what));
@@ -163,13 +165,14 @@ export function receivedCompared(state: SourceState, outcome: Outcome<number>): 
   if (state.busy !== 'compareReceived') return;
   state.busy = null;
   if (!outcome.ok) return abort(state, outcome.error, true);
-  const left = state.pageCount - state.receivedComparedPages;
+  const pageCount = memoryPagesOf(state.options.terms);
+  const left = pageCount - state.receivedComparedPages;
   state.receivedComparedPages += Math.min(RECEIVED_BLOCK_PAGES, left);
   state.receivedEqualPages += outcome.value;
-  if (state.receivedComparedPages < state.pageCount) return compareReceived(state);
+  if (state.receivedComparedPages < pageCount) return compareReceived(state);
   state.isReattaching = false;
   state.cancelTimer('prepare');
-  const reason = `${state.receivedEqualPages} of ${state.pageCount} pages are at ${state.options.to} already`;
+  const reason = `${state.receivedEqualPages} of ${pageCount} pages are at ${state.options.to} already`;
   state.note('regained', reason);
   state.enter('precopy', reason);
   nextRound(state);

@@ -19,17 +19,19 @@ type Phase =
   | 'loaded'
   | 'settling'
   | 'arrived'
+  | 'suspending'
   | 'ended'
   | 'discarding'
   | 'discarded';
 
 const TRANSITIONS: Transitions<Phase> = {
   new: ['receiving'],
-  receiving: ['loading', 'ended', 'discarding'],
+  receiving: ['loading', 'suspending', 'ended', 'discarding'],
   loading: ['loaded', 'ended', 'discarding'],
   loaded: ['settling', 'discarding'],
   settling: ['arrived', 'loaded'],
   arrived: ['settling', 'discarding'],
+  suspending: ['ended', 'discarding'],
   ended: ['discarding'],
   discarding: ['discarded'],
   discarded: ['discarding'],
@@ -53,10 +55,11 @@ export type IncomingTask =
    */
   | 'addHomeBitmaps'
   | 'settleRecords'
+  | 'suspendMemory'
   | 'discardMemory';
 
 export type IncomingInput =
-  | { readonly type: 'start' | 'cue' | 'load' | 'discard' | 'detach' | 'flushDue' }
+  | { readonly type: 'start' | 'cue' | 'load' | 'suspend' | 'discard' | 'detach' | 'flushDue' }
   | { readonly type: 'arrive'; readonly takeover: Takeover }
   | { readonly type: 'transferFailed'; readonly error: DwcpError }
   | { readonly type: 'done'; readonly task: IncomingTask; readonly outcome: Outcome<unknown> };
@@ -76,7 +79,7 @@ export type IncomingEffect =
   | { readonly type: 'takeOver'; readonly takeover: Takeover }
   | { readonly type: 'notArrived'; readonly outcome: Outcome<Guest> }
   | { readonly type: 'failure'; readonly error: DwcpError }
-  | { readonly type: 'loaded' | 'discarded'; readonly outcome: Outcome<void> };
+  | { readonly type: 'loaded' | 'suspended' | 'discarded'; readonly outcome: Outcome<void> };
 
 type Effects = readonly IncomingEffect[];
 
@@ -111,6 +114,8 @@ export class IncomingDisks implements Machine<IncomingInput, IncomingEffect> {
         return this.#load();
       case 'arrive':
         return this.#arrive(input.takeover);
+      case 'suspend':
+        return this.#suspend();
       case 'detach':
         return this.#phases.is('receiving') ? this.#enter('ended', this.#run('closeImages')) : [];
       case 'discard':
@@ -125,6 +130,7 @@ export class IncomingDisks implements Machine<IncomingInput, IncomingEffect> {
 
   #done(task: IncomingTask, outcome: Outcome<unknown>): Effects {
     if (this.#phases.is('discarding')) return this.#discardGoesOn(task, outcome);
+    if (this.#phases.is('suspending')) return this.#suspendGoesOn(task, outcome);
     switch (task) {
       case 'survey':
       case 'flush':
@@ -173,13 +179,33 @@ export class IncomingDisks implements Machine<IncomingInput, IncomingEffect> {
   }
 
   /**
+   * Stops receiving, and leaves QEMU and its RAM to the next attempt at this migration. That attempt
+   * surveys the images, so their last write must be over first.
+   */
+  #suspend(): Effects {
+    if (!this.#phases.is('receiving')) {
+      return [{ type: 'suspended', outcome: failed(migrationEnded()) }];
+    }
+    return this.#enter('suspending', this.#run('suspendMemory', 'closeImages'));
+  }
+
+  #suspendGoesOn(task: IncomingTask, outcome: Outcome<unknown>): Effects {
+    // Closing cuts a survey or a flush short, which is no failure.
+    if (task !== 'suspendMemory' && task !== 'closeImages') return [];
+    if (!outcome.ok) return this.#enter('ended', [{ type: 'suspended', outcome }]);
+    if (this.#awaits('suspendMemory', 'closeImages')) return [];
+    return this.#enter('ended', [{ type: 'suspended', outcome: succeeded(undefined) }]);
+  }
+
+  /**
    * Closes the disk images and kills the destination QEMU. A second request meanwhile gets the same
    * answer as the first.
    */
   #discard(): Effects {
     if (this.#phases.is('discarding')) return [];
-    const cancelled: Effects = this.#phases.is('loading')
-      ? [{ type: 'loaded', outcome: failed(migrationEnded()) }]
+    const type = this.#phases.is('loading') ? 'loaded' : 'suspended';
+    const cancelled: Effects = this.#phases.is('loading', 'suspending')
+      ? [{ type, outcome: failed(migrationEnded()) }]
       : [];
     return this.#enter('discarding', [...this.#run('closeImages', 'discardMemory'), ...cancelled]);
   }

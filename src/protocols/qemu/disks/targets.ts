@@ -29,7 +29,12 @@ import { isReadOnly } from './terms.ts';
  */
 const QCOW2 = { clusterBytes: 65_536, tableBytesPerCluster: 16, spareClusters: 8 };
 
-export type Arrival = ImageView & Pick<MigrationName, 'vm' | 'epoch'>;
+export interface Arrival extends ImageView, Pick<MigrationName, 'vm' | 'epoch'> {
+  /** The id of this migration, if the destination QEMU of its earlier attempt is still to be killed. */
+  readonly resumes?: string | null;
+  /** The targets of other migrations. The space that they still need is not free. */
+  readonly reserved?: readonly Target[];
+}
 
 /**
  * Verifies that this host sees the same file as the source. A replica may have the same inode, but
@@ -79,7 +84,7 @@ export function chooseTargets(disks: readonly IncomingDisk[], arrival: Arrival):
     if (taken.has(place)) throw unfit(disk, file, 'another image of this VM uses that path');
     taken.add(place);
   }
-  requireSpace(targets, files);
+  requireSpace(targets, arrival);
   return targets;
 }
 
@@ -131,7 +136,7 @@ function holdingOf(
   disk: CopiedDisk,
   file: string,
   record: StoredRecord | null,
-  { files, vm, epoch }: Arrival,
+  { files, vm, epoch, resumes }: Arrival,
 ): Holding {
   const found = files.inspect(file);
   if (found === null) {
@@ -139,7 +144,9 @@ function holdingOf(
     if (whyNot !== null) throw unfit(disk, file, whyNot);
     return 'zeros';
   }
-  if (found.isBusy) throw unfit(disk, file, 'a process uses it, or it is mounted');
+  // The earlier attempt's QEMU has the image open, but never ran and so never wrote to it.
+  const isResumed = record?.state === 'arriving' && record.migrationId === resumes;
+  if (found.isBusy && !isResumed) throw unfit(disk, file, 'a process uses it, or it is mounted');
   if (record !== null && (record.vm !== vm || record.disk !== disk.name)) {
     const hint = `Name another target. If that disk is no longer needed, remove ${record.path}.`;
     throw unfit(disk, file, `it is disk "${record.disk}" of "${record.vm}"`, hint);
@@ -202,21 +209,36 @@ function deviceBytesFor(disk: CopiedDisk): number {
 }
 
 /** Checks the free space, adding up the disks that share a file system. */
-function requireSpace(targets: readonly Target[], files: ImageFacts): void {
-  const needed = new Map<number, number>();
-  for (const { disk, file, base, hasMedium, holds } of targets) {
-    if (hasMedium || files.isDevice(file)) continue;
+function requireSpace(targets: readonly Target[], { files, reserved = [] }: Arrival): void {
+  const needs = (some: readonly Target[], fileSystem: number): number =>
+    some
+      .filter((target) => takesSpace(target, files))
+      .filter(({ file }) => files.freeSpaceFor(file).fileSystem === fileSystem)
+      .reduce((sum, target) => sum + missingBytes(target, files), 0);
+  for (const [index, target] of targets.entries()) {
+    if (!takesSpace(target, files)) continue;
+    const { disk, file } = target;
     const { fileSystem, directory, freeBytes } = files.freeSpaceFor(file);
-    const wantedBytes = base === null && holds !== 'departure' ? disk.usedBytes : disk.topBytes;
-    const moreBytes = Math.max(0, wantedBytes - (files.inspect(file)?.usedBytes ?? 0));
-    const sumBytes = (needed.get(fileSystem) ?? 0) + moreBytes;
-    needed.set(fileSystem, sumBytes);
-    if (sumBytes <= freeBytes) continue;
-    const what = `not enough disk space on the destination: with disk "${disk.name}" the VM needs ${formatBytes(sumBytes)} in ${directory}, where ${formatBytes(freeBytes)} are free`;
+    const sumBytes = needs(targets.slice(0, index + 1), fileSystem);
+    const reservedBytes = needs(reserved, fileSystem);
+    if (sumBytes <= Math.max(0, freeBytes - reservedBytes)) continue;
+    const others =
+      reservedBytes > 0 ? `, and other migrations need ${formatBytes(reservedBytes)} of that` : '';
+    const what = `not enough disk space on the destination: with disk "${disk.name}" the VM needs ${formatBytes(sumBytes)} in ${directory}, where ${formatBytes(freeBytes)} are free${others}`;
     throw new DwcpError('ERR_DWCP_NO_ROOM', what, {
       hint: `Free space there, or choose another path: --disk ${disk.name}=PATH.`,
     });
   }
+}
+
+function takesSpace({ file, hasMedium }: Target, files: ImageFacts): boolean {
+  return !hasMedium && !files.isDevice(file);
+}
+
+/** By how much the target's file will still grow. */
+function missingBytes({ disk, file, base, holds }: Target, files: ImageFacts): number {
+  const wantedBytes = base === null && holds !== 'departure' ? disk.usedBytes : disk.topBytes;
+  return Math.max(0, wantedBytes - (files.inspect(file)?.usedBytes ?? 0));
 }
 
 function unfit(
