@@ -56,6 +56,7 @@
         'binding/engine/crypto_wrap.cc',
         'binding/engine/engine_binding.cc',
         'binding/engine/engine_wrap.cc',
+        'binding/engine/stream_release.cc',
         'engine/transfer/byte_transfer.cc',
         'engine/content_exchange.cc',
         'engine/transfer/direct_transfer.cc',
@@ -101,8 +102,10 @@
         # qemu
         'binding/qemu_binding.cc',
         'binding/qemu_relay_wrap.cc',
+        'binding/socket_binding.cc',
         'qemu/pages/due_pages.cc',
         'qemu/pages/fed_pages.cc',
+        'qemu/pages/page_placer.cc',
         'qemu/pages/stream_tap.cc',
         'qemu/multifd_parser.cc',
         'qemu/ram_sections.cc',

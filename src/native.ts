@@ -12,3 +12,4 @@ export * from './native/memory.ts';
 export * from './native/qemu.ts';
 export * from './native/rdma.ts';
 export * from './native/relay.ts';
+export * from './native/sockets.ts';

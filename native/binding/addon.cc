@@ -9,6 +9,7 @@
 #include "binding/qemu_binding.h"
 #include "binding/rdma_binding.h"
 #include "binding/relay_binding.h"
+#include "binding/socket_binding.h"
 
 static Napi::Object Init(Napi::Env env, Napi::Object exports) {
   dwcp::RegisterMemory(env, exports);
@@ -19,6 +20,7 @@ static Napi::Object Init(Napi::Env env, Napi::Object exports) {
   dwcp::RegisterRdma(env, exports);
   dwcp::RegisterRelay(env, exports);
   dwcp::RegisterDisk(env, exports);
+  dwcp::RegisterSockets(env, exports);
   return exports;
 }
 

@@ -133,6 +133,7 @@ Napi::Function QemuTargetWrap::Define(Napi::Env env) {
   return DefineClass(env, "QemuTarget",
                      {InstanceMethod<&QemuTargetWrap::Feed>("feed"),
                       InstanceMethod<&QemuTargetWrap::Replace>("replace"),
+                      InstanceMethod<&QemuTargetWrap::TakeConnection>("takeConnection"),
                       InstanceMethod<&QemuTargetWrap::Counters>("counters"),
                       InstanceMethod<&QemuTargetWrap::Fed>("fed"),
                       InstanceMethod<&QemuTargetWrap::Close>("close")});
@@ -195,6 +196,19 @@ void QemuTargetWrap::Replace(const Napi::CallbackInfo& info) {
   const std::string qemu_path = info[0].As<Napi::String>();
   WithNativeErrors(info.Env(), [&]() -> Napi::Value {
     target_->Replace(qemu_path);
+    return info.Env().Undefined();
+  });
+}
+
+// takeConnection(fd, pid, address, ramPages)
+void QemuTargetWrap::TakeConnection(const Napi::CallbackInfo& info) {
+  if (closed_) return;
+  bool is_lossless = false;
+  const qemu::RamPlace ram{info[1].As<Napi::Number>().Int32Value(),
+                           info[2].As<Napi::BigInt>().Uint64Value(&is_lossless),
+                           static_cast<uint64_t>(info[3].As<Napi::Number>().Int64Value())};
+  WithNativeErrors(info.Env(), [&]() -> Napi::Value {
+    target_->TakeConnection(info[0].As<Napi::Number>().Int32Value(), ram);
     return info.Env().Undefined();
   });
 }

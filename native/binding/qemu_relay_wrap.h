@@ -44,6 +44,7 @@ class QemuTargetWrap : public Napi::ObjectWrap<QemuTargetWrap> {
   void Feed(const Napi::CallbackInfo& info);
   Napi::Value Fed(const Napi::CallbackInfo& info);
   void Replace(const Napi::CallbackInfo& info);
+  void TakeConnection(const Napi::CallbackInfo& info);
   Napi::Value Counters(const Napi::CallbackInfo& info);
   void Close(const Napi::CallbackInfo& info);
   void Stop();

@@ -1,11 +1,13 @@
 #include "qemu/target.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <sys/socket.h>
 #include <time.h>
 #include <unistd.h>
 
 #include <system_error>
+#include <utility>
 
 #include "engine/local_socket.h"
 #include "qemu/control_stream.h"
@@ -47,6 +49,18 @@ Target::~Target() {
     unlink(listen_path_.c_str());
   }
   if (fresh_fd_ >= 0) close(fresh_fd_);
+  if (offered_fd_ >= 0) close(offered_fd_);
+}
+
+void Target::TakeConnection(int fd, RamPlace ram) {
+  const int copy = fcntl(fd, F_DUPFD_CLOEXEC, 3);
+  if (copy < 0) throw std::system_error(errno, std::generic_category(), "a dedicated connection");
+  {
+    std::lock_guard<std::mutex> lock(mutex_);
+    offered_fd_ = copy;
+    offered_ram_ = ram;
+  }
+  Wake();
 }
 
 void Target::Replace(const std::string& qemu_path) {
@@ -90,7 +104,18 @@ bool Target::MayReadControl() {
   if (control_ended_ || qemu_.full() || later_.size() >= kQueuedBytesMax) return false;
   // Keep reading frames while a replacement QEMU starts, so that pre-copy rounds continue.
   if (!qemu_.open() && mode_ != Mode::kControl) return false;
-  return mode_ != Mode::kAwaitFinish && mode_ != Mode::kFailed;
+  return mode_ != Mode::kAwaitFinish && mode_ != Mode::kDedicated && mode_ != Mode::kFailed;
+}
+
+bool Target::MayReadConnection() {
+  if (mode_ == Mode::kUndecided && !placer_) {
+    std::lock_guard<std::mutex> lock(mutex_);
+    if (offered_fd_ < 0) return false;
+    connection_.Adopt(std::exchange(offered_fd_, -1));
+    placer_.emplace(offered_ram_);
+  }
+  const bool is_wanted = mode_ == Mode::kUndecided || mode_ == Mode::kDedicated;
+  return is_wanted && connection_.open() && qemu_.open() && !qemu_.full();
 }
 
 void Target::Prepare(std::vector<pollfd>* wanted) {
@@ -114,6 +139,7 @@ void Target::Prepare(std::vector<pollfd>* wanted) {
     if (control_.queued_bytes() > 0) events |= POLLOUT;
     if (events != 0) wanted->push_back({control_.fd(), events, 0});
   }
+  if (MayReadConnection()) wanted->push_back({connection_.fd(), POLLIN, 0});
   if (qemu_.open()) {
     short events = control_.open() && !control_.full() ? POLLIN : 0;
     if (qemu_.queued_bytes() > 0 || HasMore()) events |= POLLOUT;
@@ -136,6 +162,19 @@ void Target::Turn(const std::vector<pollfd>& ready) {
     if (got < 0) QemuGone();
   }
   if (EventsOf(ready, control_.fd()) != 0 && MayReadControl()) ReadControl();
+  if (EventsOf(ready, connection_.fd()) != 0 && MayReadConnection()) ReadConnection();
+}
+
+void Target::ReadConnection() {
+  const ssize_t got = connection_.Read(piece_.data(), piece_.size());
+  // QEMU keeps waiting after a broken connection. The source notices too, and decides what follows.
+  if (got < 0) connection_.Close();
+  if (got <= 0) return;
+  if (std::exchange(mode_, Mode::kDedicated) == Mode::kUndecided) Emit("dedicated");
+  tap_.Feed(piece_.data(), static_cast<size_t>(got));
+  if (placer_->Feed(piece_.data(), static_cast<size_t>(got), &qemu_.queue())) return;
+  mode_ = Mode::kFailed;
+  Emit("unplaced", placer_->error());
 }
 
 void Target::ReadControl() {
@@ -286,6 +325,8 @@ void Target::QemuGone() {
 }
 
 void Target::Forget() {
+  // The connection's pages would go to the dead process.
+  connection_.Close();
   {
     std::lock_guard<std::mutex> lock(mutex_);
     lost_ = true;

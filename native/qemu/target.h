@@ -3,10 +3,14 @@
 // come from the source in an ordered "control stream". QEMU's return path is forwarded to the
 // source. A QEMU that dies before it has all RAM can be replaced, because everything that it was
 // given is still here.
+//
+// The source may instead send QEMU's stream unchanged, as the control stream or over a dedicated
+// connection. The first byte on either decides.
 #pragma once
 #include <memory>
 
 #include "memory/region.h"
+#include "qemu/pages/page_placer.h"
 #include "qemu/pages/stream_tap.h"
 #include "qemu/ram_sections.h"
 #include "qemu/relay.h"
@@ -42,16 +46,29 @@ class Target final : public Relay {
   // Switches to a new QEMU that listens at this path, after the old one died (the "lost" event,
   // which may still be pending). Throws std::system_error.
   void Replace(const std::string& qemu_path);
+  // Takes a copy of the socket `fd`, over which the source QEMU may send its stream. The pages in
+  // it are written straight to `ram`. Call it at most once. Throws std::system_error.
+  void TakeConnection(int fd, RamPlace ram);
   TargetCounters counters();
   const FedPages& fed() const { return fed_; }
 
  private:
-  enum class Mode { kUndecided, kPassThrough, kControl, kAwaitFinish, kDevices, kFailed };
+  enum class Mode {
+    kUndecided,
+    kPassThrough,
+    kDedicated,
+    kControl,
+    kAwaitFinish,
+    kDevices,
+    kFailed
+  };
 
   void Prepare(std::vector<pollfd>* wanted) override;
   int WaitMs() const override;
   void Turn(const std::vector<pollfd>& ready) override;
   void ReadControl();
+  bool MayReadConnection();
+  void ReadConnection();
   bool ReadFrame();
   void TakeLayout(const uint8_t* bytes, size_t count);
   void EndRam(const uint8_t* bytes, size_t count);
@@ -79,6 +96,8 @@ class Target final : public Relay {
   std::vector<uint8_t> unread_;  // unparsed control stream: at most a piece and a frame
   RamSections ram_;
   StreamTap tap_;
+  Peer connection_;
+  std::optional<PagePlacer> placer_;
   std::vector<uint8_t> later_;  // control bytes queued until the current section is written
   std::vector<uint8_t> kept_;   // all control bytes so far, to replay to a replacement QEMU
   bool is_kept_ = true;         // false once `kept_` has exceeded its limit
@@ -94,6 +113,8 @@ class Target final : public Relay {
   bool is_last_ = false;  // the pages in `due_` are the last ones
   bool lost_ = false;     // QEMU has died, and has not been replaced yet
   int fresh_fd_ = -1;
+  int offered_fd_ = -1;  // from TakeConnection, until the relay thread adopts it
+  RamPlace offered_ram_{};
 };
 
 }  // namespace dwcp::qemu

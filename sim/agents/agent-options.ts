@@ -38,6 +38,8 @@ export interface AgentOptions {
   readonly vms: (host: SimHost) => VmPorts;
   /** Default: QEMU has no faults. */
   readonly allowsQemuFault: AllowsFault;
+  /** With `off`, all hosts trust the network. Default `on`. */
+  readonly encryption?: 'on' | 'off';
   /** Default: no fencing. */
   readonly fencing?: StartNodeOptions['fencing'];
   /** Called before each record write or removal. Returning true makes it fail. */

@@ -151,6 +151,7 @@ export class SimAgents {
         streams,
         windowBytes,
         chunkBytes,
+        encryption: this.#options.encryption ?? 'on',
         linkModeRules: modeRules,
         listen: { host: host.name, port: CONTROL_PORT },
         bulkPort: BULK_PORT,

@@ -20,6 +20,11 @@ export interface MigrationOptions extends Partial<AgentOptions> {
    * false.
    */
   readonly hasBadRecords?: boolean;
+  /**
+   * No link is encrypted, so QEMU's stream may take a dedicated connection. It applies only to worlds
+   * with neither a local disk nor shared RAM. Default false; `drawn` is every second of those.
+   */
+  readonly hasTrustedNetwork?: boolean | 'drawn';
   /** QEMU and its monitor misbehave until the healing. Default false. */
   readonly hasQemuFaults?: boolean;
   /** Some migrations of a QEMU without a local disk are throttled and end by post-copy. Default false. */

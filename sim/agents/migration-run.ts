@@ -100,11 +100,19 @@ export class MigrationRun {
       options.hasQemuFaults === true &&
       this.#healedUs === null &&
       (fault === favoured ? 'often' : true);
+    const mayTrust = !this.#hasDisk && !this.#hasSharedRam;
+    const encryption = mayTrust && has('trusted network', options.hasTrustedNetwork) ? 'off' : 'on';
     const onStarted: AgentOptions['onStarted'] = (host, node) => {
       node.ownership.onChange((_, now) => this.heldCopies.applied(now));
       options.onStarted?.(host, node);
     };
-    this.agents = new SimAgents(world, { failsRecord, allowsQemuFault, ...options, onStarted });
+    this.agents = new SimAgents(world, {
+      failsRecord,
+      allowsQemuFault,
+      encryption,
+      ...options,
+      onStarted,
+    });
     const { hasHolds = false } = options;
     const holds = hasHolds === 'drawn' ? world.random('holds').below(4) === 0 : hasHolds;
     const isHealed = (): boolean => this.#healedUs !== null;

@@ -13,6 +13,7 @@ export type AnyScenario = Scenario<any, any>;
 export const EVERY_GUEST = {
   hasDisk: 'drawn',
   hasSharedRam: 'drawn',
+  hasTrustedNetwork: 'drawn',
   hasBadRecords: true,
   hasQemuFaults: true,
   hasPostcopy: true,

@@ -42,6 +42,12 @@ const SHARED_RAM_PROBES = [
   'a destination QEMU took over former RAM',
 ];
 
+const DEDICATED_PROBES = [
+  'a QEMU arrived over a dedicated connection',
+  'a dedicated connection broke',
+  'a QEMU arrived after its copy started over',
+];
+
 const DISK_PROBES = [
   'a disk was compared',
   'a target was surveyed',
@@ -144,6 +150,7 @@ export function migrationScenario(change: MigrationOptions = {}): Scenario<Migra
       ...(change.hasDisk && change.hasSharedRam ? DIRECT_DISK_PROBES : []),
       ...(change.hasThrottle ? ['a VM was throttled on the direct path'] : []),
       ...(change.hasHolds ? HOLD_PROBES : []),
+      ...(change.hasTrustedNetwork ? DEDICATED_PROBES : []),
       ...(change.hasPostcopy ? POSTCOPY_PROBES : []),
       ...(change.hasQemuFaults ? [...Object.values(QEMU_FAULTS), 'a loaded QEMU was silent'] : []),
       ...(change.hasBadRecords ? ['one record alone failed'] : []),

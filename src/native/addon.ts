@@ -14,6 +14,7 @@ import type { MemoryAddon } from './memory.ts';
 import type { QemuAddon } from './qemu.ts';
 import type { RdmaAddon } from './rdma.ts';
 import type { RelayAddon } from './relay.ts';
+import type { SocketAddon } from './sockets.ts';
 
 type Addon = MemoryAddon &
   EngineAddon &
@@ -24,6 +25,7 @@ type Addon = MemoryAddon &
   QemuAddon &
   RdmaAddon &
   RelayAddon &
+  SocketAddon &
   DiskAddon;
 
 // Relative to dist/src/native/addon.js.

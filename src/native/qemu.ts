@@ -123,6 +123,8 @@ export interface QemuTargetEvent {
    * - `lost`: QEMU is gone, and may be replaced.
    * - `replaced`: the new QEMU is connected and has received nothing yet.
    * - `failed`: the source's stream is malformed.
+   * - `dedicated`: the stream comes over the connection from `takeConnection`.
+   * - `unplaced`: its pages could not be written into QEMU's memory.
    */
   readonly type:
     | 'pages'
@@ -132,6 +134,8 @@ export interface QemuTargetEvent {
     | 'ramEnded'
     | 'lost'
     | 'replaced'
+    | 'dedicated'
+    | 'unplaced'
     | 'failed';
   readonly message: string;
 }
@@ -144,6 +148,11 @@ export interface NativeQemuTarget {
   feed(pages: PageSet, zeros: PageSet, last: boolean): void;
   /** Switches to a new QEMU that listens on `qemuPath`; see {@link giveQemu}. */
   replace(qemuPath: string): void;
+  /**
+   * Reads the source QEMU's stream from a copy of the socket `fd`, if it comes that way. The pages
+   * of the RAM block that has `ramPages` pages are written straight to `address` in process `pid`.
+   */
+  takeConnection(fd: number, pid: number, address: bigint, ramPages: number): void;
   counters(): QemuTargetCounters | null;
   /**
    * Returns the page digests of the RAM block that has `ramPages` pages, as the block was written
@@ -185,6 +194,15 @@ export interface QemuTargetOptions {
 /** Switches `target` to a new QEMU. Throws if none listens on `qemuPath`. */
 export function giveQemu(target: NativeQemuTarget, qemuPath: string): void {
   coded(() => target.replace(qemuPath));
+}
+
+/** Lets `target` read the stream from the socket `fd`, and write its pages into QEMU's `ram`. */
+export function giveConnection(
+  target: NativeQemuTarget,
+  fd: number,
+  ram: { readonly pid: number; readonly address: bigint; readonly memoryBytes: number },
+): void {
+  coded(() => target.takeConnection(fd, ram.pid, ram.address, ram.memoryBytes / 4096));
 }
 
 export function openQemuTarget(

@@ -50,6 +50,7 @@ export interface MigrationRequestOptions extends DiskCopyOptions {
   readonly mayPostcopy?: boolean;
   /** The migration is to be held, so a VM that cannot take the direct path is refused. */
   readonly hold?: boolean;
+  readonly sharedRam?: boolean;
   /**
    * Evaluates the feature flag `direct-memory`, which allows dwcp to copy the VM's shared RAM
    * itself. Called only when nothing else rules that out.

@@ -37,6 +37,11 @@ export interface MigrateOptions extends DiskCopyOptions {
    * `strict` before it resumes, which adds downtime.
    */
   readonly verify?: 'after' | 'strict' | 'off';
+  /**
+   * Gives a QEMU VM shared RAM at its destination, in place of private RAM, so that its next
+   * migration can take the direct path. Default false.
+   */
+  readonly sharedRam?: boolean;
   /** How pages are encoded and sent. Default `v3`; `v1` is a simple baseline for benchmarks. */
   readonly profile?: TransferProfile;
   /**

@@ -11,6 +11,7 @@ import type { DwcpError, Outcome } from '../util/errors.ts';
 import type { ContentCacheCounters } from './content-cache.ts';
 import type { BulkRdmaCounters, RdmaPolicy } from './rdma.ts';
 import type { HostPort, RefusedConnections } from './transport/control.ts';
+import type { DedicatedConnection, DedicatedConnections } from './transport/dedicated.ts';
 import type {
   ByteReceiveEvent,
   ByteReceiveOptions,
@@ -27,6 +28,7 @@ import type {
 } from './transport/transfers.ts';
 
 export type * from './transport/control.ts';
+export type * from './transport/dedicated.ts';
 export type * from './transport/transfers.ts';
 
 export interface BulkTransport {
@@ -82,6 +84,8 @@ export interface BulkStream {
   setCongestionControl(name: CongestionControl): void;
   /** Ends the handshake. From now on this connection carries data chunks of `link`. */
   attach(link: BulkLink): void;
+  /** Ends the handshake in place of `attach`, and hands the socket over. Null if it is closed. */
+  release(): DedicatedConnection | null;
   /** Kernel's view of the connection, or null once it is closed. */
   info(): TcpInfo | null;
   close(): void;
@@ -150,6 +154,8 @@ export interface BulkKeys {
 /** All bulk transfers to and from one peer, over any number of attached streams. */
 export interface BulkLink {
   readonly peer: string;
+  /** Set by the link's actor while it has a session over unencrypted TCP, and only then. */
+  dedicated?: DedicatedConnections | null;
   /**
    * Chooses whether RDMA queue pairs carry the streams attached from now on. Both sides must pass
    * the same `wish`. A stream without a queue pair falls back to TCP and is counted, or is closed

@@ -7,6 +7,7 @@ import { Socket } from 'node:net';
 import { Transform } from 'node:stream';
 import { type NativePageCache, socketPair, startTranscoder } from '../native.ts';
 import type { LocalConnection, Look } from '../ports/local-sockets.ts';
+import { descriptorOf } from '../util/socket-descriptor.ts';
 
 export function connectionOf(socket: Socket, cache: NativePageCache | null): LocalConnection {
   socket.on('error', () => {});
@@ -45,10 +46,4 @@ function lead(from: Socket, to: Socket, look: Look, onEnd: (reason: string | nul
     .pipe(looking)
     .pipe(to)
     .once('finish', () => onEnd(null));
-}
-
-/** Node has no public API for a socket's descriptor. */
-function descriptorOf(socket: Socket): number {
-  const { _handle: handle } = socket as unknown as { _handle: { fd: number } | null };
-  return handle?.fd ?? -1;
 }

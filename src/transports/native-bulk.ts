@@ -13,6 +13,7 @@ import type {
   BulkStreamEvent,
   BulkTransport,
   CongestionControl,
+  DedicatedConnection,
   HostPort,
   RefusedConnections,
   TcpInfo,
@@ -20,6 +21,7 @@ import type {
 import { assert, assertSafeInteger } from '../util/assert.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../util/errors.ts';
 import { formatAddress } from '../util/input/address.ts';
+import { dedicatedSocket } from './dedicated-socket.ts';
 import { lastAddressOf } from './host-names.ts';
 import { checkChunkBytes, errorOf, type Listener, NativeBulkLink } from './native-link.ts';
 
@@ -225,6 +227,11 @@ class NativeBulkStream implements BulkStream {
   attach(link: BulkLink): void {
     assert(link instanceof NativeBulkLink, 'a native stream attaches to a native link');
     this.#engine.attach(this.id, link.id);
+  }
+
+  release(): DedicatedConnection | null {
+    const fd = this.#engine.releaseStream(this.id);
+    return fd === null ? null : dedicatedSocket(fd);
   }
 
   info(): TcpInfo | null {

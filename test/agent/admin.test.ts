@@ -115,6 +115,7 @@ test('every option of a move reaches the node as it was given, and an empty one 
     hold: true,
     cutoverAt: 2 ** 41,
     holdIntervalMs: 250,
+    sharedRam: true,
   };
   const empty = { to: 'b', maxBandwidth: 0, allowPostcopy: false, diskChoices: {} };
   await asked(operator, async (client) => {

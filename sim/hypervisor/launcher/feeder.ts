@@ -3,8 +3,9 @@
  * is allowed, the RAM records can be replayed into a replacement QEMU.
  */
 import type { Feeder, FeederOptions } from '../../../src/ports/qemu/launch.ts';
-import type { ByteReceiver } from '../../../src/ports/transport.ts';
+import type { ByteReceiver, DedicatedConnection } from '../../../src/ports/transport.ts';
 import { DwcpError } from '../../../src/util/errors.ts';
+import { descriptorPath } from '../../transport/bulk/dedicated.ts';
 import type { LocalEnd } from '../../transport/bulk/local-socket.ts';
 import type { HostGuests } from '../host-guests.ts';
 import { PAGE_BYTES, SimMemory } from '../memory.ts';
@@ -27,6 +28,10 @@ export class SimFeeder implements Feeder {
   #source: Socket | null = null;
   /** Null while waiting for a replacement QEMU. */
   #qemu: Socket | null;
+  #dedicated: (Socket & { readonly connection: DedicatedConnection }) | null = null;
+  /** The stream comes over the dedicated connection. */
+  #isDedicated = false;
+  #isQemuLost = false;
   #hasRamEnded = false;
   #isClosed = false;
 
@@ -52,8 +57,16 @@ export class SimFeeder implements Feeder {
   }
 
   get isRepeatable(): boolean {
-    const isKept = this.#options.mayStage || this.#records.length === 0;
+    const isKept = (this.#options.mayStage && !this.#isDedicated) || this.#records.length === 0;
     return !this.#isClosed && isKept && !this.#hasRamEnded;
+  }
+
+  allowConnection(): (connection: DedicatedConnection) => void {
+    return (connection) => {
+      const end = this.#guests.sockets.connect(descriptorPath(connection.fd()), 'agent');
+      if (this.#isQemuLost || end === null) return connection.close();
+      this.#dedicated = { ...this.#watch(end), connection };
+    };
   }
 
   say(bytes: Uint8Array): void {
@@ -61,6 +74,7 @@ export class SimFeeder implements Feeder {
   }
 
   replace(qemuPath: string): void {
+    this.#dropConnection();
     this.#qemu?.end.close();
     this.#qemu = null;
     this.#qemu = this.#connect(qemuPath);
@@ -84,6 +98,7 @@ export class SimFeeder implements Feeder {
     this.#isClosed = true;
     this.#receiver.close();
     this.#source?.end.close();
+    this.#dedicated?.end.close();
     this.#qemu?.end.close();
   }
 
@@ -111,7 +126,9 @@ export class SimFeeder implements Feeder {
   }
 
   #read(source: Socket): Frame | null {
-    const next = source.channel.readRecord();
+    const dedicated = this.#dedicated?.channel.readRecord() ?? null;
+    this.#isDedicated ||= dedicated !== null;
+    const next = this.#isDedicated ? dedicated : source.channel.readRecord();
     if (next === null) return null;
     this.#records.push(next);
     this.#hasRamEnded ||= next.type === RECORD.devices || next.type === RECORD.postcopyRun;
@@ -121,7 +138,14 @@ export class SimFeeder implements Feeder {
   #lose(qemu: Socket, source: Socket): void {
     qemu.end.close();
     this.#qemu = null;
-    if (this.isRepeatable) this.#options.onLost();
-    else source.end.close();
+    if (!this.isRepeatable) return source.end.close();
+    this.#dropConnection();
+    this.#options.onLost();
+  }
+
+  #dropConnection(): void {
+    this.#isQemuLost = true;
+    this.#dedicated?.connection.close();
+    this.#dedicated = null;
   }
 }

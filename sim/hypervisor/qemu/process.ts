@@ -9,6 +9,7 @@ import type {
   QmpEvent,
   Throttle,
 } from '../../../src/ports/qemu/process.ts';
+import type { DedicatedConnection } from '../../../src/ports/transport.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../../src/util/errors.ts';
 import type { HostGuests } from '../host-guests.ts';
 import type { SimQemu } from './qemu.ts';
@@ -42,6 +43,11 @@ export class SimQemuProcess implements QemuProcess {
     }
     this.#connection ??= this.#connect();
     this.#connection.execute(command, args, done);
+  }
+
+  giveConnection(name: string, connection: DedicatedConnection, done: Completion<unknown>): void {
+    this.qemu.receivedFd = connection.fd();
+    this.execute('getfd', { fdname: name }, done);
   }
 
   onEvent(listener: (event: QmpEvent) => void): () => void {

@@ -99,6 +99,7 @@ export class LinkSession {
    */
   close(context: LinkContext | null): void {
     if (context !== null) this.established?.streams.stop(context);
+    this.established?.streams.closeDedicated();
     this.channel.close();
     // Wipe the secret: a closed session authenticates no more streams and derives no more keys.
     this.channel.secret.fill(0);

@@ -5,14 +5,16 @@
  * count, so the other side sends it requests.
  */
 import type { dwcp } from '#wire';
-import type { BulkLink } from '../../ports/transport.ts';
+import type { BulkDialOptions, BulkLink } from '../../ports/transport.ts';
 import { type ClimberEffect, StreamClimber } from '../../protocols/link/climber.ts';
 import type { LinkAgreement } from '../../protocols/link/handshake.ts';
 import { LaneMeter } from '../../protocols/link/lane-meter.ts';
 import type { LinkSettings } from '../../protocols/link/mode-settings.ts';
 import { checkJoin, type JoinKey, makeAccept } from '../../protocols/link/stream-join.ts';
 import type { ActorRef } from '../host/system.ts';
+import { isTicket, SessionConnections } from './dedicated.ts';
 import type { LinkContext, StreamJoin } from './messages.ts';
+import { agreedRdma } from './rdma.ts';
 import type { LinksOptions, PeerOptions } from './spawn.ts';
 import { acceptedStream, dialledStream, type StreamMessage, type StreamOptions } from './stream.ts';
 
@@ -47,6 +49,7 @@ export class LinkStreams {
   #climber: StreamClimber | null;
   #settings: LinkSettings;
   readonly #meter: LaneMeter;
+  readonly #dedicated: SessionConnections;
   #spawned = 0;
   /** Whether we have already warned that the kernel lacks the congestion control algorithm. */
   #knowsKernel = false;
@@ -56,10 +59,20 @@ export class LinkStreams {
     this.#meter = new LaneMeter(nowUs);
     this.#settings = options.settings;
     this.#climber = climberOf(options.settings);
+    const { links, peer, key } = options;
+    this.#dedicated = new SessionConnections({
+      nodeId: links.nodeId,
+      peer: peer.id,
+      key,
+      dial: () => links.bulk.dial(this.#dialOptions()),
+      randomBytes: (count) => links.random.bytes(count),
+    });
   }
 
   start(context: LinkContext): void {
-    const { dials } = this.#options;
+    const { dials, links, peer, bulk, agreement } = this.#options;
+    const isTcp = agreedRdma(links.rdma ?? null, peer.id, agreement).wish === 'off';
+    bulk.dedicated = isTcp && bulk.counters().keyBits === 0 ? this.#dedicated : null;
     for (let index = 0; dials && index < this.#settings.streams.start; index += 1)
       this.#dial(index, context);
   }
@@ -78,14 +91,13 @@ export class LinkStreams {
   accept(join: StreamJoin, context: LinkContext): void {
     const { key, peer, dials } = this.#options;
     const { inbox, challenge, message } = join;
-    const isWelcome = !dials && this.#lanes.size < STREAMS_MAX;
-    const outcome = isWelcome ? checkJoin(key, peer.id, challenge, message) : null;
-    if (outcome === null || !outcome.ok) {
-      inbox.stream.close();
-      return;
-    }
+    const outcome = checkJoin(key, peer.id, challenge, message);
+    if (!outcome.ok) return inbox.stream.close();
     const { nonce, streamIndex } = outcome.value;
-    inbox.stream.sendJoin(makeAccept(key, challenge, nonce));
+    const answer = makeAccept(key, challenge, nonce);
+    if (isTicket(streamIndex)) return this.#dedicated.accept(streamIndex, inbox.stream, answer);
+    if (dials || this.#lanes.size >= STREAMS_MAX) return inbox.stream.close();
+    inbox.stream.sendJoin(answer);
     const { congestionControl } = this.#settings;
     const options = { ...this.#common(context), inbox, congestionControl };
     this.#adopt(context.spawn(acceptedStream(options)), streamIndex, context);
@@ -113,6 +125,12 @@ export class LinkStreams {
 
   stop(context: LinkContext): void {
     for (const { ref } of this.#lanes.values()) context.stop(ref as ActorRef<never>);
+  }
+
+  closeDedicated(): void {
+    const { bulk } = this.#options;
+    if (bulk.dedicated === this.#dedicated) bulk.dedicated = null;
+    this.#dedicated.close();
   }
 
   /**
@@ -200,20 +218,25 @@ export class LinkStreams {
     context.effect(() => links.log?.(fields, reason));
   }
 
-  #dial(streamIndex: number, context: LinkContext): void {
-    const { links, peer, key, agreement } = this.#options;
+  #dialOptions(): BulkDialOptions {
+    const { peer, agreement } = this.#options;
     const { host, port } = agreement.peerBulk;
     // If the peer listens on a wildcard address, dial the address of its control channel.
     const anywhere = ['', '0.0.0.0', '::'].includes(host);
+    return {
+      address: { host: anywhere ? peer.address.host : host, port },
+      localAddress: null,
+      congestionControl: this.#settings.congestionControl,
+      connectTimeoutMs: CONNECT_TIMEOUT_MS,
+    };
+  }
+
+  #dial(streamIndex: number, context: LinkContext): void {
+    const { links, peer, key } = this.#options;
     const options = dialledStream({
       ...this.#common(context),
       bulk: links.bulk,
-      dial: {
-        address: { host: anywhere ? peer.address.host : host, port },
-        localAddress: null,
-        congestionControl: this.#settings.congestionControl,
-        connectTimeoutMs: CONNECT_TIMEOUT_MS,
-      },
+      dial: this.#dialOptions(),
       nodeId: links.nodeId,
       streamIndex,
       key,

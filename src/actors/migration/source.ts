@@ -306,7 +306,7 @@ export class SourceSession {
     }
   }
 
-  #open({ endpoint, digestKey }: SourceEffect & { type: 'openOutgoing' }, context: Context): void {
+  #open({ type: _, ...agreed }: SourceEffect & { type: 'openOutgoing' }, context: Context): void {
     const { guest, terms, asked } = this.#options;
     const link = this.#shell.link;
     const opening = context.completion<OutgoingMigration>((outcome) => ({
@@ -331,8 +331,8 @@ export class SourceSession {
       ...limits,
       comparesAfter: terms.verify === 'after' && !mayCompareBefore(this.#options),
       profile: asked?.profile ?? 'v3',
-      endpoint,
-      digestKey,
+      ...agreed,
+      maxBandwidth: this.#options.maxBandwidth,
       memoryBytes: terms.memoryBytes,
       disks,
       launch,

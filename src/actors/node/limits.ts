@@ -97,6 +97,7 @@ const MIGRATION: Forms<MigrateOptions> = {
   hold: flag,
   cutoverAt: whole({ min: 1, max: DATE_MS_MAX }),
   holdIntervalMs: whole({ min: 10, max: 600_000 }),
+  sharedRam: flag,
 };
 
 const LISTEN: Forms<Address> = { host, port };

@@ -25,6 +25,7 @@ interface MigrateCommandOptions extends ConnectionOptions, DiskOptions {
   readonly maxBandwidth?: string;
   readonly verify?: string;
   readonly profile?: string;
+  readonly sharedRam?: true;
 }
 
 export function addMigrateCommand(program: Command): void {
@@ -60,6 +61,7 @@ export function addMigrateCommand(program: Command): void {
       '--verify <mode>',
       'compare memory after the switchover (after, the default), during the downtime (strict), or never (off)',
     )
+    .option('--shared-ram', 'QEMU: arrive with shared RAM, so that the next migration is direct')
     .addOption(profileOption());
   addDiskOptions(command);
   addConnectionOptions(command).action(async (vm: string, options: MigrateCommandOptions) => {
@@ -156,6 +158,7 @@ function migrateOptions(options: MigrateCommandOptions): MigrateOptions {
     ...(hold === undefined ? {} : { hold }),
     ...(cutoverAt === undefined ? {} : { cutoverAt: cutoverTime(cutoverAt) }),
     ...(holdInterval === undefined ? {} : { holdIntervalMs }),
+    ...(options.sharedRam ? { sharedRam: true } : {}),
   };
 }
 

@@ -1,9 +1,9 @@
 /**
- * A carrier transports QEMU's migration stream to the destination. This file has the carrier that
- * forwards the stream unparsed, and the stream's flow control windows.
+ * A carrier transports QEMU's migration stream to the destination. This file has the carriers that
+ * leave the stream unparsed, and the stream's flow control windows.
  */
 import type { Carrier, CarrierOptions } from '../../ports/qemu/carrier.ts';
-import type { ByteSendEvent } from '../../ports/transport.ts';
+import type { ByteSendEvent, DedicatedConnection } from '../../ports/transport.ts';
 
 /**
  * The most unacknowledged bytes of QEMU's migration stream. QEMU counts them as already delivered,
@@ -25,18 +25,45 @@ export function passThrough(carried: CarrierOptions, later: (run: () => void) =>
   };
   const sender = link.sendBytes({ transferId, epoch, listenPath, windowBytes }, onEvent);
   return {
+    ...unbuffered(later),
     counters: () => {
       const { wireBytes, ackedBytes } = sender.counters();
       return { pages: null, wireBytes, ackedBytes, waitingBytes: 0 };
     },
     writeReturn: (bytes) => sender.writeReturn(bytes),
+    close: () => sender.close(),
+  };
+}
+
+/** Creates a carrier for a stream that QEMU writes to `connection` by itself. */
+export function overConnection(
+  connection: DedicatedConnection,
+  later: (run: () => void) => void,
+): Carrier {
+  return {
+    ...unbuffered(later),
+    counters: () => {
+      const { ackedBytes } = connection.counters();
+      return { pages: null, wireBytes: ackedBytes, ackedBytes, waitingBytes: 0 };
+    },
+    // Without post-copy, the source QEMU needs no reply.
+    writeReturn: () => {},
+    close: () => connection.close(),
+  };
+}
+
+/**
+ * The stream is not buffered, so there is never a backlog to wait for: when the flow control window
+ * is full, QEMU's writes block.
+ */
+function unbuffered(
+  later: (run: () => void) => void,
+): Omit<Carrier, 'counters' | 'writeReturn' | 'close'> {
+  return {
     roundEnded: () => {},
     setReading: () => {},
-    // The stream is forwarded without buffering, so there is never a backlog to wait for: when the
-    // flow control window is full, QEMU's writes block.
     whenCarried: later,
     loadMs: () => 0,
     whenLoadIsKnown: later,
-    close: () => sender.close(),
   };
 }

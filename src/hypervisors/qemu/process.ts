@@ -11,6 +11,7 @@ import type {
   QmpEvent,
   Throttle,
 } from '../../ports/qemu/process.ts';
+import type { DedicatedConnection } from '../../ports/transport.ts';
 import { type Completion, DwcpError, failed } from '../../util/errors.ts';
 import { complete, guestError, promised } from '../../util/promised.ts';
 import * as fence from '../process-fence.ts';
@@ -82,6 +83,10 @@ export class RealQemuProcess implements QemuProcess {
       (qmp) => qmp.execute(command, args, done),
       (error: unknown) => done(failed(guestError(error))),
     );
+  }
+
+  giveConnection(name: string, connection: DedicatedConnection, done: Completion<unknown>): void {
+    complete(async () => (await this.qmp()).giveConnection(name, connection), done);
   }
 
   onEvent(listener: (event: QmpEvent) => void): () => void {

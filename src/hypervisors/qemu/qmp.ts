@@ -4,9 +4,12 @@
  * or hostile.
  */
 import { connect, type Socket } from 'node:net';
+import { sockets } from '../../native.ts';
 import type { QmpEvent } from '../../ports/qemu/process.ts';
+import type { DedicatedConnection } from '../../ports/transport.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
 import { promised } from '../../util/promised.ts';
+import { descriptorOf } from '../../util/socket-descriptor.ts';
 
 export interface QmpListener {
   readonly onEvent: (event: QmpEvent) => void;
@@ -22,6 +25,7 @@ export interface QmpOptions extends QmpListener {
 const MAX_LINE_BYTES = 4 * 1024 * 1024;
 const MAX_PENDING = 64;
 const TIMEOUT_MS = 10_000;
+const SPACE = 0x20;
 
 interface Pending {
   readonly command: string;
@@ -91,6 +95,18 @@ export class Qmp {
   /** The promise form of `execute`. Rejects with a `DwcpError`. */
   ask<T>(command: string, options: Readonly<Record<string, unknown>> = {}): Promise<T> {
     return promised<unknown>((done) => this.execute(command, options, done)) as Promise<T>;
+  }
+
+  /**
+   * Gives QEMU a copy of the connection's socket. The descriptor travels with a space between two
+   * commands, and QEMU keeps it for the `getfd` that follows.
+   */
+  giveConnection(fdname: string, connection: DedicatedConnection): Promise<unknown> {
+    const { socket } = this;
+    const isSent =
+      socket.writableLength === 0 &&
+      sockets.sendDescriptor(descriptorOf(socket), SPACE, connection.fd());
+    return isSent ? this.ask('getfd', { fdname }) : Promise.reject(notGiven(this.path));
   }
 
   /** Closes the connection without calling `onClose`. QEMU keeps running. Idempotent. */
@@ -214,6 +230,12 @@ function malformed(what: string): DwcpError {
       hint: 'Check that the socket is a QMP monitor (-qmp), not a human monitor or a console.',
     },
   );
+}
+
+function notGiven(path: string): DwcpError {
+  return new DwcpError('ERR_DWCP_GUEST_FAILED', `cannot pass a socket to QEMU through ${path}`, {
+    hint: 'Check that the QEMU process is still running.',
+  });
 }
 
 function tooMany(): DwcpError {

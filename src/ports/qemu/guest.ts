@@ -6,10 +6,10 @@ import type { ImagePlaces } from '../../protocols/qemu/open-images.ts';
 import type { MigrationSettings } from '../../protocols/qemu/settings.ts';
 import type { Completion } from '../../util/errors.ts';
 import type {
-  DiskCopyOptions,
   DiskDescription,
   GuestDescription,
   GuestNeeds,
+  MigrationRequestOptions,
   OutgoingMigration,
   OutgoingOptions,
   PreflightOptions,
@@ -43,7 +43,7 @@ export interface QemuInspector {
   /** Reads what the VM requires of a host, and reuses the parts of `known` that cannot change. */
   readNeeds(known: GuestNeeds, done: Completion<GuestNeeds>): void;
   probeRam(done: Completion<RamProbe>): void;
-  describeLaunch(wishes: DiskCopyOptions, done: Completion<DescribedLaunch>): void;
+  describeLaunch(wishes: MigrationRequestOptions, done: Completion<DescribedLaunch>): void;
   /** Checks that the VM can migrate, and fails for any obstacle that the source can foresee. */
   checkSource(options: PreflightOptions, isDirect: boolean, done: Completion<void>): void;
   /** Fails when the VM differs from the one that `launch` describes. */

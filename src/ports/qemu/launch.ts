@@ -6,7 +6,7 @@ import type { Completion } from '../../util/errors.ts';
 import type { Guest, GuestReference, IncomingGuest, IncomingOptions } from '../hypervisor.ts';
 import type { DigestKey, PageSet, Region } from '../memory.ts';
 import type { PageHost } from '../memory-process.ts';
-import type { ByteReceiveEvent } from '../transport.ts';
+import type { ByteReceiveEvent, DedicatedConnection } from '../transport.ts';
 import type { QemuProcess } from './process.ts';
 
 export interface QemuLauncher {
@@ -170,6 +170,11 @@ export interface Feeder {
    * device state arrives, which is not buffered.
    */
   readonly isRepeatable: boolean;
+  /**
+   * Prepares to read the stream from a dedicated connection instead, if the source sends it that
+   * way. Returns the function that takes the connection, or null if this host cannot do that.
+   */
+  allowConnection?(): ((connection: DedicatedConnection) => void) | null;
   /** Sends the destination QEMU's replies (its return path) to the source. */
   say(bytes: Uint8Array): void;
   /**

@@ -8,6 +8,10 @@ import type { Completion } from '../../util/errors.ts';
 export interface StreamSourceOptions {
   /** Both ends get ready for post-copy; default false. */
   readonly mayPostcopy?: boolean;
+  /** The link's current bandwidth limit in bytes per second. 0 or absent is unlimited. */
+  readonly maxBandwidth?: () => number;
+  /** Why the previous attempt at this migration failed with `StartOver`, if it did. */
+  readonly startOverReason?: string;
   /**
    * Called when the paused VM's process has written all its state. It may then be frozen while the destination still
    * loads. Never called for a stream that passes through unparsed.

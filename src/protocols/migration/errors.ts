@@ -7,3 +7,14 @@ export function protocolViolation(what: string): DwcpError {
     hint: 'Check that both hosts run the same release of dwcp. If they do, report this as a bug.',
   });
 }
+
+/**
+ * A transfer cannot continue, but a new one that does not use a dedicated connection may succeed.
+ * While the VM runs, the source starts the copy over. Once it is paused, this is a failure like any
+ * other.
+ */
+export class StartOver extends DwcpError {
+  constructor(reason: string) {
+    super('ERR_DWCP_PEER_UNREACHABLE', reason, { hint: 'Start the migration again.' });
+  }
+}

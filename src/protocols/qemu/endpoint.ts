@@ -36,6 +36,8 @@ export interface StreamOffer {
    * runs an earlier release.
    */
   readonly reason: string | null;
+  /** Admits a dedicated connection for the stream. Absent if the destination takes none. */
+  readonly ticket?: number;
 }
 
 const REASON_LENGTH_MAX = 200;
@@ -49,11 +51,12 @@ export function writeEndpoint({ memory, keptDisks }: QemuEndpoint): IncomingEndp
     const { isEmpty, holdsPages } = memory;
     return { keptDisks, memory: 'direct', isEmpty, ...(holdsPages ? { holdsPages } : {}) };
   }
-  const { stagingBytes, reason } = memory;
+  const { stagingBytes, reason, ticket } = memory;
   return {
     keptDisks,
     ...(stagingBytes === null ? {} : { stagingBytes }),
     ...(reason === null ? {} : { reason }),
+    ...(ticket === undefined ? {} : { ticket }),
   };
 }
 
@@ -62,7 +65,7 @@ export function writeEndpoint({ memory, keptDisks }: QemuEndpoint): IncomingEndp
  * which always means the slower and safe choice.
  */
 export function readEndpoint(endpoint: IncomingEndpoint): QemuEndpoint {
-  const { memory, isEmpty, holdsPages, stagingBytes, reason } = endpoint;
+  const { memory, isEmpty, holdsPages, stagingBytes, reason, ticket } = endpoint;
   const keptDisks = textsOf(endpoint['keptDisks']);
   if (memory === 'direct') {
     const offer = { isEmpty: isEmpty === true, holdsPages: holdsPages === true };
@@ -71,6 +74,7 @@ export function readEndpoint(endpoint: IncomingEndpoint): QemuEndpoint {
   const offer = {
     stagingBytes: Number.isSafeInteger(stagingBytes) ? Number(stagingBytes) : null,
     reason: typeof reason === 'string' && isPlainText(reason) ? reason : null,
+    ...(typeof ticket === 'number' && ticket === ticket >>> 0 ? { ticket } : {}),
   };
   return { memory: { path: 'stream', ...offer }, keptDisks };
 }

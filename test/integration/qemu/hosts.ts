@@ -96,6 +96,7 @@ export async function withHosts(
   work: (hosts: Hosts) => Promise<void>,
   mode: Mode = 'datacenter',
   resumeGraceMs: number = 2000,
+  encryption: 'on' | 'off' = 'on',
 ): Promise<void> {
   // Small chunks let even a small guest report progress partway. The election timeout is long
   // because busy guests delay the leader's heartbeats.
@@ -103,7 +104,7 @@ export async function withHosts(
     settings: {
       qemu,
       migrations: { resumeGraceMs },
-      link: { mode, chunkBytes: 2 ** 16 },
+      link: { mode, encryption, chunkBytes: 2 ** 16 },
       group: { electionMs: 600 },
     },
   });

@@ -30,6 +30,21 @@ export function openRamDigests(pid: number, memoryBytes: number): RamDigests {
   throw notComparable(pid, 'no single mapping has the size of the RAM');
 }
 
+/**
+ * Where the RAM begins in QEMU's address space. Null if another mapping has the same size, or if
+ * this process may not reach QEMU's memory.
+ */
+export function ramAddress(pid: number, memoryBytes: number): bigint | null {
+  try {
+    const shared = sharedFiles(pid).filter(({ sizeBytes }) => sizeBytes === memoryBytes);
+    const all = [...shared.map(({ address }) => address), ...privateMappings(pid, memoryBytes)];
+    const [address] = all;
+    return address !== undefined && all.length === 1 ? ofPrivateMemory(pid, address).address : null;
+  } catch {
+    return null;
+  }
+}
+
 function ofSharedFile({ path, address, sizeBytes }: MappedFile): RamDigests {
   const fd = openSync(path, constants.O_RDWR);
   try {

@@ -83,6 +83,7 @@ export class QemuIncoming implements IncomingQemu {
     this.#transfers = new IncomingTransfers({
       slot,
       path: qemu.path,
+      wishes: parts.wishes,
       incoming: options,
       qemuPath: qemu.streamPath,
       onEvent: (event) => this.#carried(event),

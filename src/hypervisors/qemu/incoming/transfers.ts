@@ -10,8 +10,13 @@ import type {
   FeederOptions,
   KeptDisksOffer,
 } from '../../../ports/qemu/launch.ts';
+import type { ExpectedConnection } from '../../../ports/transport.ts';
 import { protocolViolation } from '../../../protocols/migration/errors.ts';
-import type { DestinationPath } from '../../../protocols/qemu/destination/data-path.ts';
+import {
+  type DataPathOptions,
+  type DestinationPath,
+  takesConnection,
+} from '../../../protocols/qemu/destination/data-path.ts';
 import { type QemuEndpoint, writeEndpoint } from '../../../protocols/qemu/endpoint.ts';
 import { stagingBytes } from '../../../protocols/qemu/staging.ts';
 import { DwcpError } from '../../../util/errors.ts';
@@ -22,6 +27,7 @@ import { DevicePipe } from './device-pipe.ts';
 export interface TransferParts extends Omit<FeederOptions, 'mayStage'> {
   readonly slot: DestinationSlot;
   readonly path: DestinationPath;
+  readonly wishes: DataPathOptions;
 }
 
 export class IncomingTransfers {
@@ -35,6 +41,7 @@ export class IncomingTransfers {
    */
   readonly #memory: ArrivingMemory | null;
   readonly #keptDisks: KeptDisksOffer;
+  readonly #connection: ExpectedConnection | null;
   #isKept = false;
   /**
    * The page digests saved by `keepDigests` for verification after the VM resumes. Freed once the
@@ -59,7 +66,14 @@ export class IncomingTransfers {
       throw error;
     }
     this.#keptDisks = keptDisks;
+    this.#connection = takesConnection(path, parts.wishes) ? this.#expectConnection() : null;
     this.endpoint = writeEndpoint({ memory: this.#offer(path), keptDisks: keptDisks.secrets });
+  }
+
+  #expectConnection(): ExpectedConnection | null {
+    const { dedicated = null } = this.#options.link;
+    const take = dedicated && this.feeder.allowConnection?.();
+    return take ? dedicated.expect(take) : null;
   }
 
   #offer({ kind, reason }: DestinationPath): QemuEndpoint['memory'] {
@@ -69,7 +83,8 @@ export class IncomingTransfers {
     }
     const { memoryBytes } = this.#options.description;
     const staging = kind === 'staged' ? stagingBytes(memoryBytes) : null;
-    return { path: 'stream', stagingBytes: staging, reason };
+    const ticket = this.#connection === null ? {} : { ticket: this.#connection.ticket };
+    return { path: 'stream', stagingBytes: staging, reason, ...ticket };
   }
 
   /** Revokes the source's RDMA write access to the RAM. Throws unless that certainly succeeded. */
@@ -120,6 +135,7 @@ export class IncomingTransfers {
 
   close(): void {
     this.feeder.close();
+    this.#connection?.close();
     this.#memory?.close();
     this.#keptDisks.close();
   }

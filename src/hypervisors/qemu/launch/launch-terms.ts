@@ -17,6 +17,7 @@ import { readNetworks, tapLinks } from './networks.ts';
  * copied and shared disks.
  */
 export interface LaunchTerms extends Readonly<Record<string, unknown>> {
+  readonly args: readonly string[];
   readonly vm: VmDefinition;
   readonly sharedDisks: readonly string[];
 }

@@ -5,6 +5,7 @@ import type {
   DiskCopyOptions,
   GuestDescription,
   GuestNeeds,
+  MigrationRequestOptions,
   PreflightOptions,
 } from '../../../ports/hypervisor.ts';
 import type { DiskTerms } from '../../../ports/qemu/disk-terms.ts';
@@ -28,6 +29,7 @@ import { IMAGE_FILES } from '../disks/images/files.ts';
 import { commandLine, folderOf } from '../find-process.ts';
 import { placed, readDevices, readDrives } from '../inventory.ts';
 import { describeLaunch, type LaunchTerms } from '../launch/launch-terms.ts';
+import { withSharedRam } from '../launch/shared-ram.ts';
 import type { RealQemuProcess } from '../process.ts';
 import { type QemuRecord, readRecord } from '../run-directory.ts';
 
@@ -69,7 +71,7 @@ export class RealInspector implements QemuInspector {
     }, done);
   }
 
-  describeLaunch(wishes: DiskCopyOptions, done: Completion<DescribedLaunch>): void {
+  describeLaunch(wishes: MigrationRequestOptions, done: Completion<DescribedLaunch>): void {
     complete(async () => {
       const qmp = await this.#process.qmp();
       const [launch, cpu] = await Promise.all([
@@ -78,8 +80,9 @@ export class RealInspector implements QemuInspector {
       ]);
       const disks = await this.#findDisks(launch, wishes);
       const namesByKeptDisks = wishes.disks === 'auto';
+      const args = wishes.sharedRam ? withSharedRam(launch.args, this.#pid) : launch.args;
       return {
-        launch: { ...launch, cpu, disks, namesByKeptDisks },
+        launch: { ...launch, args, cpu, disks, namesByKeptDisks },
         disks: disks.copied.map(toldDisk),
       };
     }, done);

@@ -4,6 +4,7 @@
  */
 import type { OutgoingMigration, OutgoingOptions } from '../../../ports/hypervisor.ts';
 import type { MemoryDigests, TrackedRam } from '../../../ports/qemu/guest.ts';
+import type { DedicatedConnection } from '../../../ports/transport.ts';
 import { ask } from '../../../protocols/qemu/dialogue.ts';
 import { readEndpoint } from '../../../protocols/qemu/endpoint.ts';
 import {
@@ -22,6 +23,7 @@ import { isLive, statusOf } from '../../../protocols/qemu/status.ts';
 import type { Completion } from '../../../util/errors.ts';
 import { call, runSteps, type Steps } from '../../steps.ts';
 import { talk } from '../run-dialogue.ts';
+import { connectQemu, linkState } from './dedicated.ts';
 import { DirectOutgoing } from './direct.ts';
 import type { SourceParts, SourceVm } from './runner.ts';
 import { StreamOutgoing } from './stream.ts';
@@ -64,18 +66,30 @@ function* openMemory(
   try {
     const capabilities = yield* talk(vm.process, surveySource(name));
     const args = vm.inspector.commandLine();
-    const prepared = {
+    const { dedicated = null } = options.link;
+    const known = {
       offer,
       memoryBytes,
       comparesAfter,
-      isRaw: options.link.codecPolicy().kind === 'raw',
+      ...linkState(options),
+      isPlainTcp: dedicated !== null,
+      isBaseline: options.profile === 'v1',
+      copiesDisks: hasDisks(options),
       hasRoom: vm.memory.hasRoomToStage(),
       awaitsSwitchover: awaitsSwitchover(capabilities, machine['machine'] ?? '', args),
     };
-    const path = chooseDataPath({ ...found, mayPostcopy, prepared });
+    const choose = (setback: string | null): DataPath =>
+      chooseDataPath({ ...found, mayPostcopy, prepared: { ...known, setback } });
+    const { startOverReason: again } = options;
+    const path = choose(again === undefined ? null : `the copy started over, because ${again}`);
     const opening = { vm, options, stopNaming, hasDisks: hasDisks(options) };
-    if (path.memory.dataPath === 'stream')
-      return yield* openStream(opening, path, opening.hasDisks);
+    if (dedicated !== null && path.ticket !== undefined) {
+      const given = yield* connectQemu(vm.process, dedicated, path.ticket);
+      if (given.ok) return yield* openStream(opening, path, given.value);
+      const instead = choose(`no dedicated connection: ${given.error.message}`);
+      return yield* openStream(opening, instead, null);
+    }
+    if (path.memory.dataPath === 'stream') return yield* openStream(opening, path, null);
     return yield* openDirect(opening, offer.path === 'direct' && offer.isEmpty);
   } catch (error) {
     stopNaming();
@@ -83,15 +97,27 @@ function* openMemory(
   }
 }
 
-function* openStream(opening: Opening, path: DataPath, hasDisks: boolean): Steps<StreamOutgoing> {
+function* openStream(
+  opening: Opening,
+  path: DataPath,
+  connection: DedicatedConnection | null,
+): Steps<StreamOutgoing> {
+  const { hasDisks } = opening;
   const { process, memory } = opening.vm;
   const { mayThrottle = false, mayPostcopy = false, digestKey } = opening.options;
   const { byPages } = path;
   const unreserve = byPages ? memory.reserveStaging() : null;
   try {
-    yield* talk(process, prepareStream({ byPages, mayThrottle, mayPostcopy, hasDisks }));
+    const isDedicated = connection !== null;
+    yield* talk(
+      process,
+      prepareStream({ byPages, isDedicated, mayThrottle, mayPostcopy, hasDisks }),
+    );
     const digests = yield* call<MemoryDigests>((done) => memory.openDigests(digestKey, done));
-    return new StreamOutgoing(yield* takeControl(opening), path, digests);
+    return new StreamOutgoing(yield* takeControl(opening), path, digests, connection);
+  } catch (error) {
+    connection?.close();
+    throw error;
   } finally {
     unreserve?.();
   }

@@ -10,6 +10,7 @@ import type {
 } from '../../../ports/hypervisor.ts';
 import type { Carrier } from '../../../ports/qemu/carrier.ts';
 import type { MemoryDigests } from '../../../ports/qemu/guest.ts';
+import type { DedicatedConnection } from '../../../ports/transport.ts';
 import { throttleMigration } from '../../../protocols/qemu/settings.ts';
 import type { DataPath } from '../../../protocols/qemu/source/data-path.ts';
 import {
@@ -19,8 +20,9 @@ import {
 } from '../../../protocols/qemu/source/stream.ts';
 import type { CarrierEffect } from '../../../protocols/qemu/source/stream-rounds.ts';
 import { type Completion, DwcpError, failed } from '../../../util/errors.ts';
-import { POSTCOPY_WINDOW_BYTES, passThrough } from '../carrier.ts';
+import { overConnection, POSTCOPY_WINDOW_BYTES, passThrough } from '../carrier.ts';
 import { runDialogue } from '../run-dialogue.ts';
+import { linkState } from './dedicated.ts';
 import { type SourceParts, SourceRunner } from './runner.ts';
 
 export class StreamOutgoing implements OutgoingMigration {
@@ -29,19 +31,27 @@ export class StreamOutgoing implements OutgoingMigration {
   readonly uncompared: string | null;
   readonly #parts: SourceParts;
   readonly #digests: MemoryDigests;
+  readonly #connection: DedicatedConnection | null;
   readonly #carrier: Carrier;
   readonly #machine: StreamSource;
   readonly #runner: SourceRunner<StreamTag, StreamInput, CarrierEffect>;
 
-  constructor(parts: SourceParts, { memory, byPages }: DataPath, digests: MemoryDigests) {
+  constructor(
+    parts: SourceParts,
+    { memory, byPages }: DataPath,
+    digests: MemoryDigests,
+    connection: DedicatedConnection | null,
+  ) {
     const { vm, options, socketPath, isPausedByOperator } = parts;
     this.memory = memory;
     this.comparesBefore = !byPages;
     this.uncompared = digests.uncompared;
     this.#parts = parts;
     this.#digests = digests;
+    this.#connection = connection;
     this.#carrier = this.#openCarrier(byPages);
-    const rounds = { socketPath, byPages, maxDowntimeMs: options.maxDowntimeMs };
+    const isDedicated = connection !== null;
+    const rounds = { socketPath, byPages, isDedicated, maxDowntimeMs: options.maxDowntimeMs };
     this.#machine = new StreamSource(vm.description.name, isPausedByOperator, rounds);
     this.#runner = new SourceRunner(parts, this.#machine, (effect) => this.#perform(effect));
     this.#runner.send({ type: 'opened' });
@@ -134,13 +144,15 @@ export class StreamOutgoing implements OutgoingMigration {
 
   #openCarrier(byPages: boolean): Carrier {
     const { vm, options, socketPath: listenPath } = this.#parts;
+    const later = (run: () => void): void => vm.memory.host.later(run);
+    if (this.#connection !== null) return overConnection(this.#connection, later);
     const { link, transferId, epoch, profile, onWritten } = options;
     const onFailure = (error: DwcpError): void =>
       this.#runner.send({ type: 'carrierFailed', error });
     const carried = { link, transferId, epoch, profile, listenPath, onWritten, onFailure };
     if (byPages) return vm.memory.openPageCarrier(carried, options.digestKey);
     const window = options.mayPostcopy ? { windowBytes: POSTCOPY_WINDOW_BYTES } : {};
-    return passThrough({ ...carried, ...window }, (run) => vm.memory.host.later(run));
+    return passThrough({ ...carried, ...window }, later);
   }
 
   #perform(effect: CarrierEffect): void {
@@ -156,6 +168,11 @@ export class StreamOutgoing implements OutgoingMigration {
         const nowUs = this.#parts.vm.clock.nowUs();
         const measurement = { nowUs, waitingBytes, loadMs: carrier.loadMs() };
         return this.#runner.send({ type: 'measured', measurement });
+      }
+      case 'checkLink': {
+        const sent = this.#connection?.counters();
+        const link = linkState(this.#parts.options);
+        return sent && this.#runner.send({ type: 'linkChecked', link, sent });
       }
       case 'awaitLoad':
         return carrier.whenLoadIsKnown(() =>

@@ -102,7 +102,7 @@ export class RealSlot implements DestinationSlot {
   }
 
   openFeeder(options: FeederOptions): Feeder {
-    return new QemuFeeder(options);
+    return new QemuFeeder(options, this.#qemu().pid);
   }
 
   offerKeptDisks(options: IncomingOptions): KeptDisksOffer {

@@ -2,12 +2,13 @@
  * The destination side of QEMU's migration stream. If the source sends pages separately from the
  * stream, they are collected in a staging buffer and fed to the waiting QEMU from there
  * (`protocols/qemu/feeding.ts` decides when). A stream that the source forwards unparsed goes to
- * QEMU as it arrives. In both cases each page is digested as QEMU receives it.
+ * QEMU as it arrives; from a dedicated connection, straight into its memory. In all cases each page is digested as QEMU receives it.
  */
 
 import {
   createPageSet,
   createScratchRegion,
+  giveConnection,
   giveQemu,
   type NativePageSet,
   type NativeQemuTarget,
@@ -17,7 +18,12 @@ import {
 } from '../../../native.ts';
 import { PAGE_DIGEST_BYTES } from '../../../ports/memory.ts';
 import type { Feeder, FeederOptions } from '../../../ports/qemu/launch.ts';
-import type { ByteReceiveEvent, ByteReceiver, PageReceiver } from '../../../ports/transport.ts';
+import type {
+  ByteReceiveEvent,
+  ByteReceiver,
+  DedicatedConnection,
+  PageReceiver,
+} from '../../../ports/transport.ts';
 import { protocolViolation } from '../../../protocols/migration/errors.ts';
 import { Feeding, type PagesToFeed } from '../../../protocols/qemu/feeding.ts';
 import { encodeReport, encodeReturn } from '../../../protocols/qemu/return-frames.ts';
@@ -26,6 +32,7 @@ import { DwcpError } from '../../../util/errors.ts';
 import { reserveMemory } from '../../free-memory.ts';
 import { POSTCOPY_WINDOW_BYTES, WINDOW_BYTES } from '../carrier.ts';
 import type { LandedDigests } from '../digests/landed-digests.ts';
+import { ramAddress } from '../digests/ram-digests.ts';
 import { PAGE_BYTES } from '../memory.ts';
 
 /**
@@ -41,6 +48,8 @@ const LAST_PAGES_POLL_MS = 1;
 
 export class QemuFeeder implements Feeder {
   readonly #options: FeederOptions;
+  /** The first QEMU's process. Without it, no dedicated connection is taken. */
+  readonly #pid: number | null;
   readonly #staging: NativeRegion;
   readonly #releaseMemory: () => void;
   readonly #target: NativeQemuTarget;
@@ -65,13 +74,16 @@ export class QemuFeeder implements Feeder {
    * and is not reported again.
    */
   #awaitsFresh = false;
+  #isQemuLost = false;
+  #connection: DedicatedConnection | null = null;
   #rounds = 0;
   #fed: Uint8Array | null = null;
   #looks: NodeJS.Timeout | null = null;
   #isClosed = false;
 
-  constructor(options: FeederOptions) {
+  constructor(options: FeederOptions, pid: number | null = null) {
     this.#options = options;
+    this.#pid = pid;
     const { link, transferId, epoch, digestKey, description, mayPostcopy } = options.incoming;
     const windowBytes = mayPostcopy ? POSTCOPY_WINDOW_BYTES : WINDOW_BYTES;
     const sizeBytes = stagingBytes(description.memoryBytes);
@@ -107,6 +119,20 @@ export class QemuFeeder implements Feeder {
     this.#releaseMemory = reserveMemory(options.mayStage ? sizeBytes : 0);
   }
 
+  allowConnection(): ((connection: DedicatedConnection) => void) | null {
+    const { memoryBytes } = this.#options.incoming.description;
+    const pid = this.#pid;
+    const address = pid === null ? null : ramAddress(pid, memoryBytes);
+    if (pid === null || address === null) return null;
+    return (connection) =>
+      this.#whileLinked(() => {
+        // The address is of no use in a replacement QEMU. The source then starts over.
+        if (this.#isQemuLost) return connection.close();
+        this.#connection = connection;
+        giveConnection(this.#target, connection.fd(), { pid, address, memoryBytes });
+      });
+  }
+
   /**
    * Sends the destination QEMU's replies (its migration return path) to the source. If pages travel
    * separately from the stream, the bytes are framed, because progress reports share the channel.
@@ -128,6 +154,7 @@ export class QemuFeeder implements Feeder {
   replace(qemuPath: string): void {
     giveQemu(this.#target, qemuPath);
     this.#awaitsFresh = true;
+    this.#loseQemu();
   }
 
   fedDigests(): LandedDigests | null {
@@ -177,6 +204,11 @@ export class QemuFeeder implements Feeder {
     switch (event.type) {
       case 'passThrough':
         return this.#isOf('whole');
+      case 'dedicated':
+        this.#releaseMemory();
+        return this.#isOf('whole');
+      case 'unplaced':
+        throw unplaced(event.message);
       case 'pages':
         if (!this.#options.mayStage)
           throw badStream('the source staged its pages, although this host did not offer that');
@@ -191,6 +223,7 @@ export class QemuFeeder implements Feeder {
       case 'fed':
         return this.#report();
       case 'lost':
+        this.#loseQemu();
         this.#feeding?.lost();
         this.#report();
         if (!this.#awaitsFresh) this.#options.onLost();
@@ -222,6 +255,11 @@ export class QemuFeeder implements Feeder {
       return this.#feed((feeding) => feeding.ramEnded(), true);
     }
     setTimeout(() => this.#whileLinked(() => this.#feedLastPages()), LAST_PAGES_POLL_MS);
+  }
+
+  #loseQemu(): void {
+    this.#isQemuLost = true;
+    this.#connection?.close();
   }
 
   #isOf(form: 'whole' | 'pages'): void {
@@ -275,6 +313,13 @@ export class QemuFeeder implements Feeder {
       }),
     );
   }
+}
+
+function unplaced(why: string): DwcpError {
+  const what = `cannot write the pages of the migration stream into the destination QEMU: ${why}`;
+  return new DwcpError('ERR_DWCP_GUEST_FAILED', what, {
+    hint: "Check the destination's free memory, and its kernel log for an out-of-memory kill.",
+  });
 }
 
 function badStream(what: string): DwcpError {

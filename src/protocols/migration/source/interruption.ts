@@ -7,11 +7,12 @@
  * the VM is stopped. The wait ends at once if the peer's certificate is refused.
  */
 import { DwcpError } from '../../../util/errors.ts';
+import { StartOver } from '../errors.ts';
 import { isReattachable, outlivesAgents } from '../types.ts';
 import { fail } from './abort.ts';
 import { sendFenced } from './fence.ts';
 import { holdAgain } from './hold.ts';
-import { askReceivedAgain, reattachAfterRestart } from './reattach.ts';
+import { askReceivedAgain, reattachAfterRestart, startOver } from './reattach.ts';
 import { nextRound } from './rounds.ts';
 import { type SourceState, unreachablePeer } from './state.ts';
 import type { SourcePhase } from './types.ts';
@@ -111,9 +112,14 @@ function goesOnIn({ phase, options }: SourceState): boolean {
 
 /**
  * Whether the broken link to the destination caused `error`; if so, marks the transfer as lost. The
- * error code alone does not tell, because QEMU may report its broken migration stream first.
+ * error code alone does not tell, because QEMU may report its broken migration stream first. The
+ * loss of a dedicated connection starts the copy over, whether or not the link is down too.
  */
 export function isOfLink(state: SourceState, error: DwcpError): boolean {
+  if (error instanceof StartOver && state.wantAbort === null) {
+    if (state.phase === 'precopy') startOver(state, error.message);
+    if (state.phase === 'reattaching') return true;
+  }
   if (state.cut === null || !goesOnIn(state)) return false;
   const isNamed = error.code === 'ERR_DWCP_PEER_UNREACHABLE';
   if (!isNamed && isReattachable(state.options.terms)) return false;

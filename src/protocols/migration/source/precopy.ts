@@ -88,7 +88,9 @@ export function prepared(
   if (state.digestKey === null) state.note('unkeyed', olderPeer(state.options.to));
   noteOutgoing(state);
   state.busy = 'openOutgoing';
-  state.emit({ type: 'openOutgoing', endpoint: outcome.value, digestKey: state.digestKey });
+  const { digestKey, startOverReason } = state;
+  const again = startOverReason === null ? {} : { startOverReason };
+  state.emit({ type: 'openOutgoing', endpoint: outcome.value, digestKey, ...again });
 }
 
 export function opened(state: SourceState, outcome: Outcome<OutgoingMigration | null>): void {

@@ -67,6 +67,15 @@ export function reattachAfterRestart(state: SourceState): void {
   beginAgain(state);
 }
 
+/** Copies everything again, to a new destination process, after a dedicated connection was given up. */
+export function startOver(state: SourceState, reason: string): void {
+  state.isReattaching = true;
+  state.startOverReason = reason;
+  state.note('starting over', reason);
+  state.enter('reattaching', `starting the copy over, because ${reason}`);
+  beginAgain(state);
+}
+
 /**
  * Closes the old page transfer, if any, and then asks the destination to continue the migration.
  * Waits if a hypervisor operation is still pending.

@@ -55,6 +55,8 @@ export class SourceState {
   readonly ladder: ConvergenceLadder;
   /** Null unless the migration was started to wait for a cutover. */
   readonly hold: HoldState | null;
+  /** Why the copy started over, after which it uses no dedicated connection. */
+  startOverReason: string | null = null;
   remainingBytes = 0;
   etaMs: Interval | null = null;
   stoppedAtUs: number | null = null;

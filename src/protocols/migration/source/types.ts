@@ -149,6 +149,7 @@ export type SourceEffect =
       readonly type: 'openOutgoing';
       readonly endpoint: IncomingEndpoint;
       readonly digestKey: DigestKey;
+      readonly startOverReason?: string;
     }
   /**
    * Asks the destination to hash pages that it has received, with the outgoing migration's hash

@@ -25,6 +25,14 @@ export type DestinationPath =
   /** QEMU loads its stream as the source's QEMU wrote it. */
   | { readonly kind: 'whole'; readonly reason: string };
 
+/**
+ * Whether the source may also send QEMU's stream over a dedicated connection. In post-copy QEMU must
+ * load each page itself, to know which it has. A source without a digest key is too old to do it.
+ */
+export function takesConnection(path: DestinationPath, wishes: DataPathOptions): boolean {
+  return path.kind !== 'direct' && !wishes.mayPostcopy && wishes.hasDigestKey;
+}
+
 export function chooseDestinationPath(
   wishes: DataPathOptions,
   abilities: PathAbilities,

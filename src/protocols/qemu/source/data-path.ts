@@ -2,6 +2,7 @@
 import type { MemoryPath } from '../../../ports/hypervisor.ts';
 import type { QemuEndpoint } from '../endpoint.ts';
 import { stagingBytes } from '../staging.ts';
+import { type LinkState, needsEngine } from './dedicated.ts';
 
 export interface DataPathFacts {
   /**
@@ -18,15 +19,20 @@ export interface DataPathFacts {
   readonly prepared: PreparedFacts | null;
 }
 
-export interface PreparedFacts {
+export interface PreparedFacts extends LinkState {
   /**
    * How the destination is prepared to receive the RAM. It offers direct writes into its QEMU's RAM
    * only if the source asked for that.
    */
   readonly offer: QemuEndpoint['memory'];
   readonly memoryBytes: number;
-  /** The link sends pages as they are, without compression or deduplication. */
-  readonly isRaw: boolean;
+  /** Both hosts trust the network, so the link is unencrypted, and it runs over TCP. */
+  readonly isPlainTcp: boolean;
+  /** The benchmark baseline was asked for, which only the engine has. */
+  readonly isBaseline: boolean;
+  readonly copiesDisks: boolean;
+  /** Why a dedicated connection failed in this migration, as a clause for the result. */
+  readonly setback: string | null;
   /** Memory is compared after the VM has resumed. */
   readonly comparesAfter: boolean;
   /** This host has enough free memory for a second copy of the VM's RAM. */
@@ -42,6 +48,8 @@ export interface DataPath {
    * each host.
    */
   readonly byPages: boolean;
+  /** Present if QEMU writes its stream to a dedicated connection, which this ticket opens. */
+  readonly ticket?: number;
 }
 
 const DIRECT: DataPath = { memory: { dataPath: 'direct', reason: null }, byPages: false };
@@ -50,15 +58,38 @@ const NOT_OFFERED =
 
 export function chooseDataPath(facts: DataPathFacts): DataPath {
   const { obstacle, prepared } = facts;
-  const stream = (reason: string): DataPath => ({
-    memory: { dataPath: 'stream', reason },
-    byPages: prepared !== null && !facts.mayPostcopy && stagesPages(prepared),
-  });
+  const stream = (reason: string): DataPath =>
+    prepared === null ? viaStream(reason, false) : carryStream(reason, facts, prepared);
   if (prepared?.offer.path === 'direct') return DIRECT;
   if (obstacle !== null) return stream(obstacle);
   if (facts.mayPostcopy) return stream("post-copy was allowed, which needs QEMU's own stream");
   if (!facts.isFlagOn()) return stream('the flag direct-memory is off');
   return prepared === null ? DIRECT : stream(prepared.offer.reason ?? NOT_OFFERED);
+}
+
+function viaStream(reason: string, byPages: boolean): DataPath {
+  return { memory: { dataPath: 'stream', reason }, byPages };
+}
+
+/** Chooses what carries QEMU's stream. On an unencrypted link, the reason says so too. */
+function carryStream(reason: string, facts: DataPathFacts, prepared: PreparedFacts): DataPath {
+  const { offer, setback, isPlainTcp } = prepared;
+  const byPages = !facts.mayPostcopy && stagesPages(prepared);
+  if (setback !== null) return viaStream(`${reason}; ${setback}`, byPages);
+  // Disks would start over with the memory. Post-copy must survive a broken connection.
+  if (!isPlainTcp || prepared.copiesDisks || facts.mayPostcopy || prepared.isBaseline) {
+    return viaStream(reason, byPages);
+  }
+  const without = (why: string): DataPath =>
+    viaStream(`${reason}; no dedicated connection, because ${why}`, byPages);
+  const need = needsEngine(prepared);
+  if (need !== null) return without(need);
+  // A QEMU that paused the VM by itself resumes it when the connection breaks.
+  if (!prepared.awaitsSwitchover) return without('this QEMU does not let dwcp time the switchover');
+  if (offer.path !== 'stream' || offer.ticket === undefined) {
+    return without('the destination offers none');
+  }
+  return { ...viaStream(`${reason}; over a dedicated connection`, false), ticket: offer.ticket };
 }
 
 /**

@@ -7,6 +7,7 @@ import type { DwcpError, Outcome } from '../../../util/errors.ts';
 import { Phases, type Transitions } from '../../phases.ts';
 import { execute, type ProcessEffect } from '../machine.ts';
 import { type MigrationInfo, migrationInfo } from '../status.ts';
+import { DESCRIPTOR_NAME } from './dedicated.ts';
 import { granted, refused, type SourceEffect } from './requests.ts';
 
 const PAGE_BYTES = 4096;
@@ -57,7 +58,9 @@ export type CarrierEffect =
    * Waits for the destination to report how many pages its QEMU has yet to load. Answered with
    * `loadKnown`.
    */
-  | { readonly type: 'awaitLoad' };
+  | { readonly type: 'awaitLoad' }
+  /** Asks for the state of the link and the dedicated connection. Answered with `linkChecked`. */
+  | { readonly type: 'checkLink' };
 
 export interface Measurement {
   readonly nowUs: number;
@@ -70,6 +73,8 @@ export interface Measurement {
 export interface RoundsOptions {
   readonly socketPath: string;
   readonly byPages: boolean;
+  /** QEMU has a dedicated connection, which it uses in place of `socketPath`. */
+  readonly isDedicated?: boolean;
   readonly maxDowntimeMs: number;
 }
 
@@ -112,16 +117,17 @@ export class StreamRounds {
   }
 
   begin(nowUs: number): Effects {
-    const { byPages, socketPath } = this.#options;
+    const { byPages, isDedicated, socketPath } = this.#options;
     const isFirst = this.#phases.is('unstarted');
     this.#phases.enter('copying');
     // Choose the QEMU pass number at which this round ends. QEMU announces pass 1 when the
     // migration starts, so the first round is over when pass 2 begins.
-    this.#endsAtPass = Math.max(this.#roundsDone + 2, byPages ? this.#pass + 1 : 0);
+    this.#endsAtPass = Math.max(this.#roundsDone + 2, byPages || isDedicated ? this.#pass + 1 : 0);
     this.#startedUs = nowUs;
     this.#fruitlessPasses = 0;
     this.#leastLoadMs = Infinity;
-    return isFirst ? [execute('migrate', 'migrate', { uri: `unix:${socketPath}` })] : this.#drain();
+    const uri = isDedicated ? `fd:${DESCRIPTOR_NAME}` : `unix:${socketPath}`;
+    return isFirst ? [execute('migrate', 'migrate', { uri })] : this.#drain();
   }
 
   passed(pass: number): Effects {

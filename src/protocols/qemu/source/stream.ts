@@ -4,10 +4,13 @@
  * each input to the code for pre-copy rounds, switchover or post-copy.
  */
 import type { QmpEvent } from '../../../ports/qemu/process.ts';
+import type { DedicatedCounters } from '../../../ports/transport.ts';
 import { assert, unreachable } from '../../../util/assert.ts';
 import type { DwcpError, Outcome } from '../../../util/errors.ts';
+import { StartOver } from '../../migration/errors.ts';
 import { execute, type ProcessEffect, type ProcessInput } from '../machine.ts';
 import { isPausedByMigration, type MigrationInfo, migrationInfo, statusOf } from '../status.ts';
+import { type LinkState, needsEngine } from './dedicated.ts';
 import { type PostcopyTag, SourcePostcopy } from './postcopy.ts';
 import { endedEarly, granted, migrationStatus, refused, type SourceEffect } from './requests.ts';
 import {
@@ -34,6 +37,7 @@ export type StreamInput =
   | { readonly type: 'opened' | 'fence' | 'stopForPostcopy' | 'postcopy' | 'carried' | 'close' }
   | { readonly type: 'measured'; readonly measurement: Measurement }
   | { readonly type: 'loadKnown'; readonly loadMs: number }
+  | { readonly type: 'linkChecked'; readonly link: LinkState; readonly sent: DedicatedCounters }
   | { readonly type: 'carrierFailed'; readonly error: DwcpError };
 
 type Effects = readonly (ProcessEffect<StreamTag> | SourceEffect<StreamTag> | CarrierEffect)[];
@@ -45,6 +49,7 @@ export class StreamSource {
   readonly #rounds: StreamRounds;
   readonly #switchover: StreamSwitchover;
   readonly #postcopy = new SourcePostcopy();
+  readonly #isDedicated: boolean;
   #pauseAskedUs = 0;
   #isSampling = false;
   /**
@@ -56,6 +61,7 @@ export class StreamSource {
   #isClosed = false;
 
   constructor(vm: string, isPausedByOperator: boolean, options: RoundsOptions) {
+    this.#isDedicated = options.isDedicated === true;
     this.#rounds = new StreamRounds(options);
     this.#switchover = new StreamSwitchover(vm, isPausedByOperator);
   }
@@ -93,9 +99,12 @@ export class StreamSource {
         return this.#answered(input.tag, input.outcome);
       case 'timer':
         if (input.tag === 'startPostcopy') return this.#postcopy.ask();
-        return input.tag === 'feed' ? [{ type: 'setReading', isReading: true }] : this.#sample();
+        if (input.tag === 'feed') return [{ type: 'setReading', isReading: true }];
+        return this.#isDedicated ? [...this.#sample(), { type: 'checkLink' }] : this.#sample();
       case 'event':
         return this.#happened(input.event);
+      case 'linkChecked':
+        return this.#linkChecked(needsEngine(input.link, input.sent));
       case 'carrierFailed':
         return this.#fail(input.error);
       case 'exited':
@@ -125,13 +134,24 @@ export class StreamSource {
         if (!outcome.ok) return [refused('stopAndCopy', outcome.error)];
         return this.#rounds.measure(outcome.value);
       case 'whyEnded':
-        return this.#fail(endedEarly(this.#endedAs, outcome));
+        return this.#ended(endedEarly(this.#endedAs, outcome));
       case 'startPostcopy':
       case 'postcopyStatus':
         return this.#postcopy.answered(tag, outcome);
       default:
         return tag === this.#switchover.phase ? this.#switchover.answered(outcome) : [];
     }
+  }
+
+  /** Only a round is given up: once the VM is paused, finishing takes less than starting over. */
+  #linkChecked(need: string | null): Effects {
+    return need !== null && this.#rounds.isInRound ? this.#fail(new StartOver(need)) : [];
+  }
+
+  /** QEMU does not say whether its connection is at fault, so any failure gets a second attempt. */
+  #ended(error: DwcpError): Effects {
+    if (!this.#isDedicated || this.#endedAs !== 'failed') return this.#fail(error);
+    return this.#fail(new StartOver(`the dedicated connection broke (${error.message})`));
   }
 
   #measured(measurement: Measurement): Effects {

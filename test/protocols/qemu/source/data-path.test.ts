@@ -3,6 +3,7 @@ import { test } from 'node:test';
 import {
   awaitsSwitchover,
   chooseDataPath,
+  type DataPath,
   type DataPathFacts,
   type PreparedFacts,
 } from '../../../../src/protocols/qemu/source/data-path.ts';
@@ -19,6 +20,11 @@ const STAGED: PreparedFacts = {
   offer: { path: 'stream', stagingBytes: stagingBytes(MEMORY_BYTES), reason: 'its own reason' },
   memoryBytes: MEMORY_BYTES,
   isRaw: false,
+  isLimited: false,
+  isPlainTcp: false,
+  isBaseline: false,
+  copiesDisks: false,
+  setback: null,
   comparesAfter: false,
   hasRoom: true,
   awaitsSwitchover: true,
@@ -47,6 +53,37 @@ test('pages are staged only where both hosts can and it pays', () => {
   assert.equal(byPages({ hasRoom: false }), false);
   assert.equal(byPages({ awaitsSwitchover: false }), false);
   assert.equal(byPages({ memoryBytes: 2 * MEMORY_BYTES }), false);
+});
+
+test('only a fast, unencrypted link gets a dedicated connection, and the reason says why not', () => {
+  const offer = { path: 'stream', stagingBytes: null, reason: null } as const;
+  const fast = { ...STAGED, offer: { ...offer, ticket: 7 }, isRaw: true, isPlainTcp: true };
+  const choose = (change: Partial<PreparedFacts>, mayPostcopy = false): DataPath =>
+    chooseDataPath({
+      ...PLAIN,
+      obstacle: 'private',
+      mayPostcopy,
+      prepared: { ...fast, ...change },
+    });
+  assert.deepEqual(choose({ comparesAfter: true }), {
+    memory: { dataPath: 'stream', reason: 'private; over a dedicated connection' },
+    byPages: false,
+    ticket: 7,
+  });
+  for (const [path, reason] of [
+    [choose({ isPlainTcp: false }), /^private$/],
+    [choose({ copiesDisks: true }), /^private$/],
+    [choose({ isBaseline: true }), /^private$/],
+    [choose({}, true), /^private$/],
+    [choose({ isRaw: false }), /because the link compresses$/],
+    [choose({ isLimited: true }), /because the link has a bandwidth limit$/],
+    [choose({ awaitsSwitchover: false }), /does not let dwcp time the switchover$/],
+    [choose({ offer }), /the destination offers none$/],
+    [choose({ setback: 'it broke' }), /^private; it broke$/],
+  ] as const) {
+    assert.equal(path.ticket, undefined);
+    assert.match(path.memory.reason ?? '', reason);
+  }
 });
 
 test('QEMU leaves the switchover to us from 8.1 on, until machine version 11.1', () => {

@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { StartOver } from '../../../../src/protocols/migration/errors.ts';
 import {
   type StreamInput,
   StreamSource,
@@ -109,4 +110,44 @@ test("a round goes on while the destination's backlog is too large, until passes
     bench.send({ type: 'loadKnown', loadMs: 80 });
   }
   assert.deepEqual([pass, bench.results], [13, ['round ok']]);
+});
+
+function dedicated(): Stream {
+  const options = { socketPath: '/out', byPages: false, isDedicated: true, maxDowntimeMs: 100 };
+  return new Bench<StreamTag, StreamInput>(new StreamSource('vm', false, options));
+}
+
+function startsOver(bench: Stream): string | null {
+  const outcome = bench.effects.at(-1)?.outcome;
+  return outcome?.ok === false && outcome.error instanceof StartOver ? outcome.error.message : null;
+}
+
+test('a round over a dedicated connection starts over when the link needs the engine', () => {
+  const check = (link: object, ackedBytes = 0, networkUs = 0): StreamInput => ({
+    type: 'linkChecked',
+    link: { isRaw: true, isLimited: false, ...link },
+    sent: { ackedBytes, networkUs },
+  });
+  const after = (input: StreamInput): string | null =>
+    startsOver(dedicated().send({ type: 'round', nowUs: 0 }).send(input));
+  assert.equal(after(check({})), null);
+  assert.equal(after(check({}, 1e6, 100_000)), null, 'too short to tell');
+  assert.equal(after(check({}, 4e9, 4e6)), null);
+  assert.equal(after(check({}, 48e6, 4e6)), 'the network carried only 12 MB/s');
+  assert.equal(after(check({ isLimited: true })), 'the link has a bandwidth limit');
+  assert.equal(after(check({ isRaw: false })), 'the link compresses');
+  const pausing = dedicated().send(STOP_AND_COPY);
+  assert.deepEqual(pausing.send(check({ isLimited: true })).results, []);
+});
+
+test("a dedicated connection that breaks starts the copy over, but an operator's cancel does not", () => {
+  const after = (status: string): string | null =>
+    startsOver(
+      dedicated()
+        .send({ type: 'round', nowUs: 0 })
+        .event('MIGRATION', { status })
+        .answer('query-migrate', { status, 'error-desc': 'Broken pipe' }),
+    );
+  assert.match(after('failed') ?? '', /^the dedicated connection broke .*Broken pipe/);
+  assert.equal(after('cancelled'), null);
 });

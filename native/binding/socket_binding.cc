@@ -1,0 +1,57 @@
+#include "binding/socket_binding.h"
+
+#include <linux/tcp.h>
+#include <netinet/in.h>
+#include <sys/socket.h>
+
+#include <cstring>
+
+namespace dwcp {
+namespace {
+
+int Descriptor(const Napi::Value& value) { return value.As<Napi::Number>().Int32Value(); }
+
+// sendDescriptor(socket, byte, fd): sends one byte over a Unix socket, with a copy of `fd`
+// attached. Returns whether it was sent. A single byte cannot be sent in part.
+Napi::Value SendDescriptor(const Napi::CallbackInfo& info) {
+  auto byte = static_cast<uint8_t>(info[1].As<Napi::Number>().Uint32Value());
+  const int fd = Descriptor(info[2]);
+  iovec part{&byte, 1};
+  alignas(cmsghdr) char control[CMSG_SPACE(sizeof fd)] = {};
+  msghdr message{};
+  message.msg_iov = &part;
+  message.msg_iovlen = 1;
+  message.msg_control = control;
+  message.msg_controllen = sizeof control;
+  cmsghdr* rights = CMSG_FIRSTHDR(&message);
+  rights->cmsg_level = SOL_SOCKET;
+  rights->cmsg_type = SCM_RIGHTS;
+  rights->cmsg_len = CMSG_LEN(sizeof fd);
+  std::memcpy(CMSG_DATA(rights), &fd, sizeof fd);
+  const ssize_t sent = sendmsg(Descriptor(info[0]), &message, MSG_NOSIGNAL | MSG_DONTWAIT);
+  return Napi::Boolean::New(info.Env(), sent == 1);
+}
+
+// shutDownSocket(fd): ends the connection for every process that has it open.
+void ShutDownSocket(const Napi::CallbackInfo& info) { shutdown(Descriptor(info[0]), SHUT_RDWR); }
+
+// socketCounters(fd): the kernel's figures for what was sent on a TCP socket, or zeros.
+Napi::Value SocketCounters(const Napi::CallbackInfo& info) {
+  tcp_info tcp{};
+  socklen_t size = sizeof tcp;
+  getsockopt(Descriptor(info[0]), IPPROTO_TCP, TCP_INFO, &tcp, &size);
+  Napi::Object out = Napi::Object::New(info.Env());
+  out.Set("ackedBytes", static_cast<double>(tcp.tcpi_bytes_acked));
+  out.Set("networkUs", static_cast<double>(tcp.tcpi_busy_time - tcp.tcpi_rwnd_limited));
+  return out;
+}
+
+}  // namespace
+
+void RegisterSockets(Napi::Env env, Napi::Object exports) {
+  exports.Set("sendDescriptor", Napi::Function::New<SendDescriptor>(env));
+  exports.Set("shutDownSocket", Napi::Function::New<ShutDownSocket>(env));
+  exports.Set("socketCounters", Napi::Function::New<SocketCounters>(env));
+}
+
+}  // namespace dwcp

@@ -1,0 +1,30 @@
+/** Gives the source QEMU a dedicated connection to the destination's agent. */
+import type { OutgoingOptions } from '../../../ports/hypervisor.ts';
+import type { QemuProcess } from '../../../ports/qemu/process.ts';
+import type { DedicatedConnection, DedicatedConnections } from '../../../ports/transport.ts';
+import { DESCRIPTOR_NAME, type LinkState } from '../../../protocols/qemu/source/dedicated.ts';
+import { DwcpError, failed, type Outcome, succeeded } from '../../../util/errors.ts';
+import { call, type Steps } from '../../steps.ts';
+
+export function linkState({ link, maxBandwidth }: OutgoingOptions): LinkState {
+  return { isRaw: link.codecPolicy().kind === 'raw', isLimited: (maxBandwidth?.() ?? 0) > 0 };
+}
+
+/** A failure is returned, not thrown, because the engine can still carry the stream. */
+export function* connectQemu(
+  process: QemuProcess,
+  connections: DedicatedConnections,
+  ticket: number,
+): Steps<Outcome<DedicatedConnection>> {
+  let opened: DedicatedConnection | null = null;
+  try {
+    const connection = yield* call<DedicatedConnection>((done) => connections.open(ticket, done));
+    opened = connection;
+    yield* call((done) => process.giveConnection(DESCRIPTOR_NAME, connection, done));
+    return succeeded(connection);
+  } catch (error) {
+    opened?.close();
+    if (!(error instanceof DwcpError)) throw error;
+    return failed(error);
+  }
+}

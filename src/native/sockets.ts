@@ -1,0 +1,13 @@
+/** Socket calls that Node lacks; see `native/binding/socket_binding.cc`. */
+import type { DedicatedCounters } from '../ports/transport.ts';
+import { addon } from './addon.ts';
+
+export interface SocketAddon {
+  /** Sends one byte over a Unix socket, with a copy of `fd` attached. False if that failed. */
+  sendDescriptor(socket: number, byte: number, fd: number): boolean;
+  /** Ends the connection for every process that has it open. */
+  shutDownSocket(fd: number): void;
+  socketCounters(fd: number): DedicatedCounters;
+}
+
+export const sockets: SocketAddon = addon;

@@ -1,0 +1,33 @@
+/**
+ * When QEMU may write its stream to a dedicated connection, past dwcp's engine. That is much faster,
+ * but the engine can then neither compress, limit nor resume the stream. If one of these is needed
+ * after all, the copy starts over through the engine.
+ */
+import type { DedicatedCounters } from '../../../ports/transport.ts';
+
+/** The name under which QEMU holds the connection's descriptor. */
+export const DESCRIPTOR_NAME = 'dwcp-stream';
+
+export interface LinkState {
+  /** The link sends pages as they are, without compression or deduplication. */
+  readonly isRaw: boolean;
+  readonly isLimited: boolean;
+}
+
+/**
+ * Below this rate a link in automatic mode would begin to compress. It cannot notice that by
+ * itself, because it measures only what the engine sends.
+ */
+const SLOW_BYTES_PER_SEC = 100e6;
+/** The network must have held the stream up for this long before its rate is believed. */
+const MEASURED_US = 2_000_000;
+
+/** Why the link needs the engine now, or null if it does not. */
+export function needsEngine(link: LinkState, sent?: DedicatedCounters): string | null {
+  if (link.isLimited) return 'the link has a bandwidth limit';
+  if (!link.isRaw) return 'the link compresses';
+  if (sent === undefined || sent.networkUs < MEASURED_US) return null;
+  const bytesPerSec = (sent.ackedBytes * 1e6) / sent.networkUs;
+  if (bytesPerSec >= SLOW_BYTES_PER_SEC) return null;
+  return `the network carried only ${Math.round(bytesPerSec / 1e6)} MB/s`;
+}

@@ -1,0 +1,23 @@
+/** Implements `DedicatedConnection` for a socket that the native engine has released. */
+import { closeSync } from 'node:fs';
+import { sockets } from '../native.ts';
+import type { DedicatedConnection } from '../ports/transport.ts';
+
+export function dedicatedSocket(fd: number): DedicatedConnection {
+  let isOpen = true;
+  let last = sockets.socketCounters(fd);
+  return {
+    fd: () => (isOpen ? fd : -1),
+    counters: () => {
+      if (isOpen) last = sockets.socketCounters(fd);
+      return last;
+    },
+    close: () => {
+      if (!isOpen) return;
+      isOpen = false;
+      last = sockets.socketCounters(fd);
+      sockets.shutDownSocket(fd);
+      closeSync(fd);
+    },
+  };
+}
