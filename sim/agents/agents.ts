@@ -87,6 +87,7 @@ export class SimAgents {
       log: this.log,
       nextInstance: 1,
       allowsQemuFault: this.#options.allowsQemuFault,
+      hasLargeVms: this.#options.hasLargeVms === true,
       hashes,
       held: (process, page) => this.#held(process, page),
       missing: (process, page) => this.#missing(process, page),

@@ -110,6 +110,7 @@ export class MigrationRun {
       failsRecord,
       allowsQemuFault,
       encryption,
+      hasLargeVms: mayTrust && has('large RAM', options.hasLargeRam),
       ...options,
       onStarted,
     });

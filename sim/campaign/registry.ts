@@ -14,6 +14,7 @@ export const EVERY_GUEST = {
   hasDisk: 'drawn',
   hasSharedRam: 'drawn',
   hasTrustedNetwork: 'drawn',
+  hasLargeRam: 'drawn',
   hasBadRecords: true,
   hasQemuFaults: true,
   hasPostcopy: true,

@@ -35,6 +35,8 @@ export interface GuestWorld {
   readonly missing: (process: GuestProcess, page: number) => void;
   /** Default: no faults of QEMU. */
   readonly allowsQemuFault?: AllowsFault;
+  /** Agents treat each VM as too large to stage on a raw link. Default false. */
+  readonly hasLargeVms?: boolean;
 }
 
 export type GuestSpec = Pick<

@@ -32,6 +32,7 @@ export function simSourceMemory(guests: HostGuests, process: SimQemuProcess): So
         }),
       ),
     hasRoomToStage: () => !guests.host.world.buggify('a source has no room to stage'),
+    isCostlyToStage: guests.world.hasLargeVms === true,
     reserveStaging: () => () => {},
     openPageCarrier: (options) => pageCarrier(guests, qemu, options),
     shareKeptDisks: (_options, done) => guests.answer(done, () => succeeded(() => {})),

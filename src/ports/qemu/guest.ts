@@ -84,6 +84,8 @@ export interface SourceMemory {
   openDigests(key: DigestKey, done: Completion<MemoryDigests>): void;
   /** The host has free memory for a second copy of the VM's RAM. */
   hasRoomToStage(): boolean;
+  /** That copy is so large that only compression justifies it. */
+  readonly isCostlyToStage: boolean;
   /**
    * Reserves host memory for the agent's copy of the VM's RAM, until `openPageCarrier` allocates
    * it. Returns an idempotent function that cancels the reservation.

@@ -9,7 +9,7 @@ export function protocolViolation(what: string): DwcpError {
 }
 
 /**
- * A transfer cannot continue, but a new one that does not use a dedicated connection may succeed.
+ * A transfer cannot continue, but a new one that carries QEMU's stream in another way may succeed.
  * While the VM runs, the source starts the copy over. Once it is paused, this is a failure like any
  * other.
  */

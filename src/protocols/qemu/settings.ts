@@ -45,8 +45,8 @@ export const OWN_PARAMETERS: ReadonlySet<string> = new Set([
 export interface MigrationFeatures {
   /** dwcp takes the RAM pages out of QEMU's migration stream and sends them separately. */
   readonly byPages?: boolean;
-  /** QEMU writes its stream to a dedicated connection. */
-  readonly isDedicated?: boolean;
+  /** dwcp may give this stream up and begin another, so QEMU must not finish it unasked. */
+  readonly mayStartOver?: boolean;
   /** QEMU may throttle the vCPUs when we ask for it. */
   readonly mayThrottle?: boolean;
   /**
@@ -90,7 +90,7 @@ export function* prepareMigration(
   side: 'source' | 'destination',
   features: MigrationFeatures = {},
 ): Dialogue<void> {
-  const { byPages = false, isDedicated = false, hasDisks = false, isDirect = false } = features;
+  const { byPages = false, mayStartOver = false, hasDisks = false, isDirect = false } = features;
   const wanted: Record<(typeof OWN_CAPABILITIES)[number], boolean | undefined> = {
     'return-path': true,
     events: true,
@@ -104,7 +104,7 @@ export function* prepareMigration(
     // QEMU 8.1 and later do not pause the VM until the destination acknowledges the switchover.
     // dwcp never forwards that acknowledgement, and ends the wait by pausing the VM itself. The
     // direct path needs no such wait, because it starts QEMU's migration only to pause the VM.
-    'switchover-ack': !isDirect && (byPages || isDedicated || hasDisks),
+    'switchover-ack': !isDirect && (byPages || mayStartOver || hasDisks),
   };
   const found = yield* readSettings();
   const states: Readonly<Record<string, boolean | undefined>> = {

@@ -23,6 +23,14 @@ export function stagingBytes(memoryBytes: number): number {
   return Math.ceil((memoryBytes + BESIDE_RAM_BYTES) / PAGE_BYTES) * PAGE_BYTES;
 }
 
+/**
+ * Whether a copy of this much RAM on each host costs more than it is worth while pages are not
+ * compressed. For a smaller VM, it is a cheap way to survive the death of the destination QEMU.
+ */
+export function isCostlyToStage(memoryBytes: number): boolean {
+  return memoryBytes >= 2 ** 30;
+}
+
 export function pagesTransferId(transferId: number): number {
   return transferId + PAGES_TRANSFER;
 }

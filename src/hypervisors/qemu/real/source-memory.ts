@@ -3,6 +3,7 @@
  * finds its dirty pages with the kernel's write tracking.
  */
 import type { SourceMemory, TrackedRam } from '../../../ports/qemu/guest.ts';
+import { isCostlyToStage } from '../../../protocols/qemu/staging.ts';
 import { migrationInfo } from '../../../protocols/qemu/status.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { complete } from '../../../util/promised.ts';
@@ -25,6 +26,7 @@ export function sourceMemory(process: RealQemuProcess, memoryBytes: number): Sou
     openDigests: (key, done) =>
       complete(async () => SourceDigests.of({ pid, memoryBytes }, await process.qmp(), key), done),
     hasRoomToStage: () => freeMemoryBytes() > memoryBytes,
+    isCostlyToStage: isCostlyToStage(memoryBytes),
     reserveStaging: () => reserveMemory(memoryBytes),
     openPageCarrier: (options, key) => new PageCarrier(options, memoryBytes, key),
     shareKeptDisks: (options, done) =>

@@ -76,6 +76,8 @@ function* openMemory(
       isBaseline: options.profile === 'v1',
       copiesDisks: hasDisks(options),
       hasRoom: vm.memory.hasRoomToStage(),
+      isCostlyToStage: vm.memory.isCostlyToStage,
+      hasDigestKey: options.digestKey !== null,
       awaitsSwitchover: awaitsSwitchover(capabilities, machine['machine'] ?? '', args),
     };
     const choose = (setback: string | null): DataPath =>
@@ -108,10 +110,10 @@ function* openStream(
   const { byPages } = path;
   const unreserve = byPages ? memory.reserveStaging() : null;
   try {
-    const isDedicated = connection !== null;
+    const mayStartOver = connection !== null || path.stagesLater === true;
     yield* talk(
       process,
-      prepareStream({ byPages, isDedicated, mayThrottle, mayPostcopy, hasDisks }),
+      prepareStream({ byPages, mayStartOver, mayThrottle, mayPostcopy, hasDisks }),
     );
     const digests = yield* call<MemoryDigests>((done) => memory.openDigests(digestKey, done));
     return new StreamOutgoing(yield* takeControl(opening), path, digests, connection);

@@ -38,7 +38,7 @@ export class StreamOutgoing implements OutgoingMigration {
 
   constructor(
     parts: SourceParts,
-    { memory, byPages }: DataPath,
+    { memory, byPages, stagesLater = false }: DataPath,
     digests: MemoryDigests,
     connection: DedicatedConnection | null,
   ) {
@@ -51,7 +51,13 @@ export class StreamOutgoing implements OutgoingMigration {
     this.#connection = connection;
     this.#carrier = this.#openCarrier(byPages);
     const isDedicated = connection !== null;
-    const rounds = { socketPath, byPages, isDedicated, maxDowntimeMs: options.maxDowntimeMs };
+    const rounds = {
+      socketPath,
+      byPages,
+      isDedicated,
+      stagesLater,
+      maxDowntimeMs: options.maxDowntimeMs,
+    };
     this.#machine = new StreamSource(vm.description.name, isPausedByOperator, rounds);
     this.#runner = new SourceRunner(parts, this.#machine, (effect) => this.#perform(effect));
     this.#runner.send({ type: 'opened' });
@@ -172,7 +178,7 @@ export class StreamOutgoing implements OutgoingMigration {
       case 'checkLink': {
         const sent = this.#connection?.counters();
         const link = linkState(this.#parts.options);
-        return sent && this.#runner.send({ type: 'linkChecked', link, sent });
+        return this.#runner.send({ type: 'linkChecked', link, sent });
       }
       case 'awaitLoad':
         return carrier.whenLoadIsKnown(() =>

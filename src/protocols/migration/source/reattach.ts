@@ -67,7 +67,7 @@ export function reattachAfterRestart(state: SourceState): void {
   beginAgain(state);
 }
 
-/** Copies everything again, to a new destination process, after a dedicated connection was given up. */
+/** Copies everything again, to a new destination process, after a transfer failed with `StartOver`. */
 export function startOver(state: SourceState, reason: string): void {
   state.isReattaching = true;
   state.startOverReason = reason;

@@ -37,6 +37,10 @@ export interface PreparedFacts extends LinkState {
   readonly comparesAfter: boolean;
   /** This host has enough free memory for a second copy of the VM's RAM. */
   readonly hasRoom: boolean;
+  /** That copy is so large that only compression justifies it. */
+  readonly isCostlyToStage: boolean;
+  /** The destination digests the pages of a stream that is not staged. Older releases do not. */
+  readonly hasDigestKey: boolean;
   /** QEMU lets dwcp decide when the VM pauses for switchover. See {@link awaitsSwitchover}. */
   readonly awaitsSwitchover: boolean;
 }
@@ -48,6 +52,8 @@ export interface DataPath {
    * each host.
    */
   readonly byPages: boolean;
+  /** The stream passes unparsed while the link is raw, and starts over by pages if it compresses. */
+  readonly stagesLater?: boolean;
   /** Present if QEMU writes its stream to a dedicated connection, which this ticket opens. */
   readonly ticket?: number;
 }
@@ -76,12 +82,16 @@ function carryStream(reason: string, facts: DataPathFacts, prepared: PreparedFac
   const { offer, setback, isPlainTcp } = prepared;
   const byPages = !facts.mayPostcopy && stagesPages(prepared);
   if (setback !== null) return viaStream(`${reason}; ${setback}`, byPages);
+  const throughEngine = (why: string): DataPath =>
+    !facts.mayPostcopy && stagesLater(prepared)
+      ? { ...viaStream(why, false), stagesLater: true }
+      : viaStream(why, byPages);
   // Disks would start over with the memory. Post-copy must survive a broken connection.
   if (!isPlainTcp || prepared.copiesDisks || facts.mayPostcopy || prepared.isBaseline) {
-    return viaStream(reason, byPages);
+    return throughEngine(reason);
   }
   const without = (why: string): DataPath =>
-    viaStream(`${reason}; no dedicated connection, because ${why}`, byPages);
+    throughEngine(`${reason}; no dedicated connection, because ${why}`);
   const need = needsEngine(prepared);
   if (need !== null) return without(need);
   // A QEMU that paused the VM by itself resumes it when the connection breaks.
@@ -94,14 +104,24 @@ function carryStream(reason: string, facts: DataPathFacts, prepared: PreparedFac
 
 /**
  * Whether dwcp should take the pages out of QEMU's migration stream and send them itself. That
- * costs an extra copy, so it is done only if pages are to be compressed, or verified after the
- * switchover, which needs their digests.
+ * costs an extra copy, so it is done only if pages are to be compressed or verified after the
+ * switchover, or if the copy has started over.
  */
 function stagesPages(prepared: PreparedFacts): boolean {
-  const pays = prepared.comparesAfter || !prepared.isRaw;
-  const { offer, memoryBytes } = prepared;
+  const pays = prepared.comparesAfter || !prepared.isRaw || prepared.setback !== null;
+  return pays && canStage(prepared);
+}
+
+/** Whether staging waits until the link compresses. Disks would start over with the memory. */
+function stagesLater(prepared: PreparedFacts): boolean {
+  const { isRaw, isCostlyToStage, hasDigestKey, copiesDisks, isBaseline } = prepared;
+  const mayWait = hasDigestKey && !copiesDisks && !isBaseline;
+  return isRaw && isCostlyToStage && mayWait && canStage(prepared);
+}
+
+function canStage({ offer, memoryBytes, hasRoom, awaitsSwitchover }: PreparedFacts): boolean {
   const isOffered = offer.path === 'stream' && offer.stagingBytes === stagingBytes(memoryBytes);
-  return pays && isOffered && prepared.hasRoom && prepared.awaitsSwitchover;
+  return isOffered && hasRoom && awaitsSwitchover;
 }
 
 /**

@@ -22,10 +22,15 @@ const SLOW_BYTES_PER_SEC = 100e6;
 /** The network must have held the stream up for this long before its rate is believed. */
 const MEASURED_US = 2_000_000;
 
+/** Why the link needs the pages taken out of the stream now, or null if it does not. */
+export function needsPages(link: LinkState): string | null {
+  return link.isRaw ? null : 'the link compresses';
+}
+
 /** Why the link needs the engine now, or null if it does not. */
 export function needsEngine(link: LinkState, sent?: DedicatedCounters): string | null {
   if (link.isLimited) return 'the link has a bandwidth limit';
-  if (!link.isRaw) return 'the link compresses';
+  if (!link.isRaw) return needsPages(link);
   if (sent === undefined || sent.networkUs < MEASURED_US) return null;
   const bytesPerSec = (sent.ackedBytes * 1e6) / sent.networkUs;
   if (bytesPerSec >= SLOW_BYTES_PER_SEC) return null;

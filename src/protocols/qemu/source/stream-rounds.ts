@@ -59,7 +59,7 @@ export type CarrierEffect =
    * `loadKnown`.
    */
   | { readonly type: 'awaitLoad' }
-  /** Asks for the state of the link and the dedicated connection. Answered with `linkChecked`. */
+  /** Asks for the state of the link and any dedicated connection. Answered with `linkChecked`. */
   | { readonly type: 'checkLink' };
 
 export interface Measurement {
@@ -75,6 +75,8 @@ export interface RoundsOptions {
   readonly byPages: boolean;
   /** QEMU has a dedicated connection, which it uses in place of `socketPath`. */
   readonly isDedicated?: boolean;
+  /** The copy starts over, by pages, if the link begins to compress. */
+  readonly stagesLater?: boolean;
   readonly maxDowntimeMs: number;
 }
 
@@ -117,12 +119,13 @@ export class StreamRounds {
   }
 
   begin(nowUs: number): Effects {
-    const { byPages, isDedicated, socketPath } = this.#options;
+    const { byPages, isDedicated, stagesLater, socketPath } = this.#options;
     const isFirst = this.#phases.is('unstarted');
     this.#phases.enter('copying');
     // Choose the QEMU pass number at which this round ends. QEMU announces pass 1 when the
     // migration starts, so the first round is over when pass 2 begins.
-    this.#endsAtPass = Math.max(this.#roundsDone + 2, byPages || isDedicated ? this.#pass + 1 : 0);
+    const copiesOn = byPages || isDedicated || stagesLater;
+    this.#endsAtPass = Math.max(this.#roundsDone + 2, copiesOn ? this.#pass + 1 : 0);
     this.#startedUs = nowUs;
     this.#fruitlessPasses = 0;
     this.#leastLoadMs = Infinity;

@@ -10,7 +10,7 @@ import type { DwcpError, Outcome } from '../../../util/errors.ts';
 import { StartOver } from '../../migration/errors.ts';
 import { execute, type ProcessEffect, type ProcessInput } from '../machine.ts';
 import { isPausedByMigration, type MigrationInfo, migrationInfo, statusOf } from '../status.ts';
-import { type LinkState, needsEngine } from './dedicated.ts';
+import { type LinkState, needsEngine, needsPages } from './dedicated.ts';
 import { type PostcopyTag, SourcePostcopy } from './postcopy.ts';
 import { endedEarly, granted, migrationStatus, refused, type SourceEffect } from './requests.ts';
 import {
@@ -37,7 +37,11 @@ export type StreamInput =
   | { readonly type: 'opened' | 'fence' | 'stopForPostcopy' | 'postcopy' | 'carried' | 'close' }
   | { readonly type: 'measured'; readonly measurement: Measurement }
   | { readonly type: 'loadKnown'; readonly loadMs: number }
-  | { readonly type: 'linkChecked'; readonly link: LinkState; readonly sent: DedicatedCounters }
+  | {
+      readonly type: 'linkChecked';
+      readonly link: LinkState;
+      readonly sent: DedicatedCounters | undefined;
+    }
   | { readonly type: 'carrierFailed'; readonly error: DwcpError };
 
 type Effects = readonly (ProcessEffect<StreamTag> | SourceEffect<StreamTag> | CarrierEffect)[];
@@ -50,6 +54,7 @@ export class StreamSource {
   readonly #switchover: StreamSwitchover;
   readonly #postcopy = new SourcePostcopy();
   readonly #isDedicated: boolean;
+  readonly #watchesLink: boolean;
   #pauseAskedUs = 0;
   #isSampling = false;
   /**
@@ -62,6 +67,7 @@ export class StreamSource {
 
   constructor(vm: string, isPausedByOperator: boolean, options: RoundsOptions) {
     this.#isDedicated = options.isDedicated === true;
+    this.#watchesLink = this.#isDedicated || options.stagesLater === true;
     this.#rounds = new StreamRounds(options);
     this.#switchover = new StreamSwitchover(vm, isPausedByOperator);
   }
@@ -100,11 +106,11 @@ export class StreamSource {
       case 'timer':
         if (input.tag === 'startPostcopy') return this.#postcopy.ask();
         if (input.tag === 'feed') return [{ type: 'setReading', isReading: true }];
-        return this.#isDedicated ? [...this.#sample(), { type: 'checkLink' }] : this.#sample();
+        return this.#watchesLink ? [...this.#sample(), { type: 'checkLink' }] : this.#sample();
       case 'event':
         return this.#happened(input.event);
       case 'linkChecked':
-        return this.#linkChecked(needsEngine(input.link, input.sent));
+        return this.#linkChecked(input.link, input.sent);
       case 'carrierFailed':
         return this.#fail(input.error);
       case 'exited':
@@ -144,7 +150,8 @@ export class StreamSource {
   }
 
   /** Only a round is given up: once the VM is paused, finishing takes less than starting over. */
-  #linkChecked(need: string | null): Effects {
+  #linkChecked(link: LinkState, sent: DedicatedCounters | undefined): Effects {
+    const need = this.#isDedicated ? needsEngine(link, sent) : needsPages(link);
     return need !== null && this.#rounds.isInRound ? this.#fail(new StartOver(need)) : [];
   }
 

@@ -27,6 +27,8 @@ const STAGED: PreparedFacts = {
   setback: null,
   comparesAfter: false,
   hasRoom: true,
+  isCostlyToStage: false,
+  hasDigestKey: true,
   awaitsSwitchover: true,
 };
 
@@ -53,6 +55,22 @@ test('pages are staged only where both hosts can and it pays', () => {
   assert.equal(byPages({ hasRoom: false }), false);
   assert.equal(byPages({ awaitsSwitchover: false }), false);
   assert.equal(byPages({ memoryBytes: 2 * MEMORY_BYTES }), false);
+});
+
+test('a large VM is staged only once the link compresses, if it can start over then', () => {
+  const large = { ...STAGED, isCostlyToStage: true, isRaw: true, comparesAfter: true };
+  const form = (change: Partial<PreparedFacts>, mayPostcopy = false): string => {
+    const path = chooseDataPath({ ...PLAIN, mayPostcopy, prepared: { ...large, ...change } });
+    return `${path.byPages ? 'pages' : 'whole'}${path.stagesLater ? ' for now' : ''}`;
+  };
+  assert.equal(form({}), 'whole for now');
+  assert.equal(form({ isPlainTcp: true, isLimited: true }), 'whole for now');
+  assert.equal(form({ isRaw: false }), 'pages');
+  assert.equal(form({ setback: 'it started over', comparesAfter: false }), 'pages');
+  assert.equal(form({ hasDigestKey: false }), 'pages', 'an older release verifies only those');
+  assert.equal(form({ copiesDisks: true }), 'pages');
+  assert.equal(form({ hasRoom: false }), 'whole');
+  assert.equal(form({}, true), 'whole');
 });
 
 test('only a fast, unencrypted link gets a dedicated connection, and the reason says why not', () => {

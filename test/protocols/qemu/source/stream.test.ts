@@ -151,3 +151,14 @@ test("a dedicated connection that breaks starts the copy over, but an operator's
   assert.match(after('failed') ?? '', /^the dedicated connection broke .*Broken pipe/);
   assert.equal(after('cancelled'), null);
 });
+
+test('a stream that is to be staged later starts over for compression, but not for a limit', () => {
+  const options = { socketPath: '/out', byPages: false, stagesLater: true, maxDowntimeMs: 100 };
+  const after = (isRaw: boolean): string | null =>
+    startsOver(
+      new Bench<StreamTag, StreamInput>(new StreamSource('vm', false, options))
+        .send({ type: 'round', nowUs: 0 })
+        .send({ type: 'linkChecked', link: { isRaw, isLimited: true }, sent: undefined }),
+    );
+  assert.deepEqual([after(true), after(false)], [null, 'the link compresses']);
+});
