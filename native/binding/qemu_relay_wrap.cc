@@ -50,6 +50,14 @@ void Set(Napi::Object object, const char* name, uint64_t value) {
   object.Set(name, Napi::Number::New(object.Env(), static_cast<double>(value)));
 }
 
+// Reads the arguments (pid, address, ramPages), from `first` on.
+qemu::RamPlace RamPlaceOf(const Napi::CallbackInfo& info, size_t first) {
+  bool is_lossless = false;
+  return {info[first].As<Napi::Number>().Int32Value(),
+          info[first + 1].As<Napi::BigInt>().Uint64Value(&is_lossless),
+          static_cast<uint64_t>(info[first + 2].As<Napi::Number>().Int64Value())};
+}
+
 }  // namespace
 
 Napi::Function QemuSourceWrap::Define(Napi::Env env) {
@@ -134,6 +142,7 @@ Napi::Function QemuTargetWrap::Define(Napi::Env env) {
                      {InstanceMethod<&QemuTargetWrap::Feed>("feed"),
                       InstanceMethod<&QemuTargetWrap::Replace>("replace"),
                       InstanceMethod<&QemuTargetWrap::TakeConnection>("takeConnection"),
+                      InstanceMethod<&QemuTargetWrap::AllowPlacing>("allowPlacing"),
                       InstanceMethod<&QemuTargetWrap::Counters>("counters"),
                       InstanceMethod<&QemuTargetWrap::Fed>("fed"),
                       InstanceMethod<&QemuTargetWrap::Close>("close")});
@@ -203,14 +212,15 @@ void QemuTargetWrap::Replace(const Napi::CallbackInfo& info) {
 // takeConnection(fd, pid, address, ramPages)
 void QemuTargetWrap::TakeConnection(const Napi::CallbackInfo& info) {
   if (closed_) return;
-  bool is_lossless = false;
-  const qemu::RamPlace ram{info[1].As<Napi::Number>().Int32Value(),
-                           info[2].As<Napi::BigInt>().Uint64Value(&is_lossless),
-                           static_cast<uint64_t>(info[3].As<Napi::Number>().Int64Value())};
+  const qemu::RamPlace ram = RamPlaceOf(info, 1);
   WithNativeErrors(info.Env(), [&]() -> Napi::Value {
     target_->TakeConnection(info[0].As<Napi::Number>().Int32Value(), ram);
     return info.Env().Undefined();
   });
+}
+
+void QemuTargetWrap::AllowPlacing(const Napi::CallbackInfo& info) {
+  if (!closed_) target_->AllowPlacing(RamPlaceOf(info, 0));
 }
 
 Napi::Value QemuTargetWrap::Counters(const Napi::CallbackInfo& info) {

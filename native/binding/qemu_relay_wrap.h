@@ -45,6 +45,7 @@ class QemuTargetWrap : public Napi::ObjectWrap<QemuTargetWrap> {
   Napi::Value Fed(const Napi::CallbackInfo& info);
   void Replace(const Napi::CallbackInfo& info);
   void TakeConnection(const Napi::CallbackInfo& info);
+  void AllowPlacing(const Napi::CallbackInfo& info);
   Napi::Value Counters(const Napi::CallbackInfo& info);
   void Close(const Napi::CallbackInfo& info);
   void Stop();

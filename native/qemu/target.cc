@@ -63,6 +63,11 @@ void Target::TakeConnection(int fd, RamPlace ram) {
   Wake();
 }
 
+void Target::AllowPlacing(RamPlace ram) {
+  std::lock_guard<std::mutex> lock(mutex_);
+  allowed_ram_ = ram;
+}
+
 void Target::Replace(const std::string& qemu_path) {
   const int qemu_fd = ConnectLocal(qemu_path);
   if (qemu_fd < 0) throw std::system_error(-qemu_fd, std::generic_category(), qemu_path);
@@ -171,8 +176,22 @@ void Target::ReadConnection() {
   if (got < 0) connection_.Close();
   if (got <= 0) return;
   if (std::exchange(mode_, Mode::kDedicated) == Mode::kUndecided) Emit("dedicated");
-  tap_.Feed(piece_.data(), static_cast<size_t>(got));
-  if (placer_->Feed(piece_.data(), static_cast<size_t>(got), &qemu_.queue())) return;
+  PassOn(static_cast<size_t>(got));
+}
+
+void Target::BeginPassThrough() {
+  mode_ = Mode::kPassThrough;
+  placer_.reset();
+  Emit("passThrough");
+  std::lock_guard<std::mutex> lock(mutex_);
+  if (allowed_ram_) placer_.emplace(*allowed_ram_);
+}
+
+// Gives QEMU the next bytes of an unchanged stream, which are in `piece_`.
+void Target::PassOn(size_t count) {
+  tap_.Feed(piece_.data(), count);
+  if (!placer_) return qemu_.Write(piece_.data(), count);
+  if (placer_->Feed(piece_.data(), count, &qemu_.queue())) return;
   mode_ = Mode::kFailed;
   Emit("unplaced", placer_->error());
 }
@@ -185,15 +204,10 @@ void Target::ReadControl() {
     return;
   }
   if (got == 0) return;
-  if (mode_ == Mode::kUndecided) {
-    mode_ = piece_[0] == kPassThrough ? Mode::kPassThrough : Mode::kControl;
-    if (mode_ == Mode::kPassThrough) Emit("passThrough");
-  }
-  if (mode_ == Mode::kPassThrough) tap_.Feed(piece_.data(), static_cast<size_t>(got));
-  if (mode_ == Mode::kPassThrough || mode_ == Mode::kDevices) {
-    qemu_.Write(piece_.data(), static_cast<size_t>(got));
-    return;
-  }
+  if (mode_ == Mode::kUndecided && piece_[0] == kPassThrough) BeginPassThrough();
+  if (mode_ == Mode::kUndecided) mode_ = Mode::kControl;
+  if (mode_ == Mode::kPassThrough) return PassOn(static_cast<size_t>(got));
+  if (mode_ == Mode::kDevices) return qemu_.Write(piece_.data(), static_cast<size_t>(got));
   unread_.insert(unread_.end(), piece_.begin(), piece_.begin() + got);
   while (ReadFrame()) {
   }
@@ -330,6 +344,7 @@ void Target::Forget() {
   {
     std::lock_guard<std::mutex> lock(mutex_);
     lost_ = true;
+    allowed_ram_.reset();
     due_.Clear();
     unread_zeros_ = 0;
     ram_.Restart();

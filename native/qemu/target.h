@@ -49,6 +49,9 @@ class Target final : public Relay {
   // Takes a copy of the socket `fd`, over which the source QEMU may send its stream. The pages in
   // it are written straight to `ram`. Call it at most once. Throws std::system_error.
   void TakeConnection(int fd, RamPlace ram);
+  // Lets the pages of an unchanged stream that comes as the control stream be written straight to
+  // `ram` too. Call it before the source sends anything. It does not apply to a replacement QEMU.
+  void AllowPlacing(RamPlace ram);
   TargetCounters counters();
   const FedPages& fed() const { return fed_; }
 
@@ -69,6 +72,8 @@ class Target final : public Relay {
   void ReadControl();
   bool MayReadConnection();
   void ReadConnection();
+  void BeginPassThrough();
+  void PassOn(size_t count);
   bool ReadFrame();
   void TakeLayout(const uint8_t* bytes, size_t count);
   void EndRam(const uint8_t* bytes, size_t count);
@@ -115,6 +120,7 @@ class Target final : public Relay {
   int fresh_fd_ = -1;
   int offered_fd_ = -1;  // from TakeConnection, until the relay thread adopts it
   RamPlace offered_ram_{};
+  std::optional<RamPlace> allowed_ram_;
 };
 
 }  // namespace dwcp::qemu

@@ -153,6 +153,8 @@ export interface NativeQemuTarget {
    * of the RAM block that has `ramPages` pages are written straight to `address` in process `pid`.
    */
   takeConnection(fd: number, pid: number, address: bigint, ramPages: number): void;
+  /** Writes the pages of a stream that passes unparsed through the link in the same way. */
+  allowPlacing(pid: number, address: bigint, ramPages: number): void;
   counters(): QemuTargetCounters | null;
   /**
    * Returns the page digests of the RAM block that has `ramPages` pages, as the block was written

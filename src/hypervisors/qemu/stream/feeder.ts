@@ -27,7 +27,7 @@ import type {
 import { protocolViolation } from '../../../protocols/migration/errors.ts';
 import { Feeding, type PagesToFeed } from '../../../protocols/qemu/feeding.ts';
 import { encodeReport, encodeReturn } from '../../../protocols/qemu/return-frames.ts';
-import { pagesTransferId, stagingBytes } from '../../../protocols/qemu/staging.ts';
+import { isCostlyToStage, pagesTransferId, stagingBytes } from '../../../protocols/qemu/staging.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { reserveMemory } from '../../free-memory.ts';
 import { POSTCOPY_WINDOW_BYTES, WINDOW_BYTES } from '../carrier.ts';
@@ -96,6 +96,7 @@ export class QemuFeeder implements Feeder {
       { staging: this.#staging, listenPath, qemuPath, digestKey, ramPages },
       (event) => this.#happened(event),
     );
+    this.#allowPlacing();
     const fail = (error: DwcpError): void => this.#tell({ type: 'failed', error });
     let pages: PageReceiver | null = null;
     try {
@@ -203,7 +204,6 @@ export class QemuFeeder implements Feeder {
   #take(event: QemuTargetEvent): void {
     switch (event.type) {
       case 'passThrough':
-        return this.#isOf('whole');
       case 'dedicated':
         this.#releaseMemory();
         return this.#isOf('whole');
@@ -255,6 +255,19 @@ export class QemuFeeder implements Feeder {
       return this.#feed((feeding) => feeding.ramEnded(), true);
     }
     setTimeout(() => this.#whileLinked(() => this.#feedLastPages()), LAST_PAGES_POLL_MS);
+  }
+
+  /**
+   * Saves a large VM's pages the way through QEMU's socket, if its stream comes unparsed. In
+   * post-copy QEMU must load each page itself, to know which it has.
+   */
+  #allowPlacing(): void {
+    const { description, mayPostcopy, digestKey } = this.#options.incoming;
+    const { memoryBytes } = description;
+    const pid = this.#pid;
+    if (pid === null || mayPostcopy || digestKey === null || !isCostlyToStage(memoryBytes)) return;
+    const address = ramAddress(pid, memoryBytes);
+    if (address !== null) this.#target.allowPlacing(pid, address, memoryBytes / PAGE_BYTES);
   }
 
   #loseQemu(): void {
