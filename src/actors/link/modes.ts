@@ -20,9 +20,9 @@ import {
   type ModeSwitchEffect,
   type ModeSwitchInput,
 } from '../../protocols/link/mode-switch.ts';
-import { planSend } from '../../protocols/link/send-policy.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { nextBeatUs } from '../host/beat.ts';
+import { LinkCodec } from './link-codec.ts';
 import type { LinkContext } from './messages.ts';
 import type { LinkModeStatus } from './reports.ts';
 import type { LinksOptions } from './spawn.ts';
@@ -65,6 +65,7 @@ export class LinkModes {
   readonly #meter = new PathMeter();
   readonly #governor: ModeGovernor;
   readonly #switch: ModeSwitch;
+  readonly #codec: LinkCodec;
   #policy: ModePolicy;
   #settings: LinkSettings;
   #chunks: ChunkTuner;
@@ -88,6 +89,7 @@ export class LinkModes {
     this.#judge = new ModeJudge(links.modeRules ?? MODE_THRESHOLDS);
     this.#governor = new ModeGovernor(mode, links.modeRules ?? MODE_LIMITS);
     this.#switch = new ModeSwitch(mode, TIMEOUT_US);
+    this.#codec = new LinkCodec(links, options.peer);
     this.#settings = settingsOf(mode, links);
     this.#chunks = new ChunkTuner(this.#settings.chunk);
   }
@@ -184,6 +186,7 @@ export class LinkModes {
     if (sample === null) return;
     this.#judge.add(sample);
     this.#tuneChunks(bulk, sample);
+    if (this.#policy === 'auto') this.#codec.sampled(bulk, sample, context);
     if (this.#options.dials) this.#consider(context);
     else this.#tellView(context);
   }
@@ -197,16 +200,10 @@ export class LinkModes {
     if (this.#chunks.step({ nowUs: atUs, ...way }) !== null) this.#tune(bulk, this.#settings);
   }
 
-  /** In hybrid mode, picks the compression that would deliver a new transfer of `bytes` soonest. */
   willSend(bytes: number, context: LinkContext): void {
-    if (this.#switch.mode !== 'hybrid' || this.#carrying === null) return;
-    const { least } = this.#judge.estimate().bytesPerSec;
-    const { codec, like, reason } = planSend({ bytes, bytesPerSec: least });
-    this.#carrying.bulk.setCodecPolicy(codec);
-    const { links, peer } = this.#options;
-    context.effect(() =>
-      links.log?.({ peer, bytes, like }, `chose the encoding of a transfer: ${reason}`),
-    );
+    if (this.#carrying === null) return;
+    const question = { bytes, bytesPerSec: this.#judge.estimate().bytesPerSec.least };
+    this.#codec.willSend(this.#carrying.bulk, this.#switch.mode, question, context);
   }
 
   #view(): ModeView {

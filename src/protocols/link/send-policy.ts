@@ -5,6 +5,7 @@
  */
 import type { CodecPolicy } from '../../ports/transport.ts';
 import { assert } from '../../util/assert.ts';
+import type { Bounds } from './mode-path.ts';
 
 export interface SendQuestion {
   readonly bytes: number;
@@ -53,4 +54,22 @@ function encoded(reason: string): SendPlan {
 
 function ms(seconds: number): string {
   return `${(seconds * 1000).toFixed(1)} ms`;
+}
+
+/** Below this rate compression wins even when it gets only half a core. */
+const SLOW_BYTES_PER_SEC = ENCODE_BYTES_PER_SEC / 2;
+/** A network's limit is steady. A busy host can look like a slow network too, but its rate jumps. */
+const STEADY_SHARE = 0.2;
+
+/** Notices a network that limits a transfer to less than compression would deliver. */
+export class BottleneckWatch {
+  #previous: number | null = null;
+
+  /** Takes the next sample's rate. True if it and the one before show the same slow network. */
+  step({ most }: Bounds): boolean {
+    const previous = this.#previous;
+    this.#previous = most;
+    if (most === null || previous === null || most >= SLOW_BYTES_PER_SEC) return false;
+    return Math.abs(most - previous) <= STEADY_SHARE * most;
+  }
 }

@@ -165,3 +165,29 @@ onWorld('a link whose streams an operator set gets no more of them', (world) => 
   assert.equal(message, 'the number of streams is fixed at 2');
   assert.equal(streamsOf(a), 2);
 });
+
+onWorld('a near link compresses while 1 Gbit/s is its limit, and starts raw again', (world) => {
+  const [a] = startBoth(world);
+  const { bulk, link } = ups(a).at(-1) ?? assert.fail('the link is up');
+  const idle = bulk.pathFacts();
+  const saturate = (bytesPerSec: number): void => {
+    let { ackedBytes, busyUs } = bulk.pathFacts();
+    let lastUs = world.nowUs;
+    bulk.pathFacts = () => {
+      const passedUs = world.nowUs - lastUs;
+      lastUs += passedUs;
+      ackedBytes += (bytesPerSec * passedUs) / SECOND_US;
+      busyUs += passedUs * idle.streams;
+      return { ...idle, ackedBytes, busyUs };
+    };
+    world.run(3 * SECOND_US);
+  };
+  saturate(1180e6);
+  assert.equal(bulk.codecPolicy().kind, 'raw');
+  saturate(118e6);
+  assert.deepEqual([modesOf(a), bulk.codecPolicy().kind], [['datacenter'], 'fixed']);
+  saturate(1180e6);
+  link.tell({ type: 'willSend', bytes: 2 ** 30 });
+  world.run(SECOND_US);
+  assert.equal(bulk.codecPolicy().kind, 'raw');
+});

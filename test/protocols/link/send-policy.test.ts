@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { planSend } from '../../../src/protocols/link/send-policy.ts';
+import { BottleneckWatch, planSend } from '../../../src/protocols/link/send-policy.ts';
 
 const MIB = 2 ** 20;
 
@@ -19,4 +19,15 @@ test('where the rate is known it decides, not the size alone', () => {
 
 test('a transfer that is over before encoding would begin goes raw on any way', () => {
   assert.equal(planSend({ bytes: 4096, bytesPerSec: 1e6 }).like, 'datacenter');
+});
+
+test('only a network that is steadily the limit, and slow, is worth compressing for', () => {
+  const verdicts = (...rates: readonly (number | null)[]): readonly boolean[] => {
+    const watch = new BottleneckWatch();
+    return rates.map((most) => watch.step({ least: most ?? 118e6, most }));
+  };
+  assert.deepEqual(verdicts(118e6, 116e6), [false, true]);
+  assert.deepEqual(verdicts(1180e6, 1160e6), [false, false], '10 Gbit/s outruns compression');
+  assert.deepEqual(verdicts(118e6, 60e6, 150e6), [false, false, false], 'a busy host');
+  assert.deepEqual(verdicts(118e6, null, 118e6), [false, false, false], 'the sender was the limit');
 });

@@ -1,0 +1,48 @@
+/** Turns compression on or off for a link's transfers, where its mode alone does not decide. */
+
+import type { LinkMode } from '../../ports/link-mode.ts';
+import type { BulkLink, CodecPolicy } from '../../ports/transport.ts';
+import type { PathSample } from '../../protocols/link/mode-path.ts';
+import { BottleneckWatch, planSend, type SendQuestion } from '../../protocols/link/send-policy.ts';
+import type { LinkContext } from './messages.ts';
+import type { LinksOptions } from './spawn.ts';
+
+/**
+ * A weaker codec leaves too many bytes for such a link, and a stronger one cannot fill it. The
+ * adaptive policy would need seconds to find that out.
+ */
+const FOR_SLOW_NETWORK: CodecPolicy = { kind: 'fixed', codec: 'zstd', level: 1 };
+
+export class LinkCodec {
+  readonly #links: LinksOptions;
+  readonly #peer: string;
+  readonly #watch = new BottleneckWatch();
+
+  constructor(links: LinksOptions, peer: string) {
+    this.#links = links;
+    this.#peer = peer;
+  }
+
+  /**
+   * In `hybrid` mode, picks what would deliver the new transfer soonest. In `datacenter` mode it
+   * starts raw, because compression would hide that the network has become faster.
+   */
+  willSend(bulk: BulkLink, mode: LinkMode, question: SendQuestion, context: LinkContext): void {
+    if (bulk.codecPolicy() === FOR_SLOW_NETWORK) bulk.setCodecPolicy({ kind: 'raw' });
+    if (mode !== 'hybrid') return;
+    const { codec, like, reason } = planSend(question);
+    bulk.setCodecPolicy(codec);
+    const fields = { peer: this.#peer, bytes: question.bytes, like };
+    context.effect(() => this.#links.log?.(fields, `chose the encoding of a transfer: ${reason}`));
+  }
+
+  /** A near network can still be slower than compression, as at 1 Gbit/s. */
+  sampled(bulk: BulkLink, { bytesPerSec }: PathSample, context: LinkContext): void {
+    if (!this.#watch.step(bytesPerSec) || bulk.codecPolicy().kind !== 'raw') return;
+    bulk.setCodecPolicy(FOR_SLOW_NETWORK);
+    const fields = { peer: this.#peer, bytesPerSec: bytesPerSec.most };
+    context.effect(() =>
+      this.#links.log?.(fields, 'compressing, because the network is the limit'),
+    );
+  }
+}
