@@ -3,7 +3,13 @@ import type { LinkMode } from '../../src/ports/link-mode.ts';
 import { formatBytes } from '../../src/util/units.ts';
 import { multifd, multifdZstd, ONE_STREAM, type QemuTuning } from '../migration/qemu-alone.ts';
 
-export const CASE_NAMES = ['encrypted', 'unencrypted', 'private-ram', 'real-guest'] as const;
+export const CASE_NAMES = [
+  'encrypted',
+  'unencrypted',
+  'private-ram',
+  'real-guest',
+  'cutover',
+] as const;
 export const ENCRYPTIONS = ['on', 'off'] as const;
 
 export type CaseName = (typeof CASE_NAMES)[number];
@@ -27,6 +33,8 @@ export interface Ours {
   readonly name: string;
   readonly guest: GuestName;
   readonly encryption: Encryption;
+  /** Only the cutover of a held migration is timed. */
+  readonly isHeld: boolean;
 }
 
 export interface Peer {
@@ -52,8 +60,6 @@ export interface Case {
 
 export const FILL_PERCENT = 80;
 export const LINK_BITS_PER_SEC = 1e9;
-/** QEMU's default level, and the next that pays on some links. */
-const ZSTD_LEVELS = [1, 3];
 
 export function caseOf(name: CaseName, workload: Workload): Case {
   return { name, matches: MATCHES[name](workload) };
@@ -78,6 +84,21 @@ const MATCHES: Readonly<Record<CaseName, (workload: Workload) => readonly Match[
       ],
     },
   ],
+  cutover: (workload) => [
+    {
+      work: `${writer(workload)}, held at default pacing, ${settings(workload, 'on')}; the copy was made before the clock started`,
+      ours: {
+        name: 'dwcp, cutover of a copy made before',
+        guest: 'shared',
+        encryption: 'on',
+        isHeld: true,
+      },
+      peers: [
+        { peer: bestMultifd(workload, 'on'), ratioMax: 0.15 },
+        { peer: bestMultifd(workload, 'off'), ratioMax: null },
+      ],
+    },
+  ],
 };
 
 function onSharedRam(workload: Workload, encryption: Encryption, ratioMax: number): Match {
@@ -98,7 +119,12 @@ function settings({ mode }: Workload, encryption: Encryption): string {
 }
 
 function ours(guest: GuestName, encryption: Encryption): Ours {
-  return { name: encryption === 'on' ? 'dwcp' : 'dwcp, encryption off', guest, encryption };
+  return {
+    name: encryption === 'on' ? 'dwcp' : 'dwcp, encryption off',
+    guest,
+    encryption,
+    isHeld: false,
+  };
 }
 
 function oneStream(guest: GuestName, encryption: Encryption): Peer {
@@ -115,15 +141,14 @@ function bestMultifd({ channels }: Workload, encryption: Encryption): Peer {
   return { name, guest: 'shared', encryption, tunings };
 }
 
-/** Compression keeps every core busy, so the most channels are not tried. */
+/** Level 1 is QEMU's default. Level 3 can only win with more cores, and so with the most channels. */
 function bestZstd({ channels }: Workload): Peer {
   const name = 'QEMU multifd-zstd';
-  const tunings = channels.slice(0, 2).flatMap((count) =>
-    ZSTD_LEVELS.map((level) => ({
-      name: `${name}, ${count} channels, level ${level}`,
-      tuning: multifdZstd(count, level),
-    })),
-  );
+  const tuned = (count: number, level: number) => ({
+    name: `${name}, ${count} channels, level ${level}`,
+    tuning: multifdZstd(count, level),
+  });
+  const tunings = [...channels.map((count) => tuned(count, 1)), tuned(Math.max(...channels), 3)];
   return { name, guest: 'key-value', encryption: 'off', tunings };
 }
 

@@ -118,7 +118,11 @@ async function saveWriter(plan: HeadlinePlan, memoryBytes: number): Promise<Gues
   });
   report({ type: 'note', text: `the guest of ${formatBytes(memoryBytes)} is filled and saved` });
   const runOf = (vm: typeof saved) => (name: string) => ({
-    ...{ vm, name, folder, hosts: LOOPBACK, maxDowntimeMs: DOWNTIME_LIMIT_MS },
+    vm,
+    name,
+    folder,
+    hosts: LOOPBACK,
+    maxDowntimeMs: DOWNTIME_LIMIT_MS,
     witness: () => tickWitness(serialFolderOf(folder, name)),
   });
   return {
@@ -162,12 +166,12 @@ function sideOf(side: Ours | Peer, plan: HeadlinePlan, guests: Guests, clusters:
 
 /** The key-value guest gets new agents each time, which know nothing about it or the link. */
 async function moveByDwcp(
-  { guest, encryption }: Ours,
+  { guest, encryption, isHeld }: Ours,
   run: VmRun,
   plan: HeadlinePlan,
   clusters: Clusters,
 ): Promise<VmMove> {
-  const way = { dataPath: guest === 'private' ? 'stream' : 'direct' } as const;
+  const way = { dataPath: guest === 'private' ? 'stream' : 'direct', isHeld } as const;
   const move = (cluster: DemoCluster) => moveByAgents(run, cluster, way);
   if (guest === 'key-value') return await withCluster(plan, encryption, plan.link, move);
   const cluster = clusters.get(encryption);

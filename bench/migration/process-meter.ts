@@ -24,7 +24,7 @@ export class ProcessMeter {
   readonly #timer: NodeJS.Timeout;
   #agentBytes = 0;
 
-  constructor(pids: Readonly<Partial<Record<Role, number>>>) {
+  constructor(pids: Readonly<Partial<Record<Role, number | undefined>>>) {
     for (const role of ROLES) {
       const pid = pids[role];
       if (pid === undefined) continue;
@@ -39,9 +39,9 @@ export class ProcessMeter {
     return this.#agentBytes;
   }
 
-  /** Adds a process that started during the measurement, so all its time counts. */
+  /** Adds a process unless it is known. It started during the measurement, so all its time counts. */
   join(role: Role, pid: number): void {
-    this.#processes.set(role, { pid, startMs: 0, latestMs: 0 });
+    if (!this.#processes.has(role)) this.#processes.set(role, { pid, startMs: 0, latestMs: 0 });
   }
 
   cpuMs(): CpuTimes {

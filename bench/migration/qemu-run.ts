@@ -1,9 +1,16 @@
 /** One migration of a saved VM, by dwcp's agents or by QEMU itself, with the same clocks for both. */
-import type { MigrateOptions, MigrationPhase, MigrationReceipt } from '../../src/api.ts';
+import { setTimeout as delay } from 'node:timers/promises';
+import type {
+  MigrateOptions,
+  MigrationPhase,
+  MigrationProgress,
+  MigrationReceipt,
+} from '../../src/api.ts';
 import type { DemoCluster } from '../../src/cli/demo/cluster.ts';
 import { freePort } from '../../src/cli/demo/free-ports.ts';
 import { processesWith } from '../../src/hypervisors/qemu/find-process.ts';
 import type { MemoryPath } from '../../src/ports/hypervisor.ts';
+import { HOLD_INTERVAL_MS } from '../../src/ports/move.ts';
 import { assert } from '../../src/util/assert.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 import { clientOf, removeVm } from '../cluster.ts';
@@ -58,6 +65,8 @@ export interface VmRun<Seen extends Testimony = Testimony> {
 export interface AgentsWay extends Pick<MigrateOptions, 'verify' | 'profile'> {
   /** The path that the migration must take. */
   readonly dataPath: MemoryPath['dataPath'];
+  /** Makes the copy and holds it before the clock starts, which then times only the cutover. */
+  readonly isHeld?: boolean;
 }
 
 /** dwcp's default, and QEMU's. */
@@ -65,6 +74,8 @@ export const DOWNTIME_LIMIT_MS = 300;
 const MOVED_WITHIN_MS = 1_200_000;
 /** `query-migrate` takes QEMU's global lock, so frequent polls would slow the peer down. */
 const POLL_MS = 250;
+/** Long enough for paced rounds to replace the first, large ones. */
+const HELD_MS = 2_000;
 
 export async function moveByQemu<Seen extends Testimony>(
   run: VmRun<Seen>,
@@ -121,8 +132,9 @@ export async function moveByAgents<Seen extends Testimony>(
     source.qmp.close(); // QEMU listens to one at a time, and from now on to the agent
     await clientOf(cluster, 'a').startGuest('qemu', run.name, { qmpPath: source.running.qmpPath });
     try {
+      const command = await commandOf(run, cluster, way);
       await witness.before();
-      const { receipt, ...times } = await timedMigration(run, cluster, way, source);
+      const { receipt, ...times } = await timed(command, run, cluster, source);
       checkReceipt(receipt, way);
       const seen = await witness.after();
       assert(seen.fault === null, `the guest is what it was: ${seen.fault}`);
@@ -135,38 +147,55 @@ export async function moveByAgents<Seen extends Testimony>(
   });
 }
 
+type Command = (onProgress: (progress: MigrationProgress) => void) => Promise<MigrationReceipt>;
+
+async function commandOf(run: VmRun, cluster: DemoCluster, way: AgentsWay): Promise<Command> {
+  const { dataPath: _, isHeld, ...asked } = way;
+  const options = { ...asked, to: 'b', maxDowntimeMs: run.maxDowntimeMs };
+  const client = clientOf(cluster, 'a');
+  if (!isHeld) return (onProgress) => client.migrate(run.name, options, onProgress);
+  const { migrationId } = await client.hold(run.name, options, () => {});
+  // An operator's command can come at any moment between two paced rounds.
+  await delay(HELD_MS + Math.random() * 2 * HOLD_INTERVAL_MS);
+  return (onProgress) => client.cutover(migrationId, onProgress);
+}
+
 type Timed = Omit<VmMove, 'downtimeMs' | 'wireBytes'> & { readonly receipt: MigrationReceipt };
 
 /**
  * The VM counts as running once the source agent has heard so and told its client. QEMU's own
  * migration is spared those two hops, because its destination is watched directly.
  */
-async function timedMigration(
+async function timed(
+  command: Command,
   run: VmRun,
   cluster: DemoCluster,
-  { dataPath: _, ...options }: AgentsWay,
   source: VmHandle,
 ): Promise<Timed> {
-  const { folder, name, maxDowntimeMs } = run;
   const sourceQemu = source.running.process.pid;
-  const agents = { sourceAgent: cluster.pid('a'), destinationAgent: cluster.pid('b') };
-  const meter = new ProcessMeter({ ...agents, sourceQemu });
+  const findDestination = (): number | undefined =>
+    processesWith(serialArgument(run.folder, run.name)).find((pid) => pid !== sourceQemu);
+  const meter = new ProcessMeter({
+    sourceAgent: cluster.pid('a'),
+    destinationAgent: cluster.pid('b'),
+    sourceQemu,
+    destinationQemu: findDestination(),
+  });
   const startedAt = performance.now();
   const arrive = (): Pick<VmMove, 'runningMs' | 'cpuMs'> => {
     const runningMs = performance.now() - startedAt;
-    const pid = processesWith(serialArgument(folder, name)).find((each) => each !== sourceQemu);
+    const pid = findDestination();
     if (pid !== undefined) meter.join('destinationQemu', pid);
     return { runningMs, cpuMs: meter.cpuMs() };
   };
   let arrival: ReturnType<typeof arrive> | undefined;
   let previous: MigrationPhase = 'preflight';
   try {
-    const move = { ...options, to: 'b', maxDowntimeMs };
-    const receipt = await clientOf(cluster, 'a').migrate(name, move, ({ phase, ...progress }) => {
+    const receipt = await command(({ phase, remainingBytes }) => {
       // A comparison before the commit is also called `verifying`, but the VM is paused then.
       if (phase === 'verifying' && previous === 'committing') arrival ??= arrive();
       previous = phase;
-      share(run, progress.remainingBytes);
+      share(run, remainingBytes);
     });
     arrival ??= arrive();
     const wholeMs = performance.now() - startedAt;

@@ -107,6 +107,7 @@ async function bootAndSave(vm: SavedVm, folder: string): Promise<void> {
 export async function saveVm(qmp: Qmp, statePath: string): Promise<MigrationInfo> {
   await qmp.ask('stop');
   await qmp.ask('migrate-set-parameters', { 'max-bandwidth': 0 });
+  await useFileFormat(qmp, true);
   await qmp.ask('migrate', { uri: `file:${statePath}` });
   const info = await migrated(qmp);
   const fd = openSync(statePath, 'r');
@@ -212,10 +213,22 @@ async function restoreVm(
     [],
     ramFor(dataPath),
   );
-  await handle.qmp.ask('migrate-incoming', { uri: `file:${vm.statePath}` });
-  await migrated(handle.qmp);
-  await handle.qmp.ask('cont');
+  const { qmp } = handle;
+  await useFileFormat(qmp, true);
+  await qmp.ask('migrate-incoming', { uri: `file:${vm.statePath}` });
+  await migrated(qmp);
+  await useFileFormat(qmp, false);
+  // QEMU's migration would have to allocate the holes of shared RAM, which dwcp skips.
+  if (vm.args.some((arg) => arg.includes('share=on')))
+    await qmp.ask('qom-set', { path: '/objects/ram0', property: 'prealloc', value: true });
+  await qmp.ask('cont');
   return handle;
+}
+
+/** With a fixed place for each page in the file, several threads read straight into the VM's RAM. */
+async function useFileFormat(qmp: Qmp, state: boolean): Promise<void> {
+  const capabilities = ['mapped-ram', 'multifd'].map((capability) => ({ capability, state }));
+  await qmp.ask('migrate-set-capabilities', { capabilities });
 }
 
 export function startVm(

@@ -7,7 +7,7 @@ import { benches } from '../../bench/registry.ts';
  * over a slow link.
  */
 const smaller: ReadonlyMap<string, ReadonlyMap<string, string>> = new Map([
-  ['headline', new Map([['cases', 'encrypted']])],
+  ['headline', new Map([['cases', 'cutover']])],
   ['wan-migration', new Map([['arms', 'ours,multifd-zstd']])],
 ]);
 
