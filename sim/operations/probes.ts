@@ -34,6 +34,8 @@ export const PROBES = [
   'a migration was cancelled',
   'a held migration was cut over',
   'a stop ended a held migration',
+  'a held plan moved a VM',
+  'a held VM failed over',
   'a plan moved a VM',
   'a plan was stopped',
   'a voter was added',
@@ -66,9 +68,17 @@ export function countFeatures(site: Site): void {
     count('a stop ended a held migration', /cancelled by a stop/.test(message));
     count('a migration was cancelled', code === 'ERR_DWCP_CANCELLED');
   });
+  /** The VMs whose last migration is held, as far as its source has said. */
+  const held = new Set<string>();
+  journal.on('event', (_, { event }) => {
+    if (event.type !== 'migration' || event.status.side !== 'source') return;
+    if (event.status.hold === null) held.delete(event.status.guest);
+    else held.add(event.status.guest);
+  });
   journal.on('entry', (host, { now }) => {
     if (now?.owner !== host.name || now.by.type !== 'claimed' || now.by.operator !== 'fencing')
       return;
+    count('a held VM failed over', held.has(now.vm));
     count(isPbft(site, host) ? 'fencing claimed a VM under PBFT' : 'fencing claimed a VM');
   });
   journal.on('booting', (host, { spec }) => {
@@ -84,7 +94,8 @@ export function countFeatures(site: Site): void {
     const isByAgent = site.machine(host).isIsolated && !copy.isKilledFromOutside;
     count('a host that was back killed its old copy', isByAgent);
   });
-  journal.on('planEnded', (_, { plan: { moves } }) => {
+  journal.on('planEnded', (_, { plan: { moves, isCutOver = false } }) => {
+    count('a held plan moved a VM', isCutOver && moves.some(({ state }) => state === 'moved'));
     count(
       'a plan moved a VM',
       moves.some(({ state }) => state === 'moved'),

@@ -145,7 +145,13 @@ export class AdminClient {
   }
 
   async proposePlan(goal: PlanGoal): Promise<Plan> {
-    return planFromWire(await this.#call(adminMethods.proposePlan, goalToWire(goal)));
+    const isHeld = goal.hold === true || goal.cutoverAt !== undefined;
+    const method = isHeld ? adminMethods.proposeHeldPlan : adminMethods.proposePlan;
+    return planFromWire(await this.#call(method, goalToWire(goal)));
+  }
+
+  async cutoverPlan(id: string): Promise<Plan> {
+    return planFromWire(await this.#call(adminMethods.cutoverPlan, { id }));
   }
 
   async runPlan(id: string): Promise<Plan> {

@@ -42,6 +42,8 @@ export interface AdminMethods {
   readonly startGuest: AdminMethod<typeof dwcp.AdminStartGuestRequest, typeof dwcp.AdminGuest>;
   readonly releaseGuest: AdminMethod<typeof dwcp.AdminReleaseRequest, Empty>;
   readonly proposePlan: AdminMethod<typeof dwcp.AdminPlanGoal, typeof dwcp.AdminPlan>;
+  readonly proposeHeldPlan: AdminMethods['proposePlan'];
+  readonly cutoverPlan: AdminMethods['runPlan'];
   readonly runPlan: AdminMethod<typeof dwcp.AdminPlanId, typeof dwcp.AdminPlan>;
   readonly stopPlan: AdminMethod<typeof dwcp.AdminPlanId, typeof dwcp.AdminPlan>;
   readonly listPlans: AdminMethod<Empty, typeof dwcp.AdminPlans>;
@@ -77,6 +79,8 @@ export const adminMethods: AdminMethods = {
   startGuest: method('StartGuest', dwcp.AdminStartGuestRequest, dwcp.AdminGuest),
   releaseGuest: method('ReleaseGuest', dwcp.AdminReleaseRequest, dwcp.AdminEmpty),
   proposePlan: method('ProposePlan', dwcp.AdminPlanGoal, dwcp.AdminPlan),
+  proposeHeldPlan: method('ProposeHeldPlan', dwcp.AdminPlanGoal, dwcp.AdminPlan),
+  cutoverPlan: method('CutoverPlan', dwcp.AdminPlanId, dwcp.AdminPlan),
   runPlan: method('RunPlan', dwcp.AdminPlanId, dwcp.AdminPlan),
   stopPlan: method('StopPlan', dwcp.AdminPlanId, dwcp.AdminPlan),
   listPlans: method('ListPlans', dwcp.AdminEmpty, dwcp.AdminPlans),

@@ -124,6 +124,8 @@ function addHandlers(server: Server, options: AdminServiceOptions): void {
 function answersOf(options: AdminServiceOptions): Answers {
   const { node } = options;
   const startedMs = performance.now();
+  const proposePlan: Answers['proposePlan'] = async (goal) =>
+    planToWire(await node.placement.propose(goalFromWire(goal)));
   return {
     status: () =>
       statusToWire({
@@ -186,7 +188,9 @@ function answersOf(options: AdminServiceOptions): Answers {
       await node.release(request.guest);
       return {};
     },
-    proposePlan: async (goal) => planToWire(await node.placement.propose(goalFromWire(goal))),
+    proposePlan,
+    proposeHeldPlan: proposePlan,
+    cutoverPlan: async ({ id }) => planToWire(await node.placement.cutover(id)),
     runPlan: async ({ id }, operator) => planToWire(await node.placement.run(id, operator)),
     stopPlan: async ({ id }) => planToWire(await node.placement.stop(id)),
     listPlans: () => ({

@@ -21,18 +21,21 @@ import { DwcpError } from '../util/errors.ts';
 
 export function goalToWire(goal: PlanGoal): dwcp.AdminPlanGoal.$Properties {
   const { withinMs = 0, assumedBytesPerSec = 0, usesReserve = false } = goal;
-  return { ...goal, withinMs, assumedBytesPerSec, usesReserve };
+  const { hold = false, cutoverAt = 0 } = goal;
+  return { ...goal, withinMs, assumedBytesPerSec, usesReserve, hold, cutoverAt };
 }
 
 /** Does not validate the goal; the node does. */
 export function goalFromWire(wire: dwcp.AdminPlanGoal.$Properties): PlanGoal {
-  const { withinMs, assumedBytesPerSec, usesReserve } = wire;
+  const { withinMs, assumedBytesPerSec, usesReserve, hold, cutoverAt } = wire;
   return {
     type: wire.type as PlanGoal['type'],
     subject: wire.subject ?? '',
     ...(withinMs ? { withinMs } : {}),
     ...(assumedBytesPerSec ? { assumedBytesPerSec } : {}),
     ...(usesReserve ? { usesReserve } : {}),
+    ...(hold ? { hold } : {}),
+    ...(cutoverAt ? { cutoverAt } : {}),
   };
 }
 
@@ -111,10 +114,13 @@ export function planToWire(plan: Plan): dwcp.AdminPlan.$Properties {
     goal: goalToWire(plan.goal),
     operator: plan.operator ?? '',
     isOptimal: plan.isOptimal ?? false,
+    isHolding: plan.isHolding ?? false,
+    isCutOver: plan.isCutOver ?? false,
     moves: plan.moves.map((move) => ({
       ...move,
       estimate: move.estimate ?? null,
       retries: move.retries ?? 0,
+      hold: move.hold ?? null,
       problem: move.problem && { ...move.problem, hint: move.problem.hint ?? '' },
     })),
     stays: plan.stays.map(({ vm, refusals, conflict }) => {
@@ -132,6 +138,8 @@ export function planFromWire(wire: dwcp.AdminPlan.$Properties): Plan {
     moves: (wire.moves ?? []).map(moveFromWire),
     stays: (wire.stays ?? []).map(stayFromWire),
     ...(wire.isOptimal ? { isOptimal: true } : {}),
+    ...(wire.isHolding ? { isHolding: true } : {}),
+    ...(wire.isCutOver ? { isCutOver: true } : {}),
   };
 }
 
@@ -150,6 +158,7 @@ function moveFromWire(wire: dwcp.AdminPlannedMove.$Properties): PlannedMove {
     },
     ...(wire.estimate ? { estimate: estimateFromWire(wire.estimate) } : {}),
     ...(wire.retries ? { retries: wire.retries } : {}),
+    ...(wire.hold ? { hold: { downtimeMs: wire.hold.downtimeMs ?? null } } : {}),
   };
 }
 

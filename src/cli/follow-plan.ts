@@ -3,27 +3,35 @@ import { setTimeout as delay } from 'node:timers/promises';
 import type { AdminClient } from '../agent/admin-client.ts';
 import type { Plan } from '../ports/placement.ts';
 import { DwcpError } from '../util/errors.ts';
-import type { JsonOption } from './output.ts';
-import { describeStep } from './plan-display.ts';
+import { type JsonOption, printResult } from './output.ts';
+import { describeHeldPlan, describeStep } from './plan-display.ts';
 
 const LOOK_EVERY_MS = 200;
 /** How long to wait for an unreachable agent. An agent resumes its plans after a restart. */
 const RESTART_WITHIN_MS = 60_000;
 
-/**
- * Throws `ERR_DWCP_PLACEMENT` if the plan ends without having migrated every VM that it should
- * have.
- */
 export async function runAndFollow(
   client: AdminClient,
   options: JsonOption,
   id: string,
 ): Promise<void> {
+  await follow(client, options, await client.runPlan(id));
+}
+
+/**
+ * Follows a plan to its end, or with `--hold` until its copies are made. Throws
+ * `ERR_DWCP_PLACEMENT` if the plan ends without having migrated every VM that it should have.
+ */
+export async function follow(client: AdminClient, options: JsonOption, plan: Plan): Promise<void> {
+  const { id } = plan;
   let before: Plan | null = null;
-  let now = await client.runPlan(id);
+  let now = plan;
   for (;;) {
     tell(options, before, now);
     if (now.state === 'ended') break;
+    if (now.isHolding && now.goal.hold) {
+      return printResult(options, { plan: now }, describeHeldPlan(now));
+    }
     await delay(LOOK_EVERY_MS);
     before = now;
     now = await lookAt(client, id);

@@ -109,8 +109,28 @@ function describeStay({ vm, refusals, conflict }: StayingVm): readonly string[] 
  * neither did.
  */
 export function describeStep(before: PlannedMove | undefined, now: PlannedMove): string | null {
-  if ((before?.state ?? 'waiting') === now.state && (before ?? now).to === now.to) return null;
-  const { vm, from, to, state, problem } = now;
+  const isSame = (before ? stateOf(before) : 'waiting') === stateOf(now);
+  if (isSame && (before ?? now).to === now.to) return null;
+  return describeMove(now);
+}
+
+export function describeHeldPlan({ id, moves, stays }: Plan): string {
+  return [
+    `plan ${id} is held:`,
+    ...moves.map((move) => `  ${describeMove(move)}`),
+    ...stays.map(({ vm }) => `  ${vm} stays`),
+    `switch over with: dwcp cutover ${id}`,
+  ].join('\n');
+}
+
+function stateOf({ state, hold }: PlannedMove): string {
+  return hold === undefined ? state : 'holding';
+}
+
+function describeMove(move: PlannedMove): string {
+  const { vm, from, to, problem, hold } = move;
+  const downtimeMs = hold?.downtimeMs ?? null;
+  const downtime = downtimeMs === null ? '' : `, predicted downtime ${downtimeMs} ms`;
   const why = problem === null ? '' : `: ${problem.code}: ${problem.message}`;
-  return `${vm} ${from} -> ${to} ${state}${why}`;
+  return `${vm} ${from} -> ${to} ${stateOf(move)}${downtime}${why}`;
 }

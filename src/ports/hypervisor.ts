@@ -338,8 +338,6 @@ export interface IncomingOptions extends TransferName, StreamDestinationOptions 
   readonly description: GuestDescription;
   /** When the hosts compare memory. If absent, they cannot compare it after the VM has resumed. */
   readonly verify?: 'after' | 'strict' | 'off';
-  /** The migration is held, so the VM may take hours to arrive. */
-  readonly isHeld?: boolean;
   readonly onFailure: (error: DwcpError) => void;
   /**
    * Called when the destination process died and a new one replaced it, which receives all pages

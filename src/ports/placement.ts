@@ -17,7 +17,12 @@ export interface Placement {
   forecasts(): readonly PeerForecast[];
   /** Resolves when the plan has begun. `plans` shows the progress. */
   run(planId: string, operator: string): Promise<Plan>;
-  /** Starts no further migration of the plan. Migrations that are already running finish. */
+  /**
+   * Lets the held migrations of a plan switch over, one per link at a time, and then runs the rest
+   * of it. Resolves when that has begun.
+   */
+  cutover(planId: string): Promise<Plan>;
+  /** Starts no further migration of the plan. Running ones finish, and held ones are cancelled. */
   stop(planId: string): Promise<Plan>;
   /** This agent's plans, the latest last. */
   plans(): readonly Plan[];
@@ -113,6 +118,10 @@ export interface Plan {
    * hosts' VMs, or no rebalancing costs less. Absent if nothing was proven.
    */
   readonly isOptimal?: boolean | undefined;
+  /** True while the plan has made every copy that it can, and waits for its cutover. */
+  readonly isHolding?: boolean | undefined;
+  /** True once the cutover of a held plan has begun. */
+  readonly isCutOver?: boolean | undefined;
 }
 
 export interface PlanGoal {
@@ -130,6 +139,13 @@ export interface PlanGoal {
   readonly assumedBytesPerSec?: number | undefined;
   /** The plan may use the reserved failover capacity. */
   readonly usesReserve?: boolean | undefined;
+  /**
+   * Holds the migrations until {@link Placement.cutover}. Those that cannot be held, or that need
+   * another one to finish first, wait until then.
+   */
+  readonly hold?: boolean | undefined;
+  /** Holds them until this time, in milliseconds since 1970 by the planning host's clock. */
+  readonly cutoverAt?: number | undefined;
 }
 
 export const MOVE_STATES = ['waiting', 'moving', 'moved', 'failed', 'stopped'] as const;
@@ -151,6 +167,13 @@ export interface PlannedMove {
    * Attempts that failed because a host or the quorum was unreachable; absent if there were none.
    */
   readonly retries?: number | undefined;
+  /** Present while the migration has made its copy and waits for its cutover. */
+  readonly hold?: HeldMove | undefined;
+}
+
+export interface HeldMove {
+  /** The downtime that a cutover would have now; null while that is unknown. */
+  readonly downtimeMs: number | null;
 }
 
 /**

@@ -256,6 +256,7 @@ export class FakeNode implements DwcpNode {
       this.calls.push(['run', planId, operator]);
       return Promise.resolve(PLAN);
     },
+    cutover: () => Promise.resolve(PLAN),
     stop: (planId) => {
       this.calls.push(['stop', planId]);
       return Promise.resolve(PLAN);

@@ -152,6 +152,18 @@ test('a plan outlives the agent that runs it, killed with moves under way', asyn
   );
 });
 
+test('a held evacuation moves nothing until its cutover', async () => {
+  await caughtUp('b');
+  const host = (await clientOf('b').status()).owners[0]?.owner ?? '';
+  const before = await guestsOf(host);
+  const held = (await dwcp('b', 'evacuate', host, '--hold')).at(-1);
+  assert.equal(held?.isHolding, true);
+  assert.deepEqual(held.moves.map(({ vm, hold }) => hold && vm).sort(), before);
+  assert.deepEqual(await guestsOf(host), before);
+  assert.equal((await dwcp('b', 'cutover', held.id)).at(-1)?.state, 'ended');
+  await until(async () => (await guestsOf(host)).length === 0, 'the host is empty');
+});
+
 test('what is said of a VM at one agent counts for the plans of every other', async () => {
   const rules = { ...NO_RULES, isPinned: true, requires: { site: ['here'] } };
   await caughtUp('a');

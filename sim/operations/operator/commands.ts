@@ -31,7 +31,7 @@ export type Command =
   | { readonly type: 'cancel' | 'cutover'; readonly migrationId: string }
   | { readonly type: 'proposePlan'; readonly goal: PlanGoal }
   | { readonly type: 'runPlan'; readonly planId: string }
-  | { readonly type: 'stopPlan'; readonly planId: string }
+  | { readonly type: 'stopPlan' | 'cutoverPlan'; readonly planId: string }
   | { readonly type: 'group'; readonly change: GroupChange };
 
 interface Results {
@@ -78,6 +78,8 @@ export function send(commands: NodeCommands, command: Command, done: Completion<
       return commands.proposePlan(command.goal, done);
     case 'runPlan':
       return commands.runPlan(command.planId, OPERATOR, done);
+    case 'cutoverPlan':
+      return commands.cutoverPlan(command.planId, done);
     case 'stopPlan':
       return commands.stopPlan(command.planId, done);
     case 'group':

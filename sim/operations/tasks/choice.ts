@@ -5,7 +5,7 @@ import type { Script } from '../operator/script.ts';
 import type { CatalogVm } from '../site/catalog.ts';
 import { changeEngine, changeVoters, leaveTogether } from './cluster.ts';
 import { loseDirectory, reinstallVoters, takeBackups } from './directories.ts';
-import { holdMigration } from './holds.ts';
+import { holdEvacuation, holdMigration } from './holds.ts';
 import { migrate } from './migrations.ts';
 import { makeMistake } from './mistakes.ts';
 import { pauseAWhile, takeSnapshot } from './monitor.ts';
@@ -58,6 +58,7 @@ const TASKS: Readonly<Record<string, Task>> = {
   leaveTogether: { needs: 'voterChanges', weight: 1, run: leaveTogether },
   changeEngine: { needs: 'engineChanges', weight: 2, run: changeEngine },
   hold: { needs: 'holds', weight: 12, run: holdMigration },
+  holdPlan: { needs: 'holds', weight: 3, run: (op, { name }) => holdEvacuation(op, name) },
 };
 
 export function drawTask(op: Operator): Task & { readonly name: string } {

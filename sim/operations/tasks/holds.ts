@@ -1,10 +1,12 @@
 /** Held migrations: each ends by a cutover, a cancel, a stop or the death of its source. */
 import type { MigrateOptions, MigrationStatus } from '../../../src/api.ts';
+import { awaitsCutover } from '../../../src/protocols/placement/plans/plan-holds.ts';
 import type { SimHost } from '../../world/host.ts';
 import type { Operator } from '../operator/operator.ts';
 import type { Script } from '../operator/script.ts';
 import { type CatalogVm, mayRunOn } from '../site/catalog.ts';
 import { failHost } from './outages.ts';
+import { runPlan } from './plans.ts';
 import { restart } from './vms.ts';
 
 const LOOKS_MAX = 30;
@@ -43,10 +45,21 @@ export function* holdMigration(op: Operator, vm: CatalogVm): Script {
   else yield* op.run(from, { type: 'cutover', migrationId });
 }
 
+export function* holdEvacuation(op: Operator, vm: string): Script {
+  const subject = op.hostOf(vm);
+  const at = op.chance(50) ? subject : op.pick(op.agents);
+  if (subject === undefined || at === undefined) return;
+  const timed = op.chance(30) && { cutoverAt: at.clock.wallMs() + op.random.between(100, 6_000) };
+  yield* runPlan(op, at, { type: 'evacuate', subject: subject.name, hold: true, ...timed });
+}
+
 /** After the healing, cuts over what is still held, and cancels what cannot be cut over. */
 export function* endHolds(op: Operator): Script {
   for (;;) {
     for (const host of op.agents) {
+      for (const { id } of op.plans(host).filter(awaitsCutover)) {
+        op.begin(host, { type: 'cutoverPlan', planId: id }, () => {});
+      }
       for (const { migrationId, hold } of heldOn(op, host)) {
         if (hold?.isCuttingOver) continue;
         op.begin(host, { type: hold?.problem ? 'cancel' : 'cutover', migrationId }, () => {});

@@ -32,6 +32,9 @@ export function* runPlan(op: Operator, at: SimHost, goal: PlanGoal): Script<Plan
       op.site.journal.note('planEnded', at, { plan });
       return plan;
     }
+    if (plan?.isHolding && op.chance(20)) {
+      yield* op.run(at, { type: op.chance(80) ? 'cutoverPlan' : 'stopPlan', planId });
+    }
     yield* op.sleep(0.2);
   }
   return null;

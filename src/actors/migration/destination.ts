@@ -300,7 +300,6 @@ export class DestinationSession {
       link: link.bulk,
       description: descriptionOf(terms),
       mayPostcopy: terms.allowPostcopy,
-      isHeld: terms.isHeld ?? false,
       onFailure: (error) => void onFailure(error),
       onReplaced: (reference, reason) => {
         // Fail the migration if our mailbox refuses this news, because the stored record of the

@@ -219,7 +219,7 @@ function spawnActors(
     const given = { ...shared, group, labels: options.labels ?? {}, log: options.log, send };
     report.register(prefix, spawn(host, { ...given, applied: log }), 'lose');
   }
-  const { random, storage, capacity, solver } = parts;
+  const { random, storage, capacity, solver, wallMs } = parts;
   const self = options.id;
   const wiring = {
     self,
@@ -232,7 +232,7 @@ function spawnActors(
     random,
   };
   const labels = options.labels ?? {};
-  const planning = { ...wiring, peers, labels, options, capacity, storage, solver };
+  const planning = { ...wiring, peers, labels, options, capacity, storage, solver, wallMs };
   const placement = reach.serve(spawnPlacement(host, planning));
   const { fencing, warn = options.log } = options;
   const vms = new SpawnedVms(host, {

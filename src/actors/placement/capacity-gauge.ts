@@ -28,8 +28,21 @@ export function capacityGauge(
     if (last !== null && nowUs - readUs < (isQuiet ? LASTS_US : LASTS_DURING_MOVES_US)) return last;
     const { roomBytes, machine } = capacity();
     const taken = [...view.guests.values()].reduce((sum, { memoryBytes }) => sum + memoryBytes, 0);
-    last = { memoryBytes: Math.max(0, roomBytes) + taken, machine };
+    const held = totalOf(heldCopies(view));
+    last = { memoryBytes: Math.max(0, roomBytes) + taken + held, machine };
     readUs = nowUs;
     return last;
   };
+}
+
+/** The memory that held migrations have reserved on this host, by VM. A reading includes it. */
+export function heldCopies({ migrations, guests }: NodeView): Readonly<Record<string, number>> {
+  const held = [...migrations.values()].filter(
+    ({ side, hold, guest }) => side === 'destination' && hold !== null && !guests.has(guest),
+  );
+  return Object.fromEntries(held.map(({ guest, totalBytes }) => [guest, totalBytes]));
+}
+
+export function totalOf(copies: Readonly<Record<string, number>>): number {
+  return Object.values(copies).reduce((sum, bytes) => sum + bytes, 0);
 }

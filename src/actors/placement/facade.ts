@@ -61,6 +61,10 @@ export class PlacementFacade implements Placement {
     return this.#calls.begin((done) => this.#commands.runPlan(planId, operator, done));
   }
 
+  cutover(planId: string): Promise<Plan> {
+    return this.#calls.begin((done) => this.#commands.cutoverPlan(planId, done));
+  }
+
   stop(planId: string): Promise<Plan> {
     return this.#calls.begin((done) => this.#commands.stopPlan(planId, done));
   }

@@ -12,7 +12,7 @@ import {
   Orders,
 } from '../../protocols/placement/plans/orders.ts';
 import type { MoveReport } from '../../protocols/placement/plans/plan-run.ts';
-import { DwcpError, failed, succeeded } from '../../util/errors.ts';
+import { DwcpError, type ErrorCode, failed, succeeded } from '../../util/errors.ts';
 import type { ActorContext, ActorRef } from '../host/system.ts';
 import { differenceIn } from '../migration/comparison.ts';
 import { newMigrationId } from '../migration/new-id.ts';
@@ -47,6 +47,16 @@ export class OrderedMoves {
       trustsPeers: () => ownership.group().consensus?.engine !== 'pbft',
       entry: (vm) => ownership.get(vm),
       guest: (vm) => view.guests.get(vm),
+      held: (vm) => {
+        const {
+          migrationId = '',
+          to = '',
+          hold = null,
+        } = [...view.migrations.values()].find(
+          ({ guest, side, hold }) => guest === vm && side === 'source' && hold !== null,
+        ) ?? {};
+        return hold === null ? undefined : { ...hold, migrationId, to };
+      },
     });
   }
 
@@ -70,6 +80,12 @@ export class OrderedMoves {
         return history.attribute(effect.migrationId, { operator, planId });
       case 'cancel':
         return context.effect(() => node.tell({ type: 'cancel', ...about }));
+      case 'cutover':
+        return context.effect(() => node.tell({ type: 'cutover', ...about }));
+      case 'giveUp': {
+        const reason = new DwcpError(effect.problem.code as ErrorCode, effect.problem.message);
+        return context.effect(() => node.tell({ type: 'cancel', reason, ...about }));
+      }
       case 'limit': {
         const bytesPerSec = lowestLimit(maxBandwidth, migrationBandwidth);
         context.effect(() => node.tell({ type: 'setMigrationBandwidth', bytesPerSec, ...about }));
@@ -85,7 +101,8 @@ export class OrderedMoves {
     const { node, view, random, history, migrationBandwidth } = this.#parts;
     const { vm: guestName, to, maxDowntimeMs, operator, planId } = move;
     const maxBandwidth = lowestLimit(move.maxBandwidth, migrationBandwidth);
-    const options = { to, maxBandwidth, ...(maxDowntimeMs > 0 && { maxDowntimeMs }) };
+    const held = move.hold === 'keep' && { hold: true, allowPostcopy: false };
+    const options = { to, maxBandwidth, ...held, ...(maxDowntimeMs > 0 && { maxDowntimeMs }) };
     const ids = newMigrationId(random);
     history.attribute(ids.migrationId, { operator, planId });
     // Note that this migration depends on the `prediction` feature flag, so that a rollout of the

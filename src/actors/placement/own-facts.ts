@@ -6,6 +6,7 @@ import type { QemuOffer, QemuProbe } from '../../ports/qemu/host.ts';
 import type { HostFacts, VmFacts } from '../../protocols/placement/cluster.ts';
 import type { PlanTable } from '../../protocols/placement/plans/plan-table.ts';
 import type { NodeView } from '../node/view.ts';
+import { heldCopies, totalOf } from './capacity-gauge.ts';
 import type { LinkRates } from './link-rates.ts';
 import type { MigrationHistory } from './migration-history.ts';
 
@@ -38,6 +39,7 @@ export function ownFacts(parts: OwnFactsParts, nowUs: number): HostFacts {
   const machine = { ...hardware, ...offer?.machine };
   const cpuFeatures = offer?.cpuFeatures ?? {};
   const guests = [...view.guests.values()];
+  const copies = heldCopies(view);
   return {
     ...limits,
     name,
@@ -45,7 +47,9 @@ export function ownFacts(parts: OwnFactsParts, nowUs: number): HostFacts {
     machine,
     cpuFeatures,
     movesMax,
-    memoryBytes: Math.min(present, limits.memoryBytes || present),
+    memoryBytes: Math.max(0, Math.min(present, limits.memoryBytes || present) - totalOf(copies)),
+    heldCopies: copies,
+    canHold: true,
     plans: plans.running(),
     moves: [...parts.history.list(nowUs), ...plans.waitingMoves()],
     links: parts.rates.list(nowUs),

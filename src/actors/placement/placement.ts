@@ -45,7 +45,7 @@ type Question =
 
 export type PlacementCommand =
   | Question
-  | { readonly type: 'stop'; readonly planId: string; readonly done: Completion<Plan> };
+  | { readonly type: 'stop' | 'cutover'; readonly planId: string; readonly done: Completion<Plan> };
 
 export type PlacementNews =
   | PeerNews
@@ -68,6 +68,7 @@ export type PlacementNews =
 
 export interface PlacementOptions extends OrderedMovesParts {
   readonly storage: Storage;
+  readonly wallMs: () => number;
   /** The configured peers. */
   readonly peers: () => readonly string[];
   readonly ownFacts: (nowUs: number) => HostFacts;
@@ -195,6 +196,8 @@ class PlacementActor {
       }
       case 'stop':
         return this.#store(this.#plans.stop(news.planId), news.done, context);
+      case 'cutover':
+        return this.#store(this.#plans.cutover(news.planId), news.done, context);
       case 'plansRead': {
         const records = news.outcome.ok ? news.outcome.value : [];
         for (const plan of this.#records.restore(records)) this.#plans.resume(plan);
@@ -246,6 +249,7 @@ class PlacementActor {
     const mayOrder = this.#plans.isRunning && this.#hasReadLog && this.#storing === 0;
     if (mayOrder && this.#knowsHost(context)) {
       const cluster = this.#hosts.cluster(context.nowUs());
+      this.#plans.clockRead(this.#options.wallMs());
       for (const order of this.#plans.beat(context.nowUs(), cluster)) this.#order(order, context);
       this.#hosts.ask();
     }

@@ -37,6 +37,8 @@ export const goalSchema: z.ZodType<PlanGoal> = z.object({
   withinMs: amount.positive().optional(),
   assumedBytesPerSec: amount.positive().optional(),
   usesReserve: z.boolean().optional(),
+  hold: z.boolean().optional(),
+  cutoverAt: z.int().positive().max(8.64e15).optional(),
 });
 
 const way = { vm: name, from: name, to: name, memoryBytes: amount, state: z.enum(MOVE_STATES) };
@@ -70,6 +72,7 @@ export const planSchema: z.ZodType<Plan> = z.object({
     }),
   ),
   isOptimal: z.boolean().optional(),
+  isCutOver: z.boolean().optional(),
   stays: listOf(z.object({ vm: name, refusals: z.array(refusal), conflict: listOf(name) })),
 });
 
@@ -133,6 +136,8 @@ const hostReply = z.object({
   plans: listOf(z.object({ id: name, leaving: listOf(name), into: listOf(name) })),
   links: listOf(linkRate),
   moves: listOf(migrationFacts),
+  heldCopies: z.record(text, amount),
+  canHold: z.boolean(),
 });
 
 export const hostReplySchema: z.ZodType<Omit<HostFacts, 'name'>> = hostReply.transform((host) => ({

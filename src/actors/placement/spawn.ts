@@ -14,7 +14,10 @@ import { RULES } from './rules-json.ts';
 
 export interface PlacementParts
   extends Pick<OwnFactsParts, 'self' | 'labels'>,
-    Pick<PlacementOptions, 'node' | 'ownership' | 'view' | 'random' | 'storage' | 'solver'>,
+    Pick<
+      PlacementOptions,
+      'node' | 'ownership' | 'view' | 'random' | 'storage' | 'solver' | 'wallMs'
+    >,
     Pick<ShelfParts, 'applied'> {
   readonly options: Pick<
     StartNodeOptions,

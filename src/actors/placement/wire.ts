@@ -3,6 +3,7 @@ import { z } from 'zod';
 import { dwcp } from '#wire';
 import type { HostFacts } from '../../protocols/placement/cluster.ts';
 import type { Attempt, OrderedMove } from '../../protocols/placement/plans/orders.ts';
+import { HOLD_ORDERS } from '../../protocols/placement/plans/plan-holds.ts';
 import type { MoveReport } from '../../protocols/placement/plans/plan-run.ts';
 import { cpuToWire } from './cpu-bits.ts';
 import { amount, hostReplySchema, name, problemSchema } from './schemas.ts';
@@ -43,7 +44,7 @@ function toWire(message: PlacementMessage): dwcp.PlacementMessage.$Properties {
     case 'hostReply':
       return { hostReply: replyToWire(message.facts) };
     case 'moveOrder':
-      return { moveOrder: message };
+      return { moveOrder: { ...message, hold: message.hold ?? null } };
     case 'moveReport': {
       const { report } = message;
       const {
@@ -52,7 +53,8 @@ function toWire(message: PlacementMessage): dwcp.PlacementMessage.$Properties {
         hint = '',
       } = 'problem' in report ? (report.problem ?? {}) : {};
       const error = { errorCode: code, errorMessage: what, errorHint: hint };
-      return { moveReport: { ...message, ...error, state: report.type } };
+      const hold = report.type === 'moving' && report.hold && { ...report.hold, isHolding: true };
+      return { moveReport: { ...message, ...error, ...hold, state: report.type } };
     }
   }
 }
@@ -80,12 +82,17 @@ function fromWire(wire: dwcp.PlacementMessage): PlacementMessage | null {
   const { hostQuery, hostReply, moveOrder, moveReport } = wire;
   if (hostQuery) return { type: 'hostQuery' };
   if (hostReply) return { type: 'hostReply', facts: hostReplySchema.parse(hostReply) };
-  if (moveOrder) return { type: 'moveOrder', ...orderSchema.parse(moveOrder) };
+  if (moveOrder) {
+    const hold = moveOrder.hold ? { hold: z.enum(HOLD_ORDERS).parse(moveOrder.hold) } : {};
+    return { type: 'moveOrder', ...orderSchema.parse(moveOrder), ...hold };
+  }
   if (!moveReport) return null;
   const { state, errorCode: code, errorMessage: message, errorHint: hint } = moveReport;
   const report: MoveReport =
     state === 'failed' || (state === 'moved' && code)
       ? { type: state, problem: problemSchema.parse({ code, message, hint }) }
       : { type: stateSchema.parse(state) };
-  return { type: 'moveReport', report, ...attemptSchema.parse(moveReport) };
+  const downtimeMs = amount.nullable().parse(moveReport.downtimeMs ?? null);
+  const hold = moveReport.isHolding && report.type === 'moving' && { hold: { downtimeMs } };
+  return { type: 'moveReport', report: { ...report, ...hold }, ...attemptSchema.parse(moveReport) };
 }

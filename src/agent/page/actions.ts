@@ -13,7 +13,10 @@ export type Wish =
   | { readonly type: 'move'; readonly vm: string; readonly to: string }
   /** Proposes a plan to evacuate the host. No VM migrates until a `runPlan` request follows. */
   | { readonly type: 'evacuate'; readonly host: string }
-  | { readonly type: 'cancel' | 'cutover' | 'runPlan' | 'stopPlan'; readonly id: string };
+  | {
+      readonly type: 'cancel' | 'cutover' | 'cutoverPlan' | 'runPlan' | 'stopPlan';
+      readonly id: string;
+    };
 
 /** The permission that each web UI request needs in the `page.actions` setting. */
 export const NEEDS: Readonly<Record<Wish['type'], PageAction>> = {
@@ -22,13 +25,17 @@ export const NEEDS: Readonly<Record<Wish['type'], PageAction>> = {
   cutover: 'move',
   evacuate: 'evacuate',
   runPlan: 'evacuate',
+  cutoverPlan: 'evacuate',
   stopPlan: 'evacuate',
 };
 
 const wishes = z.discriminatedUnion('type', [
   z.strictObject({ type: z.literal('move'), vm: z.string(), to: z.string() }),
   z.strictObject({ type: z.literal('evacuate'), host: z.string() }),
-  z.strictObject({ type: z.enum(['cancel', 'cutover', 'runPlan', 'stopPlan']), id: z.string() }),
+  z.strictObject({
+    type: z.enum(['cancel', 'cutover', 'cutoverPlan', 'runPlan', 'stopPlan']),
+    id: z.string(),
+  }),
 ]);
 
 export function parseWish(json: string): Wish {
@@ -59,6 +66,8 @@ export async function perform(node: DwcpNode, wish: Wish, operator: string): Pro
       return node.placement.propose({ type: 'evacuate', subject: wish.host });
     case 'runPlan':
       return node.placement.run(wish.id, operator);
+    case 'cutoverPlan':
+      return node.placement.cutover(wish.id);
     case 'stopPlan':
       return node.placement.stop(wish.id);
   }

@@ -1,5 +1,6 @@
 import type { Command } from 'commander';
 import { addConnectionOptions, type ConnectionOptions, withAgent } from '../agent-connection.ts';
+import { follow } from '../follow-plan.ts';
 import { addCommand } from '../output.ts';
 import { printReceipt, withProgress } from './migrate.ts';
 
@@ -7,11 +8,13 @@ export function addCutoverCommand(program: Command): void {
   const command = addCommand(
     program,
     'cutover <id>',
-    'switch over a migration that was started with --hold',
+    'switch over a migration or an evacuation that was started with --hold',
     'dwcp cutover 7f3a --config agent.yaml',
   );
   addConnectionOptions(command).action((id: string, options: ConnectionOptions) =>
     withAgent(options, async (client) => {
+      const isPlan = (await client.plans()).some((plan) => plan.id === id);
+      if (isPlan) return follow(client, options, await client.cutoverPlan(id));
       printReceipt(await withProgress(options, (show) => client.cutover(id, show)), options);
     }),
   );

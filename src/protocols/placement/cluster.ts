@@ -35,6 +35,10 @@ export interface HostFacts extends HostLimits {
   readonly links: readonly LinkRate[];
   /** Migrations from this host, and migrations queued in its plans. */
   readonly moves: readonly MigrationFacts[];
+  /** The memory that held migrations have reserved here, by VM. `memoryBytes` excludes it. */
+  readonly heldCopies?: Readonly<Record<string, number>>;
+  /** False or absent for an older release, which would switch over at once if ordered to hold. */
+  readonly canHold?: boolean;
 }
 
 export interface LinkRate {
@@ -127,4 +131,10 @@ export function hostOfVm({ hosts }: Cluster, vm: string): HostFacts | undefined 
 /** All migrations in progress, whether or not they belong to a plan. */
 export function openMoves({ hosts }: Cluster): readonly MigrationFacts[] {
   return hosts.flatMap(({ moves }) => moves.filter(({ state }) => state === 'moving'));
+}
+
+/** The memory that the destination has reserved for a held migration; 0 for any other. */
+export function heldBytes(cluster: Cluster, { vm, to }: Pick<Way, 'vm' | 'to'>): number {
+  const copies = hostOf(cluster, to)?.heldCopies ?? {};
+  return Object.hasOwn(copies, vm) ? (copies[vm] ?? 0) : 0;
 }

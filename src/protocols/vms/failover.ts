@@ -16,11 +16,12 @@ import {
   type VmInput,
 } from './procedure.ts';
 
-type Phase = 'surveying' | 'vouching' | 'takingOver';
+type Phase = 'surveying' | 'makingRoom' | 'vouching' | 'takingOver';
 
 const TRANSITIONS: ProcedureTransitions<Phase> = {
   new: ['surveying', 'ended'],
-  surveying: ['vouching', 'takingOver', 'ended'],
+  surveying: ['makingRoom', 'vouching', 'takingOver', 'ended'],
+  makingRoom: ['ended'],
   vouching: ['takingOver', 'ended'],
   takingOver: ['ended'],
   ended: [],
@@ -51,6 +52,8 @@ export class Failover extends Procedure<Phase, void> {
       case 'surveying':
         assert(input.type === 'surveyed', 'a survey is answered with the cluster');
         return this.#choose(input.cluster);
+      case 'makingRoom':
+        return this.fail(roomMade(this.vm));
       case 'vouching':
         return this.#handOver();
       case 'takingOver':
@@ -68,7 +71,7 @@ export class Failover extends Procedure<Phase, void> {
     // VM's name.
     const avoided = known.log().get(vm)?.migration?.to;
     const chosen = chooseHost(needs.value.facts, cluster, { avoided }, known);
-    if (!chosen.ok) return this.fail(chosen.error);
+    if (!chosen.ok) return this.#makeRoom(cluster) ?? this.fail(chosen.error);
     this.#target = chosen.value;
     if (trustsPeers(known)) return this.#handOver();
     const hosts = known.group().voters.filter((voter) => voter !== this.#target);
@@ -76,8 +79,26 @@ export class Failover extends Procedure<Phase, void> {
     return this.enter('vouching', { type: 'askAll', hosts, request });
   }
 
+  /** Has the dead host's held copies discarded, for the next attempt. Null if there are none. */
+  #makeRoom(cluster: Cluster): VmEffects<void> | null {
+    const { vm, known } = this;
+    const ownerOf = (name: string): string | undefined => known.log().get(name)?.owner;
+    const hosts = cluster.hosts
+      .filter(({ heldCopies = {} }) => Object.keys(heldCopies).map(ownerOf).includes(ownerOf(vm)))
+      .map(({ name }) => name);
+    if (hosts.length === 0) return null;
+    return this.enter('makingRoom', { type: 'askAll', hosts, request: { type: 'dropCopies', vm } });
+  }
+
   #handOver(): VmEffects<void> {
     const request = { type: 'inherit', vm: this.vm } as const;
     return this.enter('takingOver', { type: 'ask', host: this.#target, request });
   }
+}
+
+function roomMade(vm: string): DwcpError {
+  const what = `no host can run "${vm}" yet, so the held migrations of its dead host are being cancelled`;
+  return new DwcpError('ERR_DWCP_PLACEMENT', what, {
+    hint: 'The failover is tried again shortly.',
+  });
 }

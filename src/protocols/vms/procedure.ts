@@ -66,6 +66,8 @@ export type VmRequest =
   | { readonly type: 'start'; readonly vm: string }
   /** Asks the receiver to take over a dead host's VM and restart it (failover). */
   | { readonly type: 'inherit'; readonly vm: string }
+  /** Asks the receiver to discard the copies that the VM's dead owner holds there. */
+  | { readonly type: 'dropCopies'; readonly vm: string }
   /**
    * Under PBFT, asks a voter to power off the VM's dead owner, and then to state in the replicated
    * log that the host named in this request may take over the VM.
@@ -130,6 +132,8 @@ export type VmAction =
    * unless its definition or disks have changed in the meantime.
    */
   | BootAction
+  /** Cancels the held migrations from that host to this one. */
+  | { readonly type: 'dropCopies'; readonly from: string }
   | { readonly type: 'unregister'; readonly isConfirmedOff: boolean }
   | { readonly type: 'stopGuest'; readonly force: boolean };
 

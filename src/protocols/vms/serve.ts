@@ -11,14 +11,14 @@ import {
   type VmEffects,
   type VmRequest,
 } from './procedure.ts';
-import { Takeover, Vouch } from './takeover.ts';
+import { DropCopies, Takeover, Vouch } from './takeover.ts';
 
 /**
  * Under PBFT, a single host must not be able to start or stop a VM on another. Returns null if the
  * request may be served.
  */
 export function refusalOfPeer({ type, vm }: VmRequest, known: HostKnowledge): DwcpError | null {
-  const isProvenHere = type === 'inherit' || type === 'vouch';
+  const isProvenHere = type === 'inherit' || type === 'vouch' || type === 'dropCopies';
   if (isProvenHere || trustsPeers(known)) return null;
   const what = `"${known.self}" accepts no requests from other hosts while the cluster runs pbft (Byzantine fault tolerance), so that one compromised host cannot start or stop VMs on another`;
   // A start that needs the name back cannot simply run here, because the disks may be elsewhere.
@@ -37,6 +37,8 @@ export function procedureFor(request: VmRequest, known: HostKnowledge): VmCore<v
       return new Takeover(request.vm, known);
     case 'vouch':
       return new Vouch(request.vm, request.heir, known);
+    case 'dropCopies':
+      return new DropCopies(request.vm, known);
     case 'stop':
     case 'giveUp':
     case 'alreadyOff':

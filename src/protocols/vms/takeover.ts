@@ -143,6 +143,25 @@ export class Vouch extends Procedure<VouchPhase, void> {
   }
 }
 
+const DROP_COPIES: ProcedureTransitions<'dropping'> = {
+  new: ['dropping', 'ended'],
+  dropping: ['ended'],
+  ended: [],
+};
+
+/** Makes room for a failover. It takes no peer's word for the death of the VM's owner. */
+export class DropCopies extends Procedure<'dropping', void> {
+  constructor(vm: string, known: HostKnowledge) {
+    super(vm, known, DROP_COPIES);
+  }
+
+  protected advance(phase: 'dropping' | 'new'): VmEffects<void> {
+    const from = this.known.log().get(this.vm)?.owner ?? '';
+    const isDue = phase === 'new' && this.known.deadHosts().includes(from);
+    return isDue ? this.enter('dropping', { type: 'dropCopies', from }) : this.succeed();
+  }
+}
+
 function hasReturned({ owner, bootCount }: FenceProof, { log }: HostKnowledge): boolean {
   return log().bootOf(owner)?.bootCount !== bootCount;
 }

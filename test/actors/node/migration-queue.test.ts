@@ -111,3 +111,20 @@ describe('moves beyond the limit', () => {
     await stop(again, b);
   });
 });
+
+it('a held migration leaves its place and its link to others', async () => {
+  const { a, b } = await twoNodes({ a: 1, b: 1 });
+  connect(a, b);
+  const options = { to: 'b', hold: true, holdIntervalMs: 10, maxBandwidth: 1_000 };
+  const held = migrate(a, options, 'held', { guestName: 'vm1', mayWait: true });
+  await until(() => a.view.isHolding('held') && b.view.isHolding('held'), 'both hosts hold it');
+  assert.equal(a.view.bandwidth.get('b'), 1_000);
+  await Promise.all(moveAll(a, ['vm2']));
+  assert.equal(a.view.migrations.get('move-vm2')?.maxBandwidth, 0);
+  assert.deepEqual([...b.view.guests.keys()], ['vm2']);
+  const other = migrate(a, { to: 'b', hold: true }, 'other', { guestName: 'vm3', mayWait: true });
+  await ask<void>(a, (done) => ({ type: 'cutover', migrationId: 'held', done }));
+  assert.equal(typeof (await held).cutoverMs, 'number');
+  await Promise.all([cancel(a, 'other'), assert.rejects(other, { code: 'ERR_DWCP_CANCELLED' })]);
+  await stop(a, b);
+});

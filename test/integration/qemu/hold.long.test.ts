@@ -14,7 +14,9 @@ const ignore = (): void => {};
 
 async function dwcp({ cluster }: Hosts, ...args: readonly string[]): Promise<string> {
   const config = ['--config', join(cluster.directory, 'a.yaml')];
-  return (await promisify(execFile)('node', ['bin/dwcp.js', ...args, ...config])).stdout;
+  const env = { ...process.env, DWCP_NO_SETUP: '1' };
+  const all = ['bin/dwcp.js', ...args, ...config];
+  return (await promisify(execFile)(process.execPath, all, { env })).stdout;
 }
 
 function isCurrent(client: AdminClient): Promise<unknown> {

@@ -1,6 +1,10 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { type OrderedMove, Orders } from '../../../src/protocols/placement/plans/orders.ts';
+import {
+  type HeldMigration,
+  type OrderedMove,
+  Orders,
+} from '../../../src/protocols/placement/plans/orders.ts';
 import { DwcpError, type ErrorCode, failed, succeeded } from '../../../src/util/errors.ts';
 
 const MOVE: OrderedMove = {
@@ -18,6 +22,7 @@ const MOVE: OrderedMove = {
 class Source {
   trustsPeers = true;
   owner = 'a';
+  held: HeldMigration | undefined;
   guest: { migrationId: string | null } | undefined = { migrationId: null };
   readonly #orders = new Orders({
     self: 'a',
@@ -30,6 +35,7 @@ class Source {
       migration: null,
     }),
     guest: () => this.guest,
+    held: () => this.held,
   });
 
   order(change: Partial<OrderedMove> = {}, planner = 'c'): string {
@@ -81,4 +87,21 @@ test('a restarted source reads the outcome from its VM and the log', () => {
   assert.equal(source.order(), 'attribute moving');
   source.guest = undefined;
   assert.equal(source.order(), 'moved');
+});
+
+test('a held migration is cut over when its plan says so, and given up if that cannot work', () => {
+  const source = new Source();
+  const current = { isHolding: true, isCuttingOver: false, downtimeMs: 5, problem: null };
+  const failing = (code: string) => ({ ...held, problem: { code, message: '', hint: null } });
+  const held = { ...current, migrationId: 'm', to: 'b' };
+  source.held = held;
+  assert.equal(source.order({ hold: 'keep' }), 'moving', 'as after a restart, nothing begins');
+  assert.equal(source.order({ hold: 'cutover' }), 'cutover moving');
+  source.held = failing('ERR_DWCP_NO_QUORUM');
+  assert.equal(source.order({ hold: 'cutover' }), 'cutover moving');
+  source.held = failing('ERR_DWCP_NOT_CONVERGING');
+  assert.equal(source.order({ hold: 'cutover' }), 'giveUp moving');
+  assert.equal(source.order({ hold: 'cancel' }), 'cancel moving');
+  source.held = undefined;
+  assert.equal(source.order({ hold: 'cancel' }), 'busy', 'a stopped plan begins nothing');
 });

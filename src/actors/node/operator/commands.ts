@@ -119,6 +119,14 @@ export class NodeCommands {
     });
   }
 
+  cutoverPlan(planId: string, done: Completion<Plan>): void {
+    this.#tell<PlacementNews>(this.#parts.placement.actor, done, () => ({
+      type: 'cutover',
+      planId,
+      done,
+    }));
+  }
+
   stopPlan(planId: string, done: Completion<Plan>): void {
     this.#tell<PlacementNews>(this.#parts.placement.actor, done, () => ({
       type: 'stop',
@@ -128,7 +136,7 @@ export class NodeCommands {
   }
 
   plans(): readonly Plan[] {
-    return this.#parts.placement.plans.list();
+    return this.#parts.placement.plans.shown();
   }
 
   /**

@@ -6,7 +6,7 @@ import { nodeId } from '../../../util/input/name.ts';
 import { amount, checked, name, vmName } from '../schemas.ts';
 
 const requestSchema: z.ZodType<VmRequest> = z.discriminatedUnion('type', [
-  z.object({ type: z.enum(['giveUp', 'start', 'inherit']), vm: vmName }),
+  z.object({ type: z.enum(['giveUp', 'start', 'inherit', 'dropCopies']), vm: vmName }),
   z.object({ type: z.literal('alreadyOff'), vm: vmName, epoch: amount.optional() }),
   z.object({
     type: z.literal('vouch'),

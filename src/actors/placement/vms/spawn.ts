@@ -140,6 +140,8 @@ export class SpawnedVms {
       }
       case 'boot':
         return this.#boot(vm, action, done);
+      case 'dropCopies':
+        return tell(node, { ...action, done }, done);
       case 'unregister':
         return adoption.giveUp(vm, action.isConfirmedOff, done);
       case 'stopGuest':

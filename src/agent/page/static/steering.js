@@ -13,12 +13,12 @@ export function drawPlans(plans, { button, hosts, proposal }) {
     ${shown.map((plan) => drawPlan(plan, button))}`;
 }
 
-function drawPlan({ id, goal, state, operator, moves, stays }, button) {
+function drawPlan({ id, goal, state, operator, moves, stays, isHolding }, button) {
   const mayRun = state === 'proposed' && moves.length > 0;
   const columns = [
     ['VM', ({ vm }) => html`<b>${vm}</b>`],
     ['Hosts', ({ from, to }) => `${from} → ${to}`],
-    ['State', (move) => `${move.state}${move.problem ? `: ${move.problem.message}` : ''}`],
+    ['State', (move) => `${stateOf(move)}${move.problem ? `: ${move.problem.message}` : ''}`],
     ['Memory#', ({ memoryBytes }) => bytes(memoryBytes)],
   ];
   const staying = ({ vm, refusals }) => {
@@ -29,8 +29,14 @@ function drawPlan({ id, goal, state, operator, moves, stays }, button) {
     ${table(moves, columns, 'No migrations.')}${stays.map(staying)}
     <p>
       ${mayRun && button('evacuate', 'Run this plan', { type: 'runPlan', id })}
+      ${isHolding && button('evacuate', 'Cut over', { type: 'cutoverPlan', id }, 'Cut these VMs over now?')}
       ${state === 'running' && button('evacuate', 'Stop this plan', { type: 'stopPlan', id })}
     </p>`;
+}
+
+function stateOf({ state, hold }) {
+  if (hold === undefined) return state;
+  return hold.downtimeMs === null ? 'holding' : `holding, predicted downtime ${hold.downtimeMs} ms`;
 }
 
 export function drawFlags(flags) {

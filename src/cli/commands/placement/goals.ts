@@ -4,7 +4,7 @@ import type { Plan, PlanGoal } from '../../../ports/placement.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { parseBytes } from '../../../util/units.ts';
 import { addConnectionOptions, type ConnectionOptions, withAgent } from '../../agent-connection.ts';
-import { msUntil } from '../../deadline.ts';
+import { cutoverTime, msUntil } from '../../deadline.ts';
 import { runAndFollow } from '../../follow-plan.ts';
 import { addCommand, printResult } from '../../output.ts';
 import { describePlan, lateMoves } from '../../plan-display.ts';
@@ -12,6 +12,8 @@ import { describePlan, lateMoves } from '../../plan-display.ts';
 interface GoalOptions extends ConnectionOptions {
   readonly dryRun?: true;
   readonly by?: string;
+  readonly hold?: true;
+  readonly cutoverAt?: string;
   readonly assumeRate?: string;
   readonly useReserve?: true;
 }
@@ -26,6 +28,9 @@ export function addGoalCommands(program: Command): void {
     '--by <time>',
     'start only if every migration is expected to end by then: 18:00, 45min, a date',
   );
+  evacuate
+    .option('--hold', 'copy the VMs and return; the copies are kept current until "dwcp cutover"')
+    .option('--cutover-at <time>', 'hold until then; waits unless --hold is given');
   evacuate.action((subject: string, options: GoalOptions) =>
     showAndRun({ type: 'evacuate', subject }, options),
   );
@@ -64,13 +69,15 @@ function addGoalCommand(
 }
 
 function showAndRun(aim: PlanGoal, options: GoalOptions): Promise<void> {
-  const { by, assumeRate, useReserve } = options;
+  const { by, assumeRate, useReserve, hold, cutoverAt } = options;
   const now = new Date();
   const goal: PlanGoal = {
     ...aim,
     withinMs: by === undefined ? undefined : msUntil(by, now),
     assumedBytesPerSec: assumeRate === undefined ? undefined : parseBytes(assumeRate),
     usesReserve: useReserve,
+    hold,
+    cutoverAt: cutoverAt === undefined ? undefined : cutoverTime(cutoverAt, now),
   };
   return withAgent(options, async (client) => {
     const plan = await client.proposePlan(goal);

@@ -4,11 +4,12 @@
  */
 import type { Command } from 'commander';
 import type { GroupMove, Plan } from '../../../ports/placement.ts';
+import { holds } from '../../../protocols/placement/plans/plan-holds.ts';
 import { addConnectionOptions, type ConnectionOptions, withAgent } from '../../agent-connection.ts';
 import { formatSpan } from '../../deadline.ts';
 import { runAndFollow } from '../../follow-plan.ts';
 import { addCommand, formatTable, printResult } from '../../output.ts';
-import { describeGoal } from '../../plan-display.ts';
+import { describeGoal, describeHeldPlan } from '../../plan-display.ts';
 
 export function addPlanCommands(program: Command): void {
   const plan = program
@@ -47,7 +48,8 @@ function addListCommand(parent: Command): void {
   addConnectionOptions(command).action(async (options: ConnectionOptions) => {
     const plans = await withAgent(options, (client) => client.plans());
     const header = ['ID', 'GOAL', 'STATE', 'MIGRATED', 'OPERATOR'];
-    printResult(options, plans, formatTable(header, plans.map(row)));
+    const held = plans.filter(({ isHolding }) => isHolding).map(describeHeldPlan);
+    printResult(options, plans, [formatTable(header, plans.map(row)), ...held].join('\n'));
   });
 }
 
@@ -65,12 +67,17 @@ function addRunCommand(parent: Command): void {
 }
 
 function addStopCommand(parent: Command): void {
-  const about = 'start no more migrations of a plan; running ones continue';
+  const about =
+    'start no more migrations of a plan; running ones continue, and held ones are cancelled';
   const command = addCommand(parent, 'stop <id>', about, 'dwcp plan stop 7f3a --config agent.yaml');
   addConnectionOptions(command).action(async (id: string, options: ConnectionOptions) => {
     const plan = await withAgent(options, (client) => client.stopPlan(id));
     const left = plan.moves.filter(({ state }) => state === 'moving').length;
-    const text = `plan ${id} is stopped; ${left} running migrations continue`;
+    const fate =
+      holds(plan) && !plan.isCutOver
+        ? 'held migrations are cancelled'
+        : 'running migrations continue';
+    const text = `plan ${id} is stopped; ${left} ${fate}`;
     printResult(options, plan, text);
   });
 }

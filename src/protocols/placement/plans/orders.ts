@@ -4,11 +4,11 @@
  * gets a status report. After a restart, the outcome of an order is derived from the VM's process
  * and the replicated log.
  */
-import type { PlacementProblem } from '../../../ports/placement.ts';
+import type { HeldMove, PlacementProblem } from '../../../ports/placement.ts';
 import { assert } from '../../../util/assert.ts';
 import type { Outcome } from '../../../util/errors.ts';
 import type { VmOwnership } from '../../ownership/types.ts';
-import type { MoveOrder, MoveReport } from './plan-run.ts';
+import { type MoveOrder, type MoveReport, PASSING } from './plan-run.ts';
 
 export interface OrderedMove extends Omit<MoveOrder, 'from'> {
   readonly planId: string;
@@ -32,6 +32,17 @@ export interface SourceKnowledge {
   readonly entry: (vm: string) => VmOwnership | null;
   /** Undefined when this host has no process of the VM. */
   readonly guest: (vm: string) => { readonly migrationId: string | null } | undefined;
+  /** The VM's held migration from this host, if it has one. */
+  readonly held: (vm: string) => HeldMigration | undefined;
+}
+
+export interface HeldMigration extends HeldMove {
+  readonly migrationId: string;
+  readonly to: string;
+  readonly isHolding: boolean;
+  readonly isCuttingOver: boolean;
+  /** Why its last cutover did not happen. */
+  readonly problem: PlacementProblem | null;
 }
 
 export type OrderInput =
@@ -49,7 +60,10 @@ export type OrderEffect =
    * Actions on a running migration: `attribute` records which plan and operator asked for it,
    * `cancel` cancels it, and `limit` sets its bandwidth limit.
    */
-  | { readonly type: 'attribute' | 'cancel' | 'limit'; readonly migrationId: string };
+  | { readonly type: 'attribute' | 'cancel' | 'limit'; readonly migrationId: string }
+  | { readonly type: 'cutover'; readonly migrationId: string }
+  /** Ends a held migration with the problem that prevents its cutover. */
+  | { readonly type: 'giveUp'; readonly migrationId: string; readonly problem: PlacementProblem };
 
 /**
  * The result of handling one input: the effects to perform, and the status report for the host that
@@ -90,10 +104,11 @@ export class Orders {
     // Under PBFT, an order from a malicious host could otherwise make the owner hand over its VM.
     if (planner !== self && !trustsPeers()) return { effects: [], report: untrusted(self) };
     const known = this.#reports.get(keyOf(move)) ?? this.#earlier(move);
-    if (known?.type === 'moving') return { effects: this.#steer(move), report: known };
+    if (known?.type === 'moving') return this.#underWay(move);
     this.#orders.delete(move.vm);
     if (known !== null) return { effects: [], report: known };
     if (move.isWithdrawn) return { effects: [], report: this.#keep(move, destinationLost(move)) };
+    if (move.hold === 'cancel') return { effects: [], report: { type: 'busy' } };
     this.#orders.set(move.vm, move);
     return { effects: [{ type: 'migrate' }], report: this.#keep(move, { type: 'moving' }) };
   }
@@ -114,6 +129,14 @@ export class Orders {
       return { type: 'busy' };
     }
     return this.#keep(move, { type: 'failed', problem: { code, message, hint } });
+  }
+
+  #underWay(move: OrderedMove): OrderStep {
+    const effects = this.#steer(move);
+    const held = move.hold === undefined ? undefined : this.#known.held(move.vm);
+    if (held === undefined) return { effects, report: { type: 'moving' } };
+    const hold = held.isHolding && { hold: { downtimeMs: held.downtimeMs } };
+    return { effects: [...effects, ...steerHeld(move, held)], report: { type: 'moving', ...hold } };
   }
 
   /**
@@ -137,7 +160,8 @@ export class Orders {
    * The status of an ordered VM that is already migrating or has already arrived, for example after
    * an agent restart. Null if the migration should start now.
    */
-  #earlier({ vm, to }: OrderedMove): MoveReport | null {
+  #earlier({ vm, to, hold }: OrderedMove): MoveReport | null {
+    if (hold !== undefined && this.#known.held(vm)?.to === to) return { type: 'moving' };
     const entry = this.#known.entry(vm);
     const guest = this.#known.guest(vm);
     if (guest === undefined && entry?.owner === to) return { type: 'moved' };
@@ -153,6 +177,14 @@ export class Orders {
     }
     return report;
   }
+}
+
+function steerHeld({ hold }: OrderedMove, held: HeldMigration): readonly OrderEffect[] {
+  const { migrationId, isCuttingOver, problem, downtimeMs } = held;
+  if (hold === 'cancel') return [{ type: 'cancel', migrationId }];
+  if (hold !== 'cutover' || isCuttingOver || downtimeMs === null) return [];
+  const isHopeless = problem !== null && !PASSING.has(problem.code);
+  return [isHopeless ? { type: 'giveUp', migrationId, problem } : { type: 'cutover', migrationId }];
 }
 
 function untrusted(self: string): MoveReport {

@@ -3,22 +3,24 @@
  * for every migration that should be running. Sources treat a repeated order as a status query, so
  * lost messages need no tracking.
  */
-import type { PlacementProblem, Plan, PlannedMove } from '../../../ports/placement.ts';
+import type { HeldMove, PlacementProblem, Plan, PlannedMove } from '../../../ports/placement.ts';
 import { assert } from '../../../util/assert.ts';
+import { isUnholdable } from '../../migration/unholdable.ts';
 import { Phases, type Transitions } from '../../phases.ts';
-import { type Cluster, hostOf, hostOfVm, openMoves, type Way } from '../cluster.ts';
+import { type Cluster, heldBytes, hostOf, hostOfVm, openMoves, type Way } from '../cluster.ts';
 import { Demands } from '../schedule/demands.ts';
 import { Traffic } from '../schedule/traffic.ts';
+import { awaitsCutover, deferred, type HoldOrder, isDeferred, PlanHolds } from './plan-holds.ts';
 import { isOpen, StepCheck } from './step-check.ts';
 
 export type PlanInput =
   | { readonly type: 'beat'; readonly nowUs: number; readonly cluster: Cluster }
   /** A source host's status report on a migration that this plan asked it to run. */
   | { readonly type: 'report'; readonly vm: string; readonly report: MoveReport }
-  | { readonly type: 'stop' };
+  | { readonly type: 'stop' | 'cutover' };
 
 export type MoveReport =
-  | { readonly type: 'moving' }
+  | { readonly type: 'moving'; readonly hold?: HeldMove }
   /**
    * `problem` is set if the VM runs on its destination, but its memory differed from the source's.
    */
@@ -33,6 +35,8 @@ export interface MoveOrder extends Way {
   readonly maxBandwidth: number;
   /** The destination is unreachable, so the source should cancel the migration. */
   readonly isWithdrawn: boolean;
+  /** Absent unless the plan holds its migrations. */
+  readonly hold?: HoldOrder | undefined;
 }
 
 const PLAN_TRANSITIONS: Transitions<Plan['state']> = {
@@ -64,7 +68,7 @@ const DESTINATION_TIMEOUT_US = 15_000_000;
 const SETTLE_US = 2_000_000;
 const RETRIES_MAX = 3;
 /** Transient failures, after which the migration is retried. */
-const PASSING: ReadonlySet<string> = new Set([
+export const PASSING: ReadonlySet<string> = new Set([
   'ERR_DWCP_PEER_UNREACHABLE',
   'ERR_DWCP_NO_QUORUM',
   'ERR_DWCP_TIMEOUT',
@@ -78,6 +82,9 @@ export class PlanRun {
   /** The last tick at which a migration was running or was given another destination. */
   #activeUs: number | null = null;
   readonly #retryAtUs = new Map<string, number>();
+  readonly #holds = new PlanHolds();
+  /** At the last tick, a migration was copying or only waiting for its turn. */
+  #isCopying = true;
 
   /** `plan` must have been started, possibly before this agent restarted. */
   constructor(plan: Plan) {
@@ -94,11 +101,24 @@ export class PlanRun {
     return this.#plan;
   }
 
+  /** The plan with the state of its held migrations, which is not stored. */
+  get shown(): Plan {
+    const plan = this.#plan;
+    const moves = plan.moves.map((move) => {
+      const hold = move.state === 'moving' ? this.#holds.idle(move.vm) : undefined;
+      return hold === undefined ? move : { ...move, hold };
+    });
+    return { ...plan, moves, ...(awaitsCutover(plan) && !this.#isCopying && { isHolding: true }) };
+  }
+
   step(input: PlanInput): readonly MoveOrder[] {
     const orders = input.type === 'beat' ? this.#beat(input.nowUs, input.cluster) : [];
     if (input.type === 'report') this.#reported(input.vm, input.report);
     if (input.type === 'stop' && this.#plan.state === 'running') {
       this.#plan = entering(this.#plan, 'stopping');
+    }
+    if (input.type === 'cutover' && awaitsCutover(this.#plan)) {
+      this.#plan = { ...this.#plan, isCutOver: true };
     }
     this.#settle();
     return orders;
@@ -106,29 +126,51 @@ export class PlanRun {
 
   #beat(nowUs: number, cluster: Cluster): readonly MoveOrder[] {
     this.#nowUs = nowUs;
-    if (this.#activeUs === null || this.#inState('moving').length > 0) this.#activeUs = nowUs;
+    const isActive =
+      this.#inState('moving').length > 0 || this.#plan.moves.some((move) => this.#isDeferred(move));
+    if (this.#activeUs === null || isActive) this.#activeUs = nowUs;
     for (const move of this.#plan.moves.filter(isOpen)) this.#observe(move, cluster);
     const demands = new Demands(cluster, this.#plan.goal.assumedBytesPerSec);
     const traffic = new Traffic(demands);
     const begun = new Set([...this.#inState('moving'), ...this.#inState('moved')].map(keyOf));
     const others = openMoves(cluster).filter((way) => !begun.has(keyOf(way)));
     const running = this.#inState('moving').map((move) => ({ move, demand: demands.of(move) }));
-    for (const way of others) traffic.add(demands.of(way));
-    for (const { demand } of running) traffic.add(demand);
-    for (const move of this.#inState('waiting')) {
-      if (this.#mustWait(move) || others.some(({ vm }) => vm === move.vm)) continue;
-      const demand = demands.of(move);
-      if (!this.#isLost(move.to) && !traffic.admits(demand)) continue;
-      if (!this.#begins(move, cluster)) continue;
-      traffic.add(demand);
-      running.push({ move, demand });
+    const isIdle = ({ vm }: Way): boolean => this.#holds.idle(vm) !== undefined;
+    for (const way of others) if (heldBytes(cluster, way) === 0) traffic.add(demands.of(way));
+    for (const { move, demand } of running) if (!isIdle(move)) traffic.add(demand);
+    const isCutOver = this.#plan.isCutOver === true && this.#plan.state === 'running';
+    // Cutovers take turns on a link, as migrations do, so that each has its predicted downtime.
+    for (const { move, demand } of isCutOver ? running : []) {
+      if (isIdle(move) && !traffic.admits(demand)) continue;
+      if (isIdle(move)) traffic.add(demand);
+      this.#holds.release(move.vm);
     }
+    let isQueued = false;
+    for (const move of this.#inState('waiting')) {
+      if (this.#isDeferred(move)) continue;
+      const demand = demands.of(move);
+      const mustWait = this.#mustWait(move) || others.some(({ vm }) => vm === move.vm);
+      if (mustWait || (!this.#isLost(move.to) && !traffic.admits(demand))) isQueued = true;
+      else if (this.#begins(move, cluster)) {
+        if (isCutOver) this.#holds.release(move.vm);
+        traffic.add(demand);
+        running.push({ move, demand });
+      }
+    }
+    this.#isCopying = isQueued || running.some(({ move }) => !isIdle(move));
     return running
       .filter(({ move }) => !this.#silentSinceUs.has(move.from))
-      .map(({ move: { vm, from, to, retries = 0 }, demand }) => {
-        const maxBandwidth = traffic.limit(demand);
-        return { vm, from, to, retries, maxBandwidth, isWithdrawn: this.#isLost(to) };
+      .map(({ move, demand }) => {
+        const { vm, from, to, retries = 0 } = move;
+        const maxBandwidth = isIdle(move) ? 0 : traffic.limit(demand);
+        const isWithdrawn = this.#isLost(to) && !isIdle(move);
+        const hold = this.#holds.orderFor(vm, this.#plan);
+        return { vm, from, to, retries, maxBandwidth, isWithdrawn, ...hold };
       });
+  }
+
+  #isDeferred(move: PlannedMove): boolean {
+    return awaitsCutover(this.#plan) && isDeferred(move);
   }
 
   /** Tracks unreachable hosts, and ends a migration whose source will never report. */
@@ -140,7 +182,9 @@ export class PlanRun {
     if (state === 'moving' && !this.#silentSinceUs.has(from)) return;
     const host = hostOfVm(cluster, vm)?.name ?? from;
     if (host !== from) return this.#change(vm, { state: 'moved', to: host, problem: null });
-    if (this.#silenceUs(from) < SOURCE_TIMEOUT_US) return;
+    // A held migration outlasts its agent, so its source has until the cutover to return.
+    const isHeld = awaitsCutover(this.#plan) && this.#holds.idle(vm) !== undefined;
+    if (isHeld || this.#silenceUs(from) < SOURCE_TIMEOUT_US) return;
     this.#fail(
       vm,
       'ERR_DWCP_PEER_UNREACHABLE',
@@ -158,6 +202,11 @@ export class PlanRun {
    * make it legal, and then gets another destination or fails.
    */
   #begins({ vm, from, to }: PlannedMove, cluster: Cluster): boolean {
+    if (awaitsCutover(this.#plan) && hostOf(cluster, from)?.canHold !== true) {
+      const problem = deferred(`"${from}" runs an older release, which cannot hold a migration`);
+      this.#change(vm, { problem });
+      return false;
+    }
     const check = new StepCheck(this.#plan, cluster);
     const refusal = check.refusal(vm, to);
     if (refusal === null) {
@@ -182,13 +231,19 @@ export class PlanRun {
 
   #reported(vm: string, report: MoveReport): void {
     const move = this.#inState('moving').find((each) => each.vm === vm);
-    if (move === undefined || report.type === 'moving') return;
+    if (move === undefined) return;
+    if (report.type === 'moving') return report.hold && this.#holds.reported(vm, report.hold);
+    const wasCancelled = this.#holds.orderFor(vm, this.#plan).hold === 'cancel';
+    this.#holds.forget(vm);
     if (report.type === 'moved') {
       return this.#change(vm, { state: 'moved', problem: report.problem ?? null });
     }
-    if (report.type === 'busy') return this.#change(vm, { state: 'waiting' });
+    if (report.type === 'busy' || wasCancelled) return this.#change(vm, { state: 'waiting' });
     const { problem } = report;
     const retries = (move.retries ?? 0) + 1;
+    if (isUnholdable(problem)) {
+      return this.#change(vm, { state: 'waiting', problem: deferred(problem.message), retries });
+    }
     const mayPass = PASSING.has(problem.code) && retries <= RETRIES_MAX;
     this.#retryAtUs.set(vm, this.#nowUs + retries * SETTLE_US);
     this.#change(

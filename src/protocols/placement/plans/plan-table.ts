@@ -5,6 +5,7 @@ import { unknownVm } from '../../vms/errors.ts';
 import type { Cluster, MigrationFacts, RunningPlan } from '../cluster.ts';
 import { type PlannedSteps, plan as planFor } from '../planning.ts';
 import type { Attempt, OrderedMove } from './orders.ts';
+import { holds } from './plan-holds.ts';
 import { type MoveReport, PlanRun } from './plan-run.ts';
 import { isOpen } from './step-check.ts';
 
@@ -28,6 +29,11 @@ export class PlanTable {
 
   list(): readonly Plan[] {
     return [...this.#runs.values()].map(({ plan }) => plan);
+  }
+
+  /** The plans as operators see them. */
+  shown(): readonly Plan[] {
+    return [...this.#runs.values()].map(({ shown }) => shown);
   }
 
   get isRunning(): boolean {
@@ -111,6 +117,25 @@ export class PlanTable {
     }
     run.step({ type: 'stop' });
     return succeeded(run.plan);
+  }
+
+  cutover(id: string): Outcome<Plan> {
+    const run = this.#runs.get(id);
+    if (run === undefined || !holds(run.plan) || run.plan.state !== 'running') {
+      const what = `cannot cut over plan ${id}: this agent is not running a held plan with that id`;
+      const hint = 'See the plans of an agent with: dwcp plan list';
+      return failed(new DwcpError('ERR_DWCP_PLACEMENT', what, { hint }));
+    }
+    run.step({ type: 'cutover' });
+    return succeeded(run.shown);
+  }
+
+  /** Cuts over the plans whose time has come. */
+  clockRead(wallMs: number): void {
+    for (const run of this.#runs.values()) {
+      if (wallMs >= (run.plan.goal.cutoverAt ?? Number.POSITIVE_INFINITY))
+        run.step({ type: 'cutover' });
+    }
   }
 
   beat(nowUs: number, cluster: Cluster): readonly PlanOrder[] {

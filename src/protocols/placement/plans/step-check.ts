@@ -3,7 +3,7 @@
  * this one must be legal in both cases.
  */
 import type { Plan, PlannedMove } from '../../../ports/placement.ts';
-import { type Cluster, EMPTY_VM, openMoves, type Way } from '../cluster.ts';
+import { type Cluster, EMPTY_VM, heldBytes, openMoves, type Way } from '../cluster.ts';
 import { Judge } from '../judge.ts';
 import { verdicts } from '../verdicts.ts';
 
@@ -72,7 +72,13 @@ function after(
     const arrived = [...byVm.values()]
       .filter(({ to }) => to === host.name)
       .map(({ vm, memoryBytes }) => seen.get(vm)?.vm ?? { ...EMPTY_VM, name: vm, memoryBytes });
-    return { ...host, vms: [...host.vms.filter(({ name }) => !byVm.has(name)), ...arrived] };
+    // A VM that arrives takes the place of its held copy.
+    const freed = arrived.reduce(
+      (sum, { name: vm }) => sum + heldBytes(cluster, { vm, to: host.name }),
+      0,
+    );
+    const vms = [...host.vms.filter(({ name }) => !byVm.has(name)), ...arrived];
+    return { ...host, memoryBytes: host.memoryBytes + freed, vms };
   });
   return { ...cluster, hosts };
 }

@@ -1,6 +1,6 @@
 /** Estimates when each migration of a plan will start and end, by simulating the scheduler. */
 import type { MoveEstimate, PlanGoal } from '../../../ports/placement.ts';
-import { type Cluster, openMoves, type Way } from '../cluster.ts';
+import { type Cluster, heldBytes, openMoves, type Way } from '../cluster.ts';
 import { type Demand, Demands } from './demands.ts';
 import { Traffic } from './traffic.ts';
 
@@ -28,7 +28,7 @@ export function timetable(
   { withinMs, assumedBytesPerSec }: PlanGoal,
 ): readonly MoveEstimate[] {
   const demands = new Demands(cluster, assumedBytesPerSec);
-  const earlier = openMoves(cluster);
+  const earlier = openMoves(cluster).filter((way) => heldBytes(cluster, way) === 0);
   const all = [...earlier, ...ways].map((way) => demands.of(way));
   const cautious = play(all.map(onSlowLink), demands);
   const estimates = play(all, demands).map(({ demand, startMs, endMs }, at): MoveEstimate => {
