@@ -192,8 +192,8 @@ test('a cancelled move counts its disks and goes on where it was; without its ba
   assert.deepEqual(await basesOfTop(), []);
 });
 
-test('images of an older visit get what differs, and the guest finds all that it wrote', async () => {
-  assertLittleSent(...Object.values(await move('b')));
+test('images of an older visit get what differs, and the guest finds all that it wrote while held', async () => {
+  assertLittleSent(...Object.values(await move('b', { cutoverAt: Date.now() + 3_000 })));
   const { count } = await monitor(look);
   // The guest reads each of its 32 sectors before it writes that sector again.
   await until(
