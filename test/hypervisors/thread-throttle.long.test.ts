@@ -7,12 +7,12 @@ import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { allThreadsStopped, readStartTicks, thaw } from '../../src/hypervisors/process-fence.ts';
 import { launchQemu, openQmp } from '../../src/hypervisors/qemu/launch.ts';
-import { ThreadThrottle } from '../../src/hypervisors/qemu/real/throttle.ts';
+import { ThreadThrottle } from '../../src/hypervisors/thread-throttle.ts';
 import { promised } from '../../src/util/promised.ts';
 import { qemu } from '../integration/qemu/hosts.ts';
 import { until } from '../util/until.ts';
 
-const MODULE = new URL('../../src/hypervisors/qemu/real/throttle.js', import.meta.url).href;
+const MODULE = new URL('../../src/hypervisors/thread-throttle.js', import.meta.url).href;
 const directory = mkdtempSync(join(tmpdir(), 'dwcp-throttle-'));
 let vm: Awaited<ReturnType<typeof launchQemu>>;
 let qmp: Awaited<ReturnType<typeof openQmp>>;

@@ -15,9 +15,9 @@ import type { DedicatedConnection } from '../../ports/transport.ts';
 import { type Completion, DwcpError, failed } from '../../util/errors.ts';
 import { complete, guestError, promised } from '../../util/promised.ts';
 import * as fence from '../process-fence.ts';
+import { ThreadThrottle } from '../thread-throttle.ts';
 import { asSaid, openQmp, stderrTail } from './launch.ts';
 import type { Qmp, QmpListener } from './qmp.ts';
-import { ThreadThrottle } from './real/throttle.ts';
 import { removeRunDirectory } from './run-directory.ts';
 
 /**
