@@ -42,6 +42,8 @@ export interface AgentOptions {
   readonly hasLargeVms?: boolean;
   /** With `off`, all hosts trust the network. Default `on`. */
   readonly encryption?: 'on' | 'off';
+  /** Pages may arrive while a destination QEMU starts. */
+  readonly fillsEarly: boolean;
   /** Default: no fencing. */
   readonly fencing?: StartNodeOptions['fencing'];
   /** Called before each record write or removal. Returning true makes it fail. */
@@ -69,6 +71,7 @@ export const MODE_RULES: Pick<
 /** Small sizes, so that even a little memory needs many chunks, streams and acknowledgements. */
 export const DEFAULT_OPTIONS: AgentOptions = {
   allowsQemuFault: () => false,
+  fillsEarly: false,
   streams: 2,
   windowBytes: 96 * 1024,
   chunkBytes: 16 * 1024,

@@ -88,6 +88,7 @@ export class SimAgents {
       nextInstance: 1,
       allowsQemuFault: this.#options.allowsQemuFault,
       hasLargeVms: this.#options.hasLargeVms === true,
+      fillsEarly: this.#options.fillsEarly,
       hashes,
       held: (process, page) => this.#held(process, page),
       missing: (process, page) => this.#missing(process, page),

@@ -37,6 +37,8 @@ export interface GuestWorld {
   readonly allowsQemuFault?: AllowsFault;
   /** Agents treat each VM as too large to stage on a raw link. Default false. */
   readonly hasLargeVms?: boolean;
+  /** Pages may arrive while a destination QEMU starts. Default false. */
+  readonly fillsEarly?: boolean;
 }
 
 export type GuestSpec = Pick<

@@ -29,7 +29,7 @@ export class SimMemoryProcess implements MemoryProcess {
     this.#process = process;
     this.reference = process.reference;
     this.sizeBytes = process.memory.pageCount * PAGE_BYTES;
-    this.host = simPageHost(guests, process);
+    this.host = simPageHost(guests, () => process);
   }
 
   isRunning(done: Completion<boolean>): void {

@@ -7,7 +7,7 @@ import { SimPageSet, type SimRegion } from './memory.ts';
 
 const TURN_US = [1, 600] as const;
 
-export function simPageHost(guests: HostGuests, process: GuestProcess): PageHost {
+export function simPageHost(guests: HostGuests, process: () => GuestProcess): PageHost {
   return {
     nowUs: () => guests.host.clock.nowUs(),
     later: (run) => guests.later(TURN_US, run),
@@ -15,9 +15,9 @@ export function simPageHost(guests: HostGuests, process: GuestProcess): PageHost
     createPageSet: (pageCount) => new SimPageSet(pageCount),
     digestPages: (region, firstPage, pageCount, _holes, key) =>
       (region as SimRegion).memory.digests(firstPage, pageCount, key),
-    hashPages: ({ firstPage }, pageCount) => guests.world.hashes(process, firstPage, pageCount),
+    hashPages: ({ firstPage }, pageCount) => guests.world.hashes(process(), firstPage, pageCount),
     removeEqualPages: ({ firstPage }, hashes, set) =>
-      removeEqual(guests.world, process, firstPage, hashes, set as SimPageSet),
+      removeEqual(guests.world, process(), firstPage, hashes, set as SimPageSet),
   };
 }
 

@@ -40,6 +40,7 @@ const SHARED_RAM_PROBES = [
   'a QEMU arrived by the direct path',
   'a destination QEMU was started again on its RAM',
   'a destination QEMU took over former RAM',
+  'pages arrived before their QEMU started',
 ];
 
 const DEDICATED_PROBES = [
@@ -65,7 +66,8 @@ export function migrationScenario(change: MigrationOptions = {}): Scenario<Migra
   const runOf = (world: World): MigrationRun => {
     const known = runs.get(world);
     if (known !== undefined) return known;
-    const run = new MigrationRun(world, change);
+    const fillsEarly = world.random('early pages').below(3) === 0;
+    const run = new MigrationRun(world, { fillsEarly, ...change });
     runs.set(world, run);
     return run;
   };

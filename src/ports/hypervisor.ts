@@ -340,6 +340,11 @@ export interface IncomingOptions extends TransferName, StreamDestinationOptions 
   readonly verify?: 'after' | 'strict' | 'off';
   readonly onFailure: (error: DwcpError) => void;
   /**
+   * Allows `prepareIncoming` to complete while the process is still starting, which its endpoint
+   * then says with `isStarting`. Either this or `onFailure` follows, unless the migration ends.
+   */
+  readonly onStarted?: (reference: GuestReference) => void;
+  /**
    * Called when the destination process died and a new one replaced it, which receives all pages
    * again.
    */
@@ -361,7 +366,7 @@ export interface IncomingGuest {
    * far. Its endpoint then sets `holdsPages`, and the source asks for the hashes of those pages.
    */
   readonly keepsPages?: boolean;
-  /** The current process, which may change: see {@link IncomingOptions.onReplaced}. */
+  /** The current process. See {@link IncomingOptions.onStarted} and {@link IncomingOptions.onReplaced}. */
   readonly reference: GuestReference;
   /**
    * Called once the source reports that everything is sent. Completes when the guest could run. In post-copy `resume`

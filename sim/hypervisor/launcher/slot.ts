@@ -26,14 +26,15 @@ import { troubleDestination } from './faults.ts';
 import { SimFeeder } from './feeder.ts';
 
 /**
- * A replacement QEMU takes as long to start as a real one, so the source often reaches switchover
- * in the meantime.
+ * A QEMU that starts while pages arrive takes as long as a real one, so the source is often ready
+ * for the switchover in the meantime.
  */
 const REPLACEMENT_US = [2_000, 600_000] as const;
 
 export class SimSlot implements DestinationSlot {
   readonly isDirectOffered: boolean;
   readonly keepsRam: boolean;
+  readonly mayFillEarly: boolean;
   readonly hasFormerRam: boolean;
   readonly #guests: HostGuests;
   readonly #options: IncomingOptions;
@@ -43,6 +44,8 @@ export class SimSlot implements DestinationSlot {
   /** Every QEMU that was started here. The last one is current. */
   readonly #started: SimQemu[] = [];
   #isClosed = false;
+  /** The RAM was mapped before the first QEMU started. */
+  #isEarly = false;
 
   constructor(guests: HostGuests, options: IncomingOptions) {
     const { description, former } = options;
@@ -54,6 +57,7 @@ export class SimSlot implements DestinationSlot {
     this.#diskFiles = terms.vm?.drives.flatMap(({ medium }) => medium?.file ?? []) ?? [];
     this.isDirectOffered = terms.isDirectOffered;
     this.keepsRam = description.launch['hasSharedRam'] === true;
+    this.mayFillEarly = this.keepsRam && guests.world.fillsEarly === true;
     this.hasFormerRam = formerRam !== null;
     this.#ram = formerRam ?? (this.keepsRam ? new SimRamFile(this.#pageCount) : null);
   }
@@ -65,7 +69,7 @@ export class SimSlot implements DestinationSlot {
       const { guest } = started.value;
       guest.settings.begin(this.#settings, (saved) => done(saved.ok ? started : saved));
     };
-    if (this.#started.length === 0) this.#guests.afterStart(start);
+    if (this.#started.length === 0 && !this.#isEarly) this.#guests.afterStart(start);
     else this.#guests.later(REPLACEMENT_US, start);
   }
 
@@ -77,6 +81,7 @@ export class SimSlot implements DestinationSlot {
     if (world.buggify('a destination QEMU does not start') && this.#started.length > 0) {
       throw new DwcpError('ERR_DWCP_GUEST_FAILED', 'QEMU did not start');
     }
+    if (this.#isEarly && this.#started.length === 0) this.#startLate();
     const qemu = guests.startQemu({
       vm: description.name,
       pageCount: this.#pageCount,
@@ -98,6 +103,14 @@ export class SimSlot implements DestinationSlot {
     };
   }
 
+  #startLate(): void {
+    const { world } = this.#guests.host;
+    const hasPages = this.#ram !== null && this.#ram.holes().size() < this.#pageCount;
+    world.sometimes('pages arrived before their QEMU started', hasPages);
+    if (!world.buggify('a destination QEMU refuses a VM whose pages have arrived')) return;
+    throw new DwcpError('ERR_DWCP_GUEST_FAILED', 'QEMU did not start');
+  }
+
   killAll(done: Completion<void>): void {
     for (const qemu of this.#started) qemu.kill();
     this.#guests.answer(done, () => succeeded(undefined));
@@ -111,7 +124,8 @@ export class SimSlot implements DestinationSlot {
     const hasDisks = (this.#options.description.disks ?? []).length > 0;
     world.sometimes('a destination QEMU took over former RAM', hasPages);
     world.sometimes('a VM with a disk kept its pages after an agent died', hasPages && hasDisks);
-    const host = simPageHost(this.#guests, this.#qemu());
+    this.#isEarly = this.#started.length === 0;
+    const host = simPageHost(this.#guests, () => this.#qemu());
     return { host, holes: () => ram.holes(), region: new SimRegion(ram) };
   }
 

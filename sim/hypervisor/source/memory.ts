@@ -18,7 +18,7 @@ const LOAD_MS = [1, 400] as const;
 export function simSourceMemory(guests: HostGuests, process: SimQemuProcess): SourceMemory {
   const { qemu } = process;
   return {
-    host: simPageHost(guests, qemu),
+    host: simPageHost(guests, () => qemu),
     trackRam: (done) => guests.answer(done, () => attempt(() => track(process))),
     openDigests: (key, done) =>
       guests.answer(done, () =>

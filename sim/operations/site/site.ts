@@ -66,6 +66,7 @@ export class Site {
       vms: (host) => this.#vmPorts(host),
       failsRecord: (host) => this.#failsRecord(host),
       allowsQemuFault: () => !this.isCalm && features.has('qemuFaults'),
+      fillsEarly: world.random('early pages').below(3) === 0,
       onRecord: (host, step) => this.journal.note('record', host, step),
       onStarted: (host, node) => this.#started(host, node),
       onExit: (host, error) => this.#exited(host, error),

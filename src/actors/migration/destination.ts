@@ -285,9 +285,12 @@ export class DestinationSession {
     const onFailure = context.listener<DwcpError>((error) =>
       toInput({ type: 'incomingFailed', error }),
     );
-    const onReplaced = context.listener<{ reference: GuestReference; reason: string }>((what) =>
-      toInput({ type: 'incomingReplaced', ...what }),
-    );
+    const tell = context.listener<DestinationInput>(toInput);
+    // Fail the migration if our mailbox refuses news of a process, because the stored record of the
+    // incoming VM would otherwise name none, or a dead one.
+    const onProcess = (input: DestinationInput): void => {
+      if (tell(input) !== 'accepted') void onFailure(replacementLost());
+    };
     const link = this.#shell.link;
     if (link === null) return null;
     const { migrationId, transferId, epoch, verify, digestKey = null } = terms;
@@ -301,11 +304,8 @@ export class DestinationSession {
       description: descriptionOf(terms),
       mayPostcopy: terms.allowPostcopy,
       onFailure: (error) => void onFailure(error),
-      onReplaced: (reference, reason) => {
-        // Fail the migration if our mailbox refuses this news, because the stored record of the
-        // incoming VM would otherwise name the replaced, dead process.
-        if (onReplaced({ reference, reason }) !== 'accepted') void onFailure(replacementLost());
-      },
+      onStarted: (reference) => onProcess({ type: 'incomingStarted', reference }),
+      onReplaced: (reference, reason) => onProcess({ type: 'incomingReplaced', reference, reason }),
       onReturn: (data) => {
         if (!this.#sayBack(data)) void onFailure(returnPathStalled());
       },

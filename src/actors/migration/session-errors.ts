@@ -22,7 +22,7 @@ export function returnPathStalled(): DwcpError {
 export function replacementLost(): DwcpError {
   return new DwcpError(
     'ERR_DWCP_LIMIT',
-    'the migration cannot continue: the destination agent was overloaded and missed that its QEMU was replaced by a new process',
+    'the migration cannot continue: the destination agent was overloaded and missed that a new QEMU process had started',
     { hint: 'Start the migration again.' },
   );
 }

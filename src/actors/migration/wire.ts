@@ -76,6 +76,8 @@ function payload(migrationId: string, message: MigrationMessage): dwcp.IEnvelope
       };
     case 'copied':
       return { copied: { migrationId } };
+    case 'started':
+      return { started: { migrationId } };
     case 'reattach':
       return { reattach: { migrationId } };
     case 'regain':
@@ -166,6 +168,7 @@ function decode(migrationId: string, envelope: dwcp.IEnvelope): MigrationMessage
     };
   }
   if (envelope.copied) return { type: 'copied' };
+  if (envelope.started) return { type: 'started' };
   if (envelope.reattach) return { type: 'reattach' };
   if (envelope.regain) return { type: 'regain' };
   if (envelope.heldRequest) return decodeHeldRequest(envelope.heldRequest);

@@ -95,7 +95,7 @@ export function textOf(path: string): string {
   }
 }
 
-function linkOf(path: string): string {
+export function linkOf(path: string): string {
   try {
     return readlinkSync(path);
   } catch {

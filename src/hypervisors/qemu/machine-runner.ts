@@ -5,11 +5,13 @@
 import type { Clock, Timer } from '../../ports/clock.ts';
 import type { QemuProcess } from '../../ports/qemu/process.ts';
 import type { Machine, ProcessEffect, ProcessInput } from '../../protocols/qemu/machine.ts';
+import { assert } from '../../util/assert.ts';
 import type { Completion } from '../../util/errors.ts';
 
 export interface RunnerParts<Tag, Input, Effect> {
   readonly machine: Machine<Input | ProcessInput<Tag>, Effect | ProcessEffect<Tag>>;
-  readonly process: QemuProcess;
+  /** Null if QEMU is still starting. `listen` then names it. */
+  readonly process: QemuProcess | null;
   readonly clock: Clock;
   /** Performs the effects that are specific to this state machine. It may call `send`. */
   readonly perform: (effect: Effect) => void;
@@ -23,19 +25,24 @@ export class MachineRunner<Tag, Input, Effect extends { readonly type: string }>
   readonly #parts: RunnerParts<Tag, Input, Effect>;
   readonly #inputs: (Input | ProcessInput<Tag>)[] = [];
   readonly #timers = new Map<Tag, Timer>();
-  #process: QemuProcess;
+  #current: QemuProcess | null;
   #unsubscribers: readonly (() => void)[] = [];
   #isStepping = false;
 
   constructor(parts: RunnerParts<Tag, Input, Effect>) {
     this.#parts = parts;
-    this.#process = parts.process;
+    this.#current = parts.process;
+  }
+
+  get #process(): QemuProcess {
+    assert(this.#current !== null, 'QEMU has started');
+    return this.#current;
   }
 
   /** Directs effects to `process`, and passes its events and its exit to the machine. */
   listen(process: QemuProcess = this.#process): void {
     this.stopListening();
-    this.#process = process;
+    this.#current = process;
     this.#unsubscribers = [
       process.onEvent((event) => this.send({ type: 'event', event })),
       process.onExit((error) => this.send({ type: 'exited', error })),

@@ -62,6 +62,11 @@ export interface DestinationSlot {
    * finds the pages received so far.
    */
   readonly keepsRam: boolean;
+  /**
+   * `mapRam` works before `launch`, QEMU leaves the RAM alone while it starts, and the source can
+   * wait for that start.
+   */
+  readonly mayFillEarly: boolean;
   /** The RAM was taken over from the QEMU of an earlier attempt at this migration. */
   readonly hasFormerRam: boolean;
   /**

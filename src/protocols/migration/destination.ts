@@ -11,7 +11,7 @@
 
 import { assert } from '../../util/assert.ts';
 import { DwcpError, type Outcome } from '../../util/errors.ts';
-import { load, loaded, prepare, prepared, replaced } from './destination/arrival.ts';
+import { load, loaded, prepare, prepared, replaced, started } from './destination/arrival.ts';
 import {
   answerQuery,
   arrivalStored,
@@ -134,6 +134,8 @@ function take(state: DestinationState, input: DestinationInput): void {
       return afterDiscard(state, input.outcome);
     case 'digests':
       return compare(state, input.firstPage, input.outcome);
+    case 'incomingStarted':
+      return started(state, input.reference);
     case 'incomingReplaced':
       return replaced(state, input.reference, input.reason);
     case 'incomingFailed':

@@ -140,11 +140,16 @@ export class ConvergenceLadder {
     this.#trend = new RoundTrend();
   }
 
+  /** Takes the link's rate from a round after which nothing is decided. */
+  noteRate(round: WireRate): void {
+    this.#rateBy(round);
+  }
+
   /**
    * The bytes and time from which the link's rate is computed. A round that sent very little
    * measures only latency, so the last larger round is used instead.
    */
-  #rateBy({ sentBytes, elapsedUs }: LadderRound): WireRate {
+  #rateBy({ sentBytes, elapsedUs }: WireRate): WireRate {
     if (this.#rate === null || sentBytes >= TELLING_BYTES) this.#rate = { sentBytes, elapsedUs };
     return this.#rate;
   }

@@ -17,6 +17,7 @@ import { protocolViolation } from './errors.ts';
 import { cancel, fail, peerGaveUp } from './source/abort.ts';
 import { needsChoice, provesNeverRan } from './source/claimed-copy.ts';
 import { askPeer, unconfirmed } from './source/confirmation.ts';
+import { peerStarted } from './source/early-start.ts';
 import { fenceStored, guestFenced } from './source/fence.ts';
 import {
   appliedWhileHeld,
@@ -247,6 +248,8 @@ function receive(state: SourceState, message: MigrationMessage): void {
   switch (message.type) {
     case 'prepareReply':
       return prepared(state, message);
+    case 'started':
+      return peerStarted(state);
     case 'heldPages':
       return receivedPages(state, message);
     case 'loaded':
@@ -341,7 +344,7 @@ function timer(state: SourceState, id: string): void {
   const isAsking = state.phase === 'preparing' || state.phase === 'reattaching';
   // Ignore this timeout while the link is down. The separate timer for reconnecting then decides
   // when to give up.
-  if (id === 'prepare' && isAsking && state.cut === null) {
+  if (id === 'prepare' && (isAsking || state.isPeerStarting) && state.cut === null) {
     return fail(state, timedOut(`${to} did not answer the preflight check in time`));
   }
   if (id === 'loaded' && state.phase === 'awaitLoaded') {

@@ -105,6 +105,8 @@ export type MigrationMessage =
    * should repeat its last message, which may have been lost.
    */
   | { readonly type: 'reattach' }
+  /** The destination's process, which was still starting at `prepareReply`, now waits for the VM. */
+  | { readonly type: 'started' }
   /**
    * Sent after an agent restart. Asks the destination to continue the migration with the pages that
    * it already has.

@@ -22,6 +22,8 @@ export interface DirectOffer {
    * skip unchanged ones.
    */
   readonly holdsPages: boolean;
+  /** QEMU is still starting. The migration's source reads this, and waits for `started`. */
+  readonly isStarting?: boolean;
 }
 
 export interface StreamOffer {
@@ -48,8 +50,9 @@ const REASON_LENGTH_MAX = 200;
  */
 export function writeEndpoint({ memory, keptDisks }: QemuEndpoint): IncomingEndpoint {
   if (memory.path === 'direct') {
-    const { isEmpty, holdsPages } = memory;
-    return { keptDisks, memory: 'direct', isEmpty, ...(holdsPages ? { holdsPages } : {}) };
+    const { isEmpty, holdsPages, isStarting } = memory;
+    const flags = { ...(holdsPages ? { holdsPages } : {}), ...(isStarting ? { isStarting } : {}) };
+    return { keptDisks, memory: 'direct', isEmpty, ...flags };
   }
   const { stagingBytes, reason, ticket } = memory;
   return {

@@ -104,7 +104,8 @@ export class DestinationSide {
         return later('prepares', () => {
           this.#world.attempts.prepared += 1;
           guest.set('destination', 'stopped');
-          step({ type: 'prepared', outcome: succeeded({ endpoint: {}, reference: REFERENCE }) });
+          const endpoint = this.#options.isStarting ? { isStarting: true } : {};
+          step({ type: 'prepared', outcome: succeeded({ endpoint, reference: REFERENCE }) });
         });
       case 'resumeIncoming':
         return later('resumes receiving', () => {

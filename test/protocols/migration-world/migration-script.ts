@@ -36,6 +36,8 @@ export interface WorldOptions {
   readonly disks?: readonly DiskDescription[];
   /** The number of a page that arrives corrupted. Disk pages are numbered after the memory's. */
   readonly damagedPage?: number;
+  /** The destination answers while its process starts. The test then gives it `incomingStarted`. */
+  readonly isStarting?: boolean;
   /** The destination receives the whole guest, but cannot run it. */
   readonly failsToLoad?: boolean;
   readonly tamperDestination?: (effect: DestinationEffect) => readonly DestinationEffect[];

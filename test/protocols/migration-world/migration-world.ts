@@ -254,6 +254,10 @@ export class MigrationWorld {
     this.log.propose(host, command, null, () => {});
   }
 
+  stepDestination(input: DestinationInput): void {
+    this.#destination.step(input);
+  }
+
   stepSource(input: SourceInput): void {
     this.#source.step(input);
   }

@@ -15,6 +15,7 @@ import {
 } from '../command-line.ts';
 import { DESCRIPTORS, isBackend, memdevs, partOf, type RamPart, sizeOf } from '../ram-arguments.ts';
 import { createRamFile, HUGE_PAGE_BYTES, suitsHugePages } from './huge-pages.ts';
+import { byId, type RamPath } from './ram-files.ts';
 
 /** The first inherited descriptor follows stdin, stdout and stderr. */
 const INHERITED_FD = 3;
@@ -38,6 +39,7 @@ export class OwnRam {
   /** True if the previous QEMU's RAM was reused, including the pages already received. */
   readonly isTakenOver: boolean;
   readonly #regions: readonly NativeRegion[];
+  readonly #ids: readonly string[];
 
   constructor(args: readonly string[], use: OwnRamUse = {}) {
     const { isDestination = false, directUnderKvm = DIRECT_UNDER_KVM, former = null } = use;
@@ -46,6 +48,7 @@ export class OwnRam {
     this.args = wanted === null ? args : writeCommandLine(wanted.options);
     const files = wanted?.files ?? [];
     const taken = former === null ? null : takeOver(former, files);
+    this.#ids = files.map(({ id }) => id);
     this.isTakenOver = taken !== null;
     this.#regions = taken ?? files.map(createRamFile);
   }
@@ -53,6 +56,14 @@ export class OwnRam {
   /** The descriptors that QEMU must inherit, in order. */
   get descriptors(): readonly number[] {
     return this.#regions.map(({ fd }) => fd);
+  }
+
+  /** The files by this process's descriptors, in the order of `findRam`. Valid until `close`. */
+  get files(): readonly RamPath[] {
+    const files = this.#regions.map(({ fd, sizeBytes }, index) => {
+      return { id: this.#ids[index] ?? '', path: `${DESCRIPTORS}${fd}`, sizeBytes };
+    });
+    return files.sort(byId);
   }
 
   /** True when the RAM outlives QEMU, so that a restarted QEMU finds the same contents. */
@@ -89,7 +100,11 @@ function takeOver(former: ProcessIdentity, files: readonly RamPart[]): NativeReg
 
 interface WantedRam {
   readonly options: readonly CommandOption[];
-  readonly files: readonly RamPart[];
+  readonly files: readonly Backend[];
+}
+
+interface Backend extends RamPart {
+  readonly id: string;
 }
 
 /**
@@ -97,16 +112,17 @@ interface WantedRam {
  * Returns null unless every memory backend is guest RAM that can be rewritten this way.
  */
 function ofBackends(options: readonly CommandOption[], isDestination: boolean): WantedRam | null {
-  const files: RamPart[] = [];
+  const files: Backend[] = [];
   const { machine, modules } = memdevs(options);
   const ram = new Set([...machine, ...modules]);
   const placed = options.map((option) => {
     if (!isBackend(option)) return option;
     const settings = Settings.read(option.value ?? '', 'qom-type');
-    const isOurs = ram.has(settings.get('id') ?? '') && mayReplace(settings, isDestination);
+    const id = settings.get('id') ?? '';
+    const isOurs = ram.has(id) && mayReplace(settings, isDestination);
     const file = isOurs ? partOf(settings) : null;
     if (file === null) return option;
-    files.push(file);
+    files.push({ ...file, id });
     const aligned = settings.get('align') === null ? { align: alignmentOf(file) } : {};
     return {
       ...option,
@@ -160,8 +176,8 @@ function ofNothingSaid(
   const memory = options.findLast(({ name }) => name === 'm')?.value ?? '';
   const sizeBytes = sizeOf(Settings.read(memory, 'size').get('size') ?? '', MIB);
   if (isSaid || !/^(?:pc|q35)/.test(type) || sizeBytes === null) return null;
-  const file = { sizeBytes, hugePageBytes: 0 };
-  const named = { id: 'pc.ram', size: String(sizeBytes), share: 'on' };
+  const file = { id: 'pc.ram', sizeBytes, hugePageBytes: 0 };
+  const named = { id: file.id, size: String(sizeBytes), share: 'on' };
   const backend = Settings.of(named, false).with({
     ...inherited(0),
     align: alignmentOf(file),

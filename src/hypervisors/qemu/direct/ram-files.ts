@@ -23,6 +23,9 @@ export interface RamFile extends MappedFile {
   readonly id: string;
 }
 
+/** What is needed to open and map a RAM file. */
+export type RamPath = Pick<RamFile, 'id' | 'path' | 'sizeBytes'>;
+
 export type FoundRam =
   /** The files are sorted by id, so that source and destination agree on the order. */
   { readonly files: readonly RamFile[] } | { readonly reason: string };
@@ -53,10 +56,14 @@ export async function findRam(qmp: Qmp, pid: number): Promise<FoundRam> {
     files.push({ ...file, id });
   }
   if (files.length === 0) return { reason: 'its RAM is not in a shared file' };
-  return { files: files.sort((one, other) => (one.id < other.id ? -1 : 1)) };
+  return { files: files.sort(byId) };
 }
 
-export function sizeOfAll(files: readonly MappedFile[]): number {
+export function byId(one: RamPath, other: RamPath): number {
+  return one.id < other.id ? -1 : 1;
+}
+
+export function sizeOfAll(files: readonly Pick<RamPath, 'sizeBytes'>[]): number {
   return files.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);
 }
 
@@ -116,13 +123,13 @@ function identityOf(path: string, pid: number): string | null {
 }
 
 /** Maps all RAM files as one contiguous region. */
-function mapRam(files: readonly RamFile[]): NativeRegion {
+function mapRam(files: readonly RamPath[]): NativeRegion {
   const isCoarse = files.some(({ path }) => statfsSync(path).type === HUGETLBFS);
   return withOpen(files, (parts) => joinRegions(parts, { isCoarse }));
 }
 
 /** The untouched pages, numbered as in the region of `mapRam`. */
-export function holesOf(files: readonly RamFile[]): PageSet {
+export function holesOf(files: readonly RamPath[]): PageSet {
   return withOpen(files, (parts) => {
     const holes = createPageSet(sizeOfAll(files) / PAGE_BYTES);
     let firstPage = 0;
@@ -138,16 +145,17 @@ export function holesOf(files: readonly RamFile[]): PageSet {
  * Maps a destination QEMU's RAM. `files` is a function because the files' `/proc/PID` paths change
  * when a crashed QEMU is replaced by a new process.
  */
-export function destinationRam(files: () => readonly RamFile[]): DestinationRam {
+export function destinationRam(files: () => readonly RamPath[]): DestinationRam {
   return { host: nativePageHost, holes: () => holesOf(files()), region: mapRam(files()) };
 }
 
-interface OpenFile extends RamFile {
-  readonly fd: number;
-}
+type Open<File> = File & { readonly fd: number };
 
-function withOpen<T>(files: readonly RamFile[], use: (parts: readonly OpenFile[]) => T): T {
-  const parts: OpenFile[] = [];
+function withOpen<File extends RamPath, T>(
+  files: readonly File[],
+  use: (parts: readonly Open<File>[]) => T,
+): T {
+  const parts: Open<File>[] = [];
   try {
     for (const file of files) {
       parts.push({ ...file, fd: openSync(file.path, constants.O_RDWR) });

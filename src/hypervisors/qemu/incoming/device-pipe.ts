@@ -10,12 +10,16 @@ import { WINDOW_BYTES } from '../carrier.ts';
 export class DevicePipe implements Feeder {
   readonly #incoming: IncomingOptions;
   readonly #onEvent: FeederOptions['onEvent'];
-  #receiver: ByteReceiver;
+  #receiver: ByteReceiver | null;
 
-  constructor({ incoming, qemuPath, onEvent }: FeederOptions) {
+  /** `qemuPath` is null while QEMU is starting. `replace` then opens the pipe. */
+  constructor(
+    { incoming, onEvent }: Pick<FeederOptions, 'incoming' | 'onEvent'>,
+    qemuPath: string | null,
+  ) {
     this.#incoming = incoming;
     this.#onEvent = onEvent;
-    this.#receiver = this.#receive(qemuPath);
+    this.#receiver = qemuPath === null ? null : this.#receive(qemuPath);
   }
 
   /**
@@ -23,7 +27,7 @@ export class DevicePipe implements Feeder {
    * so this is true only until the first byte arrives.
    */
   get isRepeatable(): boolean {
-    return this.#receiver.counters().wireBytes === 0;
+    return (this.#receiver?.counters().wireBytes ?? 0) === 0;
   }
 
   say(bytes: Uint8Array): void {
@@ -31,7 +35,7 @@ export class DevicePipe implements Feeder {
   }
 
   replace(qemuPath: string): void {
-    this.#receiver.close();
+    this.close();
     this.#receiver = this.#receive(qemuPath);
   }
 
@@ -40,7 +44,7 @@ export class DevicePipe implements Feeder {
   }
 
   close(): void {
-    this.#receiver.close();
+    this.#receiver?.close();
   }
 
   #receive(connectPath: string): ByteReceiver {

@@ -10,12 +10,13 @@ import type {
 import type { DiskHost } from '../../../ports/qemu/disk-host.ts';
 import type { Target } from '../../../ports/qemu/disk-images.ts';
 import type { IncomingQemu, QemuLauncher } from '../../../ports/qemu/launch.ts';
+import { receivesEarly } from '../../../protocols/qemu/destination/data-path.ts';
 import { isOrphan } from '../../../protocols/qemu/destination/orphans.ts';
 import { type Completion, succeeded } from '../../../util/errors.ts';
 import { attempt } from '../../steps.ts';
 import { concernsDestination, readDiskTerms } from '../disk-terms.ts';
 import { prepareWithDisks } from '../disks/prepare-incoming.ts';
-import { QemuIncoming } from './incoming.ts';
+import { type IncomingParts, QemuIncoming } from './incoming.ts';
 import { startDestination } from './start.ts';
 
 export interface QemuHypervisorParts {
@@ -45,30 +46,37 @@ export class QemuHypervisor implements Hypervisor {
     const { launcher, clock, disks: host } = this.#parts;
     const terms = attempt(() => readDiskTerms(options.description));
     if (!terms.ok) return launcher.defer(() => done(terms));
-    if (!concernsDestination(terms.value)) return this.#prepareMemory(options, done);
-    const prepareMemory = this.#prepareMemory.bind(this);
+    if (!concernsDestination(terms.value)) return this.#prepareMemory(false, options, done);
+    const prepareMemory = this.#prepareMemory.bind(this, terms.value.copied.length > 0);
     prepareWithDisks(
       { host, clock, terms: terms.value, options, reserved: this.#reserved, prepareMemory },
       done,
     );
   }
 
-  #prepareMemory(options: IncomingOptions, done: Completion<IncomingQemu>): void {
+  #prepareMemory(
+    hasDisks: boolean,
+    options: IncomingOptions,
+    done: Completion<IncomingQemu>,
+  ): void {
     const { launcher, clock } = this.#parts;
-    const { former, mayPostcopy = false, digestKey } = options;
+    const { former, mayPostcopy = false, digestKey, onStarted } = options;
     // Reserve RAM before the QEMU of an earlier attempt is killed. The reservation takes over that
     // QEMU's RAM with the pages already received, which would otherwise be freed with the process.
     const reserved = attempt(() => launcher.reserve(options));
     if (!reserved.ok) return launcher.defer(() => done(reserved));
     const slot = reserved.value;
-    const { isDirectOffered } = slot;
+    const { isDirectOffered, mayFillEarly } = slot;
     const wishes = { isDirectOffered, mayPostcopy, hasDigestKey: digestKey !== null };
+    const parts = { clock, launcher, slot, wishes, options };
+    const needsQemu = former !== undefined || hasDisks || onStarted === undefined;
+    if (receivesEarly(wishes, { mayFillEarly, needsQemu })) {
+      return launcher.defer(() => receiveEarly(parts, done));
+    }
     startDestination({ slot, wishes, former }, (started) => {
       if (!started.ok) return slot.destroy(() => done(started));
       const qemu = started.value;
-      const opened = attempt(
-        () => new QemuIncoming({ clock, launcher, slot, wishes, qemu, options }),
-      );
+      const opened = attempt(() => new QemuIncoming({ ...parts, qemu }));
       if (opened.ok) return done(opened);
       qemu.guest.detach();
       slot.destroy(() => done(opened));
@@ -94,4 +102,12 @@ export class QemuHypervisor implements Hypervisor {
     };
     launcher.defer(removeNext);
   }
+}
+
+/** Answers the source first, so that its pages travel while QEMU starts. */
+function receiveEarly(parts: Omit<IncomingParts, 'qemu'>, done: Completion<IncomingQemu>): void {
+  const opened = attempt(() => new QemuIncoming({ ...parts, qemu: null }));
+  if (!opened.ok) return parts.slot.destroy(() => done(opened));
+  done(opened);
+  opened.value.start();
 }

@@ -20,7 +20,11 @@ import type {
   Ending,
   Failure,
 } from '../../../protocols/qemu/destination/arrival-types.ts';
-import type { DataPathOptions } from '../../../protocols/qemu/destination/data-path.ts';
+import type {
+  DataPathOptions,
+  DestinationPath,
+} from '../../../protocols/qemu/destination/data-path.ts';
+import { assert } from '../../../util/assert.ts';
 import {
   type Completion,
   DwcpError,
@@ -39,9 +43,12 @@ export interface IncomingParts {
   /** The RAM and run directory reserved for the incoming VM. Closed when the migration ends. */
   readonly slot: DestinationSlot;
   readonly wishes: DataPathOptions;
-  readonly qemu: WaitingQemu;
+  /** Null to receive pages at once on the direct path. The caller must then call `start`. */
+  readonly qemu: WaitingQemu | null;
   readonly options: IncomingOptions;
 }
+
+const DIRECT: DestinationPath = { kind: 'direct', reason: null };
 
 export class QemuIncoming implements IncomingQemu {
   readonly endpoint: IncomingEndpoint;
@@ -49,7 +56,7 @@ export class QemuIncoming implements IncomingQemu {
   readonly #parts: IncomingParts;
   readonly #transfers: IncomingTransfers;
   readonly #runner: MachineRunner<ArrivalTag, ArrivalInput, ArrivalEffect>;
-  #qemu: WaitingQemu;
+  #current: WaitingQemu | null;
   #onLoaded: Completion<void> = () => {};
   #onResumed: Completion<Guest> = () => {};
   readonly #onEnded: Record<Ending, (() => void)[]> = {
@@ -64,11 +71,16 @@ export class QemuIncoming implements IncomingQemu {
   /** Throws when the link is closed or the RAM cannot be mapped. */
   constructor(parts: IncomingParts) {
     const { clock, slot, qemu, options } = parts;
-    const isDirect = qemu.path.kind === 'direct';
+    const path = qemu?.path ?? DIRECT;
+    const isDirect = path.kind === 'direct';
     this.#parts = parts;
-    this.#qemu = qemu;
+    this.#current = qemu;
     this.keepsPages = isDirect && slot.keepsRam;
-    const arrival = new Arrival({ isDirect, keepsPages: this.keepsPages });
+    const arrival = new Arrival({
+      isDirect,
+      keepsPages: this.keepsPages,
+      isStarting: qemu === null,
+    });
     this.#runner = new MachineRunner<ArrivalTag, ArrivalInput, ArrivalEffect>({
       machine: {
         step: (input) =>
@@ -76,21 +88,31 @@ export class QemuIncoming implements IncomingQemu {
             input.type === 'exited' ? { type: 'exited', isRepeatable: this.#isRepeatable } : input,
           ),
       },
-      process: this.process,
+      process: qemu?.guest.process ?? null,
       clock,
       perform: (effect) => this.#perform(effect),
     });
     this.#transfers = new IncomingTransfers({
       slot,
-      path: qemu.path,
+      path,
       wishes: parts.wishes,
       incoming: options,
-      qemuPath: qemu.streamPath,
+      qemuPath: qemu?.streamPath ?? null,
       onEvent: (event) => this.#carried(event),
       onLost: () => this.#runner.send({ type: 'droppedStream', isRepeatable: this.#isRepeatable }),
     });
     this.endpoint = this.#transfers.endpoint;
-    this.#runner.listen();
+    if (qemu !== null) this.#runner.listen();
+  }
+
+  /** Starts the first QEMU, on RAM in which pages are already arriving. */
+  start(): void {
+    this.#launch(DIRECT);
+  }
+
+  get #qemu(): WaitingQemu {
+    assert(this.#current !== null, 'the destination QEMU has started');
+    return this.#current;
   }
 
   get process(): QemuProcess {
@@ -131,15 +153,21 @@ export class QemuIncoming implements IncomingQemu {
   }
 
   suspend(done: Completion<Guest>): void {
-    this.#end('suspend', () => this.#answer(done, succeeded(this.#qemu.guest)));
+    this.#end('suspend', () => {
+      const guest = this.#current?.guest;
+      this.#answer(done, guest ? succeeded(guest) : failed(this.#errorOf('did not start')));
+    });
   }
 
   detach(): void {
-    this.#end('detach', () => this.#qemu.guest.detach());
+    this.#end('detach', () => this.#current?.guest.detach());
   }
 
   discard(done: Completion<void>): void {
-    this.#end('discard', () => this.#qemu.guest.kill(done));
+    this.#end('discard', () => {
+      if (this.#current === null) this.#parts.slot.destroy(done);
+      else this.#current.guest.kill(done);
+    });
   }
 
   #end(how: Ending, finish: () => void): void {
@@ -159,23 +187,22 @@ export class QemuIncoming implements IncomingQemu {
 
   #perform(effect: ArrivalEffect): void {
     const { options, slot } = this.#parts;
-    const { guest } = this.#qemu;
     switch (effect.type) {
       case 'sendReturn':
         return this.#transfers.feeder.say(effect.bytes);
       case 'revoke':
         return this.#try('revoked', () => this.#transfers.revoke());
       case 'settle':
-        return this.#try('settled', () => guest.settle());
+        return this.#try('settled', () => this.#qemu.guest.settle());
       case 'relaunch':
         return this.#relaunch();
       case 'reconnect':
         return this.#try('reconnected', () => {
           this.#transfers.feeder.replace(this.#qemu.streamPath);
-          this.#runner.listen(guest.process);
+          this.#runner.listen(this.process);
         });
       case 'checkAlive':
-        return void guest.process.exitError();
+        return void this.process.exitError();
       case 'keepDigests':
         return this.#transfers.keepDigests();
       case 'closeTransfers':
@@ -183,8 +210,10 @@ export class QemuIncoming implements IncomingQemu {
         return this.#transfers.close();
       case 'closeRam':
         return slot.close();
+      case 'reportStarted':
+        return options.onStarted?.(this.reference);
       case 'reportReplaced':
-        options.onReplaced?.(guest.reference, this.#errorOf(effect.failure).message);
+        options.onReplaced?.(this.reference, this.#errorOf(effect.failure).message);
         this.#deadOutput = null;
         return;
       case 'reportFailure':
@@ -192,20 +221,25 @@ export class QemuIncoming implements IncomingQemu {
       case 'answerLoad':
         return this.#answer(this.#onLoaded, this.#outcomeOf(effect.failure, undefined));
       case 'answerResume':
-        return this.#answer(this.#onResumed, this.#outcomeOf(effect.failure, guest));
+        return this.#answer(this.#onResumed, this.#outcomeOf(effect.failure, this.#qemu.guest));
       case 'finish':
         for (const finish of this.#onEnded[effect.how].splice(0)) finish();
     }
   }
 
   #relaunch(): void {
-    const { slot, wishes } = this.#parts;
     this.#deadOutput ??= this.process.lastOutput();
     // The old QEMU's exit may be reported late, and must not count as a second death.
     this.#runner.stopListening();
     this.#qemu.guest.detach();
-    startDestination({ slot, wishes, agreedPath: this.#qemu.path }, (outcome) => {
-      if (outcome.ok) this.#qemu = outcome.value;
+    this.#launch(this.#qemu.path);
+  }
+
+  #launch(agreedPath: DestinationPath): void {
+    const { slot, wishes } = this.#parts;
+    const isFirst = this.#current === null;
+    startDestination({ slot, wishes, agreedPath, isFirst }, (outcome) => {
+      if (outcome.ok) this.#current = outcome.value;
       this.#runner.send({ type: 'relaunched', outcome, isRepeatable: this.#isRepeatable });
     });
   }
@@ -224,7 +258,7 @@ export class QemuIncoming implements IncomingQemu {
 
   #errorOf(failure: Failure): DwcpError {
     if (typeof failure !== 'string') return failure;
-    const output = this.#deadOutput ?? this.process.lastOutput();
+    const output = this.#deadOutput ?? this.#current?.guest.process.lastOutput() ?? '';
     const what = `the destination QEMU ${failure}${output === '' ? '' : `: ${output}`}`;
     return new DwcpError('ERR_DWCP_GUEST_FAILED', what, {
       hint: 'Check that both hosts have a compatible QEMU version and the devices that the VM uses.',

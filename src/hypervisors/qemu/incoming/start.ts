@@ -20,8 +20,10 @@ export interface StartRequest {
   readonly wishes: DataPathOptions;
   /** The destination QEMU of an interrupted attempt at this migration. It is killed first. */
   readonly former?: Guest | undefined;
-  /** When replacing a QEMU that died: the data path that was already agreed with the source. */
+  /** The data path, if it was already agreed with the source. */
   readonly agreedPath?: DestinationPath;
+  /** False if this QEMU replaces one that died. Default true. */
+  readonly isFirst?: boolean;
 }
 
 export interface WaitingQemu extends LaunchedQemu {
@@ -33,8 +35,8 @@ export interface WaitingQemu extends LaunchedQemu {
  * failure, no QEMU process is left running.
  */
 export function startDestination(request: StartRequest, done: Completion<WaitingQemu>): void {
-  const { slot, wishes, former, agreedPath = null } = request;
-  const machine = new Startup({ wishes, hasFormer: former !== undefined, agreedPath });
+  const { slot, wishes, former, agreedPath = null, isFirst = true } = request;
+  const machine = new Startup({ wishes, hasFormer: former !== undefined, agreedPath, isFirst });
   let launched: LaunchedQemu | null = null;
   const qemu = (): LaunchedQemu => {
     assert(launched !== null, 'the destination QEMU was launched');

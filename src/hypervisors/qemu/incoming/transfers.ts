@@ -24,7 +24,9 @@ import type { LandedDigests } from '../digests/landed-digests.ts';
 import { ArrivingMemory } from '../direct/arriving.ts';
 import { DevicePipe } from './device-pipe.ts';
 
-export interface TransferParts extends Omit<FeederOptions, 'mayStage'> {
+export interface TransferParts extends Omit<FeederOptions, 'mayStage' | 'qemuPath'> {
+  /** Null while QEMU is starting, which only the direct path allows. */
+  readonly qemuPath: string | null;
   readonly slot: DestinationSlot;
   readonly path: DestinationPath;
   readonly wishes: DataPathOptions;
@@ -51,15 +53,17 @@ export class IncomingTransfers {
 
   /** Opens the transfers. If it throws, it first closes those that it had opened. */
   constructor(parts: TransferParts) {
-    const { slot, path, incoming } = parts;
+    const { slot, path, incoming, qemuPath } = parts;
     this.#slot = slot;
     this.#options = incoming;
     this.#memory = path.kind === 'direct' ? new ArrivingMemory(slot.mapRam(), incoming) : null;
     let keptDisks: KeptDisksOffer | null = null;
     try {
       keptDisks = slot.offerKeptDisks(incoming);
-      const options = { ...parts, mayStage: path.kind === 'staged' };
-      this.feeder = this.#memory === null ? slot.openFeeder(options) : new DevicePipe(options);
+      this.feeder =
+        this.#memory !== null || qemuPath === null
+          ? new DevicePipe(parts, qemuPath)
+          : slot.openFeeder({ ...parts, qemuPath, mayStage: path.kind === 'staged' });
     } catch (error) {
       keptDisks?.close();
       this.#memory?.close();
@@ -67,7 +71,7 @@ export class IncomingTransfers {
     }
     this.#keptDisks = keptDisks;
     this.#connection = takesConnection(path, parts.wishes) ? this.#expectConnection() : null;
-    this.endpoint = writeEndpoint({ memory: this.#offer(path), keptDisks: keptDisks.secrets });
+    this.endpoint = writeEndpoint({ memory: this.#offer(parts), keptDisks: keptDisks.secrets });
   }
 
   #expectConnection(): ExpectedConnection | null {
@@ -76,10 +80,11 @@ export class IncomingTransfers {
     return take ? dedicated.expect(take) : null;
   }
 
-  #offer({ kind, reason }: DestinationPath): QemuEndpoint['memory'] {
+  #offer({ path: { kind, reason }, qemuPath }: TransferParts): QemuEndpoint['memory'] {
     if (this.#memory !== null) {
       const isEmpty = this.#memory.wasEmpty;
-      return { path: 'direct', isEmpty, holdsPages: this.#slot.hasFormerRam && !isEmpty };
+      const holdsPages = this.#slot.hasFormerRam && !isEmpty;
+      return { path: 'direct', isEmpty, holdsPages, isStarting: qemuPath === null };
     }
     const { memoryBytes } = this.#options.description;
     const staging = kind === 'staged' ? stagingBytes(memoryBytes) : null;

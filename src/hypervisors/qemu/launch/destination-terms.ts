@@ -16,6 +16,8 @@ export interface DestinationTerms {
   readonly args: readonly string[];
   /** The source asks that dwcp copy the RAM itself, outside QEMU's migration stream. */
   readonly isDirectOffered: boolean;
+  /** The source can send pages while QEMU starts, and waits with the rest. Older releases cannot. */
+  readonly awaitsStart: boolean;
   /** The directory against which relative paths resolve. */
   readonly folder: string;
   readonly sharedDisks: readonly string[];
@@ -47,6 +49,7 @@ export function readDestinationTerms(launch: Readonly<Record<string, unknown>>):
   return {
     args: checkPeerArguments(args),
     isDirectOffered: readLaunchMemory(launch) === 'direct',
+    awaitsStart: launch['awaitsStart'] === true,
     folder: typeof folder === 'string' ? folder : '',
     sharedDisks: Array.isArray(sharedDisks) ? sharedDisks.filter(isText) : [],
     monitors: asMonitors(launch['monitors']),

@@ -43,5 +43,6 @@ export async function describeLaunch(
     monitors,
     taps: tapLinks(networks, pid),
     ramBlocks,
+    awaitsStart: true,
   };
 }

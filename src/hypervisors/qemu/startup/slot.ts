@@ -22,6 +22,7 @@ import type { Completion } from '../../../util/errors.ts';
 import { complete, promised } from '../../../util/promised.ts';
 import { freeMemoryBytes, reserveMemory, smallPagesBytes } from '../../free-memory.ts';
 import { openRamDigests, type RamDigests } from '../digests/ram-digests.ts';
+import { checkLeftAlone, mayFillEarly } from '../direct/early-ram.ts';
 import { OwnRam } from '../direct/own-ram.ts';
 import { destinationRam, findRam, type RamFile } from '../direct/ram-files.ts';
 import { isTouchedBy } from '../direct/touched-pages.ts';
@@ -45,6 +46,7 @@ export interface SlotParts {
 export class RealSlot implements DestinationSlot {
   readonly isDirectOffered: boolean;
   readonly keepsRam: boolean;
+  readonly mayFillEarly: boolean;
   readonly hasFormerRam: boolean;
   readonly #parts: SlotParts;
   readonly #ram: OwnRam;
@@ -52,6 +54,7 @@ export class RealSlot implements DestinationSlot {
   /** The current QEMU. The paths of its RAM files are valid only while that process lives. */
   #current: { readonly pid: number; readonly files: readonly RamFile[] } | null = null;
   #digests: RamDigests | null = null;
+  #isMapped = false;
 
   constructor(parts: SlotParts) {
     const { host, terms, former } = parts;
@@ -62,6 +65,7 @@ export class RealSlot implements DestinationSlot {
     this.#destination = new DestinationQemu({ ...host, ...parts, ram });
     this.isDirectOffered = terms.isDirectOffered;
     this.keepsRam = ram.isKept;
+    this.mayFillEarly = mayFillEarly(terms, ram.files);
     this.hasFormerRam = ram.isTakenOver;
   }
 
@@ -76,7 +80,10 @@ export class RealSlot implements DestinationSlot {
       const qmp = await guest.qmp();
       const ram = await findRam(qmp, pid);
       await promised<void>((saved) => guest.settings.begin(terms.settings, saved));
-      this.#current = { pid, files: 'files' in ram ? ram.files : [] };
+      const files = 'files' in ram ? ram.files : [];
+      if (this.#isMapped && this.#current === null)
+        await checkLeftAlone(pid, files, this.#ram.files);
+      this.#current = { pid, files };
       return {
         guest,
         streamPath: join(runDirectory, 'in'),
@@ -95,8 +102,9 @@ export class RealSlot implements DestinationSlot {
   }
 
   mapRam(): DestinationRam {
+    this.#isMapped = true;
     return {
-      ...destinationRam(() => this.#qemu().files),
+      ...destinationRam(() => this.#current?.files ?? this.#ram.files),
       isTouchedByQemu: (page) => isTouchedBy(this.#qemu().pid, this.#qemu().files, page),
     };
   }

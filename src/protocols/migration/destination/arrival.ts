@@ -35,9 +35,11 @@ export function prepared(state: DestinationState, outcome: Outcome<PreparedGuest
     }
     return finish(state, { type: 'refused', error: state.failure ?? outcome.error });
   }
-  const { reference, keepsPages = false } = outcome.value;
+  const { endpoint, keepsPages = false } = outcome.value;
   state.keepsPages = terms !== null && (keepsPages ? outlivesAgents(terms) : isReattachable(terms));
-  noteIncoming(state, reference);
+  state.hasSaidStarted = false;
+  if (endpoint['isStarting'] === true) state.reference = null;
+  else noteIncoming(state, outcome.value.reference);
   if (state.wantDiscard) return discardNow(state);
   state.isReattaching = false;
   state.needsReattach = false;
@@ -46,7 +48,15 @@ export function prepared(state: DestinationState, outcome: Outcome<PreparedGuest
   // after it reconnects, and must get only one reply.
   if (state.isCut) return;
   const keyed = terms?.digestKey === undefined ? {} : ({ usesDigestKey: true } as const);
-  state.send({ type: 'prepareReply', outcome: succeeded(outcome.value.endpoint), ...keyed });
+  state.send({ type: 'prepareReply', outcome: succeeded(endpoint), ...keyed });
+}
+
+/** The process that was still starting at `prepared` now waits for the VM's state. */
+export function started(state: DestinationState, reference: GuestReference): void {
+  if (state.phase !== 'receiving') return;
+  noteIncoming(state, reference);
+  state.hasSaidStarted = true;
+  state.send({ type: 'started' });
 }
 
 /** The incoming VM's process died during the transfer, and a new process took its place. */

@@ -72,6 +72,7 @@ export function reattach(state: DestinationState): void {
     state.failure = null;
     state.emit({ type: 'cancelTimer', id: 'grace' });
   }
+  if (state.phase === 'receiving' && state.hasSaidStarted) return state.send({ type: 'started' });
   if (state.phase === 'loaded') return state.send({ type: 'loaded' });
   if (state.isUndecided || state.phase !== 'discarding') return;
   const error = state.failure ?? new DwcpError('ERR_DWCP_CANCELLED', state.reason);

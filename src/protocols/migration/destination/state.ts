@@ -75,6 +75,8 @@ export class DestinationState {
    * or to start over (`prepareRequest`).
    */
   needsReattach = false;
+  /** The source was sent `started`, which a broken link may have lost. */
+  hasSaidStarted = false;
   isReattaching = false;
   /**
    * The source asked to start the transfer over. That waits until the previous attempt's VM process

@@ -27,6 +27,7 @@ export type DestinationPhase =
 
 export interface PreparedGuest {
   readonly endpoint: IncomingEndpoint;
+  /** Not to be read while the endpoint says `isStarting`: it then comes with `incomingStarted`. */
   readonly reference: GuestReference;
   readonly keepsPages?: boolean;
 }
@@ -44,6 +45,7 @@ export type DestinationInput =
   | { readonly type: 'resumed'; readonly outcome: Outcome<GuestReference> }
   | { readonly type: 'discarded'; readonly outcome: Outcome<void> }
   | { readonly type: 'digests'; readonly firstPage: number; readonly outcome: Outcome<Uint8Array> }
+  | { readonly type: 'incomingStarted'; readonly reference: GuestReference }
   | { readonly type: 'incomingFailed'; readonly error: DwcpError }
   | {
       readonly type: 'incomingReplaced';

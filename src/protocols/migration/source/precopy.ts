@@ -16,6 +16,7 @@ import {
 } from '../types.ts';
 import { unholdable } from '../unholdable.ts';
 import { abort, abortNow } from './abort.ts';
+import { awaitStart } from './early-start.ts';
 import { fence } from './fence.ts';
 import { forgetPrediction, heldRoundDone, holdAgain } from './hold.ts';
 import { interrupted, isOfLink, limitWait } from './interruption.ts';
@@ -84,6 +85,7 @@ export function prepared(
   if (!outcome.ok) return abort(state, outcome.error, state.isReattaching);
   if (!state.isReattaching) state.enter('opening', 'the destination is ready');
   state.isPeerHolding = isReattachable(state.options.terms) || outcome.value['holdsPages'] === true;
+  state.isPeerStarting = outcome.value['isStarting'] === true;
   state.digestKey = usesDigestKey ? (state.options.terms.digestKey ?? null) : null;
   if (state.digestKey === null) state.note('unkeyed', olderPeer(state.options.to));
   noteOutgoing(state);
@@ -162,6 +164,7 @@ export function roundDone(state: SourceState, input: SourceInput & { type: 'roun
     state.reason = 'the link was down during this round, so its rate is ignored';
     return nextRound(state);
   }
+  if (state.isPeerStarting) return awaitStart(state, outcome.value);
   const { hold } = state;
   const measured = {
     round: state.round - (hold?.roundsBefore ?? 0),

@@ -118,6 +118,8 @@ export class SourceState {
    * unchanged.
    */
   isPeerHolding = false;
+  /** The destination takes pages, but its process has yet to start. */
+  isPeerStarting = false;
   restarts = 0;
   hasOutgoingRecord = false;
   /**

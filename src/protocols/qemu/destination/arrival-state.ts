@@ -17,7 +17,7 @@ export const GONE = 'is gone';
 
 export class ArrivalState {
   readonly options: ArrivalOptions;
-  readonly phase: Phases<ArrivalPhase> = new Phases('arrival', ARRIVAL_TRANSITIONS, 'receiving');
+  readonly phase: Phases<ArrivalPhase>;
   readonly returnPath: ReturnPath = new ReturnPath();
   /**
    * QEMU reports a finished load twice, and both are awaited: by a message on the migration return
@@ -46,6 +46,8 @@ export class ArrivalState {
 
   constructor(options: ArrivalOptions) {
     this.options = options;
+    const first = options.isStarting ? 'starting' : 'receiving';
+    this.phase = new Phases('arrival', ARRIVAL_TRANSITIONS, first);
   }
 
   get isWhole(): boolean {
@@ -109,7 +111,7 @@ export class ArrivalState {
   close(): void {
     if (this.isOver) return;
     // A QEMU that is still starting has yet to inherit the RAM files, so they stay open until then.
-    const isStarting = this.phase.is('replacing');
+    const isStarting = this.phase.is('starting', 'replacing');
     this.phase.enter(isStarting ? 'closing' : 'closed');
     this.emit({ type: 'closeTransfers' });
     if (!isStarting) this.emit({ type: 'closeRam' });

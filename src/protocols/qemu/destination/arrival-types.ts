@@ -5,6 +5,8 @@ import type { Transitions } from '../../phases.ts';
 import type { ProcessEffect, ProcessInput } from '../machine.ts';
 
 export type ArrivalPhase =
+  /** Pages arrive in the RAM while the first QEMU is being started. */
+  | 'starting'
   | 'receiving'
   /** The destination QEMU died, and another is being started. */
   | 'replacing'
@@ -22,13 +24,13 @@ export type ArrivalPhase =
   /** The migration failed: no QEMU on this host will run the VM. */
   | 'failed'
   /**
-   * The migration is over, but a replacement for a crashed QEMU is still starting and must be
-   * waited for.
+   * The migration is over, but a QEMU is still starting and must be waited for.
    */
   | 'closing'
   | 'closed';
 
 export const ARRIVAL_TRANSITIONS: Transitions<ArrivalPhase> = {
+  starting: ['receiving', 'failed', 'closing'],
   receiving: ['replacing', 'loaded', 'resumingEarly', 'failed', 'closed'],
   replacing: ['receiving', 'failed', 'closing'],
   loaded: ['resuming', 'failed', 'closed'],
@@ -95,7 +97,7 @@ export type ArrivalEffect =
   | { readonly type: 'checkAlive' }
   /** Saves the digests of the received pages, because a running guest changes its memory. */
   | { readonly type: 'keepDigests' }
-  | { readonly type: 'closeTransfers' | 'closeRam' }
+  | { readonly type: 'closeTransfers' | 'closeRam' | 'reportStarted' }
   | { readonly type: 'reportReplaced' | 'reportFailure'; readonly failure: Failure }
   | { readonly type: 'answerLoad' | 'answerResume'; readonly failure: Failure | null }
   | { readonly type: 'finish'; readonly how: Ending };
@@ -109,4 +111,6 @@ export interface ArrivalOptions {
    * them.
    */
   readonly keepsPages: boolean;
+  /** The first QEMU is still being started, and `relaunched` will tell the outcome. */
+  readonly isStarting?: boolean;
 }

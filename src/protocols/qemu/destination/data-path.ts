@@ -33,6 +33,21 @@ export function takesConnection(path: DestinationPath, wishes: DataPathOptions):
   return path.kind !== 'direct' && !wishes.mayPostcopy && wishes.hasDigestKey;
 }
 
+/** What is known of an incoming VM before its QEMU starts. */
+export interface EarlyFacts {
+  /** The source waits for `started`, and the RAM can be filled while QEMU starts. */
+  readonly mayFillEarly: boolean;
+  /** An earlier attempt's QEMU is still here, or disks are copied. Both need a QEMU at once. */
+  readonly needsQemu: boolean;
+}
+
+/** Whether pages are accepted on the direct path before the destination QEMU has started. */
+export function receivesEarly(wishes: DataPathOptions, facts: EarlyFacts): boolean {
+  if (!facts.mayFillEarly || facts.needsQemu) return false;
+  const abilities = { hasSharedRam: true, hasRoomToStage: false };
+  return chooseDestinationPath(wishes, abilities).kind === 'direct';
+}
+
 export function chooseDestinationPath(
   wishes: DataPathOptions,
   abilities: PathAbilities,

@@ -21,7 +21,7 @@ const REPLACEMENTS_MAX = { fed: 3, onKeptRam: 16 };
  */
 export function mayReplace(state: ArrivalState, isRepeatable: boolean): boolean {
   const { isDirect, keepsPages } = state.options;
-  if (!state.phase.is('receiving', 'replacing') || !isRepeatable) return false;
+  if (!state.phase.is('starting', 'receiving', 'replacing') || !isRepeatable) return false;
   // When dwcp copies the RAM itself (`isDirect`), QEMU can be replaced only until it is asked to
   // load the VM. By then the source has sent the device state, even if it has not arrived yet.
   return !isDirect || (keepsPages && state.load === 'unasked');
@@ -55,14 +55,15 @@ export function relaunched(
 
 export function reconnected(state: ArrivalState, outcome: Outcome<unknown>): void {
   if (!outcome.ok) return tryAgain(state, outcome.error);
+  const isFirst = state.phase.is('starting');
   state.phase.enter('receiving');
-  state.emit({ type: 'reportReplaced', failure: GONE });
+  state.emit(isFirst ? { type: 'reportStarted' } : { type: 'reportReplaced', failure: GONE });
   if (state.isResumeAsked) resume(state);
 }
 
 function tryAgain(state: ArrivalState, error: DwcpError): void {
-  // The link is closed, so starting another QEMU would not help.
-  if (error.code === 'ERR_DWCP_CLOSED') state.giveUp(error);
+  // Another QEMU would not help if the link is closed, or if the first one refused the VM.
+  if (error.code === 'ERR_DWCP_CLOSED' || state.phase.is('starting')) state.giveUp(error);
   else relaunch(state, error);
 }
 

@@ -50,11 +50,10 @@ export interface StartupOptions {
    * the new process, if that was possible.
    */
   readonly hasFormer: boolean;
-  /**
-   * When replacing a QEMU process: the way of transferring memory that was already agreed with the
-   * source. Otherwise null.
-   */
+  /** The data path, if it was already agreed with the source. */
   readonly agreedPath: DestinationPath | null;
+  /** No QEMU was started on this RAM before. By default, an agreed path means that one was. */
+  readonly isFirst?: boolean;
 }
 
 type Launched = PathAbilities & Pick<LaunchedQemu, 'streamPath'>;
@@ -94,9 +93,9 @@ export class Startup implements Machine<StartupInput, StartupEffect> {
   }
 
   #start(): readonly StartupEffect[] {
-    const { hasFormer, agreedPath } = this.#options;
+    const { hasFormer, agreedPath, isFirst = agreedPath === null } = this.#options;
     if (hasFormer) return this.#go('clearing', { type: 'killFormer' });
-    if (agreedPath !== null) return this.#go('clearing', { type: 'killAll' });
+    if (!isFirst) return this.#go('clearing', { type: 'killAll' });
     return this.#go('launching', { type: 'launch' });
   }
 

@@ -1,0 +1,48 @@
+/**
+ * Pages may arrive in a VM's RAM while its QEMU starts only if that QEMU leaves the RAM alone. It
+ * could otherwise overwrite a page that has arrived, and no comparison would notice.
+ */
+import { statSync } from 'node:fs';
+import { readFile } from 'node:fs/promises';
+import { DwcpError } from '../../../util/errors.ts';
+import type { DestinationTerms } from '../launch/destination-terms.ts';
+import { type RamFile, type RamPath, sizeOfAll } from './ram-files.ts';
+
+/** A refusal then comes after pages were sent and tracked, which a small VM's copy does not repay. */
+const EARLY_BYTES_MIN = 512 * 2 ** 20;
+/** The options with which a PC's QEMU touches RAM as it starts. Other machines always may. */
+const TOUCHES_RAM = /prealloc|mem-lock|mlock|\bloader\b/;
+
+/** Set once a QEMU has touched its RAM against expectation. */
+let wasSurprised = false;
+
+export function mayFillEarly(terms: DestinationTerms, files: readonly RamPath[]): boolean {
+  const isPc = terms.vm?.machine.startsWith('pc-') === true;
+  const isLeftAlone = isPc && !wasSurprised && !terms.args.some((arg) => TOUCHES_RAM.test(arg));
+  return terms.awaitsStart && isLeftAlone && sizeOfAll(files) >= EARLY_BYTES_MIN;
+}
+
+/** Rejects unless the started QEMU has exactly the `filled` files as RAM, and has touched none of it. */
+export async function checkLeftAlone(
+  pid: number,
+  found: readonly RamFile[],
+  filled: readonly RamPath[],
+): Promise<void> {
+  const smaps = (await readFile(`/proc/${pid}/smaps`, 'utf8')).split(/^(?=[0-9a-f]+-[0-9a-f]+ )/m);
+  const isTouched = ({ device, inode }: RamFile): boolean =>
+    smaps.some((entry) => entry.includes(` ${device} ${inode} `) && MAPPED.test(entry));
+  if (identities(found) === identities(filled) && !found.some(isTouched)) return;
+  wasSurprised = true;
+  const what =
+    "the destination QEMU used the VM's RAM while it started, and pages were already arriving there";
+  throw new DwcpError('ERR_DWCP_GUEST_FAILED', what, {
+    hint: 'Migrate again. Until its agent restarts, the destination will start QEMU first.',
+  });
+}
+
+const MAPPED = /^(?:Rss|\w+_Hugetlb): +[1-9]/m;
+
+function identities(files: readonly RamPath[]): string {
+  const stats = files.map(({ path }) => statSync(path));
+  return stats.map(({ dev, ino }) => `${dev} ${ino}`).join();
+}
