@@ -1,5 +1,6 @@
 // Unpacks the arguments of every call of the engine. The file is long because it mirrors one
-// interface, that of src/native/engine.ts, method by method.
+// interface, that of src/native/engine.ts, method by method. Counters that change only under the
+// lock are read in a Turn, because a Look would idle every I/O thread until the slowest is done.
 #include "binding/engine/engine_wrap.h"
 
 #include <errno.h>
@@ -318,7 +319,7 @@ Napi::Value EngineWrap::TuneLink(const Napi::CallbackInfo& info) {
 }
 
 Napi::Value EngineWrap::LinkTuning(const Napi::CallbackInfo& info) {
-  Engine::Look look(engine_.get());
+  Engine::Turn turn(engine_.get());
   Link* link = engine_->link(Int(info, 0));
   if (link == nullptr) return info.Env().Null();
   const TuningProgress& progress = link->tuning_progress();
@@ -339,7 +340,7 @@ Napi::Value EngineWrap::LinkTuning(const Napi::CallbackInfo& info) {
 }
 
 Napi::Value EngineWrap::PathFacts(const Napi::CallbackInfo& info) {
-  Engine::Look look(engine_.get());
+  Engine::Turn turn(engine_.get());
   Link* link = engine_->link(Int(info, 0));
   if (link == nullptr) return info.Env().Null();
   const struct PathFacts facts = link->Facts(Wide(info, 1));
@@ -404,7 +405,7 @@ Napi::Value EngineWrap::LinkCounters(const Napi::CallbackInfo& info) {
 }
 
 Napi::Value EngineWrap::LinkLanes(const Napi::CallbackInfo& info) {
-  Engine::Look look(engine_.get());
+  Engine::Turn turn(engine_.get());
   Link* link = engine_->link(Int(info, 0));
   if (link == nullptr) return info.Env().Null();
   Napi::Object out = Napi::Object::New(info.Env());
@@ -510,7 +511,7 @@ Napi::Value EngineWrap::SendBatch(const Napi::CallbackInfo& info) {
 }
 
 Napi::Value EngineWrap::SendCounters(const Napi::CallbackInfo& info) {
-  Engine::Look look(engine_.get());
+  Engine::Turn turn(engine_.get());
   Sender* sender = engine_->sender(Int(info, 0));
   if (sender == nullptr) return info.Env().Null();
   const struct SendCounters counters = sender->counters();
@@ -530,7 +531,7 @@ Napi::Value EngineWrap::SendCounters(const Napi::CallbackInfo& info) {
 }
 
 Napi::Value EngineWrap::ReceiveCounters(const Napi::CallbackInfo& info) {
-  Engine::Look look(engine_.get());
+  Engine::Turn turn(engine_.get());
   Receiver* receiver = engine_->receiver(Int(info, 0));
   if (receiver == nullptr) return info.Env().Null();
   const struct ReceiveCounters counters = receiver->counters();

@@ -9,7 +9,14 @@ import type { PageReceiver } from '../../../ports/transport.ts';
 import { pagesTransferId } from '../../../protocols/qemu/staging.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { attempt } from '../../steps.ts';
-import { digestOfZeros, digestsIn, type LandedDigests, NEVER } from '../digests/landed-digests.ts';
+import {
+  digestOfZeros,
+  digestsIn,
+  forEachDifferent,
+  type LandedDigests,
+  NEVER,
+  withoutNever,
+} from '../digests/landed-digests.ts';
 import { PAGE_BYTES } from '../memory.ts';
 
 export class ArrivingMemory {
@@ -96,13 +103,11 @@ export class ArrivingMemory {
     this.#lastHoles ??= holes();
     const found = host.digestPages(region, firstPage, pageCount, this.#lastHoles, this.#digestKey);
     const landed = this.#withEarlierPages(this.#receiver.digests(firstPage, pageCount), firstPage);
-    const asLanded = digestsIn(landed);
-    const judged = digestsIn(found).map((digest, at) =>
-      digest !== asLanded[at] && isTouchedByQemu?.(firstPage + at)
-        ? (asLanded[at] ?? NEVER)
-        : digest,
-    );
-    return new Uint8Array(judged.buffer);
+    const [judged, asLanded] = [digestsIn(found), digestsIn(landed)];
+    forEachDifferent(found, landed, (at) => {
+      if (isTouchedByQemu?.(firstPage + at)) judged[at] = asLanded[at] ?? NEVER;
+    });
+    return found;
   }
 
   /**
@@ -127,11 +132,11 @@ export class ArrivingMemory {
    * unchanged from an earlier attempt.
    */
   #withEarlierPages(landed: Uint8Array, firstPage: number): Uint8Array {
-    const ofZeros = this.wasEmpty ? digestOfZeros(this.#digestKey) : null;
-    const filled = digestsIn(landed).map((digest, at) =>
-      digest === NEVER ? (ofZeros ?? this.#before?.[firstPage + at] ?? NEVER) : digest,
-    );
-    return new Uint8Array(filled.buffer);
+    const pageCount = landed.length / PAGE_DIGEST_BYTES;
+    const earlier = this.wasEmpty
+      ? new BigUint64Array(pageCount).fill(digestOfZeros(this.#digestKey))
+      : (this.#before?.slice(firstPage, firstPage + pageCount) ?? new BigUint64Array(0));
+    return withoutNever(landed, new Uint8Array(earlier.buffer));
   }
 
   close(): void {
