@@ -43,6 +43,7 @@ export class FakeNode implements DwcpNode {
       memoryBytes: 1 << 30,
       memory: 'stream',
       memoryReason: 'its RAM is not in a shared file',
+      pageBytes: 4096,
       pid: 42,
       migrationId: null,
       epoch: 5,
