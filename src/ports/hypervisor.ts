@@ -84,9 +84,7 @@ export interface GuestReference {
 export interface Guest extends Partial<PostcopyGuest> {
   readonly reference: GuestReference;
   readonly description: GuestDescription;
-  /**
-   * How a migration would send the RAM. Null until known; absent if dwcp always copies it itself.
-   */
+  /** How a migration would send the RAM. Null until known; absent if dwcp always copies it itself. */
   readonly memory?: MemoryPath | null;
   /** The size of the host's pages behind the RAM. Null if unknown; absent for small pages. */
   readonly hostPageBytes?: number | null;
@@ -118,9 +116,7 @@ export interface Guest extends Partial<PostcopyGuest> {
   unfence(done: Completion<void>): void;
   /** Takes over a VM that was received before an agent restart, and leaves it paused. */
   arrivePaused?(done: Completion<Guest>): void;
-  /**
-   * Whether a VM that arrived by post-copy has all its memory. Absent without post-copy support.
-   */
+  /** Whether a VM that arrived by post-copy has all its memory. Absent without post-copy support. */
   hasAllMemory?(done: Completion<boolean>): void;
   openOutgoing(options: OutgoingOptions, done: Completion<OutgoingMigration>): void;
   /**
@@ -392,9 +388,7 @@ export interface IncomingGuest {
   suspend?(done: Completion<Guest>): void;
   /** Resumes the VM. Call it only after the migration's commit entry has been applied. */
   resume(done: Completion<Guest>): void;
-  /**
-   * Replaces `resume` for a VM that was paused at its source. Absent if the VM cannot be paused.
-   */
+  /** Replaces `resume` for a VM that was paused at its source. Absent if the VM cannot be paused. */
   arrivePaused?(done: Completion<Guest>): void;
   /** Called when the node stops: closes the agent's handles, and leaves the VM's process alone. */
   detach?(): void;
