@@ -15,8 +15,9 @@ export interface LinkState {
 }
 
 /**
- * Below this rate a link in automatic mode would begin to compress. It cannot notice that by
- * itself, because it measures only what the engine sends.
+ * Below this rate, compression is worth a new start. The link cannot notice that by itself, because
+ * it measures only what the engine sends. At 1 Gbit/s it would compress too, but the lost seconds
+ * could then make the migration slower than QEMU alone.
  */
 const SLOW_BYTES_PER_SEC = 100e6;
 /** The network must have held the stream up for this long before its rate is believed. */
