@@ -33,6 +33,7 @@ class PageBatches {
 
   uint64_t page_count() const { return page_count_; }
   bool empty() const { return batches_.empty(); }
+  size_t size() const { return batches_.size(); }
   bool full() const { return batches_.size() >= kBatchesMax; }
   // Whether every page of every batch is in a chunk. Refused pages may still have to be resent.
   bool all_in_chunks() const { return staged_ == batches_.size(); }

@@ -61,7 +61,6 @@ PageCrc CrcOfPage(const void* page) {
 }
 
 PageCrc CopyPageWithCrc(void* target, const void* source) {
-  // Compute the CRC of the copy, not of `source`, which a running guest may change meanwhile.
   std::memcpy(target, source, kPageBytes);
   return scalar::CrcOfPage(target);
 }
@@ -112,10 +111,8 @@ typedef uint64_t Word __attribute__((aligned(1), may_alias));
 // The crc32 instruction takes 3 cycles but starts every cycle: four chains, one per quarter page.
 //   quarter   q0      q1   |   q2      q3
 //   half        low        |     high
-template <bool kCopy>
-__attribute__((target("sse4.2"))) PageCrc CrcSse42(Word* target, const void* source) {
-  // volatile: a word that a guest changes meanwhile is loaded once, so the copy is what was hashed.
-  const auto* words = static_cast<const volatile Word*>(source);
+__attribute__((target("sse4.2"))) PageCrc CrcOfPageSse42(const void* page) {
+  const auto* words = static_cast<const Word*>(page);
   uint64_t q0 = 0xFFFFFFFFu, q1 = 0, q2 = 0xFFFFFFFFu, q3 = 0;
   for (size_t i = 0; i < kWordsPerQuarter; i++) {
     const uint64_t w0 = words[i], w1 = words[i + kWordsPerQuarter],
@@ -124,22 +121,10 @@ __attribute__((target("sse4.2"))) PageCrc CrcSse42(Word* target, const void* sou
     q1 = _mm_crc32_u64(q1, w1);
     q2 = _mm_crc32_u64(q2, w2);
     q3 = _mm_crc32_u64(q3, w3);
-    if (kCopy) {
-      target[i] = w0;
-      target[i + kWordsPerQuarter] = w1;
-      target[i + 2 * kWordsPerQuarter] = w2;
-      target[i + 3 * kWordsPerQuarter] = w3;
-    }
   }
   const uint32_t low = ~(kShiftQuarter(static_cast<uint32_t>(q0)) ^ static_cast<uint32_t>(q1));
   const uint32_t high = ~(kShiftQuarter(static_cast<uint32_t>(q2)) ^ static_cast<uint32_t>(q3));
   return uint64_t{low} | (uint64_t{high} << 32);
-}
-
-PageCrc CrcOfPageSse42(const void* page) { return CrcSse42<false>(nullptr, page); }
-
-PageCrc CopyPageWithCrcSse42(void* target, const void* source) {
-  return CrcSse42<true>(static_cast<Word*>(target), source);
 }
 
 __attribute__((target("sse4.2"))) uint32_t Crc32cSse42(uint32_t crc, const void* data,
@@ -161,7 +146,6 @@ __attribute__((target("sse4.2"))) uint32_t Crc32cSse42(uint32_t crc, const void*
 struct Kernels {
   bool (*is_zero_page)(const void*) = scalar::IsZeroPage;
   PageCrc (*crc_of_page)(const void*) = scalar::CrcOfPage;
-  PageCrc (*copy_page_with_crc)(void*, const void*) = scalar::CopyPageWithCrc;
   void (*copy_page)(void*, const void*) = scalar::CopyPage;
   uint32_t (*crc32c)(uint32_t, const void*, size_t) = scalar::Crc32c;
   const char* name = "scalar";
@@ -172,7 +156,6 @@ struct Kernels {
     if (!__builtin_cpu_supports("sse4.2") || !__builtin_cpu_supports("avx2")) return;
     is_zero_page = IsZeroPageAvx2;
     crc_of_page = CrcOfPageSse42;
-    copy_page_with_crc = CopyPageWithCrcSse42;
     copy_page = CopyPageAvx2;
     crc32c = Crc32cSse42;
     name = "sse4.2+avx2";
@@ -189,7 +172,10 @@ bool IsZeroPage(const void* page) { return kKernels.is_zero_page(page); }
 PageCrc CrcOfPage(const void* page) { return kKernels.crc_of_page(page); }
 
 PageCrc CopyPageWithCrc(void* target, const void* source) {
-  return kKernels.copy_page_with_crc(target, source);
+  // Compute the CRC of the copy, not of `source`, which a running guest may change meanwhile. The
+  // copy is in the nearest cache by then, and two simple passes take less time than a combined one.
+  std::memcpy(target, source, kPageBytes);
+  return CrcOfPage(target);
 }
 
 void PrefetchPage(const void* page) {

@@ -14,10 +14,10 @@ using PageCrc = uint64_t;
 
 bool IsZeroPage(const void* page);
 PageCrc CrcOfPage(const void* page);
-// One pass: reads `source` once, writes `target`, returns the CRC of what was written.
+// Copies `source` to `target`, and returns the CRC of what was written.
 PageCrc CopyPageWithCrc(void* target, const void* source);
-// Prefetches the page that will be read next. The CRC routine reads four parts of a page at once,
-// which defeats the hardware prefetcher: uncached memory would take three times as long.
+// Prefetches a page that will be read next. Not worth it for the page that follows the current one,
+// which the processor fetches by itself.
 void PrefetchPage(const void* page);
 // Copies one page to a page-aligned `target`. The stores bypass the caches, which would first fetch
 // the old content. The copy is visible to all threads on return.

@@ -115,6 +115,7 @@ export interface NativeEngine {
     region: Region,
     isZeroCopy: boolean,
     digestKey: Uint8Array | null,
+    isEmpty: boolean,
   ): HandleOrErrno;
   /**
    * Ends the peer's RDMA access to the transfer's memory. Returns false if a device refused to

@@ -238,6 +238,7 @@ export class NativeBulkLink implements BulkLink {
         region,
         isZeroCopy,
         keyBytes(digestKey),
+        options.isEmpty ?? false,
       ),
     );
     let last: PageReceiveCounters = {

@@ -457,6 +457,7 @@ Napi::Value EngineWrap::ReceivePages(const Napi::CallbackInfo& info) {
   auto receiver = std::make_unique<PageReceiver>(link, handle, Name(info, 1), link->window_bytes(),
                                                  std::move(region), std::move(digester));
   if (info[4].As<Napi::Boolean>()) receiver->TakeWrites();
+  if (info[6].As<Napi::Boolean>()) receiver->StartEmpty();
   const bool added = link->AddReceiver(std::move(receiver));
   return HandleOrErrno(info.Env(), added ? handle : -ENOSPC);
 }

@@ -60,8 +60,7 @@ void PageSender::BuildDirect(Buffer* buffer, Stream* stream, std::shared_ptr<con
     Engine::Outside outside(link_->engine());
     MapWriter map(buffer->map());
     while (page < share.end && built.whole < pages_max && !map.full()) {
-      const uint64_t next = share.After(page);
-      if (next < share.end) PrefetchPage(region_->page(next));
+      const uint64_t next = Advance(share, page);
       const bool zero = IsZeroPage(region_->page(page));
       map.Add(page, zero);
       if (zero) {

@@ -57,14 +57,22 @@ uint32_t PageReceiver::LandRun(uint64_t seq, uint64_t first, uint64_t end, bool 
   for (uint64_t page = first; page < end; page++) {
     if (!Admit(page, seq)) continue;
     admitted++;
+    const bool is_first = digests_[page] == kNeverLanded;
     if (zero) {
-      region_->Clear(page);
+      // Even reading an untouched page would make the kernel allocate and clear it.
+      if (!is_first || !starts_empty_) region_->Clear(page);
       digests_.Set(page, digester_.of_zeros());
       continue;
     }
     const uint8_t* bytes = source + (page - first) * kPageBytes;
+    if (is_first && region_->mapped()) {
+      // The kernel clears a new page on this first touch, which leaves it in the cache. Stores that
+      // bypass the cache would have to evict it first.
+      std::memcpy(region_->page(page), bytes, kPageBytes);
+    } else {
+      region_->Write(page, bytes);
+    }
     digests_.Set(page, digester_.Digest(bytes));
-    region_->Write(page, bytes);
   }
   return admitted;
 }

@@ -1,6 +1,7 @@
 // Builds chunks from the pages of a region. Each page is read once, and a zero page takes only an
 // entry in the chunk's map.
 #include <algorithm>
+#include <cstring>
 
 #include "codec/thread_time.h"
 #include "engine/engine.h"
@@ -81,6 +82,22 @@ PageSender::Share PageSender::TakeShare(uint32_t chunk_bytes) {
       std::max(raw_pages_max, all_zero_ ? kZeroPagesPerChunkMax : pages_per_chunk_));
 }
 
+uint64_t PageSender::Advance(const Share& share, uint64_t page) const {
+  const uint64_t next = share.After(page);
+  if (next < share.end && next != page + 1) PrefetchPage(region_->page(next));
+  return next;
+}
+
+std::shared_ptr<SentPages> PageSender::SentPagesFor(const Share& share) {
+  // A later batch may hold a page that is being resent, and either chunk could record it last.
+  if (share.is_resend && batches_.size() > 1) {
+    sent_.reset();
+  } else if (sent_ == nullptr && region_->coarse()) {
+    sent_ = std::make_shared<SentPages>(page_count(), digester_);
+  }
+  return sent_;
+}
+
 bool PageSender::Build(Buffer* buffer, Stream* stream) {
   // Discard the stored copies of sent pages on which deltas are based (`baselines_`), since this
   // path sends pages without updating them. They are large, so they are moved to a local variable
@@ -94,19 +111,16 @@ bool PageSender::Build(Buffer* buffer, Stream* stream) {
   }
   const uint32_t chunk_bytes = NextChunkBytes();
   const Share share = TakeShare(chunk_bytes);
-  if (share.is_resend) {
-    sent_.reset();
-  } else if (sent_ == nullptr && region_->coarse()) {
-    sent_ = std::make_shared<SentPages>(page_count());
-  }
-  const std::shared_ptr<SentPages> sent = sent_;
+  const std::shared_ptr<SentPages> sent = SentPagesFor(share);
+  const bool may_skip = sent != nullptr && !share.is_resend;
   uint32_t unchanged = 0;
   const uint64_t seq = core_.Reserve(kChunkFrameOverhead + chunk_bytes, stream->id());
   Keep(seq, buffer);
   // The window may allow more chunks, so wake another stream to build the next one in parallel.
   link_->KickOne();
   const uint32_t raw_pages_max = chunk_bytes / kPageBytes;
-  PageCrc* page_crcs = stream->loop()->page_crcs();
+  // An encrypted chunk has a tag instead of a CRC.
+  PageCrc* page_crcs = link_->keys() == nullptr ? stream->loop()->page_crcs() : nullptr;
   DWCP_CHECK(chunk_bytes <= buffer->capacity, "staging holds the pages of a chunk");
   EncodedPages built;
   uint64_t page = share.first;
@@ -115,20 +129,22 @@ bool PageSender::Build(Buffer* buffer, Stream* stream) {
     baselines.reset();
     MapWriter map(buffer->map());
     while (page < share.end && built.whole < raw_pages_max && !map.full()) {
-      const uint64_t next = share.After(page);
-      if (next < share.end) PrefetchPage(region_->page(next));
+      const uint64_t next = Advance(share, page);
       if (IsZeroPage(region_->page(page))) {
         if (sent) sent->Forget(page);
         map.Add(page, true);
         built.zero++;
-      } else if (sent && page != share.first && sent->IsUnchanged(page, region_->page(page))) {
+      } else if (may_skip && page != share.first && sent->IsUnchanged(page, region_->page(page))) {
         // Skip a page that is unchanged since it was last sent. The first page is never skipped,
         // because a chunk must not be empty.
         unchanged++;
       } else {
         uint8_t* copy = buffer->payload + built.whole * kPageBytes;
-        page_crcs[built.whole++] = CopyPageWithCrc(copy, region_->page(page));
+        // The guest goes on writing, so everything else reads this copy.
+        std::memcpy(copy, region_->page(page), kPageBytes);
+        if (page_crcs != nullptr) page_crcs[built.whole] = CrcOfPage(copy);
         if (sent) sent->Note(page, copy);
+        built.whole++;
         map.Add(page, false);
       }
       page = next;
@@ -204,8 +220,7 @@ void PageSender::EncodeAhead(PageEncoder* encoder) {
     const uint64_t start_cpu_us = ThreadUs(), start_us = Engine::NowUs();
     encoder->Begin(buffer->map(), chunk_bytes, context);
     while (page < share.end && !encoder->full()) {
-      const uint64_t next = share.After(page);
-      if (next < share.end) PrefetchPage(region_->page(next));
+      const uint64_t next = Advance(share, page);
       encoder->Add(page, region_->page(page));
       page = next;
     }

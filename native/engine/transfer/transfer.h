@@ -158,6 +158,10 @@ class PageSender final : public Sender {
   // The region's registration if this stream may send the next chunk zero-copy, or else null.
   std::shared_ptr<const RegionPin> DirectPin(Stream* stream);
   Share TakeShare(uint32_t chunk_bytes);
+  // Returns the page that follows `page` in the share, and starts fetching it.
+  uint64_t Advance(const Share& share, uint64_t page) const;
+  // Where a chunk built from this share must record its pages, or null.
+  std::shared_ptr<SentPages> SentPagesFor(const Share& share);
   // How large the next chunk may be before it is encoded.
   uint32_t NextChunkBytes();
   void Count(const EncodedPages& built);
@@ -248,6 +252,8 @@ class PageReceiver final : public Receiver {
   bool takes_pages() const override { return true; }
   // Allows zero-copy RDMA writes into the region, if the link and the device support them.
   void TakeWrites() { takes_writes_ = true; }
+  // Declares that the region holds only zeros.
+  void StartEmpty() { starts_empty_ = true; }
   Granting GrantTo(Stream* stream) override;
   bool Revoke() override;
   bool revoked() const override { return revoked_; }
@@ -292,6 +298,7 @@ class PageReceiver final : public Receiver {
   OwedPages owed_;
   PageSet news_;
   std::array<std::mutex, kStripes> stripes_;
+  bool starts_empty_ = false;
   bool takes_writes_ = false;
   bool revoked_ = false;
   bool pinning_ = false;                          // a thread is registering the region

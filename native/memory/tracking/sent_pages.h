@@ -10,7 +10,10 @@ namespace dwcp {
 // The digest of each page as it was last sent. No two threads may handle the same page at a time.
 class SentPages {
  public:
-  explicit SentPages(uint64_t page_count) : digests_(page_count) {}
+  // Uses the transfer's digests, unless they are plain CRCs, which cannot prove that a page is
+  // unchanged.
+  SentPages(uint64_t page_count, const PageDigester& digester)
+      : digester_(digester.keyed() ? digester : PageDigester::Random()), digests_(page_count) {}
 
   // True if the guest's page still has the content that was last sent. If the guest writes to it
   // during the call, either result is safe, because the next dirty page scan reports that write.
@@ -24,9 +27,7 @@ class SentPages {
   void Forget(uint64_t page) { digests_.Set(page, kNeverLanded); }
 
  private:
-  // These digests use their own random key, because the transfer's digests may be plain CRCs, which
-  // cannot prove that a page is unchanged.
-  const PageDigester digester_ = PageDigester::Random();
+  const PageDigester digester_;
   PageDigests digests_;
 };
 

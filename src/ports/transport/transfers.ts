@@ -81,6 +81,8 @@ export interface PageReceiveOptions extends TransferName {
    * may be read until `PageReceiver.revoke` has ended that access.
    */
   readonly isZeroCopy?: boolean;
+  /** The region holds only zeros, so a zero page need not be written, which would allocate it. */
+  readonly isEmpty?: boolean;
   /** The key for page digests, which must equal the sender's. */
   readonly digestKey?: DigestKey;
 }

@@ -47,8 +47,9 @@ export class ArrivingMemory {
     try {
       this.#firstHoles = ram.holes();
       this.wasEmpty = this.#firstHoles.size() === this.#firstHoles.pageCount;
+      const transfer = { transferId: pagesTransferId(transferId), epoch, digestKey };
       this.#receiver = link.receivePages(
-        { transferId: pagesTransferId(transferId), epoch, digestKey, region, isZeroCopy: true },
+        { ...transfer, region, isZeroCopy: true, isEmpty: this.wasEmpty },
         (event) => {
           if (!this.#isClosed) onFailure(event.error);
         },
