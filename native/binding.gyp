@@ -69,10 +69,12 @@
         'engine/transfer/page_receiver.cc',
         'engine/transfer/page_sender.cc',
         'engine/pollable.cc',
+        'engine/stream/page_pipe.cc',
         'engine/stream/rdma_fabric.cc',
         'engine/stream/stream.cc',
         'engine/stream/stream_inbound.cc',
         'engine/stream/stream_direct.cc',
+        'engine/stream/stream_pages.cc',
         'engine/stream/stream_rdma.cc',
         'engine/transfer/transfer.cc',
         # memory

@@ -106,24 +106,33 @@ bool SendCore::Release(uint64_t seq) {
   return true;
 }
 
-Offer ReceiveCore::Offered(uint64_t seq, uint64_t bytes) {
+Offer ReceiveCore::Judge(uint64_t seq, uint64_t bytes) const {
   if (seq == 0) return Offer::kImpossible;
   if (seq <= cumulative_) return Offer::kDuplicate;
   if (seq > cumulative_ + kOutstandingMax) return Offer::kImpossible;
-  Slot& slot = slots_[seq % kOutstandingMax];
-  if (slot.state != State::kAbsent) return Offer::kDuplicate;
+  if (slots_[seq % kOutstandingMax].state != State::kAbsent) return Offer::kDuplicate;
   // Always accept the next chunk in sequence. Reject an out-of-order chunk if the total size of the
   // buffered chunks would exceed the receive window.
   if (seq != cumulative_ + 1 && beyond_bytes_ + bytes > window_bytes_) return Offer::kImpossible;
-  slot = Slot{bytes, State::kHeld};
+  return Offer::kNew;
+}
+
+Offer ReceiveCore::Offered(uint64_t seq, uint64_t bytes) {
+  const Offer offer = Judge(seq, bytes);
+  if (offer != Offer::kNew) return offer;
+  slots_[seq % kOutstandingMax] = Slot{bytes, State::kHeld};
   beyond_bytes_ += bytes;
   return Offer::kNew;
 }
 
-bool ReceiveCore::MayAdmit(uint64_t page, uint64_t seq) const {
+bool ReceiveCore::IsNewer(uint64_t page, uint64_t seq) const {
   DWCP_CHECK(page < versions_.size(), "a page lies in its region");
-  DWCP_CHECK(IsClaimed(seq), "only a claimed chunk writes pages");
   return versions_[page] < seq;
+}
+
+bool ReceiveCore::MayAdmit(uint64_t page, uint64_t seq) const {
+  DWCP_CHECK(IsClaimed(seq), "only a claimed chunk writes pages");
+  return IsNewer(page, seq);
 }
 
 bool ReceiveCore::AdmitPage(uint64_t page, uint64_t seq) {

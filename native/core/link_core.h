@@ -106,6 +106,10 @@ class ReceiveCore {
   // the chunk. A chunk beyond the granted credit is kImpossible, so a peer cannot make this host
   // buffer more than the window.
   Offer Offered(uint64_t seq, uint64_t bytes);
+  // What Offered would answer, without claiming the sequence.
+  Offer Judge(uint64_t seq, uint64_t bytes) const;
+  // MayAdmit for a chunk that is still arriving, and so has not claimed its sequence.
+  bool IsNewer(uint64_t page, uint64_t seq) const;
   // Whether chunk `seq` has a newer version of the page than the one written so far. Unlike
   // AdmitPage, it records nothing.
   bool MayAdmit(uint64_t page, uint64_t seq) const;

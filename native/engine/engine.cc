@@ -138,6 +138,7 @@ void Engine::Tick(IoLoop* loop, uint64_t now_us) {
       // Acknowledgements and credit are repeated on every stream, so losing one stream loses
       // neither.
       if (stream.OwesAck()) stream.AcksDue();
+      stream.Rest();
     } else if (now_us > stream.deadline_us()) {
       late.push_back(&stream);
     }

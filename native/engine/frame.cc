@@ -60,7 +60,7 @@ FrameError CheckByType(const FrameHeader& h) {
     if (h.type <= FrameType::kAccept) return FrameError::kType;
     if (h.body_bytes < kSealBytes) return FrameError::kLength;
     if (h.tag != 0) return FrameError::kCheck;
-    // Zero-copy RDMA frames are never encrypted.
+    // Zero-copy frames are never encrypted.
     if (h.type >= FrameType::kDirectGrant) return FrameError::kType;
   }
   const uint32_t flags = h.flags & ~kSealed;
@@ -101,7 +101,7 @@ FrameError CheckByType(const FrameHeader& h) {
     case FrameType::kPathGone:
       return h.plain_bytes() == kRdmaTokenFrameBytes ? FrameError::kNone : FrameError::kLength;
     case FrameType::kChunkDirect:
-      return flags == 0 ? CheckDirectChunk(h) : FrameError::kType;
+      return (flags & ~kPagesFollow) == 0 ? CheckDirectChunk(h) : FrameError::kType;
     case FrameType::kDirectRefused:
     case FrameType::kRdmaFailed:
       return h.plain_bytes() <= kRdmaReasonBytesMax ? FrameError::kNone : FrameError::kLength;

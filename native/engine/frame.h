@@ -51,16 +51,19 @@ enum class FrameType : uint8_t {
   kRdmaOffer = 11,   // from the listener: the token and rdma_cm port to connect with
   kRdmaReady = 12,   // from the dialler: the queue pair is up; the last frame on the socket
   kRdmaFailed = 13,  // from either side, with a reason: stay on TCP
-  // Zero-copy RDMA writes:
-  kDirectGrant = 14,    // from the receiver: this queue pair may write into this memory
+  // Zero-copy writes:
+  kDirectGrant = 14,    // from the receiver: this stream may write into this memory
   kDirectRefused = 15,  // from the receiver: the grant is denied (with a reason) or revoked
   kPathAsk = 16,        // from the sender: destroy the queue pair with this token, and confirm
   kPathGone = 17,       // from the receiver: that queue pair is destroyed and writes no more
-  // Announces pages that were just written by zero-copy RDMA. Its payload is their digests.
+  // Announces pages that were just written by RDMA, or that follow it over TCP (kPagesFollow). Its
+  // payload is their digests.
   kChunkDirect = 18,
 };
 
 constexpr uint32_t kEndOfBytes = 1;
+// Bit 1, in a zero-copy chunk: `raw_bytes` of pages come after the body, outside its CRC.
+constexpr uint32_t kPagesFollow = 2;
 // Bits 4-7 of a page chunk's flags: the codec of its whole payload.
 constexpr uint32_t kCodecShift = 4;
 constexpr uint32_t kCodecMask = 0xfu << kCodecShift;
@@ -85,7 +88,8 @@ enum class EntryKind : uint8_t {
   kZero = 8,   // nothing
 };
 
-// A registered memory range (address, length, rkey) that the peer may write to with RDMA.
+// A registered memory range (address, length, rkey) that the peer may write to with RDMA. Over
+// TCP only the length is given.
 struct DirectGrant {
   uint64_t address = 0;
   uint64_t bytes = 0;
@@ -103,12 +107,15 @@ struct FrameHeader {
   uint64_t credit;         // ack only: absolute bytes
   uint16_t refused;        // ack only: pages refused so far, modulo 2^16
   uint32_t map_entries;    // page chunk only
-  uint32_t flags;          // kSealed; kEndOfBytes of a byte chunk, the codec of a page chunk
+  uint32_t flags;          // kSealed, kEndOfBytes, kPagesFollow, the codec of a page chunk
   uint32_t raw_bytes;      // chunk: bytes before encoding
   uint32_t encoded_bytes;  // chunk: bytes on the wire after the map
   uint32_t tag;            // CRC32C of the header (with a zero tag) and body; 0 if encrypted
 
   bool sealed() const { return (flags & kSealed) != 0; }
+  bool pages_follow() const {
+    return type == FrameType::kChunkDirect && (flags & kPagesFollow) != 0;
+  }
   // The body's length after decryption.
   uint32_t plain_bytes() const { return sealed() ? body_bytes - kSealBytes : body_bytes; }
   bool is_chunk() const {

@@ -33,7 +33,8 @@ struct LinkCounters {
   // Frames that failed authentication, and repeated frames that were not retransmissions.
   uint64_t frames_forged = 0, frames_replayed = 0;
   uint64_t chunks_resealed = 0;
-  // Bytes that the CPU copied between a region and chunk buffers. Zero-copy RDMA adds nothing here.
+  // Bytes that the CPU copied between a region and chunk buffers. Zero-copy chunks add nothing
+  // here.
   uint64_t region_copied_bytes = 0;
   // Zero-copy RDMA writes from region to region. A page that fails the receiver's digest check
   // counts as refused.
@@ -103,6 +104,9 @@ class Link {
   bool is_direct() const { return is_direct_; }
   // Encryption rules out zero-copy writes, because the CPU must encrypt every page.
   bool MayWriteDirectly() const { return is_direct_ && keys_ == nullptr; }
+  // Declares that both hosts know zero-copy chunks over TCP.
+  void AllowZeroCopyOverTcp() { is_tcp_direct_ = true; }
+  bool MayWriteDirectlyOverTcp() const { return is_tcp_direct_ && keys_ == nullptr; }
   // Records why a transfer's pages are copied through the RDMA ring buffers instead of zero-copy.
   void DirectFellBack(const std::string& why) { direct_fallback_ = why; }
   void PeerRefusedDirect(const std::string& why) { direct_refusal_ = "the peer says: " + why; }
@@ -196,6 +200,7 @@ class Link {
   uint64_t rdma_fallbacks_ = 0;
   RdmaCounters rdma_gone_;
   bool is_direct_ = false;
+  bool is_tcp_direct_ = false;
   std::string direct_fallback_;
   std::string direct_refusal_;
   HeldPaths<RdmaToken> held_paths_;

@@ -2,7 +2,6 @@
 // rogue clients, some of them joined, send corrupt frames. Every page and byte must arrive.
 // The file is long because it is a whole program, including the part that JavaScript normally does.
 // Built with sanitizers by scripts/sanitize.mjs. Usage: engine_faults SECONDS [SEED]
-#include <arpa/inet.h>
 #include <poll.h>
 #include <signal.h>
 #include <sys/socket.h>
@@ -22,17 +21,17 @@
 #include "engine/local_socket.h"
 #include "fuzz/caches.h"
 #include "fuzz/memory_content.h"
+#include "fuzz/stranger.h"
 
 namespace {
 
 using dwcp::Cache;
 using dwcp::Caches;
+using dwcp::DamagedFrame;
 using dwcp::Engine;
 using dwcp::Event;
-using dwcp::FrameHeader;
-using dwcp::FrameType;
-using dwcp::kHeaderBytes;
 using dwcp::kPageBytes;
+using dwcp::Stranger;
 using Random = std::mt19937_64;
 
 constexpr uint64_t kRoundMaxUs = 10000000;
@@ -51,103 +50,9 @@ struct Tally {
   uint64_t rounds = 0, kills = 0, hostile = 0, reinjected = 0, refused = 0, corrupt = 0;
   uint64_t sealed = 0, resealed = 0, forged = 0, replayed = 0;
   uint64_t deltas = 0, compressed = 0, damaged = 0, known = 0, unknown = 0;
-  uint64_t cached = 0, duplicates = 0;
-  bool IsEnough() const { return kills > 0 && reinjected > 0 && deltas > 0; }
+  uint64_t cached = 0, duplicates = 0, in_place = 0;
+  bool IsEnough() const { return kills > 0 && reinjected > 0 && deltas > 0 && in_place > 0; }
 };
-
-// A rogue client. Its socket blocks, with a timeout so that the engine cannot hang the test.
-class Stranger {
- public:
-  explicit Stranger(int port) : fd_(socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0)) {
-    const timeval limit{0, 200000};
-    setsockopt(fd_, SOL_SOCKET, SO_RCVTIMEO, &limit, sizeof limit);
-    setsockopt(fd_, SOL_SOCKET, SO_SNDTIMEO, &limit, sizeof limit);
-    sockaddr_in address{};
-    address.sin_family = AF_INET;
-    address.sin_port = htons(static_cast<uint16_t>(port));
-    address.sin_addr.s_addr = htonl(INADDR_LOOPBACK);
-    if (connect(fd_, reinterpret_cast<sockaddr*>(&address), sizeof address) < 0) Shut();
-  }
-  Stranger(Stranger&& other) noexcept : fd_(other.fd_) { other.fd_ = -1; }
-  Stranger& operator=(Stranger&&) = delete;
-  ~Stranger() { Shut(); }
-
-  void Send(const std::vector<uint8_t>& bytes) {
-    if (fd_ >= 0 && send(fd_, bytes.data(), bytes.size(), MSG_NOSIGNAL) < 0) Shut();
-  }
-  void Join() {
-    uint8_t challenge[kHeaderBytes + dwcp::kChallengeBytes];
-    if (recv(fd_, challenge, sizeof challenge, MSG_WAITALL) < 0) return;
-    FrameHeader join{};
-    join.type = FrameType::kJoin;
-    Send(Frame(join, {}));
-  }
-  static std::vector<uint8_t> Frame(FrameHeader header, const std::vector<uint8_t>& body) {
-    header.body_bytes = static_cast<uint32_t>(body.size());
-    std::vector<uint8_t> frame(kHeaderBytes + body.size());
-    dwcp::WriteHeader(frame.data(), header);
-    std::copy(body.begin(), body.end(), frame.begin() + kHeaderBytes);
-    dwcp::PatchTag(frame.data(),
-                   dwcp::Crc32c(dwcp::HeaderCrc(frame.data()), body.data(), body.size()));
-    return frame;
-  }
-
- private:
-  void Shut() {
-    if (fd_ >= 0) close(fd_);
-    fd_ = -1;
-  }
-  int fd_;
-};
-
-// Builds an invalid frame that a joined peer could send, and that the engine must survive.
-std::vector<uint8_t> DamagedFrame(Random& random, dwcp::TransferName name, uint64_t page_count) {
-  FrameHeader header{};
-  header.transfer_id = name.id;
-  header.epoch = name.epoch;
-  header.seq = 1 + random() % 2000;
-  if (random() % 6 == 0) {
-    // A list of cached pages: either random bytes, or well-formed but false.
-    header.type = FrameType::kContent;
-    header.raw_bytes = static_cast<uint32_t>(random() % 4);
-    header.seq = random() % 3;
-    std::vector<uint8_t> piece(random() % 1100, static_cast<uint8_t>(random() % 3));
-    for (uint8_t& byte : piece) byte ^= static_cast<uint8_t>(random() % 64 == 0 ? random() : 0);
-    return Stranger::Frame(header, piece);
-  }
-  if (random() % 4 == 0) {
-    header.type = FrameType::kAck;
-    header.seq = random() % 2 == 0 ? ~uint64_t{0} - random() % 4 : 100000;
-    header.credit = random();
-    return Stranger::Frame(header, std::vector<uint8_t>(random() % 17 * 8, 0xff));
-  }
-  header.type = FrameType::kChunkPages;
-  header.map_entries = 1 + random() % 3;
-  std::vector<dwcp::MapEntry> map(header.map_entries);
-  uint32_t payload_pages = 0;
-  for (uint32_t i = 0; i < header.map_entries; i++) {
-    map[i] = {static_cast<uint32_t>(i * 8), static_cast<uint32_t>(1 + random() % 4)};
-    payload_pages += map[i].count();
-  }
-  header.raw_bytes = header.encoded_bytes = payload_pages * kPageBytes;
-  const uint64_t kind = random() % 10;
-  if (kind == 0) map.back().first_page = static_cast<uint32_t>(page_count + random() % 2);
-  if (kind == 1) map.back() = {0xffffffffu, 0x7fffffffu};
-  if (kind == 2) map.back().count_and_zero |= 0x80000000u;
-  if (kind == 3) header.raw_bytes = header.encoded_bytes = header.encoded_bytes - kPageBytes;
-  if (kind == 4) header.seq = random() % 2 == 0 ? 0 : 1000000;
-  // Kinds 7 to 9: page references without records, noise marked as compressed, a huge raw size.
-  if (kind == 7) map[0].count_and_zero |= static_cast<uint32_t>(1 + random() % 2) << 28;
-  if (kind == 8) header.flags = static_cast<uint32_t>(1 + random() % 4) << dwcp::kCodecShift;
-  if (kind == 9) header.raw_bytes = dwcp::kChunkBytesMax - random() % 2 * kPageBytes;
-  std::vector<uint8_t> body(map.size() * sizeof map[0] + payload_pages * kPageBytes, 0xee);
-  std::memcpy(body.data(), map.data(), map.size() * sizeof map[0]);
-  std::vector<uint8_t> frame = Stranger::Frame(header, body);
-  if (kind == 5) frame[kHeaderBytes + random() % body.size()] ^= 1u << random() % 8;
-  if (kind == 6) frame[random() % kHeaderBytes] ^= 1u << random() % 8;
-  if (random() % 4 == 0) frame.resize(random() % frame.size());
-  return frame;
-}
 
 // One engine and its events.
 class Side {
@@ -264,12 +169,16 @@ class Round {
     page_count_ = pages;
     const auto digester =
         random_() % 8 == 0 ? dwcp::PageDigester::Unkeyed() : dwcp::PageDigester::Random();
+    const dwcp::PageReceiver* receiver_end;
     {
       Engine::Guard guard(target.get());
       const int handle = target->NextHandle();
-      target->link(target_link)
-          ->AddReceiver(std::make_unique<dwcp::PageReceiver>(target->link(target_link), handle,
-                                                             name_, window_bytes, to, digester));
+      dwcp::Link* link = target->link(target_link);
+      auto receiver =
+          std::make_unique<dwcp::PageReceiver>(link, handle, name_, window_bytes, to, digester);
+      receiver->TakeWrites();
+      receiver_end = receiver.get();
+      link->AddReceiver(std::move(receiver));
     }
     const auto content = std::make_shared<dwcp::MemoryContent>();
     const bool with_content = !cached && random_() % 2 == 0;
@@ -291,7 +200,9 @@ class Round {
       auto sender =
           std::make_unique<dwcp::PageSender>(link, handle, name_, window_bytes, from, digester);
       sender_end = sender.get();
-      link->SetCodecPolicy(DrawPolicy());
+      const bool is_zero_copy = !sealed_ && random_() % 2 == 0;
+      if (is_zero_copy) sender->AllowZeroCopy();
+      link->SetCodecPolicy(is_zero_copy ? dwcp::CodecPolicy{} : DrawPolicy());
       if (with_content) link->content().Set(content, nullptr);
       if (random_() % 5 == 0) {
         sender->UsePolicy({dwcp::CodecPolicy::Kind::kFixed, {dwcp::Codec::kZstd, 3}, 0});
@@ -321,7 +232,7 @@ class Round {
     if (bytes != nullptr && !bytes->Finish()) Die("a carried byte stream lost its end", seed_);
     if (std::memcmp(from->data(), to->data(), pages * kPageBytes) != 0)
       Die("memory differs", seed_);
-    Count(source, source_link, target, target_link);
+    Count(source, source_link, target, target_link, *receiver_end);
     {
       Engine::Guard guard(source.get());
       const dwcp::SendCounters counters = sender_end->counters();
@@ -404,7 +315,9 @@ class Round {
   }
   static int Open(Side& side, uint64_t window_bytes, uint32_t chunk_bytes) {
     Engine::Guard guard(side.get());
-    return side->OpenLink(window_bytes, chunk_bytes)->id();
+    dwcp::Link* link = side->OpenLink(window_bytes, chunk_bytes);
+    link->AllowZeroCopyOverTcp();
+    return link->id();
   }
   static void ShareContent(Side& side, int link, Cache& cache) {
     Engine::Guard guard(side.get());
@@ -520,7 +433,8 @@ class Round {
     // Keep some connections open, so that chunks are sent to a peer that never reads them.
     if (random_() % 2 == 0) lingering_.push_back(std::move(stranger));
   }
-  void Count(Side& source, int source_link, Side& target, int target_link) {
+  void Count(Side& source, int source_link, Side& target, int target_link,
+             const dwcp::Receiver& receiver) {
     {
       Engine::Guard guard(source.get());
       tally_.reinjected += source->link(source_link)->counters().chunks_reinjected;
@@ -528,6 +442,8 @@ class Round {
     }
     Engine::Guard guard(target.get());
     const dwcp::LinkCounters& counters = target->link(target_link)->counters();
+    tally_.in_place +=
+        (receiver.counters().landed_bytes - counters.region_copied_bytes) / kPageBytes;
     tally_.corrupt += counters.chunks_corrupt;
     tally_.forged += counters.frames_forged;
     tally_.replayed += counters.frames_replayed;
@@ -592,9 +508,9 @@ int main(int count, char** arguments) {
          " reinjected=%" PRIu64 " corrupt=%" PRIu64 " refused=%" PRIu64 " sealed=%" PRIu64
          " resealed=%" PRIu64 " forged=%" PRIu64 " replayed=%" PRIu64 " deltas=%" PRIu64
          " compressed=%" PRIu64 " damaged=%" PRIu64 " known=%" PRIu64 " unknown=%" PRIu64
-         " cached=%" PRIu64 " duplicates=%" PRIu64 "\n",
+         " cached=%" PRIu64 " duplicates=%" PRIu64 " in_place=%" PRIu64 "\n",
          tally.rounds, tally.kills, tally.hostile, tally.reinjected, tally.corrupt, tally.refused,
          tally.sealed, tally.resealed, tally.forged, tally.replayed, tally.deltas, tally.compressed,
-         tally.damaged, tally.known, tally.unknown, tally.cached, tally.duplicates);
+         tally.damaged, tally.known, tally.unknown, tally.cached, tally.duplicates, tally.in_place);
   return tally.IsEnough() ? 0 : 1;
 }

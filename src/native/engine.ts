@@ -58,7 +58,7 @@ export interface NativeEngine {
   /** Ends a stream that was not attached, and returns its socket. Null if it is closed already. */
   releaseStream(stream: number): number | null;
   closeStream(stream: number): void;
-  openLink(windowBytes: number, chunkBytes: number): number;
+  openLink(windowBytes: number, chunkBytes: number, isTcpZeroCopy: boolean): number;
   /**
    * With `keyBytes` 0, frames are unencrypted and carry a CRC. Returns false if open transfers
    * prevent the change.

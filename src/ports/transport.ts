@@ -32,6 +32,8 @@ export type * from './transport/dedicated.ts';
 export type * from './transport/transfers.ts';
 
 export interface BulkTransport {
+  /** Whether links can be opened with `isTcpZeroCopy`. */
+  readonly hasTcpZeroCopy?: boolean;
   /**
    * `onRefused` reports connections that ended before they joined a link, such as port scans and
    * floods.
@@ -133,6 +135,11 @@ export interface BulkLinkOptions {
   readonly chunkBytes: number;
   /** Without keys, frames carry only a checksum and guest memory is readable on the wire. */
   readonly keys?: BulkKeys | null;
+  /**
+   * Both sides support zero-copy chunks over TCP. Such chunks also need an unencrypted link and a
+   * transfer that allows them at both ends.
+   */
+  readonly isTcpZeroCopy?: boolean;
 }
 
 /**

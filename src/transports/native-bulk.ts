@@ -59,6 +59,7 @@ export function createNativeBulkTransport(options: NativeBulkOptions = {}): Bulk
 }
 
 class NativeBulkTransport implements BulkTransport {
+  readonly hasTcpZeroCopy = true;
   readonly #engine: NativeEngine;
   readonly #streams = new Map<number, NativeBulkStream>();
   readonly #transfers = new Map<number, Listener<EngineEvent>>();
@@ -124,7 +125,8 @@ class NativeBulkTransport implements BulkTransport {
   openLink(options: BulkLinkOptions): BulkLink {
     checkChunkBytes(options.chunkBytes);
     assertSafeInteger(options.windowBytes, 'windowBytes');
-    const id = this.#engine.openLink(options.windowBytes, options.chunkBytes);
+    const { windowBytes, chunkBytes, isTcpZeroCopy = false } = options;
+    const id = this.#engine.openLink(windowBytes, chunkBytes, isTcpZeroCopy);
     const link = new NativeBulkLink(this.#engine, this.#transfers, this.#cache, id, options.peer);
     if (options.keys) link.setKeys(options.keys);
     return link;

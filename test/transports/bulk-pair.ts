@@ -53,6 +53,8 @@ export interface PairOptions {
   readonly rdma?: RdmaPolicy;
   /** Allows zero-copy RDMA writes from region to region. */
   readonly direct?: boolean;
+  /** Allows zero-copy chunks over TCP. */
+  readonly tcpDirect?: boolean;
   /** The source's keys. The target gets them with send and receive swapped. */
   readonly keys?: BulkKeys | null;
   /** Content caches of source and target. */
@@ -95,8 +97,9 @@ export async function pairUp(options: PairOptions): Promise<Pair> {
   const { ground = nativeGround(ioThreads, caches) } = options;
   const { listening, dialling } = ground;
   const { host = ground.host } = options;
-  const target = listening.openLink({ peer: 'a', windowBytes, chunkBytes, keys: turned(keys) });
-  const source = dialling.openLink({ peer: 'b', windowBytes, chunkBytes, keys });
+  const shared = { windowBytes, chunkBytes, isTcpZeroCopy: options.tcpDirect ?? false };
+  const target = listening.openLink({ ...shared, peer: 'a', keys: turned(keys) });
+  const source = dialling.openLink({ ...shared, peer: 'b', keys });
   target.setRdma(rdma, '', options.direct);
   source.setRdma(rdma, '', options.direct);
   const lost: DwcpError[] = [];

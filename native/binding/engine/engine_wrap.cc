@@ -248,6 +248,7 @@ Napi::Value EngineWrap::OpenLink(const Napi::CallbackInfo& info) {
   const uint64_t window_bytes = Wide(info, 0);
   const uint32_t chunk_bytes = info[1].As<Napi::Number>().Uint32Value();
   Link* link = engine_->OpenLink(window_bytes, chunk_bytes);
+  if (info[2].As<Napi::Boolean>()) link->AllowZeroCopyOverTcp();
   disk::LinkContents::Install(&link->content());
   return Napi::Number::New(info.Env(), link->id());
 }
@@ -442,7 +443,7 @@ Napi::Value EngineWrap::SendPages(const Napi::CallbackInfo& info) {
     sender->UsePolicy({CodecPolicy::Kind::kFixed, {Codec::kZstd, 3}, 0});
     sender->UseOneStream();
   }
-  if (info[5].As<Napi::Boolean>()) sender->Pin();
+  if (info[5].As<Napi::Boolean>()) sender->AllowZeroCopy();
   const bool added = link->AddSender(std::move(sender));
   return HandleOrErrno(info.Env(), added ? handle : -ENOSPC);
 }

@@ -155,6 +155,7 @@ void Stream::Close(const std::string& code, const std::string& message, int erro
   if (state_ == State::kUpgrading) engine_->ForgetRdma(this);
   state_ = State::kClosed;
   CloseFd();
+  pipe_.Close();
   if (link_ != nullptr) {
     DropBuffers();
     Link* link = link_;
@@ -232,9 +233,24 @@ ssize_t Stream::Transfer(Call call) {
   return call();
 }
 
+bool Stream::Received(ssize_t got) {
+  if (got == 0) {
+    Close("ERR_DWCP_PEER_UNREACHABLE", "the peer closed bulk stream " + remote_, ECONNRESET);
+  } else if (got < 0 && errno != EAGAIN && errno != EINTR) {
+    Close("ERR_DWCP_PEER_UNREACHABLE", "bulk stream " + remote_ + " broke", errno);
+  } else if (got > 0 && link_ != nullptr) {
+    link_->counters().wire_bytes_received += static_cast<uint64_t>(got);
+  }
+  return got > 0;
+}
+
 // Reads the rest of the current frame and, in the same call, the next header.
 void Stream::Read() {
   for (int turn = 0; turn < kFramesPerTurn * 4 && !engine_->wanted(); turn++) {
+    if (following_bytes_ > 0) {
+      if (!ReadFollowingPages()) return;
+      continue;
+    }
     iovec parts[Buffer::kPartsMax];
     int count = 0;
     size_t wanted = 0;
@@ -256,21 +272,13 @@ void Stream::Read() {
     uint8_t next_header[kHeaderBytes];
     // Also read the next frame's header, but only once the stream is attached to a link. During the
     // handshake, the bytes that follow a frame must stay in the socket.
-    if (in_body_ && state_ == State::kAttached) parts[count++] = {next_header, kHeaderBytes};
+    if (in_body_ && state_ == State::kAttached && !frame_.pages_follow()) {
+      parts[count++] = {next_header, kHeaderBytes};
+    }
     const ssize_t got = Transfer([&] {
       return by_rdma_ ? static_cast<ssize_t>(rdma_->Read(parts, count)) : readv(fd(), parts, count);
     });
-    if (got == 0 && by_rdma_) return;
-    if (got == 0) {
-      Close("ERR_DWCP_PEER_UNREACHABLE", "the peer closed bulk stream " + remote_, ECONNRESET);
-      return;
-    }
-    if (got < 0) {
-      if (errno == EAGAIN || errno == EINTR) return;
-      Close("ERR_DWCP_PEER_UNREACHABLE", "bulk stream " + remote_ + " broke", errno);
-      return;
-    }
-    if (link_ != nullptr) link_->counters().wire_bytes_received += static_cast<uint64_t>(got);
+    if ((got == 0 && by_rdma_) || !Received(got)) return;
     if (!in_body_) {
       header_got_ += static_cast<size_t>(got);
       if (header_got_ < kHeaderBytes) continue;
@@ -309,6 +317,9 @@ bool Stream::OnHeader() {
   if (attached_type && frame_.sealed() != (keys_ != nullptr)) {
     return Refuse(frame_.sealed() ? "received an encrypted frame on an unencrypted link"
                                   : "received an unencrypted frame on an encrypted link");
+  }
+  if (frame_.pages_follow() && (by_rdma_ || !MayWriteDirectly())) {
+    return Refuse("received a zero-copy chunk, which is not enabled on this stream");
   }
   in_body_ = true;
   body_got_ = 0;
@@ -448,6 +459,20 @@ bool Stream::NextFrame() {
   return tx_ != nullptr;
 }
 
+// Finishes a partly sent chunk first. Control frames are sent between chunks.
+ssize_t Stream::SendFrame() {
+  if (tx_ != nullptr && tx_offset_ >= tx_->frame_bytes()) return SendFollowingPages();
+  iovec parts[Buffer::kPartsMax];
+  msghdr message{};
+  message.msg_iov = parts;
+  if (tx_ != nullptr) {
+    message.msg_iovlen = static_cast<size_t>(tx_->Parts(tx_offset_, parts));
+  } else {
+    parts[message.msg_iovlen++] = {out_.data() + out_offset_, out_bytes_ - out_offset_};
+  }
+  return Transfer([&] { return sendmsg(fd(), &message, MSG_NOSIGNAL | MSG_DONTWAIT); });
+}
+
 void Stream::Write() {
   if (by_rdma_) return WriteRdma();
   for (int turn = 0; turn < kFramesPerTurn * 2 && !engine_->wanted(); turn++) {
@@ -457,17 +482,7 @@ void Stream::Write() {
       if (rdma_connected_) EnterRdma();
       return;
     }
-    iovec parts[Buffer::kPartsMax];
-    msghdr message{};
-    message.msg_iov = parts;
-    // Finish a partly sent chunk first. Control frames are sent between chunks.
-    if (tx_ != nullptr) {
-      message.msg_iovlen = static_cast<size_t>(tx_->Parts(tx_offset_, parts));
-    } else {
-      parts[message.msg_iovlen++] = {out_.data() + out_offset_, out_bytes_ - out_offset_};
-    }
-    const ssize_t sent =
-        Transfer([&] { return sendmsg(fd(), &message, MSG_NOSIGNAL | MSG_DONTWAIT); });
+    const ssize_t sent = SendFrame();
     if (sent < 0) {
       if (errno == EINTR) continue;
       if (errno == EAGAIN) {
@@ -480,7 +495,7 @@ void Stream::Write() {
     if (link_ != nullptr) link_->Sent(static_cast<uint64_t>(sent));
     if (tx_ != nullptr) {
       tx_offset_ += static_cast<size_t>(sent);
-      if (tx_offset_ == tx_->frame_bytes()) {
+      if (tx_offset_ == tx_->wire_bytes()) {
         tx_offset_ = 0;
         FinishChunk();
       }

@@ -6,6 +6,7 @@
 #include "engine/frame.h"
 #include "engine/link.h"
 #include "engine/pollable.h"
+#include "engine/stream/page_pipe.h"
 #include "engine/stream/rdma_path.h"
 
 namespace dwcp {
@@ -41,6 +42,10 @@ class Stream final : public Pollable {
     Arm();
   }
   bool OwesAck() const;
+  // Frees the pipe while the link has no transfer. Runs on this stream's I/O thread.
+  void Rest() {
+    if (tx_ == nullptr && !link_->HasTransfers()) pipe_.Close();
+  }
   // TCP_INFO figures for this connection, or 0 while unknown. The rate is always 0 over RDMA.
   struct Pace {
     uint64_t rtt_min_us = 0;
@@ -69,7 +74,9 @@ class Stream final : public Pollable {
   RdmaPath* rdma() const { return rdma_.get(); }
   // Identifies this stream's queue pair on both hosts. All zeros if RDMA was not offered.
   const RdmaToken& rdma_token() const { return rdma_token_; }
-  // The range of the peer's memory into which this transfer may write pages with RDMA, or null.
+  // Whether the link allows zero-copy chunks on this kind of stream.
+  bool MayWriteDirectly() const;
+  // The range of the peer's memory into which this transfer may write zero-copy chunks, or null.
   const DirectGrant* GrantOf(const TransferName& name) const;
   // Whether either end of this stream may write pages straight into the other's memory with RDMA.
   bool is_direct() const;
@@ -96,7 +103,12 @@ class Stream final : public Pollable {
   template <typename Call>
   ssize_t Transfer(Call call);
   void Read();
+  // Handles the result of a read. Returns false if it gave no bytes, and may then close the stream.
+  bool Received(ssize_t got);
+  bool ReadFollowingPages();
   void Write();
+  ssize_t SendFrame();
+  ssize_t SendFollowingPages();
   bool NextFrame();
   bool NextAck();
   bool NextRefusal();
@@ -114,6 +126,7 @@ class Stream final : public Pollable {
   bool CheckChunk(Buffer* buffer) const;
   bool OpenChunk(Buffer* buffer);
   bool OnChunk();
+  bool LandChunk(bool is_fresh);
   bool Refuse(const char* what);
   bool Forged();
   bool Replayed();
@@ -156,22 +169,24 @@ class Stream final : public Pollable {
   FrameHeader frame_{};
   size_t body_got_ = 0;
   Buffer* rx_ = nullptr;
+  size_t following_bytes_ = 0;  // of the pages that follow the frame in `rx_`, not read yet
   alignas(8) uint8_t small_[kRefusedBytesMax + kSealBytes];
 
   std::array<uint8_t, 4096> out_{};  // control frames waiting to be sent
   size_t out_bytes_ = 0, out_offset_ = 0;
   Buffer* tx_ = nullptr;
   size_t tx_offset_ = 0;
+  PagePipe pipe_;
   std::unique_ptr<RdmaPath> rdma_;
   bool by_rdma_ = false;
   bool rdma_connected_ = false;  // dialler only: kRdmaReady is queued on the socket
   bool given_up_ = false;
   RdmaToken rdma_token_{};
   uint32_t tx_entry_ = 0;  // the next map entry to post, in a zero-copy chunk
-  // For each outgoing transfer, the memory range into which the peer lets us write with RDMA.
+  // For each outgoing transfer, the memory range into which the peer lets us write.
   std::vector<std::pair<TransferName, DirectGrant>> grants_;
   // For each incoming transfer, what this stream last told the peer: whether it may write into the
-  // transfer's memory with RDMA.
+  // transfer's memory.
   struct Told {
     int handle = 0;
     TransferName name{};

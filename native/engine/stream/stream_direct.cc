@@ -1,4 +1,4 @@
-// The control frames for zero-copy RDMA: granting memory to a queue pair, and confirming that a
+// The control frames for zero-copy: granting memory to a stream, and confirming that an RDMA
 // queue pair is destroyed and can write no more.
 #include <algorithm>
 #include <cstring>
@@ -17,20 +17,25 @@ const DirectGrant* Stream::GrantOf(const TransferName& name) const {
   return nullptr;
 }
 
+bool Stream::MayWriteDirectly() const {
+  return by_rdma_ ? link_->MayWriteDirectly() : link_->MayWriteDirectlyOverTcp();
+}
+
 bool Stream::is_direct() const {
+  if (!by_rdma_) return false;
   const auto granted = [](const Told& told) { return told.granted; };
   return !grants_.empty() || std::any_of(told_.begin(), told_.end(), granted);
 }
 
-// Tells the peer that it may now, or may no longer, write into a receiver's memory by RDMA. Queues
-// at most one frame per call.
+// Tells the peer that it may now, or may no longer, write into a receiver's memory. Queues at most
+// one frame per call.
 bool Stream::NextGrant() {
-  if (!by_rdma_) return false;
+  if (!by_rdma_ && !MayWriteDirectly()) return false;
   for (size_t slot = 0; slot < kReceiversMax; slot++) {
     Told& told = told_[slot];
     Receiver* receiver = link_->receiver_at(slot);
     const int handle = receiver == nullptr ? 0 : receiver->handle();
-    const bool may = link_->MayWriteDirectly() && receiver != nullptr && !receiver->revoked();
+    const bool may = MayWriteDirectly() && receiver != nullptr && !receiver->revoked();
     FrameHeader header{};
     if (told.granted && (told.handle != handle || !may)) {
       header.type = FrameType::kDirectRefused;
@@ -76,7 +81,7 @@ bool Stream::NextPathAsk() {
 }
 
 bool Stream::OnDirectFrame() {
-  if (!by_rdma_ || !link_->MayWriteDirectly())
+  if (!MayWriteDirectly())
     return Refuse("the peer granted zero-copy RDMA access, which is not enabled on this stream");
   const TransferName name{frame_.transfer_id, frame_.epoch};
   const auto known = std::find_if(grants_.begin(), grants_.end(),

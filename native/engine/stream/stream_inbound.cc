@@ -1,7 +1,8 @@
 // Handles the frames that arrive on a link's data connection: acknowledgements, requests to resend
 // pages in full, and chunks of data. A chunk is verified, decoded and checked before any of it is
-// written to the destination.
+// written to the destination, except for the pages of a zero-copy chunk, which are verified there.
 #include <cstring>
+#include <utility>
 
 #include "core/reuse.h"
 #include "engine/engine.h"
@@ -81,20 +82,23 @@ bool Stream::OnContentFrame() {
 }
 
 bool Stream::OnChunk() {
-  Buffer* buffer = rx_;
-  rx_ = nullptr;
-  LinkCounters& counters = link_->counters();
   const bool sealed = frame_.sealed();
   const bool holds = [&] {
     Engine::Outside outside(engine_);
-    return sealed ? OpenChunk(buffer) : CheckChunk(buffer);
+    return sealed ? OpenChunk(rx_) : CheckChunk(rx_);
   }();
-  BufferPool& pool = link_->pool();
   if (!holds) {
-    pool.Give(buffer);
     return sealed ? Forged() : Corrupt("a chunk from " + remote_ + " failed its checksum");
   }
-  const bool is_fresh = !sealed || keys_->opener.Mark(buffer->nonce);
+  if (!frame_.pages_follow()) return LandChunk(!sealed || keys_->opener.Mark(rx_->nonce));
+  following_bytes_ = frame_.raw_bytes;
+  return true;
+}
+
+bool Stream::LandChunk(bool is_fresh) {
+  Buffer* buffer = std::exchange(rx_, nullptr);
+  LinkCounters& counters = link_->counters();
+  BufferPool& pool = link_->pool();
   Receiver* receiver = link_->FindReceiver(frame_.transfer_id, frame_.epoch);
   if (receiver == nullptr) {
     pool.Give(buffer);
@@ -105,7 +109,9 @@ bool Stream::OnChunk() {
     QueueFrame(reset, nullptr);
     return true;
   }
-  if (frame_.type == FrameType::kChunkDirect) counters.wire_bytes_received += frame_.raw_bytes;
+  if (frame_.type == FrameType::kChunkDirect && !frame_.pages_follow()) {
+    counters.wire_bytes_received += frame_.raw_bytes;
+  }
   buffer->payload_bytes = frame_.encoded_bytes;
   buffer->raw_bytes = frame_.raw_bytes;
   const char* wrong = receiver->Check(frame_, buffer);

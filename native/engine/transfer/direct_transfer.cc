@@ -1,18 +1,30 @@
-// Both ends of a zero-copy transfer, in which the NIC reads pages from the source's region and
-// writes them straight into the destination's. Code shared with ordinary transfers is in
-// page_sender.cc and page_receiver.cc.
+// Both ends of a zero-copy transfer, in which pages go from the source's region straight into the
+// destination's, by RDMA or over TCP. Code shared with ordinary transfers is in page_sender.cc and
+// page_receiver.cc.
+#include <sys/socket.h>
+
 #include <algorithm>
+#include <cerrno>
 #include <cstring>
+#include <tuple>
 
 #include "engine/engine.h"
 #include "engine/link.h"
 #include "engine/stream/stream.h"
 #include "engine/transfer/map_writer.h"
+#include "engine/transfer/page_runs.h"
 #include "engine/transfer/transfer.h"
 
 namespace dwcp {
+namespace {
 
-void PageSender::Pin() {
+// Stands for the digest of a page that is partly written, so that it matches no real content.
+constexpr PageDigest kTorn = 0;
+
+}  // namespace
+
+void PageSender::AllowZeroCopy() {
+  allows_zero_copy_ = true;
   for (Stream* stream : link_->streams()) {
     if (!stream->by_rdma() || !link_->MayWriteDirectly()) continue;
     const void* domain = stream->rdma()->domain();
@@ -30,11 +42,18 @@ void PageSender::Pin() {
   }
 }
 
-std::shared_ptr<const RegionPin> PageSender::DirectPin(Stream* stream) {
-  if (pins_.empty() || !stream->by_rdma() || !link_->MayWriteDirectly()) return nullptr;
-  if (!batches_.MayWriteDirectly()) return nullptr;
+bool PageSender::MayBuildDirect(Stream* stream) {
+  if (!allows_zero_copy_ || !stream->MayWriteDirectly()) return false;
   const DirectGrant* grant = stream->GrantOf(name_);
-  if (grant == nullptr || grant->bytes != region_->size_bytes()) return nullptr;
+  if (grant == nullptr || grant->bytes != region_->size_bytes()) return false;
+  if (!batches_.MayWriteDirectly()) return false;
+  if (stream->by_rdma()) return PinFor(stream) != nullptr;
+  // Later batches hold the pages that the guest keeps writing. Many of them would change while they
+  // wait in a socket, and have to be sent twice.
+  return is_first_batch_ && digester_.keyed();
+}
+
+std::shared_ptr<const RegionPin> PageSender::PinFor(Stream* stream) const {
   const void* domain = stream->rdma()->domain();
   for (const auto& pin : pins_) {
     if (pin->domain() == domain) return pin;
@@ -44,16 +63,18 @@ std::shared_ptr<const RegionPin> PageSender::DirectPin(Stream* stream) {
 
 // Each page is read twice: by the CPU for its digest, and by the NIC. If the guest writes in
 // between, the receiver's digest check fails, and the page is resent from a staging copy.
-void PageSender::BuildDirect(Buffer* buffer, Stream* stream, std::shared_ptr<const RegionPin> pin) {
-  DWCP_CHECK(&pin->region() == region_.get(),
-             "the RDMA registration belongs to this transfer's region");
-  DWCP_CHECK(link_->keys() == nullptr, "zero-copy RDMA is never used on an encrypted link");
+void PageSender::BuildDirect(Buffer* buffer, Stream* stream) {
+  DWCP_CHECK(link_->keys() == nullptr, "zero-copy is never used on an encrypted link");
+  const bool by_rdma = stream->by_rdma();
   batches_.DirectBegins();
-  const Share share = TakeShare(link_->chunk_bytes());
-  const uint64_t seq = core_.Reserve(kChunkFrameOverhead + link_->chunk_bytes(), stream->id());
+  const uint32_t chunk_bytes = by_rdma ? link_->chunk_bytes() : NextChunkBytes();
+  const Share share = TakeShare(chunk_bytes);
+  if (by_rdma) sent_.reset();
+  const std::shared_ptr<SentPages> sent = by_rdma ? nullptr : SentPagesFor(share);
+  const uint64_t seq = core_.Reserve(kChunkFrameOverhead + chunk_bytes, stream->id());
   Keep(seq, buffer);
   link_->KickOne();
-  const uint32_t pages_max = link_->chunk_bytes() / kPageBytes;
+  const uint32_t pages_max = chunk_bytes / kPageBytes;
   EncodedPages built;
   uint64_t page = share.first;
   {
@@ -64,10 +85,12 @@ void PageSender::BuildDirect(Buffer* buffer, Stream* stream, std::shared_ptr<con
       const bool zero = IsZeroPage(region_->page(page));
       map.Add(page, zero);
       if (zero) {
+        if (sent) sent->Forget(page);
         built.zero++;
       } else {
         const PageDigest digest = digester_.Digest(region_->page(page));
         std::memcpy(buffer->payload + built.whole * kDirectRecordBytes, &digest, sizeof digest);
+        if (sent) sent->NoteDigest(page, digest);
         built.whole++;
       }
       page = next;
@@ -76,16 +99,20 @@ void PageSender::BuildDirect(Buffer* buffer, Stream* stream, std::shared_ptr<con
     buffer->raw_bytes = built.whole * kPageBytes;
     buffer->page_count = built.pages();
     buffer->named_pages = built.whole;
-    Seal(buffer, seq, built.whole > 0 ? FrameType::kChunkDirect : FrameType::kChunkPages,
-         map.count(), 0, nullptr, nullptr);
+    const FrameType type = built.whole > 0 ? FrameType::kChunkDirect : FrameType::kChunkPages;
+    const uint32_t flags = built.whole > 0 && !by_rdma ? kPagesFollow : 0;
+    Seal(buffer, seq, type, map.count(), flags, nullptr, nullptr);
   }
-  if (built.whole > 0) {
-    buffer->direct = std::move(pin);
+  if (built.whole == 0) {
+    batches_.DirectEnded();
+  } else if (by_rdma) {
+    buffer->direct = PinFor(stream);
     buffer->grant = *stream->GrantOf(name_);
     core_.Bind(seq);
     link_->counters().direct_chunks++;
   } else {
-    batches_.DirectEnded();
+    // No Bind is needed: the receiver checks versions before it lets a late chunk write.
+    buffer->follows = region_;
   }
   core_.Built(seq, buffer->credit_bytes());
   Count(built);
@@ -102,6 +129,9 @@ void PageSender::Copy(Buffer* buffer, Stream* stream) {
   PageCrc* page_crcs = stream->loop()->page_crcs();
   batches_.DirectEnded();
   buffer->direct.reset();
+  buffer->follows.reset();
+  // The pages may have changed, and the receiver takes whichever form of the chunk arrives first.
+  sent_.reset();
   link_->counters().region_copied_bytes += header.raw_bytes;
   {
     Engine::Outside outside(link_->engine());
@@ -127,6 +157,11 @@ void PageSender::Copy(Buffer* buffer, Stream* stream) {
 Granting PageReceiver::GrantTo(Stream* stream) {
   Granting out;
   if (!takes_writes_ || revoked_ || failed_) return out;
+  if (!stream->by_rdma()) {
+    if (ReadsInPlace()) out.state = Granting::State::kGranted;
+    out.grant.bytes = region_->size_bytes();
+    return out;
+  }
   const void* domain = stream->rdma()->domain();
   const auto refused = std::find_if(refused_pins_.begin(), refused_pins_.end(),
                                     [domain](const auto& each) { return each.first == domain; });
@@ -165,6 +200,43 @@ Granting PageReceiver::GrantTo(Stream* stream) {
   return out;
 }
 
+// The digests are all that protects these pages in transit, so they must be keyed.
+bool PageReceiver::ReadsInPlace() const {
+  return takes_writes_ && !revoked_ && region_->mapped() && digester_.keyed();
+}
+
+// Reads only pages that share one lock and have no newer version. A page counts as received only
+// when TakeWritten has checked it. If the stream breaks before that, the sender resends the chunk.
+ssize_t PageReceiver::ReadInPlace(int socket, const FrameHeader& header, const MapEntry* map,
+                                  size_t offset) {
+  PageRuns runs(*region_, map, header.map_entries, offset);
+  DWCP_CHECK(runs.count > 0, "a chunk is read only up to its end");
+  const auto page_at = [this](const uint8_t* byte) {
+    return static_cast<uint64_t>(byte - region_->data()) / kPageBytes;
+  };
+  const uint64_t first = page_at(runs.begin_of(0));
+  const uint64_t stripe_end = (first / kStripePages + 1) * kStripePages;
+  const uint64_t limit = std::min(stripe_end, page_at(runs.end_of(runs.count - 1)));
+  std::lock_guard<std::mutex> lock(StripeOfRun(first, limit));
+  uint64_t end = first;
+  while (end < limit && core_.IsNewer(end, header.seq)) end++;
+  if (end == first) return recv(socket, nullptr, kPageBytes - offset % kPageBytes, MSG_TRUNC);
+  runs.StopAt(region_->page(end));
+  const auto each_page = [&](auto visit) {
+    for (int run = 0; run < runs.count; run++) {
+      const uint64_t run_end = page_at(runs.end_of(run));
+      for (uint64_t page = page_at(runs.begin_of(run)); page < run_end; page++) visit(page);
+    }
+  };
+  each_page([this](uint64_t page) { digests_.Set(page, kTorn); });
+  const ssize_t got = readv(socket, runs.parts, runs.count);
+  if (got >= 0 || errno != EFAULT) return got;
+  // A RAM file was truncated, or its file system is full. The region's guard notices that only when
+  // this process touches the page itself.
+  each_page([this](uint64_t page) { std::ignore = IsZeroPage(region_->page(page)); });
+  return readv(socket, runs.parts, runs.count);
+}
+
 // Deregistration can fail while queue pairs still use the key. If so, destroy them and retry.
 bool PageReceiver::Revoke() {
   revoked_ = true;
@@ -184,9 +256,9 @@ bool PageReceiver::Revoke() {
   return true;
 }
 
-// Verifies pages that the peer wrote directly with RDMA, and adds those that must be resent to
-// `missing`. The NIC cannot check versions, so a late write may overwrite a newer version of a
-// page. Such a page is resent too.
+// Verifies pages that a zero-copy chunk wrote, and adds those that must be resent to `missing`. An
+// RDMA device cannot check versions, so its late write may overwrite a newer version of a page.
+// Such a page is resent too.
 uint32_t PageReceiver::TakeWritten(uint64_t seq, uint64_t first, uint64_t end,
                                    const uint8_t* records, std::vector<uint32_t>* missing) {
   DWCP_CHECK(takes_writes_, "zero-copy writes are enabled for this receiver");

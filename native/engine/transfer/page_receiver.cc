@@ -18,11 +18,14 @@ bool MayLack(EntryKind kind) {
 
 const char* PageReceiver::Check(const FrameHeader& header, Buffer* buffer) {
   const bool is_direct = header.type == FrameType::kChunkDirect;
-  if (is_direct && pins_.empty())
+  const bool by_rdma = is_direct && !header.pages_follow();
+  if (header.pages_follow() && !ReadsInPlace())
+    return "received a zero-copy chunk without having granted access";
+  if (by_rdma && pins_.empty())
     return "received a zero-copy chunk without having granted RDMA access";
   if (is_direct && !IsPlain(header, buffer->map()))
     return "received a zero-copy chunk with encoded pages";
-  if (is_direct && core_.Holds(header.seq)) return "received the same zero-copy chunk twice";
+  if (by_rdma && core_.Holds(header.seq)) return "received the same zero-copy chunk twice";
   if (!is_direct && header.type != FrameType::kChunkPages) {
     return "received a chunk of bytes for a transfer of pages";
   }
@@ -203,11 +206,11 @@ bool PageReceiver::Take(const FrameHeader& header, Buffer* buffer, const Landing
   counters_.refused_pages += missing.size();
   counters_.stale_pages += named - admitted - missing.size();
   counters_.landed_bytes += header.raw_bytes;
-  if (header.type == FrameType::kChunkDirect) {
+  if (header.type != FrameType::kChunkDirect) {
+    link_->counters().region_copied_bytes += header.raw_bytes;
+  } else if (!header.pages_follow()) {
     link_->counters().direct_landed_bytes += header.raw_bytes;
     link_->counters().direct_refused_pages += missing.size();
-  } else {
-    link_->counters().region_copied_bytes += header.raw_bytes;
   }
   for (uint32_t i = 0; i < header.map_entries; i++) {
     const MapEntry entry = buffer->map()[i];

@@ -104,9 +104,8 @@ bool PageSender::Build(Buffer* buffer, Stream* stream) {
   // and freed outside the engine's lock.
   std::shared_ptr<Baselines> baselines = std::move(baselines_);
   pages_per_chunk_ = 0;
-  if (auto pin = DirectPin(stream)) {
-    sent_.reset();
-    BuildDirect(buffer, stream, std::move(pin));
+  if (MayBuildDirect(stream)) {
+    BuildDirect(buffer, stream);
     return true;
   }
   const uint32_t chunk_bytes = NextChunkBytes();
@@ -266,11 +265,12 @@ bool PageSender::OnRefused(uint64_t first, const uint32_t* pages, size_t count) 
 void PageSender::Released(const Buffer& buffer) {
   counters_.acked_bytes += uint64_t{buffer.page_count} * kPageBytes;
   batches_.Released(buffer.page_count, buffer.named_pages);
-  if (buffer.direct != nullptr) batches_.DirectEnded();
+  if (buffer.is_zero_copy()) batches_.DirectEnded();
 }
 
 void PageSender::Advanced() {
   for (size_t landed = batches_.TakeLanded(core_.cumulative()); landed > 0; landed--) {
+    is_first_batch_ = false;
     link_->engine()->Emit(Event{"batchAcked", handle_, "", "", 0, {}, {}});
   }
 }

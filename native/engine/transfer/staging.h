@@ -44,15 +44,17 @@ struct Buffer {
   }
   uint8_t* header() { return meta; }
   MapEntry* map() { return reinterpret_cast<MapEntry*>(meta + kHeaderBytes); }
+  uint32_t map_entries() const { return (meta_bytes - kHeaderBytes) / sizeof(MapEntry); }
+  bool is_zero_copy() const { return direct != nullptr || follows != nullptr; }
   uint64_t frame_bytes() const {
     return meta_bytes + uint64_t{payload_bytes} + (sealer == nullptr ? 0 : kSealBytes);
   }
-  // The size of the frame plus that of any pages written by zero-copy RDMA.
-  uint64_t wire_bytes() const { return frame_bytes() + (direct == nullptr ? 0 : raw_bytes); }
-  // How much of the flow-control window this chunk uses. Pages written by zero-copy RDMA count in
-  // full, although they are not in the frame.
+  // The size of the frame plus that of any zero-copy pages.
+  uint64_t wire_bytes() const { return frame_bytes() + (is_zero_copy() ? raw_bytes : 0); }
+  // How much of the flow-control window this chunk uses. Zero-copy pages count in full, although
+  // they are not in the frame.
   uint64_t credit_bytes() const {
-    return direct == nullptr ? frame_bytes() : meta_bytes + uint64_t{raw_bytes};
+    return is_zero_copy() ? meta_bytes + uint64_t{raw_bytes} : frame_bytes();
   }
 
   // Parts fills `parts` with the frame's bytes from `offset` on, and returns the number of iovecs.
@@ -90,9 +92,11 @@ struct Buffer {
     uint32_t payload_key = 0, meta_key = 0;
   };
   Pins pins;
-  // For a zero-copy chunk: the local registration to read from, and the remote range to write to.
+  // For zero-copy over RDMA: the local registration to read from, and the remote range to write to.
   std::shared_ptr<const RegionPin> direct;
   DirectGrant grant;
+  // For zero-copy over TCP: the region whose pages follow the frame.
+  std::shared_ptr<const Region> follows;
   uint8_t* payload = nullptr;
   size_t capacity = 0;
   uint32_t meta_bytes = 0;  // header and map
@@ -146,6 +150,7 @@ class BufferPool {
     buffer->released = buffer->end = false;
     buffer->sealer.reset();
     buffer->direct.reset();
+    buffer->follows.reset();
     free_.push_back(buffer);
   }
   // Applies to buffers that are taken from now on. Buffers in use keep their size.

@@ -30,7 +30,7 @@ Buffer* Sender::Pull(Stream* stream, bool* reinjected) {
     DWCP_CHECK(again != nullptr && !again->released, "a chunk is kept until it is acknowledged");
     again->writers++;
     again->stream = stream->id();
-    if (again->direct != nullptr) Copy(again, stream);
+    if (again->is_zero_copy()) Copy(again, stream);
     wire_bytes_ += again->wire_bytes();
     return again;
   }

@@ -132,9 +132,9 @@ class PageSender final : public Sender {
              std::shared_ptr<Region> region, PageDigester digester);
   // Overrides the link's codec policy and disables the content cache. Call before the first chunk.
   void UsePolicy(const CodecPolicy& policy);
-  // Registers the region for zero-copy RDMA. Call it before dirty tracking first write-protects the
-  // pages, because pinning counts as a write.
-  void Pin();
+  // Allows zero-copy chunks, and registers the region for RDMA. Call it before dirty tracking first
+  // write-protects the pages, because pinning counts as a write.
+  void AllowZeroCopy();
   // Queues a batch of pages. Returns false if too many batches are queued.
   bool Send(const PageSet& pages);
   // The sequence of the last chunk, once every queued page is in a chunk. Empty until then.
@@ -153,10 +153,11 @@ class PageSender final : public Sender {
   bool EncodesAhead() const override;
   void Heard(const AckState& ack) override { batches_.Told(ack.refused); }
   bool Build(Buffer* buffer, Stream* stream) override;
-  void BuildDirect(Buffer* buffer, Stream* stream, std::shared_ptr<const RegionPin> pin);
+  bool MayBuildDirect(Stream* stream);
+  void BuildDirect(Buffer* buffer, Stream* stream);
   void Copy(Buffer* buffer, Stream* stream) override;
-  // The region's registration if this stream may send the next chunk zero-copy, or else null.
-  std::shared_ptr<const RegionPin> DirectPin(Stream* stream);
+  // The region's registration that this RDMA stream can read from, or null.
+  std::shared_ptr<const RegionPin> PinFor(Stream* stream) const;
   Share TakeShare(uint32_t chunk_bytes);
   // Returns the page that follows `page` in the share, and starts fetching it.
   uint64_t Advance(const Share& share, uint64_t page) const;
@@ -175,6 +176,8 @@ class PageSender final : public Sender {
   const PageDigester digester_;
   uint64_t content_since_us_ = 0;  // when the wait for the cache summary began
   bool content_settled_ = false;
+  bool allows_zero_copy_ = false;
+  bool is_first_batch_ = true;
   PageBatches batches_;
   SendCounters counters_;
   bool all_zero_ = false;      // the last chunk had only zero pages
@@ -192,7 +195,7 @@ class PageSender final : public Sender {
   std::vector<std::shared_ptr<const RegionPin>> pins_;  // one per protection domain
 };
 
-// The receiver's decision on whether the peer may write into its region with RDMA.
+// The receiver's decision on whether the peer may write straight into its region.
 struct Granting {
   enum class State { kNo, kRefused, kLater, kGranted };
   State state = State::kNo;
@@ -221,6 +224,9 @@ class Receiver {
   RefusalLog& refusals() { return refusals_; }
   // Decides whether to grant this stream zero-copy write access. May release the lock.
   virtual Granting GrantTo(Stream*) { return {}; }
+  // Reads from `socket` into the region: the pages of a checked zero-copy chunk, from byte `offset`
+  // of them on. Returns what readv would. Call it without the engine's lock.
+  virtual ssize_t ReadInPlace(int, const FrameHeader&, const MapEntry*, size_t) { return -1; }
   // Revokes zero-copy write access. Returns false if the memory could not be deregistered.
   virtual bool Revoke() { return true; }
   virtual bool revoked() const { return false; }
@@ -250,11 +256,13 @@ class PageReceiver final : public Receiver {
         owed_(region_->page_count()),
         news_(region_->page_count()) {}
   bool takes_pages() const override { return true; }
-  // Allows zero-copy RDMA writes into the region, if the link and the device support them.
+  // Allows zero-copy writes into the region, if the link and the device support them.
   void TakeWrites() { takes_writes_ = true; }
   // Declares that the region holds only zeros.
   void StartEmpty() { starts_empty_ = true; }
   Granting GrantTo(Stream* stream) override;
+  ssize_t ReadInPlace(int socket, const FrameHeader& header, const MapEntry* map,
+                      size_t offset) override;
   bool Revoke() override;
   bool revoked() const override { return revoked_; }
   const char* Check(const FrameHeader& header, Buffer* buffer) override;
@@ -273,13 +281,14 @@ class PageReceiver final : public Receiver {
   static constexpr size_t kStripes = 64;
   std::mutex& StripeOf(uint64_t page) { return stripes_[page / kStripePages % kStripes]; }
   std::mutex& StripeOfRun(uint64_t first, uint64_t end);
+  bool ReadsInPlace() const;
   // Requires the page's lock. Returns false for a stale version; otherwise the caller writes the
   // page.
   bool Admit(uint64_t page, uint64_t seq);
   // Writes the consecutive pages [first, end), which must share one lock (see StripeOf). Skips
   // pages that already have a newer version, and returns the number written.
   uint32_t LandRun(uint64_t seq, uint64_t first, uint64_t end, bool zero, const uint8_t* source);
-  // Verifies consecutive pages that the peer has already written with RDMA. Pages that fail the
+  // Verifies consecutive pages that a zero-copy chunk has already written. Pages that fail the
   // check are added to `missing`, to be resent.
   uint32_t TakeWritten(uint64_t seq, uint64_t first, uint64_t end, const uint8_t* records,
                        std::vector<uint32_t>* missing);

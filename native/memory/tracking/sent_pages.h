@@ -23,6 +23,9 @@ class SentPages {
   // Records the digest of a sent page. `copy` is the page in the send buffer, which the guest
   // cannot change.
   void Note(uint64_t page, const uint8_t* copy) { digests_.Set(page, digester_.Digest(copy)); }
+  // Records a zero-copy page. The receiver refuses it unless it arrives with this digest, which
+  // must be the transfer's.
+  void NoteDigest(uint64_t page, PageDigest digest) { digests_.Set(page, digest); }
   // Call when the page is sent as a zero page, so that any later content counts as changed.
   void Forget(uint64_t page) { digests_.Set(page, kNeverLanded); }
 

@@ -9,6 +9,7 @@ import { KEY_RANDOM_BYTES } from '../../protocols/link/link-keys.ts';
 import { requiredBy, SEALING_FEATURES } from '../../protocols/link/sealing.ts';
 import type { DwcpError } from '../../util/errors.ts';
 import { contentFeatures } from './content.ts';
+import { TCP_DIRECT_FEATURE } from './kept-bulk.ts';
 import { MODES_FEATURE } from './modes.ts';
 import { rdmaFeatures, rdmaRequired } from './rdma.ts';
 import type { LinksOptions, PeerOptions } from './spawn.ts';
@@ -39,6 +40,7 @@ export class LinkGreeter {
       features: [
         ...[MODES_FEATURE, ...SEALING_FEATURES, ...contentFeatures(links.bulk)],
         ...rdmaFeatures(rdma),
+        ...(links.bulk.hasTcpZeroCopy ? [TCP_DIRECT_FEATURE] : []),
       ],
       lastPeerIncarnation: this.#lastPeerIncarnation,
       requiredFeatures: [...requiredBy(peer.sealing ?? DEFAULT_CIPHER), ...rdmaRequired(rdma)],

@@ -11,6 +11,9 @@ import { agreedRdma } from './rdma.ts';
 import { sessionKeys } from './seal.ts';
 import type { LinksOptions } from './spawn.ts';
 
+/** The handshake feature for zero-copy chunks over TCP. */
+export const TCP_DIRECT_FEATURE = 'tcp-direct';
+
 export class KeptBulk {
   readonly #links: LinksOptions;
   readonly #peer: string;
@@ -69,11 +72,13 @@ export class KeptBulk {
     return kept.bulk.setKeys(keys) ? kept.bulk : null;
   }
 
-  #open(keys: BulkKeys | null, { peerIncarnation }: LinkAgreement): BulkLink {
+  #open(keys: BulkKeys | null, { peerIncarnation, features }: LinkAgreement): BulkLink {
     this.#kept?.bulk.close();
     const { windowBytes, bulk: transport } = this.#links;
     const { startBytes: chunkBytes } = this.#modes.settings.chunk;
-    const bulk = transport.openLink({ peer: this.#peer, windowBytes, chunkBytes, keys });
+    const isTcpZeroCopy = features.includes(TCP_DIRECT_FEATURE);
+    const peer = this.#peer;
+    const bulk = transport.openLink({ peer, windowBytes, chunkBytes, keys, isTcpZeroCopy });
     bulk.setMaxBandwidth(this.#maxBandwidth);
     this.#modes.prepare(bulk);
     this.#kept = { bulk, peerIncarnation };

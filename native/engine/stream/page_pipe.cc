@@ -1,0 +1,52 @@
+#include "engine/stream/page_pipe.h"
+
+#include <fcntl.h>
+#include <sys/socket.h>
+#include <unistd.h>
+
+namespace dwcp {
+namespace {
+
+// Pipes count against a limit for the whole user, 64 MiB by default, and a link may have 128
+// streams.
+constexpr int kPipeBytes = 256 << 10;
+
+}  // namespace
+
+bool PagePipe::Open() {
+  if (ends_[0] >= 0) return true;
+  if (pipe2(ends_, O_NONBLOCK | O_CLOEXEC) != 0) return false;
+  return fcntl(ends_[1], F_SETPIPE_SZ, kPipeBytes) >= 0;
+}
+
+void PagePipe::Close() {
+  for (int& end : ends_) {
+    if (end >= 0) close(end);
+    end = -1;
+  }
+}
+
+ssize_t PagePipe::Send(int socket, iovec* parts, int count) {
+  if (held_bytes_ == 0 && !copies_) {
+    const ssize_t taken =
+        Open() ? vmsplice(ends_[1], parts, static_cast<size_t>(count), SPLICE_F_NONBLOCK) : -1;
+    if (taken > 0) {
+      held_bytes_ = static_cast<size_t>(taken);
+    } else {
+      copies_ = true;
+      Close();
+    }
+  }
+  if (copies_) {
+    msghdr message{};
+    message.msg_iov = parts;
+    message.msg_iovlen = static_cast<size_t>(count);
+    return sendmsg(socket, &message, MSG_NOSIGNAL | MSG_DONTWAIT);
+  }
+  // Unlike sendmsg, splice cannot suppress SIGPIPE. Node ignores that signal.
+  const ssize_t sent = splice(ends_[0], nullptr, socket, nullptr, held_bytes_, SPLICE_F_NONBLOCK);
+  if (sent > 0) held_bytes_ -= static_cast<size_t>(sent);
+  return sent;
+}
+
+}  // namespace dwcp

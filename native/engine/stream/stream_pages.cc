@@ -1,0 +1,38 @@
+// The pages of a zero-copy chunk over TCP. They follow the chunk's frame on the socket, leave the
+// source's region by reference, and are received straight into the destination's.
+#include <errno.h>
+#include <sys/socket.h>
+
+#include "engine/engine.h"
+#include "engine/stream/stream.h"
+#include "engine/transfer/page_runs.h"
+
+namespace dwcp {
+
+ssize_t Stream::SendFollowingPages() {
+  PageRuns runs(*tx_->follows, tx_->map(), tx_->map_entries(), tx_offset_ - tx_->frame_bytes());
+  Engine::Outside outside(engine_);
+  return pipe_.Send(fd(), runs.parts, runs.count);
+}
+
+// The transfer may end, or get this chunk from another stream, between any two reads. So each read
+// checks the chunk again.
+bool Stream::ReadFollowingPages() {
+  Receiver* receiver = link_->FindReceiver(frame_.transfer_id, frame_.epoch);
+  if (const char* wrong = receiver == nullptr ? nullptr : receiver->Check(frame_, rx_)) {
+    return Refuse(wrong);
+  }
+  const bool is_wanted = receiver != nullptr &&
+                         receiver->core().Judge(frame_.seq, frame_.credit_bytes()) == Offer::kNew;
+  const size_t offset = frame_.raw_bytes - following_bytes_;
+  const ssize_t got = [&] {
+    Engine::Outside outside(engine_);
+    return is_wanted ? receiver->ReadInPlace(fd(), frame_, rx_->map(), offset)
+                     : recv(fd(), nullptr, following_bytes_, MSG_TRUNC);
+  }();
+  if (!Received(got)) return false;
+  following_bytes_ -= static_cast<size_t>(got);
+  return following_bytes_ > 0 || LandChunk(true);
+}
+
+}  // namespace dwcp
