@@ -1,6 +1,7 @@
 /** The process that runs the headline's migrations, on host a and in a mount namespace of its own. */
 import { execFileSync } from 'node:child_process';
 import { mkdirSync } from 'node:fs';
+import { freemem } from 'node:os';
 import { join } from 'node:path';
 import { type DemoCluster, startDemoCluster } from '../../src/cli/demo/cluster.ts';
 import type { QemuBinary } from '../../src/ports/qemu/host.ts';
@@ -32,6 +33,7 @@ import {
   type Workload,
 } from './cases.ts';
 import { type RoundEvent, runInTurns, type Side, type SideRuns } from './rounds.ts';
+import { withWarmMemory } from './warm-memory.ts';
 
 export interface HeadlinePlan {
   readonly folder: string;
@@ -90,16 +92,27 @@ async function runLab(plan: HeadlinePlan): Promise<void> {
         isSmall ? 1 : plan.rounds,
         (event) => report({ type: 'run', isSmall, ...event }),
       );
-    const small = await measure(hasSmall ? ours : [], smallWriters, true);
-    const sides = await measure(plan.sides, { ...writers, ...keyValue }, false);
-    report({ type: 'measured', sides, small });
+    await withWarmMemory(join(ramDirectory(plan), 'pool'), warmBytes(plan), async () => {
+      const small = await measure(hasSmall ? ours : [], smallWriters, true);
+      const sides = await measure(plan.sides, { ...writers, ...keyValue }, false);
+      report({ type: 'measured', sides, small });
+    });
   });
+}
+
+/** Enough for two QEMUs and the agents. dwcp's checks for free memory must pass without it. */
+function warmBytes({ sides, workload }: HeadlinePlan): number {
+  const sizes = sides.map(({ guest }) =>
+    guest === 'key-value' ? workload.keyValueBytes : workload.memoryBytes,
+  );
+  const vmBytes = Math.max(...sizes);
+  return Math.max(0, Math.min(2.25 * vmBytes, freemem() - 3 * vmBytes));
 }
 
 /** The mount ends with this process's namespace, however the process ends. */
 function mountHugePages(plan: HeadlinePlan): void {
   mkdirSync(ramDirectory(plan));
-  const options = 'huge=within_size,size=100%,mode=700';
+  const options = 'huge=always,size=100%,mode=700';
   execFileSync('mount', ['-t', 'tmpfs', '-o', options, 'dwcp-bench', ramDirectory(plan)]);
 }
 

@@ -1,0 +1,56 @@
+/**
+ * Keeps the first touch of memory equally cheap for every migration. If this machine is a VM with
+ * free page reporting, it hands freed memory to its hypervisor within seconds, and touching that
+ * again costs several times more. Chance would then decide which destination pays.
+ *
+ * So a file in a tmpfs absorbs memory as it is freed, and releases as much as others take. The kernel
+ * hands out the pages that were freed last, and still clears each one for its new user.
+ */
+import { execFile } from 'node:child_process';
+import { rmSync, truncateSync } from 'node:fs';
+import { freemem } from 'node:os';
+import { promisify } from 'node:util';
+
+const HUGE_PAGE_BYTES = 2 * 2 ** 20;
+const BALANCE_EVERY_MS = 20;
+/** Growing starts a process, so small changes are left alone. */
+const GROWTH_BYTES_MIN = 64 * 2 ** 20;
+
+const run = promisify(execFile);
+
+export async function withWarmMemory<T>(
+  path: string,
+  poolBytes: number,
+  work: () => Promise<T>,
+): Promise<T> {
+  const count = Math.floor(poolBytes / HUGE_PAGE_BYTES);
+  await run('dd', ['if=/dev/zero', `of=${path}`, `bs=${HUGE_PAGE_BYTES}`, `count=${count}`]);
+  const levelBytes = freemem();
+  const mostBytes = count * HUGE_PAGE_BYTES;
+  let sizeBytes = mostBytes;
+  let growing: Promise<unknown> | null = null;
+  const balance = (): void => {
+    if (growing !== null) return;
+    const surplusBytes = Math.trunc((freemem() - levelBytes) / HUGE_PAGE_BYTES) * HUGE_PAGE_BYTES;
+    const wantedBytes = Math.max(0, Math.min(mostBytes, sizeBytes + surplusBytes));
+    if (wantedBytes < sizeBytes) {
+      truncateSync(path, wantedBytes);
+      sizeBytes = wantedBytes;
+    } else if (wantedBytes >= sizeBytes + GROWTH_BYTES_MIN) {
+      // Unlike a write, this takes the pages without clearing them.
+      const range = ['--offset', `${sizeBytes}`, '--length', `${wantedBytes - sizeBytes}`];
+      growing = run('fallocate', [...range, path]).then(() => {
+        sizeBytes = wantedBytes;
+        growing = null;
+      });
+    }
+  };
+  const timer = setInterval(balance, BALANCE_EVERY_MS);
+  try {
+    return await work();
+  } finally {
+    clearInterval(timer);
+    await growing;
+    rmSync(path);
+  }
+}
