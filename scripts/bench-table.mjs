@@ -1,29 +1,27 @@
 #!/usr/bin/env node
-// Writes the first table of bench/results/wan.md from the benchmark's saved output. With --check
-// the script only reports whether the table is up to date.
+// Writes the tables of the README and of bench/results from the benchmarks' saved output. With
+// --check the script only reports whether they are up to date.
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 
 const checkout = dirname(dirname(fileURLToPath(import.meta.url)));
 const RESULTS = join(checkout, 'bench/results');
-const PAGE = join(RESULTS, 'wan.md');
-const BEGIN =
-  '<!-- bench-table: from bench/results/wan-migration*.json by scripts/bench-table.mjs -->';
+const BEGIN = /<!-- bench-table: from .* -->\n/;
 const END = '<!-- bench-table: end -->';
 const MIB = 2 ** 20;
 /** The label of the row that all ratios refer to. */
 const OURS = 'dwcp';
 
-/** The saved outputs of `dwcp bench wan-migration --json`, sorted by file name. */
-function documents() {
+/** The saved outputs of `dwcp bench NAME --json`, sorted by file name. */
+function documents(bench) {
   return readdirSync(RESULTS)
-    .filter((name) => /^wan-migration.*\.json$/.test(name))
+    .filter((name) => name.startsWith(bench) && name.endsWith('.json'))
     .sort()
     .map((name) => JSON.parse(readFileSync(join(RESULTS, name), 'utf8')));
 }
 
-function table({ commit, machine, results }) {
+function wanTable({ commit, machine, results }) {
   const of = (what) => {
     const found = results.find((result) => result.case.endsWith(`: ${what}`));
     if (found === undefined) throw new Error(`no result "${what}"`);
@@ -49,7 +47,7 @@ function table({ commit, machine, results }) {
   );
   return [
     `${guest}. ${moves === 1 ? 'One migration' : `${moves} migrations`} of each, in turns${moves > 1 ? '; median (least to most)' : ''}.`,
-    `${machine.cpu}, ${machine.cores} cores, kernel ${machine.kernel}; commit ${commit.slice(0, 7)}.`,
+    circumstances(machine, commit),
     '',
     '| | total, s | MiB over the link | downtime that a client saw, ms | dwcp / this row, time | dwcp / this row, bytes |',
     '|---|---|---|---|---|---|',
@@ -70,20 +68,96 @@ function figure(value) {
   return value >= 100 ? value.toFixed(0) : value.toFixed(1);
 }
 
-function withTables(page) {
-  const [begin, end] = [page.indexOf(BEGIN), page.indexOf(END)];
-  if (begin < 0 || end < begin) throw new Error('wan.md has no place for the table');
-  const tables = documents().map(table).join('\n\n');
-  return `${page.slice(0, begin + BEGIN.length)}\n${tables}\n${page.slice(end)}`;
+/** The README's table: one row for each case, with every target that it missed. */
+function headlineSummary({ commit, machine, results }) {
+  const rows = results.map(({ case: title, ours, peers: [peer], targets, details: [downtime] }) => {
+    const [name, work] = title.split(/: (.*)/);
+    const missed = new Set(targets.filter(({ met }) => !met).map(({ what }) => kindOf(what, peer)));
+    const both = (one, other, show) => `${show(one.median)} / ${show(other.median)}`;
+    return row([
+      `\`${name}\``,
+      work,
+      peer.name,
+      both(ours, peer, (ms) => (ms / 1000).toFixed(2)),
+      `**${peer.ratio.median.toFixed(2)}** (${targets[0].target})`,
+      both(downtime.ours, downtime.peers[0], (ms) => ms.toFixed(0)),
+      missed.size === 0 ? 'none' : [...missed].join(', '),
+    ]);
+  });
+  return [
+    `Medians of ${results[0].ours.samples.length} runs in turns. ${circumstances(machine, commit)}`,
+    '',
+    '| case | work | peer | seconds, dwcp / peer | ratio (target) | downtime ms, dwcp / peer | targets missed |',
+    '|---|---|---|--:|--:|--:|---|',
+    ...rows,
+  ].join('\n');
 }
 
-const before = readFileSync(PAGE, 'utf8');
-const after = withTables(before);
-if (process.argv.includes('--check')) {
-  if (before !== after) {
-    console.error('wan.md is out of date; run: node scripts/bench-table.mjs');
-    process.exitCode = 1;
-  }
-} else {
-  writeFileSync(PAGE, after);
+function kindOf(target, peer) {
+  if (target.startsWith('downtime')) return 'downtime';
+  if (target.startsWith('MiB')) return "the agent's memory";
+  if (!target.startsWith('time')) return target;
+  return target.endsWith(peer.name) ? 'time' : target.replace('/ that of', 'against');
 }
+
+function headlineDetails({ commit, machine, results }) {
+  // A detail with details of its own is the better half of a case.
+  const halves = (result) => [result, ...result.details.filter((each) => each.details)];
+  const sections = results.flatMap((result) => [
+    ...halves(result).flatMap((half) => [`### ${half.case}`, '', ...figureTable(half), '']),
+    '| target | measured | limit | |',
+    '|---|--:|--:|---|',
+    ...result.targets.map(({ what, measured, target, met }) =>
+      row([what, precise(measured), precise(target), met ? 'met' : '**missed**']),
+    ),
+    '',
+  ]);
+  const head = `${circumstances(machine, commit)} Median (least to most).`;
+  return ['## Figures', '', head, '', ...sections].join('\n');
+}
+
+function figureTable(total) {
+  const line = (label, { unit, ours, peers }) => {
+    const [shown, size] = unit === 'bytes' ? ['MiB', MIB] : [unit, 1];
+    const sides = [ours, ...total.peers.map((_, at) => peers[at])];
+    return row([`${label}, ${shown}`, ...sides.map((of) => (of ? spread(of.samples, size) : ''))]);
+  };
+  return [
+    row(['', OURS, ...total.peers.map(({ name }) => name)]),
+    `|---|${'--:|'.repeat(1 + total.peers.length)}`,
+    line('time until the VM runs', total),
+    ...total.details
+      .filter((each) => !each.details)
+      .map((each) => line(each.case.replace(/^.*?: /, ''), each)),
+  ];
+}
+
+function circumstances({ cpu, cores, kernel }, commit) {
+  return `${cpu}, ${cores} cores, kernel ${kernel}; commit ${commit.slice(0, 7)}.`;
+}
+
+function row(cells) {
+  return `| ${cells.join(' | ')} |`;
+}
+
+function precise(value) {
+  return Math.abs(value) < 10 ? value.toFixed(2) : figure(value);
+}
+
+/** A page stays as it is while its benchmark has no saved output. */
+function update(page, bench, render) {
+  const path = join(checkout, page);
+  const before = readFileSync(path, 'utf8');
+  const [begin, end] = [BEGIN.exec(before), before.indexOf(END)];
+  if (begin === null || end < begin.index) throw new Error(`${page} has no place for the table`);
+  const tables = documents(bench).map(render).join('\n\n');
+  const after = `${before.slice(0, begin.index)}${begin[0]}${tables}\n${before.slice(end)}`;
+  if (tables === '' || after === before) return;
+  if (!process.argv.includes('--check')) return writeFileSync(path, after);
+  console.error(`${page} is out of date; run: node scripts/bench-table.mjs`);
+  process.exitCode = 1;
+}
+
+update('bench/results/wan.md', 'wan-migration', wanTable);
+update('bench/results/headline.md', 'headline', headlineDetails);
+update('README.md', 'headline', headlineSummary);
