@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
-import { existsSync, readFileSync, writeFileSync } from 'node:fs';
+import { existsSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import type { MigrationProgress } from '../../../src/api.ts';
@@ -107,8 +107,11 @@ async function sourceDies(hosts: Hosts, dataPath: DataPathName): Promise<void> {
   );
 }
 
-function ramOf(pid = 0): readonly number[] {
-  return sharedFiles(pid).map(({ inode }) => inode);
+/** A RAM file is alone on its tmpfs, so a later one may get the same inode and device numbers. */
+function ramOf(pid = 0): readonly string[] {
+  return sharedFiles(pid).map(({ path, device, inode }) => {
+    return `${device} ${inode} ${statSync(path, { bigint: true }).birthtimeNs}`;
+  });
 }
 
 async function destinationComesBack(hosts: Hosts, dataPath: DataPathName): Promise<void> {

@@ -1,8 +1,9 @@
 /** A hole is punched into a VM's RAM while the direct path sends it, as a balloon does. */
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
+import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
-import { filledBytes, sharedFiles } from '../../../src/hypervisors/qemu/memory.ts';
+import { sharedFiles } from '../../../src/hypervisors/qemu/memory.ts';
 import { until } from '../../util/until.ts';
 import { endlessMove, LOUD, PAGES, processesOf, start, withHosts } from './hosts.ts';
 
@@ -13,8 +14,11 @@ test('pages punched after, while and before they are sent all arrive as zeros', 
     const [ram] = sharedFiles((await a.guests())[0]?.pid ?? 0);
     const { moving } = await endlessMove(a);
     await a.setMaxBandwidth('b', 400_000);
-    const landedBytes = (): number => filledBytes(processesOf(cluster, 1)[0] ?? 0);
-    await until(() => landedBytes() >= 2 ** 19, 'some of the noise has landed');
+    const hasLanded = (): boolean =>
+      sharedFiles(processesOf(cluster, 1)[0] ?? 0).some(
+        ({ path }) => readFileSync(path).readBigUInt64LE(16 * 2 ** 20) !== 0n,
+      );
+    await until(hasLanded, 'some of the noise has landed');
     execFileSync('fallocate', ['--punch-hole', '-o', '16M', '-l', '16M', ram?.path ?? '']);
     await a.setMaxBandwidth('b', 0);
     const { memory, comparedPages, differentPages } = await moving;
