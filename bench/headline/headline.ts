@@ -34,7 +34,7 @@ const WHOLE = {
   runs: '5',
   size: '4GiB',
   writes: '200MiB/s',
-  small: '512MiB',
+  small: '1GiB',
   'real-size': '1GiB',
   encryption: 'on,off',
   mode: 'auto',
