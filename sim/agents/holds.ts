@@ -5,12 +5,16 @@ import type { LabelledStream } from '../world/decisions.ts';
 import type { SimHost } from '../world/host.ts';
 import type { SimAgents } from './agents.ts';
 
+const SURVIVED = {
+  cut: 'a held migration went on after a cut',
+  source: 'a held migration went on after its source restarted',
+  destination: 'a held migration went on after its destination restarted',
+} as const;
+
 export const HOLD_PROBES: readonly string[] = [
   'a held migration was cut over',
   'a held migration cut over at its time',
-  'a held migration went on after a cut',
-  'a held migration went on after its source restarted',
-  'a held migration went on after its destination restarted',
+  ...Object.values(SURVIVED),
   'a cutover was refused, and the migration stayed held',
 ];
 
@@ -45,6 +49,11 @@ export class Holds {
     return { hold: true, allowPostcopy: false, holdIntervalMs: 200, ...timed };
   }
 
+  /** The scenario cancels so often that few holds would last, so most are spared. */
+  spares(migrationId: string): boolean {
+    return this.#checker.isNamedIn(migrationId) && this.#random.below(10) > 0;
+  }
+
   #lookLater(): void {
     const { world } = this.#agents;
     world.schedule(world.nowUs + LOOK_EVERY_US, 'holds', 'operator', null, () => {
@@ -58,16 +67,15 @@ export class Holds {
     const statuses = [...(this.#agents.node(host)?.view.migrations.values() ?? [])];
     for (const { migrationId, side, to, hold, receipt } of statuses) {
       const disturbance = this.#disturbed.get(migrationId);
-      if (receipt !== null && receipt.cutoverMs !== null) {
-        const isAfterRestart = receipt.restarts > 0;
-        world.sometimes('a held migration was cut over');
-        world.sometimes('a held migration went on after a cut', receipt.cuts > 0);
-        for (const end of ['source', 'destination'] as const) {
-          const probe = `a held migration went on after its ${end} restarted`;
-          world.sometimes(probe, isAfterRestart && disturbance === end);
-        }
-      }
+      world.sometimes('a held migration was cut over', (receipt?.cutoverMs ?? null) !== null);
       if (side !== 'source' || hold === null) continue;
+      // A disturbance begins at one look, and a copy that is current at a later one has survived it.
+      const hasSurvived =
+        hold.downtimeMs !== null &&
+        this.#agents.node(world.hostNamed(to))?.view.isHolding(migrationId) === true;
+      if (disturbance !== undefined && disturbance !== 'none' && hasSurvived) {
+        world.sometimes(SURVIVED[disturbance]);
+      }
       const isOnTime = hold.isCuttingOver && hold.cutoverAt !== null && !this.#isHealed();
       world.sometimes('a held migration cut over at its time', isOnTime);
       if (this.#isHealed()) this.#end(host, migrationId, hold.problem !== null);

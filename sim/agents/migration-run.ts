@@ -264,6 +264,7 @@ export class MigrationRun {
       }
       case 'cancel':
         if (migrationId === null) return done('nothing to cancel');
+        if (this.#holds?.spares(migrationId)) return done('spared');
         node.actor.tell({ type: 'cancel', migrationId, done: answer });
         return;
       case 'limit':

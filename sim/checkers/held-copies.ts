@@ -21,7 +21,7 @@ export class HeldCopies {
 
   /** Whether `text` names a migration that must not switch over yet. */
   isNamedIn(text: string): boolean {
-    return [...this.#held.keys()].some((migrationId) => text.includes(migrationId));
+    return text.split(/\W/).some((word) => this.#held.has(word));
   }
 
   applied(entry: VmOwnership | null): void {

@@ -18,6 +18,8 @@ import { type SourceState, unreachablePeer } from './state.ts';
 import type { SourcePhase } from './types.ts';
 
 const CONFIRM_TIMEOUT_MS = 5_000;
+/** An allowance for what no round measures: pausing the VM, its device state, and the commit. */
+const SWITCHOVER_MS = 20;
 const RETRY_US = 10_000_000;
 /** The longest pause after a series that did not converge. */
 const STALLED_PAUSE_US_MAX = 30_000_000;
@@ -42,7 +44,7 @@ export function heldRoundDone(state: SourceState, hold: HoldState, round: Ladder
     ? 'the copy is current'
     : `the VM writes too fast for the downtime limit of ${limitMs} ms`;
   if (hold.downtimeMs === null) state.note('holding', state.reason);
-  hold.downtimeMs = predictedDowntimeMs;
+  hold.downtimeMs = predictedDowntimeMs + SWITCHOVER_MS;
   const intervalUs = (state.options.asked?.holdIntervalMs ?? HOLD_INTERVAL_MS) * 1000;
   // A VM that outruns the link would occupy it all the time, so leave it free for as long again.
   const seriesUs = fits ? 0 : Math.min(state.nowUs - hold.seriesBeganUs, STALLED_PAUSE_US_MAX);
