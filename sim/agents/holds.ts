@@ -5,6 +5,7 @@ import type { LabelledStream } from '../world/decisions.ts';
 import type { SimHost } from '../world/host.ts';
 import type { SimAgents } from './agents.ts';
 
+/** Counted too, but each alone is too rare to demand of a short campaign. */
 const SURVIVED = {
   cut: 'a held migration went on after a cut',
   source: 'a held migration went on after its source restarted',
@@ -14,22 +15,23 @@ const SURVIVED = {
 export const HOLD_PROBES: readonly string[] = [
   'a held migration was cut over',
   'a held migration cut over at its time',
-  ...Object.values(SURVIVED),
+  'a held migration survived a cut or a restart',
   'a cutover was refused, and the migration stayed held',
 ];
 
 const LOOK_EVERY_US = 700_000;
-/** Each look at a current copy ends the hold with this probability. */
-const CUTOVER_PERCENT = 35;
-const DISTURBANCES = ['cut', 'source', 'destination', 'none'] as const;
+/** How likely a look is to ask for the cutover, of a current copy and of any other. */
+const CUTOVER_PERCENT = { current: 20, other: 5 };
+const DISTURBANCES = ['destination', 'cut', 'source'] as const;
 
 export class Holds {
   readonly #agents: SimAgents;
   readonly #checker: HeldCopies;
   readonly #isHealed: () => boolean;
   readonly #random: LabelledStream;
-  /** What each migration has been put through. */
-  readonly #disturbed = new Map<string, (typeof DISTURBANCES)[number]>();
+  /** What each migration was last put through. */
+  readonly #disturbed = new Map<string, keyof typeof SURVIVED>();
+  #disturbances = 0;
 
   constructor(agents: SimAgents, checker: HeldCopies, isHealed: () => boolean) {
     this.#agents = agents;
@@ -70,31 +72,32 @@ export class Holds {
       world.sometimes('a held migration was cut over', (receipt?.cutoverMs ?? null) !== null);
       if (side !== 'source' || hold === null) continue;
       // A disturbance begins at one look, and a copy that is current at a later one has survived it.
-      const hasSurvived =
+      const isCurrent =
         hold.downtimeMs !== null &&
         this.#agents.node(world.hostNamed(to))?.view.isHolding(migrationId) === true;
-      if (disturbance !== undefined && disturbance !== 'none' && hasSurvived) {
+      if (disturbance !== undefined && isCurrent) {
+        world.sometimes('a held migration survived a cut or a restart');
         world.sometimes(SURVIVED[disturbance]);
       }
       const isOnTime = hold.isCuttingOver && hold.cutoverAt !== null && !this.#isHealed();
       world.sometimes('a held migration cut over at its time', isOnTime);
       if (this.#isHealed()) this.#end(host, migrationId, hold.problem !== null);
       else if (hold.cutoverAt !== null) continue;
-      else if (disturbance === undefined && hold.downtimeMs !== null) {
-        this.#disturb(migrationId, host, world.hostNamed(to));
-      } else if (this.#random.below(100) < CUTOVER_PERCENT) this.#end(host, migrationId, false);
+      else if (this.#random.below(100) < CUTOVER_PERCENT[isCurrent ? 'current' : 'other'])
+        this.#end(host, migrationId, false);
+      else if (isCurrent) this.#disturb(migrationId, host, world.hostNamed(to));
     }
   }
 
   #disturb(migrationId: string, from: SimHost, to: SimHost): void {
     const agents = this.#agents;
     // A world without planned faults has a checker that expects healthy hosts.
-    const isCalm = agents.world.plan.faults.length === 0;
-    const kind = DISTURBANCES[isCalm ? 3 : this.#random.below(DISTURBANCES.length)] ?? 'none';
+    if (agents.world.plan.faults.length === 0) return;
+    const kind = DISTURBANCES[this.#disturbances % DISTURBANCES.length] ?? 'cut';
+    this.#disturbances += 1;
     this.#disturbed.set(migrationId, kind);
     if (kind === 'cut') agents.tcp.reset(from, to, [from, to]);
-    if (kind === 'source') agents.restart(from);
-    if (kind === 'destination' && to.up) agents.restart(to);
+    else agents.restart(kind === 'source' ? from : to);
   }
 
   #end(host: SimHost, migrationId: string, givesUp: boolean): void {

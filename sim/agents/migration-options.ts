@@ -33,6 +33,6 @@ export interface MigrationOptions extends Partial<AgentOptions> {
   readonly hasPostcopy?: boolean;
   /** Some migrations on the direct path are throttled. Default false; `drawn` is every second world. */
   readonly hasThrottle?: boolean | 'drawn';
-  /** Some migrations are held. Default false; `drawn` is every fourth world. */
+  /** Some migrations are held. Default false; `drawn` is every second world. */
   readonly hasHolds?: boolean | 'drawn';
 }

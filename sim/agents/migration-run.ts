@@ -114,8 +114,7 @@ export class MigrationRun {
       ...options,
       onStarted,
     });
-    const { hasHolds = false } = options;
-    const holds = hasHolds === 'drawn' ? world.random('holds').below(4) === 0 : hasHolds;
+    const holds = has('holds', options.hasHolds);
     const isHealed = (): boolean => this.#healedUs !== null;
     this.#holds = holds ? new Holds(this.agents, this.heldCopies, isHealed) : null;
     const copies = (vm: string): readonly GuestProcess[] => this.agents.processesOf(vm);

@@ -58,6 +58,7 @@ test('a destination that restarts gives no move up that its log still holds', ()
   const givenUp: boolean[] = [];
   const scenario = migrationScenario({
     ...EVERY_GUEST,
+    hasHolds: false,
     onStarted: (host, node) => nodes.set(host.name, node),
     onLog: (host, { what, migrationId }, message) => {
       if (what !== 'discarding' || !message.includes(' was aborted; ')) return;

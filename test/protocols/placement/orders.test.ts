@@ -96,7 +96,8 @@ test('a held migration is cut over when its plan says so, and given up if that c
   const held = { ...current, migrationId: 'm', to: 'b' };
   source.held = held;
   assert.equal(source.order({ hold: 'keep' }), 'moving', 'as after a restart, nothing begins');
-  assert.equal(source.order({ hold: 'cutover' }), 'cutover moving');
+  source.held = failing('ERR_DWCP_GUEST_STATE');
+  assert.equal(source.order({ hold: 'cutover' }), 'cutover moving', 'an old problem is no reason');
   source.held = failing('ERR_DWCP_NO_QUORUM');
   assert.equal(source.order({ hold: 'cutover' }), 'cutover moving');
   source.held = failing('ERR_DWCP_NOT_CONVERGING');

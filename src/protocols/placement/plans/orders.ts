@@ -79,6 +79,11 @@ export interface OrderStep {
  * instead of starting another migration.
  */
 const REPORTS_MAX = 4_096;
+/**
+ * How often a plan tries a cutover before it gives up. Until then the problem that it sees may stem
+ * from an operator's attempt long ago.
+ */
+const CUTOVERS_MIN = 2;
 
 export class Orders {
   readonly #known: SourceKnowledge;
@@ -89,6 +94,9 @@ export class Orders {
   readonly #reports = new Map<string, MoveReport>();
   /** For each VM that is migrating for a plan, the latest order received for that migration. */
   readonly #orders = new Map<string, OrderedMove>();
+
+  /** How often each VM's plan has asked for its cutover. */
+  readonly #cutovers = new Map<string, number>();
 
   constructor(known: SourceKnowledge) {
     this.#known = known;
@@ -115,6 +123,7 @@ export class Orders {
 
   #ended(move: OrderedMove, outcome: Outcome<PlacementProblem | null>): MoveReport {
     assert(this.#reports.get(keyOf(move))?.type === 'moving', 'only a running migration ends');
+    this.#cutovers.delete(move.vm);
     const wasWithdrawn = this.#orders.get(move.vm)?.isWithdrawn === true;
     this.#orders.delete(move.vm);
     if (outcome.ok) {
@@ -136,7 +145,23 @@ export class Orders {
     const held = move.hold === undefined ? undefined : this.#known.held(move.vm);
     if (held === undefined) return { effects, report: { type: 'moving' } };
     const hold = held.isHolding && { hold: { downtimeMs: held.downtimeMs } };
-    return { effects: [...effects, ...steerHeld(move, held)], report: { type: 'moving', ...hold } };
+    return {
+      effects: [...effects, ...this.#steerHeld(move, held)],
+      report: { type: 'moving', ...hold },
+    };
+  }
+
+  #steerHeld({ vm, hold }: OrderedMove, held: HeldMigration): readonly OrderEffect[] {
+    const { migrationId, isCuttingOver, problem, downtimeMs } = held;
+    if (hold === 'keep') this.#cutovers.delete(vm);
+    if (hold === 'cancel') return [{ type: 'cancel', migrationId }];
+    if (hold !== 'cutover' || isCuttingOver || downtimeMs === null) return [];
+    const tried = this.#cutovers.get(vm) ?? 0;
+    if (tried >= CUTOVERS_MIN && problem !== null && !PASSING.has(problem.code)) {
+      return [{ type: 'giveUp', migrationId, problem }];
+    }
+    this.#cutovers.set(vm, tried + 1);
+    return [{ type: 'cutover', migrationId }];
   }
 
   /**
@@ -177,14 +202,6 @@ export class Orders {
     }
     return report;
   }
-}
-
-function steerHeld({ hold }: OrderedMove, held: HeldMigration): readonly OrderEffect[] {
-  const { migrationId, isCuttingOver, problem, downtimeMs } = held;
-  if (hold === 'cancel') return [{ type: 'cancel', migrationId }];
-  if (hold !== 'cutover' || isCuttingOver || downtimeMs === null) return [];
-  const isHopeless = problem !== null && !PASSING.has(problem.code);
-  return [isHopeless ? { type: 'giveUp', migrationId, problem } : { type: 'cutover', migrationId }];
 }
 
 function untrusted(self: string): MoveReport {
