@@ -44,6 +44,8 @@ for (const { vm, args, hasDisk, there, back } of [
 
     const migrate = async (from: Host, to: Host, memory: string): Promise<void> => {
       const options = ['--max-downtime', '5000', '--disks', 'copy', '--verify', 'after'];
+      // The older release cannot hold a migration, but it can be the destination of a held one.
+      if (from === NEW && vm === 'shared RAM') options.push('--cutover-at', '5s');
       const { status, stderr, documents } = await group.ask(
         from,
         'migrate',
@@ -58,6 +60,7 @@ for (const { vm, args, hasDisk, there, back } of [
         [receipt.memory, receipt.verified, receipt.comparison],
         [memory, true, 'crc32c'],
       );
+      assert.equal(typeof receipt.cutoverMs === 'number', options.includes('--cutover-at'));
       await countsOn(watch, 10);
     };
     await migrate(OLD, NEW, there);
