@@ -6,6 +6,7 @@ import type { dwcp } from '#wire';
 import type { MigrationReceipt } from '../../api.ts';
 import type { Guest, GuestState, Hypervisor } from '../../ports/hypervisor.ts';
 import { nameOf } from '../../protocols/migration/destination.ts';
+import { heldTransfers } from '../../protocols/migration/unholdable.ts';
 import type { FrozenCopy } from '../../protocols/ownership/claim.ts';
 import { type Completion, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import type { ActorContext, ActorRef } from '../host/system.ts';
@@ -38,6 +39,7 @@ export interface Session {
   readonly copy?: () => FrozenCopy;
   /** Absent for an incoming migration. */
   readonly holdStage?: () => HoldStage | null;
+  readonly heldTransfers?: number;
 }
 
 interface SessionState<M> {
@@ -74,6 +76,12 @@ export class SessionTable {
   #isIdle({ migrationId, peer }: Session): boolean {
     const { view } = this.#options;
     return view.isHolding(migrationId) || (view.isHeld(migrationId) && !view.links.has(peer));
+  }
+
+  /** The transfers that held migrations keep open to `peer`. */
+  heldTransfersTo(peer: string): number {
+    const toPeer = [...this.#sessions.values()].filter((each) => each.peer === peer);
+    return toPeer.reduce((sum, each) => sum + (each.heldTransfers ?? 0), 0);
   }
 
   /** The incoming migrations that `peer` holds. */
@@ -171,6 +179,7 @@ export class SessionTable {
       isResumed: spec.isResumed ?? false,
       copy: () => session?.copy ?? 'unknown',
       holdStage: () => session?.holdStage ?? null,
+      heldTransfers: heldTransfers(spec.terms),
       done,
     });
   }

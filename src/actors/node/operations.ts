@@ -1,5 +1,6 @@
 /** An operator's commands on the migrations of a node: begin, limit, cancel; and on its VMs: stop, release. */
 import type { Guest, GuestDescription } from '../../ports/hypervisor.ts';
+import { refusalToHold } from '../../protocols/migration/unholdable.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
 import { type Admission, unknownGuest } from '../migration/admission.ts';
 import { newDigestKey } from '../migration/new-id.ts';
@@ -65,6 +66,8 @@ export class Operations {
     const name = { migrationId: begun.id, transferId: command.transferId, epoch: epoch + 1 };
     const agreed = termsOf(name, described.value, options, this.#parts.options);
     if (!agreed.ok) return queue.settle(migrationId, agreed.error, context);
+    const crowded = refusalToHold(agreed.value, to, sessions.heldTransfersTo(to));
+    if (crowded !== null) return queue.settle(migrationId, crowded, context);
     const terms = { ...agreed.value, digestKey: newDigestKey(this.#parts.options.random) };
     links.willSend(to, bytesOf(terms));
     bandwidth.setMigration(terms.migrationId, to, options.maxBandwidth ?? migrationBandwidth);

@@ -1,7 +1,13 @@
+/** The reasons why a migration cannot be held, although it could run at once. */
 import { DwcpError } from '../../util/errors.ts';
+import type { MigrationTerms } from './types.ts';
 
 const HINT =
   'Only the direct path (shared RAM) can be held. Remove that cause, or migrate without --hold and --cutover-at; with --shared-ram, the next migration can be held.';
+
+const CROWDED_HINT = 'Cut over or cancel one of them, or migrate without --hold and --cutover-at.';
+/** A link carries 64 transfers (`kSendersMax`). The rest are left to migrations that are not held. */
+const HELD_TRANSFERS_MAX = 40;
 
 /**
  * The refusal to hold a migration that needs QEMU's stream. QEMU decides itself when to send and
@@ -12,7 +18,21 @@ export function unholdable(vm: string, reason: string): DwcpError {
   return new DwcpError('ERR_DWCP_UNSUPPORTED', what, { hint: HINT });
 }
 
-/** Tells this refusal from others with the same code, also after it has crossed a link. */
+/** The most transfers that a held migration keeps open: pages, device state, each disk and their cue. */
+export function heldTransfers({ isHeld, disks = [] }: MigrationTerms): number {
+  if (isHeld !== true) return 0;
+  return disks.length === 0 ? 2 : 3 + disks.length;
+}
+
+/** Refuses a hold that would crowd out other migrations. Earlier holds keep `inUse` transfers to `to`. */
+export function refusalToHold(terms: MigrationTerms, to: string, inUse: number): DwcpError | null {
+  const needed = heldTransfers(terms);
+  if (needed === 0 || inUse === 0 || inUse + needed <= HELD_TRANSFERS_MAX) return null;
+  const what = `the migration of "${terms.guestName}" cannot be held: the link to ${to} has as many held migrations as it can carry`;
+  return new DwcpError('ERR_DWCP_UNSUPPORTED', what, { hint: CROWDED_HINT });
+}
+
+/** Tells these refusals from others with the same code, also after they have crossed a link. */
 export function isUnholdable({ hint }: { readonly hint: string | null }): boolean {
-  return hint?.endsWith(HINT) === true;
+  return [HINT, CROWDED_HINT].some((own) => hint?.endsWith(own));
 }

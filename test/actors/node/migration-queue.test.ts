@@ -128,3 +128,18 @@ it('a held migration leaves its place and its link to others', async () => {
   await Promise.all([cancel(a, 'other'), assert.rejects(other, { code: 'ERR_DWCP_CANCELLED' })]);
   await stop(a, b);
 });
+
+it('held migrations do not use up a link', async () => {
+  const { log, a, b } = await twoNodes({ a: 4, b: 4 });
+  connect(a, b);
+  const hold = async (guestName: string): Promise<MigrationReceipt> => {
+    await launch(a, log, guestName);
+    return migrate(a, { to: 'b', hold: true }, guestName, { guestName, mayWait: true });
+  };
+  const names = Array.from({ length: 20 }, (_, index) => `held${index}`);
+  for (const name of names) hold(name).catch(() => {});
+  await until(() => names.every((name) => a.view.isHolding(name)), 'all are held');
+  await assert.rejects(hold('one-more'), { message: /as many held migrations as it can carry/ });
+  await Promise.all(moveAll(a, ['vm1']));
+  await stop(a, b);
+});

@@ -32,10 +32,15 @@ export class HoldState {
   problem: DwcpError | null = null;
   /** A scheduled cutover that did not happen is not tried again before this time. */
   retryAtUs = 0;
-  /** A throttle lasts until the migration ends, so a throttled VM is never held again. */
-  isThrottled = false;
+  /** The throttle steps that are pending or in force. */
+  throttleSteps = 0;
   /** The replicated log is being asked whether the migration is still valid. */
   isAskingLog = false;
+
+  /** A throttle lasts until the migration ends, so a throttled VM is never held again. */
+  get isThrottled(): boolean {
+    return this.throttleSteps > 0;
+  }
 
   /** True while the VM must not be paused. */
   get isHeld(): boolean {

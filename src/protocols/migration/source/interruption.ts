@@ -39,6 +39,8 @@ const RENEWAL_MS = 15_000;
 
 export function interrupted(state: SourceState, error: DwcpError, isRefusal = false): void {
   if (isRefusal || !holdsOut(state) || graceMs(state) === 0) return fail(state, error);
+  // The VM would stay throttled for up to an hour, and then switch over with nobody watching.
+  if (state.hold?.isThrottled && state.stoppedAtUs === null) return fail(state, error);
   // The link is down already: only the reason changes.
   if (state.cut !== null) {
     state.cut = { ...state.cut, error };

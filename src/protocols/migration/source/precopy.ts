@@ -191,7 +191,7 @@ function follow(state: SourceState, decision: LadderDecision): void {
     return holdAgain(state, decision.error) ? nextRound(state) : abort(state, decision.error, true);
   }
   if (decision.action === 'help') {
-    if (hold !== null) hold.isThrottled ||= decision.help.type === 'throttle';
+    if (hold !== null && decision.help.type === 'throttle') hold.throttleSteps += 1;
     state.busy = 'help';
     return state.emit({ type: 'help', help: decision.help });
   }
@@ -212,6 +212,8 @@ export function helped(state: SourceState, outcome: Outcome<void>): void {
   state.busy = null;
   // The link broke meanwhile, which ended the cutover.
   if (state.hold?.isHeld) return nextRound(state);
+  // Throttling is the last measure, so a failure after it has begun is that of a throttle step.
+  if (!outcome.ok && state.hold?.isThrottled) state.hold.throttleSteps -= 1;
   const { text, next } = state.ladder.helped(outcome);
   state.note(outcome.ok ? 'helped' : 'notHelped', text);
   if (next !== null) return follow(state, next);
