@@ -58,6 +58,23 @@ export function actorHostConformance(name: string, makeArm: () => ActorHostArm):
     });
 
   describe(name, () => {
+    on('an actor that stops is shown the messages that it did not read', async (arm) => {
+      const unread: number[] = [];
+      const ref = arm.host.spawn<null, number>({
+        name: 'subject',
+        mailboxLimit: 3,
+        initialState: () => null,
+        behavior: (_state, _message, context) => {
+          context.stop(context.self);
+          return null;
+        },
+        onUnread: (message) => unread.push(message),
+      });
+      for (const message of [1, 2, 3]) ref.tell(message);
+      await arm.settle();
+      assert.deepEqual(unread, [2, 3]);
+    });
+
     on(
       'a behaviour never runs inside the tell that caused it, and never re-enters',
       async (arm) => {

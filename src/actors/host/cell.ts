@@ -127,6 +127,7 @@ export class Cell<S, M> implements ActorContext<M> {
     }
     for (let letter = this.mailbox.take(); letter !== null; letter = this.mailbox.take()) {
       this.#deadLetter(letter.message, 'stopped');
+      this.#options.onUnread?.(letter.message);
     }
     this.bell.remove();
     const terminated: Terminated = {

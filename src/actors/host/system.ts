@@ -41,6 +41,8 @@ export interface SpawnOptions<S, M> {
   readonly mailboxLimit: number;
   /** Runs once when the actor stops, whatever the reason, after its children stopped. */
   readonly onStop?: (state: S) => void;
+  /** Runs after `onStop` for each message left in the mailbox, so that a request can be refused. */
+  readonly onUnread?: (message: M) => void;
 }
 
 export interface ActorContext<M> {

@@ -19,7 +19,13 @@ import { type DestinationMessage, DestinationSession } from './destination.ts';
 import type { DestinationSessionOptions, DestinationSpec } from './destination-options.ts';
 import type { HoldStage } from './hold.ts';
 import { askedId } from './new-id.ts';
-import type { LinkNews, SessionCommand, SessionParts, SessionStatus } from './shell.ts';
+import {
+  type LinkNews,
+  refuseUnread,
+  type SessionCommand,
+  type SessionParts,
+  type SessionStatus,
+} from './shell.ts';
 import { type SourceMessage, SourceSession } from './source.ts';
 import type { SourceSessionOptions, SourceSessionResult, SourceSpec } from './source-options.ts';
 
@@ -254,7 +260,7 @@ export class SessionTable {
     this.#sessions.delete(migrationId);
   }
 
-  #spawn<M>(
+  #spawn<M extends { readonly type: string }>(
     migrationId: string,
     initialState: (own: ActorContext<M>) => SessionState<M>,
     context: NodeContext,
@@ -268,6 +274,7 @@ export class SessionTable {
         return session;
       },
       onStop: (session) => session.stopped(),
+      onUnread: (message) => refuseUnread(askedId(migrationId), message),
     });
     context.watch(ref, () => ({ type: 'sessionEnded', migrationId }));
     return ref;

@@ -14,7 +14,7 @@ import type {
   VmOwnership,
 } from '../../protocols/ownership/types.ts';
 import { assert, unreachable } from '../../util/assert.ts';
-import { type Completion, DwcpError } from '../../util/errors.ts';
+import { type Completion, DwcpError, failed } from '../../util/errors.ts';
 import type { ActorContext, ActorRef } from '../host/system.ts';
 import type { LinkCommand } from '../link/reports.ts';
 import { encodeRecordValue } from './records.ts';
@@ -184,6 +184,16 @@ export function nothingToClaim(guestName: string): DwcpError {
       hint: 'There is nothing to take over. A paused VM resumes by itself once the cluster has a quorum; "dwcp vm list" says what it waits for.',
     },
   );
+}
+
+/** Refuses a request that reached a session just as it ended, so that its caller does not wait for ever. */
+export function refuseUnread(migrationId: string, message: { readonly type: string }): void {
+  if (message.type !== 'cancel' && message.type !== 'cutover') return;
+  const { done } = message as SessionCommand & { type: 'cancel' | 'cutover' };
+  const error = new DwcpError('ERR_DWCP_MIGRATION_UNKNOWN', `migration ${migrationId} has ended`, {
+    hint: 'See its outcome with: dwcp migrations',
+  });
+  done(failed(error));
 }
 
 export function tooLate(migrationId: string): DwcpError {
