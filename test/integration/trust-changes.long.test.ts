@@ -157,7 +157,7 @@ test('both hosts exchange their certificates and the old ones are revoked while 
   // reset.
   assert.match(
     down?.type === 'peerDown' ? down.detail : '',
-    /revoked|closed the connection|^lost b$/,
+    /revoked|closed the connection|^lost the connection to b$/,
   );
   await until(
     () => linkNews().at(-1) !== undefined && linkNews().includes('peerUp b'),
