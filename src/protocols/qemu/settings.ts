@@ -83,6 +83,16 @@ export function setCapabilities(wanted: MigrationSettings['capabilities']): QmpC
 }
 
 /**
+ * QEMU 8.1 and later do not pause the VM until the destination acknowledges the switchover. dwcp's
+ * destination never does, and the source ends the wait by pausing the VM itself. The direct path
+ * needs no such wait, because it starts QEMU's migration only to pause the VM.
+ */
+export function asksToWait(features: MigrationFeatures): boolean {
+  const { byPages = false, mayStartOver = false, hasDisks = false, isDirect = false } = features;
+  return !isDirect && (byPages || mayStartOver || hasDisks);
+}
+
+/**
  * Configures QEMU for a migration. Every capability is set explicitly, because the operator may
  * have turned on any of them. Save the operator's values first, with `Restorer`.
  */
@@ -90,7 +100,7 @@ export function* prepareMigration(
   side: 'source' | 'destination',
   features: MigrationFeatures = {},
 ): Dialogue<void> {
-  const { byPages = false, mayStartOver = false, hasDisks = false, isDirect = false } = features;
+  const { hasDisks = false, isDirect = false } = features;
   const wanted: Record<(typeof OWN_CAPABILITIES)[number], boolean | undefined> = {
     'return-path': true,
     events: true,
@@ -101,10 +111,7 @@ export function* prepareMigration(
     'x-ignore-shared': isDirect && side === 'destination',
     'postcopy-ram': features.mayPostcopy,
     'auto-converge': features.mayThrottle,
-    // QEMU 8.1 and later do not pause the VM until the destination acknowledges the switchover.
-    // dwcp never forwards that acknowledgement, and ends the wait by pausing the VM itself. The
-    // direct path needs no such wait, because it starts QEMU's migration only to pause the VM.
-    'switchover-ack': !isDirect && (byPages || mayStartOver || hasDisks),
+    'switchover-ack': asksToWait(features),
   };
   const found = yield* readSettings();
   const states: Readonly<Record<string, boolean | undefined>> = {

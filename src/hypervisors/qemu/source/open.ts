@@ -7,6 +7,7 @@ import type { MemoryDigests, TrackedRam } from '../../../ports/qemu/guest.ts';
 import type { DedicatedConnection } from '../../../ports/transport.ts';
 import { ask } from '../../../protocols/qemu/dialogue.ts';
 import { readEndpoint } from '../../../protocols/qemu/endpoint.ts';
+import { asksToWait } from '../../../protocols/qemu/settings.ts';
 import {
   awaitsSwitchover,
   chooseDataPath,
@@ -34,7 +35,10 @@ import { StreamOutgoing } from './stream.ts';
  */
 export type FoundDataPath = Pick<DataPathFacts, 'obstacle' | 'isFlagOn'>;
 
-type Opening = Pick<SourceParts, 'vm' | 'options' | 'hasDisks' | 'stopNaming'>;
+interface Opening extends Pick<SourceParts, 'vm' | 'options' | 'hasDisks' | 'stopNaming'> {
+  /** QEMU can be asked to leave the time of the switchover to dwcp. */
+  readonly canWait: boolean;
+}
 
 export function* openOutgoing(
   vm: SourceVm,
@@ -84,7 +88,13 @@ function* openMemory(
       chooseDataPath({ ...found, mayPostcopy, prepared: { ...known, setback } });
     const { startOverReason: again } = options;
     const path = choose(again === undefined ? null : `the copy started over, because ${again}`);
-    const opening = { vm, options, stopNaming, hasDisks: hasDisks(options) };
+    const opening = {
+      vm,
+      options,
+      stopNaming,
+      hasDisks: hasDisks(options),
+      canWait: known.awaitsSwitchover,
+    };
     if (dedicated !== null && path.ticket !== undefined) {
       const given = yield* connectQemu(vm.process, dedicated, path.ticket);
       if (given.ok) return yield* openStream(opening, path, given.value);
@@ -111,12 +121,11 @@ function* openStream(
   const unreserve = byPages ? memory.reserveStaging() : null;
   try {
     const mayStartOver = connection !== null || path.stagesLater === true;
-    yield* talk(
-      process,
-      prepareStream({ byPages, mayStartOver, mayThrottle, mayPostcopy, hasDisks }),
-    );
+    const features = { byPages, mayStartOver, mayThrottle, mayPostcopy, hasDisks };
+    yield* talk(process, prepareStream(features));
     const digests = yield* call<MemoryDigests>((done) => memory.openDigests(digestKey, done));
-    return new StreamOutgoing(yield* takeControl(opening), path, digests, connection);
+    const parts = yield* takeControl(opening, opening.canWait && asksToWait(features));
+    return new StreamOutgoing(parts, path, digests, connection);
   } catch (error) {
     connection?.close();
     throw error;
@@ -128,7 +137,7 @@ function* openStream(
 function* openDirect(opening: Opening, isPeerEmpty: boolean): Steps<DirectOutgoing> {
   const { process, memory } = opening.vm;
   yield* talk(process, prepareDirect(opening.hasDisks));
-  const parts = yield* takeControl(opening);
+  const parts = yield* takeControl(opening, false);
   const ram = yield* call<TrackedRam>((done) => memory.trackRam(done));
   return new DirectOutgoing(parts, ram, isPeerEmpty);
 }
@@ -137,10 +146,12 @@ function* openDirect(opening: Opening, isPeerEmpty: boolean): Steps<DirectOutgoi
  * Records whether the operator had already paused the VM, so that a restarted agent resumes only a
  * VM that the migration paused.
  */
-function* takeControl(opening: Opening): Steps<SourceParts> {
+function* takeControl(opening: Opening, isWaiting: boolean): Steps<SourceParts> {
   const { process, files } = opening.vm;
-  const isPausedByOperator = !isLive(statusOf(yield* talk(process, ask('query-status'))));
+  const status = statusOf(yield* talk(process, ask('query-status')));
+  const isPausedByOperator = !isLive(status);
   process.notePauseCause(causeWhileMigrating(isPausedByOperator));
   const socketPath = files.streamSocket(opening.options.transferId);
-  return { ...opening, socketPath, isPausedByOperator };
+  const waitsForPause = isWaiting && status === 'running';
+  return { ...opening, socketPath, isPausedByOperator, waitsForPause };
 }

@@ -37,6 +37,8 @@ export interface SourceParts {
   readonly options: OutgoingOptions;
   readonly socketPath: string;
   readonly isPausedByOperator: boolean;
+  /** The VM runs, and QEMU will not begin the switchover until somebody pauses it. */
+  readonly waitsForPause: boolean;
   readonly hasDisks: boolean;
   /**
    * Stops deduplication against disks, which sends a memory page as the hash of an equal disk

@@ -56,6 +56,7 @@ export class StreamOutgoing implements OutgoingMigration {
       byPages,
       isDedicated,
       stagesLater,
+      waitsForPause: parts.waitsForPause,
       maxDowntimeMs: options.maxDowntimeMs,
     };
     this.#machine = new StreamSource(vm.description.name, isPausedByOperator, rounds);

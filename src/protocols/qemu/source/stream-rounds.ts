@@ -77,6 +77,8 @@ export interface RoundsOptions {
   readonly isDedicated?: boolean;
   /** The copy starts over, by pages, if the link begins to compress. */
   readonly stagesLater?: boolean;
+  /** The VM runs, and QEMU will not begin the switchover until somebody pauses it. */
+  readonly waitsForPause?: boolean;
   readonly maxDowntimeMs: number;
 }
 

@@ -74,9 +74,11 @@ export class StreamSwitchover {
   readonly #phases: Phases<SwitchoverPhase>;
   #request: 'stopAndCopy' | 'stopForPostcopy' | 'fence' = 'stopAndCopy';
   #isPausedByOperator: boolean;
+  #waitsForPause: boolean;
 
-  constructor(vm: string, isPausedByOperator: boolean) {
+  constructor(vm: string, isPausedByOperator: boolean, waitsForPause: boolean) {
     this.#vm = vm;
+    this.#waitsForPause = waitsForPause;
     this.#phases = new Phases(`the switchover of "${vm}"`, TRANSITIONS, 'copying');
     this.#isPausedByOperator = isPausedByOperator;
   }
@@ -100,6 +102,20 @@ export class StreamSwitchover {
   observe(status: string, tag: SwitchoverTag = 'cause'): Effects {
     this.#isPausedByOperator = !isLive(status);
     return [{ type: 'note', tag, cause: causeWhileMigrating(this.#isPausedByOperator) }];
+  }
+
+  /**
+   * Handles a switchover that QEMU began before dwcp paused the VM. A QEMU that waits for a pause
+   * begins at once when somebody else pauses the VM, often before that state can be read.
+   */
+  begunByQemu(status: string): Effects {
+    const isNews = this.#phases.is('copying') && !this.#isPausedByOperator;
+    return isNews && this.#waitsForPause ? this.observe(status) : [];
+  }
+
+  /** QEMU does not wait for a sleeping VM to be paused, so its switchover proves nothing now. */
+  suspended(): void {
+    this.#waitsForPause = false;
   }
 
   pause(request: 'stopAndCopy' | 'stopForPostcopy'): Effects {
@@ -132,7 +148,7 @@ export class StreamSwitchover {
     const status = statusOf(outcome.value);
     switch (this.phase) {
       case 'checking':
-        if (isPausedByMigration(status)) return this.#afterQemuPaused();
+        if (isPausedByMigration(status) && !this.#waitsForPause) return this.#afterQemuPaused();
         if (!isLive(status)) return this.#leavePaused(status);
         // Record the cause before pausing, so that if the agent dies now, the next agent resumes
         // the VM.

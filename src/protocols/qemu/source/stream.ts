@@ -69,7 +69,7 @@ export class StreamSource {
     this.#isDedicated = options.isDedicated === true;
     this.#watchesLink = this.#isDedicated || options.stagesLater === true;
     this.#rounds = new StreamRounds(options);
-    this.#switchover = new StreamSwitchover(vm, isPausedByOperator);
+    this.#switchover = new StreamSwitchover(vm, isPausedByOperator, options.waitsForPause ?? false);
   }
 
   /** The latest answer to `query-migrate`. */
@@ -171,6 +171,7 @@ export class StreamSource {
   #happened(event: QmpEvent): Effects {
     const { name, data } = event;
     if (name === 'MIGRATION_PASS') return this.#rounds.passed(Number(data['pass']) || 0);
+    if (name === 'SUSPEND') this.#switchover.suspended();
     if (name === 'STOP') return this.#readRunState();
     if (name === 'RESUME') return [...this.#readRunState(), ...this.#switchover.resumed()];
     const status = migrationStatus(event);
@@ -202,7 +203,9 @@ export class StreamSource {
    * ends. If an operator paused it, that is recorded and copying continues.
    */
   #runStateRead(status: string): Effects {
-    if (isPausedByMigration(status)) return this.#rounds.qemuPaused();
+    if (isPausedByMigration(status)) {
+      return [...this.#switchover.begunByQemu(status), ...this.#rounds.qemuPaused()];
+    }
     return this.#switchover.phase === 'copying' ? this.#switchover.observe(status) : [];
   }
 

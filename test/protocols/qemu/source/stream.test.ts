@@ -63,6 +63,22 @@ test('a VM that its operator paused a moment ago arrives paused', () => {
   assert.equal(Reflect.get(Object(outcome.value), 'staysPaused'), true);
 });
 
+test('a switchover that a waiting QEMU begins shows that somebody else paused the VM', () => {
+  const options = { socketPath: '/out', byPages: true, waitsForPause: true, maxDowntimeMs: 100 };
+  const waiting = (): Stream => new Bench(new StreamSource('vm', false, options));
+  const staysPaused = (bench: Stream): unknown => {
+    const outcome = finishPause(bench, 'finish-migrate').effects.at(-1)?.outcome;
+    assert.ok(outcome?.ok);
+    return Reflect.get(Object(outcome.value), 'staysPaused');
+  };
+  const early = waiting().event('STOP').status('finish-migrate').answer('note own');
+  assert.equal(staysPaused(early.send(STOP_AND_COPY)), true);
+  const late = waiting().send(STOP_AND_COPY).status('finish-migrate').answer('note own');
+  assert.equal(staysPaused(late), true);
+  const asleep = waiting().event('SUSPEND').send(STOP_AND_COPY).status('finish-migrate');
+  assert.equal(staysPaused(asleep), false);
+});
+
 test('a VM that runs, or has run again, is not frozen for switchover', () => {
   const expected = ['stopAndCopy ok', 'fence ERR_DWCP_GUEST_STATE'];
   assert.deepEqual(paused().send({ type: 'fence' }).status('running').results, expected);
