@@ -13,9 +13,10 @@ import {
   qmpArgument,
   type RunningQemu,
 } from '../../src/hypervisors/qemu/launch.ts';
-import type { Qmp, QmpOptions } from '../../src/hypervisors/qemu/qmp.ts';
+import type { Qmp } from '../../src/hypervisors/qemu/qmp.ts';
 import type { MemoryPath } from '../../src/ports/hypervisor.ts';
 import type { QemuBinary } from '../../src/ports/qemu/host.ts';
+import { isOver } from '../../src/protocols/qemu/status.ts';
 import { assert } from '../../src/util/assert.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 import { promised } from '../../src/util/promised.ts';
@@ -34,6 +35,8 @@ export interface VmHandle {
   readonly qmp: Qmp;
   /** Resolves with `performance.now()` when QEMU first resumes the VM. */
   readonly resumed: Promise<number>;
+  /** Resolves when QEMU reports the end of a migration, which needs the capability `events`, or exits. */
+  readonly migrationEnded: Promise<void>;
 }
 
 const MIGRATED_WITHIN_MS = 300_000;
@@ -152,10 +155,19 @@ export async function launchVm(
   const resumed = new Promise<number>((resolve) => {
     onResume = resolve;
   });
-  const qmp = await open(running.qmpPath, (event) => {
-    if (event.name === 'RESUME') onResume(performance.now());
+  let onEnd = (): void => {};
+  const migrationEnded = new Promise<void>((resolve) => {
+    onEnd = resolve;
   });
-  return { running, qmp, resumed };
+  const qmp = await openQmp({
+    path: running.qmpPath,
+    onEvent: ({ name, data }) => {
+      if (name === 'RESUME') onResume(performance.now());
+      if (name === 'MIGRATION' && isOver({ status: String(data['status']) })) onEnd();
+    },
+    onClose: () => onEnd(),
+  });
+  return { running, qmp, resumed, migrationEnded };
 }
 
 /** Gives QEMU file-backed RAM as dwcp does, because a plain memfd would travel in QEMU's stream. */
@@ -185,17 +197,13 @@ async function launchOn(
     const startTicks = readStartTicks(pid);
     try {
       if (startTicks === null) throw new DwcpError('ERR_DWCP_GUEST_FAILED', 'QEMU did not start');
-      (await open(qmpPath)).close();
+      (await openQmp({ path: qmpPath, onEvent: () => {}, onClose: () => {} })).close();
       return { process: { pid, startTicks }, qmpPath };
     } catch (error) {
       if (startTicks === null || performance.now() > deadlineMs) throw error;
       await delay(POLL_MS);
     }
   }
-}
-
-function open(path: string, onEvent: QmpOptions['onEvent'] = () => {}): Promise<Qmp> {
-  return openQmp({ path, onEvent, onClose: () => {} });
 }
 
 /** Starts a VM from the saved state. */
@@ -216,6 +224,8 @@ async function restoreVm(
   const { qmp } = handle;
   await useFileFormat(qmp, true);
   await qmp.ask('migrate-incoming', { uri: `file:${vm.statePath}` });
+  // QEMU answers no command while it reads the file, which can outlast a command's time-out.
+  await handle.migrationEnded;
   await migrated(qmp);
   await useFileFormat(qmp, false);
   // QEMU's migration would have to allocate the holes of shared RAM, which dwcp skips.
@@ -227,7 +237,10 @@ async function restoreVm(
 
 /** With a fixed place for each page in the file, several threads read straight into the VM's RAM. */
 async function useFileFormat(qmp: Qmp, state: boolean): Promise<void> {
-  const capabilities = ['mapped-ram', 'multifd'].map((capability) => ({ capability, state }));
+  const capabilities = ['mapped-ram', 'multifd', 'events'].map((capability) => ({
+    capability,
+    state,
+  }));
   await qmp.ask('migrate-set-capabilities', { capabilities });
 }
 
