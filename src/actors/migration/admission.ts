@@ -26,7 +26,7 @@ export class Admission {
   /** Why this host cannot migrate the VM to `to`, or null if it can. */
   refusalToSend(guestName: string, to: string): DwcpError | null {
     const managed = this.#guests.get(guestName);
-    if (managed === undefined) return unknownGuest(guestName);
+    if (managed === undefined) return this.notManaged(guestName);
     if (managed.migrationId !== null) {
       const what = `"${guestName}" is already in migration ${managed.migrationId}`;
       return new DwcpError('ERR_DWCP_GUEST_STATE', what, {
@@ -50,6 +50,21 @@ export class Admission {
       );
     }
     return null;
+  }
+
+  /**
+   * The error for a command about a VM that this host does not manage. The VM may already run here:
+   * an agent that restarts just after a switchover must first hear from the log that it is the owner.
+   */
+  notManaged(guestName: string): DwcpError {
+    const isArriving = this.#sessions.isReceiving(guestName);
+    const what = isArriving
+      ? `"${guestName}" is still arriving on this host`
+      : `no VM "${guestName}" on this host`;
+    const hint = isArriving
+      ? 'Try again once its migration has ended. See its progress with: dwcp migrations'
+      : 'See what runs here with: dwcp vm list';
+    return new DwcpError('ERR_DWCP_GUEST_UNKNOWN', what, { hint });
   }
 
   /** Why this host cannot receive the VM, or null if it can. */
@@ -104,11 +119,5 @@ export function mayRun(guestName: string, host: string, pid: number): DwcpError 
   const what = `"${guestName}" may already be running on "${host}": its process ${pid} does not answer`;
   return new DwcpError('ERR_DWCP_GUEST_STATE', what, {
     hint: `The agent on ${host} tries to reach that process every few seconds. If it stays unresponsive, kill process ${pid} there, which ends that VM, and try again.`,
-  });
-}
-
-export function unknownGuest(name: string): DwcpError {
-  return new DwcpError('ERR_DWCP_GUEST_UNKNOWN', `no VM "${name}" on this host`, {
-    hint: 'See what runs here with: dwcp vm list',
   });
 }

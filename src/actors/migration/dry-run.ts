@@ -11,7 +11,7 @@ import type { MigrationTerms } from '../../protocols/migration/types.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import type { NodeContext } from '../node/messages.ts';
 import type { NodeActorOptions } from '../node/options.ts';
-import { noMajority, unknownGuest } from './admission.ts';
+import { noMajority } from './admission.ts';
 import type { InboxParts } from './inbox.ts';
 import { bytesOf, describeFor, termsOf } from './terms.ts';
 import { decodeMessage, encodeTerms, sessionPath } from './wire.ts';
@@ -99,7 +99,8 @@ export class DryRuns {
     const guest = this.#parts.guests.get(guestName)?.guest;
     const refusal = this.#refusal(command);
     if (guest === undefined || refusal !== null) {
-      return context.effect(() => done(failed(refusal ?? unknownGuest(guestName))));
+      const error = refusal ?? this.#parts.admission.notManaged(guestName);
+      return context.effect(() => done(failed(error)));
     }
     const run = { ...command, id, guest, examined: null };
     this.#runs.set(id, run);

@@ -2,7 +2,7 @@
 import type { Guest, GuestDescription } from '../../ports/hypervisor.ts';
 import { refusalToHold } from '../../protocols/migration/unholdable.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
-import { type Admission, unknownGuest } from '../migration/admission.ts';
+import type { Admission } from '../migration/admission.ts';
 import { newDigestKey } from '../migration/new-id.ts';
 import type { MigrationQueue } from '../migration/queue.ts';
 import type { SessionTable } from '../migration/sessions.ts';
@@ -40,7 +40,7 @@ export class Operations {
     const mayGoDirect = () => this.#parts.options.view.flags.choose('direct-memory', migrationId);
     if (managed !== undefined)
       return describe(managed.guest, command, this.#parts.options, context, mayGoDirect);
-    this.#parts.queue.settle(migrationId, unknownGuest(guestName), context);
+    this.#parts.queue.settle(migrationId, this.#parts.admission.notManaged(guestName), context);
   }
 
   /**
@@ -59,7 +59,7 @@ export class Operations {
     const refusal = admission.refusalToSend(guestName, to);
     const managed = guests.get(guestName);
     if (managed === undefined || refusal !== null) {
-      return queue.settle(migrationId, refusal ?? unknownGuest(guestName), context);
+      return queue.settle(migrationId, refusal ?? admission.notManaged(guestName), context);
     }
     const { guest, epoch } = managed;
     if (!described.ok) return queue.settle(migrationId, described.error, context);
@@ -80,10 +80,15 @@ export class Operations {
 
   release(name: string, done: Completion<void>, context: NodeContext): void {
     const managed = this.#parts.guests.get(name);
-    if (managed === undefined) return context.effect(() => done(failed(unknownGuest(name))));
+    if (managed === undefined) return this.#refuseUnmanaged(name, done, context);
     const refusal = refusalToRelease(name, managed);
     if (refusal !== null) return context.effect(() => done(failed(refusal)));
     this.#parts.guests.release(managed.guest, done, context);
+  }
+
+  #refuseUnmanaged(name: string, done: Completion<never>, context: NodeContext): void {
+    const error = this.#parts.admission.notManaged(name);
+    context.effect(() => done(failed(error)));
   }
 
   stopGuest(
@@ -91,7 +96,7 @@ export class Operations {
     context: NodeContext,
   ): void {
     const managed = this.#parts.guests.get(guestName);
-    if (managed === undefined) return context.effect(() => done(failed(unknownGuest(guestName))));
+    if (managed === undefined) return this.#refuseUnmanaged(guestName, done, context);
     const isAborted = this.#parts.sessions.sourceOf(guestName)?.holdStage?.() === 'aborting';
     const isFree = managed.migrationId === null || isAborted;
     const refusal = isFree ? null : refusalToRelease(guestName, managed);

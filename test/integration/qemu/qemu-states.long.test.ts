@@ -12,7 +12,7 @@ import type { MigrationProgress } from '../../../src/api.ts';
 import type { DemoCluster } from '../../../src/cli/demo/cluster.ts';
 import { allPids, commandLine } from '../../../src/hypervisors/qemu/find-process.ts';
 import type { QemuBinary } from '../../../src/ports/qemu/host.ts';
-import { startCluster } from '../../util/cluster.ts';
+import { ready, startCluster } from '../../util/cluster.ts';
 import { until, untilEqual } from '../../util/until.ts';
 import { OPERATORS_MONITOR, statusOf, tell } from '../operator.ts';
 
@@ -103,8 +103,10 @@ test('one that was paused, or never let run, arrives so, moves on, and runs when
     assert.equal((await b.guests())[0]?.state, 'paused');
     await cluster.crash('b');
     await cluster.restart('b');
+    await ready(cluster);
+    // The agent may have died before it recorded the VM. It then finishes the arrival first.
+    await until(async () => (await b.guests())[0]?.state === 'paused', 'b manages the VM again');
     assert.equal(await statusOf(dirOf(1)), before, 'an agent that comes back wakes nobody');
-    await until(async () => (await b.status()).peers.every(({ connected }) => connected), 'linked');
     await b.migrate(vm, { to: 'a' }, () => {});
     assert.equal(await statusOf(dirOf(0)), before);
     await tell(dirOf(0), 'cont');

@@ -367,3 +367,22 @@ describe('voters that are removed', () => {
     assert.equal(refusal(site.change('a', removal)), 'ERR_DWCP_GUEST_STATE');
   });
 });
+
+describe('a command for a VM whose agent restarted just after the switchover', () => {
+  it('is told that the VM is still arriving, and works once the agent has heard from the log', () => {
+    const site = new Site();
+    site.start('a');
+    site.migrate('a', 'b');
+    site.exactlyUntil(() => site.node('b').ownership.get(VM)?.owner === 'b');
+    for (const name of ['a', 'c']) site.host(name).crash();
+    site.agents.restart(site.host('b'));
+    site.until(() => site.runs('b'), 'b runs');
+    const stopped = site.asks<void>('b', (done) => {
+      return { type: 'stopGuest', guestName: VM, force: true, done };
+    });
+    assert.match(stopped.ok ? '' : stopped.error.message, /is still arriving on this host/);
+    site.boots('a', 'c');
+    site.until(() => site.node('b').view.guests.has(VM), 'b manages the VM');
+    site.stop('b');
+  });
+});
