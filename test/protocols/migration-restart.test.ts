@@ -8,7 +8,8 @@ import {
   type DestinationInput,
   DestinationMachine,
 } from '../../src/protocols/migration/destination.ts';
-import type { VerifyMode } from '../../src/protocols/migration/types.ts';
+import { attemptIn, termsOfAttempt } from '../../src/protocols/migration/page-space.ts';
+import type { MigrationTerms, VerifyMode } from '../../src/protocols/migration/types.ts';
 import { DwcpError, succeeded } from '../../src/util/errors.ts';
 import { advanceTo, assertMoved } from './migration-scenes.ts';
 import { REFERENCE } from './migration-world/migration-script.ts';
@@ -162,5 +163,35 @@ describe('a destination whose VM fails to resume', () => {
     const effects = step({ type: 'resumed', outcome: { ok: false, error: full } });
     assert.ok(effects.includes('discard') && !effects.includes('migrationFailed'));
     assert.deepEqual(step({ type: 'discarded', outcome: OK }), ['migrationFailed', 'forget']);
+  });
+});
+
+describe('a copy that starts over', () => {
+  /** The transfer ids at which the destination listens, and to which its reply sends the source. */
+  function secondAttempt(terms: MigrationTerms) {
+    const begin = { type: 'asked', terms } as const;
+    const machine = new DestinationMachine({ migrationId: 'm1', self: 'b', from: 'a', begin });
+    const step = (input: DestinationInput) => machine.step({ ...input, nowUs: 0 });
+    step({ type: 'start' });
+    step(READY);
+    step({ type: 'message', message: { type: 'prepareRequest', terms } });
+    const prepare = step({ type: 'discarded', outcome: succeeded(undefined) }).at(-1);
+    const [reply] = step(READY).flatMap((each) => (each.type === 'send' ? [each.message] : []));
+    assert.ok(prepare?.type === 'prepareIncoming');
+    assert.ok(reply?.type === 'prepareReply' && reply.outcome.ok);
+    const sendsTo = termsOfAttempt(terms, attemptIn(reply.outcome.value)).transferId;
+    return { listensAt: prepare.terms.transferId, sendsTo };
+  }
+
+  it('gets a transfer id that no chunk of the abandoned copy bears', () => {
+    const { listensAt, sendsTo } = secondAttempt({ ...TERMS, digestKey: '00'.repeat(32) });
+    assert.equal(sendsTo, listensAt);
+    assert.notEqual(listensAt, TERMS.transferId);
+  });
+
+  it('keeps its transfer id for a source of an older release', () => {
+    const { digestKey: _, ...unkeyed } = TERMS;
+    const { transferId } = TERMS;
+    assert.deepEqual(secondAttempt(unkeyed), { listensAt: transferId, sendsTo: transferId });
   });
 });

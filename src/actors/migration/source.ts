@@ -5,6 +5,7 @@
 
 import type { dwcp } from '#wire';
 import type { GuestDescription, OutgoingMigration, RoundReport } from '../../ports/hypervisor.ts';
+import { attemptIn, termsOfAttempt } from '../../protocols/migration/page-space.ts';
 import { ReturnReader } from '../../protocols/migration/return-log.ts';
 import type { PlainOperation } from '../../protocols/migration/source/types.ts';
 import { mayCompareBefore } from '../../protocols/migration/source/verification.ts';
@@ -307,7 +308,8 @@ export class SourceSession {
   }
 
   #open({ type: _, ...agreed }: SourceEffect & { type: 'openOutgoing' }, context: Context): void {
-    const { guest, terms, asked } = this.#options;
+    const { guest, asked } = this.#options;
+    const terms = termsOfAttempt(this.#options.terms, attemptIn(agreed.endpoint));
     const link = this.#shell.link;
     const opening = context.completion<OutgoingMigration>((outcome) => ({
       type: 'outgoing',

@@ -2,7 +2,7 @@
  * Numbers all pages of a VM in one range for verification: first its memory, then each disk that
  * migrates with it. Like memory, each disk is sent in rounds, over a transfer of its own.
  */
-import type { DiskDescription } from '../../ports/hypervisor.ts';
+import type { DiskDescription, IncomingEndpoint } from '../../ports/hypervisor.ts';
 import { assert } from '../../util/assert.ts';
 import type { MigrationTerms } from './types.ts';
 
@@ -58,6 +58,20 @@ export function isComparedAfterwards({
   disks = [],
 }: Pick<MigrationTerms, 'verify' | 'disks'>): boolean {
   return verify === 'after' || (verify === 'strict' && disks.length > 0);
+}
+
+/**
+ * The terms of a copy that has started over `attempt` times. It needs a transfer id of its own,
+ * because chunks and acknowledgements of the abandoned copy may still be on the link.
+ */
+export function termsOfAttempt(terms: MigrationTerms, attempt: number): MigrationTerms {
+  if (attempt === 0) return terms;
+  return { ...terms, transferId: (terms.transferId + (attempt % 256) * 2 ** 40) % 2 ** 48 };
+}
+
+/** The attempt that a destination's reply names. The first attempt is not named. */
+export function attemptIn({ attempt }: IncomingEndpoint): number {
+  return typeof attempt === 'number' && Number.isSafeInteger(attempt) ? Math.max(0, attempt) : 0;
 }
 
 export function diskTransferId(transferId: number, index: number): number {

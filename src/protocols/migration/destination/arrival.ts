@@ -4,6 +4,7 @@
  */
 import type { GuestReference } from '../../../ports/hypervisor.ts';
 import { type Outcome, succeeded } from '../../../util/errors.ts';
+import { termsOfAttempt } from '../page-space.ts';
 import { isReattachable, type MigrationTerms, olderPeer, outlivesAgents } from '../types.ts';
 import { arrive } from './commit.ts';
 import { discardNow, fail } from './discard.ts';
@@ -17,7 +18,7 @@ export function prepare(state: DestinationState, terms: MigrationTerms): void {
   if (terms.digestKey === undefined) state.note('unkeyed', olderPeer(state.options.from));
   state.enter('preparing', 'reserving memory for the VM');
   state.busy = 'prepareIncoming';
-  state.emit({ type: 'prepareIncoming', terms });
+  state.emit({ type: 'prepareIncoming', terms: termsOfAttempt(terms, state.attempt) });
 }
 
 export function prepared(state: DestinationState, outcome: Outcome<PreparedGuest>): void {
@@ -48,7 +49,9 @@ export function prepared(state: DestinationState, outcome: Outcome<PreparedGuest
   // after it reconnects, and must get only one reply.
   if (state.isCut) return;
   const keyed = terms?.digestKey === undefined ? {} : ({ usesDigestKey: true } as const);
-  state.send({ type: 'prepareReply', outcome: succeeded(endpoint), ...keyed });
+  const { attempt } = state;
+  const reply = succeeded(attempt === 0 ? endpoint : { ...endpoint, attempt });
+  state.send({ type: 'prepareReply', outcome: reply, ...keyed });
 }
 
 /** The process that was still starting at `prepared` now waits for the VM's state. */

@@ -8,7 +8,7 @@ import type { GuestReference } from '../../../ports/hypervisor.ts';
 import { PAGE_HASH_KEY_BYTES } from '../../../ports/memory.ts';
 import { DwcpError, type Outcome } from '../../../util/errors.ts';
 import { protocolViolation } from '../errors.ts';
-import { memoryPagesOf } from '../page-space.ts';
+import { memoryPagesOf, termsOfAttempt } from '../page-space.ts';
 import {
   type IncomingRecord,
   isReattachable,
@@ -74,7 +74,7 @@ export function resumeIncoming(state: DestinationState, terms: MigrationTerms): 
   state.enter('preparing', 'checking which pages were already received');
   state.isReattaching = true;
   state.busy = 'prepareIncoming';
-  state.emit({ type: 'resumeIncoming', terms });
+  state.emit({ type: 'resumeIncoming', terms: termsOfAttempt(terms, state.attempt) });
 }
 
 export function hashReceived(

@@ -39,5 +39,8 @@ export function cleared(state: DestinationState, outcome: Outcome<void>): void {
 function discardFormer(state: DestinationState): void {
   if (!state.isRestartAsked || state.busy !== null || state.terms === null) return;
   state.isRestartAsked = false;
+  // A source without a digest key is of an older release, which knows one transfer id only. It
+  // starts over only after the link has closed, so nothing of its first copy is left.
+  if (state.terms.digestKey !== undefined) state.attempt += 1;
   prepare(state, state.terms);
 }

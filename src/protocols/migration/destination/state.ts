@@ -83,6 +83,8 @@ export class DestinationState {
    * has been destroyed.
    */
   isRestartAsked = false;
+  /** How often the copy has started over. The source learns it from `prepareReply`. */
+  attempt = 0;
   receivedInFlight = 0;
 
   // Committing the change of owner in the replicated log
