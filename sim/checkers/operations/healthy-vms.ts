@@ -58,7 +58,7 @@ export class HealthyVms {
         host.after(ANSWER_US, 'recorded', () => void this.#justRecorded.delete(copy));
       }
     });
-    journal.on('asked', (_, { call: { command } }) => this.#asked(command));
+    journal.on('asked', (host, { call: { command } }) => this.#asked(host, command));
     journal.on('answered', (_, { call: { command }, outcome }) => {
       if (command.type !== 'stop') return;
       if (outcome.ok || REFUSALS.includes(outcome.error.code)) this.#openStops.delete(command);
@@ -75,12 +75,20 @@ export class HealthyVms {
     journal.on('copyEnded', (host, { copy }) => this.#ended(host, copy));
   }
 
-  #asked(command: Command): void {
+  #asked(at: SimHost, command: Command): void {
+    if (command.type === 'claim' && command.discardCopy === true) this.#discards(at, command.vm);
     if (command.type === 'stop') this.#openStops.set(command, Number.POSITIVE_INFINITY);
     if (command.type !== 'group' || !('hostIsFenced' in command.change)) return;
     const { host } = command.change;
     const { isPowered, isIsolated } = this.#site.machine(this.#site.world.hostNamed(host));
     if (!isPowered || isIsolated) this.#declaredFenced.add(host);
+  }
+
+  /** `--discard-copy` asks for the end of the host's paused copy, even if that is the current one. */
+  #discards(host: SimHost, vm: string): void {
+    for (const copy of this.#site.copies.on(host)) {
+      if (copy.process.vm === vm && !copy.process.isExecuting) this.#doomed.add(copy);
+    }
   }
 
   #ended(host: SimHost, copy: Copy): void {
