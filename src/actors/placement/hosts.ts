@@ -18,6 +18,7 @@ export interface HostTableParts {
   readonly own: (nowUs: number) => HostFacts;
   readonly query: (peer: string) => void;
   readonly rules: () => Cluster['rules'];
+  readonly ownerOf: (vm: string) => string | null;
   readonly reputes: () => readonly HostRepute[];
 }
 
@@ -74,6 +75,7 @@ export class HostTable implements HostReader {
     const quarantined = this.#parts
       .reputes()
       .flatMap((each) => (each.isQuarantined ? each.host : []));
-    return { hosts: byName, silent, quarantined, rules: this.#parts.rules() };
+    const { rules, ownerOf } = this.#parts;
+    return { hosts: byName, silent, quarantined, rules: rules(), ownerOf };
   }
 }

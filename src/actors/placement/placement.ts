@@ -148,6 +148,7 @@ class PlacementActor {
       peers,
       own: ownFacts,
       rules,
+      ownerOf: (vm) => options.ownership.get(vm)?.owner ?? null,
       reputes: () => options.ownership.group().consensus?.reputes ?? [],
       query: (peer) => this.#send(peer, { type: 'hostQuery' }),
     });

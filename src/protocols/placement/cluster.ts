@@ -96,6 +96,8 @@ export interface Cluster {
   readonly quarantined?: readonly string[];
   /** Rules by VM. A VM without rules has no entry. */
   readonly rules: ReadonlyMap<string, VmRules>;
+  /** The VM's owner in the replicated log. Absent for a cluster that exists only as a model. */
+  readonly ownerOf?: (vm: string) => string | null;
 }
 
 export const EMPTY_HOST: HostFacts = {
@@ -124,8 +126,13 @@ export function hostOf(cluster: Cluster, name: string): HostFacts | undefined {
   return cluster.hosts.find((host) => host.name === name);
 }
 
-export function hostOfVm({ hosts }: Cluster, vm: string): HostFacts | undefined {
-  return hosts.find(({ vms }) => vms.some(({ name }) => name === vm));
+/**
+ * A host that reports a process of the VM; its owner if that is one of them. Another host may do so
+ * too: one that was fenced reports its outdated process until it has caught up with the log.
+ */
+export function hostOfVm({ hosts, ownerOf }: Cluster, vm: string): HostFacts | undefined {
+  const reporting = hosts.filter(({ vms }) => vms.some(({ name }) => name === vm));
+  return reporting.find(({ name }) => name === ownerOf?.(vm)) ?? reporting[0];
 }
 
 /** All migrations in progress, whether or not they belong to a plan. */

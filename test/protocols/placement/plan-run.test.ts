@@ -44,6 +44,17 @@ test('a source that stays silent ends its moves with the reason, unless they arr
   );
 });
 
+test('the outdated process on a host that was fenced does not count as an arrival', () => {
+  const vms = [vm('v1', 1)];
+  const before = cluster([host('b', 9, { vms }), host('c', 3)]);
+  const returned = host('a', 1, { vms });
+  for (const hosts of [[returned, ...before.hosts], [returned]]) {
+    const run = PlanRun.begin(planned(before, { type: 'evacuate', subject: 'b' }), 'ann');
+    run.step({ type: 'beat', nowUs: 0, cluster: { ...cluster(hosts), ownerOf: () => 'b' } });
+    assert.notEqual(run.plan.moves[0]?.state, 'moved');
+  }
+});
+
 test('a busy source is asked again, and a stopped plan begins nothing more', () => {
   const vms = [vm('v1', 1), vm('v2', 1)];
   const before = cluster([host('a', 9, { vms }), host('b', 3)]);

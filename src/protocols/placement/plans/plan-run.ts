@@ -181,7 +181,9 @@ export class PlanRun {
     }
     if (state === 'moving' && !this.#silentSinceUs.has(from)) return;
     const host = hostOfVm(cluster, vm)?.name ?? from;
-    if (host !== from) return this.#change(vm, { state: 'moved', to: host, problem: null });
+    const isOwner = cluster.ownerOf === undefined || cluster.ownerOf(vm) === host;
+    if (host !== from && isOwner)
+      return this.#change(vm, { state: 'moved', to: host, problem: null });
     // A held migration outlasts its agent, so its source has until the cutover to return.
     const isHeld = awaitsCutover(this.#plan) && this.#holds.idle(vm) !== undefined;
     if (isHeld || this.#silenceUs(from) < SOURCE_TIMEOUT_US) return;
