@@ -4,7 +4,7 @@
 #include <netinet/in.h>
 #include <sys/socket.h>
 
-#include <cstring>
+#include "engine/send_descriptor.h"
 
 namespace dwcp {
 namespace {
@@ -15,20 +15,8 @@ int Descriptor(const Napi::Value& value) { return value.As<Napi::Number>().Int32
 // attached. Returns whether it was sent. A single byte cannot be sent in part.
 Napi::Value SendDescriptor(const Napi::CallbackInfo& info) {
   auto byte = static_cast<uint8_t>(info[1].As<Napi::Number>().Uint32Value());
-  const int fd = Descriptor(info[2]);
-  iovec part{&byte, 1};
-  alignas(cmsghdr) char control[CMSG_SPACE(sizeof fd)] = {};
-  msghdr message{};
-  message.msg_iov = &part;
-  message.msg_iovlen = 1;
-  message.msg_control = control;
-  message.msg_controllen = sizeof control;
-  cmsghdr* rights = CMSG_FIRSTHDR(&message);
-  rights->cmsg_level = SOL_SOCKET;
-  rights->cmsg_type = SCM_RIGHTS;
-  rights->cmsg_len = CMSG_LEN(sizeof fd);
-  std::memcpy(CMSG_DATA(rights), &fd, sizeof fd);
-  const ssize_t sent = sendmsg(Descriptor(info[0]), &message, MSG_NOSIGNAL | MSG_DONTWAIT);
+  const ssize_t sent =
+      SendWithDescriptor(Descriptor(info[0]), {&byte, 1}, Descriptor(info[2]), MSG_DONTWAIT);
   return Napi::Boolean::New(info.Env(), sent == 1);
 }
 

@@ -14,6 +14,7 @@
 #include <cstring>
 #include <system_error>
 
+#include "engine/send_descriptor.h"
 #include "inject/injected_calls.h"
 #include "inject/reply.h"
 
@@ -48,21 +49,7 @@ int TakeUserfaultfd(pid_t pid) {
 
 // `fd` is -1 after a failure.
 bool Send(InjectReply reply, int fd) {
-  iovec bytes{&reply, sizeof reply};
-  msghdr message{};
-  message.msg_iov = &bytes;
-  message.msg_iovlen = 1;
-  alignas(cmsghdr) char control[CMSG_SPACE(sizeof fd)]{};
-  if (fd >= 0) {
-    message.msg_control = control;
-    message.msg_controllen = sizeof control;
-    cmsghdr* rights = CMSG_FIRSTHDR(&message);
-    rights->cmsg_level = SOL_SOCKET;
-    rights->cmsg_type = SCM_RIGHTS;
-    rights->cmsg_len = CMSG_LEN(sizeof fd);
-    std::memcpy(CMSG_DATA(rights), &fd, sizeof fd);
-  }
-  return sendmsg(kInjectReplyFd, &message, MSG_NOSIGNAL) >= 0;
+  return SendWithDescriptor(kInjectReplyFd, {&reply, sizeof reply}, fd, 0) >= 0;
 }
 
 }  // namespace
