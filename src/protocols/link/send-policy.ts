@@ -57,7 +57,7 @@ function ms(seconds: number): string {
 }
 
 /** Below this rate compression wins even when it gets only half a core. */
-const SLOW_BYTES_PER_SEC = ENCODE_BYTES_PER_SEC / 2;
+const COMPRESS_BELOW_BYTES_PER_SEC = ENCODE_BYTES_PER_SEC / 2;
 /** A network's limit is steady. A busy host can look like a slow network too, but its rate jumps. */
 const STEADY_SHARE = 0.2;
 
@@ -69,7 +69,7 @@ export class BottleneckWatch {
   step({ most }: Bounds): boolean {
     const previous = this.#previous;
     this.#previous = most;
-    if (most === null || previous === null || most >= SLOW_BYTES_PER_SEC) return false;
+    if (most === null || previous === null || most >= COMPRESS_BELOW_BYTES_PER_SEC) return false;
     return Math.abs(most - previous) <= STEADY_SHARE * most;
   }
 }

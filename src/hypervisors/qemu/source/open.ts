@@ -13,6 +13,7 @@ import {
   chooseDataPath,
   type DataPath,
   type DataPathFacts,
+  mayStartOver,
 } from '../../../protocols/qemu/source/data-path.ts';
 import {
   prepareDirect,
@@ -117,11 +118,16 @@ function* openStream(
   const { hasDisks } = opening;
   const { process, memory } = opening.vm;
   const { mayThrottle = false, mayPostcopy = false, digestKey } = opening.options;
-  const { byPages } = path;
+  const byPages = path.route === 'staged';
   const unreserve = byPages ? memory.reserveStaging() : null;
   try {
-    const mayStartOver = connection !== null || path.stagesLater === true;
-    const features = { byPages, mayStartOver, mayThrottle, mayPostcopy, hasDisks };
+    const features = {
+      byPages,
+      mayStartOver: mayStartOver(path.route),
+      mayThrottle,
+      mayPostcopy,
+      hasDisks,
+    };
     yield* talk(process, prepareStream(features));
     const digests = yield* call<MemoryDigests>((done) => memory.openDigests(digestKey, done));
     const parts = yield* takeControl(opening, opening.canWait && asksToWait(features));

@@ -12,7 +12,7 @@ import type { Carrier } from '../../../ports/qemu/carrier.ts';
 import type { MemoryDigests } from '../../../ports/qemu/guest.ts';
 import type { DedicatedConnection } from '../../../ports/transport.ts';
 import { throttleMigration } from '../../../protocols/qemu/settings.ts';
-import type { DataPath } from '../../../protocols/qemu/source/data-path.ts';
+import type { DataPath, StreamRoute } from '../../../protocols/qemu/source/data-path.ts';
 import {
   type StreamInput,
   StreamSource,
@@ -38,27 +38,19 @@ export class StreamOutgoing implements OutgoingMigration {
 
   constructor(
     parts: SourceParts,
-    { memory, byPages, stagesLater = false }: DataPath,
+    { memory, route }: DataPath,
     digests: MemoryDigests,
     connection: DedicatedConnection | null,
   ) {
-    const { vm, options, socketPath, isPausedByOperator } = parts;
+    const { vm, options, socketPath, isPausedByOperator, waitsForPause } = parts;
     this.memory = memory;
-    this.comparesBefore = !byPages;
+    this.comparesBefore = route !== 'staged';
     this.uncompared = digests.uncompared;
     this.#parts = parts;
     this.#digests = digests;
     this.#connection = connection;
-    this.#carrier = this.#openCarrier(byPages);
-    const isDedicated = connection !== null;
-    const rounds = {
-      socketPath,
-      byPages,
-      isDedicated,
-      stagesLater,
-      waitsForPause: parts.waitsForPause,
-      maxDowntimeMs: options.maxDowntimeMs,
-    };
+    this.#carrier = this.#openCarrier(route);
+    const rounds = { socketPath, route, waitsForPause, maxDowntimeMs: options.maxDowntimeMs };
     this.#machine = new StreamSource(vm.description.name, isPausedByOperator, rounds);
     this.#runner = new SourceRunner(parts, this.#machine, (effect) => this.#perform(effect));
     this.#runner.send({ type: 'opened' });
@@ -149,7 +141,7 @@ export class StreamOutgoing implements OutgoingMigration {
     if (!this.#runner.isClosed) this.#carrier.writeReturn(bytes);
   }
 
-  #openCarrier(byPages: boolean): Carrier {
+  #openCarrier(route: StreamRoute): Carrier {
     const { vm, options, socketPath: listenPath } = this.#parts;
     const later = (run: () => void): void => vm.memory.host.later(run);
     if (this.#connection !== null) return overConnection(this.#connection, later);
@@ -157,7 +149,7 @@ export class StreamOutgoing implements OutgoingMigration {
     const onFailure = (error: DwcpError): void =>
       this.#runner.send({ type: 'carrierFailed', error });
     const carried = { link, transferId, epoch, profile, listenPath, onWritten, onFailure };
-    if (byPages) return vm.memory.openPageCarrier(carried, options.digestKey);
+    if (route === 'staged') return vm.memory.openPageCarrier(carried, options.digestKey);
     const window = options.mayPostcopy ? { windowBytes: POSTCOPY_WINDOW_BYTES } : {};
     return passThrough({ ...carried, ...window }, later);
   }

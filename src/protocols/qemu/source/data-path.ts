@@ -45,27 +45,34 @@ export interface PreparedFacts extends LinkState {
   readonly awaitsSwitchover: boolean;
 }
 
+/**
+ * How QEMU's migration stream reaches the destination.
+ * - `whole`: unparsed, through dwcp's engine.
+ * - `staged`: dwcp takes the pages out and sends them itself, with a buffer on each host.
+ * - `wholeWhileRaw`: as `whole`, but the copy starts over as `staged` if the link compresses.
+ * - `dedicated`: QEMU writes it to a connection of its own, past the engine.
+ */
+export type StreamRoute = 'whole' | 'staged' | 'wholeWhileRaw' | 'dedicated';
+
+export function mayStartOver(route: StreamRoute): boolean {
+  return route === 'wholeWhileRaw' || route === 'dedicated';
+}
+
 export interface DataPath {
   readonly memory: MemoryPath;
-  /**
-   * dwcp takes the pages out of QEMU's migration stream and sends them itself, with a buffer on
-   * each host.
-   */
-  readonly byPages: boolean;
-  /** The stream passes unparsed while the link is raw, and starts over by pages if it compresses. */
-  readonly stagesLater?: boolean;
-  /** Present if QEMU writes its stream to a dedicated connection, which this ticket opens. */
+  readonly route: StreamRoute;
+  /** Opens the connection of the route `dedicated`. */
   readonly ticket?: number;
 }
 
-const DIRECT: DataPath = { memory: { dataPath: 'direct', reason: null }, byPages: false };
+const DIRECT: DataPath = { memory: { dataPath: 'direct', reason: null }, route: 'whole' };
 const NOT_OFFERED =
   'the destination offers no direct path: its release is older, or its migrations.directUnderKvm is false';
 
 export function chooseDataPath(facts: DataPathFacts): DataPath {
   const { obstacle, prepared } = facts;
   const stream = (reason: string): DataPath =>
-    prepared === null ? viaStream(reason, false) : carryStream(reason, facts, prepared);
+    prepared === null ? viaStream(reason, 'whole') : carryStream(reason, facts, prepared);
   if (prepared?.offer.path === 'direct') return DIRECT;
   if (obstacle !== null) return stream(obstacle);
   if (facts.mayPostcopy) return stream("post-copy was allowed, which needs QEMU's own stream");
@@ -73,19 +80,16 @@ export function chooseDataPath(facts: DataPathFacts): DataPath {
   return prepared === null ? DIRECT : stream(prepared.offer.reason ?? NOT_OFFERED);
 }
 
-function viaStream(reason: string, byPages: boolean): DataPath {
-  return { memory: { dataPath: 'stream', reason }, byPages };
+function viaStream(reason: string, route: StreamRoute): DataPath {
+  return { memory: { dataPath: 'stream', reason }, route };
 }
 
 /** Chooses what carries QEMU's stream. On an unencrypted link, the reason says so too. */
 function carryStream(reason: string, facts: DataPathFacts, prepared: PreparedFacts): DataPath {
   const { offer, setback, isPlainTcp } = prepared;
-  const byPages = !facts.mayPostcopy && stagesPages(prepared);
-  if (setback !== null) return viaStream(`${reason}; ${setback}`, byPages);
   const throughEngine = (why: string): DataPath =>
-    !facts.mayPostcopy && stagesLater(prepared)
-      ? { ...viaStream(why, false), stagesLater: true }
-      : viaStream(why, byPages);
+    viaStream(why, facts.mayPostcopy ? 'whole' : engineRoute(prepared));
+  if (setback !== null) return throughEngine(`${reason}; ${setback}`);
   // Disks would start over with the memory. Post-copy must survive a broken connection.
   if (!isPlainTcp || prepared.copiesDisks || facts.mayPostcopy || prepared.isBaseline) {
     return throughEngine(reason);
@@ -99,7 +103,15 @@ function carryStream(reason: string, facts: DataPathFacts, prepared: PreparedFac
   if (offer.path !== 'stream' || offer.ticket === undefined) {
     return without('the destination offers none');
   }
-  return { ...viaStream(`${reason}; over a dedicated connection`, false), ticket: offer.ticket };
+  return {
+    ...viaStream(`${reason}; over a dedicated connection`, 'dedicated'),
+    ticket: offer.ticket,
+  };
+}
+
+function engineRoute(prepared: PreparedFacts): StreamRoute {
+  if (prepared.setback === null && stagesLater(prepared)) return 'wholeWhileRaw';
+  return stagesPages(prepared) ? 'staged' : 'whole';
 }
 
 /**

@@ -19,7 +19,7 @@ export interface LinkState {
  * it measures only what the engine sends. At 1 Gbit/s it would compress too, but the lost seconds
  * could then make the migration slower than QEMU alone.
  */
-const SLOW_BYTES_PER_SEC = 100e6;
+const START_OVER_BELOW_BYTES_PER_SEC = 100e6;
 /** The network must have held the stream up for this long before its rate is believed. */
 const MEASURED_US = 2_000_000;
 
@@ -34,6 +34,6 @@ export function needsEngine(link: LinkState, sent?: DedicatedCounters): string |
   if (!link.isRaw) return needsPages(link);
   if (sent === undefined || sent.networkUs < MEASURED_US) return null;
   const bytesPerSec = (sent.ackedBytes * 1e6) / sent.networkUs;
-  if (bytesPerSec >= SLOW_BYTES_PER_SEC) return null;
+  if (bytesPerSec >= START_OVER_BELOW_BYTES_PER_SEC) return null;
   return `the network carried only ${Math.round(bytesPerSec / 1e6)} MB/s`;
 }

@@ -7,6 +7,7 @@ import type { DwcpError, Outcome } from '../../../util/errors.ts';
 import { Phases, type Transitions } from '../../phases.ts';
 import { execute, type ProcessEffect } from '../machine.ts';
 import { type MigrationInfo, migrationInfo } from '../status.ts';
+import type { StreamRoute } from './data-path.ts';
 import { DESCRIPTOR_NAME } from './dedicated.ts';
 import { granted, refused, type SourceEffect } from './requests.ts';
 
@@ -72,11 +73,7 @@ export interface Measurement {
 
 export interface RoundsOptions {
   readonly socketPath: string;
-  readonly byPages: boolean;
-  /** QEMU has a dedicated connection, which it uses in place of `socketPath`. */
-  readonly isDedicated?: boolean;
-  /** The copy starts over, by pages, if the link begins to compress. */
-  readonly stagesLater?: boolean;
+  readonly route: StreamRoute;
   /** The VM runs, and QEMU will not begin the switchover until somebody pauses it. */
   readonly waitsForPause?: boolean;
   readonly maxDowntimeMs: number;
@@ -121,17 +118,17 @@ export class StreamRounds {
   }
 
   begin(nowUs: number): Effects {
-    const { byPages, isDedicated, stagesLater, socketPath } = this.#options;
+    const { route, socketPath } = this.#options;
     const isFirst = this.#phases.is('unstarted');
     this.#phases.enter('copying');
     // Choose the QEMU pass number at which this round ends. QEMU announces pass 1 when the
     // migration starts, so the first round is over when pass 2 begins.
-    const copiesOn = byPages || isDedicated || stagesLater;
+    const copiesOn = route !== 'whole';
     this.#endsAtPass = Math.max(this.#roundsDone + 2, copiesOn ? this.#pass + 1 : 0);
     this.#startedUs = nowUs;
     this.#fruitlessPasses = 0;
     this.#leastLoadMs = Infinity;
-    const uri = isDedicated ? `fd:${DESCRIPTOR_NAME}` : `unix:${socketPath}`;
+    const uri = route === 'dedicated' ? `fd:${DESCRIPTOR_NAME}` : `unix:${socketPath}`;
     return isFirst ? [execute('migrate', 'migrate', { uri })] : this.#drain();
   }
 

@@ -10,6 +10,7 @@ import type { DwcpError, Outcome } from '../../../util/errors.ts';
 import { StartOver } from '../../migration/errors.ts';
 import { execute, type ProcessEffect, type ProcessInput } from '../machine.ts';
 import { isPausedByMigration, type MigrationInfo, migrationInfo, statusOf } from '../status.ts';
+import { mayStartOver, type StreamRoute } from './data-path.ts';
 import { type LinkState, needsEngine, needsPages } from './dedicated.ts';
 import { type PostcopyTag, SourcePostcopy } from './postcopy.ts';
 import { endedEarly, granted, migrationStatus, refused, type SourceEffect } from './requests.ts';
@@ -53,8 +54,7 @@ export class StreamSource {
   readonly #rounds: StreamRounds;
   readonly #switchover: StreamSwitchover;
   readonly #postcopy = new SourcePostcopy();
-  readonly #isDedicated: boolean;
-  readonly #watchesLink: boolean;
+  readonly #route: StreamRoute;
   #pauseAskedUs = 0;
   #isSampling = false;
   /**
@@ -66,8 +66,7 @@ export class StreamSource {
   #isClosed = false;
 
   constructor(vm: string, isPausedByOperator: boolean, options: RoundsOptions) {
-    this.#isDedicated = options.isDedicated === true;
-    this.#watchesLink = this.#isDedicated || options.stagesLater === true;
+    this.#route = options.route;
     this.#rounds = new StreamRounds(options);
     this.#switchover = new StreamSwitchover(vm, isPausedByOperator, options.waitsForPause ?? false);
   }
@@ -106,7 +105,8 @@ export class StreamSource {
       case 'timer':
         if (input.tag === 'startPostcopy') return this.#postcopy.ask();
         if (input.tag === 'feed') return [{ type: 'setReading', isReading: true }];
-        return this.#watchesLink ? [...this.#sample(), { type: 'checkLink' }] : this.#sample();
+        if (!mayStartOver(this.#route)) return this.#sample();
+        return [...this.#sample(), { type: 'checkLink' }];
       case 'event':
         return this.#happened(input.event);
       case 'linkChecked':
@@ -151,13 +151,13 @@ export class StreamSource {
 
   /** Only a round is given up: once the VM is paused, finishing takes less than starting over. */
   #linkChecked(link: LinkState, sent: DedicatedCounters | undefined): Effects {
-    const need = this.#isDedicated ? needsEngine(link, sent) : needsPages(link);
+    const need = this.#route === 'dedicated' ? needsEngine(link, sent) : needsPages(link);
     return need !== null && this.#rounds.isInRound ? this.#fail(new StartOver(need)) : [];
   }
 
   /** QEMU does not say whether its connection is at fault, so any failure gets a second attempt. */
   #ended(error: DwcpError): Effects {
-    if (!this.#isDedicated || this.#endedAs !== 'failed') return this.#fail(error);
+    if (this.#route !== 'dedicated' || this.#endedAs !== 'failed') return this.#fail(error);
     return this.#fail(new StartOver(`the dedicated connection broke (${error.message})`));
   }
 

@@ -47,7 +47,8 @@ test('each obstacle to the direct path is named, and the flag is evaluated last'
 
 test('pages are staged only where both hosts can and it pays', () => {
   const byPages = (prepared: Partial<PreparedFacts>, mayPostcopy = false): boolean =>
-    chooseDataPath({ ...PLAIN, mayPostcopy, prepared: { ...STAGED, ...prepared } }).byPages;
+    chooseDataPath({ ...PLAIN, mayPostcopy, prepared: { ...STAGED, ...prepared } }).route ===
+    'staged';
   assert.equal(byPages({}), true);
   assert.equal(byPages({}, true), false);
   assert.equal(byPages({ isRaw: true }), false);
@@ -60,15 +61,14 @@ test('pages are staged only where both hosts can and it pays', () => {
 test('a large VM is staged only once the link compresses, if it can start over then', () => {
   const large = { ...STAGED, isCostlyToStage: true, isRaw: true, comparesAfter: true };
   const form = (change: Partial<PreparedFacts>, mayPostcopy = false): string => {
-    const path = chooseDataPath({ ...PLAIN, mayPostcopy, prepared: { ...large, ...change } });
-    return `${path.byPages ? 'pages' : 'whole'}${path.stagesLater ? ' for now' : ''}`;
+    return chooseDataPath({ ...PLAIN, mayPostcopy, prepared: { ...large, ...change } }).route;
   };
-  assert.equal(form({}), 'whole for now');
-  assert.equal(form({ isPlainTcp: true, isLimited: true }), 'whole for now');
-  assert.equal(form({ isRaw: false }), 'pages');
-  assert.equal(form({ setback: 'it started over', comparesAfter: false }), 'pages');
-  assert.equal(form({ hasDigestKey: false }), 'pages', 'an older release verifies only those');
-  assert.equal(form({ copiesDisks: true }), 'pages');
+  assert.equal(form({}), 'wholeWhileRaw');
+  assert.equal(form({ isPlainTcp: true, isLimited: true }), 'wholeWhileRaw');
+  assert.equal(form({ isRaw: false }), 'staged');
+  assert.equal(form({ setback: 'it started over', comparesAfter: false }), 'staged');
+  assert.equal(form({ hasDigestKey: false }), 'staged', 'an older release verifies only those');
+  assert.equal(form({ copiesDisks: true }), 'staged');
   assert.equal(form({ hasRoom: false }), 'whole');
   assert.equal(form({}, true), 'whole');
 });
@@ -85,7 +85,7 @@ test('only a fast, unencrypted link gets a dedicated connection, and the reason 
     });
   assert.deepEqual(choose({ comparesAfter: true }), {
     memory: { dataPath: 'stream', reason: 'private; over a dedicated connection' },
-    byPages: false,
+    route: 'dedicated',
     ticket: 7,
   });
   for (const [path, reason] of [

@@ -14,7 +14,7 @@ type Stream = Bench<StreamTag, StreamInput>;
 const STOP_AND_COPY = { type: 'stopAndCopy', nowUs: 0 } as const;
 
 function opened(): Stream {
-  const options = { socketPath: '/out', byPages: true, maxDowntimeMs: 100 };
+  const options = { socketPath: '/out', route: 'staged' as const, maxDowntimeMs: 100 };
   const bench: Stream = new Bench(new StreamSource('vm', false, options));
   return bench.send({ type: 'opened' });
 }
@@ -64,7 +64,12 @@ test('a VM that its operator paused a moment ago arrives paused', () => {
 });
 
 test('a switchover that a waiting QEMU begins shows that somebody else paused the VM', () => {
-  const options = { socketPath: '/out', byPages: true, waitsForPause: true, maxDowntimeMs: 100 };
+  const options = {
+    socketPath: '/out',
+    route: 'staged' as const,
+    waitsForPause: true,
+    maxDowntimeMs: 100,
+  };
   const waiting = (): Stream => new Bench(new StreamSource('vm', false, options));
   const staysPaused = (bench: Stream): unknown => {
     const outcome = finishPause(bench, 'finish-migrate').effects.at(-1)?.outcome;
@@ -129,7 +134,7 @@ test("a round goes on while the destination's backlog is too large, until passes
 });
 
 function dedicated(): Stream {
-  const options = { socketPath: '/out', byPages: false, isDedicated: true, maxDowntimeMs: 100 };
+  const options = { socketPath: '/out', route: 'dedicated' as const, maxDowntimeMs: 100 };
   return new Bench<StreamTag, StreamInput>(new StreamSource('vm', false, options));
 }
 
@@ -169,7 +174,7 @@ test("a dedicated connection that breaks starts the copy over, but an operator's
 });
 
 test('a stream that is to be staged later starts over for compression, but not for a limit', () => {
-  const options = { socketPath: '/out', byPages: false, stagesLater: true, maxDowntimeMs: 100 };
+  const options = { socketPath: '/out', route: 'wholeWhileRaw' as const, maxDowntimeMs: 100 };
   const after = (isRaw: boolean): string | null =>
     startsOver(
       new Bench<StreamTag, StreamInput>(new StreamSource('vm', false, options))
