@@ -17,7 +17,7 @@ import type { AdminClient } from '../../../src/agent/admin-client.ts';
 import type { MigrateOptions } from '../../../src/api.ts';
 import type { DemoCluster } from '../../../src/cli/demo/cluster.ts';
 import { MIB, makeQcow2 } from '../../disks/images.ts';
-import { startCluster } from '../../util/cluster.ts';
+import { ready, startCluster } from '../../util/cluster.ts';
 import { until } from '../../util/until.ts';
 import { OPERATORS_MONITOR, tell } from '../operator.ts';
 import { folder, GUEST, qemu, qemuFolders } from './hosts.ts';
@@ -46,7 +46,11 @@ after(() => cluster.stop());
 
 let count = 0;
 let vm = '';
-afterEach(() => client('a').stopVm(vm, true));
+afterEach(async () => {
+  // Host a looks the owner up in its own log, which may lag behind a migration between b and c.
+  await ready(cluster);
+  await client('a').stopVm(vm, true);
+});
 
 async function start(host: Host, args: readonly string[]): Promise<void> {
   count += 1;

@@ -104,6 +104,8 @@ async function migrateThroughDeath(host: Host, step: string, more: object = {}):
   await cluster.exited(host);
   await cluster.restart(host);
   await ended;
+  // Two hosts can settle the outcome, but the next migration needs the link between a and b.
+  await ready(cluster);
 }
 
 /** Resolves when the VM runs on `host` and is no longer part of a migration. */
@@ -223,6 +225,12 @@ test('snapshots work after a migration with a disk, and the way back sends what 
   const nodes = async () => JSON.stringify(await tell(dirOf('a'), 'query-named-block-nodes'));
   await until(async () => !(await nodes()).includes('dwcp-pass'), 'the bitmaps are gone');
   await snapshotsWork('a');
+  // Host b refuses the image as busy until it has discarded the aborted migration's QEMU.
+  const isOver = async () =>
+    (await client('b').migrations()).every(
+      ({ guest, phase }) => guest !== vm || ENDED.includes(phase),
+    );
+  await until(isOver, 'the aborted migration has ended on b');
   await migrate('a', { to: 'b', ...options });
   await snapshotsWork('b');
   await say('b', 'qemu-io vda "write -P 1 1M 64k"');
