@@ -10,6 +10,7 @@ import { first, firstValueFrom } from 'rxjs';
 import { createAuthority, issueNode } from '../../src/identity/authority.ts';
 import { saveNode } from '../../src/identity/files.ts';
 import { memoryGuest, qemuGuest, startNode } from '../../src/index.ts';
+import { until } from '../util/until.ts';
 
 const [, , folder = '', kind = ''] = process.argv;
 const host = '127.0.0.1';
@@ -37,6 +38,8 @@ function guest() {
 
 const b = await start('b', 'a', 1);
 const a = await start('a', 'b', b.address.controlPort);
+// A start waits only seconds for the log, and the first election is slow on a slow disk.
+await until(() => a.group().leader !== null, 'a leader');
 await a.adopt(guest());
 const slowly = { to: 'b', maxBandwidth: 2 ** 18, disks: 'copy' } as const;
 const move = a.migrate('vm', { ...slowly, allowPostcopy: kind === 'stream' });

@@ -7,7 +7,8 @@ import { cpSync, renameSync, rmSync } from 'node:fs';
 import { after, before, test } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { DemoCluster } from '../../src/cli/demo/cluster.ts';
-import { clientOf, startCluster } from '../util/cluster.ts';
+import { clientOf, ready, startCluster } from '../util/cluster.ts';
+import { until } from '../util/until.ts';
 
 const ENDS_WITHIN_MS = 60_000;
 let cluster: DemoCluster;
@@ -22,6 +23,7 @@ test('an agent on an old copy of its data directory ends, and the group goes on'
   await cluster.crash('c');
   cpSync(directory, `${directory}-copy`, { recursive: true });
   await cluster.restart('c');
+  await ready(cluster);
   await clientOf(cluster, 'a').startGuest('memory', 'vm', { memoryBytes: 4 * 2 ** 20 });
   // Keep using the original. Starting a guest guarantees that the log has recorded this start of
   // its agent.
@@ -37,5 +39,10 @@ test('an agent on an old copy of its data directory ends, and the group goes on'
     .catch((error: unknown) => assert.match(String(error), /agent c exited with 1:/));
   const timeout = delay(ENDS_WITHIN_MS, 'it runs on', { ref: false });
   assert.equal(await Promise.race([cluster.exited('c').then(() => 'ended'), timeout]), 'ended');
+  // Host c may have led, and a migration waits only seconds for an election.
+  await until(
+    async () => ((await clientOf(cluster, 'a').status()).group.leader ?? 'c') !== 'c',
+    'a or b leads',
+  );
   await clientOf(cluster, 'a').migrate('vm', { to: 'b' }, () => {});
 });

@@ -10,6 +10,7 @@ const MIB = 2 ** 20;
 const SIZE_BYTES = 128 * MIB;
 /** The largest burst: a full token bucket plus one chunk per stream. */
 const BURST_MIB = 3;
+const ENDED = ['completed', 'failed', 'cancelled'];
 
 let cluster: DemoCluster;
 let a: AdminClient;
@@ -114,6 +115,12 @@ test('a migration keeps to its limit, one more than allowed waits, and a lifted 
 });
 
 test('a limit can be lowered while a migration runs, and only where it sends', async () => {
+  // Host b stores its records after the receipts, and is full until then. A migration that it turns
+  // away starts again with its first limit.
+  await until(
+    async () => (await b.migrations()).every(({ phase }) => ENDED.includes(phase)),
+    'b has ended the earlier migrations',
+  );
   const begunMs = performance.now();
   const third = move('vm3', 32 * MIB);
   const id = await third.id;

@@ -89,8 +89,9 @@ function startJob(config: string): Promise<Job> {
  */
 async function freezeOnA(cluster: DemoCluster, arm: Arm): Promise<ProcessIdentity> {
   const a = clientOf(cluster, 'a');
-  await a.startGuest(arm.kind, 'vm', arm.options);
+  // The agent of a has just restarted, and a start waits only seconds for the log.
   await ready(cluster);
+  await a.startGuest(arm.kind, 'vm', arm.options);
   const path = failPointFile(cluster.directory, 'b');
   armFailPoint(path, { step: 'before resume', action: 'kill', skip: 0, delayMs: 0 });
   a.migrate('vm', { to: 'b' }, () => {}).catch(() => {});
