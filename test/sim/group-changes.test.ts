@@ -35,6 +35,27 @@ describe('a group that changes while it runs', () => {
     group.adopts('a', 'vm1');
   });
 
+  it('takes back a voter that was away while a host without a vote became the leader', () => {
+    const group = new Group(['a', 'b', 'c', 'd'], ['a', 'b', 'c']);
+    const leaderAt = (name: string) => group.node(name).ownership.group().leader;
+    group.until(() => group.runs('c') && group.votes('c').endsWith('d no'), 'd joined');
+    group.adopts('c', 'vm1');
+    group.host('c').crash();
+    group.until(() => group.node('a').members()[2]?.connected === false, 'c is missed');
+    group.adopts('a', 'vm2');
+    assert.equal(refusal(group.change('a', { type: 'add', host: 'd' })), 'done');
+    for (let elections = 0; leaderAt('d') !== 'd'; elections += 1) {
+      assert.ok(elections < 30, 'd wins an election');
+      const leader = leaderAt('d') ?? assert.fail();
+      const { term } = group.node('d').ownership.group();
+      group.agents.restart(group.host(leader));
+      const isLedAgain = () => group.node('d').ownership.group().term > term && leaderAt('d');
+      group.until(() => group.runs(leader) && Boolean(isLedAgain()), 'another leader');
+    }
+    group.agents.restart(group.host('c'));
+    group.until(() => group.runs('c') && leaderAt('c') === 'd', 'c follows d');
+  });
+
   it('goes on after all of its hosts restarted at once, founders or not', () => {
     const group = new Group(['a', 'b', 'c', 'd', 'e'], ['a']);
     group.until(

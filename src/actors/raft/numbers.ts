@@ -48,11 +48,16 @@ export class ReplicaNumbers {
     return host !== null && this.#hosts.get(host)?.seat !== 'none';
   }
 
-  /** Records replica numbers that a peer sent. Numbers already in the host table are ignored. */
+  /**
+   * Records the voters and learners that a peer named. The host table may lack one, or list it as
+   * the host without a vote that it was before this host went offline. It may be the leader now.
+   */
   told(hosts: readonly dwcp.IRaftHost[]): void {
     for (const { host, number } of hosts) {
       if (!host || !Number.isSafeInteger(number) || this.#told.size >= TOLD_MAX) continue;
-      if (this.#hosts?.hostOf(number ?? 0) == null) this.#told.set(number ?? 0, host);
+      const id = number ?? 0;
+      const listed = this.#hosts?.hostOf(id) ?? null;
+      if (listed === null || (listed === host && !this.hasSeat(id))) this.#told.set(id, host);
     }
   }
 
