@@ -28,10 +28,10 @@ function failure(code: ErrorCode): SourceInput {
   };
 }
 
-function restoredSource(isGone: boolean): SourceMachine {
+function restoredSource(isGone: boolean, isPostcopy = false): SourceMachine {
   const terms = { ...NAME, memoryBytes: 4096, pageBytes: 4096, maxDowntimeMs: 1 } as MigrationTerms;
   const facts = { self: 'a', to: 'b', linkIsUp: true, isRestored: true, history, isGone };
-  const source = new SourceMachine({ ...facts, terms, reference: REFERENCE });
+  const source = new SourceMachine({ ...facts, isPostcopy, terms, reference: REFERENCE });
   source.step({ type: 'start', nowUs: 0 });
   return source;
 }
@@ -79,4 +79,27 @@ test('nobody is asked about a copy that died with its host, so its migration end
   const gone = { type: 'done', operation: 'unfence', outcome: failed(GONE) } as const;
   for (const input of [COMMITTED, CLAIMED, gone]) source.step({ ...input, nowUs: 0 });
   assert.equal(source.phase, 'finished');
+});
+
+test('a post-copy whose source process is gone ends, even if nobody knows whether the VM is whole', () => {
+  const source = restoredSource(true, true);
+  const step = (input: SourceInput) => source.step({ ...input, nowUs: 0 });
+  const asked = step(COMMITTED).find((effect) => effect.type === 'send');
+  assert.deepEqual(asked?.message, { type: 'resumedQuery', postcopy: true });
+  step({ type: 'done', operation: 'postcopy', outcome: failed(GONE) });
+  step({ type: 'message', message: { type: 'resumed', isWhole: false } });
+  assert.equal(source.phase, 'postcopy');
+  step({ type: 'timer', id: 'outcome' });
+  assert.equal(source.phase, 'releasing');
+});
+
+test('a destination that restarted during post-copy does not claim to have all memory', () => {
+  const record = { ...NAME, from: 'a', reference: REFERENCE, postcopy: true };
+  const begin = { type: 'arrived', record, isAlive: true } as const;
+  const destination = new DestinationMachine({ migrationId: 'm1', self: 'b', from: 'a', begin });
+  destination.step({ type: 'start', nowUs: 0 });
+  destination.step({ type: 'proposed', token: 'abort', outcome, nowUs: 0 });
+  const effects = destination.step({ type: 'resumed', outcome: succeeded(REFERENCE), nowUs: 0 });
+  const said = effects.find((effect) => effect.type === 'send')?.message;
+  assert.deepEqual(said, { type: 'resumed', isWhole: false });
 });

@@ -57,7 +57,8 @@ export class NodeInbox {
     if (prepareRequest) return this.#prepare(peer, migrationId, prepareRequest, context);
     if (checkRequest) return this.#check(peer, migrationId, checkRequest, context);
     if (prepareReply) return this.#parts.dryRuns.replied(peer, migrationId, envelope, context);
-    if (envelope.resumedQuery) return this.#answerQuery(peer, migrationId, context);
+    const { resumedQuery } = envelope;
+    if (resumedQuery) return this.#answerQuery(peer, migrationId, resumedQuery, context);
     const { fenced, digestBlock, reattach, regain } = envelope;
     if (fenced || digestBlock || reattach || regain) {
       const error = new DwcpError(
@@ -113,13 +114,25 @@ export class NodeInbox {
    * is not applied yet, if the VM is unresponsive, or if the VM has migrated again (which the
    * source learns from the log).
    */
-  #answerQuery(peer: string, migrationId: string, context: NodeContext): void {
+  #answerQuery(
+    peer: string,
+    migrationId: string,
+    query: dwcp.IResumedQuery,
+    context: NodeContext,
+  ): void {
     const { id, ownership, view } = this.#options;
     const vm = ownership.list().find(({ owner, by }) => {
       return owner === id && by.type === 'migrated' && by.migrationId === migrationId;
     });
     if (vm === undefined || view.silent.has(vm.vm)) return;
-    if (this.#parts.guests.get(vm.vm) !== undefined) {
+    const guest = this.#parts.guests.get(vm.vm)?.guest;
+    if (query.postcopy === true && guest?.hasAllMemory !== undefined) {
+      // This agent may have restarted since, so only the VM's process knows whether pages are missing.
+      const answer = (all: Outcome<boolean>): void =>
+        this.#sendNow(peer, migrationId, { type: 'resumed', isWhole: all.ok && all.value });
+      return context.effect(() => guest.hasAllMemory?.(answer));
+    }
+    if (guest !== undefined) {
       const status = view.migrations.get(migrationId);
       const isWhole = status?.phase === 'completed' && status.error === null;
       return this.#send(peer, migrationId, { type: 'resumed', isWhole }, context);
@@ -154,10 +167,14 @@ export class NodeInbox {
   }
 
   #send(peer: string, migrationId: string, message: MigrationMessage, context: NodeContext): void {
+    context.effect(() => this.#sendNow(peer, migrationId, message));
+  }
+
+  #sendNow(peer: string, migrationId: string, message: MigrationMessage): void {
     const envelope = encodeMessage(migrationId, message);
     if (envelope.resumed)
       envelope.resumed.word = this.#options.ownership.runAttestations?.sign(migrationId) ?? null;
-    context.effect(() => this.#parts.links.send(peer, envelope));
+    this.#parts.links.send(peer, envelope);
   }
 }
 

@@ -104,7 +104,7 @@ function payload(migrationId: string, message: MigrationMessage): dwcp.IEnvelope
     case 'resumed':
       return { resumed: { migrationId, whole: message.isWhole } };
     case 'resumedQuery':
-      return { resumedQuery: { migrationId } };
+      return { resumedQuery: { migrationId, ...(message.postcopy && { postcopy: true }) } };
     case 'abort':
       return { abort: { migrationId, errorCode: message.errorCode, reason: message.reason } };
     case 'digestBlock': {

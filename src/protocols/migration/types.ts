@@ -139,7 +139,7 @@ export type MigrationMessage =
    * The source has seen the change of owner in the replicated log, and asks whether the VM runs at
    * the destination.
    */
-  | { readonly type: 'resumedQuery' }
+  | { readonly type: 'resumedQuery'; readonly postcopy?: boolean }
   | { readonly type: 'abort'; readonly errorCode: string; readonly reason: string }
   | {
       readonly type: 'digestBlock';

@@ -60,10 +60,14 @@ export function comparisonOver(state: DestinationState): void {
 
 /**
  * Tells the source that the VM runs here. In post-copy, `isWhole` also tells it that all pages have
- * arrived, in case the acknowledgement of the last pages was lost.
+ * arrived, in case the acknowledgement of the last pages was lost. A restarted agent has not seen
+ * them arrive, so the source must ask again once this session has ended.
  */
 export function sayRuns(state: DestinationState): void {
-  state.send({ type: 'resumed', isWhole: !state.awaitsMemory && state.failure === null });
+  const { begin } = state.options;
+  const isUnseen = begin.type === 'arrived' && begin.record.postcopy === true;
+  const isWhole = !isUnseen && !state.awaitsMemory && state.failure === null;
+  state.send({ type: 'resumed', isWhole });
 }
 
 export function finishWhenCompared(state: DestinationState): void {

@@ -38,5 +38,5 @@ export function unconfirmed(state: SourceState, why: string): void {
  * answer may be lost, and an unreachable destination may come back.
  */
 export function askPeer(state: SourceState): void {
-  state.send({ type: 'resumedQuery' });
+  state.send({ type: 'resumedQuery', ...(state.isPostcopy && { postcopy: true }) });
 }

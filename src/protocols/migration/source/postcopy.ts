@@ -101,8 +101,24 @@ export function wholeAfterAll(state: SourceState): boolean {
 }
 
 export function keepAsking(state: SourceState): void {
+  if (state.phase === 'postcopy' && state.options.isGone) return endWithoutPages(state);
   askPeer(state);
   state.setTimer('outcome', ASK_AGAIN_US);
+}
+
+/**
+ * Ends an interrupted post-copy whose source process is gone, so that no page is left to keep. The
+ * destination may have received them all, but has not said so when asked.
+ */
+function endWithoutPages(state: SourceState): void {
+  const { terms, to } = state.options;
+  const what = `the source process of "${terms.guestName}" ended during post-copy, and it is unknown whether all of its memory had reached ${to}`;
+  state.failure = new DwcpError('ERR_DWCP_OUTCOME_UNKNOWN', what, {
+    hint: `If the VM hangs on ${to}, stop it and start it again from its disks.`,
+  });
+  state.isLost = true;
+  if (state.busy === 'postcopy') state.busy = null;
+  destroySource(state);
 }
 
 /**
