@@ -57,6 +57,12 @@ export class OrderedMoves {
         ) ?? {};
         return hold === null ? undefined : { ...hold, migrationId, to };
       },
+      difference: (vm) => {
+        const receipt = [...view.migrations.values()].findLast(
+          ({ guest, side }) => guest === vm && side === 'source',
+        )?.receipt;
+        return receipt ? faultOf(differenceIn(receipt)) : null;
+      },
     });
   }
 

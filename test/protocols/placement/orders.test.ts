@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import type { PlacementProblem } from '../../../src/ports/placement.ts';
 import {
   type HeldMigration,
   type OrderedMove,
@@ -23,6 +24,7 @@ class Source {
   trustsPeers = true;
   owner = 'a';
   held: HeldMigration | undefined;
+  difference: PlacementProblem | null = null;
   guest: { migrationId: string | null } | undefined = { migrationId: null };
   readonly #orders = new Orders({
     self: 'a',
@@ -36,12 +38,17 @@ class Source {
     }),
     guest: () => this.guest,
     held: () => this.held,
+    difference: () => this.difference,
   });
 
   order(change: Partial<OrderedMove> = {}, planner = 'c'): string {
     const move = { ...MOVE, ...change };
     const { effects, report } = this.#orders.step({ type: 'order', move, planner });
     return [...effects, report].map(({ type }) => type).join(' ');
+  }
+
+  report(): unknown {
+    return this.#orders.step({ type: 'order', move: MOVE, planner: 'c' }).report;
   }
 
   end(code?: ErrorCode): string {
@@ -54,6 +61,12 @@ test("where hosts do not trust each other, only a host's own plan moves its VMs"
   const source = new Source();
   source.trustsPeers = false;
   assert.deepEqual([source.order(), source.order({}, 'a')], ['failed', 'migrate moving']);
+});
+
+test('a source that restarted during the migration still reports that the VM arrived different', () => {
+  const problem = { code: 'ERR_DWCP_ARRIVED_DIFFERENT', message: '1 page differs', hint: null };
+  const source = Object.assign(new Source(), { guest: undefined, owner: 'b', difference: problem });
+  assert.deepEqual(source.report(), { type: 'moved', problem });
 });
 
 test('a repeated order begins nothing, also after the VM has come back', () => {

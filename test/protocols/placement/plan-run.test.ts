@@ -44,6 +44,28 @@ test('a source that stays silent ends its moves with the reason, unless they arr
   );
 });
 
+test('a source that falls silent after the switchover gets time to report its verification', () => {
+  const vms = [vm('v1', 1)];
+  const before = cluster([host('a', 9, { vms }), host('b', 3)]);
+  const run = PlanRun.begin(planned(before, EMPTY_A), 'ann');
+  run.step({ type: 'beat', nowUs: 0, cluster: before });
+  const silent = { ...cluster([host('b', 3, { vms })]), silent: ['a'] };
+  run.step({ type: 'beat', nowUs: 1, cluster: silent });
+  assert.equal(run.plan.moves[0]?.state, 'moving');
+  run.step({ type: 'beat', nowUs: 15_000_001, cluster: silent });
+  assert.equal(run.plan.moves[0]?.state, 'moved');
+  assert.match(run.plan.moves[0]?.problem?.message ?? '', /whether "v1" arrived unchanged/);
+});
+
+test('a plan does not wait for ever for the open migration that brought its VM', () => {
+  const open = move('v1', 'c', 'a');
+  const hosts = [host('a', 9, { vms: [vm('v1', 1)] }), host('b', 3)];
+  const run = PlanRun.begin(planned(cluster(hosts), EMPTY_A), 'ann');
+  const stuck = { ...cluster([...hosts, host('c', 0, { moves: [open] })]), ownerOf: () => 'a' };
+  assert.equal(run.step({ type: 'beat', nowUs: 0, cluster: stuck }).length, 0);
+  assert.equal(run.step({ type: 'beat', nowUs: 60_000_000, cluster: stuck }).length, 1);
+});
+
 test('the outdated process on a host that was fenced does not count as an arrival', () => {
   const vms = [vm('v1', 1)];
   const before = cluster([host('b', 9, { vms }), host('c', 3)]);

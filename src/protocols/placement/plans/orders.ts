@@ -34,6 +34,8 @@ export interface SourceKnowledge {
   readonly guest: (vm: string) => { readonly migrationId: string | null } | undefined;
   /** The VM's held migration from this host, if it has one. */
   readonly held: (vm: string) => HeldMigration | undefined;
+  /** What the verification of the VM's last migration from this host found to differ, or null. */
+  readonly difference: (vm: string) => PlacementProblem | null;
 }
 
 export interface HeldMigration extends HeldMove {
@@ -126,10 +128,7 @@ export class Orders {
     this.#cutovers.delete(move.vm);
     const wasWithdrawn = this.#orders.get(move.vm)?.isWithdrawn === true;
     this.#orders.delete(move.vm);
-    if (outcome.ok) {
-      const problem = outcome.value;
-      return this.#keep(move, problem === null ? { type: 'moved' } : { type: 'moved', problem });
-    }
+    if (outcome.ok) return this.#keep(move, moved(outcome.value));
     if (wasWithdrawn) return this.#keep(move, destinationLost(move));
     const { code, message, hint } = outcome.error;
     if (code === 'ERR_DWCP_LIMIT') {
@@ -189,7 +188,7 @@ export class Orders {
     if (hold !== undefined && this.#known.held(vm)?.to === to) return { type: 'moving' };
     const entry = this.#known.entry(vm);
     const guest = this.#known.guest(vm);
-    if (guest === undefined && entry?.owner === to) return { type: 'moved' };
+    if (guest === undefined && entry?.owner === to) return moved(this.#known.difference(vm));
     if (guest === undefined || guest.migrationId === null) return null;
     return { type: entry?.migration?.to === to || entry?.owner === to ? 'moving' : 'busy' };
   }
@@ -202,6 +201,10 @@ export class Orders {
     }
     return report;
   }
+}
+
+function moved(problem: PlacementProblem | null): MoveReport {
+  return problem === null ? { type: 'moved' } : { type: 'moved', problem };
 }
 
 function untrusted(self: string): MoveReport {

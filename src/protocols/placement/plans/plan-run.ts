@@ -61,6 +61,8 @@ const MOVE_TRANSITIONS: Transitions<PlannedMove['state']> = {
 const SOURCE_TIMEOUT_US = 60_000_000;
 /** The timeout for an unreachable destination. It is short, because another host can replace it. */
 const DESTINATION_TIMEOUT_US = 15_000_000;
+/** How long a plan waits for an unreachable source's result after the VM has arrived. */
+const VERDICT_TIMEOUT_US = 15_000_000;
 /**
  * How long to wait before retrying or giving up on a migration. Hosts report changes in their load
  * with a delay, and a leader election takes a moment.
@@ -133,7 +135,10 @@ export class PlanRun {
     const demands = new Demands(cluster, this.#plan.goal.assumedBytesPerSec);
     const traffic = new Traffic(demands);
     const begun = new Set([...this.#inState('moving'), ...this.#inState('moved')].map(keyOf));
-    const others = openMoves(cluster).filter((way) => !begun.has(keyOf(way)));
+    // An interrupted post-copy may stay open for good, although its VM has long arrived.
+    const isOverdue = nowUs - this.#activeUs >= SOURCE_TIMEOUT_US;
+    const isOver = ({ vm, to }: Way): boolean => isOverdue && cluster.ownerOf?.(vm) === to;
+    const others = openMoves(cluster).filter((way) => !begun.has(keyOf(way)) && !isOver(way));
     const running = this.#inState('moving').map((move) => ({ move, demand: demands.of(move) }));
     const isIdle = ({ vm }: Way): boolean => this.#holds.idle(vm) !== undefined;
     for (const way of others) if (heldBytes(cluster, way) === 0) traffic.add(demands.of(way));
@@ -182,8 +187,12 @@ export class PlanRun {
     if (state === 'moving' && !this.#silentSinceUs.has(from)) return;
     const host = hostOfVm(cluster, vm)?.name ?? from;
     const isOwner = cluster.ownerOf === undefined || cluster.ownerOf(vm) === host;
-    if (host !== from && isOwner)
-      return this.#change(vm, { state: 'moved', to: host, problem: null });
+    if (host !== from && isOwner) {
+      if (state === 'waiting') return this.#change(vm, { state: 'moved', to: host, problem: null });
+      // Only the source knows whether the VM arrived unchanged, so it gets time to return.
+      if (this.#silenceUs(from) < VERDICT_TIMEOUT_US) return;
+      return this.#change(vm, { state: 'moved', to: host, problem: unverified(vm, from) });
+    }
     // A held migration outlasts its agent, so its source has until the cutover to return.
     const isHeld = awaitsCutover(this.#plan) && this.#holds.idle(vm) !== undefined;
     if (isHeld || this.#silenceUs(from) < SOURCE_TIMEOUT_US) return;
@@ -292,6 +301,12 @@ export class PlanRun {
 function entering(plan: Plan, state: Plan['state']): Plan {
   new Phases('a plan', PLAN_TRANSITIONS, plan.state).enter(state);
   return { ...plan, state };
+}
+
+function unverified(vm: string, from: string): PlacementProblem {
+  const message = `"${from}" fell silent before it reported whether "${vm}" arrived unchanged`;
+  const hint = `Once ${from} is back, see the result there with: dwcp migrations`;
+  return { code: 'ERR_DWCP_OUTCOME_UNKNOWN', message, hint };
 }
 
 function changed(move: PlannedMove, change: Partial<PlannedMove>): PlannedMove {
