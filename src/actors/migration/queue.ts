@@ -199,11 +199,13 @@ export class MigrationQueue {
     return true;
   }
 
-  /** Sets the bandwidth limit of a queued migration. Returns false if it is not queued. */
+  /** Sets the bandwidth limit for attempts to come. Returns false if a session must apply it too. */
   limit(migrationId: string, maxBandwidth: number, context: NodeContext): boolean {
     const move = this.#moves.get(migrationId);
-    if (move?.stage !== 'waiting') return false;
+    if (move === undefined) return false;
+    // A running attempt returns to the queue if its destination is busy, and must keep the limit.
     move.command = { ...move.command, options: { ...move.command.options, maxBandwidth } };
+    if (move.stage !== 'waiting') return this.#parts.sessions.ofMove(migrationId) === undefined;
     this.#store(move, context);
     return true;
   }
