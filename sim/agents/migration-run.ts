@@ -22,6 +22,7 @@ import type { MigrationInput, MigrationOptions } from './migration-options.ts';
 import { handleProcessFaults } from './process-faults.ts';
 import { slowDown, THROTTLED, tendQemus } from './qemu-chores.ts';
 import { judgeReceipt } from './receipts.ts';
+import { SLOW, SLOW_EVERY, SlowMigrations } from './slow-migrations.ts';
 
 export const SLOTS: readonly {
   readonly name: string;
@@ -48,14 +49,9 @@ const RESTART_AFTER_US = 500_000;
 const REPLACE_EVERY_US = 12_000_000;
 const CLAIM_EVERY_US = 5_000_000;
 const SETTLED_FOR_US = 2_000_000;
-/** The bandwidth limit, in bytes per second, that every third migration has until it is lifted. */
-const SLOW = 60_000;
-const SLOW_EVERY = 3;
 const POSTCOPY_EVERY = 4;
 /** No pre-copy meets this limit. */
 const POSTCOPY = { allowPostcopy: true, maxDowntimeMs: 1, verify: 'off' } as const;
-const SLOW_US = 1_000_000;
-const INTERRUPTED_US = 700_000;
 /** Operators stop starting migrations this long after the faults are healed. */
 const MOVES_END_US = 8_000_000;
 
@@ -70,6 +66,7 @@ export class MigrationRun {
   readonly vms: string[] = SLOTS.map(({ name }) => name);
   readonly heldCopies: HeldCopies = new HeldCopies();
   readonly #holds: Holds | null;
+  readonly #slow: SlowMigrations;
   readonly #world: World;
   readonly #hasDisk: boolean;
   readonly #hasSharedRam: boolean;
@@ -117,6 +114,7 @@ export class MigrationRun {
     const holds = has('holds', options.hasHolds);
     const isHealed = (): boolean => this.#healedUs !== null;
     this.#holds = holds ? new Holds(this.agents, this.heldCopies, isHealed) : null;
+    this.#slow = new SlowMigrations(this.agents, (vm) => this.#hostOf(vm), isHealed);
     const copies = (vm: string): readonly GuestProcess[] => this.agents.processesOf(vm);
     this.needlessPause = isQemuOnly ? new NeedlessPause(this.agents.log, copies) : null;
     this.oneRunner = new OneRunner(this.agents.log);
@@ -178,6 +176,7 @@ export class MigrationRun {
     const world = this.#world;
     world.schedule(world.nowUs + CLAIM_EVERY_US, 'claim', 'operator', null, () => {
       for (const [vm, history] of this.agents.log.vms) {
+        this.#slow.liftAgain(vm);
         tendQemus(history, this.agents.processesOf(vm));
         const { lostBecause, last } = history;
         const [copy, ...others] = this.agents.processesOf(vm);
@@ -230,9 +229,9 @@ export class MigrationRun {
         if (isSlow) {
           // Pages follow the disk, so an early interruption would find none to keep.
           const diskUs = this.#hasDisk && this.#hasSharedRam ? (id % 5) * 400_000 : 0;
-          this.#liftLater(vm, `m${id}`, diskUs + SLOW_US + (id % 7) * 500_000);
+          this.#slow.liftLater(vm, id, diskUs);
           if (this.needlessPause === null)
-            this.#interruptLater(host, this.#world.hostAt(input.to), id, diskUs + INTERRUPTED_US);
+            this.#slow.interruptLater(host, this.#world.hostAt(input.to), id, diskUs);
         }
         const mayPostcopy = this.#hasPostcopy && vm.startsWith('vm-q') && id % POSTCOPY_EVERY === 1;
         const isThrottled = this.#hasThrottle && vm.startsWith('vm-q') && id % 2 === 0;
@@ -283,39 +282,6 @@ export class MigrationRun {
       case 'look':
         return done(node.view.guests.get(vm)?.state ?? 'unknown');
     }
-  }
-
-  /**
-   * Lifts a migration's bandwidth limit later. The limit makes the migration last seconds, so that
-   * faults can hit its pre-copy rounds.
-   */
-  #liftLater(vm: string, migrationId: string, afterUs: number): void {
-    const world = this.#world;
-    world.schedule(world.nowUs + afterUs, 'lift', 'operator', null, () => {
-      const host = this.#hostOf(vm);
-      const node = host === null ? null : this.agents.node(host);
-      node?.actor.tell({
-        type: 'setMigrationBandwidth',
-        migrationId,
-        bytesPerSec: 0,
-        done: () => {},
-      });
-    });
-  }
-
-  /**
-   * Interrupts a migration during pre-copy, which planned faults rarely hit. Does nothing after
-   * healing.
-   */
-  #interruptLater(from: SimHost, to: SimHost, id: number, afterUs: number): void {
-    const world = this.#world;
-    world.schedule(world.nowUs + afterUs, 'interrupt', 'operator', null, () => {
-      if (this.#healedUs !== null) return;
-      const kind = (id / SLOW_EVERY) % 4;
-      if (kind === 0) this.agents.tcp.reset(from, to, [from, to]);
-      if (kind === 1 && from.up) this.agents.restart(from);
-      if (kind === 2 && to.up) this.agents.restart(to);
-    });
   }
 
   /** An operator sets the mode of a link from the VM's host. */
