@@ -103,3 +103,18 @@ test('a destination that restarted during post-copy does not claim to have all m
   const said = effects.find((effect) => effect.type === 'send')?.message;
   assert.deepEqual(said, { type: 'resumed', isWhole: false });
 });
+
+test('a restarted destination tries again to take over a paused VM, but not for ever', () => {
+  const record = { ...NAME, from: 'a', reference: REFERENCE, postcopy: false, isHeld: true };
+  const begin = { type: 'arrived', record, isAlive: true } as const;
+  const destination = new DestinationMachine({ migrationId: 'm1', self: 'b', from: 'a', begin });
+  destination.step({ type: 'start', nowUs: 0 });
+  destination.step({ type: 'proposed', token: 'abort', outcome, nowUs: 0 });
+  const fails = () => destination.step({ type: 'resumed', outcome: failed(GONE), nowUs: 0 })[0];
+  for (let retries = 0; retries < 10; retries += 1) {
+    assert.equal(fails()?.type, 'setTimer');
+    const again = destination.step({ type: 'timer', id: 'takeover', nowUs: 0 });
+    assert.deepEqual(again, [{ type: 'arrivePaused' }]);
+  }
+  assert.equal(fails()?.type, 'send');
+});

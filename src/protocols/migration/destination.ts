@@ -21,6 +21,7 @@ import {
   proposeAgain,
   restore,
   resumed,
+  takeOverAgain,
 } from './destination/commit.ts';
 import { compare, takeBlock } from './destination/comparison.ts';
 import { afterDiscard, fail, incomingFailed, sourceAborted } from './destination/discard.ts';
@@ -117,6 +118,7 @@ function take(state: DestinationState, input: DestinationInput): void {
     case 'timer':
       if (input.id === 'compare') comparisonOver(state);
       if (input.id === 'propose') proposeAgain(state);
+      if (input.id === 'takeover') takeOverAgain(state);
       if (input.id === 'grace') graceOver(state);
       return;
     case 'stored':

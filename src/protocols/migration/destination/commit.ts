@@ -18,6 +18,8 @@ import type { DestinationState } from './state.ts';
  * The delay before a command is proposed again after the replicated log refused it for being full.
  */
 const PROPOSE_AGAIN_US = 1_000_000;
+const TAKEOVER_AGAIN_US = 1_000_000;
+const TAKEOVER_RETRIES_MAX = 10;
 
 /**
  * Continues a migration whose VM had fully arrived when the agent died. Proposes the commit if the
@@ -164,6 +166,7 @@ export function resumed(state: DestinationState, outcome: Outcome<GuestReference
   if (state.phase !== 'resuming') return;
   const hasNeverRun = state.options.begin.type !== 'arrived' && !state.isPostcopy;
   if (!outcome.ok && hasNeverRun) return discardUnresumed(state, outcome.error);
+  if (!outcome.ok && retriesTakeover(state)) return;
   state.enter('committed', 'the VM runs here');
   if (!outcome.ok) {
     // The VM failed to resume after this host became its owner. The source still has the VM's
@@ -181,6 +184,23 @@ export function resumed(state: DestinationState, outcome: Outcome<GuestReference
     record: { kind: 'guest', value: { reference: outcome.value, epoch } },
   });
   sayRuns(state);
+}
+
+/**
+ * After an agent restart, a VM that cannot be taken over is neither managed nor destroyed, because
+ * it may have run. So a passing fault, such as a full disk, gets more tries. That is safe for a VM
+ * that stays paused, since no try lets it run.
+ */
+function retriesTakeover(state: DestinationState): boolean {
+  const { staysPaused, isGone, isPostcopy, takeoverRetries } = state;
+  if (!staysPaused || isGone || isPostcopy || takeoverRetries >= TAKEOVER_RETRIES_MAX) return false;
+  state.takeoverRetries += 1;
+  state.emit({ type: 'setTimer', id: 'takeover', atUs: state.nowUs + TAKEOVER_AGAIN_US });
+  return true;
+}
+
+export function takeOverAgain(state: DestinationState): void {
+  if (state.phase === 'resuming') state.emit({ type: 'arrivePaused' });
 }
 
 /**

@@ -107,6 +107,7 @@ export class DestinationState {
   isGone = false;
   /** The migration is committed, so this host owns the VM, but resuming the VM failed. */
   resumeFailed = false;
+  takeoverRetries = 0;
   isRecordSettled = false;
 
   // Post-copy
