@@ -121,6 +121,7 @@ export class MigrationQueue {
       }
       const move = this.#add({ type: 'migrate', ...wish, mayWait: true, done: () => {} });
       move.attempt = attempt;
+      this.#parts.options.view.inherited.add(wish.migrationId);
       this.#show(move, 'preflight', null, context);
     }
   }

@@ -153,6 +153,7 @@ export class SessionTable {
   spawnSource(spec: SourceSpec, context: NodeContext, done: Session['done'] = null): void {
     const { migrationId, guestName } = spec.terms;
     this.expectNoMore(askedId(migrationId));
+    if (spec.isResumed) this.#options.view.inherited.add(askedId(migrationId));
     const managed = this.#guests.get(guestName);
     if (managed !== undefined && spec.guest !== null) managed.migrationId = migrationId;
     const { id } = this.#options;

@@ -55,7 +55,8 @@ export class OrderedMoves {
         } = [...view.migrations.values()].find(
           ({ guest, side, hold }) => guest === vm && side === 'source' && hold !== null,
         ) ?? {};
-        return hold === null ? undefined : { ...hold, migrationId, to };
+        const isInherited = view.inherited.has(migrationId);
+        return hold === null ? undefined : { ...hold, migrationId, to, isInherited };
       },
       difference: (vm) => {
         const receipt = [...view.migrations.values()].findLast(

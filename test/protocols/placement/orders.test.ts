@@ -106,7 +106,9 @@ test('a held migration is cut over when its plan says so, and given up if that c
   const source = new Source();
   const current = { isHolding: true, isCuttingOver: false, downtimeMs: 5, problem: null };
   const failing = (code: string) => ({ ...held, problem: { code, message: '', hint: null } });
-  const held = { ...current, migrationId: 'm', to: 'b' };
+  const held = { ...current, migrationId: 'm', to: 'b', isInherited: true };
+  source.held = { ...held, isInherited: false };
+  assert.equal(source.order({ hold: 'cutover' }), 'busy', "an operator's hold is left alone");
   source.held = held;
   assert.equal(source.order({ hold: 'keep' }), 'moving', 'as after a restart, nothing begins');
   source.held = failing('ERR_DWCP_GUEST_STATE');

@@ -41,6 +41,8 @@ export interface SourceKnowledge {
 export interface HeldMigration extends HeldMove {
   readonly migrationId: string;
   readonly to: string;
+  /** It began before this agent started, which therefore cannot know who asked for it. */
+  readonly isInherited: boolean;
   readonly isHolding: boolean;
   readonly isCuttingOver: boolean;
   /** Why its last cutover did not happen. */
@@ -185,7 +187,12 @@ export class Orders {
    * an agent restart. Null if the migration should start now.
    */
   #earlier({ vm, to, hold }: OrderedMove): MoveReport | null {
-    if (hold !== undefined && this.#known.held(vm)?.to === to) return { type: 'moving' };
+    const held = this.#known.held(vm);
+    if (held !== undefined) {
+      // A plan must not cut over or cancel a migration that somebody else holds.
+      const mayBeOurs = hold !== undefined && held.to === to && held.isInherited;
+      return { type: mayBeOurs ? 'moving' : 'busy' };
+    }
     const entry = this.#known.entry(vm);
     const guest = this.#known.guest(vm);
     if (guest === undefined && entry?.owner === to) return moved(this.#known.difference(vm));
