@@ -77,6 +77,17 @@ test('the outdated process on a host that was fenced does not count as an arriva
   }
 });
 
+test('an order that failed for a passing reason is repeated under a new number', () => {
+  const before = cluster([host('a', 9, { vms: [vm('v1', 1)] }), host('b', 3)]);
+  const run = PlanRun.begin(planned(before, EMPTY_A), 'ann');
+  const retriesAt = (nowUs: number) =>
+    run.step({ type: 'beat', nowUs, cluster: before })[0]?.retries;
+  assert.equal(retriesAt(0), 0);
+  const problem = { code: 'ERR_DWCP_TIMEOUT', message: 'no answer', hint: null };
+  run.step({ type: 'report', vm: 'v1', report: { type: 'failed', problem } });
+  assert.equal(retriesAt(2_000_000), 1);
+});
+
 test('a busy source is asked again, and a stopped plan begins nothing more', () => {
   const vms = [vm('v1', 1), vm('v2', 1)];
   const before = cluster([host('a', 9, { vms }), host('b', 3)]);

@@ -12,9 +12,10 @@ type Direct = Bench<DirectTag, DirectInput>;
 
 const CHANGED = new DwcpError('ERR_DWCP_GUEST_STATE', 'a disc was changed');
 
-function pausing(hasDisks = false): Direct {
+function pausing(hasDisks = false, status = 'running'): Direct {
   const bench: Direct = new Bench(new DirectSource('vm', false, { socketPath: '/out', hasDisks }));
-  bench.send({ type: 'stopAndCopy' }).status('running').answer('note moving');
+  bench.send({ type: 'stopAndCopy' }).status(status);
+  bench.answer(status === 'running' ? 'note moving' : 'note own');
   return bench.answer('checkUnchanged').answer('migrate-set-capabilities').answer('migrate');
 }
 
@@ -40,6 +41,15 @@ test('with copied disks QEMU is left waiting, and the drives are checked before 
   assert.deepEqual([bench.pending, bench.results], [[], ['stopAndCopy ok']]);
   bench.send({ type: 'fence' }).status('finish-migrate').answer('checkUnchanged', CHANGED);
   assert.deepEqual([bench.pending, bench.results.at(-1)], [[], 'fence ERR_DWCP_GUEST_STATE']);
+});
+
+test('a VM that its operator had paused is to stay paused at its destination', () => {
+  const staysPaused = (status: string): unknown => {
+    const bench = pausing(true, status).event('MIGRATION', { status: 'pre-switchover' });
+    const { outcome } = bench.answer('checkRamLeftOut').answer('lastRound').effects.at(-1) ?? {};
+    return outcome?.ok && (outcome.value as { readonly staysPaused?: boolean }).staysPaused;
+  };
+  assert.deepEqual([staysPaused('running'), staysPaused('paused')], [false, true]);
 });
 
 test('a VM that changed, runs, or has run again is not frozen for switchover', () => {
