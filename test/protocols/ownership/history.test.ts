@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { claimRefusal } from '../../../src/protocols/ownership/claim.ts';
 import { encodeCommand } from '../../../src/protocols/ownership/codec.ts';
-import { startVerdict } from '../../../src/protocols/ownership/custody.ts';
+import { copyVerdict, startVerdict } from '../../../src/protocols/ownership/custody.ts';
 import { VmHistories } from '../../../src/protocols/ownership/history/histories.ts';
 import { OwnershipMachine } from '../../../src/protocols/ownership/machine.ts';
 import { nonceOf } from '../../../src/protocols/ownership/upgrade.ts';
@@ -128,4 +128,10 @@ test('a disk keeps its first and its latest files through any number of snapshot
   for (let count = 1; count <= 40; count += 1) log.report(image(`/${count}`));
   const formerFiles = historyOf(log).images[0]?.formerFiles ?? [];
   assert.deepEqual([formerFiles.length, formerFiles[0], formerFiles.at(-1)], [16, '/39', '/0']);
+});
+
+test('a process of a VM without an owner is killed if the VM has had a later epoch', () => {
+  const copy = { host: 'a', epoch: 2, isUnlogged: false };
+  const verdicts = [1, 2, 3].map((lastEpoch) => copyVerdict(copy, null, lastEpoch));
+  assert.deepEqual(verdicts, ['register', 'register', 'kill']);
 });
