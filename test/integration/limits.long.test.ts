@@ -115,8 +115,7 @@ test('a migration keeps to its limit, one more than allowed waits, and a lifted 
 });
 
 test('a limit can be lowered while a migration runs, and only where it sends', async () => {
-  // Host b stores its records after the receipts, and is full until then. A migration that it turns
-  // away starts again with its first limit.
+  // Host b stores its records after the receipts, and refuses new migrations until then.
   await until(
     async () => (await b.migrations()).every(({ phase }) => ENDED.includes(phase)),
     'b has ended the earlier migrations',

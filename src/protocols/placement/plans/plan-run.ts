@@ -135,7 +135,7 @@ export class PlanRun {
     const demands = new Demands(cluster, this.#plan.goal.assumedBytesPerSec);
     const traffic = new Traffic(demands);
     const begun = new Set([...this.#inState('moving'), ...this.#inState('moved')].map(keyOf));
-    // An interrupted post-copy may stay open for good, although its VM has long arrived.
+    // An interrupted post-copy may never end, although its destination already owns the VM.
     const isOverdue = nowUs - this.#activeUs >= SOURCE_TIMEOUT_US;
     const isOver = ({ vm, to }: Way): boolean => isOverdue && cluster.ownerOf?.(vm) === to;
     const others = openMoves(cluster).filter((way) => !begun.has(keyOf(way)) && !isOver(way));
