@@ -41,11 +41,11 @@ import {
   type AgentStatus,
   guestFromWire,
   migrationFromWire,
-  moveCheckFromWire,
   progressFromWire,
   receiptFromWire,
   statusFromWire,
 } from './admin-wire.ts';
+import { moveCheckFromWire } from './check-wire.ts';
 import {
   forecastFromWire,
   goalToWire,

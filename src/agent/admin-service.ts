@@ -30,6 +30,7 @@ import {
   receiptToWire,
   statusToWire,
 } from './admin-wire.ts';
+import { moveCheckToWire } from './check-wire.ts';
 import { type FollowedMigration, followCutover } from './follow-cutover.ts';
 import {
   forecastToWire,
@@ -148,7 +149,7 @@ function answersOf(options: AdminServiceOptions): Answers {
     }),
     checkMove: async (request) => {
       const check = await node.checkMove(request.guest, migrateOptionsFromWire(request));
-      return { ...check, disks: [...check.disks] };
+      return moveCheckToWire(check);
     },
     cancel: async (request) => {
       await node.cancel(request.migrationId);

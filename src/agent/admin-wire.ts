@@ -13,7 +13,6 @@ import type {
   MigrationProgress,
   MigrationReceipt,
   MigrationStatus,
-  MoveCheck,
   PeerStatus,
   Problem,
   VmOwner,
@@ -145,28 +144,6 @@ export function migrateOptionsFromWire(wire: dwcp.AdminMigrateRequest): MigrateO
     to,
     ...Object.fromEntries(Object.entries(scalars).filter(([, value]) => value)),
     ...(Object.keys(diskChoices).length === 0 ? {} : { diskChoices, overwriteDisks }),
-  };
-}
-
-export function moveCheckFromWire(wire: dwcp.AdminMoveCheck): MoveCheck {
-  const { guest, from, to, totalBytes, wouldWait } = wire;
-  return {
-    guest,
-    from,
-    to,
-    memory: wire.memory === 'direct' ? 'direct' : 'stream',
-    memoryReason: wire.memoryReason ?? null,
-    disks: wire.disks.map((disk) => ({
-      name: disk.name ?? '',
-      format: disk.format ?? '',
-      sizeBytes: disk.sizeBytes ?? 0,
-      usedBytes: disk.usedBytes ?? 0,
-    })),
-    totalBytes,
-    wouldWait,
-    bytesPerSec: wire.bytesPerSec ?? null,
-    dirtyBytesPerSec: wire.dirtyBytesPerSec ?? null,
-    totalMs: wire.totalMs ?? null,
   };
 }
 
@@ -318,6 +295,8 @@ export function receiptFromWire(wire: dwcp.AdminReceipt.$Properties): MigrationR
     to: wire.to ?? '',
     rounds: wire.rounds ?? 0,
     steps: wire.steps ?? [],
+    warnings: wire.warnings ?? [],
+    notes: wire.notes ?? [],
     postcopy: wire.postcopy ?? false,
     totalMs: wire.totalMs ?? 0,
     stoppedMs: wire.stoppedMs ?? 0,
@@ -355,6 +334,8 @@ export function receiptToWire(receipt: MigrationReceipt): dwcp.AdminReceipt.$Pro
   return {
     ...receipt,
     steps: [...steps],
+    warnings: [...receipt.warnings],
+    notes: [...receipt.notes],
     disks: [...disks],
     transport: transport ?? '',
     transportFallback: transportFallback ?? '',

@@ -127,6 +127,10 @@ export interface MigrationReceipt extends PageClasses {
   readonly comparison: 'keyed' | 'crc32c' | null;
   /** The disks that were copied with the VM. */
   readonly disks: readonly MovedDisk[];
+  /** What the VM had at its source, and does not have in the same way at its destination. */
+  readonly warnings: readonly string[];
+  /** Facts about the VM at its destination, such as its VNC display. */
+  readonly notes: readonly string[];
 }
 
 export interface MovedDisk {

@@ -136,9 +136,9 @@ class MemoryHypervisor implements Hypervisor {
     );
   }
 
-  checkIncoming(description: GuestDescription, done: Completion<void>): void {
+  checkIncoming(description: GuestDescription, done: Completion<null>): void {
     const refusal = preflight(description);
-    setImmediate(() => done(refusal === null ? succeeded(undefined) : failed(refusal)));
+    setImmediate(() => done(refusal === null ? succeeded(null) : failed(refusal)));
   }
 
   protect({ socketPath }: GuestReference): void {

@@ -30,6 +30,7 @@ import type {
   StreamDestinationOptions,
   StreamSourceOptions,
 } from './qemu/stream.ts';
+import type { Remarks } from './remarks.ts';
 import type { TransferProfile } from './transfer-profile.ts';
 import type { BulkLink, PageClasses, TransferName } from './transport.ts';
 
@@ -45,13 +46,10 @@ export interface Hypervisor {
    * host cannot accept the VM.
    */
   prepareIncoming(options: IncomingOptions, done: Completion<IncomingGuest>): void;
-  /**
-   * A dry run of `prepareIncoming`: fails in the same cases, and leaves nothing behind. Simulated
-   * hypervisors omit it.
-   */
+  /** A dry run of `prepareIncoming`, which leaves nothing behind. Simulated hypervisors omit it. */
   checkIncoming?(
     description: GuestDescription,
-    done: Completion<void>,
+    done: Completion<Remarks | null>,
     mayPostcopy?: boolean,
   ): void;
   /**
@@ -357,6 +355,8 @@ export type IncomingEndpoint = Readonly<Record<string, unknown>>;
 
 export interface IncomingGuest {
   readonly endpoint: IncomingEndpoint;
+  /** What this host has to tell the operator so far. */
+  readonly remarks?: Remarks | null;
   /**
    * True if, after an agent restart, a replacement process can take over the memory received so
    * far. Its endpoint then sets `holdsPages`, and the source asks for the hashes of those pages.

@@ -96,4 +96,6 @@ export interface MoveCheck {
   readonly dirtyBytesPerSec: number | null;
   /** The estimated time of all rounds. Null without `bytesPerSec`, or when the rounds would not converge. */
   readonly totalMs: number | null;
+  /** What the VM has now, and would not have in the same way at the destination. */
+  readonly warnings: readonly string[];
 }

@@ -38,6 +38,8 @@ export const RECEIPT: MigrationReceipt = {
   transportFallback: null,
   memory: 'stream',
   memoryReason: 'its RAM is private to QEMU',
+  warnings: ['the write threshold of disk vda is not set at the destination'],
+  notes: ['VNC is on display :2'],
   verified: true,
   unverifiedReason: null,
   comparison: 'keyed',

@@ -82,8 +82,7 @@ for (const role of ['disk', 'backing file'] as const) {
     const guest = await open({ ...(await machine(role)), qemu: testQemu() });
     await promised<void>((done) => guest.kill(done));
     const hypervisor = qemuHypervisor({ dataDir, qemu: testQemu() });
-    const check = () =>
-      promised<void>((done) => hypervisor.checkIncoming?.(guest.description, done));
+    const check = () => promised((done) => hypervisor.checkIncoming?.(guest.description, done));
     record('left');
     await assert.rejects(check(), LEFT);
     assert.deepEqual(qemus(), []);

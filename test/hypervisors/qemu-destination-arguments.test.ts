@@ -12,6 +12,7 @@ import { readNetworks } from '../../src/hypervisors/qemu/launch/networks.ts';
 import { launchQemu, openQmp, type RunningQemu } from '../../src/hypervisors/qemu/launch.ts';
 import type { Qmp } from '../../src/hypervisors/qemu/qmp.ts';
 import type { QemuBinary } from '../../src/ports/qemu/host.ts';
+import { RemarkList } from '../../src/protocols/migration/remarks.ts';
 import { until } from '../util/until.ts';
 import { kill } from './kill.ts';
 
@@ -57,7 +58,15 @@ async function destinationOf(
   const vm = await readDefinition(qmp, place);
   const { pid } = running.process;
   const networks = await readNetworks(qmp);
-  const args = await destinationArguments({ qmp, vm, args: argv, folder: place, networks, pid });
+  const args = await destinationArguments({
+    qmp,
+    vm,
+    args: argv,
+    folder: place,
+    networks,
+    pid,
+    remarks: new RemarkList(),
+  });
   const [destination, itsQmp] = await start(name, [...args, '-incoming', 'defer']);
   const found = await readDefinition(itsQmp, folderOf(destination.process.pid));
   itsQmp.close();

@@ -175,6 +175,7 @@ export class DestinationSession {
   #prepared(outcome: Outcome<IncomingGuest>, context: Context): void {
     if (outcome.ok) {
       this.#incoming = outcome.value;
+      this.#shell.incoming = outcome.value;
       this.#left = null;
     }
     this.#step({ type: 'prepared', outcome }, context);

@@ -12,6 +12,7 @@ import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../
 import type { NodeContext } from '../node/messages.ts';
 import type { NodeActorOptions } from '../node/options.ts';
 import { noMajority } from './admission.ts';
+import { HeardRemarks } from './heard-remarks.ts';
 import type { InboxParts } from './inbox.ts';
 import { bytesOf, describeFor, termsOf } from './terms.ts';
 import { decodeMessage, encodeTerms, sessionPath } from './wire.ts';
@@ -86,8 +87,12 @@ export class DryRuns {
     // connections that carry memory have a problem, such as a firewall that blocks their port.
     const trouble = this.#host.view.problems.get(peer);
     if (trouble !== undefined) return this.#end(run, failed(trouble), context);
+    const remarks = new HeardRemarks(run.examined.terms.launchJson, peer);
+    remarks.hear(envelope);
+    const { refusal, warnings } = remarks;
+    if (refusal !== null) return this.#end(run, failed(refusal), context);
     const wouldWait = outcome.value['isFull'] === true || this.#parts.admission.isFull();
-    this.#end(run, succeeded(this.#found(run, run.examined, wouldWait)), context);
+    this.#end(run, succeeded({ ...this.#found(run, run.examined), wouldWait, warnings }), context);
   }
 
   #begin(id: string, command: DryRunCommand, context: NodeContext): void {
@@ -141,7 +146,10 @@ export class DryRuns {
     return new DwcpError('ERR_DWCP_GUEST_STATE', what, { hint });
   }
 
-  #found(run: DryRun, { terms, dirtyBytesPerSec }: Examined, wouldWait: boolean): MoveCheck {
+  #found(
+    run: DryRun,
+    { terms, dirtyBytesPerSec }: Examined,
+  ): Omit<MoveCheck, 'wouldWait' | 'warnings'> {
     const { id: from, view, migrationBandwidth } = this.#host;
     const { to, maxBandwidth = migrationBandwidth, throttlePercentMax = 0 } = run.options;
     const rates = [run.linkBytesPerSec, maxBandwidth, view.bandwidth.get(to)];
@@ -160,7 +168,6 @@ export class DryRuns {
       memoryReason,
       disks,
       totalBytes: bytes,
-      wouldWait,
       bytesPerSec,
       dirtyBytesPerSec,
       totalMs: moveMs({ bytes, bytesPerSec: bytesPerSec ?? 0, dirtied, maxDowntimeMs }),

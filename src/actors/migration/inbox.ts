@@ -4,6 +4,7 @@
  */
 
 import type { dwcp } from '#wire';
+import type { Remarks } from '../../ports/remarks.ts';
 import type { MigrationMessage, MigrationTerms } from '../../protocols/migration/types.ts';
 import { assert } from '../../util/assert.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
@@ -15,7 +16,7 @@ import type { Admission } from './admission.ts';
 import { DRY_RUNS_MAX, type DryRuns, tooManyDryRuns } from './dry-run.ts';
 import type { SessionTable } from './sessions.ts';
 import { descriptionOf } from './terms.ts';
-import { decodeMessage, encodeMessage, migrationIdOf } from './wire.ts';
+import { addRemarks, decodeMessage, encodeMessage, migrationIdOf } from './wire.ts';
 
 export interface InboxParts {
   readonly guests: GuestTable;
@@ -30,7 +31,7 @@ export interface IncomingChecked {
   readonly type: 'incomingChecked';
   readonly peer: string;
   readonly id: string;
-  readonly outcome: Outcome<void>;
+  readonly outcome: Outcome<Remarks | null>;
 }
 
 export class NodeInbox {
@@ -75,7 +76,9 @@ export class NodeInbox {
   checked({ peer, id, outcome }: IncomingChecked, context: NodeContext): void {
     this.#checkCount -= 1;
     const answer = outcome.ok ? succeeded({ isFull: this.#parts.admission.isFull() }) : outcome;
-    this.#send(peer, id, { type: 'prepareReply', outcome: answer }, context);
+    const envelope = encodeMessage(id, { type: 'prepareReply', outcome: answer });
+    if (outcome.ok) addRemarks(envelope, outcome.value);
+    context.effect(() => this.#parts.links.send(peer, envelope));
   }
 
   #check(peer: string, id: string, request: dwcp.IPrepareRequest, context: NodeContext): void {
@@ -97,7 +100,7 @@ export class NodeInbox {
       return this.#refuse(peer, id, error, context);
     }
     this.#checkCount += 1;
-    const done = context.completion<void>((outcome) => ({
+    const done = context.completion<Remarks | null>((outcome) => ({
       type: 'incomingChecked',
       peer,
       id,

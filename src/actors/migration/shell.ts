@@ -5,6 +5,7 @@
 import type { dwcp } from '#wire';
 import type { MigrationStatus } from '../../api.ts';
 import type { Ownership } from '../../ports/group/ownership.ts';
+import type { IncomingGuest } from '../../ports/hypervisor.ts';
 import type { Storage } from '../../ports/storage.ts';
 import type { BulkLink } from '../../ports/transport.ts';
 import type { CommonEffect, CommonInput } from '../../protocols/migration/types.ts';
@@ -18,7 +19,7 @@ import { type Completion, DwcpError, failed } from '../../util/errors.ts';
 import type { ActorContext, ActorRef } from '../host/system.ts';
 import type { LinkCommand } from '../link/reports.ts';
 import { encodeRecordValue } from './records.ts';
-import { decodeMessage, encodeMessage } from './wire.ts';
+import { addRemarks, decodeMessage, encodeMessage } from './wire.ts';
 
 /**
  * Messages from the node to the actor that runs one migration. None is lost, because the mailbox
@@ -72,6 +73,8 @@ export class MigrationShell<M> {
   readonly #parts: SessionParts;
   readonly #durable = new Set<string>();
   link: SessionLink | null;
+  /** At the destination, the incoming VM, whose remarks go along with the replies. */
+  incoming: Pick<IncomingGuest, 'remarks'> | null = null;
 
   constructor(migrationId: string, link: SessionLink | null, parts: SessionParts) {
     this.migrationId = migrationId;
@@ -138,6 +141,7 @@ export class MigrationShell<M> {
           context.effect(() => this.#parts.ownership.fenced?.(this.migrationId));
         }
         const envelope = encodeMessage(this.migrationId, effect.message);
+        addRemarks(envelope, this.incoming?.remarks ?? null);
         if (envelope.resumed)
           envelope.resumed.word =
             this.#parts.ownership.runAttestations?.sign(this.migrationId) ?? null;

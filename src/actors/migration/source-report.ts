@@ -9,6 +9,7 @@ import type { SourceMachine, SourcePhase, Verification } from '../../protocols/m
 import type { MigrationTerms } from '../../protocols/migration/types.ts';
 import { transportOf } from '../link/rdma.ts';
 import { comparisonOf, differenceIn } from './comparison.ts';
+import { HeardRemarks } from './heard-remarks.ts';
 import {
   added,
   CodecGain,
@@ -33,6 +34,7 @@ const RUNS_AGAIN: ReadonlySet<SourcePhase> = new Set([
 ]);
 
 export class SourceReport {
+  readonly remarks: HeardRemarks;
   readonly #options: SourceSessionOptions;
   readonly #machine: SourceMachine;
   readonly #goodput = new GoodputMeter();
@@ -50,6 +52,7 @@ export class SourceReport {
     this.#options = options;
     this.#machine = machine;
     this.#startedAtUs = nowUs;
+    this.remarks = new HeardRemarks(options.terms.launchJson, options.to);
   }
 
   opened(outgoing: OutgoingMigration): void {
@@ -112,6 +115,8 @@ export class SourceReport {
       disks: movedDisks(terms, verification, this.#transfer),
       memory: this.#outgoing === null ? null : (this.#outgoing.memory?.dataPath ?? 'direct'),
       memoryReason: this.#outgoing?.memory?.reason ?? null,
+      warnings: this.remarks.warnings,
+      notes: this.remarks.notes,
       ...comparisonOf(terms, verification, this.#machine.isPostcopy),
     };
   }

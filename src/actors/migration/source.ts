@@ -166,6 +166,8 @@ export class SourceSession {
   #news(news: LinkNews, context: Context): void {
     const returned = news.type === 'envelope' ? news.envelope.returnBytes : null;
     if (returned) return this.#returned(returned, context);
+    for (const warning of news.type === 'envelope' ? this.#report.remarks.hear(news.envelope) : [])
+      context.effect(() => this.#options.log('warning', warning));
     const input = this.#shell.translate(news);
     if (input?.type === 'linkUp') this.#tellTaken(context);
     if (input?.type === 'message' && input.message.type === 'prepareReply') {
@@ -322,6 +324,8 @@ export class SourceSession {
     if (guest === null || link === null) {
       return context.effect(() => opening(failed(linkDown(this.#options.to))));
     }
+    const { refusal } = this.#report.remarks;
+    if (refusal !== null) return context.effect(() => opening(failed(refusal)));
     const { transferId, epoch, migrationId, maxDowntimeMs, disks = [] } = terms;
     const mayThrottle = (asked?.throttlePercentMax ?? 0) > 0;
     const limits = { maxDowntimeMs, mayThrottle, mayPostcopy: terms.allowPostcopy };

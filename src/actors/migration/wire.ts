@@ -7,6 +7,7 @@ import { dwcp } from '#wire';
 import { GUEST_KINDS } from '../../ports/guest-kinds.ts';
 import type { DiskDescription, IncomingEndpoint } from '../../ports/hypervisor.ts';
 import { DIGEST_KEY_BYTES, PAGE_DIGEST_BYTES, PAGE_HASH_BYTES } from '../../ports/memory.ts';
+import type { Remarks } from '../../ports/remarks.ts';
 import { foldDigests, unfoldDigests } from '../../protocols/migration/equal-digests.ts';
 import { DISKS_MAX } from '../../protocols/migration/page-space.ts';
 import {
@@ -46,6 +47,14 @@ export function encodeMessage(migrationId: string, message: MigrationMessage): d
   const path = sessionPath(migrationId);
   const traceId = new TextEncoder().encode(migrationId);
   return { from: path, to: path, traceId, ...payload(migrationId, message) };
+}
+
+/** Adds the destination's remarks to those of its messages that carry them. */
+export function addRemarks(envelope: dwcp.IEnvelope, remarks: Remarks | null): void {
+  const message = envelope.prepareReply ?? envelope.started ?? envelope.resumed;
+  if (!message || remarks === null) return;
+  const { warnings, notes, honoured } = remarks;
+  message.remarks = { warnings: [...warnings], notes: [...notes], honoured: [...honoured] };
 }
 
 function payload(migrationId: string, message: MigrationMessage): dwcp.IEnvelope {

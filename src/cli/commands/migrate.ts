@@ -212,5 +212,7 @@ function describeReceipt(receipt: MigrationReceipt): string {
     ...receipt.steps.map((step) => `to converge: ${step}`),
     ...describeComparison(receipt),
     ...receipt.disks.map(describeDisk),
+    ...receipt.notes,
+    ...receipt.warnings.map((warning) => `warning: ${warning}`),
   ].join('\n');
 }

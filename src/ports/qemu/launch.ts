@@ -6,6 +6,7 @@ import type { Completion } from '../../util/errors.ts';
 import type { Guest, GuestReference, IncomingGuest, IncomingOptions } from '../hypervisor.ts';
 import type { DigestKey, PageSet, Region } from '../memory.ts';
 import type { PageHost } from '../memory-process.ts';
+import type { Remarks } from '../remarks.ts';
 import type { ByteReceiveEvent, DedicatedConnection } from '../transport.ts';
 import type { QemuProcess } from './process.ts';
 
@@ -55,6 +56,8 @@ export interface RunDirectory {
  * first one, or a replacement if that dies.
  */
 export interface DestinationSlot {
+  /** What this host has to tell the operator so far. */
+  readonly remarks?: Remarks | null;
   /** The source offers to have dwcp copy the shared RAM itself, outside QEMU's migration stream. */
   readonly isDirectOffered: boolean;
   /**

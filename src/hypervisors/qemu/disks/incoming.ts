@@ -15,6 +15,7 @@ import type { Closable, DiskHost, DiskWriter } from '../../../ports/qemu/disk-ho
 import type { Target } from '../../../ports/qemu/disk-images.ts';
 import type { DiskOffer } from '../../../ports/qemu/disk-terms.ts';
 import type { IncomingQemu } from '../../../ports/qemu/launch.ts';
+import type { Remarks } from '../../../ports/remarks.ts';
 import { protocolViolation } from '../../../protocols/migration/errors.ts';
 import { type Stretch, stretchAt, stretchesOf } from '../../../protocols/migration/page-space.ts';
 import {
@@ -89,6 +90,10 @@ export class IncomingWithDisks implements IncomingGuest {
       });
     }
     this.#runner.send({ type: 'start' });
+  }
+
+  get remarks(): Remarks | null {
+    return this.#parts.memory.remarks ?? null;
   }
 
   get reference(): GuestReference {

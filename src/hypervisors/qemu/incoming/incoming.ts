@@ -11,6 +11,7 @@ import type {
 } from '../../../ports/hypervisor.ts';
 import type { DestinationSlot, IncomingQemu, QemuLauncher } from '../../../ports/qemu/launch.ts';
 import type { QemuProcess } from '../../../ports/qemu/process.ts';
+import type { Remarks } from '../../../ports/remarks.ts';
 import type { ByteReceiveEvent } from '../../../ports/transport.ts';
 import { Arrival } from '../../../protocols/qemu/destination/arrival.ts';
 import type {
@@ -117,6 +118,10 @@ export class QemuIncoming implements IncomingQemu {
 
   get process(): QemuProcess {
     return this.#qemu.guest.process;
+  }
+
+  get remarks(): Remarks | null {
+    return this.#parts.slot.remarks ?? null;
   }
 
   get reference(): GuestReference {

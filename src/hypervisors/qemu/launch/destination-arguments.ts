@@ -3,6 +3,7 @@
  * time. A change that no argument can express is refused, and named, before anything is copied.
  */
 
+import type { RemarkList } from '../../../protocols/migration/remarks.ts';
 import {
   type CommandOption,
   readCommandLine,
@@ -37,6 +38,7 @@ export interface ArgumentParts {
   readonly folder: string;
   readonly networks: readonly Network[];
   readonly pid: number;
+  readonly remarks: RemarkList;
 }
 
 export async function destinationArguments(parts: ArgumentParts): Promise<string[]> {

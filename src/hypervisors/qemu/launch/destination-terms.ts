@@ -12,6 +12,11 @@ import { asTapLinks, type TapLink } from './networks.ts';
 import { type MigrationSettings, settingsSchema } from './settings-schema.ts';
 import { plainTaps } from './tap-links.ts';
 
+/** The terms that a source may expect (`RemarkList.expect`), and that this release acts on. */
+export const HONOURED_TERMS: readonly string[] = [
+  // One on each line.
+];
+
 export interface DestinationTerms {
   readonly args: readonly string[];
   /** The source asks that dwcp copy the RAM itself, outside QEMU's migration stream. */

@@ -2,6 +2,7 @@
  * Everything that a source tells its destination about a VM. `readDestinationTerms` validates it on
  * arrival.
  */
+import type { RemarkList } from '../../../protocols/migration/remarks.ts';
 import { readRamBlocks } from '../checks/ram-blocks.ts';
 import type { VmDefinition } from '../definition.ts';
 import { folderOf } from '../find-process.ts';
@@ -26,6 +27,7 @@ export async function describeLaunch(
   qmp: Qmp,
   pid: number,
   { args: argv, sharedDisks, monitors = [] }: QemuRecord,
+  remarks: RemarkList,
 ): Promise<LaunchTerms> {
   const folder = folderOf(pid);
   const [vm, networks, ramBlocks] = await Promise.all([
@@ -33,7 +35,7 @@ export async function describeLaunch(
     readNetworks(qmp),
     readRamBlocks(qmp),
   ]);
-  const args = await destinationArguments({ qmp, vm, args: argv, folder, networks, pid });
+  const args = await destinationArguments({ qmp, vm, args: argv, folder, networks, pid, remarks });
   const shared = sharedDisks.map((disk) => placed(disk, folder));
   return {
     args: portableArguments(args, null),

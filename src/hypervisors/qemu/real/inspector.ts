@@ -10,6 +10,7 @@ import type {
 } from '../../../ports/hypervisor.ts';
 import type { DiskTerms } from '../../../ports/qemu/disk-terms.ts';
 import type { DescribedLaunch, QemuInspector, RamProbe } from '../../../ports/qemu/guest.ts';
+import { RemarkList } from '../../../protocols/migration/remarks.ts';
 import type { ImagePlaces } from '../../../protocols/qemu/open-images.ts';
 import { migrationInfo } from '../../../protocols/qemu/status.ts';
 import { systemClock } from '../../../system/clock.ts';
@@ -74,15 +75,16 @@ export class RealInspector implements QemuInspector {
   describeLaunch(wishes: MigrationRequestOptions, done: Completion<DescribedLaunch>): void {
     complete(async () => {
       const qmp = await this.#process.qmp();
+      const remarks = new RemarkList();
       const [launch, cpu] = await Promise.all([
-        describeLaunch(qmp, this.#pid, this.#recordNow()),
+        describeLaunch(qmp, this.#pid, this.#recordNow(), remarks),
         this.cpu(),
       ]);
       const disks = await this.#findDisks(launch, wishes);
       const namesByKeptDisks = wishes.disks === 'auto';
       const args = wishes.sharedRam ? withSharedRam(launch.args, this.#pid) : launch.args;
       return {
-        launch: { ...launch, args, cpu, disks, namesByKeptDisks },
+        launch: { ...launch, args, cpu, disks, namesByKeptDisks, ...remarks.forLaunch },
         disks: disks.copied.map(toldDisk),
       };
     }, done);

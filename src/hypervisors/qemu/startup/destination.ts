@@ -4,6 +4,7 @@
  */
 import type { GuestDescription } from '../../../ports/hypervisor.ts';
 import type { QemuBinary } from '../../../ports/qemu/host.ts';
+import type { RemarkList } from '../../../protocols/migration/remarks.ts';
 import { checkRamBlocks, readRamBlocks } from '../checks/ram-blocks.ts';
 import { maskingArguments, refuseLesserCpu, refuseOtherCpu } from '../cpu/same-cpu.ts';
 import type { OwnRam } from '../direct/own-ram.ts';
@@ -38,6 +39,7 @@ export interface DestinationParts extends QemuHost {
   readonly description: GuestDescription;
   readonly terms: DestinationTerms;
   readonly ram: OwnRam;
+  readonly remarks: RemarkList;
 }
 
 /**

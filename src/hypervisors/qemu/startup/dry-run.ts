@@ -1,5 +1,6 @@
 /** The destination's part of a dry run. Only QEMU knows which files and devices a VM needs, so one is started and killed. */
 import type { GuestDescription } from '../../../ports/hypervisor.ts';
+import type { Remarks } from '../../../ports/remarks.ts';
 import { promised } from '../../../util/promised.ts';
 import { lacksMemory } from '../../free-memory.ts';
 import { checkTargets } from '../disks/check-targets.ts';
@@ -21,7 +22,7 @@ export async function checkDestination(
   host: QemuHost,
   description: GuestDescription,
   mayPostcopy: boolean,
-): Promise<void> {
+): Promise<Remarks | null> {
   const { args } = readDestinationTerms(description.launch);
   const refusal = lacksMemory(description.name, ramParts(args, null));
   if (refusal !== null) throw refusal;
@@ -41,6 +42,7 @@ export async function checkDestination(
       startDestination({ slot, wishes }, done),
     );
     guest.detach();
+    return slot.remarks;
   } finally {
     opened?.close();
     await killAll(runDirectory);

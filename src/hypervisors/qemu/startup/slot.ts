@@ -17,6 +17,8 @@ import type {
   KeptDisksOffer,
   LaunchedQemu,
 } from '../../../ports/qemu/launch.ts';
+import type { Remarks } from '../../../ports/remarks.ts';
+import { RemarkList } from '../../../protocols/migration/remarks.ts';
 import { assert } from '../../../util/assert.ts';
 import type { Completion } from '../../../util/errors.ts';
 import { complete, promised } from '../../../util/promised.ts';
@@ -27,7 +29,7 @@ import { OwnRam } from '../direct/own-ram.ts';
 import { destinationRam, findRam, type RamFile } from '../direct/ram-files.ts';
 import { isTouchedBy } from '../direct/touched-pages.ts';
 import { KeptDisks } from '../kept-disks.ts';
-import type { DestinationTerms } from '../launch/destination-terms.ts';
+import { type DestinationTerms, HONOURED_TERMS } from '../launch/destination-terms.ts';
 import { connectTaps } from '../launch/tap-links.ts';
 import { ramParts } from '../ram-arguments.ts';
 import { removeRunDirectory } from '../run-directory.ts';
@@ -50,6 +52,7 @@ export class RealSlot implements DestinationSlot {
   readonly hasFormerRam: boolean;
   readonly #parts: SlotParts;
   readonly #ram: OwnRam;
+  readonly #remarks = new RemarkList();
   readonly #destination: DestinationQemu;
   /** The current QEMU. The paths of its RAM files are valid only while that process lives. */
   #current: { readonly pid: number; readonly files: readonly RamFile[] } | null = null;
@@ -62,11 +65,16 @@ export class RealSlot implements DestinationSlot {
     const ram = new OwnRam(terms.args, { isDestination: true, directUnderKvm, former });
     this.#parts = parts;
     this.#ram = ram;
-    this.#destination = new DestinationQemu({ ...host, ...parts, ram });
+    this.#destination = new DestinationQemu({ ...host, ...parts, ram, remarks: this.#remarks });
+    this.#remarks.honour(parts.description.launch, HONOURED_TERMS);
     this.isDirectOffered = terms.isDirectOffered;
     this.keepsRam = ram.isKept;
     this.mayFillEarly = mayFillEarly(terms, ram.files);
     this.hasFormerRam = ram.isTakenOver;
+  }
+
+  get remarks(): Remarks | null {
+    return this.#remarks.forReply;
   }
 
   launch(done: Completion<LaunchedQemu>): void {

@@ -1,0 +1,20 @@
+/** What the two hosts of a migration tell the operator, beyond success or failure. */
+export interface Remarks {
+  /** What the VM has at its source, and does not have in the same way at its destination. */
+  readonly warnings: readonly string[];
+  /** Facts about the VM at its destination, such as its VNC display. */
+  readonly notes: readonly string[];
+  /** The destination's answer to the source's `Expectation`s: the terms that it acts on. */
+  readonly honoured: readonly string[];
+}
+
+/**
+ * Something new that the source asks of the destination. An older release ignores it without a
+ * word, so the source must hear that it was honoured.
+ */
+export interface Expectation {
+  readonly term: string;
+  /** What the VM would lose, such as `its I/O limits`. */
+  readonly what: string;
+  readonly otherwise: 'refuse' | 'warn';
+}
