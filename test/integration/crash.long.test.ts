@@ -8,7 +8,7 @@ import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import type { GuestStatus, MigrationPhase } from '../../src/api.ts';
 import type { DemoCluster } from '../../src/cli/demo/cluster.ts';
-import { clientOf, ready, startCluster } from '../util/cluster.ts';
+import { clientOf, hasEnded, ready, startCluster } from '../util/cluster.ts';
 import { until, untilEqual } from '../util/until.ts';
 
 const GUEST = 'vm';
@@ -22,7 +22,6 @@ const KILL_AFTER_BYTES = 8 * 2 ** 20;
 const RESUME_GRACE_MS = 4000;
 /** If the guest were paused while its source waited, its gap would be the whole grace period. */
 const GAP_MS_MAX = RESUME_GRACE_MS - 1000;
-const ENDED: ReadonlySet<MigrationPhase> = new Set(['completed', 'failed', 'cancelled']);
 
 let cluster: DemoCluster;
 
@@ -46,9 +45,7 @@ function arrived(source: string, node: string): Promise<GuestStatus> {
     const guest = await guestAt(node);
     const isGone = (await guestAt(source)) === undefined;
     // The guest's process exits slightly before the source's migration session ends.
-    const isOver = (await clientOf(cluster, source).migrations()).every(({ phase }) =>
-      ENDED.has(phase),
-    );
+    const isOver = (await clientOf(cluster, source).migrations()).every(hasEnded);
     return guest?.state === 'running' && guest.workload !== null && isGone && isOver && guest;
   }, `the VM runs at ${node}`);
 }

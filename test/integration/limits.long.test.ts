@@ -3,14 +3,13 @@ import { after, before, test } from 'node:test';
 import type { AdminClient } from '../../src/agent/admin-client.ts';
 import type { MigrationProgress, MigrationReceipt } from '../../src/api.ts';
 import type { DemoCluster } from '../../src/cli/demo/cluster.ts';
-import { startCluster } from '../util/cluster.ts';
+import { hasEnded, startCluster } from '../util/cluster.ts';
 import { until } from '../util/until.ts';
 
 const MIB = 2 ** 20;
 const SIZE_BYTES = 128 * MIB;
 /** The largest burst: a full token bucket plus one chunk per stream. */
 const BURST_MIB = 3;
-const ENDED = ['completed', 'failed', 'cancelled'];
 
 let cluster: DemoCluster;
 let a: AdminClient;
@@ -117,7 +116,7 @@ test('a migration keeps to its limit, one more than allowed waits, and a lifted 
 test('a limit can be lowered while a migration runs, and only where it sends', async () => {
   // Host b stores its records after the receipts, and refuses new migrations until then.
   await until(
-    async () => (await b.migrations()).every(({ phase }) => ENDED.includes(phase)),
+    async () => (await b.migrations()).every(hasEnded),
     'b has ended the earlier migrations',
   );
   const begunMs = performance.now();

@@ -4,10 +4,11 @@
  */
 import { readFileSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
-import type { MigrationPhase, MigrationReceipt } from '../../src/api.ts';
+import type { MigrationReceipt } from '../../src/api.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 import type { Draw } from '../integration/faults/draw.ts';
 import { armFailPoint, disarmFailPoint, isArmed } from '../integration/faults/fail-point.ts';
+import { hasEnded } from '../util/cluster.ts';
 import { differenceOfEnding } from '../util/no-difference.ts';
 import { until, WaitTimeout } from '../util/until.ts';
 import { monotonicNs } from './beat.ts';
@@ -25,7 +26,6 @@ const REACHED_WITHIN_MS = 60_000;
 const LAST_STEPS_MS = 15_000;
 const SETTLED_WITHIN_MS = 60_000;
 const POLL_MS = 5;
-const OVER: readonly MigrationPhase[] = ['completed', 'failed', 'cancelled'];
 /** At this rate the first round lasts about 200 ms, so an agent can be stopped during it. */
 const PACE_BYTES_PER_SEC = 64 * 2 ** 20;
 
@@ -211,7 +211,7 @@ async function saidBy(
       for (const { state } of mine) guests.push(`${host} ${state}`);
       for (const { id, connected } of peers) if (!connected) missing.push(`${host} misses ${id}`);
       for (const { phase } of await soak.client(host).migrations()) {
-        if (!OVER.includes(phase)) missing.push(`${host} is still ${phase}`);
+        if (!hasEnded({ phase })) missing.push(`${host} is still ${phase}`);
       }
     } catch {
       missing.push(`${host} does not answer`);

@@ -1,6 +1,7 @@
 /** The one way for a test to start agents as processes and wait until they form a working cluster. */
 import assert from 'node:assert/strict';
 import type { AdminClient } from '../../src/agent/admin-client.ts';
+import type { MigrationPhase } from '../../src/api.ts';
 import {
   type DemoCluster,
   type DemoClusterOptions,
@@ -54,6 +55,10 @@ export async function ready(cluster: DemoCluster): Promise<void> {
   };
   const options = { withinMs: READY_WITHIN_MS, everyMs: 50, retriesOn: anyError };
   await until(isReady, 'all hosts are linked and follow one leader', options);
+}
+
+export function hasEnded({ phase }: { readonly phase: MigrationPhase }): boolean {
+  return phase === 'completed' || phase === 'failed' || phase === 'cancelled';
 }
 
 export function clientOf({ clients }: DemoCluster, host: string): AdminClient {
