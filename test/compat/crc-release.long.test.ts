@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import type { MigrationReceipt } from '../../src/api.ts';
 import { TickWatch } from '../../src/cli/demo/tick-watch.ts';
-import { countsOn, NOISY, qemu } from '../integration/qemu/hosts.ts';
+import { countsOn, NOISY, qemu } from '../integration/qemu/counter.ts';
 import { Group, HOSTS, type Host } from './group.ts';
 import { releaseProgram } from './release.ts';
 

@@ -8,7 +8,7 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import type { AgentStatus } from '../../src/agent/admin-wire.ts';
 import { TickWatch } from '../../src/cli/demo/tick-watch.ts';
-import { countsOn, GUEST, PAGES, qemu } from '../integration/qemu/hosts.ts';
+import { countsOn, GUEST, PAGES, qemu } from '../integration/qemu/counter.ts';
 import { until } from '../util/until.ts';
 import { Group, HOSTS, type Host } from './group.ts';
 import { releaseProgram } from './release.ts';

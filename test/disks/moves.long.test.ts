@@ -13,6 +13,7 @@ import { readDrives } from '../../src/hypervisors/qemu/inventory.ts';
 import type { Qmp } from '../../src/hypervisors/qemu/qmp.ts';
 import { type Host, Hosts } from '../lives/hosts.ts';
 import { look, withMonitor } from '../lives/vm.ts';
+import { hasEnded } from '../util/cluster.ts';
 import { until } from '../util/until.ts';
 import { asGuest, contentOf, loopDevice, MIB, makeQcow2 } from './images.ts';
 
@@ -105,7 +106,7 @@ async function calm(): Promise<void> {
   await hosts.ready();
   await until(async () => {
     const moves = await Promise.all(hosts.all.map(({ client }) => client.migrations()));
-    return moves.flat().every(({ phase }) => ['completed', 'failed', 'cancelled'].includes(phase));
+    return moves.flat().every(hasEnded);
   }, 'no move is under way');
 }
 
@@ -217,5 +218,7 @@ test('raw and qcow2 land on larger devices full of old data, and move on from th
   const disks = await move('c', { diskChoices: { data, top, disk: tight }, overwriteDisks: true });
   assert.deepEqual([disks['data']?.file, disks['top']?.file], [data, top]);
   assert.ok(readFileSync(data).equals(Buffer.concat([model.data, old.subarray(4 * MIB)])));
-  assertLittleSent(...Object.values(await move('b')));
+  // The disc travels whole: it now lies in the data directory of c, and b never had its own copy.
+  const back = await move('b');
+  assertLittleSent(back['data'], back['top'], back['disk']);
 });

@@ -9,7 +9,7 @@ import { allThreadsStopped, readStartTicks, thaw } from '../../src/hypervisors/p
 import { launchQemu, openQmp } from '../../src/hypervisors/qemu/launch.ts';
 import { ThreadThrottle } from '../../src/hypervisors/thread-throttle.ts';
 import { promised } from '../../src/util/promised.ts';
-import { qemu } from '../integration/qemu/hosts.ts';
+import { qemu } from '../integration/qemu/counter.ts';
 import { until } from '../util/until.ts';
 
 const MODULE = new URL('../../src/hypervisors/thread-throttle.js', import.meta.url).href;

@@ -1,13 +1,13 @@
 /** The hosts on which the test VMs run, and the files that they share. */
 import { execFileSync } from 'node:child_process';
-import { mkdirSync, truncateSync, writeFileSync } from 'node:fs';
+import { truncateSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { AdminClient } from '../../src/agent/admin-client.ts';
-import type { DemoCluster } from '../../src/cli/demo/cluster.ts';
 import { stderrTail } from '../../src/hypervisors/qemu/launch.ts';
 import { runDirectories } from '../../src/hypervisors/qemu/run-directory.ts';
 import type { QemuBinary } from '../../src/ports/qemu/host.ts';
-import { ready, startCluster } from '../util/cluster.ts';
+import { ready } from '../util/cluster.ts';
+import { type SeparateCluster, startSeparateCluster } from '../util/separate-hosts.ts';
 import type { UntilOptions } from '../util/until.ts';
 
 const DISC_BYTES = 2 ** 20;
@@ -26,7 +26,7 @@ export class Hosts {
   readonly all: readonly Host[];
   readonly discs: readonly string[];
   readonly firmware: string;
-  readonly #cluster: DemoCluster;
+  readonly #cluster: SeparateCluster;
   readonly #files: string;
   /** A VM's test run failed on these hosts, so they may be in any state. */
   areSpoilt = false;
@@ -40,16 +40,15 @@ export class Hosts {
     const script = execFileSync('node', ['scripts/qemu.mjs'], { encoding: 'utf8' });
     const { binary, args, env } = JSON.parse(script) as QemuBinary;
     const qemu = { binary, args, env };
-    const cluster = await startCluster({
+    const cluster = await startSeparateCluster({
       settings: { qemu, link: { mode }, migrations: { concurrent: 8 }, group: { electionMs: 500 } },
     });
     return new Hosts(cluster);
   }
 
-  private constructor(cluster: DemoCluster) {
+  private constructor(cluster: SeparateCluster) {
     this.#cluster = cluster;
-    this.#files = join(cluster.directory, 'shared');
-    mkdirSync(this.#files);
+    this.#files = cluster.shared;
     this.firmware = join(this.#files, 'writer.bin');
     execFileSync('node', ['scripts/guests/counter.mjs', this.firmware, 'writer']);
     this.discs = Array.from({ length: DISCS }, (_, n) => this.image(`disc${n}.iso`, DISC_BYTES));

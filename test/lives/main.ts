@@ -1,6 +1,6 @@
 /** `npm run lives -- --seeds 1..500`: random lives of VMs on real QEMUs, about ten seconds each. */
 import { Command, InvalidArgumentError } from 'commander';
-import { type LifeReport, lives } from './lives.ts';
+import type { LifeReport } from './lives.ts';
 
 interface Options {
   readonly seeds: readonly number[];
@@ -18,6 +18,8 @@ const program = new Command('lives')
 
 // Use tmpfs, where fsync is free. No run simulates a host losing power.
 process.env['TMPDIR'] ??= '/dev/shm';
+// This import moves the program into its own network and temporary directory.
+const { lives } = await import('./lives.ts');
 const { seeds, seconds = null, json = false } = program.opts<Options>();
 const reports = await lives({ seeds, seconds, onLife: (report) => console.error(line(report)) });
 const bad = reports.filter(({ fault }) => fault !== null);

@@ -4,7 +4,7 @@
  */
 import { existsSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
-import { isListening, processesWith } from '../../src/hypervisors/qemu/find-process.ts';
+import { processesWith } from '../../src/hypervisors/qemu/find-process.ts';
 import { openQmp } from '../../src/hypervisors/qemu/launch.ts';
 import type { Qmp } from '../../src/hypervisors/qemu/qmp.ts';
 import type { Status, VmModel } from './model.ts';
@@ -38,12 +38,13 @@ export async function withMonitor<T>(
 ): Promise<T> {
   const guests = join(dataDir, 'qemu-guests');
   const folders = existsSync(guests) ? readdirSync(guests) : [];
-  const path = folders
-    .map((folder) => join(guests, folder, name))
-    // An earlier copy of the VM on this host may have left a dead socket.
-    .find(isListening);
-  if (path === undefined) throw new Error(`"${name}" has no monitor in ${guests}`);
-  const qmp = await openQmp({ path, onEvent: () => {}, onClose: () => {} });
+  const paths = folders.map((folder) => join(guests, folder, name)).filter(existsSync);
+  let qmp: Qmp | null = null;
+  // An earlier copy of the VM on this host may have left a dead socket.
+  for (const path of paths) {
+    qmp ??= await openQmp({ path, onEvent: () => {}, onClose: () => {} }).catch(() => null);
+  }
+  if (qmp === null) throw new Error(`"${name}" has no monitor in ${guests}`);
   try {
     return await work(qmp);
   } finally {

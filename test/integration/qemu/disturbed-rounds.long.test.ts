@@ -75,7 +75,7 @@ async function killDestinations(cluster: DemoCluster, count: number): Promise<re
  * state.
  */
 function isConnected(pid: number): boolean {
-  const connections = [...textOf('/proc/net/unix').matchAll(/ 03 +(\d+) \S+\/in$/gm)];
+  const connections = [...textOf(`/proc/${pid}/net/unix`).matchAll(/ 03 +(\d+) \S+\/in$/gm)];
   return connections.some(([, inode]) => descriptorLinks(pid).includes(`socket:[${inode}]`));
 }
 

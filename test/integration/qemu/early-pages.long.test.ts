@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { TickWatch } from '../../../src/cli/demo/tick-watch.ts';
 import { linkOf } from '../../../src/hypervisors/qemu/find-process.ts';
-import { startCluster } from '../../util/cluster.ts';
+import { startSeparateCluster } from '../../util/separate-hosts.ts';
 import { until } from '../../util/until.ts';
 import { countsOn, folder, GUEST, qemu, states } from './hosts.ts';
 
@@ -27,7 +27,9 @@ test('pages arrive before QEMU, which may still refuse the VM without harm', asy
     binary: '/bin/bash',
     args: ['-c', WRAPPER, 'sh', qemu.binary, ...qemu.args],
   };
-  const cluster = await startCluster({ settings: { qemu: wrapped, group: { electionMs: 600 } } });
+  const cluster = await startSeparateCluster({
+    settings: { qemu: wrapped, group: { electionMs: 600 } },
+  });
   const watch = new TickWatch(cluster.dataDirs);
   t.after(async () => {
     rmSync(HELD, { force: true });

@@ -1,57 +1,21 @@
-/** Three agents, and a small QEMU guest that counts. */
+/** Three agents on separate hosts, for the guest that counts. */
 import assert from 'node:assert/strict';
-import { execFileSync } from 'node:child_process';
-import { randomBytes } from 'node:crypto';
-import { existsSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { existsSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
-import { after } from 'node:test';
 import type { AdminClient } from '../../../src/agent/admin-client.ts';
 import type { MigrationReceipt } from '../../../src/api.ts';
 import type { DemoCluster } from '../../../src/cli/demo/cluster.ts';
 import { TickWatch } from '../../../src/cli/demo/tick-watch.ts';
 import { processesWith } from '../../../src/hypervisors/qemu/find-process.ts';
 import { launchQemu, qmpArgument } from '../../../src/hypervisors/qemu/launch.ts';
-import type { QemuBinary } from '../../../src/ports/qemu/host.ts';
-import { startCluster } from '../../util/cluster.ts';
+import { type SeparateCluster, startSeparateCluster } from '../../util/separate-hosts.ts';
 import { until } from '../../util/until.ts';
+import { qemu } from './counter.ts';
 
-const found = execFileSync('node', ['scripts/qemu.mjs'], { encoding: 'utf8', timeout: 300_000 });
-const { binary, args, env } = JSON.parse(found) as QemuBinary;
-export const qemu: QemuBinary = { binary, args, env };
-export const folder: string = mkdtempSync(join(tmpdir(), 'dwcp-qemu-move-'));
-const firmware = join(folder, 'counter.bin');
-execFileSync('node', ['scripts/guests/counter.mjs', firmware]);
-after(() => rmSync(folder, { recursive: true, force: true }));
-
-export const PAGES = 16384;
-export const MACHINE: readonly string[] = [
-  '-machine',
-  'q35,accel=tcg,memory-backend=mem0',
-  '-m',
-  '64M',
-  '-nodefaults',
-];
-export const COUNTER: readonly string[] = [
-  '-display',
-  'none',
-  '-bios',
-  firmware,
-  '-serial',
-  'file:@RUN@/serial',
-];
-const SHARED = ['-object', 'memory-backend-memfd,id=mem0,size=64M,share=on'];
-export const GUEST: readonly string[] = [...MACHINE, ...SHARED, ...COUNTER];
-/**
- * Adds incompressible data to slow a migration down. The counter guest's own memory compresses to a
- * few kilobytes.
- */
-export const NOISY: readonly string[] = withNoise(2 ** 20);
-/** More data than can be in flight, so QEMU cannot have sent all of it when the link is cut. */
-export const LOUD: readonly string[] = withNoise(16 * 2 ** 20);
+export * from './counter.ts';
 
 export interface Hosts {
-  readonly cluster: DemoCluster;
+  readonly cluster: SeparateCluster;
   readonly a: AdminClient;
   readonly b: AdminClient;
   readonly watch: TickWatch;
@@ -86,7 +50,7 @@ export async function start(
     // Destination QEMUs write to the same serial file, under the same path.
     const serial = ['-chardev', 'file,id=serial,path=@RUN@/serial,append=on'];
     const argv = args.map((arg) => arg.replace('file:@RUN@/serial', 'chardev:serial'));
-    const { qmpPath } = await launchQemu(qemu, [...serial, ...argv], operatorsGuest(cluster));
+    const { qmpPath } = await startByHand(cluster, [...serial, ...argv]);
     await a.startGuest('qemu', 'vm', { qmpPath });
   }
   await watch.ready();
@@ -100,7 +64,7 @@ export async function withHosts(
 ): Promise<void> {
   // Small chunks let even a small guest report progress partway. The election timeout is long
   // because busy guests delay the leader's heartbeats.
-  const cluster = await startCluster({
+  const cluster = await startSeparateCluster({
     settings: {
       qemu,
       migrations: { resumeGraceMs },
@@ -116,31 +80,11 @@ export async function withHosts(
   } finally {
     watch.close();
     await cluster.stop();
-    for (const pid of processesWith(qmpArgument(operatorsGuest(cluster)))) {
-      process.kill(pid, 'SIGKILL');
-    }
   }
-}
-
-/**
- * Resolves when the guest's counter has advanced by `by`, and checks that it has skipped no number.
- */
-export async function countsOn(watch: TickWatch, by: number): Promise<void> {
-  const from = watch.report().operations;
-  await until(() => watch.report().operations >= from + by, `the guest counts to ${from + by}`, {
-    seen: () => watch.report(),
-  });
-  assert.equal(watch.fault, null);
 }
 
 export async function states(client: AdminClient): Promise<readonly string[]> {
   return (await client.guests()).map(({ state }) => state);
-}
-
-function withNoise(sizeBytes: number): readonly string[] {
-  const noise = join(folder, `noise-${sizeBytes}.bin`);
-  writeFileSync(noise, randomBytes(sizeBytes));
-  return [...GUEST, '-device', `loader,file=${noise},addr=0x1000000,force-raw=on`];
 }
 
 /** A directory that no agent scans for its own guests. */
@@ -148,8 +92,13 @@ function operatorsDir(cluster: DemoCluster): string {
   return join(cluster.directory, 'operator');
 }
 
-export function operatorsGuest(cluster: DemoCluster): string {
-  return join(operatorsDir(cluster), 'qemu-guests', 'vm');
+/** Starts a QEMU on host a without its agent, in a directory that the `watch` reads. */
+export function startByHand(
+  cluster: SeparateCluster,
+  args: readonly string[],
+): ReturnType<typeof launchQemu> {
+  const directory = join(operatorsDir(cluster), 'qemu-guests', 'vm');
+  return launchQemu(cluster.host('a').qemu(qemu), args, directory);
 }
 
 /**

@@ -7,7 +7,7 @@ import type { MigrationReceipt } from '../../../src/api.ts';
 import type { DemoClient, DemoCluster } from '../../../src/cli/demo/cluster.ts';
 import { type LinuxGuest, linuxMachine } from '../../../src/cli/demo/linux-guest.ts';
 import { TickWatch } from '../../../src/cli/demo/tick-watch.ts';
-import { startCluster } from '../../util/cluster.ts';
+import { startSeparateCluster } from '../../util/separate-hosts.ts';
 import { until } from '../../util/until.ts';
 import { armFailPoint, type FailPoint, isArmed } from '../faults/fail-point.ts';
 
@@ -35,7 +35,7 @@ async function withGuest(work: (hosts: Hosts) => Promise<void>): Promise<void> {
   );
   const failPoint = (directory: string, node: string): string => join(directory, `fail-${node}`);
   let directory = '';
-  const cluster = await startCluster({
+  const cluster = await startSeparateCluster({
     settings: { qemu: busy.qemu, link: { mode: 'datacenter' } },
     program: fileURLToPath(new URL('../faults/faulty-agent.js', import.meta.url)),
     environment: (of, node) => {

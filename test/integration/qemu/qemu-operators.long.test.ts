@@ -4,16 +4,23 @@
  */
 import assert from 'node:assert/strict';
 import { execFileSync, spawn } from 'node:child_process';
-import { mkdtempSync, rmSync, truncateSync, writeFileSync } from 'node:fs';
+import {
+  mkdtempSync,
+  readFileSync,
+  realpathSync,
+  rmSync,
+  truncateSync,
+  writeFileSync,
+} from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import type { AdminClient } from '../../../src/agent/admin-client.ts';
-import type { DemoCluster } from '../../../src/cli/demo/cluster.ts';
-import { commandLine, socketOwner } from '../../../src/hypervisors/qemu/find-process.ts';
+import { commandLine } from '../../../src/hypervisors/qemu/find-process.ts';
 import { openQmp } from '../../../src/hypervisors/qemu/launch.ts';
 import type { QemuBinary } from '../../../src/ports/qemu/host.ts';
-import { ready, startCluster } from '../../util/cluster.ts';
+import { ready } from '../../util/cluster.ts';
+import { type SeparateCluster, startSeparateCluster } from '../../util/separate-hosts.ts';
 import { until } from '../../util/until.ts';
 
 const found = execFileSync('node', ['scripts/qemu.mjs'], { encoding: 'utf8', timeout: 300_000 });
@@ -40,35 +47,27 @@ const argumentsWith = (disk: string): readonly string[] => [
   ...['-monitor', 'unix:vm.mon,server=on,wait=off', '-daemonize'],
 ];
 
-let cluster: DemoCluster;
+let cluster: SeparateCluster;
 let a: AdminClient;
 let b: AdminClient;
 
 before(async () => {
-  cluster = await startCluster({ settings: { qemu: { binary, args, env } } });
+  cluster = await startSeparateCluster({ settings: { qemu: { binary, args, env } } });
   const [first, second] = [cluster.clients.get('a'), cluster.clients.get('b')];
   assert.ok(first !== undefined && second !== undefined);
   [a, b] = [first, second];
 });
 
 after(async () => {
-  endVm();
   await cluster.stop();
   rmSync(folder, { recursive: true, force: true });
 });
 
 async function startVm(disk: string): Promise<void> {
-  const qemu = spawn(binary, [...args, ...argumentsWith(disk)], {
-    cwd: folder,
-    stdio: 'ignore',
-    env: { ...process.env, ...env, PWD: folder },
-  });
+  const inFolder = ['--chdir', folder, `PWD=${folder}`, binary, ...args];
+  const onHost = cluster.host('a').qemu({ binary: 'env', args: inFolder, env });
+  const qemu = spawn(onHost.binary, [...onHost.args, ...argumentsWith(disk)], { stdio: 'ignore' });
   await new Promise((resolve) => qemu.once('exit', resolve));
-}
-
-function endVm(): void {
-  const pid = socketOwner(join(folder, 'own.qmp'));
-  if (pid !== null) process.kill(pid, 'SIGKILL');
 }
 
 async function statusBy(path: string): Promise<string> {
@@ -84,7 +83,7 @@ test('a disk that QEMU could not open again to hand it over is refused by name',
   await a.startGuest('qemu', 'back', guest);
   const move = a.migrate('back', { to: 'b' }, () => {});
   await assert.rejects(move, { code: 'ERR_DWCP_UNSUPPORTED', message: /disk\.raw/ });
-  endVm();
+  process.kill(Number(readFileSync(join(folder, 'vm.pid'), 'utf8')), 'SIGKILL');
   await until(async () => (await a.status()).owners.length === 0, 'it has ended');
 });
 
@@ -105,7 +104,8 @@ test('its monitors answer where they did, and what it does when it is shut off s
   const [guest] = await b.guests();
   const own = join(folder, 'own.qmp');
   assert.equal(await statusBy(own), 'running');
-  assert.equal(socketOwner(own), guest?.pid);
+  const listeners = await cluster.host('b').run('ss', '--unix', '--listening', '--processes');
+  assert.match(listeners, new RegExp(`${realpathSync(own)} .*pid=${guest?.pid},`));
   assert.ok(commandLine(guest?.pid ?? 0).includes('shutdown=pause'));
 });
 

@@ -15,7 +15,7 @@ import { OwnRam } from '../../../src/hypervisors/qemu/direct/own-ram.ts';
 import { findRam, trackRam } from '../../../src/hypervisors/qemu/direct/ram-files.ts';
 import { launchQemu, openQmp } from '../../../src/hypervisors/qemu/launch.ts';
 import { kill } from '../../hypervisors/kill.ts';
-import { startCluster } from '../../util/cluster.ts';
+import { startSeparateCluster } from '../../util/separate-hosts.ts';
 import { until } from '../../util/until.ts';
 import { readerDisk } from './reader-disk.ts';
 
@@ -40,7 +40,7 @@ async function reader() {
 test(`a guest that reads its disk past the page cache all the time is moved ${MOVES} times, and no page differs`, async () => {
   const { qemu, args } = await reader();
   const disk = readerDisk(join(folder, 'moved.raw'));
-  const cluster = await startCluster({
+  const cluster = await startSeparateCluster({
     settings: { qemu, link: { mode: 'datacenter' } },
   });
   const watch = new TickWatch(cluster.dataDirs);

@@ -12,7 +12,8 @@ import type { MigrationProgress } from '../../../src/api.ts';
 import type { DemoCluster } from '../../../src/cli/demo/cluster.ts';
 import { allPids, commandLine } from '../../../src/hypervisors/qemu/find-process.ts';
 import type { QemuBinary } from '../../../src/ports/qemu/host.ts';
-import { ready, startCluster } from '../../util/cluster.ts';
+import { ready } from '../../util/cluster.ts';
+import { startSeparateCluster } from '../../util/separate-hosts.ts';
 import { until, untilEqual } from '../../util/until.ts';
 import { OPERATORS_MONITOR, statusOf, tell } from '../operator.ts';
 
@@ -47,7 +48,7 @@ before(async () => {
   // Use small chunks. Progress is reported per chunk, and all of this guest's used memory would fit
   // in one large chunk.
   const settings = { qemu: { binary, args, env }, link: { chunkBytes: 2 ** 16 } };
-  cluster = await startCluster({ settings });
+  cluster = await startSeparateCluster({ settings });
   const [first, second] = [cluster.clients.get('a'), cluster.clients.get('b')];
   assert.ok(first !== undefined && second !== undefined);
   [a, b] = [first, second];

@@ -2,7 +2,6 @@ import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { launchQemu } from '../../../src/hypervisors/qemu/launch.ts';
 import { filledBytes } from '../../../src/hypervisors/qemu/memory.ts';
 import { kill } from '../../hypervisors/kill.ts';
 import {
@@ -16,10 +15,9 @@ import {
   MACHINE,
   type Mode,
   NOISY,
-  operatorsGuest,
   PAGES,
-  qemu,
   start,
+  startByHand,
   states,
   WAYS,
   withHosts,
@@ -143,7 +141,7 @@ test('what cannot be moved or checked is refused before the destination hears of
 
 test('an agent adopts a running QEMU by its socket, and after kill -9 of that agent it still runs', () =>
   withHosts(async ({ cluster, a, watch }) => {
-    const { process, qmpPath } = await launchQemu(qemu, GUEST, operatorsGuest(cluster));
+    const { process, qmpPath } = await startByHand(cluster, GUEST);
     await a.startGuest('qemu', 'vm', { qmpPath });
     await watch.ready();
     await cluster.crash('a');

@@ -17,7 +17,8 @@ import type { AdminClient } from '../../../src/agent/admin-client.ts';
 import type { MigrateOptions } from '../../../src/api.ts';
 import type { DemoCluster } from '../../../src/cli/demo/cluster.ts';
 import { MIB, makeQcow2 } from '../../disks/images.ts';
-import { ready, startCluster } from '../../util/cluster.ts';
+import { ready } from '../../util/cluster.ts';
+import { startSeparateCluster } from '../../util/separate-hosts.ts';
 import { until } from '../../util/until.ts';
 import { OPERATORS_MONITOR, tell } from '../operator.ts';
 import { folder, GUEST, qemu, qemuFolders } from './hosts.ts';
@@ -35,7 +36,7 @@ const client = (host: Host): AdminClient => cluster.clients.get(host) ?? assert.
 const dirOf = (host: Host): string => cluster.dataDirs[HOSTS.indexOf(host)] ?? '';
 
 before(async () => {
-  cluster = await startCluster({
+  cluster = await startSeparateCluster({
     settings: { group: { electionMs: 1000 } },
     settingsOf: (_, host) => ({
       qemu: { ...qemu, args: [...qemu.args, ...(host === 'b' ? LESSER : [])] },

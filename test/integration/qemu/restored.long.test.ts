@@ -10,7 +10,8 @@ import type { AdminClient } from '../../../src/agent/admin-client.ts';
 import type { MigrateOptions, MigrationReceipt } from '../../../src/api.ts';
 import type { DemoCluster } from '../../../src/cli/demo/cluster.ts';
 import { MIB, makeQcow2 } from '../../disks/images.ts';
-import { ready, startCluster } from '../../util/cluster.ts';
+import { hasEnded, ready } from '../../util/cluster.ts';
+import { startSeparateCluster } from '../../util/separate-hosts.ts';
 import { anyError, until } from '../../util/until.ts';
 import { armFailPoint, isArmed } from '../faults/fail-point.ts';
 import { OPERATORS_MONITOR, statusOf, tell } from '../operator.ts';
@@ -23,7 +24,6 @@ const NIC = [
   ...['-netdev', 'user,id=n,restrict=on', '-device', 'virtio-net-pci,netdev=n,romfile='],
   ...['-object', 'filter-dump,id=dump,netdev=n,file=@RUN@/frames'],
 ];
-const ENDED = ['completed', 'failed', 'cancelled'];
 const RARP = Buffer.from('ffffffffffff5254001234568035', 'hex');
 /** Each of these operator settings would break a migration if it stayed enabled. */
 const OPERATORS = {
@@ -45,7 +45,7 @@ const migrate = (from: Host, options: MigrateOptions): Promise<MigrationReceipt>
   client(from).migrate(vm, options, () => {});
 
 before(async () => {
-  cluster = await startCluster({
+  cluster = await startSeparateCluster({
     settings: { qemu, link: { chunkBytes: 2 ** 16 }, group: { electionMs: 1000 } },
     program: fileURLToPath(new URL('../faults/faulty-agent.js', import.meta.url)),
     environment: (directory, host) => ({ DWCP_FAIL_POINT: failPoint(directory, host) }),
@@ -114,7 +114,7 @@ async function settlesOn(host: Host): Promise<void> {
     const { owners, guests } = await client(host).status();
     const migrations = await client(host).migrations();
     const { owner, movingTo } = owners.find((each) => each.vm === vm) ?? {};
-    const isOver = migrations.every(({ phase }) => ENDED.includes(phase));
+    const isOver = migrations.every(hasEnded);
     return owner === host && movingTo === null && isOver && guests[0]?.state === 'running';
   };
   await until(hasSettled, `the VM runs on ${host}`, { retriesOn: anyError });
@@ -227,9 +227,7 @@ test('snapshots work after a migration with a disk, and the way back sends what 
   await snapshotsWork('a');
   // Host b refuses the image as busy until it has discarded the aborted migration's QEMU.
   const isOver = async () =>
-    (await client('b').migrations()).every(
-      ({ guest, phase }) => guest !== vm || ENDED.includes(phase),
-    );
+    (await client('b').migrations()).every((each) => each.guest !== vm || hasEnded(each));
   await until(isOver, 'the aborted migration has ended on b');
   await migrate('a', { to: 'b', ...options });
   await snapshotsWork('b');
