@@ -91,6 +91,10 @@ qemu:
   args: []
   env: {}
 
+network:
+  allow: ['*']
+  hook: []
+
 cache: null
 
 log:

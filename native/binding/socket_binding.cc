@@ -1,9 +1,16 @@
 #include "binding/socket_binding.h"
 
+#include <linux/if_tun.h>
 #include <linux/tcp.h>
+#include <net/if.h>
 #include <netinet/in.h>
+#include <sys/ioctl.h>
 #include <sys/socket.h>
 
+#include <cerrno>
+#include <string>
+
+#include "binding/native_error.h"
 #include "engine/send_descriptor.h"
 
 namespace dwcp {
@@ -34,11 +41,27 @@ Napi::Value SocketCounters(const Napi::CallbackInfo& info) {
   return out;
 }
 
+// attachTap(fd, name, isMultiqueue, hasVnetHeader): makes a descriptor of /dev/net/tun a queue of
+// that tap, which is created unless it exists. Returns the name, in which the kernel replaces %d.
+Napi::Value AttachTap(const Napi::CallbackInfo& info) {
+  const std::string name = info[1].As<Napi::String>();
+  ifreq request{};
+  name.copy(request.ifr_name, IFNAMSIZ - 1);
+  request.ifr_flags = IFF_TAP | IFF_NO_PI | (info[2].ToBoolean() ? IFF_MULTI_QUEUE : 0) |
+                      (info[3].ToBoolean() ? IFF_VNET_HDR : 0);
+  if (ioctl(Descriptor(info[0]), TUNSETIFF, &request) != 0) {
+    const std::error_code code(errno, std::generic_category());
+    throw NativeError(info.Env(), std::system_error(code, name));
+  }
+  return Napi::String::New(info.Env(), request.ifr_name);
+}
+
 }  // namespace
 
 void RegisterSockets(Napi::Env env, Napi::Object exports) {
   exports.Set("sendDescriptor", Napi::Function::New<SendDescriptor>(env));
   exports.Set("shutDownSocket", Napi::Function::New<ShutDownSocket>(env));
+  exports.Set("attachTap", Napi::Function::New<AttachTap>(env));
   exports.Set("socketCounters", Napi::Function::New<SocketCounters>(env));
 }
 

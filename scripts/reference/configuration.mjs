@@ -32,6 +32,10 @@ const SECTIONS = {
     'qemu.binary': 'The QEMU to start.',
     'qemu.args': 'Arguments placed before those of each VM, such as `-L` paths.',
     'qemu.env': 'Extra environment variables for QEMU.',
+    'network.allow':
+      'Bridges, macvtap parents and prepared taps that defined and incoming VMs may use. A final `*` matches any ending.',
+    'network.hook':
+      'Connects [what dwcp cannot](../how-to/networks.md#the-hook), such as `[/etc/dwcp/network-hook]`.',
     'log.level':
       '`trace`, `debug`, `info`, `warn`, `error` or `fatal`. The log goes to stderr, as JSON unless that is a terminal.',
   },

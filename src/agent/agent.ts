@@ -116,6 +116,7 @@ export function nodeOptions(config: AgentConfig, logger: Logger): StartNodeOptio
     dataDir: config.dataDir,
     labels: config.labels,
     ...(config.placement && { placement: config.placement }),
+    ...(config.network && { network: config.network }),
     ...(config.fencing && { fencing: config.fencing }),
     identity: config.identity,
     bulkPort: config.bulkPort,

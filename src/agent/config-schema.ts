@@ -3,10 +3,16 @@ import { z } from 'zod';
 import { GROUP, HOST_LIMITS, MODE_RULES, NODE_FORMS } from '../actors/node/limits.ts';
 import { FENCING } from '../actors/placement/vms/fencing-forms.ts';
 import { type HostLimits, type IdentityFiles, type LinkModeRules, NODE_DEFAULTS } from '../api.ts';
+import { NETWORK } from '../hypervisors/qemu/network/settings-forms.ts';
 import type { ContentCacheOptions } from '../ports/content-cache.ts';
 import { type Cipher, DEFAULT_CIPHER } from '../ports/encryption.ts';
 import type { LinkMode } from '../ports/link-mode.ts';
-import { DIRECT_UNDER_KVM, type QemuBinary } from '../ports/qemu/host.ts';
+import {
+  DEFAULT_NETWORK,
+  DIRECT_UNDER_KVM,
+  type NetworkSettings,
+  type QemuBinary,
+} from '../ports/qemu/host.ts';
 import type { CongestionControl, HostPort } from '../ports/transport.ts';
 import { type Fencing, NO_FENCING } from '../ports/vms.ts';
 import { address } from '../util/input/address.ts';
@@ -35,6 +41,7 @@ export interface AgentConfig {
   readonly labels: Readonly<Record<string, string>>;
   readonly placement?: HostLimits;
   readonly fencing?: Fencing;
+  readonly network?: NetworkSettings;
   readonly identity: IdentityFiles;
   readonly admin: { readonly listen: HostPort; readonly operators: readonly string[] };
   /**
@@ -164,6 +171,12 @@ export const agentConfigSchema: z.ZodType<AgentConfig> = z.strictObject({
       command: of(FENCING.command).default([]),
       afterMs: of(FENCING.afterMs).default(NO_FENCING.afterMs),
       timeoutMs: of(FENCING.timeoutMs).default(NO_FENCING.timeoutMs),
+    })
+    .prefault({}),
+  network: z
+    .strictObject({
+      allow: of(NETWORK.allow).default(DEFAULT_NETWORK.allow),
+      hook: of(NETWORK.hook).default(DEFAULT_NETWORK.hook),
     })
     .prefault({}),
   identity: z.strictObject({

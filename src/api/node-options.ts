@@ -4,7 +4,7 @@ import type { ContentCacheOptions } from '../ports/content-cache.ts';
 import type { Cipher } from '../ports/encryption.ts';
 import type { LinkMode } from '../ports/link-mode.ts';
 import type { HostLimits } from '../ports/placement.ts';
-import type { QemuBinary } from '../ports/qemu/host.ts';
+import type { NetworkSettings, QemuBinary } from '../ports/qemu/host.ts';
 import type { CongestionControl, HostPort } from '../ports/transport.ts';
 import type { Fencing } from '../ports/vms.ts';
 
@@ -135,6 +135,8 @@ export interface StartNodeOptions {
   readonly directUnderKvm?: boolean;
   /** The QEMU binary for incoming VMs; default `qemu-system-x86_64` on the PATH. */
   readonly qemu?: QemuBinary;
+  /** The interfaces that defined and incoming VMs may use (default: all), and the network hook. */
+  readonly network?: Partial<NetworkSettings>;
   /** A disk cache of pages, so that peers need not resend pages that this host has seen; default none. */
   readonly contentCache?: ContentCacheOptions;
   readonly logger?: Logger;

@@ -1,6 +1,6 @@
 /** QEMU VMs, either started by dwcp or adopted through their QMP socket. */
 import type { Guest, GuestHandle, GuestHost, Hypervisor } from '../ports/hypervisor.ts';
-import type { QemuBinary } from '../ports/qemu/host.ts';
+import type { NetworkSettings, QemuBinary } from '../ports/qemu/host.ts';
 import { DIRECT_UNDER_KVM } from '../ports/qemu/host.ts';
 import { systemClock } from '../system/clock.ts';
 import { DwcpError } from '../util/errors.ts';
@@ -17,6 +17,9 @@ import { QemuHypervisor } from './qemu/incoming/hypervisor.ts';
 import { DEFAULT_QEMU, launchQemu } from './qemu/launch.ts';
 import { portableArguments } from './qemu/launch-arguments.ts';
 import { readMonitors } from './qemu/monitors.ts';
+import { Chores } from './qemu/network/chores.ts';
+import { definedTaps } from './qemu/network/defined-taps.ts';
+import { type Inheritance, VmNetworks } from './qemu/network/vm-networks.ts';
 import { withExplicitHugePages } from './qemu/ram-arguments.ts';
 import { awaitStarted } from './qemu/ready.ts';
 import {
@@ -48,6 +51,11 @@ export type QemuGuestOptions = {
       readonly args: readonly string[];
       /** Default: `qemu-system-x86_64` on the PATH. */
       readonly qemu?: QemuBinary;
+      /**
+       * If given, dwcp creates and connects the VM's taps under these settings, as it does for a
+       * defined VM. Otherwise QEMU does, with its scripts and helpers.
+       */
+      readonly network?: Partial<NetworkSettings>;
     }
   | {
       /** The QMP socket of a running QEMU to adopt. No other client may be connected to it. */
@@ -70,12 +78,16 @@ export function qemuGuest(options: QemuGuestOptions): GuestHandle {
         forgetRecords(dataDir, options.qmpPath, runDirectory);
         return guest;
       }
-      const { args, qemu = DEFAULT_QEMU } = options;
+      const { qemu = DEFAULT_QEMU, network } = options;
+      const { args, attachments = [] } = network
+        ? definedTaps(options.args)
+        : { args: options.args };
       refuseStaleArguments(dataDir, args);
       const ram = new OwnRam(args, { directUnderKvm });
-      const started = await launchQemu(qemu, ram.args, runDirectory, '', ram.descriptors).finally(
-        () => ram.close(),
-      );
+      const networks = network && new VmNetworks({ dataDir, network, vm: name, attachments });
+      const launch = (given: Inheritance): ReturnType<typeof launchQemu> =>
+        launchQemu(qemu, given.args, runDirectory, '', given.descriptors);
+      const started = await (networks?.boot(ram, launch) ?? launch(ram)).finally(() => ram.close());
       const monitors = readMonitors(readCommandLine(args), '/', '');
       const guest = await manage({ ...declared, args, monitors, qemu, ...started });
       refuseStaleProcess(dataDir, started.process.pid);
@@ -108,9 +120,12 @@ function checkOptions(options: QemuGuestOptions): void {
   accept(listOf(path), 'sharedDisks', options.sharedDisks ?? []);
 }
 
-export function qemuHypervisor(options: GuestHost): Hypervisor {
+export function qemuHypervisor(
+  options: GuestHost & { readonly logger?: { warn(message: string): void } },
+): Hypervisor {
   const { dataDir, qemu = DEFAULT_QEMU, directUnderKvm = DIRECT_UNDER_KVM } = options;
-  const host = { dataDir, qemu, directUnderKvm };
+  const host = { dataDir, qemu, directUnderKvm, network: options.network };
+  void Chores.of(dataDir).recover((message) => options.logger?.warn(message));
   return new QemuHypervisor({
     launcher: new RealLauncher(host),
     clock: systemClock(),

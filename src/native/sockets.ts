@@ -1,4 +1,4 @@
-/** Socket calls that Node lacks; see `native/binding/socket_binding.cc`. */
+/** Socket and tap calls that Node lacks; see `native/binding/socket_binding.cc`. */
 import type { DedicatedCounters } from '../ports/transport.ts';
 import { addon } from './addon.ts';
 
@@ -8,6 +8,8 @@ export interface SocketAddon {
   /** Ends the connection for every process that has it open. */
   shutDownSocket(fd: number): void;
   socketCounters(fd: number): DedicatedCounters;
+  /** Makes a descriptor of `/dev/net/tun` a queue of a tap, and returns the tap's name. Throws on failure. */
+  attachTap(fd: number, name: string, isMultiqueue: boolean, hasVnetHeader: boolean): string;
 }
 
 export const sockets: SocketAddon = addon;

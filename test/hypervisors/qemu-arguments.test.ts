@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { withEmptyScripts } from '../../src/hypervisors/qemu/launch/tap-links.ts';
 import {
   checkArguments,
   checkPeerArguments,
@@ -61,9 +60,9 @@ test('a monitor takes its chardev along in every spelling, unless a device share
   }
 });
 
-test('a tap without scripts is accepted in both spellings, and started in the current one', () => {
+test('a tap without scripts is accepted in both spellings', () => {
   const current = ['-netdev', 'type=tap,id=n,script=,downscript=', '-append', 'a,script=no'];
   assert.deepEqual(checkPeerArguments(current), current);
   const old = ['-netdev', 'tap,id=n,script=no,downscript=no', '-append', 'a,script=no'];
-  assert.deepEqual(withEmptyScripts(old), current);
+  assert.deepEqual(checkPeerArguments(old), old);
 });

@@ -16,7 +16,6 @@ import {
   refuseOtherCpu,
 } from '../../src/hypervisors/qemu/cpu/same-cpu.ts';
 import { readDestinationTerms } from '../../src/hypervisors/qemu/launch/destination-terms.ts';
-import { checkTaps } from '../../src/hypervisors/qemu/launch/tap-links.ts';
 import { launchQemu, openQmp } from '../../src/hypervisors/qemu/launch.ts';
 import type { Qmp } from '../../src/hypervisors/qemu/qmp.ts';
 import { runDialogue } from '../../src/hypervisors/qemu/run-dialogue.ts';
@@ -122,8 +121,3 @@ test('a setting that this QEMU refuses does not keep the others from being resto
       parameters: { ...found.parameters, 'downtime-limit': 77 },
     });
   }));
-
-test('a dry run misses a bridge as the migration would', async () => {
-  const taps = [{ id: 'n0', isUp: true, bridge: 'no-such-br' }];
-  await assert.rejects(checkTaps(taps), { code: INCOMPATIBLE, message: /bridge no-such-br/ });
-});

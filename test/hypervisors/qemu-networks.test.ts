@@ -2,13 +2,9 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { readCommandLine, writeCommandLine } from '../../src/hypervisors/qemu/command-line.ts';
 import { readDestinationTerms } from '../../src/hypervisors/qemu/launch/destination-terms.ts';
-import {
-  asTapLinks,
-  networkOption,
-  readNetworks,
-} from '../../src/hypervisors/qemu/launch/networks.ts';
-import { plainTaps } from '../../src/hypervisors/qemu/launch/tap-links.ts';
+import { networkOption, readNetworks } from '../../src/hypervisors/qemu/launch/networks.ts';
 import { asMonitors, monitorArguments, readMonitors } from '../../src/hypervisors/qemu/monitors.ts';
+import { plainTaps } from '../../src/hypervisors/qemu/network/tap-options.ts';
 import type { Qmp } from '../../src/hypervisors/qemu/qmp.ts';
 
 /** Output in the format of QEMU 10. */
@@ -61,7 +57,7 @@ test('no script, helper or open file of the source is asked for by a destination
   assert.equal(readDestinationTerms({ args, taps: [] }).args[1], `id=n,${none}`);
   // An earlier release does not report what its network script did.
   assert.throws(() => readDestinationTerms({ args }), { code: 'ERR_DWCP_PROTOCOL' });
-  assert.equal(asTapLinks([{ id: 1 }]), null);
+  assert.throws(() => readDestinationTerms({ args, taps: [{ id: 1 }] }), /VM's taps, at 0.id/);
 });
 
 test('monitors on sockets go with a VM, but the one of its agent', () => {

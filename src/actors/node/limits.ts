@@ -12,6 +12,7 @@ import {
   type PeerAddress,
   type StartNodeOptions,
 } from '../../api.ts';
+import { NETWORK } from '../../hypervisors/qemu/network/settings-forms.ts';
 import { CIPHERS } from '../../ports/encryption.ts';
 import { DISK_POLICIES } from '../../ports/guest-description.ts';
 import { LINK_MODES, type LinkMode } from '../../ports/link-mode.ts';
@@ -148,6 +149,7 @@ const OTHERS = [
   'labels',
   'placement',
   'fencing',
+  'network',
   'logger',
   'onFatal',
 ] as const;
@@ -166,6 +168,7 @@ export function acceptNodeOptions(options: StartNodeOptions): StartNodeOptions {
     peers: acceptPeers(peers, ofOneValue.id),
     ...(group && { group: { ...group, ...acceptAll('group', group, GROUP) } }),
     ...(placement && { placement: acceptAll('placement', placement, HOST_LIMITS) }),
+    ...(options.network && { network: acceptAll('network', options.network, NETWORK) }),
     ...(fencing && { fencing: acceptAll('fencing', fencing, FENCING) }),
     ...(linkModeRules && { linkModeRules: acceptAll('linkModeRules', linkModeRules, MODE_RULES) }),
   };

@@ -1,4 +1,4 @@
-/** Checks TCP settings, MPTCP, RDMA devices, and iperf3, which the benchmarks compare against. */
+/** Checks TCP settings, MPTCP, RDMA devices, iproute2, and iperf3, which the benchmarks compare against. */
 import { formatBytes } from '../../util/units.ts';
 import { type Finding, fine, missing, warning } from './finding.ts';
 import type { DoctorHost } from './host.ts';
@@ -19,6 +19,7 @@ export function probeNetwork(host: DoctorHost): readonly Finding[] {
     probeBuffer(host, 'tcp_rmem', 'receive'),
     probeMptcp(host),
     probeRdma(host),
+    probeIproute(host),
     probeIperf(host),
   ];
 }
@@ -106,6 +107,17 @@ function probeRdma(host: DoctorHost): Finding {
 /** Extracts the install command that the addon's error message contains, if any. */
 function installLine(why: string): string | null {
   return /apt-get install [^:,]*/.exec(why)?.[0] ?? null;
+}
+
+function probeIproute(host: DoctorHost): Finding {
+  const works = (command: string): boolean =>
+    [command, `/usr/sbin/${command}`].some(
+      (path) => host.run({ command: path, args: ['-j', 'link', 'show'] }).succeeded,
+    );
+  const absent = ['ip', 'bridge'].filter((command) => !works(command));
+  if (absent.length === 0) return fine('iproute2', 'ip and bridge work');
+  const value = `no working ${absent.join(' or ')}; VMs with taps can neither start nor migrate`;
+  return missing('iproute2', value, 'apt-get install -y iproute2');
 }
 
 function probeIperf(host: DoctorHost): Finding {

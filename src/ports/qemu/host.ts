@@ -13,7 +13,18 @@ export interface QemuBinary {
 /** The default of `migrations.directUnderKvm`. */
 export const DIRECT_UNDER_KVM: boolean = true;
 
+/** How this host connects the VMs that it starts or receives. */
+export interface NetworkSettings {
+  /** The bridges, macvtap parents and prepared taps that VMs may use. A final `*` matches any ending. */
+  readonly allow: readonly string[];
+  /** The program, and its first arguments, that connects what dwcp cannot. Empty means none. */
+  readonly hook: readonly string[];
+}
+
+export const DEFAULT_NETWORK: NetworkSettings = { allow: ['*'], hook: [] };
+
 export interface QemuSettings {
+  readonly network?: Partial<NetworkSettings> | undefined;
   readonly qemu?: QemuBinary | undefined;
   /**
    * Whether dwcp may copy the shared RAM of KVM guests itself; default {@link DIRECT_UNDER_KVM}.

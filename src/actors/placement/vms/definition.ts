@@ -8,6 +8,7 @@ import {
 import { driveSettings } from '../../../hypervisors/qemu/launch/drive-names.ts';
 import { backingFilesIn } from '../../../hypervisors/qemu/launch/replace-image.ts';
 import { checkPeerArguments } from '../../../hypervisors/qemu/launch-arguments.ts';
+import { definedTaps } from '../../../hypervisors/qemu/network/defined-taps.ts';
 import { ramParts } from '../../../hypervisors/qemu/ram-arguments.ts';
 import type { VmSpec } from '../../../ports/vms.ts';
 import { DEFINITION_PREFIX } from '../../../protocols/ownership/types.ts';
@@ -76,6 +77,7 @@ export function acceptSpec(said: unknown): VmSpec {
   const spec = checked(specSchema, said, 'the definition', HINT);
   if (spec.kind === 'memory') return spec;
   for (const arg of spec.args) refuseUnportable(arg);
+  definedTaps(spec.args);
   for (const file of readCommandLine(spec.args).flatMap(writtenFiles)) {
     if (!/^(?:\/|[\w+]+:)/.test(file)) {
       const hint = 'Name every disk by its full path.';
@@ -144,7 +146,7 @@ function refuseUnportable(arg: string): void {
       'ERR_DWCP_USAGE',
       `the QEMU argument "${arg}" is not allowed in a definition`,
       {
-        hint: 'dwcp starts and controls QEMU itself. Omit monitors, -daemonize and any option that makes QEMU run a program.',
+        hint: 'dwcp starts and controls QEMU itself. Omit monitors, -daemonize and any option that makes QEMU run a program. For a network, write -netdev bridge,id=ID,br=BRIDGE.',
         cause,
       },
     );

@@ -7,15 +7,16 @@ import { memoryGuest } from '../../../hypervisors/memory-guest.ts';
 import { ImageRecords } from '../../../hypervisors/qemu/disks/images/records.ts';
 import { DEFAULT_QEMU, qemuGuest, SANDBOX } from '../../../hypervisors/qemu-guest.ts';
 import type { GuestHandle } from '../../../ports/hypervisor.ts';
-import type { QemuBinary } from '../../../ports/qemu/host.ts';
+import type { NetworkSettings, QemuBinary } from '../../../ports/qemu/host.ts';
 import type { VmPorts, VmSpec } from '../../../ports/vms.ts';
 import { runFencingCommand } from '../../../system/fencing-command.ts';
 import { outcomeOf } from '../../../util/errors.ts';
 import { complete, guestError } from '../../../util/promised.ts';
 
 export function realVmPorts(options: StartNodeOptions): VmPorts {
-  const { dataDir, qemu, directUnderKvm, fencing } = options;
-  const handle = (vm: string, spec: VmSpec): GuestHandle => guestOf(vm, spec, qemu ?? DEFAULT_QEMU);
+  const { dataDir, qemu, directUnderKvm, fencing, network = {} } = options;
+  const handle = (vm: string, spec: VmSpec): GuestHandle =>
+    guestOf(vm, spec, qemu ?? DEFAULT_QEMU, network);
   return {
     check: (vm, spec) => {
       const checked = outcomeOf(() => handle(vm, spec).check?.());
@@ -38,8 +39,13 @@ export function realVmPorts(options: StartNodeOptions): VmPorts {
  * Creates the handle that starts a defined VM. Its QEMU is sandboxed, because the definition and
  * its QEMU arguments may come from another host.
  */
-function guestOf(vm: string, spec: VmSpec, qemu: QemuBinary): GuestHandle {
+function guestOf(
+  vm: string,
+  spec: VmSpec,
+  qemu: QemuBinary,
+  network: Partial<NetworkSettings>,
+): GuestHandle {
   if (spec.kind === 'memory') return memoryGuest({ ...spec, name: vm });
   const args = [...spec.args, ...SANDBOX];
-  return qemuGuest({ name: vm, qemu, args, sharedDisks: spec.sharedDisks });
+  return qemuGuest({ name: vm, qemu, args, network, sharedDisks: spec.sharedDisks });
 }

@@ -8,13 +8,15 @@ import { asGuestCpu, type GuestCpu } from '../cpu/guest-cpu.ts';
 import { asDefinition, differenceBetween, type VmDefinition } from '../definition.ts';
 import { checkArguments, checkPeerArguments } from '../launch-arguments.ts';
 import { asMonitors, type Monitor } from '../monitors.ts';
-import { asTapLinks, type TapLink } from './networks.ts';
+import { type Attachment, attachmentsIn } from '../network/attachment.ts';
+import { ATTACHMENTS_TERM } from '../network/older-hosts.ts';
+import { plainTaps } from '../network/tap-options.ts';
 import { type MigrationSettings, settingsSchema } from './settings-schema.ts';
-import { plainTaps } from './tap-links.ts';
 
 /** The terms that a source may expect (`RemarkList.expect`), and that this release acts on. */
 export const HONOURED_TERMS: readonly string[] = [
   // One on each line.
+  ATTACHMENTS_TERM,
 ];
 
 export interface DestinationTerms {
@@ -27,7 +29,7 @@ export interface DestinationTerms {
   readonly folder: string;
   readonly sharedDisks: readonly string[];
   readonly monitors: readonly Monitor[];
-  readonly taps: readonly TapLink[];
+  readonly taps: readonly Attachment[];
   /** Null if the source runs an older release, which sends only the command line. */
   readonly vm: VmDefinition | null;
   /**
@@ -45,7 +47,7 @@ export interface DestinationTerms {
 
 export function readDestinationTerms(launch: Readonly<Record<string, unknown>>): DestinationTerms {
   const argv = checkArguments(launch['args']);
-  const taps = asTapLinks(launch['taps']);
+  const taps = attachmentsIn(launch);
   // If the source described its tap interfaces, drop its network scripts, because this host sets
   // the taps up itself. Otherwise the scripts stay in the arguments, and `checkPeerArguments`
   // refuses them.

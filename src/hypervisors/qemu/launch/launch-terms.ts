@@ -8,10 +8,13 @@ import type { VmDefinition } from '../definition.ts';
 import { folderOf } from '../find-process.ts';
 import { placed, readDefinition } from '../inventory.ts';
 import { portableArguments } from '../launch-arguments.ts';
+import { tapLinkOf } from '../network/attachment.ts';
+import { expectAttachments } from '../network/older-hosts.ts';
+import { readAttachments } from '../network/read-attachments.ts';
 import type { Qmp } from '../qmp.ts';
 import type { QemuRecord } from '../run-directory.ts';
 import { destinationArguments } from './destination-arguments.ts';
-import { readNetworks, tapLinks } from './networks.ts';
+import { readNetworks, tapsInOrder } from './networks.ts';
 
 /**
  * The VM's configuration as sent to the destination. The caller adds the CPU and the lists of
@@ -36,6 +39,8 @@ export async function describeLaunch(
     readRamBlocks(qmp),
   ]);
   const args = await destinationArguments({ qmp, vm, args: argv, folder, networks, pid, remarks });
+  const attachments = await readAttachments(tapsInOrder(networks, argv), pid);
+  expectAttachments(attachments, remarks);
   const shared = sharedDisks.map((disk) => placed(disk, folder));
   return {
     args: portableArguments(args, null),
@@ -43,7 +48,8 @@ export async function describeLaunch(
     folder,
     vm,
     monitors,
-    taps: tapLinks(networks, pid),
+    attachments,
+    taps: attachments.map(tapLinkOf),
     ramBlocks,
     awaitsStart: true,
   };

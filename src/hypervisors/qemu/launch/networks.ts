@@ -1,9 +1,8 @@
-/** The host-side backends of a VM's NICs, and their bridges. */
-import { readdirSync, readFileSync, readlinkSync } from 'node:fs';
-import { basename } from 'node:path';
-import { z } from 'zod';
+/** The host-side backends of a VM's NICs. */
 import { DwcpError } from '../../../util/errors.ts';
-import { type CommandOption, Settings } from '../command-line.ts';
+import { type CommandOption, readCommandLine, Settings } from '../command-line.ts';
+import { descriptorLinks } from '../find-process.ts';
+import { tapOptions } from '../network/tap-options.ts';
 import type { Qmp } from '../qmp.ts';
 
 export interface Network {
@@ -16,29 +15,22 @@ export interface Network {
   readonly type: string;
   /** The settings that `info network` prints. */
   readonly settings: Settings;
+  readonly queues: number;
 }
-
-/** The state of a tap interface on the source, where a script, helper or manager set it up. */
-export interface TapLink {
-  readonly id: string;
-  readonly isUp: boolean;
-  /** Null when the interface is on no bridge. */
-  readonly bridge: string | null;
-}
-
-const TAPS_MAX = 256;
-const schema: z.ZodType<readonly TapLink[]> = z
-  .array(z.object({ id: z.string(), isUp: z.boolean(), bridge: z.string().nullable() }))
-  .max(TAPS_MAX);
-const IFF_UP = 1;
 
 /** Parses the human monitor's text, because QMP has no query for network backends. */
 export async function readNetworks(qmp: Qmp): Promise<readonly Network[]> {
   const command = { 'command-line': 'info network' };
   const text = await qmp.ask<string>('human-monitor-command', command);
-  const found = [...text.matchAll(/([^\s:]+): index=\d+,type=(\w+),?(\S*)/g)].flatMap((match) => {
-    const [, id = '', type = '', settings = ''] = match;
-    return type === 'nic' ? [] : [{ id, type, settings: Settings.read(settings, 'info') }];
+  // Each queue of a backend has a line of its own.
+  const lines = [...text.matchAll(/([^\s:]+): index=\d+,type=(\w+),?(\S*)/g)].filter(
+    ([, , type]) => type !== 'nic',
+  );
+  const found = lines.flatMap((line) => {
+    const [, id = '', type = '', settings = ''] = line;
+    const queues = lines.filter(([, other]) => other === id);
+    if (queues[0] !== line) return [];
+    return [{ id, type, settings: Settings.read(settings, 'info'), queues: queues.length }];
   });
   // Names that QEMU generates contain an increasing number, which gives their order.
   const madeUp = found.filter(({ id }) => id.startsWith('#')).sort((a, b) => turnOf(a) - turnOf(b));
@@ -51,38 +43,14 @@ function turnOf({ id }: Network): number {
   return Number(id.replace(/\D/g, ''));
 }
 
-export function tapLinks(networks: readonly Network[], pid: number): readonly TapLink[] {
-  return networks.flatMap((network) => {
-    if (network.type !== 'tap') return [];
-    const { id, settings } = network;
-    const name = interfaceOf(network, pid);
-    // For a tap created by qemu-bridge-helper, QEMU reports the bridge but not the interface name.
-    if (name === null) return [{ id, isUp: true, bridge: settings.get('br') }];
-    return [{ id, ...linkOf(name) }];
-  });
-}
-
-/** The interface name of a tap, or null. Only the kernel knows the name of a tap passed as a descriptor. */
-export function interfaceOf({ settings }: Network, pid: number): string | null {
-  const name = settings.get('ifname');
-  const fd = settings.get('fd');
-  if (name !== null || fd === null) return name;
-  return /^iff:\s*(\S+)/m.exec(textOf(`/proc/${pid}/fdinfo/${fd}`))?.[1] ?? null;
-}
-
-function linkOf(name: string): Omit<TapLink, 'id'> {
-  const folder = `/sys/class/net/${name}`;
-  const isUp = (Number(textOf(`${folder}/flags`)) & IFF_UP) !== 0;
-  try {
-    return { isUp, bridge: basename(readlinkSync(`${folder}/master`)) };
-  } catch {
-    return { isUp, bridge: null };
-  }
-}
-
-export function asTapLinks(value: unknown): readonly TapLink[] | null {
-  const checked = schema.safeParse(value);
-  return checked.success ? checked.data : null;
+/** The tap backends in the order of their creation: those of the command line first. */
+export function tapsInOrder(
+  networks: readonly Network[],
+  args: readonly string[],
+): readonly Network[] {
+  const typed = tapOptions(readCommandLine(args)).map(({ id }) => id);
+  const turn = ({ id }: Network): number => (typed.includes(id) ? typed.indexOf(id) : typed.length);
+  return networks.filter(({ type }) => type === 'tap').sort((a, b) => turn(a) - turn(b));
 }
 
 /**
@@ -97,8 +65,10 @@ export function networkOption(
   const network = networks.find((each) => each.id === id);
   const { type, settings } = network ?? { type: 'unknown', settings: Settings.of({}) };
   if (type === 'tap') {
-    const vhost = usesVhost(pid) ? { vhost: 'on' } : {};
-    const value = Settings.of({ type, id, ...vhost, script: 'no', downscript: 'no' }, false);
+    const vhost = descriptorLinks(pid).includes('/dev/vhost-net') ? 'on' : null;
+    const queues = network !== undefined && network.queues > 1 ? network.queues : null;
+    const plain = Settings.of({ type, id, script: 'no', downscript: 'no' }, false);
+    const value = plain.with({ vhost, queues });
     return { name: 'netdev', value: String(value) };
   }
   if (type === 'user') {
@@ -110,23 +80,4 @@ export function networkOption(
   throw new DwcpError('ERR_DWCP_UNSUPPORTED', what, {
     hint: `Unplug its NIC and run netdev_del ${id}, or restart the VM with both on its command line.`,
   });
-}
-
-function usesVhost(pid: number): boolean {
-  const folder = `/proc/${pid}/fd`;
-  return readdirSync(folder).some((fd) => {
-    try {
-      return readlinkSync(`${folder}/${fd}`) === '/dev/vhost-net';
-    } catch {
-      return false; // Closed meanwhile.
-    }
-  });
-}
-
-function textOf(path: string): string {
-  try {
-    return readFileSync(path, 'utf8');
-  } catch {
-    return ''; // It is gone.
-  }
 }

@@ -3,7 +3,7 @@
  * VM.
  */
 import type { GuestDescription } from '../../../ports/hypervisor.ts';
-import type { QemuBinary } from '../../../ports/qemu/host.ts';
+import type { QemuBinary, QemuSettings } from '../../../ports/qemu/host.ts';
 import type { RemarkList } from '../../../protocols/migration/remarks.ts';
 import { checkRamBlocks, readRamBlocks } from '../checks/ram-blocks.ts';
 import { maskingArguments, refuseLesserCpu, refuseOtherCpu } from '../cpu/same-cpu.ts';
@@ -16,9 +16,9 @@ import {
   checkMachine,
   type DestinationTerms,
 } from '../launch/destination-terms.ts';
-import { withEmptyScripts } from '../launch/tap-links.ts';
 import { launchQemu } from '../launch.ts';
 import { monitorArguments } from '../monitors.ts';
+import { VmNetworks } from '../network/vm-networks.ts';
 import type { RealQemuGuest } from '../real/guest.ts';
 import { killAll, manage } from './managed.ts';
 
@@ -32,6 +32,7 @@ export interface QemuHost {
   readonly dataDir: string;
   readonly qemu: QemuBinary;
   readonly directUnderKvm: boolean;
+  readonly network?: QemuSettings['network'];
 }
 
 export interface DestinationParts extends QemuHost {
@@ -40,6 +41,8 @@ export interface DestinationParts extends QemuHost {
   readonly terms: DestinationTerms;
   readonly ram: OwnRam;
   readonly remarks: RemarkList;
+  /** A dry run, which changes nothing on this host. */
+  readonly isTrial?: boolean;
 }
 
 /**
@@ -53,6 +56,7 @@ export class DestinationQemu {
    * QEMU reuses them.
    */
   #masks: readonly string[] = [];
+  #networks: VmNetworks | null = null;
 
   constructor(parts: DestinationParts) {
     this.#parts = parts;
@@ -85,20 +89,29 @@ export class DestinationQemu {
     return this.start();
   }
 
+  /** Connects the taps of the QEMU that `start` returned. */
+  async connectNetworks(): Promise<void> {
+    await this.#networks?.connect();
+  }
+
   async #launch(): Promise<RealQemuGuest> {
     const { qemu, directUnderKvm, runDirectory, description, terms, ram } = this.#parts;
     const { args, folder, monitors, sharedDisks } = terms;
     const waiting = ['-S', '-incoming', 'defer', ...SANDBOX];
-    const all = [
-      ...withEmptyScripts(ram.args),
-      ...this.#masks,
-      ...monitorArguments(monitors),
-      ...waiting,
-    ];
-    const started = await launchQemu(qemu, all, runDirectory, folder, ram.descriptors);
+    const all = [...ram.args, ...this.#masks, ...monitorArguments(monitors), ...waiting];
+    const networks = new VmNetworks({
+      ...this.#parts,
+      vm: description.name,
+      attachments: terms.taps,
+    });
+    this.#networks = networks;
+    const started = await networks.launch({ args: all, descriptors: ram.descriptors }, (given) =>
+      launchQemu(qemu, given.args, runDirectory, folder, given.descriptors),
+    );
     const declared = { name: description.name, sharedDisks, runDirectory, args, monitors };
     const guest = await manage({ ...declared, directUnderKvm, qemu, ...started });
     guest.process.notePauseCause('stopped');
+    networks.arriveWith(guest.process);
     return guest;
   }
 }

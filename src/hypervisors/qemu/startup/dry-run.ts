@@ -6,7 +6,6 @@ import { lacksMemory } from '../../free-memory.ts';
 import { checkTargets } from '../disks/check-targets.ts';
 import { startDestination, type WaitingQemu } from '../incoming/start.ts';
 import { readDestinationTerms } from '../launch/destination-terms.ts';
-import { checkTaps } from '../launch/tap-links.ts';
 import { ramParts } from '../ram-arguments.ts';
 import { makeRunDirectory, removeRunDirectory } from '../run-directory.ts';
 import type { QemuHost } from './destination.ts';
@@ -30,12 +29,15 @@ export async function checkDestination(
   const runDirectory = makeRunDirectory(host.dataDir);
   let opened: RealSlot | null = null;
   try {
-    const trial = readDestinationTerms(await withTrialImages(host, description, runDirectory));
-    await checkTaps(trial.taps);
-    // Do not connect the trial QEMU's tap interfaces, because adding an interface can disturb a
-    // bridge.
-    const terms = { ...trial, taps: [] };
-    const slot = new RealSlot({ host, description, terms, runDirectory, former: null });
+    const terms = readDestinationTerms(await withTrialImages(host, description, runDirectory));
+    const slot = new RealSlot({
+      host,
+      description,
+      terms,
+      runDirectory,
+      former: null,
+      isTrial: true,
+    });
     opened = slot;
     const wishes = { isDirectOffered: slot.isDirectOffered, mayPostcopy, hasDigestKey: true };
     const { guest } = await promised<WaitingQemu>((done) =>

@@ -30,7 +30,6 @@ import { destinationRam, findRam, type RamFile } from '../direct/ram-files.ts';
 import { isTouchedBy } from '../direct/touched-pages.ts';
 import { KeptDisks } from '../kept-disks.ts';
 import { type DestinationTerms, HONOURED_TERMS } from '../launch/destination-terms.ts';
-import { connectTaps } from '../launch/tap-links.ts';
 import { ramParts } from '../ram-arguments.ts';
 import { removeRunDirectory } from '../run-directory.ts';
 import { QemuFeeder } from '../stream/feeder.ts';
@@ -43,6 +42,7 @@ export interface SlotParts {
   readonly terms: DestinationTerms;
   readonly runDirectory: string;
   readonly former: GuestReference | null;
+  readonly isTrial?: boolean;
 }
 
 export class RealSlot implements DestinationSlot {
@@ -100,7 +100,7 @@ export class RealSlot implements DestinationSlot {
         // QEMU's own copy is already subtracted from the free memory.
         hasRoomToStage: freeMemoryBytes() > description.memoryBytes,
         connectNetworks: (connected) =>
-          complete(() => connectTaps(qmp, pid, terms.taps), connected),
+          complete(() => this.#destination.connectNetworks(), connected),
       };
     }, done);
   }

@@ -1,0 +1,187 @@
+/** How a VM's tap is connected to its host's network. A source reads this from its kernel, and a definition states it. */
+import { z } from 'zod';
+import { DwcpError } from '../../../util/errors.ts';
+
+/** Where a setting is null, the host that creates the tap keeps its own default. */
+export interface Attachment {
+  /** The id of QEMU's network backend. */
+  readonly id: string;
+  /** The interface's name. */
+  readonly name: string | null;
+  /** The tap outlives QEMU, as one from `ip tuntap add` does. */
+  readonly isPersistent: boolean;
+  readonly queues: number | null;
+  readonly isUp: boolean;
+  readonly mtu: number | null;
+  /** The interface's own MAC address. Only a macvtap shares it with the VM's NIC. */
+  readonly address: string | null;
+  readonly txQueueLength: number | null;
+  readonly flags: readonly LinkFlag[];
+  readonly alias: string | null;
+  readonly bridge: BridgePort | null;
+  readonly macvtap: Macvtap | null;
+  readonly extras: readonly Extra[];
+}
+
+export interface BridgePort {
+  readonly name: string;
+  /** The bridge is up, so the destination's must be too. */
+  readonly isUp: boolean;
+  /** The bridge's own MTU. */
+  readonly mtu: number | null;
+  /** The VLAN protocol that the bridge filters by, `off`, or null if either will do. */
+  readonly filtering: string | null;
+  /** Keyed by `PORT_FLAGS` and `PORT_NUMBERS`. */
+  readonly settings: Readonly<Record<string, boolean | number>>;
+  readonly vlans: readonly VlanRange[] | null;
+  readonly staticEntries: readonly StaticEntry[];
+}
+
+export interface VlanRange {
+  readonly first: number;
+  readonly last: number;
+  readonly isPvid: boolean;
+  readonly isUntagged: boolean;
+}
+
+/** An entry of the bridge's forwarding database. A locked port passes no frame without one. */
+export interface StaticEntry {
+  readonly mac: string;
+  readonly vlan: number | null;
+  readonly isSticky: boolean;
+}
+
+export interface Macvtap {
+  readonly parent: string;
+  readonly mode: string;
+}
+
+/** State on a tap that dwcp sees and cannot recreate, such as a route or an Open vSwitch port. */
+export interface Extra {
+  readonly kind: string;
+  readonly value: string;
+}
+
+export type LinkFlag = 'PROMISC' | 'ALLMULTI' | 'NOARP';
+export const LINK_FLAGS: readonly LinkFlag[] = ['PROMISC', 'ALLMULTI', 'NOARP'];
+
+/** The settings of a bridge port, as `ip -j -d link` names them. */
+export const PORT_FLAGS: readonly string[] = [
+  ...['isolated', 'locked', 'mab', 'learning', 'hairpin', 'guard', 'root_block', 'fastleave'],
+  ...['flood', 'mcast_flood', 'bcast_flood', 'mcast_to_unicast', 'proxy_arp', 'proxy_arp_wifi'],
+  ...['neigh_suppress', 'neigh_vlan_suppress'],
+];
+export const PORT_NUMBERS: readonly string[] = [
+  ...['priority', 'cost', 'multicast_router', 'group_fwd_mask'],
+];
+
+/** Omits `passthru`, which would take the parent interface away from the destination. */
+export const MACVTAP_MODES: readonly string[] = ['bridge', 'vepa', 'private'];
+
+/** An interface whose alias begins with this needs the hook, which is told the rest. */
+export const HOOK_ALIAS = 'dwcp-hook:';
+
+export const TAPS_MAX = 256;
+export const QUEUES_MAX = 256;
+export const EXTRAS_MAX = 64;
+export const TEXT_MAX = 255;
+export const INTERFACE_NAME: RegExp = /^\w[\w.@+-]{0,14}$/;
+
+/** A tap that is down and connected to nothing. */
+export function bareAttachment(id: string): Attachment {
+  const unset = { name: null, queues: null, mtu: null, address: null, txQueueLength: null };
+  const unconnected = { isPersistent: false, isUp: false, bridge: null, macvtap: null };
+  return { id, ...unset, ...unconnected, flags: [], alias: null, extras: [] };
+}
+
+/** A port with the defaults of the bridge that it joins. */
+export function barePort(name: string): BridgePort {
+  const unset = { mtu: null, filtering: null, vlans: null };
+  return { name, isUp: false, ...unset, settings: {}, staticEntries: [] };
+}
+
+const name = z.string().regex(INTERFACE_NAME);
+const text = z
+  .string()
+  .max(TEXT_MAX)
+  .regex(/^\P{Cc}*$/u);
+const mac = z.string().regex(/^[0-9a-f]{2}(?::[0-9a-f]{2}){5}$/);
+const mtu = z.int().min(68).max(65_535).nullable();
+const vlan = z.int().min(1).max(4094);
+const isPortSetting = ([key, value]: readonly [string, boolean | number]): boolean =>
+  (typeof value === 'boolean' ? PORT_FLAGS : PORT_NUMBERS).includes(key);
+
+const portSchema: z.ZodType<BridgePort> = z.object({
+  name,
+  isUp: z.boolean(),
+  mtu,
+  filtering: text.nullable(),
+  settings: z
+    .record(z.string(), z.union([z.boolean(), z.int().min(0)]))
+    .refine((settings) => Object.entries(settings).every(isPortSetting)),
+  vlans: z
+    .array(
+      z
+        .object({ first: vlan, last: vlan, isPvid: z.boolean(), isUntagged: z.boolean() })
+        .refine(({ first, last }) => first <= last),
+    )
+    .max(4094)
+    .nullable(),
+  staticEntries: z.array(z.object({ mac, vlan: vlan.nullable(), isSticky: z.boolean() })).max(8192),
+});
+
+export const attachmentSchema: z.ZodType<Attachment> = z.object({
+  id: text,
+  name: name.nullable(),
+  isPersistent: z.boolean(),
+  queues: z.int().min(1).max(QUEUES_MAX).nullable(),
+  isUp: z.boolean(),
+  mtu,
+  address: mac.nullable(),
+  txQueueLength: z.int().min(0).max(1_000_000).nullable(),
+  flags: z.array(z.enum(LINK_FLAGS)).max(LINK_FLAGS.length),
+  alias: text.nullable(),
+  bridge: portSchema.nullable(),
+  macvtap: z.object({ parent: name, mode: z.enum(MACVTAP_MODES) }).nullable(),
+  extras: z.array(z.object({ kind: text, value: text })).max(EXTRAS_MAX),
+});
+
+/** All that releases up to 35eca741 send and understand of a tap. */
+export interface TapLink {
+  readonly id: string;
+  readonly isUp: boolean;
+  readonly bridge: string | null;
+}
+
+const linkSchema = z
+  .object({ id: text, isUp: z.boolean(), bridge: name.nullable() })
+  .transform(({ id, isUp, bridge }): Attachment => {
+    return { ...bareAttachment(id), isUp, bridge: bridge === null ? null : barePort(bridge) };
+  });
+
+export function tapLinkOf({ id, isUp, bridge }: Attachment): TapLink {
+  return { id, isUp, bridge: bridge?.name ?? null };
+}
+
+/** The taps that a source describes, or null if it describes none. Throws `ERR_DWCP_PROTOCOL` if they are malformed. */
+export function attachmentsIn(
+  launch: Readonly<Record<string, unknown>>,
+): readonly Attachment[] | null {
+  const { attachments, taps } = launch;
+  if (attachments === undefined && taps === undefined) return null;
+  const schema: z.ZodType<Attachment> = attachments === undefined ? linkSchema : attachmentSchema;
+  const checked = z
+    .array(schema)
+    .max(TAPS_MAX)
+    .safeParse(attachments ?? taps);
+  if (checked.success) return checked.data;
+  const where = checked.error.issues[0]?.path.join('.');
+  const what = `the destination does not accept the description of the VM's taps, at ${where}`;
+  throw new DwcpError('ERR_DWCP_PROTOCOL', what, {
+    hint: 'Run the same release on both hosts, and name interfaces with letters, digits, ".", "-" and "_".',
+  });
+}
+
+export function extraText({ kind, value }: Extra): string {
+  return `${kind} ${value}`;
+}

@@ -1,0 +1,158 @@
+/**
+ * The commands that are due when a VM arrives and when its QEMU ends, such as removing its macvtap.
+ * They are kept on disk, because the agent may restart before either.
+ */
+import { randomBytes } from 'node:crypto';
+import { mkdirSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { z } from 'zod';
+import { isAlive, type ProcessIdentity } from '../../process-fence.ts';
+import { attempt } from '../../steps.ts';
+import { type Command, run } from './iproute.ts';
+
+export interface ChoreList {
+  /** Null while QEMU starts. */
+  readonly process: ProcessIdentity | null;
+  readonly onArrival: readonly Command[];
+  readonly onEnd: readonly Command[];
+}
+
+const commands = z.array(
+  z.object({ argv: z.array(z.string()), env: z.record(z.string(), z.string()).optional() }),
+);
+const schema: z.ZodType<ChoreList> = z.object({
+  process: z.object({ pid: z.number(), startTicks: z.number() }).nullable(),
+  onArrival: commands,
+  onEnd: commands,
+});
+
+const NO_CHORES: ChoreList = { process: null, onArrival: [], onEnd: [] };
+const POLL_MS = 200;
+const byDataDir = new Map<string, Chores>();
+
+export class Chores {
+  /** Told of each command that fails when nobody waits for it. */
+  warn: (message: string) => void = () => {};
+  readonly #directory: string;
+  readonly #lists = new Map<string, ChoreList>();
+  readonly #ending = new Set<Promise<void>>();
+  #timer: NodeJS.Timeout | null = null;
+
+  constructor(dataDir: string) {
+    this.#directory = join(dataDir, 'qemu-networks');
+  }
+
+  static of(dataDir: string): Chores {
+    const chores = byDataDir.get(dataDir) ?? new Chores(dataDir);
+    byDataDir.set(dataDir, chores);
+    return chores;
+  }
+
+  static newKey(): string {
+    return randomBytes(4).toString('hex');
+  }
+
+  /** Takes over from an earlier agent. It may have missed an arrival, so that is assumed. */
+  async recover(warn: (message: string) => void): Promise<void> {
+    this.warn = warn;
+    for (const [key, list] of this.#stored()) {
+      if (this.#lists.has(key)) continue;
+      this.#lists.set(key, list);
+      if (list.process === null) void this.end(key);
+      else if (isAlive(list.process))
+        void this.arrive(key).catch(({ message }) => this.warn(message));
+    }
+    await this.sweep();
+  }
+
+  /** Throws if the list cannot be stored. Call it before the change that `onEnd` undoes. */
+  add(key: string, { onArrival = [], onEnd = [] }: Partial<Omit<ChoreList, 'process'>>): void {
+    if (onArrival.length + onEnd.length === 0) return;
+    const list = this.#lists.get(key) ?? NO_CHORES;
+    this.#store(key, {
+      ...list,
+      onArrival: [...list.onArrival, ...onArrival],
+      onEnd: [...onEnd, ...list.onEnd],
+    });
+  }
+
+  /** Ends the list, if there is one, when this process ends. */
+  follow(key: string, { pid, startTicks }: ProcessIdentity): void {
+    const list = this.#lists.get(key);
+    if (list === undefined) return;
+    this.#store(key, { ...list, process: { pid, startTicks } });
+    this.#poll();
+  }
+
+  /** Runs every command, and then rejects if one failed. Resolves with whether any was due. */
+  async arrive(key: string): Promise<boolean> {
+    const due = this.#lists.get(key)?.onArrival ?? [];
+    if (due.length === 0) return false;
+    const failures = await runAll(due);
+    const list = this.#lists.get(key);
+    if (list !== undefined) attempt(() => this.#store(key, { ...list, onArrival: [] }));
+    if (failures.length > 0)
+      throw new Error(`a VM's network is incomplete: ${failures.join('; ')}`);
+    return true;
+  }
+
+  /** Never rejects. */
+  async end(key: string): Promise<void> {
+    const list = this.#lists.get(key);
+    if (list === undefined) return;
+    this.#lists.delete(key);
+    const ending = runAll(list.onEnd).then((failures) => {
+      for (const failure of failures) this.warn(`cleaning up a VM's network: ${failure}`);
+      attempt(() => rmSync(join(this.#directory, `${key}.json`), { force: true }));
+      this.#ending.delete(ending);
+    });
+    this.#ending.add(ending);
+    await ending;
+  }
+
+  /** Resolves once nothing is left of the QEMUs that have ended, so that their names and addresses are free. */
+  async sweep(): Promise<void> {
+    for (const [key, { process }] of this.#lists) {
+      if (process !== null && !isAlive(process)) void this.end(key);
+    }
+    this.#poll();
+    await Promise.all(this.#ending);
+  }
+
+  /** Polls, because QEMU may be an earlier agent's child, or no longer managed. */
+  #poll(): void {
+    if (this.#timer !== null || this.#lists.size === 0) return;
+    this.#timer = setTimeout(() => {
+      this.#timer = null;
+      void this.sweep();
+    }, POLL_MS).unref();
+  }
+
+  #store(key: string, list: ChoreList): void {
+    this.#lists.set(key, list);
+    const path = join(this.#directory, `${key}.json`);
+    mkdirSync(this.#directory, { recursive: true, mode: 0o700 });
+    writeFileSync(`${path}.new`, JSON.stringify(list), { mode: 0o600 });
+    renameSync(`${path}.new`, path);
+  }
+
+  #stored(): ReadonlyMap<string, ChoreList> {
+    const lists = new Map<string, ChoreList>();
+    attempt(() => {
+      for (const file of readdirSync(this.#directory).filter((name) => name.endsWith('.json'))) {
+        attempt(() => {
+          const text = readFileSync(join(this.#directory, file), 'utf8');
+          lists.set(file.slice(0, -'.json'.length), schema.parse(JSON.parse(text)));
+        });
+      }
+    });
+    return lists;
+  }
+}
+
+async function runAll(due: readonly Command[]): Promise<readonly string[]> {
+  const failures: string[] = [];
+  for (const command of due)
+    await run(command).catch(({ message }: Error) => failures.push(message));
+  return failures;
+}

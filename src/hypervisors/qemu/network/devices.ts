@@ -1,0 +1,72 @@
+/** Opens the descriptors of taps, macvtaps and vhost-net, which QEMU then inherits. */
+import { randomBytes } from 'node:crypto';
+import { closeSync, openSync, rmSync } from 'node:fs';
+import { sockets } from '../../../native/sockets.ts';
+import { type Link, query, run } from './iproute.ts';
+import { deviceAt, deviceOfMacvtap } from './open-interfaces.ts';
+
+export interface TapRequest {
+  /** The kernel replaces `%d` with a free number. */
+  readonly name: string;
+  readonly queues: number;
+  readonly isMultiqueue: boolean;
+  readonly hasVnetHeader: boolean;
+}
+
+export interface OpenInterface {
+  readonly name: string;
+  readonly queues: readonly number[];
+}
+
+/** The descriptors that this process holds until QEMU has its own. Methods throw plain errors. */
+export class Devices {
+  readonly #open: number[] = [];
+
+  /** Creates the tap unless it exists. A tap created here vanishes with its last descriptor. */
+  tap(request: TapRequest): OpenInterface {
+    const queues = this.#openTimes('/dev/net/tun', request.queues);
+    let { name } = request;
+    for (const fd of queues) {
+      name = sockets.attachTap(fd, name, request.isMultiqueue, request.hasVnetHeader);
+    }
+    return { name, queues };
+  }
+
+  async macvtap(name: string, count: number): Promise<OpenInterface> {
+    const [{ ifindex } = { ifindex: 0 }] = await query<Link>('ip', 'link', 'show', 'dev', name);
+    const device = deviceOfMacvtap(name, ifindex);
+    if (device === '') throw new Error(`/sys/class/net does not show the macvtap ${name}`);
+    const usual = `/dev/tap${ifindex}`;
+    if (deviceAt(usual) === device) return { name, queues: this.#openTimes(usual, count) };
+    // Interface indexes repeat between network namespaces, so that node may be another macvtap's.
+    const own = `/dev/dwcp-tap-${randomBytes(4).toString('hex')}`;
+    try {
+      await run({ argv: ['mknod', '-m', '600', own, 'c', ...device.split(':')] });
+      return { name, queues: this.#openTimes(own, count) };
+    } finally {
+      rmSync(own, { force: true });
+    }
+  }
+
+  /** Empty if this host has no vhost-net. QEMU then reports that itself. */
+  vhost(count: number): readonly number[] {
+    try {
+      return this.#openTimes('/dev/vhost-net', count);
+    } catch {
+      return [];
+    }
+  }
+
+  /** Idempotent. */
+  close(): void {
+    for (const fd of this.#open.splice(0)) closeSync(fd);
+  }
+
+  #openTimes(path: string, count: number): readonly number[] {
+    return Array.from({ length: count }, () => {
+      const fd = openSync(path, 'r+');
+      this.#open.push(fd);
+      return fd;
+    });
+  }
+}

@@ -1,0 +1,72 @@
+/** The operator's network hook, which connects what dwcp cannot. A peer chooses neither the program nor its arguments. */
+import { type Attachment, type Extra, extraText } from './attachment.ts';
+import { readExtras } from './extras.ts';
+import { type Command, type Link, run } from './iproute.ts';
+import { refusal } from './plan.ts';
+
+export type HookAction = 'check' | 'up' | 'arrived' | 'down';
+
+export class Hook {
+  readonly #command: readonly string[];
+  readonly #vm: string;
+  readonly #attachment: Attachment;
+
+  private constructor(command: readonly string[], vm: string, attachment: Attachment) {
+    this.#command = command;
+    this.#vm = vm;
+    this.#attachment = attachment;
+  }
+
+  /**
+   * The hook for one tap, once it has agreed. Null if the tap needs none, because it has no extras
+   * or this host's operator has prepared the same. Rejects with `ERR_DWCP_INCOMPATIBLE`.
+   */
+  static async of(
+    command: readonly string[],
+    vm: string,
+    attachment: Attachment,
+    links: readonly Link[],
+  ): Promise<Hook | null> {
+    const { id, name, extras } = attachment;
+    if (extras.length === 0) return null;
+    const prepared = name === null ? [] : await readExtras(name, links);
+    const missing = extras.filter((extra) => !prepared.some((each) => standsFor(each, extra)));
+    if (missing.length === 0) return null;
+    if (command.length === 0) {
+      const problem = `has ${missing.map(extraText).join(', ')}, which dwcp cannot recreate at the destination`;
+      const hint =
+        "Set network.hook in the destination's configuration (docs/how-to/networks.md), or put the VM on a Linux bridge.";
+      throw refusal(id, problem, hint);
+    }
+    const hook = new Hook(command, vm, attachment);
+    await hook.run('check', name ?? '');
+    return hook;
+  }
+
+  command(action: HookAction, name: string): Command {
+    const { id, extras } = this.#attachment;
+    const env = {
+      DWCP_VM: this.#vm,
+      DWCP_NETDEV: id,
+      DWCP_EXTRAS: extras.map(extraText).join('\n'),
+    };
+    return { argv: [...this.#command, action, name], env };
+  }
+
+  async run(action: HookAction, name: string): Promise<void> {
+    await run(this.command(action, name)).catch((error: Error) => {
+      const problem = `was refused by the destination's network hook: ${error.message}`;
+      throw refusal(
+        this.#attachment.id,
+        problem,
+        'Check the program that network.hook names there.',
+      );
+    });
+  }
+}
+
+/** Each host has addresses of its own. A label asks for the hook every time. */
+function standsFor(prepared: Extra, { kind, value }: Extra): boolean {
+  if (kind !== prepared.kind || kind === 'label') return false;
+  return kind === 'address' || value === prepared.value;
+}

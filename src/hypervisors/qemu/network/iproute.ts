@@ -1,0 +1,122 @@
+/** Reads and changes network interfaces through iproute2, which speaks netlink and prints JSON. */
+import { execFile } from 'node:child_process';
+import { DwcpError } from '../../../util/errors.ts';
+import type { VlanRange } from './attachment.ts';
+
+/** One interface, as `ip -j -d link` prints it. */
+export interface Link {
+  readonly ifindex: number;
+  readonly ifname: string;
+  readonly flags: readonly string[];
+  readonly mtu: number;
+  readonly address?: string;
+  readonly txqlen?: number;
+  readonly ifalias?: string;
+  readonly master?: string;
+  /** The parent interface, if it is in this network namespace. */
+  readonly link?: string | null;
+  readonly xdp?: unknown;
+  readonly linkinfo?: {
+    readonly info_kind?: string;
+    readonly info_data?: Readonly<Record<string, unknown>>;
+    readonly info_slave_kind?: string;
+    readonly info_slave_data?: Readonly<Record<string, unknown>>;
+  };
+}
+
+export interface Command {
+  readonly argv: readonly string[];
+  readonly env?: Readonly<Record<string, string>> | undefined;
+}
+
+/** One interface, as `bridge -j -c vlan` prints it. */
+export interface PortVlans {
+  readonly ifname: string;
+  readonly vlans?: readonly {
+    readonly vlan: number;
+    readonly vlanEnd?: number;
+    readonly flags?: readonly string[];
+  }[];
+}
+
+const TIMEOUT_MS = 30_000;
+const OUTPUT_BYTES_MAX = 64 * 2 ** 20;
+const COMPLAINT_MAX = 500;
+
+/** Resolves with the command's output. Rejects with an `Error` that says what it complained of. */
+export function run({ argv, env }: Command): Promise<string> {
+  const [program = '', ...args] = argv;
+  const options = {
+    timeout: TIMEOUT_MS,
+    killSignal: 'SIGKILL',
+    maxBuffer: OUTPUT_BYTES_MAX,
+    // A service's PATH often lacks the directories of `bridge` and `tc`.
+    env: { ...process.env, PATH: `${process.env['PATH']}:/usr/sbin:/sbin`, ...env },
+  } as const;
+  return new Promise((resolve, reject) => {
+    execFile(program, args, options, (cause, stdout, stderr) => {
+      if (cause === null) return resolve(stdout);
+      const why = cause.killed
+        ? `no end within ${TIMEOUT_MS / 1000} s`
+        : stderr.trim().slice(-COMPLAINT_MAX) || `it ended with ${cause.signal ?? cause.code}`;
+      reject(new Error(`"${argv.join(' ')}" failed: ${why}`, { cause }));
+    });
+  });
+}
+
+/** Runs `ip`, `bridge` or `tc`. Rejects with `ERR_DWCP_INCOMPATIBLE`. */
+export function iproute(...argv: readonly string[]): Promise<string> {
+  return run({ argv }).catch((cause: Error) => {
+    const what = `cannot read or configure the VM's network interfaces: ${cause.message}`;
+    throw new DwcpError('ERR_DWCP_INCOMPATIBLE', what, {
+      hint: 'The agent needs iproute2 and permission to configure interfaces. See: dwcp doctor',
+      cause,
+    });
+  });
+}
+
+export async function query<T>(program: string, ...args: readonly string[]): Promise<readonly T[]> {
+  return JSON.parse((await iproute(program, '-j', ...args)).trim() || '[]') as readonly T[];
+}
+
+export function readLinks(): Promise<readonly Link[]> {
+  return query('ip', '-d', 'link', 'show');
+}
+
+/** Asks only if a bridge filters, because a kernel without VLAN filtering fails the request. */
+export async function readVlans(links: readonly Link[]): Promise<readonly PortVlans[]> {
+  const isFiltered = links.some((link) => isBridge(link) && filteringOf(link) !== 'off');
+  return isFiltered ? query('bridge', '-c', 'vlan', 'show') : [];
+}
+
+export function vlansOf(all: readonly PortVlans[], name: string): readonly VlanRange[] {
+  const vlans = all.find(({ ifname }) => ifname === name)?.vlans ?? [];
+  return vlans.map(({ vlan, vlanEnd = vlan, flags = [] }) => ({
+    first: vlan,
+    last: vlanEnd,
+    isPvid: flags.includes('PVID'),
+    isUntagged: flags.includes('Egress Untagged'),
+  }));
+}
+
+export function named(links: readonly Link[], name: string | null | undefined): Link | undefined {
+  return links.find(({ ifname }) => ifname === name);
+}
+
+export function kindOf(link: Link): string {
+  return link.linkinfo?.info_kind ?? 'device';
+}
+
+export function isBridge(link: Link): boolean {
+  return kindOf(link) === 'bridge';
+}
+
+export function detailOf(link: Link, key: string): unknown {
+  return link.linkinfo?.info_data?.[key];
+}
+
+/** The VLAN protocol that a bridge filters by, or `off`. */
+export function filteringOf(bridge: Link): string {
+  if (!detailOf(bridge, 'vlan_filtering')) return 'off';
+  return String(detailOf(bridge, 'vlan_protocol') ?? '802.1Q');
+}

@@ -1,0 +1,38 @@
+/** Releases up to 35eca741 bring a tap up on its bridge and do nothing else. This names what a VM would lose there. */
+import type { RemarkList } from '../../../protocols/migration/remarks.ts';
+import { type Attachment, extraText } from './attachment.ts';
+
+export const ATTACHMENTS_TERM = 'attachments';
+
+const DEFAULT_MTU = 1500;
+const ON_BY_DEFAULT = ['learning', 'flood', 'mcast_flood', 'bcast_flood'];
+
+export function expectAttachments(attachments: readonly Attachment[], remarks: RemarkList): void {
+  for (const attachment of attachments) {
+    const lost = beyondPlainTap(attachment).join(', ');
+    if (lost === '') continue;
+    const what = `the settings of network ${attachment.id} (${lost})`;
+    if (!attachment.isPersistent) remarks.expect(ATTACHMENTS_TERM, what, 'refuse');
+    else {
+      // Its operator creates this tap on every host, and an older destination uses it as it is.
+      remarks.expect(ATTACHMENTS_TERM, `${what} unless ${attachment.name} has them there`, 'warn');
+    }
+  }
+}
+
+function beyondPlainTap({ mtu, bridge, macvtap, extras }: Attachment): readonly string[] {
+  const flags = Object.entries(bridge?.settings ?? {}).filter(
+    ([key, value]) => typeof value === 'boolean' && value !== ON_BY_DEFAULT.includes(key),
+  );
+  const vlans = bridge?.vlans ?? null;
+  const isDefaultVlan =
+    vlans?.length === 1 && vlans.every((each) => each.last === 1 && each.isPvid && each.isUntagged);
+  return [
+    ...(macvtap === null ? [] : [`macvtap on ${macvtap.parent}`]),
+    ...(mtu === null || mtu === DEFAULT_MTU ? [] : [`MTU ${mtu}`]),
+    ...flags.map(([key, value]) => `${key} ${value ? 'on' : 'off'}`),
+    ...(vlans === null || isDefaultVlan ? [] : ['VLANs']),
+    ...(bridge?.staticEntries.length ? ['static forwarding entries'] : []),
+    ...extras.map(extraText),
+  ];
+}

@@ -1,0 +1,198 @@
+/** Decides how this host gives a VM a tap, or why it cannot. Changes nothing. */
+import { DwcpError } from '../../../util/errors.ts';
+import type { Attachment, BridgePort, Macvtap } from './attachment.ts';
+import {
+  detailOf,
+  filteringOf,
+  isBridge,
+  kindOf,
+  type Link,
+  named,
+  type PortVlans,
+  vlansOf,
+} from './iproute.ts';
+
+export interface HostNetwork {
+  readonly links: readonly Link[];
+  readonly vlans: readonly PortVlans[];
+  /** The patterns of `network.allow`. */
+  readonly allow: readonly string[];
+  readonly isMacvtapOpen: (macvtap: Link) => boolean;
+}
+
+export interface TapPlan {
+  /** The attachment with the name, MTU and address that suit this host. A null name leaves it to the kernel. */
+  readonly attachment: Attachment;
+  /** An interface that this host's operator has prepared. It outlives the VM. */
+  readonly existing: Link | null;
+  readonly warnings: readonly string[];
+}
+
+/** Names that a kernel or a manager numbered, and that mean nothing on another host. */
+const NUMBERED = /^(?:tap|vnet)\d+$/;
+/** A bridge takes the lowest address of its ports, and no unicast address is higher than this. */
+const HIGHEST_ADDRESS = 'fe:ff:ff:ff:ff:ff';
+
+/** `ifname` is the name that the VM's command line insists on. Throws `ERR_DWCP_INCOMPATIBLE`. */
+export function planTap(wanted: Attachment, ifname: string | null, host: HostNetwork): TapPlan {
+  if (wanted.macvtap !== null) return planMacvtap(wanted, wanted.macvtap, host);
+  const plan = planName(wanted, ifname, host);
+  return wanted.bridge === null ? plan : planPort(plan, wanted.bridge, host);
+}
+
+export function refusal(id: string, problem: string, hint: string): DwcpError {
+  return new DwcpError('ERR_DWCP_INCOMPATIBLE', `the VM's network ${id} ${problem}`, { hint });
+}
+
+function planName(wanted: Attachment, ifname: string | null, host: HostNetwork): TapPlan {
+  const { id } = wanted;
+  const name = ifname ?? (NUMBERED.test(wanted.name ?? '') ? null : wanted.name);
+  const existing = named(host.links, name);
+  const fresh = { attachment: { ...wanted, name }, existing: null, warnings: [] };
+  if (existing === undefined) return fresh;
+  if (!isFreeTap(existing)) {
+    if (ifname !== null) {
+      const problem = `needs a tap named ${name}, and the destination uses that name already`;
+      throw refusal(id, problem, 'Give each VM its own ifname=, or omit it.');
+    }
+    const warning = `network ${id}: its tap gets another name, because the destination uses ${name} already`;
+    return { ...fresh, attachment: { ...wanted, name: null }, warnings: [warning] };
+  }
+  const { master } = existing;
+  const isBridged = wanted.bridge !== null;
+  checkAllowed(id, master ?? (isBridged ? wanted.bridge.name : existing.ifname), host);
+  const isJoined = !isBridged && wanted.name !== null && wanted.extras.length === 0 && master;
+  const warning = `network ${id}: ${name} is a port of ${master} at the destination, and of nothing at the source`;
+  return { ...fresh, existing, warnings: isJoined ? [warning] : [] };
+}
+
+/** A multiqueue tap accepts further queues from anybody, which would take frames from another VM. */
+function isFreeTap(link: Link): boolean {
+  const isPersistent = detailOf(link, 'type') === 'tap' && detailOf(link, 'persist') === true;
+  const hasQueues = Boolean(detailOf(link, 'numqueues') || detailOf(link, 'numdisabled'));
+  return isPersistent && !hasQueues && !link.flags.includes('LOWER_UP');
+}
+
+function planPort(plan: TapPlan, port: BridgePort, host: HostNetwork): TapPlan {
+  const { attachment, existing } = plan;
+  const { id } = attachment;
+  const bridge = checkedBridge(id, port, host);
+  const ports = host.links.filter(({ master }) => master === port.name);
+  const others = ports.filter((each) => each !== existing);
+  const isPort = others.length < ports.length;
+  const wantedMtu = attachment.mtu ?? (isPort ? existing?.mtu : null) ?? bridge.mtu;
+  const neededMtu = Math.min(attachment.mtu ?? 0, port.mtu ?? Infinity);
+  if (neededMtu > bridge.mtu) {
+    const problem = `needs MTU ${neededMtu}, and the destination's bridge ${port.name} has MTU ${bridge.mtu}`;
+    throw refusal(id, problem, 'Raise the MTU of that bridge and of its uplink.');
+  }
+  // A bridge follows the lowest MTU of its ports, unless its own was set. The kernel does not say
+  // whether it was, so only a bridge that differs from its ports is known to stay as it is.
+  const lowest = (links: readonly Link[]): number => Math.min(...links.map(({ mtu }) => mtu));
+  const isMtuSet = ports.length > 0 && lowest(ports) !== bridge.mtu;
+  const mtu =
+    isMtuSet || Math.min(wantedMtu, lowest(others)) === bridge.mtu ? wantedMtu : bridge.mtu;
+  const warnings = [...plan.warnings, ...strandedVlans(id, port, [bridge, ...others], host)];
+  if (mtu !== wantedMtu) {
+    warnings.push(
+      `network ${id}: its tap gets MTU ${mtu} instead of ${wantedMtu}, so that the destination's bridge ${port.name} keeps its MTU`,
+    );
+  }
+  const address = isPort ? null : portAddress(attachment.address, bridge, others);
+  return { attachment: { ...attachment, mtu, address }, existing, warnings };
+}
+
+function checkedBridge(id: string, port: BridgePort, host: HostNetwork): Link {
+  const { name } = port;
+  const refuse = (problem: string, hint: string): DwcpError =>
+    refusal(id, `is on bridge ${name}, ${problem}`, hint);
+  checkAllowed(id, name, host);
+  const bridge = named(host.links, name);
+  if (bridge === undefined || !isBridge(bridge)) {
+    const hint = `Create it on the destination: ip link add ${name} type bridge`;
+    throw refuse('and the destination has no bridge of that name', hint);
+  }
+  if (port.isUp && !bridge.flags.includes('UP')) {
+    throw refuse('which is down at the destination', `Run there: ip link set ${name} up`);
+  }
+  const filtering = filteringOf(bridge);
+  const wanted = port.filtering ?? (port.vlans !== null && filtering === 'off' ? 'on' : filtering);
+  if (wanted !== filtering) {
+    const problem = `whose VLAN filtering must be ${wanted} and is ${filtering} at the destination`;
+    throw refuse(
+      problem,
+      'Give the bridge the same vlan_filtering and vlan_protocol on all hosts.',
+    );
+  }
+  const own = port.staticEntries.find(({ mac }) => host.links.some((at) => at.address === mac));
+  if (own !== undefined) {
+    const problem = `with a static entry for ${own.mac}, which is an address of the destination itself`;
+    throw refuse(problem, 'Remove the entry at the source with: bridge fdb del');
+  }
+  return bridge;
+}
+
+/** An address with which the port leaves its bridge's address as it is. */
+function portAddress(wanted: string | null, bridge: Link, others: readonly Link[]): string {
+  const { address = '' } = bridge;
+  // Without an uplink, the bridge's address is that of whichever taps it has.
+  const hasUplink = others.some((port) => kindOf(port) !== 'tun');
+  if (!hasUplink && /[^0:]/.test(address)) return address;
+  return wanted?.startsWith('fe:') && wanted > address ? wanted : HIGHEST_ADDRESS;
+}
+
+function strandedVlans(
+  id: string,
+  port: BridgePort,
+  peers: readonly Link[],
+  host: HostNetwork,
+): readonly string[] {
+  const carried = peers.flatMap(({ ifname }) => vlansOf(host.vlans, ifname));
+  const stranded = (port.vlans ?? [])
+    .filter(
+      (range) => !carried.some(({ first, last }) => first <= range.last && range.first <= last),
+    )
+    .map(({ first, last }) => (first === last ? first : `${first}-${last}`));
+  if (stranded.length === 0) return [];
+  return [
+    `network ${id}: no other port of the destination's bridge ${port.name} carries VLAN ${stranded.join(', ')}`,
+  ];
+}
+
+function planMacvtap(wanted: Attachment, { parent }: Macvtap, host: HostNetwork): TapPlan {
+  const { id, mtu, address } = wanted;
+  const refuse = (problem: string, hint: string): DwcpError =>
+    refusal(id, `is a macvtap on ${parent}, ${problem}`, hint);
+  checkAllowed(id, parent, host);
+  const link = named(host.links, parent);
+  if (link === undefined) {
+    const hint = 'Give the interface the same name on all hosts.';
+    throw refuse('and the destination has no interface of that name', hint);
+  }
+  if (wanted.isUp && !link.flags.includes('UP')) {
+    throw refuse('which is down at the destination', `Run there: ip link set ${parent} up`);
+  }
+  if (link.linkinfo?.info_slave_kind !== undefined && link.linkinfo.info_slave_kind !== 'vrf') {
+    const hint = 'An interface cannot be a port and have macvtaps. Set up both hosts alike.';
+    throw refuse(`which is a port of ${link.master} at the destination`, hint);
+  }
+  if (mtu !== null && mtu > link.mtu) {
+    throw refuse(`with MTU ${mtu}, and the destination's has ${link.mtu}`, 'Raise the MTU there.');
+  }
+  // A VM that returns finds the macvtap that its operator once created for it.
+  const siblings = host.links.filter((each) => each === link || each.link === parent);
+  const existing = siblings.find((each) => each.address === address) ?? null;
+  if (existing !== null && (kindOf(existing) !== 'macvtap' || host.isMacvtapOpen(existing))) {
+    const problem = `and at the destination ${existing.ifname} is in use with its address ${address}`;
+    throw refuse(problem, 'Give each VM its own MAC address.');
+  }
+  return { attachment: { ...wanted, name: existing?.ifname ?? null }, existing, warnings: [] };
+}
+
+function checkAllowed(id: string, name: string, { allow }: HostNetwork): void {
+  const matches = (pattern: string): boolean =>
+    pattern.endsWith('*') ? name.startsWith(pattern.slice(0, -1)) : name === pattern;
+  if (allow.some(matches)) return;
+  const problem = `would be connected to ${name}, which the destination does not allow`;
+  throw refusal(id, problem, `Add ${name} to network.allow in the destination's configuration.`);
+}

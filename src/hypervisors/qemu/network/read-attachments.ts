@@ -1,0 +1,157 @@
+/** Reads from the kernel how a running QEMU's taps are connected, whoever set them up. */
+import type { Settings } from '../command-line.ts';
+import { linkOf } from '../find-process.ts';
+import {
+  type Attachment,
+  type BridgePort,
+  bareAttachment,
+  barePort,
+  LINK_FLAGS,
+  PORT_FLAGS,
+  PORT_NUMBERS,
+} from './attachment.ts';
+import { macvtapOf, readExtras } from './extras.ts';
+import {
+  detailOf,
+  filteringOf,
+  isBridge,
+  kindOf,
+  type Link,
+  named,
+  query,
+  readLinks,
+  readVlans,
+  vlansOf,
+} from './iproute.ts';
+import { openInterfaces } from './open-interfaces.ts';
+
+export interface TapBackend {
+  readonly id: string;
+  /** The settings that `info network` prints. */
+  readonly settings: Settings;
+  readonly queues: number;
+}
+
+interface ForwardingEntry {
+  readonly mac: string;
+  readonly vlan?: number;
+  readonly master?: string;
+  readonly state?: string;
+  readonly flags?: readonly string[];
+}
+
+/** `backends` are in the order in which QEMU created them. */
+export async function readAttachments(
+  backends: readonly TapBackend[],
+  pid: number,
+): Promise<readonly Attachment[]> {
+  if (backends.length === 0) return [];
+  const namespace = linkOf(`/proc/${pid}/ns/net`);
+  if (namespace !== '' && namespace !== linkOf('/proc/self/ns/net')) {
+    return backends.map((backend) =>
+      unseen(backend, 'in another network namespace than the agent'),
+    );
+  }
+  const links = await readLinks();
+  const found = interfacesOf(backends, openInterfaces(pid), links);
+  const attachments: Attachment[] = [];
+  for (const backend of backends) {
+    const link = found.get(backend);
+    attachments.push(link === undefined ? unfound(backend) : await read(backend, link, links));
+  }
+  return attachments;
+}
+
+/**
+ * QEMU reports neither name nor descriptor for a tap that a helper created, and the old name for a
+ * renamed one. Such backends get the remaining open taps, in the order of creation.
+ */
+function interfacesOf(
+  backends: readonly TapBackend[],
+  open: ReadonlyMap<string, string>,
+  links: readonly Link[],
+): ReadonlyMap<TapBackend, Link> {
+  const names = new Set(open.values());
+  const found = new Map<TapBackend, Link>();
+  for (const backend of backends) {
+    const { settings } = backend;
+    const link = named(links, settings.get('ifname') ?? open.get(settings.get('fd') ?? ''));
+    if (link !== undefined && (names.size === 0 || names.has(link.ifname)))
+      found.set(backend, link);
+  }
+  const taken = new Set(found.values());
+  const left = links
+    .filter((link) => names.has(link.ifname) && !taken.has(link))
+    .sort((one, other) => one.ifindex - other.ifindex);
+  for (const backend of backends) {
+    const link = found.has(backend) || backend.settings.get('fd') ? undefined : left.shift();
+    if (link !== undefined) found.set(backend, link);
+  }
+  return found;
+}
+
+/** An agent that may not inspect QEMU still learns the bridge that a helper was asked for. */
+function unfound(backend: TapBackend): Attachment {
+  const bridge = backend.settings.get('br');
+  if (bridge === null) return unseen(backend, 'that the agent cannot find');
+  return { ...bareAttachment(backend.id), isUp: true, bridge: barePort(bridge) };
+}
+
+function unseen({ id, queues }: TapBackend, where: string): Attachment {
+  return { ...bareAttachment(id), queues, extras: [{ kind: 'an interface', value: where }] };
+}
+
+async function read(backend: TapBackend, link: Link, links: readonly Link[]): Promise<Attachment> {
+  const master = named(links, link.master);
+  const [bridge, extras] = await Promise.all([
+    master !== undefined && isBridge(master) ? readPort(link, master) : null,
+    readExtras(link.ifname, links),
+  ]);
+  const macvtap = macvtapOf(link);
+  return {
+    id: backend.id,
+    name: link.ifname,
+    isPersistent: detailOf(link, 'persist') === true,
+    queues: backend.queues,
+    isUp: link.flags.includes('UP'),
+    mtu: link.mtu,
+    // A plain tap that stands in for another kind of interface must not take the NIC's address.
+    address: kindOf(link) === 'tun' || macvtap !== null ? (link.address ?? null) : null,
+    txQueueLength: link.txqlen ?? null,
+    flags: LINK_FLAGS.filter((flag) => link.flags.includes(flag)),
+    alias: link.ifalias ?? null,
+    bridge,
+    macvtap,
+    extras,
+  };
+}
+
+async function readPort(link: Link, bridge: Link): Promise<BridgePort> {
+  const [vlans, entries] = await Promise.all([
+    readVlans([bridge]),
+    query<ForwardingEntry>('bridge', 'fdb', 'show', 'dev', link.ifname),
+  ]);
+  const filtering = filteringOf(bridge);
+  return {
+    name: bridge.ifname,
+    isUp: bridge.flags.includes('UP'),
+    mtu: bridge.mtu,
+    filtering,
+    settings: portSettingsOf(link),
+    vlans: filtering === 'off' ? null : vlansOf(vlans, link.ifname),
+    staticEntries: entries
+      .filter(({ master, state }) => master !== undefined && state === 'static')
+      .map(({ mac, vlan = null, flags = [] }) => {
+        return { mac, vlan, isSticky: flags.includes('sticky') };
+      }),
+  };
+}
+
+export function portSettingsOf(link: Link): BridgePort['settings'] {
+  const settings: Record<string, boolean | number> = {};
+  for (const [key, value] of Object.entries(link.linkinfo?.info_slave_data ?? {})) {
+    if (PORT_FLAGS.includes(key)) settings[key] = value === true;
+    else if (PORT_NUMBERS.includes(key)) settings[key] = Number(value);
+  }
+  return settings;
+}

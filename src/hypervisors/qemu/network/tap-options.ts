@@ -1,0 +1,76 @@
+/** The tap backends on a QEMU command line, in all of their spellings. */
+import { type CommandOption, Settings } from '../command-line.ts';
+
+export interface TapOption {
+  readonly option: CommandOption;
+  /** The backend's `id=`. Backends without one are numbered `#0`, `#1` and so on. */
+  readonly id: string;
+  readonly settings: Settings;
+}
+
+/** The numbers under which QEMU inherits the descriptors of one backend, one for each queue. */
+export interface TapDescriptors {
+  readonly queues: readonly number[];
+  readonly vhost: readonly number[];
+}
+
+/** QEMU creates its backends in this order. */
+const NETWORK_OPTIONS = ['netdev', 'nic', 'net'];
+
+/** Settings that name a descriptor or a program at the source. */
+const OF_SOURCE: ReadonlySet<string> = new Set([
+  ...['fd', 'fds', 'vhostfd', 'vhostfds', 'script', 'downscript', 'helper', 'br'],
+]);
+
+/** Settings that QEMU takes only for a tap that it opens itself. */
+const OF_OPENING: ReadonlySet<string> = new Set([...OF_SOURCE, 'ifname', 'queues', 'vnet_hdr']);
+
+/** The tap and bridge backends, in the order in which QEMU creates them. */
+export function tapOptions(options: readonly CommandOption[]): readonly TapOption[] {
+  let unnamed = 0;
+  return NETWORK_OPTIONS.flatMap((name) => options.filter((each) => each.name === name)).flatMap(
+    (option) => {
+      const settings = Settings.read(option.value ?? '', 'type');
+      const type = settings.get('type');
+      if (type === 'none' || type === 'nic') return [];
+      const id = settings.get('id') ?? `#${unnamed++}`;
+      return type === 'tap' || type === 'bridge' ? [{ option, id, settings }] : [];
+    },
+  );
+}
+
+export function rewriteTaps(
+  options: readonly CommandOption[],
+  rewrite: (tap: TapOption) => Settings,
+): readonly CommandOption[] {
+  const rewritten = new Map(tapOptions(options).map((tap) => [tap.option, String(rewrite(tap))]));
+  return options.map((option) => ({ ...option, value: rewritten.get(option) ?? option.value }));
+}
+
+/** Rewrites tap and bridge backends to taps that name no script, helper or descriptor. */
+export function plainTaps(options: readonly CommandOption[]): readonly CommandOption[] {
+  return rewriteTaps(options, ({ option, settings }) => {
+    const queues = settings.get('fds')?.split(':').length;
+    const hasVhostFd = (settings.get('vhostfd') ?? settings.get('vhostfds')) !== null;
+    const on = option.value?.startsWith('{') ? true : 'on';
+    return settings
+      .without((key) => OF_SOURCE.has(key))
+      .with({
+        ...(hasVhostFd && !settings.isOn('vhost') ? { vhost: on } : {}),
+        type: 'tap',
+        script: 'no',
+        downscript: 'no',
+        ...(queues === undefined ? {} : { queues }),
+      });
+  });
+}
+
+export function withDescriptors(settings: Settings, { queues, vhost }: TapDescriptors): Settings {
+  const plural = queues.length > 1 ? 's' : '';
+  return settings
+    .without((key) => OF_OPENING.has(key))
+    .with({
+      [`fd${plural}`]: queues.join(':'),
+      [`vhostfd${plural}`]: vhost.length > 0 ? vhost.join(':') : null,
+    });
+}

@@ -1,0 +1,212 @@
+/**
+ * The taps of one QEMU that dwcp starts. The agent opens them and QEMU inherits their descriptors,
+ * so QEMU needs no privilege and runs no script.
+ */
+import { DEFAULT_NETWORK, type NetworkSettings } from '../../../ports/qemu/host.ts';
+import type { QemuProcess } from '../../../ports/qemu/process.ts';
+import { ANNOUNCE } from '../../../protocols/qemu/settings.ts';
+import { DwcpError } from '../../../util/errors.ts';
+import type { ProcessIdentity } from '../../process-fence.ts';
+import { readCommandLine, type Settings, writeCommandLine } from '../command-line.ts';
+import { type Attachment, bareAttachment, INTERFACE_NAME, QUEUES_MAX } from './attachment.ts';
+import { Chores } from './chores.ts';
+import { arrivalCommands, configure } from './configure.ts';
+import { Devices, type OpenInterface } from './devices.ts';
+import { Hook } from './hook.ts';
+import { detailOf, iproute, readLinks, readVlans } from './iproute.ts';
+import { deviceOfMacvtap, isOpenInQemu } from './open-interfaces.ts';
+import { type HostNetwork, planTap, refusal, type TapPlan } from './plan.ts';
+import { rewriteTaps, type TapOption, tapOptions, withDescriptors } from './tap-options.ts';
+
+export interface NetworkParts {
+  readonly dataDir: string;
+  readonly network?: Partial<NetworkSettings> | undefined;
+  readonly vm: string;
+  readonly attachments: readonly Attachment[];
+  /** Told what will differ from the source. */
+  readonly remarks?: { warn(text: string): void };
+  /** A dry run, whose QEMU gets nameless taps that stay down. */
+  readonly isTrial?: boolean | undefined;
+}
+
+/** QEMU's arguments, and the descriptors that it inherits from number 3 on. */
+export interface Inheritance {
+  readonly args: readonly string[];
+  readonly descriptors: readonly number[];
+}
+
+interface PlannedTap extends TapPlan {
+  readonly settings: Settings;
+  readonly queues: number;
+  readonly hook: Hook | null;
+}
+
+interface OpenTap extends PlannedTap {
+  readonly name: string;
+}
+
+const FIRST_INHERITED = 3;
+
+export class VmNetworks {
+  readonly #parts: NetworkParts;
+  readonly #chores: Chores;
+  readonly #key = Chores.newKey();
+  readonly #taps: OpenTap[] = [];
+
+  constructor(parts: NetworkParts) {
+    this.#parts = parts;
+    this.#chores = Chores.of(parts.dataDir);
+  }
+
+  /**
+   * Opens the taps that `given.args` name, still unconnected, and has `start` launch QEMU with
+   * them. Rejects with `ERR_DWCP_INCOMPATIBLE` before any change if this host cannot connect them.
+   */
+  async launch<T extends { readonly process: ProcessIdentity }>(
+    given: Inheritance,
+    start: (inheritance: Inheritance) => Promise<T>,
+  ): Promise<T> {
+    const taps = tapOptions(readCommandLine(given.args));
+    if (taps.length === 0) return start(given);
+    const planned = await this.#plan(taps);
+    const devices = new Devices();
+    try {
+      const started = await start(await this.#open(planned, given, devices));
+      this.#chores.follow(this.#key, started.process);
+      return started;
+    } catch (error) {
+      await this.#chores.end(this.#key);
+      throw error;
+    } finally {
+      devices.close();
+    }
+  }
+
+  /** As `launch`, for a VM that boots here. Its guest speaks at once, so the taps are connected first. */
+  boot<T extends { readonly process: ProcessIdentity }>(
+    given: Inheritance,
+    start: (inheritance: Inheritance) => Promise<T>,
+  ): Promise<T> {
+    return this.launch(given, async (inheritance) => {
+      await this.connect();
+      await this.#chores.arrive(this.#key).catch((cause: Error) => {
+        throw new DwcpError('ERR_DWCP_INCOMPATIBLE', cause.message, {
+          hint: "Check this host's network, and the program that network.hook names.",
+          cause,
+        });
+      });
+      return start(inheritance);
+    });
+  }
+
+  /** Connects the taps, except for what would draw the VM's traffic here. After a failure, kill QEMU. */
+  async connect(): Promise<void> {
+    if (this.#parts.isTrial) return;
+    for (const { name, attachment, hook } of this.#taps) {
+      await configure(name, attachment);
+      await hook?.run('up', name);
+    }
+  }
+
+  /** Does the rest as soon as QEMU has loaded the incoming VM, which has stopped at its source by then. */
+  arriveWith(qemu: QemuProcess): void {
+    if (this.#taps.length === 0) return;
+    const stop = qemu.onEvent(({ name, data }) => {
+      if (name !== 'RESUME' && !(name === 'MIGRATION' && data['status'] === 'completed')) return;
+      stop();
+      this.#chores.arrive(this.#key).then(
+        // QEMU's first announcement may have found the path still closed.
+        (wasDue) => wasDue && qemu.execute('announce-self', ANNOUNCE, () => {}),
+        ({ message }: Error) => this.#chores.warn(`"${this.#parts.vm}": ${message}`),
+      );
+    });
+  }
+
+  async #plan(taps: readonly TapOption[]): Promise<readonly PlannedTap[]> {
+    const { vm, attachments, network } = this.#parts;
+    const { allow = DEFAULT_NETWORK.allow, hook = DEFAULT_NETWORK.hook } = network ?? {};
+    await this.#chores.sweep();
+    const links = await readLinks();
+    const host: HostNetwork = {
+      links,
+      vlans: await readVlans(links),
+      allow,
+      isMacvtapOpen: ({ ifname, ifindex }) => isOpenInQemu(deviceOfMacvtap(ifname, ifindex)),
+    };
+    const planned: PlannedTap[] = [];
+    for (const { id, settings } of taps) {
+      const wanted = attachments.find((each) => each.id === id) ?? bareAttachment(id);
+      const queues = wanted.queues ?? Number(settings.get('queues') ?? 1);
+      const ifname = settings.get('ifname') || null;
+      const isValid = Number.isInteger(queues) && queues >= 1 && queues <= QUEUES_MAX;
+      if (!isValid || (ifname !== null && !INTERFACE_NAME.test(ifname.replace('%d', '0')))) {
+        throw refusal(id, 'has an invalid ifname= or queues=', "Correct the VM's arguments.");
+      }
+      const plan = planTap(wanted, ifname, host);
+      for (const warning of plan.warnings) this.#parts.remarks?.warn(warning);
+      planned.push({
+        ...plan,
+        settings,
+        queues,
+        hook: await Hook.of(hook, vm, plan.attachment, links),
+      });
+    }
+    return planned;
+  }
+
+  async #open(
+    planned: readonly PlannedTap[],
+    given: Inheritance,
+    devices: Devices,
+  ): Promise<Inheritance> {
+    const descriptors = [...given.descriptors];
+    const inherit = (fd: number): number => FIRST_INHERITED + descriptors.push(fd) - 1;
+    const rewritten: Settings[] = [];
+    for (const tap of planned) {
+      const { attachment, settings, hook } = tap;
+      const { name, queues } = await this.#openInterface(tap, devices).catch((cause: Error) => {
+        if (cause instanceof DwcpError) throw cause;
+        const hint = 'The agent needs /dev/net/tun and permission to create interfaces.';
+        throw refusal(attachment.id, `cannot be opened at the destination: ${cause.message}`, hint);
+      });
+      const vhost = settings.isOn('vhost') ? devices.vhost(queues.length) : [];
+      const numbers = { queues: queues.map(inherit), vhost: vhost.map(inherit) };
+      rewritten.push(withDescriptors(settings, numbers));
+      this.#taps.push({ ...tap, name });
+      if (this.#parts.isTrial) continue;
+      this.#chores.add(this.#key, { onArrival: arrivalCommands(name, attachment) });
+      if (hook === null) continue;
+      const [onArrival, onEnd] = [[hook.command('arrived', name)], [hook.command('down', name)]];
+      this.#chores.add(this.#key, { onArrival, onEnd });
+    }
+    const options = rewriteTaps(readCommandLine(given.args), () => rewritten.shift() as Settings);
+    return { args: writeCommandLine(options), descriptors };
+  }
+
+  async #openInterface(tap: PlannedTap, devices: Devices): Promise<OpenInterface> {
+    const { attachment, existing, settings, queues } = tap;
+    const { macvtap, address } = attachment;
+    const request = {
+      name: attachment.name ?? 'tap%d',
+      queues,
+      isMultiqueue: queues > 1 || (existing !== null && detailOf(existing, 'multi_queue') === true),
+      hasVnetHeader: settings.flat().get('vnet_hdr') === null || settings.isOn('vnet_hdr'),
+    };
+    if (this.#parts.isTrial) {
+      // An agent that is not root can open only the taps that were prepared for it.
+      const mayCreate = existing === null || macvtap !== null || process.getuid?.() === 0;
+      return devices.tap(mayCreate ? { ...request, name: 'dwcp-trial%d' } : request);
+    }
+    if (macvtap === null) return devices.tap(request);
+    if (existing !== null) return devices.macvtap(existing.ifname, queues);
+    // Unlike a tap, a macvtap outlives its descriptors. No other interface ever gets this name.
+    const name = `dwcp${Chores.newKey()}`;
+    this.#chores.add(this.#key, { onEnd: [{ argv: ['ip', 'link', 'delete', 'dev', name] }] });
+    await iproute(
+      ...['ip', 'link', 'add', 'link', macvtap.parent, 'name', name],
+      ...(address === null ? [] : ['address', address]),
+      ...['type', 'macvtap', 'mode', macvtap.mode],
+    );
+    return devices.macvtap(name, queues);
+  }
+}

@@ -1,0 +1,164 @@
+/** The decisions about a VM's taps, on interfaces as `ip -j -d link` prints them. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { readCommandLine } from '../../src/hypervisors/qemu/command-line.ts';
+import {
+  type Attachment,
+  attachmentsIn,
+  type BridgePort,
+  bareAttachment,
+  barePort,
+} from '../../src/hypervisors/qemu/network/attachment.ts';
+import { vlanChanges } from '../../src/hypervisors/qemu/network/configure.ts';
+import { definedTaps } from '../../src/hypervisors/qemu/network/defined-taps.ts';
+import { type Link, vlansOf } from '../../src/hypervisors/qemu/network/iproute.ts';
+import { expectAttachments } from '../../src/hypervisors/qemu/network/older-hosts.ts';
+import { planTap, type TapPlan } from '../../src/hypervisors/qemu/network/plan.ts';
+import { tapOptions } from '../../src/hypervisors/qemu/network/tap-options.ts';
+import { RemarkList, readRemarks, refusalOf } from '../../src/protocols/migration/remarks.ts';
+
+const MAC = '52:54:00:00:00:01';
+
+function link(ifname: string, kind: string, more: Partial<Link> = {}, info_data = {}): Link {
+  const linkinfo = { info_kind: kind, info_data };
+  return { ifindex: 1, ifname, flags: ['UP'], mtu: 1500, linkinfo, ...more };
+}
+
+const bridge = (more: Partial<Link> = {}, details = {}): Link =>
+  link('br0', 'bridge', { address: 'f8:00:00:00:00:01', ...more }, details);
+const uplink = (mtu = 1500): Link => link('eth0', 'veth', { master: 'br0', mtu });
+
+function bridged(port: Partial<BridgePort> = {}, more: Partial<Attachment> = {}): Attachment {
+  const whole = { ...barePort('br0'), isUp: true, ...port };
+  return { ...bareAttachment('n'), isUp: true, bridge: whole, ...more };
+}
+
+function plan(wanted: Attachment, links: readonly Link[], allow = ['*'], ifname = ''): TapPlan {
+  return planTap(wanted, ifname || null, { links, vlans: [], allow, isMacvtapOpen: () => true });
+}
+
+function defined(line: string): Attachment {
+  return definedTaps(line.split(' ')).attachments[0] ?? assert.fail('no tap');
+}
+
+test('a tap leaves the MTU of its bridge as it is', () => {
+  const mtuOf = (mtu: number | null, ...links: Link[]): readonly unknown[] => {
+    const { attachment, warnings } = plan(bridged({ mtu: 1500 }, { mtu }), links);
+    return [attachment.mtu, warnings.length];
+  };
+  assert.deepEqual(mtuOf(null, bridge({ mtu: 9000 }), uplink(9000)), [9000, 0]);
+  assert.deepEqual(mtuOf(1500, bridge({ mtu: 9000 }), uplink(9000)), [9000, 1]);
+  assert.deepEqual(mtuOf(1500, bridge({ mtu: 8000 }), uplink(9000)), [1500, 0], 'set by hand');
+  assert.deepEqual(mtuOf(9000, bridge(), uplink()), [9000, 0]);
+  assert.deepEqual(mtuOf(9000, bridge()), [1500, 1]);
+});
+
+test('a tap leaves the address of its bridge as it is', () => {
+  const addressOf = (address: string, ...links: Link[]): unknown =>
+    plan(bridged({}, { address }), links).attachment.address;
+  assert.equal(addressOf('02:00:00:00:00:01', bridge(), uplink()), 'fe:ff:ff:ff:ff:ff');
+  assert.equal(addressOf('fe:54:00:00:00:01', bridge(), uplink()), 'fe:54:00:00:00:01');
+  assert.equal(addressOf('fe:54:00:00:00:01', bridge()), bridge().address);
+});
+
+test('a destination that would connect the VM otherwise refuses it, and says why', () => {
+  const macvtap = defined(`-nic tap,macvtap=eth0,mac=${MAC}`);
+  const filtering = bridge({}, { vlan_filtering: 1, vlan_protocol: '802.1Q' });
+  const staticEntries = [{ mac: bridge().address ?? '', vlan: null, isSticky: false }];
+  const taken = link('mv', 'macvtap', { link: 'eth0', address: MAC });
+  for (const [wanted, links, message] of [
+    [bridged(), [], /no bridge of that name/],
+    [bridged(), [bridge({ flags: [] })], /br0, which is down/],
+    [bridged({ mtu: 9000 }, { mtu: 9000 }), [bridge()], /needs MTU 9000.* has MTU 1500/],
+    [bridged({ filtering: '802.1Q' }), [bridge()], /must be 802.1Q and is off/],
+    [bridged({ filtering: 'off' }), [filtering], /must be off and is 802.1Q/],
+    [defined('-nic bridge,vlan=7'), [bridge()], /must be on and is off/],
+    [bridged({ staticEntries }), [bridge()], /an address of the destination itself/],
+    [macvtap, [], /macvtap on eth0, and the destination has no interface/],
+    [macvtap, [link('eth0', 'veth'), taken], /mv is in use/],
+  ] as const) {
+    assert.throws(() => plan(wanted, links), { code: 'ERR_DWCP_INCOMPATIBLE', message });
+  }
+});
+
+test("a VM gets only the interfaces that the destination allows, and never another VM's tap", () => {
+  const tap = (details: object): Link =>
+    link('t', 'tun', { master: 'office' }, { type: 'tap', persist: true, ...details });
+  const bare = bareAttachment('n');
+  assert.equal(plan(bridged(), [bridge()], ['br*']).existing, null);
+  assert.throws(() => plan(bridged(), [bridge()], ['br']), /br0, which the destination does not/);
+  assert.throws(() => plan(bare, [tap({})], ['br*'], 't'), /office, which the destination does/);
+  assert.equal(plan(bare, [tap({})], ['office'], 't').existing?.ifname, 't');
+  for (const busy of [tap({ numqueues: 2 }), tap({ persist: false }), link('t', 'veth')]) {
+    assert.throws(() => plan(bare, [busy], ['*'], 't'), /uses that name already/);
+    assert.equal(plan({ ...bare, name: 't' }, [busy]).attachment.name, null);
+  }
+});
+
+test("a peer's description cannot smuggle arguments into ip", () => {
+  assert.deepEqual(attachmentsIn({ attachments: [bridged()] }), [bridged()]);
+  for (const bad of [
+    bridged({ name: '-force' }),
+    bridged({ settings: { backup_port: 1 } }),
+    bridged({}, { name: '../all' }),
+    bridged({}, { macvtap: { parent: 'eth0', mode: 'passthru' } }),
+    bridged({}, { extras: [{ kind: 'route', value: 'a\nlabel b' }] }),
+  ]) {
+    assert.throws(() => attachmentsIn({ attachments: [bad] }), { code: 'ERR_DWCP_PROTOCOL' });
+  }
+});
+
+test('backends without an id are numbered as QEMU creates them', () => {
+  const line = '-net nic -net tap -nic user -nic bridge -nic none -netdev {"type":"tap","id":"j"}';
+  const taps = tapOptions(readCommandLine(line.split(' ')));
+  assert.deepEqual(
+    taps.map(({ id, option }) => `${option.name} ${id}`),
+    ['netdev j', 'nic #1', 'net #2'],
+  );
+});
+
+test("a definition states VLANs and port flags, and QEMU sees none of dwcp's settings", () => {
+  const line = '-netdev bridge,id=n,br=lan,vlan=10,trunk=20:30-39,isolated=on,flood=off,mtu=9000';
+  const { bridge: port, mtu } = defined(line);
+  assert.deepEqual(
+    [port?.name, port?.settings, mtu],
+    ['lan', { isolated: true, flood: false }, 9000],
+  );
+  const fresh = [{ ifname: 't', vlans: [{ vlan: 1, flags: ['PVID', 'Egress Untagged'] }] }];
+  assert.deepEqual(
+    vlanChanges(vlansOf(fresh, 't'), port?.vlans ?? []).map((args) => args.join(' ')),
+    ['del vid 1', 'add vid 20', 'add vid 30-39', 'add vid 10 pvid untagged'],
+  );
+  assert.equal(definedTaps(line.split(' ')).args[1], 'id=n,type=tap,script=no,downscript=no');
+  const json = defined('-netdev {"type":"bridge","id":"n","isolated":true}');
+  assert.deepEqual([json.bridge?.name, json.bridge?.settings], ['br0', { isolated: true }]);
+});
+
+test('a definition whose tap would lead nowhere is refused', () => {
+  for (const [backend, message] of [
+    ['tap', /default script/],
+    ['tap,fd=7', /descriptor/],
+    ['tap,macvtap=eth0', /needs mac=/],
+    ['tap,script=no,vlan=3', /vlan= without br=/],
+    ['bridge,vlan=4095', /bridge vlans/],
+    ['bridge,trunk=9-3', /bridge vlans/],
+    ['bridge,isolated=maybe', /on or off/],
+  ] as const) {
+    assert.throws(() => defined(`-nic ${backend}`), { code: 'ERR_DWCP_USAGE', message });
+  }
+});
+
+test('an older destination gets a plain tap, and none that it would strip', () => {
+  const refusal = (attachment: Attachment): string => {
+    const remarks = new RemarkList();
+    expectAttachments([attachment], remarks);
+    return refusalOf(remarks.forLaunch, readRemarks(null), 'b')?.message ?? '';
+  };
+  const isolated = { settings: { isolated: true, learning: true } };
+  assert.equal(
+    refusal(bridged({ settings: { isolated: false, learning: true } }, { mtu: 1500 })),
+    '',
+  );
+  assert.match(refusal(bridged(isolated, { mtu: 9000 })), /\(MTU 9000, isolated on\)/);
+  assert.equal(refusal(bridged(isolated, { isPersistent: true })), '');
+});
