@@ -90,6 +90,10 @@ qemu:
   binary: qemu-system-x86_64
   args: []
   env: {}
+  allow:
+    users: null
+    groups: null
+    directories: [/run, /var/log, /var/tmp, /tmp]
 
 network:
   allow: ['*']

@@ -150,6 +150,12 @@
       'ldflags': ['-static-libstdc++', '-static-libgcc'],
     },
     {
+      'target_name': 'dwcp-account',
+      'type': 'executable',
+      'sources': ['account/main.cc'],
+      'ldflags': ['-static-libstdc++', '-static-libgcc'],
+    },
+    {
       'target_name': 'dwcp-throttle',
       'type': 'executable',
       'sources': ['throttle/main.cc'],

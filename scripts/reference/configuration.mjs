@@ -32,6 +32,10 @@ const SECTIONS = {
     'qemu.binary': 'The QEMU to start.',
     'qemu.args': 'Arguments placed before those of each VM, such as `-L` paths.',
     'qemu.env': 'Extra environment variables for QEMU.',
+    'qemu.allow.users':
+      'The only users that arriving and defined VMs may run as, such as `root`. Null allows all.',
+    'qemu.allow.groups': "The only groups that they may have besides their user's own.",
+    'qemu.allow.directories': "Where a VM's missing directories and its pid file may be created.",
     'network.allow':
       'Bridges, macvtap parents and prepared taps that defined and incoming VMs may use. A final `*` matches any ending.',
     'network.hook':

@@ -8,6 +8,7 @@ import type { ContentCacheOptions } from '../ports/content-cache.ts';
 import { type Cipher, DEFAULT_CIPHER } from '../ports/encryption.ts';
 import type { LinkMode } from '../ports/link-mode.ts';
 import {
+  ALLOWED_DIRECTORIES,
   DEFAULT_NETWORK,
   DIRECT_UNDER_KVM,
   type NetworkSettings,
@@ -109,6 +110,8 @@ export type LogLevel = (typeof LOG_LEVELS)[number];
 const { maxBandwidth: rate } = NODE_FORMS;
 
 const label = z.string().regex(/^[\w.-]{1,100}$/, 'letters, digits, ".", "_" and "-", at most 100');
+
+const accounts = z.array(z.union([z.string(), z.number()]).transform(String)).max(1000);
 
 const cacheBytes = amount('a size from 1MiB to 16TiB, such as 4GiB', {
   min: 2 ** 20,
@@ -256,6 +259,16 @@ export const agentConfigSchema: z.ZodType<AgentConfig> = z.strictObject({
       binary: of(path).default('qemu-system-x86_64'),
       args: z.array(z.string()).max(64).default([]),
       env: z.record(z.string(), z.string()).default({}),
+      allow: z
+        .strictObject({
+          users: accounts.nullable().default(null),
+          groups: accounts.nullable().default(null),
+          directories: z
+            .array(z.string().regex(/^\//, 'an absolute path'))
+            .max(100)
+            .default([...ALLOWED_DIRECTORIES]),
+        })
+        .prefault({}),
     })
     .prefault({}),
   /**

@@ -57,7 +57,8 @@ function addDefineCommand(parent: Command): void {
     .option('--dirty-rate <rate>', 'rate at which the test VM writes memory');
   addConnectionOptions(command).action(
     async (vm: string, args: string[], options: DefineOptions) => {
-      const spec = specOf(args, options);
+      const { withConfigFiles } = await import('../hypervisors/qemu/config-files.ts');
+      const spec = specOf(withConfigFiles(args, ''), options);
       await withAgent(options, (client) => client.defineVm(vm, spec));
       printResult(
         options,

@@ -9,12 +9,15 @@ import { argument, path } from '../util/input/name.ts';
 import { complete } from '../util/promised.ts';
 import { readStartTicks } from './process-fence.ts';
 import { readCommandLine } from './qemu/command-line.ts';
+import { withConfigFiles } from './qemu/config-files.ts';
+import { confinementIn, withoutConfinement } from './qemu/confinement/confinement.ts';
 import { OwnRam } from './qemu/direct/own-ram.ts';
 import { realDiskHost } from './qemu/disks/images/host.ts';
 import { refuseStaleArguments, refuseStaleProcess } from './qemu/disks/images/stale.ts';
 import { commandLine, folderOf, socketOwner } from './qemu/find-process.ts';
+import { continued } from './qemu/host-files/created-files.ts';
 import { QemuHypervisor } from './qemu/incoming/hypervisor.ts';
-import { DEFAULT_QEMU, launchQemu } from './qemu/launch.ts';
+import { DEFAULT_QEMU, launchQemu, type RunningQemu } from './qemu/launch.ts';
 import { portableArguments } from './qemu/launch-arguments.ts';
 import { readMonitors } from './qemu/monitors.ts';
 import { Chores } from './qemu/network/chores.ts';
@@ -31,12 +34,13 @@ import {
   removeRunDirectory,
   writeRecord,
 } from './qemu/run-directory.ts';
-import { SANDBOX } from './qemu/startup/destination.ts';
 import { checkDestination } from './qemu/startup/dry-run.ts';
+import { launchWithNeeds, type NeedyStart } from './qemu/startup/host-needs.ts';
 import { RealLauncher } from './qemu/startup/launcher.ts';
 import { killAll, type Managed, manage } from './qemu/startup/managed.ts';
+import { attempt } from './steps.ts';
 
-export { DEFAULT_QEMU, SANDBOX };
+export { DEFAULT_QEMU };
 
 export type QemuGuestOptions = {
   readonly name: string;
@@ -56,6 +60,8 @@ export type QemuGuestOptions = {
        * defined VM. Otherwise QEMU does, with its scripts and helpers.
        */
       readonly network?: Partial<NetworkSettings>;
+      /** The arguments may come from another host: QEMU is sandboxed, and `qemu.allow` applies. */
+      readonly isForeign?: boolean;
     }
   | {
       /** The QMP socket of a running QEMU to adopt. No other client may be connected to it. */
@@ -78,15 +84,14 @@ export function qemuGuest(options: QemuGuestOptions): GuestHandle {
         forgetRecords(dataDir, options.qmpPath, runDirectory);
         return guest;
       }
-      const { qemu = DEFAULT_QEMU, network } = options;
-      const { args, attachments = [] } = network
-        ? definedTaps(options.args)
-        : { args: options.args };
+      const { qemu = DEFAULT_QEMU, network, isForeign = false } = options;
+      const inlined = withConfigFiles(options.args, '');
+      const { args, attachments = [] } = network ? definedTaps(inlined) : { args: inlined };
       refuseStaleArguments(dataDir, args);
       const ram = new OwnRam(args, { directUnderKvm });
       const networks = network && new VmNetworks({ dataDir, network, vm: name, attachments });
-      const launch = (given: Inheritance): ReturnType<typeof launchQemu> =>
-        launchQemu(qemu, given.args, runDirectory, '', given.descriptors);
+      const launch = ({ args, descriptors }: Inheritance): Promise<RunningQemu> =>
+        launchOwn({ vm: name, qemu, args, runDirectory, descriptors }, sharedDisks, isForeign);
       const started = await (networks?.boot(ram, launch) ?? launch(ram)).finally(() => ram.close());
       const monitors = readMonitors(readCommandLine(args), '/', '');
       const guest = await manage({ ...declared, args, monitors, qemu, ...started });
@@ -107,6 +112,25 @@ export function qemuGuest(options: QemuGuestOptions): GuestHandle {
     return found !== null;
   };
   return { ...handle, declareAgain, adoptsProcess: true };
+}
+
+async function launchOwn(
+  start: Pick<NeedyStart, 'vm' | 'qemu' | 'args' | 'runDirectory' | 'descriptors'>,
+  images: readonly string[],
+  isForeign: boolean,
+): Promise<RunningQemu> {
+  const { vm, qemu, args, runDirectory, descriptors } = start;
+  if (!isForeign) return launchQemu(qemu, args, runDirectory, '', descriptors);
+  return launchWithNeeds({
+    ...start,
+    args: continued(withoutConfinement(args), ''),
+    confinement: await confinementIn(vm, args),
+    folder: '',
+    images,
+    mayPostcopy: false,
+    permissions: {},
+    laterFiles: [],
+  });
 }
 
 function findRecordOf(dataDir: string, pid: number): ReturnType<typeof findRecord> {
@@ -152,7 +176,10 @@ function running(
     const { args, monitors = [] } = released;
     return { qmpPath, process, args, monitors };
   }
-  const argv = commandLine(pid).slice(1);
+  const typed = commandLine(pid).slice(1);
+  // A VM whose configuration file is gone can still be managed. Only its migration is refused.
+  const inlined = attempt(() => withConfigFiles(typed, folderOf(pid)));
+  const argv = inlined.ok ? inlined.value : typed;
   const monitors = readMonitors(readCommandLine(argv), folderOf(pid), qmpPath);
   const args = portableArguments(withExplicitHugePages(argv, pid), null);
   return { qmpPath, process, args, monitors };

@@ -60,7 +60,7 @@ function filesOf(guests: HostGuests, { notes, reference }: SimQemu): GuestFiles 
       notes.set(SETTINGS_NOTE, JSON.stringify(settings));
     },
     forgetSettings: () => void notes.delete(SETTINGS_NOTE),
-    placeMonitors: () => {},
+    place: () => {},
     release: () => {},
   };
 }

@@ -85,6 +85,10 @@ export class Settings {
     return pair !== undefined && /^(?:on|yes|y|true)$/.test(String(pair[1] ?? 'on'));
   }
 
+  has(key: string): boolean {
+    return this.#pairs.some(([name]) => name === key);
+  }
+
   /** Returns a copy with the changes applied. A null value removes its key. */
   with(changes: Readonly<Record<string, unknown>>): Settings {
     const kept = this.#pairs.filter(([key]) => !(key in changes));

@@ -39,6 +39,8 @@ export function portableArguments(args: readonly string[], runDirectory: string 
   const monitors = new Set(options.flatMap((option) => chardevMonitorOf(option)?.chardev ?? []));
   const kept = options.flatMap((option) => {
     const { name, value } = option;
+    // Only a file that could not be read is still named. A migration tries again, or refuses.
+    if (name === 'readconfig') return [option];
     if (OWN_OPTIONS.has(name)) return KEPT.get(name) ?? [];
     if (chardevMonitorOf(option) !== null) return [];
     const chardev = Settings.read(value ?? '', 'backend');

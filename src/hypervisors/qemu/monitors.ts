@@ -3,13 +3,13 @@
  * available at the same path on the new host. Monitors on stdio, pseudo-terminals and TCP ports are
  * dropped.
  */
-import { existsSync, mkdirSync, renameSync, rmSync, statSync, symlinkSync } from 'node:fs';
-import { dirname, join } from 'node:path';
+import { existsSync, renameSync, rmSync, statSync, symlinkSync } from 'node:fs';
+import { join } from 'node:path';
 import { z } from 'zod';
+import { listeningPath } from './chardevs.ts';
 import { type CommandOption, Settings } from './command-line.ts';
 import { placed } from './inventory.ts';
 import { chardevMonitorOf, RUN_DIRECTORY } from './launch-arguments.ts';
-import { readyPath } from './ready.ts';
 
 export interface Monitor {
   /**
@@ -35,8 +35,8 @@ export function readMonitors(
   const sockets = new Map<string, string>();
   for (const { name, value } of options) {
     const settings = Settings.read(value ?? '', 'backend');
-    const path = settings.get('path');
-    if (name !== 'chardev' || settings.get('backend') !== 'socket' || path === null) continue;
+    const path = name === 'chardev' ? listeningPath(settings) : null;
+    if (path === null) continue;
     sockets.set(settings.get('id') ?? '', path);
   }
   const found = options.flatMap((option): readonly Monitor[] => {
@@ -45,16 +45,17 @@ export function readMonitors(
     const isOurs = path.startsWith(RUN_DIRECTORY);
     return [{ path: isOurs ? path : placed(path, folder), isControl: isControl(option) }];
   });
-  return found.filter(({ path }) => path !== own && path !== readyPath(own)).slice(0, MONITORS_MAX);
+  return found.filter(({ path }) => path !== own).slice(0, MONITORS_MAX);
 }
 
 function socketOf(option: CommandOption, sockets: ReadonlyMap<string, string>): string | null {
   const chardev = chardevMonitorOf(option)?.chardev;
   if (chardev !== undefined) return sockets.get(chardev) ?? null;
   if (!['qmp', 'qmp-pretty', 'monitor'].includes(option.name)) return null;
-  return (
-    /^unix:(.+)$/.exec(Settings.read(option.value ?? '', 'path').get('path') ?? '')?.[1] ?? null
-  );
+  const settings = Settings.read(option.value ?? '', 'path');
+  // The socket of a monitor that connects belongs to another program.
+  if (!settings.isOn('server')) return null;
+  return /^unix:(.+)$/.exec(settings.get('path') ?? '')?.[1] ?? null;
 }
 
 function isControl(option: CommandOption): boolean {
@@ -86,6 +87,11 @@ export function monitorArguments(monitors: readonly Monitor[]): readonly string[
   });
 }
 
+/** The paths at which `placeMonitors` will put its links. */
+export function monitorPaths(monitors: readonly Monitor[]): readonly string[] {
+  return monitors.map(({ path }) => path).filter((path) => path.startsWith('/'));
+}
+
 /**
  * After the migration, symlinks the monitors' original paths to their new sockets. A file that is
  * not a socket is never replaced.
@@ -96,7 +102,6 @@ export function placeMonitors(monitors: readonly Monitor[], runDirectory: string
     const target = destinationPath(monitor, index).replace(RUN_DIRECTORY, runDirectory);
     if (path.startsWith(RUN_DIRECTORY) || !existsSync(target) || !isFree(path)) continue;
     try {
-      mkdirSync(dirname(path), { recursive: true });
       rmSync(`${path}.new`, { force: true });
       symlinkSync(target, `${path}.new`);
       renameSync(`${path}.new`, path);

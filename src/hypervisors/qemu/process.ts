@@ -17,6 +17,7 @@ import { complete, guestError, promised } from '../../util/promised.ts';
 import * as fence from '../process-fence.ts';
 import { ThreadThrottle } from '../thread-throttle.ts';
 import { asSaid, openQmp, stderrTail } from './launch.ts';
+import { PassedSockets } from './passed-sockets.ts';
 import type { Qmp, QmpListener } from './qmp.ts';
 import { removeRunDirectory } from './run-directory.ts';
 
@@ -45,15 +46,18 @@ export class RealQemuProcess implements QemuProcess {
     onClose: () => this.#disconnected(),
   };
   readonly #throttle: ThreadThrottle;
+  /** Null if QEMU can open the sockets in its run directory itself. */
+  readonly #passed: PassedSockets | null;
   #qmp: Promise<Qmp> | null;
   #isDetached = false;
   #hasExited = false;
 
-  /** `qmp` is null if no connection is open yet. */
-  constructor(reference: GuestReference, runDirectory: string, qmp: Qmp | null) {
+  /** `qmp` is null if no connection is open yet. A QEMU that is shut out cannot enter its run directory. */
+  constructor(reference: GuestReference, runDirectory: string, qmp: Qmp | null, isShutOut = false) {
     this.reference = reference;
     this.runDirectory = runDirectory;
     this.#throttle = new ThreadThrottle(reference.pid);
+    this.#passed = isShutOut ? new PassedSockets(runDirectory) : null;
     qmp?.subscribe(this.#listener);
     this.#qmp = qmp === null ? null : Promise.resolve(qmp);
   }
@@ -80,7 +84,11 @@ export class RealQemuProcess implements QemuProcess {
 
   execute(command: string, args: QmpArguments, done: Completion<unknown>): void {
     this.qmp().then(
-      (qmp) => qmp.execute(command, args, done),
+      (qmp) => {
+        const passed = this.#passed;
+        if (passed === null) qmp.execute(command, args, done);
+        else complete(() => passed.ask(qmp, command, args), done);
+      },
       (error: unknown) => done(failed(guestError(error))),
     );
   }
@@ -169,6 +177,7 @@ export class RealQemuProcess implements QemuProcess {
   }
 
   #disconnect(): void {
+    this.#passed?.close();
     this.#qmp?.then(
       (qmp) => qmp.close(),
       () => {},
@@ -182,6 +191,7 @@ export class RealQemuProcess implements QemuProcess {
    * meanwhile.
    */
   #disconnected(): void {
+    this.#passed?.close();
     this.#qmp = null;
     const { name, pid } = this.reference;
     fence.pollUntil(

@@ -101,7 +101,7 @@ export class Qmp {
    * Gives QEMU a copy of the connection's socket. The descriptor travels with a space between two
    * commands, and QEMU keeps it for the `getfd` that follows.
    */
-  giveConnection(fdname: string, connection: DedicatedConnection): Promise<unknown> {
+  giveConnection(fdname: string, connection: Pick<DedicatedConnection, 'fd'>): Promise<unknown> {
     const { socket } = this;
     const isSent =
       socket.writableLength === 0 &&

@@ -22,17 +22,12 @@ export interface ReadyMonitor {
   close(): void;
 }
 
-/** The socket of the temporary monitor that belongs to the QMP socket `qmpPath`. */
-export function readyPath(qmpPath: string): string {
-  return `${qmpPath}.ready`;
-}
-
 /**
  * Listens on a socket to which a starting QEMU connects a temporary QMP monitor. An answer on it
  * shows that QEMU's main loop runs, so that its regular QMP socket is now safe to use.
  */
 export async function listenForReady(qmpPath: string): Promise<ReadyMonitor> {
-  const path = readyPath(qmpPath);
+  const path = `${qmpPath}.ready`;
   rmSync(path, { force: true });
   const server = createServer();
   let connection: Socket | null = null;

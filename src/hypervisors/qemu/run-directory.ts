@@ -34,6 +34,8 @@ export interface QemuRecord {
    * which did not restore them.
    */
   readonly restoresSettings?: boolean | undefined;
+  /** The pid file that the agent writes for a VM that has arrived. */
+  readonly pidFile?: string | undefined;
 }
 
 const recordSchema: z.ZodType<QemuRecord> = z.object({
@@ -44,6 +46,7 @@ const recordSchema: z.ZodType<QemuRecord> = z.object({
   sharedDisks: z.array(z.string()),
   monitors: monitorsSchema.optional(),
   restoresSettings: z.boolean().optional(),
+  pidFile: z.string().optional(),
 });
 
 const RECORD = 'guest.json';

@@ -32,8 +32,8 @@ export interface GuestFiles {
   savedSettings(): SavedSettings | null;
   saveSettings(settings: MigrationSettings): void;
   forgetSettings(): void;
-  /** Makes the operator's own QEMU monitor sockets available at the paths that were declared. */
-  placeMonitors(): void;
+  /** Puts the operator's monitor sockets and pid file at their paths, and gives QEMU's user its images. */
+  place(): void;
   /** Records that dwcp no longer manages the VM, so that no later agent kills it as an orphan. */
   release(): void;
 }

@@ -8,7 +8,21 @@ export interface QemuBinary {
   readonly args: readonly string[];
   /** Variables that override the agent's environment. */
   readonly env: Readonly<Record<string, string>>;
+  readonly allow?: QemuAllowed | undefined;
 }
+
+/** What a migration or a VM's definition may ask of this host. Users and groups are names or numbers. */
+export interface QemuAllowed {
+  /** The users that QEMU may run as, `root` included. Default: all. */
+  readonly users?: readonly string[] | null;
+  /** The groups that QEMU may have besides its user's own. Default: none if `users` is set, else all. */
+  readonly groups?: readonly string[] | null;
+  /** Where missing directories and pid files are created; default {@link ALLOWED_DIRECTORIES}. */
+  readonly directories?: readonly string[];
+}
+
+/** The default of `qemu.allow.directories`. */
+export const ALLOWED_DIRECTORIES: readonly string[] = ['/run', '/var/log', '/var/tmp', '/tmp'];
 
 /** The default of `migrations.directUnderKvm`. */
 export const DIRECT_UNDER_KVM: boolean = true;

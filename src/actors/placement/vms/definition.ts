@@ -5,6 +5,7 @@ import {
   readCommandLine,
   Settings,
 } from '../../../hypervisors/qemu/command-line.ts';
+import { withoutConfinement } from '../../../hypervisors/qemu/confinement/confinement.ts';
 import { driveSettings } from '../../../hypervisors/qemu/launch/drive-names.ts';
 import { backingFilesIn } from '../../../hypervisors/qemu/launch/replace-image.ts';
 import { checkPeerArguments } from '../../../hypervisors/qemu/launch-arguments.ts';
@@ -76,7 +77,7 @@ export const DEFINITIONS: DocumentKind<Definition> = {
 export function acceptSpec(said: unknown): VmSpec {
   const spec = checked(specSchema, said, 'the definition', HINT);
   if (spec.kind === 'memory') return spec;
-  for (const arg of spec.args) refuseUnportable(arg);
+  for (const arg of withoutConfinement(spec.args)) refuseUnportable(arg);
   definedTaps(spec.args);
   for (const file of readCommandLine(spec.args).flatMap(writtenFiles)) {
     if (!/^(?:\/|[\w+]+:)/.test(file)) {

@@ -5,7 +5,7 @@
 import type { StartNodeOptions } from '../../../api.ts';
 import { memoryGuest } from '../../../hypervisors/memory-guest.ts';
 import { ImageRecords } from '../../../hypervisors/qemu/disks/images/records.ts';
-import { DEFAULT_QEMU, qemuGuest, SANDBOX } from '../../../hypervisors/qemu-guest.ts';
+import { DEFAULT_QEMU, qemuGuest } from '../../../hypervisors/qemu-guest.ts';
 import type { GuestHandle } from '../../../ports/hypervisor.ts';
 import type { NetworkSettings, QemuBinary } from '../../../ports/qemu/host.ts';
 import type { VmPorts, VmSpec } from '../../../ports/vms.ts';
@@ -46,6 +46,6 @@ function guestOf(
   network: Partial<NetworkSettings>,
 ): GuestHandle {
   if (spec.kind === 'memory') return memoryGuest({ ...spec, name: vm });
-  const args = [...spec.args, ...SANDBOX];
-  return qemuGuest({ name: vm, qemu, args, network, sharedDisks: spec.sharedDisks });
+  const { args, sharedDisks } = spec;
+  return qemuGuest({ name: vm, qemu, args, network, sharedDisks, isForeign: true });
 }

@@ -9,9 +9,10 @@ import type {
 import { refuseOtherMigration } from '../../../protocols/qemu/source/prepare.ts';
 import { type MigrationInfo, migrationInfo } from '../../../protocols/qemu/status.ts';
 import { DwcpError } from '../../../util/errors.ts';
+import { isChrooted } from '../confinement/confinement.ts';
 import { openRamDigests } from '../digests/ram-digests.ts';
 import { readDiskTerms } from '../disk-terms.ts';
-import { folderOf, textOf } from '../find-process.ts';
+import { folderOf } from '../find-process.ts';
 import { readDrives } from '../inventory.ts';
 import { checkDisks, checkJobs, checkNames } from '../preflight.ts';
 import type { Qmp } from '../qmp.ts';
@@ -39,7 +40,7 @@ export async function checkSource(vm: CheckedSource, options: PreflightOptions):
   const { name, pid } = vm.reference;
   const launch = JSON.parse(launchJson) as GuestDescription['launch'];
   checkMigratable(name, migrationInfo(await qmp.ask('query-migrate')));
-  checkReachesAgent(name, pid, runDirectory);
+  checkContainer(name, pid, runDirectory);
   if (verify !== 'off' && !vm.isDirect) openRamDigests(pid, vm.memoryBytes).close();
   const drives = await readDrives(qmp, folderOf(pid));
   const { copied, shared } = readDiskTerms({ disks, launch });
@@ -59,24 +60,12 @@ function checkMigratable(vm: string, info: MigrationInfo): void {
   refuseOtherMigration(vm, info);
 }
 
-/**
- * Checks that QEMU can reach the agent's socket, to which it will write its migration stream. That
- * socket is in the VM's run directory, which only the agent's user may enter.
- */
-function checkReachesAgent(vm: string, pid: number, runDirectory: string): void {
-  const own = statSync(runDirectory);
-  // The `Uid:` line lists four ids. The last is the file system uid, which governs file access.
-  const uid = /^Uid:.*\s(\d+)$/m.exec(textOf(`/proc/${pid}/status`))?.[1];
-  if (uid !== undefined && uid !== '0' && Number(uid) !== own.uid) {
-    const what = `cannot migrate "${vm}": its QEMU runs as user ${uid} and has no permission to open the migration sockets of the agent, which runs as user ${own.uid}`;
-    throw new DwcpError('ERR_DWCP_UNSUPPORTED', what, {
-      hint: "Restart the VM as the agent's user, without -run-with user= or -runas.",
-    });
-  }
-  if (!isMissing(`/proc/${pid}/root${resolve(runDirectory)}`)) return;
-  const what = `QEMU of "${vm}" runs in a chroot or a container, and does not see ${runDirectory}, where the agent creates the sockets for a migration`;
+/** Refuses a QEMU that another program has isolated, because it would arrive without that isolation. */
+function checkContainer(vm: string, pid: number, runDirectory: string): void {
+  if (isChrooted(pid) || !isMissing(`/proc/${pid}/root${resolve(runDirectory)}`)) return;
+  const what = `QEMU of "${vm}" runs in a chroot or a container that dwcp cannot recreate, and does not see ${runDirectory}`;
   throw new DwcpError('ERR_DWCP_UNSUPPORTED', what, {
-    hint: "Mount the agent's data directory there under the same path.",
+    hint: "To migrate it without that isolation, mount the agent's data directory there under the same path. QEMU's own -run-with chroot= is kept.",
   });
 }
 

@@ -19,7 +19,9 @@ let wasSurprised = false;
 export function mayFillEarly(terms: DestinationTerms, files: readonly RamPath[]): boolean {
   const isPc = terms.vm?.machine.startsWith('pc-') === true;
   const isLeftAlone = isPc && !wasSurprised && !terms.args.some((arg) => TOUCHES_RAM.test(arg));
-  return terms.awaitsStart && isLeftAlone && sizeOfAll(files) >= EARLY_BYTES_MIN;
+  // Whether this host has the VM's user shows only at the start, and must be known before any page.
+  const isAdmitted = terms.confinement.account === null;
+  return terms.awaitsStart && isAdmitted && isLeftAlone && sizeOfAll(files) >= EARLY_BYTES_MIN;
 }
 
 /** Rejects unless the started QEMU has exactly the `filled` files as RAM, and has touched none of it. */

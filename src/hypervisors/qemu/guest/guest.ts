@@ -142,7 +142,7 @@ export class QemuGuest implements Guest {
     this.#restoreSoon();
     this.#noteOwn(() => {
       this.#parts.disks.settle();
-      this.#parts.files.placeMonitors();
+      this.#parts.files.place();
     });
   }
 

@@ -4,8 +4,10 @@ import { readLaunchMemory } from '../../../protocols/qemu/launch-memory.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { asRamBlocks, type RamBlocks } from '../checks/ram-blocks.ts';
 import { readCommandLine, writeCommandLine } from '../command-line.ts';
+import { asConfinement, type Confinement } from '../confinement/confinement.ts';
 import { asGuestCpu, type GuestCpu } from '../cpu/guest-cpu.ts';
 import { asDefinition, differenceBetween, type VmDefinition } from '../definition.ts';
+import { asPermissions, type SourcePermissions } from '../host-files/directories.ts';
 import { checkArguments, checkPeerArguments } from '../launch-arguments.ts';
 import { asMonitors, type Monitor } from '../monitors.ts';
 import { type Attachment, attachmentsIn } from '../network/attachment.ts';
@@ -17,6 +19,7 @@ import { type MigrationSettings, settingsSchema } from './settings-schema.ts';
 export const HONOURED_TERMS: readonly string[] = [
   // One on each line.
   ATTACHMENTS_TERM,
+  'confinement',
 ];
 
 export interface DestinationTerms {
@@ -29,6 +32,9 @@ export interface DestinationTerms {
   readonly folder: string;
   readonly sharedDisks: readonly string[];
   readonly monitors: readonly Monitor[];
+  readonly confinement: Confinement;
+  readonly pidFile: string | null;
+  readonly permissions: SourcePermissions;
   readonly taps: readonly Attachment[];
   /** Null if the source runs an older release, which sends only the command line. */
   readonly vm: VmDefinition | null;
@@ -52,7 +58,7 @@ export function readDestinationTerms(launch: Readonly<Record<string, unknown>>):
   // the taps up itself. Otherwise the scripts stay in the arguments, and `checkPeerArguments`
   // refuses them.
   const args = taps === null ? argv : writeCommandLine(plainTaps(readCommandLine(argv)));
-  const { folder, sharedDisks } = launch;
+  const { folder, sharedDisks, pidFile } = launch;
   return {
     args: checkPeerArguments(args),
     isDirectOffered: readLaunchMemory(launch) === 'direct',
@@ -60,6 +66,9 @@ export function readDestinationTerms(launch: Readonly<Record<string, unknown>>):
     folder: typeof folder === 'string' ? folder : '',
     sharedDisks: Array.isArray(sharedDisks) ? sharedDisks.filter(isText) : [],
     monitors: asMonitors(launch['monitors']),
+    confinement: asConfinement(launch['confinement']),
+    pidFile: isText(pidFile) && pidFile.startsWith('/') ? pidFile : null,
+    permissions: asPermissions(launch['permissions']),
     taps: taps ?? [],
     vm: asDefinition(launch['vm']),
     cpu: asGuestCpu(launch['cpu']),

@@ -2,12 +2,19 @@
  * Everything that a source tells its destination about a VM. `readDestinationTerms` validates it on
  * arrival.
  */
+import { resolve } from 'node:path';
 import type { RemarkList } from '../../../protocols/migration/remarks.ts';
 import { readRamBlocks } from '../checks/ram-blocks.ts';
+import { withConfigFiles } from '../config-files.ts';
+import { confinementOf, expectConfinement } from '../confinement/confinement.ts';
 import type { VmDefinition } from '../definition.ts';
 import { folderOf } from '../find-process.ts';
+import { createdFiles } from '../host-files/created-files.ts';
+import { permissionsOf } from '../host-files/directories.ts';
+import { pidFileOf } from '../host-files/pid-file.ts';
 import { placed, readDefinition } from '../inventory.ts';
 import { portableArguments } from '../launch-arguments.ts';
+import { monitorPaths } from '../monitors.ts';
 import { tapLinkOf } from '../network/attachment.ts';
 import { expectAttachments } from '../network/older-hosts.ts';
 import { readAttachments } from '../network/read-attachments.ts';
@@ -29,10 +36,11 @@ export interface LaunchTerms extends Readonly<Record<string, unknown>> {
 export async function describeLaunch(
   qmp: Qmp,
   pid: number,
-  { args: argv, sharedDisks, monitors = [] }: QemuRecord,
+  { args: recorded, sharedDisks, monitors = [], pidFile: placedPidFile }: QemuRecord,
   remarks: RemarkList,
 ): Promise<LaunchTerms> {
   const folder = folderOf(pid);
+  const argv = withConfigFiles(recorded, folder);
   const [vm, networks, ramBlocks] = await Promise.all([
     readDefinition(qmp, folder),
     readNetworks(qmp),
@@ -41,6 +49,10 @@ export async function describeLaunch(
   const args = await destinationArguments({ qmp, vm, args: argv, folder, networks, pid, remarks });
   const attachments = await readAttachments(tapsInOrder(networks, argv), pid);
   expectAttachments(attachments, remarks);
+  const confinement = await confinementOf(pid);
+  expectConfinement(confinement, remarks);
+  const pidFile = pidFileOf(pid) ?? placedPidFile;
+  const files = [...createdFiles(args), ...monitorPaths(monitors), confinement.root, pidFile];
   const shared = sharedDisks.map((disk) => placed(disk, folder));
   return {
     args: portableArguments(args, null),
@@ -48,6 +60,9 @@ export async function describeLaunch(
     folder,
     vm,
     monitors,
+    confinement,
+    pidFile,
+    permissions: permissionsOf(files.flatMap((file) => (file ? resolve(folder, file) : []))),
     attachments,
     taps: attachments.map(tapLinkOf),
     ramBlocks,

@@ -3,14 +3,22 @@
  */
 import { existsSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import type { GuestReference } from '../../../ports/hypervisor.ts';
 import type { GuestFiles, SavedSettings } from '../../../ports/qemu/guest.ts';
+import { attempt } from '../../steps.ts';
+import { handOverImages } from '../disks/confined-images.ts';
+import { writePidFile } from '../host-files/pid-file.ts';
 import { settingsSchema } from '../launch/settings-schema.ts';
 import { placeMonitors } from '../monitors.ts';
-import { type QemuRecord, releaseRunDirectory } from '../run-directory.ts';
+import { dataDirectoryOf, type QemuRecord, releaseRunDirectory } from '../run-directory.ts';
 
 const SETTINGS_FILE = 'settings.json';
 
-export function guestFiles(runDirectory: string, record: QemuRecord): GuestFiles {
+export function guestFiles(
+  runDirectory: string,
+  record: QemuRecord,
+  { name, pid }: GuestReference,
+): GuestFiles {
   return {
     streamSocket: (transferId) => {
       const path = join(runDirectory, `out-${transferId.toString(36)}`);
@@ -21,7 +29,13 @@ export function guestFiles(runDirectory: string, record: QemuRecord): GuestFiles
     savedSettings: () => savedSettings(runDirectory),
     saveSettings: (settings) => save(runDirectory, settings),
     forgetSettings: () => rmSync(join(runDirectory, SETTINGS_FILE), { force: true }),
-    placeMonitors: () => placeMonitors(record.monitors ?? [], runDirectory),
+    place: () => {
+      const { monitors = [], pidFile } = record;
+      placeMonitors(monitors, runDirectory);
+      // The VM runs without these, so a failure must not fail its arrival.
+      if (pidFile !== undefined) attempt(() => writePidFile(pidFile, pid));
+      attempt(() => handOverImages(dataDirectoryOf(runDirectory), name, pid));
+    },
     release: () => releaseRunDirectory(runDirectory),
   };
 }

@@ -3,6 +3,7 @@ import type { GuestDescription, GuestReference } from '../../../ports/hypervisor
 import { DIRECT_UNDER_KVM, type QemuBinary } from '../../../ports/qemu/host.ts';
 import { systemClock } from '../../../system/clock.ts';
 import { attempt } from '../../steps.ts';
+import { isShutOut } from '../confinement/confinement.ts';
 import type { GuestCpu } from '../cpu/guest-cpu.ts';
 import { hostPageBytes } from '../direct/huge-pages.ts';
 import { GuestDisks } from '../disks/guest-disks.ts';
@@ -37,7 +38,7 @@ export class RealQemuGuest extends QemuGuest {
 
   constructor(parts: RealQemuGuestParts) {
     const { reference, record, runDirectory, qmp, directUnderKvm = DIRECT_UNDER_KVM } = parts;
-    const process = new RealQemuProcess(reference, runDirectory, qmp);
+    const process = new RealQemuProcess(reference, runDirectory, qmp, isShutOut(reference.pid));
     const inspector = new RealInspector(process, record, directUnderKvm);
     const description: GuestDescription = {
       kind: 'qemu',
@@ -57,7 +58,7 @@ export class RealQemuGuest extends QemuGuest {
       process,
       clock,
       description,
-      files: guestFiles(runDirectory, record),
+      files: guestFiles(runDirectory, record, reference),
       inspector,
       memory: sourceMemory(process, record.memoryBytes),
       disks: new GuestDisks({ process, clock, host, kernel, description }),

@@ -25,6 +25,7 @@ import { asDefinition, differenceBetween } from '../definition.ts';
 import { directObstacle } from '../direct/obstacle.ts';
 import { findRam, sizeOfAll } from '../direct/ram-files.ts';
 import { NO_DISKS, toldDisk } from '../disk-terms.ts';
+import { checkReopening } from '../disks/confined-images.ts';
 import { findDisks } from '../disks/find-disks.ts';
 import { IMAGE_FILES } from '../disks/images/files.ts';
 import { commandLine, folderOf } from '../find-process.ts';
@@ -98,6 +99,7 @@ export class RealInspector implements QemuInspector {
       const sharedDisks = declared.map((disk) => placed(disk, folderOf(this.#pid)));
       const vm = { qmp, reference, runDirectory, memoryBytes, sharedDisks, isDirect };
       await checkSource(vm, options);
+      await checkReopening(reference.name, this.#pid, qmp);
     }, done);
   }
 

@@ -8,25 +8,21 @@ import type { RemarkList } from '../../../protocols/migration/remarks.ts';
 import { checkRamBlocks, readRamBlocks } from '../checks/ram-blocks.ts';
 import { maskingArguments, refuseLesserCpu, refuseOtherCpu } from '../cpu/same-cpu.ts';
 import type { OwnRam } from '../direct/own-ram.ts';
+import { writtenImages } from '../disks/confined-images.ts';
 import { refuseStaleDestination } from '../disks/images/stale.ts';
 import { folderOf } from '../find-process.ts';
+import { continued } from '../host-files/created-files.ts';
 import { readDefinition } from '../inventory.ts';
 import {
   checkDefinition,
   checkMachine,
   type DestinationTerms,
 } from '../launch/destination-terms.ts';
-import { launchQemu } from '../launch.ts';
 import { monitorArguments } from '../monitors.ts';
 import { VmNetworks } from '../network/vm-networks.ts';
 import type { RealQemuGuest } from '../real/guest.ts';
+import { asTrial, launchWithNeeds, type PlaceableFiles } from './host-needs.ts';
 import { killAll, manage } from './managed.ts';
-
-/** An incoming QEMU may not start programs, whatever its source asked for. */
-export const SANDBOX: readonly string[] = [
-  '-sandbox',
-  'on,obsolete=deny,elevateprivileges=deny,spawn=deny',
-];
 
 export interface QemuHost {
   readonly dataDir: string;
@@ -41,6 +37,8 @@ export interface DestinationParts extends QemuHost {
   readonly terms: DestinationTerms;
   readonly ram: OwnRam;
   readonly remarks: RemarkList;
+  readonly files: PlaceableFiles;
+  readonly mayPostcopy: boolean;
   /** A dry run, which changes nothing on this host. */
   readonly isTrial?: boolean;
 }
@@ -95,9 +93,9 @@ export class DestinationQemu {
   }
 
   async #launch(): Promise<RealQemuGuest> {
-    const { qemu, directUnderKvm, runDirectory, description, terms, ram } = this.#parts;
+    const { qemu, directUnderKvm, runDirectory, description, terms, ram, files } = this.#parts;
     const { args, folder, monitors, sharedDisks } = terms;
-    const waiting = ['-S', '-incoming', 'defer', ...SANDBOX];
+    const waiting = ['-S', '-incoming', 'defer'];
     const all = [...ram.args, ...this.#masks, ...monitorArguments(monitors), ...waiting];
     const networks = new VmNetworks({
       ...this.#parts,
@@ -105,11 +103,28 @@ export class DestinationQemu {
       attachments: terms.taps,
     });
     this.#networks = networks;
-    const started = await networks.launch({ args: all, descriptors: ram.descriptors }, (given) =>
-      launchQemu(qemu, given.args, runDirectory, folder, given.descriptors),
-    );
+    const started = await networks.launch({ args: all, descriptors: ram.descriptors }, (given) => {
+      const start = {
+        ...terms,
+        vm: description.name,
+        qemu,
+        args: continued(given.args, folder),
+        runDirectory,
+        descriptors: given.descriptors,
+        images: writtenImages(terms.vm?.drives ?? []),
+        mayPostcopy: this.#parts.mayPostcopy,
+        laterFiles: files.laterFiles,
+      };
+      return launchWithNeeds(this.#parts.isTrial ? asTrial(start) : start);
+    });
     const declared = { name: description.name, sharedDisks, runDirectory, args, monitors };
-    const guest = await manage({ ...declared, directUnderKvm, qemu, ...started });
+    const guest = await manage({
+      ...declared,
+      pidFile: files.pidFile,
+      directUnderKvm,
+      qemu,
+      ...started,
+    });
     guest.process.notePauseCause('stopped');
     networks.arriveWith(guest.process);
     return guest;

@@ -4,6 +4,7 @@ import type { Remarks } from '../../../ports/remarks.ts';
 import { promised } from '../../../util/promised.ts';
 import { lacksMemory } from '../../free-memory.ts';
 import { checkTargets } from '../disks/check-targets.ts';
+import { canBeTried } from '../host-files/trial-options.ts';
 import { startDestination, type WaitingQemu } from '../incoming/start.ts';
 import { readDestinationTerms } from '../launch/destination-terms.ts';
 import { ramParts } from '../ram-arguments.ts';
@@ -36,9 +37,11 @@ export async function checkDestination(
       terms,
       runDirectory,
       former: null,
+      mayPostcopy,
       isTrial: true,
     });
     opened = slot;
+    if (!canBeTried(terms.args)) return await slot.checkWithoutQemu();
     const wishes = { isDirectOffered: slot.isDirectOffered, mayPostcopy, hasDigestKey: true };
     const { guest } = await promised<WaitingQemu>((done) =>
       startDestination({ slot, wishes }, done),

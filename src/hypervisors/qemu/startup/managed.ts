@@ -24,6 +24,7 @@ export interface Managed {
   readonly args: readonly string[];
   readonly sharedDisks: readonly string[];
   readonly monitors: readonly Monitor[];
+  readonly pidFile?: string | undefined;
   readonly directUnderKvm: boolean;
 }
 
@@ -46,6 +47,7 @@ export async function manage(managed: Managed): Promise<RealQemuGuest> {
     sharedDisks,
     monitors,
     restoresSettings: true,
+    pidFile: managed.pidFile,
   };
   writeRecord(runDirectory, record);
   notePauseCause(runDirectory, 'own');

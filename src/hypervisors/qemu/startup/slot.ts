@@ -23,17 +23,20 @@ import { assert } from '../../../util/assert.ts';
 import type { Completion } from '../../../util/errors.ts';
 import { complete, promised } from '../../../util/promised.ts';
 import { freeMemoryBytes, reserveMemory, smallPagesBytes } from '../../free-memory.ts';
+import { admitAccount } from '../confinement/admission.ts';
 import { openRamDigests, type RamDigests } from '../digests/ram-digests.ts';
 import { checkLeftAlone, mayFillEarly } from '../direct/early-ram.ts';
 import { OwnRam } from '../direct/own-ram.ts';
 import { destinationRam, findRam, type RamFile } from '../direct/ram-files.ts';
 import { isTouchedBy } from '../direct/touched-pages.ts';
+import { trialArguments } from '../host-files/trial-options.ts';
 import { KeptDisks } from '../kept-disks.ts';
 import { type DestinationTerms, HONOURED_TERMS } from '../launch/destination-terms.ts';
 import { ramParts } from '../ram-arguments.ts';
 import { removeRunDirectory } from '../run-directory.ts';
 import { QemuFeeder } from '../stream/feeder.ts';
 import { DestinationQemu, type QemuHost } from './destination.ts';
+import { placeableFiles } from './host-needs.ts';
 import { killAll } from './managed.ts';
 
 export interface SlotParts {
@@ -42,6 +45,7 @@ export interface SlotParts {
   readonly terms: DestinationTerms;
   readonly runDirectory: string;
   readonly former: GuestReference | null;
+  readonly mayPostcopy: boolean;
   readonly isTrial?: boolean;
 }
 
@@ -62,10 +66,17 @@ export class RealSlot implements DestinationSlot {
   constructor(parts: SlotParts) {
     const { host, terms, former } = parts;
     const { directUnderKvm } = host;
+    const files = placeableFiles(parts.description.name, terms, host.qemu.allow, this.#remarks);
     const ram = new OwnRam(terms.args, { isDestination: true, directUnderKvm, former });
     this.#parts = parts;
     this.#ram = ram;
-    this.#destination = new DestinationQemu({ ...host, ...parts, ram, remarks: this.#remarks });
+    this.#destination = new DestinationQemu({
+      ...host,
+      ...parts,
+      ram,
+      files,
+      remarks: this.#remarks,
+    });
     this.#remarks.honour(parts.description.launch, HONOURED_TERMS);
     this.isDirectOffered = terms.isDirectOffered;
     this.keepsRam = ram.isKept;
@@ -103,6 +114,17 @@ export class RealSlot implements DestinationSlot {
           complete(() => this.#destination.connectNetworks(), connected),
       };
     }, done);
+  }
+
+  /** The dry run of a VM whose QEMU would disturb a server by starting. */
+  async checkWithoutQemu(): Promise<Remarks | null> {
+    const { host, description, terms } = this.#parts;
+    await admitAccount(description.name, terms.confinement, host.qemu.allow);
+    trialArguments(description.name, terms.args, terms.folder);
+    this.#remarks.warn(
+      'the devices and the CPU were not checked, because QEMU would have to connect to a device server, such as virtiofsd',
+    );
+    return this.remarks;
   }
 
   killAll(done: Completion<void>): void {

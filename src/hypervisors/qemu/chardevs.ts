@@ -1,0 +1,53 @@
+/** Reads and rewrites character devices, both as `-chardev` and in short forms such as `-serial file:PATH`. */
+import { type CommandOption, Settings } from './command-line.ts';
+
+const SHORT_FORMS: ReadonlySet<string> = new Set(['serial', 'parallel', 'debugcon']);
+/** The prefix of a short form that shares its device with a monitor. */
+const WITH_MONITOR = /^mon:/;
+
+/** The settings of the option's character device. Null if it has none that reaches outside QEMU. */
+export function chardevOf({ name, value }: CommandOption): Settings | null {
+  if (name === 'chardev') return Settings.read(value ?? '', 'backend');
+  if (!SHORT_FORMS.has(name)) return null;
+  const text = (value ?? '').replace(WITH_MONITOR, '');
+  const [, kind = '', rest = ''] = /^(\w+):(.*)$/s.exec(text) ?? [];
+  if (/^(?:file|pipe|pty)$/.test(kind)) return Settings.of({ backend: kind, path: rest }, false);
+  if (kind === 'unix') return Settings.read(rest, 'path').with({ backend: 'socket' });
+  if (kind === 'udp') return Settings.of({ backend: kind }, false);
+  if (/^(?:tcp|telnet|tn3270|websocket)$/.test(kind)) {
+    const settings = Settings.read(rest, 'address');
+    const [, host, port] = /^\[?(.*?)\]?:([^:]*)$/.exec(settings.get('address') ?? '') ?? [];
+    const protocol = kind === 'tcp' ? {} : { [kind]: 'on' };
+    return settings.with({ address: null, backend: 'socket', host, port, ...protocol });
+  }
+  return text.startsWith('/dev/') ? Settings.of({ backend: 'serial', path: text }, false) : null;
+}
+
+/** `change` returns its argument to leave a device alone. A changed short form becomes a `-chardev`. */
+export function withChardevs(
+  options: readonly CommandOption[],
+  change: (chardev: Settings) => Settings,
+): readonly CommandOption[] {
+  return options.flatMap((option, at) => {
+    const { name, value } = option;
+    const chardev = chardevOf(option);
+    const changed = chardev === null ? null : change(chardev);
+    if (changed === null || changed === chardev) return [option];
+    if (name === 'chardev') return [{ name, value: String(changed) }];
+    // Keep the id that QEMU would have given the device.
+    const earlier = options.slice(0, at).filter((each) => each.name === name);
+    const id = name === 'debugcon' ? name : `${name}${earlier.length}`;
+    const isShared = WITH_MONITOR.test(value ?? '');
+    return [
+      { name: 'chardev', value: String(changed.with({ id, mux: isShared ? 'on' : null })) },
+      { name, value: `chardev:${id}` },
+      ...(isShared ? [{ name: 'monitor', value: `chardev:${id}` }] : []),
+    ];
+  });
+}
+
+/** The path of the Unix socket on which the device listens, if it does. */
+export function listeningPath(chardev: Settings): string | null {
+  const listens = chardev.get('backend') === 'socket' && chardev.isOn('server');
+  return listens && !chardev.isOn('abstract') ? chardev.get('path') : null;
+}

@@ -1,0 +1,71 @@
+/**
+ * Replaces `-readconfig FILE` with the options that the file stands for. The file is read where the
+ * VM was started or defined, so no host reads one at another's request.
+ */
+import { readFileSync, statSync } from 'node:fs';
+import { resolve } from 'node:path';
+import { DwcpError } from '../../util/errors.ts';
+import { type CommandOption, readCommandLine, writeCommandLine } from './command-line.ts';
+
+const FILE_BYTES_MAX = 256 * 1024;
+
+/** The sections whose option has another name. */
+const RENAMED: ReadonlyMap<string, string> = new Map([
+  ['memory', 'm'],
+  ['smp-opts', 'smp'],
+  ['boot-opts', 'boot'],
+  ['acpi', 'acpitable'],
+]);
+const SAME_NAME: ReadonlySet<string> = new Set([
+  ...['device', 'drive', 'chardev', 'netdev', 'net', 'nic', 'object', 'audiodev', 'tpmdev'],
+  ...['fsdev', 'machine', 'accel', 'global', 'rtc', 'name', 'numa', 'smbios', 'fw_cfg', 'iscsi'],
+  ...['option-rom', 'overcommit', 'icount', 'action', 'msg', 'vnc', 'spice', 'mon', 'trace'],
+]);
+
+/** Throws `ERR_DWCP_UNSUPPORTED` if a file cannot be read, or has a section that no option expresses. */
+export function withConfigFiles(args: readonly string[], folder: string): readonly string[] {
+  const options = readCommandLine(args);
+  if (!options.some(({ name }) => name === 'readconfig')) return args;
+  const inlined = options.flatMap((option) => {
+    if (option.name !== 'readconfig') return [option];
+    const path = resolve(folder, option.value ?? '');
+    return configOptions(read(path), path);
+  });
+  return writeCommandLine(inlined);
+}
+
+/** Errors give a line's number and never its text, because the agent may read more than QEMU could. */
+export function configOptions(text: string, path: string): readonly CommandOption[] {
+  const sections: { readonly name: string; readonly pairs: string[] }[] = [];
+  const pair = (key: string, value: string): string => `${key}=${value.replaceAll(',', ',,')}`;
+  for (const [index, line] of text.split('\n').entries()) {
+    if (/^\s*(?:#|$)/.test(line)) continue;
+    const [, group, id] = /^\[([\w-]+)(?:\s+"([^"]+)")?\]/.exec(line) ?? [];
+    const [, key, value = ''] = /^\s*([^\s=,]+)\s+=\s*"([^"]*)"/.exec(line) ?? [];
+    const section = sections.at(-1);
+    if (group !== undefined && (SAME_NAME.has(group) || RENAMED.has(group))) {
+      const pairs = id === undefined ? [] : [pair('id', id)];
+      sections.push({ name: RENAMED.get(group) ?? group, pairs });
+    } else if (key !== undefined && section !== undefined) section.pairs.push(pair(key, value));
+    else throw unusable(path, `dwcp cannot express line ${index + 1} as a command-line option`);
+  }
+  return sections.flatMap(({ name, pairs }) =>
+    pairs.length === 0 ? [] : [{ name, value: pairs.join() }],
+  );
+}
+
+function read(path: string): string {
+  try {
+    const stat = statSync(path);
+    if (stat.isFile() && stat.size <= FILE_BYTES_MAX) return readFileSync(path, 'utf8');
+  } catch (cause) {
+    throw unusable(path, `it cannot be read (${(cause as NodeJS.ErrnoException).code})`);
+  }
+  throw unusable(path, `it is not a regular file of at most ${FILE_BYTES_MAX} bytes`);
+}
+
+function unusable(path: string, why: string): DwcpError {
+  return new DwcpError('ERR_DWCP_UNSUPPORTED', `cannot take along -readconfig ${path}: ${why}`, {
+    hint: "Restore the file as QEMU read it, or start the VM with its content on QEMU's command line.",
+  });
+}

@@ -1,0 +1,132 @@
+/** The user and groups that a QEMU runs as, and their names on this host. */
+import { execFile } from 'node:child_process';
+import { fileURLToPath } from 'node:url';
+import { promisify } from 'node:util';
+import { z } from 'zod';
+import { DwcpError } from '../../../util/errors.ts';
+import { textOf } from '../find-process.ts';
+
+/** A user or a group. `name` is null for a number that the host's database lacks. */
+export interface Named {
+  readonly id: number;
+  readonly name: string | null;
+}
+
+export interface Account {
+  readonly user: Named;
+  readonly group: Named;
+  /** The supplementary groups. */
+  readonly groups: readonly Named[];
+}
+
+export interface AccountIds {
+  readonly uid: number;
+  readonly gid: number;
+  readonly groups: readonly number[];
+}
+
+export type Database = 'passwd' | 'group';
+
+/** The program of `native/account/main.cc`. */
+export const ACCOUNT_PROGRAM: string = fileURLToPath(
+  new URL('../../../../../native/build/Release/dwcp-account', import.meta.url),
+);
+
+const run = promisify(execFile);
+const LIMITS = { timeout: 10_000 };
+/** The exit status of `getent` when a key is not in the database. */
+const NOT_FOUND = 2;
+/** The next number is -1, with which `setuid` and `chown` change nothing. */
+const ID_MAX = 2 ** 32 - 2;
+
+const named = z.object({
+  id: z.number().int().min(0).max(ID_MAX),
+  name: z
+    .string()
+    .regex(/^[^\p{C}:]{1,256}$/u)
+    .nullable(),
+});
+export const accountSchema: z.ZodType<Account> = z.object({
+  user: named,
+  group: named,
+  groups: z.array(named).max(1024),
+});
+
+/** The effective ids of a process. Null if it is gone. */
+export function idsOf(pid: number): AccountIds | null {
+  const status = textOf(`/proc/${pid}/status`);
+  const numbers = (key: string): readonly number[] =>
+    (new RegExp(`^${key}:.*`, 'm').exec(status)?.[0].match(/\d+/g) ?? []).map(Number);
+  const [uid, gid] = [numbers('Uid')[1], numbers('Gid')[1]];
+  return uid === undefined || gid === undefined ? null : { uid, gid, groups: numbers('Groups') };
+}
+
+/** The account of a running process. Null for root. */
+export async function accountOf(pid: number): Promise<Account | null> {
+  const ids = idsOf(pid);
+  return ids === null || ids.uid === 0 ? null : withNames(ids);
+}
+
+/** Names the numbers as this host does. */
+export async function withNames({ uid, gid, groups }: AccountIds): Promise<Account> {
+  const [users, known] = await Promise.all([
+    lookUp('passwd', [uid]),
+    lookUp('group', [gid, ...groups]),
+  ]);
+  const among = (entries: readonly Named[], id: number): Named =>
+    entries.find((entry) => entry.id === id) ?? { id, name: null };
+  return {
+    user: among(users, uid),
+    group: among(known, gid),
+    groups: groups.map((id) => among(known, id)),
+  };
+}
+
+/** The account that QEMU would take for `-run-with user=TEXT`. Null if this host has no such user. */
+export async function accountNamed(text: string): Promise<Account | null> {
+  const [, uid, gid] = (/^(\d{1,10}):(\d{1,10})$/.exec(text) ?? []).map(Number);
+  if (uid !== undefined && gid !== undefined) {
+    return Math.max(uid, gid) > ID_MAX ? null : withNames({ uid, gid, groups: [gid] });
+  }
+  const [user] = await lookUp('passwd', [text]);
+  if (user === undefined || user.name !== text) return null;
+  // The primary group comes first.
+  const groups = (await ask('id', ['-G', '--', text])).trim().split(' ').map(Number);
+  return withNames({ uid: user.id, gid: groups[0] ?? user.id, groups });
+}
+
+/** The entries for these names or numbers. `getent` also knows the users of LDAP and systemd. */
+export async function lookUp(
+  database: Database,
+  keys: readonly (string | number)[],
+): Promise<readonly Named[]> {
+  const text = await ask('getent', ['--', database, ...new Set(keys.map(String))]);
+  const entries = [...text.matchAll(/^([^:\n]+):[^:\n]*:(\d+):/gm)];
+  return entries.map(([, name = '', id]) => ({ id: Number(id), name }));
+}
+
+/** Those files that the process could not open for writing by their names. Needs root. */
+export async function deniedTo(pid: number, files: readonly string[]): Promise<readonly string[]> {
+  const ids = idsOf(pid);
+  if (ids === null || files.length === 0) return [];
+  const account = [ids.groups.join(), String(ids.uid), String(ids.gid)];
+  const text = await ask(ACCOUNT_PROGRAM, ['denied', ...account, `/proc/${pid}/root`, ...files]);
+  return files.filter((file) => `\n${text}`.includes(`\n${file}\n`));
+}
+
+export function nameOf({ id, name }: Named): string {
+  return name === null ? String(id) : `${name} (${id})`;
+}
+
+async function ask(program: string, args: readonly string[]): Promise<string> {
+  try {
+    return (await run(program, args, LIMITS)).stdout;
+  } catch (cause) {
+    const { code, stdout, message } = cause as Error & { code?: unknown; stdout: string };
+    if (program === 'getent' && code === NOT_FOUND) return stdout;
+    throw new DwcpError('ERR_DWCP_GUEST_FAILED', `cannot look up the user of a VM: ${message}`, {
+      hint: 'Check that "getent passwd" works on this host, and that the agent runs as root.',
+      cause,
+    });
+  }
+}

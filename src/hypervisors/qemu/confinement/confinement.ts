@@ -1,0 +1,119 @@
+/** What limits a QEMU on its host: its account, its root directory and its sandbox. */
+import { z } from 'zod';
+import type { RemarkList } from '../../../protocols/migration/remarks.ts';
+import { DwcpError } from '../../../util/errors.ts';
+import { readCommandLine, Settings, writeCommandLine } from '../command-line.ts';
+import { commandLine, linkOf } from '../find-process.ts';
+import { type Account, accountNamed, accountOf, accountSchema, idsOf, nameOf } from './account.ts';
+
+export interface Confinement {
+  /** Null for root, and if the source is of a release that does not tell. */
+  readonly account: Account | null;
+  /** The account is that of the source's agent, whose number may differ between hosts. */
+  readonly isAgentsAccount: boolean;
+  /** The directory of `chroot=`. */
+  readonly root: string | null;
+  /** The only setting of `-sandbox` that is stricter than dwcp's own sandbox. */
+  readonly deniesResourceControl: boolean;
+}
+
+export const UNCONFINED: Confinement = {
+  account: null,
+  isAgentsAccount: false,
+  root: null,
+  deniesResourceControl: false,
+};
+
+const schema: z.ZodType<Confinement> = z.object({
+  account: accountSchema.nullable(),
+  isAgentsAccount: z.boolean(),
+  root: z
+    .string()
+    .regex(/^\/[^\0]{0,4095}$/)
+    .nullable(),
+  deniesResourceControl: z.boolean(),
+});
+
+const OPTIONS: ReadonlySet<string> = new Set(['run-with', 'runas', 'chroot', 'sandbox']);
+
+/** The kernel is asked, because a command line does not show who started it. */
+export async function confinementOf(pid: number): Promise<Confinement> {
+  const { root, deniesResourceControl } = askedIn(commandLine(pid).slice(1));
+  const account = await accountOf(pid);
+  return {
+    account,
+    isAgentsAccount: account?.user.id === process.geteuid?.(),
+    root: root === null ? null : linkOf(`/proc/${pid}/root`),
+    deniesResourceControl,
+  };
+}
+
+/** What a VM's definition asks for. Rejects if this host lacks the user. */
+export async function confinementIn(vm: string, args: readonly string[]): Promise<Confinement> {
+  const { user, ...asked } = askedIn(args);
+  const account = user === null ? null : await accountNamed(user);
+  if (user !== null && account === null) {
+    const what = `"${vm}" is defined to run as user ${user}, but this host has no such user`;
+    throw new DwcpError('ERR_DWCP_INCOMPATIBLE', what, {
+      hint: 'Create the user on every host with the same number: useradd --system --uid NUMBER NAME',
+    });
+  }
+  return { ...asked, account: account?.user.id === 0 ? null : account, isAgentsAccount: false };
+}
+
+/** Validates a peer's description. A malformed one is refused, because ignoring it would mean root. */
+export function asConfinement(value: unknown): Confinement {
+  const checked = schema.safeParse(value ?? UNCONFINED);
+  if (checked.success) return checked.data;
+  throw new DwcpError('ERR_DWCP_PROTOCOL', "the source's description of QEMU's user is malformed", {
+    hint: 'Check that both hosts run a release of dwcp.',
+  });
+}
+
+/** An older destination would ignore the confinement, and run QEMU as its agent's user. */
+export function expectConfinement(confinement: Confinement, remarks: RemarkList): void {
+  const { account, isAgentsAccount, root, deniesResourceControl } = confinement;
+  if (account !== null && !isAgentsAccount) {
+    remarks.expect('confinement', `its user ${nameOf(account.user)}`, 'refuse');
+  }
+  if (root !== null) remarks.expect('confinement', 'its chroot', 'refuse');
+  if (deniesResourceControl) remarks.expect('confinement', 'resourcecontrol=deny', 'warn');
+  if (account !== null && isAgentsAccount) {
+    const what = `its user ${nameOf(account.user)} unless both agents run as that user`;
+    remarks.expect('confinement', what, 'warn');
+  }
+}
+
+export function withoutConfinement(args: readonly string[]): readonly string[] {
+  const options = readCommandLine(args);
+  const kept = options.filter(({ name }) => !OPTIONS.has(name));
+  return kept.length === options.length ? args : writeCommandLine(kept);
+}
+
+export function isChrooted(pid: number): boolean {
+  return askedIn(commandLine(pid).slice(1)).root !== null;
+}
+
+/** Whether this QEMU is unable to open files in the agent's data directory. */
+export function isShutOut(pid: number): boolean {
+  const uid = idsOf(pid)?.uid ?? 0;
+  return (uid !== 0 && uid !== process.geteuid?.()) || isChrooted(pid);
+}
+
+function askedIn(
+  args: readonly string[],
+): Pick<Confinement, 'root' | 'deniesResourceControl'> & { readonly user: string | null } {
+  const options = readCommandLine(args);
+  const last = (option: string, key: string, formerOption = ''): string | null =>
+    options
+      .flatMap(({ name, value }) => {
+        if (name === formerOption) return value ?? [];
+        return name === option ? (Settings.read(value ?? '', 'enable').get(key) ?? []) : [];
+      })
+      .at(-1) ?? null;
+  return {
+    user: last('run-with', 'user', 'runas'),
+    root: last('run-with', 'chroot', 'chroot'),
+    deniesResourceControl: last('sandbox', 'resourcecontrol') === 'deny',
+  };
+}

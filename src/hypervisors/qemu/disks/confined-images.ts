@@ -1,0 +1,110 @@
+/**
+ * Disk images of a QEMU that is not root. With `auto-read-only`, the default of `-drive`, QEMU opens
+ * an image again by its name at the switchover, when it may have lost the right to.
+ */
+import { chmodSync, lchownSync, lstatSync, readdirSync, statSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { DwcpError } from '../../../util/errors.ts';
+import { shellQuote } from '../../../util/input/name.ts';
+import { filesOpenIn } from '../../image-files.ts';
+import {
+  type CommandOption,
+  readCommandLine,
+  Settings,
+  writeCommandLine,
+} from '../command-line.ts';
+import { deniedTo, idsOf } from '../confinement/account.ts';
+import { isChrooted, isShutOut } from '../confinement/confinement.ts';
+import type { DriveDefinition } from '../definition.ts';
+import { commandLine, folderOf } from '../find-process.ts';
+import { readDrives } from '../inventory.ts';
+import { driveSettings } from '../launch/drive-names.ts';
+import type { Qmp } from '../qmp.ts';
+import { ImageRecords } from './images/records.ts';
+
+const AUTO = 'auto-read-only';
+const SEARCHABLE = 0o011;
+const OF_OTHERS = 0o077;
+
+export function writtenImages(drives: readonly DriveDefinition[]): readonly string[] {
+  return drives.flatMap(({ medium }) => (medium === null || medium.isReadOnly ? [] : medium.file));
+}
+
+/** Rewrites the arguments so that QEMU opens its drives, and the nodes of `images`, only at its start. */
+export function openedOnce(args: readonly string[], images: readonly string[]): readonly string[] {
+  const options = readCommandLine(args).map((option) => {
+    const settings = blockSettings(option);
+    if (settings === null || !reopens(option, settings)) return option;
+    const isNode = option.name === 'blockdev';
+    const isWanted = isNode
+      ? settings.texts().some((text) => images.includes(text))
+      : ['file', 'file.filename'].some((key) => settings.get(key));
+    if (!isWanted) return option;
+    const value = settings.without((key) => key === `file.${AUTO}`).with({ [AUTO]: 'off' });
+    return { name: isNode ? 'blockdev' : 'drive', value: String(value) };
+  });
+  return writeCommandLine(options);
+}
+
+/** Refuses a source that would fail at its switchover, after all memory has been copied. */
+export async function checkReopening(vm: string, pid: number, qmp: Qmp): Promise<void> {
+  if (!isShutOut(pid) || process.geteuid?.() !== 0) return;
+  const safe = readCommandLine(commandLine(pid).slice(1)).flatMap((option) => {
+    const settings = blockSettings(option);
+    return settings === null || reopens(option, settings) ? [] : settings.texts();
+  });
+  const isAtRisk = (file: string): boolean =>
+    /^\/(?!dev\/fdset)/.test(file) && !safe.includes(file);
+  const drives = await readDrives(qmp, folderOf(pid));
+  const [file] = await deniedTo(pid, writtenImages(drives).filter(isAtRisk));
+  if (file === undefined) return;
+  const uid = idsOf(pid)?.uid;
+  const what = `cannot migrate "${vm}": its QEMU must open ${file} again at the switchover, and has dropped the right to`;
+  const remedy = isChrooted(pid)
+    ? `Mount the image under the same path in QEMU's chroot, writable for user ${uid}.`
+    : `Run "chown ${uid} ${shellQuote(file)}", and let that user enter the directories above it.`;
+  throw new DwcpError('ERR_DWCP_UNSUPPORTED', what, {
+    hint: `${remedy} A drive that is started with ${AUTO}=off does not need this.`,
+  });
+}
+
+/**
+ * Gives the VM's user the images that migrations created for it on this host, so that QEMU can open
+ * them again for a snapshot. Only this host's own records choose the files, never a peer.
+ */
+export function handOverImages(dataDir: string, vm: string, pid: number): void {
+  const ids = idsOf(pid);
+  if (ids === null || ids.uid === 0 || process.geteuid?.() !== 0) return;
+  const records = new ImageRecords(dataDir);
+  const directory = records.directoryOf(vm);
+  for (const { file, state } of records.about(filesOpenIn(pid) ?? [], vm)) {
+    const stat = lstatSync(file);
+    if (state !== 'here' || !stat.isFile()) continue;
+    // Any other owner or mode is an operator's choice.
+    if (stat.uid === 0 && (stat.mode & OF_OTHERS) === 0) lchownSync(file, ids.uid, ids.gid);
+    if (dirname(file) !== directory) continue;
+    for (const above of [dataDir, dirname(directory), directory]) makeSearchable(above);
+  }
+}
+
+/** Lets others pass through a private directory. What it hid so far stays private. */
+function makeSearchable(directory: string): void {
+  const { mode } = statSync(directory);
+  if ((mode & SEARCHABLE) === SEARCHABLE) return;
+  for (const name of (mode & OF_OTHERS) === 0 ? readdirSync(directory) : []) {
+    const entry = lstatSync(join(directory, name), { throwIfNoEntry: false });
+    if (entry === undefined || entry.isSymbolicLink() || entry.uid !== 0) continue;
+    if ((entry.mode & OF_OTHERS) !== 0) chmodSync(join(directory, name), entry.mode & ~OF_OTHERS);
+  }
+  chmodSync(directory, mode | SEARCHABLE);
+}
+
+function blockSettings(option: CommandOption): Settings | null {
+  if (option.name !== 'blockdev') return driveSettings(option);
+  return Settings.read(option.value ?? '', 'driver').flat();
+}
+
+function reopens({ name }: CommandOption, settings: Settings): boolean {
+  const key = [`file.${AUTO}`, AUTO].find((each) => settings.get(each) !== null);
+  return key === undefined ? name !== 'blockdev' : settings.isOn(key);
+}

@@ -1,0 +1,94 @@
+/** The sockets, logs and recordings that QEMU creates as it starts. */
+import { statSync } from 'node:fs';
+import { resolve } from 'node:path';
+import { chardevOf, listeningPath, withChardevs } from '../chardevs.ts';
+import {
+  type CommandOption,
+  readCommandLine,
+  Settings,
+  writeCommandLine,
+} from '../command-line.ts';
+import { RUN_DIRECTORY } from '../launch-arguments.ts';
+
+/** A file that QEMU always writes from its start, because its format has a header. */
+interface Recording {
+  readonly path: string;
+  readonly movedTo: (path: string) => CommandOption;
+}
+
+/** Their paths as the arguments spell them, except for those in the run directory. */
+export function createdFiles(args: readonly string[]): readonly string[] {
+  const paths = readCommandLine(args).flatMap((option) => {
+    const chardev = chardevOf(option);
+    if (chardev === null) return [recordingOf(option)?.path ?? null, ...socketsOf(option)];
+    const isCreated = /^(?:file|pty)$/.test(chardev.get('backend') ?? '');
+    return [isCreated ? chardev.get('path') : listeningPath(chardev), chardev.get('logfile')];
+  });
+  return paths.filter(isOutside);
+}
+
+/**
+ * Rewrites the arguments of a VM that may have run elsewhere. Its logs may be on shared
+ * storage, or left from an earlier stay, so none is emptied. No socket waits for a client.
+ */
+export function continued(args: readonly string[], folder: string): readonly string[] {
+  const options = withChardevs(readCommandLine(args), (chardev) => {
+    const backend = chardev.get('backend');
+    const waits =
+      chardev.isOn('server') &&
+      (chardev.has('wait') ? chardev.isOn('wait') : !chardev.has('nowait'));
+    const changes = {
+      ...(backend === 'file' && isOutside(chardev.get('path')) ? { append: 'on' } : {}),
+      ...(isOutside(chardev.get('logfile')) ? { logappend: 'on' } : {}),
+      ...(backend === 'socket' && waits ? { wait: 'off' } : {}),
+    };
+    return Object.keys(changes).length === 0 ? chardev : chardev.with(changes);
+  });
+  return writeCommandLine(options.map((option) => recordedBeside(option, folder)));
+}
+
+export function recordingOf(option: CommandOption): Recording | null {
+  const { name, value } = option;
+  const inKey = (settings: Settings, key: string, usual: string | null): Recording | null => {
+    const path = settings.get(key) ?? usual;
+    if (path === null) return null;
+    return { path, movedTo: (to) => ({ name, value: String(settings.with({ [key]: to })) }) };
+  };
+  const settings = Settings.read(value ?? '', name === 'object' ? 'qom-type' : 'driver');
+  if (name === 'device') return inKey(settings, 'pcap', null);
+  if (name === 'object' && settings.get('qom-type') === 'filter-dump') {
+    return inKey(settings, 'file', null);
+  }
+  const isWav = /^audio(?:dev)?$/.test(name) && settings.get('driver') === 'wav';
+  return isWav ? inKey(settings, 'path', 'qemu.wav') : null;
+}
+
+/** A recording cannot be appended to, so it continues in the first unused one of PATH.1, PATH.2 and so on. */
+function recordedBeside(option: CommandOption, folder: string): CommandOption {
+  const recording = recordingOf(option);
+  if (recording === null) return option;
+  let path = recording.path;
+  for (let count = 1; hasContent(resolve(folder, path)); count += 1) {
+    path = `${recording.path}.${count}`;
+  }
+  return path === recording.path ? option : recording.movedTo(path);
+}
+
+function hasContent(path: string): boolean {
+  return (statSync(path, { throwIfNoEntry: false })?.size ?? 0) > 0;
+}
+
+/** The Unix sockets that consoles and networks bind. */
+function socketsOf({ name, value }: CommandOption): readonly (string | null)[] {
+  const settings = Settings.read(value ?? '', 'type').flat();
+  if (name === 'spice') return [settings.isOn('unix') ? settings.get('addr') : null];
+  if (name === 'netdev' || name === 'nic') {
+    return [settings.isOn('server') ? settings.get('addr.path') : null, settings.get('local.path')];
+  }
+  if ((name !== 'vnc' && name !== 'display') || settings.isOn('reverse')) return [];
+  return settings.texts().map((text) => /^unix:(.+)$/s.exec(text)?.[1] ?? null);
+}
+
+function isOutside(path: string | null): path is string {
+  return path !== null && path !== '' && !path.startsWith(RUN_DIRECTORY);
+}

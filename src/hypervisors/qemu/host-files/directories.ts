@@ -1,0 +1,123 @@
+/** Provides the directories for a VM's sockets and logs, where this host allows that. */
+import {
+  closeSync,
+  constants,
+  existsSync,
+  fchmodSync,
+  fchownSync,
+  lchownSync,
+  lstatSync,
+  mkdirSync,
+  openSync,
+  realpathSync,
+  statSync,
+} from 'node:fs';
+import { dirname, join, relative, resolve } from 'node:path';
+import { z } from 'zod';
+import { ALLOWED_DIRECTORIES, type QemuAllowed } from '../../../ports/qemu/host.ts';
+import { DwcpError } from '../../../util/errors.ts';
+import { shellQuote } from '../../../util/input/name.ts';
+import type { Account } from '../confinement/account.ts';
+
+export interface Permissions {
+  readonly uid: number;
+  readonly gid: number;
+  readonly mode: number;
+}
+
+/** The permissions that a VM's files, and the directories above them, have at the source. */
+export type SourcePermissions = Readonly<Record<string, Permissions>>;
+
+export interface Owners {
+  readonly permissions: SourcePermissions;
+  /** The only account, besides the agent's, that may be given anything. */
+  readonly account: Account | null;
+}
+
+const schema = z.record(
+  z.string(),
+  z.object({ uid: z.number().int(), gid: z.number().int(), mode: z.number().int() }),
+);
+const USUAL_MODE = 0o755;
+/** Nothing that a peer asks for is writable by everybody, or has a set-id bit. */
+const MODE_MAX = 0o775;
+/** Programs that run as root read their configuration from directories of these names. */
+const CONFIGURES = /\/(?:systemd|udev|[^/]+\.d)(?:\/|$)/;
+
+export function permissionsOf(paths: readonly string[]): SourcePermissions {
+  const found: Record<string, Permissions> = {};
+  for (const path of new Set(paths.flatMap(withAncestors))) {
+    if (!existsSync(path)) continue;
+    const { uid, gid, mode } = statSync(path);
+    found[path] = { uid, gid, mode: mode & 0o777 };
+  }
+  return found;
+}
+
+/** Validates a peer's description. A malformed one counts as none. */
+export function asPermissions(value: unknown): SourcePermissions {
+  return schema.safeParse(value).data ?? {};
+}
+
+/** Whether `path` lies below an allowed directory, after all symbolic links are followed. */
+export function isAllowed(path: string, allowed: QemuAllowed = {}): boolean {
+  const real = realPath(path);
+  return (allowed.directories ?? ALLOWED_DIRECTORIES).some((directory) => {
+    const top = join(realPath(directory), '/');
+    return `${real}/`.startsWith(top) && !CONFIGURES.test(real.slice(top.length - 1));
+  });
+}
+
+export function canProvide(directory: string, allowed: QemuAllowed | undefined): boolean {
+  return existsSync(directory) || isAllowed(directory, allowed);
+}
+
+/** Throws `ERR_DWCP_INCOMPATIBLE` for a directory that is missing and may not be created. */
+export function checkDirectory(vm: string, path: string, allowed: QemuAllowed | undefined): void {
+  if (canProvide(path, allowed)) return;
+  const what = `"${vm}" needs the directory ${path}, which this host lacks and may not create`;
+  throw new DwcpError('ERR_DWCP_INCOMPATIBLE', what, {
+    hint: `Run "mkdir -p ${shellQuote(path)}" there, or add a directory above it to qemu.allow.directories.`,
+  });
+}
+
+/** Creates what is missing of a directory that passed `checkDirectory`. What exists is never changed. */
+export function provideDirectory(directory: string, owners: Owners): void {
+  for (const path of withAncestors(directory).reverse()) {
+    if (existsSync(path)) continue;
+    mkdirSync(path, { mode: 0o700 });
+    // Go through a descriptor, because a local user could replace the name with a link.
+    const fd = openSync(path, constants.O_DIRECTORY | constants.O_NOFOLLOW);
+    try {
+      fchmodSync(fd, ((owners.permissions[path]?.mode ?? USUAL_MODE) & MODE_MAX) | 0o700);
+      fchownSync(fd, ...ownerOf(path, owners));
+    } finally {
+      closeSync(fd);
+    }
+  }
+}
+
+/** Gives a socket or log that QEMU has just created as root to the VM's user, if it was theirs. */
+export function handOver(path: string, owners: Owners): void {
+  const stat = lstatSync(path, { throwIfNoEntry: false });
+  if (owners.account === null || stat?.uid !== 0 || stat.nlink !== 1) return;
+  if (stat.isSocket() || stat.isFile()) lchownSync(path, ...ownerOf(path, owners));
+}
+
+/** The arguments of `chown`, in which -1 changes nothing. */
+function ownerOf(path: string, { permissions, account }: Owners): [uid: number, gid: number] {
+  const { uid = -1, gid = -1 } = permissions[path] ?? {};
+  const groups = account === null ? [] : [account.group, ...account.groups];
+  return [uid === account?.user.id ? uid : -1, groups.some(({ id }) => id === gid) ? gid : -1];
+}
+
+/** The path and the directories above it, nearest first. */
+function withAncestors(path: string): string[] {
+  return path === dirname(path) ? [] : [path, ...withAncestors(dirname(path))];
+}
+
+function realPath(path: string): string {
+  const whole = resolve(path);
+  const existing = withAncestors(whole).find((each) => existsSync(each)) ?? '/';
+  return join(realpathSync(existing), relative(existing, whole));
+}

@@ -1,0 +1,30 @@
+/**
+ * A VM's `-pidfile`. The agent writes it once the VM has arrived. QEMU would write it at its start,
+ * while the file may still belong to the source.
+ */
+import { lstatSync, rmSync, writeFileSync } from 'node:fs';
+import { basename, resolve } from 'node:path';
+import { readCommandLine } from '../command-line.ts';
+import { commandLine, folderOf, textOf } from '../find-process.ts';
+
+const BYTES_MAX = 16;
+
+/** The file that the process was told to write. */
+export function pidFileOf(pid: number): string | null {
+  const options = readCommandLine(commandLine(pid).slice(1));
+  const path = options.findLast(({ name }) => name === 'pidfile')?.value ?? null;
+  return path === null ? null : resolve(folderOf(pid), path);
+}
+
+/** Replaces only the pid file of a QEMU, or of a process that has ended. */
+export function writePidFile(path: string, pid: number): void {
+  const stat = lstatSync(path, { throwIfNoEntry: false });
+  if (stat !== undefined) {
+    const former = stat.isFile() && stat.size <= BYTES_MAX ? textOf(path).trim() : '';
+    if (!/^\d+$/.test(former) || Number(former) === pid) return;
+    const [program = 'qemu'] = commandLine(Number(former));
+    if (!/qemu|kvm/.test(basename(program))) return;
+    rmSync(path);
+  }
+  writeFileSync(path, `${pid}\n`, { flag: 'wx', mode: 0o644 });
+}

@@ -1,0 +1,175 @@
+/**
+ * Rewrites a VM's arguments for a dry run, whose QEMU must leave the host as it found it: it writes
+ * only to its run directory, and takes no socket or port of the VM. What it would have needed is
+ * checked by looking.
+ */
+import { existsSync } from 'node:fs';
+import { dirname, resolve } from 'node:path';
+import { DwcpError } from '../../../util/errors.ts';
+import { withChardevs } from '../chardevs.ts';
+import {
+  type CommandOption,
+  readCommandLine,
+  Settings,
+  writeCommandLine,
+} from '../command-line.ts';
+import { RUN_DIRECTORY } from '../launch-arguments.ts';
+import { recordingOf } from './created-files.ts';
+import { isPortTaken } from './tcp-ports.ts';
+
+interface Trial {
+  /** An unused path in the run directory, which is removed afterwards. */
+  scratch(): string;
+  /** Refuses the VM unless this host has the file, device or socket. */
+  needFile(path: string): void;
+  /** Refuses the VM if something listens on the TCP port. An empty host means every address. */
+  needPort(host: string, port: string): void;
+}
+
+/** What a dry run makes of an option's value, by the option's name. Character devices are below. */
+const TRIALS: ReadonlyMap<string, (value: string, trial: Trial) => string> = new Map([
+  ['netdev', trialNetwork],
+  ['nic', trialNetwork],
+  ['net', trialNetwork],
+  ['object', trialMemoryFile],
+  ['vnc', withScratchSockets],
+  ['display', withScratchSockets],
+  ['spice', trialSpice],
+]);
+
+/** These talk to their server as QEMU starts, and a server may end with its first client. */
+const NEEDS_SERVER = /^(?:vhost-user|ivshmem-doorbell|vfio-user|cryptodev-vhost-user|vde$)/;
+
+/** False if no QEMU with these arguments can start without an effect. */
+export function canBeTried(args: readonly string[]): boolean {
+  return !readCommandLine(args).some(needsServer);
+}
+
+/** Throws `ERR_DWCP_INCOMPATIBLE` for something that the VM would miss on this host. */
+export function trialArguments(
+  vm: string,
+  args: readonly string[],
+  folder: string,
+): readonly string[] {
+  const trial = trialOf(vm, folder);
+  const options = withChardevs(readCommandLine(args), (chardev) => trialChardev(chardev, trial));
+  const tried = options.map((option) => {
+    const { name, value } = option;
+    const recording = recordingOf(option);
+    if (recording !== null) return recording.movedTo(trial.scratch());
+    const rewrite = TRIALS.get(name);
+    return rewrite === undefined || value === null
+      ? option
+      : { name, value: rewrite(value, trial) };
+  });
+  return writeCommandLine(tried);
+}
+
+function needsServer({ name, value }: CommandOption): boolean {
+  if (!['device', 'netdev', 'nic', 'object'].includes(name)) return false;
+  const settings = Settings.read(value ?? '', 'type');
+  return ['type', 'driver', 'qom-type'].some((key) => NEEDS_SERVER.test(settings.get(key) ?? ''));
+}
+
+function trialOf(vm: string, folder: string): Trial {
+  let count = 0;
+  const refuse = (what: string, hint: string): never => {
+    throw new DwcpError('ERR_DWCP_INCOMPATIBLE', `"${vm}" needs ${what}`, { hint });
+  };
+  return {
+    scratch: () => `${RUN_DIRECTORY}/scratch-${++count}`,
+    needFile: (path) => {
+      if (existsSync(resolve(folder, path))) return;
+      refuse(`${path}, which this host lacks`, 'Create it there, or start the program that does.');
+    },
+    needPort: (host, port) => {
+      if (!isPortTaken(host, Number(port))) return;
+      refuse(
+        `the TCP port ${port}, which is in use on this host`,
+        'Free it, or choose another host.',
+      );
+    },
+  };
+}
+
+function trialChardev(given: Settings, trial: Trial): Settings {
+  const chardev = given.has('logfile') ? given.with({ logfile: trial.scratch() }) : given;
+  const backend = chardev.get('backend');
+  const path = chardev.get('path');
+  // What lies in the run directory was made for this QEMU.
+  if (path?.startsWith(RUN_DIRECTORY)) return chardev;
+  const replaced = (settings: Readonly<Record<string, string>>): Settings =>
+    chardev.without((key) => key !== 'id' && key !== 'mux').with(settings);
+  switch (backend) {
+    case 'file':
+    case 'pty':
+      return path === null ? chardev : replaced({ backend, path: trial.scratch() });
+    case 'socket':
+      // A descriptor of the source does not exist here, and QEMU says so.
+      if (chardev.has('fd')) return chardev;
+      checkSocket(chardev, trial);
+      return replaced({ backend, path: trial.scratch(), server: 'on', wait: 'off' });
+    case 'pipe':
+      trial.needFile(existsSync(`${path}.in`) ? `${path}.out` : (path ?? ''));
+      return replaced({ backend: 'null' });
+    case 'serial':
+    case 'parallel':
+      trial.needFile(path ?? '');
+      return replaced({ backend: 'null' });
+    case 'udp':
+      return replaced({ backend: 'null' });
+    default:
+      return chardev;
+  }
+}
+
+function checkSocket(socket: Settings, trial: Trial): void {
+  const [path, port] = [socket.get('path'), socket.get('port')];
+  if (socket.isOn('server')) {
+    if (port !== null && !socket.has('to')) trial.needPort(socket.get('host') ?? '', port);
+    return;
+  }
+  const mayWait = ['reconnect', 'reconnect-ms'].some((key) => Number(socket.get(key)) > 0);
+  if (path !== null && !mayWait && !socket.isOn('abstract')) trial.needFile(path);
+}
+
+function trialNetwork(value: string, trial: Trial): string {
+  const settings = Settings.read(value, 'type');
+  const type = settings.get('type') ?? (settings.has('hostfwd') ? 'user' : null);
+  if (type === 'user') {
+    for (const [, host = '', port = ''] of value.matchAll(/hostfwd=(?:tcp)?:([\d.]*):(\d+)-/g)) {
+      trial.needPort(host, port);
+    }
+    return String(settings.with({ hostfwd: null, guestfwd: null }));
+  }
+  if (!/^(?:socket|stream|dgram|l2tpv3)$/.test(type ?? '')) return value;
+  const [, host = '', port] = /^(.*):(\d+)$/.exec(settings.get('listen') ?? '') ?? [];
+  if (port !== undefined) trial.needPort(host, port);
+  const flat = settings.flat();
+  if (type === 'stream' && flat.isOn('server') && flat.has('addr.port')) {
+    trial.needPort(flat.get('addr.host') ?? '', flat.get('addr.port') ?? '');
+  }
+  // A backend that is connected to nothing, on a port that the kernel picks.
+  const kept = settings.without((key) => !/^(?:id|model|mac|name)$/.test(key));
+  return String(kept.with({ type: 'socket', listen: '127.0.0.1:0' }));
+}
+
+/** QEMU creates a memory backend's file, or sets the size of an empty one. */
+function trialMemoryFile(value: string, trial: Trial): string {
+  const settings = Settings.read(value, 'qom-type');
+  const path = settings.get('mem-path');
+  if (path === null || path.startsWith('/proc/') || existsSync(path)) return value;
+  trial.needFile(dirname(path));
+  // In a directory, QEMU uses a file without a name.
+  return String(settings.with({ 'mem-path': dirname(path) }));
+}
+
+function trialSpice(value: string, trial: Trial): string {
+  const settings = Settings.read(value, 'port');
+  return settings.isOn('unix') ? String(settings.with({ addr: trial.scratch() })) : value;
+}
+
+function withScratchSockets(value: string, trial: Trial): string {
+  const scratch = value.replace(/(?<=^|=)unix:(?:[^,]|,,)+/g, () => `unix:${trial.scratch()}`);
+  return scratch === value ? value : scratch.replace(/,reverse(?:=\w+)?(?=,|$)/, '');
+}

@@ -1,0 +1,129 @@
+/**
+ * Sends commands to a QEMU that cannot enter its run directory. Where a command names a socket
+ * there, the agent opens the socket and passes its descriptor instead.
+ */
+import { randomBytes } from 'node:crypto';
+import { once } from 'node:events';
+import { renameSync, rmSync } from 'node:fs';
+import { connect, createServer, type Server, type Socket } from 'node:net';
+import { join } from 'node:path';
+import type { QmpArguments } from '../../ports/qemu/process.ts';
+import { descriptorOf } from '../../util/socket-descriptor.ts';
+import type { Qmp } from './qmp.ts';
+
+/** Descriptors of one name replace each other, so QEMU keeps at most one that it did not use. */
+const NAME = 'dwcp-passed';
+
+/** Wraps the answer to a command that has been sent, so that awaiting it does not wait for QEMU. */
+interface Sent {
+  readonly answer: Promise<unknown>;
+}
+
+export class PassedSockets {
+  readonly #runDirectory: string;
+  #turn: Promise<unknown> = Promise.resolve();
+  #incoming: Server | null = null;
+
+  constructor(runDirectory: string) {
+    this.#runDirectory = runDirectory;
+  }
+
+  /** Commands keep their order: a `migrate_cancel` must not overtake its `migrate`. */
+  ask(qmp: Qmp, command: string, args: QmpArguments): Promise<unknown> {
+    const sent = this.#turn.then(() => this.#send(qmp, command, args));
+    this.#turn = sent.catch(() => {});
+    return sent.then(({ answer }) => answer);
+  }
+
+  close(): void {
+    this.#incoming?.close();
+    this.#incoming = null;
+  }
+
+  async #send(qmp: Qmp, command: string, args: QmpArguments): Promise<Sent> {
+    const path = /^unix:(.+)$/s.exec(String(args['uri']))?.[1];
+    if (command === 'migrate' && path !== undefined) {
+      const socket = connect(path);
+      await once(socket, 'connect');
+      await pass(qmp, socket).finally(() => socket.destroy());
+      return { answer: askWithDescriptor(qmp, command, { ...args, uri: `fd:${NAME}` }) };
+    }
+    if (command === 'migrate-incoming' && path !== undefined) {
+      await this.#awaitStream(qmp, path, args);
+      return { answer: Promise.resolve({}) };
+    }
+    if (command === 'nbd-server-start') return { answer: Promise.resolve(await this.#serve(qmp)) };
+    if (command === 'nbd-server-stop') {
+      // QEMU cannot remove the socket, whose presence means that the server runs.
+      return { answer: qmp.ask(command, args).finally(() => this.#removeNbdSocket()) };
+    }
+    return { answer: qmp.ask(command, args) };
+  }
+
+  /** QEMU takes only a connected descriptor for a migration, so the agent accepts in its place. */
+  async #awaitStream(qmp: Qmp, path: string, args: QmpArguments): Promise<void> {
+    this.close();
+    const server = await this.#listen(path);
+    this.#incoming = server;
+    server.once('connection', (socket) => {
+      this.close();
+      const uri = `fd:${NAME}`;
+      pass(qmp, socket)
+        .finally(() => socket.destroy())
+        .then(() => qmp.ask('migrate-incoming', { ...args, uri }))
+        // Before 9.1, QEMU refuses `exit-on-error`.
+        .catch(() => askWithDescriptor(qmp, 'migrate-incoming', { uri }))
+        // The connection is closed now, which fails the migration.
+        .catch(() => {});
+    });
+  }
+
+  async #serve(qmp: Qmp): Promise<unknown> {
+    const server = await this.#listen(this.#nbdPath());
+    try {
+      await pass(qmp, server).finally(() => server.close());
+      const addr = { type: 'fd', data: { str: NAME } };
+      return await askWithDescriptor(qmp, 'nbd-server-start', { addr });
+    } catch (error) {
+      this.#removeNbdSocket();
+      throw error;
+    }
+  }
+
+  /** Listens under a passing name, because closing a server removes the path that it was bound to. */
+  async #listen(path: string): Promise<Server> {
+    const bound = join(this.#runDirectory, randomBytes(4).toString('hex'));
+    const server = createServer({ pauseOnConnect: true }).unref();
+    await once(server.listen(bound), 'listening');
+    try {
+      renameSync(bound, path);
+    } catch (error) {
+      server.close();
+      throw error;
+    }
+    return server;
+  }
+
+  #nbdPath(): string {
+    return join(this.#runDirectory, 'nbd');
+  }
+
+  #removeNbdSocket(): void {
+    rmSync(this.#nbdPath(), { force: true });
+  }
+}
+
+function pass(qmp: Qmp, socket: Socket | Server): Promise<unknown> {
+  socket.on('error', () => {});
+  return qmp.giveConnection(NAME, { fd: () => descriptorOf(socket) });
+}
+
+/** If QEMU refuses the command, it must close the descriptor, or the other end would wait for it. */
+async function askWithDescriptor(qmp: Qmp, command: string, args: QmpArguments): Promise<unknown> {
+  try {
+    return await qmp.ask(command, args);
+  } catch (error) {
+    await qmp.ask('closefd', { fdname: NAME }).catch(() => {});
+    throw error;
+  }
+}

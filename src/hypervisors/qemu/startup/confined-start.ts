@@ -1,0 +1,105 @@
+/**
+ * Starts a QEMU in its sandbox, as its account. QEMU opens what its command line names with the
+ * agent's rights, which taps and `/dev/kvm` need, and drops them before it answers any command.
+ */
+import { execFile } from 'node:child_process';
+import type { QemuBinary } from '../../../ports/qemu/host.ts';
+import { DwcpError } from '../../../util/errors.ts';
+import { Settings } from '../command-line.ts';
+import { ACCOUNT_PROGRAM, type Account, idsOf, nameOf } from '../confinement/account.ts';
+import type { Confinement } from '../confinement/confinement.ts';
+import { openedOnce } from '../disks/confined-images.ts';
+import { launchQemu, type RunningQemu } from '../launch.ts';
+
+export interface ConfinedStart {
+  readonly qemu: QemuBinary;
+  readonly args: readonly string[];
+  readonly runDirectory: string;
+  readonly folder: string;
+  readonly descriptors: readonly number[];
+  /** Its account is the one that `admitAccount` returned. */
+  readonly confinement: Confinement;
+  /** The images that the VM writes to. */
+  readonly images: readonly string[];
+  readonly mayPostcopy: boolean;
+}
+
+/** Makes QEMU open `/dev/userfaultfd` while it is still root. It keeps that descriptor. */
+const EARLY_USERFAULTFD = ['-global', 'migration.x-postcopy-ram=on'];
+const HELP_WITHIN_MS = 20_000;
+const helpTexts = new Map<string, string>();
+
+/** As `launchQemu`. After a rejection, the caller must kill what runs for the run directory. */
+export async function launchConfined(start: ConfinedStart): Promise<RunningQemu> {
+  const { qemu, args, runDirectory, folder, descriptors, confinement } = start;
+  const { account, root } = confinement;
+  const sandbox = sandboxArguments(confinement);
+  if (account === null && root === null) {
+    return launchQemu(qemu, [...args, ...sandbox], runDirectory, folder, descriptors);
+  }
+  const all = [
+    ...openedOnce(args, start.images),
+    ...(start.mayPostcopy ? EARLY_USERFAULTFD : []),
+    ...sandbox,
+    ...dropArguments(confinement, await helpOf(qemu)),
+  ];
+  const program = account === null ? qemu : inGroups(qemu, account);
+  const started = await launchQemu(program, all, runDirectory, folder, descriptors);
+  if (account !== null) checkDropped(started.process.pid, account);
+  return started;
+}
+
+/**
+ * `elevateprivileges=deny` would forbid the drop itself. Afterwards the kernel refuses the same
+ * calls, because QEMU has no capability left and can gain none.
+ */
+function sandboxArguments({ account, deniesResourceControl }: Confinement): readonly string[] {
+  const denied = [
+    'obsolete',
+    ...(account === null ? ['elevateprivileges'] : []),
+    'spawn',
+    ...(deniesResourceControl ? ['resourcecontrol'] : []),
+  ];
+  return ['-sandbox', ['on', ...denied.map((what) => `${what}=deny`)].join()];
+}
+
+/** `-run-with` replaced `-chroot` in QEMU 9.0 and `-runas` in 10.0. `help` lists the options. */
+export function dropArguments({ account, root }: Confinement, help: string): readonly string[] {
+  const spelled = (former: string, key: string, value: string): readonly string[] =>
+    help.includes(`\n${former} `)
+      ? [former, value]
+      : ['-run-with', String(Settings.of({ [key]: value }, false))];
+  return [
+    ...(account === null
+      ? []
+      : spelled('-runas', 'user', `${account.user.id}:${account.group.id}`)),
+    ...(root === null ? [] : spelled('-chroot', 'chroot', root)),
+  ];
+}
+
+/** Empty if QEMU cannot run. Its start then says why. */
+async function helpOf({ binary, env }: QemuBinary): Promise<string> {
+  const known = helpTexts.get(binary);
+  if (known !== undefined) return known;
+  const options = { env: { ...process.env, ...env }, timeout: HELP_WITHIN_MS };
+  const text = await new Promise<string>((resolve) => {
+    execFile(binary, ['-help'], options, (error, stdout) => resolve(error === null ? stdout : ''));
+  });
+  // An upgrade may remove the former options, but never the current one.
+  if (/^-run-with .*user=/m.test(text) && !text.includes('\n-runas ')) helpTexts.set(binary, text);
+  return text;
+}
+
+function inGroups(qemu: QemuBinary, { groups }: Account): QemuBinary {
+  const args = ['exec', groups.map(({ id }) => id).join(), qemu.binary, ...qemu.args];
+  return { ...qemu, binary: ACCOUNT_PROGRAM, args };
+}
+
+function checkDropped(pid: number, { user, group }: Account): void {
+  const ids = idsOf(pid);
+  if (ids === null || (ids.uid === user.id && ids.gid === group.id)) return;
+  const what = `QEMU runs as user ${ids.uid} and group ${ids.gid}, instead of ${nameOf(user)} and ${nameOf(group)}`;
+  throw new DwcpError('ERR_DWCP_INCOMPATIBLE', what, {
+    hint: "Check that qemu.binary in this host's configuration is QEMU itself, and no wrapper.",
+  });
+}

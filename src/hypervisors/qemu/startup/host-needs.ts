@@ -1,0 +1,104 @@
+/**
+ * Gives a VM whose arguments come from another host what it needs of this one: its account, its
+ * sandbox, and the directories for its files. Migrations and defined VMs both start here.
+ */
+import { existsSync, statSync } from 'node:fs';
+import { dirname, isAbsolute, resolve } from 'node:path';
+import type { QemuAllowed } from '../../../ports/qemu/host.ts';
+import type { RemarkList } from '../../../protocols/migration/remarks.ts';
+import { admitAccount } from '../confinement/admission.ts';
+import { createdFiles } from '../host-files/created-files.ts';
+import {
+  canProvide,
+  checkDirectory,
+  handOver,
+  isAllowed,
+  provideDirectory,
+  type SourcePermissions,
+} from '../host-files/directories.ts';
+import { trialArguments } from '../host-files/trial-options.ts';
+import type { DestinationTerms } from '../launch/destination-terms.ts';
+import type { RunningQemu } from '../launch.ts';
+import { monitorPaths } from '../monitors.ts';
+import { type ConfinedStart, launchConfined } from './confined-start.ts';
+
+export interface NeedyStart extends ConfinedStart {
+  readonly vm: string;
+  readonly permissions: SourcePermissions;
+  /** The files that the agent creates once the VM has arrived. */
+  readonly laterFiles: readonly string[];
+}
+
+export interface PlaceableFiles {
+  readonly pidFile: string | undefined;
+  /** The pid file and the monitors. */
+  readonly laterFiles: readonly string[];
+}
+
+/**
+ * Decides which files of an incoming VM this host provides, and changes nothing. Warns about those
+ * that the VM can do without, and throws `ERR_DWCP_INCOMPATIBLE` for the others.
+ */
+export function placeableFiles(
+  vm: string,
+  terms: DestinationTerms,
+  allowed: QemuAllowed | undefined,
+  remarks: RemarkList,
+): PlaceableFiles {
+  checkDirectories(vm, terms, allowed);
+  const keep = (file: string, isPlaceable: boolean): boolean => {
+    if (!isPlaceable) remarks.warn(`${file} is not created: it is outside qemu.allow.directories`);
+    return isPlaceable;
+  };
+  const monitors = monitorPaths(terms.monitors).filter((file) =>
+    keep(file, canProvide(dirname(file), allowed)),
+  );
+  const pidFile = terms.pidFile === null ? null : resolve(terms.pidFile);
+  if (pidFile !== null && keep(pidFile, isAllowed(pidFile, allowed))) {
+    return { pidFile, laterFiles: [...monitors, pidFile] };
+  }
+  return { pidFile: undefined, laterFiles: monitors };
+}
+
+/** As `launchConfined`, once this host has admitted the VM and created its directories. */
+export async function launchWithNeeds(start: NeedyStart): Promise<RunningQemu> {
+  const { vm, qemu, args, folder, confinement, permissions, laterFiles } = start;
+  const account = await admitAccount(vm, confinement, qemu.allow);
+  checkDirectories(vm, start, qemu.allow);
+  const owners = { permissions, account };
+  const files = createdFiles(args).map((file) => resolve(folder, file));
+  const directories = [...files, ...laterFiles].map((file) => dirname(resolve(file)));
+  if (confinement.root !== null) directories.push(resolve(confinement.root));
+  for (const directory of directories) {
+    if (canProvide(directory, qemu.allow)) provideDirectory(directory, owners);
+  }
+  // QEMU replaces a socket, but a log that exists keeps its owner.
+  const fresh = files.filter((file) => !existsSync(file) || statSync(file).isSocket());
+  const started = await launchConfined({ ...start, confinement: { ...confinement, account } });
+  for (const file of fresh) handOver(file, owners);
+  return started;
+}
+
+/** The same start for a dry run, which creates nothing outside its run directory. */
+export function asTrial(start: NeedyStart): NeedyStart {
+  const { vm, args, folder, confinement, runDirectory } = start;
+  const root = confinement.root === null ? null : runDirectory;
+  return {
+    ...start,
+    args: trialArguments(vm, args, folder),
+    confinement: { ...confinement, root },
+    laterFiles: [],
+  };
+}
+
+function checkDirectories(
+  vm: string,
+  { args, confinement }: Pick<ConfinedStart, 'args' | 'confinement'>,
+  allowed: QemuAllowed | undefined,
+): void {
+  // A relative path needs none: without its directory, QEMU starts in the agent's.
+  for (const file of createdFiles(args).filter(isAbsolute)) {
+    checkDirectory(vm, dirname(resolve(file)), allowed);
+  }
+  if (confinement.root !== null) checkDirectory(vm, resolve(confinement.root), allowed);
+}
