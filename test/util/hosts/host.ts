@@ -72,9 +72,17 @@ export class Host {
     return { binary: program, args: [...prefix, 'env', ...variables, binary, ...args], env: {} };
   }
 
-  /** Starts a QEMU as an operator would. An agent can adopt it by its `qmpPath`. */
-  startQemu(qemu: QemuBinary, args: readonly string[]): ReturnType<typeof launchQemu> {
-    return launchQemu(this.qemu(qemu), args, mkdtempSync(join(tmpdir(), 'qemu-')));
+  /**
+   * Starts a QEMU as an operator would, with the `descriptors` as 3 and up. An agent can adopt it
+   * by its `qmpPath`.
+   */
+  startQemu(
+    qemu: QemuBinary,
+    args: readonly string[],
+    descriptors: readonly number[] = [],
+  ): ReturnType<typeof launchQemu> {
+    const directory = mkdtempSync(join(tmpdir(), 'qemu-'));
+    return launchQemu(this.qemu(qemu), args, directory, '', descriptors);
   }
 
   /** The host comes up with its local files, a new network, and no process. */

@@ -53,7 +53,7 @@ host() {
   # A sysfs shows the interfaces of the namespace that mounted it. /sys/fs holds the cgroups.
   mount -t sysfs sysfs "$2"
   mount --rbind /sys/fs "$2/fs"
-  mount --move "$2" /sys
+  mount --no-mtab --move "$2" /sys
   mount --bind "$1" "$2"
   echo ready
   read -r _ || true
