@@ -47,6 +47,7 @@ const TEST_TOOLS = [
   { name: 'patch' },
   { name: 'git' },
   { name: 'ip', package: 'iproute2' },
+  { name: 'swtpm' },
   { name: 'clang-format' },
   {
     name: 'clang',

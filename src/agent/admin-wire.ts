@@ -155,6 +155,7 @@ export function guestFromWire(wire: dwcp.AdminGuest.$Properties): GuestStatus {
     state: (wire.state ?? 'outcomeUnknown') as GuestStatus['state'],
     memoryBytes: wire.memoryBytes ?? 0,
     pageBytes: wire.pageBytes || null,
+    consoles: wire.consoles ?? [],
     pid: wire.pid ?? 0,
     migrationId: wire.migrationId || null,
     epoch: wire.epoch ?? 0,

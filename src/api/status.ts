@@ -197,6 +197,8 @@ export interface GuestStatus {
   readonly memoryBytes: number;
   /** The size of the host's pages behind the VM's RAM, such as 4 KiB or 2 MiB. Null if unknown. */
   readonly pageBytes?: number | null;
+  /** Where the VM's VNC and SPICE consoles listen on its host, such as `vnc://10.0.0.2:5901`. */
+  readonly consoles?: string[];
   /**
    * How a migration would send the VM's memory; null until that has been checked. `memoryReason`
    * says why it is not `direct`, in which dwcp copies the shared RAM itself.

@@ -10,7 +10,9 @@ import { complete } from '../util/promised.ts';
 import { readStartTicks } from './process-fence.ts';
 import { readCommandLine } from './qemu/command-line.ts';
 import { withConfigFiles } from './qemu/config-files.ts';
+import { admitAccount } from './qemu/confinement/admission.ts';
 import { confinementIn, withoutConfinement } from './qemu/confinement/confinement.ts';
+import { withConsoles } from './qemu/consoles/placement.ts';
 import { OwnRam } from './qemu/direct/own-ram.ts';
 import { realDiskHost } from './qemu/disks/images/host.ts';
 import { refuseStaleArguments, refuseStaleProcess } from './qemu/disks/images/stale.ts';
@@ -38,6 +40,7 @@ import { checkDestination } from './qemu/startup/dry-run.ts';
 import { launchWithNeeds, type NeedyStart } from './qemu/startup/host-needs.ts';
 import { RealLauncher } from './qemu/startup/launcher.ts';
 import { killAll, type Managed, manage } from './qemu/startup/managed.ts';
+import { checkTpmBoot, withBootTpm } from './qemu/tpm/boot.ts';
 import { attempt } from './steps.ts';
 
 export { DEFAULT_QEMU };
@@ -62,6 +65,8 @@ export type QemuGuestOptions = {
       readonly network?: Partial<NetworkSettings>;
       /** The arguments may come from another host: QEMU is sandboxed, and `qemu.allow` applies. */
       readonly isForeign?: boolean;
+      /** Allows a blank TPM 2.0 if the directory of the TPM's socket has no state. Default false. */
+      readonly mayCreateTpm?: boolean;
     }
   | {
       /** The QMP socket of a running QEMU to adopt. No other client may be connected to it. */
@@ -84,14 +89,20 @@ export function qemuGuest(options: QemuGuestOptions): GuestHandle {
         forgetRecords(dataDir, options.qmpPath, runDirectory);
         return guest;
       }
-      const { qemu = DEFAULT_QEMU, network, isForeign = false } = options;
+      const { qemu = DEFAULT_QEMU, network, isForeign = false, mayCreateTpm = false } = options;
       const inlined = withConfigFiles(options.args, '');
       const { args, attachments = [] } = network ? definedTaps(inlined) : { args: inlined };
       refuseStaleArguments(dataDir, args);
       const ram = new OwnRam(args, { directUnderKvm });
       const networks = network && new VmNetworks({ dataDir, network, vm: name, attachments });
       const launch = ({ args, descriptors }: Inheritance): Promise<RunningQemu> =>
-        launchOwn({ vm: name, qemu, args, runDirectory, descriptors }, sharedDisks, isForeign);
+        withConsoles({ vm: name, args }, async (placed) => {
+          const start = { vm: name, qemu, args: placed, runDirectory, descriptors };
+          const account = async () =>
+            admitAccount(name, await confinementIn(name, args), isForeign ? qemu.allow : {});
+          const withTpm = await withBootTpm({ ...start, account }, mayCreateTpm);
+          return launchOwn({ ...start, args: withTpm }, sharedDisks, isForeign);
+        });
       const started = await (networks?.boot(ram, launch) ?? launch(ram)).finally(() => ram.close());
       const monitors = readMonitors(readCommandLine(args), '/', '');
       const guest = await manage({ ...declared, args, monitors, qemu, ...started });
@@ -142,6 +153,7 @@ function checkOptions(options: QemuGuestOptions): void {
   if ('qmpPath' in options) accept(path, 'qmpPath', options.qmpPath);
   else accept(listOf(argument), 'args', options.args);
   accept(listOf(path), 'sharedDisks', options.sharedDisks ?? []);
+  if ('args' in options) checkTpmBoot(options.name, options.args, options.mayCreateTpm ?? false);
 }
 
 export function qemuHypervisor(

@@ -86,6 +86,8 @@ export interface Guest extends Partial<PostcopyGuest> {
   readonly memory?: MemoryPath | null;
   /** The size of the host's pages behind the RAM. Null if unknown; absent for small pages. */
   readonly hostPageBytes?: number | null;
+  /** Where its consoles listen, as URLs. Absent for kinds of VM without a screen. */
+  readonly consoles?: readonly string[];
   /**
    * What the VM requires of a host, as of the last call of `state`. Absent for kinds of VM that any
    * host can run.

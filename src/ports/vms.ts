@@ -54,6 +54,8 @@ export type VmSpec =
        * stored definition.
        */
       readonly disksAreCurrent?: boolean | undefined;
+      /** Set by dwcp for a start that may give the VM a blank TPM. A definition cannot have it. */
+      readonly mayCreateTpm?: true;
     };
 
 export interface VmPlace {

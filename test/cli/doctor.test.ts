@@ -352,6 +352,7 @@ const CASES: readonly [string, Differences, string, Finding['status'], RegExp, R
     /cannot create a virtual CPU/,
     /TCG/,
   ],
+  ['no swtpm', { run: () => OFF }, 'swtpm', 'missing', /TPM/, /apt-get install swtpm/],
   ['no QEMU', { qemu: null }, 'qemu', 'missing', /not installed/, /node \S*scripts\/qemu\.mjs$/],
   ['KVM without QEMU', { qemu: null }, 'kvm', 'warn', /not tested/, /scripts\/qemu\.mjs$/],
   [

@@ -387,6 +387,7 @@ export class GuestTable {
       pageBytes: 'hostPageBytes' in guest ? guest.hostPageBytes : guest.description.pageBytes,
       memory: guest.memory === undefined ? 'direct' : (guest.memory?.dataPath ?? null),
       memoryReason: guest.memory?.reason ?? null,
+      consoles: [...(guest.consoles ?? [])],
       migrationId,
       epoch,
       workload: workload ?? view.guests.get(name)?.workload ?? null,

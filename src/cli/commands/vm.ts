@@ -58,6 +58,7 @@ function addListCommand(vm: Command): void {
       String(ownerOf(guest.name)?.epoch ?? '-'),
       guest.migrationId ?? '-',
       guest.pageBytes ? formatBytes(guest.pageBytes) : '-',
+      guest.consoles?.join(',') || '-',
     ]);
     const header = [
       'NAME',
@@ -69,6 +70,7 @@ function addListCommand(vm: Command): void {
       'EPOCH',
       'MIGRATION',
       'PAGES',
+      'CONSOLE',
     ];
     const document = guests.map((guest) => ({
       ...guest,

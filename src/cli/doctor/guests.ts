@@ -18,7 +18,14 @@ interface Qemu extends QemuBinary {
 export function probeGuests(host: DoctorHost): readonly Finding[] {
   const qemu = findQemu(host);
   const kvm = probeKvm(host, qemu);
-  return [kvm, probeQemu(qemu, kvm.status === 'ok')];
+  return [kvm, probeQemu(qemu, kvm.status === 'ok'), probeSwtpm(host)];
+}
+
+function probeSwtpm(host: DoctorHost): Finding {
+  const { succeeded, output } = host.run({ command: 'swtpm', args: ['--version'] });
+  if (succeeded) return fine('swtpm', /version ([\d.]+)/.exec(output)?.[1] ?? 'installed');
+  const value = 'not installed; a VM with a TPM can neither start here nor migrate here';
+  return missing('swtpm', value, 'apt-get install swtpm');
 }
 
 /** The QEMU that the demo and the tests would use. Nothing is downloaded. */

@@ -1,6 +1,7 @@
 /**
  * The real implementation of `QemuProcess`, using a QMP socket, signals and the VM's run directory.
  */
+
 import { readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { GuestReference } from '../../ports/hypervisor.ts';
@@ -20,6 +21,7 @@ import { asSaid, openQmp, stderrTail } from './launch.ts';
 import { PassedSockets } from './passed-sockets.ts';
 import type { Qmp, QmpListener } from './qmp.ts';
 import { removeRunDirectory } from './run-directory.ts';
+import { endSwtpm } from './tpm/record.ts';
 
 /**
  * How long to wait for QEMU to exit after its QMP socket closes. If it is still alive after that,
@@ -143,7 +145,10 @@ export class RealQemuProcess implements QemuProcess {
 
   kill(done: Completion<void>): void {
     complete(async () => {
+      // Only a migration freezes a QEMU, and it kills that copy once the VM is elsewhere.
+      const ending = endSwtpm(this.runDirectory, this.isFrozen());
       await promised<void>((killed) => fence.kill(this.reference, killed));
+      await ending;
       this.#disconnect();
       removeRunDirectory(this.runDirectory);
     }, done);

@@ -34,6 +34,8 @@ export interface GuestFiles {
   forgetSettings(): void;
   /** Puts the operator's monitor sockets and pid file at their paths, and gives QEMU's user its images. */
   place(): void;
+  /** Makes this QEMU's TPM state the one that the VM's next start uses. Absent in simulations. */
+  ownTpmState?(): void;
   /** Records that dwcp no longer manages the VM, so that no later agent kills it as an orphan. */
   release(): void;
 }

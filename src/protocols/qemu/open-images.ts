@@ -20,13 +20,26 @@ const TEMPORARY = /\/vl\.\w{6}$/;
  */
 const PLAIN_OPTIONS: ReadonlySet<string> = new Set(['driver', 'file', 'filename', 'size']);
 
+/** The TPM among a VM's images. No drive of QEMU's has a space in its name. */
+export const TPM_DRIVE = 'TPM state';
+
 export interface ImagePlaces {
   /** Resolves a relative name against QEMU's working directory. */
   readonly resolve: (file: string) => string;
   readonly sharedFiles: ReadonlySet<string>;
+  /** The state directory of the VM's TPM, which the log follows like an image. */
+  readonly tpmDirectory?: string | null;
 }
 
 export function openImages(answer: unknown, places: ImagePlaces): readonly OpenImage[] {
+  const { tpmDirectory: file, sharedFiles } = places;
+  const disks = diskImages(answer, places);
+  if (!file) return disks;
+  const tpm = { drive: TPM_DRIVE, file, format: '', backingFiles: [] };
+  return [...disks, { ...tpm, isShared: sharedFiles.has(file) }];
+}
+
+function diskImages(answer: unknown, places: ImagePlaces): readonly OpenImage[] {
   return listOf(answer).flatMap((block) => {
     const inserted = fieldsOf(block['inserted']);
     const [top, ...backing] = chainOf(inserted['image']);

@@ -1,5 +1,7 @@
 /** Decides whether a VM may boot on a given host, and from which disk files. */
+
 import { withImage } from '../../../hypervisors/qemu/launch/replace-image.ts';
+import { refusePassthroughTpm, tpmDirectoryOf } from '../../../hypervisors/qemu/tpm/arguments.ts';
 import type { VmPorts, VmSpec } from '../../../ports/vms.ts';
 import {
   type CurrentDisks,
@@ -7,6 +9,7 @@ import {
   type FollowedDisk,
 } from '../../../protocols/ownership/history/current-disks.ts';
 import type { OwnershipMachine } from '../../../protocols/ownership/machine.ts';
+import { TPM_DRIVE } from '../../../protocols/qemu/open-images.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { shellQuote } from '../../../util/input/name.ts';
 import { acceptSpec, checkImages, type Definition, topFilesOf } from './definition.ts';
@@ -26,6 +29,7 @@ type QemuSpec = Extract<VmSpec, { readonly kind: 'qemu' }>;
 export function definitionOf(vm: string, said: VmSpec, facts: DiskFacts): Definition {
   if (said.kind === 'memory') return { spec: said, images: null };
   const { disksAreCurrent: areCurrent = false, ...spec } = said;
+  refusePassthroughTpm(vm, spec.args);
   const host = facts.self;
   const images = spec.localDisks.length > 0 ? { host, epoch: lastEpoch(vm, host, facts) } : null;
   const revision = facts.machine.histories.get(vm)?.revision ?? 0;
@@ -75,7 +79,19 @@ export function bootSpec(
   for (const disk of followed) checkFollowed(vm, disk, spec, host, facts.machine);
   const current = followed.reduce(withCurrentImage, spec);
   for (const disk of followed) checkReplaced(vm, disk, current, definition);
-  return acceptSpec(current);
+  acceptSpec(current);
+  return isTpmNew(vm, spec, definition, facts) ? { ...current, mayCreateTpm: true } : current;
+}
+
+/** Whether the VM has a declared TPM directory with which it has never run. */
+function isTpmNew(vm: string, spec: QemuSpec, { disks }: Definition, facts: DiskFacts): boolean {
+  const directory = tpmDirectoryOf(spec.args);
+  if (directory === null) return false;
+  const declared = [...spec.sharedDisks, ...spec.localDisks];
+  if (!declared.includes(directory) && !declared.includes(`${directory}/`)) return false;
+  const history = facts.machine.histories.get(vm);
+  if (history === null || (disks?.areCurrent && disks.revision >= history.revision)) return true;
+  return !history.images.some(({ drive }) => drive === TPM_DRIVE);
 }
 
 function disksOf(vm: string, { spec, disks }: Definition, { machine }: DiskFacts): CurrentDisks {

@@ -46,6 +46,6 @@ function guestOf(
   network: Partial<NetworkSettings>,
 ): GuestHandle {
   if (spec.kind === 'memory') return memoryGuest({ ...spec, name: vm });
-  const { args, sharedDisks } = spec;
-  return qemuGuest({ name: vm, qemu, args, network, sharedDisks, isForeign: true });
+  const { args, sharedDisks, mayCreateTpm = false } = spec;
+  return qemuGuest({ name: vm, qemu, args, network, sharedDisks, mayCreateTpm, isForeign: true });
 }

@@ -143,7 +143,13 @@ export class QemuGuest implements Guest {
     this.#noteOwn(() => {
       this.#parts.disks.settle();
       this.#parts.files.place();
+      this.#parts.files.ownTpmState?.();
     });
+  }
+
+  /** A failure must not keep the VM paused, and `settle` tries again. */
+  beforeResume(): void {
+    attempt(() => this.#parts.files.ownTpmState?.());
   }
 
   openOutgoing(options: OutgoingOptions, done: Completion<OutgoingMigration>): void {
@@ -199,6 +205,7 @@ export class QemuGuest implements Guest {
   }
 
   *#unfence(): Steps<void> {
+    this.beforeResume();
     yield* this.#reclaim(() => this.settle());
     // Stop the NBD server that a disk migration may have left. A failure is harmless: the VM runs,
     // and the next migration cleans up.

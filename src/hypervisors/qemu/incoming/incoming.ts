@@ -150,6 +150,7 @@ export class QemuIncoming implements IncomingQemu {
 
   resume(done: Completion<Guest>): void {
     this.#onResumed = done;
+    this.#current?.guest.beforeResume();
     this.#runner.send({ type: 'resume' });
   }
 

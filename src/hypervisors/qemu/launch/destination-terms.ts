@@ -13,6 +13,7 @@ import { asMonitors, type Monitor } from '../monitors.ts';
 import { type Attachment, attachmentsIn } from '../network/attachment.ts';
 import { ATTACHMENTS_TERM } from '../network/older-hosts.ts';
 import { plainTaps } from '../network/tap-options.ts';
+import { asTpmTerms, type TpmTerms } from '../tpm/terms.ts';
 import { type MigrationSettings, settingsSchema } from './settings-schema.ts';
 
 /** The terms that a source may expect (`RemarkList.expect`), and that this release acts on. */
@@ -44,6 +45,7 @@ export interface DestinationTerms {
    */
   readonly cpu: GuestCpu | null;
   readonly ramBlocks: RamBlocks;
+  readonly tpm: TpmTerms | null;
   /**
    * The source QEMU's own migration settings, to be restored here after the migration. Null if the
    * source runs an older release.
@@ -73,6 +75,7 @@ export function readDestinationTerms(launch: Readonly<Record<string, unknown>>):
     vm: asDefinition(launch['vm']),
     cpu: asGuestCpu(launch['cpu']),
     ramBlocks: asRamBlocks(launch['ramBlocks']),
+    tpm: asTpmTerms(launch['tpm']),
     settings: settingsSchema.safeParse(launch['settings']).data ?? null,
   };
 }

@@ -7,6 +7,8 @@ import type { RemarkList } from '../../../protocols/migration/remarks.ts';
 import { readRamBlocks } from '../checks/ram-blocks.ts';
 import { withConfigFiles } from '../config-files.ts';
 import { confinementOf, expectConfinement } from '../confinement/confinement.ts';
+import { withCurrentDisplays } from '../consoles/listening.ts';
+import { passwordWarnings } from '../consoles/placement.ts';
 import type { VmDefinition } from '../definition.ts';
 import { folderOf } from '../find-process.ts';
 import { createdFiles } from '../host-files/created-files.ts';
@@ -53,9 +55,10 @@ export async function describeLaunch(
   expectConfinement(confinement, remarks);
   const pidFile = pidFileOf(pid) ?? placedPidFile;
   const files = [...createdFiles(args), ...monitorPaths(monitors), confinement.root, pidFile];
+  for (const warning of passwordWarnings(args)) remarks.warn(warning);
   const shared = sharedDisks.map((disk) => placed(disk, folder));
   return {
-    args: portableArguments(args, null),
+    args: portableArguments(await withCurrentDisplays(qmp, args), null),
     sharedDisks: shared,
     folder,
     vm,

@@ -11,6 +11,7 @@ import { writePidFile } from '../host-files/pid-file.ts';
 import { settingsSchema } from '../launch/settings-schema.ts';
 import { placeMonitors } from '../monitors.ts';
 import { dataDirectoryOf, type QemuRecord, releaseRunDirectory } from '../run-directory.ts';
+import { ownTpmState } from '../tpm/record.ts';
 
 const SETTINGS_FILE = 'settings.json';
 
@@ -36,6 +37,7 @@ export function guestFiles(
       if (pidFile !== undefined) attempt(() => writePidFile(pidFile, pid));
       attempt(() => handOverImages(dataDirectoryOf(runDirectory), name, pid));
     },
+    ownTpmState: () => ownTpmState(runDirectory, name),
     release: () => releaseRunDirectory(runDirectory),
   };
 }

@@ -2,8 +2,11 @@
 import type { GuestDescription, GuestReference } from '../../../ports/hypervisor.ts';
 import { DIRECT_UNDER_KVM, type QemuBinary } from '../../../ports/qemu/host.ts';
 import { systemClock } from '../../../system/clock.ts';
+import type { Completion } from '../../../util/errors.ts';
+import { complete } from '../../../util/promised.ts';
 import { attempt } from '../../steps.ts';
 import { isShutOut } from '../confinement/confinement.ts';
+import { readConsoles } from '../consoles/listening.ts';
 import type { GuestCpu } from '../cpu/guest-cpu.ts';
 import { hostPageBytes } from '../direct/huge-pages.ts';
 import { GuestDisks } from '../disks/guest-disks.ts';
@@ -32,8 +35,10 @@ export interface RealQemuGuestParts {
 
 export class RealQemuGuest extends QemuGuest {
   readonly runDirectory: string;
+  consoles: readonly string[] = [];
   readonly #process: RealQemuProcess;
   readonly #inspector: RealInspector;
+  readonly #args: readonly string[];
   #hostPageBytes: number | null = null;
 
   constructor(parts: RealQemuGuestParts) {
@@ -66,6 +71,18 @@ export class RealQemuGuest extends QemuGuest {
     this.runDirectory = runDirectory;
     this.#process = process;
     this.#inspector = inspector;
+    this.#args = record.args;
+  }
+
+  /** Also refreshes `consoles`, because the monitor can move them without any event. */
+  override lookAtNeeds(done: Completion<void>): void {
+    complete(
+      async () => readConsoles(await this.qmp(), this.#args),
+      (read) => {
+        if (read.ok) this.consoles = read.value;
+        super.lookAtNeeds(done);
+      },
+    );
   }
 
   get hostPageBytes(): number | null {

@@ -1,6 +1,7 @@
 /**
  * The real implementation of `QemuInspector`: reads a VM's configuration through QMP and `/proc`.
  */
+
 import type {
   DiskCopyOptions,
   GuestDescription,
@@ -34,6 +35,8 @@ import { describeLaunch, type LaunchTerms } from '../launch/launch-terms.ts';
 import { withSharedRam } from '../launch/shared-ram.ts';
 import type { RealQemuProcess } from '../process.ts';
 import { type QemuRecord, readRecord } from '../run-directory.ts';
+import { readTpmRecord, stateOf } from '../tpm/record.ts';
+import { describeTpm } from '../tpm/terms.ts';
 
 export class RealInspector implements QemuInspector {
   readonly #process: RealQemuProcess;
@@ -77,6 +80,8 @@ export class RealInspector implements QemuInspector {
     complete(async () => {
       const qmp = await this.#process.qmp();
       const remarks = new RemarkList();
+      const { reference, runDirectory } = this.#process;
+      const tpm = describeTpm(reference.name, this.#pid, runDirectory, this.#record.args);
       const [launch, cpu] = await Promise.all([
         describeLaunch(qmp, this.#pid, this.#recordNow(), remarks),
         this.cpu(),
@@ -85,7 +90,7 @@ export class RealInspector implements QemuInspector {
       const namesByKeptDisks = wishes.disks === 'auto';
       const args = wishes.sharedRam ? withSharedRam(launch.args, this.#pid) : launch.args;
       return {
-        launch: { ...launch, args, cpu, disks, namesByKeptDisks, ...remarks.forLaunch },
+        launch: { ...launch, args, tpm, cpu, disks, namesByKeptDisks, ...remarks.forLaunch },
         disks: disks.copied.map(toldDisk),
       };
     }, done);
@@ -130,7 +135,9 @@ export class RealInspector implements QemuInspector {
   imagePlaces(): ImagePlaces {
     const folder = folderOf(this.#pid);
     const resolve = (file: string): string => placed(file, folder);
-    return { resolve, sharedFiles: new Set(this.#recordNow().sharedDisks.map(resolve)) };
+    const sharedFiles = new Set(this.#recordNow().sharedDisks.map(resolve));
+    const tpmDirectory = stateOf(readTpmRecord(this.#process.runDirectory))?.directory ?? null;
+    return { resolve, sharedFiles, tpmDirectory };
   }
 
   async #findDisks(

@@ -6,6 +6,8 @@ import type { GuestDescription } from '../../../ports/hypervisor.ts';
 import type { QemuBinary, QemuSettings } from '../../../ports/qemu/host.ts';
 import type { RemarkList } from '../../../protocols/migration/remarks.ts';
 import { checkRamBlocks, readRamBlocks } from '../checks/ram-blocks.ts';
+import { admitAccount } from '../confinement/admission.ts';
+import { withConsoles } from '../consoles/placement.ts';
 import { maskingArguments, refuseLesserCpu, refuseOtherCpu } from '../cpu/same-cpu.ts';
 import type { OwnRam } from '../direct/own-ram.ts';
 import { writtenImages } from '../disks/confined-images.ts';
@@ -18,9 +20,12 @@ import {
   checkMachine,
   type DestinationTerms,
 } from '../launch/destination-terms.ts';
+import type { RunningQemu } from '../launch.ts';
 import { monitorArguments } from '../monitors.ts';
+import type { Inheritance } from '../network/vm-networks.ts';
 import { VmNetworks } from '../network/vm-networks.ts';
 import type { RealQemuGuest } from '../real/guest.ts';
+import { withArrivingTpm } from '../tpm/arrival.ts';
 import { asTrial, launchWithNeeds, type PlaceableFiles } from './host-needs.ts';
 import { killAll, manage } from './managed.ts';
 
@@ -92,18 +97,41 @@ export class DestinationQemu {
     await this.#networks?.connect();
   }
 
+  /** A dry run's check of the TPM and the consoles. Returns the arguments that QEMU would get. */
+  async tryWithoutQemu(): Promise<readonly string[]> {
+    const { description, terms, remarks } = this.#parts;
+    const args = await this.#withTpm(terms.args);
+    return withConsoles({ vm: description.name, args, remarks }, async (placed) => placed);
+  }
+
+  #withTpm(args: readonly string[]): Promise<readonly string[]> {
+    const { description, terms, qemu, runDirectory, isTrial = false } = this.#parts;
+    const vm = description.name;
+    return withArrivingTpm({
+      vm,
+      args,
+      runDirectory,
+      account: () => admitAccount(vm, terms.confinement, qemu.allow),
+      terms: terms.tpm,
+      folder: terms.folder,
+      allowed: qemu.allow,
+      isTrial,
+    });
+  }
+
   async #launch(): Promise<RealQemuGuest> {
     const { qemu, directUnderKvm, runDirectory, description, terms, ram, files } = this.#parts;
     const { args, folder, monitors, sharedDisks } = terms;
     const waiting = ['-S', '-incoming', 'defer'];
     const all = [...ram.args, ...this.#masks, ...monitorArguments(monitors), ...waiting];
+    const withTpm = await this.#withTpm(all);
     const networks = new VmNetworks({
       ...this.#parts,
       vm: description.name,
       attachments: terms.taps,
     });
     this.#networks = networks;
-    const started = await networks.launch({ args: all, descriptors: ram.descriptors }, (given) => {
+    const launch = (given: Inheritance): Promise<RunningQemu> => {
       const start = {
         ...terms,
         vm: description.name,
@@ -116,7 +144,11 @@ export class DestinationQemu {
         laterFiles: files.laterFiles,
       };
       return launchWithNeeds(this.#parts.isTrial ? asTrial(start) : start);
-    });
+    };
+    const consoles = { vm: description.name, args: withTpm, remarks: this.#parts.remarks };
+    const started = await withConsoles(consoles, (placed) =>
+      networks.launch({ args: placed, descriptors: ram.descriptors }, launch),
+    );
     const declared = { name: description.name, sharedDisks, runDirectory, args, monitors };
     const guest = await manage({
       ...declared,

@@ -2,6 +2,7 @@
  * Starts managing a running QEMU. Also finds or kills the QEMU processes whose QMP socket is in a
  * given VM's run directory.
  */
+
 import type { GuestReference } from '../../../ports/hypervisor.ts';
 import type { QemuBinary } from '../../../ports/qemu/host.ts';
 import { promised } from '../../../util/promised.ts';
@@ -14,6 +15,7 @@ import { describeMachine } from '../preflight.ts';
 import { notePauseCause } from '../process.ts';
 import { RealQemuGuest } from '../real/guest.ts';
 import { writeRecord } from '../run-directory.ts';
+import { endOwnSwtpm, noteSwtpm } from '../tpm/record.ts';
 
 export interface Managed {
   readonly qemu: QemuBinary;
@@ -49,6 +51,7 @@ export async function manage(managed: Managed): Promise<RealQemuGuest> {
     restoresSettings: true,
     pidFile: managed.pidFile,
   };
+  noteSwtpm(runDirectory, process.pid, args);
   writeRecord(runDirectory, record);
   notePauseCause(runDirectory, 'own');
   const reference: GuestReference = { kind: 'qemu', name, ...process, socketPath: qmpPath };
@@ -80,5 +83,6 @@ export async function killAll(runDirectory: string): Promise<number> {
     return startTicks === null ? [] : [{ pid, startTicks }];
   });
   await Promise.all(found.map((each) => promised<void>((done) => kill(each, done))));
+  await endOwnSwtpm(runDirectory);
   return found.length;
 }

@@ -120,7 +120,7 @@ export class RealSlot implements DestinationSlot {
   async checkWithoutQemu(): Promise<Remarks | null> {
     const { host, description, terms } = this.#parts;
     await admitAccount(description.name, terms.confinement, host.qemu.allow);
-    trialArguments(description.name, terms.args, terms.folder);
+    trialArguments(description.name, await this.#destination.tryWithoutQemu(), terms.folder);
     this.#remarks.warn(
       'the devices and the CPU were not checked, because QEMU would have to connect to a device server, such as virtiofsd',
     );

@@ -1,0 +1,89 @@
+/** Where the consoles of a running QEMU listen, which `to=` and the monitor can change. */
+import { type CommandOption, readCommandLine, writeCommandLine } from '../command-line.ts';
+import type { Qmp } from '../qmp.ts';
+import { isLoopback, isWildcard } from './addresses.ts';
+import { consoleOf, type Endpoint, formatEndpoint } from './arguments.ts';
+
+interface VncListener {
+  readonly host: string;
+  readonly service: string;
+  readonly family: string;
+  readonly websocket: boolean;
+}
+
+interface VncDisplay {
+  readonly id: string;
+  readonly server: readonly VncListener[];
+}
+
+interface SpiceServer {
+  readonly host?: string;
+  readonly port?: number;
+  readonly 'tls-port'?: number;
+}
+
+/** The consoles as URLs, such as `vnc://10.0.0.2:5901`. */
+export async function readConsoles(qmp: Qmp, args: readonly string[]): Promise<readonly string[]> {
+  const protocols = readCommandLine(args).map((option) => consoleOf(option)?.protocol);
+  const urls: string[] = [];
+  const displays = protocols.includes('VNC') ? await readDisplays(qmp) : [];
+  for (const { host, service, family, websocket } of displays.flatMap(({ server }) => server)) {
+    const scheme = websocket ? 'ws' : 'vnc';
+    if (family === 'unix') urls.push(`${scheme}+unix://${service}`);
+    else urls.push(`${scheme}://${formatEndpoint({ host, port: Number(service) })}`);
+  }
+  if (!protocols.includes('SPICE')) return urls;
+  const { host = '', port, 'tls-port': tlsPort } = await qmp.ask<SpiceServer>('query-spice');
+  if (host.startsWith('/')) return [...urls, `spice+unix://${host}`];
+  const at = (to: number): string =>
+    formatEndpoint({ host: host.replace('*', '0.0.0.0'), port: to });
+  if (port) urls.push(`spice://${at(port)}`);
+  if (tlsPort) urls.push(`spice+tls://${at(tlsPort)}`);
+  return urls;
+}
+
+/** Rewrites each VNC display to where it listens now. */
+export async function withCurrentDisplays(
+  qmp: Qmp,
+  args: readonly string[],
+): Promise<readonly string[]> {
+  const options = readCommandLine(args);
+  if (!options.some((option) => consoleOf(option)?.protocol === 'VNC')) return args;
+  const displays = await readDisplays(qmp);
+  const named = options.map((option) => consoleOf(option)?.id);
+  // QEMU lists its displays in the order of the command line.
+  const unnamed = displays.filter(({ id }) => !named.includes(id));
+  const current = (option: CommandOption): CommandOption => {
+    const typed = consoleOf(option);
+    if (typed?.protocol !== 'VNC') return option;
+    const display = displays.find(({ id }) => id === typed.id) ?? unnamed.shift();
+    if (display === undefined) return option;
+    const tcp = display.server.filter(({ family }) => family.startsWith('ipv'));
+    const [main, extra] = [
+      endpointOf(typed.main, tcp, false),
+      endpointOf(typed.extra, tcp, true),
+    ] as const;
+    const isSame = JSON.stringify([main, extra]) === JSON.stringify([typed.main, typed.extra]);
+    return isSame ? option : typed.at(main, extra);
+  };
+  return writeCommandLine(options.map(current));
+}
+
+function readDisplays(qmp: Qmp): Promise<readonly VncDisplay[]> {
+  return qmp.ask('query-vnc-servers');
+}
+
+function endpointOf(
+  typed: Endpoint | null,
+  all: readonly VncListener[],
+  isWebsocket: boolean,
+): Endpoint | null {
+  const listeners = all.filter(({ websocket }) => websocket === isWebsocket);
+  const first = listeners.find(({ family }) => family === 'ipv4') ?? listeners[0];
+  if (first === undefined) return null;
+  // These two names stand for an address of each family, so they are kept while they still apply.
+  const isAsTyped =
+    (typed?.host === '' && isWildcard(first.host)) ||
+    (typed?.host === 'localhost' && isLoopback(first.host));
+  return { host: isAsTyped ? typed.host : first.host, port: Number(first.service) };
+}

@@ -1,0 +1,129 @@
+/** Gives a destination QEMU its swtpm: one that the operator has waiting, or else a new one. */
+import { accessSync, constants, existsSync } from 'node:fs';
+import { dirname, resolve } from 'node:path';
+import type { QemuAllowed } from '../../../ports/qemu/host.ts';
+import { DwcpError } from '../../../util/errors.ts';
+import { attempt } from '../../steps.ts';
+import { isListening } from '../find-process.ts';
+import { checkDirectory, provideDirectory } from '../host-files/directories.ts';
+import { refusePassthroughTpm, tpmSocketOf } from './arguments.ts';
+import { allSwtpms, type Swtpm, swtpmsAt } from './find-swtpm.ts';
+import { stateOf } from './record.ts';
+import { startSwtpm, swtpmBinary, type TpmClient } from './start-swtpm.ts';
+import { TPM_VERSIONS, TpmState } from './state.ts';
+import type { TpmTerms } from './terms.ts';
+
+export interface TpmArrival extends TpmClient {
+  /** Null if the source could not inspect its emulator, or runs an older release. */
+  readonly terms: TpmTerms | null;
+  /** The directory against which relative paths resolve. */
+  readonly folder: string;
+  readonly allowed: QemuAllowed | undefined;
+  /** A dry run, which changes nothing on this host. */
+  readonly isTrial: boolean;
+}
+
+/** Returns the arguments with which QEMU reaches its TPM. */
+export async function withArrivingTpm(arrival: TpmArrival): Promise<readonly string[]> {
+  const { vm, args, terms, isTrial } = arrival;
+  refusePassthroughTpm(vm, args);
+  const named = tpmSocketOf(args);
+  if (named === null) return args;
+  const socket = resolve(arrival.folder, named);
+  const source = stateOf(terms);
+  const isShared = terms?.identity != null && source?.identity === terms.identity;
+  const listeners = swtpmsAt(socket);
+  const waiting = listeners.find((swtpm) => canReceive(swtpm, terms, isShared));
+  if (waiting !== undefined) {
+    checkWaiting(vm, socket, waiting, terms);
+    return isTrial ? withStandIn(arrival, waiting) : args;
+  }
+  // Some other emulator waits, or one that this agent may not inspect.
+  if (listeners.length === 0 && isListening(socket)) {
+    return isTrial ? withStandIn(arrival, null) : args;
+  }
+  if (terms === null || source === null || terms.keys.length > 0) {
+    throw needsWaiting(vm, socket, terms, isShared);
+  }
+  const binary = swtpmBinary(vm);
+  const { directory, version } = source;
+  checkDirectory(vm, directory, arrival.allowed);
+  checkWritable(vm, directory);
+  if (!isShared) checkVacant(vm, directory);
+  if (isTrial) return withStandIn(arrival, null);
+  const account = await arrival.account();
+  const hasMadeDirectory = !existsSync(directory);
+  provideDirectory(directory, { permissions: terms.permissions, account });
+  const state = TpmState.create(directory, version);
+  return startSwtpm({ ...arrival, account, binary, state, isShared, hasMadeDirectory });
+}
+
+/** A swtpm on the source's own directory would fail on its lock, or overwrite its state. */
+function canReceive(swtpm: Swtpm, terms: TpmTerms | null, isShared: boolean): boolean {
+  if (swtpm.hasClient) return false;
+  if (!isShared || stateOf(swtpm)?.directory !== stateOf(terms)?.directory) return true;
+  return swtpm.handsOverLock && terms?.handsOverLock === true;
+}
+
+/** A dry run uses a blank TPM in its run directory, and so touches no swtpm and no state. */
+async function withStandIn(arrival: TpmArrival, waiting: Swtpm | null): Promise<readonly string[]> {
+  const { vm, terms, runDirectory } = arrival;
+  const account = await arrival.account();
+  const binary = waiting === null ? swtpmBinary(vm) : `/proc/${waiting.process.pid}/exe`;
+  const state = TpmState.create(runDirectory, (terms ?? waiting)?.version ?? '2.0');
+  return startSwtpm({ ...arrival, account, binary, state });
+}
+
+function checkWaiting(vm: string, socket: string, waiting: Swtpm, terms: TpmTerms | null): void {
+  if (terms === null) return;
+  const refuse = (difference: string): never => {
+    const what = `the swtpm that waits at ${socket} for "${vm}" ${difference}`;
+    throw new DwcpError('ERR_DWCP_INCOMPATIBLE', what, {
+      hint: "Start it with the options of the source's swtpm.",
+    });
+  };
+  if (waiting.version !== terms.version) {
+    refuse(`is a TPM ${waiting.version}, and the VM has a TPM ${terms.version}`);
+  }
+  const lacking = terms.keys.find((key) => !waiting.keys.includes(key));
+  if (lacking !== undefined) refuse(`has no --${lacking}, and the VM's TPM state is encrypted`);
+}
+
+function needsWaiting(
+  vm: string,
+  socket: string,
+  terms: TpmTerms | null,
+  isShared: boolean,
+): DwcpError {
+  const [key] = terms?.keys ?? [];
+  let why = 'the source did not say which emulator it has';
+  if (terms !== null) why = 'its state is not in a directory';
+  if (key !== undefined) why = `its state is encrypted (swtpm --${key}), and dwcp carries no keys`;
+  const state = isShared ? ', but with another state directory' : '';
+  return new DwcpError('ERR_DWCP_UNSUPPORTED', `cannot provide the TPM of "${vm}": ${why}`, {
+    hint: `Start a swtpm at the destination that waits at ${socket}, with the source's options${state}. Then migrate again.`,
+  });
+}
+
+function checkWritable(vm: string, directory: string): void {
+  let nearest = directory;
+  while (!existsSync(nearest)) nearest = dirname(nearest);
+  if (attempt(() => accessSync(`${nearest}/`, constants.W_OK)).ok) return;
+  const what = `the destination cannot keep the TPM state of "${vm}" in ${directory}`;
+  throw new DwcpError('ERR_DWCP_STORAGE', what, { hint: `Let its agent write to ${nearest}.` });
+}
+
+/** The same path on this host may hold the TPM of another VM. */
+function checkVacant(vm: string, directory: string): void {
+  const state = TpmState.current(directory, TPM_VERSIONS);
+  const user = allSwtpms().find(
+    (swtpm) => swtpm.hasClient && stateOf(swtpm)?.directory === directory,
+  );
+  const owner = state === null || state.isLeftBehind ? null : state.vm;
+  if (user === undefined && (owner ?? vm) === vm) return;
+  const other = user === undefined ? `"${owner}"` : `another VM (swtpm, pid ${user.process.pid})`;
+  const what = `${directory} holds the TPM state of "${vm}" at the source, and that of ${other} at the destination`;
+  throw new DwcpError('ERR_DWCP_INCOMPATIBLE', what, {
+    hint: "Give each VM's TPM a directory of its own, or start a swtpm at the destination that waits for this VM and uses another directory.",
+  });
+}

@@ -1,0 +1,96 @@
+/** Gives a VM that dwcp starts its swtpm, with the state in the directory of the TPM's socket. */
+import { constants, copyFileSync, existsSync } from 'node:fs';
+import { dirname, join, resolve } from 'node:path';
+import { DwcpError } from '../../../util/errors.ts';
+import { isListening } from '../find-process.ts';
+import { tpmSocketOf } from './arguments.ts';
+import { allSwtpms, swtpmsAt } from './find-swtpm.ts';
+import { stateOf } from './record.ts';
+import { startSwtpm, swtpmBinary, type TpmClient } from './start-swtpm.ts';
+import { TPM_VERSIONS, TpmState } from './state.ts';
+
+interface TpmBoot {
+  readonly binary: string;
+  readonly directory: string;
+  /** Null for a new TPM. */
+  readonly current: TpmState | null;
+}
+
+/**
+ * Throws if the VM would get no TPM, or a blank or outdated one. Returns null if dwcp need not
+ * start a swtpm. `mayCreate` allows a new TPM where there is no state.
+ */
+export function checkTpmBoot(
+  vm: string,
+  args: readonly string[],
+  mayCreate: boolean,
+): TpmBoot | null {
+  const named = tpmSocketOf(args);
+  if (named === null) return null;
+  const socket = resolve(named);
+  const listeners = swtpmsAt(socket);
+  const waiting = listeners.find(({ hasClient }) => !hasClient);
+  if (waiting !== undefined) {
+    const { statePath, version } = waiting;
+    if (statePath !== null) refuseOutdated(vm, TpmState.current(statePath, [version]));
+    return null;
+  }
+  if (listeners.length === 0 && isListening(socket)) return null;
+  const directory = dirname(socket);
+  const current = TpmState.current(directory, TPM_VERSIONS);
+  if (current === null && !(mayCreate && existsSync(directory))) {
+    throw new DwcpError('ERR_DWCP_LOCAL_DISK', `${directory} has no TPM state for "${vm}"`, {
+      hint: "Mount its storage, or start the VM on the host that has it. For a new, blank TPM, create that directory and define the VM with it as a --shared-disk or --local-disk; add --disks-are-current if it replaces the VM's TPM.",
+    });
+  }
+  refuseOutdated(vm, current);
+  if (current !== null) refuseForeign(vm, socket, current);
+  return { binary: swtpmBinary(vm), directory, current };
+}
+
+/** Returns the arguments with which QEMU reaches its TPM. */
+export async function withBootTpm(
+  client: TpmClient,
+  mayCreate: boolean,
+): Promise<readonly string[]> {
+  const boot = checkTpmBoot(client.vm, client.args, mayCreate);
+  if (boot === null) return client.args;
+  const account = await client.account();
+  // A generation is used in place, so that swtpm's lock keeps a second copy of the VM from starting.
+  const state = boot.current?.isGeneration ? boot.current : firstGeneration(client.vm, boot);
+  return startSwtpm({ ...client, account, binary: boot.binary, state });
+}
+
+function firstGeneration(vm: string, { directory, current }: TpmBoot): TpmState {
+  const state = TpmState.create(directory, current?.version ?? '2.0');
+  if (current !== null) copyFileSync(current.file, state.file, constants.COPYFILE_EXCL);
+  state.makeCurrent(vm, true);
+  return state;
+}
+
+function refuseOutdated(vm: string, state: TpmState | null): void {
+  if (!state?.isLeftBehind) return;
+  const what = `the TPM state of "${vm}" in ${state.directory} is out of date: the VM has migrated away from it`;
+  throw new DwcpError('ERR_DWCP_LOCAL_DISK', what, {
+    hint: `Start the VM on the host where it last ran, or copy the state from there. To accept the old state, remove ${join(state.path, 'left')}.`,
+  });
+}
+
+function refuseForeign(vm: string, socket: string, state: TpmState): void {
+  const { directory } = state;
+  const refuse = (what: string, hint: string): never => {
+    throw new DwcpError('ERR_DWCP_UNSUPPORTED', `the TPM state in ${directory} ${what}`, { hint });
+  };
+  if ((state.vm ?? vm) !== vm) {
+    const hint = `Give each VM's TPM socket a directory of its own. If the VM was renamed, remove ${join(state.path, 'vm')}.`;
+    refuse(`belongs to "${state.vm}", not to "${vm}"`, hint);
+  }
+  const user = allSwtpms().find((each) => each.hasClient && stateOf(each)?.directory === directory);
+  if (user !== undefined) {
+    refuse(`is in use by a swtpm (pid ${user.process.pid})`, 'Stop the VM that uses it.');
+  }
+  if (state.isEncrypted) {
+    const hint = `Start a swtpm with its --key that waits at ${socket}, then start "${vm}" again.`;
+    refuse('is encrypted, and dwcp has no key for it', hint);
+  }
+}

@@ -1,0 +1,96 @@
+/**
+ * Finds the swtpm processes of this host through `/proc`. It never connects to one, because a swtpm
+ * that waits for a VM exits with its first client.
+ */
+import { realpathSync } from 'node:fs';
+import { basename, resolve } from 'node:path';
+import { parseArgs } from 'node:util';
+import { type ProcessIdentity, readStartTicks } from '../../process-fence.ts';
+import { attempt } from '../../steps.ts';
+import { Settings } from '../command-line.ts';
+import { allPids, commandLine, descriptorLinks, linkOf, textOf } from '../find-process.ts';
+import type { TpmVersion } from './state.ts';
+
+/** The options with which swtpm encrypts its state: on disk, and for a migration. */
+export const KEY_OPTIONS = ['key', 'migration-key'] as const;
+
+export interface SwtpmSettings {
+  readonly version: TpmVersion;
+  /** Where it writes its state. Null if that is not a directory (`backend-uri=file://`). */
+  readonly statePath: string | null;
+  readonly keys: readonly (typeof KEY_OPTIONS)[number][];
+  /** It hands its lock over during a migration (`--migration`, from swtpm 0.8 on). */
+  readonly handsOverLock: boolean;
+}
+
+export interface Swtpm extends SwtpmSettings {
+  readonly process: ProcessIdentity;
+  /** The paths at which it listens. */
+  readonly sockets: readonly string[];
+  readonly hasClient: boolean;
+}
+
+/** In `/proc/net/unix`: the state of a connected socket. */
+const CONNECTED = '03';
+
+export function allSwtpms(): readonly Swtpm[] {
+  const pids = allPids().filter((pid) => textOf(`/proc/${pid}/comm`).startsWith('swtpm'));
+  const table = namedSockets();
+  return pids.flatMap((pid) => {
+    const links = descriptorLinks(pid);
+    // A swtpm in another network namespace has none, and counts as another host's.
+    const own = table.filter(({ link }) => links.includes(link));
+    const startTicks = readStartTicks(pid);
+    if (own.length === 0 || startTicks === null) return [];
+    const folder = linkOf(`/proc/${pid}/cwd`);
+    const variable = (name: string): string | null =>
+      new RegExp(`(?:^|\0)${name}=([^\0]+)`).exec(textOf(`/proc/${pid}/environ`))?.[1] ?? null;
+    return {
+      ...readSwtpmArguments(commandLine(pid), folder, variable('TPM_PATH')),
+      process: { pid, startTicks },
+      // A daemon has left the directory in which it bound its socket.
+      sockets: own.flatMap(({ name }) =>
+        [folder, variable('PWD') ?? folder].map((from) => realPath(resolve(from, name))),
+      ),
+      hasClient: own.some(({ state }) => state === CONNECTED),
+    };
+  });
+}
+
+export function swtpmsAt(socket: string): readonly Swtpm[] {
+  const path = realPath(socket);
+  return allSwtpms().filter(({ sockets }) => sockets.includes(path));
+}
+
+export function readSwtpmArguments(
+  args: readonly string[],
+  folder: string,
+  defaultPath: string | null,
+): SwtpmSettings {
+  const options = { tpmstate: { type: 'string' } } as const;
+  const { values } = parseArgs({ args: [...args], options, strict: false });
+  const state = Settings.read(String(values.tpmstate ?? ''), 'dir');
+  const uri = state.get('backend-uri');
+  const path = uri === null ? (state.get('dir') ?? defaultPath) : /^dir:\/\/(.+)/.exec(uri)?.[1];
+  return {
+    version: 'tpm2' in values ? '2.0' : '1.2',
+    statePath: path ? resolve(folder, path) : null,
+    keys: KEY_OPTIONS.filter((key) => key in values),
+    handsOverLock: 'migration' in values,
+  };
+}
+
+function namedSockets(): readonly { name: string; state: string; link: string }[] {
+  // Read twice, because the kernel may skip a line if another socket closes during a read.
+  const lines = `${textOf('/proc/net/unix')}${textOf('/proc/net/unix')}`.split('\n');
+  return [...new Set(lines)].flatMap((line) => {
+    const [, , , , , state = '', inode, ...name] = line.trim().split(/\s+/);
+    return name.length === 0 ? [] : [{ name: name.join(' '), state, link: `socket:[${inode}]` }];
+  });
+}
+
+/** Resolves the directory only, because the socket's file may have been removed. */
+function realPath(socket: string): string {
+  const directory = attempt(() => realpathSync(resolve(socket, '..')));
+  return directory.ok ? resolve(directory.value, basename(socket)) : socket;
+}

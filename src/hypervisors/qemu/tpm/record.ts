@@ -1,0 +1,98 @@
+/** Which swtpm serves a QEMU. It is recorded in the run directory, so that it outlives the agent. */
+import { existsSync, renameSync, rmdirSync, rmSync, writeFileSync } from 'node:fs';
+import { join, resolve } from 'node:path';
+import { z } from 'zod';
+import { readJson } from '../../../util/input/json.ts';
+import { kill, type ProcessIdentity } from '../../process-fence.ts';
+import { attempt } from '../../steps.ts';
+import { commandLine, folderOf, textOf } from '../find-process.ts';
+import { tpmSocketOf } from './arguments.ts';
+import { KEY_OPTIONS, type SwtpmSettings, swtpmsAt } from './find-swtpm.ts';
+import { TPM_VERSIONS, TpmState } from './state.ts';
+
+export interface TpmRecord extends SwtpmSettings {
+  readonly process: ProcessIdentity;
+  /** Present if dwcp started the swtpm for this run directory. */
+  readonly own?: OwnSwtpm | undefined;
+}
+
+export interface OwnSwtpm {
+  /** The source of the migration uses the same state directory. */
+  readonly isShared: boolean;
+  readonly hasMadeDirectory: boolean;
+}
+
+const schema: z.ZodType<TpmRecord> = z.object({
+  process: z.object({ pid: z.number(), startTicks: z.number() }),
+  version: z.enum(TPM_VERSIONS),
+  statePath: z.string().nullable(),
+  keys: z.array(z.enum(KEY_OPTIONS)).readonly(),
+  handsOverLock: z.boolean(),
+  own: z.object({ isShared: z.boolean(), hasMadeDirectory: z.boolean() }).optional(),
+});
+
+const RECORD = 'tpm.json';
+
+export function readTpmRecord(runDirectory: string): TpmRecord | null {
+  return schema.safeParse(readJson(textOf(join(runDirectory, RECORD)))).data ?? null;
+}
+
+export function writeTpmRecord(runDirectory: string, record: TpmRecord): void {
+  const path = join(runDirectory, RECORD);
+  writeFileSync(`${path}.new`, JSON.stringify(schema.parse(record)), { mode: 0o600 });
+  renameSync(`${path}.new`, path);
+}
+
+/** Records the swtpm of a running QEMU. Null if it has none, or if that cannot be told for sure. */
+export function noteSwtpm(
+  runDirectory: string,
+  pid: number,
+  args: readonly string[],
+): TpmRecord | null {
+  const socket = tpmSocketOf(commandLine(pid).slice(1)) ?? tpmSocketOf(args);
+  if (socket === null) return null;
+  const known = readTpmRecord(runDirectory);
+  if (known !== null) return known;
+  const serving = swtpmsAt(resolve(folderOf(pid), socket)).filter(({ hasClient }) => hasClient);
+  const [swtpm] = serving;
+  if (swtpm === undefined || serving.length > 1) return null;
+  writeTpmRecord(runDirectory, swtpm);
+  return swtpm;
+}
+
+export function stateOf(record: Pick<TpmRecord, 'statePath' | 'version'> | null): TpmState | null {
+  return record?.statePath ? new TpmState(record.statePath, record.version) : null;
+}
+
+/**
+ * Makes this QEMU's TPM state the one that the VM's next start uses. Call it only on the VM's
+ * owner. Under post-copy the state arrives after the commit, so an early call does nothing.
+ */
+export function ownTpmState(runDirectory: string, vm: string): void {
+  const record = readTpmRecord(runDirectory);
+  const state = stateOf(record);
+  if (state?.isGeneration && existsSync(state.file)) {
+    state.makeCurrent(vm, record?.own?.isShared ?? false);
+  }
+}
+
+/**
+ * Sends a QEMU's swtpm SIGKILL at once. Do so before QEMU is killed: a swtpm of 0.8 or later that
+ * loses its client saves its state once more, possibly over that of the VM's new owner.
+ */
+export async function endSwtpm(runDirectory: string, hasVmLeft: boolean): Promise<void> {
+  const record = readTpmRecord(runDirectory);
+  if (record === null) return;
+  // Storage that hangs or fails must not keep a QEMU from being killed.
+  await new Promise((resolve) => kill(record.process, resolve));
+  const state = stateOf(record);
+  if (hasVmLeft) attempt(() => state?.markLeftBehind());
+  attempt(() => state?.removeIfUnused());
+  if (state !== null && record.own?.hasMadeDirectory) attempt(() => rmdirSync(state.directory));
+  attempt(() => rmSync(join(runDirectory, RECORD)));
+}
+
+/** Spares the swtpm of an adopted QEMU, which may outlive its run directory. */
+export async function endOwnSwtpm(runDirectory: string): Promise<void> {
+  if (readTpmRecord(runDirectory)?.own !== undefined) await endSwtpm(runDirectory, false);
+}

@@ -1,0 +1,99 @@
+/** Starts a swtpm that outlives the agent, and exits when its QEMU does. */
+import { spawn } from 'node:child_process';
+import { closeSync, existsSync, lchownSync, openSync, readdirSync, rmSync } from 'node:fs';
+import { delimiter, join } from 'node:path';
+import { DwcpError } from '../../../util/errors.ts';
+import { promised } from '../../../util/promised.ts';
+import { leaveOurGroup } from '../../control-group.ts';
+import { isAlive, pollUntil, readStartTicks } from '../../process-fence.ts';
+import type { Account } from '../confinement/account.ts';
+import { isListening, textOf } from '../find-process.ts';
+import { RUN_DIRECTORY } from '../launch-arguments.ts';
+import { withTpmSocket } from './arguments.ts';
+import { type OwnSwtpm, writeTpmRecord } from './record.ts';
+import type { TpmState } from './state.ts';
+
+const SOCKET = 'tpm';
+const START_WITHIN_MS = 20_000;
+const LOG_BYTES_SHOWN = 400;
+
+/** A QEMU that is about to start. */
+export interface TpmClient {
+  readonly vm: string;
+  readonly args: readonly string[];
+  readonly runDirectory: string;
+  /** Admits the account that QEMU will drop to. Null if it keeps the agent's. */
+  readonly account: () => Promise<Account | null>;
+}
+
+export interface SwtpmStart extends Omit<TpmClient, 'account'> {
+  readonly account: Account | null;
+  readonly binary: string;
+  /** A generation. It is removed again if it is unused when the swtpm is ended. */
+  readonly state: TpmState;
+  readonly isShared?: boolean;
+  readonly hasMadeDirectory?: boolean;
+}
+
+/** The swtpm on the PATH. */
+export function swtpmBinary(vm: string): string {
+  const places = (process.env['PATH'] ?? '').split(delimiter).filter(Boolean);
+  const binary = places.map((place) => join(place, 'swtpm')).find(existsSync);
+  if (binary !== undefined) return binary;
+  const what = `"${vm}" has a TPM, and swtpm is not installed on the host that is to run it`;
+  throw new DwcpError('ERR_DWCP_UNSUPPORTED', what, {
+    hint: 'Install it there: apt-get install swtpm',
+  });
+}
+
+/** Resolves with the arguments that connect QEMU to it. After a failure, the caller must call `endOwnSwtpm`. */
+export async function startSwtpm(start: SwtpmStart): Promise<readonly string[]> {
+  const { vm, runDirectory, account, state, isShared = false, hasMadeDirectory = false } = start;
+  const socket = join(runDirectory, SOCKET);
+  const logPath = join(runDirectory, 'tpm.log');
+  rmSync(socket, { force: true });
+  if (account !== null) {
+    for (const name of ['.', ...readdirSync(state.path)]) {
+      lchownSync(join(state.path, name), account.user.id, account.group.id);
+    }
+  }
+  const log = openSync(logPath, 'w', 0o600);
+  // With a relative path, the VM's user needs no access to the directories above the state.
+  const child = spawn(start.binary, swtpmArguments(start, socket), {
+    cwd: state.path,
+    detached: true,
+    stdio: ['ignore', log, log],
+  });
+  closeSync(log);
+  let failure = '';
+  child.on('error', ({ message }) => (failure = message)).unref();
+  const { pid = 0 } = child;
+  const process = { pid, startTicks: readStartTicks(pid) ?? 0 };
+  const own: OwnSwtpm = { isShared, hasMadeDirectory };
+  const settings = { version: state.version, statePath: state.path, keys: [] };
+  try {
+    writeTpmRecord(runDirectory, { ...settings, handsOverLock: false, process, own });
+    if (pid !== 0) await new Promise<void>((resolve) => leaveOurGroup(pid, resolve));
+    const condition = { holds: () => isListening(socket), isPossible: () => isAlive(process) };
+    const limits = { timeoutMs: START_WITHIN_MS, complaint: 'it does not listen' };
+    await promised<void>((done) => pollUntil(condition, limits, done));
+    return withTpmSocket(start.args, join(RUN_DIRECTORY, SOCKET));
+  } catch (cause) {
+    child.kill('SIGKILL');
+    const why = textOf(logPath).trim().slice(-LOG_BYTES_SHOWN) || failure || String(cause);
+    throw new DwcpError('ERR_DWCP_GUEST_FAILED', `the swtpm of "${vm}" did not start: ${why}`, {
+      hint: `Check that swtpm may write to ${state.directory} and ${runDirectory}; AppArmor may forbid it.`,
+      cause,
+    });
+  }
+}
+
+function swtpmArguments({ state, account }: SwtpmStart, socket: string): readonly string[] {
+  return [
+    ...['socket', '--terminate', '--tpmstate', 'dir=.,mode=0600'],
+    ...['--ctrl', `type=unixio,path=${socket},mode=0600`],
+    ...(state.version === '2.0' ? ['--tpm2'] : []),
+    // Given a name, swtpm also takes the user's groups.
+    ...(account === null ? [] : ['--runas', account.user.name ?? String(account.user.id)]),
+  ];
+}

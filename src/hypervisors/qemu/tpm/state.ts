@@ -1,0 +1,164 @@
+/**
+ * A TPM's state directory, which may be on storage that both hosts of a migration see.
+ *
+ * A swtpm that dwcp starts writes only to a subdirectory of its own, a *generation*, so two of them
+ * never contend for a lock or a file. The state file's usual name is a symlink into the owner's
+ * generation, where a swtpm that is started by hand finds it too.
+ *
+ *   tpm2-00.permall -> dwcp-0123456789abcdef/tpm2-00.permall
+ *   dwcp-0123456789abcdef/vm      the VM's name, written when the generation becomes current
+ *   dwcp-0123456789abcdef/left    the hash of a state that the VM left behind when it migrated
+ */
+import { createHash, randomBytes } from 'node:crypto';
+import {
+  closeSync,
+  existsSync,
+  fsyncSync,
+  linkSync,
+  lstatSync,
+  mkdirSync,
+  openSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  statSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs';
+import { basename, dirname, join } from 'node:path';
+import { linkOf, textOf } from '../find-process.ts';
+
+export const TPM_VERSIONS = ['2.0', '1.2'] as const;
+export type TpmVersion = (typeof TPM_VERSIONS)[number];
+
+const STATE_FILES = { '2.0': 'tpm2-00.permall', '1.2': 'tpm-00.permall' } as const;
+const GENERATION = /^dwcp-[0-9a-f]{16}$/;
+/** In the header of swtpm's state file: the offset of the flags, and the flag of `--key`. */
+const FLAGS_AT = 4;
+const ENCRYPTED = 1;
+
+/** The state that one swtpm writes: a generation, or the state directory itself. */
+export class TpmState {
+  readonly path: string;
+  readonly version: TpmVersion;
+
+  constructor(path: string, version: TpmVersion) {
+    this.path = path;
+    this.version = version;
+  }
+
+  /** The state that a swtpm would read from `directory`. Null if it would make a blank TPM. */
+  static current(directory: string, versions: readonly TpmVersion[]): TpmState | null {
+    for (const version of versions) {
+      const file = join(directory, STATE_FILES[version]);
+      const target = dirname(linkOf(file));
+      const path = GENERATION.test(target) ? join(directory, target) : directory;
+      if (existsSync(file)) return new TpmState(path, version);
+    }
+    return null;
+  }
+
+  /** Creates an empty generation. */
+  static create(directory: string, version: TpmVersion): TpmState {
+    const path = join(directory, `dwcp-${randomBytes(8).toString('hex')}`);
+    mkdirSync(path, { mode: 0o700 });
+    return new TpmState(path, version);
+  }
+
+  get isGeneration(): boolean {
+    return GENERATION.test(basename(this.path));
+  }
+
+  get directory(): string {
+    return this.isGeneration ? dirname(this.path) : this.path;
+  }
+
+  get file(): string {
+    return join(this.path, STATE_FILES[this.version]);
+  }
+
+  get isCurrent(): boolean {
+    return this.#current()?.path === this.path;
+  }
+
+  get isEncrypted(): boolean {
+    return ((readFileSync(this.file)[FLAGS_AT + 1] ?? 0) & ENCRYPTED) !== 0;
+  }
+
+  /** The VM that the state belongs to. Null if dwcp never ran it. */
+  get vm(): string | null {
+    return (this.isGeneration && textOf(join(this.path, 'vm'))) || null;
+  }
+
+  /** The mark ends when the state changes, as when an operator copies the current one here. */
+  get isLeftBehind(): boolean {
+    return existsSync(this.file) && textOf(join(this.path, 'left')) === this.#hash();
+  }
+
+  /** The same text on two hosts means that they see the same directory. Null if it was never used. */
+  get identity(): string | null {
+    const lock = statSync(join(this.path, '.lock'), { throwIfNoEntry: false });
+    return lock === undefined ? null : `${lock.ino} ${lock.mtimeMs}`;
+  }
+
+  /**
+   * Makes this generation the current one. Only the VM's owner may. A former state that could be
+   * the only copy of some TPM stays in the directory.
+   */
+  makeCurrent(vm: string, formerIsCopy: boolean): void {
+    const former = this.#current();
+    if (former?.path === this.path) return;
+    const name = basename(this.path);
+    const link = join(this.directory, basename(this.file));
+    const isOutdated = former?.isLeftBehind ?? false;
+    const kept = `${link}.before-${name}`;
+    if (former?.isGeneration === false && !isOutdated && !formerIsCopy && !existsSync(kept)) {
+      linkSync(link, kept);
+    }
+    writeFileSync(join(this.path, 'vm'), vm);
+    const next = join(this.path, 'link');
+    rmSync(next, { force: true });
+    symlinkSync(join(name, basename(this.file)), next);
+    if (existsSync(this.file)) sync(this.file);
+    renameSync(next, link);
+    sync(this.directory);
+    if (isOutdated && former?.isGeneration) rmSync(former.path, { recursive: true, force: true });
+    rmSync(join(this.directory, 'left'), { force: true });
+  }
+
+  markLeftBehind(): void {
+    if (!this.isCurrent) return;
+    const mark = join(this.path, 'left');
+    rmSync(mark, { force: true });
+    writeFileSync(mark, this.#hash(), { flag: 'wx' });
+    sync(mark);
+  }
+
+  /** Removes a generation that never became current, or that another has succeeded. */
+  removeIfUnused(): void {
+    if (!this.isGeneration || this.isCurrent) return;
+    if (this.vm !== null && existsSync(this.file) && !this.#current()?.isGeneration) return;
+    const link = join(this.directory, basename(this.file));
+    // A new TPM is made current before swtpm has written its state, which it may never do.
+    const isLinked = lstatSync(link, { throwIfNoEntry: false })?.isSymbolicLink();
+    if (isLinked && dirname(linkOf(link)) === basename(this.path)) rmSync(link);
+    rmSync(this.path, { recursive: true, force: true });
+  }
+
+  #current(): TpmState | null {
+    return TpmState.current(this.directory, [this.version]);
+  }
+
+  #hash(): string {
+    return createHash('sha256').update(readFileSync(this.file)).digest('hex');
+  }
+}
+
+function sync(path: string): void {
+  const descriptor = openSync(path, 'r');
+  try {
+    fsyncSync(descriptor);
+  } finally {
+    closeSync(descriptor);
+  }
+}

@@ -1,0 +1,45 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { counterpartOf } from '../../src/hypervisors/qemu/consoles/addresses.ts';
+import { consoleOf } from '../../src/hypervisors/qemu/consoles/arguments.ts';
+import { passwordWarnings } from '../../src/hypervisors/qemu/consoles/placement.ts';
+
+test('a console that moves up by one port keeps its other settings', () => {
+  for (const [name, value, moved] of [
+    ['vnc', ':1,password', ':2,password'],
+    ['vnc', '[fd00::1]:1,to=5,websocket=on', '[fd00::1]:2,websocket=[fd00::1]:5702'],
+    ['vnc', 'unix:/run/a:1,websocket=localhost:80', 'unix:/run/a:1,websocket=localhost:81'],
+    ['vnc', 'viewer:5500,reverse=on', 'viewer:5500,reverse=on'],
+    ['display', 'vnc=10.0.0.1:0,websocket=6080', '10.0.0.1:1,websocket=10.0.0.1:6081'],
+    ['spice', 'disable-ticketing,port=5930', 'disable-ticketing,port=5931'],
+    ['spice', 'tls-port=5930,addr=::1', 'tls-port=5931,addr=::1'],
+  ] as const) {
+    const typed = consoleOf({ name, value }) ?? assert.fail(value);
+    const [main, extra] = [typed.main, typed.extra].map((at) => at && { ...at, port: at.port + 1 });
+    assert.equal(typed.at(main ?? null, extra ?? null).value, moved);
+  }
+});
+
+test("an address becomes this host's in the same network, and otherwise loopback", () => {
+  const cidrs = ['10.0.0.2/8', '10.1.0.2/24', '203.0.113.2/24', 'fd00::2/64', 'fe80::2/64'];
+  const own = cidrs.map((cidr) => ({ cidr }));
+  assert.deepEqual(
+    ['10.1.0.1', '192.168.0.1', 'fd00::1', 'fe80::1', 'unknown'].map((at) =>
+      counterpartOf(at, own),
+    ),
+    ['10.1.0.2', '127.0.0.1', 'fd00::2', '::1', '127.0.0.1'],
+  );
+});
+
+test('only a password that the command line does not hold gets a warning', () => {
+  for (const [option, value, count] of [
+    ['-vnc', ':1,password=on', 1],
+    ['-display', 'vnc=unix:/run/vnc,password', 1],
+    ['-spice', 'port=5930', 1],
+    ['-vnc', ':1', 0],
+    ['-vnc', ':1,password=on,password-secret=s', 0],
+    ['-spice', 'port=5930,disable-ticketing=on', 0],
+  ] as const) {
+    assert.equal(passwordWarnings([option, value]).length, count, value);
+  }
+});

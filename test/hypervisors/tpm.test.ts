@@ -1,0 +1,102 @@
+import assert from 'node:assert/strict';
+import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { after, test } from 'node:test';
+import { refusePassthroughTpm } from '../../src/hypervisors/qemu/tpm/arguments.ts';
+import { withArrivingTpm } from '../../src/hypervisors/qemu/tpm/arrival.ts';
+import { checkTpmBoot } from '../../src/hypervisors/qemu/tpm/boot.ts';
+import { readSwtpmArguments } from '../../src/hypervisors/qemu/tpm/find-swtpm.ts';
+import { TpmState } from '../../src/hypervisors/qemu/tpm/state.ts';
+import { asTpmTerms } from '../../src/hypervisors/qemu/tpm/terms.ts';
+
+const root = mkdtempSync(join(tmpdir(), 'dwcp-tpm-'));
+after(() => rmSync(root, { recursive: true, force: true }));
+const newDirectory = (): string => mkdtempSync(join(root, 'state-'));
+const stateIn = (directory: string) => readFileSync(join(directory, 'tpm2-00.permall'), 'utf8');
+const TERMS = {
+  version: '2.0',
+  identity: null,
+  keys: [],
+  handsOverLock: false,
+  permissions: {},
+} as const;
+
+function argumentsFor(directory: string): readonly string[] {
+  return ['-chardev', `socket,id=c,path=${directory}/s`, '-tpmdev', 'type=emulator,id=t,chardev=c'];
+}
+
+function generation(directory: string, content: string): TpmState {
+  const state = TpmState.create(directory, '2.0');
+  writeFileSync(state.file, content);
+  return state;
+}
+
+test("only the owner's writes reach the state file, and other generations are removed", () => {
+  const directory = newDirectory();
+  const source = generation(directory, 'source');
+  source.makeCurrent('vm', false);
+  generation(directory, 'aborted').removeIfUnused();
+  const destination = generation(directory, 'destination');
+  assert.equal(stateIn(directory), 'source');
+  destination.makeCurrent('vm', true);
+  writeFileSync(source.file, 'late write of the old copy');
+  source.markLeftBehind();
+  for (const state of [source, destination]) state.removeIfUnused();
+  assert.equal(stateIn(directory), 'destination');
+  assert.ok(!destination.isLeftBehind && !existsSync(source.path));
+  assert.equal(readdirSync(directory).length, 2);
+});
+
+test('an arrival keeps a state of unknown origin, and refuses that of another VM', async () => {
+  const directory = newDirectory();
+  writeFileSync(join(directory, 'tpm2-00.permall'), 'unknown');
+  generation(directory, 'arrived').makeCurrent('first', false);
+  const kept = readdirSync(directory).find((name) => name.includes('.before-')) ?? '';
+  assert.equal(readFileSync(join(directory, kept), 'utf8'), 'unknown');
+  const client = { vm: 'second', args: argumentsFor(directory), runDirectory: root };
+  const terms = { ...TERMS, statePath: directory };
+  const arriving = withArrivingTpm({
+    ...client,
+    terms,
+    account: async () => null,
+    folder: '/',
+    allowed: {},
+    isTrial: true,
+  });
+  await assert.rejects(arriving, /that of "first" at the destination/);
+  assert.throws(() => checkTpmBoot('second', client.args, true), /belongs to "first"/);
+});
+
+test('a start refuses a missing, outdated or encrypted state', () => {
+  const directory = newDirectory();
+  const check = () => checkTpmBoot('vm', argumentsFor(directory), false);
+  assert.throws(check, /has no TPM state/);
+  const state = new TpmState(directory, '1.2');
+  writeFileSync(state.file, Buffer.from([2, 1, 0, 10, 0, 0]));
+  assert.equal(check()?.current?.version, '1.2');
+  state.markLeftBehind();
+  assert.throws(check, /out of date/);
+  writeFileSync(state.file, Buffer.from([2, 1, 0, 10, 0, 1]));
+  assert.throws(check, /is encrypted/);
+});
+
+test("swtpm's options are read in each spelling", () => {
+  const read = (line: string) => readSwtpmArguments(line.split(' '), '/cwd', '/default');
+  assert.deepEqual(read('swtpm socket --tpm2 --tpmstate=dir=tpm/,mode=0600 --key fd=3'), {
+    version: '2.0',
+    statePath: '/cwd/tpm',
+    keys: ['key'],
+    handsOverLock: false,
+  });
+  assert.equal(read('swtpm socket --tpmstate backend-uri=dir:///a').statePath, '/a');
+  assert.equal(read('swtpm socket --tpmstate backend-uri=file:///a').statePath, null);
+  assert.equal(read('swtpm socket -d').statePath, '/default');
+});
+
+test("a passthrough TPM is refused by name, and a peer's path must be plain", () => {
+  const args = ['-tpmdev', 'passthrough,id=t,path=/dev/tpmrm0'];
+  assert.throws(() => refusePassthroughTpm('vm', args), /passthrough TPM \(\/dev\/tpmrm0\)/);
+  assert.notEqual(asTpmTerms({ ...TERMS, statePath: '/a' }), null);
+  for (const statePath of ['a', '/a/../b']) assert.equal(asTpmTerms({ ...TERMS, statePath }), null);
+});

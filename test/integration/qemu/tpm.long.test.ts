@@ -1,0 +1,182 @@
+/** VMs with an emulated TPM, on separate hosts. */
+import assert from 'node:assert/strict';
+import {
+  existsSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  renameSync,
+  writeFileSync,
+} from 'node:fs';
+import { join } from 'node:path';
+import { after, test } from 'node:test';
+import type { AdminClient } from '../../../src/agent/admin-client.ts';
+import { allPids, linkOf, textOf } from '../../../src/hypervisors/qemu/find-process.ts';
+import { ready } from '../../util/cluster.ts';
+import { startSeparateCluster } from '../../util/separate-hosts.ts';
+import { until } from '../../util/until.ts';
+import { qemu } from './hosts.ts';
+import { IDLE_GUEST } from './idle-guest.ts';
+import { askTpm, hexOf, TPM2, TPM12 } from './tpm-driver.ts';
+
+const cluster = await startSeparateCluster({ settings: { qemu, group: { electionMs: 600 } } });
+after(() => cluster.stop());
+const { local, shared } = cluster;
+
+const agent = (host: string): AdminClient => cluster.clients.get(host) ?? assert.fail(host);
+const tpm = (host: string, vm: string, ...commands: string[]): Promise<string> =>
+  askTpm(cluster.host(host).file(`${vm}.qtest`), ...commands);
+const holds = async (host: string, vm: string, text: string): Promise<void> =>
+  assert.match(await tpm(host, vm, TPM2.read), new RegExp(hexOf(text)));
+
+function machine(vm: string, socket: string): readonly string[] {
+  return [
+    ...[...IDLE_GUEST, '-qtest', `unix:${local}/${vm}.qtest,server=on,wait=off`],
+    ...['-qtest-log', 'none', '-chardev', `socket,id=swtpm,path=${socket}`],
+    ...['-tpmdev', 'emulator,id=tpm0,chardev=swtpm', '-device', 'tpm-tis,tpmdev=tpm0'],
+  ];
+}
+
+function swtpmsOn(host: string): readonly number[] {
+  const network = linkOf(`/proc/${cluster.host(host).pid}/ns/net`);
+  return allPids().filter(
+    (pid) => textOf(`/proc/${pid}/comm`) === 'swtpm\n' && linkOf(`/proc/${pid}/ns/net`) === network,
+  );
+}
+
+async function startSwtpm(host: string, vm: string, directory: string, ...options: string[]) {
+  const control = `type=unixio,path=${local}/${vm}.sock`;
+  await cluster.host(host).run('mkdir', '-p', directory);
+  await cluster
+    .host(host)
+    .run(
+      'swtpm',
+      'socket',
+      '-d',
+      '-t',
+      '--tpmstate',
+      `dir=${directory}`,
+      '--ctrl',
+      control,
+      ...options,
+    );
+}
+
+async function adopt(vm: string, directory: string, ...options: string[]): Promise<void> {
+  await startSwtpm('a', vm, directory, ...options);
+  const { qmpPath } = await cluster.host('a').startQemu(qemu, machine(vm, `${local}/${vm}.sock`));
+  await agent('a').startGuest('qemu', vm, { qmpPath });
+}
+
+async function stop(host: string, vm: string): Promise<void> {
+  await agent(host).stopVm(vm, true);
+  await until(() => ['a', 'b', 'c'].flatMap(swtpmsOn).length === 0, 'no swtpm is left');
+}
+
+for (const [place, parent] of Object.entries({ local, shared })) {
+  test(`a TPM 2.0 with ${place} state migrates there and back`, async () => {
+    const directory = join(parent, place);
+    await adopt(place, directory, '--tpm2');
+    await tpm('a', place, TPM2.startup, TPM2.extend, TPM2.defineIndex, TPM2.write('at a'));
+    const pcr = await tpm('a', place, TPM2.readPcr);
+    await agent('a').migrate(place, { to: 'b' }, () => {});
+    await holds('b', place, 'at a');
+    await tpm('b', place, TPM2.write('at b'));
+    await until(() => swtpmsOn('a').length === 0, "the source's swtpm ends");
+    if (place === 'local') {
+      await cluster.crash('b');
+      await cluster.restart('b');
+      await ready(cluster);
+    }
+    await agent('b').migrate(place, { to: 'a' }, () => {});
+    assert.equal(await tpm('a', place, TPM2.readPcr), pcr);
+    await holds('a', place, 'at b');
+    await tpm('a', place, TPM2.write('back'));
+    await stop('a', place);
+
+    // The operator finds the last state under the name that it always had.
+    await adopt(place, directory, '--tpm2');
+    await tpm('a', place, TPM2.startup);
+    await holds('a', place, 'back');
+    await stop('a', place);
+  });
+}
+
+test('a TPM 1.2 migrates, and its swtpm ends with a QEMU that crashes', async () => {
+  await adopt('old', join(local, 'old'));
+  const pcr = await tpm('a', 'old', TPM12.startup, TPM12.extend, TPM12.readPcr);
+  await agent('a').checkMove('old', { to: 'b' });
+  assert.ok(!existsSync(cluster.host('b').file('old')));
+  await agent('a').migrate('old', { to: 'b' }, () => {});
+  assert.equal(await tpm('b', 'old', TPM12.readPcr), pcr);
+  assert.ok(existsSync(cluster.host('b').file('old/tpm-00.permall')));
+  process.kill((await agent('b').guests())[0]?.pid ?? assert.fail(), 'SIGKILL');
+  await until(() => swtpmsOn('b').length === 0, 'the swtpm ends');
+});
+
+test('encrypted state needs a waiting swtpm with a key, which a dry run leaves alone', async () => {
+  writeFileSync(join(shared, 'key'), 'ab'.repeat(16));
+  const options = [join(local, 'secret'), '--tpm2', '--key', `file=${shared}/key`] as const;
+  await adopt('secret', ...options);
+  await tpm('a', 'secret', TPM2.startup, TPM2.defineIndex, TPM2.write('secret'));
+  await assert.rejects(
+    agent('a').migrate('secret', { to: 'b' }, () => {}),
+    /encrypted \(swtpm --key\)/,
+  );
+  await startSwtpm('b', 'secret', ...options);
+  const waiting = swtpmsOn('b');
+  await agent('a').checkMove('secret', { to: 'b' });
+  assert.deepEqual(swtpmsOn('b'), waiting);
+  await agent('a').migrate('secret', { to: 'b' }, () => {});
+  assert.deepEqual(swtpmsOn('b'), waiting);
+  await holds('b', 'secret', 'secret');
+  await stop('b', 'secret');
+});
+
+test('a cancelled migration leaves shared state as it was', async () => {
+  const directory = join(shared, 'stays');
+  await adopt('stays', directory, '--tpm2');
+  await tpm('a', 'stays', TPM2.startup, TPM2.defineIndex, TPM2.write('stays'));
+  const files = () => [readdirSync(directory), readFileSync(join(directory, 'tpm2-00.permall'))];
+  const before = files();
+  let held = '';
+  const moving = agent('a').migrate('stays', { to: 'b', hold: true }, ({ hold, migrationId }) => {
+    if (hold?.isHolding) held = migrationId;
+  });
+  const cancelled = assert.rejects(moving, { code: 'ERR_DWCP_CANCELLED' });
+  await until(() => held !== '' && swtpmsOn('b').length === 1, 'the destination has a swtpm');
+  await agent('a').cancel(held);
+  await cancelled;
+  await until(() => !readdirSync(directory).some((name) => name.startsWith('dwcp-')), 'it is gone');
+  assert.deepEqual(files(), before);
+  await holds('a', 'stays', 'stays');
+  await stop('a', 'stays');
+});
+
+test('a defined VM gets a new TPM once, and then only its last state', async () => {
+  const directory = join(local, 'defined');
+  mkdirSync(cluster.host('a').file('defined'));
+  const args = machine('defined', `${directory}/socket`);
+  const spec = { kind: 'qemu', args, sharedDisks: [], localDisks: [directory] } as const;
+  await agent('a').defineVm('defined', spec);
+  await agent('a').startVm('defined');
+  await tpm('a', 'defined', TPM2.startup, TPM2.defineIndex, TPM2.write('at a'));
+  await agent('a').migrate('defined', { to: 'b' }, () => {});
+  await tpm('b', 'defined', TPM2.write('at b'));
+  await stop('b', 'defined');
+  await assert.rejects(agent('a').startVm('defined', 'a'), /last writes in .* on "b"/);
+
+  const state = cluster.host('b').file('defined');
+  renameSync(state, `${state}.away`);
+  mkdirSync(state);
+  await assert.rejects(agent('a').startVm('defined'), /has no TPM state/);
+  renameSync(`${state}.away`, state);
+  assert.equal(await agent('a').startVm('defined'), 'b');
+  await tpm('b', 'defined', TPM2.startup);
+  await holds('b', 'defined', 'at b');
+  await stop('b', 'defined');
+
+  // The state on "a" is known to be old even if the log is overruled.
+  await agent('a').defineVm('defined', { ...spec, disksAreCurrent: true });
+  await assert.rejects(agent('a').startVm('defined', 'a'), /is out of date/);
+});
