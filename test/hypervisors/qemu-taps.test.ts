@@ -11,9 +11,10 @@ import {
 } from '../../src/hypervisors/qemu/network/attachment.ts';
 import { vlanChanges } from '../../src/hypervisors/qemu/network/configure.ts';
 import { definedTaps } from '../../src/hypervisors/qemu/network/defined-taps.ts';
+import { interfacesIn } from '../../src/hypervisors/qemu/network/extras.ts';
 import { type Link, vlansOf } from '../../src/hypervisors/qemu/network/iproute.ts';
-import { expectAttachments } from '../../src/hypervisors/qemu/network/older-hosts.ts';
 import { planTap, type TapPlan } from '../../src/hypervisors/qemu/network/plan.ts';
+import { remarkOnTaps } from '../../src/hypervisors/qemu/network/source-remarks.ts';
 import { tapOptions } from '../../src/hypervisors/qemu/network/tap-options.ts';
 import { RemarkList, readRemarks, refusalOf } from '../../src/protocols/migration/remarks.ts';
 
@@ -148,10 +149,16 @@ test('a definition whose tap would lead nowhere is refused', () => {
   }
 });
 
+test('a firewall names an interface in a match or a hook, and not by a chain of the same name', () => {
+  const rules = `chain web { iifname { "a", "b" } drop; type filter hook ingress devices = { c, d } }
+    -A web -i e -m physdev --physdev-out f -j web`;
+  assert.deepEqual(interfacesIn(rules), ['a', 'b', 'c', 'd', 'e', 'f']);
+});
+
 test('an older destination gets a plain tap, and none that it would strip', () => {
   const refusal = (attachment: Attachment): string => {
     const remarks = new RemarkList();
-    expectAttachments([attachment], remarks);
+    remarkOnTaps([attachment], remarks);
     return refusalOf(remarks.forLaunch, readRemarks(null), 'b')?.message ?? '';
   };
   const isolated = { settings: { isolated: true, learning: true } };

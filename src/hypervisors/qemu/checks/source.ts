@@ -14,6 +14,7 @@ import { openRamDigests } from '../digests/ram-digests.ts';
 import { readDiskTerms } from '../disk-terms.ts';
 import { folderOf } from '../find-process.ts';
 import { readDrives } from '../inventory.ts';
+import { checkTaps } from '../network/changes.ts';
 import { checkDisks, checkJobs, checkNames } from '../preflight.ts';
 import type { Qmp } from '../qmp.ts';
 
@@ -48,6 +49,7 @@ export async function checkSource(vm: CheckedSource, options: PreflightOptions):
   checkDisks(drives, new Set([...vm.sharedDisks, ...settled]), pid);
   await checkNames(qmp, pid);
   await checkJobs(qmp);
+  if (options.isRepeat) await checkTaps(name, launch, pid);
 }
 
 function checkMigratable(vm: string, info: MigrationInfo): void {

@@ -11,7 +11,7 @@ import { asPermissions, type SourcePermissions } from '../host-files/directories
 import { checkArguments, checkPeerArguments } from '../launch-arguments.ts';
 import { asMonitors, type Monitor } from '../monitors.ts';
 import { type Attachment, attachmentsIn } from '../network/attachment.ts';
-import { ATTACHMENTS_TERM } from '../network/older-hosts.ts';
+import { ATTACHMENTS_TERM } from '../network/source-remarks.ts';
 import { plainTaps } from '../network/tap-options.ts';
 import { asTpmTerms, type TpmTerms } from '../tpm/terms.ts';
 import { type MigrationSettings, settingsSchema } from './settings-schema.ts';

@@ -18,8 +18,8 @@ import { placed, readDefinition } from '../inventory.ts';
 import { portableArguments } from '../launch-arguments.ts';
 import { monitorPaths } from '../monitors.ts';
 import { tapLinkOf } from '../network/attachment.ts';
-import { expectAttachments } from '../network/older-hosts.ts';
 import { readAttachments } from '../network/read-attachments.ts';
+import { remarkOnTaps } from '../network/source-remarks.ts';
 import type { Qmp } from '../qmp.ts';
 import type { QemuRecord } from '../run-directory.ts';
 import { destinationArguments } from './destination-arguments.ts';
@@ -50,7 +50,7 @@ export async function describeLaunch(
   ]);
   const args = await destinationArguments({ qmp, vm, args: argv, folder, networks, pid, remarks });
   const attachments = await readAttachments(tapsInOrder(networks, argv), pid);
-  expectAttachments(attachments, remarks);
+  remarkOnTaps(attachments, remarks);
   const confinement = await confinementOf(pid);
   expectConfinement(confinement, remarks);
   const pidFile = pidFileOf(pid) ?? placedPidFile;

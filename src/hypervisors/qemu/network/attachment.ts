@@ -81,7 +81,10 @@ export const MACVTAP_MODES: readonly string[] = ['bridge', 'vepa', 'private'];
 /** An interface whose alias begins with this needs the hook, which is told the rest. */
 export const HOOK_ALIAS = 'dwcp-hook:';
 
-export const TAPS_MAX = 256;
+/** The names of the macvtaps that dwcp creates. */
+export const OWN_MACVTAP: RegExp = /^dwcp[0-9a-f]{8}$/;
+
+const TAPS_MAX = 256;
 export const QUEUES_MAX = 256;
 export const EXTRAS_MAX = 64;
 export const TEXT_MAX = 255;

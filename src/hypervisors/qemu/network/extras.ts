@@ -122,8 +122,16 @@ async function groups(name: string): Promise<readonly Extra[]> {
 
 async function firewallRules(name: string): Promise<readonly Extra[]> {
   const texts = await Promise.all(FIREWALLS.map(outputIfAny));
-  const isNamed = texts.some((text) => text.split(/[\s",{}]+/).includes(name));
+  const isNamed = texts.some((text) => interfacesIn(text).includes(name));
   return isNamed ? [extra('firewall rules for', name)] : [];
+}
+
+/** The names that a firewall's rules may match an interface by. nft quotes them, except in a hook's devices. */
+export function interfacesIn(rules: string): readonly string[] {
+  const uses = /"([^"\n]*)"|\bdevices = \{([^}]*)\}|\s(?:-[io]|--physdev-(?:in|out)) (\S+)/g;
+  return [...rules.matchAll(uses)].flatMap(
+    ([, quoted, devices, option]) => quoted ?? option ?? devices?.match(/[^\s",]+/g) ?? [],
+  );
 }
 
 /** Empty on a host that lacks the program, or the kernel's part of it. */

@@ -33,6 +33,7 @@ import { commandLine, folderOf } from '../find-process.ts';
 import { placed, readDevices, readDrives } from '../inventory.ts';
 import { describeLaunch, type LaunchTerms } from '../launch/launch-terms.ts';
 import { withSharedRam } from '../launch/shared-ram.ts';
+import { glanceAtTaps } from '../network/changes.ts';
 import type { RealQemuProcess } from '../process.ts';
 import { type QemuRecord, readRecord } from '../run-directory.ts';
 import { readTpmRecord, stateOf } from '../tpm/record.ts';
@@ -116,6 +117,7 @@ export class RealInspector implements QemuInspector {
     complete(async () => {
       const vm = asDefinition(launch?.['vm']);
       if (vm === null) return;
+      glanceAtTaps(this.#process.reference.name, launch ?? {});
       const qmp = await this.#process.qmp();
       const folder = folderOf(this.#pid);
       const [drives, devices] = await Promise.all([readDrives(qmp, folder), readDevices(qmp)]);

@@ -1,25 +1,32 @@
-/** Releases up to 35eca741 bring a tap up on its bridge and do nothing else. This names what a VM would lose there. */
+/** What a source tells the operator about a VM's taps, and asks of the destination's release. */
 import type { RemarkList } from '../../../protocols/migration/remarks.ts';
-import { type Attachment, extraText } from './attachment.ts';
+import { type Attachment, extraText, OWN_MACVTAP } from './attachment.ts';
 
 export const ATTACHMENTS_TERM = 'attachments';
 
 const DEFAULT_MTU = 1500;
 const ON_BY_DEFAULT = ['learning', 'flood', 'mcast_flood', 'bcast_flood'];
 
-export function expectAttachments(attachments: readonly Attachment[], remarks: RemarkList): void {
+export function remarkOnTaps(attachments: readonly Attachment[], remarks: RemarkList): void {
   for (const attachment of attachments) {
+    const { id, name, macvtap } = attachment;
+    if (macvtap !== null && !OWN_MACVTAP.test(name ?? '')) {
+      remarks.warn(
+        `network ${id}: the macvtap ${name} stays on the source, and takes the frames that its neighbours there send to the VM; delete it after the migration`,
+      );
+    }
     const lost = beyondPlainTap(attachment).join(', ');
     if (lost === '') continue;
-    const what = `the settings of network ${attachment.id} (${lost})`;
+    const what = `the settings of network ${id} (${lost})`;
     if (!attachment.isPersistent) remarks.expect(ATTACHMENTS_TERM, what, 'refuse');
     else {
       // Its operator creates this tap on every host, and an older destination uses it as it is.
-      remarks.expect(ATTACHMENTS_TERM, `${what} unless ${attachment.name} has them there`, 'warn');
+      remarks.expect(ATTACHMENTS_TERM, `${what} unless ${name} has them there`, 'warn');
     }
   }
 }
 
+/** Releases up to 35eca741 bring a tap up on its bridge, and do nothing else. */
 function beyondPlainTap({ mtu, bridge, macvtap, extras }: Attachment): readonly string[] {
   const flags = Object.entries(bridge?.settings ?? {}).filter(
     ([key, value]) => typeof value === 'boolean' && value !== ON_BY_DEFAULT.includes(key),
