@@ -14,6 +14,7 @@ import { admitAccount } from './qemu/confinement/admission.ts';
 import { confinementIn, withoutConfinement } from './qemu/confinement/confinement.ts';
 import { withConsoles } from './qemu/consoles/placement.ts';
 import { OwnRam } from './qemu/direct/own-ram.ts';
+import { checkOwners } from './qemu/disks/confined-images.ts';
 import { realDiskHost } from './qemu/disks/images/host.ts';
 import { refuseStaleArguments, refuseStaleProcess } from './qemu/disks/images/stale.ts';
 import { commandLine, folderOf, socketOwner } from './qemu/find-process.ts';
@@ -132,10 +133,12 @@ async function launchOwn(
 ): Promise<RunningQemu> {
   const { vm, qemu, args, runDirectory, descriptors } = start;
   if (!isForeign) return launchQemu(qemu, args, runDirectory, '', descriptors);
+  const confinement = await confinementIn(vm, args);
+  if (confinement.account !== null) await checkOwners(vm, confinement.account, images);
   return launchWithNeeds({
     ...start,
     args: continued(withoutConfinement(args), ''),
-    confinement: await confinementIn(vm, args),
+    confinement,
     folder: '',
     images,
     mayPostcopy: false,

@@ -6,6 +6,7 @@
 import { existsSync, renameSync, rmSync, statSync, symlinkSync } from 'node:fs';
 import { join } from 'node:path';
 import { z } from 'zod';
+import { longPath } from '../short-path.ts';
 import { listeningPath } from './chardevs.ts';
 import { type CommandOption, Settings } from './command-line.ts';
 import { placed } from './inventory.ts';
@@ -92,18 +93,30 @@ export function monitorPaths(monitors: readonly Monitor[]): readonly string[] {
   return monitors.map(({ path }) => path).filter((path) => path.startsWith('/'));
 }
 
+/** The socket to which each of those paths will lead. */
+export function monitorSockets(
+  monitors: readonly Monitor[],
+  runDirectory: string,
+): ReadonlyMap<string, string> {
+  const inRun = (monitor: Monitor, index: number): string =>
+    destinationPath(monitor, index).replace(RUN_DIRECTORY, runDirectory);
+  return new Map(
+    monitors.flatMap((monitor, index) =>
+      monitor.path.startsWith('/') ? [[monitor.path, inRun(monitor, index)]] : [],
+    ),
+  );
+}
+
 /**
  * After the migration, symlinks the monitors' original paths to their new sockets. A file that is
  * not a socket is never replaced.
  */
 export function placeMonitors(monitors: readonly Monitor[], runDirectory: string): void {
-  for (const [index, monitor] of monitors.entries()) {
-    const { path } = monitor;
-    const target = destinationPath(monitor, index).replace(RUN_DIRECTORY, runDirectory);
-    if (path.startsWith(RUN_DIRECTORY) || !existsSync(target) || !isFree(path)) continue;
+  for (const [path, target] of monitorSockets(monitors, runDirectory)) {
+    if (!existsSync(target) || !isFree(path)) continue;
     try {
       rmSync(`${path}.new`, { force: true });
-      symlinkSync(target, `${path}.new`);
+      symlinkSync(longPath(target), `${path}.new`);
       renameSync(`${path}.new`, path);
     } catch {
       // The symlink is optional: the monitor is still reachable at its socket in the VM's run

@@ -105,12 +105,15 @@ export async function lookUp(
   return entries.map(([, name = '', id]) => ({ id: Number(id), name }));
 }
 
-/** Those files that the process could not open for writing by their names. Needs root. */
-export async function deniedTo(pid: number, files: readonly string[]): Promise<readonly string[]> {
-  const ids = idsOf(pid);
-  if (ids === null || files.length === 0) return [];
+/** Those files, named below `root`, that the account could not open for writing. Needs root. */
+export async function deniedTo(
+  ids: AccountIds,
+  root: string,
+  files: readonly string[],
+): Promise<readonly string[]> {
+  if (files.length === 0) return [];
   const account = [ids.groups.join(), String(ids.uid), String(ids.gid)];
-  const text = await ask(ACCOUNT_PROGRAM, ['denied', ...account, `/proc/${pid}/root`, ...files]);
+  const text = await ask(ACCOUNT_PROGRAM, ['denied', ...account, root, ...files]);
   return files.filter((file) => `\n${text}`.includes(`\n${file}\n`));
 }
 

@@ -2,8 +2,8 @@
  * Disk images of a QEMU that is not root. With `auto-read-only`, the default of `-drive`, QEMU opens
  * an image again by its name at the switchover, when it may have lost the right to.
  */
-import { chmodSync, lchownSync, lstatSync, readdirSync, statSync } from 'node:fs';
-import { dirname, join } from 'node:path';
+import { lchownSync, lstatSync, statSync } from 'node:fs';
+import { dirname } from 'node:path';
 import { DwcpError } from '../../../util/errors.ts';
 import { shellQuote } from '../../../util/input/name.ts';
 import { filesOpenIn } from '../../image-files.ts';
@@ -13,17 +13,17 @@ import {
   Settings,
   writeCommandLine,
 } from '../command-line.ts';
-import { deniedTo, idsOf } from '../confinement/account.ts';
+import { type Account, deniedTo, idsOf, nameOf } from '../confinement/account.ts';
 import { isChrooted, isShutOut } from '../confinement/confinement.ts';
 import type { DriveDefinition } from '../definition.ts';
 import { commandLine, folderOf } from '../find-process.ts';
+import { makeSearchable } from '../host-files/directories.ts';
 import { readDrives } from '../inventory.ts';
 import { driveSettings } from '../launch/drive-names.ts';
 import type { Qmp } from '../qmp.ts';
 import { ImageRecords } from './images/records.ts';
 
 const AUTO = 'auto-read-only';
-const SEARCHABLE = 0o011;
 const OF_OTHERS = 0o077;
 
 export function writtenImages(drives: readonly DriveDefinition[]): readonly string[] {
@@ -48,7 +48,8 @@ export function openedOnce(args: readonly string[], images: readonly string[]): 
 
 /** Refuses a source that would fail at its switchover, after all memory has been copied. */
 export async function checkReopening(vm: string, pid: number, qmp: Qmp): Promise<void> {
-  if (!isShutOut(pid) || process.geteuid?.() !== 0) return;
+  const ids = idsOf(pid);
+  if (ids === null || !isShutOut(pid) || process.geteuid?.() !== 0) return;
   const safe = readCommandLine(commandLine(pid).slice(1)).flatMap((option) => {
     const settings = blockSettings(option);
     return settings === null || reopens(option, settings) ? [] : settings.texts();
@@ -56,15 +57,37 @@ export async function checkReopening(vm: string, pid: number, qmp: Qmp): Promise
   const isAtRisk = (file: string): boolean =>
     /^\/(?!dev\/fdset)/.test(file) && !safe.includes(file);
   const drives = await readDrives(qmp, folderOf(pid));
-  const [file] = await deniedTo(pid, writtenImages(drives).filter(isAtRisk));
+  const [file] = await deniedTo(ids, `/proc/${pid}/root`, writtenImages(drives).filter(isAtRisk));
   if (file === undefined) return;
-  const uid = idsOf(pid)?.uid;
+  const { uid } = ids;
   const what = `cannot migrate "${vm}": its QEMU must open ${file} again at the switchover, and has dropped the right to`;
   const remedy = isChrooted(pid)
     ? `Mount the image under the same path in QEMU's chroot, writable for user ${uid}.`
     : `Run "chown ${uid} ${shellQuote(file)}", and let that user enter the directories above it.`;
   throw new DwcpError('ERR_DWCP_UNSUPPORTED', what, {
     hint: `${remedy} A drive that is started with ${AUTO}=off does not need this.`,
+  });
+}
+
+/**
+ * Refuses to start a VM on another user's image. A definition names its user, and that name may
+ * have another number on this host than where the image was written.
+ */
+export async function checkOwners(
+  vm: string,
+  account: Account,
+  images: readonly string[],
+): Promise<void> {
+  if (process.geteuid?.() !== 0) return;
+  const { user, group, groups } = account;
+  const ownerOf = (file: string): number => statSync(file, { throwIfNoEntry: false })?.uid ?? 0;
+  const foreign = images.filter((file) => ![0, user.id].includes(ownerOf(file)));
+  const ids = { uid: user.id, gid: group.id, groups: groups.map(({ id }) => id) };
+  const [file] = await deniedTo(ids, '/', foreign);
+  if (file === undefined) return;
+  const what = `"${vm}" would run as user ${nameOf(user)} on this host, but its disk ${file} belongs to user ${ownerOf(file)}`;
+  throw new DwcpError('ERR_DWCP_INCOMPATIBLE', what, {
+    hint: 'Give the user the same number on every host, or give the image to that user.',
   });
 }
 
@@ -85,18 +108,6 @@ export function handOverImages(dataDir: string, vm: string, pid: number): void {
     if (dirname(file) !== directory) continue;
     for (const above of [dataDir, dirname(directory), directory]) makeSearchable(above);
   }
-}
-
-/** Lets others pass through a private directory. What it hid so far stays private. */
-function makeSearchable(directory: string): void {
-  const { mode } = statSync(directory);
-  if ((mode & SEARCHABLE) === SEARCHABLE) return;
-  for (const name of (mode & OF_OTHERS) === 0 ? readdirSync(directory) : []) {
-    const entry = lstatSync(join(directory, name), { throwIfNoEntry: false });
-    if (entry === undefined || entry.isSymbolicLink() || entry.uid !== 0) continue;
-    if ((entry.mode & OF_OTHERS) !== 0) chmodSync(join(directory, name), entry.mode & ~OF_OTHERS);
-  }
-  chmodSync(directory, mode | SEARCHABLE);
 }
 
 function blockSettings(option: CommandOption): Settings | null {

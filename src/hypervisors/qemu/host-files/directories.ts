@@ -1,5 +1,6 @@
 /** Provides the directories for a VM's sockets and logs, where this host allows that. */
 import {
+  chmodSync,
   closeSync,
   constants,
   existsSync,
@@ -9,6 +10,7 @@ import {
   lstatSync,
   mkdirSync,
   openSync,
+  readdirSync,
   realpathSync,
   statSync,
 } from 'node:fs';
@@ -39,6 +41,8 @@ const schema = z.record(
   z.object({ uid: z.number().int(), gid: z.number().int(), mode: z.number().int() }),
 );
 const USUAL_MODE = 0o755;
+const SEARCHABLE = 0o011;
+const OF_OTHERS = 0o077;
 /** Nothing that a peer asks for is writable by everybody, or has a set-id bit. */
 const MODE_MAX = 0o775;
 /** Programs that run as root read their configuration from directories of these names. */
@@ -97,11 +101,28 @@ export function provideDirectory(directory: string, owners: Owners): void {
   }
 }
 
-/** Gives a socket or log that QEMU has just created as root to the VM's user, if it was theirs. */
-export function handOver(path: string, owners: Owners): void {
+/**
+ * Gives a socket or log that QEMU has just created as root to the VM's user, if its `original` at
+ * the source was theirs.
+ */
+export function handOver(path: string, owners: Owners, original: string = path): void {
   const stat = lstatSync(path, { throwIfNoEntry: false });
   if (owners.account === null || stat?.uid !== 0 || stat.nlink !== 1) return;
-  if (stat.isSocket() || stat.isFile()) lchownSync(path, ...ownerOf(path, owners));
+  if (stat.isSocket() || stat.isFile()) lchownSync(path, ...ownerOf(original, owners));
+}
+
+/** Lets others pass through a private directory. What it hid so far stays private. */
+export function makeSearchable(directory: string): void {
+  const { mode } = statSync(directory);
+  if ((mode & SEARCHABLE) === SEARCHABLE) return;
+  for (const name of (mode & OF_OTHERS) === 0 ? readdirSync(directory) : []) {
+    const entry = lstatSync(join(directory, name), { throwIfNoEntry: false });
+    if (entry === undefined || entry.isSymbolicLink() || entry.uid !== 0) continue;
+    // A directory that is only searchable was opened on purpose.
+    if ([0, SEARCHABLE].includes(entry.mode & OF_OTHERS)) continue;
+    chmodSync(join(directory, name), entry.mode & ~OF_OTHERS);
+  }
+  chmodSync(directory, mode | SEARCHABLE);
 }
 
 /** The arguments of `chown`, in which -1 changes nothing. */

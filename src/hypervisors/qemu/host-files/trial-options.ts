@@ -35,10 +35,16 @@ const TRIALS: ReadonlyMap<string, (value: string, trial: Trial) => string> = new
   ['vnc', withScratchSockets],
   ['display', withScratchSockets],
   ['spice', trialSpice],
+  ['audiodev', trialAudio],
+  ['audio', trialAudio],
 ]);
 
-/** These talk to their server as QEMU starts, and a server may end with its first client. */
-const NEEDS_SERVER = /^(?:vhost-user|ivshmem-doorbell|vfio-user|cryptodev-vhost-user|vde$)/;
+/**
+ * These take a device of the host, or talk to their server as QEMU starts. Such a server may end
+ * with its first client, as virtiofsd does.
+ */
+const NEEDS_SERVER =
+  /vhost-user|vfio-user|^(?:ivshmem-doorbell|vde|pr-manager-helper|usb-host|input-(?:linux|barrier))$/;
 
 /** False if no QEMU with these arguments can start without an effect. */
 export function canBeTried(args: readonly string[]): boolean {
@@ -162,6 +168,15 @@ function trialMemoryFile(value: string, trial: Trial): string {
   trial.needFile(dirname(path));
   // In a directory, QEMU uses a file without a name.
   return String(settings.with({ 'mem-path': dirname(path) }));
+}
+
+/** The other drivers open a sound card, or connect to a sound server. */
+function trialAudio(value: string): string {
+  const settings = Settings.read(value, 'driver');
+  if (/^(?:none|spice|dbus)$/.test(settings.get('driver') ?? '')) return value;
+  return String(
+    settings.without((key) => key !== 'id' && key !== 'model').with({ driver: 'none' }),
+  );
 }
 
 function trialSpice(value: string, trial: Trial): string {

@@ -26,7 +26,7 @@ import type { Inheritance } from '../network/vm-networks.ts';
 import { VmNetworks } from '../network/vm-networks.ts';
 import type { RealQemuGuest } from '../real/guest.ts';
 import { withArrivingTpm } from '../tpm/arrival.ts';
-import { asTrial, launchWithNeeds, type PlaceableFiles } from './host-needs.ts';
+import { asTrial, handOverMonitors, launchWithNeeds, type PlaceableFiles } from './host-needs.ts';
 import { killAll, manage } from './managed.ts';
 
 export interface QemuHost {
@@ -149,6 +149,7 @@ export class DestinationQemu {
     const started = await withConsoles(consoles, (placed) =>
       networks.launch({ args: placed, descriptors: ram.descriptors }, launch),
     );
+    if (!this.#parts.isTrial) handOverMonitors(terms, runDirectory);
     const declared = { name: description.name, sharedDisks, runDirectory, args, monitors };
     const guest = await manage({
       ...declared,

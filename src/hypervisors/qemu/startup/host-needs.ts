@@ -13,13 +13,15 @@ import {
   checkDirectory,
   handOver,
   isAllowed,
+  makeSearchable,
   provideDirectory,
   type SourcePermissions,
 } from '../host-files/directories.ts';
 import { trialArguments } from '../host-files/trial-options.ts';
 import type { DestinationTerms } from '../launch/destination-terms.ts';
 import type { RunningQemu } from '../launch.ts';
-import { monitorPaths } from '../monitors.ts';
+import { monitorPaths, monitorSockets } from '../monitors.ts';
+import { dataDirectoryOf } from '../run-directory.ts';
 import { type ConfinedStart, launchConfined } from './confined-start.ts';
 
 export interface NeedyStart extends ConfinedStart {
@@ -77,6 +79,21 @@ export async function launchWithNeeds(start: NeedyStart): Promise<RunningQemu> {
   const started = await launchConfined({ ...start, confinement: { ...confinement, account } });
   for (const file of fresh) handOver(file, owners);
   return started;
+}
+
+/** Lets the VM's user reach those monitors that were theirs at the source. */
+export function handOverMonitors(terms: DestinationTerms, runDirectory: string): void {
+  const {
+    permissions,
+    confinement: { account },
+  } = terms;
+  if (account === null || process.geteuid?.() !== 0) return;
+  for (const [path, socket] of monitorSockets(terms.monitors, runDirectory)) {
+    if (permissions[path]?.uid !== account.user.id) continue;
+    const above = [runDirectory, dirname(runDirectory), dataDirectoryOf(runDirectory)];
+    for (const directory of above) makeSearchable(directory);
+    handOver(socket, { permissions, account }, path);
+  }
 }
 
 /** The same start for a dry run, which creates nothing outside its run directory. */

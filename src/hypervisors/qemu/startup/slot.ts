@@ -122,7 +122,7 @@ export class RealSlot implements DestinationSlot {
     await admitAccount(description.name, terms.confinement, host.qemu.allow);
     trialArguments(description.name, await this.#destination.tryWithoutQemu(), terms.folder);
     this.#remarks.warn(
-      'the devices and the CPU were not checked, because QEMU would have to connect to a device server, such as virtiofsd',
+      'devices, networks and the CPU were not checked, because QEMU would take a device or connect to its server, such as virtiofsd',
     );
     return this.remarks;
   }

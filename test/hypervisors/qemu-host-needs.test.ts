@@ -1,0 +1,214 @@
+import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import * as fs from 'node:fs';
+import { type AddressInfo, createServer } from 'node:net';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { type TestContext, test } from 'node:test';
+import { readCommandLine } from '../../src/hypervisors/qemu/command-line.ts';
+import { configOptions, withConfigFiles } from '../../src/hypervisors/qemu/config-files.ts';
+import { type Named, withNames } from '../../src/hypervisors/qemu/confinement/account.ts';
+import { admitAccount } from '../../src/hypervisors/qemu/confinement/admission.ts';
+import { asConfinement, UNCONFINED } from '../../src/hypervisors/qemu/confinement/confinement.ts';
+import { continued, createdFiles } from '../../src/hypervisors/qemu/host-files/created-files.ts';
+import {
+  checkDirectory,
+  provideDirectory,
+} from '../../src/hypervisors/qemu/host-files/directories.ts';
+import { writePidFile } from '../../src/hypervisors/qemu/host-files/pid-file.ts';
+import { canBeTried, trialArguments } from '../../src/hypervisors/qemu/host-files/trial-options.ts';
+import { launchQemu } from '../../src/hypervisors/qemu/launch.ts';
+import { readMonitors } from '../../src/hypervisors/qemu/monitors.ts';
+import { dropArguments } from '../../src/hypervisors/qemu/startup/confined-start.ts';
+import { killAll } from '../../src/hypervisors/qemu/startup/managed.ts';
+import { testQemu } from '../disks/images.ts';
+
+const BARE = ['-machine', 'pc', '-m', '16M', '-nodefaults', '-display', 'none', '-S'];
+const NOBODY = await withNames({ uid: 65_534, gid: 65_534, groups: [] });
+const skip = process.getuid?.() === 0 ? false : 'changing the user needs root';
+
+function scratch(t: TestContext): string {
+  const folder = fs.mkdtempSync(join(tmpdir(), 'dwcp-needs-'));
+  t.after(() => fs.rmSync(folder, { recursive: true, force: true }));
+  return folder;
+}
+
+async function startOnce(t: TestContext, args: readonly string[]): Promise<void> {
+  const runDirectory = scratch(t);
+  await launchQemu(testQemu(), [...BARE, ...args], runDirectory).finally(() =>
+    killAll(runDirectory),
+  );
+}
+
+const LOGS = ['serial', 'shared', 'debug', 'file', 'copy', 'capture'];
+
+/** Arguments that write each of `LOGS` in the folder, which already has them. */
+function withLogs(folder: string): readonly string[] {
+  for (const name of LOGS) fs.writeFileSync(join(folder, name), 'earlier');
+  return [
+    ...['-serial', `file:${folder}/serial`, '-serial', `mon:file:${folder}/shared`],
+    ...['-debugcon', `file:${folder}/debug`, '-chardev', `file,id=f,path=${folder}/file`],
+    ...['-chardev', `null,id=n,logfile=${folder}/copy`, '-netdev', 'hubport,id=h,hubid=0'],
+    ...['-object', `{"qom-type":"filter-dump","id":"d","netdev":"h","file":"${folder}/capture"}`],
+    ...['-parallel', `unix:${folder}/waits,server=on`],
+  ];
+}
+
+test('a destination QEMU empties no log, and waits for no client', async (t) => {
+  const folder = scratch(t);
+  const args = withLogs(folder);
+  assert.deepEqual(
+    createdFiles(args),
+    [...LOGS, 'waits'].map((name) => join(folder, name)),
+  );
+  await startOnce(t, continued(args, folder));
+  for (const name of LOGS) assert.match(fs.readFileSync(join(folder, name), 'utf8'), /^earlier/);
+  assert.ok(fs.statSync(join(folder, 'capture.1')).size > 0);
+});
+
+test('the QEMU of a dry run changes no file, takes no socket and connects to no server', async (t) => {
+  const folder = scratch(t);
+  let clients = 0;
+  const [local, remote] = [createServer(), createServer()];
+  for (const server of [local, remote]) {
+    server.on('connection', (socket) => void (socket.destroy() && clients++));
+    t.after(() => server.close());
+  }
+  await Promise.all([
+    once(local.listen(join(folder, 'server')), 'listening'),
+    once(remote.listen(0, '127.0.0.1'), 'listening'),
+  ]);
+  const { port } = remote.address() as AddressInfo;
+  const args = [
+    ...withLogs(folder),
+    ...['-chardev', `socket,id=takes,path=${folder}/server,server=on,wait=off`],
+    ...['-chardev', `socket,id=calls,path=${folder}/server`, '-serial', `tcp:127.0.0.1:${port}`],
+    ...['-chardev', `pty,id=p,path=${folder}/link`, '-vnc', `unix:${folder}/vnc`],
+    ...['-audiodev', `wav,id=a,path=${folder}/sound`, '-device', 'AC97,audiodev=a'],
+    ...['-netdev', `socket,id=s,connect=127.0.0.1:${port}`],
+    ...['-netdev', `{"type":"stream","id":"t","addr":{"type":"unix","path":"${folder}/server"}}`],
+    ...['-object', `memory-backend-file,id=m,size=1M,share=on,mem-path=${folder}/memory`],
+  ];
+  const look = () =>
+    fs.readdirSync(folder).map((name) => {
+      const { ino, size, ctimeMs } = fs.lstatSync(join(folder, name));
+      return { name, ino, size, ctimeMs };
+    });
+  const before = look();
+  await startOnce(t, trialArguments('vm', args, folder));
+  assert.deepEqual([look(), clients], [before, 0]);
+
+  const tried =
+    (...more: string[]) =>
+    () =>
+      trialArguments('vm', more, folder);
+  assert.throws(tried('-serial', `telnet::${port},server=on`), /port \d+, which is in use/);
+  assert.throws(tried('-nic', `user,hostfwd=tcp:127.0.0.1:${port}-:22`), /in use/);
+  assert.throws(tried('-serial', 'unix:absent'), /needs absent, which this host lacks/);
+  assert.throws(tried('-chardev', 'pipe,id=p,path=absent'), /lacks/);
+  assert.deepEqual([canBeTried(args), canBeTried(['-device', 'vhost-user-fs-pci'])], [true, false]);
+});
+
+test('an account is admitted only if its names and numbers are those of this host', {
+  skip,
+}, async () => {
+  const admit = (changes: object, allowed = {}) =>
+    admitAccount('vm', { ...UNCONFINED, account: { ...NOBODY, ...changes } }, allowed);
+  const user = (id: number, name: string | null): { user: Named } => ({ user: { id, name } });
+  assert.deepEqual(await admit({}), NOBODY);
+  await assert.rejects(admit(user(54_321, 'dwcp-absent')), { hint: /useradd .*54321 dwcp-absent/ });
+  await assert.rejects(admit(user(54_321, 'nobody')), /has the number 65534/);
+  await assert.rejects(admit(user(65_534, 'web')), /65534 is the user nobody/);
+  await assert.rejects(admit(user(65_534, null)), /65534 is the user nobody/);
+  await assert.rejects(admit(user(0, 'web')), /0 is the user root/);
+  await assert.rejects(admit({ groups: [{ id: 0, name: 'kvm' }] }), /0 is the group root/);
+
+  const inRoot = { groups: [{ id: 0, name: 'root' }] };
+  await assert.rejects(admit({}, { users: ['qemu'] }), /does not allow/);
+  await assert.rejects(admitAccount('vm', UNCONFINED, { users: ['nobody'] }), /root \(0\)/);
+  await assert.rejects(admit(inRoot, { users: ['nobody'] }), /group root/);
+  assert.notEqual(await admit(inRoot, { users: ['65534'], groups: ['root'] }), null);
+  assert.throws(() => asConfinement({ ...UNCONFINED, account: user(-1, null) }), /malformed/);
+});
+
+test('privileges are dropped in the spelling that the QEMU knows', () => {
+  const confinement = { ...UNCONFINED, account: NOBODY, root: '/a,b' };
+  assert.deepEqual(dropArguments(confinement, '\n-chroot dir\n-runas user'), [
+    '-runas',
+    '65534:65534',
+    '-chroot',
+    '/a,b',
+  ]);
+  assert.deepEqual(dropArguments(confinement, '\n-run-with [chroot=dir]'), [
+    '-run-with',
+    'user=65534:65534',
+    '-run-with',
+    'chroot=/a,,b',
+  ]);
+});
+
+test('directories are created only where the host allows it, and for no other owner than the VM', {
+  skip,
+}, (t) => {
+  const folder = scratch(t);
+  const top = join(folder, 'top');
+  fs.mkdirSync(top);
+  fs.symlinkSync(folder, join(top, 'link'));
+  const check = (path: string) => () => checkDirectory('vm', path, { directories: [top] });
+  for (const path of ['top2/x', 'top/../x', 'top/link/x', 'top/systemd/x', 'top/cron.d']) {
+    assert.throws(check(`${folder}/${path}`), { hint: /qemu\.allow\.directories/ }, path);
+  }
+  const [outer, inner] = [join(top, 'outer'), join(top, 'outer/inner')];
+  check(inner)();
+  const asked = (uid: number) => ({ uid, gid: uid, mode: 0o6777 });
+  const permissions = { [top]: asked(65_534), [outer]: asked(1), [inner]: asked(65_534) };
+  provideDirectory(inner, { permissions, account: NOBODY });
+  assert.deepEqual(
+    [top, outer, inner].map((path) => fs.statSync(path).uid),
+    [0, 0, 65_534],
+  );
+  assert.equal(fs.statSync(inner).mode & 0o7777, 0o775);
+});
+
+test('a pid file replaces neither another file nor that of another program', (t) => {
+  const path = join(scratch(t), 'pid');
+  const after = (former: string): string => {
+    fs.writeFileSync(path, former);
+    writePidFile(path, 77);
+    return fs.readFileSync(path, 'utf8');
+  };
+  assert.deepEqual(['text', `${process.pid}`, '99999999\n'].map(after), [
+    'text',
+    `${process.pid}`,
+    '77\n',
+  ]);
+});
+
+test('the socket of a monitor that connects to another program is not taken for the VM', () => {
+  const events = ['-chardev', 'socket,id=e,path=/run/events,reconnect=5', '-mon', 'e,mode=control'];
+  assert.deepEqual(
+    readMonitors(readCommandLine([...events, '-qmp', 'unix:/run/other']), '/', ''),
+    [],
+  );
+});
+
+test('a configuration file becomes options that QEMU accepts, or is refused by name', async (t) => {
+  const folder = scratch(t);
+  const lines = [
+    ...['# a comment', '[memory]', '  size = "32"', '[smp-opts]', '  cpus = "2"', ''],
+    ...['[object "r"]', '  qom-type = "rng-builtin"', '[name]', '  guest = "a,b"'],
+    ...['[device]', '  driver = "virtio-rng-pci"', '  rng = "r"'],
+  ];
+  fs.writeFileSync(join(folder, 'vm.cfg'), lines.join('\n'));
+  const args = withConfigFiles(['--readconfig', 'vm.cfg', '-usb'], folder);
+  assert.deepEqual(args, [
+    ...['-m', 'size=32', '-smp', 'cpus=2', '-object', 'id=r,qom-type=rng-builtin'],
+    ...['-name', 'guest=a,,b', '-device', 'driver=virtio-rng-pci,rng=r', '-usb'],
+  ]);
+  await startOnce(t, args);
+  assert.throws(() => withConfigFiles(['-readconfig', 'gone'], folder), /-readconfig .*ENOENT/);
+  assert.throws(() => withConfigFiles(['-readconfig', '.'], folder), /not a regular file/);
+  for (const text of ['secret', '[plugin]', 'key = "secret"']) {
+    assert.throws(() => configOptions(text, 'f'), /: dwcp cannot express line 1 as a [\w -]+$/);
+  }
+});
