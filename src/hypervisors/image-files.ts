@@ -8,6 +8,7 @@ import {
   readdirSync,
   readSync,
   realpathSync,
+  statfsSync,
   statSync,
 } from 'node:fs';
 import { open } from 'node:fs/promises';
@@ -18,6 +19,20 @@ const QCOW2 = { magic: 0x514649fb, sizeAt: 24, snapshotsAt: 60, headerBytes: 64 
 const STAT_BLOCK_BYTES = 512;
 const SAMPLES = 64;
 const SAMPLE_BYTES = 65_536;
+
+/**
+ * The `statfs(2)` magic numbers of network file systems. FUSE is not listed, because it may be
+ * local or remote.
+ */
+const NETWORK_FILE_SYSTEMS = {
+  nfs: 0x6969,
+  ceph: 0xc36400,
+  cifs: 0xff534d42,
+  smb2: 0xfe534d42,
+  gfs2: 0x1161970,
+  ocfs2: 0x7461636f,
+  lustre: 0xbd00bd0,
+};
 
 /**
  * Reads a disk image's size, allocated bytes and qcow2 header. Null if the path is neither a file
@@ -72,6 +87,10 @@ export function identityOf(path: string): string | null {
 
 export function isDevice(path: string): boolean {
   return identityOf(path)?.startsWith('device') ?? false;
+}
+
+export function isOnNetworkStorage(file: string): boolean {
+  return Object.values(NETWORK_FILE_SYSTEMS).includes(statfsSync(file).type);
 }
 
 /** The `/proc` paths of a process's open files. Null when the process cannot be inspected. */

@@ -1,5 +1,6 @@
 /** QEMU VMs, either started by dwcp or adopted through their QMP socket. */
 import type { Guest, GuestHandle, GuestHost, Hypervisor } from '../ports/hypervisor.ts';
+import type { Target } from '../ports/qemu/disk-images.ts';
 import type { NetworkSettings, QemuBinary } from '../ports/qemu/host.ts';
 import { DIRECT_UNDER_KVM } from '../ports/qemu/host.ts';
 import { systemClock } from '../system/clock.ts';
@@ -15,6 +16,7 @@ import { confinementIn, withoutConfinement } from './qemu/confinement/confinemen
 import { withConsoles } from './qemu/consoles/placement.ts';
 import { OwnRam } from './qemu/direct/own-ram.ts';
 import { checkOwners } from './qemu/disks/confined-images.ts';
+import { HASH_WITHIN_MS, requireSameFiles } from './qemu/disks/contents/same-files.ts';
 import { realDiskHost } from './qemu/disks/images/host.ts';
 import { refuseStaleArguments, refuseStaleProcess } from './qemu/disks/images/stale.ts';
 import { commandLine, folderOf, socketOwner } from './qemu/find-process.ts';
@@ -165,12 +167,16 @@ export function qemuHypervisor(
   const { dataDir, qemu = DEFAULT_QEMU, directUnderKvm = DIRECT_UNDER_KVM } = options;
   const host = { dataDir, qemu, directUnderKvm, network: options.network };
   void Chores.of(dataDir).recover((message) => options.logger?.warn(message));
+  const reserved = new Set<Target>();
   return new QemuHypervisor({
     launcher: new RealLauncher(host),
     clock: systemClock(),
     disks: realDiskHost(host),
+    reserved,
+    compareFiles: (description, done) =>
+      complete(() => requireSameFiles(description, HASH_WITHIN_MS.migration), done),
     checkIncoming: (description, done, mayPostcopy = false) =>
-      complete(() => checkDestination(host, description, mayPostcopy), done),
+      complete(() => checkDestination(host, description, mayPostcopy, [...reserved]), done),
   });
 }
 

@@ -1,5 +1,6 @@
 /** The options of a migration, and the result of its dry run. */
 import type { DiskCopyOptions, DiskDescription, MemoryPath } from './hypervisor.ts';
+import type { DiskSpace } from './remarks.ts';
 import type { TransferProfile } from './transfer-profile.ts';
 
 /**
@@ -73,11 +74,10 @@ export interface MoveCheck {
    */
   readonly memory: MemoryPath['dataPath'];
   readonly memoryReason: string | null;
-  /**
-   * The disks that would be copied. The dry run checks the destination's free memory, but not its
-   * space for these disks.
-   */
+  /** The disks that would be copied. */
   readonly disks: readonly DiskDescription[];
+  /** Absent if no disk would be copied, or the destination runs an older release. */
+  readonly diskSpace?: DiskSpace | undefined;
   /**
    * Memory plus the used part of the disks. Zero pages and compression reduce what is actually
    * sent.

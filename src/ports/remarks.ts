@@ -6,6 +6,14 @@ export interface Remarks {
   readonly notes: readonly string[];
   /** The destination's answer to the source's `Expectation`s: the terms that it acts on. */
   readonly honoured: readonly string[];
+  /** Only in a dry run that would copy disks. */
+  readonly diskSpace?: DiskSpace;
+}
+
+/** What a VM's disks would take in the destination's data directory, and what is available there. */
+export interface DiskSpace {
+  readonly neededBytes: number;
+  readonly roomBytes: number;
 }
 
 /**

@@ -3,6 +3,7 @@
  * agent starts and stops VMs on its own host only.
  */
 import type { Completion, DwcpError } from '../util/errors.ts';
+import type { Content } from './file-content.ts';
 import type { Guest } from './hypervisor.ts';
 
 export interface Vms {
@@ -90,15 +91,28 @@ export interface Fencing {
   readonly timeoutMs: number;
 }
 
+/** A backing file of a defined VM, as it was on the host that defined the VM. */
+export interface Template {
+  readonly file: string;
+  readonly content: Content;
+}
+
 /** The host services that starting a VM and failover need. */
 export interface VmPorts {
   /** Returns why this host could not start the VM, or null if it could. Starts nothing. */
   readonly check: (vm: string, spec: VmSpec) => DwcpError | null;
   /**
    * Starts the VM's process, after the VM was registered in the log. A failure leaves no process
-   * behind.
+   * behind. Fails if one of the `templates` has other content here.
    */
-  readonly open: (vm: string, spec: VmSpec, done: Completion<Guest>) => void;
+  readonly open: (
+    vm: string,
+    spec: VmSpec,
+    done: Completion<Guest>,
+    templates?: readonly Template[],
+  ) => void;
+  /** Absent if all hosts have the same backing files. */
+  readonly readTemplates?: (spec: VmSpec, done: Completion<readonly Template[]>) => void;
   /**
    * The highest ownership epoch in this host's records of the VM's disk images, or 0 without any.
    * Throws a `DwcpError` if the records are unreadable.

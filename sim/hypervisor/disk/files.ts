@@ -6,6 +6,8 @@ import { PAGE_BYTES } from '../memory.ts';
 import type { SimImage } from './image.ts';
 import { type HostStorage, SHARED_VOLUME, storageOf } from './storage.ts';
 
+const ENDLESS = Number.MAX_SAFE_INTEGER;
+
 export function simImageFiles(guests: HostGuests): ImageFiles {
   const storage = storageOf(guests.host);
   const identityOf = (file: string): string | null => storage.find(file)?.identity ?? null;
@@ -30,7 +32,7 @@ export function simImageFiles(guests: HostGuests): ImageFiles {
     inodeOf: identityOf,
     isOnNetworkStorage: (file) => file.startsWith(SHARED_VOLUME),
     whyNoPlace: () => null,
-    freeSpaceFor: () => ({ fileSystem: 0, directory: '/', freeBytes: Number.MAX_SAFE_INTEGER }),
+    freeSpaceFor: () => ({ fileSystem: 0, directory: '/', freeBytes: ENDLESS, sizeBytes: ENDLESS }),
     sample: (files, done) =>
       guests.answer(done, () => {
         const images = files.flatMap((file) => storage.find(file) ?? []);

@@ -26,14 +26,14 @@ export class SimImageRecords implements ImageRecordStore {
   createDirectory(): void {}
 
   of(vm: string): readonly StoredRecord[] {
-    return this.#all()
+    return this.all()
       .filter((record) => record.vm === vm)
       .sort((a, b) => b.epoch - a.epoch);
   }
 
   about(files: readonly string[], vm?: string): readonly StoredRecord[] {
     const identities = new Set(files.map((file) => this.#storage.find(file)?.identity));
-    const records = vm === undefined ? this.#all() : this.of(vm);
+    const records = vm === undefined ? this.all() : this.of(vm);
     return records.filter(({ identity }) => identity !== null && identities.has(identity));
   }
 
@@ -50,7 +50,7 @@ export class SimImageRecords implements ImageRecordStore {
     for (const { path } of this.about([file])) this.#storage.records.delete(path);
   }
 
-  #all(): StoredRecord[] {
+  all(): StoredRecord[] {
     return [...this.#storage.records.values()].map((text) => JSON.parse(text) as StoredRecord);
   }
 }

@@ -2,6 +2,7 @@
  * The source side of `migrate --check`. The VM and the destination run the checks of a real
  * migration, but nothing is proposed to the log and no memory is sent.
  */
+import { z } from 'zod';
 import type { dwcp } from '#wire';
 import type { MigrateOptions } from '../../api.ts';
 import type { Guest, GuestDescription } from '../../ports/hypervisor.ts';
@@ -25,6 +26,8 @@ export const DRY_RUNS_MAX = 16;
  */
 const ANSWER_WITHIN_US = 25_000_000;
 const LINK_LOOK_US = 100_000;
+
+const spaceSchema = z.object({ neededBytes: z.number().min(0), roomBytes: z.number().min(0) });
 
 interface DryRunCommand {
   readonly step: 'begin';
@@ -92,7 +95,9 @@ export class DryRuns {
     const { refusal, warnings } = remarks;
     if (refusal !== null) return this.#end(run, failed(refusal), context);
     const wouldWait = outcome.value['isFull'] === true || this.#parts.admission.isFull();
-    this.#end(run, succeeded({ ...this.#found(run, run.examined), wouldWait, warnings }), context);
+    const diskSpace = spaceSchema.safeParse(outcome.value['diskSpace']).data;
+    const told = { wouldWait, warnings, ...(diskSpace && { diskSpace }) };
+    this.#end(run, succeeded({ ...this.#found(run, run.examined), ...told }), context);
   }
 
   #begin(id: string, command: DryRunCommand, context: NodeContext): void {

@@ -75,7 +75,10 @@ export class NodeInbox {
 
   checked({ peer, id, outcome }: IncomingChecked, context: NodeContext): void {
     this.#checkCount -= 1;
-    const answer = outcome.ok ? succeeded({ isFull: this.#parts.admission.isFull() }) : outcome;
+    const isFull = this.#parts.admission.isFull();
+    const answer = outcome.ok
+      ? succeeded({ isFull, diskSpace: outcome.value?.diskSpace })
+      : outcome;
     const envelope = encodeMessage(id, { type: 'prepareReply', outcome: answer });
     if (outcome.ok) addRemarks(envelope, outcome.value);
     context.effect(() => this.#parts.links.send(peer, envelope));

@@ -108,6 +108,11 @@ export class Settings {
     return this.#isJson ? new Settings(this.#pairs.flatMap(flatPairs), false) : this;
   }
 
+  /** The pairs whose values are text. */
+  entries(): readonly (readonly [string, string])[] {
+    return this.#pairs.flatMap(([key, value]) => (typeof value === 'string' ? [[key, value]] : []));
+  }
+
   /** Every string among the option's values, including those nested in JSON. */
   texts(): readonly string[] {
     return this.#pairs.flatMap(([, value]) => textsIn(value));

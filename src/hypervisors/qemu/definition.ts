@@ -3,6 +3,7 @@
  * and snapshots taken at run time. The destination QEMU is built from this definition and then checked against it.
  */
 import { z } from 'zod';
+import { describeImage } from '../../protocols/qemu/disks/image-names.ts';
 
 export interface VmDefinition {
   /** The machine type by its versioned name, such as `pc-q35-10.0`. */
@@ -83,8 +84,8 @@ function textOf(medium: MediumDefinition | null): string {
   if (medium === null) return 'empty';
   const { file, format, isReadOnly, sizeBytes, backingFiles } = medium;
   const access = isReadOnly ? 'read-only' : 'writable';
-  const behind = backingFiles.length === 0 ? '' : ` over ${backingFiles.join(' over ')}`;
-  return `${file}${behind}, ${format}, ${sizeBytes} bytes, ${access}`;
+  const chain = [file, ...backingFiles].map(describeImage).join(' over ');
+  return `${chain}, ${format}, ${sizeBytes} bytes, ${access}`;
 }
 
 /** The device id in a path: `disk1` for `/machine/peripheral/disk1/virtio-backend`. Other paths stay unchanged. */

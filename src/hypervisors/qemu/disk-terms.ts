@@ -41,6 +41,7 @@ const copiedSchema: z.ZodType<CopiedDisk> = z.object({
   recordedEpoch: z.number().nullable(),
   target: path.nullable(),
   mayOverwrite: z.boolean(),
+  layers: z.array(z.object({ file: z.string(), format: z.string() })).optional(),
 });
 
 const termsSchema: z.ZodType<DiskTerms> = z.object({

@@ -21,6 +21,7 @@ export interface FreeSpace {
   readonly fileSystem: number;
   readonly directory: string;
   readonly freeBytes: number;
+  readonly sizeBytes: number;
 }
 
 /** Read-only queries about image files. */
@@ -76,6 +77,8 @@ export interface ImageRecord {
   readonly writtenMs: number;
   /** True for the copy of a read-only medium, such as an ISO, which never becomes outdated. */
   readonly isReadOnly?: boolean | undefined;
+  /** The migration failed before the image was complete, so it is worth nothing but a faster retry. */
+  readonly isAbandoned?: boolean | undefined;
 }
 
 export interface StoredRecord extends ImageRecord {
@@ -88,6 +91,7 @@ export interface StoredRecord extends ImageRecord {
 export interface RecordedImages {
   /** Where this host creates the images of a VM. */
   directoryOf(vm: string): string;
+  all(): readonly StoredRecord[];
   /** The records of a VM's images, newest first. */
   of(vm: string): readonly StoredRecord[];
   /**

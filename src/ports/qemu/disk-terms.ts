@@ -37,11 +37,19 @@ export interface CopiedDisk extends DiskDescription {
   readonly target: string | null;
   /** The operator allows overwriting the contents of `target`. */
   readonly mayOverwrite: boolean;
+  /**
+   * For the source itself: the image and its backing files as QEMU has them open. Absent if `file`
+   * and its header lead to the same files.
+   */
+  readonly layers?: readonly Layer[] | undefined;
 }
 
-export interface Base {
+export interface Layer {
   readonly file: string;
   readonly format: string;
+}
+
+export interface Base extends Layer {
   readonly likeness: string;
 }
 

@@ -3,17 +3,10 @@
 import { readJson } from '../../util/input/json.ts';
 import type { OpenImage } from '../ownership/history/types.ts';
 import { type Fields, fieldsOf, listOf } from './answers.ts';
+import { FILTERS, imageFile } from './disks/image-names.ts';
 
-/**
- * QEMU's filter block drivers. They are skipped when reading a backing chain, because QEMU lists a
- * filter as if it were an image with the real image as its backing file.
- */
-const FILTERS: ReadonlySet<unknown> = new Set([
-  ...['throttle', 'copy-on-read', 'copy-before-write', 'preallocate', 'compress'],
-  ...['blkdebug', 'mirror_top', 'commit_top'],
-]);
 /** Matches the temporary overlay of `snapshot=on`, whose writes are meant to be lost. */
-const TEMPORARY = /\/vl\.\w{6}$/;
+export const TEMPORARY: RegExp = /\/vl\.\w{6}$/;
 /**
  * The options of an image that can be reopened from its file name and format alone. Any other
  * option, such as a secret or a custom backing file, rules that out.
@@ -57,6 +50,7 @@ function diskImages(answer: unknown, places: ImagePlaces): readonly OpenImage[] 
   });
 }
 
+/** QEMU lists a filter as if it were an image, with the real image as its backing file. */
 function chainOf(top: unknown): readonly Fields[] {
   const chain = linked(top, 'backing-image');
   return chain.filter((image, at) => !FILTERS.has(image['format']) || at === chain.length - 1);
@@ -65,13 +59,14 @@ function chainOf(top: unknown): readonly Fields[] {
 /** QEMU names an image by its options in JSON when a file name cannot express them. */
 function nameOf(image: Fields): { readonly name: string; readonly isPlain: boolean } {
   const name = String(image['filename']);
-  if (!name.startsWith('json:')) return { name, isPlain: true };
+  if (!name.startsWith('json:'))
+    return { name: imageFile(name), isPlain: imageFile(name) === name };
   let isPlain = !FILTERS.has(image['format']);
   for (const node of linked(readJson(name.slice(5)), 'file')) {
     isPlain &&= Object.keys(node).every((key) => PLAIN_OPTIONS.has(key));
     if (typeof node['filename'] === 'string') return { name: node['filename'], isPlain };
   }
-  return { name, isPlain: false };
+  return { name: imageFile(name), isPlain: false };
 }
 
 /** Follows a linked list: `first`, then `first[key]`, and so on. */

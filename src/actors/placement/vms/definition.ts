@@ -6,14 +6,17 @@ import {
   Settings,
 } from '../../../hypervisors/qemu/command-line.ts';
 import { withoutConfinement } from '../../../hypervisors/qemu/confinement/confinement.ts';
+import { contentSchema } from '../../../hypervisors/qemu/disks/contents/content.ts';
+import { TEMPLATES_MAX } from '../../../hypervisors/qemu/disks/templates.ts';
 import { driveSettings } from '../../../hypervisors/qemu/launch/drive-names.ts';
 import { backingFilesIn } from '../../../hypervisors/qemu/launch/replace-image.ts';
 import { checkPeerArguments } from '../../../hypervisors/qemu/launch-arguments.ts';
 import { definedTaps } from '../../../hypervisors/qemu/network/defined-taps.ts';
 import { ramParts } from '../../../hypervisors/qemu/ram-arguments.ts';
-import type { VmSpec } from '../../../ports/vms.ts';
+import type { Template, VmSpec } from '../../../ports/vms.ts';
 import { DEFINITION_PREFIX } from '../../../protocols/ownership/types.ts';
 import { EMPTY_VM, type VmFacts } from '../../../protocols/placement/cluster.ts';
+import { imageFile } from '../../../protocols/qemu/disks/image-names.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { shellQuote } from '../../../util/input/name.ts';
 import type { DocumentKind } from '../../consensus/shelf.ts';
@@ -31,6 +34,8 @@ export interface Definition {
    * that the operator declared the named files current, whatever that history says.
    */
   readonly disks?: { readonly revision: number; readonly areCurrent: boolean } | undefined;
+  /** The backing files that the disks had. Absent if there were none, or an older release defined the VM. */
+  readonly templates?: readonly Template[] | undefined;
 }
 
 const JSON_MAX = 16_000;
@@ -59,6 +64,10 @@ export const DEFINITIONS: DocumentKind<Definition> = {
     spec: specSchema,
     images: z.object({ host: name, epoch: amount }).nullable(),
     disks: z.object({ revision: amount, areCurrent: z.boolean() }).optional(),
+    templates: z
+      .array(z.object({ file: name, content: contentSchema }))
+      .max(TEMPLATES_MAX)
+      .optional(),
   }),
   // Under PBFT several voters must submit the same VM definition. This function decides whether
   // another voter's definition matches ours. It may differ in two ways: its local disks are on that
@@ -88,7 +97,8 @@ export function acceptSpec(said: unknown): VmSpec {
         { hint },
       );
     }
-    if (spec.sharedDisks.includes(file) || spec.localDisks.includes(file)) continue;
+    const declared = [...spec.sharedDisks, ...spec.localDisks];
+    if (declared.includes(file) || declared.includes(imageFile(file))) continue;
     throw new DwcpError(
       'ERR_DWCP_LOCAL_DISK',
       `cannot tell whether a disk is shared or local: the VM writes to ${file}, which is not declared`,

@@ -5,6 +5,7 @@
 import type { StartNodeOptions } from '../../../api.ts';
 import { memoryGuest } from '../../../hypervisors/memory-guest.ts';
 import { ImageRecords } from '../../../hypervisors/qemu/disks/images/records.ts';
+import { readTemplates, refuseOtherTemplates } from '../../../hypervisors/qemu/disks/templates.ts';
 import { DEFAULT_QEMU, qemuGuest } from '../../../hypervisors/qemu-guest.ts';
 import type { GuestHandle } from '../../../ports/hypervisor.ts';
 import type { NetworkSettings, QemuBinary } from '../../../ports/qemu/host.ts';
@@ -22,8 +23,16 @@ export function realVmPorts(options: StartNodeOptions): VmPorts {
       const checked = outcomeOf(() => handle(vm, spec).check?.());
       return checked.ok ? null : checked.error;
     },
-    open: (vm, spec, done) =>
-      complete(() => handle(vm, spec).open({ dataDir, qemu, directUnderKvm }), done),
+    open: (vm, spec, done, templates = []) =>
+      complete(async () => {
+        if (spec.kind === 'qemu') await refuseOtherTemplates(vm, spec.args, templates);
+        return handle(vm, spec).open({ dataDir, qemu, directUnderKvm });
+      }, done),
+    readTemplates: (spec, done) =>
+      complete(
+        async () => (spec.kind === 'qemu' ? readTemplates(spec.args, spec.sharedDisks) : []),
+        done,
+      ),
     lastImageEpoch: (vm) => {
       try {
         return Math.max(0, ...new ImageRecords(dataDir).of(vm).map(({ epoch }) => epoch));

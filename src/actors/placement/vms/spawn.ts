@@ -5,7 +5,7 @@
 import type { StartNodeOptions } from '../../../api.ts';
 import type { Guest } from '../../../ports/hypervisor.ts';
 import { NO_RULES } from '../../../ports/placement.ts';
-import { type DefinedVm, NO_FENCING, type VmSpec } from '../../../ports/vms.ts';
+import { type DefinedVm, NO_FENCING, type Template, type VmSpec } from '../../../ports/vms.ts';
 import type { Cluster } from '../../../protocols/placement/cluster.ts';
 import { refusalToOpen } from '../../../protocols/vms/boot.ts';
 import { Failover } from '../../../protocols/vms/failover.ts';
@@ -150,9 +150,16 @@ export class SpawnedVms {
   }
 
   #put(vm: string, spec: VmSpec | null, done: Completion<void>): void {
-    const definition = outcomeOf(() => spec && definitionOf(vm, spec, diskFacts(this.#parts)));
-    if (definition.ok) this.#definitions.put(vm, definition.value, done);
-    else done(definition);
+    const put = (templates: readonly Template[]): void => {
+      const noted = templates.length > 0 && { templates };
+      const facts = diskFacts(this.#parts);
+      const definition = outcomeOf(() => spec && { ...definitionOf(vm, spec, facts), ...noted });
+      if (definition.ok) this.#definitions.put(vm, definition.value, done);
+      else done(definition);
+    };
+    const { readTemplates } = this.#parts.ports;
+    if (spec === null || readTemplates === undefined) put([]);
+    else readTemplates(spec, (read) => (read.ok ? put(read.value) : done(read)));
   }
 
   #boot(vm: string, action: BootAction, done: Completion<unknown>): void {
@@ -161,7 +168,8 @@ export class SpawnedVms {
     if (problem !== null) return done(failed(problem));
     const open = (opened: Completion<Guest>): void => {
       const refusal = refusalToOpen(vm, action, this.known);
-      if (refusal === null) ports.open(vm, action.spec, opened);
+      if (refusal === null)
+        ports.open(vm, action.spec, opened, this.#definitions.get(vm)?.templates);
       else opened(failed(refusal));
     };
     adoption.adopt({ name: vm, open }, done);

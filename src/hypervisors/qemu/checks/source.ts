@@ -12,11 +12,13 @@ import { DwcpError } from '../../../util/errors.ts';
 import { isChrooted } from '../confinement/confinement.ts';
 import { openRamDigests } from '../digests/ram-digests.ts';
 import { readDiskTerms } from '../disk-terms.ts';
+import { lostFilesIn } from '../disks/contents/lost-files.ts';
 import { folderOf } from '../find-process.ts';
 import { readDrives } from '../inventory.ts';
 import { checkTaps } from '../network/changes.ts';
-import { checkDisks, checkJobs, checkNames } from '../preflight.ts';
+import { checkJobs, checkNames } from '../preflight.ts';
 import type { Qmp } from '../qmp.ts';
+import { checkDisks } from './disks.ts';
 
 export interface CheckedSource {
   readonly qmp: Qmp;
@@ -46,7 +48,7 @@ export async function checkSource(vm: CheckedSource, options: PreflightOptions):
   const drives = await readDrives(qmp, folderOf(pid));
   const { copied, shared } = readDiskTerms({ disks, launch });
   const settled = [...copied, ...shared].map(({ file }) => file);
-  checkDisks(drives, new Set([...vm.sharedDisks, ...settled]), pid);
+  checkDisks(drives, new Set([...vm.sharedDisks, ...settled]), pid, lostFilesIn(launch));
   await checkNames(qmp, pid);
   await checkJobs(qmp);
   if (options.isRepeat) await checkTaps(name, launch, pid);

@@ -4,6 +4,7 @@
  */
 import { lchownSync, lstatSync, statSync } from 'node:fs';
 import { dirname } from 'node:path';
+import { imageFile } from '../../../protocols/qemu/disks/image-names.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { shellQuote } from '../../../util/input/name.ts';
 import { filesOpenIn } from '../../image-files.ts';
@@ -27,7 +28,9 @@ const AUTO = 'auto-read-only';
 const OF_OTHERS = 0o077;
 
 export function writtenImages(drives: readonly DriveDefinition[]): readonly string[] {
-  return drives.flatMap(({ medium }) => (medium === null || medium.isReadOnly ? [] : medium.file));
+  return drives.flatMap(({ medium }) =>
+    medium === null || medium.isReadOnly ? [] : imageFile(medium.file),
+  );
 }
 
 /** Rewrites the arguments so that QEMU opens its drives, and the nodes of `images`, only at its start. */
@@ -38,7 +41,7 @@ export function openedOnce(args: readonly string[], images: readonly string[]): 
     const isNode = option.name === 'blockdev';
     const isWanted = isNode
       ? settings.texts().some((text) => images.includes(text))
-      : ['file', 'file.filename'].some((key) => settings.get(key));
+      : ['file', 'file.filename', 'file.file.filename'].some((key) => settings.get(key));
     if (!isWanted) return option;
     const value = settings.without((key) => key === `file.${AUTO}`).with({ [AUTO]: 'off' });
     return { name: isNode ? 'blockdev' : 'drive', value: String(value) };

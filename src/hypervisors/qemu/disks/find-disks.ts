@@ -8,13 +8,17 @@ import type { ImageFiles, ImageFingerprints } from '../../../ports/qemu/disk-ima
 import type { DiskTerms } from '../../../ports/qemu/disk-terms.ts';
 import type { QemuProcess } from '../../../ports/qemu/process.ts';
 import { nodesIn } from '../../../protocols/qemu/disks/block-nodes.ts';
+import { imageFile } from '../../../protocols/qemu/disks/image-names.ts';
 import {
   describeDisk,
   filesToSample,
+  type Medium,
   selectDisks,
 } from '../../../protocols/qemu/disks/selection.ts';
+import { type SourceFiles, storedImage } from '../../../protocols/qemu/disks/stored-image.ts';
 import { call, type Steps } from '../../steps.ts';
 import { type DriveDefinition, idOf, type MediumDefinition } from '../definition.ts';
+import { placed } from '../inventory.ts';
 
 export interface SourceDrives {
   readonly process: Pick<QemuProcess, 'execute'>;
@@ -22,16 +26,22 @@ export interface SourceDrives {
   readonly drives: readonly DriveDefinition[];
   /** The disk files that the operator declared to be on storage that all hosts share. */
   readonly declared: ReadonlySet<string>;
+  /** The directory against which relative paths resolve. */
+  readonly folder?: string;
+  readonly lost?: SourceFiles['lost'];
 }
 
 export function* findDisks(
-  { process, files, drives, declared }: SourceDrives,
+  { process, files, drives, declared, folder = '/', lost = new Map() }: SourceDrives,
   wishes: DiskCopyOptions,
 ): Steps<DiskTerms> {
   const nodes = nodesIn(
     yield* call((done) => process.execute('query-named-block-nodes', {}, done)),
   );
-  const source = { media: mediaOf(drives), nodes, declared, files };
+  const paths = { resolve: (file: string) => placed(file, folder), lost };
+  const media = new Map<string, Medium>();
+  for (const [name, medium] of mediaOf(drives)) media.set(name, storedImage(medium, nodes, paths));
+  const source = { media, nodes, declared: new Set([...declared].map(imageFile)), files };
   const { copied, shared } = selectDisks(source, withPlainPaths(wishes));
   const likenesses = yield* call<ImageFingerprints>((done) =>
     files.sample(copied.flatMap(filesToSample), done),

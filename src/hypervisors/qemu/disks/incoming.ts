@@ -25,7 +25,18 @@ import {
   type IncomingTask,
   type Takeover,
 } from '../../../protocols/qemu/disks/incoming.ts';
-import { keepForRetry, type MigrationName, settle } from '../../../protocols/qemu/disks/records.ts';
+import {
+  dropImage,
+  keepForRetry,
+  type MigrationName,
+  settle,
+} from '../../../protocols/qemu/disks/records.ts';
+import {
+  isCrowding,
+  refuseStarving,
+  type SpaceView,
+  usedBytesOf,
+} from '../../../protocols/qemu/disks/space.ts';
 import { laneOf } from '../../../protocols/qemu/disks/terms.ts';
 import { type Completion, type DwcpError, failed, succeeded } from '../../../util/errors.ts';
 import { attempt } from '../../steps.ts';
@@ -64,6 +75,11 @@ export class IncomingWithDisks implements IncomingGuest {
   readonly #runner: MachineRunner<never, IncomingInput, IncomingEffect>;
   readonly #waiting = { loaded: [] as Completion<void>[], discarded: [] as Completion<void>[] };
   readonly #cue: Closable | null = null;
+  readonly #space: SpaceView;
+  /** The space that each image took when it was opened. */
+  readonly #usedBytes: readonly number[];
+  /** The source has sent everything, so the images could become the only current ones. */
+  #mayBeWhole = false;
   #arrived: Completion<Guest> = () => {};
   #suspended: Completion<Guest> = () => {};
   #suspendedGuest: Guest | null = null;
@@ -76,6 +92,8 @@ export class IncomingWithDisks implements IncomingGuest {
     this.#parts = parts;
     this.endpoint = { ...memory.endpoint, disks: offers };
     this.keepsPages = memory.keepsPages;
+    this.#space = { files: host.files, records: host.records, vm: parts.migration.vm };
+    this.#usedBytes = disks.map(({ target }) => usedBytesOf([target], host.files));
     this.#stretches = stretchesOf(options.description);
     const perform = (effect: IncomingEffect): void => this.#perform(effect);
     const machine = new IncomingDisks();
@@ -101,6 +119,7 @@ export class IncomingWithDisks implements IncomingGuest {
   }
 
   loaded(done: Completion<void>): void {
+    this.#mayBeWhole = true;
     this.#waiting.loaded.push(done);
     this.#runner.send({ type: 'load' });
   }
@@ -158,7 +177,7 @@ export class IncomingWithDisks implements IncomingGuest {
   }
 
   #perform(effect: IncomingEffect): void {
-    const { memory, disks, migration, options, host, clock } = this.#parts;
+    const { memory, disks, options, clock } = this.#parts;
     switch (effect.type) {
       case 'run':
         return this.#run(effect.task, (outcome) => {
@@ -170,12 +189,9 @@ export class IncomingWithDisks implements IncomingGuest {
         });
         return;
       case 'keepForRetry':
-        // Record the partly copied images so that a retry can reuse them. Errors, such as a full
-        // disk, are ignored: the record written when the image was reserved already marks it as
-        // incomplete.
-        for (const { target } of disks) {
-          attempt(() => applyChanges(host, keepForRetry(target, migration, host.files)));
-        }
+        // Errors, such as a full disk, are ignored: the record written when the image was reserved
+        // already marks it as incomplete.
+        for (const { target } of disks) attempt(() => this.#leave(target));
         return;
       case 'takeOver':
         return memory[effect.takeover](this.#arrived);
@@ -193,6 +209,24 @@ export class IncomingWithDisks implements IncomingGuest {
     }
   }
 
+  /** Keeps the image of a failed migration for a retry, unless it fills its file system. */
+  #leave(target: Target): void {
+    const { host, migration } = this.#parts;
+    const isPartial = !this.#mayBeWhole;
+    if (isPartial && isCrowding(target, this.#space)) applyChanges(host, dropImage(target.file));
+    else applyChanges(host, keepForRetry(target, migration, host.files, isPartial));
+  }
+
+  #flush(done: Completion<void>): void {
+    const { disks, clock } = this.#parts;
+    const roomy = attempt(() => {
+      for (const [at, { target }] of disks.entries())
+        refuseStarving(target, this.#usedBytes[at] ?? 0, this.#space);
+    });
+    if (roomy.ok) forAll(disks, ({ writer }, flushed) => writer.flush(flushed), done);
+    else clock.setTimer(clock.nowUs(), () => done(roomy));
+  }
+
   #run(task: IncomingTask, done: Completion<void>): void {
     const { memory, disks, migration, host, reserved } = this.#parts;
     const targets = disks.map(({ target }) => target);
@@ -200,7 +234,7 @@ export class IncomingWithDisks implements IncomingGuest {
       case 'survey':
         return forAll(disks, survey, done);
       case 'flush':
-        return forAll(disks, ({ writer }, flushed) => writer.flush(flushed), done);
+        return this.#flush(done);
       case 'closeImages':
         this.#flushTimer?.cancel();
         this.#cue?.close();

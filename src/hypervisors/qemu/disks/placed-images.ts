@@ -6,13 +6,19 @@
 import type { GuestDescription } from '../../../ports/hypervisor.ts';
 import { protocolViolation } from '../../../protocols/migration/errors.ts';
 import {
+  FILE_DRIVERS,
+  imageFile,
+  withImageFile,
+} from '../../../protocols/qemu/disks/image-names.ts';
+import {
   type CommandOption,
   readCommandLine,
   type Settings,
   writeCommandLine,
 } from '../command-line.ts';
 import { asDefinition, type DriveDefinition } from '../definition.ts';
-import { nodeSettings, withoutUnusedNodes } from '../launch/block-nodes.ts';
+import { placed } from '../inventory.ts';
+import { nodeSettings, typedNodes, withoutUnusedNodes } from '../launch/block-nodes.ts';
 import { driveSettings } from '../launch/drive-names.ts';
 import { DROP_CACHE } from '../launch/page-cache.ts';
 import { checkArguments } from '../launch-arguments.ts';
@@ -30,7 +36,9 @@ export interface PlacedImage {
 
 type Launch = GuestDescription['launch'];
 
-const NAMES_BACKING = /^backing(?:\.|$)/;
+const NAMES_BACKING = /(?:^|\.)backing(?:\.|$)/;
+/** The keys that name a node's file, or the node below it. */
+const LEADS_TO_FILE = /^(?:(?:file|image)\.)*(?:file|image|filename)$/;
 
 /**
  * Returns the launch description with the source's image paths replaced by this host's. Both the
@@ -42,16 +50,72 @@ export function withImages(launch: Launch, images: readonly PlacedImage[]): Laun
   if (vm === null)
     throw protocolViolation('the source sent disks without the definition of their VM');
   const before = readCommandLine(checkArguments(launch['args']));
-  const options = before.map((option) => placedOption(option, before, images));
-  const drives = vm.drives.map((drive) => placedDrive(drive, images));
+  const folder = typeof launch['folder'] === 'string' ? launch['folder'] : '/';
+  const pathOf = (name: string): string => placed(imageFile(name), folder);
+  const isFiltered = ({ sourceFile }: PlacedImage): boolean =>
+    vm.drives.some(({ medium }) => {
+      if (medium === null || pathOf(medium.file) !== sourceFile) return false;
+      return medium.file !== sourceFile || FILE_DRIVERS.has(medium.format);
+    });
+  const plain = images.filter((image) => !isFiltered(image));
+  let options: readonly CommandOption[] = before.map((each) => placedOption(each, before, plain));
+  for (const image of images.filter(isFiltered))
+    options = withFilteredImage(options, image, pathOf);
+  const drives = vm.drives.map((drive) => placedDrive(drive, images, pathOf));
   return { ...launch, args: writeCommandLine(withoutUnusedNodes(options)), vm: { ...vm, drives } };
 }
 
-function placedDrive(drive: DriveDefinition, images: readonly PlacedImage[]): DriveDefinition {
+type PathOf = (name: string) => string;
+
+function placedDrive(
+  drive: DriveDefinition,
+  images: readonly PlacedImage[],
+  pathOf: PathOf,
+): DriveDefinition {
   const { medium } = drive;
-  const image = images.find(({ sourceFile }) => sourceFile === medium?.file);
-  if (medium === null || image === undefined) return drive;
-  return { ...drive, medium: { ...medium, file: image.file, backingFiles: image.backingFiles } };
+  const image = medium && images.find(({ sourceFile }) => sourceFile === pathOf(medium.file));
+  if (!medium || !image) return drive;
+  const renamed = (name: string): string => withImageFile(name, image.file, image.isDevice);
+  // QEMU lists the image below a filter among the backing files.
+  const filtered = medium.backingFiles.filter((name) => pathOf(name) === image.sourceFile);
+  const backingFiles = [...filtered.map(renamed), ...image.backingFiles];
+  return { ...drive, medium: { ...medium, file: renamed(medium.file), backingFiles } };
+}
+
+/** Replaces the file at the bottom of a chain of nodes, and keeps the filters and offsets above it. */
+function withFilteredImage(
+  options: readonly CommandOption[],
+  { sourceFile, file, isDevice }: PlacedImage,
+  pathOf: PathOf,
+): readonly CommandOption[] {
+  const nodes = typedNodes(options);
+  const links = (settings: Settings): readonly (readonly [string, string])[] =>
+    settings
+      .flat()
+      .entries()
+      .filter(([key]) => LEADS_TO_FILE.test(key));
+  const leadsThere = (settings: Settings, depth = 0): boolean =>
+    links(settings).some(([, value]) => {
+      const node = nodes.get(value);
+      if (node === undefined) return pathOf(value) === sourceFile;
+      return depth < nodes.size && leadsThere(node, depth + 1);
+    });
+  return options.map((option) => {
+    const drive = driveSettings(option);
+    const settings = drive ?? nodeSettings(option)?.flat();
+    if (settings === undefined || !leadsThere(settings)) return option;
+    const changes = links(settings).flatMap(([key, value]) => {
+      if (nodes.has(value) || pathOf(value) !== sourceFile) return [];
+      const driverKey = key.replace(/filename$/, 'driver');
+      const driver = FILE_DRIVERS.has(settings.get(driverKey))
+        ? [[driverKey, isDevice ? 'host_device' : 'file']]
+        : [];
+      return [[key, withImageFile(value, file, isDevice)], ...driver];
+    });
+    const own = settings.without((key) => NAMES_BACKING.test(key));
+    const name = drive === null ? 'blockdev' : 'drive';
+    return { name, value: String(own.with(Object.fromEntries(changes))) };
+  });
 }
 
 function placedOption(
@@ -71,11 +135,11 @@ function placedOption(
   if (image === undefined) return option;
   const size = drive !== null || settings.get('driver') === 'raw' ? image.limitBytes : null;
   const own = settings.without((key) => NAMES_BACKING.test(key)).with({ size });
-  const placed = below ? own : withFile(own, image);
-  if (drive === null) return { name: 'blockdev', value: String(placed) };
+  const moved = below ? own : withFile(own, image);
+  if (drive === null) return { name: 'blockdev', value: String(moved) };
   // State the format explicitly. Otherwise QEMU would guess it from an image that is still empty.
-  const format = placed.get('driver') === null ? { format: image.format } : {};
-  return { name: 'drive', value: String(placed.with(format)) };
+  const format = moved.get('driver') === null ? { format: image.format } : {};
+  return { name: 'drive', value: String(moved.with(format)) };
 }
 
 function fileOf(settings: Settings): string | null {

@@ -12,7 +12,13 @@ import {
   DiskPreparation,
   type PreparationEffect,
 } from '../../../protocols/qemu/disks/preparation.ts';
-import { claim, type MigrationName, unclaim } from '../../../protocols/qemu/disks/records.ts';
+import {
+  claim,
+  dropImage,
+  type MigrationName,
+  unclaim,
+} from '../../../protocols/qemu/disks/records.ts';
+import { makeRoom } from '../../../protocols/qemu/disks/space.ts';
 import {
   type Arrival,
   chooseTargets,
@@ -142,7 +148,11 @@ class Preparation {
     const { host, terms, options, reserved } = this.#parts;
     const resumes = options.former === undefined ? null : options.migrationId;
     const arrival = { ...this.#migration, resumes, reserved: [...reserved] };
-    for (const target of findTargets(terms, this.#likenesses, host, arrival)) {
+    const targets = findTargets(terms, this.#likenesses, host, arrival);
+    const { files, records } = host;
+    for (const { file } of makeRoom(targets, { ...arrival, files, records }))
+      applyChanges(host, dropImage(file));
+    for (const target of targets) {
       this.#claimed.push(target);
       reserved.add(target);
       applyChanges(host, claim(target, this.#migration, host.files));

@@ -2,6 +2,7 @@
 import type { Clock } from '../../../ports/clock.ts';
 import type {
   Guest,
+  GuestDescription,
   GuestReference,
   Hypervisor,
   IncomingGuest,
@@ -23,6 +24,13 @@ export interface QemuHypervisorParts {
   readonly launcher: QemuLauncher;
   readonly clock: Clock;
   readonly disks: DiskHost;
+  /** The targets of all migrations that are writing disks on this host. */
+  readonly reserved?: Set<Target>;
+  /**
+   * Fails if a file that the VM only reads differs here, and completes with the description to use.
+   * Absent if all hosts have the same files.
+   */
+  readonly compareFiles?: (vm: GuestDescription, done: Completion<GuestDescription>) => void;
   /** Absent if the host does not support dry runs. */
   readonly checkIncoming?: NonNullable<Hypervisor['checkIncoming']>;
 }
@@ -31,10 +39,11 @@ export class QemuHypervisor implements Hypervisor {
   readonly kind = 'qemu';
   readonly checkIncoming?: NonNullable<Hypervisor['checkIncoming']>;
   readonly #parts: QemuHypervisorParts;
-  readonly #reserved = new Set<Target>();
+  readonly #reserved: Set<Target>;
 
   constructor(parts: QemuHypervisorParts) {
     this.#parts = parts;
+    this.#reserved = parts.reserved ?? new Set();
     if (parts.checkIncoming !== undefined) this.checkIncoming = parts.checkIncoming;
   }
 
@@ -43,6 +52,16 @@ export class QemuHypervisor implements Hypervisor {
   }
 
   prepareIncoming(options: IncomingOptions, done: Completion<IncomingGuest>): void {
+    const { compareFiles } = this.#parts;
+    if (compareFiles === undefined) return this.#prepare(options, done);
+    compareFiles(options.description, (compared) =>
+      compared.ok
+        ? this.#prepare({ ...options, description: compared.value }, done)
+        : done(compared),
+    );
+  }
+
+  #prepare(options: IncomingOptions, done: Completion<IncomingGuest>): void {
     const { launcher, clock, disks: host } = this.#parts;
     const terms = attempt(() => readDiskTerms(options.description));
     if (!terms.ok) return launcher.defer(() => done(terms));

@@ -1,5 +1,6 @@
 /** The `-blockdev` options for the nodes that a VM uses now. Nodes orphaned by a snapshot or an unplug are dropped. */
 
+import { imageFile } from '../../../protocols/qemu/disks/image-names.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { isDevice } from '../../image-files.ts';
 import { type CommandOption, Settings } from '../command-line.ts';
@@ -19,10 +20,19 @@ export function withNodes(
   for (const [node, medium] of media) {
     const chain = reachable(node, typed);
     const texts = [...chain].flatMap((each) => typed.get(each)?.texts() ?? []);
-    if (typed.has(node) && texts.includes(medium.file)) for (const each of chain) kept.add(each);
-    else made.push({ name: 'blockdev', value: JSON.stringify(blockdev(node, medium)) });
+    const isTyped = typed.has(node) && namesMedium(texts, medium);
+    if (isTyped) for (const each of chain) kept.add(each);
+    else made.push({ name: 'blockdev', value: blockdev(node, medium) });
   }
   return [...made, ...withOnly(options, kept)];
+}
+
+/** Whether options with these values still open the medium. A block job may have shortened its chain. */
+export function namesMedium(texts: readonly string[], medium: MediumDefinition): boolean {
+  if (texts.includes(medium.file)) return true;
+  const files = [medium.file, ...medium.backingFiles].map(imageFile);
+  const paths = texts.filter((text) => text.startsWith('/'));
+  return paths.includes(imageFile(medium.file)) && paths.every((path) => files.includes(path));
 }
 
 /** Drops the nodes that no other option reaches, such as the backing files of a flattened disk. */
@@ -64,10 +74,18 @@ export function reachable(node: string, typed: ReadonlyMap<string, Settings>): R
   return found;
 }
 
-function blockdev(node: string, medium: MediumDefinition): object {
+function blockdev(node: string, medium: MediumDefinition): string {
   const { file, format, isReadOnly, isDirect } = medium;
   const own = { 'node-name': node, 'read-only': isReadOnly, cache: { direct: isDirect } };
-  if (file.startsWith('json:')) return { ...(JSON.parse(file.slice(5)) as object), ...own };
+  if (file.startsWith('json:')) {
+    // QEMU writes such names with dotted keys and numbers as text, which only `key=value` accepts.
+    const pairs = Settings.read(file.slice(5), 'driver').with(own).flat();
+    // The name leaves out the kind of encryption. LUKS is the only one that a VM can use.
+    const secrets = pairs
+      .entries()
+      .flatMap(([key]) => /^(.*encrypt\.)key-secret$/.exec(key)?.[1] ?? []);
+    return String(pairs.with(Object.fromEntries(secrets.map((key) => [`${key}format`, 'luks']))));
+  }
   if (!file.startsWith('/')) {
     const what = `cannot recreate a hot-plugged disk on the destination: ${file} was attached while the VM ran, and such a disk can be migrated only if it is named by an absolute path, not by a URL or a relative path`;
     throw new DwcpError('ERR_DWCP_UNSUPPORTED', what, {
@@ -75,5 +93,8 @@ function blockdev(node: string, medium: MediumDefinition): object {
     });
   }
   const driver = isDevice(file) ? 'host_device' : 'file';
-  return { driver: format, ...own, file: { driver, filename: file, cache: { direct: isDirect } } };
+  const below = { driver, filename: file, cache: { direct: isDirect } };
+  return JSON.stringify(
+    format === driver ? { ...below, ...own } : { driver: format, ...own, file: below },
+  );
 }

@@ -7,6 +7,7 @@ import { readCommandLine, writeCommandLine } from '../command-line.ts';
 import { asConfinement, type Confinement } from '../confinement/confinement.ts';
 import { asGuestCpu, type GuestCpu } from '../cpu/guest-cpu.ts';
 import { asDefinition, differenceBetween, type VmDefinition } from '../definition.ts';
+import { NAMED_FILES } from '../disks/contents/named-files.ts';
 import { asPermissions, type SourcePermissions } from '../host-files/directories.ts';
 import { checkArguments, checkPeerArguments } from '../launch-arguments.ts';
 import { asMonitors, type Monitor } from '../monitors.ts';
@@ -21,6 +22,7 @@ export const HONOURED_TERMS: readonly string[] = [
   // One on each line.
   ATTACHMENTS_TERM,
   'confinement',
+  NAMED_FILES,
 ];
 
 export interface DestinationTerms {

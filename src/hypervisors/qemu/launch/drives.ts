@@ -1,12 +1,14 @@
 /** The drive options of a command line, updated to the current media: a snapshot's overlay, another disc, or none. */
+import { imageFile } from '../../../protocols/qemu/disks/image-names.ts';
 import { type CommandOption, Settings } from '../command-line.ts';
 import type { DriveDefinition, MediumDefinition, VmDefinition } from '../definition.ts';
 import { placed } from '../inventory.ts';
+import { namesMedium } from './block-nodes.ts';
 import { DriveNames, driveSettings, placeOf } from './drive-names.ts';
 
 /** The keys that describe the medium. All other keys describe the drive and survive a change of medium. */
 export const OF_MEDIUM: RegExp =
-  /^(?:file|filename|format|driver|readonly|read-only|snapshot|size)$|^(?:file|backing)\./;
+  /^(?:file|filename|format|driver|readonly|read-only|snapshot|size|offset|key-secret|throttle-group)$|^(?:file|backing|encrypt)\./;
 
 export function withDrives(
   options: readonly CommandOption[],
@@ -42,10 +44,14 @@ export function withDrives(
 function holds(settings: Settings, medium: MediumDefinition | null, folder: string): boolean {
   const file = settings.get('file');
   if (medium === null) return file === null || file === '';
-  if (file === null) return settings.texts().includes(medium.file);
   // Also require an absolute path, because a relative one would name a different file on another
   // host.
-  return file === medium.file && placed(file, folder) === file;
+  const isOwn = file === null || [medium.file, imageFile(medium.file)].includes(file);
+  return (
+    isOwn &&
+    (file === null || placed(file, folder) === file) &&
+    namesMedium(settings.texts(), medium)
+  );
 }
 
 function addedDrive({ name, medium }: DriveDefinition): CommandOption {

@@ -27,6 +27,8 @@ import { directObstacle } from '../direct/obstacle.ts';
 import { findRam, sizeOfAll } from '../direct/ram-files.ts';
 import { NO_DISKS, toldDisk } from '../disk-terms.ts';
 import { checkReopening } from '../disks/confined-images.ts';
+import { cautioned, findLost, type LostFiles } from '../disks/contents/lost-files.ts';
+import { describeFiles } from '../disks/contents/named-files.ts';
 import { findDisks } from '../disks/find-disks.ts';
 import { IMAGE_FILES } from '../disks/images/files.ts';
 import { commandLine, folderOf } from '../find-process.ts';
@@ -78,7 +80,7 @@ export class RealInspector implements QemuInspector {
   }
 
   describeLaunch(wishes: MigrationRequestOptions, done: Completion<DescribedLaunch>): void {
-    complete(async () => {
+    this.#examine(async () => {
       const qmp = await this.#process.qmp();
       const remarks = new RemarkList();
       const { reference, runDirectory } = this.#process;
@@ -87,18 +89,31 @@ export class RealInspector implements QemuInspector {
         describeLaunch(qmp, this.#pid, this.#recordNow(), remarks),
         this.cpu(),
       ]);
-      const disks = await this.#findDisks(launch, wishes);
+      const lost = findLost(launch.vm.drives, this.#pid, folderOf(this.#pid));
+      const disks = await this.#findDisks(launch, lost, wishes);
+      const { vm, sharedDisks } = launch;
+      const source = { ...vm, args: launch.args, sharedDisks, disks, lost, pid: this.#pid };
+      const files = await describeFiles({ ...source, folder: folderOf(this.#pid) }, remarks);
       const namesByKeptDisks = wishes.disks === 'auto';
       const args = wishes.sharedRam ? withSharedRam(launch.args, this.#pid) : launch.args;
       return {
-        launch: { ...launch, args, tpm, cpu, disks, namesByKeptDisks, ...remarks.forLaunch },
+        launch: {
+          ...launch,
+          args,
+          tpm,
+          cpu,
+          disks,
+          namesByKeptDisks,
+          ...files,
+          ...remarks.forLaunch,
+        },
         disks: disks.copied.map(toldDisk),
       };
     }, done);
   }
 
   checkSource(options: PreflightOptions, isDirect: boolean, done: Completion<void>): void {
-    complete(async () => {
+    this.#examine(async () => {
       const { reference, runDirectory } = this.#process;
       const qmp = await this.#process.qmp();
       const { memoryBytes, sharedDisks: declared } = this.#recordNow();
@@ -142,8 +157,17 @@ export class RealInspector implements QemuInspector {
     return { resolve, sharedFiles, tpmDirectory };
   }
 
+  #examine<T>(work: () => Promise<T>, done: Completion<T>): void {
+    const refuse = async (error: unknown): Promise<never> => {
+      const reading = this.#process.qmp().then((qmp) => readDrives(qmp, folderOf(this.#pid)));
+      throw cautioned(error, await reading.catch(() => []), this.#pid);
+    };
+    complete(() => work().catch(refuse), done);
+  }
+
   async #findDisks(
     { vm: { drives }, sharedDisks }: LaunchTerms,
+    lost: LostFiles,
     wishes: DiskCopyOptions,
   ): Promise<DiskTerms> {
     // Skip the search for a VM without disks, unless the operator named a disk with `--disk`:
@@ -155,6 +179,8 @@ export class RealInspector implements QemuInspector {
       files: IMAGE_FILES,
       drives,
       declared: new Set(sharedDisks),
+      folder: folderOf(this.#pid),
+      lost,
     };
     return promised((done) => runSteps(systemClock(), findDisks(source, wishes), done));
   }

@@ -11,6 +11,7 @@ import { withConsoles } from '../consoles/placement.ts';
 import { maskingArguments, refuseLesserCpu, refuseOtherCpu } from '../cpu/same-cpu.ts';
 import type { OwnRam } from '../direct/own-ram.ts';
 import { writtenImages } from '../disks/confined-images.ts';
+import { warnOfOtherFirmware } from '../disks/contents/same-files.ts';
 import { refuseStaleDestination } from '../disks/images/stale.ts';
 import { folderOf } from '../find-process.ts';
 import { continued } from '../host-files/created-files.ts';
@@ -73,6 +74,7 @@ export class DestinationQemu {
     const { pid } = guest.reference;
     const qmp = await guest.qmp();
     refuseStaleDestination(dataDir, pid);
+    await warnOfOtherFirmware(description.launch, this.#parts.remarks);
     if (terms.vm === null) checkMachine(description, guest.description);
     else checkDefinition(name, terms.vm, await readDefinition(qmp, folderOf(pid)));
     const [blocks, cpu] = await Promise.all([readRamBlocks(qmp), guest.cpu()]);

@@ -1,6 +1,8 @@
 /** The destination's part of a dry run. Only QEMU knows which files and devices a VM needs, so one is started and killed. */
 import type { GuestDescription } from '../../../ports/hypervisor.ts';
+import type { Target } from '../../../ports/qemu/disk-images.ts';
 import type { Remarks } from '../../../ports/remarks.ts';
+import { readRemarks } from '../../../protocols/migration/remarks.ts';
 import { promised } from '../../../util/promised.ts';
 import { lacksMemory } from '../../free-memory.ts';
 import { checkTargets } from '../disks/check-targets.ts';
@@ -22,11 +24,12 @@ export async function checkDestination(
   host: QemuHost,
   description: GuestDescription,
   mayPostcopy: boolean,
+  reserved: readonly Target[] = [],
 ): Promise<Remarks | null> {
   const { args } = readDestinationTerms(description.launch);
   const refusal = lacksMemory(description.name, ramParts(args, null));
   if (refusal !== null) throw refusal;
-  await checkTargets(host.dataDir, description);
+  const diskSpace = await checkTargets(host.dataDir, description, reserved);
   const runDirectory = makeRunDirectory(host.dataDir);
   let opened: RealSlot | null = null;
   try {
@@ -47,7 +50,7 @@ export async function checkDestination(
       startDestination({ slot, wishes }, done),
     );
     guest.detach();
-    return slot.remarks;
+    return diskSpace === null ? slot.remarks : { ...readRemarks(slot.remarks), diskSpace };
   } finally {
     opened?.close();
     await killAll(runDirectory);

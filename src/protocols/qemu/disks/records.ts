@@ -64,11 +64,35 @@ export function unclaim({ file, holds, record }: Target, files: ImageFacts): Cha
   return files.isDevice(file) ? [] : [forgotten, { type: 'removeFile', file }];
 }
 
-/** Keeps the partial image of a failed migration, so that a retry sends only the missing blocks. */
-export function keepForRetry(target: Target, migration: MigrationName, files: ImageFacts): Changes {
-  return target.holds === 'medium'
-    ? []
-    : [arriving(target, migration, files.writtenMs(target.file))];
+/**
+ * Keeps the image of a failed migration, so that a retry sends only the missing blocks. A partial
+ * one may be deleted for its space later.
+ */
+export function keepForRetry(
+  target: Target,
+  migration: MigrationName,
+  files: ImageFacts,
+  isPartial = false,
+): Changes {
+  if (target.holds === 'medium') return [];
+  const { type, record } = arriving(target, migration, files.writtenMs(target.file));
+  // An overwritten image of the operator's, or of an earlier stay, is not dwcp's to delete.
+  const isAbandoned = isPartial && isOnlyPartial(target);
+  return [{ type, record: { ...record, ...(isAbandoned && { isAbandoned }) } }];
+}
+
+/** Whether the image never held more than a part of a copy. */
+export function isOnlyPartial({ holds, record }: Target): boolean {
+  return holds === 'zeros' || (record?.state === 'arriving' && record.isAbandoned === true);
+}
+
+/** Deletes a partial image. It is emptied first, because a record cannot be written to a full disk. */
+export function dropImage(file: string): Changes {
+  return [
+    { type: 'resizeFile', file, sizeBytes: 0 },
+    { type: 'removeRecord', file },
+    { type: 'removeFile', file },
+  ];
 }
 
 /** Marks the images that the VM runs with as current. Its other images on this host stay stale. */
@@ -129,7 +153,7 @@ function arriving(
   { disk, file }: Target,
   migration: MigrationName,
   writtenMs: number,
-): ImageChange {
+): Extract<ImageChange, { type: 'writeRecord' }> {
   const { name, format, sizeBytes } = disk;
   const image = { disk: name, file, format, sizeBytes, isReadOnly: isReadOnly(disk) };
   return { type: 'writeRecord', record: { ...migration, ...image, state: 'arriving', writtenMs } };

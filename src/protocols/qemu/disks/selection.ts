@@ -4,17 +4,21 @@
  */
 import type { DiskCopyOptions } from '../../../ports/hypervisor.ts';
 import type { ImageFacts, ImageFingerprints } from '../../../ports/qemu/disk-images.ts';
-import type { Base, CopiedDisk, SharedDisk } from '../../../ports/qemu/disk-terms.ts';
+import type { CopiedDisk, Layer, SharedDisk } from '../../../ports/qemu/disk-terms.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { formatBytes } from '../../../util/units.ts';
 import { DISKS_MAX } from '../../migration/page-space.ts';
 import { recordedEpochOf } from './bitmaps.ts';
 import { type BlockNode, type NodeImage, removedNode } from './block-nodes.ts';
+import { formatNodes } from './image-names.ts';
 import { BASES_MAX, COPIED_FORMATS, DISK_BYTES_MAX } from './terms.ts';
 
-export interface Medium extends Pick<CopiedDisk, 'file' | 'format' | 'sizeBytes' | 'nodeName'> {
+export interface Medium
+  extends Pick<CopiedDisk, 'file' | 'format' | 'sizeBytes' | 'nodeName' | 'layers'> {
   readonly isReadOnly: boolean;
   readonly backingFiles: readonly string[];
+  /** Why the image cannot be copied, although its file could be. */
+  readonly obstacle?: string;
 }
 
 export interface SourceMedia {
@@ -47,8 +51,11 @@ export function selectDisks(
   for (const [name, medium] of media) {
     const { file } = medium;
     const choice = choices.get(name) ?? null;
-    if (choice === null && (policy === 'shared' || declared.has(file))) continue;
-    const inode = choice === null && policy === 'auto' ? networkInodeOf(file, files) : null;
+    // A medium that was removed or replaced is no longer on shared storage.
+    const isThere = readPathOf(medium) === file;
+    if (choice === null && (policy === 'shared' || (isThere && declared.has(file)))) continue;
+    const mayBeShared = choice === null && policy === 'auto' && isThere;
+    const inode = mayBeShared ? networkInodeOf(file, files) : null;
     if (choice === 'shared' || inode !== null) {
       shared.push({ file, inode });
       continue;
@@ -56,7 +63,7 @@ export function selectDisks(
     if (declared.has(file) && !medium.isReadOnly) throw declaredShared(name, file);
     const node = nodes.find((each) => each.name === medium.nodeName);
     if (node === undefined) throw removedNode(medium.nodeName);
-    const whyNot = whyNotCopied(medium, node, files) ?? whyNotBeside(copied, file, files);
+    const whyNot = whyNotCopied(medium, node, files) ?? whyNotBeside(copied, medium, files);
     // Skip a read-only medium that cannot be copied: the destination may have it under the same
     // path.
     if (whyNot !== null && medium.isReadOnly && choice === null) continue;
@@ -72,8 +79,9 @@ export function selectDisks(
  * and the disk's backing files.
  */
 export function filesToSample(selected: SelectedDisk): readonly string[] {
-  const { isReadOnly, file } = selected.medium;
-  return [...(isReadOnly ? [file] : []), ...basesOf(selected).map((base) => base.file)];
+  const { medium } = selected;
+  const bases = basesOf(selected).map(({ readPath }) => readPath);
+  return medium.isReadOnly ? [readPathOf(medium), ...bases] : bases;
 }
 
 export function describeDisk(
@@ -82,7 +90,7 @@ export function describeDisk(
   files: ImageFacts,
 ): CopiedDisk {
   const { medium, node, ...wishes } = selected;
-  const { file, format, sizeBytes, nodeName } = medium;
+  const { file, format, sizeBytes, nodeName, layers } = medium;
   const usedOf = (images: readonly NodeImage[]): number => {
     // A block device does not report how much of it is used, so count its full size.
     const each = images.map(
@@ -99,15 +107,16 @@ export function describeDisk(
     sizeBytes,
     file,
     nodeName,
-    bases: basesOf(selected).flatMap((base) => {
-      const likeness = likenesses.get(base.file);
+    bases: basesOf(selected).flatMap(({ readPath, ...base }) => {
+      const likeness = likenesses.get(readPath);
       return likeness === undefined ? [] : [{ ...base, likeness }];
     }),
     usedBytes: usedOf(node.chain),
     topBytes: usedOf(node.chain.slice(0, 1)),
     clusterBytes: format === 'qcow2' ? (node.chain[0]?.clusterBytes ?? null) : null,
-    likeness: medium.isReadOnly ? (likenesses.get(file) ?? '') : null,
+    likeness: medium.isReadOnly ? (likenesses.get(readPathOf(medium)) ?? '') : null,
     recordedEpoch: recordedEpochOf(node, selected.name),
+    ...(layers !== undefined && { layers }),
   };
 }
 
@@ -116,11 +125,15 @@ export function describeDisk(
  * because a snapshot may be taken at any time.
  */
 export function whatCopyLoses({ chain }: BlockNode): string | null {
-  if (chain.some(({ isEncrypted }) => isEncrypted)) return 'its copy would not be encrypted';
+  if (chain.some(isEncrypted)) return 'its copy would not be encrypted';
   if (chain[0]?.hasDataFile === true) return 'it has an external data file';
   const snapshots = (chain[0]?.snapshots ?? []).map((name) => `"${name}"`).join(', ');
   if (snapshots === '') return null;
   return `its internal snapshots would be lost (${snapshots}); delvm deletes them`;
+}
+
+function isEncrypted(image: NodeImage): boolean {
+  return image.isEncrypted || formatNodes(image.file).some(({ driver }) => driver === 'luks');
 }
 
 export function notCopied(name: string, why: string): DwcpError {
@@ -138,39 +151,46 @@ function networkInodeOf(file: string, files: ImageFacts): string | null {
   return inode !== null && files.isOnNetworkStorage(file) ? inode : null;
 }
 
-function basesOf({ medium, node }: SelectedDisk): readonly Omit<Base, 'likeness'>[] {
-  return medium.backingFiles
+/** The path that leads to the file which QEMU has open. */
+function readPathOf({ file, layers }: Medium): string {
+  return layers?.[0]?.file ?? file;
+}
+
+function basesOf({ medium, node }: SelectedDisk): readonly (Layer & { readPath: string })[] {
+  const { backingFiles, layers = [] } = medium;
+  // A chain with filters has fewer layers than names.
+  const paths = layers.length === backingFiles.length + 1 ? layers.slice(1) : [];
+  return backingFiles
     .slice(0, BASES_MAX)
-    .map((file, index) => ({ file, format: node.chain[index + 1]?.format ?? '' }))
-    .filter(({ format }) => isCopiedFormat(format));
+    .map((file, at) => {
+      return { file, format: node.chain[at + 1]?.format ?? '', readPath: paths[at]?.file ?? file };
+    })
+    .filter(({ file, format }) => file.startsWith('/') && isCopiedFormat(format));
 }
 
 function isCopiedFormat(format: string): boolean {
   return COPIED_FORMATS.some((each) => each === format);
 }
 
-function whyNotCopied(
-  { format, file, sizeBytes }: Medium,
-  node: BlockNode,
-  files: ImageFacts,
-): string | null {
-  const loss = whatCopyLoses(node);
+function whyNotCopied(medium: Medium, node: BlockNode, files: ImageFacts): string | null {
+  const { format, file, sizeBytes, obstacle = null } = medium;
+  const loss = whatCopyLoses(node) ?? obstacle;
   if (loss !== null) return loss;
   if (!isCopiedFormat(format)) return `its format is ${format}, and only raw and qcow2 are copied`;
-  if (files.identityOf(file) === null) return `${file} is not a file or device on the source`;
+  if (files.identityOf(readPathOf(medium)) === null)
+    return `${file} is not a file or device on the source`;
   if (sizeBytes === 0) return 'its size is 0';
   return sizeBytes > DISK_BYTES_MAX ? `its size is above ${formatBytes(DISK_BYTES_MAX)}` : null;
 }
 
 function whyNotBeside(
   copied: readonly SelectedDisk[],
-  file: string,
+  medium: Medium,
   files: ImageFacts,
 ): string | null {
   if (copied.length === DISKS_MAX) return `a migration copies at most ${DISKS_MAX} disks`;
-  const same = copied.find(
-    ({ medium }) => files.identityOf(medium.file) === files.identityOf(file),
-  );
+  const identity = files.identityOf(readPathOf(medium));
+  const same = copied.find((other) => files.identityOf(readPathOf(other.medium)) === identity);
   return same === undefined ? null : `disk "${same.name}" has the same file`;
 }
 

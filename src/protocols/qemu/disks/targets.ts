@@ -6,7 +6,6 @@ import type {
   FoundImage,
   ImageFacts,
   ImageFingerprints,
-  ImageView,
   RecordedImages,
   StoredRecord,
   Target,
@@ -19,8 +18,8 @@ import type {
   SharedDisk,
 } from '../../../ports/qemu/disk-terms.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import { formatBytes } from '../../../util/units.ts';
 import type { MigrationName } from './records.ts';
+import { makeRoom, type SpaceView } from './space.ts';
 import { isReadOnly } from './terms.ts';
 
 /**
@@ -29,11 +28,9 @@ import { isReadOnly } from './terms.ts';
  */
 const QCOW2 = { clusterBytes: 65_536, tableBytesPerCluster: 16, spareClusters: 8 };
 
-export interface Arrival extends ImageView, Pick<MigrationName, 'vm' | 'epoch'> {
+export interface Arrival extends SpaceView, Pick<MigrationName, 'epoch'> {
   /** The id of this migration, if the destination QEMU of its earlier attempt is still to be killed. */
   readonly resumes?: string | null;
-  /** The targets of other migrations. The space that they still need is not free. */
-  readonly reserved?: readonly Target[];
 }
 
 /**
@@ -84,7 +81,7 @@ export function chooseTargets(disks: readonly IncomingDisk[], arrival: Arrival):
     if (taken.has(place)) throw unfit(disk, file, 'another image of this VM uses that path');
     taken.add(place);
   }
-  requireSpace(targets, arrival);
+  makeRoom(targets, arrival);
   return targets;
 }
 
@@ -206,39 +203,6 @@ function deviceBytesFor(disk: CopiedDisk): number {
   const data = Math.ceil(disk.sizeBytes / clusterBytes);
   const tables = Math.ceil((data * QCOW2.tableBytesPerCluster) / clusterBytes);
   return (data + tables + QCOW2.spareClusters) * clusterBytes;
-}
-
-/** Checks the free space, adding up the disks that share a file system. */
-function requireSpace(targets: readonly Target[], { files, reserved = [] }: Arrival): void {
-  const needs = (some: readonly Target[], fileSystem: number): number =>
-    some
-      .filter((target) => takesSpace(target, files))
-      .filter(({ file }) => files.freeSpaceFor(file).fileSystem === fileSystem)
-      .reduce((sum, target) => sum + missingBytes(target, files), 0);
-  for (const [index, target] of targets.entries()) {
-    if (!takesSpace(target, files)) continue;
-    const { disk, file } = target;
-    const { fileSystem, directory, freeBytes } = files.freeSpaceFor(file);
-    const sumBytes = needs(targets.slice(0, index + 1), fileSystem);
-    const reservedBytes = needs(reserved, fileSystem);
-    if (sumBytes <= Math.max(0, freeBytes - reservedBytes)) continue;
-    const others =
-      reservedBytes > 0 ? `, and other migrations need ${formatBytes(reservedBytes)} of that` : '';
-    const what = `not enough disk space on the destination: with disk "${disk.name}" the VM needs ${formatBytes(sumBytes)} in ${directory}, where ${formatBytes(freeBytes)} are free${others}`;
-    throw new DwcpError('ERR_DWCP_NO_ROOM', what, {
-      hint: `Free space there, or choose another path: --disk ${disk.name}=PATH.`,
-    });
-  }
-}
-
-function takesSpace({ file, hasMedium }: Target, files: ImageFacts): boolean {
-  return !hasMedium && !files.isDevice(file);
-}
-
-/** By how much the target's file will still grow. */
-function missingBytes({ disk, file, base, holds }: Target, files: ImageFacts): number {
-  const wantedBytes = base === null && holds !== 'departure' ? disk.usedBytes : disk.topBytes;
-  return Math.max(0, wantedBytes - (files.inspect(file)?.usedBytes ?? 0));
 }
 
 function unfit(

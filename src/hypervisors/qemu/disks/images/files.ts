@@ -17,38 +17,25 @@ import type {
   ImageFiles,
   ImageFingerprints,
 } from '../../../../ports/qemu/disk-images.ts';
+import { imageFile } from '../../../../protocols/qemu/disks/image-names.ts';
 import { complete } from '../../../../util/promised.ts';
 import {
   fingerprintOfImage,
   identityOf,
   inspectImage,
   isDevice,
+  isOnNetworkStorage,
   syncPath,
 } from '../../../image-files.ts';
-import { withoutSizeLimit } from '../../definition.ts';
-
-/**
- * The `statfs(2)` magic numbers of network file systems. FUSE is not listed, because it may be
- * local or remote.
- */
-const NETWORK_FILE_SYSTEMS = {
-  nfs: 0x6969,
-  ceph: 0xc36400,
-  cifs: 0xff534d42,
-  smb2: 0xfe534d42,
-  gfs2: 0x1161970,
-  ocfs2: 0x7461636f,
-  lustre: 0xbd00bd0,
-};
 
 export const IMAGE_FILES: ImageFiles = {
   inspect: inspectImage,
   identityOf,
   placeOf,
-  isDevice: (file) => isDevice(withoutSizeLimit(file)),
+  isDevice: (file) => isDevice(imageFile(file)),
   writtenMs: (file) => statSync(file).mtimeMs,
   inodeOf,
-  isOnNetworkStorage: (file) => Object.values(NETWORK_FILE_SYSTEMS).includes(statfsSync(file).type),
+  isOnNetworkStorage,
   whyNoPlace,
   freeSpaceFor,
   sample: (files, done) => complete(() => sample(files), done),
@@ -87,8 +74,9 @@ function whyNoPlace(file: string, isOperatorsPath: boolean): string | null {
 function freeSpaceFor(file: string): FreeSpace {
   let directory = dirname(file);
   while (!existsSync(directory)) directory = dirname(directory);
-  const { bavail, bsize } = statfsSync(directory);
-  return { fileSystem: statSync(directory).dev, directory, freeBytes: bavail * bsize };
+  const { bavail, blocks, bsize } = statfsSync(directory);
+  const fileSystem = statSync(directory).dev;
+  return { fileSystem, directory, freeBytes: bavail * bsize, sizeBytes: blocks * bsize };
 }
 
 async function sample(files: readonly string[]): Promise<ImageFingerprints> {

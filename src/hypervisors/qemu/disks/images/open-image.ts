@@ -3,7 +3,7 @@ import { closeSync, openSync, truncateSync } from 'node:fs';
 import { DiskImage } from '../../../../native.ts';
 import type { DigestKey } from '../../../../ports/memory.ts';
 import type { Target } from '../../../../ports/qemu/disk-images.ts';
-import type { CopiedDisk } from '../../../../ports/qemu/disk-terms.ts';
+import type { CopiedDisk, Layer } from '../../../../ports/qemu/disk-terms.ts';
 import { DwcpError } from '../../../../util/errors.ts';
 import { isDevice } from '../../../image-files.ts';
 import { type ImageHost, Qcow2Server } from './qcow2-server.ts';
@@ -23,7 +23,7 @@ export interface OpenImage {
 }
 
 export function openToRead(host: ImageUse, disk: CopiedDisk): Promise<OpenImage> {
-  return open(host, disk, disk.file, false);
+  return open(host, disk, disk.layers?.[0]?.file ?? disk.file, false, disk.layers?.slice(1));
 }
 
 /**
@@ -34,7 +34,9 @@ export async function openTarget(host: ImageUse, target: Target): Promise<OpenIm
   const { disk, file, holds, base } = target;
   if (holds !== 'zeros' || disk.format === 'raw') return open(host, disk, file, holds !== 'medium');
   try {
-    return await open(host, disk, file, true, (server) => server.create(file, disk, base));
+    return await open(host, disk, file, true, undefined, (server) =>
+      server.create(file, disk, base),
+    );
   } catch (error) {
     if (base === null || !(error instanceof DwcpError && error.code === 'ERR_DWCP_QMP'))
       throw error;
@@ -50,13 +52,14 @@ async function open(
   { format, sizeBytes }: CopiedDisk,
   file: string,
   isWritten: boolean,
+  backing?: readonly Layer[],
   prepare?: (server: Qcow2Server) => Promise<void>,
 ): Promise<OpenImage> {
   if (format === 'raw') return openRaw(file, sizeBytes, isWritten, host.digestKey);
   const server = await Qcow2Server.start(host);
   try {
     await prepare?.(server);
-    const { place, backingFiles } = await server.serve(file, isWritten);
+    const { place, backingFiles } = await server.serve(file, isWritten, backing);
     const image = new DiskImage(sizeBytes, host.digestKey, ...place);
     return { image, backingFiles, close: () => closeServed(image, server, isWritten) };
   } catch (error) {

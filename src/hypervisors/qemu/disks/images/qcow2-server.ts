@@ -6,7 +6,7 @@
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { ImagePlace } from '../../../../native.ts';
-import type { Base, CopiedDisk } from '../../../../ports/qemu/disk-terms.ts';
+import type { Base, CopiedDisk, Layer } from '../../../../ports/qemu/disk-terms.ts';
 import type { QemuBinary } from '../../../../ports/qemu/host.ts';
 import { nodeIn } from '../../../../protocols/qemu/disks/block-nodes.ts';
 import { DwcpError } from '../../../../util/errors.ts';
@@ -82,17 +82,25 @@ export class Qcow2Server {
 
   /**
    * Exports the image over NBD. A read-only export ignores locks, because a frozen QEMU may still
-   * hold them.
+   * hold them. `backing` overrides the backing files that the image's header names.
    */
   async serve(
     filename: string,
     writable: boolean,
+    backing?: readonly Layer[],
   ): Promise<{ readonly place: ImagePlace; readonly backingFiles: readonly string[] }> {
     const qmp = this.#qmp;
     const path = join(this.#folder, 'nbd');
     const file = fileNode(filename);
     const access = writable ? { discard: 'unmap' } : { 'read-only': true, 'force-share': true };
-    await qmp.ask('blockdev-add', { driver: 'qcow2', 'node-name': NODE, file, ...access });
+    const below = backing === undefined ? {} : { backing: backingNode(backing) };
+    await qmp.ask('blockdev-add', {
+      driver: 'qcow2',
+      'node-name': NODE,
+      file,
+      ...access,
+      ...below,
+    });
     await qmp.ask('nbd-server-start', { addr: { type: 'unix', data: { path } } });
     await qmp.ask('block-export-add', { type: 'nbd', id: NODE, 'node-name': NODE, writable });
     const behind = nodeIn(await qmp.ask('query-named-block-nodes'), NODE)?.chain.slice(1) ?? [];
@@ -130,6 +138,13 @@ export class Qcow2Server {
 
 function fileNode(filename: string): object {
   return { driver: isDevice(filename) ? 'host_device' : 'file', filename };
+}
+
+function backingNode([layer, ...below]: readonly Layer[]): object | null {
+  if (layer === undefined) return null;
+  const node = { driver: layer.format, file: fileNode(layer.file) };
+  const mayHaveBacking = layer.format === 'qcow2' || below.length > 0;
+  return mayHaveBacking ? { ...node, backing: backingNode(below) } : node;
 }
 
 async function remove(process: ProcessIdentity | null, folder: string): Promise<void> {

@@ -25,6 +25,7 @@ const schema = z.object({
   migrationId: z.string(),
   writtenMs: z.number(),
   isReadOnly: z.boolean().optional(),
+  isAbandoned: z.boolean().optional(),
   identity: z.string().nullish(),
 });
 
@@ -47,6 +48,10 @@ export class ImageRecords implements ImageRecordStore {
     for (const above of [this.#directory, dirname(this.#directory)]) syncPath(above);
   }
 
+  all(): readonly StoredRecord[] {
+    return names(this.#directory).flatMap((vm) => this.of(vm));
+  }
+
   of(vm: string): readonly StoredRecord[] {
     const directory = this.directoryOf(vm);
     const files = names(directory).filter((name) => name.endsWith(SUFFIX));
@@ -56,11 +61,7 @@ export class ImageRecords implements ImageRecordStore {
   }
 
   about(files: readonly string[], vm?: string): readonly StoredRecord[] {
-    const vms = vm === undefined ? names(this.#directory) : [vm];
-    return among(
-      vms.flatMap((each) => this.of(each)),
-      files,
-    );
+    return among(vm === undefined ? this.all() : this.of(vm), files);
   }
 
   write(record: ImageRecord): void {

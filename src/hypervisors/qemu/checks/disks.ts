@@ -1,0 +1,36 @@
+/** The check that the destination will have every disk that a VM writes to. */
+import { imageFile } from '../../../protocols/qemu/disks/image-names.ts';
+import { DwcpError } from '../../../util/errors.ts';
+import { type DriveDefinition, idOf } from '../definition.ts';
+import { filesOf, findLost, refuseLost } from '../disks/contents/lost-files.ts';
+import { folderOf } from '../find-process.ts';
+
+/**
+ * Refuses the migration if the VM has a writable disk that is not declared as shared between hosts,
+ * or a removed file other than the `lost` ones that the migration knows of.
+ */
+export function checkDisks(
+  drives: readonly DriveDefinition[],
+  shared: ReadonlySet<string>,
+  pid: number,
+  lost: readonly string[] = [],
+): void {
+  const folder = folderOf(pid);
+  const lostNow = findLost(drives, pid, folder);
+  const sharedFiles = new Set([...shared].map(imageFile));
+  for (const drive of drives) {
+    const { name, medium } = drive;
+    if (medium === null) continue;
+    const files = filesOf(medium, folder);
+    const [file = ''] = files;
+    refuseLost(drive, files, lostNow, lost);
+    if (medium.isReadOnly || sharedFiles.has(file)) continue;
+    throw new DwcpError(
+      'ERR_DWCP_LOCAL_DISK',
+      `cannot migrate the VM: disk "${idOf(name)}" writes to ${file}, which is not declared shared between the hosts and is not set to be copied to the destination`,
+      {
+        hint: 'Copy it with --disks auto, or put it on storage that both hosts can access and declare it shared with --shared-disk.',
+      },
+    );
+  }
+}

@@ -1,0 +1,127 @@
+/**
+ * Tells whether two hosts have files of equal content, reading as little as possible. A file is
+ * hashed at most once while it stays unchanged, and never on the event loop.
+ */
+import { createHash, webcrypto } from 'node:crypto';
+import { open, stat } from 'node:fs/promises';
+import { setTimeout as delay } from 'node:timers/promises';
+import { z } from 'zod';
+import type { Content } from '../../../../ports/file-content.ts';
+import { fingerprintOfImage } from '../../../image-files.ts';
+
+const hash = z.string().max(128);
+export const contentSchema: z.ZodType<Content> = z.object({
+  samples: hash,
+  stamp: hash.nullable(),
+  digest: hash.nullable(),
+});
+
+/** `unproven`: the samples are equal, and nothing more is known. `unread`: hashing goes on. */
+export type Verdict = 'equal' | 'different' | 'missing' | 'unproven' | 'unread';
+
+/** Smaller files are always hashed, which takes a fraction of a second. */
+const SMALL_BYTES = 256 * 2 ** 20;
+const CHUNK_BYTES = 2 ** 20;
+/** File times are coarse, so a younger file could change again without getting a new time. */
+const SETTLED_MS = 1_000;
+/** Nothing shows that a device has changed, so its hash serves only a prompt retry. */
+const DEVICE_KEPT_MS = 600_000;
+const DIGESTS_MAX = 256;
+
+const digests = new Map<string, { readonly digest: Promise<string>; untilMs: number }>();
+
+/** Null if the file cannot be read. A large file is hashed unless it `isShared`, or until `untilMs`. */
+export async function readContent(
+  file: string,
+  isShared: boolean,
+  untilMs?: number,
+): Promise<Content | null> {
+  const found = await look(file);
+  if (found === null) return null;
+  const { samples, stamp, isSmall } = found;
+  if (isShared && !isSmall) return { samples, stamp, digest: null };
+  const hashing = digestOf(file, found);
+  return { samples, stamp, digest: await (untilMs === undefined ? hashing : by(untilMs, hashing)) };
+}
+
+/** Compares this host's `file` with another host's. Waits for its hash until `untilMs`. */
+export async function compareContent(
+  file: string,
+  theirs: Content,
+  untilMs: number,
+): Promise<Verdict> {
+  const found = await look(file);
+  if (found === null) return 'missing';
+  if (found.samples !== theirs.samples) return 'different';
+  if (found.stamp !== null && found.stamp === theirs.stamp) return 'equal';
+  if (theirs.digest === null) return 'unproven';
+  const digest = await by(untilMs, digestOf(file, found));
+  if (digest === null) return 'unread';
+  return digest === theirs.digest ? 'equal' : 'different';
+}
+
+function by(untilMs: number, hashing: Promise<string>): Promise<string | null> {
+  const waiting = new AbortController();
+  const late = delay(Math.max(0, untilMs - performance.now()), null, { signal: waiting.signal });
+  return Promise.race([hashing, late]).finally(() => waiting.abort());
+}
+
+interface Found extends Omit<Content, 'digest'> {
+  /** Changes whenever the content may have. */
+  readonly version: string;
+  readonly isSmall: boolean;
+  readonly isSettled: boolean;
+}
+
+async function look(file: string): Promise<Found | null> {
+  const samples = await fingerprintOfImage(file);
+  const found = await stat(file, { bigint: true }).catch(() => null);
+  if (samples === null || found === null) return null;
+  const { dev, rdev, ino, size, mtimeNs, ctimeNs, ctimeMs } = found;
+  if (found.isBlockDevice())
+    return { samples, stamp: null, version: `${rdev} ${samples}`, isSmall: false, isSettled: true };
+  // No program can set a file's change time, so a copy never has the same stamp.
+  const stamp = `${ino} ${size} ${mtimeNs} ${ctimeNs}`;
+  const isSettled = Math.abs(Date.now() - Number(ctimeMs)) > SETTLED_MS;
+  return { samples, stamp, version: `${dev} ${stamp}`, isSmall: size <= SMALL_BYTES, isSettled };
+}
+
+function digestOf(file: string, { version, stamp, isSettled }: Found): Promise<string> {
+  if (!isSettled) return hashFile(file);
+  const known = digests.get(version);
+  const isValid = known !== undefined && performance.now() < known.untilMs;
+  const entry = isValid ? known : { digest: hashFile(file), untilMs: Number.POSITIVE_INFINITY };
+  // The map keeps the order of insertion, so its first key was used least recently.
+  digests.delete(version);
+  digests.set(version, entry);
+  if (digests.size > DIGESTS_MAX) digests.delete(digests.keys().next().value as string);
+  if (isValid) return entry.digest;
+  entry.digest.then(
+    () => {
+      if (stamp === null) entry.untilMs = performance.now() + DEVICE_KEPT_MS;
+    },
+    () => digests.delete(version),
+  );
+  return entry.digest;
+}
+
+/** SHA-256 over the SHA-256 of each MiB, because Node hashes only whole buffers on other threads. */
+async function hashFile(file: string): Promise<string> {
+  const handle = await open(file, 'r');
+  const [chunk, zeros] = [Buffer.alloc(CHUNK_BYTES), Buffer.alloc(CHUNK_BYTES)];
+  const hashOf = async (bytes: Buffer): Promise<Buffer> =>
+    Buffer.from(await webcrypto.subtle.digest('SHA-256', bytes));
+  try {
+    const [all, ofZeros] = [createHash('sha256'), await hashOf(zeros)];
+    for (let filled = CHUNK_BYTES; filled === CHUNK_BYTES; ) {
+      filled = 0;
+      for (let read = 1; read > 0 && filled < CHUNK_BYTES; filled += read)
+        read = (await handle.read(chunk, filled, CHUNK_BYTES - filled)).bytesRead;
+      const bytes = chunk.subarray(0, filled);
+      all.update(bytes.equals(zeros) ? ofZeros : await hashOf(bytes));
+    }
+    return all.digest('hex');
+  } finally {
+    await handle.close();
+  }
+}

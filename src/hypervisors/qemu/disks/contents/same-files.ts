@@ -1,0 +1,78 @@
+/** The destination's check that the files which a VM only reads have the source's content here. */
+import type { GuestDescription } from '../../../../ports/hypervisor.ts';
+import type { RemarkList } from '../../../../protocols/migration/remarks.ts';
+import { DwcpError } from '../../../../util/errors.ts';
+import { shellQuote } from '../../../../util/input/name.ts';
+import { readDiskTerms } from '../../disk-terms.ts';
+import { compareContent, type Verdict } from './content.ts';
+import { type NamedFile, namedFilesIn } from './named-files.ts';
+
+/** How long to wait for hashes. A source waits 60 s for its answer, and 25 s in a dry run. */
+export const HASH_WITHIN_MS = { migration: 45_000, dryRun: 15_000 } as const;
+
+/**
+ * Throws if the VM would run on other data here. Returns the description to prepare the VM from, in
+ * which no medium to be copied resembles a different file of this host.
+ */
+export async function requireSameFiles(
+  description: GuestDescription,
+  withinMs: number,
+): Promise<GuestDescription> {
+  const untilMs = performance.now() + withinMs;
+  const unlike = new Set<string>();
+  for (const named of namedFilesIn(description.launch)) {
+    const { file, use, user, content, isDeclared, openAs } = named;
+    if (use === 'firmware') continue;
+    const verdict = await compareContent(file, content, untilMs);
+    if (verdict === 'equal' || (verdict === 'unproven' && isDeclared)) continue;
+    if (use === 'copied') unlike.add(user);
+    // QEMU reports a missing file itself, but cannot know how to get back a removed one.
+    else if (verdict !== 'missing' || openAs !== null) throw refusal(named, verdict);
+  }
+  if (unlike.size === 0) return description;
+  const terms = readDiskTerms(description);
+  const copied = terms.copied.map((disk) =>
+    unlike.has(disk.name) ? { ...disk, likeness: '' } : disk,
+  );
+  return { ...description, launch: { ...description.launch, disks: { ...terms, copied } } };
+}
+
+export async function warnOfOtherFirmware(
+  launch: GuestDescription['launch'],
+  remarks: RemarkList,
+): Promise<void> {
+  const untilMs = performance.now() + HASH_WITHIN_MS.dryRun;
+  for (const { file, use, content } of namedFilesIn(launch)) {
+    if (use !== 'firmware' || (await compareContent(file, content, untilMs)) !== 'different')
+      continue;
+    remarks.warn(
+      `the firmware ${file} differs on the destination; the VM keeps its own until it is shut down`,
+    );
+  }
+}
+
+function refusal({ file, use, user, openAs }: NamedFile, verdict: Verdict): DwcpError {
+  const role = use === 'backing' ? 'a backing file of disk' : 'the medium of disk';
+  const name = use === 'boot' ? `${file} (${user})` : `${file}, ${role} "${user}",`;
+  const declare = `If all hosts share it, declare it with --shared-disk ${shellQuote(file)}.`;
+  if (verdict === 'unread') {
+    const what = `${name} is large, and the destination is still comparing it with the source's`;
+    return new DwcpError('ERR_DWCP_TIMEOUT', what, {
+      hint: `The comparison goes on and its result is kept, so try again later. ${declare}`,
+    });
+  }
+  if (verdict === 'unproven') {
+    const what = `${name} seems to be on shared storage, but the destination sees another file under that name`;
+    return new DwcpError('ERR_DWCP_LOCAL_DISK', what, {
+      hint: `Mount the same storage there, or pass --disks copy. ${declare}`,
+    });
+  }
+  const state = verdict === 'missing' ? 'is missing' : 'has other content';
+  const copy =
+    use === 'boot' ? '' : ' A disk that is not declared shared can go along: --disks auto.';
+  const hint =
+    openAs === null
+      ? `Put the source's file there, unless a VM of the destination uses the present one.${copy}`
+      : `Keep the VM running: the file was removed or replaced, and its QEMU may have the only copy. The source can read it as ${openAs}; put that on the destination, unless a VM uses a newer file of that name.${copy}`;
+  return new DwcpError('ERR_DWCP_LOCAL_DISK', `${name} ${state} on the destination`, { hint });
+}

@@ -1,0 +1,92 @@
+/**
+ * The backing files of a defined VM. They are noted when the VM is defined, so that no host boots it
+ * on another file of the same name.
+ */
+import { open } from 'node:fs/promises';
+import { dirname } from 'node:path';
+import type { Template } from '../../../ports/vms.ts';
+import { imageFile } from '../../../protocols/qemu/disks/image-names.ts';
+import { DwcpError } from '../../../util/errors.ts';
+import { shellQuote } from '../../../util/input/name.ts';
+import { identityOf } from '../../image-files.ts';
+import { readCommandLine } from '../command-line.ts';
+import { placed } from '../inventory.ts';
+import { nodeSettings } from '../launch/block-nodes.ts';
+import { driveSettings } from '../launch/drive-names.ts';
+import { backingFilesIn } from '../launch/replace-image.ts';
+import { compareContent, readContent } from './contents/content.ts';
+
+export const TEMPLATES_MAX = 16;
+/** A definition waits this long for hashes. A larger template is known by its samples. */
+const READ_WITHIN_MS = 15_000;
+const COMPARE_WITHIN_MS = 120_000;
+const QCOW2 = { magic: 0x514649fb, nameAt: 8, lengthAt: 16, headerBytes: 20, nameBytesMax: 1023 };
+
+/** Leaves out the files that are declared shared, which a block job may legitimately change. */
+export async function readTemplates(
+  args: readonly string[],
+  sharedDisks: readonly string[],
+): Promise<readonly Template[]> {
+  const untilMs = performance.now() + READ_WITHIN_MS;
+  const templates: Template[] = [];
+  for (const file of await backingFilesOf(args)) {
+    const content = sharedDisks.includes(file) ? null : await readContent(file, false, untilMs);
+    if (content !== null) templates.push({ file, content });
+  }
+  return templates;
+}
+
+export async function refuseOtherTemplates(
+  vm: string,
+  args: readonly string[],
+  templates: readonly Template[],
+): Promise<void> {
+  if (templates.length === 0) return;
+  const untilMs = performance.now() + COMPARE_WITHIN_MS;
+  const used = await backingFilesOf(args);
+  for (const { file, content } of templates.filter((each) => used.includes(each.file))) {
+    const verdict = await compareContent(file, content, untilMs);
+    if (verdict !== 'different' && verdict !== 'unread') continue;
+    const state = verdict === 'unread' ? 'could not be read in time' : 'has other content';
+    const what = `the backing file ${file} of "${vm}" ${state} on this host, and may not be the one with which the VM was defined`;
+    throw new DwcpError('ERR_DWCP_LOCAL_DISK', what, {
+      hint: `On another backing file the VM's disk would be corrupt. Start it on a host that has the right one. If you changed the file on purpose, repeat: dwcp vm define ${shellQuote(vm)} ...`,
+    });
+  }
+}
+
+/** The backing files that the arguments or the images' headers name. */
+async function backingFilesOf(args: readonly string[]): Promise<readonly string[]> {
+  const options = readCommandLine(args);
+  const isImage = (file: string): boolean => identityOf(file) !== null;
+  const images = options
+    .flatMap((option) => nodeSettings(option) ?? driveSettings(option) ?? [])
+    // The first bytes of a raw disk are the guest's, whatever they look like.
+    .filter((settings) => (settings.get('format') ?? settings.get('driver')) !== 'raw')
+    .flatMap((settings) => settings.texts().map(imageFile));
+  const found = new Set(backingFilesIn(options).filter(isImage));
+  const queue = new Set(images.filter(isImage));
+  for (const image of queue) {
+    const backing = found.size < TEMPLATES_MAX ? await backingFileOf(image) : null;
+    if (backing === null || !isImage(backing)) continue;
+    found.add(backing);
+    queue.add(backing);
+  }
+  return [...found].slice(0, TEMPLATES_MAX);
+}
+
+async function backingFileOf(image: string): Promise<string | null> {
+  const handle = await open(image, 'r').catch(() => null);
+  if (handle === null) return null;
+  try {
+    const { buffer: header } = await handle.read(Buffer.alloc(QCOW2.headerBytes), 0, undefined, 0);
+    const at = Number(header.readBigUInt64BE(QCOW2.nameAt));
+    const length = header.readUInt32BE(QCOW2.lengthAt);
+    const isNamed = at > 0 && at < 2 ** 32 && length > 0 && length <= QCOW2.nameBytesMax;
+    if (header.readUInt32BE(0) !== QCOW2.magic || !isNamed) return null;
+    const { buffer: name } = await handle.read(Buffer.alloc(length), 0, length, at);
+    return placed(imageFile(String(name)), dirname(image));
+  } finally {
+    await handle.close();
+  }
+}

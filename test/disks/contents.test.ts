@@ -1,0 +1,71 @@
+import assert from 'node:assert/strict';
+import fs from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { after, test } from 'node:test';
+import { compareContent, readContent } from '../../src/hypervisors/qemu/disks/contents/content.ts';
+import {
+  describeImage,
+  imageFile,
+  withImageFile,
+} from '../../src/protocols/qemu/disks/image-names.ts';
+import { MIB } from './images.ts';
+
+const folder = fs.mkdtempSync(join(tmpdir(), 'dwcp-contents-'));
+after(() => fs.rmSync(folder, { recursive: true, force: true }));
+const soon = (): number => performance.now() + 60_000;
+const json = (node: object): string => `json:${JSON.stringify(node)}`;
+const FILE = { driver: 'file', filename: '/a' };
+
+function sparse(name: string, mib: number): string {
+  const file = join(folder, name);
+  fs.writeFileSync(file, '');
+  fs.truncateSync(file, mib * MIB);
+  return file;
+}
+
+test('a file is hashed once, and again after a write that keeps its size and time', async (t) => {
+  const [one, other] = [sparse('one', 8), sparse('other', 8)];
+  const later = Date.now() + 5_000;
+  t.mock.method(Date, 'now', () => later);
+  const hashes = t.mock.method(crypto.subtle, 'digest');
+  const content = (await readContent(one, false)) ?? assert.fail();
+  assert.equal(await compareContent(other, content, soon()), 'equal');
+  const count = hashes.mock.callCount();
+  assert.ok(count > 0);
+  assert.deepEqual(await readContent(one, false), content);
+  assert.equal(await compareContent(other, content, soon()), 'equal');
+  assert.equal(hashes.mock.callCount(), count);
+  const { ctimeMs, atime, mtime } = fs.statSync(other);
+  const fd = fs.openSync(other, 'r+');
+  while (fs.statSync(other).ctimeMs === ctimeMs) fs.writeSync(fd, 'x', 100_000);
+  fs.futimesSync(fd, atime, mtime);
+  fs.closeSync(fd);
+  assert.equal(await compareContent(other, content, soon()), 'different');
+});
+
+test('a huge shared file is not read, and only the very same file passes for it', async () => {
+  const [huge, copy] = [sparse('huge', 2 ** 16), sparse('copy', 2 ** 16)];
+  const content = (await readContent(huge, true)) ?? assert.fail();
+  assert.equal(content.digest, null);
+  assert.equal(await compareContent(huge, content, soon()), 'equal');
+  assert.equal(await compareContent(copy, content, soon()), 'unproven');
+  assert.equal(await compareContent(join(folder, 'none'), content, soon()), 'missing');
+});
+
+test('an image is known by its one file, and by no file if it has several', () => {
+  const luks = json({ driver: 'luks', 'key-secret': 'k', file: FILE });
+  const debug = json({ driver: 'raw', file: { driver: 'blkdebug', image: FILE } });
+  for (const name of ['/a', 'blkdebug:/rules:/a', luks, debug]) {
+    assert.equal(imageFile(name), '/a');
+    assert.equal(imageFile(withImageFile(name, '/b', false)), '/b');
+  }
+  assert.equal(describeImage(luks), '/a (luks key-secret=k)');
+  for (const name of [
+    json({ driver: 'qcow2', file: FILE, 'data-file': { ...FILE, filename: '/data' } }),
+    json({ driver: 'quorum', children: [FILE, FILE] }),
+    json({ driver: 'luks', file: { driver: 'nbd', export: 'a' } }),
+    ...['json:{', 'json:null', 'nbd://host/a'],
+  ])
+    assert.equal(imageFile(name), name);
+});

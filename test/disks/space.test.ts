@@ -1,0 +1,86 @@
+/** Space for incoming disks, on real images and records in a file system of a pretended size. */
+import assert from 'node:assert/strict';
+import { appendFileSync, existsSync, mkdtempSync, rmSync, utimesSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { afterEach, beforeEach, test } from 'node:test';
+import { applyChanges } from '../../src/hypervisors/qemu/disks/image-changes.ts';
+import { IMAGE_FILES } from '../../src/hypervisors/qemu/disks/images/files.ts';
+import { ImageRecords } from '../../src/hypervisors/qemu/disks/images/records.ts';
+import type { ImageStore, Target } from '../../src/ports/qemu/disk-images.ts';
+import { claim, dropImage, keepForRetry } from '../../src/protocols/qemu/disks/records.ts';
+import { isCrowding, makeRoom, refuseStarving } from '../../src/protocols/qemu/disks/space.ts';
+import { chooseTargets } from '../../src/protocols/qemu/disks/targets.ts';
+import { copiedDisk, MIB } from './images.ts';
+
+const NO_ROOM = { code: 'ERR_DWCP_NO_ROOM' };
+let folder: string;
+let store: ImageStore;
+/** Of 10 MiB, of which the agent keeps 1. */
+let freeMib: number;
+
+beforeEach(() => {
+  folder = mkdtempSync(join(tmpdir(), 'dwcp-space-'));
+  freeMib = 10;
+  const freeSpaceFor = (file: string) => {
+    const fileSystem = file.includes('/disks/') ? 1 : 2;
+    return { fileSystem, directory: folder, freeBytes: freeMib * MIB, sizeBytes: 10 * MIB };
+  };
+  store = { files: { ...IMAGE_FILES, freeSpaceFor }, records: new ImageRecords(folder) };
+});
+afterEach(() => rmSync(folder, { recursive: true, force: true }));
+
+function choose(vm: string, mib: number, target: string | null = null): Target {
+  const disk = copiedDisk({ usedBytes: mib * MIB, target });
+  const arrival = { ...store, vm, epoch: 1 };
+  return chooseTargets([{ disk, base: null, hasMedium: false }], arrival)[0] as Target;
+}
+
+function copying(vm: string, mib: number): Target {
+  const target = choose(vm, mib);
+  applyChanges(store, claim(target, { vm, migrationId: 'm', epoch: 1 }, store.files));
+  appendFileSync(target.file, Buffer.alloc(mib * MIB, 1));
+  freeMib -= mib;
+  return target;
+}
+
+function failed(vm: string, mib: number, isPartial = true): string {
+  const target = copying(vm, mib);
+  const migration = { vm, migrationId: 'm', epoch: 1 };
+  applyChanges(store, keepForRetry(target, migration, store.files, isPartial));
+  return target.file;
+}
+
+test('a disk leaves the agent its own space, but may fill another file system', () => {
+  choose('vm', 9);
+  assert.throws(() => choose('vm', 9.5), { ...NO_ROOM, message: /keeps 1.* for its own data/ });
+  choose('vm', 10, join(folder, 'elsewhere'));
+});
+
+test('a copy that grows into that space is stopped, and its half is not kept', () => {
+  const target = copying('vm', 2);
+  const view = { ...store, vm: 'vm' };
+  refuseStarving(target, 0, view);
+  assert.equal(isCrowding(target, view), false);
+  freeMib = 0.25;
+  refuseStarving(target, 3 * MIB, view);
+  assert.throws(() => refuseStarving(target, 0, view), NO_ROOM);
+  assert.equal(isCrowding(target, view), true);
+  assert.equal(isCrowding({ ...target, holds: 'departure' }, view), false);
+  applyChanges(store, dropImage(target.file));
+  assert.deepEqual([existsSync(target.file), store.records.all()], [false, []]);
+});
+
+test('a partial image gives way to a new migration, but no image that may matter does', () => {
+  const partial = failed('partial', 2);
+  failed('whole', 2, false);
+  utimesSync(failed('touched', 2), 1, 1);
+  copying('running', 2);
+  const deleted = (mib: number) => makeRoom([choose('new', mib)], { ...store, vm: 'new' });
+  assert.deepEqual(deleted(1), []);
+  assert.deepEqual(
+    deleted(2.5).map(({ file }) => file),
+    [partial],
+  );
+  assert.throws(() => deleted(4), NO_ROOM);
+});
