@@ -21,13 +21,13 @@ import { DwcpError } from '../util/errors.ts';
 
 export function goalToWire(goal: PlanGoal): dwcp.AdminPlanGoal.$Properties {
   const { withinMs = 0, assumedBytesPerSec = 0, usesReserve = false } = goal;
-  const { hold = false, cutoverAt = 0 } = goal;
-  return { ...goal, withinMs, assumedBytesPerSec, usesReserve, hold, cutoverAt };
+  const { hold = false, cutoverAt = 0, disks = '' } = goal;
+  return { ...goal, withinMs, assumedBytesPerSec, usesReserve, hold, cutoverAt, disks };
 }
 
 /** Does not validate the goal; the node does. */
 export function goalFromWire(wire: dwcp.AdminPlanGoal.$Properties): PlanGoal {
-  const { withinMs, assumedBytesPerSec, usesReserve, hold, cutoverAt } = wire;
+  const { withinMs, assumedBytesPerSec, usesReserve, hold, cutoverAt, disks } = wire;
   return {
     type: wire.type as PlanGoal['type'],
     subject: wire.subject ?? '',
@@ -36,6 +36,7 @@ export function goalFromWire(wire: dwcp.AdminPlanGoal.$Properties): PlanGoal {
     ...(usesReserve ? { usesReserve } : {}),
     ...(hold ? { hold } : {}),
     ...(cutoverAt ? { cutoverAt } : {}),
+    ...(disks ? { disks: disks as PlanGoal['disks'] } : {}),
   };
 }
 

@@ -16,12 +16,16 @@ export interface DiskOptions {
   readonly overwrite?: boolean;
 }
 
-export function addDiskOptions(command: Command): void {
+export function diskPolicyOption(): Option {
   const policy =
     'for writable disks not declared shared: shared refuses to migrate, copy copies all, auto copies those not on network storage';
+  return new Option('--disks <policy>', policy).choices([...DISK_POLICIES]).default('shared');
+}
+
+export function addDiskOptions(command: Command): void {
   const choice = 'for one disk: copy, shared, or its path at the destination; may be repeated';
   command
-    .addOption(new Option('--disks <policy>', policy).choices([...DISK_POLICIES]).default('shared'))
+    .addOption(diskPolicyOption())
     .option('--disk <name=choice>', choice, (arg, before: string[] = []) => [...before, arg])
     .option('--overwrite', 'allow overwriting the destination paths given with --disk');
 }

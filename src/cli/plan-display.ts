@@ -30,6 +30,7 @@ export function describePlan(plan: Plan, now: Date): string {
     `plan ${id} (${describeGoal(goal)}): ${count}${describeLength(moves)}${staying}`,
     ...(rows.length === 0 ? [] : [formatTable(header, rows)]),
     ...stays.flatMap(describeStay),
+    ...moves.flatMap(({ vm, problem }) => (problem === null ? [] : `${vm}: ${problem.message}`)),
     ...describeProof(plan),
     ...moves
       .filter(outrunsLink)

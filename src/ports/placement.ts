@@ -1,8 +1,10 @@
 /** VM placement and migration plans. An operator may ask any agent of the cluster. */
+import type { DiskPolicy } from './guest-description.ts';
 
 export interface Placement {
   /**
-   * Computes a plan without migrating anything. The plan can be run within the next ten minutes.
+   * Computes a plan without migrating anything, and checks each migration of a QEMU VM by a dry run.
+   * The plan can be run within the next ten minutes.
    */
   propose(goal: PlanGoal): Promise<Plan>;
   /** Each host's verdict and cost for `vm`, the best host first. */
@@ -146,6 +148,8 @@ export interface PlanGoal {
   readonly hold?: boolean | undefined;
   /** Holds them until this time, in milliseconds since 1970 by the planning host's clock. */
   readonly cutoverAt?: number | undefined;
+  /** What happens to disks that are not declared shared, as in a single migration. */
+  readonly disks?: DiskPolicy | undefined;
 }
 
 export const MOVE_STATES = ['waiting', 'moving', 'moved', 'failed', 'stopped'] as const;
@@ -157,8 +161,8 @@ export interface PlannedMove {
   readonly memoryBytes: number;
   readonly state: (typeof MOVE_STATES)[number];
   /**
-   * Why the migration failed, was queued again or got another destination, with what to do about
-   * it.
+   * Why the migration could not be checked, failed, was queued again or got another destination,
+   * with what to do about it.
    */
   readonly problem: PlacementProblem | null;
   /** The estimate made when the plan was proposed; absent once the destination has changed. */

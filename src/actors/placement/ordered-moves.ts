@@ -106,10 +106,11 @@ export class OrderedMoves {
       return { type: 'ended', move, planner, outcome };
     });
     const { node, view, random, history, migrationBandwidth } = this.#parts;
-    const { vm: guestName, to, maxDowntimeMs, operator, planId } = move;
+    const { vm: guestName, to, maxDowntimeMs, operator, planId, disks } = move;
     const maxBandwidth = lowestLimit(move.maxBandwidth, migrationBandwidth);
     const held = move.hold === 'keep' && { hold: true, allowPostcopy: false };
-    const options = { to, maxBandwidth, ...held, ...(maxDowntimeMs > 0 && { maxDowntimeMs }) };
+    const wishes = { ...(maxDowntimeMs > 0 && { maxDowntimeMs }), ...(disks && { disks }) };
+    const options = { to, maxBandwidth, ...held, ...wishes };
     const ids = newMigrationId(random);
     history.attribute(ids.migrationId, { operator, planId });
     // Note that this migration depends on the `prediction` feature flag, so that a rollout of the

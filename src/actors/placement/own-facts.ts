@@ -56,7 +56,12 @@ export function ownFacts(parts: OwnFactsParts, nowUs: number): HostFacts {
     roundTripsMs: roundTrips(view),
     vms: guests.map((guest) => {
       const facts = vmFacts(guest, machine, view.machines.get(guest.name) ?? {});
-      return withNeeds(facts, view.needs.get(guest.name), cpuFeatures);
+      const canCheck = guest.kind === 'qemu' && parts.probe !== undefined;
+      return withNeeds(
+        { ...facts, ...(canCheck && { canCheck }) },
+        view.needs.get(guest.name),
+        cpuFeatures,
+      );
     }),
   };
 }

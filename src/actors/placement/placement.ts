@@ -11,6 +11,7 @@ import type { Cluster, HostFacts } from '../../protocols/placement/cluster.ts';
 import { exactTask } from '../../protocols/placement/exact/exact-task.ts';
 import type { PlannedSteps } from '../../protocols/placement/planning.ts';
 import type { Attempt, OrderInput } from '../../protocols/placement/plans/orders.ts';
+import { canCheck } from '../../protocols/placement/plans/plan-checks.ts';
 import type { MoveReport } from '../../protocols/placement/plans/plan-run.ts';
 import {
   type PlanOrder,
@@ -21,6 +22,7 @@ import { type Completion, type Outcome, succeeded } from '../../util/errors.ts';
 import type { ActorContext, SpawnOptions } from '../host/system.ts';
 import { randomHex } from '../migration/new-id.ts';
 import type { PeerNews } from '../router.ts';
+import { CheckedPlans, type CheckNews } from './checked-plans.ts';
 import { HostTable } from './hosts.ts';
 import { type MigrationEnded, OrderedMoves, type OrderedMovesParts } from './ordered-moves.ts';
 import { PlanRecords } from './plan-records.ts';
@@ -30,6 +32,13 @@ interface Proposing {
   readonly type: 'propose';
   readonly goal: PlanGoal;
   readonly done: Completion<Plan>;
+}
+
+/** A plan whose migrations have not been checked yet. */
+interface Draft {
+  readonly question: Proposing;
+  readonly cluster: Cluster;
+  readonly planned: PlannedSteps;
 }
 
 /** A request that is answered only after the hosts have reported their current state. */
@@ -51,7 +60,8 @@ export type PlacementNews =
   | PeerNews
   | PlacementCommand
   | MigrationEnded
-  | { readonly type: 'solved'; readonly question: Proposing; readonly planned: PlannedSteps }
+  | CheckNews
+  | ({ readonly type: 'solved' } & Draft)
   /**
    * A plan was written to disk. Starting or stopping a plan is acknowledged only then, so that a
    * restarted agent knows of it.
@@ -116,6 +126,7 @@ class PlacementActor {
   readonly #options: PlacementOptions;
   readonly #hosts: HostTable;
   readonly #moves: OrderedMoves;
+  readonly #checks: CheckedPlans<Proposing, PlacementNews>;
   readonly #plans: PlanTable;
   readonly #records: PlanRecords;
   /** The requests that wait for the answers of hosts. */
@@ -153,6 +164,11 @@ class PlacementActor {
       query: (peer) => this.#send(peer, { type: 'hostQuery' }),
     });
     this.#moves = new OrderedMoves(options);
+    this.#checks = new CheckedPlans({
+      ...options,
+      send: (peer, message) => this.#send(peer, message),
+      propose: (question, planned, now) => this.#propose(question, planned, now),
+    });
     this.#plans = options.plans;
     this.#records = new PlanRecords(options.storage);
     const read = context.completion<readonly StoredRecord[]>((outcome) => {
@@ -187,7 +203,10 @@ class PlacementActor {
       }
       case 'solved':
         this.#isSolving = false;
-        return this.#propose(news.question, news.planned, context);
+        return this.#check(news, context);
+      case 'checksLate':
+      case 'moveChecked':
+        return this.#checks.receive(news, context);
       case 'planStored': {
         const { plan, outcome, done } = news;
         this.#storing -= 1;
@@ -229,6 +248,10 @@ class PlacementActor {
         return this.#stepOrder({ type: 'order', move: message, planner: peer }, context);
       case 'moveReport':
         return this.#reported(peer, message, message.report, context);
+      case 'checkOrder':
+        return this.#checks.ordered(peer, message, context);
+      case 'checkReport':
+        return this.#checks.reported(peer, message, message.report, context);
     }
   }
 
@@ -302,13 +325,19 @@ class PlacementActor {
     const searched = searchPlan(goal, cluster);
     if (!searched.ok) return context.effect(() => done(searched));
     const task = solver && !this.#isSolving && exactTask(goal, cluster, searched.value);
-    if (!task) return this.#propose(question, searched.value, context);
+    if (!task) return this.#check({ question, cluster, planned: searched.value }, context);
     this.#isSolving = true;
     const solved = context.completion<Solution | null>((outcome) => {
       const planned = outcome.ok && outcome.value ? task.conclude(outcome.value) : searched.value;
-      return { type: 'solved', question, planned };
+      return { type: 'solved', question, cluster, planned };
     });
     context.effect(() => solver(task.model, solved));
+  }
+
+  #check({ question, cluster, planned }: Draft, context: Context): void {
+    const needsChecks = planned.steps.some((step) => canCheck(cluster, step));
+    if (needsChecks) this.#checks.begin(question, cluster, planned, context);
+    else this.#propose(question, planned, context);
   }
 
   #propose({ goal, done }: Proposing, planned: PlannedSteps, context: Context): void {

@@ -1,5 +1,6 @@
 /** Schemas that validate placement data from peers, from disk and from callers. */
 import { z } from 'zod';
+import { DISK_POLICIES } from '../../ports/guest-description.ts';
 import {
   type GroupMove,
   MOVE_STATES,
@@ -39,6 +40,7 @@ export const goalSchema: z.ZodType<PlanGoal> = z.object({
   usesReserve: z.boolean().optional(),
   hold: z.boolean().optional(),
   cutoverAt: z.int().positive().max(8.64e15).optional(),
+  disks: z.enum(DISK_POLICIES).optional(),
 });
 
 const way = { vm: name, from: name, to: name, memoryBytes: amount, state: z.enum(MOVE_STATES) };
@@ -105,6 +107,7 @@ const vmFacts = z.object({
   dirtyBytesPerSec: amount,
   held: textOrNull,
   machine: z.record(text, text),
+  canCheck: z.boolean().optional(),
   cpuKind: text,
   // Protobuf decodes missing bytes as an empty array, not as a Uint8Array.
   cpuFeatureBits: z.instanceof(Uint8Array).catch(new Uint8Array()),
@@ -142,8 +145,9 @@ const hostReply = z.object({
 
 export const hostReplySchema: z.ZodType<Omit<HostFacts, 'name'>> = hostReply.transform((host) => ({
   ...host,
-  vms: host.vms.map(({ cpuKind, cpuFeatureBits, ...vm }) => ({
+  vms: host.vms.map(({ cpuKind, cpuFeatureBits, canCheck, ...vm }) => ({
     ...vm,
+    ...(canCheck && { canCheck }),
     ...cpuFromWire({ cpuKind, cpuFeatureBits }, host.cpuFeatures),
   })),
 }));

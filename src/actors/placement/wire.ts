@@ -1,8 +1,10 @@
 /** Encodes and decodes placement messages. A peer's message is validated here. */
 import { z } from 'zod';
 import { dwcp } from '#wire';
+import { DISK_POLICIES } from '../../ports/guest-description.ts';
 import type { HostFacts } from '../../protocols/placement/cluster.ts';
 import type { Attempt, OrderedMove } from '../../protocols/placement/plans/orders.ts';
+import type { CheckReport } from '../../protocols/placement/plans/plan-checks.ts';
 import { HOLD_ORDERS } from '../../protocols/placement/plans/plan-holds.ts';
 import type { MoveReport } from '../../protocols/placement/plans/plan-run.ts';
 import { cpuToWire } from './cpu-bits.ts';
@@ -12,7 +14,14 @@ export type PlacementMessage =
   | { readonly type: 'hostQuery' }
   | { readonly type: 'hostReply'; readonly facts: Omit<HostFacts, 'name'> }
   | ({ readonly type: 'moveOrder' } & OrderedMove)
-  | ({ readonly type: 'moveReport'; readonly report: MoveReport } & Attempt);
+  | ({ readonly type: 'moveReport'; readonly report: MoveReport } & Attempt)
+  | ({ readonly type: 'checkOrder' } & CheckOrder)
+  | ({ readonly type: 'checkReport'; readonly report: CheckReport } & CheckOrder);
+
+/** Asks a VM's host for a dry run. `id` names the checks of one plan. */
+export interface CheckOrder extends Pick<OrderedMove, 'vm' | 'to' | 'disks'> {
+  readonly id: string;
+}
 
 const attemptSchema = z.object({ planId: name, vm: name, retries: amount });
 const orderSchema = attemptSchema.extend({
@@ -22,6 +31,8 @@ const orderSchema = attemptSchema.extend({
   maxBandwidth: amount,
   isWithdrawn: z.boolean(),
 });
+const checkSchema = z.object({ id: name, vm: name, to: name });
+const passedSchema = z.object({ diskBytes: amount, neededBytes: amount, roomBytes: amount });
 const stateSchema = z.enum(['moving', 'moved', 'busy']);
 
 export function encodePlacement(message: PlacementMessage): Uint8Array {
@@ -44,7 +55,13 @@ function toWire(message: PlacementMessage): dwcp.PlacementMessage.$Properties {
     case 'hostReply':
       return { hostReply: replyToWire(message.facts) };
     case 'moveOrder':
-      return { moveOrder: { ...message, hold: message.hold ?? null } };
+      return {
+        moveOrder: { ...message, hold: message.hold ?? null, disks: message.disks ?? null },
+      };
+    case 'checkOrder':
+      return { checkOrder: { ...message, disks: message.disks ?? null } };
+    case 'checkReport':
+      return { checkReport: { ...message, ...checkToWire(message.report) } };
     case 'moveReport': {
       const { report } = message;
       const {
@@ -57,6 +74,23 @@ function toWire(message: PlacementMessage): dwcp.PlacementMessage.$Properties {
       return { moveReport: { ...message, ...error, ...hold, state: report.type } };
     }
   }
+}
+
+function checkToWire(report: CheckReport): dwcp.CheckReport.$Properties {
+  if (report.type === 'passed') return { diskBytes: report.diskBytes, ...report.space };
+  const { code, message, hint } = report.problem;
+  return { errorCode: code, errorMessage: message, errorHint: hint };
+}
+
+function checkFromWire(wire: dwcp.CheckReport.$Properties): CheckReport {
+  const { errorCode: code, errorMessage: message, errorHint: hint } = wire;
+  if (code) return { type: 'refused', problem: problemSchema.parse({ code, message, hint }) };
+  const { diskBytes, ...space } = passedSchema.parse(wire);
+  return { type: 'passed', diskBytes, space };
+}
+
+function disksFromWire(disks: string | null | undefined): Pick<OrderedMove, 'disks'> {
+  return disks ? { disks: z.enum(DISK_POLICIES).parse(disks) } : {};
 }
 
 function replyToWire(facts: Omit<HostFacts, 'name'>): dwcp.HostReply.$Properties {
@@ -79,12 +113,29 @@ function wordsToWire(lists: HostFacts['machine']): Record<string, { words: strin
 }
 
 function fromWire(wire: dwcp.PlacementMessage): PlacementMessage | null {
-  const { hostQuery, hostReply, moveOrder, moveReport } = wire;
+  const { hostQuery, hostReply, moveOrder, moveReport, checkOrder, checkReport } = wire;
+  if (checkOrder)
+    return {
+      type: 'checkOrder',
+      ...checkSchema.parse(checkOrder),
+      ...disksFromWire(checkOrder.disks),
+    };
+  if (checkReport)
+    return {
+      type: 'checkReport',
+      ...checkSchema.parse(checkReport),
+      report: checkFromWire(checkReport),
+    };
   if (hostQuery) return { type: 'hostQuery' };
   if (hostReply) return { type: 'hostReply', facts: hostReplySchema.parse(hostReply) };
   if (moveOrder) {
     const hold = moveOrder.hold ? { hold: z.enum(HOLD_ORDERS).parse(moveOrder.hold) } : {};
-    return { type: 'moveOrder', ...orderSchema.parse(moveOrder), ...hold };
+    return {
+      type: 'moveOrder',
+      ...orderSchema.parse(moveOrder),
+      ...hold,
+      ...disksFromWire(moveOrder.disks),
+    };
   }
   if (!moveReport) return null;
   const { state, errorCode: code, errorMessage: message, errorHint: hint } = moveReport;

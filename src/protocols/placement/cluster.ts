@@ -76,6 +76,11 @@ export interface VmFacts {
    * unknown.
    */
   readonly cpu?: CpuNeeds;
+  /** Its host runs dry runs for plans. Absent for the test VM, and on an older release. */
+  readonly canCheck?: boolean;
+  /** From dry runs: why hosts would refuse the VM, and the used size of the disks to copy. */
+  readonly refusedBy?: ReadonlyMap<string, string> | undefined;
+  readonly diskBytes?: number | undefined;
 }
 
 export interface RunningPlan {

@@ -4,8 +4,17 @@ import type { HostFacts, VmFacts } from './cluster.ts';
 
 type Reason = Omit<HostRefusal, 'host'>;
 
+/** The name of the rule that a failed dry run stands for. */
+export const CHECK_RULE = 'migrate --check';
+
+export function checkRefusal(reason: string): Reason {
+  return { rule: 'state', name: CHECK_RULE, reason };
+}
+
 export function hostRefusals(vm: VmFacts, rules: VmRules, host: HostFacts): readonly HostRefusal[] {
+  const refused = vm.refusedBy?.get(host.name);
   const reasons = [
+    ...(refused === undefined ? [] : [checkRefusal(refused)]),
     ...(vm.held === null ? [] : [{ rule: 'state', reason: vm.held } as const]),
     ...(rules.isPinned ? [{ rule: 'pinned', reason: 'an operator pinned the VM' } as const] : []),
     ...machineReasons(vm, host),

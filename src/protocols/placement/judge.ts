@@ -183,7 +183,7 @@ export class Judge {
     const isStuck = vm.held !== null || rules.isPinned;
     const allowed = isStuck
       ? this.#mask(host, (each) => each === this.#host(host))
-      : this.#suitable(place);
+      : this.#unrefused(place);
     return {
       host,
       needs: [vm.memoryBytes, vm.cpus],
@@ -191,6 +191,15 @@ export class Judge {
       allowed,
       service: 0,
     };
+  }
+
+  #unrefused(place: Place): Uint8Array {
+    const { refusedBy } = place.vm;
+    const suitable = this.#suitable(place);
+    if (refusedBy === undefined) return suitable;
+    return suitable.map((isSuitable, host) =>
+      refusedBy.has(this.hostName(host)) ? 0 : isSuitable,
+    );
   }
 
   #suitable(place: Place): Uint8Array {
@@ -221,7 +230,11 @@ export class Judge {
 
 /** Why a host does not suit a VM, whether or not the VM may move now. */
 function mismatches({ vm, rules }: Place, host: HostFacts): readonly HostRefusal[] {
-  return hostRefusals({ ...vm, held: null }, { ...rules, isPinned: false }, host);
+  return hostRefusals(
+    { ...vm, held: null, refusedBy: undefined },
+    { ...rules, isPinned: false },
+    host,
+  );
 }
 
 /**

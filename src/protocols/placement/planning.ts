@@ -1,5 +1,11 @@
 /** Turns a goal into migrations, ordered so that each is legal after those before it. */
-import type { Plan, PlanGoal, PlannedMove, StayingVm } from '../../ports/placement.ts';
+import type {
+  PlacementProblem,
+  Plan,
+  PlanGoal,
+  PlannedMove,
+  StayingVm,
+} from '../../ports/placement.ts';
 import { type Choice, costOf, inLegalOrder } from './choices.ts';
 import type { Cluster, Way } from './cluster.ts';
 import { conflict } from './conflict.ts';
@@ -14,7 +20,7 @@ export interface PlannedSteps extends Pick<Plan, 'isOptimal'> {
   readonly stays: readonly StayingVm[];
 }
 
-export type Step = Omit<PlannedMove, 'state' | 'problem'>;
+export type Step = Omit<PlannedMove, 'state' | 'problem'> & { readonly problem?: PlacementProblem };
 
 /** The rate used to rank links when a host has measured none. Time estimates never use it. */
 const NOMINAL_BYTES_PER_SEC = 125e6;

@@ -1,10 +1,13 @@
 /** `dwcp evacuate`, `dwcp place` and `dwcp rebalance`: each shows its plan, and then runs it. */
 import type { Command } from 'commander';
+import type { DiskPolicy } from '../../../ports/guest-description.ts';
 import type { Plan, PlanGoal } from '../../../ports/placement.ts';
+import { CHECK_RULE } from '../../../protocols/placement/host-rules.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { parseBytes } from '../../../util/units.ts';
 import { addConnectionOptions, type ConnectionOptions, withAgent } from '../../agent-connection.ts';
 import { cutoverTime, msUntil } from '../../deadline.ts';
+import { diskPolicyOption } from '../../disk-options.ts';
 import { runAndFollow } from '../../follow-plan.ts';
 import { addCommand, printResult } from '../../output.ts';
 import { describePlan, lateMoves } from '../../plan-display.ts';
@@ -16,6 +19,7 @@ interface GoalOptions extends ConnectionOptions {
   readonly cutoverAt?: string;
   readonly assumeRate?: string;
   readonly useReserve?: true;
+  readonly disks: DiskPolicy;
 }
 
 export function addGoalCommands(program: Command): void {
@@ -63,13 +67,14 @@ function addGoalCommand(
   const about = 'only show the plan; "dwcp plan run" accepts it for ten minutes';
   const command = addCommand(program, usage, description, example)
     .option('--dry-run', about)
+    .addOption(diskPolicyOption())
     .option('--assume-rate <rate>', 'throughput to assume for unmeasured links, such as 1Gbit/s')
     .option('--use-reserve', 'allow the plan to use failover capacity');
   return addConnectionOptions(command);
 }
 
 function showAndRun(aim: PlanGoal, options: GoalOptions): Promise<void> {
-  const { by, assumeRate, useReserve, hold, cutoverAt } = options;
+  const { by, assumeRate, useReserve, hold, cutoverAt, disks } = options;
   const now = new Date();
   const goal: PlanGoal = {
     ...aim,
@@ -77,13 +82,32 @@ function showAndRun(aim: PlanGoal, options: GoalOptions): Promise<void> {
     assumedBytesPerSec: assumeRate === undefined ? undefined : parseBytes(assumeRate),
     usesReserve: useReserve,
     hold,
+    disks: disks === 'shared' ? undefined : disks,
     cutoverAt: cutoverAt === undefined ? undefined : cutoverTime(cutoverAt, now),
   };
   return withAgent(options, async (client) => {
     const plan = await client.proposePlan(goal);
+    if (plan.goal.disks !== goal.disks) throw copiesNoDisks();
     printResult(options, { plan }, describePlan(plan, now));
     refuseLate(plan);
-    if (options.dryRun !== true) await runAndFollow(client, options, plan.id);
+    if (options.dryRun === true) refuseImpossible(plan);
+    else await runAndFollow(client, options, plan.id);
+  });
+}
+
+function copiesNoDisks(): DwcpError {
+  return new DwcpError('ERR_DWCP_FEATURE', "this agent's plans cannot copy disks", {
+    hint: 'Upgrade dwcp on this host, or migrate each VM with: dwcp migrate VM --disks auto',
+  });
+}
+
+/** A dry run fails, as `migrate --check` does, if a VM stays because its migration was refused. */
+function refuseImpossible({ id, stays }: Plan): void {
+  const refused = stays.filter(({ refusals }) => refusals.some(({ name }) => name === CHECK_RULE));
+  if (refused.length === 0) return;
+  const what = `these VMs cannot migrate: ${refused.map(({ vm }) => vm).join(', ')}`;
+  throw new DwcpError('ERR_DWCP_PLACEMENT', what, {
+    hint: `The lines above say why. Fix the cause, or migrate the others: dwcp plan run ${id}`,
   });
 }
 

@@ -4,7 +4,7 @@
  * gets a status report. After a restart, the outcome of an order is derived from the VM's process
  * and the replicated log.
  */
-import type { HeldMove, PlacementProblem } from '../../../ports/placement.ts';
+import type { HeldMove, PlacementProblem, PlanGoal } from '../../../ports/placement.ts';
 import { assert } from '../../../util/assert.ts';
 import type { Outcome } from '../../../util/errors.ts';
 import type { VmOwnership } from '../../ownership/types.ts';
@@ -15,6 +15,7 @@ export interface OrderedMove extends Omit<MoveOrder, 'from'> {
   readonly operator: string;
   /** The downtime limit for this migration; 0 selects the source's default. */
   readonly maxDowntimeMs: number;
+  readonly disks?: PlanGoal['disks'];
 }
 
 /** One attempt at one migration of a plan. */
@@ -114,7 +115,8 @@ export class Orders {
   #order({ move, planner }: Order): OrderStep {
     const { self, trustsPeers } = this.#known;
     // Under PBFT, an order from a malicious host could otherwise make the owner hand over its VM.
-    if (planner !== self && !trustsPeers()) return { effects: [], report: untrusted(self) };
+    if (planner !== self && !trustsPeers())
+      return { effects: [], report: { type: 'failed', problem: untrusted(self) } };
     const known = this.#reports.get(keyOf(move)) ?? this.#earlier(move);
     if (known?.type === 'moving') return this.#underWay(move);
     this.#orders.delete(move.vm);
@@ -214,10 +216,10 @@ function moved(problem: PlacementProblem | null): MoveReport {
   return problem === null ? { type: 'moved' } : { type: 'moved', problem };
 }
 
-function untrusted(self: string): MoveReport {
+export function untrusted(self: string): PlacementProblem {
   const message = `"${self}" accepts no requests from other hosts while the cluster runs pbft`;
   const hint = `Run the plan through the agent of ${self}.`;
-  return { type: 'failed', problem: { code: 'ERR_DWCP_UNSUPPORTED', message, hint } };
+  return { code: 'ERR_DWCP_UNSUPPORTED', message, hint };
 }
 
 function destinationLost({ to }: OrderedMove): MoveReport {

@@ -69,7 +69,7 @@ export class PlanTable {
       state: 'proposed',
       operator: null,
       ...rest,
-      moves: steps.map((step) => ({ ...step, state: 'waiting', problem: null })),
+      moves: steps.map((step) => ({ problem: null, ...step, state: 'waiting' })),
     };
     this.#proposals.set(id, { plan, untilUs: nowUs + PROPOSAL_LASTS_US });
     trim(this.#proposals, () => true);
@@ -142,9 +142,13 @@ export class PlanTable {
     return [...this.#runs].flatMap(([planId, run]) => {
       if (run.plan.state === 'ended') return [];
       const operator = run.plan.operator ?? '';
+      const { disks } = run.plan.goal;
       return run.step({ type: 'beat', nowUs, cluster }).map(({ from, ...order }) => {
         const maxDowntimeMs = cluster.rules.get(order.vm)?.maxDowntimeMs ?? 0;
-        return { from, move: { ...order, planId, operator, maxDowntimeMs } };
+        return {
+          from,
+          move: { ...order, planId, operator, maxDowntimeMs, ...(disks && { disks }) },
+        };
       });
     });
   }

@@ -50,6 +50,7 @@ export class Demands {
     const { vm, from, to } = way;
     const { priority, maxDowntimeMs } = this.#rules.get(vm) ?? NO_RULES;
     const { filledBytes, codecGain, dirtyBytesPerSec, hotBytes, fixedMs } = this.#profile(way);
+    const diskBytes = this.#hosts.get(from)?.vms.find(({ name }) => name === vm)?.diskBytes ?? 0;
     const uplink = this.#hosts.get(from)?.uplinkBytesPerSec || Number.POSITIVE_INFINITY;
     return {
       vm,
@@ -61,7 +62,7 @@ export class Demands {
       floorBytesPerSec: (2 * dirtyBytesPerSec) / codecGain,
       durationMs: (bytesPerSec) => {
         const copyingMs = moveMs({
-          bytes: filledBytes,
+          bytes: filledBytes + diskBytes,
           bytesPerSec: bytesPerSec * codecGain,
           dirtied: evenly(dirtyBytesPerSec, hotBytes),
           maxDowntimeMs: maxDowntimeMs ?? DOWNTIME_MS,
