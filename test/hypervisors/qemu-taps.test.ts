@@ -130,6 +130,8 @@ test("a definition states VLANs and port flags, and QEMU sees none of dwcp's set
     vlanChanges(vlansOf(fresh, 't'), port?.vlans ?? []).map((args) => args.join(' ')),
     ['del vid 1', 'add vid 20', 'add vid 30-39', 'add vid 10 pvid untagged'],
   );
+  const trunk = [{ ifname: 't', vlans: [{ vlan: 2, vlanEnd: 4094 }] }];
+  assert.deepEqual(vlanChanges([], vlansOf(trunk, 't')), [['add', 'vid', '2-4094']]);
   assert.equal(definedTaps(line.split(' ')).args[1], 'id=n,type=tap,script=no,downscript=no');
   const json = defined('-netdev {"type":"bridge","id":"n","isolated":true}');
   assert.deepEqual([json.bridge?.name, json.bridge?.settings], ['br0', { isolated: true }]);

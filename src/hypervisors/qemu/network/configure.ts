@@ -84,7 +84,10 @@ async function configurePort(name: string, id: string, port: BridgePort): Promis
     }
   }
   if (port.vlans === null) return;
-  const now = vlansOf(await query<PortVlans>('bridge', '-c', 'vlan', 'show', 'dev', name), name);
+  const now = vlansOf(
+    await query<PortVlans>('bridge', '-compressvlans', 'vlan', 'show', 'dev', name),
+    name,
+  );
   for (const args of vlanChanges(now, port.vlans)) {
     await iproute('bridge', 'vlan', ...args, 'dev', name);
   }

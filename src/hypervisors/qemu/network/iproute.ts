@@ -29,7 +29,7 @@ export interface Command {
   readonly env?: Readonly<Record<string, string>> | undefined;
 }
 
-/** One interface, as `bridge -j -c vlan` prints it. */
+/** One interface, as `bridge -j -compressvlans vlan` prints it. */
 export interface PortVlans {
   readonly ifname: string;
   readonly vlans?: readonly {
@@ -86,7 +86,7 @@ export function readLinks(): Promise<readonly Link[]> {
 /** Asks only if a bridge filters, because a kernel without VLAN filtering fails the request. */
 export async function readVlans(links: readonly Link[]): Promise<readonly PortVlans[]> {
   const isFiltered = links.some((link) => isBridge(link) && filteringOf(link) !== 'off');
-  return isFiltered ? query('bridge', '-c', 'vlan', 'show') : [];
+  return isFiltered ? query('bridge', '-compressvlans', 'vlan', 'show') : [];
 }
 
 export function vlansOf(all: readonly PortVlans[], name: string): readonly VlanRange[] {
