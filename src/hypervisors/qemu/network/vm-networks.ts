@@ -51,7 +51,8 @@ export class VmNetworks {
   readonly #parts: NetworkParts;
   readonly #chores: Chores;
   readonly #key = Chores.newKey();
-  readonly #taps: OpenTap[] = [];
+  /** The taps of the latest `launch`, which may be tried again. */
+  #taps: OpenTap[] = [];
 
   constructor(parts: NetworkParts) {
     this.#parts = parts;
@@ -70,6 +71,7 @@ export class VmNetworks {
     if (taps.length === 0) return start(given);
     const planned = await this.#plan(taps);
     const devices = new Devices();
+    this.#taps = [];
     try {
       const started = await start(await this.#open(planned, given, devices));
       this.#chores.follow(this.#key, started.process);
