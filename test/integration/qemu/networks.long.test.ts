@@ -38,8 +38,22 @@ const nic = (id: string, more = ''): readonly string[] => [
   '-device',
   `virtio-net-pci,netdev=${id},romfile=${more}`,
 ];
-const move = (vm: string, from: string, to: string) =>
-  clientOf(cluster, from).migrate(vm, { to }, () => {});
+
+/** A migration's caller gets its answer before every host has finished with it. */
+async function settled(): Promise<void> {
+  for (const client of cluster.clients.values()) {
+    const isIdle = async (): Promise<boolean> =>
+      (await client.migrations()).every(hasEnded) &&
+      (await client.status()).owners.every(({ movingTo }) => movingTo === null);
+    await until(isIdle, 'no migration is under way');
+  }
+}
+
+function move(vm: string, from: string, to: string): Promise<unknown> {
+  return clientOf(cluster, from)
+    .migrate(vm, { to }, () => {})
+    .finally(settled);
+}
 
 async function links(host: string): Promise<readonly Link[]> {
   return JSON.parse(await cluster.host(host).run('ip', '-j', '-d', 'link'));
@@ -187,8 +201,7 @@ test('a port that changes while its migration is held does not arrive as it was 
   );
   await a.cancel(migrationId);
   await untilEqual(() => connections('b'), [], "the destination's tap is gone");
-  const isOver = async () => (await a.migrations()).every(hasEnded);
-  await until(isOver, 'the migration is cancelled');
+  await settled();
   await stop('held', 'a');
 });
 
