@@ -136,7 +136,7 @@ async function launchOwn(
   const { vm, qemu, args, runDirectory, descriptors } = start;
   if (!isForeign) return launchQemu(qemu, args, runDirectory, '', descriptors);
   const confinement = await confinementIn(vm, args);
-  if (confinement.account !== null) await checkOwners(vm, confinement.account, images);
+  if (confinement.account !== null) await checkOwners(vm, confinement.account, args);
   return launchWithNeeds({
     ...start,
     args: continued(withoutConfinement(args), ''),

@@ -79,9 +79,16 @@ export async function checkReopening(vm: string, pid: number, qmp: Qmp): Promise
 export async function checkOwners(
   vm: string,
   account: Account,
-  images: readonly string[],
+  args: readonly string[],
 ): Promise<void> {
   if (process.geteuid?.() !== 0) return;
+  const images = readCommandLine(args).flatMap((option) => {
+    const settings = blockSettings(option);
+    if (settings === null || settings.get('media') === 'cdrom') return [];
+    if (settings.isOn('readonly') || settings.isOn('read-only')) return [];
+    const files = ['file', 'filename', 'file.filename'].flatMap((key) => settings.get(key) ?? []);
+    return files.filter((file) => file.startsWith('/'));
+  });
   const { user, group, groups } = account;
   const ownerOf = (file: string): number => statSync(file, { throwIfNoEntry: false })?.uid ?? 0;
   const foreign = images.filter((file) => ![0, user.id].includes(ownerOf(file)));

@@ -77,7 +77,10 @@ export async function launchWithNeeds(start: NeedyStart): Promise<RunningQemu> {
   // QEMU replaces a socket, but a log that exists keeps its owner.
   const fresh = files.filter((file) => !existsSync(file) || statSync(file).isSocket());
   const started = await launchConfined({ ...start, confinement: { ...confinement, account } });
-  for (const file of fresh) handOver(file, owners);
+  for (const file of fresh) {
+    const isUsers = statSync(dirname(file), { throwIfNoEntry: false })?.uid === account?.user.id;
+    if (isUsers || isAllowed(file, qemu.allow)) handOver(file, owners);
+  }
   return started;
 }
 
