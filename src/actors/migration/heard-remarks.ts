@@ -33,6 +33,10 @@ export class HeardRemarks {
     return this.#told?.notes ?? [];
   }
 
+  get honoured(): readonly string[] {
+    return this.#told?.honoured ?? [];
+  }
+
   get refusal(): DwcpError | null {
     return refusalOf(this.#launch, this.#told ?? readRemarks(null), this.#to);
   }

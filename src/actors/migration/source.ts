@@ -324,7 +324,7 @@ export class SourceSession {
     if (guest === null || link === null) {
       return context.effect(() => opening(failed(linkDown(this.#options.to))));
     }
-    const { refusal } = this.#report.remarks;
+    const { refusal, honoured } = this.#report.remarks;
     if (refusal !== null) return context.effect(() => opening(failed(refusal)));
     const { transferId, epoch, migrationId, maxDowntimeMs, disks = [] } = terms;
     const mayThrottle = (asked?.throttlePercentMax ?? 0) > 0;
@@ -342,6 +342,7 @@ export class SourceSession {
       memoryBytes: terms.memoryBytes,
       disks,
       launch,
+      honoured,
       link: link.bulk,
       onWritten: () => void onWritten(),
       onFailure: (error: DwcpError) => void onFailure(error),

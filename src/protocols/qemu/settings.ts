@@ -6,7 +6,7 @@ type Parameter = string | number | boolean;
 
 export interface MigrationSettings {
   readonly capabilities: Readonly<Record<string, boolean>>;
-  /** Only numbers, switches and texts. dwcp never changes the parameters that are lists. */
+  /** Only numbers, switches and texts. QEMU cannot unset a parameter that is a list. */
   readonly parameters: Readonly<Record<string, Parameter>>;
 }
 
@@ -116,7 +116,7 @@ export function* prepareMigration(
   const found = yield* readSettings();
   const states: Readonly<Record<string, boolean | undefined>> = {
     ...wanted,
-    // The operator's backup bitmaps may migrate, but dwcp's own bitmaps of copied disks must not.
+    // dwcp's own bitmaps of copied disks must not migrate. `carryBitmaps` selects the operator's.
     'dirty-bitmaps': !hasDisks && found.capabilities['dirty-bitmaps'],
   };
   const names = Object.keys(found.capabilities);

@@ -12,7 +12,10 @@ import {
 } from '../command-line.ts';
 import type { DeviceDefinition, MediumDefinition, VmDefinition } from '../definition.ts';
 import type { Qmp } from '../qmp.ts';
+import { withRunTimeOptions } from '../runtime/run-time.ts';
+import { runningVm } from '../runtime/running-vm.ts';
 import { withNodes } from './block-nodes.ts';
+import { withDefaultDevices } from './default-devices.ts';
 import { devicePaths } from './device-paths.ts';
 import { withPlaces, withUsbPorts } from './device-places.ts';
 import { withDrives } from './drives.ts';
@@ -23,7 +26,7 @@ import {
   deviceOption,
   inOrder,
   isPlugged,
-  objectOptions,
+  moduleOptions,
   type PluggedDevice,
   readPlugged,
   refuseModule,
@@ -52,11 +55,13 @@ export async function destinationArguments(parts: ArgumentParts): Promise<string
   for (const device of plugged) added.push(await readPlugged(qmp, device));
   added.forEach(refuseModule);
   const networks = withNetworks(began, added, parts);
-  const objects = await objectOptions(qmp, added, idsOf(began, 'object', 'qom-type'));
+  const objects = await moduleOptions(qmp, added, idsOf(began, 'object', 'qom-type'));
   const before = [...networks, ...objects, ...inOrder(added).map(deviceOption)];
   const placed = await withUsbPorts(qmp, before, vm);
   const devices = withNodesOfDevices(await withGenerationId(qmp, placed, vm), vm);
-  return writeCommandLine(withVersion(withDrives(devices, vm, folder), vm.machine));
+  const all = withDefaultDevices(withDrives(devices, vm, folder), typed, vm);
+  const current = await withRunTimeOptions(all, typed, runningVm(qmp, parts.pid, parts.remarks));
+  return writeCommandLine(withVersion(current, vm.machine));
 }
 
 function idsOf(

@@ -23,6 +23,8 @@ export const HONOURED_TERMS: readonly string[] = [
   ATTACHMENTS_TERM,
   'confinement',
   NAMED_FILES,
+  'settings',
+  'bitmaps',
 ];
 
 export interface DestinationTerms {

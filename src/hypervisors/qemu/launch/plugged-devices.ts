@@ -29,10 +29,6 @@ const TOPOLOGY = /^(?:socket|die|module|core|thread|node)-id$/;
 /** Devices that add guest RAM. Other devices with a memory backend share that memory outside the VM. */
 const MODULES: ReadonlySet<string> = new Set(['pc-dimm', 'virtio-mem-pci']);
 /**
- * Objects that can be recreated from their type and id alone. Other objects hold secrets or files.
- */
-const PLAIN_OBJECTS: ReadonlySet<string> = new Set(['iothread', 'rng-builtin', 'rng-random']);
-/**
  * How many device properties are queried at once. It stays below the limit on pending QMP commands.
  */
 const AT_ONCE = 32;
@@ -107,29 +103,17 @@ function isProcessor({ type }: DeviceDefinition): boolean {
   return type.endsWith('-cpu');
 }
 
-/** The `-object` options that hot-plugged devices need. `typed` has the ids already on the command line. */
-export async function objectOptions(
+/** The backends of hot-plugged memory modules. `typed` has the ids already on the command line. */
+export async function moduleOptions(
   qmp: Qmp,
   plugged: readonly PluggedDevice[],
   typed: ReadonlySet<string>,
 ): Promise<readonly CommandOption[]> {
   const modules = plugged.filter(({ device }) => MODULES.has(device.type));
-  const memory = new Set(modules.flatMap(({ objects }) => objects));
-  const wanted = new Set(plugged.flatMap(({ objects }) => objects).filter((id) => !typed.has(id)));
   const options: CommandOption[] = [];
-  for (const id of wanted) {
+  for (const id of modules.flatMap(({ objects }) => objects).filter((each) => !typed.has(each))) {
     const type = await qmp.ask<string>('qom-get', { path: `${OBJECTS}${id}`, property: 'type' });
-    if (memory.has(id)) {
-      options.push(await backendOption(qmp, id, type));
-      continue;
-    }
-    if (!PLAIN_OBJECTS.has(type)) {
-      const what = `object ${id} (${type}) was added while the VM ran, and cannot be recreated at the destination`;
-      throw new DwcpError('ERR_DWCP_UNSUPPORTED', what, {
-        hint: 'Unplug the device that uses the object, or restart the VM with both on its command line.',
-      });
-    }
-    options.push({ name: 'object', value: `${type},id=${id}` });
+    options.push(await backendOption(qmp, id, type));
   }
   return options;
 }

@@ -40,6 +40,9 @@ import type { RealQemuProcess } from '../process.ts';
 import { type QemuRecord, readRecord } from '../run-directory.ts';
 import { readTpmRecord, stateOf } from '../tpm/record.ts';
 import { describeTpm } from '../tpm/terms.ts';
+import { describeRunTime } from '../runtime/run-time.ts';
+import { runningVm } from '../runtime/running-vm.ts';
+import { changeBetween, readWatched, type Watched } from '../runtime/watch.ts';
 
 export class RealInspector implements QemuInspector {
   readonly #process: RealQemuProcess;
@@ -94,6 +97,8 @@ export class RealInspector implements QemuInspector {
       const { vm, sharedDisks } = launch;
       const source = { ...vm, args: launch.args, sharedDisks, disks, lost, pid: this.#pid };
       const files = await describeFiles({ ...source, folder: folderOf(this.#pid) }, remarks);
+      const running = runningVm(qmp, this.#pid, remarks);
+      const runTime = await describeRunTime(running, launch, disks.copied);
       const namesByKeptDisks = wishes.disks === 'auto';
       const args = wishes.sharedRam ? withSharedRam(launch.args, this.#pid) : launch.args;
       return {
@@ -105,6 +110,7 @@ export class RealInspector implements QemuInspector {
           disks,
           namesByKeptDisks,
           ...files,
+          ...runTime,
           ...remarks.forLaunch,
         },
         disks: disks.copied.map(toldDisk),
@@ -125,7 +131,7 @@ export class RealInspector implements QemuInspector {
   }
 
   /**
-   * Fails if drives or devices changed since the VM was described. Media can be changed and
+   * Fails if drives, devices or settings changed since the VM was described. Media can be changed and
    * snapshots taken at any time, and QEMU forbids hot-plugging only while its own migration runs.
    */
   checkUnchanged(launch: GuestDescription['launch'] | undefined, done: Completion<void>): void {
@@ -135,12 +141,18 @@ export class RealInspector implements QemuInspector {
       glanceAtTaps(this.#process.reference.name, launch ?? {});
       const qmp = await this.#process.qmp();
       const folder = folderOf(this.#pid);
-      const [drives, devices] = await Promise.all([readDrives(qmp, folder), readDevices(qmp)]);
-      const difference = differenceBetween({ ...vm, drives, devices }, vm);
+      const [drives, devices, watched] = await Promise.all([
+        readDrives(qmp, folder),
+        readDevices(qmp),
+        readWatched(qmp),
+      ]);
+      const difference =
+        differenceBetween({ ...vm, drives, devices }, vm) ??
+        changeBetween(launch?.['watched'] as Watched | undefined, watched);
       if (difference === null) return;
       const what = `"${this.#process.reference.name}" changed during the migration: ${difference}`;
       throw new DwcpError('ERR_DWCP_GUEST_STATE', what, {
-        hint: 'Migrate it again, and leave its devices and disks unchanged meanwhile.',
+        hint: 'Migrate it again, and leave its devices, disks and settings unchanged meanwhile.',
       });
     }, done);
   }

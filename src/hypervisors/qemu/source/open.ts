@@ -9,6 +9,11 @@ import { ask } from '../../../protocols/qemu/dialogue.ts';
 import { readEndpoint } from '../../../protocols/qemu/endpoint.ts';
 import { asksToWait } from '../../../protocols/qemu/settings.ts';
 import {
+  bitmapsIn,
+  type CarriedBitmaps,
+  carryBitmaps,
+} from '../../../protocols/qemu/source/carried-bitmaps.ts';
+import {
   awaitsSwitchover,
   chooseDataPath,
   type DataPath,
@@ -59,6 +64,11 @@ function hasDisks({ disks = [] }: OutgoingOptions): boolean {
   return disks.length > 0;
 }
 
+/** A destination that has not confirmed the bitmaps has not checked that it can take them. */
+function bitmapsOf({ launch, honoured = [] }: OutgoingOptions): readonly CarriedBitmaps[] {
+  return honoured.includes('bitmaps') ? bitmapsIn(launch) : [];
+}
+
 function* openMemory(
   vm: SourceVm,
   found: FoundDataPath,
@@ -80,6 +90,7 @@ function* openMemory(
       isPlainTcp: dedicated !== null,
       isBaseline: options.profile === 'v1',
       copiesDisks: hasDisks(options),
+      hasBitmaps: bitmapsOf(options).length > 0,
       hasRoom: vm.memory.hasRoomToStage(),
       isCostlyToStage: vm.memory.isCostlyToStage,
       hasDigestKey: options.digestKey !== null,
@@ -129,6 +140,7 @@ function* openStream(
       hasDisks,
     };
     yield* talk(process, prepareStream(features));
+    yield* talk(process, carryBitmaps(bitmapsOf(opening.options), false));
     const digests = yield* call<MemoryDigests>((done) => memory.openDigests(digestKey, done));
     const parts = yield* takeControl(opening, opening.canWait && asksToWait(features));
     return new StreamOutgoing(parts, path, digests, connection);
@@ -143,6 +155,7 @@ function* openStream(
 function* openDirect(opening: Opening, isPeerEmpty: boolean): Steps<DirectOutgoing> {
   const { process, memory } = opening.vm;
   yield* talk(process, prepareDirect(opening.hasDisks));
+  yield* talk(process, carryBitmaps(bitmapsOf(opening.options), true));
   const parts = yield* takeControl(opening, false);
   const ram = yield* call<TrackedRam>((done) => memory.trackRam(done));
   return new DirectOutgoing(parts, ram, isPeerEmpty);

@@ -27,6 +27,7 @@ import type { Inheritance } from '../network/vm-networks.ts';
 import { VmNetworks } from '../network/vm-networks.ts';
 import type { RealQemuGuest } from '../real/guest.ts';
 import { withArrivingTpm } from '../tpm/arrival.ts';
+import { adoptRunTime } from '../runtime/run-time.ts';
 import { asTrial, handOverMonitors, launchWithNeeds, type PlaceableFiles } from './host-needs.ts';
 import { killAll, manage } from './managed.ts';
 
@@ -80,6 +81,7 @@ export class DestinationQemu {
     const [blocks, cpu] = await Promise.all([readRamBlocks(qmp), guest.cpu()]);
     if (terms.cpu !== null && cpu !== null) refuseLesserCpu(name, terms.cpu, cpu);
     checkRamBlocks(name, terms.ramBlocks, blocks);
+    await adoptRunTime(qmp, description.launch, this.#parts.remarks);
     if (terms.cpu === null || cpu === null) return guest;
     if (this.#masks.length > 0) {
       refuseOtherCpu(name, terms.cpu, cpu);

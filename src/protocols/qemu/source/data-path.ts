@@ -31,6 +31,8 @@ export interface PreparedFacts extends LinkState {
   /** The benchmark baseline was asked for, which only the engine has. */
   readonly isBaseline: boolean;
   readonly copiesDisks: boolean;
+  /** QEMU's stream has dirty bitmaps in it, so dwcp cannot parse it. Default false. */
+  readonly hasBitmaps?: boolean;
   /** Why a dedicated connection failed in this migration, as a clause for the result. */
   readonly setback: string | null;
   /** Memory is compared after the VM has resumed. */
@@ -89,6 +91,7 @@ function carryStream(reason: string, facts: DataPathFacts, prepared: PreparedFac
   const { offer, setback, isPlainTcp } = prepared;
   const throughEngine = (why: string): DataPath =>
     viaStream(why, facts.mayPostcopy ? 'whole' : engineRoute(prepared));
+  if (prepared.hasBitmaps) return viaStream(`${reason}; unparsed, for its dirty bitmaps`, 'whole');
   if (setback !== null) return throughEngine(`${reason}; ${setback}`);
   // Disks would start over with the memory. Post-copy must survive a broken connection.
   if (!isPlainTcp || prepared.copiesDisks || facts.mayPostcopy || prepared.isBaseline) {

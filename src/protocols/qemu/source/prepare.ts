@@ -12,7 +12,7 @@ import { isOver, type MigrationInfo, migrationInfo } from '../status.ts';
  * limit, and would use all of a generous one. This low limit keeps QEMU copying until dwcp, which
  * knows the link's rates, pauses the VM.
  */
-const STREAM_LIMIT_MS = 5;
+export const STREAM_LIMIT_MS = 5;
 /**
  * QEMU's `downtime-limit` when dwcp copies the shared RAM itself. QEMU then sends only unshared
  * memory, such as video RAM.

@@ -14,7 +14,7 @@ import { causeWhileMigrating, granted, refused, type SourceEffect, stillRuns } f
  * The largest `downtime-limit` that QEMU accepts. It is set once the VM is paused, so that QEMU
  * sends all remaining pages at once.
  */
-const UNLIMITED_DOWNTIME_MS = 2_000_000;
+export const UNLIMITED_DOWNTIME_MS = 2_000_000;
 
 /**
  * The phases of the switchover. A request that is made in a phase is tagged with the phase's name,

@@ -103,7 +103,11 @@ export class Qcow2Server {
     });
     await qmp.ask('nbd-server-start', { addr: { type: 'unix', data: { path } } });
     await qmp.ask('block-export-add', { type: 'nbd', id: NODE, 'node-name': NODE, writable });
-    const behind = nodeIn(await qmp.ask('query-named-block-nodes'), NODE)?.chain.slice(1) ?? [];
+    const node = nodeIn(await qmp.ask('query-named-block-nodes'), NODE);
+    // A former copy's dirty bitmaps are outdated, and would clash with those that the VM brings.
+    for (const { name } of writable ? (node?.bitmaps ?? []) : [])
+      await qmp.ask('block-dirty-bitmap-remove', { node: NODE, name });
+    const behind = node?.chain.slice(1) ?? [];
     return {
       place: [path, NODE],
       backingFiles: behind.map((image) => placed(image.file, '.')),

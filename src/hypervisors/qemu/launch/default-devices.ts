@@ -1,0 +1,49 @@
+/**
+ * QEMU adds a CD-ROM drive and a NIC unless the command line has one of its own. So the options of
+ * hot-plugged and unplugged devices would change which default devices the destination gets.
+ */
+import { type CommandOption, Settings } from '../command-line.ts';
+import type { VmDefinition } from '../definition.ts';
+import { DEFAULT_NETWORK } from '../runtime/port-forwards.ts';
+import { DriveNames, driveSettings, placeOf } from './drive-names.ts';
+
+/** A `-device` or a `-global` for one of these takes the default CD-ROM drive away. */
+const INSTEAD_OF_CDROM = /^(?:ide|scsi)-(?:cd|hd)$/;
+/** Sets a property to its default, and so does nothing else. */
+const NO_CDROM: CommandOption = { name: 'global', value: 'scsi-cd.share-rw=off' };
+
+/** Adds what gives `options` the default devices of `typed`, with which the VM was started. */
+export function withDefaultDevices(
+  options: readonly CommandOption[],
+  typed: readonly CommandOption[],
+  vm: VmDefinition,
+): readonly CommandOption[] {
+  if (typed.some(({ name }) => name === 'nodefaults')) return options;
+  const added: CommandOption[] = [];
+  const [hadDisk, hasDisk] = [typed.some(replacesCdrom), options.some(replacesCdrom)];
+  if (hadDisk && !hasDisk) added.push(NO_CDROM);
+  if (!hadDisk && hasDisk) added.push(...defaultCdrom(options, vm));
+  const [hadNetwork, hasNetwork] = [typed.some(isNetwork), options.some(isNetwork)];
+  if (hadNetwork && !hasNetwork) added.push({ name: 'nic', value: 'none' });
+  if (!hadNetwork && hasNetwork) added.push(...DEFAULT_NETWORK);
+  return [...options, ...added];
+}
+
+function replacesCdrom({ name, value }: CommandOption): boolean {
+  if (name !== 'device' && name !== 'global') return false;
+  const driver = Settings.read(value ?? '', 'driver').get('driver') ?? value?.split('.')[0];
+  return INSTEAD_OF_CDROM.test(driver ?? '');
+}
+
+function isNetwork({ name }: CommandOption): boolean {
+  return name === 'net' || name === 'nic' || name === 'netdev';
+}
+
+/** Nothing if the drive has an option already, as it does once a disc is inserted. */
+function defaultCdrom(options: readonly CommandOption[], vm: VmDefinition): CommandOption[] {
+  const names = new DriveNames(vm.machine);
+  const typed = options.flatMap((option) => driveSettings(option) ?? []).map((d) => names.next(d));
+  return vm.drives
+    .filter(({ name }) => /^ide\d+-cd\d+$/.test(name) && !typed.includes(name))
+    .map(({ name }) => ({ name: 'drive', value: String(Settings.of(placeOf(name), false)) }));
+}

@@ -1,0 +1,73 @@
+/**
+ * Decides how each of a backup tool's dirty bitmaps arrives. QEMU stores a persistent one in its
+ * image, where the destination finds it if the image is shared. The others go in QEMU's stream.
+ */
+import type { CopiedDisk } from '../../../ports/qemu/disk-terms.ts';
+import type { RemarkList } from '../../../protocols/migration/remarks.ts';
+import { isOurs } from '../../../protocols/qemu/disks/bitmaps.ts';
+import type { CarriedBitmaps } from '../../../protocols/qemu/source/carried-bitmaps.ts';
+import { DwcpError } from '../../../util/errors.ts';
+import type { CommandOption } from '../command-line.ts';
+import type { Qmp } from '../qmp.ts';
+import { driveName, readBlocks, readNodes } from './blocks.ts';
+import { isMentioned } from './running-vm.ts';
+
+/** What QEMU's stream can hold. */
+const NAME_BYTES_MAX = 255;
+const ALIAS = /^[A-Za-z][\w.-]{0,254}$/;
+
+export interface BitmapSource {
+  readonly qmp: Qmp;
+  /** The destination's command line. */
+  readonly options: readonly CommandOption[];
+  readonly copied: readonly Pick<CopiedDisk, 'nodeName' | 'file'>[];
+  /** The backing files of the copied disks, which the destination may not have. */
+  readonly merged: readonly string[];
+  readonly remarks: RemarkList;
+}
+
+export async function chooseBitmaps(source: BitmapSource): Promise<readonly CarriedBitmaps[]> {
+  const { qmp, options, copied, merged, remarks } = source;
+  const [blocks, nodes] = await Promise.all([readBlocks(qmp), readNodes(qmp)]);
+  const carried = nodes.flatMap(({ 'node-name': node, file, ro, image, 'dirty-bitmaps': all = [] }) => {
+    const block = blocks.find(({ inserted }) => inserted?.['node-name'] === node);
+    const isMerged = block === undefined && merged.includes(file);
+    const isCopied = isMerged || copied.some((d) => d.nodeName === node || d.file === file);
+    const alias = block?.device || (isMentioned(node, options) && !isMerged ? node : '');
+    const names = all.flatMap(({ name, persistent, inconsistent = false }) => {
+      if (name === undefined || isOurs(name) || (persistent && !isCopied)) return [];
+      const fits = ALIAS.test(alias) && Buffer.byteLength(name) <= NAME_BYTES_MAX;
+      if (fits && !inconsistent && !(persistent && ro)) return [name];
+      const place = block === undefined ? file : `drive ${driveName(block)}`;
+      remarks.warn(
+        `dirty bitmap "${name}" of ${place} is left behind: make the next backup a full one`,
+      );
+      return [];
+    });
+    const sent = all.filter(({ name = '' }) => names.includes(name));
+    const bits = sent.reduce((sum, one) => sum + Math.ceil(image['virtual-size'] / one.granularity), 0);
+    return names.length === 0 ? [] : [{ node, alias, names, bits }];
+  });
+  const names = carried.flatMap((each) => each.names).join(', ');
+  if (carried.length > 0) remarks.expect('bitmaps', `its dirty bitmaps (${names})`, 'warn');
+  return carried;
+}
+
+/** The destination's check. QEMU would drop all bitmaps over one unknown disk, and carry on. */
+export async function checkBitmapDisks(
+  qmp: Qmp,
+  carried: readonly CarriedBitmaps[],
+): Promise<void> {
+  if (carried.length === 0) return;
+  const [blocks, nodes] = await Promise.all([readBlocks(qmp), readNodes(qmp)]);
+  const known = new Set([
+    ...blocks.map(({ device }) => device),
+    ...nodes.map((n) => n['node-name']),
+  ]);
+  const lost = carried.find(({ alias }) => !known.has(alias));
+  if (lost === undefined) return;
+  const what = `the destination QEMU has no block node ${lost.alias} for the dirty bitmap "${lost.names[0]}"`;
+  throw new DwcpError('ERR_DWCP_INCOMPATIBLE', what, {
+    hint: 'Remove the bitmap with block-dirty-bitmap-remove, and make the next backup a full one.',
+  });
+}

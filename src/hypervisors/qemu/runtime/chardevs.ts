@@ -1,0 +1,154 @@
+/** The character devices of a command line, updated for `chardev-add`, `-change` and `-remove`. */
+import { readdirSync, readlinkSync, realpathSync } from 'node:fs';
+import { DwcpError } from '../../../util/errors.ts';
+import { attempt } from '../../steps.ts';
+import { type CommandOption, Settings } from '../command-line.ts';
+import { childrenOf, placed } from '../inventory.ts';
+import type { Qmp } from '../qmp.ts';
+import { readObjects } from './objects.ts';
+import { isMentioned, type RunningVm } from './running-vm.ts';
+
+/** What is known of a backend, be it from an option or from QEMU. */
+interface Backend {
+  readonly kind: string;
+  readonly path?: string | null | undefined;
+  readonly host?: string | null | undefined;
+  readonly port?: string | null | undefined;
+}
+
+interface Chardev extends Backend {
+  readonly id: string;
+}
+
+/** `-serial` and `-parallel` name their chardevs `serial0`, `serial1` and so on. */
+const PORT = /^(serial|parallel)\d+$/;
+/** The chardevs that QEMU creates for other options, and the lower half of a multiplexer. */
+const IMPLICIT = /^(?:#|compat_monitor|debugcon$|gdb$|guestfwd\.|usb|braille|qtest$)|-base$/;
+const DEFAULT_KINDS: ReadonlySet<string> = new Set(['vc', 'null', 'mux', 'stdio']);
+
+export async function withChardevs(
+  options: readonly CommandOption[],
+  vm: RunningVm,
+): Promise<readonly CommandOption[]> {
+  const chardevs = await readChardevs(vm.qmp);
+  const [typed, started] = [optionsById(options), optionsById(vm.started)];
+  const changes = new Map<CommandOption, readonly CommandOption[]>();
+  const added: CommandOption[] = [];
+  for (const [id, option] of typed) {
+    if (option.name === 'chardev' && !chardevs.some((each) => each.id === id))
+      changes.set(option, []);
+  }
+  for (const chardev of chardevs) {
+    const { id, kind } = chardev;
+    const [option, origin] = [typed.get(id), started.get(id) ?? typed.get(id)];
+    const port = PORT.exec(id)?.[1];
+    if (origin === undefined) {
+      if (port === undefined ? IMPLICIT.test(id) : DEFAULT_KINDS.has(kind)) continue;
+      const isUsed = isMentioned(id, options);
+      if (isUsed || port !== undefined) added.push(await recreated(chardev, vm));
+      else
+        vm.remarks.warn(`chardev ${id} (${kind}) was added while the VM ran, and is left behind`);
+      if (port !== undefined && !isUsed) added.push({ name: port, value: `chardev:${id}` });
+    } else if (option !== undefined && hasChanged(backendOf(origin), chardev)) {
+      const user = option.name === 'chardev' ? [] : [{ ...option, value: `chardev:${id}` }];
+      changes.set(option, [await recreated(chardev, vm), ...user]);
+    } else if (option !== undefined) warnOfOtherFile(id, backendOf(origin), vm);
+  }
+  return [...options.flatMap((option) => changes.get(option) ?? option), ...added];
+}
+
+async function readChardevs(qmp: Qmp): Promise<readonly Chardev[]> {
+  const chardevs: Chardev[] = [];
+  for (const { path, type } of await childrenOf(qmp, '/chardevs')) {
+    const kind = type.replace(/^chardev-/, '');
+    const asked = kind === 'socket' ? qmp.ask<object>('qom-get', { path, property: 'addr' }) : null;
+    const address = await asked?.catch(() => null);
+    chardevs.push({ ...address, id: path.slice('/chardevs/'.length), kind });
+  }
+  return chardevs;
+}
+
+/** The option that creates each chardev. */
+function optionsById(options: readonly CommandOption[]): ReadonlyMap<string, CommandOption> {
+  const found = new Map<string, CommandOption>();
+  const counts: Record<string, number> = { serial: 0, parallel: 0 };
+  for (const option of options) {
+    const { name, value } = option;
+    if (name === 'chardev')
+      found.set(Settings.read(value ?? '', 'backend').get('id') ?? '', option);
+    const index = counts[name];
+    if (typeof index !== 'number' || value === 'none') continue;
+    counts[name] = index + 1;
+    if (!value?.startsWith('chardev:')) found.set(`${name}${index}`, option);
+  }
+  return found;
+}
+
+/** Null for a spelling that says too little to notice a change. */
+function backendOf({ name, value }: CommandOption): Backend | null {
+  if (name === 'chardev') {
+    const settings = Settings.read(value ?? '', 'backend');
+    const kind = settings.get('backend') ?? '';
+    if (settings.isOn('mux') || kind === 'tty' || kind === 'parport') return null;
+    const port = settings.get('to') === null ? settings.get('port') : '0';
+    return { kind, path: settings.get('path'), port };
+  }
+  const [, kind = '', place = ''] = /^(\w+)(?::([^,]*))?/.exec(value ?? '') ?? [];
+  if (kind === 'unix') return { kind: 'socket', path: place.includes('=') ? null : place };
+  if (/^(?:tcp|telnet)$/.test(kind)) return { kind: 'socket', port: place.split(':').at(-1) };
+  if (kind === 'file') return { kind, path: value?.slice('file:'.length) };
+  return /^(?:null|pty|stdio|vc|pipe|udp)$/.test(kind) ? { kind } : null;
+}
+
+function hasChanged(before: Backend | null, now: Backend): boolean {
+  if (before === null) return false;
+  if (before.kind !== now.kind) return true;
+  if (now.kind !== 'socket') return false;
+  if (before.path) return before.path !== now.path;
+  if (before.port && now.path) return true;
+  return Number(before.port) > 0 && before.port !== now.port;
+}
+
+/** QEMU does not tell a chardev's file, so all that can be seen is that the first one is closed. */
+function warnOfOtherFile(id: string, before: Backend | null, { pid, remarks }: RunningVm): void {
+  const path = before?.kind === 'file' ? before.path : null;
+  if (!path?.startsWith('/') || /^\/(?:dev|proc)\//.test(path)) return;
+  const folder = `/proc/${pid}/fd`;
+  const [descriptors, file] = [
+    attempt(() => readdirSync(folder)),
+    attempt(() => realpathSync(path)),
+  ];
+  if (!descriptors.ok || !file.ok) return;
+  const links = descriptors.value.map((fd) => attempt(() => readlinkSync(`${folder}/${fd}`)));
+  if (links.some((link) => link.ok && link.value === file.value)) return;
+  remarks.warn(`chardev ${id} no longer writes to ${path}, but does so again at the destination`);
+}
+
+async function recreated(chardev: Chardev, vm: RunningVm): Promise<CommandOption> {
+  const { id, kind } = chardev;
+  const plain = kind === 'null' || kind === 'pty' ? {} : null;
+  const settings = kind === 'socket' ? await socketSettings(chardev, vm) : plain;
+  if (settings === null) {
+    const what = `chardev ${id} (${kind}) was added or changed while the VM ran, and QEMU does not tell enough to recreate it at the destination`;
+    throw new DwcpError('ERR_DWCP_UNSUPPORTED', what, {
+      hint: 'Make it a Unix socket with chardev-change, unplug its device, or restart the VM with it on its command line.',
+    });
+  }
+  return { name: 'chardev', value: String(Settings.of({ backend: kind, id, ...settings }, false)) };
+}
+
+async function socketSettings(
+  chardev: Chardev,
+  { qmp, folder }: RunningVm,
+): Promise<object | null> {
+  // QEMU does not tell whether a socket uses TLS, and it must not arrive without.
+  if ((await readObjects(qmp)).some(({ type }) => type.startsWith('tls-creds-')) && !chardev.path)
+    return null;
+  const all = await qmp.ask<readonly { label: string; filename: string }[]>('query-chardev');
+  const filename = all.find(({ label }) => label === chardev.id)?.filename ?? '';
+  const role = filename.includes(',server') ? { server: 'on', wait: 'off' } : {};
+  const protocol = /^(?:disconnected:)?(telnet|websocket):/.exec(filename)?.[1];
+  const { path, host, port } = chardev;
+  if (path) return { path: placed(path, folder), ...role };
+  return port ? { host, port, ...role, ...(protocol && { [protocol]: 'on' }) } : null;
+}

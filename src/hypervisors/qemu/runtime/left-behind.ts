@@ -1,0 +1,80 @@
+/** Names what a source QEMU has and no destination can be given: a refusal, or else a warning. */
+import { isOurs } from '../../../protocols/qemu/disks/bitmaps.ts';
+import { DwcpError } from '../../../util/errors.ts';
+import { type CommandOption, Settings } from '../command-line.ts';
+import { type DeviceDefinition, idOf } from '../definition.ts';
+import { readNetworks } from '../launch/networks.ts';
+import { chardevMonitorOf } from '../launch-arguments.ts';
+import { readBlocks, readNodes } from './blocks.ts';
+import { readObjects } from './objects.ts';
+import { isMentioned, type RunningVm } from './running-vm.ts';
+
+/** QEMU would migrate these, and attach whatever the destination has at the same address. */
+const OF_THE_HOST = /^(?:usb-host|u2f-passthru|virtio-input-host|input-linux)/;
+const WATCHDOGS = /^(?:i6300esb|ib700|diag288)$/;
+/** Debugging aids that belong to one process. */
+const DROPPED: ReadonlySet<string> = new Set([
+  ...['D', 'd', 'trace', 'gdb', 's', 'plugin', 'semihosting-config'],
+]);
+
+export async function nameLeftBehind(
+  vm: RunningVm,
+  devices: readonly DeviceDefinition[],
+  options: readonly CommandOption[],
+): Promise<void> {
+  const { qmp, remarks, started } = vm;
+  const [objects, blocks, nodes, networks, exports] = await Promise.all([
+    readObjects(qmp),
+    readBlocks(qmp),
+    readNodes(qmp),
+    readNetworks(qmp),
+    qmp.ask<readonly { readonly id: string; readonly type: string }[]>('query-block-exports'),
+  ]);
+  const parts = [...devices.map(({ path, type }) => ({ id: idOf(path), type })), ...objects];
+  const tied = parts.find(({ type }) => OF_THE_HOST.test(type));
+  if (tied !== undefined) {
+    const what = `${tied.id} (${tied.type}) gives the VM hardware of this host, which cannot move with it`;
+    throw new DwcpError('ERR_DWCP_UNSUPPORTED', what, {
+      hint: 'Unplug it before the migration, or run this VM under libvirt.',
+    });
+  }
+  const served = exports.find(({ id }) => !isOurs(id));
+  if (served !== undefined) {
+    const what = `QEMU is serving a disk to another program, as ${served.type.toUpperCase()} export "${served.id}", which would end with the migration`;
+    throw new DwcpError('ERR_DWCP_GUEST_STATE', what, {
+      hint: 'Wait until that backup or copy has ended, or end it with block-export-del.',
+    });
+  }
+  const known = JSON.stringify([blocks, options]);
+  for (const { drv, file } of nodes) {
+    if (!/^(?:file|host_device)$/.test(drv) || known.includes(JSON.stringify(file).slice(1, -1)))
+      continue;
+    remarks.warn(`QEMU has the image ${file} open for no device, and the destination does not`);
+  }
+  for (const { id, type } of networks) {
+    if (/^(?:#|__org)/.test(id) || isMentioned(id, options)) continue;
+    remarks.warn(`network ${id} (${type}) was added while the VM ran, and is left behind`);
+  }
+  for (const { id, type } of parts.filter((part) => WATCHDOGS.test(part.type))) {
+    remarks.warn(
+      `watchdog ${id} (${type}) arrives with the action of the command line: QEMU does not tell whether a monitor has set another`,
+    );
+  }
+  const dropped = started.filter((one) => DROPPED.has(one.name) || isRemoteMonitor(one, started));
+  for (const { name, value } of dropped)
+    remarks.warn(`the destination QEMU runs without -${name}${value === null ? '' : ` ${value}`}`);
+}
+
+/** Monitors on Unix sockets migrate, and one on stdio has nobody to lose. */
+function isRemoteMonitor(option: CommandOption, all: readonly CommandOption[]): boolean {
+  const id = chardevMonitorOf(option)?.chardev;
+  if (id === undefined) {
+    const isMonitor = /^(?:qmp|qmp-pretty|monitor)$/.test(option.name);
+    return isMonitor && /^(?:tcp:|telnet:|pty)/.test(option.value ?? '');
+  }
+  return all.some(({ name, value }) => {
+    const settings = Settings.read(value ?? '', 'backend');
+    const isRemote = settings.get('port') !== null || settings.get('backend') === 'pty';
+    return name === 'chardev' && settings.get('id') === id && isRemote;
+  });
+}

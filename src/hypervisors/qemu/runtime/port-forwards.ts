@@ -1,0 +1,88 @@
+/** The port forwards of user networks, updated for `hostfwd_add` and `hostfwd_remove`. */
+import { type CommandOption, Settings } from '../command-line.ts';
+import type { Qmp } from '../qmp.ts';
+
+export interface UserNetwork {
+  /** Null if QEMU generated the name. */
+  readonly id: string | null;
+  /** In the syntax of `hostfwd=`. */
+  readonly forwards: readonly string[];
+}
+
+const ROW = /^ +(TCP|UDP)\[HOST_FORWARD\] +\d+ +(\S+) +(\d+) +(\S+) +(\d+)/gm;
+const FORWARD = /^(\w*):([^:]*):(\d+)-([^:]*):(\d+)$/;
+const NETWORK_OPTIONS: ReadonlySet<string> = new Set(['netdev', 'nic', 'net']);
+
+/** In the order of their creation. Parses the human monitor's text, because QMP has no such query. */
+export async function readUserNetworks(qmp: Qmp): Promise<readonly UserNetwork[]> {
+  const text = await qmp.ask<string>('human-monitor-command', { 'command-line': 'info usernet' });
+  return text.split(/^(?=(?:Hub|VLAN) -?\d+ \()/m).flatMap((part) => {
+    const name = /^\w+ -?\d+ \((.+)\):/.exec(part)?.[1];
+    if (name === undefined) return [];
+    const forwards = [...part.matchAll(ROW)].map(([, protocol = '', host, port, guest, to]) => {
+      return `${protocol.toLowerCase()}:${host === '*' ? '' : host}:${port}-${guest}:${to}`;
+    });
+    return [{ id: /^(?:#|__org)/.test(name) ? null : name, forwards: forwards.sort() }];
+  });
+}
+
+export function withForwards(
+  options: readonly CommandOption[],
+  networks: readonly UserNetwork[],
+): readonly CommandOption[] {
+  const nameless = networks.filter(({ id }) => id === null);
+  const isWithout = (option: CommandOption): boolean => userSettings(option)?.get('id') === null;
+  // QEMU's default network has no option to which a forward could be added.
+  const isDefault = !options.some(isWithout) && (nameless[0]?.forwards.length ?? 0) > 0;
+  const all = isDefault ? [...options, ...DEFAULT_NETWORK] : options;
+  // QEMU creates the networks of `-nic` before those of `-net`.
+  const turns = all.filter(isWithout).sort((a, b) => b.name.localeCompare(a.name));
+  return all.map((option) => {
+    const settings = userSettings(option);
+    if (settings === null) return option;
+    const id = settings.get('id');
+    const network =
+      id === null ? nameless[turns.indexOf(option)] : networks.find((n) => n.id === id);
+    if (network === undefined) return option;
+    const value = forwarding(option.value ?? '', network.forwards);
+    return value === null ? option : { ...option, value };
+  });
+}
+
+/** What QEMU adds to a command line that has no network option. */
+export const DEFAULT_NETWORK: readonly CommandOption[] = [
+  { name: 'net', value: 'nic' },
+  { name: 'net', value: 'user' },
+];
+
+function userSettings({ name, value }: CommandOption): Settings | null {
+  const settings = NETWORK_OPTIONS.has(name) ? Settings.read(value ?? '', 'type') : null;
+  // `-nic` without a type is a user network.
+  return (settings?.get('type') ?? (name === 'nic' ? 'user' : '')) === 'user' ? settings : null;
+}
+
+/** The option's value with exactly these forwards. Null if it has them already. */
+function forwarding(value: string, forwards: readonly string[]): string | null {
+  const settings = Settings.read(value, 'type');
+  const typed = settings.without((key) => key !== 'hostfwd').texts();
+  const kept = typed.filter((one) => !FORWARD.test(one) || forwards.some((now) => means(one, now)));
+  const added = forwards.filter((now) => !typed.some((one) => means(one, now)));
+  if (kept.length === typed.length && added.length === 0) return null;
+  const wanted = [...kept, ...added];
+  if (value.startsWith('{'))
+    return String(settings.with({ hostfwd: wanted.map((str) => ({ str })) }));
+  return [settings.with({ hostfwd: null }), ...wanted.map((one) => `hostfwd=${one}`)].join(',');
+}
+
+/** A typed forward may leave the protocol, the guest's address and the host's port to QEMU. */
+function means(typed: string, now: string): boolean {
+  const [, protocol, host, port, guest, to] = FORWARD.exec(typed) ?? [];
+  const found = FORWARD.exec(now) ?? [];
+  return (
+    (protocol || 'tcp') === found[1] &&
+    (host === '0.0.0.0' ? '' : host) === found[2] &&
+    (port === '0' || port === found[3]) &&
+    (guest === '' || guest === found[4]) &&
+    to === found[5]
+  );
+}

@@ -1,0 +1,64 @@
+/**
+ * Everything that was changed through a monitor since the VM started. What an option can express
+ * goes onto the destination's command line. The rest is set there by QMP, or named.
+ */
+import type { CopiedDisk } from '../../../ports/qemu/disk-terms.ts';
+import type { RemarkList } from '../../../protocols/migration/remarks.ts';
+import { bitmapsIn } from '../../../protocols/qemu/source/carried-bitmaps.ts';
+import { type CommandOption, readCommandLine } from '../command-line.ts';
+import type { VmDefinition } from '../definition.ts';
+import type { Qmp } from '../qmp.ts';
+import { checkBitmapDisks, chooseBitmaps } from './bitmaps.ts';
+import { readBlocks } from './blocks.ts';
+import { withChardevs } from './chardevs.ts';
+import { adoptSettings, asToldSettings, tellSettings } from './compare.ts';
+import { nameLeftBehind } from './left-behind.ts';
+import { withObjects } from './objects.ts';
+import { readUserNetworks, withForwards } from './port-forwards.ts';
+import type { RunningVm } from './running-vm.ts';
+import { readWatched } from './watch.ts';
+import { withWriteCache } from './write-cache.ts';
+
+type Launch = Readonly<Record<string, unknown>>;
+
+/** `options` has the VM's devices and drives as they are now, and `typed` as they were at first. */
+export async function withRunTimeOptions(
+  options: readonly CommandOption[],
+  typed: readonly CommandOption[],
+  source: RunningVm,
+): Promise<readonly CommandOption[]> {
+  const [blocks, networks] = await Promise.all([
+    readBlocks(source.qmp),
+    readUserNetworks(source.qmp),
+  ]);
+  const changed = withForwards(withWriteCache(options, typed, blocks), networks);
+  // Objects come first, because they may use chardevs.
+  return withChardevs(await withObjects(changed, source), source);
+}
+
+/** The source's additions to the launch data. */
+export async function describeRunTime(
+  source: RunningVm,
+  { vm, args }: { readonly vm: VmDefinition; readonly args: readonly string[] },
+  copied: readonly CopiedDisk[],
+): Promise<Launch> {
+  const { qmp, remarks } = source;
+  const options = readCommandLine(args);
+  const merged = vm.drives.flatMap(({ medium }) =>
+    copied.some(({ file }) => file === medium?.file) ? (medium?.backingFiles ?? []) : [],
+  );
+  const [watched, runTime, bitmaps] = await Promise.all([
+    readWatched(qmp),
+    tellSettings(qmp, args, remarks),
+    chooseBitmaps({ qmp, options, copied, merged, remarks }),
+    nameLeftBehind(source, vm.devices, options),
+  ]);
+  return { watched, runTime, bitmaps };
+}
+
+/** Gives a destination QEMU what `describeRunTime` found. Throws if it cannot take it. */
+export async function adoptRunTime(qmp: Qmp, launch: Launch, remarks: RemarkList): Promise<void> {
+  const told = asToldSettings(launch['runTime']);
+  if (told !== null) await adoptSettings(qmp, told, remarks);
+  await checkBitmapDisks(qmp, bitmapsIn(launch));
+}

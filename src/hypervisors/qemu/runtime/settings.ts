@@ -1,0 +1,155 @@
+/**
+ * The settings that a monitor can change and QEMU's migration does not carry. Both hosts read them
+ * in the same way. A source sends only names and values, and the destination chooses the commands.
+ */
+import { command, type QmpCommand } from '../../../protocols/qemu/dialogue.ts';
+import { type DeviceDefinition, idOf } from '../definition.ts';
+import type { Qmp } from '../qmp.ts';
+import { type Block, driveName, type Node } from './blocks.ts';
+import type { QemuObject } from './objects.ts';
+
+export interface Setting {
+  /** Unique within a VM, and in the operator's terms. */
+  readonly name: string;
+  readonly value: unknown;
+  /** The value that needs no mention. Absent if the value is always sent. */
+  readonly unset?: unknown;
+  /** A difference affects data, isolation or reachability. */
+  readonly isVital?: boolean;
+  /** Absent for what can only be compared. */
+  readonly set?: (value: unknown) => QmpCommand;
+}
+
+export const IO_LIMIT = 'the I/O limit';
+const RATES = ['bps', 'bps_rd', 'bps_wr', 'iops', 'iops_rd', 'iops_wr'];
+const NO_LIMITS = Object.fromEntries(RATES.map((rate) => [rate, 0]));
+const LIMITS = [...RATES.flatMap((r) => [r, `${r}_max`, `${r}_max_length`]), 'iops_size', 'group'];
+
+const POOL = { 'aio-max-batch': 0, 'thread-pool-min': 0, 'thread-pool-max': 64 };
+/** The properties that `qom-set` can change, with their usual values, by the type of their object. */
+const PROPERTIES: readonly (readonly [RegExp, Readonly<Record<string, unknown>>])[] = [
+  [/^iothread$/, { 'poll-max-ns': 32768, 'poll-grow': 0, 'poll-shrink': 0, ...POOL }],
+  [/^main-loop$/, POOL],
+  [/^memory-backend-/, { merge: true, dump: true }],
+  [/^throttle-group$/, { limits: undefined }],
+  [/^filter-/, { status: 'on', queue: 'all' }],
+  [/^filter-buffer$/, { interval: undefined }],
+];
+
+/** Whether the object limits or redirects the VM's I/O. */
+export function isGuard({ type }: QemuObject): boolean {
+  return /^(?:throttle|filter)-/.test(type);
+}
+
+export function mediumSettings(blocks: readonly Block[]): readonly Setting[] {
+  return blocks.flatMap((block) => {
+    const { device, qdev, inserted } = block;
+    if (inserted === undefined || qdev === undefined) return [];
+    const of = `of drive ${driveName(block)}`;
+    const target = device === '' ? { id: qdev } : { device };
+    const set = (limits: unknown): QmpCommand =>
+      command('block_set_io_throttle', { ...NO_LIMITS, ...limitsIn(limits), ...target });
+    return [
+      { name: `${IO_LIMIT} ${of}`, value: limitsIn(inserted), unset: {}, isVital: true, set },
+      { name: `detect-zeroes ${of}`, value: inserted.detect_zeroes, unset: 'off' },
+      { name: `cache.no-flush ${of}`, value: inserted.cache['no-flush'], unset: false },
+    ];
+  });
+}
+
+function limitsIn(values: unknown): object {
+  const pairs = LIMITS.map((key) => [key, (values as Record<string, unknown> | null)?.[key]]);
+  return Object.fromEntries(pairs.filter(([, value]) => value));
+}
+
+/** A node that QEMU named is known by its drive, or else by its file. */
+export function thresholdSettings(
+  nodes: readonly Node[],
+  blocks: readonly Block[],
+): readonly Setting[] {
+  return nodes.map(({ 'node-name': node, drv, file, write_threshold: value }) => {
+    const block = blocks.find(({ inserted }) => inserted?.['node-name'] === node);
+    const lower = `node ${node.startsWith('#') ? `${file} (${drv})` : node}`;
+    const name = `the write threshold of ${block ? `drive ${driveName(block)}` : lower}`;
+    const set = (bytes: unknown): QmpCommand =>
+      command('block-set-write-threshold', { 'node-name': node, 'write-threshold': bytes });
+    return { name, value, unset: 0, set };
+  });
+}
+
+export function objectSettings(
+  qmp: Qmp,
+  objects: readonly QemuObject[],
+): Promise<readonly Setting[]> {
+  const wanted = objects.flatMap((object) => {
+    const { id, type } = object;
+    const all = PROPERTIES.flatMap(([types, usual]) =>
+      types.test(type) ? Object.entries(usual) : [],
+    );
+    return all.map(([property, unset]) => {
+      const traits = { unset, isVital: isGuard(object) };
+      return { path: `/objects/${id}`, owner: `object ${id}`, property, traits };
+    });
+  });
+  return readProperties(qmp, wanted);
+}
+
+/** QEMU refuses to change any other property of a device that exists, or migrates it itself. */
+export function deviceSettings(
+  qmp: Qmp,
+  devices: readonly DeviceDefinition[],
+): Promise<readonly Setting[]> {
+  const wanted = devices.map(({ path, type }) => {
+    const isBalloon = type.startsWith('virtio-balloon');
+    const property = isBalloon ? 'guest-stats-polling-interval' : 'bootindex';
+    return { path, owner: `device ${idOf(path)}`, property, traits: { unset: isBalloon ? 0 : -1 } };
+  });
+  return readProperties(qmp, wanted);
+}
+
+interface Property {
+  readonly path: string;
+  readonly owner: string;
+  readonly property: string;
+  readonly traits: Partial<Setting>;
+}
+
+/** Stays well below the limit on pending QMP commands. */
+const AT_ONCE = 12;
+
+/** Skips the properties that an object does not have. */
+async function readProperties(qmp: Qmp, wanted: readonly Property[]): Promise<readonly Setting[]> {
+  const read = async ({ path, owner, property, traits }: Property): Promise<Setting> => ({
+    name: `${property} of ${owner}`,
+    value: await qmp.ask('qom-get', { path, property }).catch(() => undefined),
+    set: (value) => command('qom-set', { path, property, value }),
+    ...traits,
+  });
+  const settings: Setting[] = [];
+  for (let at = 0; at < wanted.length; at += AT_ONCE)
+    settings.push(...(await Promise.all(wanted.slice(at, at + AT_ONCE).map(read))));
+  return settings.filter(({ value }) => value !== undefined);
+}
+
+interface PciBus {
+  readonly bus: number;
+  readonly devices: readonly {
+    readonly slot: number;
+    readonly function: number;
+    readonly id: { readonly vendor: number; readonly device: number };
+  }[];
+}
+
+/**
+ * The root PCI bus, where QEMU's default devices are. What lies behind a bridge shows only once a
+ * guest has numbered the buses.
+ */
+export async function slotSettings(qmp: Qmp): Promise<readonly Setting[]> {
+  const buses = await qmp.ask<readonly PciBus[]>('query-pci').catch(() => []);
+  return (buses.find(({ bus }) => bus === 0)?.devices ?? []).map(({ slot, function: fn, id }) => ({
+    name: `the device in PCI slot ${slot.toString(16)}.${fn}`,
+    value: [id.vendor, id.device].map((part) => part.toString(16).padStart(4, '0')).join(':'),
+    unset: 'none',
+    isVital: true,
+  }));
+}

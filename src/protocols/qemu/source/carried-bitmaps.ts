@@ -1,0 +1,49 @@
+/** Has QEMU's stream carry a backup tool's dirty bitmaps, and none of dwcp's own. */
+import { askAll, command, type Dialogue } from '../dialogue.ts';
+import { setCapabilities } from '../settings.ts';
+import { STREAM_LIMIT_MS } from './prepare.ts';
+import { UNLIMITED_DOWNTIME_MS } from './stream-switchover.ts';
+
+/** The bitmaps of one block node. */
+export interface CarriedBitmaps {
+  /** The node's name at the source. */
+  readonly node: string;
+  /** The name of its drive or node at the destination. */
+  readonly alias: string;
+  readonly names: readonly string[];
+  /** Their size together. */
+  readonly bits: number;
+}
+
+/** The RAM that may remain when a round of QEMU's stream ends. */
+const REST_BYTES = 2 ** 20;
+
+/** Reads the launch data, which may be a peer's, and skips what is malformed. */
+export function bitmapsIn(
+  launch: Readonly<Record<string, unknown>> = {},
+): readonly CarriedBitmaps[] {
+  const { bitmaps } = launch;
+  if (!Array.isArray(bitmaps)) return [];
+  return bitmaps.filter((each) => typeof each?.alias === 'string' && Array.isArray(each.names));
+}
+
+/** Follows `prepareStream` or `prepareDirect`. */
+export function* carryBitmaps(
+  carried: readonly CarriedBitmaps[],
+  isDirect: boolean,
+): Dialogue<void> {
+  if (carried.length === 0) return;
+  const mapping = carried.map(({ node, alias, names }) => {
+    return { 'node-name': node, alias, bitmaps: names.map((name) => ({ name, alias: name })) };
+  });
+  // QEMU sends bitmaps only while the VM is paused, but until then counts each bit as a byte that
+  // remains. Unless its threshold allows for that, it never ends a round and never pauses the VM.
+  const thresholdBytes = carried.reduce((sum, { bits }) => sum + bits, REST_BYTES);
+  const threshold = isDirect
+    ? { 'downtime-limit': UNLIMITED_DOWNTIME_MS }
+    : { 'avail-switchover-bandwidth': Math.ceil((thresholdBytes * 1000) / STREAM_LIMIT_MS) };
+  yield* askAll(
+    setCapabilities({ 'dirty-bitmaps': true }),
+    command('migrate-set-parameters', { 'block-bitmap-mapping': mapping, ...threshold }),
+  );
+}

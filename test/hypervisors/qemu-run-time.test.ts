@@ -1,0 +1,209 @@
+/** What a monitor has changed in a paused QEMU arrives in a second one, or is named. */
+import assert from 'node:assert/strict';
+import { execFileSync } from 'node:child_process';
+import { mkdtempSync, rmSync, truncateSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { after, afterEach, test } from 'node:test';
+import { differenceBetween } from '../../src/hypervisors/qemu/definition.ts';
+import { readDefinition } from '../../src/hypervisors/qemu/inventory.ts';
+import { destinationArguments } from '../../src/hypervisors/qemu/launch/destination-arguments.ts';
+import { readNetworks } from '../../src/hypervisors/qemu/launch/networks.ts';
+import { launchQemu, openQmp } from '../../src/hypervisors/qemu/launch.ts';
+import type { Qmp } from '../../src/hypervisors/qemu/qmp.ts';
+import { withForwards } from '../../src/hypervisors/qemu/runtime/port-forwards.ts';
+import { adoptRunTime, describeRunTime } from '../../src/hypervisors/qemu/runtime/run-time.ts';
+import { runningVm } from '../../src/hypervisors/qemu/runtime/running-vm.ts';
+import { changeBetween, readWatched } from '../../src/hypervisors/qemu/runtime/watch.ts';
+import type { QemuBinary } from '../../src/ports/qemu/host.ts';
+import { RemarkList, warningsOf } from '../../src/protocols/migration/remarks.ts';
+import { until } from '../util/until.ts';
+import { kill } from './kill.ts';
+
+const qemu = JSON.parse(
+  execFileSync('node', ['scripts/qemu.mjs'], { encoding: 'utf8', timeout: 300_000 }),
+) as QemuBinary;
+const folder = mkdtempSync(join(tmpdir(), 'dwcp-run-time-'));
+after(() => rmSync(folder, { recursive: true, force: true }));
+
+const MACHINE = '-machine pc -accel tcg,tb-size=16 -m 32M -display none -vga none -S';
+const NO_LIMITS = { bps: 0, bps_rd: 0, bps_wr: 0, iops: 0, iops_rd: 0, iops_wr: 0 };
+
+interface Vm {
+  readonly qmp: Qmp;
+  readonly pid: number;
+  readonly args: readonly string[];
+  readonly end: () => Promise<void>;
+}
+
+const running: Vm[] = [];
+afterEach(() => Promise.all(running.splice(0).map((vm) => vm.end())));
+
+async function launch(args: readonly string[]): Promise<Vm> {
+  const { process, qmpPath } = await launchQemu(qemu, args, mkdtempSync(join(folder, 'q')), folder);
+  const qmp = await openQmp({ path: qmpPath, onEvent: () => {}, onClose: () => {} });
+  const end = async (): Promise<void> => {
+    qmp.close();
+    await kill(process);
+  };
+  const vm = { qmp, pid: process.pid, args, end };
+  running.push(vm);
+  return vm;
+}
+
+const start = (options: string): Promise<Vm> => launch(`${MACHINE} ${options}`.split(/\s+/));
+const say = ({ qmp }: Vm, line: string): Promise<string> =>
+  qmp.ask('human-monitor-command', { 'command-line': line });
+const get = ({ qmp }: Vm, path: string, property: string): Promise<unknown> =>
+  qmp.ask('qom-get', { path, property });
+
+function image(name: string): string {
+  const path = join(folder, name);
+  writeFileSync(path, '');
+  truncateSync(path, 2 ** 20);
+  return path;
+}
+
+async function describe({ qmp, pid, args: typed }: Vm) {
+  const remarks = new RemarkList();
+  const [vm, networks] = await Promise.all([readDefinition(qmp, folder), readNetworks(qmp)]);
+  const args = await destinationArguments({ qmp, vm, args: typed, folder, networks, pid, remarks });
+  const found = await describeRunTime(runningVm(qmp, pid, remarks), { vm, args }, []);
+  return { vm, args, told: JSON.parse(JSON.stringify({ ...found, ...remarks.forLaunch })) };
+}
+
+/** Ends the source first, because both would listen on the same sockets. */
+async function moved(source: Vm): Promise<Vm & { readonly warnings: readonly string[] }> {
+  const { vm, args, told } = await describe(source);
+  await running.splice(running.indexOf(source), 1)[0]?.end();
+  const destination = await launch([...args, '-incoming', 'defer']);
+  assert.equal(differenceBetween(vm, await readDefinition(destination.qmp, folder)), null);
+  const remarks = new RemarkList();
+  await adoptRunTime(destination.qmp, told, remarks);
+  const warnings = [...warningsOf(told, null, 'b'), ...(remarks.forReply?.warnings ?? [])];
+  return { ...destination, warnings };
+}
+
+test('limits, thresholds and properties arrive as they were last set', async () => {
+  const source = await start(`-nodefaults -object iothread,id=io -object throttle-group,id=group
+    -drive file=${image('a')},format=raw,if=none,id=a,throttling.bps-total=4096
+    -blockdev driver=file,filename=${image('b')},node-name=b -device virtio-balloon,id=balloon
+    -device virtio-blk,id=first,drive=a,bootindex=1 -device virtio-blk,id=second,drive=b,bootindex=2`);
+  const { qmp } = source;
+  const limits = { iops: 100, iops_max: 200, iops_max_length: 3, group: 'slow' };
+  await qmp.ask('block_set_io_throttle', { device: 'a', ...NO_LIMITS });
+  await qmp.ask('block_set_io_throttle', { id: 'second/virtio-backend', ...NO_LIMITS, ...limits });
+  await qmp.ask('block-set-write-threshold', { 'node-name': 'b', 'write-threshold': 8192 });
+  const properties = [
+    ['second', 'bootindex', 3],
+    ['first', 'bootindex', 2],
+    ['balloon', 'guest-stats-polling-interval', 5],
+    ['io', 'poll-max-ns', 0],
+    ['group', 'limits', { ...((await get(source, 'group', 'limits')) as object), 'bps-read': 77 }],
+  ] as const;
+  for (const [path, property, value] of properties)
+    await qmp.ask('qom-set', { path, property, value });
+  const there = await moved(source);
+  const [a, b] = await there.qmp.ask<{ inserted: Record<string, unknown> }[]>('query-block');
+  assert.equal(a?.inserted['bps'], 0);
+  assert.deepEqual(b?.inserted, { ...b?.inserted, ...limits, write_threshold: 8192 });
+  for (const [path, property, value] of properties)
+    assert.deepEqual(await get(there, path, property), value);
+  assert.deepEqual(there.warnings, []);
+});
+
+test('objects, chardevs and drives arrive as they were added, changed and removed', async () => {
+  const source = await start(`-nodefaults -netdev hubport,id=n,hubid=0 -device virtio-serial
+    -object filter-buffer,id=typed,netdev=n,interval=9 -object filter-buffer,id=gone,netdev=n,interval=9
+    -serial null -chardev null,id=port -device pci-serial,chardev=port -chardev null,id=spare`);
+  const { qmp } = source;
+  const socket = (name: string): object => {
+    const addr = { type: 'unix', data: { path: join(folder, name) } };
+    return { type: 'socket', data: { addr, server: true, wait: false } };
+  };
+  await say(source, 'object_del gone');
+  await say(source, 'object_add filter-buffer,id=early,netdev=n,interval=5,position=head');
+  await say(source, 'object_add filter-buffer,id=late,netdev=n,interval=7,status=off');
+  await say(source, 'chardev-remove spare');
+  await qmp.ask('chardev-change', { id: 'serial0', backend: socket('serial') });
+  await qmp.ask('chardev-change', { id: 'port', backend: socket('port') });
+  await qmp.ask('chardev-add', { id: 'agent', backend: socket('agent') });
+  await say(source, 'device_add virtserialport,chardev=agent,id=channel');
+  await say(source, `drive_add 0 if=none,id=c,format=raw,cache=writethrough,file=${image('c')}`);
+  await say(source, 'device_add virtio-blk,drive=c,id=disk');
+  const look = async (vm: Vm): Promise<string[]> => [
+    ...(await say(vm, 'info chardev')).split('\n').filter((line) => /^(ser|port|ag|sp)/.test(line)).sort(),
+    ...((await say(vm, 'info network')).match(/- \w+:|interval=\d+|status=\w+/g)?.filter((w) => w[0] === '-') ?? []),
+    String(await get(vm, 'late', 'status')),
+    /Cache mode: +(\w+)/.exec(await say(vm, 'info block c'))?.[1] ?? '',
+  ];
+  const before = await look(source);
+  assert.deepEqual(before.slice(3), ['- early:', '- typed:', '- late:', 'off', 'writethrough']);
+  const there = await moved(source);
+  assert.deepEqual(await look(there), before);
+  assert.deepEqual(there.warnings, []);
+});
+
+test("a plugged disc and NIC take none of QEMU's default devices away", async () => {
+  const source = await start('-device virtio-scsi');
+  for (const line of ['device_add scsi-cd,id=c', 'netdev_add user,id=n', 'device_add e1000,netdev=n,id=e'])
+    assert.equal(await say(source, line), '');
+  await say(source, 'hostfwd_add n tcp:127.0.0.1:0-:22');
+  const forward = /HOST_FORWARD\] +\d+( .*)/.exec(await say(source, 'info usernet'))?.[1];
+  const there = await moved(source);
+  assert.ok(forward && (await say(there, 'info usernet')).includes(forward));
+});
+
+test('an unplugged disc and a deleted network bring no default devices', async () => {
+  const source = await start('-device virtio-scsi -device scsi-cd,id=c -netdev user,id=n');
+  for (const line of ['device_del c', 'netdev_del n']) assert.equal(await say(source, line), '');
+  const isFreed = async () => !(await say(source, 'info block')).includes('c:');
+  await until(isFreed, 'the drive is freed');
+  assert.deepEqual((await moved(source)).warnings, []);
+});
+
+test('port forwards are rewritten only where they have changed, in every spelling', () => {
+  const forwards = ['tcp::2222-10.0.2.15:22', 'udp:127.0.0.1:53-10.0.2.20:53'];
+  const rewritten = (name: string, value: string, id: string | null) =>
+    withForwards([{ name, value }], [{ id, forwards }]).map((option) => option.value);
+  const same = 'user,hostfwd=::2222-:22,hostfwd=udp:127.0.0.1:53-10.0.2.20:53';
+  assert.deepEqual(rewritten('nic', same, null), [same]);
+  assert.deepEqual(rewritten('netdev', 'user,id=n,hostfwd=::80-:80,hostfwd=::2222-:22', 'n'), [
+    `type=user,id=n,hostfwd=::2222-:22,hostfwd=${forwards[1]}`,
+  ]);
+  const [json] = rewritten('netdev', '{"type":"user","id":"n"}', 'n');
+  assert.deepEqual(JSON.parse(json ?? '').hostfwd, [{ str: forwards[0] }, { str: forwards[1] }]);
+  assert.deepEqual(rewritten('m', '1G', null), ['1G', 'nic', `type=user,hostfwd=${forwards.join(',hostfwd=')}`]);
+});
+
+test('what cannot arrive is a warning or a refusal that names it', async () => {
+  const source = await start(`-nodefaults -d guest_errors -device virtio-serial
+    -blockdev driver=file,filename=${image('d')},node-name=d -device virtio-blk,drive=d`);
+  const { qmp } = source;
+  const watched = await readWatched(qmp);
+  await say(source, 'object_add secret,id=key,data=hunter2');
+  await say(source, `chardev-add file,id=log,path=${join(folder, 'log')}`);
+  await say(source, 'netdev_add user,id=idle');
+  await qmp.ask('blockdev-add', { driver: 'file', filename: image('e'), 'node-name': 'e' });
+  await qmp.ask('block-dirty-bitmap-add', { node: 'e', name: 'lost' });
+  await qmp.ask('block-dirty-bitmap-add', { node: 'd', name: 'kept' });
+  assert.equal(changeBetween(watched, await readWatched(qmp))?.endsWith('was added'), true);
+  const { told, args } = await describe(source);
+  const named = ['object key', 'chardev log', 'network idle', '/e open', '"lost"', '-d guest_errors'];
+  const counts = named.map((name) => told.warnings.filter((w: string) => w.includes(name)).length);
+  assert.deepEqual([counts, told.warnings.length], [named.map(() => 1), named.length]);
+  assert.deepEqual(told.bitmaps, [{ node: 'd', alias: 'd', names: ['kept'], bits: 16 }]);
+  assert.doesNotMatch(JSON.stringify([told, args]), /hunter2/);
+
+  const slot = { name: 'the device in PCI slot 9.0', value: '8086:100e', isVital: true };
+  const wanting = adoptRunTime(qmp, { runTime: [...told.runTime, slot] }, new RemarkList());
+  await assert.rejects(wanting, /slot 9.0 is 8086:100e at the source and missing/);
+  const addr = { type: 'unix', data: { path: join(folder, 'nbd') } };
+  await qmp.ask('nbd-server-start', { addr });
+  await qmp.ask('block-export-add', { type: 'nbd', id: 'backup', 'node-name': 'd' });
+  await assert.rejects(describe(source), /NBD export "backup"/);
+  await say(source, 'device_add virtserialport,chardev=log,id=port');
+  await assert.rejects(describe(source), /chardev log \(file\)/);
+  await say(source, 'object_add cryptodev-backend-builtin,id=unknown');
+  await assert.rejects(describe(source), /object unknown \(cryptodev-backend-builtin\)/);
+});

@@ -1,0 +1,74 @@
+/** A backup tool's dirty bitmaps and a disk's I/O limit arrive, and what stays behind is named. */
+import assert from 'node:assert/strict';
+import { join } from 'node:path';
+import { after, before, test } from 'node:test';
+import type { AdminClient } from '../../../src/agent/admin-client.ts';
+import { MIB, makeQcow2 } from '../../disks/images.ts';
+import { ready } from '../../util/cluster.ts';
+import { type SeparateCluster, startSeparateCluster } from '../../util/separate-hosts.ts';
+import { OPERATORS_MONITOR, tell } from '../operator.ts';
+import { COUNTER, GUEST, MACHINE, qemu } from './hosts.ts';
+
+const PRIVATE = [...MACHINE, '-object', 'memory-backend-ram,id=mem0,size=64M', ...COUNTER];
+const LIMITS = { bps: 0, bps_rd: 0, bps_wr: 0, iops: 5000, iops_rd: 0, iops_wr: 0 };
+
+type Host = 'a' | 'b';
+interface Inserted {
+  readonly iops: number;
+  readonly 'dirty-bitmaps'?: readonly { readonly name: string; readonly count: number }[];
+}
+
+let cluster: SeparateCluster;
+before(async () => {
+  cluster = await startSeparateCluster({ settings: { qemu, group: { electionMs: 1000 } } });
+});
+after(() => cluster.stop());
+
+const client = (host: Host): AdminClient => cluster.clients.get(host) ?? assert.fail(host);
+const ask = <T>(host: Host, command: string, args = {}): Promise<T> =>
+  tell<T>(cluster.dataDirs[host === 'a' ? 0 : 1] ?? '', command, args);
+const write = (host: Host, range: string): Promise<unknown> =>
+  ask(host, 'human-monitor-command', { 'command-line': `qemu-io d0 "write ${range}"` });
+
+/** The disk's limit, and the dirty bytes of each bitmap that is not dwcp's. */
+async function diskAt(host: Host): Promise<Record<string, number | undefined>> {
+  const [block] = await ask<readonly { inserted: Inserted }[]>(host, 'query-block');
+  const bitmaps = block?.inserted['dirty-bitmaps']?.filter(({ name }) => !name.startsWith('dwcp-'));
+  const counts = Object.fromEntries(bitmaps?.map(({ name, count }) => [name, count]) ?? []);
+  return { iops: block?.inserted.iops, ...counts };
+}
+
+for (const memory of ['direct', 'stream'] as const) {
+  for (const disk of ['shared', 'copied'] as const) {
+    test(`the bitmaps of a ${disk} disk go there and back, with memory by ${memory}`, async () => {
+      const vm = `${memory}-${disk}`;
+      const file = join(disk === 'shared' ? cluster.shared : cluster.local, vm);
+      // So large that its bitmaps would keep QEMU from ever switching over by itself.
+      await makeQcow2(disk === 'shared' ? file : cluster.host('a').file(vm), disk === 'shared' ? 2 ** 36 : 16 * MIB);
+      const drive = ['-drive', `file=${file},format=qcow2,if=virtio,id=d0`];
+      const args = [...(memory === 'direct' ? GUEST : PRIVATE), ...OPERATORS_MONITOR, ...drive];
+      await client('a').startGuest('qemu', vm, { args, sharedDisks: disk === 'shared' ? [file] : [] });
+      try {
+        await ask('a', 'block-dirty-bitmap-add', { node: 'd0', name: 'stored', persistent: true });
+        await ask('a', 'block-dirty-bitmap-add', { node: 'd0', name: 'passing' });
+        await ask('a', 'block_set_io_throttle', { device: 'd0', ...LIMITS });
+        await ask('a', 'object-add', { 'qom-type': 'secret', id: 'key', data: 'unused' });
+        await write('a', '0 1M');
+        const { warnings } = await client('a').checkMove(vm, { to: 'b', disks: 'copy' });
+        assert.match(warnings.join('\n'), /^object key \(secret\) .* left behind$/);
+        const there = await client('a').migrate(vm, { to: 'b', disks: 'copy' }, () => {});
+        assert.deepEqual([there.memory, there.warnings], [memory, warnings]);
+        assert.equal(there.verified, true, there.unverifiedReason ?? '');
+        assert.deepEqual(await diskAt('b'), { iops: 5000, stored: MIB, passing: MIB });
+        await write('b', '4M 1M');
+        await ready(cluster);
+        const back = await client('b').migrate(vm, { to: 'a', disks: 'copy' }, () => {});
+        assert.deepEqual([back.verified, back.warnings], [true, []]);
+        assert.deepEqual(await diskAt('a'), { iops: 5000, stored: 2 * MIB, passing: 2 * MIB });
+      } finally {
+        await ready(cluster);
+        await client('a').stopVm(vm, true);
+      }
+    });
+  }
+}
