@@ -122,6 +122,7 @@ export function planToWire(plan: Plan): dwcp.AdminPlan.$Properties {
       estimate: move.estimate ?? null,
       retries: move.retries ?? 0,
       hold: move.hold ?? null,
+      warnings: [...(move.warnings ?? [])],
       problem: move.problem && { ...move.problem, hint: move.problem.hint ?? '' },
     })),
     stays: plan.stays.map(({ vm, refusals, conflict }) => {
@@ -158,6 +159,7 @@ function moveFromWire(wire: dwcp.AdminPlannedMove.$Properties): PlannedMove {
       hint: problem.hint || null,
     },
     ...(wire.estimate ? { estimate: estimateFromWire(wire.estimate) } : {}),
+    ...(wire.warnings?.length ? { warnings: wire.warnings } : {}),
     ...(wire.retries ? { retries: wire.retries } : {}),
     ...(wire.hold ? { hold: { downtimeMs: wire.hold.downtimeMs ?? null } } : {}),
   };

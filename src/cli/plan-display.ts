@@ -133,5 +133,6 @@ function describeMove(move: PlannedMove): string {
   const downtimeMs = hold?.downtimeMs ?? null;
   const downtime = downtimeMs === null ? '' : `, predicted downtime ${downtimeMs} ms`;
   const why = problem === null ? '' : `: ${problem.code}: ${problem.message}`;
-  return `${vm} ${from} -> ${to} ${stateOf(move)}${downtime}${why}`;
+  const warnings = (move.warnings ?? []).map((warning) => `\n  warning: ${warning}`).join('');
+  return `${vm} ${from} -> ${to} ${stateOf(move)}${downtime}${why}${warnings}`;
 }

@@ -173,6 +173,8 @@ export interface PlannedMove {
   readonly retries?: number | undefined;
   /** Present while the migration has made its copy and waits for its cutover. */
   readonly hold?: HeldMove | undefined;
+  /** The warnings of the migration's result; absent if there were none. */
+  readonly warnings?: readonly string[] | undefined;
 }
 
 export interface HeldMove {

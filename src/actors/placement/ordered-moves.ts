@@ -59,9 +59,7 @@ export class OrderedMoves {
         return hold === null ? undefined : { ...hold, migrationId, to, isInherited };
       },
       difference: (vm) => {
-        const receipt = [...view.migrations.values()].findLast(
-          ({ guest, side }) => guest === vm && side === 'source',
-        )?.receipt;
+        const receipt = this.#receiptOf(vm);
         return receipt ? faultOf(differenceIn(receipt)) : null;
       },
     });
@@ -74,7 +72,15 @@ export class OrderedMoves {
   step<M>(input: OrderInput, context: ActorContext<M | MigrationEnded>): MoveReport {
     const { effects, report } = this.#orders.step(input);
     for (const effect of effects) this.#perform(effect, input, context);
-    return report;
+    if (report.type !== 'moved') return report;
+    const { warnings = [] } = this.#receiptOf(input.move.vm) ?? {};
+    return warnings.length === 0 ? report : { ...report, warnings };
+  }
+
+  /** The result of the VM's last migration from this host. */
+  #receiptOf(vm: string): MigrationReceipt | null {
+    const all = [...this.#parts.view.migrations.values()];
+    return all.findLast(({ guest, side }) => guest === vm && side === 'source')?.receipt ?? null;
   }
 
   #perform<M>(effect: OrderEffect, order: Order, context: ActorContext<M | MigrationEnded>): void {

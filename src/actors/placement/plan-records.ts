@@ -14,6 +14,8 @@ const PREFIX = 'plans/';
  * are stored, to keep the record small.
  */
 const REFUSALS_KEPT = 4;
+/** Likewise for a migration's warnings, all of which are in its source's log. */
+const WARNINGS_KEPT = 2;
 
 export class PlanRecords {
   readonly #storage: Storage;
@@ -28,7 +30,11 @@ export class PlanRecords {
     const stays = plan.stays.map((stay) => {
       return { ...stay, refusals: stay.refusals.slice(0, REFUSALS_KEPT) };
     });
-    const value = new TextEncoder().encode(JSON.stringify({ ...plan, stays }));
+    const moves = plan.moves.map((move) => ({
+      ...move,
+      warnings: move.warnings?.slice(0, WARNINGS_KEPT),
+    }));
+    const value = new TextEncoder().encode(JSON.stringify({ ...plan, moves, stays }));
     this.#storage.put(`${PREFIX}${plan.id}`, value, (outcome) => {
       // `save` skips a plan that is the same object as in `#saved`. After a failed write, put a
       // copy there, so that the next `save` writes the plan again.

@@ -71,6 +71,7 @@ export const planSchema: z.ZodType<Plan> = z.object({
       problem: orNull(problemSchema),
       estimate: estimate.optional(),
       retries: amount.optional(),
+      warnings: z.array(z.string()).optional(),
     }),
   ),
   isOptimal: z.boolean().optional(),

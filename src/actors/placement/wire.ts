@@ -2,6 +2,7 @@
 import { z } from 'zod';
 import { dwcp } from '#wire';
 import { DISK_POLICIES } from '../../ports/guest-description.ts';
+import { readRemarks } from '../../protocols/migration/remarks.ts';
 import type { HostFacts } from '../../protocols/placement/cluster.ts';
 import type { Attempt, OrderedMove } from '../../protocols/placement/plans/orders.ts';
 import type { CheckReport } from '../../protocols/placement/plans/plan-checks.ts';
@@ -71,7 +72,8 @@ function toWire(message: PlacementMessage): dwcp.PlacementMessage.$Properties {
       } = 'problem' in report ? (report.problem ?? {}) : {};
       const error = { errorCode: code, errorMessage: what, errorHint: hint };
       const hold = report.type === 'moving' && report.hold && { ...report.hold, isHolding: true };
-      return { moveReport: { ...message, ...error, ...hold, state: report.type } };
+      const warnings = [...((report.type === 'moved' && report.warnings) || [])];
+      return { moveReport: { ...message, ...error, ...hold, warnings, state: report.type } };
     }
   }
 }
@@ -145,5 +147,11 @@ function fromWire(wire: dwcp.PlacementMessage): PlacementMessage | null {
       : { type: stateSchema.parse(state) };
   const downtimeMs = amount.nullable().parse(moveReport.downtimeMs ?? null);
   const hold = moveReport.isHolding && report.type === 'moving' && { hold: { downtimeMs } };
-  return { type: 'moveReport', report: { ...report, ...hold }, ...attemptSchema.parse(moveReport) };
+  const { warnings } = readRemarks({ warnings: moveReport.warnings });
+  const warned = report.type === 'moved' && warnings.length > 0 && { warnings };
+  return {
+    type: 'moveReport',
+    report: { ...report, ...hold, ...warned },
+    ...attemptSchema.parse(moveReport),
+  };
 }

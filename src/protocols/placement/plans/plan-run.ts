@@ -24,7 +24,11 @@ export type MoveReport =
   /**
    * `problem` is set if the VM runs on its destination, but its memory differed from the source's.
    */
-  | { readonly type: 'moved'; readonly problem?: PlacementProblem }
+  | {
+      readonly type: 'moved';
+      readonly problem?: PlacementProblem;
+      readonly warnings?: readonly string[];
+    }
   /** The source has reached its limit on concurrent migrations: repeat the order later. */
   | { readonly type: 'busy' }
   | { readonly type: 'failed'; readonly problem: PlacementProblem };
@@ -247,7 +251,8 @@ export class PlanRun {
     const wasCancelled = this.#holds.orderFor(vm, this.#plan).hold === 'cancel';
     this.#holds.forget(vm);
     if (report.type === 'moved') {
-      return this.#change(vm, { state: 'moved', problem: report.problem ?? null });
+      const { problem = null, warnings } = report;
+      return this.#change(vm, { state: 'moved', problem, ...(warnings && { warnings }) });
     }
     if (report.type === 'busy' || wasCancelled) return this.#change(vm, { state: 'waiting' });
     const { problem } = report;
