@@ -13,7 +13,10 @@ function asking(): { heard: HeardRemarks; launch: Readonly<Record<string, unknow
   source.warn('from the source');
   source.expect('limits', 'its limits', 'refuse');
   source.expect('bitmaps', 'its bitmaps', 'warn');
-  return { heard: new HeardRemarks(JSON.stringify(source.forLaunch), 'b'), launch: source.forLaunch };
+  return {
+    heard: new HeardRemarks(JSON.stringify(source.forLaunch), 'b'),
+    launch: source.forLaunch,
+  };
 }
 
 test('what an older destination ignores is a refusal or a warning', () => {

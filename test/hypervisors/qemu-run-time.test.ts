@@ -113,7 +113,7 @@ test('limits, thresholds and properties arrive as they were last set', async () 
 });
 
 test('objects, chardevs and drives arrive as they were added, changed and removed', async () => {
-  const source = await start(`-nodefaults -netdev hubport,id=n,hubid=0 -device virtio-serial
+  const source = await start(`-nodefaults -netdev user,id=n -device virtio-serial
     -object filter-buffer,id=typed,netdev=n,interval=9 -object filter-buffer,id=gone,netdev=n,interval=9
     -serial null -chardev null,id=port -device pci-serial,chardev=port -chardev null,id=spare`);
   const { qmp } = source;
@@ -132,8 +132,11 @@ test('objects, chardevs and drives arrive as they were added, changed and remove
   await say(source, `drive_add 0 if=none,id=c,format=raw,cache=writethrough,file=${image('c')}`);
   await say(source, 'device_add virtio-blk,drive=c,id=disk');
   const look = async (vm: Vm): Promise<string[]> => [
-    ...(await say(vm, 'info chardev')).split('\n').filter((line) => /^(ser|port|ag|sp)/.test(line)).sort(),
-    ...((await say(vm, 'info network')).match(/- \w+:|interval=\d+|status=\w+/g)?.filter((w) => w[0] === '-') ?? []),
+    ...(await say(vm, 'info chardev'))
+      .split('\n')
+      .filter((line) => /^(ser|port|ag|sp)/.test(line))
+      .sort(),
+    ...((await say(vm, 'info network')).match(/- \w+:/g) ?? []),
     String(await get(vm, 'late', 'status')),
     /Cache mode: +(\w+)/.exec(await say(vm, 'info block c'))?.[1] ?? '',
   ];
@@ -146,7 +149,11 @@ test('objects, chardevs and drives arrive as they were added, changed and remove
 
 test("a plugged disc and NIC take none of QEMU's default devices away", async () => {
   const source = await start('-device virtio-scsi');
-  for (const line of ['device_add scsi-cd,id=c', 'netdev_add user,id=n', 'device_add e1000,netdev=n,id=e'])
+  for (const line of [
+    'device_add scsi-cd,id=c',
+    'netdev_add user,id=n',
+    'device_add e1000,netdev=n,id=e',
+  ])
     assert.equal(await say(source, line), '');
   await say(source, 'hostfwd_add n tcp:127.0.0.1:0-:22');
   const forward = /HOST_FORWARD\] +\d+( .*)/.exec(await say(source, 'info usernet'))?.[1];
@@ -173,7 +180,11 @@ test('port forwards are rewritten only where they have changed, in every spellin
   ]);
   const [json] = rewritten('netdev', '{"type":"user","id":"n"}', 'n');
   assert.deepEqual(JSON.parse(json ?? '').hostfwd, [{ str: forwards[0] }, { str: forwards[1] }]);
-  assert.deepEqual(rewritten('m', '1G', null), ['1G', 'nic', `type=user,hostfwd=${forwards.join(',hostfwd=')}`]);
+  assert.deepEqual(rewritten('m', '1G', null), [
+    '1G',
+    'nic',
+    `type=user,hostfwd=${forwards.join(',hostfwd=')}`,
+  ]);
 });
 
 test('what cannot arrive is a warning or a refusal that names it', async () => {
@@ -189,7 +200,14 @@ test('what cannot arrive is a warning or a refusal that names it', async () => {
   await qmp.ask('block-dirty-bitmap-add', { node: 'd', name: 'kept' });
   assert.equal(changeBetween(watched, await readWatched(qmp))?.endsWith('was added'), true);
   const { told, args } = await describe(source);
-  const named = ['object key', 'chardev log', 'network idle', '/e open', '"lost"', '-d guest_errors'];
+  const named = [
+    'object key',
+    'chardev log',
+    'network idle',
+    '/e open',
+    '"lost"',
+    '-d guest_errors',
+  ];
   const counts = named.map((name) => told.warnings.filter((w: string) => w.includes(name)).length);
   assert.deepEqual([counts, told.warnings.length], [named.map(() => 1), named.length]);
   assert.deepEqual(told.bitmaps, [{ node: 'd', alias: 'd', names: ['kept'], bits: 16 }]);

@@ -44,10 +44,16 @@ for (const memory of ['direct', 'stream'] as const) {
       const vm = `${memory}-${disk}`;
       const file = join(disk === 'shared' ? cluster.shared : cluster.local, vm);
       // So large that its bitmaps would keep QEMU from ever switching over by itself.
-      await makeQcow2(disk === 'shared' ? file : cluster.host('a').file(vm), disk === 'shared' ? 2 ** 36 : 16 * MIB);
+      await makeQcow2(
+        disk === 'shared' ? file : cluster.host('a').file(vm),
+        disk === 'shared' ? 2 ** 36 : 16 * MIB,
+      );
       const drive = ['-drive', `file=${file},format=qcow2,if=virtio,id=d0`];
       const args = [...(memory === 'direct' ? GUEST : PRIVATE), ...OPERATORS_MONITOR, ...drive];
-      await client('a').startGuest('qemu', vm, { args, sharedDisks: disk === 'shared' ? [file] : [] });
+      await client('a').startGuest('qemu', vm, {
+        args,
+        sharedDisks: disk === 'shared' ? [file] : [],
+      });
       try {
         await ask('a', 'block-dirty-bitmap-add', { node: 'd0', name: 'stored', persistent: true });
         await ask('a', 'block-dirty-bitmap-add', { node: 'd0', name: 'passing' });

@@ -38,11 +38,11 @@ import { withSharedRam } from '../launch/shared-ram.ts';
 import { glanceAtTaps } from '../network/changes.ts';
 import type { RealQemuProcess } from '../process.ts';
 import { type QemuRecord, readRecord } from '../run-directory.ts';
-import { readTpmRecord, stateOf } from '../tpm/record.ts';
-import { describeTpm } from '../tpm/terms.ts';
 import { describeRunTime } from '../runtime/run-time.ts';
 import { runningVm } from '../runtime/running-vm.ts';
 import { changeBetween, readWatched, type Watched } from '../runtime/watch.ts';
+import { readTpmRecord, stateOf } from '../tpm/record.ts';
+import { describeTpm } from '../tpm/terms.ts';
 
 export class RealInspector implements QemuInspector {
   readonly #process: RealQemuProcess;

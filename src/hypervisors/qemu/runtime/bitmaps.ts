@@ -29,25 +29,30 @@ export interface BitmapSource {
 export async function chooseBitmaps(source: BitmapSource): Promise<readonly CarriedBitmaps[]> {
   const { qmp, options, copied, merged, remarks } = source;
   const [blocks, nodes] = await Promise.all([readBlocks(qmp), readNodes(qmp)]);
-  const carried = nodes.flatMap(({ 'node-name': node, file, ro, image, 'dirty-bitmaps': all = [] }) => {
-    const block = blocks.find(({ inserted }) => inserted?.['node-name'] === node);
-    const isMerged = block === undefined && merged.includes(file);
-    const isCopied = isMerged || copied.some((d) => d.nodeName === node || d.file === file);
-    const alias = block?.device || (isMentioned(node, options) && !isMerged ? node : '');
-    const names = all.flatMap(({ name, persistent, inconsistent = false }) => {
-      if (name === undefined || isOurs(name) || (persistent && !isCopied)) return [];
-      const fits = ALIAS.test(alias) && Buffer.byteLength(name) <= NAME_BYTES_MAX;
-      if (fits && !inconsistent && !(persistent && ro)) return [name];
-      const place = block === undefined ? file : `drive ${driveName(block)}`;
-      remarks.warn(
-        `dirty bitmap "${name}" of ${place} is left behind: make the next backup a full one`,
+  const carried = nodes.flatMap(
+    ({ 'node-name': node, file, ro, image, 'dirty-bitmaps': all = [] }) => {
+      const block = blocks.find(({ inserted }) => inserted?.['node-name'] === node);
+      const isMerged = block === undefined && merged.includes(file);
+      const isCopied = isMerged || copied.some((d) => d.nodeName === node || d.file === file);
+      const alias = block?.device || (isMentioned(node, options) && !isMerged ? node : '');
+      const names = all.flatMap(({ name, persistent, inconsistent = false }) => {
+        if (name === undefined || isOurs(name) || (persistent && !isCopied)) return [];
+        const fits = ALIAS.test(alias) && Buffer.byteLength(name) <= NAME_BYTES_MAX;
+        if (fits && !inconsistent && !(persistent && ro)) return [name];
+        const place = block === undefined ? file : `drive ${driveName(block)}`;
+        remarks.warn(
+          `dirty bitmap "${name}" of ${place} is left behind: make the next backup a full one`,
+        );
+        return [];
+      });
+      const sent = all.filter(({ name = '' }) => names.includes(name));
+      const bits = sent.reduce(
+        (sum, one) => sum + Math.ceil(image['virtual-size'] / one.granularity),
+        0,
       );
-      return [];
-    });
-    const sent = all.filter(({ name = '' }) => names.includes(name));
-    const bits = sent.reduce((sum, one) => sum + Math.ceil(image['virtual-size'] / one.granularity), 0);
-    return names.length === 0 ? [] : [{ node, alias, names, bits }];
-  });
+      return names.length === 0 ? [] : [{ node, alias, names, bits }];
+    },
+  );
   const names = carried.flatMap((each) => each.names).join(', ');
   if (carried.length > 0) remarks.expect('bitmaps', `its dirty bitmaps (${names})`, 'warn');
   return carried;

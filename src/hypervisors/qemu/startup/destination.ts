@@ -26,8 +26,8 @@ import { monitorArguments } from '../monitors.ts';
 import type { Inheritance } from '../network/vm-networks.ts';
 import { VmNetworks } from '../network/vm-networks.ts';
 import type { RealQemuGuest } from '../real/guest.ts';
-import { withArrivingTpm } from '../tpm/arrival.ts';
 import { adoptRunTime } from '../runtime/run-time.ts';
+import { withArrivingTpm } from '../tpm/arrival.ts';
 import { asTrial, handOverMonitors, launchWithNeeds, type PlaceableFiles } from './host-needs.ts';
 import { killAll, manage } from './managed.ts';
 
