@@ -105,6 +105,9 @@ export async function withProgress<T>(
  */
 export function printReceipt(receipt: MigrationReceipt, options: JsonOption): void {
   const difference = differenceIn(receipt);
+  for (const warning of options.json ? [] : receipt.warnings) {
+    process.stderr.write(`warning: ${warning}\n`);
+  }
   if (difference === null) return printResult(options, { receipt }, describeReceipt(receipt));
   if (!options.json) process.stdout.write(`${describeReceipt(receipt)}\n`);
   printFailure(difference, options.json === true, receipt.guest, { receipt });
@@ -213,6 +216,5 @@ function describeReceipt(receipt: MigrationReceipt): string {
     ...describeComparison(receipt),
     ...receipt.disks.map(describeDisk),
     ...receipt.notes,
-    ...receipt.warnings.map((warning) => `warning: ${warning}`),
   ].join('\n');
 }
