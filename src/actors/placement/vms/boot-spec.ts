@@ -56,6 +56,12 @@ export function bootSpec(
   host: string,
   facts: DiskFacts,
 ): VmSpec {
+  const spec = currentSpec(vm, definition, host, facts);
+  if (spec.kind === 'memory' || !isTpmNew(vm, spec, definition, facts)) return spec;
+  return { ...spec, mayCreateTpm: true };
+}
+
+function currentSpec(vm: string, definition: Definition, host: string, facts: DiskFacts): VmSpec {
   const spec = acceptSpec(definition.spec);
   if (spec.kind === 'memory') return spec;
   const disks = disksOf(vm, definition, facts);
@@ -79,8 +85,7 @@ export function bootSpec(
   for (const disk of followed) checkFollowed(vm, disk, spec, host, facts.machine);
   const current = followed.reduce(withCurrentImage, spec);
   for (const disk of followed) checkReplaced(vm, disk, current, definition);
-  acceptSpec(current);
-  return isTpmNew(vm, spec, definition, facts) ? { ...current, mayCreateTpm: true } : current;
+  return acceptSpec(current);
 }
 
 /** Whether the VM has a declared TPM directory with which it has never run. */

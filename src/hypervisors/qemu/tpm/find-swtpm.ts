@@ -30,6 +30,9 @@ export interface Swtpm extends SwtpmSettings {
   readonly hasClient: boolean;
 }
 
+/** The state directory of a swtpm that dwcp starts. */
+export const INHERITED_DIRECTORY = '/proc/self/fd/3';
+
 /** In `/proc/net/unix`: the state of a connected socket. */
 const CONNECTED = '03';
 
@@ -45,8 +48,11 @@ export function allSwtpms(): readonly Swtpm[] {
     const folder = linkOf(`/proc/${pid}/cwd`);
     const variable = (name: string): string | null =>
       new RegExp(`(?:^|\0)${name}=([^\0]+)`).exec(textOf(`/proc/${pid}/environ`))?.[1] ?? null;
+    const settings = readSwtpmArguments(commandLine(pid), folder, variable('TPM_PATH'));
+    const isInherited = settings.statePath === INHERITED_DIRECTORY;
     return {
-      ...readSwtpmArguments(commandLine(pid), folder, variable('TPM_PATH')),
+      ...settings,
+      statePath: isInherited ? linkOf(`/proc/${pid}/fd/3`) : settings.statePath,
       process: { pid, startTicks },
       // A daemon has left the directory in which it bound its socket.
       sockets: own.flatMap(({ name }) =>

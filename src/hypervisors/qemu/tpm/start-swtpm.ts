@@ -1,7 +1,16 @@
 /** Starts a swtpm that outlives the agent, and exits when its QEMU does. */
 import { spawn } from 'node:child_process';
-import { closeSync, existsSync, lchownSync, openSync, readdirSync, rmSync } from 'node:fs';
-import { delimiter, join } from 'node:path';
+import { randomBytes } from 'node:crypto';
+import {
+  closeSync,
+  existsSync,
+  lchownSync,
+  mkdirSync,
+  openSync,
+  readdirSync,
+  rmSync,
+} from 'node:fs';
+import { delimiter, join, resolve } from 'node:path';
 import { DwcpError } from '../../../util/errors.ts';
 import { promised } from '../../../util/promised.ts';
 import { leaveOurGroup } from '../../control-group.ts';
@@ -10,10 +19,11 @@ import type { Account } from '../confinement/account.ts';
 import { isListening, textOf } from '../find-process.ts';
 import { RUN_DIRECTORY } from '../launch-arguments.ts';
 import { withTpmSocket } from './arguments.ts';
+import { INHERITED_DIRECTORY } from './find-swtpm.ts';
 import { type OwnSwtpm, writeTpmRecord } from './record.ts';
 import type { TpmState } from './state.ts';
 
-const SOCKET = 'tpm';
+const SOCKETS = 'tpm';
 const START_WITHIN_MS = 20_000;
 const LOG_BYTES_SHOWN = 400;
 
@@ -38,7 +48,7 @@ export interface SwtpmStart extends Omit<TpmClient, 'account'> {
 /** The swtpm on the PATH. */
 export function swtpmBinary(vm: string): string {
   const places = (process.env['PATH'] ?? '').split(delimiter).filter(Boolean);
-  const binary = places.map((place) => join(place, 'swtpm')).find(existsSync);
+  const binary = places.map((place) => resolve(place, 'swtpm')).find(existsSync);
   if (binary !== undefined) return binary;
   const what = `"${vm}" has a TPM, and swtpm is not installed on the host that is to run it`;
   throw new DwcpError('ERR_DWCP_UNSUPPORTED', what, {
@@ -49,22 +59,29 @@ export function swtpmBinary(vm: string): string {
 /** Resolves with the arguments that connect QEMU to it. After a failure, the caller must call `endOwnSwtpm`. */
 export async function startSwtpm(start: SwtpmStart): Promise<readonly string[]> {
   const { vm, runDirectory, account, state, isShared = false, hasMadeDirectory = false } = start;
-  const socket = join(runDirectory, SOCKET);
+  const sockets = join(runDirectory, SOCKETS);
+  // The name is unique, because the kernel lists the socket without its directory.
+  const socket = randomBytes(4).toString('hex');
   const logPath = join(runDirectory, 'tpm.log');
-  rmSync(socket, { force: true });
+  rmSync(sockets, { recursive: true, force: true });
+  mkdirSync(sockets, { mode: 0o700 });
   if (account !== null) {
-    for (const name of ['.', ...readdirSync(state.path)]) {
-      lchownSync(join(state.path, name), account.user.id, account.group.id);
+    const files = readdirSync(state.path).map((name) => join(state.path, name));
+    for (const path of [...files, state.path, sockets]) {
+      lchownSync(path, account.user.id, account.group.id);
     }
   }
+  // swtpm drops to the VM's user before it opens anything, and that user may have no access to the
+  // directories above these two. So it inherits both.
+  const directory = openSync(state.path, 'r');
   const log = openSync(logPath, 'w', 0o600);
-  // With a relative path, the VM's user needs no access to the directories above the state.
   const child = spawn(start.binary, swtpmArguments(start, socket), {
-    cwd: state.path,
+    cwd: sockets,
     detached: true,
-    stdio: ['ignore', log, log],
+    stdio: ['ignore', log, log, directory],
   });
   closeSync(log);
+  closeSync(directory);
   let failure = '';
   child.on('error', ({ message }) => (failure = message)).unref();
   const { pid = 0 } = child;
@@ -73,11 +90,11 @@ export async function startSwtpm(start: SwtpmStart): Promise<readonly string[]> 
   const settings = { version: state.version, statePath: state.path, keys: [] };
   try {
     writeTpmRecord(runDirectory, { ...settings, handsOverLock: false, process, own });
-    if (pid !== 0) await new Promise<void>((resolve) => leaveOurGroup(pid, resolve));
+    if (pid !== 0) await new Promise<void>((done) => leaveOurGroup(pid, done));
     const condition = { holds: () => isListening(socket), isPossible: () => isAlive(process) };
     const limits = { timeoutMs: START_WITHIN_MS, complaint: 'it does not listen' };
     await promised<void>((done) => pollUntil(condition, limits, done));
-    return withTpmSocket(start.args, join(RUN_DIRECTORY, SOCKET));
+    return withTpmSocket(start.args, join(RUN_DIRECTORY, SOCKETS, socket));
   } catch (cause) {
     child.kill('SIGKILL');
     const why = textOf(logPath).trim().slice(-LOG_BYTES_SHOWN) || failure || String(cause);
@@ -90,7 +107,7 @@ export async function startSwtpm(start: SwtpmStart): Promise<readonly string[]> 
 
 function swtpmArguments({ state, account }: SwtpmStart, socket: string): readonly string[] {
   return [
-    ...['socket', '--terminate', '--tpmstate', 'dir=.,mode=0600'],
+    ...['socket', '--terminate', '--tpmstate', `dir=${INHERITED_DIRECTORY},mode=0600`],
     ...['--ctrl', `type=unixio,path=${socket},mode=0600`],
     ...(state.version === '2.0' ? ['--tpm2'] : []),
     // Given a name, swtpm also takes the user's groups.
