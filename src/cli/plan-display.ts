@@ -29,6 +29,7 @@ export function describePlan(plan: Plan, now: Date): string {
   return [
     `plan ${id} (${describeGoal(goal)}): ${count}${describeLength(moves)}${staying}`,
     ...(rows.length === 0 ? [] : [formatTable(header, rows)]),
+    ...moves.flatMap(({ vm, warnings = [] }) => warnings.map((text) => `warning: ${vm}: ${text}`)),
     ...stays.flatMap(describeStay),
     ...moves.flatMap(({ vm, problem }) => (problem === null ? [] : `${vm}: ${problem.message}`)),
     ...describeProof(plan),
@@ -133,6 +134,8 @@ function describeMove(move: PlannedMove): string {
   const downtimeMs = hold?.downtimeMs ?? null;
   const downtime = downtimeMs === null ? '' : `, predicted downtime ${downtimeMs} ms`;
   const why = problem === null ? '' : `: ${problem.code}: ${problem.message}`;
-  const warnings = (move.warnings ?? []).map((warning) => `\n  warning: ${warning}`).join('');
+  const warnings = ((move.state === 'moved' && move.warnings) || [])
+    .map((warning) => `\n  warning: ${warning}`)
+    .join('');
   return `${vm} ${from} -> ${to} ${stateOf(move)}${downtime}${why}${warnings}`;
 }

@@ -173,7 +173,7 @@ export interface PlannedMove {
   readonly retries?: number | undefined;
   /** Present while the migration has made its copy and waits for its cutover. */
   readonly hold?: HeldMove | undefined;
-  /** The warnings of the migration's result; absent if there were none. */
+  /** The warnings of the migration's dry run, and later of its result; absent if there are none. */
   readonly warnings?: readonly string[] | undefined;
 }
 

@@ -112,7 +112,7 @@ function reportOf(check: Outcome<MoveCheck>): CheckReport {
     const { code, message, hint } = check.error;
     return { type: 'refused', problem: { code, message, hint } };
   }
-  const { disks, diskSpace = null } = check.value;
+  const { disks, diskSpace = null, warnings } = check.value;
   const diskBytes = disks.reduce((sum, { usedBytes }) => sum + usedBytes, 0);
-  return { type: 'passed', diskBytes, space: diskSpace };
+  return { type: 'passed', diskBytes, space: diskSpace, warnings };
 }

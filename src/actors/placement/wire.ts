@@ -79,7 +79,8 @@ function toWire(message: PlacementMessage): dwcp.PlacementMessage.$Properties {
 }
 
 function checkToWire(report: CheckReport): dwcp.CheckReport.$Properties {
-  if (report.type === 'passed') return { diskBytes: report.diskBytes, ...report.space };
+  if (report.type === 'passed')
+    return { diskBytes: report.diskBytes, ...report.space, warnings: [...(report.warnings ?? [])] };
   const { code, message, hint } = report.problem;
   return { errorCode: code, errorMessage: message, errorHint: hint };
 }
@@ -88,7 +89,8 @@ function checkFromWire(wire: dwcp.CheckReport.$Properties): CheckReport {
   const { errorCode: code, errorMessage: message, errorHint: hint } = wire;
   if (code) return { type: 'refused', problem: problemSchema.parse({ code, message, hint }) };
   const { diskBytes, ...space } = passedSchema.parse(wire);
-  return { type: 'passed', diskBytes, space };
+  const { warnings } = readRemarks({ warnings: wire.warnings });
+  return { type: 'passed', diskBytes, space, ...(warnings.length > 0 && { warnings }) };
 }
 
 function disksFromWire(disks: string | null | undefined): Pick<OrderedMove, 'disks'> {

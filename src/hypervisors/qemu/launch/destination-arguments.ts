@@ -13,7 +13,7 @@ import {
 import type { DeviceDefinition, MediumDefinition, VmDefinition } from '../definition.ts';
 import type { Qmp } from '../qmp.ts';
 import { withRunTimeOptions } from '../runtime/run-time.ts';
-import { runningVm } from '../runtime/running-vm.ts';
+import { isMentioned, runningVm } from '../runtime/running-vm.ts';
 import { withNodes } from './block-nodes.ts';
 import { withDefaultDevices } from './default-devices.ts';
 import { devicePaths } from './device-paths.ts';
@@ -60,8 +60,17 @@ export async function destinationArguments(parts: ArgumentParts): Promise<string
   const placed = await withUsbPorts(qmp, before, vm);
   const devices = withNodesOfDevices(await withGenerationId(qmp, placed, vm), vm);
   const all = withDefaultDevices(withDrives(devices, vm, folder), typed, vm);
+  warnOfIdleNetworks(all, parts);
   const current = await withRunTimeOptions(all, typed, runningVm(qmp, parts.pid, parts.remarks));
   return writeCommandLine(withVersion(current, vm.machine));
+}
+
+/** A backend that was added at run time is recreated only for its NIC. */
+function warnOfIdleNetworks(options: readonly CommandOption[], parts: ArgumentParts): void {
+  for (const { id, type } of parts.networks) {
+    if (/^(?:#|__org)/.test(id) || isMentioned(id, options)) continue;
+    parts.remarks.warn(`network ${id} (${type}) was added while the VM ran, and is left behind`);
+  }
 }
 
 function idsOf(

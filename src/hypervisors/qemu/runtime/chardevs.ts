@@ -23,7 +23,7 @@ interface Chardev extends Backend {
 /** `-serial` and `-parallel` name their chardevs `serial0`, `serial1` and so on. */
 const PORT = /^(serial|parallel)\d+$/;
 /** The chardevs that QEMU creates for other options, and the lower half of a multiplexer. */
-const IMPLICIT = /^(?:#|compat_monitor|debugcon$|gdb$|guestfwd\.|usb|braille|qtest$)|-base$/;
+const IMPLICIT = /^(?:#|compat_monitor|debugcon$|gdb$|guestfwd\.|usbserial|braille|qtest$)|-base$/;
 const DEFAULT_KINDS: ReadonlySet<string> = new Set(['vc', 'null', 'mux', 'stdio']);
 
 export async function withChardevs(
@@ -44,6 +44,7 @@ export async function withChardevs(
     const port = PORT.exec(id)?.[1];
     if (origin === undefined) {
       if (port === undefined ? IMPLICIT.test(id) : DEFAULT_KINDS.has(kind)) continue;
+      if (options.some(({ name }) => name === port)) continue;
       const isUsed = isMentioned(id, options);
       if (isUsed || port !== undefined) added.push(await recreated(chardev, vm));
       else
@@ -71,15 +72,16 @@ async function readChardevs(qmp: Qmp): Promise<readonly Chardev[]> {
 /** The option that creates each chardev. */
 function optionsById(options: readonly CommandOption[]): ReadonlyMap<string, CommandOption> {
   const found = new Map<string, CommandOption>();
-  const counts: Record<string, number> = { serial: 0, parallel: 0 };
+  const counts: Record<string, number | null> = { serial: 0, parallel: 0 };
   for (const option of options) {
     const { name, value } = option;
     if (name === 'chardev')
       found.set(Settings.read(value ?? '', 'backend').get('id') ?? '', option);
     const index = counts[name];
-    if (typeof index !== 'number' || value === 'none') continue;
-    counts[name] = index + 1;
-    if (!value?.startsWith('chardev:')) found.set(`${name}${index}`, option);
+    if (typeof index !== 'number') continue;
+    // QEMU's releases differ in whether `none` takes a number, so the ports after it are unknown.
+    counts[name] = value === 'none' ? null : index + 1;
+    if (!/^(?:chardev:|none$)/.test(value ?? '')) found.set(`${name}${index}`, option);
   }
   return found;
 }

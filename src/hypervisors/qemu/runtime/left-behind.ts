@@ -3,11 +3,10 @@ import { isOurs } from '../../../protocols/qemu/disks/bitmaps.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { type CommandOption, Settings } from '../command-line.ts';
 import { type DeviceDefinition, idOf } from '../definition.ts';
-import { readNetworks } from '../launch/networks.ts';
 import { chardevMonitorOf } from '../launch-arguments.ts';
 import { readBlocks, readNodes } from './blocks.ts';
 import { readObjects } from './objects.ts';
-import { isMentioned, type RunningVm } from './running-vm.ts';
+import type { RunningVm } from './running-vm.ts';
 
 /** QEMU would migrate these, and attach whatever the destination has at the same address. */
 const OF_THE_HOST = /^(?:usb-host|u2f-passthru|virtio-input-host|input-linux)/;
@@ -23,11 +22,10 @@ export async function nameLeftBehind(
   options: readonly CommandOption[],
 ): Promise<void> {
   const { qmp, remarks, started } = vm;
-  const [objects, blocks, nodes, networks, exports] = await Promise.all([
+  const [objects, blocks, nodes, exports] = await Promise.all([
     readObjects(qmp),
     readBlocks(qmp),
     readNodes(qmp),
-    readNetworks(qmp),
     qmp.ask<readonly { readonly id: string; readonly type: string }[]>('query-block-exports'),
   ]);
   const parts = [...devices.map(({ path, type }) => ({ id: idOf(path), type })), ...objects];
@@ -50,10 +48,6 @@ export async function nameLeftBehind(
     if (!/^(?:file|host_device)$/.test(drv) || known.includes(JSON.stringify(file).slice(1, -1)))
       continue;
     remarks.warn(`QEMU has the image ${file} open for no device, and the destination does not`);
-  }
-  for (const { id, type } of networks) {
-    if (/^(?:#|__org)/.test(id) || isMentioned(id, options)) continue;
-    remarks.warn(`network ${id} (${type}) was added while the VM ran, and is left behind`);
   }
   for (const { id, type } of parts.filter((part) => WATCHDOGS.test(part.type))) {
     remarks.warn(

@@ -10,12 +10,17 @@ import { formatBytes } from '../../../util/units.ts';
 import { Phases, type Transitions } from '../../phases.ts';
 import { type Cluster, hostOf, type Way } from '../cluster.ts';
 import { CHECK_RULE, checkRefusal } from '../host-rules.ts';
-import { type PlannedSteps, plan } from '../planning.ts';
+import { type PlannedSteps, plan, type Step } from '../planning.ts';
 import { timetable } from '../schedule/timetable.ts';
 import { PASSING } from './plan-run.ts';
 
 export type CheckReport =
-  | { readonly type: 'passed'; readonly diskBytes: number; readonly space: DiskSpace | null }
+  | {
+      readonly type: 'passed';
+      readonly diskBytes: number;
+      readonly space: DiskSpace | null;
+      readonly warnings?: readonly string[];
+    }
   | { readonly type: 'refused'; readonly problem: PlacementProblem };
 
 export type ChecksInput =
@@ -152,14 +157,20 @@ export class PlanChecks {
       });
     return {
       ...this.#planned,
-      steps: steps.map((step, at) => ({ ...step, estimate: estimates[at], ...this.#doubt(step) })),
+      steps: steps.map((step, at) => ({
+        ...step,
+        estimate: estimates[at],
+        ...this.#findings(step),
+      })),
       stays: [...stays, ...passedOver],
     };
   }
 
-  #doubt(way: Way): { readonly problem?: PlacementProblem } {
+  #findings(way: Way): Pick<Step, 'problem' | 'warnings'> {
     const report = this.#reports.get(keyOf(way));
-    if (!canCheck(this.#cluster, way) || report?.type === 'passed') return {};
+    if (report?.type === 'passed')
+      return report.warnings?.length ? { warnings: report.warnings } : {};
+    if (!canCheck(this.#cluster, way)) return {};
     const { code = 'ERR_DWCP_TIMEOUT', message = 'there was no time' } = report?.problem ?? {};
     const hint = `Check it with: dwcp migrate ${way.vm} --to ${way.to} --check`;
     return { problem: { code, message: `the migration could not be checked: ${message}`, hint } };

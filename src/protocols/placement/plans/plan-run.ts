@@ -252,7 +252,11 @@ export class PlanRun {
     this.#holds.forget(vm);
     if (report.type === 'moved') {
       const { problem = null, warnings } = report;
-      return this.#change(vm, { state: 'moved', problem, ...(warnings && { warnings }) });
+      return this.#change(vm, {
+        state: 'moved',
+        problem,
+        ...((warnings || move.warnings) && { warnings }),
+      });
     }
     if (report.type === 'busy' || wasCancelled) return this.#change(vm, { state: 'waiting' });
     const { problem } = report;
