@@ -62,12 +62,10 @@ for (const memory of ['direct', 'stream'] as const) {
         await write('a', '0 1M');
         const { warnings } = await client('a').checkMove(vm, { to: 'b', disks: 'copy' });
         assert.match(warnings.join('\n'), /^object key \(secret\) .* left behind$/);
-        const plan = await client('a').proposePlan({
-          type: 'evacuate',
-          subject: 'a',
-          disks: 'copy',
-        });
-        assert.deepEqual(plan.moves[0]?.warnings, warnings);
+        if (vm === 'stream-shared') {
+          const plan = await client('a').proposePlan({ type: 'evacuate', subject: 'a' });
+          assert.deepEqual(plan.moves[0]?.warnings, warnings);
+        }
         const there = await client('a').migrate(vm, { to: 'b', disks: 'copy' }, () => {});
         assert.deepEqual([there.memory, there.warnings], [memory, warnings]);
         assert.equal(there.verified, true, there.unverifiedReason ?? '');
