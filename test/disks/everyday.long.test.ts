@@ -1,25 +1,18 @@
 /** Encrypted and filtered disks, templates, discs and firmware, between hosts with their own files. */
 import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
-import {
-  copyFileSync,
-  mkdtempSync,
-  readFileSync,
-  renameSync,
-  rmSync,
-  writeFileSync,
-} from 'node:fs';
+import { copyFileSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, afterEach, before, test } from 'node:test';
 import type { AdminClient } from '../../src/agent/admin-client.ts';
 import type { MigrateOptions } from '../../src/api.ts';
-import { launchQemu, openQmp } from '../../src/hypervisors/qemu/launch.ts';
+import { openQmp } from '../../src/hypervisors/qemu/launch.ts';
 import type { Qmp } from '../../src/hypervisors/qemu/qmp.ts';
 import { type SeparateCluster, startSeparateCluster } from '../util/separate-hosts.ts';
 import { until } from '../util/until.ts';
+import { makeEncrypted, SECRET } from './encrypted-image.ts';
 import { asGuest, contentOf, MIB, makeQcow2, testQemu } from './images.ts';
 
-const SECRET = ['-object', 'secret,id=key,data=sesame'];
 const QUIET = { onEvent: () => {}, onClose: () => {} };
 let cluster: SeparateCluster;
 let [a, b]: AdminClient[] = [];
@@ -97,26 +90,6 @@ async function clone(file: string, template: string): Promise<Buffer> {
   writeFileSync(at('a', template), content);
   await makeQcow2(file, content.length, local(template));
   return content;
-}
-
-async function makeEncrypted(filename: string, driver: 'luks' | 'qcow2'): Promise<void> {
-  const args = ['-machine', 'none', '-display', 'none', ...SECRET];
-  const started = await launchQemu(testQemu(), args, mkdtempSync(shared('maker-')));
-  const qmp = await openQmp({ path: started.qmpPath, ...QUIET });
-  const luks = { 'key-secret': 'key', 'iter-time': 1 };
-  const own = driver === 'luks' ? luks : { encrypt: { format: 'luks', ...luks } };
-  const options = { driver, file: { driver: 'file', filename }, size: MIB, ...own };
-  // QEMU times its key derivation, and gives up if the clock is too coarse for that.
-  await until(async () => {
-    const [job] = await qmp.ask<{ status: string; error?: string }[]>('query-jobs');
-    if (job === undefined) {
-      writeFileSync(filename, '');
-      await qmp.ask('blockdev-create', { 'job-id': 'make', options });
-    } else if (job.error !== undefined) await qmp.ask('job-dismiss', { id: 'make' });
-    return job?.status === 'concluded' && job.error === undefined;
-  }, 'an encrypted image is made');
-  qmp.close();
-  process.kill(started.process.pid, 'SIGKILL');
 }
 
 test('encrypted disks migrate when their files are shared, and are never copied in clear', async () => {

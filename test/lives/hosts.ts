@@ -1,18 +1,20 @@
 /** The hosts on which the test VMs run, and the files that they share. */
 import { execFileSync } from 'node:child_process';
-import { truncateSync, writeFileSync } from 'node:fs';
+import { chmodSync, truncateSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { AdminClient } from '../../src/agent/admin-client.ts';
 import { stderrTail } from '../../src/hypervisors/qemu/launch.ts';
 import { runDirectories } from '../../src/hypervisors/qemu/run-directory.ts';
 import type { QemuBinary } from '../../src/ports/qemu/host.ts';
 import { ready } from '../util/cluster.ts';
+import type { Host as Machine } from '../util/hosts/host.ts';
 import { type SeparateCluster, startSeparateCluster } from '../util/separate-hosts.ts';
 import type { UntilOptions } from '../util/until.ts';
 
 const DISC_BYTES = 2 ** 20;
 const DISK_BYTES = 2 ** 20;
 const DISCS = 2;
+export const MTU = 9000;
 /** Poll rarely, because polling takes CPU time from the VMs. */
 export const SLOWLY: UntilOptions = { everyMs: 100, withinMs: 300_000 };
 
@@ -20,14 +22,18 @@ export interface Host {
   readonly id: string;
   readonly client: AdminClient;
   readonly dataDir: string;
+  readonly machine: Machine;
+  /** The path of the local directory, which is the same on every host. */
+  readonly local: string;
 }
 
 export class Hosts {
   readonly all: readonly Host[];
   readonly discs: readonly string[];
   readonly firmware: string;
+  /** The directory that all hosts see. */
+  readonly shared: string;
   readonly #cluster: SeparateCluster;
-  readonly #files: string;
   /** A VM's test run failed on these hosts, so they may be in any state. */
   areSpoilt = false;
   /** How many times an agent died. */
@@ -39,28 +45,35 @@ export class Hosts {
   static async start(mode: string): Promise<Hosts> {
     const script = execFileSync('node', ['scripts/qemu.mjs'], { encoding: 'utf8' });
     const { binary, args, env } = JSON.parse(script) as QemuBinary;
-    const qemu = { binary, args, env };
-    const cluster = await startSeparateCluster({
-      settings: { qemu, link: { mode }, migrations: { concurrent: 8 }, group: { electionMs: 500 } },
-    });
+    const cluster = await startSeparateCluster({ mtu: MTU }, ({ local }) => ({
+      settings: {
+        qemu: { binary, args, env, allow: { directories: [local] } },
+        link: { mode },
+        migrations: { concurrent: 8 },
+        group: { electionMs: 500 },
+      },
+    }));
     return new Hosts(cluster);
   }
 
   private constructor(cluster: SeparateCluster) {
     this.#cluster = cluster;
-    this.#files = cluster.shared;
-    this.firmware = join(this.#files, 'writer.bin');
+    this.shared = cluster.shared;
+    this.firmware = join(this.shared, 'writer.bin');
     execFileSync('node', ['scripts/guests/counter.mjs', this.firmware, 'writer']);
     this.discs = Array.from({ length: DISCS }, (_, n) => this.image(`disc${n}.iso`, DISC_BYTES));
     this.all = [...cluster.clients].map(([id, client], index) => {
-      return { id, client, dataDir: cluster.dataDirs[index] ?? '' };
+      const dataDir = cluster.dataDirs[index] ?? '';
+      return { id, client, dataDir, machine: cluster.host(id), local: cluster.local };
     });
   }
 
+  /** An empty file on the shared storage, which a QEMU of any user may write. */
   image(name: string, sizeBytes: number = DISK_BYTES): string {
-    const path = join(this.#files, name);
+    const path = join(this.shared, name);
     writeFileSync(path, '');
     truncateSync(path, sizeBytes);
+    chmodSync(path, 0o666);
     return path;
   }
 

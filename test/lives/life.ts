@@ -1,18 +1,21 @@
 /**
  * A "life" is one VM's run from first start to end, on real hosts. A seed decides what its operator
  * does, where it migrates, and which faults occur. After each step, exactly one host must have the
- * VM, it must match its model, and no write may be lost.
+ * VM, it must match its model and have all its features, and no write may be lost.
  */
-import { existsSync, readdirSync } from 'node:fs';
+import { closeSync, existsSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { textOf } from '../../src/hypervisors/qemu/find-process.ts';
-import type { Draw } from '../integration/faults/draw.ts';
+import type { Qmp } from '../../src/hypervisors/qemu/qmp.ts';
+import { testQemu } from '../disks/images.ts';
+import { Draw } from '../integration/faults/draw.ts';
 import { assertNoDifference } from '../util/no-difference.ts';
 import { until } from '../util/until.ts';
 import { ACTS, type Act, type Files } from './acts.ts';
+import { Features } from './features/features.ts';
 import { type Host, type Hosts, SLOWLY } from './hosts.ts';
 import { differenceOf, type VmModel } from './model.ts';
-import { look, processesOf, type Seen, withMonitor, wordOf } from './vm.ts';
+import { look, processesOf, type Seen, withMonitor, withSocket, wordOf } from './vm.ts';
 
 const STEPS = 8;
 const OVERLAYS_MAX = 4;
@@ -30,23 +33,28 @@ export class Life {
   readonly #hosts: Hosts;
   readonly #draw: Draw;
   readonly #files: Files;
-  readonly #disks: readonly string[];
+  readonly #features: Features;
+  /** The disks on shared storage. */
+  readonly #disks: string[];
+  /** The monitor of a VM that was started by hand. Its path stays the same on every host. */
+  #monitor: string | null = null;
   #host: Host;
   #model: VmModel;
   /** The states that the VM may be in after an action that raced with a migration. */
   #doubts: readonly VmModel[] = [];
   #count = 0;
 
-  constructor(name: string, hosts: Hosts, draw: Draw) {
-    this.name = name;
+  constructor(seed: number, hosts: Hosts) {
+    this.name = `life${seed}`;
     this.#hosts = hosts;
-    this.#draw = draw;
-    const disk = hosts.image(`${name}.raw`);
+    this.#draw = new Draw(seed);
+    const disk = hosts.image(`${this.name}.raw`);
     const overlays = Array.from({ length: OVERLAYS_MAX }, (_, n) => `${disk}.${n}`);
     this.#disks = [disk, ...overlays];
     this.#files = { discs: hosts.discs, nextOverlay: () => overlays.shift() ?? null };
     this.#host = this.#pick(hosts.all);
     this.#model = { status: 'running', devices: ['usb'], disc: null, disk };
+    this.#features = new Features({ name: this.name, seed, hosts, home: this.#host });
   }
 
   async live(): Promise<void> {
@@ -60,9 +68,37 @@ export class Life {
   }
 
   async #start(isHeld: boolean): Promise<void> {
-    this.#tell(`starts on ${this.#host.id}`);
+    const features = this.#features;
+    this.#tell(`starts on ${this.#host.id} with ${features.names.join('; ') || 'no feature'}`);
+    await features.equip();
+    this.#disks.push(...features.sharedDisks);
+    this.#model = { ...this.#model, devices: [...this.#model.devices, ...features.devices].sort() };
+    const how =
+      features.descriptors.length > 0 ? await this.#startByHand() : { args: this.#arguments() };
+    const options = { ...how, sharedDisks: this.#disks };
+    await this.#hosts.undisturbed(() => this.#host.client.startGuest('qemu', this.name, options));
+    await this.#withMonitor((qmp) => features.tune(qmp));
+    if (!isHeld) return;
+    const pause = ACTS.find(({ name }) => name === 'pause');
+    if (pause !== undefined) await this.#act(pause);
+  }
+
+  async #startByHand(): Promise<{ readonly qmpPath: string }> {
+    const { descriptors } = this.#features;
+    this.#monitor = join(this.#hosts.shared, `${this.name}.qmp`);
+    const { qmpPath } = await this.#host.machine.startQemu(
+      testQemu(),
+      this.#arguments(),
+      descriptors,
+    );
+    for (const descriptor of descriptors) closeSync(descriptor);
+    return { qmpPath };
+  }
+
+  #arguments(): readonly string[] {
+    const monitor = this.#monitor ?? `@RUN@/${this.name}`;
     const disk = `if=ide,index=0,id=disk,format=raw,file=${this.#model.disk}`;
-    const args = [
+    return [
       ...[
         '-name',
         wordOf(this.name),
@@ -76,14 +112,10 @@ export class Life {
       ...['-nodefaults', '-display', 'none', '-bios', this.#hosts.firmware, '-no-shutdown'],
       ...['-drive', disk, '-drive', 'if=ide,index=2,id=disc,media=cdrom'],
       ...['-device', 'qemu-xhci,id=usb'],
-      ...['-chardev', `socket,id=op,path=@RUN@/${this.name},server=on,wait=off`],
+      ...['-chardev', `socket,id=op,path=${monitor},server=on,wait=off`],
       ...['-mon', 'chardev=op,mode=control'],
+      ...this.#features.args,
     ];
-    const options = { args, sharedDisks: this.#disks };
-    await this.#hosts.undisturbed(() => this.#host.client.startGuest('qemu', this.name, options));
-    if (!isHeld) return;
-    const pause = ACTS.find(({ name }) => name === 'pause');
-    if (pause !== undefined) await this.#act(pause);
   }
 
   async #step(): Promise<void> {
@@ -98,7 +130,7 @@ export class Life {
     const after = act.after(this.#model, this.#files);
     if (after === null) return;
     this.#tell(act.name);
-    await withMonitor(this.#host.dataDir, this.name, (qmp) => act.perform(qmp, after));
+    await this.#withMonitor((qmp) => act.perform(qmp, after));
     this.#model = after;
   }
 
@@ -113,8 +145,8 @@ export class Life {
   }
 
   async #releaseAndAdopt(): Promise<void> {
-    const { client, dataDir } = this.#host;
-    const qmpPath = await withMonitor(dataDir, this.name, async (qmp) => {
+    const { client } = this.#host;
+    const qmpPath = await this.#withMonitor(async (qmp) => {
       const chardevs = await qmp.ask<readonly { readonly filename: string }[]>('query-chardev');
       const own = chardevs.find(({ filename }) => filename.includes('/qmp,server'));
       return /unix:([^,]+)/.exec(own?.filename ?? '')?.[1] ?? '';
@@ -141,7 +173,8 @@ export class Life {
       return move === undefined ? null : client.cancel(move.migrationId).catch(() => {});
     };
     const slowly = happening === null ? {} : { maxBandwidth: SLOW_BYTES_PER_SEC };
-    const terms = { to: to.id, maxDowntimeMs: 5_000, ...slowly };
+    const disks = this.#features.hasLocalDisk ? 'auto' : 'shared';
+    const terms = { to: to.id, maxDowntimeMs: 5_000, disks, ...slowly } as const;
     await this.#hosts.calm();
     const { restarts } = this.#hosts;
     const ending = await client
@@ -167,8 +200,7 @@ export class Life {
     const after = act.after(before, this.#files);
     if (after === null || act.isUnsafeInMigration) return;
     this.#tell(`meanwhile: ${act.name}`);
-    const { dataDir } = this.#host;
-    await withMonitor(dataDir, this.name, (qmp) => act.perform(qmp, after)).catch((error) => {
+    await this.#withMonitor((qmp) => act.perform(qmp, after)).catch((error) => {
       this.#tell(`which failed: ${(error as Error).message}`);
     });
     this.#doubts = [after, act.halfway?.(before) ?? before];
@@ -212,24 +244,32 @@ export class Life {
     if (difference !== null) throw new Error(`on ${this.#host.id} its ${difference}`);
     if (seen.count < this.#count) throw new Error(`${this.#count} writes were ${seen.count}`);
     this.#count = seen.count;
-    if (this.#model.status !== 'running') return;
+    const isRunning = this.#model.status === 'running';
+    await this.#withMonitor((qmp) => this.#features.check(this.#host, qmp, isRunning));
+    if (!isRunning) return;
     const counts = async () => (await this.#look()).count > seen.count;
     await until(counts, 'the running VM counts', { everyMs: COUNT_MS });
   }
 
   #look(): Promise<Seen> {
-    return withMonitor(this.#host.dataDir, this.name, look);
+    return this.#withMonitor(look);
+  }
+
+  #withMonitor<T>(work: (qmp: Qmp) => Promise<T>): Promise<T> {
+    if (this.#monitor !== null) return withSocket([this.#monitor], work);
+    return withMonitor(this.#host.dataDir, this.name, work);
   }
 
   async #end(): Promise<void> {
     this.#tell('ends');
-    await withMonitor(this.#host.dataDir, this.name, (qmp) => qmp.ask('quit')).catch(() => {});
+    await this.#withMonitor((qmp) => qmp.ask('quit')).catch(() => {});
     const isGone = async (): Promise<boolean> => {
       const status = await this.#host.client.status().catch(() => null);
       const isOwned = status?.owners.some(({ vm }) => vm === this.name) ?? true;
       return !isOwned && processesOf(this.name).length === 0;
     };
     await until(isGone, 'nobody has it any more', SLOWLY);
+    await this.#features.areGone();
   }
 
   #pick(hosts: readonly Host[]): Host {

@@ -1,4 +1,4 @@
-/** A few seeds of `npm run lives`. */
+/** A few seeds of `npm run lives`, which together have every feature. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { lives } from './lives.ts';

@@ -3,7 +3,6 @@
  * their outcome also depends on timing.
  */
 import { setTimeout as delay } from 'node:timers/promises';
-import { Draw } from '../integration/faults/draw.ts';
 import { Hosts } from './hosts.ts';
 import { Life } from './life.ts';
 import { processesOf } from './vm.ts';
@@ -58,7 +57,7 @@ export async function lives(options: LivesOptions): Promise<readonly LifeReport[
 
 async function live(seed: number, hosts: Hosts): Promise<LifeReport> {
   const startedMs = performance.now();
-  const life = new Life(`life${seed}`, hosts, new Draw(seed));
+  const life = new Life(seed, hosts);
   let fault: string | null = null;
   try {
     await Promise.race([life.live(), stuck()]);

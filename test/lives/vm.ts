@@ -31,20 +31,27 @@ export function processesOf(name: string): readonly number[] {
 }
 
 /** Connects to the VM's monitor. Works only while the VM is in this data directory. */
-export async function withMonitor<T>(
+export function withMonitor<T>(
   dataDir: string,
   name: string,
   work: (qmp: Qmp) => Promise<T>,
 ): Promise<T> {
   const guests = join(dataDir, 'qemu-guests');
   const folders = existsSync(guests) ? readdirSync(guests) : [];
-  const paths = folders.map((folder) => join(guests, folder, name)).filter(existsSync);
-  let qmp: Qmp | null = null;
   // An earlier copy of the VM on this host may have left a dead socket.
+  return withSocket(folders.map((folder) => join(guests, folder, name)).filter(existsSync), work);
+}
+
+/** Connects to the first of these QMP sockets that answers. */
+export async function withSocket<T>(
+  paths: readonly string[],
+  work: (qmp: Qmp) => Promise<T>,
+): Promise<T> {
+  let qmp: Qmp | null = null;
   for (const path of paths) {
     qmp ??= await openQmp({ path, onEvent: () => {}, onClose: () => {} }).catch(() => null);
   }
-  if (qmp === null) throw new Error(`"${name}" has no monitor in ${guests}`);
+  if (qmp === null) throw new Error(`no monitor answers at [${paths}]`);
   try {
     return await work(qmp);
   } finally {
