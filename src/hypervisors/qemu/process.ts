@@ -21,7 +21,6 @@ import { asSaid, openQmp, stderrTail } from './launch.ts';
 import { PassedSockets } from './passed-sockets.ts';
 import type { Qmp, QmpListener } from './qmp.ts';
 import { removeRunDirectory } from './run-directory.ts';
-import { endSwtpm } from './tpm/record.ts';
 
 /**
  * How long to wait for QEMU to exit after its QMP socket closes. If it is still alive after that,
@@ -145,10 +144,7 @@ export class RealQemuProcess implements QemuProcess {
 
   kill(done: Completion<void>): void {
     complete(async () => {
-      // Only a migration freezes a QEMU, and it kills that copy once the VM is elsewhere.
-      const ending = endSwtpm(this.runDirectory, this.isFrozen());
       await promised<void>((killed) => fence.kill(this.reference, killed));
-      await ending;
       this.#disconnect();
       removeRunDirectory(this.runDirectory);
     }, done);

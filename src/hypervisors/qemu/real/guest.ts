@@ -14,9 +14,10 @@ import { realDiskHost, realProcessDisks } from '../disks/images/host.ts';
 import { QemuGuest } from '../guest/guest.ts';
 import { DEFAULT_QEMU } from '../launch.ts';
 import { PAGE_BYTES } from '../memory.ts';
-import { RealQemuProcess } from '../process.ts';
+import type { RealQemuProcess } from '../process.ts';
 import type { Qmp } from '../qmp.ts';
 import { dataDirectoryOf, type QemuRecord } from '../run-directory.ts';
+import { QemuWithSwtpm } from '../tpm/qemu-process.ts';
 import { guestFiles } from './files.ts';
 import { RealInspector } from './inspector.ts';
 import { sourceMemory } from './source-memory.ts';
@@ -43,7 +44,7 @@ export class RealQemuGuest extends QemuGuest {
 
   constructor(parts: RealQemuGuestParts) {
     const { reference, record, runDirectory, qmp, directUnderKvm = DIRECT_UNDER_KVM } = parts;
-    const process = new RealQemuProcess(reference, runDirectory, qmp, isShutOut(reference.pid));
+    const process = new QemuWithSwtpm(reference, runDirectory, qmp, isShutOut(reference.pid));
     const inspector = new RealInspector(process, record, directUnderKvm);
     const description: GuestDescription = {
       kind: 'qemu',
