@@ -13,6 +13,7 @@ import { vlanChanges } from '../../src/hypervisors/qemu/network/configure.ts';
 import { definedTaps } from '../../src/hypervisors/qemu/network/defined-taps.ts';
 import { interfacesIn } from '../../src/hypervisors/qemu/network/extras.ts';
 import { type Link, vlansOf } from '../../src/hypervisors/qemu/network/iproute.ts';
+import { checkOtherBackends } from '../../src/hypervisors/qemu/network/other-backends.ts';
 import { planTap, type TapPlan } from '../../src/hypervisors/qemu/network/plan.ts';
 import { remarkOnTaps } from '../../src/hypervisors/qemu/network/source-remarks.ts';
 import { tapOptions } from '../../src/hypervisors/qemu/network/tap-options.ts';
@@ -41,6 +42,17 @@ function plan(wanted: Attachment, links: readonly Link[], allow = ['*'], ifname 
 function defined(line: string): Attachment {
   return definedTaps(line.split(' ')).attachments[0] ?? assert.fail('no tap');
 }
+
+test('the allow-list also holds for backends that need no tap', () => {
+  const check = (line: string, allow: string) => () =>
+    checkOtherBackends(readCommandLine(line.split(' ')), [allow]);
+  const redirected = '-netdev user,id=n -set netdev.n.type=tap';
+  assert.throws(check('-netdev af-xdp,id=n,ifname=eth0', 'lan*'), /eth0, which .* does not allow/);
+  assert.throws(check('-nic netmap,ifname=eth0', 'lan*'), /does not allow/);
+  assert.throws(check(redirected, 'lan*'), /network n is changed by -set/);
+  assert.doesNotThrow(check('-netdev af-xdp,id=n,ifname=lan0 -nic user', 'lan*'));
+  assert.doesNotThrow(check(redirected, '*'));
+});
 
 test('a tap leaves the MTU of its bridge as it is', () => {
   const mtuOf = (mtu: number | null, ...links: Link[]): readonly unknown[] => {

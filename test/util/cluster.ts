@@ -57,6 +57,17 @@ export async function ready(cluster: DemoCluster): Promise<void> {
   await until(isReady, 'all hosts are linked and follow one leader', options);
 }
 
+/** A migration's caller gets its answer before every host has heard of it and finished with it. */
+export async function settled(cluster: DemoCluster): Promise<void> {
+  await ready(cluster);
+  for (const client of cluster.clients.values()) {
+    const isIdle = async (): Promise<boolean> =>
+      (await client.migrations()).every(hasEnded) &&
+      (await client.status()).owners.every(({ movingTo }) => movingTo === null);
+    await until(isIdle, 'no migration is under way');
+  }
+}
+
 export function hasEnded({ phase }: { readonly phase: MigrationPhase }): boolean {
   return phase === 'completed' || phase === 'failed' || phase === 'cancelled';
 }

@@ -113,6 +113,8 @@ export interface LaunchedQemu {
   readonly hasRoomToStage: boolean;
   /** Connects the VM's tap devices to their bridges. */
   connectNetworks(done: Completion<void>): void;
+  /** After the load, waits until the operator's network hook has ended. May call `done` at once. */
+  awaitNetworkHook?(done: () => void): void;
 }
 
 export interface ArrivingGuest extends Guest {

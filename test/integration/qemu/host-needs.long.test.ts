@@ -8,7 +8,7 @@ import type { MigrateOptions, MigrationReceipt } from '../../../src/api.ts';
 import { idsOf } from '../../../src/hypervisors/qemu/confinement/account.ts';
 import { textOf } from '../../../src/hypervisors/qemu/find-process.ts';
 import { openQmp } from '../../../src/hypervisors/qemu/launch.ts';
-import { ready } from '../../util/cluster.ts';
+import { ready, settled } from '../../util/cluster.ts';
 import { type SeparateCluster, startSeparateCluster } from '../../util/separate-hosts.ts';
 import { until } from '../../util/until.ts';
 import { folder, qemu } from './counter.ts';
@@ -20,7 +20,7 @@ const COUNTING = [...SMALL, '-bios', join(folder, 'counter.bin')];
 let cluster: SeparateCluster;
 before(async () => {
   const link = { mode: 'datacenter', encryption: 'off' };
-  cluster = await startSeparateCluster({ settings: { qemu, link, group: { electionMs: 600 } } });
+  cluster = await startSeparateCluster({ settings: { qemu, link } });
   fs.chmodSync(cluster.directory, 0o755);
   for (const dataDir of cluster.dataDirs) fs.chmodSync(dirname(dataDir), 0o755);
 });
@@ -28,17 +28,21 @@ after(() => cluster.stop());
 
 const on = (host: string) => cluster.clients.get(host) ?? assert.fail(host);
 
-async function pidOf(host: string, vm: string): Promise<number> {
-  return (await on(host).guests()).find(({ name }) => name === vm)?.pid ?? assert.fail(vm);
+function pidOf(host: string, vm: string): Promise<number> {
+  const look = async () => (await on(host).guests()).find(({ name }) => name === vm)?.pid;
+  return until(look, `${host} manages ${vm}`);
 }
 
 function migrate(from: string, vm: string, options: MigrateOptions): Promise<MigrationReceipt> {
-  return on(from).migrate(vm, { maxDowntimeMs: 5_000, ...options }, () => {});
+  return on(from)
+    .migrate(vm, { maxDowntimeMs: 5_000, ...options }, () => {})
+    .finally(() => settled(cluster));
 }
 
 async function adopt(vm: string, args: readonly string[], binary = qemu): Promise<void> {
   const { qmpPath } = await cluster.host('a').startQemu(binary, args);
   await on('a').startGuest('qemu', vm, { qmpPath });
+  await settled(cluster);
 }
 
 function makeDisk(path: string, uid: number): void {
@@ -68,7 +72,17 @@ test('a QEMU that was started as a user keeps it, its groups and its sandbox on 
   ];
   const asUser = { ...qemu, binary: 'setpriv', args: [...setpriv, qemu.binary, ...qemu.args] };
   const monitor = join(cluster.local, 'user.qmp');
-  const own = ['-sandbox', 'on,resourcecontrol=deny', '-qmp', `unix:${monitor},server=on,wait=off`];
+  const own = [
+    ...['-sandbox', 'on,resourcecontrol=deny,elevateprivileges=deny'],
+    ...[
+      '-qmp',
+      `unix:${monitor},server=on,wait=off`,
+      '-D',
+      '/dev/null',
+      '-trace',
+      'vm_state_notify',
+    ],
+  ];
   await adopt('user', [...SMALL, '-m', '64M', '-bios', bios, ...own], asUser);
   const arrived = async (host: string): Promise<void> => {
     const pid = await pidOf(host, 'user');
@@ -86,7 +100,11 @@ test('a QEMU that was started as a user keeps it, its groups and its sandbox on 
         );
     await until(isReachable, 'the user reaches their monitor', { everyMs: 200 });
   };
+  const checked = await on('a').checkMove('user', { to: 'b' });
   const first = await migrate('a', 'user', { to: 'b' });
+  for (const { warnings } of [checked, first]) {
+    assert.match(String(warnings), /without -D .*without -trace .*lacks elevateprivileges=deny/);
+  }
   assert.match(first.memoryReason ?? '', /over a dedicated connection$/);
   await arrived('b');
   const hurried = { maxDowntimeMs: 1, maxBandwidth: 2_000_000, allowPostcopy: true };
@@ -161,6 +179,7 @@ test('a defined VM starts and migrates as its user, and not without it or on the
   await assert.rejects(on('a').startVm('defined', 'a'), /belongs to user 54321/);
   fs.chownSync(disk, 0, 0);
   await on('a').startVm('defined', 'b');
+  await settled(cluster);
   assert.equal(idsOf(await pidOf('b', 'defined'))?.uid, NOBODY);
   await migrate('b', 'defined', { to: 'c' });
   assert.equal(idsOf(await pidOf('c', 'defined'))?.uid, NOBODY);

@@ -4,9 +4,10 @@ import { execFileSync } from 'node:child_process';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
+import type { MigrationReceipt } from '../../../src/api.ts';
 import { openQmp } from '../../../src/hypervisors/qemu/launch.ts';
 import type { Link } from '../../../src/hypervisors/qemu/network/iproute.ts';
-import { clientOf, hasEnded, ready } from '../../util/cluster.ts';
+import { clientOf, ready, settled } from '../../util/cluster.ts';
 import { type SeparateCluster, startSeparateCluster } from '../../util/separate-hosts.ts';
 import { until, untilEqual } from '../../util/until.ts';
 import { qemu } from './counter.ts';
@@ -16,6 +17,7 @@ const MAC = '52:54:00:77:00:64';
 const HOOK = `#!/bin/sh -e
 echo "$1 $2 $DWCP_VM $DWCP_NETDEV $DWCP_EXTRAS" >> "$0.log"
 case "$DWCP_EXTRAS" in *10.78.0.66*) echo "not that address" >&2; exit 1;; esac
+case "$1 $DWCP_VM" in "arrived unlucky") sleep 0.3; echo "no router" >&2; exit 1;; esac
 [ "$1" != arrived ] || ip route replace "\${DWCP_EXTRAS#route }" dev "$2"
 `;
 
@@ -39,20 +41,10 @@ const nic = (id: string, more = ''): readonly string[] => [
   `virtio-net-pci,netdev=${id},romfile=${more}`,
 ];
 
-/** A migration's caller gets its answer before every host has finished with it. */
-async function settled(): Promise<void> {
-  for (const client of cluster.clients.values()) {
-    const isIdle = async (): Promise<boolean> =>
-      (await client.migrations()).every(hasEnded) &&
-      (await client.status()).owners.every(({ movingTo }) => movingTo === null);
-    await until(isIdle, 'no migration is under way');
-  }
-}
-
-function move(vm: string, from: string, to: string): Promise<unknown> {
+function move(vm: string, from: string, to: string): Promise<MigrationReceipt> {
   return clientOf(cluster, from)
     .migrate(vm, { to }, () => {})
-    .finally(settled);
+    .finally(() => settled(cluster));
 }
 
 async function links(host: string): Promise<readonly Link[]> {
@@ -99,6 +91,7 @@ async function adopt(
   for (const [command, options] of commands) await qmp.ask(command, options);
   qmp.close();
   await clientOf(cluster, 'a').startGuest('qemu', vm, { qmpPath });
+  await settled(cluster);
 }
 
 async function define(vm: string, args: readonly string[]): Promise<void> {
@@ -150,7 +143,11 @@ test('cards of every spelling go there and back, each with its own settings', as
   assert.equal(new Set(wanted).size, 3);
 
   assert.deepEqual((await clientOf(cluster, 'a').checkMove('cards', { to: 'b' })).warnings, []);
-  assert.equal((await links('b')).length, before.length, 'a dry run leaves no interface');
+  await untilEqual(
+    async () => (await links('b')).length,
+    before.length,
+    'a dry run leaves no interface',
+  );
   await assert.rejects(move('cards', 'a', 'c'), /br0, which the destination does not allow/);
   for (const [from, to] of [
     ['a', 'b'],
@@ -179,10 +176,11 @@ test("a defined VM's macvtap comes up only when the VM arrives, and ends with it
   await heardOn('b');
   await untilEqual(() => connections('a'), [], "the source's macvtap is gone");
 
+  await settled(cluster);
   await cluster.crash('b');
   await cluster.restart('b');
   await ready(cluster);
-  const isManaged = async () => (await clientOf(cluster, 'b').guests()).length > 0;
+  const isManaged = async () => (await clientOf(cluster, 'b').guests())[0]?.state === 'running';
   await until(isManaged, 'the VM is managed again');
   assert.deepEqual(await connections('b'), ['br0 vepa 9000 up 1']);
   await stop('direct', 'b');
@@ -201,7 +199,7 @@ test('a port that changes while its migration is held does not arrive as it was 
   );
   await a.cancel(migrationId);
   await untilEqual(() => connections('b'), [], "the destination's tap is gone");
-  await settled();
+  await settled(cluster);
   await stop('held', 'a');
 });
 
@@ -230,6 +228,14 @@ test("what dwcp cannot recreate is refused by name, or left to the destination's
   const actions = ['check', 'up', 'arrived', 'down'];
   const wanted = actions.map((action) => `${action} routed0 routed n route 10.78.0.9`);
   await untilEqual(calls, wanted, 'the hook saw each step');
+});
+
+test('a hook that fails as the VM arrives is named in the result', async () => {
+  const routed = script('unlucky', 'ip link set $1 up; ip route add 10.78.0.7 dev $1');
+  await adopt('unlucky', ['-netdev', `tap,id=n,${routed}`, ...nic('n')]);
+  const { warnings } = await move('unlucky', 'a', 'c');
+  assert.match(String(warnings), /network is incomplete: .* arrived .*no router/);
+  await stop('unlucky', 'c');
 });
 
 test('a tap that the operator has prepared on both hosts needs no hook, and stays', async () => {

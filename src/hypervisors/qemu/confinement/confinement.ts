@@ -15,6 +15,8 @@ export interface Confinement {
   readonly root: string | null;
   /** The only setting of `-sandbox` that is stricter than dwcp's own sandbox. */
   readonly deniesResourceControl: boolean;
+  /** `elevateprivileges=deny`, which a QEMU that drops to its account cannot have. */
+  readonly deniesElevation: boolean;
 }
 
 export const UNCONFINED: Confinement = {
@@ -22,6 +24,7 @@ export const UNCONFINED: Confinement = {
   isAgentsAccount: false,
   root: null,
   deniesResourceControl: false,
+  deniesElevation: false,
 };
 
 const schema: z.ZodType<Confinement> = z.object({
@@ -32,19 +35,21 @@ const schema: z.ZodType<Confinement> = z.object({
     .regex(/^\/[^\0]{0,4095}$/)
     .nullable(),
   deniesResourceControl: z.boolean(),
+  deniesElevation: z.boolean(),
 });
 
 const OPTIONS: ReadonlySet<string> = new Set(['run-with', 'runas', 'chroot', 'sandbox']);
 
 /** The kernel is asked, because a command line does not show who started it. */
 export async function confinementOf(pid: number): Promise<Confinement> {
-  const { root, deniesResourceControl } = askedIn(commandLine(pid).slice(1));
+  const { root, deniesResourceControl, deniesElevation } = askedIn(commandLine(pid).slice(1));
   const account = await accountOf(pid);
   return {
     account,
     isAgentsAccount: account?.user.id === process.geteuid?.(),
     root: root === null ? null : linkOf(`/proc/${pid}/root`),
     deniesResourceControl,
+    deniesElevation,
   };
 }
 
@@ -102,7 +107,7 @@ export function isShutOut(pid: number): boolean {
 
 function askedIn(
   args: readonly string[],
-): Pick<Confinement, 'root' | 'deniesResourceControl'> & { readonly user: string | null } {
+): Omit<Confinement, 'account' | 'isAgentsAccount'> & { readonly user: string | null } {
   const options = readCommandLine(args);
   const last = (option: string, key: string, formerOption = ''): string | null =>
     options
@@ -115,5 +120,6 @@ function askedIn(
     user: last('run-with', 'user', 'runas'),
     root: last('run-with', 'chroot', 'chroot'),
     deniesResourceControl: last('sandbox', 'resourcecontrol') === 'deny',
+    deniesElevation: last('sandbox', 'elevateprivileges') === 'deny',
   };
 }

@@ -59,6 +59,8 @@ export class QemuIncoming implements IncomingQemu {
   readonly #runner: MachineRunner<ArrivalTag, ArrivalInput, ArrivalEffect>;
   #current: WaitingQemu | null;
   #onLoaded: Completion<void> = () => {};
+  /** The answer to a load that has succeeded, while the network hook still runs. */
+  #heldAnswer: (() => void) | null = null;
   #onResumed: Completion<Guest> = () => {};
   readonly #onEnded: Record<Ending, (() => void)[]> = {
     arrivePaused: [],
@@ -177,6 +179,7 @@ export class QemuIncoming implements IncomingQemu {
   }
 
   #end(how: Ending, finish: () => void): void {
+    this.#releaseAnswer();
     this.#onEnded[how].push(finish);
     this.#runner.send({ type: 'end', how });
   }
@@ -225,12 +228,25 @@ export class QemuIncoming implements IncomingQemu {
       case 'reportFailure':
         return options.onFailure(this.#errorOf(effect.failure));
       case 'answerLoad':
-        return this.#answer(this.#onLoaded, this.#outcomeOf(effect.failure, undefined));
+        return this.#answerLoad(effect.failure);
       case 'answerResume':
         return this.#answer(this.#onResumed, this.#outcomeOf(effect.failure, this.#qemu.guest));
       case 'finish':
         for (const finish of this.#onEnded[effect.how].splice(0)) finish();
     }
+  }
+
+  /** Waits for the network hook, because the source hears no remark after the VM has resumed. */
+  #answerLoad(failure: Failure | null): void {
+    const [done, outcome] = [this.#onLoaded, this.#outcomeOf(failure, undefined)];
+    if (!outcome.ok || !this.#current?.awaitNetworkHook) return this.#answer(done, outcome);
+    this.#heldAnswer = () => this.#answer(done, outcome);
+    this.#current.awaitNetworkHook(() => this.#releaseAnswer());
+  }
+
+  #releaseAnswer(): void {
+    this.#heldAnswer?.();
+    this.#heldAnswer = null;
   }
 
   #relaunch(): void {

@@ -92,7 +92,7 @@ export class Chores {
     const list = this.#lists.get(key);
     if (list !== undefined) attempt(() => this.#store(key, { ...list, onArrival: [] }));
     if (failures.length > 0)
-      throw new Error(`a VM's network is incomplete: ${failures.join('; ')}`);
+      throw new Error(`the VM's network is incomplete: ${failures.join('; ')}`);
     return true;
   }
 

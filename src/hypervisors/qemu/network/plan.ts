@@ -189,7 +189,11 @@ function planMacvtap(wanted: Attachment, { parent }: Macvtap, host: HostNetwork)
   return { attachment: { ...wanted, name: existing?.ifname ?? null }, existing, warnings: [] };
 }
 
-function checkAllowed(id: string, name: string, { allow }: HostNetwork): void {
+export function checkAllowed(
+  id: string,
+  name: string,
+  { allow }: Pick<HostNetwork, 'allow'>,
+): void {
   const matches = (pattern: string): boolean =>
     pattern.endsWith('*') ? name.startsWith(pattern.slice(0, -1)) : name === pattern;
   if (allow.some(matches)) return;

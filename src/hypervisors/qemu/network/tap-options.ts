@@ -15,7 +15,7 @@ export interface TapDescriptors {
 }
 
 /** QEMU creates its backends in this order. */
-const NETWORK_OPTIONS = ['netdev', 'nic', 'net'];
+export const NETWORK_OPTIONS: readonly string[] = ['netdev', 'nic', 'net'];
 
 /** Settings that name a descriptor or a program at the source. */
 const OF_SOURCE: ReadonlySet<string> = new Set([

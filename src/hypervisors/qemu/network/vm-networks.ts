@@ -15,6 +15,7 @@ import { Devices, type OpenInterface } from './devices.ts';
 import { Hook } from './hook.ts';
 import { detailOf, iproute, readLinks, readVlans } from './iproute.ts';
 import { deviceOfMacvtap, isOpenInQemu } from './open-interfaces.ts';
+import { checkOtherBackends } from './other-backends.ts';
 import { type HostNetwork, planTap, refusal, type TapPlan } from './plan.ts';
 import { rewriteTaps, type TapOption, tapOptions, withDescriptors } from './tap-options.ts';
 
@@ -49,13 +50,17 @@ const FIRST_INHERITED = 3;
 
 export class VmNetworks {
   readonly #parts: NetworkParts;
+  readonly #settings: NetworkSettings;
   readonly #chores: Chores;
   readonly #key = Chores.newKey();
   /** The taps of the latest `launch`, which may be tried again. */
   #taps: OpenTap[] = [];
+  #arrival: Promise<void> | null = null;
 
   constructor(parts: NetworkParts) {
+    const { allow = DEFAULT_NETWORK.allow, hook = DEFAULT_NETWORK.hook } = parts.network ?? {};
     this.#parts = parts;
+    this.#settings = { allow, hook };
     this.#chores = Chores.of(parts.dataDir);
   }
 
@@ -67,7 +72,9 @@ export class VmNetworks {
     given: Inheritance,
     start: (inheritance: Inheritance) => Promise<T>,
   ): Promise<T> {
-    const taps = tapOptions(readCommandLine(given.args));
+    const options = readCommandLine(given.args);
+    checkOtherBackends(options, this.#settings.allow);
+    const taps = tapOptions(options);
     if (taps.length === 0) return start(given);
     const planned = await this.#plan(taps);
     const devices = new Devices();
@@ -116,17 +123,37 @@ export class VmNetworks {
     const stop = qemu.onEvent(({ name, data }) => {
       if (name !== 'RESUME' && !(name === 'MIGRATION' && data['status'] === 'completed')) return;
       stop();
-      this.#chores.arrive(this.#key).then(
-        // QEMU's first announcement may have found the path still closed.
-        (wasDue) => wasDue && qemu.execute('announce-self', ANNOUNCE, () => {}),
-        ({ message }: Error) => this.#chores.warn(`"${this.#parts.vm}": ${message}`),
-      );
+      void this.#arrive(qemu);
     });
   }
 
+  /**
+   * Call it once QEMU has loaded the incoming VM. Calls `done` when the operator's hook has ended,
+   * so that the migration's result can tell of its failure. Without a hook, it does so at once.
+   */
+  awaitHook(qemu: QemuProcess, done: () => void): void {
+    if (this.#taps.every(({ hook }) => hook === null)) done();
+    else void this.#arrive(qemu).then(done);
+  }
+
+  /** Never rejects: in post-copy the VM already runs here, and failing its migration would end it. */
+  #arrive(qemu: QemuProcess): Promise<void> {
+    this.#arrival ??= this.#chores.arrive(this.#key).then(
+      (wasDue) => {
+        // QEMU's first announcement may have found the path still closed.
+        if (wasDue) qemu.execute('announce-self', ANNOUNCE, () => {});
+      },
+      ({ message }: Error) => {
+        this.#chores.warn(`"${this.#parts.vm}": ${message}`);
+        this.#parts.remarks?.warn(message);
+      },
+    );
+    return this.#arrival;
+  }
+
   async #plan(taps: readonly TapOption[]): Promise<readonly PlannedTap[]> {
-    const { vm, attachments, network } = this.#parts;
-    const { allow = DEFAULT_NETWORK.allow, hook = DEFAULT_NETWORK.hook } = network ?? {};
+    const { vm, attachments } = this.#parts;
+    const { allow, hook } = this.#settings;
     await this.#chores.sweep();
     const links = await readLinks();
     const host: HostNetwork = {

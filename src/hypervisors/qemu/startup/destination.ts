@@ -101,6 +101,11 @@ export class DestinationQemu {
     await this.#networks?.connect();
   }
 
+  awaitNetworkHook(guest: RealQemuGuest, done: () => void): void {
+    if (this.#networks === null) done();
+    else this.#networks.awaitHook(guest.process, done);
+  }
+
   /** A dry run's check of the TPM and the consoles. Returns the arguments that QEMU would get. */
   async tryWithoutQemu(): Promise<readonly string[]> {
     const { description, terms, remarks } = this.#parts;
@@ -146,6 +151,7 @@ export class DestinationQemu {
         images: writtenImages(terms.vm?.drives ?? []),
         mayPostcopy: this.#parts.mayPostcopy,
         laterFiles: files.laterFiles,
+        remarks: this.#parts.remarks,
       };
       return launchWithNeeds(this.#parts.isTrial ? asTrial(start) : start);
     };

@@ -6,7 +6,9 @@ import { existsSync, statSync } from 'node:fs';
 import { dirname, isAbsolute, resolve } from 'node:path';
 import type { QemuAllowed } from '../../../ports/qemu/host.ts';
 import type { RemarkList } from '../../../protocols/migration/remarks.ts';
+import { type Account, nameOf } from '../confinement/account.ts';
 import { admitAccount } from '../confinement/admission.ts';
+import type { Confinement } from '../confinement/confinement.ts';
 import { createdFiles } from '../host-files/created-files.ts';
 import {
   canProvide,
@@ -29,6 +31,7 @@ export interface NeedyStart extends ConfinedStart {
   readonly permissions: SourcePermissions;
   /** The files that the agent creates once the VM has arrived. */
   readonly laterFiles: readonly string[];
+  readonly remarks?: RemarkList;
 }
 
 export interface PlaceableFiles {
@@ -62,10 +65,26 @@ export function placeableFiles(
   return { pidFile: undefined, laterFiles: monitors };
 }
 
+/** As `admitAccount`, and warns about the part of the VM's sandbox that dropping to the account costs. */
+export async function admit(
+  vm: string,
+  confinement: Confinement,
+  allowed: QemuAllowed | undefined,
+  remarks: RemarkList | undefined,
+): Promise<Account | null> {
+  const account = await admitAccount(vm, confinement, allowed);
+  if (account !== null && confinement.deniesElevation) {
+    remarks?.warn(
+      `the destination's sandbox lacks elevateprivileges=deny, which would keep QEMU from dropping to user ${nameOf(account.user)}; after that, QEMU has no privilege and can gain none`,
+    );
+  }
+  return account;
+}
+
 /** As `launchConfined`, once this host has admitted the VM and created its directories. */
 export async function launchWithNeeds(start: NeedyStart): Promise<RunningQemu> {
   const { vm, qemu, args, folder, confinement, permissions, laterFiles } = start;
-  const account = await admitAccount(vm, confinement, qemu.allow);
+  const account = await admit(vm, confinement, qemu.allow, start.remarks);
   checkDirectories(vm, start, qemu.allow);
   const owners = { permissions, account };
   const files = createdFiles(args).map((file) => resolve(folder, file));

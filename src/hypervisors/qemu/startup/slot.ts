@@ -23,7 +23,6 @@ import { assert } from '../../../util/assert.ts';
 import type { Completion } from '../../../util/errors.ts';
 import { complete, promised } from '../../../util/promised.ts';
 import { freeMemoryBytes, reserveMemory, smallPagesBytes } from '../../free-memory.ts';
-import { admitAccount } from '../confinement/admission.ts';
 import { openRamDigests, type RamDigests } from '../digests/ram-digests.ts';
 import { checkLeftAlone, mayFillEarly } from '../direct/early-ram.ts';
 import { OwnRam } from '../direct/own-ram.ts';
@@ -36,7 +35,7 @@ import { ramParts } from '../ram-arguments.ts';
 import { removeRunDirectory } from '../run-directory.ts';
 import { QemuFeeder } from '../stream/feeder.ts';
 import { DestinationQemu, type QemuHost } from './destination.ts';
-import { placeableFiles } from './host-needs.ts';
+import { admit, placeableFiles } from './host-needs.ts';
 import { killAll } from './managed.ts';
 
 export interface SlotParts {
@@ -112,6 +111,7 @@ export class RealSlot implements DestinationSlot {
         hasRoomToStage: freeMemoryBytes() > description.memoryBytes,
         connectNetworks: (connected) =>
           complete(() => this.#destination.connectNetworks(), connected),
+        awaitNetworkHook: (ended) => this.#destination.awaitNetworkHook(guest, ended),
       };
     }, done);
   }
@@ -119,7 +119,7 @@ export class RealSlot implements DestinationSlot {
   /** The dry run of a VM whose QEMU would disturb a server by starting. */
   async checkWithoutQemu(): Promise<Remarks | null> {
     const { host, description, terms } = this.#parts;
-    await admitAccount(description.name, terms.confinement, host.qemu.allow);
+    await admit(description.name, terms.confinement, host.qemu.allow, this.#remarks);
     trialArguments(description.name, await this.#destination.tryWithoutQemu(), terms.folder);
     this.#remarks.warn(
       'devices, networks and the CPU were not checked, because QEMU would take a device or connect to its server, such as virtiofsd',

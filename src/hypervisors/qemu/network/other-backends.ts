@@ -1,0 +1,30 @@
+/** Applies `network.allow` to the ways in which QEMU reaches an interface without a tap from the agent. */
+import { type CommandOption, Settings } from '../command-line.ts';
+import { checkAllowed, refusal } from './plan.ts';
+import { NETWORK_OPTIONS } from './tap-options.ts';
+
+/** These backends send frames straight through the interface that `ifname=` names. */
+const ON_AN_INTERFACE = /^(?:af-xdp|netmap)$/;
+/** `-set` changes a backend after the agent has read it. */
+const REDIRECTS = /^(?:netdev|nic|net)\.([^.]+)\.(?:type|ifname)=/;
+
+/** Throws `ERR_DWCP_INCOMPATIBLE`. */
+export function checkOtherBackends(
+  options: readonly CommandOption[],
+  allow: readonly string[],
+): void {
+  if (allow.includes('*')) return;
+  for (const { name, value } of options) {
+    const redirected = name === 'set' ? REDIRECTS.exec(value ?? '')?.[1] : undefined;
+    if (redirected !== undefined) {
+      const problem = "is changed by -set, which the destination's network.allow cannot follow";
+      throw refusal(redirected, problem, 'Put the setting into the -netdev option itself.');
+    }
+    if (!NETWORK_OPTIONS.includes(name)) continue;
+    const settings = Settings.read(value ?? '', 'type');
+    const type = settings.get('type') ?? '';
+    if (ON_AN_INTERFACE.test(type)) {
+      checkAllowed(settings.get('id') ?? type, settings.get('ifname') ?? '', { allow });
+    }
+  }
+}
