@@ -48,6 +48,9 @@ const TEST_TOOLS = [
   { name: 'git' },
   { name: 'ip', package: 'iproute2' },
   { name: 'swtpm' },
+  { name: 'genisoimage' },
+  { name: 'ovmf', present: 'test -e /usr/share/OVMF/OVMF_CODE_4M.fd' },
+  { name: 'busybox-static', present: 'test -x /bin/busybox && ! ldd /bin/busybox' },
   { name: 'clang-format' },
   {
     name: 'clang',

@@ -11,7 +11,12 @@ import {
 import { join } from 'node:path';
 import { after, test } from 'node:test';
 import type { AdminClient } from '../../../src/agent/admin-client.ts';
-import { allPids, linkOf, textOf } from '../../../src/hypervisors/qemu/find-process.ts';
+import {
+  allPids,
+  commandLine,
+  linkOf,
+  textOf,
+} from '../../../src/hypervisors/qemu/find-process.ts';
 import { ready } from '../../util/cluster.ts';
 import { startSeparateCluster } from '../../util/separate-hosts.ts';
 import { until } from '../../util/until.ts';
@@ -87,6 +92,13 @@ for (const [place, parent] of Object.entries({ local, shared })) {
       await cluster.crash('b');
       await cluster.restart('b');
       await ready(cluster);
+    }
+    if (place === 'shared') {
+      // An agent also recognises a swtpm that dwcp started, when its VM is adopted again.
+      const args = commandLine((await agent('b').guests())[0]?.pid ?? assert.fail());
+      const qmpPath = /unix:([^,]+\/qmp),/.exec(args.join(' '))?.[1];
+      await agent('b').releaseGuest(place);
+      await agent('b').startGuest('qemu', place, { qmpPath });
     }
     await agent('b').migrate(place, { to: 'a' }, () => {});
     assert.equal(await tpm('a', place, TPM2.readPcr), pcr);
