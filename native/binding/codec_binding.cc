@@ -46,7 +46,7 @@ class ChooserWrap : public Napi::ObjectWrap<ChooserWrap> {
  private:
   void SetPolicy(const Napi::CallbackInfo& info) { chooser_.SetPolicy(PolicyFrom(info, 0)); }
   Napi::Value Next(const Napi::CallbackInfo& info) {
-    const CodecTrial trial = chooser_.Next();
+    const CodecTrial trial = chooser_.Next(info[0].ToBoolean());
     Napi::Object out = ChoiceObject(info.Env(), trial.choice);
     const bool has_rival = trial.rival.codec != Codec::kNone;
     out.Set("rival", has_rival ? ChoiceObject(info.Env(), trial.rival) : info.Env().Null());

@@ -118,9 +118,12 @@ CodecChoice CodecChooser::Best() const {
   return kCodecLadder[BestStep()];
 }
 
-CodecTrial CodecChooser::Next() {
+CodecTrial CodecChooser::Next(bool is_link_waiting) {
   if (policy_.kind != CodecPolicy::Kind::kAdaptive) return {Best(), {}};
-  const size_t best = BestStep();
+  size_t best = BestStep();
+  // The best rate usually lies between two codecs: the stronger leaves the link idle, and the
+  // weaker leaves the CPUs idle. Choosing by the queue mixes them so that both stay busy.
+  if (is_link_waiting && best > kLz4Step) best--;
   const bool in_vain = Of(kZstdStep).ratio < 1 + kGainMin;
   const uint32_t every = in_vain ? kTrialEveryInVain : kTrialEvery;
   if (++turns_ % every != 0) return {kCodecLadder[best], {}};

@@ -22,9 +22,9 @@ export interface CodecChooser {
   setPolicy(kind: CodecPolicy['kind'], codec: string, level: number): void;
   /**
    * The codec for the next chunk. If `rival` is set, the caller should also try it on the same
-   * bytes for comparison.
+   * bytes for comparison. `isLinkWaiting` says that no encoded chunk is queued for the link.
    */
-  next(): CodecChoice & { readonly rival: CodecChoice | null };
+  next(isLinkWaiting?: boolean): CodecChoice & { readonly rival: CodecChoice | null };
   best(): CodecChoice;
   encoded(rawBytes: number, tookUs: number, run: CodecRun, rival: CodecRun | null): void;
   acknowledged(bytes: number, tookUs: number, isStarved: boolean): void;

@@ -105,6 +105,15 @@ test('encoding plans with as much of the processors as it gets, whatever the cod
   assert.equal(chooser.best().level, 9);
 });
 
+test('a link that waits for chunks gets the next cheaper codec, but never none', () => {
+  const chooser = chooserAt(12.5e6, 2);
+  assert.equal(chooser.next(false).level, 9);
+  assert.equal(chooser.next(true).level, 6);
+  const fast = chooserAt(450e6, 2);
+  assert.equal(fast.best().codec, 'lz4');
+  assert.equal(fast.next(true).codec, 'lz4');
+});
+
 test('a machine that stands still for two seconds changes little', () => {
   for (const before of [0, 3, 40]) {
     for (const [stolenUs, waitUs] of [

@@ -202,7 +202,7 @@ void PageSender::EncodeAhead(PageEncoder* encoder) {
   }
   const std::shared_ptr<Baselines> baselines = baselines_;
   const std::shared_ptr<ContentFilter> filter = own_chooser_ == nullptr ? link_->filter() : nullptr;
-  const CodecTrial trial = chooser.Next();
+  const CodecTrial trial = chooser.Next(/*is_link_waiting=*/ready_.empty());
   // If the link gets new keys meanwhile, the chunk is re-encrypted when a stream pulls it.
   const std::shared_ptr<LinkKeys> keys = link_->keys();
   Buffer* buffer = link_->pool().Take();
