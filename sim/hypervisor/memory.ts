@@ -49,11 +49,11 @@ export class SimMemory {
   }
 
   /** Collects the dirty pages and clears their dirty bits, atomically. */
-  scan(into: SimPageSet): void {
-    for (let page = 0; page < this.pageCount; page += 1) {
+  scan(into: SimPageSet, firstPage = 0, endPage: number = this.pageCount): void {
+    for (let page = firstPage; page < endPage; page += 1) {
       if (this.#written[page] === 1) into.add(page);
     }
-    this.#written.fill(0);
+    this.#written.fill(0, firstPage, endPage);
   }
 
   /** Marks all pages dirty, as the first scan of a new tracker reports them. */

@@ -16,9 +16,12 @@ import type { PageHost } from '../ports/memory-process.ts';
 import type { PageSender, SendEvent } from '../ports/transport.ts';
 import { assert } from '../util/assert.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../util/errors.ts';
+import { FirstRound } from './first-round.ts';
 import { attempt } from './steps.ts';
 
 const PAGE_BYTES = 4096;
+/** One slice waits behind the one that is being sent, so that the link never idles. */
+const SLICES_QUEUED = 2;
 
 export interface WrittenMemory {
   readonly guestName: string;
@@ -48,6 +51,10 @@ interface Round {
   readonly done: Completion<RoundReport>;
   readonly startedUs: number;
   readonly isLast: boolean;
+  /** Null unless the round is sent slice by slice. */
+  readonly slices: FirstRound | null;
+  /** The batches of pages that the destination has not acknowledged yet. */
+  openBatches: number;
   sentPages: number;
 }
 
@@ -70,6 +77,8 @@ export class PageRounds {
    */
   #lastHoles: PageSet | null = null;
   #isScanned = false;
+  /** Set once a round has failed. Its pages may be in no dirty set, so no round may follow. */
+  #failure: DwcpError | null = null;
   #isClosed = false;
 
   /** Takes ownership of the region and the tracker, and closes them even if it throws. */
@@ -142,7 +151,7 @@ export class PageRounds {
 
   progress(): TransferProgress {
     const { baselineBytes: _, pendingPages, ...counters } = this.#sender.counters();
-    const remainingBytes = pendingPages * PAGE_BYTES;
+    const remainingBytes = (pendingPages + (this.#round?.slices?.remainingPages ?? 0)) * PAGE_BYTES;
     const zeroPages = counters.zeroPages + this.#skippedPages;
     return { ...counters, zeroPages, remainingBytes, dirtyBytesPerSec: this.#dirtyBytesPerSec };
   }
@@ -164,15 +173,59 @@ export class PageRounds {
 
   #begin(done: Completion<RoundReport>, isLast: boolean): void {
     assert(this.#round === null, 'one round at a time');
-    const round = { done, startedUs: this.#host.nowUs(), isLast, sentPages: 0 };
+    const startedUs = this.#host.nowUs();
+    const begun = attempt(() => {
+      if (this.#failure !== null) throw this.#failure;
+      return isLast ? null : this.#firstRound();
+    });
+    if (!begun.ok) return this.#host.later(() => done(begun));
+    const slices = begun.value;
+    const round = { done, startedUs, isLast, slices, openBatches: 0, sentPages: 0 };
+    if (slices !== null) {
+      this.#round = round;
+      for (let count = 0; count < SLICES_QUEUED; count += 1) this.#sendSlice(round, slices);
+      return;
+    }
     const scanned = this.#scan();
     if (!scanned.ok) return this.#host.later(() => done(scanned));
     this.#round = round;
-    if (isLast) return this.#send(round);
+    round.openBatches += 1;
+    if (isLast) return this.#send(round, this.#dirty);
+    this.#sendWhenSettled(round, this.#dirty);
+  }
+
+  /** Null if tracking has begun already, or if the tracker can only begin with all pages at once. */
+  #firstRound(): FirstRound | null {
+    const { host, region, tracker, holes, isPeerEmpty } = this.#memory;
+    if (this.#isScanned || tracker.trackNextSlice === undefined) return null;
+    const slices = new FirstRound({
+      createPageSet: () => host.createPageSet(region.sizeBytes / PAGE_BYTES),
+      trackNextSlice: tracker.trackNextSlice,
+      skippable: () => (isPeerEmpty ? (holes?.() ?? null) : null),
+      nowUs: () => host.nowUs(),
+    });
+    this.#isScanned = true;
+    return slices;
+  }
+
+  #sendSlice(round: Round, slices: FirstRound): void {
+    const slice = attempt(() => slices.next());
+    if (!slice.ok) {
+      // The batch that is never sent keeps the round from ending before it has failed.
+      round.openBatches += 1;
+      return this.#host.later(() => this.#failRound(round, slice.error));
+    }
+    if (slice.value === null) return;
+    round.openBatches += 1;
+    this.#skippedPages += slice.value.skippedPages;
+    this.#sendWhenSettled(round, slice.value.pages);
+  }
+
+  #sendWhenSettled(round: Round, pages: PageSet): void {
     this.#settled((settled) => {
-      if (settled.ok && !this.#isClosed) return this.#send(round);
-      this.#round = null;
-      done(settled.ok ? failed(this.aborted()) : settled);
+      if (!settled.ok) return this.#failRound(round, settled.error);
+      if (this.#isClosed) return this.#failRound(round, this.aborted());
+      if (this.#round === round) this.#send(round, pages);
     });
   }
 
@@ -181,25 +234,29 @@ export class PageRounds {
     else this.#memory.settle(done);
   }
 
-  #send(round: Round): void {
-    round.sentPages = this.#dirty.size();
-    this.#sender.send(this.#dirty);
-    this.#dirty.clear();
+  #send(round: Round, pages: PageSet): void {
+    round.sentPages += pages.size();
+    this.#sender.send(pages);
+    pages.clear();
   }
 
   #sent(event: SendEvent): void {
     if (event.type === 'failed') return this.#failed(event.error);
     const round = this.#round;
     if (round === null) return;
+    round.openBatches -= 1;
+    if (round.slices !== null) this.#sendSlice(round, round.slices);
+    if (round.openBatches > 0) return;
     this.#round = null;
-    const { sentPages, isLast, startedUs, done } = round;
+    const { sentPages, isLast, startedUs, slices, done } = round;
     const elapsedUs = Math.max(1, Math.round(this.#host.nowUs() - startedUs));
     if (!isLast) {
       const scanned = this.#scan();
       if (!scanned.ok) return done(scanned);
     }
     const remainingBytes = this.#dirty.size() * PAGE_BYTES;
-    if (!isLast) this.#dirtyBytesPerSec = Math.round((remainingBytes / elapsedUs) * 1e6);
+    const trackedUs = Math.max(1, slices?.trackedUs ?? elapsedUs);
+    if (!isLast) this.#dirtyBytesPerSec = Math.round((remainingBytes / trackedUs) * 1e6);
     done(succeeded({ sentPages, remainingBytes, elapsedUs, stopped: isLast }));
   }
 
@@ -226,9 +283,14 @@ export class PageRounds {
   }
 
   #failed(error: DwcpError): void {
-    const round = this.#round;
-    this.#round = null;
-    if (round !== null) return round.done(failed(error));
+    if (this.#round !== null) return this.#failRound(this.#round, error);
     if (!this.#isClosed) this.#onFailure(error);
+  }
+
+  #failRound(round: Round, error: DwcpError): void {
+    if (this.#round !== round) return;
+    this.#round = null;
+    this.#failure = error;
+    round.done(failed(error));
   }
 }

@@ -50,7 +50,7 @@ export interface MemoryAddon {
     pid: number,
     where: bigint | BigUint64Array,
     region?: Region,
-  ) => DirtyTracker;
+  ) => Required<DirtyTracker>;
   createRegion(name: string, sizeBytes: number, hugePageBytes: number): NativeRegion;
   createTransparentRegion(name: string, sizeBytes: number): NativeRegion;
   createScratchRegion(sizeBytes: number): NativeRegion;
@@ -201,7 +201,11 @@ export function trackOutside({ pid, ranges, hasOwnTables }: OutsideOptions): Dir
     ranges.flatMap(({ address, sizeBytes, fd = -1 }) => [address, BigInt(sizeBytes), BigInt(fd)]),
   );
   const backend = hasOwnTables ? 'outside-kvm' : 'outside';
-  return withCodes(coded(() => new addon.DirtyTracker(backend, pid, where)));
+  const tracker = coded(() => new addon.DirtyTracker(backend, pid, where));
+  return {
+    ...withCodes(tracker),
+    trackNextSlice: (into) => coded(() => tracker.trackNextSlice(into)),
+  };
 }
 
 function withCodes(tracker: DirtyTracker): DirtyTracker {

@@ -34,6 +34,11 @@ export interface DirtyTracker {
    * The first scan returns every page. Throws `ERR_DWCP_NATIVE` when the tracked process is gone.
    */
   scan(into: PageSet): DirtyScan;
+  /**
+   * Starts to track the next slice of the memory, and adds its pages to `into`; adds nothing once
+   * all slices are tracked. A later scan returns these pages only if they were written.
+   */
+  readonly trackNextSlice?: (into: PageSet) => void;
   close(): void;
 }
 

@@ -50,6 +50,7 @@ void TrackerWrap::Register(Napi::Env env, Napi::Object exports) {
               DefineClass(env, "DirtyTracker",
                           {InstanceAccessor<&TrackerWrap::Backend>("backend", napi_enumerable),
                            InstanceMethod<&TrackerWrap::Scan>("scan"),
+                           InstanceMethod<&TrackerWrap::TrackNextSlice>("trackNextSlice"),
                            InstanceMethod<&TrackerWrap::Close>("close")}));
 }
 
@@ -94,6 +95,14 @@ Napi::Value TrackerWrap::Scan(const Napi::CallbackInfo& info) {
         info.Env(), static_cast<double>(
                         std::chrono::duration_cast<std::chrono::microseconds>(elapsed).count()));
     return scan;
+  });
+}
+
+Napi::Value TrackerWrap::TrackNextSlice(const Napi::CallbackInfo& info) {
+  PageSet& into = PageSetWrap::From(info[0]).set();
+  return WithNativeErrors(info.Env(), [&]() -> Napi::Value {
+    Tracker(info).TrackNextSlice(&into);
+    return info.Env().Undefined();
   });
 }
 

@@ -19,6 +19,7 @@ class TrackerWrap : public Napi::ObjectWrap<TrackerWrap> {
  private:
   Napi::Value Backend(const Napi::CallbackInfo& info);
   Napi::Value Scan(const Napi::CallbackInfo& info);
+  Napi::Value TrackNextSlice(const Napi::CallbackInfo& info);
   void Close(const Napi::CallbackInfo& info);
   DirtyTracker& Tracker(const Napi::CallbackInfo& info) const;
 

@@ -48,9 +48,9 @@ bool PageSender::MayBuildDirect(Stream* stream) {
   if (grant == nullptr || grant->bytes != region_->size_bytes()) return false;
   if (!batches_.MayWriteDirectly()) return false;
   if (stream->by_rdma()) return PinFor(stream) != nullptr;
-  // Later batches hold the pages that the guest keeps writing. Many of them would change while they
+  // Later rounds hold the pages that the guest keeps writing. Many of them would change while they
   // wait in a socket, and have to be sent twice.
-  return is_first_batch_ && digester_.keyed();
+  return first_round_batches_ > 0 && digester_.keyed();
 }
 
 std::shared_ptr<const RegionPin> PageSender::PinFor(Stream* stream) const {

@@ -25,6 +25,20 @@ constexpr uint64_t kSpreadPagesMin = 8;
 // Shorter runs occur in any memory, and reacting to them would shrink chunks that do compress.
 constexpr uint8_t kRandomChunks = 4;
 
+// The page after the last one of the set, found by bisection. 0 for an empty set.
+uint64_t EndOf(const PageSet& pages) {
+  uint64_t low = 0, high = pages.page_count();
+  while (low < high) {
+    const uint64_t middle = low + (high - low) / 2;
+    if (pages.Next(middle) < pages.page_count()) {
+      low = middle + 1;
+    } else {
+      high = middle;
+    }
+  }
+  return low;
+}
+
 }  // namespace
 
 PageSender::PageSender(Link* link, int handle, TransferName name, uint64_t window_bytes,
@@ -42,6 +56,12 @@ bool PageSender::Send(const PageSet& pages) {
       batches_.empty() && EncodesAhead()
           ? std::max(kSpreadPagesMin, (pages.Size() + streams - 1) / streams)
           : PageBatches::kUnspread;
+  if (pages.Next(0) >= first_round_page_) {
+    first_round_batches_++;
+    first_round_page_ = std::max(first_round_page_, EndOf(pages));
+  } else {
+    first_round_page_ = page_count() + 1;
+  }
   batches_.Add(pages, share_pages, core_.next() - 1);
   Advanced();
   link_->Kick();
@@ -89,8 +109,8 @@ uint64_t PageSender::Advance(const Share& share, uint64_t page) const {
 }
 
 std::shared_ptr<SentPages> PageSender::SentPagesFor(const Share& share) {
-  // A later batch may hold a page that is being resent, and either chunk could record it last.
-  if (share.is_resend && batches_.size() > 1) {
+  // A later round may hold a page that is being resent, and either chunk could record it last.
+  if (share.is_resend && batches_.size() > std::max<uint64_t>(1, first_round_batches_)) {
     sent_.reset();
   } else if (sent_ == nullptr && region_->coarse()) {
     sent_ = std::make_shared<SentPages>(page_count(), digester_);
@@ -270,7 +290,7 @@ void PageSender::Released(const Buffer& buffer) {
 
 void PageSender::Advanced() {
   for (size_t landed = batches_.TakeLanded(core_.cumulative()); landed > 0; landed--) {
-    is_first_batch_ = false;
+    if (first_round_batches_ > 0) first_round_batches_--;
     link_->engine()->Emit(Event{"batchAcked", handle_, "", "", 0, {}, {}});
   }
 }

@@ -177,7 +177,9 @@ class PageSender final : public Sender {
   uint64_t content_since_us_ = 0;  // when the wait for the cache summary began
   bool content_settled_ = false;
   bool allows_zero_copy_ = false;
-  bool is_first_batch_ = true;
+  // The first round may come as several batches, each beginning behind the one before.
+  uint64_t first_round_batches_ = 0;  // those that are not complete yet
+  uint64_t first_round_page_ = 0;  // where its next batch may begin; past the end once it is over
   PageBatches batches_;
   SendCounters counters_;
   bool all_zero_ = false;      // the last chunk had only zero pages

@@ -27,6 +27,9 @@ class DirtyTracker {
   // adds every page. A concurrent write appears in this scan or in the next scan. Throws
   // std::system_error when the process is gone.
   virtual uint64_t Scan(PageSet* into) = 0;
+  // Does the first scan's work for the next slice of the memory alone, so that later scans add its
+  // pages only if they were written. Adds nothing after the last slice, or without slices.
+  virtual void TrackNextSlice(PageSet* /*into*/) {}
 };
 
 // Tracks writes that process `pid` makes through its own mapping of the region at `address`. Throws

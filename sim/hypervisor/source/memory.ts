@@ -10,7 +10,7 @@ import { SimRegion } from '../memory.ts';
 import { simPageHost } from '../page-host.ts';
 import type { SimQemuProcess } from '../qemu/process.ts';
 import type { SimQemu } from '../qemu/qemu.ts';
-import { trackWrites } from '../write-tracker.ts';
+import { trackWritesInSlices } from '../write-tracker.ts';
 
 const CARRIED_US = [10, 5_000] as const;
 const LOAD_MS = [1, 400] as const;
@@ -45,7 +45,7 @@ function track(process: SimQemuProcess): TrackedRam {
   assert(ram !== null, 'only shared RAM takes the direct path');
   return {
     region: new SimRegion(ram, () => qemu.catchUp()),
-    tracker: trackWrites(qemu),
+    tracker: trackWritesInSlices(qemu),
     holes: () => ram.holes(),
     checkLeftOut: (done) =>
       process.execute('query-migrate', {}, (query) =>

@@ -7,6 +7,7 @@
 #include <linux/userfaultfd.h>
 #include <sys/ioctl.h>
 
+#include <algorithm>
 #include <cerrno>
 #include <future>
 #include <optional>
@@ -25,6 +26,9 @@ namespace {
 
 // From 1 GiB on, walking the page tables takes much longer than starting a thread.
 constexpr uint64_t kParallelPagesMin = 1 << 18;
+constexpr uint64_t kSlices = 16;
+// 2 MiB, so that no transparent huge page lies in two slices.
+constexpr uint64_t kSlicePagesMin = 512;
 
 // One mapping of the process. Its pages are numbered from 0.
 class TrackedFile {
@@ -39,9 +43,19 @@ class TrackedFile {
 
   uint64_t page_count() const { return range_.size_bytes / kPageBytes; }
 
-  void Begin() {
-    Protect(0, page_count());
-    if (punched_) punched_->WatchAll();
+  uint64_t tracked_pages() const { return tracked_pages_; }
+
+  // Starts to track at least `count` more pages, or all that are left.
+  void TrackMore(uint64_t count) {
+    const uint64_t first = tracked_pages_;
+    // hugetlbfs protects only whole huge pages.
+    const uint64_t unit = std::max(kSlicePagesMin, punched_ ? punched_->pages_per_huge_page() : 0);
+    const uint64_t end = std::min(page_count(), first + (count + unit - 1) / unit * unit);
+    Protect(first, end - first);
+    if (punched_ && first == 0) punched_->WatchAll();
+    // Holes that were filled while nothing tracked them are not watched yet.
+    if (punched_ && first > 0) punched_->Watch(first, end - first);
+    tracked_pages_ = end;
   }
 
   // Calls `found` for the pages that were written or hole-punched since the last scan, once per
@@ -97,6 +111,7 @@ class TrackedFile {
   std::optional<PunchedPages> punched_;
   // Collects the changed pages during a scan. It is empty between scans.
   PageSet changed_;
+  uint64_t tracked_pages_ = 0;
 };
 
 class OutsideTracker : public DirtyTracker {
@@ -109,40 +124,56 @@ class OutsideTracker : public DirtyTracker {
     WatchWrites(userfaultfd_.fd(), ranges);
     for (const SharedMapping& mapping : mappings) {
       files_.push_back(std::make_unique<TrackedFile>(pid, userfaultfd_.fd(), mapping));
+      page_count_ += files_.back()->page_count();
     }
   }
 
   const char* backend() const override { return "pagemap-scan"; }
 
   uint64_t Scan(PageSet* into) override {
-    uint64_t pages = 0;
+    uint64_t pages = Track(page_count_, into);
+    // This was the first scan, and has added every page.
+    if (pages == page_count_) return pages;
     uint64_t before = 0;
-    const auto add = [&](uint64_t first, uint64_t count) {
-      into->AddRange(before + first, count);
-      pages += count;
-    };
     for (const auto& file : files_) {
-      if (before + file->page_count() > into->page_count()) {
-        throw std::system_error(EINVAL, std::generic_category(),
-                                "the file has more pages than the page set");
-      }
-      if (is_first_) {
-        file->Begin();
-        add(0, file->page_count());
-      } else {
-        file->Scan(then_, add);
-      }
+      file->Scan(then_, [&](uint64_t first, uint64_t count) {
+        into->AddRange(before + first, count);
+        pages += count;
+      });
       before += file->page_count();
     }
-    is_first_ = false;
     return pages;
   }
 
+  void TrackNextSlice(PageSet* into) override {
+    Track((page_count_ + kSlices - 1) / kSlices, into);
+  }
+
  private:
+  // Starts to track about `count` more pages, adds them to `into`, and returns their number.
+  uint64_t Track(uint64_t count, PageSet* into) {
+    if (page_count_ > into->page_count()) {
+      throw std::system_error(EINVAL, std::generic_category(),
+                              "the file has more pages than the page set");
+    }
+    uint64_t pages = 0;
+    uint64_t before = 0;
+    for (const auto& file : files_) {
+      const uint64_t first = file->tracked_pages();
+      if (pages < count && first < file->page_count()) {
+        file->TrackMore(count - pages);
+        into->AddRange(before + first, file->tracked_pages() - first);
+        pages += file->tracked_pages() - first;
+      }
+      before += file->page_count();
+    }
+    return pages;
+  }
+
   WrittenPages::Then then_;
   Descriptor userfaultfd_;
   std::vector<std::unique_ptr<TrackedFile>> files_;
-  bool is_first_ = true;
+  uint64_t page_count_ = 0;
 };
 
 }  // namespace

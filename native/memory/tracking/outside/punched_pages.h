@@ -27,6 +27,8 @@ class PunchedPages {
   // Duplicates `fd`, which must be open for reading and writing.
   PunchedPages(int fd, uint64_t size_bytes);
 
+  uint64_t pages_per_huge_page() const { return pages_per_huge_page_; }
+
   // Watches every page that has data. Call it once, before anything else.
   void WatchAll();
   // Watches those of the pages that have data and are not watched yet. The caller must read these
