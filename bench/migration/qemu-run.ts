@@ -8,7 +8,6 @@ import type {
 } from '../../src/api.ts';
 import type { DemoCluster } from '../../src/cli/demo/cluster.ts';
 import { freePort } from '../../src/cli/demo/free-ports.ts';
-import { processesWith } from '../../src/hypervisors/qemu/find-process.ts';
 import type { MemoryPath } from '../../src/ports/hypervisor.ts';
 import { HOLD_INTERVAL_MS } from '../../src/ports/move.ts';
 import { assert } from '../../src/util/assert.ts';
@@ -21,7 +20,7 @@ import {
   killVm,
   launchDestination,
   migrated,
-  serialArgument,
+  qemusOf,
   startVm,
   type VmHandle,
 } from './qemu-vm.ts';
@@ -174,7 +173,7 @@ async function timed(
 ): Promise<Timed> {
   const sourceQemu = source.running.process.pid;
   const findDestination = (): number | undefined =>
-    processesWith(serialArgument(run.folder, run.name)).find((pid) => pid !== sourceQemu);
+    qemusOf(run.folder, run.name).find((pid) => pid !== sourceQemu);
   const meter = new ProcessMeter({
     sourceAgent: cluster.pid('a'),
     destinationAgent: cluster.pid('b'),

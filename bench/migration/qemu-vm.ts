@@ -7,6 +7,7 @@ import { type LinuxGuestOptions, linuxGuest } from '../../src/cli/demo/linux-gue
 import { TickWatch } from '../../src/cli/demo/tick-watch.ts';
 import { kill, readStartTicks } from '../../src/hypervisors/process-fence.ts';
 import { OwnRam, type OwnRamUse } from '../../src/hypervisors/qemu/direct/own-ram.ts';
+import { allPids, commandLine } from '../../src/hypervisors/qemu/find-process.ts';
 import {
   launchQemu,
   openQmp,
@@ -119,9 +120,10 @@ export async function saveVm(qmp: Qmp, statePath: string): Promise<MigrationInfo
   return info;
 }
 
-/** An argument that only the two QEMUs of one run have on their command lines. */
-export function serialArgument(folder: string, name: string): string {
-  return SERIAL.replace('@SERIAL@', serialPath(folder, name));
+/** The pids of the QEMUs of one run, known by the serial file that they share. */
+export function qemusOf(folder: string, name: string): readonly number[] {
+  const path = serialPath(folder, name);
+  return allPids().filter((pid) => commandLine(pid).some((arg) => arg.includes(path)));
 }
 
 function serialPath(folder: string, name: string): string {
