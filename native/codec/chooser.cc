@@ -115,15 +115,18 @@ size_t CodecChooser::BestStep() const {
 CodecChoice CodecChooser::Best() const {
   if (policy_.kind == CodecPolicy::Kind::kRaw) return kCodecLadder[0];
   if (policy_.kind == CodecPolicy::Kind::kFixed) return policy_.fixed;
+  if (policy_.kind == CodecPolicy::Kind::kMixed) return kCodecLadder[kZstdStep];
   return kCodecLadder[BestStep()];
 }
 
 CodecTrial CodecChooser::Next(bool is_link_waiting) {
-  if (policy_.kind != CodecPolicy::Kind::kAdaptive) return {Best(), {}};
-  size_t best = BestStep();
+  const bool is_mixed = policy_.kind == CodecPolicy::Kind::kMixed;
+  if (!is_mixed && policy_.kind != CodecPolicy::Kind::kAdaptive) return {Best(), {}};
+  size_t best = is_mixed ? kZstdStep : BestStep();
   // The best rate usually lies between two codecs: the stronger leaves the link idle, and the
   // weaker leaves the CPUs idle. Choosing by the queue mixes them so that both stay busy.
   if (is_link_waiting && best > kLz4Step) best--;
+  if (is_mixed) return {kCodecLadder[best], {}};
   const bool in_vain = Of(kZstdStep).ratio < 1 + kGainMin;
   const uint32_t every = in_vain ? kTrialEveryInVain : kTrialEvery;
   if (++turns_ % every != 0) return {kCodecLadder[best], {}};

@@ -31,7 +31,7 @@ struct CodecCost {
 };
 
 struct CodecPolicy {
-  enum class Kind : uint8_t { kRaw, kFixed, kAdaptive };
+  enum class Kind : uint8_t { kRaw, kFixed, kMixed, kAdaptive };
   Kind kind = Kind::kRaw;
   CodecChoice fixed;            // kFixed only
   uint64_t baseline_bytes = 0;  // kAdaptive only: memory per transfer for delta base pages

@@ -217,12 +217,14 @@ export interface BulkLink {
  * How pages are encoded.
  * - `raw`: unencoded, except that zero pages are sent as an index. Uses the least CPU per byte.
  * - `fixed`: always this codec and level, without deltas.
+ * - `mixed`: zstd level 1, or LZ4 while the link waits for chunks, without deltas.
  * - `adaptive`: chosen per chunk, from the cost and gain of encoding and from the link's bandwidth.
  *   Pages that changed little are sent as deltas against the version that the peer acknowledged.
  */
 export type CodecPolicy =
   | { readonly kind: 'raw' }
   | { readonly kind: 'fixed'; readonly codec: 'lz4' | 'zstd'; readonly level: number }
+  | { readonly kind: 'mixed' }
   | {
       readonly kind: 'adaptive';
       /** Memory per transfer for the page versions that deltas refer to. Default 256 MiB. 0 disables deltas. */

@@ -114,6 +114,13 @@ test('a link that waits for chunks gets the next cheaper codec, but never none',
   assert.equal(fast.next(true).codec, 'lz4');
 });
 
+test('the mixed policy takes zstd unless the link waits', () => {
+  const chooser = new CodecChooser(2);
+  chooser.setPolicy('mixed', 'none', 0);
+  assert.deepEqual(chooser.next(false), { codec: 'zstd', level: 1, rival: null });
+  assert.deepEqual(chooser.next(true), { codec: 'lz4', level: 1, rival: null });
+});
+
 test('a machine that stands still for two seconds changes little', () => {
   for (const before of [0, 3, 40]) {
     for (const [stolenUs, waitUs] of [

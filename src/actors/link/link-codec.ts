@@ -8,10 +8,10 @@ import type { LinkContext } from './messages.ts';
 import type { LinksOptions } from './spawn.ts';
 
 /**
- * A weaker codec leaves too many bytes for such a link, and a stronger one cannot fill it. The
- * adaptive policy would need seconds to find that out.
+ * On such a link, LZ4 leaves too many bytes and zstd may lack the CPU time to fill it. The adaptive
+ * policy would need seconds to find that out.
  */
-const FOR_SLOW_NETWORK: CodecPolicy = { kind: 'fixed', codec: 'zstd', level: 1 };
+const FOR_SLOW_NETWORK: CodecPolicy = { kind: 'mixed' };
 
 export class LinkCodec {
   readonly #links: LinksOptions;
