@@ -24,8 +24,8 @@ class CodecChooser {
   void SetPolicy(const CodecPolicy& policy) { policy_ = policy; }
   const CodecPolicy& policy() const { return policy_; }
   // Returns the codec for the next chunk. Occasionally it also names a second codec (the "rival"),
-  // which the caller runs on the same bytes for comparison. `is_link_waiting` says that no encoded
-  // chunk is queued for the link.
+  // which the caller runs on the same bytes for comparison. `is_link_waiting` says that the
+  // encoders do not keep up with the link.
   CodecTrial Next(bool is_link_waiting = false);
   // Returns the codec with the highest estimated throughput, or the one that the policy prescribes.
   CodecChoice Best() const;

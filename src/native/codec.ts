@@ -22,7 +22,7 @@ export interface CodecChooser {
   setPolicy(kind: CodecPolicy['kind'], codec: string, level: number): void;
   /**
    * The codec for the next chunk. If `rival` is set, the caller should also try it on the same
-   * bytes for comparison. `isLinkWaiting` says that no encoded chunk is queued for the link.
+   * bytes for comparison. `isLinkWaiting` says that encoding is slower than the link.
    */
   next(isLinkWaiting?: boolean): CodecChoice & { readonly rival: CodecChoice | null };
   best(): CodecChoice;

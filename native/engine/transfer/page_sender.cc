@@ -203,8 +203,11 @@ bool PageSender::AwaitsContent() {
 }
 
 bool PageSender::MayEncode() {
-  if (failed_ || retired_ || !EncodesAhead() || !HasWork() || AwaitsContent()) return false;
-  return batches_.MayName() && ready_.size() + encoding_ < link_->ahead_max() && HasRoom();
+  const bool has_work = !failed_ && !retired_ && EncodesAhead() && HasWork() && !AwaitsContent();
+  const bool may =
+      has_work && batches_.MayName() && ready_.size() + encoding_ < link_->ahead_max() && HasRoom();
+  if (!may) chunks_in_a_row_ = 0;
+  return may;
 }
 
 void PageSender::EncodeAhead(PageEncoder* encoder) {
@@ -222,7 +225,9 @@ void PageSender::EncodeAhead(PageEncoder* encoder) {
   }
   const std::shared_ptr<Baselines> baselines = baselines_;
   const std::shared_ptr<ContentFilter> filter = own_chooser_ == nullptr ? link_->filter() : nullptr;
-  const CodecTrial trial = chooser.Next(/*is_link_waiting=*/ready_.empty());
+  // Encoders that are faster than the link would have filled their queue by now.
+  const CodecTrial trial =
+      chooser.Next(/*is_link_waiting=*/++chunks_in_a_row_ > link_->ahead_max());
   // If the link gets new keys meanwhile, the chunk is re-encrypted when a stream pulls it.
   const std::shared_ptr<LinkKeys> keys = link_->keys();
   Buffer* buffer = link_->pool().Take();
