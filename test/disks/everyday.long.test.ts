@@ -8,6 +8,8 @@ import type { AdminClient } from '../../src/agent/admin-client.ts';
 import type { MigrateOptions } from '../../src/api.ts';
 import { openQmp } from '../../src/hypervisors/qemu/launch.ts';
 import type { Qmp } from '../../src/hypervisors/qemu/qmp.ts';
+import type { Plan, PlanGoal } from '../../src/ports/placement.ts';
+import { settled } from '../util/cluster.ts';
 import { type SeparateCluster, startSeparateCluster } from '../util/separate-hosts.ts';
 import { until } from '../util/until.ts';
 import { makeEncrypted, SECRET } from './encrypted-image.ts';
@@ -25,6 +27,7 @@ before(async () => {
 });
 after(() => cluster.stop());
 afterEach(async () => {
+  await settled(cluster);
   for (const client of [a, b])
     for (const { name } of await on(client).guests()) await on(client).stopVm(name, true);
 });
@@ -49,6 +52,7 @@ async function start(vm: string, args: readonly string[], sharedDisks: string[] 
   const all = [...machine(vm), ...monitor, ...args];
   const { qmpPath } = await cluster.host('a').startQemu(testQemu(), all);
   await on(a).startGuest('qemu', vm, { qmpPath, sharedDisks });
+  await settled(cluster);
 }
 
 async function monitor<T>(vm: string, work: (qmp: Qmp) => Promise<T>): Promise<T> {
@@ -63,6 +67,7 @@ async function move(vm: string, options: MigrateOptions) {
   const client = on(options.to === 'b' ? a : b);
   const receipt = await client.migrate(vm, { maxDowntimeMs: 10_000, ...options }, () => {});
   assert.equal(receipt.verified, true);
+  await settled(cluster);
   return receipt;
 }
 
@@ -75,6 +80,7 @@ async function refused(vm: string, options: MigrateOptions, error: object): Prom
   });
   await assert.rejects(moving, error);
   assert.equal(sentBytes, 0);
+  await settled(cluster);
 }
 
 /** The same bytes but for one, which no sample covers in a file of 8 MiB. */
@@ -194,9 +200,22 @@ test('a defined VM does not start on another template', async () => {
   await on(a).defineVm('defined', { kind: 'qemu', args, sharedDisks: [overlay], localDisks: [] });
   writeFileSync(at('b', 'base'), almost(content));
   await assert.rejects(on(a).startVm('defined', 'b'), /base of "defined" has other/);
+  for (const client of [a, b]) {
+    const isFree = async () => (await on(client).status()).owners.every((o) => o.vm !== 'defined');
+    await until(isFree, 'the failed start is unregistered');
+  }
   writeFileSync(at('b', 'base'), content);
   assert.equal(await on(a).startVm('defined', 'b'), 'b');
 });
+
+/** On a busy machine, a host may report too late for a plan, or its checks may run out of time. */
+function checkedPlan(goal: PlanGoal): Promise<Plan> {
+  return until(async () => {
+    const plan = await on(b).proposePlan(goal);
+    const { moves } = plan;
+    return moves.length > 0 && moves.every(({ problem }) => problem === null) && plan;
+  }, 'every migration of the plan is checked');
+}
 
 test("another host's plan names the VMs that cannot go, and takes their disks when asked", async () => {
   for (const name of ['data', 'cloud.iso']) writeFileSync(at('a', name), randomBytes(MIB));
@@ -204,7 +223,7 @@ test("another host's plan names the VMs that cannot go, and takes their disks wh
   await start('seeded', ['-cdrom', local('cloud.iso')]);
   await start('bare', []);
   const goal = { type: 'evacuate', subject: 'a' } as const;
-  const { moves, stays } = await on(b).proposePlan(goal);
+  const { moves, stays } = await checkedPlan(goal);
   const reasons = new Map(stays.map(({ vm, refusals }) => [vm, refusals[0]?.reason ?? '']));
   assert.deepEqual(
     moves.map(({ vm }) => vm),
@@ -212,8 +231,10 @@ test("another host's plan names the VMs that cannot go, and takes their disks wh
   );
   assert.match(reasons.get('stored') ?? '', /not declared shared/);
   assert.match(reasons.get('seeded') ?? '', /cloud.iso/);
-  await on(b).runPlan((await on(b).proposePlan({ ...goal, disks: 'auto' })).id);
-  await until(async () => (await on(b).plans()).at(-1)?.state === 'ended', 'the plan ends');
-  const states = (await on(b).plans()).at(-1)?.moves.map(({ state }) => state);
+  const { id } = await checkedPlan({ ...goal, disks: 'auto' });
+  await on(b).runPlan(id);
+  const hasRun = (plan: Plan): boolean => plan.id === id && plan.state === 'ended';
+  const ended = await until(async () => (await on(b).plans()).find(hasRun), 'the plan ends');
+  const states = ended.moves.map(({ state }) => state);
   assert.deepEqual(states, ['moved', 'moved', 'moved']);
 });

@@ -106,7 +106,9 @@ async function calm(): Promise<void> {
   await hosts.ready();
   await until(async () => {
     const moves = await Promise.all(hosts.all.map(({ client }) => client.migrations()));
-    return moves.flat().every(hasEnded);
+    const logs = await Promise.all(hosts.all.map(({ client }) => client.status()));
+    const owners = logs.flatMap((status) => status.owners);
+    return moves.flat().every(hasEnded) && owners.every(({ movingTo }) => movingTo === null);
   }, 'no move is under way');
 }
 
@@ -140,6 +142,7 @@ test('raw and qcow2 move beside a shared disk; a base and a disc that are there 
   assertLittleSent(disks['top'], disks['disc']);
   assert.equal(disks['disc']?.file, path('disc.iso'));
   assert.deepEqual(await basesOfTop(), [path('base.raw')]);
+  await calm();
   await assert.rejects(
     host('a').client.startGuest('qemu', 'copy', { args }),
     /migrated away and took its disk .*\(epoch 2\)/,
