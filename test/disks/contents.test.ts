@@ -46,9 +46,12 @@ test('a file is hashed once, and again after a write that keeps its size and tim
 
 test('a huge shared file is not read, and only the very same file passes for it', async () => {
   const [huge, copy] = [sparse('huge', 2 ** 16), sparse('copy', 2 ** 16)];
+  fs.utimesSync(copy, 1, 1);
   const content = (await readContent(huge, true)) ?? assert.fail();
   assert.equal(content.digest, null);
   assert.equal(await compareContent(huge, content, soon()), 'equal');
+  const renumbered = { ...content, stamp: `1${content.stamp}` };
+  assert.equal(await compareContent(huge, renumbered, soon()), 'equal');
   assert.equal(await compareContent(copy, content, soon()), 'unproven');
   assert.equal(await compareContent(join(folder, 'none'), content, soon()), 'missing');
 });

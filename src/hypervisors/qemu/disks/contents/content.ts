@@ -24,8 +24,11 @@ const SMALL_BYTES = 256 * 2 ** 20;
 const CHUNK_BYTES = 2 ** 20;
 /** File times are coarse, so a younger file could change again without getting a new time. */
 const SETTLED_MS = 1_000;
-/** Nothing shows that a device has changed, so its hash serves only a prompt retry. */
-const DEVICE_KEPT_MS = 600_000;
+/**
+ * Nothing shows that a device has changed, so its hash is kept only for a prompt retry, and only if
+ * it took so long that somebody may have given up waiting.
+ */
+const DEVICE = { slowMs: 10_000, keptMs: 600_000 };
 const DIGESTS_MAX = 256;
 
 const digests = new Map<string, { readonly digest: Promise<string>; untilMs: number }>();
@@ -54,10 +57,16 @@ export async function compareContent(
   if (found === null) return 'missing';
   if (found.samples !== theirs.samples) return 'different';
   if (found.stamp !== null && found.stamp === theirs.stamp) return 'equal';
-  if (theirs.digest === null) return 'unproven';
+  if (theirs.digest === null) return differInInodeAtMost(found, theirs) ? 'equal' : 'unproven';
   const digest = await by(untilMs, digestOf(file, found));
   if (digest === null) return 'unread';
   return digest === theirs.digest ? 'equal' : 'different';
+}
+
+/** Some network file systems, such as SMB with `noserverino`, number their inodes on each host. */
+function differInInodeAtMost({ stamp: own }: Found, { stamp: theirs }: Content): boolean {
+  const sizeAndTimes = (stamp: string): string => stamp.slice(stamp.indexOf(' '));
+  return own !== null && theirs !== null && sizeAndTimes(own) === sizeAndTimes(theirs);
 }
 
 function by(untilMs: number, hashing: Promise<string>): Promise<string | null> {
@@ -96,9 +105,12 @@ function digestOf(file: string, { version, stamp, isSettled }: Found): Promise<s
   digests.set(version, entry);
   if (digests.size > DIGESTS_MAX) digests.delete(digests.keys().next().value as string);
   if (isValid) return entry.digest;
+  const startMs = performance.now();
   entry.digest.then(
     () => {
-      if (stamp === null) entry.untilMs = performance.now() + DEVICE_KEPT_MS;
+      const nowMs = performance.now();
+      if (stamp === null)
+        entry.untilMs = nowMs - startMs > DEVICE.slowMs ? nowMs + DEVICE.keptMs : 0;
     },
     () => digests.delete(version),
   );
