@@ -77,7 +77,7 @@ export class PageRounds {
    */
   #lastHoles: PageSet | null = null;
   #isScanned = false;
-  /** Set once a round has failed. Its pages may be in no dirty set, so no round may follow. */
+  /** Set once a round or a scan has failed. Its pages may be in no dirty set, so no round may follow. */
   #failure: DwcpError | null = null;
   #isClosed = false;
 
@@ -263,10 +263,12 @@ export class PageRounds {
   #scan(): Outcome<void> {
     const isFirst = !this.#isScanned;
     this.#isScanned = true;
-    return attempt(() => {
+    const scanned = attempt(() => {
       this.#memory.tracker.scan(this.#dirty);
       if (isFirst) this.#skipHoles();
     });
+    if (!scanned.ok) this.#failure = scanned.error;
+    return scanned;
   }
 
   /**
