@@ -11,10 +11,11 @@ import { destinationArguments } from '../../src/hypervisors/qemu/launch/destinat
 import { readNetworks } from '../../src/hypervisors/qemu/launch/networks.ts';
 import { launchQemu, openQmp } from '../../src/hypervisors/qemu/launch.ts';
 import type { Qmp } from '../../src/hypervisors/qemu/qmp.ts';
+import { readBlocks } from '../../src/hypervisors/qemu/runtime/blocks.ts';
 import { withForwards } from '../../src/hypervisors/qemu/runtime/port-forwards.ts';
 import { adoptRunTime, describeRunTime } from '../../src/hypervisors/qemu/runtime/run-time.ts';
 import { runningVm } from '../../src/hypervisors/qemu/runtime/running-vm.ts';
-import { changeBetween, readWatched } from '../../src/hypervisors/qemu/runtime/watch.ts';
+import { changeSince, readWatched } from '../../src/hypervisors/qemu/runtime/watch.ts';
 import type { QemuBinary } from '../../src/ports/qemu/host.ts';
 import { RemarkList, warningsOf } from '../../src/protocols/migration/remarks.ts';
 import { until } from '../util/until.ts';
@@ -155,7 +156,11 @@ test("a plugged disc and NIC take none of QEMU's default devices away", async ()
     'device_add e1000,netdev=n,id=e',
   ])
     assert.equal(await say(source, line), '');
+  const watched = await readWatched(source.qmp);
+  const change = () => changeSince(watched, source.qmp, readBlocks(source.qmp));
+  assert.equal(await change(), null);
   await say(source, 'hostfwd_add n tcp:127.0.0.1:0-:22');
+  assert.match((await change()) ?? '', /^port forward .* was added$/);
   const forward = /HOST_FORWARD\] +\d+( .*)/.exec(await say(source, 'info usernet'))?.[1];
   const there = await moved(source);
   assert.ok(forward && (await say(there, 'info usernet')).includes(forward));
@@ -198,7 +203,7 @@ test('what cannot arrive is a warning or a refusal that names it', async () => {
   await qmp.ask('blockdev-add', { driver: 'file', filename: image('e'), 'node-name': 'e' });
   await qmp.ask('block-dirty-bitmap-add', { node: 'e', name: 'lost' });
   await qmp.ask('block-dirty-bitmap-add', { node: 'd', name: 'kept' });
-  assert.equal(changeBetween(watched, await readWatched(qmp))?.endsWith('was added'), true);
+  assert.match((await changeSince(watched, qmp, readBlocks(qmp))) ?? '', /was added$/);
   const { told, args } = await describe(source);
   const named = [
     'object key',

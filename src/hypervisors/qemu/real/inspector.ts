@@ -32,15 +32,16 @@ import { describeFiles } from '../disks/contents/named-files.ts';
 import { findDisks } from '../disks/find-disks.ts';
 import { IMAGE_FILES } from '../disks/images/files.ts';
 import { commandLine, folderOf } from '../find-process.ts';
-import { placed, readDevices, readDrives } from '../inventory.ts';
+import { drivesIn, placed, readDevices, readDrives } from '../inventory.ts';
 import { describeLaunch, type LaunchTerms } from '../launch/launch-terms.ts';
 import { withSharedRam } from '../launch/shared-ram.ts';
 import { glanceAtTaps } from '../network/changes.ts';
 import type { RealQemuProcess } from '../process.ts';
 import { type QemuRecord, readRecord } from '../run-directory.ts';
+import { readBlocks } from '../runtime/blocks.ts';
 import { describeRunTime } from '../runtime/run-time.ts';
 import { runningVm } from '../runtime/running-vm.ts';
-import { changeBetween, readWatched, type Watched } from '../runtime/watch.ts';
+import { changeSince, type Watched } from '../runtime/watch.ts';
 import { readTpmRecord, stateOf } from '../tpm/record.ts';
 import { describeTpm } from '../tpm/terms.ts';
 
@@ -141,14 +142,13 @@ export class RealInspector implements QemuInspector {
       glanceAtTaps(this.#process.reference.name, launch ?? {});
       const qmp = await this.#process.qmp();
       const folder = folderOf(this.#pid);
-      const [drives, devices, watched] = await Promise.all([
-        readDrives(qmp, folder),
+      const blocks = readBlocks(qmp);
+      const [drives, devices, change] = await Promise.all([
+        blocks.then((answer) => drivesIn(answer, folder)),
         readDevices(qmp),
-        readWatched(qmp),
+        changeSince(launch?.['watched'] as Watched | undefined, qmp, blocks),
       ]);
-      const difference =
-        differenceBetween({ ...vm, drives, devices }, vm) ??
-        changeBetween(launch?.['watched'] as Watched | undefined, watched);
+      const difference = differenceBetween({ ...vm, drives, devices }, vm) ?? change;
       if (difference === null) return;
       const what = `"${this.#process.reference.name}" changed during the migration: ${difference}`;
       throw new DwcpError('ERR_DWCP_GUEST_STATE', what, {

@@ -1,8 +1,9 @@
 /** The character devices of a command line, updated for `chardev-add`, `-change` and `-remove`. */
-import { readdirSync, readlinkSync, realpathSync } from 'node:fs';
+import { realpathSync } from 'node:fs';
 import { DwcpError } from '../../../util/errors.ts';
 import { attempt } from '../../steps.ts';
 import { type CommandOption, Settings } from '../command-line.ts';
+import { descriptorLinks } from '../find-process.ts';
 import { childrenOf, placed } from '../inventory.ts';
 import type { Qmp } from '../qmp.ts';
 import { readObjects } from './objects.ts';
@@ -115,14 +116,9 @@ function hasChanged(before: Backend | null, now: Backend): boolean {
 function warnOfOtherFile(id: string, before: Backend | null, { pid, remarks }: RunningVm): void {
   const path = before?.kind === 'file' ? before.path : null;
   if (!path?.startsWith('/') || /^\/(?:dev|proc)\//.test(path)) return;
-  const folder = `/proc/${pid}/fd`;
-  const [descriptors, file] = [
-    attempt(() => readdirSync(folder)),
-    attempt(() => realpathSync(path)),
-  ];
-  if (!descriptors.ok || !file.ok) return;
-  const links = descriptors.value.map((fd) => attempt(() => readlinkSync(`${folder}/${fd}`)));
-  if (links.some((link) => link.ok && link.value === file.value)) return;
+  const links = descriptorLinks(pid);
+  const file = attempt(() => realpathSync(path));
+  if (links.length === 0 || !file.ok || links.includes(file.value)) return;
   remarks.warn(`chardev ${id} no longer writes to ${path}, but does so again at the destination`);
 }
 

@@ -1,25 +1,51 @@
 /**
  * Notices what a monitor changes while a migration runs, when the destination QEMU exists already.
- * It is read again at the switchover, so it takes only a few quick queries.
+ * The last look has to come after the VM is paused, so it takes as few queries as it can, and sends
+ * them together.
  */
 import { isDeepStrictEqual } from 'node:util';
 import { isOurs } from '../../../protocols/qemu/disks/bitmaps.ts';
 import { childrenOf } from '../inventory.ts';
 import type { Qmp } from '../qmp.ts';
-import { driveName, readBlocks } from './blocks.ts';
+import { type Block, driveName, readBlocks } from './blocks.ts';
 import { isSet } from './compare.ts';
 import { readObjects } from './objects.ts';
-import { readUserNetworks } from './port-forwards.ts';
+import { readUserNetworks, type UserNetwork } from './port-forwards.ts';
 import { isGuard, mediumSettings, objectSettings } from './settings.ts';
 
 export type Watched = Readonly<Record<string, unknown>>;
 
-export async function readWatched(qmp: Qmp): Promise<Watched> {
-  const [blocks, objects, chardevs, networks] = await Promise.all([
-    readBlocks(qmp),
+const USER_NETWORK = 'the user network';
+
+export function readWatched(qmp: Qmp): Promise<Watched> {
+  return watchedWith(qmp, readBlocks(qmp), readUserNetworks(qmp));
+}
+
+/**
+ * The first change, as a phrase for an error. Null if there is none, or nothing was recorded.
+ * `blocks` is a query that the caller has sent for its own needs.
+ */
+export async function changeSince(
+  before: Watched | undefined,
+  qmp: Qmp,
+  blocks: Promise<readonly Block[]>,
+): Promise<string | null> {
+  if (before === undefined) return null;
+  // A new user network reaches the guest only through a new NIC, which counts as a change itself.
+  const networks = USER_NETWORK in before ? readUserNetworks(qmp) : Promise.resolve([]);
+  return changeBetween(before, await watchedWith(qmp, blocks, networks));
+}
+
+async function watchedWith(
+  qmp: Qmp,
+  askedBlocks: Promise<readonly Block[]>,
+  askedNetworks: Promise<readonly UserNetwork[]>,
+): Promise<Watched> {
+  const [blocks, networks, objects, chardevs] = await Promise.all([
+    askedBlocks,
+    askedNetworks,
     readObjects(qmp),
     childrenOf(qmp, '/chardevs'),
-    readUserNetworks(qmp),
   ]);
   const guards = objects.filter(isGuard);
   const settings = [...mediumSettings(blocks), ...(await objectSettings(qmp, guards))];
@@ -33,13 +59,12 @@ export async function readWatched(qmp: Qmp): Promise<Watched> {
     ...bitmaps.map((name) => [name, true]),
     ...objects.map(({ id, type }) => [`object ${id}`, type]),
     ...chardevs.map(({ path, type }) => [`chardev ${path.split('/').at(-1)}`, type]),
+    ...networks.map(() => [USER_NETWORK, true]),
     ...networks.flatMap(({ forwards }) => forwards.map((one) => [`port forward ${one}`, true])),
   ]);
 }
 
-/** The first change, as a phrase for an error. Null if there is none, or nothing was recorded. */
-export function changeBetween(before: Watched | undefined, now: Watched): string | null {
-  if (before === undefined) return null;
+function changeBetween(before: Watched, now: Watched): string | null {
   // QEMU drops a persistent bitmap at the switchover, once it has stored it in its image.
   const names = Object.keys({ ...before, ...now }).filter(
     (each) => each in now || !each.startsWith('bitmap '),
