@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { counterpartOf } from '../../src/hypervisors/qemu/consoles/addresses.ts';
 import { consoleOf } from '../../src/hypervisors/qemu/consoles/arguments.ts';
-import { passwordWarnings } from '../../src/hypervisors/qemu/consoles/placement.ts';
+import { passwordWarnings } from '../../src/hypervisors/qemu/consoles/passwords.ts';
 
 test('a console that moves up by one port keeps its other settings', () => {
   for (const [name, value, moved] of [
@@ -31,15 +31,16 @@ test("an address becomes this host's in the same network, and otherwise loopback
   );
 });
 
-test('only a password that the command line does not hold gets a warning', () => {
-  for (const [option, value, count] of [
-    ['-vnc', ':1,password=on', 1],
-    ['-display', 'vnc=unix:/run/vnc,password', 1],
-    ['-spice', 'port=5930', 1],
-    ['-vnc', ':1', 0],
-    ['-vnc', ':1,password=on,password-secret=s', 0],
-    ['-spice', 'port=5930,disable-ticketing=on', 0],
+test('a console with a password gets a warning that says what becomes of it', () => {
+  for (const [option, value, warning] of [
+    ['-vnc', ':1,password=on', /locked/],
+    ['-display', 'vnc=unix:/run/vnc,password', /locked/],
+    ['-spice', 'port=5930', /locked/],
+    ['-vnc', ':1', /^$/],
+    ['-vnc', ':1,password=on,password-secret=s', /password of the command line/],
+    ['-spice', 'port=5930,password-secret=s', /password of the command line/],
+    ['-spice', 'port=5930,disable-ticketing=on', /^$/],
   ] as const) {
-    assert.equal(passwordWarnings([option, value]).length, count, value);
+    assert.match(passwordWarnings([option, value]).join(), warning, value);
   }
 });

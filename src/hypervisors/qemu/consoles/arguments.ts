@@ -14,8 +14,8 @@ export interface ConsoleOption {
   readonly protocol: 'VNC' | 'SPICE';
   /** QEMU's name for a VNC display. */
   readonly id: string | null;
-  /** The guest's screen is locked until somebody sets a password through the monitor. */
-  readonly awaitsPassword: boolean;
+  /** Where its first password comes from. Until it has one, QEMU lets nobody in. */
+  readonly password: 'command line' | 'monitor' | null;
   /** Null if the console listens on no TCP port. For SPICE with TLS only, that port. */
   readonly main: Endpoint | null;
   /** VNC's websocket, or SPICE's second port for TLS. */
@@ -44,7 +44,7 @@ function vncOf(value: string): ConsoleOption {
   return {
     protocol: 'VNC',
     id: settings.get('id'),
-    awaitsPassword: settings.isOn('password') && settings.get('password-secret') === null,
+    password: passwordOf(settings.has('password-secret'), settings.isOn('password')),
     main,
     extra,
     at: (to, websocket) => {
@@ -83,7 +83,7 @@ function spiceOf(value: string): ConsoleOption {
   return {
     protocol: 'SPICE',
     id: null,
-    awaitsPassword: !hasOtherLogin && !hasPassword,
+    password: hasOtherLogin ? null : passwordOf(hasPassword, true),
     main,
     extra,
     at: (...to) => {
@@ -95,6 +95,11 @@ function spiceOf(value: string): ConsoleOption {
       return { name: 'spice', value: String(settings.with(changes)) };
     },
   };
+}
+
+function passwordOf(isGiven: boolean, isRequired: boolean): ConsoleOption['password'] {
+  if (isGiven) return 'command line';
+  return isRequired ? 'monitor' : null;
 }
 
 function endpointOf(text: string | null): Endpoint | null {

@@ -3,13 +3,7 @@ import type { RemarkList } from '../../../protocols/migration/remarks.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { type CommandOption, readCommandLine, writeCommandLine } from '../command-line.ts';
 import { isLoopback, isTaken, ownAddress } from './addresses.ts';
-import {
-  type ConsoleOption,
-  consoleOf,
-  type Endpoint,
-  formatEndpoint,
-  VNC_BASE_PORT,
-} from './arguments.ts';
+import { consoleOf, type Endpoint, formatEndpoint, VNC_BASE_PORT } from './arguments.ts';
 
 const PORTS_TRIED = 1000;
 const PORT_MAX = 65_535;
@@ -98,15 +92,4 @@ class ConsolePlacement {
     const problem = `no port from ${first} to ${last} is free for the ${what} of "${this.#vm}"`;
     throw new DwcpError('ERR_DWCP_LISTEN', problem, { hint: 'Give the console another port.' });
   }
-}
-
-/** QEMU does not reveal a password, and without one it lets nobody in. */
-export function passwordWarnings(args: readonly string[]): readonly string[] {
-  const locked = readCommandLine(args)
-    .map(consoleOf)
-    .filter((each): each is ConsoleOption => each?.awaitsPassword === true);
-  return [...new Set(locked.map(({ protocol }) => protocol))].map(
-    (protocol) =>
-      `the ${protocol} password cannot be read from QEMU, so the console is locked at the destination until you set it again in the monitor: set_password ${protocol.toLowerCase()} PASSWORD`,
-  );
 }

@@ -8,7 +8,7 @@ import { readRamBlocks } from '../checks/ram-blocks.ts';
 import { withConfigFiles } from '../config-files.ts';
 import { confinementOf, expectConfinement } from '../confinement/confinement.ts';
 import { withCurrentDisplays } from '../consoles/listening.ts';
-import { passwordWarnings } from '../consoles/placement.ts';
+import { passwordWarnings } from '../consoles/passwords.ts';
 import type { VmDefinition } from '../definition.ts';
 import { folderOf } from '../find-process.ts';
 import { createdFiles } from '../host-files/created-files.ts';
