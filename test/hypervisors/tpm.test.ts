@@ -1,5 +1,13 @@
 import assert from 'node:assert/strict';
-import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import {
+  existsSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
@@ -9,6 +17,7 @@ import { checkTpmBoot } from '../../src/hypervisors/qemu/tpm/boot.ts';
 import { readSwtpmArguments } from '../../src/hypervisors/qemu/tpm/find-swtpm.ts';
 import { TpmState } from '../../src/hypervisors/qemu/tpm/state.ts';
 import { asTpmTerms } from '../../src/hypervisors/qemu/tpm/terms.ts';
+import { RemarkList } from '../../src/protocols/migration/remarks.ts';
 
 const root = mkdtempSync(join(tmpdir(), 'dwcp-tpm-'));
 after(() => rmSync(root, { recursive: true, force: true }));
@@ -51,21 +60,36 @@ test("only the owner's writes reach the state file, and other generations are re
 test('an arrival keeps a state of unknown origin, and refuses that of another VM', async () => {
   const directory = newDirectory();
   writeFileSync(join(directory, 'tpm2-00.permall'), 'unknown');
+  const remarks = new RemarkList();
+  const arrive = (vm: string) =>
+    withArrivingTpm({
+      vm,
+      args: argumentsFor(directory),
+      runDirectory: root,
+      terms: { ...TERMS, statePath: directory },
+      // The checks are over by the time that the account is needed, so no swtpm has to start.
+      account: () => Promise.reject(new Error('admitted')),
+      folder: '/',
+      allowed: {},
+      isTrial: true,
+      remarks,
+    });
+  await assert.rejects(arrive('first'), /admitted/);
+  assert.match(String(remarks.forReply?.warnings), /a TPM state that dwcp does not know/);
   generation(directory, 'arrived').makeCurrent('first', false);
   const kept = readdirSync(directory).find((name) => name.includes('.before-')) ?? '';
   assert.equal(readFileSync(join(directory, kept), 'utf8'), 'unknown');
-  const client = { vm: 'second', args: argumentsFor(directory), runDirectory: root };
-  const terms = { ...TERMS, statePath: directory };
-  const arriving = withArrivingTpm({
-    ...client,
-    terms,
-    account: async () => null,
-    folder: '/',
-    allowed: {},
-    isTrial: true,
-  });
-  await assert.rejects(arriving, /that of "first" at the destination/);
-  assert.throws(() => checkTpmBoot('second', client.args, true), /belongs to "first"/);
+  await assert.rejects(arrive('second'), /that of "first" at the destination/);
+  assert.throws(() => checkTpmBoot('second', argumentsFor(directory), true), /belongs to "first"/);
+});
+
+test("a link in a generation, which belongs to the VM's user, is not written through", () => {
+  const state = generation(newDirectory(), 'state');
+  const other = join(newDirectory(), 'other');
+  writeFileSync(other, 'untouched');
+  symlinkSync(other, join(state.path, 'vm'));
+  state.makeCurrent('vm', false);
+  assert.deepEqual([readFileSync(other, 'utf8'), state.vm], ['untouched', 'vm']);
 });
 
 test('a start refuses a missing, outdated or encrypted state', () => {

@@ -142,8 +142,8 @@ export class QemuGuest implements Guest {
     this.#restoreSoon();
     this.#noteOwn(() => {
       this.#parts.disks.settle();
-      this.#parts.files.place();
       this.#parts.files.ownTpmState?.();
+      this.#parts.files.place();
     });
   }
 

@@ -125,6 +125,7 @@ export class DestinationQemu {
       folder: terms.folder,
       allowed: qemu.allow,
       isTrial,
+      remarks: this.#parts.remarks,
     });
   }
 

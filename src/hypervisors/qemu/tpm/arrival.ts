@@ -1,7 +1,8 @@
 /** Gives a destination QEMU its swtpm: one that the operator has waiting, or else a new one. */
-import { accessSync, constants, existsSync } from 'node:fs';
+import { accessSync, constants, existsSync, statSync } from 'node:fs';
 import { dirname, resolve } from 'node:path';
 import type { QemuAllowed } from '../../../ports/qemu/host.ts';
+import type { RemarkList } from '../../../protocols/migration/remarks.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { attempt } from '../../steps.ts';
 import { isListening } from '../find-process.ts';
@@ -21,6 +22,7 @@ export interface TpmArrival extends TpmClient {
   readonly allowed: QemuAllowed | undefined;
   /** A dry run, which changes nothing on this host. */
   readonly isTrial: boolean;
+  readonly remarks: RemarkList;
 }
 
 /** Returns the arguments with which QEMU reaches its TPM. */
@@ -49,7 +51,7 @@ export async function withArrivingTpm(arrival: TpmArrival): Promise<readonly str
   const { directory, version } = source;
   checkDirectory(vm, directory, arrival.allowed);
   checkWritable(vm, directory);
-  if (!isShared) checkVacant(vm, directory);
+  if (!isShared) checkVacant(vm, directory, arrival.remarks);
   if (isTrial) return withStandIn(arrival, null);
   const account = await arrival.account();
   const hasMadeDirectory = !existsSync(directory);
@@ -69,9 +71,16 @@ function canReceive(swtpm: Swtpm, terms: TpmTerms | null, isShared: boolean): bo
 async function withStandIn(arrival: TpmArrival, waiting: Swtpm | null): Promise<readonly string[]> {
   const { vm, terms, runDirectory } = arrival;
   const account = await arrival.account();
-  const binary = waiting === null ? swtpmBinary(vm) : `/proc/${waiting.process.pid}/exe`;
+  const binary = (waiting && trustedBinaryOf(waiting)) ?? swtpmBinary(vm);
   const state = TpmState.create(runDirectory, (terms ?? waiting)?.version ?? '2.0');
   return startSwtpm({ ...arrival, account, binary, state });
+}
+
+/** Any user can name a process swtpm, and the agent must not run that user's program. */
+function trustedBinaryOf(swtpm: Swtpm): string | null {
+  const binary = `/proc/${swtpm.process.pid}/exe`;
+  const owner = attempt(() => statSync(binary).uid);
+  return owner.ok && [0, process.geteuid?.()].includes(owner.value) ? binary : null;
 }
 
 function checkWaiting(vm: string, socket: string, waiting: Swtpm, terms: TpmTerms | null): void {
@@ -114,12 +123,17 @@ function checkWritable(vm: string, directory: string): void {
 }
 
 /** The same path on this host may hold the TPM of another VM. */
-function checkVacant(vm: string, directory: string): void {
+function checkVacant(vm: string, directory: string, remarks: RemarkList): void {
   const state = TpmState.current(directory, TPM_VERSIONS);
   const user = allSwtpms().find(
     (swtpm) => swtpm.hasClient && stateOf(swtpm)?.directory === directory,
   );
   const owner = state === null || state.isLeftBehind ? null : state.vm;
+  if (state?.vm === null && !state.isLeftBehind) {
+    remarks.warn(
+      `${directory} at the destination holds a TPM state that dwcp does not know; that of "${vm}" takes its place, and the old one is kept beside it`,
+    );
+  }
   if (user === undefined && (owner ?? vm) === vm) return;
   const other = user === undefined ? `"${owner}"` : `another VM (swtpm, pid ${user.process.pid})`;
   const what = `${directory} holds the TPM state of "${vm}" at the source, and that of ${other} at the destination`;

@@ -115,7 +115,7 @@ export class TpmState {
     if (former?.isGeneration === false && !isOutdated && !formerIsCopy && !existsSync(kept)) {
       linkSync(link, kept);
     }
-    writeFileSync(join(this.path, 'vm'), vm);
+    writeAnew(join(this.path, 'vm'), vm);
     const next = join(this.path, 'link');
     rmSync(next, { force: true });
     symlinkSync(join(name, basename(this.file)), next);
@@ -129,8 +129,7 @@ export class TpmState {
   markLeftBehind(): void {
     if (!this.isCurrent) return;
     const mark = join(this.path, 'left');
-    rmSync(mark, { force: true });
-    writeFileSync(mark, this.#hash(), { flag: 'wx' });
+    writeAnew(mark, this.#hash());
     sync(mark);
   }
 
@@ -152,6 +151,12 @@ export class TpmState {
   #hash(): string {
     return createHash('sha256').update(readFileSync(this.file)).digest('hex');
   }
+}
+
+/** The directory may belong to the VM's user, so a link that lies there must not be followed. */
+function writeAnew(path: string, text: string): void {
+  rmSync(path, { force: true });
+  writeFileSync(path, text, { flag: 'wx' });
 }
 
 function sync(path: string): void {
