@@ -1,13 +1,14 @@
 /** A backup tool's dirty bitmaps and a disk's I/O limit arrive, and what stays behind is named. */
 import assert from 'node:assert/strict';
+import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
-import type { AdminClient } from '../../../src/agent/admin-client.ts';
 import { MIB, makeQcow2 } from '../../disks/images.ts';
-import { ready } from '../../util/cluster.ts';
+import { clientOf, settled } from '../../util/cluster.ts';
 import { type SeparateCluster, startSeparateCluster } from '../../util/separate-hosts.ts';
+import { until } from '../../util/until.ts';
 import { OPERATORS_MONITOR, tell } from '../operator.ts';
-import { COUNTER, GUEST, MACHINE, qemu } from './hosts.ts';
+import { COUNTER, GUEST, MACHINE, qemu, qemuFolders } from './hosts.ts';
 
 const PRIVATE = [...MACHINE, '-object', 'memory-backend-ram,id=mem0,size=64M', ...COUNTER];
 const LIMITS = { bps: 0, bps_rd: 0, bps_wr: 0, iops: 5000, iops_rd: 0, iops_wr: 0 };
@@ -24,11 +25,20 @@ before(async () => {
 });
 after(() => cluster.stop());
 
-const client = (host: Host): AdminClient => cluster.clients.get(host) ?? assert.fail(host);
+const client = (host: Host) => clientOf(cluster, host);
 const ask = <T>(host: Host, command: string, args = {}): Promise<T> =>
   tell<T>(cluster.dataDirs[host === 'a' ? 0 : 1] ?? '', command, args);
 const write = (host: Host, range: string): Promise<unknown> =>
   ask(host, 'human-monitor-command', { 'command-line': `qemu-io d0 "write ${range}"` });
+
+/** `tell` takes the first monitor that it finds, so that of a QEMU that has ended must be gone. */
+async function leaves(host: Host): Promise<void> {
+  await settled(cluster);
+  const index = host === 'a' ? 0 : 1;
+  const guests = join(cluster.dataDirs[index] ?? '', 'qemu-guests');
+  const hasMonitor = (folder: string): boolean => existsSync(join(guests, folder, 'op'));
+  await until(() => !qemuFolders(cluster, index).some(hasMonitor), `no VM is left on ${host}`);
+}
 
 /** The disk's limit, and the dirty bytes of each bitmap that is not dwcp's. */
 async function diskAt(host: Host): Promise<Record<string, number | undefined>> {
@@ -50,6 +60,8 @@ for (const memory of ['direct', 'stream'] as const) {
       );
       const drive = ['-drive', `file=${file},format=qcow2,if=virtio,id=d0`];
       const args = [...(memory === 'direct' ? GUEST : PRIVATE), ...OPERATORS_MONITOR, ...drive];
+      await leaves('a');
+      await leaves('b');
       await client('a').startGuest('qemu', vm, {
         args,
         sharedDisks: disk === 'shared' ? [file] : [],
@@ -63,20 +75,21 @@ for (const memory of ['direct', 'stream'] as const) {
         const { warnings } = await client('a').checkMove(vm, { to: 'b', disks: 'copy' });
         assert.match(warnings.join('\n'), /^object key \(secret\) .* left behind$/);
         if (vm === 'stream-shared') {
+          await settled(cluster);
           const plan = await client('a').proposePlan({ type: 'evacuate', subject: 'a' });
           assert.deepEqual(plan.moves[0]?.warnings, warnings);
         }
         const there = await client('a').migrate(vm, { to: 'b', disks: 'copy' }, () => {});
         assert.deepEqual([there.memory, there.warnings], [memory, warnings]);
         assert.equal(there.verified, true, there.unverifiedReason ?? '');
+        await leaves('a');
         assert.deepEqual(await diskAt('b'), { iops: 5000, stored: MIB, passing: MIB });
         await write('b', '4M 1M');
-        await ready(cluster);
         const back = await client('b').migrate(vm, { to: 'a', disks: 'copy' }, () => {});
         assert.deepEqual([back.verified, back.warnings], [true, []]);
         assert.deepEqual(await diskAt('a'), { iops: 5000, stored: 2 * MIB, passing: 2 * MIB });
       } finally {
-        await ready(cluster);
+        await settled(cluster);
         await client('a').stopVm(vm, true);
       }
     });

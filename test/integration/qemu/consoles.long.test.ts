@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { connect } from 'node:net';
 import { after, test } from 'node:test';
-import type { AdminClient } from '../../../src/agent/admin-client.ts';
+import { clientOf, ready, settled } from '../../util/cluster.ts';
 import { startSeparateCluster } from '../../util/separate-hosts.ts';
 import { until } from '../../util/until.ts';
 import { qemu } from './hosts.ts';
@@ -14,7 +14,7 @@ const cluster = await startSeparateCluster({
   settings: { qemu, group: { electionMs: 600 } },
 });
 after(() => cluster.stop());
-const agent = (host: string): AdminClient => cluster.clients.get(host) ?? assert.fail(host);
+const agent = (host: string) => clientOf(cluster, host);
 const [a, b] = [cluster.host('a').address, cluster.host('b').address];
 
 async function listens(host: string, vm: string, ...urls: readonly string[]): Promise<void> {
@@ -37,6 +37,7 @@ test("a defined VM gets its host's address and a free display", async () => {
   const args = [...IDLE_GUEST, '-vnc', `${a}:1,websocket=5800`];
   for (const vm of ['first', 'second']) {
     await agent('a').defineVm(vm, { kind: 'qemu', args, sharedDisks: [], localDisks: [] });
+    await ready(cluster);
     await agent('a').startVm(vm, 'b');
   }
   await listens('b', 'first', `vnc://${b}:5901`, `ws://${b}:5800`);
@@ -53,11 +54,13 @@ test('a console moves to a free display, stays locked, and says both', async () 
     assert.match(String(warnings), /VNC password .* locked/);
     assert.match(String(warnings), new RegExp(`${b}:5903 \\(display :3\\).* 5901 is taken`));
   }
+  await settled(cluster);
   await listens('b', 'locked', `vnc://${b}:5903`);
   assert.deepEqual(await logins(b, 5903), [2]);
 
   const { notes } = await agent('b').migrate('locked', { to: 'a' }, () => {});
   assert.match(String(notes), new RegExp(`${a}:5903`));
+  await settled(cluster);
   assert.deepEqual(await logins(a, 5903), [2]);
 });
 
@@ -66,5 +69,6 @@ test('a console in a network that the destination lacks arrives on loopback', as
   await agent('a').startGuest('qemu', 'private', { args: [...IDLE_GUEST, '-vnc', '10.88.0.1:7'] });
   const { warnings } = await agent('a').migrate('private', { to: 'b' }, () => {});
   assert.match(String(warnings), /no address in the network of 10\.88\.0\.1/);
+  await settled(cluster);
   await listens('b', 'private', 'vnc://127.0.0.1:5907');
 });

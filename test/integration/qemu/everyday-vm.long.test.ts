@@ -10,7 +10,7 @@ import { after, test } from 'node:test';
 import { idsOf } from '../../../src/hypervisors/qemu/confinement/account.ts';
 import { linkOf, processesWith, textOf } from '../../../src/hypervisors/qemu/find-process.ts';
 import { MIB, makeQcow2 } from '../../disks/images.ts';
-import { clientOf } from '../../util/cluster.ts';
+import { clientOf, ready, settled } from '../../util/cluster.ts';
 import { startSeparateCluster } from '../../util/separate-hosts.ts';
 import { until } from '../../util/until.ts';
 import { qemu } from './hosts.ts';
@@ -56,6 +56,7 @@ async function start(vm: string, number: number, here: string, there: string): P
   const files = ['root.qcow2', 'nvram.fd', 'tpm'].map((name) => join(there, name));
   const [sharedDisks, localDisks] = here === there ? [files, []] : [[], files];
   await agent('a').defineVm(vm, { kind: 'qemu', args, sharedDisks, localDisks });
+  await ready(cluster);
   await agent('a').startVm(vm, 'a');
   return address;
 }
@@ -109,6 +110,7 @@ test('with local files, it migrates there and back, and keeps its connection, PC
     const before = { inGuest: await measured(), flash: readFileSync(nvram) };
     assert.ok(before.flash.includes(word));
     const receipt = await agent(from).migrate('desk', { to, disks: 'copy' }, () => {});
+    await settled(cluster);
     assert.deepEqual([receipt.verified, receipt.warnings], [true, []]);
     const copy = receipt.disks.find(({ sizeBytes }) => sizeBytes === before.flash.length);
     assert.ok(copy?.file, `the NVRAM is among ${JSON.stringify(receipt.disks)}`);
@@ -129,12 +131,14 @@ test('with shared files, it restarts elsewhere after its host has died', async (
   await remember(first, 'old');
   await agent('a').migrate('server', { to: 'b' }, () => {});
   await remember(first, 'last');
+  await settled(cluster);
 
   await cluster.host('b').powerOff();
   writeFileSync(join(cluster.shared, 'b.off'), '');
   const second = await GuestShell.open(address, screenOf('server'));
   t.after(() => second.close());
   await recalls(second, 'last');
-  const { owners } = await agent('a').status();
-  await runsOn(owners.find(({ vm }) => vm === 'server')?.owner ?? '', 'server');
+  const newOwner = async () =>
+    (await agent('a').status()).owners.find(({ vm, owner }) => vm === 'server' && owner !== 'b');
+  await runsOn((await until(newOwner, 'host a knows the new owner')).owner ?? '', 'server');
 });

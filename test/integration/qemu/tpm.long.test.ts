@@ -10,14 +10,13 @@ import {
 } from 'node:fs';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
-import type { AdminClient } from '../../../src/agent/admin-client.ts';
 import {
   allPids,
   commandLine,
   linkOf,
   textOf,
 } from '../../../src/hypervisors/qemu/find-process.ts';
-import { ready } from '../../util/cluster.ts';
+import { clientOf, ready, settled } from '../../util/cluster.ts';
 import { startSeparateCluster } from '../../util/separate-hosts.ts';
 import { until } from '../../util/until.ts';
 import { qemu } from './hosts.ts';
@@ -28,7 +27,7 @@ const cluster = await startSeparateCluster({ settings: { qemu, group: { election
 after(() => cluster.stop());
 const { local, shared } = cluster;
 
-const agent = (host: string): AdminClient => cluster.clients.get(host) ?? assert.fail(host);
+const agent = (host: string) => clientOf(cluster, host);
 const tpm = (host: string, vm: string, ...commands: string[]): Promise<string> =>
   askTpm(cluster.host(host).file(`${vm}.qtest`), ...commands);
 const holds = async (host: string, vm: string, text: string): Promise<void> =>
@@ -73,9 +72,22 @@ async function adopt(vm: string, directory: string, ...options: string[]): Promi
   await agent('a').startGuest('qemu', vm, { qmpPath });
 }
 
+async function move(vm: string, from: string, to: string): Promise<void> {
+  await settled(cluster);
+  await agent(from).migrate(vm, { to }, () => {});
+  await settled(cluster);
+}
+
+function pidOf(host: string, vm: string): Promise<number> {
+  const listed = async () => (await agent(host).guests()).find(({ name }) => name === vm)?.pid;
+  return until(listed, `${vm} is listed on ${host}`);
+}
+
 async function stop(host: string, vm: string): Promise<void> {
+  await settled(cluster);
   await agent(host).stopVm(vm, true);
   await until(() => ['a', 'b', 'c'].flatMap(swtpmsOn).length === 0, 'no swtpm is left');
+  await ready(cluster);
 }
 
 for (const [place, parent] of Object.entries({ local, shared })) {
@@ -84,7 +96,7 @@ for (const [place, parent] of Object.entries({ local, shared })) {
     await adopt(place, directory, '--tpm2');
     await tpm('a', place, TPM2.startup, TPM2.extend, TPM2.defineIndex, TPM2.write('at a'));
     const pcr = await tpm('a', place, TPM2.readPcr);
-    await agent('a').migrate(place, { to: 'b' }, () => {});
+    await move(place, 'a', 'b');
     await holds('b', place, 'at a');
     await tpm('b', place, TPM2.write('at b'));
     await until(() => swtpmsOn('a').length === 0, "the source's swtpm ends");
@@ -92,15 +104,17 @@ for (const [place, parent] of Object.entries({ local, shared })) {
       await cluster.crash('b');
       await cluster.restart('b');
       await ready(cluster);
+      await pidOf('b', place);
     }
     if (place === 'shared') {
       // An agent also recognises a swtpm that dwcp started, when its VM is adopted again.
-      const args = commandLine((await agent('b').guests())[0]?.pid ?? assert.fail());
+      const args = commandLine(await pidOf('b', place));
       const qmpPath = /unix:([^,]+\/qmp),/.exec(args.join(' '))?.[1];
       await agent('b').releaseGuest(place);
+      await ready(cluster);
       await agent('b').startGuest('qemu', place, { qmpPath });
     }
-    await agent('b').migrate(place, { to: 'a' }, () => {});
+    await move(place, 'b', 'a');
     assert.equal(await tpm('a', place, TPM2.readPcr), pcr);
     await holds('a', place, 'at b');
     await tpm('a', place, TPM2.write('back'));
@@ -119,10 +133,10 @@ test('a TPM 1.2 migrates, and its swtpm ends with a QEMU that crashes', async ()
   const pcr = await tpm('a', 'old', TPM12.startup, TPM12.extend, TPM12.readPcr);
   await agent('a').checkMove('old', { to: 'b' });
   assert.ok(!existsSync(cluster.host('b').file('old')));
-  await agent('a').migrate('old', { to: 'b' }, () => {});
+  await move('old', 'a', 'b');
   assert.equal(await tpm('b', 'old', TPM12.readPcr), pcr);
   assert.ok(existsSync(cluster.host('b').file('old/tpm-00.permall')));
-  process.kill((await agent('b').guests())[0]?.pid ?? assert.fail(), 'SIGKILL');
+  process.kill(await pidOf('b', 'old'), 'SIGKILL');
   await until(() => swtpmsOn('b').length === 0, 'the swtpm ends');
 });
 
@@ -135,11 +149,12 @@ test('encrypted state needs a waiting swtpm with a key, which a dry run leaves a
     agent('a').migrate('secret', { to: 'b' }, () => {}),
     /encrypted \(swtpm --key\)/,
   );
+  await settled(cluster);
   await startSwtpm('b', 'secret', ...options);
   const waiting = swtpmsOn('b');
   await agent('a').checkMove('secret', { to: 'b' });
   assert.deepEqual(swtpmsOn('b'), waiting);
-  await agent('a').migrate('secret', { to: 'b' }, () => {});
+  await move('secret', 'a', 'b');
   assert.deepEqual(swtpmsOn('b'), waiting);
   await holds('b', 'secret', 'secret');
   await stop('b', 'secret');
@@ -171,9 +186,10 @@ test('a defined VM gets a new TPM once, and then only its last state', async () 
   const args = machine('defined', `${directory}/socket`);
   const spec = { kind: 'qemu', args, sharedDisks: [], localDisks: [directory] } as const;
   await agent('a').defineVm('defined', spec);
+  await ready(cluster);
   await agent('a').startVm('defined');
   await tpm('a', 'defined', TPM2.startup, TPM2.defineIndex, TPM2.write('at a'));
-  await agent('a').migrate('defined', { to: 'b' }, () => {});
+  await move('defined', 'a', 'b');
   await tpm('b', 'defined', TPM2.write('at b'));
   await stop('b', 'defined');
   await assert.rejects(agent('a').startVm('defined', 'a'), /last writes in .* on "b"/);
@@ -182,6 +198,7 @@ test('a defined VM gets a new TPM once, and then only its last state', async () 
   renameSync(state, `${state}.away`);
   mkdirSync(state);
   await assert.rejects(agent('a').startVm('defined'), /has no TPM state/);
+  await ready(cluster);
   renameSync(`${state}.away`, state);
   assert.equal(await agent('a').startVm('defined'), 'b');
   await tpm('b', 'defined', TPM2.startup);
