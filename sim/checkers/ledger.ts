@@ -78,10 +78,10 @@ export class Ledger implements TransferObserver {
     this.#found(name, `chunk ${seq} was acknowledged and its page ${missing} did not land`);
   }
 
-  batchAcked(name: ChunkName): void {
+  batchAcked(name: ChunkName, stillQueued: ReadonlySet<number>): void {
     const { built, landed } = this.#transfers.of(name);
     for (const [page, seq] of built) {
-      if (landed.get(page) === seq) continue;
+      if (landed.get(page) === seq || stillQueued.has(page)) continue;
       const found = `page ${page} landed as of chunk ${landed.get(page) ?? 'none'}`;
       return this.#found(name, `${found}, its last version is in chunk ${seq}`);
     }

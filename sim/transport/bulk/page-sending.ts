@@ -24,6 +24,8 @@ export class PageSending extends Sending implements PageSender {
   readonly #isPlain: boolean;
   #listener: ((event: SendEvent) => void) | null;
   readonly #batches: PageBatches;
+  /** The pages of each batch that is not acknowledged yet. */
+  readonly #openBatches: (readonly number[])[] = [];
   readonly #chunks = new Map<number, { readonly pages: number; readonly named: number }>();
   readonly #counts = { zero: 0, known: 0, delta: 0, whole: 0 };
   #ackedPages = 0;
@@ -50,6 +52,7 @@ export class PageSending extends Sending implements PageSender {
   send(pages: PageSet): void {
     assert(pages instanceof SimPageSet, 'a page set of this simulation');
     this.#batches.add(pages.sorted(), this.core.lastSeq());
+    this.#openBatches.push(pages.sorted());
     this.advanced();
     this.host.kick();
   }
@@ -116,7 +119,9 @@ export class PageSending extends Sending implements PageSender {
 
   protected advanced(): void {
     for (let landed = this.#batches.takeLanded(this.core.cumulative()); landed > 0; landed -= 1) {
-      for (const observer of this.host.observers) observer.batchAcked(this.name);
+      this.#openBatches.shift();
+      const stillQueued = new Set(this.#openBatches.flat());
+      for (const observer of this.host.observers) observer.batchAcked(this.name, stillQueued);
       const counters = this.counters();
       this.host.later(() => this.#listener?.({ type: 'batchAcked', counters }));
     }

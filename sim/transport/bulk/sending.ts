@@ -28,7 +28,8 @@ export interface TransferObserver {
   /** The receiver lacks the page's base or content. */
   refused(name: ChunkName, seq: number, page: number): void;
   released(name: ChunkName, seq: number): void;
-  batchAcked(name: ChunkName): void;
+  /** `stillQueued` holds the pages of later batches, which may be on their way. */
+  batchAcked(name: ChunkName, stillQueued: ReadonlySet<number>): void;
 }
 
 /** The services that a link provides to its transfers. */
