@@ -102,7 +102,9 @@ function copiesNoDisks(): DwcpError {
 }
 
 /** A dry run fails, as `migrate --check` does, if a VM stays because its migration was refused. */
-function refuseImpossible({ id, stays }: Plan): void {
+function refuseImpossible({ id, goal, stays }: Plan): void {
+  // A rebalance is free to choose other VMs.
+  if (goal.type === 'rebalance') return;
   const refused = stays.filter(({ refusals }) => refusals.some(({ name }) => name === CHECK_RULE));
   if (refused.length === 0) return;
   const what = `these VMs cannot migrate: ${refused.map(({ vm }) => vm).join(', ')}`;
