@@ -185,7 +185,7 @@ onWorld('a near link compresses while 1 Gbit/s is its limit, and starts raw agai
   saturate(1180e6);
   assert.equal(bulk.codecPolicy().kind, 'raw');
   saturate(118e6);
-  assert.deepEqual([modesOf(a), bulk.codecPolicy().kind], [['datacenter'], 'fixed']);
+  assert.deepEqual([modesOf(a), bulk.codecPolicy().kind], [['datacenter'], 'mixed']);
   saturate(1180e6);
   link.tell({ type: 'willSend', bytes: 2 ** 30 });
   world.run(SECOND_US);
