@@ -44,6 +44,7 @@ export class FakeNode implements DwcpNode {
       memory: 'stream',
       memoryReason: 'its RAM is not in a shared file',
       pageBytes: 4096,
+      consoles: ['vnc://127.0.0.1:5901'],
       pid: 42,
       migrationId: null,
       epoch: 5,
