@@ -20,6 +20,8 @@ export interface ConsoleOption {
   readonly main: Endpoint | null;
   /** VNC's websocket, or SPICE's second port for TLS. */
   readonly extra: Endpoint | null;
+  /** It names further addresses, which `at` drops. */
+  readonly hasMoreAddresses: boolean;
   /** The same option, listening elsewhere. */
   at(main: Endpoint | null, extra: Endpoint | null): CommandOption;
 }
@@ -47,6 +49,9 @@ function vncOf(value: string): ConsoleOption {
     password: passwordOf(settings.has('password-secret'), settings.isOn('password')),
     main,
     extra,
+    hasMoreAddresses: ['vnc', 'websocket'].some(
+      (key) => settings.entries().filter(([name]) => name === key).length > 1,
+    ),
     at: (to, websocket) => {
       const kept = main === null ? settings.get('vnc') : 'none';
       const address = to ? formatEndpoint({ ...to, port: to.port - VNC_BASE_PORT }) : kept;
@@ -86,6 +91,7 @@ function spiceOf(value: string): ConsoleOption {
     password: hasOtherLogin ? null : passwordOf(hasPassword, true),
     main,
     extra,
+    hasMoreAddresses: false,
     at: (...to) => {
       const ports = keys.map((key, index) => [key, to[index]?.port ?? null]);
       const changes = {

@@ -58,7 +58,10 @@ class ConsolePlacement {
     const second = typed.protocol === 'VNC' ? 'VNC websocket' : 'SPICE TLS port';
     const main = typed.main && (await this.#placeEndpoint(`${typed.protocol} console`, typed.main));
     const extra = typed.extra && (await this.#placeEndpoint(second, typed.extra));
-    return main === typed.main && extra === typed.extra ? option : typed.at(main, extra);
+    if (main === typed.main && extra === typed.extra) return option;
+    if (typed.hasMoreAddresses)
+      this.#remarks?.warn('of the addresses of the VNC console, only the last one is kept');
+    return typed.at(main, extra);
   }
 
   async #placeEndpoint(what: string, wanted: Endpoint): Promise<Endpoint> {
