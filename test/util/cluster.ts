@@ -90,3 +90,8 @@ async function summaryOf(host: string, client: AdminClient): Promise<unknown> {
       .map(({ phase, reason }) => ({ phase, reason })),
   };
 }
+
+export function heldCopyIsCurrent(client: AdminClient): Promise<unknown> {
+  const look = async () => (await client.status()).heldMigrations[0]?.hold?.downtimeMs != null;
+  return until(look, 'the held copy is current', { retriesOn: anyError });
+}

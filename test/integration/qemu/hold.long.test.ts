@@ -4,9 +4,8 @@ import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { promisify } from 'node:util';
-import type { AdminClient } from '../../../src/agent/admin-client.ts';
-import { ready } from '../../util/cluster.ts';
-import { anyError, until, untilEqual } from '../../util/until.ts';
+import { heldCopyIsCurrent, ready } from '../../util/cluster.ts';
+import { until, untilEqual } from '../../util/until.ts';
 import { OPERATORS_MONITOR, tell } from '../operator.ts';
 import { countsOn, type Hosts, NOISY, qemuFolders, start, states, withHosts } from './hosts.ts';
 
@@ -19,11 +18,6 @@ async function dwcp({ cluster }: Hosts, ...args: readonly string[]): Promise<str
   return (await promisify(execFile)(process.execPath, all, { env })).stdout;
 }
 
-function isCurrent(client: AdminClient): Promise<unknown> {
-  const look = async () => (await client.status()).heldMigrations[0]?.hold?.downtimeMs != null;
-  return until(look, 'the held copy is current', { retriesOn: anyError });
-}
-
 test('a held QEMU outlasts both agents and a refused cutover, and then arrives verified', async () => {
   await withHosts(async (hosts) => {
     const { cluster, a, b, watch } = hosts;
@@ -32,7 +26,7 @@ test('a held QEMU outlasts both agents and a refused cutover, and then arrives v
     const printed = await dwcp(hosts, 'migrate', 'vm', '--to', 'b', '--hold');
     const id = /dwcp cutover (\w+)/.exec(printed)?.[1] ?? assert.fail(printed);
     assert.match(await dwcp(hosts, 'status'), /vm \(\w+\) is held: .*predicted downtime \d+ ms/);
-    await isCurrent(b);
+    await heldCopyIsCurrent(b);
     await assert.rejects(b.cutover(id, ignore), { hint: /source host, a/ });
     for (const [host, record] of [
       ['b', 'incoming'],
@@ -42,8 +36,8 @@ test('a held QEMU outlasts both agents and a refused cutover, and then arrives v
       await cluster.crash(host);
       await cluster.restart(host);
       await ready(cluster);
-      await isCurrent(a);
-      await isCurrent(b);
+      await heldCopyIsCurrent(a);
+      await heldCopyIsCurrent(b);
     }
     assert.deepEqual([await states(a), await states(b)], [['running'], []]);
 

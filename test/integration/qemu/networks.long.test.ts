@@ -1,13 +1,13 @@
 /** A VM arrives connected as it was, or is refused. Each host has a network of its own. */
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
-import { readFileSync, writeFileSync } from 'node:fs';
+import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import type { MigrationReceipt } from '../../../src/api.ts';
 import { openQmp } from '../../../src/hypervisors/qemu/launch.ts';
 import type { Link } from '../../../src/hypervisors/qemu/network/iproute.ts';
-import { clientOf, ready, settled } from '../../util/cluster.ts';
+import { clientOf, heldCopyIsCurrent, ready, settled } from '../../util/cluster.ts';
 import { type SeparateCluster, startSeparateCluster } from '../../util/separate-hosts.ts';
 import { until, untilEqual } from '../../util/until.ts';
 import { qemu } from './counter.ts';
@@ -170,6 +170,12 @@ test("a defined VM's macvtap comes up only when the VM arrives, and ends with it
   await a.startVm('direct', 'a');
   assert.deepEqual(await connections('a'), ['br0 vepa 9000 up 1']);
   const { migrationId } = await a.hold('direct', { to: 'b' }, () => {});
+  assert.deepEqual(await connections('b'), ['br0 vepa 9000 down 1']);
+  await until(() => existsSync(join(cluster.directory, 'b', 'data', 'incoming', migrationId)));
+  await cluster.crash('b');
+  await cluster.restart('b');
+  await ready(cluster);
+  for (const host of ['b', 'a']) await heldCopyIsCurrent(clientOf(cluster, host));
   assert.deepEqual(await connections('b'), ['br0 vepa 9000 down 1']);
   await a.cutover(migrationId, () => {});
   await untilEqual(() => connections('b'), ['br0 vepa 9000 up 1'], 'the macvtap is up');

@@ -4,7 +4,7 @@
  */
 import { randomBytes } from 'node:crypto';
 import { mkdirSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
-import { join } from 'node:path';
+import { join, resolve } from 'node:path';
 import { z } from 'zod';
 import { isAlive, type ProcessIdentity } from '../../process-fence.ts';
 import { attempt } from '../../steps.ts';
@@ -33,6 +33,8 @@ const byDataDir = new Map<string, Chores>();
 export class Chores {
   /** Told of each command that fails when nobody waits for it. */
   warn: (message: string) => void = () => {};
+  /** The keys of an earlier agent's lists whose arrival is still due, by the pid of their QEMU. */
+  readonly inheritedArrivals: Map<number, string> = new Map();
   readonly #directory: string;
   readonly #lists = new Map<string, ChoreList>();
   readonly #ending = new Set<Promise<void>>();
@@ -43,8 +45,8 @@ export class Chores {
   }
 
   static of(dataDir: string): Chores {
-    const chores = byDataDir.get(dataDir) ?? new Chores(dataDir);
-    byDataDir.set(dataDir, chores);
+    const chores = byDataDir.get(resolve(dataDir)) ?? new Chores(dataDir);
+    byDataDir.set(resolve(dataDir), chores);
     return chores;
   }
 
@@ -52,15 +54,15 @@ export class Chores {
     return randomBytes(4).toString('hex');
   }
 
-  /** Takes over from an earlier agent. It may have missed an arrival, so that is assumed. */
+  /** Takes over from an earlier agent. */
   async recover(warn: (message: string) => void): Promise<void> {
     this.warn = warn;
     for (const [key, list] of this.#stored()) {
       if (this.#lists.has(key)) continue;
       this.#lists.set(key, list);
       if (list.process === null) void this.end(key);
-      else if (isAlive(list.process))
-        void this.arrive(key).catch(({ message }) => this.warn(message));
+      else if (isAlive(list.process) && list.onArrival.length > 0)
+        this.inheritedArrivals.set(list.process.pid, key);
     }
     await this.sweep();
   }

@@ -36,7 +36,7 @@ export async function configure(name: string, wanted: Attachment): Promise<void>
   if (!wanted.isUp || wasUp) return;
   if (macvtap !== null) silence(name);
   await set(name, ['up']);
-  // A macvtap comes up for good in `arrivalCommands`. This only proved that it can.
+  // A macvtap stays down until `arrivalCommands`. This only proved that it can.
   if (macvtap !== null) await set(name, ['down']);
 }
 

@@ -13,6 +13,7 @@ import { Chores } from './chores.ts';
 import { arrivalCommands, configure } from './configure.ts';
 import { Devices, type OpenInterface } from './devices.ts';
 import { Hook } from './hook.ts';
+import { onceLoaded } from './inherited-arrival.ts';
 import { detailOf, iproute, readLinks, readVlans } from './iproute.ts';
 import { deviceOfMacvtap, isOpenInQemu } from './open-interfaces.ts';
 import { checkOtherBackends } from './other-backends.ts';
@@ -117,14 +118,9 @@ export class VmNetworks {
     }
   }
 
-  /** Does the rest as soon as QEMU has loaded the incoming VM, which has stopped at its source by then. */
+  /** Does the rest as soon as QEMU has loaded the incoming VM. */
   arriveWith(qemu: QemuProcess): void {
-    if (this.#taps.length === 0) return;
-    const stop = qemu.onEvent(({ name, data }) => {
-      if (name !== 'RESUME' && !(name === 'MIGRATION' && data['status'] === 'completed')) return;
-      stop();
-      void this.#arrive(qemu);
-    });
+    if (this.#taps.length > 0) onceLoaded(qemu, () => void this.#arrive(qemu));
   }
 
   /**

@@ -14,6 +14,8 @@ import { realDiskHost, realProcessDisks } from '../disks/images/host.ts';
 import { QemuGuest } from '../guest/guest.ts';
 import { DEFAULT_QEMU } from '../launch.ts';
 import { PAGE_BYTES } from '../memory.ts';
+import { Chores } from '../network/chores.ts';
+import { InheritedArrival } from '../network/inherited-arrival.ts';
 import type { RealQemuProcess } from '../process.ts';
 import type { Qmp } from '../qmp.ts';
 import { dataDirectoryOf, type QemuRecord } from '../run-directory.ts';
@@ -40,6 +42,7 @@ export class RealQemuGuest extends QemuGuest {
   readonly #process: RealQemuProcess;
   readonly #inspector: RealInspector;
   readonly #args: readonly string[];
+  readonly #networkArrival: InheritedArrival;
   #hostPageBytes: number | null = null;
 
   constructor(parts: RealQemuGuestParts) {
@@ -55,10 +58,8 @@ export class RealQemuGuest extends QemuGuest {
       launch: { args: record.args, sharedDisks: record.sharedDisks },
     };
     const clock = systemClock();
-    const host = realDiskHost({
-      dataDir: dataDirectoryOf(runDirectory),
-      qemu: parts.qemu ?? DEFAULT_QEMU,
-    });
+    const dataDir = dataDirectoryOf(runDirectory);
+    const host = realDiskHost({ dataDir, qemu: parts.qemu ?? DEFAULT_QEMU });
     const kernel = realProcessDisks(reference.pid, runDirectory);
     super({
       process,
@@ -73,10 +74,12 @@ export class RealQemuGuest extends QemuGuest {
     this.#process = process;
     this.#inspector = inspector;
     this.#args = record.args;
+    this.#networkArrival = new InheritedArrival(Chores.of(dataDir), process);
   }
 
   /** Also refreshes `consoles`, because the monitor can move them without any event. */
   override lookAtNeeds(done: Completion<void>): void {
+    this.#networkArrival.look();
     complete(
       async () => readConsoles(await this.qmp(), this.#args),
       (read) => {

@@ -1,0 +1,51 @@
+/**
+ * Completes the network of a destination QEMU that an earlier agent started. The VM may have
+ * arrived meanwhile, or may be held for hours, during which its traffic must not be drawn here.
+ */
+import type { QemuProcess } from '../../../ports/qemu/process.ts';
+import { ANNOUNCE } from '../../../protocols/qemu/settings.ts';
+import type { Chores } from './chores.ts';
+
+export class InheritedArrival {
+  readonly #chores: Chores;
+  readonly #qemu: QemuProcess;
+
+  constructor(chores: Chores, qemu: QemuProcess) {
+    this.#chores = chores;
+    this.#qemu = qemu;
+    if (this.#isDue) onceLoaded(qemu, () => this.#arrive());
+  }
+
+  /** Asks QEMU, because its events are lost while no agent listens. */
+  look(): void {
+    if (!this.#isDue) return;
+    this.#qemu.execute('query-status', {}, (answer) => {
+      if (answer.ok && (answer.value as { status?: unknown }).status !== 'inmigrate')
+        this.#arrive();
+    });
+  }
+
+  get #isDue(): boolean {
+    return this.#chores.inheritedArrivals.has(this.#qemu.reference.pid);
+  }
+
+  #arrive(): void {
+    const { pid, name } = this.#qemu.reference;
+    const key = this.#chores.inheritedArrivals.get(pid);
+    if (key === undefined) return;
+    this.#chores.inheritedArrivals.delete(pid);
+    this.#chores.arrive(key).then(
+      () => this.#qemu.execute('announce-self', ANNOUNCE, () => {}),
+      ({ message }: Error) => this.#chores.warn(`"${name}": ${message}`),
+    );
+  }
+}
+
+/** Calls `then` when QEMU has loaded an incoming VM, which has stopped at its source by then. */
+export function onceLoaded(qemu: QemuProcess, then: () => void): void {
+  const stop = qemu.onEvent(({ name, data }) => {
+    if (name !== 'RESUME' && !(name === 'MIGRATION' && data['status'] === 'completed')) return;
+    stop();
+    then();
+  });
+}
