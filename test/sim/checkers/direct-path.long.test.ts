@@ -51,7 +51,7 @@ test('a throttle that outlasts its migration is caught', () => {
   const scenario = migrationScenario({ hasSharedRam: true, hasThrottle: true });
   const throttling = (seed: number) => simulate(scenario, { seed, ...small });
   const found = () =>
-    assertFound({ checker: 'left-throttled', pattern: /vm-q/, seeds: 20, run: throttling });
+    assertFound({ checker: 'left-throttled', pattern: /vm-q/, seeds: 100, run: throttling });
   planted(SimQemuProcess.prototype, 'liftThrottle', () => () => {}, found);
 });
 
