@@ -41,9 +41,11 @@ test('hosts have their own interfaces and files, and one comes back from a power
   await ready(cluster);
 });
 
-test('a test that is killed leaves no process and no file', async () => {
+test('a test that is killed leaves no process and no file', async (t) => {
   const program = fileURLToPath(new URL('hosts/doomed.js', import.meta.url));
   const doomed = spawn(process.execPath, [program], { stdio: ['ignore', 'pipe', 'inherit'] });
+  // If the test fails, the open pipe must not keep it from ending.
+  t.after(() => doomed.stdout.destroy());
   const [line] = await once(doomed.stdout, 'data');
   const { pids, directory } = JSON.parse(String(line)) as { pids: number[]; directory: string };
   assert.ok(pids.every(isRunning) && existsSync(directory));

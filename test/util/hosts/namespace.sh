@@ -37,12 +37,14 @@ switch() {
   TMPDIR=$(mktemp -d --tmpdir dwcp-XXXXXX)
   export TMPDIR
   trap end_switch EXIT
-  trap 'exit 1' HUP INT TERM
   chmod 755 "$TMPDIR"
   # The hosts see what the test mounts. The machine does not.
   mount --make-rshared /
   ip link set lo up
   "$@" &
+  # A dying parent sends its signal once for each of its threads. A handler that exited would, the
+  # second time, interrupt the cleanup.
+  trap 'kill -KILL $! 2>/dev/null || true' HUP INT TERM
   wait $!
 }
 
