@@ -16,7 +16,7 @@ const DISK_BYTES = 2 ** 20;
 const DISCS = 2;
 export const MTU = 9000;
 /** Poll rarely, because polling takes CPU time from the VMs. */
-export const SLOWLY: UntilOptions = { everyMs: 100, withinMs: 300_000 };
+export const SLOWLY: UntilOptions = { everyMs: 100, withinMs: 240_000 };
 
 export interface Host {
   readonly id: string;

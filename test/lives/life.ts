@@ -232,8 +232,18 @@ export class Life {
         return true;
       },
       `one host has "${this.name}", and one process is it`,
-      SLOWLY,
+      { ...SLOWLY, seen: () => this.#whereabouts() },
     );
+  }
+
+  async #whereabouts(): Promise<string> {
+    const hosts = this.#hosts.all.map(async (host) => ({
+      host: host.id,
+      hasRecord: hasMigrationRecord(host, this.name),
+      guests: (await host.client.guests()).filter(({ name }) => name === this.name),
+      migrations: (await host.client.migrations()).filter(({ guest }) => guest === this.name),
+    }));
+    return JSON.stringify({ processes: processesOf(this.name), hosts: await Promise.all(hosts) });
   }
 
   async #check(): Promise<void> {

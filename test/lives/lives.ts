@@ -29,7 +29,8 @@ export interface LivesOptions {
 const LIVES_PER_CLUSTER = 40;
 /** Concurrent runs share the cost of the agents, and are all exposed to their crashes. */
 const AT_ONCE = 4;
-const STUCK_AFTER_MS = 240_000;
+/** Longer than any single wait, whose own error says more. */
+const STUCK_AFTER_MS = 480_000;
 const MODES = ['datacenter', 'internet'];
 
 export async function lives(options: LivesOptions): Promise<readonly LifeReport[]> {
