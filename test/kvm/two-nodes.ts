@@ -7,6 +7,7 @@ import { join } from 'node:path';
 import { TickWatch } from '../../src/cli/demo/tick-watch.ts';
 import { identityFiles } from '../../src/identity/files.ts';
 import {
+  DwcpError,
   type DwcpNode,
   type MigrateOptions,
   type MigrationReceipt,
@@ -78,8 +79,13 @@ export class TwoNodes {
     return this.#nodes[0].guests()[0]?.pid ?? 0;
   }
 
+  /** In the lab, a node can take longer to register with the cluster than one `adopt` waits. */
   async startVm(args: readonly string[]): Promise<void> {
-    await this.#nodes[0].adopt(qemuGuest({ name: 'vm', args, qemu: this.#qemu }));
+    const guest = qemuGuest({ name: 'vm', args, qemu: this.#qemu });
+    await until(() => this.#nodes[0].adopt(guest), 'the VM starts', {
+      withinMs: WAIT_WITHIN_MS,
+      retriesOn: (error) => error instanceof DwcpError && error.code === 'ERR_DWCP_NO_QUORUM',
+    });
   }
 
   /** Migrates the VM to the other node. */
