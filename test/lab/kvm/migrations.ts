@@ -7,7 +7,12 @@ import { createSocket } from 'node:dgram';
 import { mkdtempSync, readdirSync, readFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import type { MigrateOptions, MigrationReceipt, QemuBinary } from '../../../src/index.ts';
+import {
+  DwcpError,
+  type MigrateOptions,
+  type MigrationReceipt,
+  type QemuBinary,
+} from '../../../src/index.ts';
 import { readerDisk } from '../../integration/qemu/reader-disk.ts';
 import { TwoNodes } from '../../kvm/two-nodes.ts';
 
@@ -34,6 +39,7 @@ const GUEST_ADDRESS = '10.7.0.2';
 const ECHO_PORT = 7;
 const DATAGRAM_EVERY_MS = 200;
 const DISK_BYTES = 8 * 2 ** 20;
+const ATTEMPTS_MAX = 3;
 
 const exchange = process.env['LAB_EXCHANGE'] ?? '';
 const plan = JSON.parse(readFileSync(join(exchange, 'plan.json'), 'utf8')) as Plan;
@@ -87,6 +93,25 @@ function note(what: string): void {
   console.error(`after ${process.uptime().toFixed(0)} s: ${what}`);
 }
 
+/**
+ * Under two layers of emulation, a slow machine may not start the destination QEMU in the minute
+ * that dwcp allows. No page has been sent by then, so trying again hides no lost write.
+ */
+async function migrate(
+  nodes: TwoNodes,
+  options: Omit<MigrateOptions, 'to'>,
+): Promise<MigrationReceipt> {
+  for (let attempt = 1; ; attempt += 1) {
+    try {
+      return await nodes.migrate(options);
+    } catch (error) {
+      const isLate = error instanceof DwcpError && /preflight check in time/.test(error.message);
+      if (!isLate || attempt === ATTEMPTS_MAX) throw error;
+      note(`${error.message}; trying again`);
+    }
+  }
+}
+
 note('dwcp is loaded');
 ip(BRIDGE);
 const nodes = await TwoNodes.start({
@@ -110,7 +135,7 @@ try {
   await works();
   note('Linux runs');
   for (const options of plan.migrations) {
-    const receipt = await nodes.migrate(options);
+    const receipt = await migrate(nodes, options);
     if (receipt.verified === true) await works();
     const observed: Observed = {
       receipt,
