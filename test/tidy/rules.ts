@@ -5,6 +5,9 @@ const LINES_MAX = 600;
 const LINES_WITHOUT_REASON_MAX = 400;
 const FIRST_COMMENT = /^(?:\/\*[\s\S]*?\*\/|(?:\/\/.*\n)+)/;
 
+/** Packages without I/O, time or randomness. */
+const PURE_PACKAGES: ReadonlySet<string> = new Set(['#wire', '@rgrove/parse-xml']);
+
 /** What a core may not use. `instead` names the alternative. */
 const IMPURE: readonly { readonly what: RegExp; readonly instead: string }[] = [
   { what: /\bDate\b/, instead: 'time enters a core as nowUs' },
@@ -23,7 +26,7 @@ const IMPURE: readonly { readonly what: RegExp; readonly instead: string }[] = [
 export function purityProblems(file: SourceFile): string[] {
   if (!file.path.startsWith('src/protocols/')) return [];
   const problems = file.imports
-    .filter(({ specifier, target }) => target === null && specifier !== '#wire')
+    .filter(({ specifier, target }) => target === null && !PURE_PACKAGES.has(specifier))
     .map(({ specifier }) => `${file.path}: a core may not import ${specifier}`);
   for (const { what, instead } of IMPURE) {
     const found = what.exec(file.code);

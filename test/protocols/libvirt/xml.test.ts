@@ -1,0 +1,89 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import fc from 'fast-check';
+import {
+  attributeAt,
+  element,
+  findAll,
+  formatXml,
+  parseXml,
+  textAt,
+  update,
+  withAttributes,
+  withChild,
+} from '../../../src/protocols/libvirt/xml.ts';
+import { outcomeOf } from '../../../src/util/errors.ts';
+
+const DOMAIN = `<domain type='qemu'>
+  <name>a &amp; b</name>
+  <metadata>
+    <my:note xmlns:my='urn:my'>one <b>two</b> three</my:note>
+  </metadata>
+  <devices>
+    <disk device='disk'/>
+    <disk device='cdrom'/>
+  </devices>
+</domain>
+`;
+
+test('a document is written as it was read, with the text between its elements', () => {
+  assert.equal(formatXml(parseXml(DOMAIN)), DOMAIN);
+});
+
+test('paths find, change and remove elements, and leave the original alone', () => {
+  const root = parseXml(DOMAIN);
+  const changed = update(withChild(root, element('name', {}, 'c')), 'devices/disk', (disk) =>
+    attributeAt(disk, '', 'device') === 'cdrom' ? null : withAttributes(disk, { device: null }),
+  );
+  assert.deepEqual(findAll(changed, 'devices/*'), [element('disk')]);
+  assert.deepEqual([textAt(root, 'name'), textAt(changed, 'name')], ['a & b', 'c']);
+  assert.equal(findAll(root, 'devices/disk').length, 2);
+});
+
+test('text and attributes cannot become markup', () => {
+  const text = fc.string({ unit: fc.constantFrom(...'<>&\'"]\t\r\n a;#ä😀') });
+  fc.assert(
+    fc.property(text, text, (value, content) => {
+      const root = element('a', { value }, [element('b', {}, content)]);
+      assert.deepEqual(parseXml(formatXml(root)), root);
+    }),
+  );
+});
+
+test('entities, deep nesting and huge documents are refused', () => {
+  const nested = (depth: number): string => '<a>'.repeat(depth) + '</a>'.repeat(depth);
+  for (const text of [
+    '<!DOCTYPE a [<!ENTITY b "c">]><a/>',
+    '<a>&b;</a>',
+    '',
+    nested(65),
+    nested(100_000),
+    `<a>${'b'.repeat(2 ** 20)}</a>`,
+  ]) {
+    assert.throws(() => parseXml(text), { code: 'ERR_DWCP_PROTOCOL' });
+  }
+});
+
+test('a damaged document is refused, or survives being written and read', () => {
+  const piece = fc.constantFrom(
+    '',
+    '<',
+    '>',
+    '&',
+    "'",
+    '<!--',
+    '<![CDATA[<]]>',
+    '<?a?>',
+    '\0',
+    'x',
+  );
+  fc.assert(
+    fc.property(fc.nat(DOMAIN.length), fc.nat(20), piece, (at, count, inserted) => {
+      const read = outcomeOf(() =>
+        parseXml(DOMAIN.slice(0, at) + inserted + DOMAIN.slice(at + count)),
+      );
+      if (read.ok) assert.deepEqual(parseXml(formatXml(read.value)), read.value);
+    }),
+    { numRuns: 1000 },
+  );
+});
