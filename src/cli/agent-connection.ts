@@ -8,6 +8,7 @@ import type { AgentConfig } from '../agent/config.ts';
 import { DwcpError } from '../util/errors.ts';
 import { address } from '../util/input/address.ts';
 import { accept } from '../util/input/form.ts';
+import { CONFIG_DEFAULTS, DEFAULT_CONFIG_FILE, findConfigFile } from './config-file.ts';
 import type { JsonOption } from './output.ts';
 
 export interface ConnectionOptions extends JsonOption {
@@ -22,7 +23,7 @@ export function addConnectionOptions(command: Command): Command {
   return command
     .option(
       '--config <file>',
-      "the agent's configuration file, which supplies its address and certificate",
+      `the agent's configuration, which has its address and certificate (${CONFIG_DEFAULTS})`,
     )
     .option('--agent <host:port>', "the agent's admin address (default 127.0.0.1:7002)")
     .option('--cert <file>', "the operator's certificate")
@@ -48,7 +49,9 @@ export async function withAgent<T>(
 
 async function connect(options: ConnectionOptions): Promise<AdminClient> {
   const { cert, key, ca } = options;
-  const config = options.config === undefined ? null : await loadConfig(options.config);
+  // An operator's own certificate may be for any agent, so the local one's name is not expected.
+  const file = (cert ?? key ?? ca) === undefined ? findConfigFile(options.config) : options.config;
+  const config = typeof file === 'string' ? await loadConfig(file) : null;
   const files =
     cert !== undefined && key !== undefined && ca !== undefined
       ? { certFile: cert, keyFile: key, caFile: ca }
@@ -58,7 +61,7 @@ async function connect(options: ConnectionOptions): Promise<AdminClient> {
       'ERR_DWCP_USAGE',
       'no client certificate was given for connecting to the agent',
       {
-        hint: "Pass the agent's configuration with --config FILE, or --cert, --key and --ca together.",
+        hint: `Pass the agent's configuration with --config FILE or DWCP_CONFIG unless it is ${DEFAULT_CONFIG_FILE}, or --cert, --key and --ca together. "dwcp init" sets up a new host.`,
       },
     );
   }

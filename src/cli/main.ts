@@ -25,6 +25,7 @@ import { addMovesCommand, addPlanCommands } from './commands/placement/plan.ts';
 import { addRelayCommand } from './commands/relay.ts';
 import { addRolloutCommands } from './commands/rollout.ts';
 import { addServiceCommand } from './commands/service.ts';
+import { addCompletionCommand } from './commands/setup/completion.ts';
 import { addSimCommands } from './commands/sim/sim.ts';
 import { addStatusCommand } from './commands/status.ts';
 import { addUiCommand } from './commands/ui.ts';
@@ -68,6 +69,7 @@ const COMMAND_GROUPS: Readonly<Record<string, readonly ((program: Command) => vo
     addConfigCommands,
     addAgentCommand,
     addServiceCommand,
+    addCompletionCommand,
   ],
   'Run and migrate VMs:': [
     addVmCommands,

@@ -1,10 +1,19 @@
 /** Generates the systemd unit for an agent, with the paths of this host. */
+import { realpathSync } from 'node:fs';
+import { fileURLToPath } from 'node:url';
 
 export interface ServiceFiles {
   /** All three paths are absolute. */
   readonly node: string;
   readonly program: string;
   readonly config: string;
+}
+
+/** The files of the dwcp that is running now. */
+export function serviceFiles(config: string): ServiceFiles {
+  // The path is relative to the compiled file in dist/src/cli.
+  const program = fileURLToPath(new URL('../../../bin/dwcp.js', import.meta.url));
+  return { node: realpathSync(process.execPath), program, config };
 }
 
 export function systemdUnit({ node, program, config }: ServiceFiles): string {

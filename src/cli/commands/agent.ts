@@ -3,6 +3,7 @@
  * after it exits.
  */
 import type { Command } from 'commander';
+import { CONFIG_DEFAULTS, configFileOf } from '../config-file.ts';
 import { type Library, loadLibrary } from '../library.ts';
 import { addCommand, type JsonOption } from '../output.ts';
 
@@ -20,9 +21,10 @@ export function addAgentCommand(
     'run the agent of this host in the foreground; VMs keep running when it exits',
     'dwcp agent --config agent.yaml',
   )
-    .requiredOption('--config <file>', 'YAML configuration; see docs/reference/configuration.md')
-    .action(async (options: AgentOptions) => {
+    .option('--config <file>', `YAML configuration (${CONFIG_DEFAULTS})`)
+    .action(async (options: Partial<AgentOptions>) => {
+      const config = configFileOf(options.config);
       const { runInForeground } = await import('../foreground-agent.ts');
-      await runInForeground(options, load);
+      await runInForeground({ ...options, config }, load);
     });
 }

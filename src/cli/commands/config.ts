@@ -3,6 +3,7 @@
  * contacting or starting an agent.
  */
 import type { Command } from 'commander';
+import { configFileOf } from '../config-file.ts';
 import { addCommand, type JsonOption, printResult } from '../output.ts';
 
 export function addConfigCommands(program: Command): void {
@@ -10,19 +11,20 @@ export function addConfigCommands(program: Command): void {
   config.addHelpText('after', '\nExample:\n  dwcp config check agent.yaml');
   addCommand(
     config,
-    'check <file>',
+    'check [file]',
     'validate the keys, certificates and flags file; safe while the agent runs',
     'dwcp config check agent.yaml',
   ).action(check);
   addCommand(
     config,
-    'show <file>',
+    'show [file]',
     'print the effective configuration, including defaults and DWCP_ variables',
     'dwcp config show agent.yaml',
   ).action(show);
 }
 
-async function check(file: string, options: JsonOption): Promise<void> {
+async function check(given: string | undefined, options: JsonOption): Promise<void> {
+  const file = configFileOf(given);
   const { config, overrides } = await load(file);
   const { checkConfig } = await import('../../agent/config-check.ts');
   const warnings = checkConfig(config);
@@ -34,7 +36,8 @@ async function check(file: string, options: JsonOption): Promise<void> {
   printResult(options, { file, node: config.id, overrides, warnings }, lines.join('\n'));
 }
 
-async function show(file: string, options: JsonOption): Promise<void> {
+async function show(given: string | undefined, options: JsonOption): Promise<void> {
+  const file = configFileOf(given);
   const { config, overrides } = await load(file);
   const { stringify } = await import('yaml');
   const notes = overrides.map((name) => `# ${name} overrides the file`);

@@ -8,6 +8,7 @@ import type { StoredRecord } from '../../ports/storage.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { promised } from '../../util/promised.ts';
 import { loadConfig } from '../agent-connection.ts';
+import { findConfigFile } from '../config-file.ts';
 import { readText } from '../files.ts';
 import { addCommand, formatTable, type JsonOption, printResult } from '../output.ts';
 
@@ -103,7 +104,8 @@ interface NamedText {
  * it replaces records atomically.
  */
 async function recordsIn({ config, dataDir }: PlaceOptions): Promise<readonly NamedText[]> {
-  const directory = dataDir ?? (config === undefined ? null : (await loadConfig(config)).dataDir);
+  const file = findConfigFile(config);
+  const directory = dataDir ?? (file === null ? null : (await loadConfig(file)).dataDir);
   if (directory === null || !existsSync(directory)) {
     throw new DwcpError(
       'ERR_DWCP_USAGE',

@@ -1,0 +1,25 @@
+/** Finds the agent's configuration file for a command. */
+import { existsSync } from 'node:fs';
+import { DwcpError } from '../util/errors.ts';
+
+export const DEFAULT_CONFIG_FILE = '/etc/dwcp/agent.yaml';
+export const CONFIG_DEFAULTS: string = `default: $DWCP_CONFIG, or ${DEFAULT_CONFIG_FILE}`;
+
+/** Where the configuration is, or is to be written. */
+export function configPath(given: string | undefined): string {
+  return given ?? (process.env['DWCP_CONFIG'] || DEFAULT_CONFIG_FILE);
+}
+
+/** Null if nothing names a file, and this host has none at the default path. */
+export function findConfigFile(given: string | undefined): string | null {
+  const path = configPath(given);
+  return given !== undefined || path !== DEFAULT_CONFIG_FILE || existsSync(path) ? path : null;
+}
+
+export function configFileOf(given: string | undefined): string {
+  const file = findConfigFile(given);
+  if (file !== null) return file;
+  throw new DwcpError('ERR_DWCP_USAGE', `this host has no ${DEFAULT_CONFIG_FILE}`, {
+    hint: 'Set it up with "dwcp init" or "dwcp join TOKEN", or name its configuration file with --config or DWCP_CONFIG.',
+  });
+}
