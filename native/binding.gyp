@@ -109,6 +109,7 @@
         'qemu/pages/fed_pages.cc',
         'qemu/pages/page_placer.cc',
         'qemu/pages/stream_tap.cc',
+        'qemu/device_gate.cc',
         'qemu/multifd_parser.cc',
         'qemu/ram_sections.cc',
         'qemu/relay.cc',

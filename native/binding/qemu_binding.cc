@@ -76,6 +76,7 @@ Napi::Value RoundTrip(const Napi::CallbackInfo& info) {
 void RegisterQemu(Napi::Env env, Napi::Object exports) {
   exports.Set("qemuRoundTrip", Napi::Function::New<RoundTrip>(env));
   exports.Set("QemuSource", QemuSourceWrap::Define(env));
+  exports.Set("DeviceGate", DeviceGateWrap::Define(env));
   exports.Set("QemuTarget", QemuTargetWrap::Define(env));
 }
 

@@ -237,4 +237,41 @@ Napi::Value QemuTargetWrap::Counters(const Napi::CallbackInfo& info) {
   return out;
 }
 
+Napi::Function DeviceGateWrap::Define(Napi::Env env) {
+  return DefineClass(env, "DeviceGate",
+                     {InstanceMethod<&DeviceGateWrap::Open>("open"),
+                      InstanceMethod<&DeviceGateWrap::Close>("close")});
+}
+
+DeviceGateWrap::DeviceGateWrap(const Napi::CallbackInfo& info) : ObjectWrap(info) {
+  const std::string listen_path = info[1].As<Napi::String>();
+  const std::string onward_path = info[2].As<Napi::String>();
+  notify_ =
+      Napi::ThreadSafeFunction::New(info.Env(), info[0].As<Napi::Function>(), "dwcp qemu", 0, 1);
+  notify_.Unref(info.Env());
+  auto slot = std::make_shared<std::weak_ptr<qemu::DeviceGate>>();
+  WithNativeErrors(info.Env(), [&]() -> Napi::Value {
+    gate_ = std::make_shared<qemu::DeviceGate>(NotifyThrough<qemu::DeviceGate>(notify_, slot),
+                                               listen_path, onward_path);
+    return info.Env().Undefined();
+  });
+  *slot = gate_;
+  StopWithEnvironment(info.Env(), gate_);
+}
+
+DeviceGateWrap::~DeviceGateWrap() { Stop(); }
+
+void DeviceGateWrap::Stop() {
+  if (gate_ == nullptr) return;
+  gate_->Stop();
+  gate_.reset();
+  notify_.Release();
+}
+
+void DeviceGateWrap::Open(const Napi::CallbackInfo&) {
+  if (gate_ != nullptr) gate_->Open();
+}
+
+void DeviceGateWrap::Close(const Napi::CallbackInfo&) { Stop(); }
+
 }  // namespace dwcp

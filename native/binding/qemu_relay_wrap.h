@@ -5,6 +5,7 @@
 
 #include <memory>
 
+#include "qemu/device_gate.h"
 #include "qemu/source.h"
 #include "qemu/target.h"
 
@@ -53,6 +54,22 @@ class QemuTargetWrap : public Napi::ObjectWrap<QemuTargetWrap> {
   std::shared_ptr<qemu::Target> target_;
   Napi::ThreadSafeFunction notify_;
   bool closed_ = false;
+};
+
+// The JavaScript class DeviceGate(onEvents, listenPath, onwardPath).
+class DeviceGateWrap : public Napi::ObjectWrap<DeviceGateWrap> {
+ public:
+  static Napi::Function Define(Napi::Env env);
+  explicit DeviceGateWrap(const Napi::CallbackInfo& info);
+  ~DeviceGateWrap() override;
+
+ private:
+  void Open(const Napi::CallbackInfo& info);
+  void Close(const Napi::CallbackInfo& info);
+  void Stop();
+
+  std::shared_ptr<qemu::DeviceGate> gate_;
+  Napi::ThreadSafeFunction notify_;
 };
 
 }  // namespace dwcp

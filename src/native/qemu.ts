@@ -14,6 +14,11 @@ export interface QemuAddon {
     controlPath: string,
     backlogBytes: number,
   ) => NativeQemuSource;
+  readonly DeviceGate: new (
+    onEvents: (events: readonly DeviceGateEvent[]) => void,
+    listenPath: string,
+    onwardPath: string,
+  ) => NativeDeviceGate;
   readonly QemuTarget: new (
     onEvents: (events: readonly QemuTargetEvent[]) => void,
     staging: Region,
@@ -217,4 +222,31 @@ export function openQemuTarget(
     () =>
       new addon.QemuTarget(onEvents, staging, listenPath, qemuPath, keyBytes(digestKey), ramPages),
   );
+}
+
+export interface DeviceGateEvent {
+  /**
+   * `paused`: QEMU has paused the VM and drained its disks, and the rest of its stream is held back.
+   * `failed`: the gate has closed both of its sockets.
+   */
+  readonly type: 'paused' | 'failed';
+  readonly message: string;
+}
+
+export interface NativeDeviceGate {
+  /** Forwards the device state. Call it only after the event `paused`. */
+  open(): void;
+  close(): void;
+}
+
+/**
+ * Listens at `listenPath` for the stream of a QEMU that has `x-ignore-shared` on, and forwards it
+ * to `onwardPath` in the form that a QEMU without that capability loads.
+ */
+export function openDeviceGate(
+  { listenPath, onwardPath }: { readonly listenPath: string; readonly onwardPath: string },
+  onEvent: (event: DeviceGateEvent) => void,
+): NativeDeviceGate {
+  const onEvents = (events: readonly DeviceGateEvent[]): void => events.forEach(onEvent);
+  return coded(() => new addon.DeviceGate(onEvents, listenPath, onwardPath));
 }
