@@ -41,6 +41,7 @@ export function simQemuGuest(guests: HostGuests, qemu: SimQemu): QemuGuest {
     inspector: inspectorOf(guests, process, description),
     memory: simSourceMemory(guests, process),
     disks: new GuestDisks({
+      monitor: process,
       process,
       clock,
       description,

@@ -12,6 +12,8 @@ export interface RunnerParts<Tag, Input, Effect> {
   readonly machine: Machine<Input | ProcessInput<Tag>, Effect | ProcessEffect<Tag>>;
   /** Null if QEMU is still starting. `listen` then names it. */
   readonly process: QemuProcess | null;
+  /** Takes the commands of a machine that only talks to QEMU, and so needs no `process`. */
+  readonly monitor?: Pick<QemuProcess, 'execute'>;
   readonly clock: Clock;
   /** Performs the effects that are specific to this state machine. It may call `send`. */
   readonly perform: (effect: Effect) => void;
@@ -80,8 +82,10 @@ export class MachineRunner<Tag, Input, Effect extends { readonly type: string }>
 
   #perform(effect: ProcessEffect<Tag>): void {
     switch (effect.type) {
-      case 'execute':
-        return this.#process.execute(effect.command, effect.args, this.#answer(effect.tag));
+      case 'execute': {
+        const monitor = this.#parts.monitor ?? this.#process;
+        return monitor.execute(effect.command, effect.args, this.#answer(effect.tag));
+      }
       case 'freeze':
         return this.#process.freeze(this.#answer(effect.tag));
       case 'kill':

@@ -130,3 +130,15 @@ export interface Target extends IncomingDisk {
   /** The image's record from before this migration. */
   readonly record: StoredRecord | null;
 }
+
+/** An image that the destination opens in the place of the source's. */
+export interface PlacedImage {
+  readonly sourceFile: string;
+  readonly file: string;
+  readonly format: string;
+  readonly isDevice: boolean;
+  /** The size of the guest's disk if it is on a larger device. Null if the disk fills the image. */
+  readonly limitBytes: number | null;
+  /** The backing chain named by the image's own header. */
+  readonly backingFiles: readonly string[];
+}

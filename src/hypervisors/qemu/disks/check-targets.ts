@@ -21,6 +21,7 @@ export async function checkTargets(
   dataDir: string,
   description: GuestDescription,
   reserved: readonly Target[] = [],
+  keepsPaths = false,
 ): Promise<DiskSpace | null> {
   const terms = readDiskTerms(await requireSameFiles(description, HASH_WITHIN_MS.dryRun));
   const wanted = terms.copied.flatMap(filesToLookFor);
@@ -28,7 +29,7 @@ export async function checkTargets(
   const view = { files, records: new ImageRecords(dataDir) };
   // A dry run has no ownership epoch, so use 0. The epoch only affects which blocks would be sent,
   // not whether a destination image is usable.
-  const migration = { vm: description.name, epoch: 0, reserved };
+  const migration = { vm: description.name, epoch: 0, reserved, keepsPaths };
   try {
     const targets = findTargets(terms, likenesses, view, migration);
     for (const { file, hasMedium } of targets) {

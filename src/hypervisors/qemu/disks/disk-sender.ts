@@ -18,7 +18,7 @@ import type { Completion } from '../../../util/errors.ts';
 import { MachineRunner } from '../machine-runner.ts';
 
 export interface DiskSenderParts extends OutgoingDisk {
-  readonly process: QemuProcess;
+  readonly monitor: Pick<QemuProcess, 'execute'>;
   readonly clock: Clock;
   readonly lane: Lane;
   readonly reader: DiskReader;
@@ -32,14 +32,20 @@ export class DiskSender {
   readonly #runner: MachineRunner<CopyTag, CopyInput, CopyEffect>;
   #done: Completion<void> = () => {};
 
-  constructor({ disk, offer, reader, lane, process, clock }: DiskSenderParts) {
+  constructor({ disk, offer, reader, lane, monitor, clock }: DiskSenderParts) {
     this.disk = disk;
     this.offer = offer;
     this.reader = reader;
     const namesPages = (): boolean => lane.link.codecPolicy().kind !== 'raw';
     this.#machine = new DiskCopy({ disk, offer, epoch: lane.epoch, namesPages });
     const perform = (effect: CopyEffect): void => this.#perform(effect);
-    this.#runner = new MachineRunner({ machine: this.#machine, process, clock, perform });
+    this.#runner = new MachineRunner({
+      machine: this.#machine,
+      process: null,
+      monitor,
+      clock,
+      perform,
+    });
   }
 
   /** An estimate of the bytes still to be read or acknowledged. */

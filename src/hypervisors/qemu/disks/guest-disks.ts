@@ -23,7 +23,9 @@ import { applyChanges } from './image-changes.ts';
 import { OutgoingWithDisks } from './outgoing.ts';
 
 export interface GuestDisksParts {
-  readonly process: QemuProcess;
+  readonly monitor: Pick<QemuProcess, 'execute'>;
+  /** Null if libvirt controls QEMU's switchover. */
+  readonly process: QemuProcess | null;
   readonly clock: Clock;
   readonly host: DiskHost;
   readonly kernel: ProcessDisks;
@@ -47,8 +49,8 @@ export class GuestDisks implements SourceDisks {
    * server.
    */
   startServer(done: Completion<void>): void {
-    const { process, kernel } = this.#parts;
-    runDialogue(process, startServer(kernel.socketPath, kernel.hasSocket()), done);
+    const { monitor, kernel } = this.#parts;
+    runDialogue(monitor, startServer(kernel.socketPath, kernel.hasSocket()), done);
   }
 
   tryServer(done: Completion<void>): void {
@@ -56,11 +58,11 @@ export class GuestDisks implements SourceDisks {
   }
 
   stopServer(done: Completion<void>): void {
-    runDialogue(this.#parts.process, stopServer(this.#parts.kernel.hasSocket()), done);
+    runDialogue(this.#parts.monitor, stopServer(this.#parts.kernel.hasSocket()), done);
   }
 
   removeLeftovers(done: Completion<void>): void {
-    runDialogue(this.#parts.process, removeLeftovers(this.#parts.kernel.hasSocket()), done);
+    runDialogue(this.#parts.monitor, removeLeftovers(this.#parts.kernel.hasSocket()), done);
   }
 
   openOutgoing(
@@ -75,7 +77,7 @@ export class GuestDisks implements SourceDisks {
     options: OutgoingOptions,
     openMemory: (done: Completion<OutgoingMigration>) => void,
   ): Steps<OutgoingMigration> {
-    const { process, clock, host, kernel } = this.#parts;
+    const { monitor, clock, host, kernel } = this.#parts;
     const disks = readOutgoingDisks(options);
     const stopServer = (done: Completion<void>): void => this.stopServer(done);
     const senders: DiskSender[] = [];
@@ -84,7 +86,7 @@ export class GuestDisks implements SourceDisks {
       for (const [index, outgoing] of disks.entries()) {
         const lane = laneOf(options, index);
         const reader = host.openReader(outgoing, lane, kernel.socketPath);
-        senders.push(new DiskSender({ ...outgoing, lane, reader, process, clock }));
+        senders.push(new DiskSender({ ...outgoing, lane, reader, monitor, clock }));
       }
       const memory = yield* call(openMemory);
       return new OutgoingWithDisks({ ...this.#parts, memory, senders, options, stopServer });

@@ -14,7 +14,7 @@ import type {
 import type { Closable, DiskHost, DiskWriter } from '../../../ports/qemu/disk-host.ts';
 import type { Target } from '../../../ports/qemu/disk-images.ts';
 import type { DiskOffer } from '../../../ports/qemu/disk-terms.ts';
-import type { IncomingQemu } from '../../../ports/qemu/launch.ts';
+import type { QemuProcess } from '../../../ports/qemu/process.ts';
 import type { Remarks } from '../../../ports/remarks.ts';
 import { protocolViolation } from '../../../protocols/migration/errors.ts';
 import { type Stretch, stretchAt, stretchesOf } from '../../../protocols/migration/page-space.ts';
@@ -38,6 +38,7 @@ import {
   usedBytesOf,
 } from '../../../protocols/qemu/disks/space.ts';
 import { laneOf } from '../../../protocols/qemu/disks/terms.ts';
+import { assert } from '../../../util/assert.ts';
 import { type Completion, type DwcpError, failed, succeeded } from '../../../util/errors.ts';
 import { attempt } from '../../steps.ts';
 import { MachineRunner } from '../machine-runner.ts';
@@ -56,8 +57,14 @@ export interface OpenTarget {
   readonly offer: DiskOffer;
 }
 
+/** The part of a migration that receives the VM's RAM. */
+export interface IncomingMemory extends IncomingGuest {
+  /** Absent if QEMU takes no commands before it runs, as under libvirt. */
+  readonly process?: Pick<QemuProcess, 'execute'>;
+}
+
 export interface IncomingWithDisksParts {
-  readonly memory: IncomingQemu;
+  readonly memory: IncomingMemory;
   readonly disks: readonly OpenTarget[];
   readonly migration: MigrationName;
   readonly options: IncomingOptions;
@@ -70,6 +77,8 @@ export interface IncomingWithDisksParts {
 export class IncomingWithDisks implements IncomingGuest {
   readonly endpoint: IncomingEndpoint;
   readonly keepsPages: boolean;
+  readonly hashReceived?: NonNullable<IncomingGuest['hashReceived']>;
+  readonly suspend?: NonNullable<IncomingGuest['suspend']>;
   readonly #parts: IncomingWithDisksParts;
   readonly #stretches: readonly Stretch[];
   readonly #runner: MachineRunner<never, IncomingInput, IncomingEffect>;
@@ -91,13 +100,15 @@ export class IncomingWithDisks implements IncomingGuest {
     const offers = disks.map(({ offer }) => offer);
     this.#parts = parts;
     this.endpoint = { ...memory.endpoint, disks: offers };
-    this.keepsPages = memory.keepsPages;
+    this.keepsPages = memory.keepsPages ?? false;
+    if (memory.hashReceived) this.hashReceived = memory.hashReceived.bind(memory);
+    if (memory.suspend) this.suspend = (done) => this.#suspend(done);
     this.#space = { files: host.files, records: host.records, vm: parts.migration.vm };
     this.#usedBytes = disks.map(({ target }) => usedBytesOf([target], host.files));
     this.#stretches = stretchesOf(options.description);
     const perform = (effect: IncomingEffect): void => this.#perform(effect);
     const machine = new IncomingDisks();
-    this.#runner = new MachineRunner({ machine, process: memory.process, clock, perform });
+    this.#runner = new MachineRunner({ machine, process: null, clock, perform });
     const onFailure = (error: DwcpError): void =>
       this.#runner.send({ type: 'transferFailed', error });
     for (const [index, { writer }] of disks.entries())
@@ -139,16 +150,7 @@ export class IncomingWithDisks implements IncomingGuest {
     clock.setTimer(clock.nowUs(), () => done(failed(error)));
   }
 
-  hashReceived(
-    firstPage: number,
-    pageCount: number,
-    key: Uint8Array,
-    done: Completion<Uint8Array>,
-  ): void {
-    this.#parts.memory.hashReceived(firstPage, pageCount, key, done);
-  }
-
-  suspend(done: Completion<Guest>): void {
+  #suspend(done: Completion<Guest>): void {
     this.#suspended = done;
     this.#runner.send({ type: 'suspend' });
   }
@@ -163,7 +165,7 @@ export class IncomingWithDisks implements IncomingGuest {
 
   detach(): void {
     this.#runner.send({ type: 'detach' });
-    this.#parts.memory.detach();
+    this.#parts.memory.detach?.();
   }
 
   discard(done: Completion<void>): void {
@@ -194,7 +196,8 @@ export class IncomingWithDisks implements IncomingGuest {
         for (const { target } of disks) attempt(() => this.#leave(target));
         return;
       case 'takeOver':
-        return memory[effect.takeover](this.#arrived);
+        assert(memory[effect.takeover] !== undefined, 'a VM with disks can be paused');
+        return memory[effect.takeover]?.(this.#arrived);
       case 'notArrived':
         return this.#arrived(effect.outcome);
       case 'suspended':
@@ -243,13 +246,14 @@ export class IncomingWithDisks implements IncomingGuest {
       case 'loadMemory':
         return memory.loaded(done);
       case 'addHomeBitmaps':
+        if (memory.process === undefined) return done(succeeded(undefined));
         return runDialogue(memory.process, addHomeBitmaps(targets, migration.epoch), done);
       case 'settleRecords': {
         const files = targets.map(({ file }) => file);
         return done(attempt(() => applyChanges(host, settle(migration.vm, files, host))));
       }
       case 'suspendMemory':
-        return memory.suspend((guest) => {
+        return memory.suspend?.((guest) => {
           if (guest.ok) this.#suspendedGuest = guest.value;
           done(guest.ok ? succeeded(undefined) : guest);
         });

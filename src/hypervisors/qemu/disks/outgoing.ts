@@ -34,7 +34,8 @@ export interface OutgoingWithDisksParts {
   readonly senders: readonly DiskSender[];
   readonly description: GuestDescription;
   readonly options: OutgoingOptions;
-  readonly process: QemuProcess;
+  /** Null if libvirt controls QEMU's switchover. */
+  readonly process: QemuProcess | null;
   readonly clock: Clock;
   readonly host: DiskHost;
   readonly stopServer: (done: Completion<void>) => void;
@@ -69,10 +70,11 @@ export class OutgoingWithDisks implements OutgoingMigration {
     this.#memoryBytes = options.memoryBytes ?? description.memoryBytes;
     const disks = senders.map(({ disk }) => disk);
     this.#stretches = stretchesOf({ ...description, memoryBytes: this.#memoryBytes, disks });
-    this.#machine = new OutgoingDisks(senders.some(({ offer }) => offer.isSurveyed));
+    const isSurveyed = senders.some(({ offer }) => offer.isSurveyed);
+    this.#machine = new OutgoingDisks(isSurveyed, process !== null);
     const perform = (effect: OutgoingEffect): void => this.#perform(effect);
     this.#runner = new MachineRunner({ machine: this.#machine, process, clock, perform });
-    this.#runner.listen();
+    if (process !== null) this.#runner.listen();
   }
 
   round(done: Completion<RoundReport>): void {

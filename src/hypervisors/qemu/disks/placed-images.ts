@@ -4,6 +4,7 @@
  */
 
 import type { GuestDescription } from '../../../ports/hypervisor.ts';
+import type { PlacedImage } from '../../../ports/qemu/disk-images.ts';
 import { protocolViolation } from '../../../protocols/migration/errors.ts';
 import {
   FILE_DRIVERS,
@@ -22,17 +23,6 @@ import { nodeSettings, typedNodes, withoutUnusedNodes } from '../launch/block-no
 import { driveSettings } from '../launch/drive-names.ts';
 import { DROP_CACHE } from '../launch/page-cache.ts';
 import { checkArguments } from '../launch-arguments.ts';
-
-export interface PlacedImage {
-  readonly sourceFile: string;
-  readonly file: string;
-  readonly format: string;
-  readonly isDevice: boolean;
-  /** The size of the guest's disk if it is on a larger device. Null if the disk fills the image. */
-  readonly limitBytes: number | null;
-  /** The backing chain named by the image's own header. */
-  readonly backingFiles: readonly string[];
-}
 
 type Launch = GuestDescription['launch'];
 

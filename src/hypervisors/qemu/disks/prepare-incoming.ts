@@ -5,9 +5,13 @@
 import type { Clock } from '../../../ports/clock.ts';
 import type { IncomingGuest, IncomingOptions } from '../../../ports/hypervisor.ts';
 import type { DiskHost } from '../../../ports/qemu/disk-host.ts';
-import type { ImageFingerprints, ImageView, Target } from '../../../ports/qemu/disk-images.ts';
+import type {
+  ImageFingerprints,
+  ImageView,
+  PlacedImage,
+  Target,
+} from '../../../ports/qemu/disk-images.ts';
 import type { DiskTerms } from '../../../ports/qemu/disk-terms.ts';
-import type { IncomingQemu } from '../../../ports/qemu/launch.ts';
 import {
   DiskPreparation,
   type PreparationEffect,
@@ -37,8 +41,7 @@ import {
 import { attempt } from '../../steps.ts';
 import { forAllSettled } from './fan-out.ts';
 import { applyChanges } from './image-changes.ts';
-import { IncomingWithDisks, type OpenTarget } from './incoming.ts';
-import { type PlacedImage, withImages } from './placed-images.ts';
+import { type IncomingMemory, IncomingWithDisks, type OpenTarget } from './incoming.ts';
 
 export interface PreparationParts {
   readonly host: DiskHost;
@@ -47,8 +50,13 @@ export interface PreparationParts {
   readonly options: IncomingOptions;
   /** The targets of all migrations that are writing disks on this host. */
   readonly reserved: Set<Target>;
-  /** Starts the destination QEMU. The options that it gets name this host's images. */
-  readonly prepareMemory: (options: IncomingOptions, done: Completion<IncomingQemu>) => void;
+  /** Whether a disk keeps its path by default, instead of going to the data directory. */
+  readonly keepsPaths?: boolean;
+  /** Starts the destination QEMU on this host's images. */
+  readonly prepareMemory: (
+    images: readonly PlacedImage[],
+    done: Completion<IncomingMemory>,
+  ) => void;
 }
 
 export function prepareWithDisks(parts: PreparationParts, done: Completion<IncomingGuest>): void {
@@ -96,7 +104,7 @@ class Preparation {
   readonly #claimed: Target[] = [];
   readonly #opened: OpenTarget[] = [];
   #likenesses: ImageFingerprints = new Map();
-  #memory: IncomingQemu | null = null;
+  #memory: IncomingMemory | null = null;
   #incoming: IncomingGuest | null = null;
 
   constructor(parts: PreparationParts, done: Completion<IncomingGuest>) {
@@ -127,7 +135,7 @@ class Preparation {
       case 'launch':
         return this.#launch();
       case 'connect':
-        return next(attempt(() => this.#connect(this.#memory as IncomingQemu)));
+        return next(attempt(() => this.#connect(this.#memory as IncomingMemory)));
       case 'close':
         return forAllSettled(this.#opened, ({ writer }, closed) => writer.close(closed), next);
       case 'discard':
@@ -145,9 +153,9 @@ class Preparation {
   }
 
   #claim(): void {
-    const { host, terms, options, reserved } = this.#parts;
+    const { host, terms, options, reserved, keepsPaths = false } = this.#parts;
     const resumes = options.former === undefined ? null : options.migrationId;
-    const arrival = { ...this.#migration, resumes, reserved: [...reserved] };
+    const arrival = { ...this.#migration, resumes, keepsPaths, reserved: [...reserved] };
     const targets = findTargets(terms, this.#likenesses, host, arrival);
     const { files, records } = host;
     for (const { file } of makeRoom(targets, { ...arrival, files, records }))
@@ -175,21 +183,14 @@ class Preparation {
   }
 
   #launch(): void {
-    const { options, prepareMemory } = this.#parts;
-    const { description } = options;
     const images = this.#opened.map((opened) => this.#placed(opened));
-    const launch = attempt(() => withImages(description.launch, images));
-    if (!launch.ok) return this.step(launch);
-    prepareMemory(
-      { ...options, description: { ...description, launch: launch.value } },
-      (memory) => {
-        if (memory.ok) this.#memory = memory.value;
-        this.step(memory);
-      },
-    );
+    this.#parts.prepareMemory(images, (memory) => {
+      if (memory.ok) this.#memory = memory.value;
+      this.step(memory);
+    });
   }
 
-  #connect(memory: IncomingQemu): void {
+  #connect(memory: IncomingMemory): void {
     const disks = this.#opened;
     // Even when no disk is copied, reply with an empty `disks` list. It tells the source that this
     // host has verified the shared disks, which an older release would not do.

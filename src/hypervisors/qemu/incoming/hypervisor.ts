@@ -9,13 +9,14 @@ import type {
   IncomingOptions,
 } from '../../../ports/hypervisor.ts';
 import type { DiskHost } from '../../../ports/qemu/disk-host.ts';
-import type { Target } from '../../../ports/qemu/disk-images.ts';
+import type { PlacedImage, Target } from '../../../ports/qemu/disk-images.ts';
 import type { IncomingQemu, QemuLauncher } from '../../../ports/qemu/launch.ts';
 import { receivesEarly } from '../../../protocols/qemu/destination/data-path.ts';
 import { isOrphan } from '../../../protocols/qemu/destination/orphans.ts';
 import { type Completion, succeeded } from '../../../util/errors.ts';
 import { attempt } from '../../steps.ts';
 import { concernsDestination, readDiskTerms } from '../disk-terms.ts';
+import { withImages } from '../disks/placed-images.ts';
 import { prepareWithDisks } from '../disks/prepare-incoming.ts';
 import { type IncomingParts, QemuIncoming } from './incoming.ts';
 import { startDestination } from './start.ts';
@@ -66,7 +67,15 @@ export class QemuHypervisor implements Hypervisor {
     const terms = attempt(() => readDiskTerms(options.description));
     if (!terms.ok) return launcher.defer(() => done(terms));
     if (!concernsDestination(terms.value)) return this.#prepareMemory(false, options, done);
-    const prepareMemory = this.#prepareMemory.bind(this, terms.value.copied.length > 0);
+    const prepareMemory = (
+      images: readonly PlacedImage[],
+      ready: Completion<IncomingQemu>,
+    ): void => {
+      const launch = attempt(() => withImages(options.description.launch, images));
+      if (!launch.ok) return ready(launch);
+      const description = { ...options.description, launch: launch.value };
+      this.#prepareMemory(images.length > 0, { ...options, description }, ready);
+    };
     prepareWithDisks(
       { host, clock, terms: terms.value, options, reserved: this.#reserved, prepareMemory },
       done,

@@ -68,7 +68,7 @@ export class RealQemuGuest extends QemuGuest {
       files: guestFiles(runDirectory, record, reference),
       inspector,
       memory: sourceMemory(process, record.memoryBytes),
-      disks: new GuestDisks({ process, clock, host, kernel, description }),
+      disks: new GuestDisks({ monitor: process, process, clock, host, kernel, description }),
     });
     this.runDirectory = runDirectory;
     this.#process = process;

@@ -1,7 +1,8 @@
 /**
  * The source of a migration with disks. The disks are copied in full first, because memory sent
  * meanwhile would be dirtied again. Later rounds cover disks and memory. Once the VM is paused,
- * QEMU holds back the device state until the last block is read and the memory is sent.
+ * QEMU holds back the device state until the last block is read and the memory is sent. libvirt
+ * lets it go at once. That is safe too, because the destination opens its disks only to run.
  */
 import type { RoundReport } from '../../../ports/hypervisor.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../../util/errors.ts';
@@ -49,7 +50,7 @@ const TRANSITIONS: Transitions<Phase> = {
   betweenRounds: ['round', 'pausing', ...ENDS],
   pausing: ['awaitingSwitchover', 'lastPass', ...ENDS],
   awaitingSwitchover: ['lastPass', ...ENDS],
-  lastPass: ['awaitingMemory', 'continuing', ...ENDS],
+  lastPass: ['awaitingMemory', 'continuing', 'landing', ...ENDS],
   awaitingMemory: ['continuing', ...ENDS],
   continuing: ['landing', ...ENDS],
   landing: ['copied', ...ENDS],
@@ -99,6 +100,7 @@ export class OutgoingDisks implements Machine<Input, Effects[number]> {
   areDisksWhole = false;
   readonly #phases = new Phases<Phase>('the source of disks', TRANSITIONS, 'opened');
   readonly #isSurveyed: boolean;
+  readonly #holdsDevices: boolean;
   /** The type of effect that will answer the caller's pending request; null if none is pending. */
   #owed: 'report' | 'fenced' | null = null;
   #memoryReport: RoundReport | null = null;
@@ -107,9 +109,11 @@ export class OutgoingDisks implements Machine<Input, Effects[number]> {
 
   /**
    * `isSurveyed` is true if the destination will hash an existing image so that equal blocks can be
-   * skipped. It then waits for a start signal (the cue) from this host.
+   * skipped. It then waits for a start signal (the cue) from this host. `holdsDevices` is false if
+   * QEMU's switchover is not dwcp's to continue.
    */
-  constructor(isSurveyed: boolean) {
+  constructor(isSurveyed: boolean, holdsDevices = true) {
+    this.#holdsDevices = holdsDevices;
     this.#isSurveyed = isSurveyed;
   }
 
@@ -164,6 +168,7 @@ export class OutgoingDisks implements Machine<Input, Effects[number]> {
         return this.#report('betweenRounds');
       case 'pausing':
         this.#memoryReport = answer as RoundReport;
+        if (!this.#holdsDevices) return this.#disks('lastPass', 'lastPass');
         return this.#enter('awaitingSwitchover', POLL);
       case 'awaitingSwitchover':
         return this.#polled(answer);
@@ -205,6 +210,7 @@ export class OutgoingDisks implements Machine<Input, Effects[number]> {
 
   /** Lets QEMU send the device state. Devices read memory while they load, so the pages go first. */
   #continue(): Effects {
+    if (!this.#holdsDevices) return this.#disks('landing', 'land');
     if (this.#memoryReport === null) return this.#enter('awaitingMemory');
     const args = { state: 'pre-switchover' };
     return this.#enter('continuing', execute<OutgoingTag>('work', 'migrate-continue', args));

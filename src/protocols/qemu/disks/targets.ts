@@ -31,6 +31,8 @@ const QCOW2 = { clusterBytes: 65_536, tableBytesPerCluster: 16, spareClusters: 8
 export interface Arrival extends SpaceView, Pick<MigrationName, 'epoch'> {
   /** The id of this migration, if the destination QEMU of its earlier attempt is still to be killed. */
   readonly resumes?: string | null;
+  /** Whether a disk keeps its path by default, instead of going to the data directory. */
+  readonly keepsPaths?: boolean;
 }
 
 /**
@@ -109,7 +111,8 @@ export function offerOf(
 function chooseTarget(incoming: IncomingDisk, arrival: Arrival): Target {
   const { files, records } = arrival;
   const { disk, hasMedium } = incoming;
-  const file = hasMedium ? disk.file : (disk.target ?? usualFile(disk, arrival));
+  const usual = arrival.keepsPaths || hasMedium ? disk.file : null;
+  const file = disk.target ?? usual ?? usualFile(disk, arrival);
   const deviceBytes = files.isDevice(file) ? (files.inspect(file)?.fileBytes ?? 0) : 0;
   const isOversized = disk.format === 'raw' && deviceBytes > disk.sizeBytes;
   const place = { ...incoming, file, isOversized };
@@ -133,11 +136,11 @@ function holdingOf(
   disk: CopiedDisk,
   file: string,
   record: StoredRecord | null,
-  { files, vm, epoch, resumes }: Arrival,
+  { files, vm, epoch, resumes, keepsPaths = false }: Arrival,
 ): Holding {
   const found = files.inspect(file);
   if (found === null) {
-    const whyNot = files.whyNoPlace(file, disk.target !== null);
+    const whyNot = files.whyNoPlace(file, keepsPaths || disk.target !== null);
     if (whyNot !== null) throw unfit(disk, file, whyNot);
     return 'zeros';
   }

@@ -1,0 +1,90 @@
+/** Receives the disks of a domain. Unless the operator names another path, each keeps its own. */
+import type { Clock } from '../../../ports/clock.ts';
+import type {
+  GuestDescription,
+  IncomingGuest,
+  IncomingOptions,
+} from '../../../ports/hypervisor.ts';
+import type { DomainDiskHost } from '../../../ports/libvirt/disks.ts';
+import type { RecordedImages } from '../../../ports/qemu/disk-images.ts';
+import type { DiskTerms } from '../../../ports/qemu/disk-terms.ts';
+import type { DiskSpace } from '../../../ports/remarks.ts';
+import { refuseUnnamed } from '../../../protocols/libvirt/disks/checks.ts';
+import { diskFilesOf } from '../../../protocols/libvirt/disks/domain-disks.ts';
+import { refuseRelabelling } from '../../../protocols/libvirt/disks/ownership.ts';
+import { withImages } from '../../../protocols/libvirt/disks/placement.ts';
+import type { XmlElement } from '../../../protocols/libvirt/xml.ts';
+import { refuseStale } from '../../../protocols/qemu/disks/records.ts';
+import type { Completion } from '../../../util/errors.ts';
+import { concernsDestination, readDiskTerms } from '../../qemu/disk-terms.ts';
+import { type PreparationParts, prepareWithDisks } from '../../qemu/disks/prepare-incoming.ts';
+import { call, runSteps, type Steps } from '../../steps.ts';
+import { isSharedBy } from './source.ts';
+
+export interface ArrivingDisks {
+  readonly host: DomainDiskHost;
+  readonly clock: Clock;
+  /** The running domain, as the source described it. It must have passed the allow list. */
+  readonly domain: XmlElement;
+  /** Throws if the allow list refuses this XML. It judges the paths that an operator chose. */
+  readonly allow: (domain: XmlElement) => void;
+}
+
+/** Makes a domain's XML, running or as defined, name this host's images. */
+export type Placement = (domain: XmlElement) => XmlElement;
+
+/** Opens the images, lets `prepare` start QEMU on them, and adds the disks to what it returns. */
+export function* receiveDisks(
+  parts: ArrivingDisks,
+  options: IncomingOptions,
+  prepare: (place: Placement) => Steps<IncomingGuest>,
+): Steps<IncomingGuest> {
+  const { host, clock } = parts;
+  const { contents, reserved } = host;
+  const told = options.description;
+  checkTerms(parts, readDiskTerms(told));
+  const description = contents
+    ? yield* call<GuestDescription>((done) => contents.compare(told, done))
+    : told;
+  const terms = readDiskTerms(description);
+  if (!concernsDestination(terms)) return yield* prepare((domain) => domain);
+  const prepareMemory: PreparationParts['prepareMemory'] = (images, done) =>
+    runSteps(
+      clock,
+      prepare((domain) => withImages(domain, images)),
+      done,
+    );
+  const preparation = { host, clock, terms, options, reserved, keepsPaths: true, prepareMemory };
+  return yield* call((done: Completion<IncomingGuest>) => prepareWithDisks(preparation, done));
+}
+
+/** The dry run. Returns what the disks would take of the data directory. */
+export function* checkDisks(
+  parts: ArrivingDisks,
+  description: GuestDescription,
+): Steps<DiskSpace | null> {
+  const { checkTargets } = parts.host;
+  checkTerms(parts, readDiskTerms(description));
+  return checkTargets
+    ? yield* call<DiskSpace | null>((done) => checkTargets(description, done))
+    : null;
+}
+
+/** Throws if the domain names an image that it migrated away from, or that arrived only partly. */
+export function refuseStaleDisks(records: RecordedImages, domain: XmlElement): void {
+  refuseStale(records, diskFilesOf(domain));
+}
+
+function checkTerms({ host, domain, allow }: ArrivingDisks, terms: DiskTerms): void {
+  refuseUnnamed(domain, terms);
+  if (host.changesOwners()) refuseRelabelling(domain, isSharedBy(terms), 'the destination');
+  const chosen = terms.copied.flatMap(({ file: sourceFile, target: file, format }) => {
+    if (file === null) return [];
+    const isDevice = host.files.isDevice(file);
+    return { sourceFile, file, format, isDevice, limitBytes: null, backingFiles: [] };
+  });
+  if (chosen.length > 0) allow(withImages(domain, chosen));
+  // The backing files of a copied disk are used only if they have no record.
+  const copied = terms.copied.map(({ file }) => file);
+  refuseStale(host.records, diskFilesOf(domain, copied));
+}

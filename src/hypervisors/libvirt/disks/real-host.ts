@@ -1,0 +1,65 @@
+/** The real implementation of `DomainDiskHost`. */
+import { readFileSync } from 'node:fs';
+import { dirname } from 'node:path';
+import type { DiskContents, DomainDiskHost } from '../../../ports/libvirt/disks.ts';
+import type { Target } from '../../../ports/qemu/disk-images.ts';
+import { hasDynamicOwnership } from '../../../protocols/libvirt/disks/ownership.ts';
+import { RemarkList } from '../../../protocols/migration/remarks.ts';
+import { complete } from '../../../util/promised.ts';
+import { checkTargets } from '../../qemu/disks/check-targets.ts';
+import { filesOf, findLost, refuseLost } from '../../qemu/disks/contents/lost-files.ts';
+import { describeFiles } from '../../qemu/disks/contents/named-files.ts';
+import { HASH_WITHIN_MS, requireSameFiles } from '../../qemu/disks/contents/same-files.ts';
+import { realDiskHost, realProcessDisks } from '../../qemu/disks/images/host.ts';
+import type { ImageHost } from '../../qemu/disks/images/qcow2-server.ts';
+import { commandLine } from '../../qemu/find-process.ts';
+import { drivesIn } from '../../qemu/inventory.ts';
+import { attempt } from '../../steps.ts';
+
+const QEMU_CONF = '/etc/libvirt/qemu.conf';
+
+export function realDomainDiskHost(
+  host: ImageHost,
+  reserved: Set<Target> = new Set(),
+): DomainDiskHost {
+  return {
+    ...realDiskHost(host),
+    reserved,
+    changesOwners,
+    disksOf: (pid) => realProcessDisks(pid, privateDirectoryOf(pid)),
+    contents: CONTENTS,
+    checkTargets: (description, done) =>
+      complete(() => checkTargets(host.dataDir, description, [...reserved], true), done),
+  };
+}
+
+/** libvirt's default applies if the file cannot be read. */
+export function changesOwners(): boolean {
+  const conf = attempt(() => readFileSync(QEMU_CONF, 'utf8'));
+  return hasDynamicOwnership(conf.ok ? conf.value : '');
+}
+
+/** The one directory in which a confined QEMU may create sockets. libvirt removes it with the domain. */
+function privateDirectoryOf(pid: number): string {
+  const args = attempt(() => commandLine(pid).join(' '));
+  const key = /(\/[^\s"=,]*\/master-key\.aes)/.exec(args.ok ? args.value : '')?.[1];
+  return key === undefined ? '/var/lib/libvirt/qemu' : dirname(key);
+}
+
+const CONTENTS: DiskContents = {
+  describe: ({ pid, blocks, terms, declared }, done) =>
+    complete(async () => {
+      const drives = drivesIn(blocks, '/');
+      const lost = findLost(drives, pid, '/');
+      for (const drive of drives)
+        if (drive.medium) refuseLost(drive, filesOf(drive.medium, '/'), lost, []);
+      const source = { drives, args: commandLine(pid), folder: '/', pid, lost };
+      // Every release that knows domains compares these files, so no expectation is passed on.
+      return await describeFiles(
+        { ...source, sharedDisks: declared, disks: terms },
+        new RemarkList(),
+      );
+    }, done),
+  compare: (description, done) =>
+    complete(() => requireSameFiles(description, HASH_WITHIN_MS.migration), done),
+};

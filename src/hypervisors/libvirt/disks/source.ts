@@ -1,0 +1,142 @@
+/**
+ * The disks of a domain that runs on this host. They are copied as those of any QEMU, by commands that
+ * libvirt passes through. libvirt itself takes them for shared.
+ */
+import type { Clock } from '../../../ports/clock.ts';
+import type {
+  DiskCopyOptions,
+  GuestDescription,
+  OutgoingMigration,
+  OutgoingOptions,
+} from '../../../ports/hypervisor.ts';
+import type { DomainDiskHost } from '../../../ports/libvirt/disks.ts';
+import type { DiskTerms } from '../../../ports/qemu/disk-terms.ts';
+import type { DescribedLaunch } from '../../../ports/qemu/guest.ts';
+import type { QemuProcess } from '../../../ports/qemu/process.ts';
+import { refuseCheckpoints, refuseLeftBehind } from '../../../protocols/libvirt/disks/checks.ts';
+import {
+  type DomainDisk,
+  diskFilesOf,
+  disksOf,
+} from '../../../protocols/libvirt/disks/domain-disks.ts';
+import { refuseRelabelling } from '../../../protocols/libvirt/disks/ownership.ts';
+import type { XmlElement } from '../../../protocols/libvirt/xml.ts';
+import type { OpenImage } from '../../../protocols/ownership/history/types.ts';
+import { ask } from '../../../protocols/qemu/dialogue.ts';
+import { nodesIn } from '../../../protocols/qemu/disks/block-nodes.ts';
+import { imageFile } from '../../../protocols/qemu/disks/image-names.ts';
+import type { Completion } from '../../../util/errors.ts';
+import type { DriveDefinition } from '../../qemu/definition.ts';
+import { NO_DISKS, toldDisk } from '../../qemu/disk-terms.ts';
+import { findDisks } from '../../qemu/disks/find-disks.ts';
+import { GuestDisks } from '../../qemu/disks/guest-disks.ts';
+import { drivesIn } from '../../qemu/inventory.ts';
+import { talk } from '../../qemu/run-dialogue.ts';
+import { call, type Steps } from '../../steps.ts';
+import { reactivating } from './reactivation.ts';
+
+export interface DomainDisksParts {
+  readonly host: DomainDiskHost;
+  readonly clock: Clock;
+  readonly monitor: Pick<QemuProcess, 'execute'>;
+  readonly pid: number;
+  readonly description: GuestDescription;
+}
+
+export class DomainDisks extends GuestDisks {
+  readonly #parts: DomainDisksParts;
+
+  constructor(parts: DomainDisksParts) {
+    const { host, monitor, pid } = parts;
+    super({
+      ...parts,
+      process: null,
+      host: reactivating(host, monitor),
+      kernel: host.disksOf(pid),
+    });
+    this.#parts = parts;
+  }
+
+  /**
+   * Chooses the disks to copy, and returns them with the keys to add to the launch data. Throws if a
+   * disk cannot migrate. `declared` are the files that the operator declared shared.
+   */
+  *describe(
+    domain: XmlElement,
+    declared: readonly string[],
+    wishes: DiskCopyOptions,
+  ): Steps<DescribedLaunch> {
+    const { host, monitor, pid } = this.#parts;
+    const disks = disksOf(domain);
+    const hasChoices = Object.keys(wishes.diskChoices ?? {}).length > 0;
+    if (disks.length === 0 && !hasChoices) return { launch: { disks: NO_DISKS }, disks: [] };
+    const blocks = yield* talk(monitor, ask('query-block'));
+    const source = { process: monitor, files: host.files, declared: new Set(declared) };
+    const found = yield* findDisks({ ...source, drives: namedDrives(blocks, disks) }, wishes);
+    const terms = withinXml(found, domain, declared);
+    refuseLeftBehind(domain, terms);
+    if (terms.copied.length > 0)
+      refuseCheckpoints(terms, nodesIn(yield* talk(monitor, ask('query-named-block-nodes'))));
+    if (host.changesOwners()) refuseRelabelling(domain, isSharedBy(terms), 'the source');
+    const { contents } = host;
+    const files =
+      contents &&
+      (yield* call<GuestDescription['launch']>((done) =>
+        contents.describe({ pid, blocks, terms, declared }, done),
+      ));
+    return { launch: { ...files, disks: terms }, disks: terms.copied.map(toldDisk) };
+  }
+
+  override openOutgoing(
+    options: OutgoingOptions,
+    openMemory: (done: Completion<OutgoingMigration>) => void,
+    done: Completion<OutgoingMigration>,
+  ): void {
+    if ((options.disks ?? []).length === 0) openMemory(done);
+    else super.openOutgoing(options, openMemory, done);
+  }
+}
+
+/** The writable images of a running domain, for the log's history of them. */
+export function imagesOf(domain: XmlElement, declared: readonly string[]): readonly OpenImage[] {
+  return disksOf(domain).flatMap(({ name, file, format, backingFiles, isReadOnly }) => {
+    if (file === null || isReadOnly) return [];
+    return { drive: name, file, format, backingFiles, isShared: declared.includes(file) };
+  });
+}
+
+export function isSharedBy({ shared }: DiskTerms): (file: string) => boolean {
+  return (file) => shared.some((disk) => disk.file === file);
+}
+
+/** QEMU's drives under libvirt's names. Firmware is left out, because QEMU's stream carries it. */
+function namedDrives(blocks: unknown, disks: readonly DomainDisk[]): readonly DriveDefinition[] {
+  const unmatched = new Set(drivesIn(blocks, '/'));
+  return disks.flatMap(({ name, file }) => {
+    const drive = [...unmatched].find(
+      ({ medium }) => medium !== null && imageFile(medium.file) === file,
+    );
+    if (drive === undefined) return [];
+    unmatched.delete(drive);
+    return { ...drive, name };
+  });
+}
+
+/** Tells the destination of the declared files too, and of no backing file that the XML lacks. */
+function withinXml(
+  { copied, shared }: DiskTerms,
+  domain: XmlElement,
+  declared: readonly string[],
+): DiskTerms {
+  const named = new Set(diskFilesOf(domain));
+  const unlisted = declared.filter(
+    (file) => ![...copied, ...shared].some((disk) => disk.file === file),
+  );
+  return {
+    copied: copied.map((disk) => ({
+      ...disk,
+      bases: disk.bases.filter(({ file }) => named.has(file)),
+    })),
+    shared: [...shared, ...unlisted.map((file) => ({ file, inode: null }))],
+  };
+}

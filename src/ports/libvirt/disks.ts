@@ -1,0 +1,38 @@
+/** What a host provides for the disks of libvirt's domains. */
+import type { Completion } from '../../util/errors.ts';
+import type { GuestDescription } from '../hypervisor.ts';
+import type { DiskHost, ProcessDisks } from '../qemu/disk-host.ts';
+import type { Target } from '../qemu/disk-images.ts';
+import type { DiskTerms } from '../qemu/disk-terms.ts';
+import type { DiskSpace } from '../remarks.ts';
+
+export interface DomainDiskHost extends DiskHost {
+  /** The targets of all migrations that are writing disks on this host. */
+  readonly reserved: Set<Target>;
+  /** Whether libvirt changes the owners of images, unless a domain exempts them. */
+  changesOwners(): boolean;
+  disksOf(pid: number): ProcessDisks;
+  /** Absent if all hosts have the same files, and none is ever replaced. */
+  readonly contents?: DiskContents;
+  /** A dry run of receiving the disks. Absent in simulations. */
+  checkTargets?(description: GuestDescription, done: Completion<DiskSpace | null>): void;
+}
+
+/** Compares the files that a VM only reads: backing files, discs and kernels. */
+export interface DiskContents {
+  /**
+   * `blocks` is QEMU's answer to `query-block`. Completes with the keys to add to the launch data.
+   * Fails if the name of an image no longer leads to the file that QEMU has open.
+   */
+  describe(
+    source: {
+      readonly pid: number;
+      readonly blocks: unknown;
+      readonly terms: DiskTerms;
+      readonly declared: readonly string[];
+    },
+    done: Completion<GuestDescription['launch']>,
+  ): void;
+  /** Fails if a file differs on this host. Completes with the description to use. */
+  compare(description: GuestDescription, done: Completion<GuestDescription>): void;
+}

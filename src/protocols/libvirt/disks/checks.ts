@@ -1,0 +1,56 @@
+/** The reasons why a domain's disks cannot migrate. */
+import type { DiskTerms } from '../../../ports/qemu/disk-terms.ts';
+import { DwcpError } from '../../../util/errors.ts';
+import { protocolViolation } from '../../migration/errors.ts';
+import { isOurs } from '../../qemu/disks/bitmaps.ts';
+import type { BlockNode } from '../../qemu/disks/block-nodes.ts';
+import { notCopied } from '../../qemu/disks/selection.ts';
+import type { XmlElement } from '../xml.ts';
+import { diskFilesOf, disksOf } from './domain-disks.ts';
+
+/** Throws for a writable disk that is neither copied nor known to be shared. */
+export function refuseLeftBehind(domain: XmlElement, { copied, shared }: DiskTerms): void {
+  const settled = new Set([...copied, ...shared].map(({ file }) => file));
+  for (const { name, file, isReadOnly, isNetwork } of disksOf(domain)) {
+    if (isReadOnly || isNetwork || (file !== null && settled.has(file))) continue;
+    if (file === null) {
+      throw new DwcpError('ERR_DWCP_LOCAL_DISK', `disk "${name}" is not named by a path`, {
+        hint: `Change it to type='file' or type='block' with "virsh edit", and restart the VM.`,
+      });
+    }
+    const what = `cannot migrate the VM: disk "${name}" writes to ${file}, which is not declared shared between the hosts and is not set to be copied to the destination`;
+    throw new DwcpError('ERR_DWCP_LOCAL_DISK', what, {
+      hint: 'Copy it with --disks auto, or put it on storage that both hosts can access and declare it shared with --shared-disk.',
+    });
+  }
+}
+
+/** Throws for a copied disk with the dirty bitmap of a checkpoint, which its copy would lack. */
+export function refuseCheckpoints({ copied }: DiskTerms, nodes: readonly BlockNode[]): void {
+  for (const { name, nodeName } of copied) {
+    const bitmaps = nodes.find((node) => node.name === nodeName)?.bitmaps ?? [];
+    const lost = bitmaps.find((bitmap) => !isOurs(bitmap.name));
+    if (lost === undefined) continue;
+    throw notCopied(
+      name,
+      `checkpoint "${lost.name}" would be lost; virsh checkpoint-delete deletes it`,
+    );
+  }
+}
+
+/**
+ * The destination's check of a source's lists. They may name only the files of the domain's XML,
+ * which has passed the allow list.
+ */
+export function refuseUnnamed(domain: XmlElement, terms: DiskTerms): void {
+  const disks = disksOf(domain);
+  const named = new Set(diskFilesOf(domain));
+  const stranger = terms.copied.find(
+    ({ name, file, bases }) =>
+      !disks.some((disk) => disk.name === name && disk.file === file) ||
+      !bases.every((base) => named.has(base.file)),
+  );
+  if (stranger !== undefined)
+    throw protocolViolation(`the source's disk "${stranger.name}" is not one of the domain's`);
+  refuseLeftBehind(domain, terms);
+}

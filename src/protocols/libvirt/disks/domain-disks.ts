@@ -1,0 +1,52 @@
+/** The disks in a domain's XML. */
+import { attributeAt, find, findAll, type XmlElement } from '../xml.ts';
+
+export interface DomainDisk {
+  /** libvirt's name for the disk, such as `vda`. */
+  readonly name: string;
+  readonly format: string;
+  /** The image or block device. Null for an empty drive, a volume of a pool, and a network disk. */
+  readonly file: string | null;
+  /** The backing files that the XML names, nearest first. */
+  readonly backingFiles: readonly string[];
+  readonly isReadOnly: boolean;
+  /** QEMU itself connects to the storage, as with Ceph or iSCSI, so every host sees the same data. */
+  readonly isNetwork: boolean;
+  readonly element: XmlElement;
+}
+
+export function disksOf(domain: XmlElement): readonly DomainDisk[] {
+  return findAll(domain, 'devices/disk').map(diskOf);
+}
+
+export function diskOf(disk: XmlElement): DomainDisk {
+  return {
+    name: attributeAt(disk, 'target', 'dev') ?? '',
+    format: attributeAt(disk, 'driver', 'type') ?? 'raw',
+    file: fileOf(disk),
+    backingFiles: backingFilesOf(disk),
+    isReadOnly: find(disk, 'readonly') !== undefined || disk.attributes['device'] === 'cdrom',
+    isNetwork: disk.attributes['type'] === 'network',
+    element: disk,
+  };
+}
+
+/** Every file and block device that the disks name, apart from the disks in `except`. */
+export function diskFilesOf(domain: XmlElement, except: readonly string[] = []): readonly string[] {
+  return disksOf(domain).flatMap(({ file, backingFiles }) => {
+    if (file === null) return backingFiles;
+    return except.includes(file) ? [] : [file, ...backingFiles];
+  });
+}
+
+/** The path in the `<source>` of a disk, a backing store or an NVRAM. */
+export function fileOf(layer: XmlElement): string | null {
+  return (
+    attributeAt(layer, 'source', layer.attributes['type'] === 'block' ? 'dev' : 'file') ?? null
+  );
+}
+
+function backingFilesOf(layer: XmlElement): readonly string[] {
+  const below = find(layer, 'backingStore');
+  return below === undefined ? [] : [fileOf(below) ?? [], backingFilesOf(below)].flat();
+}

@@ -1,0 +1,36 @@
+/** Rewrites a domain's XML, so that it names the images into which its disks were copied. */
+import type { PlacedImage } from '../../../ports/qemu/disk-images.ts';
+import { DwcpError } from '../../../util/errors.ts';
+import { element, find, update, withAttributes, withChild, type XmlElement } from '../xml.ts';
+import { diskOf } from './domain-disks.ts';
+
+/**
+ * Serves the running domain and its definition alike. The definition may call a disk by another name,
+ * or lack it, so disks are matched by their file.
+ */
+export function withImages(domain: XmlElement, images: readonly PlacedImage[]): XmlElement {
+  return update(domain, 'devices/disk', (disk) => {
+    const { file, name } = diskOf(disk);
+    const image = images.find(({ sourceFile }) => sourceFile === file);
+    if (image === undefined) return disk;
+    if (image.limitBytes !== null) throw oversized(name, image);
+    // The copy may lack backing files that the original had. libvirt finds the rest in its header.
+    return withSource(
+      update(disk, 'backingStore', () => null),
+      image,
+    );
+  });
+}
+
+function withSource(disk: XmlElement, { file, isDevice }: PlacedImage): XmlElement {
+  const path = { file: isDevice ? null : file, dev: isDevice ? file : null };
+  const source = withAttributes(find(disk, 'source') ?? element('source'), path);
+  return withChild(withAttributes(disk, { type: isDevice ? 'block' : 'file' }), source);
+}
+
+function oversized(name: string, { file, limitBytes }: PlacedImage): DwcpError {
+  const what = `disk "${name}" cannot be written to ${file}: the device is larger than the disk, and the guest would see its size change`;
+  return new DwcpError('ERR_DWCP_LOCAL_DISK', what, {
+    hint: `Name a file, or a device of exactly ${limitBytes} bytes: --disk ${name}=PATH.`,
+  });
+}
