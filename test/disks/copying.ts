@@ -47,7 +47,7 @@ export class CopySource {
     this.process = { execute: qmp.execute.bind(qmp) } as QemuProcess;
     this.host = realDiskHost({ dataDir: folder, qemu: testQemu() });
     this.kernel = realProcessDisks(0, folder);
-    this.disks = new GuestDisks(this);
+    this.disks = new GuestDisks({ ...this, monitor: this.process });
   }
 
   async find(wishes: DiskCopyOptions, declared: readonly string[] = []): Promise<DiskTerms> {
@@ -74,7 +74,7 @@ export class CopySource {
     const offer = offerOf(target, writer, true);
     const outgoing = { disk: place.disk, offer };
     const reader = host.openReader(outgoing, lane, kernel.socketPath);
-    const sender = new DiskSender({ ...outgoing, process, clock, lane, reader });
+    const sender = new DiskSender({ ...outgoing, monitor: process, clock, lane, reader });
     return {
       sender,
       run: (task) => promised((done) => sender.run(task, done)),

@@ -1,0 +1,119 @@
+import assert from 'node:assert/strict';
+import { describe, it } from 'node:test';
+import type { DiskTerms } from '../../../src/ports/qemu/disk-terms.ts';
+import {
+  refuseCheckpoints,
+  refuseLeftBehind,
+  refuseUnnamed,
+} from '../../../src/protocols/libvirt/disks/checks.ts';
+import { diskFilesOf, disksOf } from '../../../src/protocols/libvirt/disks/domain-disks.ts';
+import {
+  hasDynamicOwnership,
+  refuseRelabelling,
+  relabelledFiles,
+} from '../../../src/protocols/libvirt/disks/ownership.ts';
+import { withImages } from '../../../src/protocols/libvirt/disks/placement.ts';
+import { parseXml, type XmlElement } from '../../../src/protocols/libvirt/xml.ts';
+import { OutgoingDisks, type OutgoingTag } from '../../../src/protocols/qemu/disks/outgoing.ts';
+import { succeeded } from '../../../src/util/errors.ts';
+import { copiedDisk } from '../../disks/images.ts';
+
+const EXEMPT = `<seclabel model='dac' relabel='no'/>`;
+const BASE = `<backingStore type='file'><source file='/i/base'/><backingStore/></backingStore>`;
+const disk = (name: string, more = '', label = ''): string =>
+  `<disk type='file'><source file='/i/${name}'>${label}</source><target dev='${name}'/>${more}</disk>`;
+const domain = (disks: string, more = ''): XmlElement =>
+  parseXml(`<domain><name>vm</name>${more}<devices>${disks}</devices></domain>`);
+const VDA = { ...copiedDisk({}), name: 'vda', file: '/i/vda', nodeName: 'node' };
+const copying = (changes: Partial<typeof VDA> = {}): DiskTerms => ({
+  copied: [{ ...VDA, ...changes }],
+  shared: [],
+});
+
+describe("the owner of a domain's images", () => {
+  it('is dynamic unless qemu.conf turns that off', () => {
+    assert.equal(hasDynamicOwnership(''), true);
+    assert.equal(hasDynamicOwnership('#dynamic_ownership = 0\n'), true);
+    assert.equal(hasDynamicOwnership('user = "a"\n dynamic_ownership=0 # shared\n'), false);
+  });
+
+  it('changes for writable disks and NVRAM without an exemption', () => {
+    const disks =
+      disk('a') + disk('b', '', EXEMPT) + disk('c', '<readonly/>') + disk('d', '<shareable/>');
+    assert.deepEqual(relabelledFiles(domain(disks, '<os><nvram>/i/vars</nvram></os>')), [
+      '/i/a',
+      '/i/vars',
+    ]);
+    assert.deepEqual(relabelledFiles(domain(disks, EXEMPT)), []);
+  });
+
+  it('stops a migration only if the image is shared', () => {
+    refuseRelabelling(domain(disk('a')), () => false, 'the source');
+    assert.throws(
+      () => refuseRelabelling(domain(disk('a')), () => true, 'the source'),
+      /\/i\/a to root/,
+    );
+  });
+});
+
+describe("a domain's disks", () => {
+  it('must be copied or shared if they are writable files', () => {
+    const others = `${disk('iso', '<readonly/>')}<disk type='network'><target dev='rbd'/></disk>`;
+    refuseLeftBehind(domain(disk('vda') + others), copying());
+    assert.throws(
+      () => refuseLeftBehind(domain(disk('vda') + disk('vdb')), copying()),
+      /"vdb" writes to/,
+    );
+  });
+
+  it('are not copied with a checkpoint', () => {
+    const node = (name: string) => ({
+      name: 'node',
+      chain: [],
+      bitmaps: [{ name, dirtyBytes: 0, isRecording: true }],
+    });
+    refuseCheckpoints(copying(), [node('dwcp-pass-0')]);
+    assert.throws(() => refuseCheckpoints(copying(), [node('monday')]), /checkpoint "monday"/);
+  });
+
+  it('are the only files that a source may name', () => {
+    const vm = domain(disk('vda', BASE));
+    const bases = (file: string) => [{ file, format: 'raw', likeness: '' }];
+    refuseUnnamed(vm, copying({ bases: bases('/i/base') }));
+    assert.throws(() => refuseUnnamed(vm, copying({ bases: bases('/i/other') })), /not one of/);
+    assert.throws(() => refuseUnnamed(vm, copying({ file: '/i/other' })), /not one of/);
+  });
+
+  it('name their copies, without the backing files of the originals', () => {
+    const vm = domain(disk('vda', BASE) + disk('vdb', BASE));
+    const image = {
+      sourceFile: '/i/vda',
+      file: '/dev/lv',
+      format: 'raw',
+      isDevice: true,
+      limitBytes: null,
+      backingFiles: [],
+    };
+    const placed = withImages(vm, [image]);
+    assert.deepEqual(diskFilesOf(placed), ['/dev/lv', '/i/vdb', '/i/base']);
+    assert.equal(disksOf(placed)[0]?.element.attributes['type'], 'block');
+    assert.throws(() => withImages(vm, [{ ...image, limitBytes: 512 }]), /larger than the disk/);
+  });
+
+  it('get their last pass after libvirt has paused the VM, and before it is reported as copied', () => {
+    const machine = new OutgoingDisks(false, false);
+    const named = (effects: readonly object[]) =>
+      (effects as Record<string, string>[]).map(
+        ({ task, request, type }) => task ?? request ?? type,
+      );
+    const answer = (tag: OutgoingTag) =>
+      named(machine.step({ type: 'answer', tag, outcome: succeeded({}) }));
+    machine.step({ type: 'round' });
+    for (const tag of ['work', 'work', 'memory', 'work'] as const) answer(tag);
+    assert.deepEqual(named(machine.step({ type: 'stopAndCopy' })), ['stopNaming', 'stopAndCopy']);
+    assert.deepEqual(
+      [answer('memory'), answer('work'), answer('work')],
+      [['lastPass'], ['land'], ['report']],
+    );
+  });
+});
