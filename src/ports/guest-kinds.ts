@@ -5,7 +5,7 @@
  * Whether memory is compared before or after the switchover is not in this table, because that can
  * differ between two migrations of one VM: see `comparesBefore` in `hypervisor.ts`.
  */
-export const GUEST_KINDS = ['memory', 'qemu'] as const;
+export const GUEST_KINDS = ['memory', 'qemu', 'libvirt'] as const;
 export type GuestKind = (typeof GUEST_KINDS)[number];
 
 export interface GuestAbilities {
@@ -22,4 +22,5 @@ export interface GuestAbilities {
 export const ABILITIES: Readonly<Record<GuestKind, GuestAbilities>> = {
   memory: { postcopy: false, canReattach: true },
   qemu: { postcopy: true, canReattach: false },
+  libvirt: { postcopy: false, canReattach: false },
 };

@@ -1,0 +1,119 @@
+/**
+ * This host's libvirtd. Production speaks libvirt's RPC on its unix socket, and the simulator has a
+ * model. `host.ts` has everything else that the libvirt driver needs of its host.
+ */
+import type { Completion, DwcpError } from '../../util/errors.ts';
+import type { QmpArguments } from '../qemu/process.ts';
+
+export const DEFAULT_LIBVIRT_SOCKET = '/run/libvirt/libvirt-sock';
+
+export interface LibvirtSettings {
+  /** libvirtd's unix socket; default {@link DEFAULT_LIBVIRT_SOCKET}. */
+  readonly socket?: string | undefined;
+}
+
+export interface LibvirtDaemon {
+  /** Fails with `ERR_DWCP_CLOSED` if libvirtd is not running, and says so if it is not installed. */
+  connect(done: Completion<LibvirtConnection>): void;
+}
+
+export interface DomainId {
+  readonly name: string;
+  /** In lower case, with hyphens. */
+  readonly uuid: string;
+}
+
+export interface DomainState {
+  readonly state: 'running' | 'paused' | 'off' | 'other';
+  /** Why it is paused: by an operator, by a migration or at its start, or otherwise (an I/O error). */
+  readonly pausedBy: 'user' | 'migration' | 'other' | null;
+}
+
+export const XML_FLAGS = { secrets: 1, inactive: 2, migratable: 8 } as const;
+export const MIGRATE_FLAGS = {
+  live: 1,
+  undefineSource: 16,
+  paused: 32,
+  /** Begin starts a job that lasts until Confirm, or until its connection closes. */
+  changeProtection: 256,
+  unsafe: 512,
+} as const;
+
+/** libvirt's typed parameters, such as `destination_xml` and `migrate_uri`. */
+export type MigrateParameters = Readonly<Record<string, string>>;
+
+export interface Phase {
+  readonly parameters: MigrateParameters;
+  /** From the previous phase. May be empty. */
+  readonly cookie: Uint8Array;
+  readonly flags: number;
+}
+
+export interface LifecycleEvent {
+  readonly domain: DomainId;
+  /** libvirt's `virDomainEventType` (0 is "defined"), and its detail. */
+  readonly event: number;
+  readonly detail: number;
+}
+
+/**
+ * Calls run concurrently and have no time limit. `ERR_DWCP_GUEST_STATE` means that libvirtd refused
+ * the call, and carries its message. After `ERR_DWCP_CLOSED` the call may or may not have run.
+ */
+export interface LibvirtConnection {
+  /** Such as 9000000 for 9.0.0. */
+  version(done: Completion<number>): void;
+  list(done: Completion<readonly DomainId[]>): void;
+  /** Null if there is no such domain. */
+  lookup(name: string, done: Completion<DomainId | null>): void;
+  /** Does not ask QEMU, so it also answers for a frozen one. A missing domain is `off`. */
+  state(domain: DomainId, done: Completion<DomainState>): void;
+  xml(domain: DomainId, flags: number, done: Completion<string>): void;
+  isPersistent(domain: DomainId, done: Completion<boolean>): void;
+  define(xml: string, done: Completion<DomainId>): void;
+  /** Keeps NVRAM and TPM state. */
+  undefine(domain: DomainId, done: Completion<void>): void;
+  start(domain: DomainId, done: Completion<void>): void;
+  resume(domain: DomainId, done: Completion<void>): void;
+  /** Presses the power button. */
+  shutdown(domain: DomainId, done: Completion<void>): void;
+  destroy(domain: DomainId, done: Completion<void>): void;
+  autostart(domain: DomainId, done: Completion<boolean>): void;
+  setAutostart(domain: DomainId, isOn: boolean, done: Completion<void>): void;
+  /** Completes with QEMU's `return` value. Fails with `ERR_DWCP_QMP` if QEMU refused the command. */
+  qmp(domain: DomainId, command: string, args: QmpArguments, done: Completion<unknown>): void;
+  /** Whether a job such as a migration is active. */
+  hasJob(domain: DomainId, done: Completion<boolean>): void;
+  abortJob(domain: DomainId, done: Completion<void>): void;
+
+  begin(domain: DomainId, flags: number, done: Completion<Begun>): void;
+  /** Starts the destination QEMU, and completes with the cookie for `perform`. */
+  prepare(phase: Phase, done: Completion<Uint8Array>): void;
+  /** Completes once the source is paused and the destination QEMU has loaded the VM. */
+  perform(domain: DomainId, phase: Phase, done: Completion<void>): void;
+  /** Runs the destination QEMU. If cancelled, kills it instead and always fails. Sends no cookie. */
+  finish(name: string, flags: number, isCancelled: boolean, done: Completion<void>): void;
+  /** Ends the source QEMU, or if cancelled only the job. Sends no cookie. */
+  confirm(domain: DomainId, flags: number, isCancelled: boolean, done: Completion<void>): void;
+
+  watch(listener: (event: LifecycleEvent) => void, done: Completion<void>): void;
+  /**
+   * Starts a keeper: a process that only holds this connection open and outlives the agent, so that
+   * libvirt's job does too. `DomainHost.process(keeper).kill` ends it.
+   */
+  keep(done: Completion<ProcessId>): void;
+  /** The listener is called once if libvirtd closes the connection, but not after `close`. */
+  onClose(listener: (error: DwcpError) => void): void;
+  /** Closes the agent's descriptor, and leaves a keeper's open. Pending calls fail. Idempotent. */
+  close(): void;
+}
+
+export interface Begun {
+  readonly xml: string;
+  readonly cookie: Uint8Array;
+}
+
+export interface ProcessId {
+  readonly pid: number;
+  readonly startTicks: number;
+}

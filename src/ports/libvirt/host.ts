@@ -1,0 +1,103 @@
+/** What the libvirt driver needs of its host: libvirtd, processes, notes and QEMU's stream. */
+import type { Completion } from '../../util/errors.ts';
+import type { Clock } from '../clock.ts';
+import type { GuestReference, IncomingOptions } from '../hypervisor.ts';
+import type { DigestKey } from '../memory.ts';
+import type { Carrier, CarrierOptions } from '../qemu/carrier.ts';
+import type { MemoryDigests } from '../qemu/guest.ts';
+import type { Feeder, FeederOptions } from '../qemu/launch.ts';
+import type { QemuProcess, Throttle } from '../qemu/process.ts';
+import type { DomainId, LibvirtDaemon, ProcessId } from './daemon.ts';
+
+export interface DomainHost {
+  readonly clock: Clock;
+  readonly daemon: LibvirtDaemon;
+  readonly notes: DomainNotes;
+  readonly streams: DomainStreams;
+  /** The QEMU that libvirt runs for the domain, found without asking libvirtd. Null if none. */
+  findQemu(name: string): ProcessId | null;
+  process(id: ProcessId): HostProcess;
+  /** Runs `work` after the current call. Unlike a timer, it adds nothing to the downtime. */
+  later(work: () => void): void;
+}
+
+/** A QEMU or a keeper. Neither is a child that the agent could wait for. */
+export interface HostProcess {
+  isAlive(): boolean;
+  isFrozen(): boolean;
+  /** A SIGTERM waits for the frozen process. */
+  isAskedToEnd(): boolean;
+  /** SIGSTOP. Completes when every thread is stopped. */
+  freeze(done: Completion<void>): void;
+  thaw(): void;
+  /** SIGKILL. Completes when the process is gone. Idempotent. */
+  kill(done: Completion<void>): void;
+  throttle(throttle: Throttle, done: Completion<void>): void;
+  liftThrottle(): void;
+}
+
+/** `socketPath` only identifies the process, as `libvirt:UUID:PID`. */
+export interface DomainReference extends GuestReference {
+  readonly uuid: string;
+  readonly memoryBytes: number;
+}
+
+/** What a restarted agent must know about a domain to finish or undo a migration. Plain JSON. */
+export interface DomainNote extends DomainId {
+  /** The disks that the operator declared shared. */
+  readonly sharedDisks?: readonly string[];
+  readonly keeper?: ProcessId | undefined;
+  /** Set from before Begin until the migration is undone, or the source is removed. */
+  readonly outgoing?: OutgoingNote | undefined;
+  /** Set from before Prepare until the domain has arrived and is defined, or is discarded. */
+  readonly incoming?: IncomingNote | undefined;
+}
+
+export interface OutgoingNote {
+  readonly qemu: ProcessId;
+  /** The VM ran when Perform began, so a pause is the migration's. */
+  readonly wasRunning: boolean;
+  /** QEMU's `downtime-limit` before the migration. */
+  readonly downtimeLimitMs: number;
+}
+
+export interface IncomingNote {
+  /** The checked XML to define once the domain has arrived. */
+  readonly definition: string;
+  /** Finish may have been sent, so the VM may have run. */
+  readonly isFinishing: boolean;
+}
+
+/** Notes outlive the agent, but need not outlive the host. */
+export interface DomainNotes {
+  all(): readonly DomainNote[];
+  read(name: string): DomainNote | null;
+  /** Throws when the disk is full. */
+  write(note: DomainNote): void;
+  remove(name: string): void;
+}
+
+export interface StreamSocket {
+  readonly path: string;
+  /** Removes the socket. Idempotent. */
+  remove(): void;
+}
+
+export interface StreamedVm extends Pick<QemuProcess, 'execute'> {
+  readonly pid: number;
+  readonly memoryBytes: number;
+}
+
+export interface DomainStreams {
+  /** An unused path, which QEMU's user can reach and create. Throws if there is none. */
+  newSocket(): StreamSocket;
+  /** The host has free memory for a second copy of this much RAM. */
+  hasRoomToStage(memoryBytes: number): boolean;
+  /** As `SourceMemory.openPageCarrier`. */
+  openPageCarrier(options: CarrierOptions, memoryBytes: number, key: DigestKey): Carrier;
+  openDigests(vm: StreamedVm, key: DigestKey, done: Completion<MemoryDigests>): void;
+  /** As `DestinationSlot.openFeeder`. */
+  openFeeder(options: FeederOptions, pid: number): Feeder;
+  /** Digests of a destination QEMU's own memory. Throws when it cannot be read. */
+  readDigests(pid: number, of: IncomingOptions, firstPage: number, pageCount: number): Uint8Array;
+}
