@@ -12,6 +12,7 @@ import type {
   VmOwner,
 } from './api/status.ts';
 import type { ContentCacheCounters } from './ports/content-cache.ts';
+import type { DomainHandle, Domains } from './ports/domains.ts';
 import type { GroupChange, GroupMember } from './ports/group/group.ts';
 import type { GroupView } from './ports/group/ownership.ts';
 import type { SharedState } from './ports/group/shared-state.ts';
@@ -47,7 +48,7 @@ export interface DwcpNode extends AsyncDisposable {
    */
   ready(options?: CallOptions): Promise<void>;
   /** Starts managing a VM on this host. Resolves with the VM's name. */
-  adopt(guest: GuestHandle, options?: CallOptions): Promise<string>;
+  adopt(guest: GuestHandle | DomainHandle, options?: CallOptions): Promise<string>;
   /**
    * Stops managing a VM, so that another program can. The VM keeps running, and its name becomes
    * free.
@@ -132,6 +133,8 @@ export interface DwcpNode extends AsyncDisposable {
   readonly flags: Flags;
   /** VM definitions, from which any host of the cluster can start a VM by name. */
   readonly vms: Vms;
+  /** libvirt's domains. `adopt(libvirtGuest(...))` makes one a VM of the cluster. */
+  readonly domains: Domains;
   readonly events$: Observable<NodeEvent>;
   /**
    * Rereads the identity files. New connections use the new identity. Open connections continue, unless their peer

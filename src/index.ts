@@ -30,6 +30,7 @@ export type {
   StartNodeOptions,
   VmOwner,
 } from './api.ts';
+export { type LibvirtGuestOptions, libvirtGuest } from './hypervisors/libvirt-guest.ts';
 export { type MemoryGuestOptions, memoryGuest } from './hypervisors/memory-guest.ts';
 export { type QemuGuestOptions, qemuGuest } from './hypervisors/qemu-guest.ts';
 export type { HostRecord } from './ports/group/host-record.ts';

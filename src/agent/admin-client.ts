@@ -21,6 +21,7 @@ import type {
 } from '../api.ts';
 import type { NodeIdentity } from '../identity/authority.ts';
 import { nodeIdOf } from '../identity/node-id.ts';
+import type { DefinedDomain, DomainOptions } from '../ports/domains.ts';
 import type {
   GroupMoves,
   HostVerdict,
@@ -140,6 +141,17 @@ export class AdminClient {
     return guestFromWire(await this.#call(adminMethods.startGuest, { kind, name, optionsJson }));
   }
 
+  async localDomains(): Promise<readonly string[]> {
+    return (await this.#call(adminMethods.listLocalDomains, {})).names;
+  }
+
+  async adoptDomain(options: DomainOptions): Promise<void> {
+    const { name, sharedDisks = [], disksAreCurrent = false, autostart } = options;
+    const choice = { autostart: autostart === true, noAutostart: autostart === false };
+    const request = { name, sharedDisks: [...sharedDisks], disksAreCurrent, ...choice };
+    await this.#call(adminMethods.adoptDomain, request);
+  }
+
   async releaseGuest(guest: string): Promise<void> {
     await this.#call(adminMethods.releaseGuest, { guest });
   }
@@ -174,7 +186,7 @@ export class AdminClient {
     await this.#call(adminMethods.defineVm, { vm, specJson: JSON.stringify(spec) });
   }
 
-  async definedVms(): Promise<readonly DefinedVm[]> {
+  async definedVms(): Promise<readonly (DefinedVm | DefinedDomain)[]> {
     return JSON.parse((await this.#call(adminMethods.listDefinedVms, {})).json) as DefinedVm[];
   }
 

@@ -51,6 +51,8 @@ export interface AdminMethods {
   readonly explainVm: AdminMethod<typeof dwcp.AdminVmName, typeof dwcp.AdminVerdicts>;
   readonly defineVm: AdminMethod<typeof dwcp.AdminVmRequest, Empty>;
   readonly listDefinedVms: AdminMethod<Empty, typeof dwcp.AdminDefinedVms>;
+  readonly listLocalDomains: AdminMethod<Empty, typeof dwcp.AdminLocalDomains>;
+  readonly adoptDomain: AdminMethod<typeof dwcp.AdminAdoptDomainRequest, Empty>;
   readonly startVm: AdminMethod<typeof dwcp.AdminVmRequest, typeof dwcp.AdminVmPlace>;
   readonly stopVm: AdminMethod<typeof dwcp.AdminVmRequest, typeof dwcp.AdminVmPlace>;
   readonly setVmRules: AdminMethod<typeof dwcp.AdminVmRules, Empty>;
@@ -88,6 +90,8 @@ export const adminMethods: AdminMethods = {
   explainVm: method('ExplainVm', dwcp.AdminVmName, dwcp.AdminVerdicts),
   defineVm: method('DefineVm', dwcp.AdminVmRequest, dwcp.AdminEmpty),
   listDefinedVms: method('ListDefinedVms', dwcp.AdminEmpty, dwcp.AdminDefinedVms),
+  listLocalDomains: method('ListLocalDomains', dwcp.AdminEmpty, dwcp.AdminLocalDomains),
+  adoptDomain: method('AdoptDomain', dwcp.AdminAdoptDomainRequest, dwcp.AdminEmpty),
   startVm: method('StartVm', dwcp.AdminVmRequest, dwcp.AdminVmPlace),
   stopVm: method('StopVm', dwcp.AdminVmRequest, dwcp.AdminVmPlace),
   setVmRules: method('SetVmRules', dwcp.AdminVmRules, dwcp.AdminEmpty),

@@ -12,6 +12,7 @@ import {
 } from '@grpc/grpc-js';
 import type { dwcp } from '#wire';
 import type { DwcpNode, GuestHandle, GuestStatus, LinkMode } from '../api.ts';
+import { libvirtGuest } from '../hypervisors/libvirt-guest.ts';
 import type { Credentials } from '../identity/credentials.ts';
 import { nodeIdOf } from '../identity/node-id.ts';
 import { bestTracking } from '../native.ts';
@@ -206,8 +207,17 @@ function answersOf(options: AdminServiceOptions): Answers {
       return {};
     },
     listDefinedVms: async () => ({
-      json: JSON.stringify(await node.vms.list()),
+      json: JSON.stringify([...(await node.vms.list()), ...(await node.domains.list())]),
     }),
+    listLocalDomains: async () => ({ names: [...(await node.domains.local())] }),
+    adoptDomain: async ({ name, sharedDisks, disksAreCurrent, autostart, noAutostart }) => {
+      const changes = {
+        ...(sharedDisks.length > 0 && { sharedDisks }),
+        ...((autostart || noAutostart) && { autostart }),
+      };
+      await node.adopt(libvirtGuest({ name, disksAreCurrent, ...changes }));
+      return {};
+    },
     startVm: ({ vm, host }) => node.vms.start(vm, host ? { host } : {}),
     stopVm: ({ vm, force, alreadyOff }) => node.vms.stop(vm, { force, alreadyOff }),
     setVmRules: async ({ vm, rulesJson }) => {

@@ -3,7 +3,7 @@
  * cluster can start by name.
  */
 import { type Command, Option } from 'commander';
-import type { DefinedVm, StopOptions, VmSpec } from '../ports/vms.ts';
+import type { StopOptions, VmSpec } from '../ports/vms.ts';
 import { DwcpError } from '../util/errors.ts';
 import { shellQuote } from '../util/input/name.ts';
 import { formatBytes, parseBytes } from '../util/units.ts';
@@ -27,7 +27,7 @@ export function addLifecycleCommands(vm: Command): void {
 
 export async function listDefined(options: ConnectionOptions): Promise<void> {
   const defined = await withAgent(options, (client) => client.definedVms());
-  const row = ({ vm, spec, memoryBytes, owner }: DefinedVm): readonly string[] => {
+  const row = ({ vm, spec, memoryBytes, owner }: (typeof defined)[number]): readonly string[] => {
     return [vm, spec.kind, formatBytes(memoryBytes), owner ?? '-'];
   };
   printResult(options, defined, formatTable(['NAME', 'KIND', 'MEMORY', 'OWNER'], defined.map(row)));

@@ -8,6 +8,7 @@ import { DwcpError } from '../util/errors.ts';
 import { accept, listOf } from '../util/input/form.ts';
 import { argument, path } from '../util/input/name.ts';
 import { complete } from '../util/promised.ts';
+import { refuseLibvirtQemu } from './libvirt-guest.ts';
 import { readStartTicks } from './process-fence.ts';
 import { readCommandLine } from './qemu/command-line.ts';
 import { withConfigFiles } from './qemu/config-files.ts';
@@ -185,6 +186,7 @@ function running(
   qmpPath: string,
 ): Pick<Managed, 'qmpPath' | 'process' | 'args' | 'monitors'> {
   const pid = socketOwner(qmpPath);
+  if (pid !== null) refuseLibvirtQemu(commandLine(pid));
   const startTicks = pid === null ? null : readStartTicks(pid);
   if (pid === null || startTicks === null) {
     throw new DwcpError('ERR_DWCP_GUEST_UNKNOWN', `no process listens on ${qmpPath}`, {

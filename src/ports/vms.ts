@@ -3,6 +3,7 @@
  * agent starts and stops VMs on its own host only.
  */
 import type { Completion, DwcpError } from '../util/errors.ts';
+import type { DomainHost, DomainSpec } from './domains.ts';
 import type { Content } from './file-content.ts';
 import type { Guest } from './hypervisor.ts';
 
@@ -15,7 +16,7 @@ export interface Vms {
    * many more voters of a `pbft` cluster must submit the same definition.
    */
   define(vm: string, definition: VmSpec | null): Promise<void>;
-  /** The definitions in this host's copy of the log, by name. */
+  /** The definitions in this host's copy of the log, by name. For libvirt's, see `Domains`. */
   list(): Promise<readonly DefinedVm[]>;
   /**
    * Starts `vm` on `host`, by default on the host that placement chooses. Rejects with
@@ -59,6 +60,9 @@ export type VmSpec =
       readonly mayCreateTpm?: true;
     };
 
+/** What the log can hold for a VM. A domain gets there only by adoption. */
+export type StoredSpec = VmSpec | DomainSpec;
+
 export interface VmPlace {
   readonly vm: string;
   readonly host: string;
@@ -99,6 +103,8 @@ export interface Template {
 
 /** The host services that starting a VM and failover need. */
 export interface VmPorts {
+  /** Absent if this host can never have libvirt. */
+  readonly domains?: DomainHost | undefined;
   /** Returns why this host could not start the VM, or null if it could. Starts nothing. */
   readonly check: (vm: string, spec: VmSpec) => DwcpError | null;
   /**

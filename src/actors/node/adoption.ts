@@ -39,6 +39,11 @@ export interface Candidate {
    * is never killed on failure.
    */
   readonly adoptsProcess?: boolean;
+  /**
+   * libvirt has the process, so it outlives a crash of this agent during the start. If `open` fails
+   * with `ERR_DWCP_OUTCOME_UNKNOWN`, the VM may be running and stays registered.
+   */
+  readonly isDomain?: boolean;
 }
 
 /**
@@ -78,14 +83,16 @@ export class Adoption {
     this.#register(candidate, true, (registered) => {
       if (!registered.ok) return end(registered);
       const fail = (error: DwcpError): void => {
-        if (registered.value.isKnownOff) this.#unregister(name, registered.value.epoch);
+        const mayBeUp = candidate.isDomain && error.code === 'ERR_DWCP_OUTCOME_UNKNOWN';
+        if (registered.value.isKnownOff && !mayBeUp) this.#unregister(name, registered.value.epoch);
         end(failed(error));
       };
-      candidate.open((opened) => {
+      this.#open(candidate, (opened) => {
         if (!opened.ok) return fail(opened.error);
         this.#manage(opened.value, registered.value.epoch, (managed) => {
           if (managed.ok) return end(managed);
           this.#takeBack(candidate, opened.value, (gone) => {
+            if (candidate.isDomain && candidate.adoptsProcess) return end(managed);
             if (gone.ok) return fail(managed.error);
             end(failed(leftRunning(opened.value, managed.error, gone.error)));
           });
@@ -118,6 +125,17 @@ export class Adoption {
       this.#names.delete(vm);
       done(answered);
     });
+  }
+
+  /** Whether a migration of the VM from or to this host is under way. */
+  isMigrating(vm: string): boolean {
+    const migrations = [...this.#parts.view.migrations.values()];
+    return migrations.some(({ guest, phase }) => guest === vm && !ENDED.has(phase));
+  }
+
+  #open({ name, open, isDomain }: Candidate, done: Completion<Guest>): void {
+    if (!isDomain) return open(done);
+    this.#parts.offNotes.drop(name, (dropped) => (dropped.ok ? open(done) : done(dropped)));
   }
 
   #register(candidate: Candidate, mayRenew: boolean, done: Completion<Registered>): void {

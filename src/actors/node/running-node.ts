@@ -31,6 +31,7 @@ import { NODE_DEFAULTS } from '../../api.ts';
 import type { Credentials } from '../../identity/credentials.ts';
 import { expiringSoon } from '../../identity/expiry.ts';
 import { watchRevoked } from '../../identity/revocation-watch.ts';
+import type { DomainHandle, Domains } from '../../ports/domains.ts';
 import type { SharedState } from '../../ports/group/shared-state.ts';
 import type { Guest } from '../../ports/hypervisor.ts';
 import type { Random } from '../../ports/random.ts';
@@ -46,7 +47,7 @@ import type { ListeningPorts } from '../link/spawn.ts';
 import { newMigrationId } from '../migration/new-id.ts';
 import { PlacementFacade } from '../placement/facade.ts';
 import type { LinkForecasts } from '../placement/link-forecasts.ts';
-import { VmsFacade } from '../placement/vms/facade.ts';
+import { domainsFacade, VmsFacade } from '../placement/vms/facade.ts';
 import type { NodeFlags } from '../rollout/flags.ts';
 import { acceptBandwidth, acceptGuestName, acceptMigrateOptions, linkMode } from './limits.ts';
 import type { NodeMessage } from './node.ts';
@@ -65,6 +66,7 @@ export class RunningNode implements DwcpNode {
   readonly placement: Placement;
   readonly flags: Flags;
   readonly vms: Vms;
+  readonly domains: Domains;
   readonly state: SharedState;
   readonly events$: Observable<NodeEvent>;
   readonly #options: StartNodeOptions;
@@ -91,6 +93,7 @@ export class RunningNode implements DwcpNode {
     this.address = node.ports;
     this.placement = new PlacementFacade(node, parts.forecasts, this.#calls);
     this.vms = new VmsFacade(node.commands, this.#calls);
+    this.domains = domainsFacade(node.commands, this.#calls);
     this.events$ = node.view.events$.asObservable();
     this.flags = flags.face(this.#calls);
     this.#options = options;
@@ -119,7 +122,12 @@ export class RunningNode implements DwcpNode {
     return ready.finally(() => looking.unsubscribe());
   }
 
-  adopt(handle: GuestHandle, options: CallOptions = {}): Promise<string> {
+  adopt(handle: GuestHandle | DomainHandle, options: CallOptions = {}): Promise<string> {
+    if ('domain' in handle) {
+      const adopt = (done: Completion<void>) =>
+        this.#node.commands.adoptDomain(handle.domain, done);
+      return this.#calls.begin(adopt, options).then(() => handle.name);
+    }
     const { dataDir, qemu, directUnderKvm } = this.#options;
     const managed = this.#node.view.guests.get(handle.name);
     if (managed !== undefined && handle.declareAgain?.({ dataDir, pid: managed.pid }) === true) {
@@ -135,7 +143,7 @@ export class RunningNode implements DwcpNode {
   }
 
   release(guestName: string): Promise<void> {
-    return this.#ask<void>((done) => ({ type: 'release', guestName, done }));
+    return this.#calls.begin((done) => this.#node.commands.release(guestName, done));
   }
 
   guests(): readonly GuestStatus[] {

@@ -3,6 +3,7 @@ import type { GuestStatus } from '../../api.ts';
 import type { GuestNeeds } from '../../ports/hypervisor.ts';
 import type { HostLimits } from '../../ports/placement.ts';
 import type { QemuOffer, QemuProbe } from '../../ports/qemu/host.ts';
+import { NEEDS_LIBVIRT } from '../../protocols/libvirt/definition.ts';
 import type { HostFacts, VmFacts } from '../../protocols/placement/cluster.ts';
 import type { PlanTable } from '../../protocols/placement/plans/plan-table.ts';
 import type { NodeView } from '../node/view.ts';
@@ -56,7 +57,7 @@ export function ownFacts(parts: OwnFactsParts, nowUs: number): HostFacts {
     roundTripsMs: roundTrips(view),
     vms: guests.map((guest) => {
       const facts = vmFacts(guest, machine, view.machines.get(guest.name) ?? {});
-      const canCheck = guest.kind === 'qemu' && parts.probe !== undefined;
+      const canCheck = guest.kind !== 'memory' && parts.probe !== undefined;
       return withNeeds(
         { ...facts, ...(canCheck && { canCheck }) },
         view.needs.get(guest.name),
@@ -73,7 +74,7 @@ function roundTrips({ links }: NodeView): Readonly<Record<string, number>> {
 }
 
 function vmFacts(
-  { name, memoryBytes, state, migrationId, workload }: GuestStatus,
+  { name, kind, memoryBytes, state, migrationId, workload }: GuestStatus,
   host: HostCapacity['machine'],
   description: Readonly<Record<string, string>>,
 ): VmFacts {
@@ -85,7 +86,10 @@ function vmFacts(
     cpus: Number(/ x (\d+)$/.exec(description['cpu'] ?? '')?.[1] ?? 1),
     dirtyBytesPerSec: workload?.dirtyBytesPerSec ?? 0,
     held: migrationId === null ? obstacle : `the VM is in migration ${migrationId}`,
-    machine: machineNeeds(description, host),
+    machine: {
+      ...machineNeeds(description, host),
+      ...(String(kind) === 'libvirt' && NEEDS_LIBVIRT),
+    },
   };
 }
 

@@ -1,8 +1,7 @@
 /**
- * `dwcp vm`: the `list`, `adopt`, `release` and `claim` subcommands, and the registration of the
+ * `dwcp vm`: the `list`, `release` and `claim` subcommands, and the registration of the
  * others.
  */
-import { resolve } from 'node:path';
 import type { Command } from 'commander';
 import type { ClaimReceipt, ClaimTerms, VmOwner } from '../../api.ts';
 import { undecidedCopy } from '../../protocols/migration/source/claimed-copy.ts';
@@ -14,6 +13,7 @@ import { addConnectionOptions, type ConnectionOptions, withAgent } from '../agen
 import { describeSlowDataPaths } from '../data-paths.ts';
 import { withFaults } from '../migration-faults.ts';
 import { addCommand, formatTable, printResult } from '../output.ts';
+import { addAdoptCommand } from '../vm-adopt.ts';
 import { addLifecycleCommands, listDefined } from '../vm-lifecycle.ts';
 import { addSetCommand } from './placement/vm-set.ts';
 
@@ -82,35 +82,11 @@ function addListCommand(vm: Command): void {
   });
 }
 
-function addAdoptCommand(vm: Command): void {
-  const command = addCommand(
-    vm,
-    'adopt <vm>',
-    'start managing a QEMU that is already running on this host',
-    'dwcp vm adopt vm1 --qmp /run/vm1.qmp --shared-disk /dev/mapper/san-vm1 --config agent.yaml',
-  )
-    .requiredOption('--qmp <path>', 'its QMP Unix socket; no other client may be connected')
-    .option(
-      '--shared-disk <path...>',
-      'a writable disk on storage that every host sees; migrations do not copy it',
-    );
-  addConnectionOptions(command).action(
-    async (
-      name: string,
-      options: ConnectionOptions & { readonly qmp: string; readonly sharedDisk?: string[] },
-    ) => {
-      const guest = { qmpPath: resolve(options.qmp), sharedDisks: options.sharedDisk ?? [] };
-      const adopted = await withAgent(options, (client) => client.startGuest('qemu', name, guest));
-      printResult(options, adopted, `${name} is now managed by dwcp, state ${adopted.state}`);
-    },
-  );
-}
-
 function addReleaseCommand(vm: Command): void {
   const command = addCommand(
     vm,
     'release <vm>',
-    'stop managing a QEMU and leave it running',
+    'stop managing a QEMU or a libvirt domain, and leave it running',
     'dwcp vm release vm1 --config agent.yaml',
   );
   addConnectionOptions(command).action(async (name: string, options: ConnectionOptions) => {
@@ -119,7 +95,8 @@ function addReleaseCommand(vm: Command): void {
       await client.releaseGuest(name);
       return guest?.pid ?? null;
     });
-    const text = `${name} keeps running as process ${pid}, and dwcp no longer manages it`;
+    const fate = pid === null ? 'is shut off' : `keeps running as process ${pid}`;
+    const text = `${name} ${fate}, and dwcp no longer manages it`;
     printResult(options, { guest: name, released: true, pid }, text);
   });
 }

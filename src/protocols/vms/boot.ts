@@ -3,7 +3,7 @@
  * registering the VM, and meanwhile the VM may run elsewhere, write to other files and stop again.
  * Once the registration is applied, no other host can run the VM.
  */
-import type { VmSpec } from '../../ports/vms.ts';
+import type { StoredSpec } from '../../ports/vms.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { shellQuote } from '../../util/input/name.ts';
 import type { BootAction, HostKnowledge } from './procedure.ts';
@@ -12,7 +12,7 @@ import type { BootAction, HostKnowledge } from './procedure.ts';
  * The action that boots the VM from `spec`. It notes the current version of the VM's definition and
  * disks, so that a later change can be detected; `spec` must have been made from that version.
  */
-export function bootAction(vm: string, spec: VmSpec, known: HostKnowledge): BootAction {
+export function bootAction(vm: string, spec: StoredSpec, known: HostKnowledge): BootAction {
   return { type: 'boot', spec, version: known.bootVersion(vm) };
 }
 

@@ -1,6 +1,6 @@
 /** `dwcp vm define` and `undefine`. A running VM is not touched. */
 import type { VmSpec } from '../../ports/vms.ts';
-import { undefinedVm } from './errors.ts';
+import { isDomain, undefinedVm } from './errors.ts';
 import {
   type HostKnowledge,
   Procedure,
@@ -33,6 +33,9 @@ export class Define extends Procedure<Phase, void> {
         return this.enter('catchingUp', { type: 'catchUp' });
       case 'catchingUp':
         if (this.#spec === null && !known.isDefined(vm)) return this.fail(undefinedVm(vm));
+        if (known.domains.get(vm) !== null && (this.#spec !== null || known.log().get(vm))) {
+          return this.fail(isDomain(vm));
+        }
         return this.enter('writing', { type: 'putDefinition', spec: this.#spec });
       case 'writing':
         return this.succeed();

@@ -1,9 +1,16 @@
 /** Errors shared by several VM procedures. */
 import { DwcpError } from '../../util/errors.ts';
+import { shellQuote } from '../../util/input/name.ts';
 
 export function undefinedVm(vm: string): DwcpError {
   return new DwcpError('ERR_DWCP_GUEST_UNKNOWN', `no VM "${vm}" is defined`, {
     hint: 'See the definitions with "dwcp vm list --defined", and add one with "dwcp vm define".',
+  });
+}
+
+export function isDomain(vm: string): DwcpError {
+  return new DwcpError('ERR_DWCP_GUEST_STATE', `"${vm}" is a domain of libvirt`, {
+    hint: `Change it with "virsh edit". To hand it back to libvirt: dwcp vm release ${shellQuote(vm)}`,
   });
 }
 

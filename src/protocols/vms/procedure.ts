@@ -4,19 +4,21 @@
  * to run a VM: only the log does, when the starting host registers the VM.
  */
 import type { GroupView } from '../../ports/group/ownership.ts';
-import type { VmSpec } from '../../ports/vms.ts';
+import type { StoredSpec, VmSpec } from '../../ports/vms.ts';
 import { assert } from '../../util/assert.ts';
 import { type DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import type { OwnershipMachine } from '../ownership/machine.ts';
 import type { OwnershipCommand } from '../ownership/types.ts';
 import { Phases, type Transitions } from '../phases.ts';
 import type { Cluster, VmFacts } from '../placement/cluster.ts';
+import type { DomainAction, DomainKnowledge, DomainRead } from './domains/knowledge.ts';
 
 /**
  * What this host currently knows about the cluster and its VMs. Its copy of the replicated log may
  * be out of date, unless a `catchUp` action has just completed.
  */
 export interface HostKnowledge {
+  readonly domains: DomainKnowledge;
   readonly self: string;
   readonly log: () => OwnershipMachine;
   readonly group: () => GroupView;
@@ -32,7 +34,7 @@ export interface HostKnowledge {
   /** What the VM requires of a host, according to its definition. Fails if it has none. */
   readonly needsOf: (vm: string) => Outcome<VmNeeds>;
   /** Whether the VM may boot on `host`, and from which files. */
-  readonly bootSpec: (vm: string, host: string) => Outcome<VmSpec>;
+  readonly bootSpec: (vm: string, host: string) => Outcome<StoredSpec>;
   /** Changes whenever the VM's definition or its current disks do. */
   readonly bootVersion: (vm: string) => string;
 }
@@ -41,6 +43,8 @@ export interface VmNeeds {
   readonly facts: VmFacts;
   /** The host that has the VM's local disks; null without any. */
   readonly diskHost: string | null;
+  /** Only for a domain of libvirt: the host whose libvirt has its current definition. */
+  readonly home?: string | null;
 }
 
 interface MeantEpoch {
@@ -64,6 +68,10 @@ export type VmRequest =
    */
   | ({ readonly type: 'alreadyOff'; readonly vm: string } & MeantEpoch)
   | { readonly type: 'start'; readonly vm: string }
+  /** Asks the receiver's libvirt hook to guard a domain that `adopter` is about to adopt. */
+  | { readonly type: 'guard'; readonly vm: string; readonly uuid: string; readonly adopter: string }
+  /** Asks a domain's home to bring its definition in the log up to date. */
+  | { readonly type: 'follow'; readonly vm: string }
   /** Asks the receiver to take over a dead host's VM and restart it (failover). */
   | { readonly type: 'inherit'; readonly vm: string }
   /** Asks the receiver to discard the copies that the VM's dead owner holds there. */
@@ -91,7 +99,7 @@ export interface FenceProof {
 
 export interface BootAction {
   readonly type: 'boot';
-  readonly spec: VmSpec;
+  readonly spec: StoredSpec;
   /** The version of the VM's definition and disks (`bootVersion`) from which `spec` was made. */
   readonly version: string;
 }
@@ -101,13 +109,22 @@ export interface BootAction {
  * names another input.
  */
 export type VmAction =
+  | DomainAction
   /** Applies everything that the cluster has committed so far. Needs a quorum. */
   | { readonly type: 'catchUp' }
   /** Collects the state of all hosts. Answered by `surveyed`. */
   | { readonly type: 'survey' }
   | { readonly type: 'ask'; readonly host: string; readonly request: VmRequest }
-  /** Sends `request` to all of `hosts`. Completes once each of them has answered or failed. */
-  | { readonly type: 'askAll'; readonly hosts: readonly string[]; readonly request: VmRequest }
+  /**
+   * Sends `request` to all of `hosts`. Completes once each of them has answered or failed. Their
+   * failures are ignored, unless `isStrict`.
+   */
+  | {
+      readonly type: 'askAll';
+      readonly hosts: readonly string[];
+      readonly request: VmRequest;
+      readonly isStrict?: true;
+    }
   /**
    * Watches the VM's entry in the replicated log. Each change yields the input `logChanged`, until
    * `timeout` ends the watch.
@@ -126,7 +143,7 @@ export type VmAction =
    */
   | { readonly type: 'fenceOwner' }
   /** Checks that this host could start a VM from `spec`, without starting anything. */
-  | { readonly type: 'check'; readonly spec: VmSpec }
+  | { readonly type: 'check'; readonly spec: StoredSpec }
   /**
    * Registers this host as the VM's owner in the replicated log, and then starts the VM's process,
    * unless its definition or disks have changed in the meantime.
@@ -143,6 +160,7 @@ export type VmEffect<Result> =
   | { readonly type: 'finish'; readonly outcome: Outcome<Result> };
 
 export type VmInput =
+  | DomainRead
   | { readonly type: 'begin' | 'done' | 'logChanged' | 'timeout' }
   | { readonly type: 'surveyed'; readonly cluster: Cluster }
   | { readonly type: 'fenced'; readonly proof: FenceProof }

@@ -2,6 +2,8 @@
 import { DwcpError } from '../../util/errors.ts';
 import { shellQuote } from '../../util/input/name.ts';
 import { bootAction } from './boot.ts';
+import { GuardDomain } from './domains/adopt.ts';
+import { Reconcile } from './domains/reconcile.ts';
 import {
   type HostKnowledge,
   Procedure,
@@ -33,6 +35,10 @@ export function procedureFor(request: VmRequest, known: HostKnowledge): VmCore<v
   switch (request.type) {
     case 'start':
       return new Boot(request.vm, known);
+    case 'guard':
+      return new GuardDomain(request.vm, request.uuid, request.adopter, known);
+    case 'follow':
+      return new Reconcile(request.vm, known);
     case 'inherit':
       return new Takeover(request.vm, known);
     case 'vouch':

@@ -1,7 +1,7 @@
 /** `dwcp vm start` at the agent that took the command: it chooses a host, and asks that host to boot the VM. */
 import type { VmPlace } from '../../ports/vms.ts';
 import { assert } from '../../util/assert.ts';
-import type { Cluster } from '../placement/cluster.ts';
+import { type Cluster, hostOf } from '../placement/cluster.ts';
 import { chooseHost, secondCopy } from './choice.ts';
 import { APPLIED_WITHIN_MS, notApplied } from './errors.ts';
 import {
@@ -13,12 +13,13 @@ import {
   type VmInput,
 } from './procedure.ts';
 
-type Phase = 'catchingUp' | 'surveying' | 'freeingName' | 'booting' | 'awaitingLog';
+type Phase = 'catchingUp' | 'surveying' | 'following' | 'freeingName' | 'booting' | 'awaitingLog';
 
 const TRANSITIONS: ProcedureTransitions<Phase> = {
   new: ['catchingUp'],
   catchingUp: ['surveying', 'ended'],
-  surveying: ['freeingName', 'booting', 'ended'],
+  surveying: ['following', 'freeingName', 'booting', 'ended'],
+  following: ['catchingUp', 'ended'],
   freeingName: ['booting', 'ended'],
   booting: ['awaitingLog', 'ended'],
   awaitingLog: ['ended'],
@@ -29,6 +30,7 @@ export class Start extends Procedure<Phase, VmPlace> {
   readonly #wanted: string | undefined;
   /** The host that will boot the VM, chosen once the state of all hosts has been collected. */
   #host = '';
+  #hasFollowed = false;
 
   constructor(vm: string, wanted: string | undefined, known: HostKnowledge) {
     super(vm, known, TRANSITIONS);
@@ -40,6 +42,7 @@ export class Start extends Procedure<Phase, VmPlace> {
     const host = this.#host;
     switch (phase) {
       case 'new':
+      case 'following':
         return this.enter('catchingUp', { type: 'catchUp' });
       case 'catchingUp': {
         const needs = known.needsOf(vm);
@@ -66,7 +69,13 @@ export class Start extends Procedure<Phase, VmPlace> {
     const owner = known.log().get(vm)?.owner ?? null;
     const refusal = secondCopy(vm, owner, cluster);
     if (refusal !== null) return this.fail(refusal);
-    const { facts, diskHost } = needs.value;
+    const { facts, diskHost, home } = needs.value;
+    if (home && !this.#hasFollowed && hostOf(cluster, home) !== undefined) {
+      // A `virsh edit` of a moment ago must count.
+      this.#hasFollowed = true;
+      const request = { type: 'follow', vm } as const;
+      return this.enter('following', { type: 'askAll', hosts: [home], request });
+    }
     const wanted = this.#wanted ?? (trustsPeers(known) ? (diskHost ?? undefined) : known.self);
     const chosen = chooseHost(facts, cluster, { wanted }, known);
     if (!chosen.ok) return this.fail(chosen.error);

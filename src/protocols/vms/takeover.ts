@@ -2,7 +2,7 @@
  * The failover target's part in a failover, and under PBFT the voters' part. Both first catch up
  * with the log, which needs a quorum, so a partitioned host cannot fence another.
  */
-import type { VmSpec } from '../../ports/vms.ts';
+import type { StoredSpec } from '../../ports/vms.ts';
 import { assert } from '../../util/assert.ts';
 import { DwcpError, failed, type Outcome } from '../../util/errors.ts';
 import { bootAction } from './boot.ts';
@@ -92,7 +92,7 @@ export class Takeover extends Procedure<TakeoverPhase, void> {
    * The definition from which to boot the VM here. Fails if this host still has an old process of
    * the VM: taking ownership would revive that process, whose memory is older than the disks.
    */
-  #spec(): Outcome<VmSpec> {
+  #spec(): Outcome<StoredSpec> {
     const { self, hasProcess, bootSpec } = this.known;
     return hasProcess(this.vm) ? failed(oldProcess(this.vm, self)) : bootSpec(this.vm, self);
   }

@@ -4,6 +4,7 @@ import type { GroupView } from '../../../src/ports/group/ownership.ts';
 import type { VmSpec } from '../../../src/ports/vms.ts';
 import { OwnershipMachine } from '../../../src/protocols/ownership/machine.ts';
 import { EMPTY_HOST, EMPTY_VM } from '../../../src/protocols/placement/cluster.ts';
+import type { LoggedDomain } from '../../../src/protocols/vms/domains/knowledge.ts';
 import type {
   HostKnowledge,
   VmCore,
@@ -27,8 +28,18 @@ export class Scene {
   stale: string[] = [];
   /** The VMs of which a has a process. */
   processes: string[] = [];
+  readonly domains: Map<string, LoggedDomain> = new Map();
+  adopter: string | null = null;
+  starting: string[] = [];
   readonly known: HostKnowledge = {
     self: 'a',
+    domains: {
+      get: (vm) => this.domains.get(vm) ?? null,
+      vmOf: (uuid) => [...this.domains].find(([, { spec }]) => spec.uuid === uuid)?.[0] ?? null,
+      adopterOf: () => this.adopter,
+      isStarting: (vm) => this.starting.includes(vm),
+      isMigrating: () => false,
+    },
     log: () => this.log,
     group: () => {
       const { leader, engine, isOutvoted } = this;

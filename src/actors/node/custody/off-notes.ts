@@ -48,8 +48,8 @@ export class OffNotes {
   }
 
   /** Removes the note, because a process of the VM is or may be alive on this host. */
-  drop(vm: string): void {
-    if (this.#notes.delete(vm)) this.#parts.storage.remove(PREFIX + vm, () => {});
+  drop(vm: string, done?: Completion<void>): void {
+    if (this.#notes.delete(vm) || done) this.#parts.storage.remove(PREFIX + vm, done ?? (() => {}));
   }
 
   /** Removes the note once the VM of `epoch` is unregistered from the log. */

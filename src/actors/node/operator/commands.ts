@@ -11,19 +11,21 @@ import type {
   MigrateOptions,
   MigrationReceipt,
 } from '../../../api.ts';
+import type { DefinedDomain, DomainOptions } from '../../../ports/domains.ts';
 import { NO_RULES, type Plan, type PlanGoal, type VmRules } from '../../../ports/placement.ts';
 import type { Random } from '../../../ports/random.ts';
 import type { HostPort } from '../../../ports/transport.ts';
 import type { DefinedVm, StopOptions, VmPlace, VmSpec } from '../../../ports/vms.ts';
 import type { Cluster } from '../../../protocols/placement/cluster.ts';
 import { Define } from '../../../protocols/vms/define.ts';
+import { AdoptDomain, ReleaseDomain } from '../../../protocols/vms/domains/adopt.ts';
 import type { VmCore } from '../../../protocols/vms/procedure.ts';
 import { Start } from '../../../protocols/vms/start.ts';
 import { Stop } from '../../../protocols/vms/stop.ts';
 import { type Completion, DwcpError, failed, outcomeOf, succeeded } from '../../../util/errors.ts';
 import { address as addressForm } from '../../../util/input/address.ts';
-import { accept } from '../../../util/input/form.ts';
-import { guestName, nodeId, operatorName } from '../../../util/input/name.ts';
+import { accept, listOf } from '../../../util/input/form.ts';
+import { guestName, nodeId, operatorName, path } from '../../../util/input/name.ts';
 import type { ChangesMessage } from '../../consensus/changes.ts';
 import { acceptChange } from '../../era/motions.ts';
 import type { ActorRef } from '../../host/system.ts';
@@ -62,6 +64,29 @@ export class NodeCommands {
 
   definitions(): readonly DefinedVm[] {
     return this.#parts.vms.list();
+  }
+
+  adoptDomain(options: DomainOptions, done: Completion<void>): void {
+    this.#run(() => {
+      vmName(options.name);
+      accept(listOf(path), 'sharedDisks', options.sharedDisks ?? []);
+      return new AdoptDomain(options, this.#parts.vms.known);
+    }, done);
+  }
+
+  localDomains(done: Completion<readonly string[]>): void {
+    this.#parts.vms.domains.names(done);
+  }
+
+  domains(): readonly DefinedDomain[] {
+    return this.#parts.vms.domains.list();
+  }
+
+  /** Stops managing a VM, which keeps running. A domain loses its definition in the log too. */
+  release(vm: string, done: Completion<void>): void {
+    const { actor, vms } = this.#parts;
+    if (vms.known.domains.get(vm) !== null) return vms.run(new ReleaseDomain(vm, vms.known), done);
+    this.#tell<NodeMessage>(actor, done, () => ({ type: 'release', guestName: vm, done }));
   }
 
   start(vm: string, options: { readonly host?: string }, done: Completion<VmPlace>): void {

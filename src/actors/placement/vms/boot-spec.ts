@@ -2,7 +2,7 @@
 
 import { withImage } from '../../../hypervisors/qemu/launch/replace-image.ts';
 import { refusePassthroughTpm, tpmDirectoryOf } from '../../../hypervisors/qemu/tpm/arguments.ts';
-import type { VmPorts, VmSpec } from '../../../ports/vms.ts';
+import type { StoredSpec, VmPorts, VmSpec } from '../../../ports/vms.ts';
 import {
   type CurrentDisks,
   currentDisks,
@@ -10,6 +10,7 @@ import {
 } from '../../../protocols/ownership/history/current-disks.ts';
 import type { OwnershipMachine } from '../../../protocols/ownership/machine.ts';
 import { TPM_DRIVE } from '../../../protocols/qemu/open-images.ts';
+import { boundHost, refusalToBoot } from '../../../protocols/vms/domains/boot.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { shellQuote } from '../../../util/input/name.ts';
 import { acceptSpec, checkImages, type Definition, topFilesOf } from './definition.ts';
@@ -38,6 +39,8 @@ export function definitionOf(vm: string, said: VmSpec, facts: DiskFacts): Defini
 
 /** The only host that has the VM's current disks; null when every host sees them. */
 export function diskHost(vm: string, definition: Definition, facts: DiskFacts): string | null {
+  const { spec } = definition;
+  if (spec.kind === 'libvirt') return boundHost(spec, facts.machine.histories.get(vm));
   const disks = disksOf(vm, definition, facts);
   if (disks.type === 'unreported') return disks.host;
   const followed = disks.type === 'known' ? disks.followed : [];
@@ -55,7 +58,12 @@ export function bootSpec(
   definition: Definition,
   host: string,
   facts: DiskFacts,
-): VmSpec {
+): StoredSpec {
+  if (definition.spec.kind === 'libvirt') {
+    const refusal = refusalToBoot(vm, definition.spec, host, facts.machine.histories.get(vm));
+    if (refusal !== null) throw refusal;
+    return definition.spec;
+  }
   const spec = currentSpec(vm, definition, host, facts);
   if (spec.kind === 'memory' || !isTpmNew(vm, spec, definition, facts)) return spec;
   return { ...spec, mayCreateTpm: true };

@@ -13,7 +13,9 @@ import { backingFilesIn } from '../../../hypervisors/qemu/launch/replace-image.t
 import { checkPeerArguments } from '../../../hypervisors/qemu/launch-arguments.ts';
 import { definedTaps } from '../../../hypervisors/qemu/network/defined-taps.ts';
 import { ramParts } from '../../../hypervisors/qemu/ram-arguments.ts';
-import type { Template, VmSpec } from '../../../ports/vms.ts';
+import type { DomainSpec } from '../../../ports/domains.ts';
+import type { StoredSpec, Template, VmSpec } from '../../../ports/vms.ts';
+import { domainFacts } from '../../../protocols/libvirt/definition.ts';
 import { DEFINITION_PREFIX } from '../../../protocols/ownership/types.ts';
 import { EMPTY_VM, type VmFacts } from '../../../protocols/placement/cluster.ts';
 import { imageFile } from '../../../protocols/qemu/disks/image-names.ts';
@@ -23,7 +25,7 @@ import type { DocumentKind } from '../../consensus/shelf.ts';
 import { amount, checked, name, text } from '../schemas.ts';
 
 export interface Definition {
-  readonly spec: VmSpec;
+  readonly spec: StoredSpec;
   /**
    * The host that has the VM's local disks, and the VM's last ownership epoch for which those
    * images are current. Null if the VM has no local disks.
@@ -34,6 +36,7 @@ export interface Definition {
    * that the operator declared the named files current, whatever that history says.
    */
   readonly disks?: { readonly revision: number; readonly areCurrent: boolean } | undefined;
+  readonly autostart?: boolean | undefined;
   /** The backing files that the disks had. Absent if there were none, or an older release defined the VM. */
   readonly templates?: readonly Template[] | undefined;
 }
@@ -58,12 +61,31 @@ const specSchema: z.ZodType<VmSpec> = z
   ])
   .refine((spec) => JSON.stringify(spec).length <= JSON_MAX, `at most ${JSON_MAX} characters`);
 
+const XML_MAX = 128 << 10;
+
+const domainSchema: z.ZodType<DomainSpec> = z.object({
+  kind: z.literal('libvirt'),
+  uuid: z.guid(),
+  xml: z.string().max(XML_MAX),
+  sharedDisks: z.array(name).max(256),
+  host: name,
+  epoch: amount,
+  isSaved: z.boolean(),
+  currentAt: amount.optional(),
+});
+
+export function acceptDomainSpec(vm: string, spec: DomainSpec): DomainSpec {
+  const hint = 'Shorten its description or metadata, or name directories with --shared-disk.';
+  return checked(domainSchema, spec, `the definition of "${vm}"`, hint);
+}
+
 export const DEFINITIONS: DocumentKind<Definition> = {
   prefix: DEFINITION_PREFIX,
   schema: z.object({
-    spec: specSchema,
+    spec: z.union([specSchema, domainSchema]),
     images: z.object({ host: name, epoch: amount }).nullable(),
     disks: z.object({ revision: amount, areCurrent: z.boolean() }).optional(),
+    autostart: z.boolean().optional(),
     templates: z
       .array(z.object({ file: name, content: contentSchema }))
       .max(TEMPLATES_MAX)
@@ -117,7 +139,8 @@ export function topFilesOf(args: readonly string[]): readonly string[] {
   return options.flatMap(writtenFiles).filter((file) => !backingFiles.includes(file));
 }
 
-export function factsOf(vm: string, spec: VmSpec): VmFacts {
+export function factsOf(vm: string, spec: StoredSpec): VmFacts {
+  if (spec.kind === 'libvirt') return domainFacts(vm, spec.xml);
   if (spec.kind === 'memory') return { ...EMPTY_VM, name: vm, memoryBytes: spec.memoryBytes };
   const options = readCommandLine(spec.args);
   const setting = (names: readonly string[], key: string): string | undefined =>

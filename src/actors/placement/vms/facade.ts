@@ -1,7 +1,15 @@
 /** The commands on defined VMs as promises, for embedders and the agent's admin service. */
+import type { DefinedDomain, Domains } from '../../../ports/domains.ts';
 import type { DefinedVm, StopOptions, VmPlace, VmSpec, Vms } from '../../../ports/vms.ts';
 import type { OpenCalls } from '../../../util/open-calls.ts';
 import type { NodeCommands } from '../../node/operator/commands.ts';
+
+export function domainsFacade(commands: NodeCommands, calls: OpenCalls): Domains {
+  return {
+    local: () => calls.begin((done) => commands.localDomains(done)),
+    list: (): Promise<readonly DefinedDomain[]> => Promise.resolve(commands.domains()),
+  };
+}
 
 export class VmsFacade implements Vms {
   readonly #commands: NodeCommands;

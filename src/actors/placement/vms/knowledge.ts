@@ -4,6 +4,7 @@
  */
 import type { Ownership } from '../../../ports/group/ownership.ts';
 import type { VmPorts } from '../../../ports/vms.ts';
+import { type DomainKnowledge, homeOf } from '../../../protocols/vms/domains/knowledge.ts';
 import { undefinedVm } from '../../../protocols/vms/errors.ts';
 import type { HostKnowledge } from '../../../protocols/vms/procedure.ts';
 import { failed, type Outcome, succeeded } from '../../../util/errors.ts';
@@ -26,6 +27,7 @@ export function diskFacts({ self, applied, ports }: KnowledgeParts): DiskFacts {
 export function hostKnowledge(
   parts: KnowledgeParts,
   definitions: Shelf<Definition>,
+  domains: DomainKnowledge,
 ): HostKnowledge {
   const { self, applied, ownership, view } = parts;
   const isDead = (host: string): boolean =>
@@ -42,6 +44,7 @@ export function hostKnowledge(
   };
   return {
     self,
+    domains,
     log: () => applied.machine,
     group: () => ownership.group(),
     deadHosts: () => [...view.unhealthy.keys()].filter(isDead),
@@ -52,6 +55,9 @@ export function hostKnowledge(
       read(vm, (definition) => ({
         facts: factsOf(vm, definition.spec),
         diskHost: diskHost(vm, definition, diskFacts(parts)),
+        ...(definition.spec.kind === 'libvirt' && {
+          home: homeOf(definition.spec, ownership.history(vm)),
+        }),
       })),
     bootSpec: (vm, host) => read(vm, (each) => bootSpec(vm, each, host, diskFacts(parts))),
     bootVersion: (vm) =>

@@ -6,7 +6,8 @@ import { nodeId } from '../../../util/input/name.ts';
 import { amount, checked, name, vmName } from '../schemas.ts';
 
 const requestSchema: z.ZodType<VmRequest> = z.discriminatedUnion('type', [
-  z.object({ type: z.enum(['giveUp', 'start', 'inherit', 'dropCopies']), vm: vmName }),
+  z.object({ type: z.enum(['giveUp', 'start', 'inherit', 'dropCopies', 'follow']), vm: vmName }),
+  z.object({ type: z.literal('guard'), vm: vmName, uuid: z.guid(), adopter: name }),
   z.object({ type: z.literal('alreadyOff'), vm: vmName, epoch: amount.optional() }),
   z.object({
     type: z.literal('vouch'),

@@ -5,7 +5,13 @@
 import type { StartNodeOptions } from '../../../api.ts';
 import type { Guest } from '../../../ports/hypervisor.ts';
 import { NO_RULES } from '../../../ports/placement.ts';
-import { type DefinedVm, NO_FENCING, type Template, type VmSpec } from '../../../ports/vms.ts';
+import {
+  type DefinedVm,
+  NO_FENCING,
+  type StoredSpec,
+  type Template,
+  type VmSpec,
+} from '../../../ports/vms.ts';
 import type { Cluster } from '../../../protocols/placement/cluster.ts';
 import { refusalToOpen } from '../../../protocols/vms/boot.ts';
 import { Failover } from '../../../protocols/vms/failover.ts';
@@ -18,7 +24,7 @@ import type {
   VmRequest,
 } from '../../../protocols/vms/procedure.ts';
 import { procedureFor, refusalOfPeer } from '../../../protocols/vms/serve.ts';
-import { type Completion, failed, outcomeOf, succeeded } from '../../../util/errors.ts';
+import { type Completion, DwcpError, failed, outcomeOf, succeeded } from '../../../util/errors.ts';
 import { notTaken } from '../../consensus/change-errors.ts';
 import { Shelf } from '../../consensus/shelf.ts';
 import type { ActorHost, ActorRef } from '../../host/system.ts';
@@ -28,6 +34,8 @@ import type { PlacementParts, SpawnedPlacement } from '../spawn.ts';
 import { definitionOf } from './boot-spec.ts';
 import { type CallNews, callActor, tooManyCalls, unanswered } from './calls.ts';
 import { DEFINITIONS, type Definition, factsOf } from './definition.ts';
+import { HostDomains } from './domains/domains.ts';
+import { domainWatch } from './domains/watch.ts';
 import { type FencingNews, type FencingParts, fencingActor } from './fencing.ts';
 import { diskFacts, hostKnowledge, type KnowledgeParts } from './knowledge.ts';
 import { type PortAction, type ProcedureNews, procedureActor } from './procedures.ts';
@@ -47,6 +55,7 @@ const DONE: VmInput = { type: 'done' };
 
 export class SpawnedVms {
   readonly known: HostKnowledge;
+  readonly domains: HostDomains;
   readonly #parts: VmsParts;
   readonly #definitions: Shelf<Definition>;
   readonly #procedures: ActorRef<ProcedureNews>;
@@ -57,7 +66,13 @@ export class SpawnedVms {
     const { ownership, links, router, placement, ports, warn } = parts;
     this.#parts = parts;
     this.#definitions = new Shelf(parts, DEFINITIONS);
-    this.known = hostKnowledge(parts, this.#definitions);
+    this.domains = new HostDomains({
+      ...parts,
+      definitions: this.#definitions,
+      releaseGuest: (guestName, done) =>
+        tell(parts.node, { type: 'release', guestName, done }, done),
+    });
+    this.known = hostKnowledge(parts, this.#definitions, this.domains.known);
     this.#procedures = host.spawn(
       procedureActor({
         perform: (vm, action, done) => this.#perform(vm, action, done),
@@ -88,6 +103,10 @@ export class SpawnedVms {
         warn,
       }),
     );
+    if (ports.domains === undefined) return;
+    const { known, domains } = this;
+    const run = (core: VmCore<void>, done: Completion<void>): void => this.run(core, done);
+    host.spawn(domainWatch({ libvirt: ports.domains, ownership, known, domains, run, warn }));
   }
 
   run<T>(core: VmCore<T>, done: Completion<T>): void {
@@ -96,7 +115,8 @@ export class SpawnedVms {
 
   /** The definitions in this host's copy of the log. */
   list(): readonly DefinedVm[] {
-    return [...this.#definitions.all()].map(([vm, { spec }]) => {
+    return [...this.#definitions.all()].flatMap(([vm, { spec }]) => {
+      if (spec.kind === 'libvirt') return [];
       const owner = this.#parts.ownership.get(vm)?.owner ?? null;
       return { vm, spec, owner, memoryBytes: factsOf(vm, spec).memoryBytes };
     });
@@ -111,7 +131,7 @@ export class SpawnedVms {
   }
 
   #perform(vm: string, action: PortAction, answer: Completion<VmInput>): void {
-    const { node, adoption, ownership, placement, ports } = this.#parts;
+    const { node, adoption, ownership, placement } = this.#parts;
     const done = answering(answer, () => DONE);
     switch (action.type) {
       case 'catchUp':
@@ -123,7 +143,7 @@ export class SpawnedVms {
       case 'ask':
         return this.#ask(action.host, action.request, done);
       case 'askAll':
-        return this.#askAll(action.hosts, action.request, done);
+        return this.#askAll(action, done);
       case 'putDefinition':
         return this.#put(vm, action.spec, done);
       case 'propose':
@@ -135,7 +155,7 @@ export class SpawnedVms {
         return tell(this.#fencing, { type: 'prove', vm, asker }, answer);
       }
       case 'check': {
-        const problem = ports.check(vm, action.spec);
+        const problem = this.#check(vm, action.spec);
         return answer(problem === null ? succeeded(DONE) : failed(problem));
       }
       case 'boot':
@@ -146,7 +166,14 @@ export class SpawnedVms {
         return adoption.giveUp(vm, action.isConfirmedOff, done);
       case 'stopGuest':
         return tell(node, { type: 'stopGuest', guestName: vm, force: action.force, done }, done);
+      default:
+        return this.domains.perform(vm, action, answer);
     }
+  }
+
+  #check(vm: string, spec: StoredSpec): DwcpError | null {
+    if (spec.kind === 'libvirt') return this.domains.check(vm, spec);
+    return this.#parts.ports.check(vm, spec);
   }
 
   #put(vm: string, spec: VmSpec | null, done: Completion<void>): void {
@@ -164,15 +191,16 @@ export class SpawnedVms {
 
   #boot(vm: string, action: BootAction, done: Completion<unknown>): void {
     const { adoption, ports } = this.#parts;
-    const problem = ports.check(vm, action.spec);
+    const { spec } = action;
+    const problem = this.#check(vm, action.spec);
     if (problem !== null) return done(failed(problem));
     const open = (opened: Completion<Guest>): void => {
       const refusal = refusalToOpen(vm, action, this.known);
-      if (refusal === null)
-        ports.open(vm, action.spec, opened, this.#definitions.get(vm)?.templates);
-      else opened(failed(refusal));
+      if (refusal !== null) opened(failed(refusal));
+      else if (spec.kind === 'libvirt') this.domains.open(vm, spec, opened);
+      else ports.open(vm, spec, opened, this.#definitions.get(vm)?.templates);
     };
-    adoption.adopt({ name: vm, open }, done);
+    adoption.adopt({ name: vm, open, isDomain: spec.kind === 'libvirt' }, done);
   }
 
   #ask(peer: string, request: VmRequest, done: Completion<unknown>): void {
@@ -182,16 +210,23 @@ export class SpawnedVms {
     tell(this.#calls, { type: 'call', id: randomHex(random, 8), peer, request, done }, done);
   }
 
-  #askAll(hosts: readonly string[], request: VmRequest, done: Completion<void>): void {
+  #askAll(action: PortAction & { type: 'askAll' }, done: Completion<void>): void {
+    const { hosts, request, isStrict } = action;
+    let outcome = succeeded<void>(undefined);
     let left = hosts.length;
     if (left === 0) return done(succeeded(undefined));
     for (const host of hosts) {
-      this.#ask(host, request, () => {
+      this.#ask(host, request, (answer) => {
+        if (isStrict && !answer.ok) outcome = failed(onHost(host, answer.error));
         left -= 1;
-        if (left === 0) done(succeeded(undefined));
+        if (left === 0) done(outcome);
       });
     }
   }
+}
+
+function onHost(host: string, { code, message, hint }: DwcpError): DwcpError {
+  return new DwcpError(code, `on ${host}: ${message}`, hint === null ? {} : { hint });
 }
 
 function answering<T>(answer: Completion<VmInput>, toInput: (value: T) => VmInput): Completion<T> {

@@ -1,0 +1,192 @@
+/** Performs what the procedures of `protocols/vms/domains/` ask of this host's libvirt. */
+import type { DefinedDomain, DomainHost, DomainSpec } from '../../../../ports/domains.ts';
+import type { Guest } from '../../../../ports/hypervisor.ts';
+import { domainFacts, localFiles } from '../../../../protocols/libvirt/definition.ts';
+import {
+  type DomainAction,
+  type DomainKnowledge,
+  homeOf,
+  type LoggedDomain,
+} from '../../../../protocols/vms/domains/knowledge.ts';
+import type { VmInput } from '../../../../protocols/vms/procedure.ts';
+import {
+  type Completion,
+  DwcpError,
+  failed,
+  outcomeOf,
+  succeeded,
+} from '../../../../util/errors.ts';
+import type { Shelf } from '../../../consensus/shelf.ts';
+import type { Adoption } from '../../../node/adoption.ts';
+import { acceptDomainSpec, type Definition } from '../definition.ts';
+import type { KnowledgeParts } from '../knowledge.ts';
+import { HookList } from './hook-list.ts';
+
+export interface DomainParts extends KnowledgeParts {
+  readonly adoption: Adoption;
+  readonly definitions: Shelf<Definition>;
+  readonly releaseGuest: (vm: string, done: Completion<void>) => void;
+  readonly warn: (fields: Readonly<Record<string, unknown>>, message: string) => void;
+}
+
+const DONE: VmInput = { type: 'done' };
+
+export class HostDomains {
+  readonly known: DomainKnowledge;
+  readonly hookList: HookList;
+  readonly #parts: DomainParts;
+  readonly #starting = new Set<string>();
+
+  constructor(parts: DomainParts) {
+    this.#parts = parts;
+    this.hookList = new HookList(parts.ports.domains?.hook);
+    this.known = {
+      get: (vm) => loggedDomain(parts.definitions.get(vm)),
+      vmOf: (uuid) => this.all().find(([, { spec }]) => spec.uuid === uuid)?.[0] ?? null,
+      adopterOf: (uuid) => this.hookList.adopterOf(uuid),
+      isStarting: (vm) => this.#starting.has(vm),
+      isMigrating: (vm) => parts.adoption.isMigrating(vm),
+    };
+  }
+
+  all(): readonly (readonly [vm: string, domain: LoggedDomain])[] {
+    return [...this.#parts.definitions.all()].flatMap(([vm, definition]) => {
+      const domain = loggedDomain(definition);
+      return domain === null ? [] : [[vm, domain] as const];
+    });
+  }
+
+  list(): readonly DefinedDomain[] {
+    return this.all().flatMap(([vm, { spec, autostart }]) => {
+      const { kind, uuid, sharedDisks, xml } = spec;
+      const listed = outcomeOf(() => ({
+        vm,
+        spec: { kind, uuid, sharedDisks, localDisks: localFiles(spec) },
+        owner: this.#parts.ownership.get(vm)?.owner ?? null,
+        memoryBytes: domainFacts(vm, xml).memoryBytes,
+        autostart,
+      }));
+      return listed.ok ? [listed.value] : [];
+    });
+  }
+
+  homeOf(vm: string, spec: DomainSpec): string | null {
+    return homeOf(spec, this.#parts.ownership.history(vm));
+  }
+
+  names(done: Completion<readonly string[]>): void {
+    this.#withLibvirt(done, (libvirt) => libvirt.names(done));
+  }
+
+  check(vm: string, spec: DomainSpec): DwcpError | null {
+    const { self, ports } = this.#parts;
+    if (!ports.domains?.isPresent()) return noLibvirt(self);
+    return this.homeOf(vm, spec) === self ? null : ports.domains.check(vm, spec);
+  }
+
+  /** Starts a domain that this host has just registered. */
+  open(vm: string, spec: DomainSpec, done: Completion<Guest>): void {
+    const isHome = this.homeOf(vm, spec) === this.#parts.self;
+    this.#withLibvirt(done, (libvirt) => libvirt.start(vm, spec, isHome, this.#while(vm, done)));
+  }
+
+  perform(vm: string, action: DomainAction, answer: Completion<VmInput>): void {
+    const done: Completion<unknown> = (outcome) => answer(outcome.ok ? succeeded(DONE) : outcome);
+    switch (action.type) {
+      case 'readDomain':
+        return this.#read(vm, answer);
+      case 'defineDomain':
+        return this.#withLibvirt(done, (libvirt) => libvirt.define(action.xml, done));
+      case 'undefineDomain':
+        return this.#withLibvirt(done, (libvirt) => libvirt.undefine(vm, done));
+      case 'setAutostart':
+        return this.#withLibvirt(done, (libvirt) =>
+          libvirt.setAutostart(vm, action.autostart, done),
+        );
+      case 'putDomain':
+        return this.#put(vm, action.domain, done);
+      case 'guardDomain':
+        return this.hookList.add(action.uuid, action.adopter, done);
+      case 'attachDomain':
+        return this.#withLibvirt(done, (libvirt) => {
+          const open = (opened: Completion<Guest>) =>
+            libvirt.attach(vm, action.sharedDisks, opened);
+          this.#parts.adoption.adopt({ name: vm, open, adoptsProcess: true, isDomain: true }, done);
+        });
+      case 'expectDomain':
+        return this.#withLibvirt(done, (libvirt) => this.#expect(libvirt, vm, action, done));
+      case 'releaseGuest':
+        return this.#parts.releaseGuest(vm, done);
+    }
+  }
+
+  #read(vm: string, answer: Completion<VmInput>): void {
+    const libvirt = this.#parts.ports.domains;
+    if (!libvirt?.isPresent()) return answer(succeeded({ type: 'domainRead', domain: null }));
+    libvirt.read(vm, (read) => {
+      answer(read.ok ? succeeded({ type: 'domainRead', domain: read.value }) : read);
+    });
+  }
+
+  #put(vm: string, { spec, autostart }: LoggedDomain, done: Completion<void>): void {
+    const accepted = outcomeOf(() => acceptDomainSpec(vm, spec));
+    if (!accepted.ok) return done(accepted);
+    const definition = { spec: accepted.value, images: null, ...(autostart && { autostart }) };
+    this.#parts.definitions.put(vm, definition, done);
+  }
+
+  /** `registered` lets libvirt go on with a start that an operator gave it. */
+  #expect(
+    libvirt: DomainHost,
+    vm: string,
+    { sharedDisks }: Pick<DomainSpec, 'sharedDisks'>,
+    registered: Completion<unknown>,
+  ): void {
+    const { adoption, warn, self } = this.#parts;
+    let isAllowed = false;
+    const open = (opened: Completion<Guest>): void => {
+      // The VM may have run elsewhere between the hook's question and the registration.
+      const spec = this.known.get(vm)?.spec;
+      if (spec === undefined || this.homeOf(vm, spec) !== self) return opened(failed(moved(vm)));
+      isAllowed = true;
+      registered(succeeded(undefined));
+      libvirt.attach(vm, sharedDisks, this.#while(vm, opened));
+    };
+    adoption.adopt({ name: vm, open, isDomain: true }, (adopted) => {
+      if (!isAllowed) registered(adopted);
+      else if (!adopted.ok) warn({ vm }, `libvirt's start failed: ${adopted.error.message}`);
+    });
+  }
+
+  /** Marks the domain as starting until the returned completion is called. */
+  #while(vm: string, done: Completion<Guest>): Completion<Guest> {
+    this.#starting.add(vm);
+    return (outcome) => {
+      this.#starting.delete(vm);
+      done(outcome);
+    };
+  }
+
+  #withLibvirt(done: Completion<never>, use: (libvirt: DomainHost) => void): void {
+    const { self, ports } = this.#parts;
+    if (ports.domains?.isPresent()) use(ports.domains);
+    else done(failed(noLibvirt(self)));
+  }
+}
+
+function loggedDomain(definition: Definition | null): LoggedDomain | null {
+  if (definition?.spec.kind !== 'libvirt') return null;
+  return { spec: definition.spec, autostart: definition.autostart === true };
+}
+
+export function noLibvirt(host: string): DwcpError {
+  return new DwcpError('ERR_DWCP_UNSUPPORTED', `"${host}" has no libvirt: its socket is missing`, {
+    hint: 'Start libvirtd, or set libvirt.socket in agent.yaml. See: dwcp doctor --libvirt',
+  });
+}
+
+function moved(vm: string): DwcpError {
+  return new DwcpError('ERR_DWCP_NOT_OWNER', `"${vm}" has just run on another host`, {
+    hint: 'Start it with: dwcp vm start',
+  });
+}

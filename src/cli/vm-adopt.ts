@@ -1,0 +1,126 @@
+/** `dwcp vm adopt`: takes over a running QEMU, or domains of libvirt. */
+import { resolve } from 'node:path';
+import { type Command, Option } from 'commander';
+import type { AdminClient } from '../agent/admin-client.ts';
+import type { DefinedDomain } from '../ports/domains.ts';
+import { DwcpError } from '../util/errors.ts';
+import { addConnectionOptions, type ConnectionOptions, withAgent } from './agent-connection.ts';
+import { addCommand, printResult } from './output.ts';
+
+interface AdoptOptions extends ConnectionOptions {
+  readonly qmp?: string;
+  readonly libvirt?: true;
+  readonly all?: true;
+  readonly sharedDisk?: readonly string[];
+  readonly autostart?: boolean;
+  readonly disksAreCurrent?: true;
+}
+
+/** `result` is one of `adopted`, `skipped` (managed already) and `failed`. */
+type Adopted =
+  | ({ readonly result: 'adopted' | 'skipped' } & DefinedDomain)
+  | { readonly result: 'failed'; readonly vm: string; readonly error: DwcpError };
+
+export function addAdoptCommand(vm: Command): void {
+  const ofDomains = (flags: string, about: string): Option =>
+    new Option(flags, about).conflicts('qmp');
+  const command = addCommand(
+    vm,
+    'adopt [vm]',
+    'start managing a libvirt domain, or a QEMU that is already running on this host',
+    'dwcp vm adopt --libvirt --all --shared-disk /srv/nfs',
+  )
+    .option('--qmp <path>', "the QEMU's QMP Unix socket; no other client may be connected")
+    .addOption(ofDomains('--libvirt', "adopt the domain of that name in this host's libvirt"))
+    .addOption(ofDomains('--all', 'adopt all domains that are not managed yet, running or not'))
+    .option(
+      '--shared-disk <path...>',
+      'a writable disk that every host sees, which migrations do not copy; for domains also a directory',
+    )
+    .addOption(ofDomains('--autostart', 'start the domain again after its host reboots'))
+    .addOption(
+      ofDomains('--no-autostart', 'do not; by default the setting of libvirt is taken over'),
+    )
+    .addOption(
+      ofDomains(
+        '--disks-are-current',
+        "boot from this host's definition even if the cluster knows of newer disks",
+      ).conflicts('all'),
+    );
+  addConnectionOptions(command).action(async (name: string | undefined, options: AdoptOptions) => {
+    if (options.libvirt && (name === undefined) === (options.all === true)) {
+      return adoptDomains(name, options);
+    }
+    if (options.qmp === undefined || name === undefined) throw usage();
+    const guest = { qmpPath: resolve(options.qmp), sharedDisks: options.sharedDisk ?? [] };
+    const adopted = await withAgent(options, (client) => client.startGuest('qemu', name, guest));
+    printResult(options, adopted, `${name} is now managed by dwcp, state ${adopted.state}`);
+  });
+}
+
+async function adoptDomains(name: string | undefined, options: AdoptOptions): Promise<void> {
+  const results: Adopted[] = [];
+  await withAgent(options, async (client) => {
+    const managed = name === undefined ? await domainsOf(client) : [];
+    for (const vm of name === undefined ? await client.localDomains() : [name]) {
+      const known = managed.find((domain) => domain.vm === vm);
+      const result: Adopted = known
+        ? { result: 'skipped', ...known }
+        : await adoptDomain(client, vm, options);
+      results.push(result);
+      if (!options.json) process.stdout.write(`${describe(result)}\n`);
+    }
+  });
+  if (options.json || results.length === 0) {
+    const shown = results.map((each) => {
+      if (each.result !== 'failed') return each;
+      const { code, message, hint } = each.error;
+      return { ...each, error: { code, message, hint } };
+    });
+    printResult(options, name === undefined ? shown : shown[0], 'libvirt has no domains here');
+  }
+  if (results.some(({ result }) => result === 'failed')) process.exitCode = 1;
+}
+
+async function adoptDomain(
+  client: AdminClient,
+  vm: string,
+  options: AdoptOptions,
+): Promise<Adopted> {
+  const { sharedDisk: sharedDisks, autostart, disksAreCurrent } = options;
+  try {
+    await client.adoptDomain({ name: vm, sharedDisks, autostart, disksAreCurrent });
+  } catch (error) {
+    if (!options.all || !(error instanceof DwcpError)) throw error;
+    return { result: 'failed', vm, error };
+  }
+  const domain = (await domainsOf(client)).find((each) => each.vm === vm);
+  if (domain !== undefined) return { result: 'adopted', ...domain };
+  throw new DwcpError('ERR_DWCP_GUEST_STATE', `"${vm}" was released right after its adoption`, {
+    hint: 'Adopt it again.',
+  });
+}
+
+async function domainsOf(client: AdminClient): Promise<readonly DefinedDomain[]> {
+  const defined = await client.definedVms();
+  return defined.filter((each): each is DefinedDomain => each.spec.kind === 'libvirt');
+}
+
+function describe(adopted: Adopted): string {
+  const { vm } = adopted;
+  if (adopted.result === 'failed') {
+    return `${vm} was not adopted: ${adopted.error.message}. ${adopted.error.hint ?? ''}`;
+  }
+  if (adopted.result === 'skipped') return `${vm} is managed already`;
+  const { owner, autostart, spec } = adopted;
+  const state = `${owner === null ? 'shut off' : 'running'}${autostart ? ', with autostart' : ''}`;
+  const line = `${vm} is now managed by dwcp (${state})`;
+  if (spec.localDisks.length === 0) return line;
+  return `${line}\n  it cannot fail over, because these are not declared shared: ${spec.localDisks.join(', ')}`;
+}
+
+function usage(): DwcpError {
+  return new DwcpError('ERR_DWCP_USAGE', 'say what to adopt: one VM by name, or all domains', {
+    hint: 'Use "vm adopt --libvirt NAME", "vm adopt --libvirt --all" or "vm adopt NAME --qmp PATH".',
+  });
+}

@@ -1,0 +1,21 @@
+/** Domains of this host's libvirt, as VMs of the cluster. */
+import type { DomainHandle, DomainOptions } from '../ports/domains.ts';
+import { DwcpError } from '../util/errors.ts';
+import { shellQuote } from '../util/input/name.ts';
+
+export type LibvirtGuestOptions = DomainOptions;
+
+/** Describes a domain for `node.adopt`. A domain that is shut off is adopted too, and stays off. */
+export function libvirtGuest(options: LibvirtGuestOptions): DomainHandle {
+  return { name: options.name, domain: options };
+}
+
+/** Refuses to control a QEMU behind the back of libvirt, which gives each one a master key. */
+export function refuseLibvirtQemu(args: readonly string[]): void {
+  if (!args.some((arg) => /masterKey0.*master-key\.aes/.test(arg))) return;
+  const setting = args[args.indexOf('-name') + 1] ?? '';
+  const name = /^guest=((?:[^,]|,,)+)/.exec(setting)?.[1]?.replaceAll(',,', ',') ?? 'NAME';
+  throw new DwcpError('ERR_DWCP_USAGE', `that QEMU belongs to libvirt, as the domain "${name}"`, {
+    hint: `Adopt the domain instead: dwcp vm adopt --libvirt ${shellQuote(name)}`,
+  });
+}

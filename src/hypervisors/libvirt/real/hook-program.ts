@@ -1,0 +1,55 @@
+/**
+ * The program that libvirt runs for each step in the life of every domain. It is a shell script
+ * that talks through named pipes, because a migration waits for it and Node starts too slowly.
+ */
+import { MIGRATION_ELEMENT } from '../../../protocols/libvirt/hook.ts';
+import { shellQuote } from '../../../util/input/name.ts';
+
+export const UUID: RegExp = /^[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}$/;
+export const QUESTIONS = 'questions';
+export const ALLOW = 'allow';
+/** Longer than the agent needs to find that it has no quorum. */
+const ANSWER_WITHIN_S = 30;
+
+/** `directory` holds the pipes. Each question is one line: `PID UUID MIGRATION NAME`. */
+export function hookProgram(directory: string, uuids: readonly string[]): string {
+  return `#!/bin/sh
+# Written by the dwcp agent, which overwrites any change. It keeps libvirt from starting a second
+# copy of these domains of the cluster, and leaves all others alone.
+managed='
+${uuids.filter((uuid) => UUID.test(uuid)).join('\n')}
+'
+pipes=${shellQuote(directory)}
+
+# Every start and incoming migration passes "prepare". Failing "reconnect" would kill a running VM.
+[ "$2" = prepare ] || exit 0
+PATH=/usr/bin:/bin uuid= migration=- answer=
+while IFS= read -r line; do
+  case $line in
+    '  <uuid>'*) [ "$uuid" ] || { uuid=\${line#*>}; uuid=\${uuid%<*}; } ;;
+    *'</${MIGRATION_ELEMENT}>'*) migration=\${line%%</${MIGRATION_ELEMENT}>*}; migration=\${migration##*>} ;;
+    '  <devices>') break ;;
+  esac
+done
+case $managed in *"\${uuid:-none}"*) ;; *) exit 0 ;; esac
+case $migration in '' | *' '*) migration=- ;; esac
+
+rm -f "$pipes/$$"
+if mkfifo -m 600 "$pipes/$$" 2>/dev/null; then
+  exec 3<>"$pipes/$$"
+  # Without a reader, a write that may not block fails at once.
+  printf '%s %s %s %s\\n' $$ "$uuid" "$migration" "$1" |
+    dd of="$pipes/${QUESTIONS}" bs=4096 oflag=nonblock conv=nocreat 2>/dev/null &&
+    answer=$(timeout ${ANSWER_WITHIN_S} head -n 1 <&3)
+  rm -f "$pipes/$$"
+fi
+[ "$answer" = ${ALLOW} ] && exit 0
+printf 'dwcp: %s\\n' "\${answer:-the agent does not answer, so \\"$1\\" may be running on another host. Start the agent.}" >&2
+exit 1
+`;
+}
+
+/** The UUIDs in an installed program. */
+export function uuidsIn(program: string): readonly string[] {
+  return program.split('\n').filter((line) => UUID.test(line));
+}

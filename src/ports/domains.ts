@@ -1,0 +1,107 @@
+/** libvirt's domains as VMs of the cluster: what the log keeps of one, and what a host must do for it. */
+import type { Completion, DwcpError } from '../util/errors.ts';
+import type { Guest } from './hypervisor.ts';
+
+export interface Domains {
+  /** The names of all domains in this host's libvirt, running or not, managed or not. */
+  local(): Promise<readonly string[]>;
+  /** The managed domains in this host's copy of the log, by name. */
+  list(): Promise<readonly DefinedDomain[]>;
+}
+
+export interface DomainOptions {
+  /** The domain's name in libvirt, which becomes the name of the VM. */
+  readonly name: string;
+  /**
+   * Files, devices and whole directories that every host sees. All other disks count as local, and
+   * so do NVRAM and TPM state. By default an earlier adoption's list is kept.
+   */
+  readonly sharedDisks?: readonly string[] | undefined;
+  /** By default taken over from libvirt, or from an earlier adoption. */
+  readonly autostart?: boolean | undefined;
+  /** The operator asserts that this host's definition and files are the ones to boot. */
+  readonly disksAreCurrent?: boolean | undefined;
+}
+
+/** Describes a domain to adopt. Created by `libvirtGuest(...)`. */
+export interface DomainHandle {
+  readonly name: string;
+  readonly domain: DomainOptions;
+}
+
+/** A domain in a listing. Its XML is left out, because it can hold passwords. */
+export interface DefinedDomain {
+  readonly vm: string;
+  readonly spec: Pick<DomainSpec, 'kind' | 'uuid' | 'sharedDisks'> & {
+    /** Disks, NVRAM and TPM state that only one host has. A domain with any cannot fail over. */
+    readonly localDisks: readonly string[];
+  };
+  readonly memoryBytes: number;
+  readonly owner: string | null;
+  readonly autostart: boolean;
+}
+
+/** A domain's definition in the log. */
+export interface DomainSpec {
+  readonly kind: 'libvirt';
+  readonly uuid: string;
+  /** The persistent definition, with its secrets. */
+  readonly xml: string;
+  readonly sharedDisks: readonly string[];
+  /** The host whose libvirt `xml` came from, and the VM's last ownership epoch at that time. */
+  readonly host: string;
+  readonly epoch: number;
+  /** That host has the VM's memory in a managed save image. */
+  readonly isSaved: boolean;
+  /** The revision of the VM's history at which an operator declared the disks in `xml` current. */
+  readonly currentAt?: number | undefined;
+}
+
+/** A domain as this host's libvirt has it. */
+export interface LocalDomain extends Pick<DomainSpec, 'uuid' | 'xml' | 'isSaved'> {
+  /** It has a QEMU, or is getting one. */
+  readonly isActive: boolean;
+  readonly autostart: boolean;
+}
+
+/** What libvirt's hook asks before a domain gets a QEMU. */
+export interface HookQuestion {
+  readonly name: string;
+  readonly uuid: string;
+  /** The migration that the domain's XML names, or null. */
+  readonly migrationId: string | null;
+}
+
+export interface DomainHook {
+  /** The UUIDs about which the installed hook asks. It lets all other domains pass. */
+  guarded(): readonly string[];
+  /** Installs the hook for these UUIDs, durably. Does nothing on a host without libvirt. */
+  guard(uuids: readonly string[], done: Completion<void>): void;
+  /** Answers the hook until the returned function is called. A failure refuses the start. */
+  serve(answer: (question: HookQuestion, done: Completion<void>) => void): () => void;
+}
+
+/** This host's libvirt. A call about a domain waits while the hook runs for that domain. */
+export interface DomainHost {
+  readonly hook: DomainHook;
+  isPresent(): boolean;
+  names(done: Completion<readonly string[]>): void;
+  /** Null if libvirt has no domain of that name. */
+  read(name: string, done: Completion<LocalDomain | null>): void;
+  define(xml: string, done: Completion<void>): void;
+  /** Keeps disks, NVRAM and TPM state. */
+  undefine(name: string, done: Completion<void>): void;
+  setAutostart(name: string, autostart: boolean, done: Completion<void>): void;
+  /** Why this host would not start a domain from the log's definition, or null. */
+  check(name: string, spec: DomainSpec): DwcpError | null;
+  /**
+   * Starts the domain: from libvirt's own definition if `isHome`, else from the log's. Fails as
+   * `attach` does.
+   */
+  start(name: string, spec: DomainSpec, isHome: boolean, done: Completion<Guest>): void;
+  /**
+   * Takes control of a domain that runs or is starting. After `ERR_DWCP_OUTCOME_UNKNOWN` it may be
+   * running; after any other error it is off.
+   */
+  attach(name: string, sharedDisks: readonly string[], done: Completion<Guest>): void;
+}

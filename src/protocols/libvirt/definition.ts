@@ -1,0 +1,67 @@
+/** What a domain's XML says about its size and the files that it writes to. */
+import type { DomainSpec } from '../../ports/domains.ts';
+import { EMPTY_VM, type VmFacts } from '../placement/cluster.ts';
+import {
+  attributeAt,
+  find,
+  findAll,
+  formatXml,
+  parseXml,
+  textAt,
+  update,
+  withAttributes,
+  type XmlElement,
+} from './xml.ts';
+
+const TPM_STATES = '/var/lib/libvirt/swtpm';
+const EMULATED_TPM = (backend: XmlElement): boolean => backend.attributes['type'] === 'emulator';
+
+/** The machine property by which placement keeps domains off hosts without libvirt. */
+export const NEEDS_LIBVIRT: Readonly<Record<string, string>> = { hypervisor: 'libvirt' };
+
+export function domainFacts(vm: string, xml: string): VmFacts {
+  const root = parseXml(xml);
+  // libvirt always writes the size in KiB.
+  const memoryBytes = (Number(textAt(root, 'memory')) || 0) * 1024;
+  const cpus = Number(attributeAt(root, 'vcpu', 'current') ?? textAt(root, 'vcpu')) || 1;
+  return { ...EMPTY_VM, name: vm, memoryBytes, cpus, machine: NEEDS_LIBVIRT };
+}
+
+/** The images, NVRAM and TPM state that the domain writes to. Network disks are left out. */
+export function writtenFiles({ xml, uuid }: Pick<DomainSpec, 'xml' | 'uuid'>): readonly string[] {
+  const root = parseXml(xml);
+  const disks = findAll(root, 'devices/disk').filter((disk) => !find(disk, 'readonly'));
+  const nvram = findAll(root, 'os/nvram').map((each) => sourceOf(each) ?? each.text.trim());
+  const tpm = findAll(root, 'devices/tpm/backend')
+    .filter(EMULATED_TPM)
+    .map((backend) => attributeAt(backend, 'source', 'path') ?? `${TPM_STATES}/${uuid}`);
+  return [...disks.map(sourceOf), ...nvram, ...tpm].flatMap((file) => file || []);
+}
+
+function sourceOf(device: XmlElement): string | undefined {
+  const { file, dev, dir, pool, volume } = find(device, 'source')?.attributes ?? {};
+  return file ?? dev ?? dir ?? (pool && `${pool}/${volume}`);
+}
+
+export function localFiles(spec: DomainSpec): readonly string[] {
+  return writtenFiles(spec).filter((file) => !isDeclaredShared(file, spec.sharedDisks));
+}
+
+/** A declared directory covers everything below it, so also the overlays of later snapshots. */
+export function isDeclaredShared(file: string, sharedDisks: readonly string[]): boolean {
+  return sharedDisks.some((shared) => `${file}/`.startsWith(shared.replace(/\/*$/, '/')));
+}
+
+/**
+ * Tells libvirt never to delete the domain's TPM state, as it otherwise does when it drops a copy
+ * of the definition on any host. Returns `xml` itself if there is nothing to change.
+ */
+export function withLastingTpm(xml: string): string {
+  const root = parseXml(xml);
+  const isAtRisk = (backend: XmlElement): boolean =>
+    EMULATED_TPM(backend) && backend.attributes['persistent_state'] !== 'yes';
+  if (!findAll(root, 'devices/tpm/backend').some(isAtRisk)) return xml;
+  const lasting = (backend: XmlElement): XmlElement =>
+    isAtRisk(backend) ? withAttributes(backend, { persistent_state: 'yes' }) : backend;
+  return formatXml(update(root, 'devices/tpm/backend', lasting));
+}

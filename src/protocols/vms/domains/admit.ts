@@ -1,0 +1,82 @@
+/** Answers libvirt's hook. Success lets the domain start. It never calls libvirt, which is waiting. */
+import type { HookQuestion } from '../../../ports/domains.ts';
+import { DwcpError } from '../../../util/errors.ts';
+import { type HookFacts, hookVerdict, isPreparedHere } from '../../libvirt/hook.ts';
+import {
+  type HostKnowledge,
+  Procedure,
+  type ProcedureTransitions,
+  type VmEffects,
+  type VmInput,
+} from '../procedure.ts';
+import { homeOf } from './knowledge.ts';
+
+type Phase = 'catchingUp' | 'awaitingExit' | 'registering';
+
+const TRANSITIONS: ProcedureTransitions<Phase> = {
+  new: ['catchingUp', 'ended'],
+  catchingUp: ['awaitingExit', 'registering', 'ended'],
+  awaitingExit: ['registering', 'ended'],
+  registering: ['ended'],
+  ended: [],
+};
+
+/** How long a start right after `virsh destroy` waits for this agent to notice the exit. */
+const EXIT_WITHIN_MS = 5_000;
+
+export class Admit extends Procedure<Phase, void> {
+  readonly #question: HookQuestion;
+
+  constructor(question: HookQuestion, known: HostKnowledge) {
+    super(question.name, known, TRANSITIONS);
+    this.#question = question;
+  }
+
+  protected advance(phase: Phase | 'new', input: VmInput): VmEffects<void> {
+    const { self, log } = this.known;
+    switch (phase) {
+      case 'new':
+        // An applied `prepare` is the quorum's word already, and the QEMU that it lets in cannot
+        // run before the commit.
+        if (isPreparedHere(this.#question, { self, entry: log().get(this.vm) })) {
+          return this.succeed();
+        }
+        return this.enter('catchingUp', { type: 'catchUp' });
+      case 'catchingUp':
+        return this.#decide(true);
+      case 'awaitingExit':
+        return input.type !== 'timeout' && this.known.hasProcess(this.vm)
+          ? []
+          : this.#decide(false);
+      case 'registering':
+        return input.type === 'done' ? this.succeed() : [];
+    }
+  }
+
+  #decide(mayWait: boolean): VmEffects<void> {
+    const { self, log, hasProcess } = this.known;
+    const { uuid } = this.#question;
+    const vm = this.known.domains.vmOf(uuid);
+    const spec = vm === null ? undefined : this.known.domains.get(vm)?.spec;
+    if (vm === null || spec === undefined) {
+      const adopter = this.known.domains.adopterOf(uuid) ?? self;
+      return adopter === self ? this.succeed() : this.fail(beingAdopted(this.vm, adopter));
+    }
+    const home = homeOf(spec, log().histories.get(vm));
+    const isStarting = this.known.domains.isStarting(vm);
+    const facts: HookFacts = { self, vm, entry: log().get(vm), home, isStarting };
+    const verdict = hookVerdict(this.#question, facts);
+    if (verdict.type === 'allow') return this.succeed();
+    if (verdict.type === 'refuse') return this.fail(verdict.error);
+    if (mayWait && hasProcess(vm)) {
+      return this.enter('awaitingExit', { type: 'watchLog', timeoutMs: EXIT_WITHIN_MS });
+    }
+    return this.enter('registering', { type: 'expectDomain', sharedDisks: spec.sharedDisks });
+  }
+}
+
+function beingAdopted(vm: string, adopter: string): DwcpError {
+  return new DwcpError('ERR_DWCP_NOT_OWNER', `"${adopter}" is adopting "${vm}"`, {
+    hint: 'If that adoption has failed, try again in a minute.',
+  });
+}

@@ -1,0 +1,46 @@
+/** Decides whether a domain may boot on a given host. */
+import type { DomainSpec } from '../../../ports/domains.ts';
+import { DwcpError } from '../../../util/errors.ts';
+import { shellQuote } from '../../../util/input/name.ts';
+import { localFiles, writtenFiles } from '../../libvirt/definition.ts';
+import type { VmHistory } from '../../ownership/history/types.ts';
+import { homeOf } from './knowledge.ts';
+
+/** The only host on which the domain can boot; null if all that it writes to is shared. */
+export function boundHost(spec: DomainSpec, history: VmHistory | null): string | null {
+  if (!spec.isSaved && localFiles(spec).length === 0) return null;
+  return homeOf(spec, history) ?? spec.host;
+}
+
+/** Why the domain must not boot on `host`, or null. */
+export function refusalToBoot(
+  vm: string,
+  spec: DomainSpec,
+  host: string,
+  history: VmHistory | null,
+): DwcpError | null {
+  const home = homeOf(spec, history);
+  const [local] = spec.isSaved ? ['its saved memory'] : localFiles(spec);
+  if (local !== undefined && home !== host) {
+    const place = home === null ? 'the host where it last ran' : `"${home}"`;
+    return staleDomain(vm, `"${vm}" has ${local} on ${place}, not on "${host}"`);
+  }
+  if (history === null || (spec.currentAt ?? -1) >= history.revision) return null;
+  if (history.unreportedOn !== null && history.unreportedOn !== host) {
+    return staleDomain(vm, `the current disks of "${vm}" are on "${history.unreportedOn}"`);
+  }
+  const files = writtenFiles(spec);
+  for (const { file, formerFiles } of history.images) {
+    const outdated = files.find((each) => formerFiles.includes(each));
+    if (outdated === undefined || files.includes(file)) continue;
+    return staleDomain(vm, `"${vm}" last wrote to ${file}, but its definition names ${outdated}`);
+  }
+  return null;
+}
+
+export function staleDomain(vm: string, what: string): DwcpError {
+  const adopt = `dwcp vm adopt --libvirt ${shellQuote(vm)} --disks-are-current`;
+  return new DwcpError('ERR_DWCP_LOCAL_DISK', what, {
+    hint: `Started this way, the VM could boot from outdated files. Start it where it last ran. Or give it the right disks with "virsh define" on a host that has them, and run there: ${adopt}`,
+  });
+}

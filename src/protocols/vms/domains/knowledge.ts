@@ -1,0 +1,53 @@
+/** What the procedures for libvirt's domains know and do besides what every VM procedure does. */
+import type { DomainSpec, LocalDomain } from '../../../ports/domains.ts';
+import type { VmHistory } from '../../ownership/history/types.ts';
+
+export interface LoggedDomain {
+  readonly spec: DomainSpec;
+  readonly autostart: boolean;
+}
+
+export interface DomainKnowledge {
+  readonly get: (vm: string) => LoggedDomain | null;
+  /** The VM that has this UUID, or null. */
+  readonly vmOf: (uuid: string) => string | null;
+  /** The host that has lately begun to adopt a domain of this UUID, or null. */
+  readonly adopterOf: (uuid: string) => string | null;
+  /** This agent has asked libvirt to start the domain, and waits for the answer. */
+  readonly isStarting: (vm: string) => boolean;
+  /** A migration of the VM is under way on this host, whatever the log says by now. */
+  readonly isMigrating: (vm: string) => boolean;
+}
+
+export type DomainAction =
+  /** Reads the domain from this host's libvirt. Answered by `domainRead`. */
+  | { readonly type: 'readDomain' }
+  | { readonly type: 'defineDomain'; readonly xml: string }
+  | { readonly type: 'undefineDomain' }
+  | { readonly type: 'setAutostart'; readonly autostart: boolean }
+  /** Writes the definition to the log. */
+  | { readonly type: 'putDomain'; readonly domain: LoggedDomain }
+  /** Makes this host's hook ask about the UUID. */
+  | { readonly type: 'guardDomain'; readonly uuid: string; readonly adopter: string }
+  /** Registers this host as the owner of the running domain, and manages it. */
+  | { readonly type: 'attachDomain'; readonly sharedDisks: readonly string[] }
+  /** Registers this host as the owner, and completes. The domain is managed once it has started. */
+  | { readonly type: 'expectDomain'; readonly sharedDisks: readonly string[] }
+  | { readonly type: 'releaseGuest' };
+
+export interface DomainRead {
+  readonly type: 'domainRead';
+  readonly domain: LocalDomain | null;
+}
+
+/**
+ * A domain's home is the host where it last ran. That host's libvirt has the current definition,
+ * and its disks the local files. Null if the log cannot tell.
+ */
+export function homeOf({ host, epoch }: DomainSpec, history: VmHistory | null): string | null {
+  if (history === null || history.lastEpoch <= epoch) return host;
+  const { migratedFrom, ranEpoch, lastEpoch, lastOwner } = history;
+  if (migratedFrom !== null || ranEpoch === lastEpoch) return lastOwner;
+  // The last owner only claimed the VM, or failed to start it.
+  return ranEpoch <= epoch ? host : null;
+}

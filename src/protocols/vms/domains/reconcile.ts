@@ -1,0 +1,107 @@
+/**
+ * Keeps one domain in this host's libvirt and its definition in the log in step. The log follows
+ * the domain's home, and every other host drops what an earlier run left there.
+ */
+import type { LocalDomain } from '../../../ports/domains.ts';
+import { assert } from '../../../util/assert.ts';
+import { DwcpError } from '../../../util/errors.ts';
+import { shellQuote } from '../../../util/input/name.ts';
+import { withLastingTpm } from '../../libvirt/definition.ts';
+import {
+  type HostKnowledge,
+  Procedure,
+  type ProcedureTransitions,
+  trustsPeers,
+  type VmEffects,
+  type VmInput,
+} from '../procedure.ts';
+import { type DomainAction, homeOf } from './knowledge.ts';
+
+type Phase = 'reading' | 'catchingUp' | 'fixing';
+
+const TRANSITIONS: ProcedureTransitions<Phase> = {
+  new: ['reading', 'ended'],
+  reading: ['catchingUp', 'fixing', 'ended'],
+  catchingUp: ['reading', 'ended'],
+  fixing: ['reading', 'ended'],
+  ended: [],
+};
+
+/** Enough for each kind of fix once. What is left waits for the next run. */
+const FIXES_MAX = 5;
+
+export class Reconcile extends Procedure<Phase, void> {
+  #hasCaughtUp = false;
+  #fixes = 0;
+
+  constructor(vm: string, known: HostKnowledge) {
+    super(vm, known, TRANSITIONS);
+  }
+
+  protected advance(phase: Phase | 'new', input: VmInput): VmEffects<void> {
+    if (this.#isMigrating() || this.#fixes === FIXES_MAX) return this.succeed();
+    if (phase !== 'reading') return this.enter('reading', { type: 'readDomain' });
+    assert(input.type === 'domainRead', 'a read is answered with the domain');
+    const fix = input.domain && this.#fixFor(input.domain);
+    if (fix === null) return this.succeed();
+    if (!this.#hasCaughtUp) {
+      this.#hasCaughtUp = true;
+      return this.enter('catchingUp', { type: 'catchUp' });
+    }
+    if (fix instanceof DwcpError) return this.fail(fix);
+    this.#fixes += 1;
+    return this.enter('fixing', fix);
+  }
+
+  #isMigrating(): boolean {
+    return (
+      this.known.domains.isMigrating(this.vm) || Boolean(this.known.log().get(this.vm)?.migration)
+    );
+  }
+
+  #fixFor(local: LocalDomain): DomainAction | DwcpError | null {
+    const { vm, known } = this;
+    const { self } = known;
+    const logged = this.known.domains.get(vm);
+    if (logged?.spec.uuid !== local.uuid || this.known.domains.isStarting(vm)) return null;
+    const { spec } = logged;
+    const history = known.log().histories.get(vm);
+    const home = homeOf(spec, history);
+    const owner = known.log().get(vm)?.owner;
+    if (local.isActive && !known.hasProcess(vm)) {
+      // The agent died while libvirt was starting the domain.
+      if ((owner ?? home) === self) return { type: 'attachDomain', sharedDisks: spec.sharedDisks };
+      return strayCopy(vm, self, owner ?? home);
+    }
+    if (home !== self) {
+      const isLeftover = home !== null && owner !== self && !local.isActive;
+      return isLeftover ? { type: 'undefineDomain' } : null;
+    }
+    if ((owner ?? self) !== self) return null;
+    const xml = withLastingTpm(local.xml);
+    if (xml !== local.xml) return { type: 'defineDomain', xml };
+    const { isSaved } = local;
+    const autostart = logged.autostart || local.autostart;
+    const isPlaced = spec.host === self && (history?.ranEpoch ?? 0) <= spec.epoch;
+    const isSame = xml === spec.xml && isSaved === spec.isSaved && autostart === logged.autostart;
+    if (!isSame && !trustsPeers(known)) return notFollowed(vm);
+    if (!(isPlaced && isSame) && trustsPeers(known)) {
+      const current = { ...spec, xml, isSaved, host: self, epoch: history?.lastEpoch ?? 0 };
+      return { type: 'putDomain', domain: { spec: current, autostart } };
+    }
+    // libvirt would try it at boot, before any agent can answer the hook.
+    return local.autostart ? { type: 'setAutostart', autostart: false } : null;
+  }
+}
+
+function strayCopy(vm: string, self: string, host: string | null): DwcpError {
+  const what = `"${vm}" runs on "${self}" outside the control of dwcp, but belongs on ${host ?? 'another host'}`;
+  return new DwcpError('ERR_DWCP_NOT_OWNER', what, {
+    hint: `Two copies would corrupt its disks. If it runs there too, end this one: virsh destroy ${shellQuote(vm)}`,
+  });
+}
+
+function notFollowed(vm: string): DwcpError {
+  const what = `the definition of "${vm}" changed in libvirt, but under pbft the cluster keeps the old one`;
+  return new DwcpError('ERR_DWCP_CONSENT', what, { hint: 'It is stored once raft runs again.' });
+}
