@@ -82,7 +82,7 @@ export interface DomainHook {
 }
 
 /** This host's libvirt. A call about a domain waits while the hook runs for that domain. */
-export interface DomainHost {
+export interface LocalLibvirt {
   readonly hook: DomainHook;
   isPresent(): boolean;
   names(done: Completion<readonly string[]>): void;

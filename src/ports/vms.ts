@@ -3,7 +3,7 @@
  * agent starts and stops VMs on its own host only.
  */
 import type { Completion, DwcpError } from '../util/errors.ts';
-import type { DomainHost, DomainSpec } from './domains.ts';
+import type { DomainSpec, LocalLibvirt } from './domains.ts';
 import type { Content } from './file-content.ts';
 import type { Guest } from './hypervisor.ts';
 
@@ -104,7 +104,7 @@ export interface Template {
 /** The host services that starting a VM and failover need. */
 export interface VmPorts {
   /** Absent if this host can never have libvirt. */
-  readonly domains?: DomainHost | undefined;
+  readonly domains?: LocalLibvirt | undefined;
   /** Returns why this host could not start the VM, or null if it could. Starts nothing. */
   readonly check: (vm: string, spec: VmSpec) => DwcpError | null;
   /**

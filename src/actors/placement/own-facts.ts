@@ -88,7 +88,7 @@ function vmFacts(
     held: migrationId === null ? obstacle : `the VM is in migration ${migrationId}`,
     machine: {
       ...machineNeeds(description, host),
-      ...(String(kind) === 'libvirt' && NEEDS_LIBVIRT),
+      ...(kind === 'libvirt' && NEEDS_LIBVIRT),
     },
   };
 }

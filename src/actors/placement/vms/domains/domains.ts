@@ -1,5 +1,5 @@
 /** Performs what the procedures of `protocols/vms/domains/` ask of this host's libvirt. */
-import type { DefinedDomain, DomainHost, DomainSpec } from '../../../../ports/domains.ts';
+import type { DefinedDomain, DomainSpec, LocalLibvirt } from '../../../../ports/domains.ts';
 import type { Guest } from '../../../../ports/hypervisor.ts';
 import { domainFacts, localFiles } from '../../../../protocols/libvirt/definition.ts';
 import {
@@ -137,7 +137,7 @@ export class HostDomains {
 
   /** `registered` lets libvirt go on with a start that an operator gave it. */
   #expect(
-    libvirt: DomainHost,
+    libvirt: LocalLibvirt,
     vm: string,
     { sharedDisks }: Pick<DomainSpec, 'sharedDisks'>,
     registered: Completion<unknown>,
@@ -167,7 +167,7 @@ export class HostDomains {
     };
   }
 
-  #withLibvirt(done: Completion<never>, use: (libvirt: DomainHost) => void): void {
+  #withLibvirt(done: Completion<never>, use: (libvirt: LocalLibvirt) => void): void {
     const { self, ports } = this.#parts;
     if (ports.domains?.isPresent()) use(ports.domains);
     else done(failed(noLibvirt(self)));

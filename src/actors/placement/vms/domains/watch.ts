@@ -2,7 +2,7 @@
  * The actor that answers libvirt's hook, and looks at the managed domains in turn. It polls,
  * because libvirt sends no event for a snapshot or a change of autostart.
  */
-import type { DomainHost } from '../../../../ports/domains.ts';
+import type { LocalLibvirt } from '../../../../ports/domains.ts';
 import { Admit } from '../../../../protocols/vms/domains/admit.ts';
 import { Reconcile } from '../../../../protocols/vms/domains/reconcile.ts';
 import type { HostKnowledge, VmCore } from '../../../../protocols/vms/procedure.ts';
@@ -12,7 +12,7 @@ import type { ActorContext, SpawnOptions } from '../../../host/system.ts';
 import type { DomainParts, HostDomains } from './domains.ts';
 
 export interface WatchParts extends Pick<DomainParts, 'ownership' | 'warn'> {
-  readonly libvirt: DomainHost;
+  readonly libvirt: LocalLibvirt;
   readonly known: HostKnowledge;
   readonly domains: HostDomains;
   readonly run: (core: VmCore<void>, done: Completion<void>) => void;

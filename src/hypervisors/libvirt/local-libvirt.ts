@@ -1,0 +1,191 @@
+/** Reads, defines and starts the domains of this host's libvirt, for adoption, starts and failover. */
+import type { Clock } from '../../ports/clock.ts';
+import type { DomainHook, DomainSpec, LocalDomain, LocalLibvirt } from '../../ports/domains.ts';
+import type { Guest } from '../../ports/hypervisor.ts';
+import {
+  type DomainId,
+  type DomainState,
+  type LibvirtConnection,
+  type LibvirtDaemon,
+  XML_FLAGS,
+} from '../../ports/libvirt/daemon.ts';
+import { formatXml, parseXml, type XmlElement } from '../../protocols/libvirt/xml.ts';
+import { type Completion, DwcpError } from '../../util/errors.ts';
+import { attempt, call, outcomeOf, runSteps, type Steps, sleep } from '../steps.ts';
+
+export interface LocalLibvirtParts {
+  readonly clock: Clock;
+  readonly daemon: LibvirtDaemon;
+  readonly hook: DomainHook;
+  readonly isPresent: () => boolean;
+  /** Whether the domain has a managed save image. */
+  readonly isSaved: (name: string) => boolean;
+  readonly attach: (name: string, sharedDisks: readonly string[], done: Completion<Guest>) => void;
+  /** Throws unless this host allows what a definition from another host asks for. */
+  readonly checkXml: (xml: XmlElement, domain: DomainId) => void;
+  /** Fails if the domain must not use the files that a definition from another host names. */
+  readonly checkFiles: (name: string, spec: DomainSpec, done: Completion<void>) => void;
+}
+
+const DEFINITION = XML_FLAGS.secrets | XML_FLAGS.inactive | XML_FLAGS.migratable;
+const LOOK_EVERY_MS = 100;
+/** Restoring a saved VM can take long. After this, the periodic look takes the domain over. */
+const STARTED_WITHIN_US = 60_000_000;
+
+export class HostLibvirt implements LocalLibvirt {
+  readonly hook: DomainHook;
+  readonly isPresent: () => boolean;
+  readonly #parts: LocalLibvirtParts;
+
+  constructor(parts: LocalLibvirtParts) {
+    this.#parts = parts;
+    this.hook = parts.hook;
+    this.isPresent = parts.isPresent;
+  }
+
+  names(done: Completion<readonly string[]>): void {
+    this.#run(done, function* (libvirt) {
+      const domains = yield* call<readonly DomainId[]>((next) => libvirt.list(next));
+      return domains.map(({ name }) => name).sort();
+    });
+  }
+
+  read(name: string, done: Completion<LocalDomain | null>): void {
+    const { isSaved } = this.#parts;
+    this.#run(done, function* (libvirt) {
+      const domain = yield* lookup(libvirt, name);
+      if (domain === null) return null;
+      const xml = yield* call<string>((next) => libvirt.xml(domain, DEFINITION, next));
+      const autostart = yield* call<boolean>((next) => libvirt.autostart(domain, next));
+      const isActive = (yield* stateOf(libvirt, name)).state !== 'off';
+      return { uuid: domain.uuid, xml, autostart, isActive, isSaved: isSaved(name) };
+    });
+  }
+
+  define(xml: string, done: Completion<void>): void {
+    this.#run(done, function* (libvirt) {
+      yield* call<DomainId>((next) => libvirt.define(xml, next));
+    });
+  }
+
+  undefine(name: string, done: Completion<void>): void {
+    this.#run(done, function* (libvirt) {
+      const domain = yield* lookup(libvirt, name);
+      if (domain !== null) yield* call<void>((next) => libvirt.undefine(domain, next));
+    });
+  }
+
+  setAutostart(name: string, autostart: boolean, done: Completion<void>): void {
+    this.#run(done, function* (libvirt) {
+      const domain = yield* lookup(libvirt, name);
+      if (domain !== null)
+        yield* call<void>((next) => libvirt.setAutostart(domain, autostart, next));
+    });
+  }
+
+  check(name: string, { xml, uuid }: DomainSpec): DwcpError | null {
+    const checked = attempt(() => this.#parts.checkXml(parseXml(xml), { name, uuid }));
+    return checked.ok ? null : checked.error;
+  }
+
+  start(name: string, spec: DomainSpec, isHome: boolean, done: Completion<Guest>): void {
+    runSteps(this.#parts.clock, this.#start(name, spec, isHome), done);
+  }
+
+  attach(name: string, sharedDisks: readonly string[], done: Completion<Guest>): void {
+    runSteps(this.#parts.clock, this.#attach(name, sharedDisks, didNotStart(name)), done);
+  }
+
+  *#start(name: string, spec: DomainSpec, isHome: boolean): Steps<Guest> {
+    const started = yield* this.#connected((libvirt) => this.#create(libvirt, name, spec, isHome));
+    // Whatever libvirt answered, only the domain's state tells whether it runs.
+    return yield* this.#attach(name, spec.sharedDisks, started ?? didNotStart(name));
+  }
+
+  /** Throws if the domain was certainly not started. Returns libvirt's complaint about the start. */
+  *#create(
+    libvirt: LibvirtConnection,
+    name: string,
+    spec: DomainSpec,
+    isHome: boolean,
+  ): Steps<DwcpError | null> {
+    const domain = { name, uuid: spec.uuid };
+    const local = yield* lookup(libvirt, name);
+    if (local !== null && local.uuid !== spec.uuid) throw namesake(name);
+    if (local === null || !isHome) {
+      if ((yield* stateOf(libvirt, name)).state !== 'off') throw oldCopy(name);
+      const refusal = this.check(name, spec);
+      if (refusal !== null) throw refusal;
+      yield* call<void>((next) => this.#parts.checkFiles(name, spec, next));
+      // An old definition may have saved memory, which libvirt would restore over newer disks.
+      if (local !== null) yield* call<void>((next) => libvirt.undefine(local, next));
+      yield* call<DomainId>((next) => libvirt.define(formatXml(parseXml(spec.xml)), next));
+    }
+    const started = yield* outcomeOf<void>((next) => libvirt.start(domain, next));
+    return started.ok ? null : started.error;
+  }
+
+  *#attach(name: string, sharedDisks: readonly string[], ifOff: DwcpError): Steps<Guest> {
+    const { clock, attach } = this.#parts;
+    const endUs = clock.nowUs() + STARTED_WITHIN_US;
+    let problem = 'it is still starting, or in a migration';
+    for (; clock.nowUs() < endUs; yield* sleep(clock, LOOK_EVERY_MS)) {
+      const seen = yield* outcomeOf<DomainState>((done) => {
+        this.#run(done, (libvirt) => stateOf(libvirt, name));
+      });
+      if (!seen.ok) problem = seen.error.message;
+      else if (seen.value.state === 'off') throw ifOff;
+      else if (seen.value.pausedBy !== 'migration') {
+        const guest = yield* outcomeOf<Guest>((done) => attach(name, sharedDisks, done));
+        if (guest.ok) return guest.value;
+        // The next look tells whether it has just exited.
+        if (problem === guest.error.message) break;
+        problem = guest.error.message;
+      }
+    }
+    const what = `"${name}" may be running, but dwcp cannot take control of it: ${problem}`;
+    const hint = 'No other host will start it. See its state with: virsh list --all';
+    throw new DwcpError('ERR_DWCP_OUTCOME_UNKNOWN', what, { hint });
+  }
+
+  #run<T>(done: Completion<T>, work: (libvirt: LibvirtConnection) => Steps<T>): void {
+    runSteps(this.#parts.clock, this.#connected(work), done);
+  }
+
+  *#connected<T>(work: (libvirt: LibvirtConnection) => Steps<T>): Steps<T> {
+    const libvirt = yield* call<LibvirtConnection>((next) => this.#parts.daemon.connect(next));
+    try {
+      return yield* work(libvirt);
+    } finally {
+      libvirt.close();
+    }
+  }
+}
+
+function lookup(libvirt: LibvirtConnection, name: string): Steps<DomainId | null> {
+  return call((next) => libvirt.lookup(name, next));
+}
+
+function* stateOf(libvirt: LibvirtConnection, name: string): Steps<DomainState> {
+  const domain = yield* lookup(libvirt, name);
+  if (domain === null) return { state: 'off', pausedBy: null };
+  return yield* call<DomainState>((next) => libvirt.state(domain, next));
+}
+
+function didNotStart(name: string): DwcpError {
+  return new DwcpError('ERR_DWCP_GUEST_FAILED', `the domain "${name}" is shut off`, {
+    hint: 'Its log in /var/log/libvirt/qemu says why.',
+  });
+}
+
+function namesake(name: string): DwcpError {
+  const what = `libvirt here has another domain named "${name}", with a different UUID`;
+  const hint = 'Rename that domain, or start the VM on another host.';
+  return new DwcpError('ERR_DWCP_GUEST_STATE', what, { hint });
+}
+
+function oldCopy(name: string): DwcpError {
+  const what = `libvirt here already runs a copy of "${name}" that dwcp did not start`;
+  const hint = 'Its memory may be older than the disks. If so, end it with "virsh destroy".';
+  return new DwcpError('ERR_DWCP_OUTCOME_UNKNOWN', what, { hint });
+}
