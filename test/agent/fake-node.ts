@@ -233,6 +233,7 @@ export class FakeNode implements DwcpNode {
     this.calls.push(['setMigrationBandwidth', migrationId, bytesPerSec]);
     return Promise.resolve();
   }
+  readonly domains: DwcpNode['domains'] = { local: async () => [], list: async () => [] };
   readonly vms: DwcpNode['vms'] = {
     define: () => Promise.resolve(),
     list: () => Promise.resolve([]),

@@ -19,7 +19,7 @@ const DAEMONS = ['libvirtd', 'virtqemud'];
  * The root directory of the libvirt that listens on `socket`: empty, unless it lives in a container
  * or another mount namespace.
  */
-function rootOf(socket: string): string {
+export function rootOf(socket: string): string {
   return /^(.*?)(?:\/var)?\/run\/libvirt\/[^/]+$/.exec(socket)?.[1] ?? '';
 }
 

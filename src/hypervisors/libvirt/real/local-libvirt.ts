@@ -1,0 +1,31 @@
+/** The production implementation of `LocalLibvirt`. */
+import { existsSync } from 'node:fs';
+import type { LocalLibvirt } from '../../../ports/domains.ts';
+import { DEFAULT_LIBVIRT_SOCKET, type LibvirtSettings } from '../../../ports/libvirt/daemon.ts';
+import { writtenFiles } from '../../../protocols/libvirt/definition.ts';
+import { complete } from '../../../util/promised.ts';
+import { HostLibvirt, type LocalLibvirtParts } from '../local-libvirt.ts';
+import { RealHook, rootOf } from './hook.ts';
+import { refuseUnknownOverlays } from './overlays.ts';
+
+export function hasLibvirt(settings: LibvirtSettings | undefined): boolean {
+  return existsSync(settings?.socket ?? DEFAULT_LIBVIRT_SOCKET);
+}
+
+export function realLocalLibvirt(
+  {
+    dataDir,
+    libvirt,
+  }: { readonly dataDir: string; readonly libvirt?: LibvirtSettings | undefined },
+  driver: Pick<LocalLibvirtParts, 'clock' | 'daemon' | 'attach' | 'checkXml'>,
+): LocalLibvirt {
+  const socket = libvirt?.socket ?? DEFAULT_LIBVIRT_SOCKET;
+  return new HostLibvirt({
+    ...driver,
+    hook: new RealHook(socket, dataDir),
+    isPresent: () => hasLibvirt(libvirt),
+    isSaved: (name) => existsSync(`${rootOf(socket)}/var/lib/libvirt/qemu/save/${name}.save`),
+    checkFiles: (name, spec, done) =>
+      complete(() => refuseUnknownOverlays(name, writtenFiles(spec)), done),
+  });
+}

@@ -1,0 +1,177 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import type { DomainSpec, LocalDomain } from '../../../src/ports/domains.ts';
+import { localFiles, withLastingTpm } from '../../../src/protocols/libvirt/definition.ts';
+import type { VmHistory } from '../../../src/protocols/ownership/history/types.ts';
+import { Define } from '../../../src/protocols/vms/define.ts';
+import { Admit } from '../../../src/protocols/vms/domains/admit.ts';
+import {
+  AdoptDomain,
+  GuardDomain,
+  ReleaseDomain,
+} from '../../../src/protocols/vms/domains/adopt.ts';
+import { refusalToBoot } from '../../../src/protocols/vms/domains/boot.ts';
+import { homeOf } from '../../../src/protocols/vms/domains/knowledge.ts';
+import { Reconcile } from '../../../src/protocols/vms/domains/reconcile.ts';
+import type { VmInput } from '../../../src/protocols/vms/procedure.ts';
+import { BEGIN, DONE, Scene, steps, surveyed } from '../vms/scene.ts';
+
+const uuid = '11111111-2222-4333-8444-555555555555';
+const disk = (file: string, more = ''): string => `<disk><source file='${file}'/>${more}</disk>`;
+const xmlOf = (devices: string): string => `<domain><devices>${devices}</devices></domain>`;
+const xml = xmlOf(disk('/nfs/d.img'));
+const TPM = "<tpm><backend type='emulator'/></tpm>";
+const SPEC: DomainSpec = {
+  kind: 'libvirt',
+  uuid,
+  xml,
+  sharedDisks: ['/nfs'],
+  host: 'a',
+  epoch: 0,
+  isSaved: false,
+};
+const HISTORY: VmHistory = {
+  lastEpoch: 2,
+  lastOwner: 'b',
+  migratedFrom: null,
+  claimedFrom: null,
+  ranEpoch: 2,
+  copyingMigration: null,
+  images: [],
+  isSameRun: true,
+  unreportedOn: null,
+  revision: 5,
+};
+
+function read(domain: Partial<LocalDomain> = {}): VmInput {
+  const plain = { uuid, xml, isActive: false, autostart: false, isSaved: false };
+  return { type: 'domainRead', domain: { ...plain, ...domain } };
+}
+
+/** The log has the domain `d`, which last ran on `home`. */
+function sceneOf(home: string, owner?: string): Scene {
+  const scene = new Scene();
+  scene.domains.set('d', { spec: { ...SPEC, host: home }, autostart: false });
+  if (owner !== undefined) scene.log.apply({ type: 'register', vm: 'd', host: owner });
+  return scene;
+}
+
+function asked(scene: Scene, migrationId: string | null = null, name = 'd'): Admit {
+  return new Admit({ name, uuid, migrationId }, scene.known);
+}
+
+test('the hook refuses a host that is not the owner, a stale definition and a renamed domain', () => {
+  const refused = ['catchUp', 'ERR_DWCP_NOT_OWNER'];
+  assert.deepEqual(steps(asked(sceneOf('a', 'b')), BEGIN, DONE), refused);
+  assert.deepEqual(steps(asked(sceneOf('b')), BEGIN, DONE), refused);
+  assert.deepEqual(steps(asked(sceneOf('b', 'a')), BEGIN, DONE), refused);
+  assert.deepEqual(steps(asked(sceneOf('a'), null, 'renamed'), BEGIN, DONE), refused);
+});
+
+test('a prepared destination lets in that migration, but no other start', () => {
+  const scene = sceneOf('b', 'b');
+  const epoch = scene.log.get('d')?.epoch ?? 0;
+  scene.log.apply({ type: 'prepare', vm: 'd', epoch, migrationId: 'm', from: 'b', to: 'a' });
+  assert.deepEqual(steps(asked(scene, 'm'), BEGIN), ['ok']);
+  for (const other of [null, 'earlier']) {
+    assert.equal(steps(asked(scene, other), BEGIN, DONE)[1], 'ERR_DWCP_NOT_OWNER');
+  }
+});
+
+test('virsh start of a stopped domain registers it first, once its last process is gone', () => {
+  const scene = sceneOf('a');
+  assert.deepEqual(steps(asked(scene), BEGIN, DONE, DONE), ['catchUp', 'expectDomain', 'ok']);
+  scene.processes = ['d'];
+  const admit = asked(scene);
+  const changed = { type: 'logChanged' } as const;
+  assert.deepEqual(steps(admit, BEGIN, DONE, changed), ['catchUp', 'watchLog', '']);
+  scene.processes = [];
+  assert.deepEqual(steps(admit, changed, changed, DONE), ['expectDomain', '', 'ok']);
+});
+
+test('the hook lets an unmanaged domain start, unless another host is adopting it', () => {
+  const scene = new Scene();
+  assert.equal(steps(asked(scene), BEGIN, DONE)[1], 'ok');
+  scene.adopter = 'b';
+  assert.equal(steps(asked(scene), BEGIN, DONE)[1], 'ERR_DWCP_NOT_OWNER');
+});
+
+test('an adoption guards every host, and owns a running domain before it defines it', () => {
+  const scene = new Scene();
+  for (const host of ['a', 'b']) scene.log.apply({ type: 'join', host });
+  const known = { ...scene.known, isDefined: () => false };
+  const adopt = (...rest: VmInput[]) =>
+    steps(new AdoptDomain({ name: 'd' }, known), BEGIN, DONE, read(), ...rest).slice(3);
+  assert.deepEqual(adopt(surveyed({ a: [], b: [] }), DONE, read({ isActive: true }), DONE, DONE), [
+    'guard a,b',
+    'readDomain',
+    'attachDomain',
+    'putDomain',
+    'ok',
+  ]);
+  assert.deepEqual(adopt(surveyed({ a: [] })), ['ERR_DWCP_PEER_UNREACHABLE']);
+  const guard = new GuardDomain('d', uuid, 'b', known);
+  assert.equal(steps(guard, BEGIN, DONE, read({ isActive: true }))[2], 'ERR_DWCP_GUEST_STATE');
+});
+
+test("a leftover definition replaces the cluster's only on the operator's word", () => {
+  const last = (disksAreCurrent: boolean) =>
+    steps(
+      new AdoptDomain({ name: 'd', disksAreCurrent }, sceneOf('b').known),
+      BEGIN,
+      DONE,
+      read(),
+    )[2];
+  assert.deepEqual([last(false), last(true)], ['ERR_DWCP_GUEST_STATE', 'putDomain']);
+});
+
+test('a running domain loses its definition before its owner', () => {
+  const scene = sceneOf('a', 'a');
+  scene.processes = ['d'];
+  const release = steps(new ReleaseDomain('d', scene.known), BEGIN, DONE, DONE, DONE);
+  assert.deepEqual(release, ['catchUp', 'putDefinition', 'releaseGuest', 'ok']);
+  assert.equal(steps(new Define('d', null, scene.known), BEGIN, DONE)[1], 'ERR_DWCP_GUEST_STATE');
+});
+
+test('libvirt and the log are brought in step only after catching up', () => {
+  const fix = (scene: Scene, local: VmInput): string | undefined => {
+    const all = steps(new Reconcile('d', scene.known), BEGIN, local, DONE, local);
+    assert.deepEqual(all.slice(0, 3), ['readDomain', 'catchUp', 'readDomain']);
+    return all[3];
+  };
+  assert.equal(steps(new Reconcile('d', sceneOf('a').known), BEGIN, read())[1], 'ok');
+  assert.equal(fix(sceneOf('a'), read({ xml: xmlOf('') })), 'putDomain');
+  assert.equal(fix(sceneOf('a'), read({ autostart: true })), 'putDomain');
+  assert.equal(fix(sceneOf('a'), read({ xml: xmlOf(TPM) })), 'defineDomain');
+  assert.equal(fix(sceneOf('a', 'a'), read({ isActive: true })), 'attachDomain');
+  assert.equal(fix(sceneOf('b', 'b'), read({ xml: xmlOf('') })), 'undefineDomain');
+  assert.equal(fix(sceneOf('b', 'b'), read({ isActive: true })), 'ERR_DWCP_NOT_OWNER');
+});
+
+test('a home follows runs and migrations, but not a claim', () => {
+  const spec = { ...SPEC, epoch: 1 };
+  assert.equal(homeOf(spec, HISTORY), 'b');
+  assert.equal(homeOf(spec, { ...HISTORY, ranEpoch: 1, migratedFrom: 'a' }), 'b');
+  assert.equal(homeOf(spec, { ...HISTORY, ranEpoch: 1 }), 'a');
+  assert.equal(homeOf(spec, { ...HISTORY, lastEpoch: 3, lastOwner: 'c' }), null);
+});
+
+test('a domain boots neither without its local files nor from below a snapshot', () => {
+  const why = (spec: Partial<DomainSpec>, history = HISTORY): string | undefined =>
+    refusalToBoot('d', { ...SPEC, ...spec }, 'c', history)?.message;
+  assert.equal(why({}), undefined);
+  assert.match(why({ xml: xmlOf(TPM) }) ?? '', /swtpm.* on "b", not on "c"/);
+  assert.match(why({ isSaved: true }) ?? '', /saved memory/);
+  const image = { drive: 'vda', file: '/nfs/top', format: 'qcow2', host: null, movedAt: 5 };
+  const snapshotted = { ...HISTORY, images: [{ ...image, formerFiles: ['/nfs/d.img'] }] };
+  assert.match(why({}, snapshotted) ?? '', /last wrote to \/nfs\/top/);
+  assert.equal(why({ xml: xmlOf(disk('/nfs/top')) }, snapshotted), undefined);
+  assert.equal(why({ currentAt: 5 }, snapshotted), undefined);
+});
+
+test('a shared directory covers only what is below it, and TPM state is made to last', () => {
+  const devices = disk('/nfs/a') + disk('/nfs2/b') + disk('/iso', '<readonly/>');
+  assert.deepEqual(localFiles({ ...SPEC, xml: xmlOf(devices) }), ['/nfs2/b']);
+  assert.match(withLastingTpm(xmlOf(TPM)), /persistent_state='yes'/);
+  assert.equal(withLastingTpm(xml), xml);
+});
