@@ -1,0 +1,215 @@
+/**
+ * The source side of a domain's migration on the direct path. Sends the RAM in rounds, and leaves
+ * the device state, the freeze and the outcome to the migration that drives libvirt.
+ */
+import type { Clock } from '../../../ports/clock.ts';
+import type {
+  MemoryPath,
+  OutgoingMigration,
+  OutgoingOptions,
+  RoundReport,
+  TransferProgress,
+} from '../../../ports/hypervisor.ts';
+import type { DeviceCarrier, DomainRam } from '../../../ports/libvirt/memory.ts';
+import type { Carrier, CarrierOptions } from '../../../ports/qemu/carrier.ts';
+import type { RamRegion } from '../../../ports/qemu/launch.ts';
+import type { QemuProcess } from '../../../ports/qemu/process.ts';
+import {
+  DirectDomainSource,
+  type DirectEffect,
+  type DirectInput,
+  type DirectTag,
+} from '../../../protocols/libvirt/direct/source.ts';
+import { readEndpoint } from '../../../protocols/qemu/endpoint.ts';
+import type { Request } from '../../../protocols/qemu/source/requests.ts';
+import { pagesTransferId } from '../../../protocols/qemu/staging.ts';
+import { assert } from '../../../util/assert.ts';
+import { type Completion, failed, succeeded } from '../../../util/errors.ts';
+import { PageRounds } from '../../page-rounds.ts';
+import { MachineRunner } from '../../qemu/machine-runner.ts';
+import { unlessLost } from '../../qemu/source/direct.ts';
+
+export interface DirectParts {
+  readonly ram: DomainRam;
+  readonly clock: Clock;
+  readonly process: QemuProcess;
+}
+
+/** Opens the migration that drives libvirt, with its stream on the carrier from `openCarrier`. */
+export type OpenDevices = (
+  openCarrier: (options: CarrierOptions) => Carrier,
+  done: Completion<OutgoingMigration>,
+) => void;
+
+export class DirectDomainOutgoing implements OutgoingMigration {
+  readonly memory: MemoryPath = { dataPath: 'direct', reason: null };
+  readonly #parts: DirectParts;
+  readonly #options: OutgoingOptions;
+  readonly #afterAbort: (done: () => void) => void;
+  readonly #region: RamRegion;
+  readonly #rounds: PageRounds;
+  readonly #runner: MachineRunner<DirectTag, DirectInput, DirectEffect>;
+  readonly #pending = new Map<Request, Completion<never>>();
+  #opened: OutgoingMigration | null = null;
+  #carrier: DeviceCarrier | null = null;
+  #onDrained: (() => void) | null = null;
+
+  /** Throws if the RAM cannot be tracked. `open` must follow. */
+  constructor(
+    parts: DirectParts,
+    options: OutgoingOptions,
+    afterAbort: (done: () => void) => void,
+  ) {
+    const { ram, clock, process } = parts;
+    const { name, pid } = process.reference;
+    const offer = readEndpoint(options.endpoint).memory;
+    const tracked = ram.track(pid);
+    this.#parts = parts;
+    this.#options = options;
+    this.#afterAbort = afterAbort;
+    this.#region = tracked.region;
+    this.#rounds = new PageRounds(
+      {
+        ...tracked,
+        guestName: name,
+        host: ram.host,
+        isPeerEmpty: offer.path === 'direct' && offer.isEmpty,
+        settle: (done) => this.#drainDisks(done),
+      },
+      {
+        ...options,
+        transferId: pagesTransferId(options.transferId),
+        onFailure: (error) => this.#runner.send({ type: 'pagesFailed', error }),
+      },
+    );
+    const machine = new DirectDomainSource(name);
+    const perform = (effect: DirectEffect): void => this.#perform(effect);
+    this.#runner = new MachineRunner({ machine, process, clock, perform });
+  }
+
+  open(openDevices: OpenDevices, done: Completion<OutgoingMigration>): void {
+    const openCarrier = (options: CarrierOptions): Carrier => {
+      this.#carrier = this.#parts.ram.openCarrier(options, () => {
+        this.#runner.send({ type: 'paused' });
+        this.#onDrained?.();
+      });
+      return this.#carrier;
+    };
+    openDevices(openCarrier, (outcome) => {
+      if (outcome.ok) this.#opened = outcome.value;
+      else this.#close();
+      done(outcome.ok ? succeeded(this) : outcome);
+    });
+  }
+
+  get #devices(): OutgoingMigration {
+    assert(this.#opened !== null, 'the migration is open');
+    return this.#opened;
+  }
+
+  round(done: Completion<RoundReport>): void {
+    this.#rounds.round(this.#unlessLost(done));
+  }
+
+  throttle(percent: number, done: Completion<void>): void {
+    this.#request({ type: 'throttle', percent }, done);
+  }
+
+  progress(): TransferProgress {
+    const pages = this.#rounds.progress();
+    return { ...pages, wireBytes: pages.wireBytes + (this.#carrier?.counters().wireBytes ?? 0) };
+  }
+
+  stopAndCopy(done: Completion<RoundReport>): void {
+    this.#request({ type: 'stopAndCopy' }, done);
+  }
+
+  fence(done: Completion<void>): void {
+    this.#devices.fence(done);
+  }
+
+  digests(firstPage: number, pageCount: number, done: Completion<Uint8Array>): void {
+    this.#rounds.digests(firstPage, pageCount, done);
+  }
+
+  writeReturn(bytes: Uint8Array): void {
+    this.#devices.writeReturn?.(bytes);
+  }
+
+  abort(done: Completion<void>): void {
+    this.#close();
+    this.#devices.abort((outcome) => this.#afterAbort(() => done(outcome)));
+  }
+
+  destroySource(done: Completion<void>): void {
+    this.#close();
+    this.#devices.destroySource(done);
+  }
+
+  detach(): void {
+    this.#close();
+    this.#devices.detach?.();
+  }
+
+  #request<T>(input: DirectInput & { readonly type: Request }, done: Completion<T>): void {
+    assert(!this.#pending.has(input.type), `one ${input.type} at a time`);
+    this.#pending.set(input.type, done);
+    if (this.#rounds.isClosed) this.#close();
+    else this.#runner.send(input);
+  }
+
+  #close(): void {
+    this.#runner.send({ type: 'close' });
+    this.#rounds.close();
+    for (const done of this.#pending.values()) {
+      this.#parts.ram.host.later(() => done(failed(this.#rounds.aborted())));
+    }
+    this.#pending.clear();
+  }
+
+  #perform(effect: DirectEffect): void {
+    const answer = (tag: DirectTag): Completion<unknown> => {
+      return (outcome) => this.#runner.send({ type: 'answer', tag, outcome });
+    };
+    switch (effect.type) {
+      case 'perform':
+        return this.#devices.stopAndCopy(answer('perform'));
+      case 'round':
+        return this.round(answer('round'));
+      case 'lastRound':
+        return this.#rounds.lastRound(this.#unlessLost(answer('lastRound')));
+      case 'releaseDevices':
+        return this.#carrier?.release();
+      case 'throttle':
+        return this.#parts.process.throttle(effect, answer(effect.tag));
+      case 'liftThrottle':
+        return this.#parts.process.liftThrottle();
+      case 'fail':
+        return this.#options.onFailure(effect.error);
+      case 'done': {
+        const done = this.#pending.get(effect.request) as Completion<unknown> | undefined;
+        this.#pending.delete(effect.request);
+        return done?.(effect.outcome);
+      }
+    }
+  }
+
+  /**
+   * Waits for in-flight disk I/O: QEMU drains all disks for a transaction, even an empty one. The
+   * pause drains them too, and QEMU may then answer nothing until its device state is released.
+   */
+  #drainDisks(done: Completion<void>): void {
+    let isAnswered = false;
+    const once: Completion<unknown> = (outcome) => {
+      if (isAnswered) return;
+      isAnswered = true;
+      done(outcome.ok ? succeeded(undefined) : outcome);
+    };
+    this.#onDrained = () => once(succeeded(undefined));
+    this.#parts.process.execute('transaction', { actions: [] }, once);
+  }
+
+  #unlessLost(done: Completion<RoundReport>): Completion<RoundReport> {
+    return unlessLost(this.#region, this.#parts.process.reference.name, done);
+  }
+}

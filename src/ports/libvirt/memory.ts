@@ -1,0 +1,47 @@
+/** A host's access to the shared RAM of its domains, for the direct path. */
+import type { Completion } from '../../util/errors.ts';
+import type { PageHost } from '../memory-process.ts';
+import type { Carrier, CarrierOptions } from '../qemu/carrier.ts';
+import type { TrackedRam } from '../qemu/guest.ts';
+import type { DestinationRam } from '../qemu/launch.ts';
+import type { QemuProcess } from '../qemu/process.ts';
+
+export interface SharedRam {
+  /** Names the RAM's files and their sizes. Hosts copy RAM directly only if their layouts are equal. */
+  readonly layout: string;
+  readonly sizeBytes: number;
+}
+
+/** Carries the device state of a QEMU that leaves its shared RAM out of its stream. */
+export interface DeviceCarrier extends Carrier {
+  /** Lets the device state go, which is held back from `onPaused` on. */
+  release(): void;
+}
+
+export interface DomainRam {
+  readonly host: PageHost;
+  /** Null if the QEMU has no shared RAM, or is gone. Asks neither QEMU nor libvirt. */
+  find(pid: number): SharedRam | null;
+  /** Says why the RAM that `find` found cannot be copied directly. Null if it can. */
+  obstacle(
+    process: Pick<QemuProcess, 'reference' | 'execute'>,
+    done: Completion<string | null>,
+  ): void;
+  /** Maps a source's RAM, and starts to track QEMU's writes to it. Throws when it cannot. */
+  track(pid: number): Omit<TrackedRam, 'checkLeftOut'>;
+  /** Maps a destination's RAM. Throws when it cannot. */
+  map(pid: number): DestinationRam;
+  /**
+   * `onPaused` is called once QEMU has paused the VM and drained its disks. Throws if the link is
+   * closed.
+   */
+  openCarrier(options: CarrierOptions, onPaused: () => void): DeviceCarrier;
+  /** Where libvirt creates RAM files. */
+  backingDirectory(): BackingDirectory;
+}
+
+export interface BackingDirectory {
+  readonly path: string;
+  /** The space that no domain has claimed. Null unless the directory is on a tmpfs. */
+  readonly freeBytes: number | null;
+}

@@ -1,0 +1,154 @@
+/**
+ * The switchover of a domain whose shared RAM dwcp copies itself. libvirt does not stop at
+ * `pre-switchover`, so the device state is held back instead. Any other order loses writes:
+ *
+ * 1. Pre-copy rounds.
+ * 2. libvirt's Perform phase begins. QEMU pauses the VM and drains its disks.
+ * 3. The last dirty scan. The destination acknowledges the last pages.
+ * 4. The device state, after which Perform returns.
+ */
+import type { RoundReport } from '../../../ports/hypervisor.ts';
+import { unreachable } from '../../../util/assert.ts';
+import { DwcpError, type Outcome } from '../../../util/errors.ts';
+import { Phases, type Transitions } from '../../phases.ts';
+import { execute, type ProcessEffect, type ProcessInput } from '../../qemu/machine.ts';
+import { setCapabilities } from '../../qemu/settings.ts';
+import { granted, refused, type SourceEffect } from '../../qemu/source/requests.ts';
+import { type ThrottleEffect, type ThrottleTag, VcpuThrottle } from '../../qemu/source/throttle.ts';
+
+/** Set as late as possible, because `virsh managedsave` would leave the RAM out too. */
+const LEAVE_RAM_OUT = setCapabilities({ 'x-ignore-shared': true });
+/** QEMU sends its video memory before it pauses the VM. Rounds keep up with the guest meanwhile. */
+const CATCH_UP_AFTER_MS = 200;
+
+type Phase =
+  | 'copying'
+  | 'leavingRamOut'
+  | 'pausing'
+  | 'catchingUp'
+  /** The VM is paused, and the round that began while it ran has not ended yet. */
+  | 'endingRound'
+  | 'lastRound'
+  | 'sendingDevices'
+  | 'copied'
+  | 'failed'
+  | 'closed';
+
+const ENDS = ['failed', 'closed'] as const;
+const TRANSITIONS: Transitions<Phase> = {
+  copying: ['leavingRamOut', 'closed'],
+  leavingRamOut: ['pausing', ...ENDS],
+  pausing: ['catchingUp', 'lastRound', ...ENDS],
+  catchingUp: ['pausing', 'endingRound', ...ENDS],
+  endingRound: ['lastRound', ...ENDS],
+  lastRound: ['sendingDevices', ...ENDS],
+  sendingDevices: ['copied', ...ENDS],
+  copied: ['closed'],
+  failed: ['closed'],
+  closed: [],
+};
+
+/** The effects that are answered under their own name. */
+type Work = 'perform' | 'round' | 'lastRound';
+export type DirectTag = ThrottleTag | Work | 'leaveRamOut' | 'catchUp';
+
+export type DirectInput =
+  | { readonly type: 'stopAndCopy' | 'paused' | 'close' }
+  | { readonly type: 'throttle'; readonly percent: number }
+  | { readonly type: 'pagesFailed'; readonly error: DwcpError };
+
+export type DirectEffect =
+  | ThrottleEffect
+  | SourceEffect<never>
+  | { readonly type: Work | 'releaseDevices' };
+
+type Effects = readonly (DirectEffect | ProcessEffect<DirectTag>)[];
+
+const CATCH_UP = { type: 'setTimer', tag: 'catchUp', afterMs: CATCH_UP_AFTER_MS } as const;
+const NO_CATCH_UP = { type: 'cancelTimer', tag: 'catchUp' } as const;
+
+export class DirectDomainSource {
+  readonly #phases: Phases<Phase>;
+  readonly #throttle = new VcpuThrottle();
+  #lastRound: RoundReport = { sentPages: 0, remainingBytes: 0, elapsedUs: 1, stopped: true };
+
+  constructor(vm: string) {
+    this.#phases = new Phases(`the direct migration of "${vm}"`, TRANSITIONS, 'copying');
+  }
+
+  step(input: DirectInput | ProcessInput<DirectTag>): Effects {
+    if (this.#phases.is('closed') || (this.#phases.is('failed') && input.type !== 'close')) {
+      return [];
+    }
+    switch (input.type) {
+      case 'throttle':
+        return this.#throttle.set(input.percent);
+      case 'stopAndCopy':
+        return this.#enter(
+          'leavingRamOut',
+          execute('leaveRamOut', LEAVE_RAM_OUT.command, LEAVE_RAM_OUT.args),
+        );
+      case 'paused':
+        // The throttle stays until now, or the VM would dirty more than the last round may carry.
+        return [NO_CATCH_UP, ...this.#throttle.lift(), ...this.#paused()];
+      case 'answer':
+        return this.#answered(input.tag, input.outcome);
+      case 'timer':
+        if (input.tag === 'renewal') return this.#throttle.renew();
+        return this.#enter('catchingUp', { type: 'round' });
+      case 'pagesFailed':
+        if (this.#phases.is('copying', 'copied')) return [{ type: 'fail', error: input.error }];
+        return this.#fail(input.error);
+      case 'event':
+      case 'exited':
+        return [];
+      case 'close':
+        return this.#enter('closed', NO_CATCH_UP, ...this.#throttle.lift());
+      default:
+        return unreachable(input);
+    }
+  }
+
+  #paused(): Effects {
+    if (this.#phases.is('catchingUp')) return this.#enter('endingRound');
+    if (this.#phases.is('pausing')) return this.#enter('lastRound', { type: 'lastRound' });
+    return this.step({ type: 'pagesFailed', error: outOfOrder() });
+  }
+
+  #answered(tag: DirectTag, outcome: Outcome<unknown>): Effects {
+    if (tag === 'throttle') return this.#throttle.answered(outcome);
+    if (tag === 'renewal') return [];
+    if (!outcome.ok) return this.#fail(outcome.error);
+    switch (tag) {
+      case 'leaveRamOut':
+        return this.#enter('pausing', CATCH_UP, { type: 'perform' });
+      case 'round':
+        if (this.#phases.is('catchingUp')) return this.#enter('pausing', CATCH_UP);
+        return this.#enter('lastRound', { type: 'lastRound' });
+      case 'lastRound':
+        this.#lastRound = outcome.value as RoundReport;
+        return this.#enter('sendingDevices', { type: 'releaseDevices' });
+      default: {
+        if (!this.#phases.is('sendingDevices')) return this.#fail(outOfOrder());
+        const { staysPaused = false } = outcome.value as RoundReport;
+        return this.#enter('copied', granted('stopAndCopy', { ...this.#lastRound, staysPaused }));
+      }
+    }
+  }
+
+  #enter(phase: Phase, ...effects: Effects): Effects {
+    this.#phases.enter(phase);
+    return effects;
+  }
+
+  #fail(error: DwcpError): Effects {
+    return this.#enter('failed', NO_CATCH_UP, refused('stopAndCopy', error));
+  }
+}
+
+function outOfOrder(): DwcpError {
+  const what = "QEMU's migration ended before dwcp had sent the VM's last pages";
+  return new DwcpError('ERR_DWCP_GUEST_STATE', what, {
+    hint: 'Check that no other program migrates the VM, then migrate again.',
+  });
+}
