@@ -38,6 +38,11 @@ const GUESTS = {
   counter: { source: 'linux-init.cc', modules: [] },
   disk: { source: 'linux-init.cc', modules: ['virtio_pci', 'virtio_blk'] },
   tutorial: { source: 'linux-init.cc', modules: ['virtio_pci', 'virtio_net'] },
+  domain: {
+    source: 'linux-init.cc',
+    modules: ['virtio_pci', 'virtio_blk', 'virtio_net'],
+    isUnpacked: true,
+  },
   kv: { source: 'kv-init.cc', modules: ['virtio_pci', 'virtio_net'] },
   reader: { source: 'reader-init.cc', modules: ['virtio_pci', 'virtio_blk'] },
   lab: {

@@ -5,7 +5,9 @@
 # TICKS_PER_SEC times a second. For each tick it checks and stamps PAGES_PER_TICK pages again, and prints "BAD page"
 # for a stale one.
 # It registers both kvmclock records as Linux does, so that KVM itself writes to the guest's memory,
-# and prints "kvmclock" once KVM has filled them in.
+# and prints "kvmclock" once KVM has filled them in. NO_KVMCLOCK leaves that out, for TCG.
+# With DISK_BLOCKS, on the machine "pc", each tick also checks and stamps one of that many 4 KiB blocks of the first
+# IDE disk, and prints "BAD block" for a stale one.
     .set FIRST_PAGE, 0x100000
     .set END, FIRST_PAGE + PAGES * 4096
     .set STAMP_STEP, 0x9e3779b1
@@ -49,6 +51,7 @@ _start:
     xor %bx, %bx
     mov %bx, %ds
 
+    .ifndef NO_KVMCLOCK
     xor %edx, %edx
     mov $MSR_KVM_WALL_CLOCK, %ecx
     mov $WALL_CLOCK, %eax
@@ -56,6 +59,7 @@ _start:
     mov $MSR_KVM_SYSTEM_TIME, %ecx
     mov $SYSTEM_TIME + 1, %eax    # bit 0 enables it
     wrmsr
+    .endif
 
     # The guest halts between ticks, and a timer wakes it.
     # It uses the local APIC timer, because with KVM's PIT the guest got no interrupts after a migration.
@@ -79,6 +83,7 @@ fill:
     mov $FIRST_PAGE, %edi
     xor %ebp, %ebp
 
+    .ifndef NO_KVMCLOCK
     # KVM increments the version at the start of a record when it writes the record.
 1:  sti
     hlt
@@ -88,6 +93,7 @@ fill:
     cmpl $0, SYSTEM_TIME
     je 1b
     say clock_text
+    .endif
 
 tick:
     mov $PAGES_PER_TICK, %ecx
@@ -112,6 +118,9 @@ page:
 
 count:
     incl TICKS
+    .ifdef DISK_BLOCKS
+    call stamp_block
+    .endif
     say tick_text
     mov TICKS, %ebx
     mov $8, %cx
@@ -131,6 +140,56 @@ count:
 timer:
     addr32 movl $0, APIC_END_OF_INTERRUPT
     iret
+
+    .ifdef DISK_BLOCKS
+# The block of this tick must hold the tick of the lap before, in each word of its first sector.
+stamp_block:
+    mov $0x20, %cl            # read
+    call start_transfer
+    mov TICKS, %ebx
+1:  in %dx, %eax
+    loop 1b
+    sub $DISK_BLOCKS, %ebx
+    jbe 2f
+    cmp %eax, %ebx
+    je 2f
+    say block_text
+2:  mov $0x30, %cl            # write
+    call start_transfer
+    mov TICKS, %eax
+3:  out %eax, %dx
+    loop 3b
+    jmp await_disk
+
+# Sends the command CL for this tick's sector. Returns the data port in DX, and the number of words in CX.
+start_transfer:
+    mov TICKS, %eax
+    xor %edx, %edx
+    mov $DISK_BLOCKS, %ebx
+    div %ebx
+    lea 0xe0000000(, %edx, 8), %ebx   # the first drive, by LBA
+    mov $0x1f2, %dx
+    mov $1, %al
+    out %al, %dx
+    .rept 4
+    inc %dx
+    mov %bl, %al
+    out %al, %dx
+    shr $8, %ebx
+    .endr
+    inc %dx
+    mov %cl, %al
+    out %al, %dx
+await_disk:
+    mov $0x1f7, %dx
+1:  in %dx, %al
+    test $0x80, %al
+    jnz 1b
+    mov $0x1f0, %dx
+    mov $128, %cx
+    ret
+block_text: .asciz "BAD block\n"
+    .endif
 
 # Prints the text at CS:SI.
 print:

@@ -13,6 +13,7 @@ import { AdminClient } from '../../agent/admin-client.ts';
 import { logLineForPeople } from '../../agent/log-line.ts';
 import { type Authority, createAuthority, issueNode } from '../../identity/authority.ts';
 import { saveNode } from '../../identity/files.ts';
+import type { HostPort } from '../../ports/transport.ts';
 import { assert } from '../../util/assert.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { freePorts } from './free-ports.ts';
@@ -65,6 +66,8 @@ export interface DemoClusterOptions {
   readonly hosts?: Readonly<Record<string, string>>;
   /** A command prefix for an agent, such as one that enters its network namespace. */
   readonly prefix?: (node: string) => readonly string[];
+  /** The address at which this process reaches an agent's admin address. Default: the same. */
+  readonly reach?: (node: string, address: HostPort) => Promise<HostPort>;
   /** Extra arguments for an agent, for use by a custom `program`. */
   readonly flags?: (directory: string, node: string) => readonly string[];
   /** Variables that override the environment of the agent of `node`. */
@@ -150,10 +153,11 @@ export async function startDemoCluster(options: DemoClusterOptions = {}): Promis
     });
     starting = Promise.allSettled(eachReady);
     const ready = await Promise.race([Promise.all(eachReady), aborted(options.signal)]);
-    nodes.forEach((id, index) => {
-      const address = { host: hostOf(id), port: ready[index] ?? 0 };
+    for (const [index, id] of nodes.entries()) {
+      const own = { host: hostOf(id), port: ready[index] ?? 0 };
+      const address = (await options.reach?.(id, own)) ?? own;
       clients.set(id, new AdminClient({ address, identity: operator, expectedNode: id }));
-    });
+    }
     const dataDirs = nodes.map((id) => dataDir(directory, id));
     return { directory, dataDirs, clients, pid, crash, exited, restart: start, stop };
   } catch (error) {
