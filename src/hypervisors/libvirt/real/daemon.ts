@@ -1,0 +1,229 @@
+/** The real libvirtd, by its RPC on a unix socket. The numbers are those of remote_protocol.x. */
+import { connect, type Socket } from 'node:net';
+import type {
+  DomainId,
+  DomainState,
+  LibvirtConnection,
+  LibvirtDaemon,
+  LifecycleEvent,
+  Phase,
+} from '../../../ports/libvirt/daemon.ts';
+import { type Completion, DwcpError, failed, succeeded } from '../../../util/errors.ts';
+import { startKeeper } from './keeper.ts';
+import { type Call, RpcChannel } from './rpc.ts';
+import {
+  bytes,
+  domain,
+  int,
+  malformed,
+  optional,
+  parameters,
+  text,
+  type XdrReader,
+} from './xdr.ts';
+
+const PROGRAM = 0x20008086;
+const QEMU_PROGRAM = 0x20008087;
+const QEMU_MONITOR_COMMAND = 1;
+const PROCEDURES = {
+  open: 1,
+  define: 11,
+  destroy: 12,
+  xml: 14,
+  autostart: 15,
+  lookup: 23,
+  resume: 28,
+  setAutostart: 29,
+  shutdown: 33,
+  authList: 66,
+  isPersistent: 151,
+  version: 157,
+  jobInfo: 163,
+  abortJob: 164,
+  start: 196,
+  state: 212,
+  undefine: 231,
+  list: 273,
+  begin: 302,
+  prepare: 303,
+  perform: 305,
+  finish: 306,
+  confirm: 307,
+  watch: 316,
+  lifecycleEvent: 318,
+} as const;
+const ERRORS = { noDomain: 42, invalidOperation: 55, unsupportedOperation: 84 } as const;
+const KEEP_NVRAM_AND_TPM = 8 | 64;
+const NO_FLAGS = int(0);
+const NO_COOKIE = bytes(new Uint8Array());
+const OFF: DomainState = { state: 'off', pausedBy: null };
+const STATES: Readonly<Record<number, DomainState['state']>> = {
+  1: 'running',
+  3: 'paused',
+  5: 'off',
+};
+const PAUSED_BY: Readonly<Record<number, DomainState['pausedBy']>> = {
+  1: 'user',
+  2: 'migration',
+  11: 'migration',
+};
+
+export function libvirtDaemon(path: string): LibvirtDaemon {
+  return {
+    connect(done) {
+      const socket = connect(path);
+      const refuse = (error: Error): void => done(failed(unreachable(path, error)));
+      socket.once('error', refuse).once('connect', () => {
+        socket.off('error', refuse);
+        const channel = new RpcChannel(socket);
+        open(channel, (opened) => {
+          if (!opened.ok) channel.close();
+          done(opened.ok ? succeeded(connectionOn(channel, socket)) : opened);
+        });
+      });
+    },
+  };
+}
+
+function open(channel: RpcChannel, done: Completion<void>): void {
+  // Asking for the kinds of authentication is what lets root past polkit.
+  channel.call(request('authList', [], nothing), (listed) => {
+    if (!listed.ok) done(listed);
+    else channel.call(request('open', [optional(text('qemu:///system')), NO_FLAGS], nothing), done);
+  });
+}
+
+function connectionOn(channel: RpcChannel, socket: Socket): LibvirtConnection {
+  const ask = <T>(done: Completion<T>, ...call: Parameters<typeof request<T>>): void =>
+    channel.call(request(...call), done);
+  const listeners: ((event: LifecycleEvent) => void)[] = [];
+  channel.readEvent = (program, procedure, body) => {
+    if (program !== PROGRAM || procedure !== PROCEDURES.lifecycleEvent) return null;
+    const registration = body.int();
+    const event = { domain: body.domain(), event: body.int(), detail: body.int() };
+    return () => listeners[registration]?.(event);
+  };
+  const isSet = (reply: XdrReader): boolean => reply.int() !== 0;
+  const argsOf = (phase: Phase): Buffer[] => [
+    parameters(phase.parameters),
+    bytes(phase.cookie),
+    int(phase.flags),
+  ];
+  return {
+    version: (done) => ask(done, 'version', [], (reply) => reply.long()),
+    list: (done) =>
+      ask(done, 'list', [int(1), NO_FLAGS], (reply) => reply.list(() => reply.domain())),
+    lookup: (name, done) =>
+      ask(done, 'lookup', [text(name)], readDomain, { [ERRORS.noDomain]: null }),
+    state: (id, done) =>
+      ask(done, 'state', [domain(id), NO_FLAGS], readState, { [ERRORS.noDomain]: OFF }),
+    xml: (id, flags, done) => ask(done, 'xml', [domain(id), int(flags)], (reply) => reply.text()),
+    isPersistent: (id, done) => ask(done, 'isPersistent', [domain(id)], isSet),
+    define: (xml, done) => ask(done, 'define', [text(xml)], readDomain),
+    undefine: (id, done) => ask(done, 'undefine', [domain(id), int(KEEP_NVRAM_AND_TPM)], nothing),
+    start: (id, done) => ask(done, 'start', [domain(id), NO_FLAGS], nothing),
+    resume: (id, done) => ask(done, 'resume', [domain(id)], nothing),
+    shutdown: (id, done) => ask(done, 'shutdown', [domain(id)], nothing),
+    destroy: (id, done) => ask(done, 'destroy', [domain(id)], nothing),
+    autostart: (id, done) => ask(done, 'autostart', [domain(id)], isSet),
+    setAutostart: (id, isOn, done) => ask(done, 'setAutostart', [domain(id), int(+isOn)], nothing),
+    qmp: (id, command, args, done) => channel.call(qmpCall(id, command, args), done),
+    hasJob: (id, done) =>
+      ask(done, 'jobInfo', [domain(id)], isSet, {
+        [ERRORS.noDomain]: false,
+        // The domain is not running.
+        [ERRORS.invalidOperation]: false,
+        // An incoming migration has no statistics.
+        [ERRORS.unsupportedOperation]: true,
+      }),
+    abortJob: (id, done) => ask(done, 'abortJob', [domain(id)], nothing),
+    begin: (id, flags, done) =>
+      ask(done, 'begin', [domain(id), parameters({}), int(flags)], (reply) => ({
+        cookie: reply.bytes(),
+        xml: reply.text(),
+      })),
+    prepare: (phase, done) => ask(done, 'prepare', argsOf(phase), (reply) => reply.bytes()),
+    perform: (id, phase, done) =>
+      ask(done, 'perform', [domain(id), optional(null), ...argsOf(phase)], nothing),
+    finish: (name, flags, isCancelled, done) =>
+      ask(
+        done,
+        'finish',
+        [parameters({ destination_name: name }), NO_COOKIE, int(flags), int(+isCancelled)],
+        nothing,
+      ),
+    confirm: (id, flags, isCancelled, done) =>
+      ask(
+        done,
+        'confirm',
+        [domain(id), parameters({}), NO_COOKIE, int(flags), int(+isCancelled)],
+        nothing,
+      ),
+    watch: (listener, done) =>
+      ask(done, 'watch', [int(0), optional(null)], (reply) => {
+        listeners[reply.int()] = listener;
+      }),
+    keep(done) {
+      if (channel.error === null) startKeeper(socket, done);
+      else setImmediate(done, failed(channel.error));
+    },
+    onClose: (listener) => channel.onClose(listener),
+    close: () => channel.close(),
+  };
+}
+
+function request<T>(
+  name: keyof typeof PROCEDURES,
+  args: readonly Buffer[],
+  read: (reply: XdrReader) => T,
+  meanings?: Readonly<Record<number, T>>,
+): Call<T> {
+  return { program: PROGRAM, procedure: PROCEDURES[name], args, read, meanings };
+}
+
+const nothing = (): void => undefined;
+const readDomain = (reply: XdrReader): DomainId => reply.domain();
+
+function readState(reply: XdrReader): DomainState {
+  const state = STATES[reply.int()] ?? 'other';
+  return { state, pausedBy: state === 'paused' ? (PAUSED_BY[reply.int()] ?? 'other') : null };
+}
+
+function qmpCall(id: DomainId, execute: string, args: unknown): Call<unknown> {
+  const command = text(JSON.stringify({ execute, arguments: args }));
+  const read = (reply: XdrReader): unknown => {
+    const answer = parseAnswer(reply.text());
+    if ('return' in answer) return answer.return;
+    return new DwcpError('ERR_DWCP_QMP', `QEMU refused ${execute}: ${answer.error?.desc}`);
+  };
+  return {
+    program: QEMU_PROGRAM,
+    procedure: QEMU_MONITOR_COMMAND,
+    args: [domain(id), command, NO_FLAGS],
+    read,
+  };
+}
+
+function parseAnswer(json: string): {
+  readonly return?: unknown;
+  readonly error?: { readonly desc?: string };
+} {
+  try {
+    return { ...JSON.parse(json) };
+  } catch {
+    throw malformed('an answer of QEMU that is not JSON');
+  }
+}
+
+function unreachable(path: string, cause: NodeJS.ErrnoException): DwcpError {
+  const why = {
+    ENOENT: 'libvirt is not installed or not running',
+    ECONNREFUSED: 'libvirtd is not running',
+    EACCES: "the agent's user may not use it",
+  }[cause.code ?? ''];
+  return new DwcpError('ERR_DWCP_CLOSED', `cannot connect to ${path}: ${why ?? cause.message}`, {
+    hint: 'Run "dwcp doctor --libvirt" on this host.',
+    cause,
+    ...(cause.code === undefined ? {} : { errno: cause.code }),
+  });
+}

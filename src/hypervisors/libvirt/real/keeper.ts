@@ -1,0 +1,35 @@
+/** The keeper: a process that only holds a connection to libvirtd open, and outlives the agent. */
+import { spawn } from 'node:child_process';
+import { readFileSync } from 'node:fs';
+import type { Socket } from 'node:net';
+import type { ProcessId } from '../../../ports/libvirt/daemon.ts';
+import { type Completion, DwcpError, failed, succeeded } from '../../../util/errors.ts';
+
+/** The field `starttime` of /proc/PID/stat, counted from the one after the command's name. */
+const START_TICKS_AT = 19;
+
+export function startKeeper(socket: Socket, done: Completion<ProcessId>): void {
+  const fail = (cause: unknown): void => {
+    const message = `cannot start the keeper of libvirt's job: ${(cause as Error).message}`;
+    setImmediate(done, failed<ProcessId>(new DwcpError('ERR_DWCP_LIMIT', message, { cause })));
+  };
+  try {
+    // Node stops reading from a socket that is passed as an object, so pass its descriptor.
+    const { fd } = (socket as unknown as { _handle: { fd: number } })._handle;
+    const keeper = spawn('sleep', ['infinity'], {
+      // Names it in `ps`. A program that serves several commands goes by the last part.
+      argv0: 'dwcp-keeper/sleep',
+      stdio: ['ignore', 'ignore', 'ignore', fd],
+      cwd: '/',
+      detached: true,
+    });
+    keeper.once('error', fail).unref();
+    const { pid } = keeper;
+    if (pid === undefined) return;
+    const stat = readFileSync(`/proc/${pid}/stat`, 'latin1');
+    const startTicks = Number(stat.slice(stat.lastIndexOf(')') + 2).split(' ')[START_TICKS_AT]);
+    setImmediate(done, succeeded({ pid, startTicks }));
+  } catch (cause) {
+    fail(cause);
+  }
+}

@@ -1,0 +1,139 @@
+/** Calls, replies and events of libvirt's RPC on one socket. `daemon.ts` knows the procedures. */
+import type { Duplex } from 'node:stream';
+import { type Completion, DwcpError, failed, outcomeOf } from '../../../util/errors.ts';
+import { int, malformed, XdrReader } from './xdr.ts';
+
+const HEADER_BYTES = 28;
+/** libvirt's own limit. */
+const MESSAGE_BYTES_MAX = 32 * 2 ** 20;
+const PENDING_MAX = 4096;
+const VERSION = 1;
+const KIND = { call: 0, reply: 1, event: 2 } as const;
+
+export interface Call<T> {
+  readonly program: number;
+  readonly procedure: number;
+  readonly args: readonly Buffer[];
+  read(reply: XdrReader): T;
+  /** The refusals that are answers, by libvirt's error number. */
+  readonly meanings?: Readonly<Record<number, T>> | undefined;
+}
+
+interface Pending {
+  readonly call: Call<unknown>;
+  readonly done: Completion<unknown>;
+}
+
+export class RpcChannel {
+  /** Returns what to do about an event. It only reads, and may throw for a malformed one. */
+  readEvent: (program: number, procedure: number, body: XdrReader) => (() => void) | null = () =>
+    null;
+  readonly #socket: Duplex;
+  readonly #pending = new Map<number, Pending>();
+  readonly #closeListeners: ((error: DwcpError) => void)[] = [];
+  #parts: Buffer[] = [];
+  #bufferedBytes = 0;
+  #neededBytes = 4;
+  #serial = 0;
+  #ended: { readonly error: DwcpError; readonly isLost: boolean } | null = null;
+
+  constructor(socket: Duplex) {
+    this.#socket = socket;
+    socket.on('data', (part: Buffer) => this.#receive(part));
+    socket.on('error', (error) => this.#end(closed(`failed: ${error.message}`), true));
+    socket.on('close', () => this.#end(closed('was closed by libvirtd'), true));
+  }
+
+  get error(): DwcpError | null {
+    return this.#ended?.error ?? null;
+  }
+
+  call<T>(call: Call<T>, done: Completion<T>): void {
+    const refusal = this.error ?? (this.#pending.size < PENDING_MAX ? null : tooMany());
+    if (refusal !== null) {
+      setImmediate(done, failed<T>(refusal));
+      return;
+    }
+    this.#serial = (this.#serial + 1) | 0;
+    this.#pending.set(this.#serial, { call, done: done as Completion<unknown> });
+    const length = call.args.reduce((sum, part) => sum + part.length, HEADER_BYTES);
+    const header = [length, call.program, VERSION, call.procedure, KIND.call, this.#serial, 0];
+    this.#socket.write(Buffer.concat([...header.map(int), ...call.args]));
+  }
+
+  onClose(listener: (error: DwcpError) => void): void {
+    if (this.#ended === null) this.#closeListeners.push(listener);
+    else if (this.#ended.isLost) setImmediate(listener, this.#ended.error);
+  }
+
+  close(): void {
+    this.#closeListeners.length = 0;
+    this.#end(closed('was closed by the agent'), false);
+  }
+
+  #end(error: DwcpError, isLost: boolean): void {
+    if (this.#ended !== null) return;
+    this.#ended = { error, isLost };
+    // `end` would shut the connection down for a keeper too.
+    this.#socket.destroy();
+    setImmediate(() => {
+      for (const { done } of this.#pending.values()) done(failed(error));
+      this.#pending.clear();
+      for (const listener of this.#closeListeners.splice(0)) listener(error);
+    });
+  }
+
+  #receive(part: Buffer): void {
+    this.#parts.push(part);
+    this.#bufferedBytes += part.length;
+    if (this.#bufferedBytes < this.#neededBytes) return;
+    let rest = Buffer.concat(this.#parts);
+    while (this.#ended === null) {
+      this.#neededBytes = rest.length < 4 ? HEADER_BYTES : rest.readUInt32BE();
+      if (this.#neededBytes < HEADER_BYTES || this.#neededBytes > MESSAGE_BYTES_MAX) {
+        this.#giveUp(malformed(`a message of ${this.#neededBytes} bytes`));
+      } else if (rest.length >= this.#neededBytes) {
+        const message = new XdrReader(rest.subarray(4, this.#neededBytes));
+        rest = rest.subarray(this.#neededBytes);
+        const reaction = outcomeOf(() => this.#read(message));
+        if (reaction.ok) reaction.value?.();
+        else this.#giveUp(reaction.error);
+      } else break;
+    }
+    if (rest.length < 4) this.#neededBytes = 4;
+    this.#parts = [rest];
+    this.#bufferedBytes = rest.length;
+  }
+
+  /** After bytes that make no sense, nobody knows which of the pending calls have run. */
+  #giveUp({ message, hint }: DwcpError): void {
+    this.#end(new DwcpError('ERR_DWCP_CLOSED', message, { hint: hint ?? '' }), true);
+  }
+
+  /** Reads the whole message before anybody reacts, so that a listener's error is not taken for ours. */
+  #read(message: XdrReader): (() => void) | null {
+    const [program, _version, procedure] = [message.int(), message.int(), message.int()];
+    const [kind, serial, status] = [message.int(), message.int(), message.int()];
+    if (kind === KIND.event) return this.readEvent(program, procedure, message);
+    const pending = this.#pending.get(serial);
+    if (kind !== KIND.reply || pending?.call.procedure !== procedure) {
+      throw malformed('a reply to no call');
+    }
+    const { call, done } = pending;
+    const value = status === 0 ? call.read(message) : readRefusal(message, call);
+    this.#pending.delete(serial);
+    return () => done(value instanceof DwcpError ? failed(value) : { ok: true, value });
+  }
+}
+
+function readRefusal(body: XdrReader, { meanings = {} }: Call<unknown>): unknown {
+  const [number, _subsystem, hasText] = [body.int(), body.int(), body.int()];
+  if (number in meanings) return meanings[number];
+  const message = hasText === 0 ? `error ${number}` : body.text();
+  return new DwcpError('ERR_DWCP_GUEST_STATE', `libvirt: ${message}`);
+}
+
+const closed = (how: string): DwcpError =>
+  new DwcpError('ERR_DWCP_CLOSED', `the connection to libvirtd ${how}`);
+const tooMany = (): DwcpError =>
+  new DwcpError('ERR_DWCP_LIMIT', `libvirtd has not answered ${PENDING_MAX} calls`);

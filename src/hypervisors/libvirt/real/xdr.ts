@@ -1,0 +1,92 @@
+/** XDR, the encoding of libvirt's RPC. Reading throws `ERR_DWCP_PROTOCOL` for malformed bytes. */
+import type { DomainId } from '../../../ports/libvirt/daemon.ts';
+import { DwcpError } from '../../../util/errors.ts';
+
+const UUID_BYTES = 16;
+const TYPE_STRING = 7;
+/** libvirtd finds a domain by its UUID, and ignores the number that a running one has. */
+const NO_ID = -1;
+
+export function int(value: number): Buffer {
+  const out = Buffer.alloc(4);
+  out.writeInt32BE(value);
+  return out;
+}
+
+export function bytes(data: Uint8Array): Buffer {
+  return Buffer.concat([int(data.length), data, Buffer.alloc(-data.length & 3)]);
+}
+
+export function text(value: string): Buffer {
+  return bytes(Buffer.from(value));
+}
+
+export function optional(value: Buffer | null): Buffer {
+  return value === null ? int(0) : Buffer.concat([int(1), value]);
+}
+
+export function domain({ name, uuid }: DomainId): Buffer {
+  const raw = Buffer.alloc(UUID_BYTES);
+  raw.write(uuid.replaceAll('-', ''), 'hex');
+  return Buffer.concat([text(name), raw, int(NO_ID)]);
+}
+
+export function parameters(values: Readonly<Record<string, string>>): Buffer {
+  const pairs = Object.entries(values);
+  const typed = pairs.flatMap(([key, value]) => [text(key), int(TYPE_STRING), text(value)]);
+  return Buffer.concat([int(pairs.length), ...typed]);
+}
+
+export function malformed(what: string): DwcpError {
+  return new DwcpError('ERR_DWCP_PROTOCOL', `libvirtd sent ${what}`, {
+    hint: 'Check that libvirt.socket names the socket of libvirtd or virtqemud.',
+  });
+}
+
+export class XdrReader {
+  readonly #data: Buffer;
+  #at = 0;
+
+  constructor(data: Buffer) {
+    this.#data = data;
+  }
+
+  int(): number {
+    return this.#take(4).readInt32BE();
+  }
+
+  long(): number {
+    return Number(this.#take(8).readBigUInt64BE());
+  }
+
+  bytes(): Buffer {
+    const count = this.int();
+    const data = this.#take(count);
+    this.#take(-count & 3);
+    return data;
+  }
+
+  text(): string {
+    return this.bytes().toString();
+  }
+
+  domain(): DomainId {
+    const name = this.text();
+    const hex = this.#take(UUID_BYTES).toString('hex');
+    this.int();
+    return { name, uuid: hex.replace(/^(.{8})(.{4})(.{4})(.{4})/, '$1-$2-$3-$4-') };
+  }
+
+  /** Each item takes some bytes, so a false count ends with the message. */
+  list<T>(item: () => T): T[] {
+    const items: T[] = [];
+    for (let left = this.int(); left > 0; left -= 1) items.push(item());
+    return items;
+  }
+
+  #take(count: number): Buffer {
+    if (count < 0 || this.#at + count > this.#data.length) throw malformed('a truncated message');
+    this.#at += count;
+    return this.#data.subarray(this.#at - count, this.#at);
+  }
+}
