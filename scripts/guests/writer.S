@@ -1,7 +1,6 @@
 # Firmware guest with a disk: 16-bit real mode, given to QEMU's machine "pc" with -bios. For each count it writes the
 # count to its first IDE disk, flushes and dirties 16 pages. It starts from the count stored on its disk. A test can
 # read its memory: DONE holds the last count on the disk, and FAULT says where the guest found data missing.
-# With SERIAL=1 it also prints "tick N" (eight hex digits) on COM1 for each count, or "BAD N" after a fault.
 # Between two counts it sleeps until the timer interrupts, so that many such guests cost the host little CPU.
     .code16
     .set COUNT, 0x600
@@ -66,9 +65,6 @@ next:
     call write
     call dirty
     mov %ebx, DONE
-.ifdef SERIAL
-    call report
-.endif
     sti
     hlt
     cli
@@ -179,39 +175,6 @@ data:
     test $0x08, %al
     jz 1b
     ret
-
-.ifdef SERIAL
-report:
-    mov $good, %si
-    cmpl $0, FAULT
-    je 1f
-    mov $bad, %si
-1:  lodsb %cs:(%si), %al
-    call put
-    cmp $32, %al
-    jne 1b
-    mov $8, %cx
-2:  rol $4, %ebx
-    mov %bx, %si
-    and $15, %si
-    mov %cs:digits(%si), %al
-    call put
-    loop 2b
-    mov $10, %al
-put:
-    push %ax
-    mov $0x3fd, %dx
-1:  in %dx, %al
-    test $0x20, %al
-    jz 1b
-    pop %ax
-    mov $0x3f8, %dx
-    out %al, %dx
-    ret
-good: .ascii "tick "
-bad: .ascii "BAD "
-digits: .ascii "0123456789abcdef"
-.endif
 
     .org 0xfff0               # where the processor starts
     ljmp $0xf000, $_start
