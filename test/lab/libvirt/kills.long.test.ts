@@ -1,0 +1,42 @@
+/** The faults of `npm run kills:libvirt` that come closest to a second copy or a lost write. */
+import assert from 'node:assert/strict';
+import { statSync } from 'node:fs';
+import { test } from 'node:test';
+import { imageOf } from '../../../bench/libvirt/cluster/domains.ts';
+import { until } from '../../util/until.ts';
+import { DOMAINS, withCampaign } from './kills/campaign.ts';
+import type { Fault } from './kills/faults.ts';
+
+const [STREAM, DIRECT] = DOMAINS;
+const atSource = (part: 'agent' | 'libvirtd', step: string): Fault => {
+  return { victim: { side: 'source', part }, witness: 'source', step, delayMs: 0 };
+};
+
+test('domains migrate with their disks under faults', async (t) => {
+  await withCampaign(async (campaign) => {
+    const { lab } = campaign;
+    await t.test('a domain stays if its source agent dies before the freeze', async () => {
+      const { result } = await campaign.strike(STREAM, atSource('agent', 'after stopAndCopy'));
+      assert.equal(result, 'stayed');
+    });
+
+    await t.test('a frozen source does not run again when its libvirtd restarts', async () => {
+      const { result } = await campaign.strike(DIRECT, atSource('libvirtd', 'after put fence'));
+      assert.equal(result, 'moved');
+    });
+
+    await t.test('a shared image that libvirt would give to root does not migrate', async () => {
+      const plan = { name: 'relabelled', disk: { on: 'shared' } } as const;
+      await campaign.adopt(plan);
+      await assert.rejects(
+        lab.client('a').migrate(plan.name, { to: 'b' }, () => {}),
+        /to root/,
+      );
+      await lab.host('a').kill(/ -name guest=relabelled,/);
+      await until(
+        () => statSync(imageOf(lab.shared, plan)).uid === 0,
+        'libvirt does give it to root',
+      );
+    });
+  });
+});
