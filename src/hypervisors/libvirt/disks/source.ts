@@ -13,13 +13,14 @@ import type { DomainDiskHost } from '../../../ports/libvirt/disks.ts';
 import type { DiskTerms } from '../../../ports/qemu/disk-terms.ts';
 import type { DescribedLaunch } from '../../../ports/qemu/guest.ts';
 import type { QemuProcess } from '../../../ports/qemu/process.ts';
+import { isDeclaredShared } from '../../../protocols/libvirt/definition.ts';
 import { refuseCheckpoints, refuseLeftBehind } from '../../../protocols/libvirt/disks/checks.ts';
 import {
   type DomainDisk,
   diskFilesOf,
   disksOf,
 } from '../../../protocols/libvirt/disks/domain-disks.ts';
-import { refuseRelabelling } from '../../../protocols/libvirt/disks/ownership.ts';
+import { refuseRelabelling, relabelledFiles } from '../../../protocols/libvirt/disks/ownership.ts';
 import type { XmlElement } from '../../../protocols/libvirt/xml.ts';
 import type { OpenImage } from '../../../protocols/ownership/history/types.ts';
 import { ask } from '../../../protocols/qemu/dialogue.ts';
@@ -59,17 +60,18 @@ export class DomainDisks extends GuestDisks {
 
   /**
    * Chooses the disks to copy, and returns them with the keys to add to the launch data. Throws if a
-   * disk cannot migrate. `declared` are the files that the operator declared shared.
+   * disk cannot migrate. `places` are the files and directories that the operator declared shared.
    */
   *describe(
     domain: XmlElement,
-    declared: readonly string[],
+    places: readonly string[],
     wishes: DiskCopyOptions,
   ): Steps<DescribedLaunch> {
     const { host, monitor, pid } = this.#parts;
     const disks = disksOf(domain);
     const hasChoices = Object.keys(wishes.diskChoices ?? {}).length > 0;
     if (disks.length === 0 && !hasChoices) return { launch: { disks: NO_DISKS }, disks: [] };
+    const declared = declaredFiles(domain, places);
     const blocks = yield* talk(monitor, ask('query-block'));
     const source = { process: monitor, files: host.files, declared: new Set(declared) };
     const found = yield* findDisks({ ...source, drives: namedDrives(blocks, disks) }, wishes);
@@ -98,15 +100,20 @@ export class DomainDisks extends GuestDisks {
 }
 
 /** The writable images of a running domain, for the log's history of them. */
-export function imagesOf(domain: XmlElement, declared: readonly string[]): readonly OpenImage[] {
+export function imagesOf(domain: XmlElement, places: readonly string[]): readonly OpenImage[] {
   return disksOf(domain).flatMap(({ name, file, format, backingFiles, isReadOnly }) => {
     if (file === null || isReadOnly) return [];
-    return { drive: name, file, format, backingFiles, isShared: declared.includes(file) };
+    return { drive: name, file, format, backingFiles, isShared: isDeclaredShared(file, places) };
   });
 }
 
 export function isSharedBy({ shared }: DiskTerms): (file: string) => boolean {
   return (file) => shared.some((disk) => disk.file === file);
+}
+
+function declaredFiles(domain: XmlElement, places: readonly string[]): readonly string[] {
+  const files = new Set([...diskFilesOf(domain), ...relabelledFiles(domain)]);
+  return [...files].filter((file) => isDeclaredShared(file, places));
 }
 
 /** QEMU's drives under libvirt's names. Firmware is left out, because QEMU's stream carries it. */

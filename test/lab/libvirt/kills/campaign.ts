@@ -139,11 +139,11 @@ export class Campaign {
       }
       return (await this.#isCalm(name, host).catch(() => false)) ? host : null;
     };
-    const home = (await until(
+    const home = await until(
       findHome,
       `one QEMU of ${name} is left, and its host owns it`,
       PATIENTLY,
-    )) as string;
+    );
     this.#homes.set(name, home);
     await this.#check(plan, home);
     if (home !== source) return 'moved';
