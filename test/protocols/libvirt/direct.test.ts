@@ -1,0 +1,92 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import {
+  checkRoom,
+  deviceObstacle,
+  privateRamReason,
+  withSharedRam,
+} from '../../../src/protocols/libvirt/direct/backing.ts';
+import { DirectDomainSource } from '../../../src/protocols/libvirt/direct/source.ts';
+import { parseXml } from '../../../src/protocols/libvirt/xml.ts';
+import { DwcpError, failed, succeeded } from '../../../src/util/errors.ts';
+
+type Input = Parameters<DirectDomainSource['step']>[0];
+const REPORT = { sentPages: 7, remainingBytes: 0, elapsedUs: 1, stopped: true };
+const answer = (tag: 'leaveRamOut' | 'perform' | 'round' | 'lastRound', more = {}): Input => {
+  return { type: 'answer', tag, outcome: succeeded({ ...REPORT, ...more }) };
+};
+
+/** A switchover whose Perform has begun. `next` names the effects of an input, without timers. */
+function performing() {
+  const source = new DirectDomainSource('web');
+  const next = (input: Input): string[] =>
+    source
+      .step(input)
+      .map((effect) => (effect.type === 'done' ? `done ${effect.outcome.ok}` : effect.type))
+      .filter((name) => !name.endsWith('Timer'));
+  assert.deepEqual(next({ type: 'stopAndCopy' }), ['execute']);
+  assert.deepEqual(next(answer('leaveRamOut')), ['perform']);
+  return { source, next };
+}
+
+test('the device state follows the last pages, which follow the pause', () => {
+  const { source, next } = performing();
+  assert.deepEqual(next({ type: 'paused' }), ['lastRound']);
+  assert.deepEqual(next(answer('lastRound')), ['releaseDevices']);
+  assert.deepEqual(source.step(answer('perform', { sentPages: 0, staysPaused: true })), [
+    { type: 'done', request: 'stopAndCopy', outcome: succeeded({ ...REPORT, staysPaused: true }) },
+  ]);
+});
+
+test('a round that began before the pause does not count as the last', () => {
+  const { next } = performing();
+  assert.deepEqual(next({ type: 'timer', tag: 'catchUp' }), ['round']);
+  assert.deepEqual(next({ type: 'paused' }), []);
+  assert.deepEqual(next(answer('round')), ['lastRound']);
+});
+
+test('the switchover fails if Perform ends before the last pages have arrived', () => {
+  const error = new DwcpError('ERR_DWCP_GUEST_FAILED', 'cancelled');
+  for (const outcome of [succeeded(REPORT), failed(error)]) {
+    const { next } = performing();
+    next({ type: 'paused' });
+    assert.deepEqual(next({ type: 'answer', tag: 'perform', outcome }), ['done false']);
+    assert.deepEqual(next(answer('lastRound')), []);
+  }
+});
+
+test('after an abort, no answer begins Perform', () => {
+  const source = new DirectDomainSource('web');
+  source.step({ type: 'stopAndCopy' });
+  source.step({ type: 'close' });
+  assert.deepEqual(source.step(answer('leaveRamOut')), []);
+});
+
+const domain = (body: string) => parseXml(`<domain>${body}</domain>`);
+const [TMPFS, DISK] = [
+  { path: '/ram', freeBytes: 2 ** 30 },
+  { path: '/ram', freeBytes: null },
+];
+const SHARED = "<source type='file'/><access mode='shared'/>";
+
+test('a domain gains shared RAM on a tmpfs or on its huge pages, and keeps its other settings', () => {
+  const backed = (body: string) => domain(`<memoryBacking>${body}</memoryBacking>`);
+  assert.deepEqual(withSharedRam(domain(''), TMPFS), backed(SHARED));
+  const memfd = backed("<locked/><source type='memfd'/>");
+  assert.deepEqual(withSharedRam(memfd, TMPFS), backed(`<locked/>${SHARED}`));
+  assert.deepEqual(withSharedRam(backed('<hugepages/>'), DISK), backed(`<hugepages/>${SHARED}`));
+  assert.throws(() => withSharedRam(domain(''), DISK), { hint: /mount -t tmpfs .* \/ram$/ });
+  assert.throws(() => checkRoom(TMPFS, 2 ** 31), { code: 'ERR_DWCP_NO_ROOM' });
+});
+
+test('shared RAM is offered only to a domain that it would help', () => {
+  const numa = (machine: string) =>
+    domain(`<os><type machine='${machine}'/></os><cpu><numa><cell/></numa></cpu>`);
+  const nvdimm = domain("<devices><memory model='dimm'/><memory model='nvdimm'/></devices>");
+  assert.match(privateRamReason(numa('pc-q35-10.0')), /--shared-ram/);
+  assert.match(deviceObstacle(nvdimm) ?? '', /nvdimm/);
+  for (const unfit of [numa('pc-i440fx-2.12'), nvdimm, domain('<devices><shmem/></devices>')]) {
+    assert.doesNotMatch(privateRamReason(unfit), /--shared-ram/);
+    assert.throws(() => withSharedRam(unfit, TMPFS), { code: 'ERR_DWCP_UNSUPPORTED' });
+  }
+});
