@@ -19,7 +19,7 @@ import type { SharedState } from './ports/group/shared-state.ts';
 import type { GuestHandle } from './ports/hypervisor.ts';
 import type { LinkMode } from './ports/link-mode.ts';
 import type { MigrateOptions, MoveCheck } from './ports/move.ts';
-import type { Placement } from './ports/placement.ts';
+import type { Maintenance, Placement } from './ports/placement.ts';
 import type { Flags } from './ports/rollout.ts';
 import type { HostPort } from './ports/transport.ts';
 import type { Vms } from './ports/vms.ts';
@@ -129,6 +129,7 @@ export interface DwcpNode extends AsyncDisposable {
   ): Promise<void>;
   /** Finds suitable hosts for VMs, and proposes and runs migration plans. */
   readonly placement: Placement;
+  readonly maintenance: Maintenance;
   /** Feature flags and their gradual rollouts. */
   readonly flags: Flags;
   /** VM definitions, from which any host of the cluster can start a VM by name. */

@@ -37,6 +37,17 @@ export interface Placement {
   attribute(migrationId: string, operator: string): void;
 }
 
+/** Closes hosts for maintenance. The calls reject as `Vms.define` does. */
+export interface Maintenance {
+  /**
+   * Closes `host` in the replicated log: no start, failover or migration puts a VM there until
+   * `reopen`. Its VMs stay; an `evacuate` plan moves them.
+   */
+  drain(host: string): Promise<void>;
+  /** Opens a drained host again. A `restore` plan brings its VMs back. */
+  reopen(host: string): Promise<void>;
+}
+
 /** The resources of a host that plans may use. A limit of 0 is no limit. */
 export interface HostLimits {
   /**
@@ -129,9 +140,10 @@ export interface Plan {
 export interface PlanGoal {
   /**
    * `evacuate` migrates all VMs off the host `subject`. `place` migrates the VM `subject` to its
-   * best host. `rebalance` evens out the hosts' load, and has no subject.
+   * best host. `rebalance` evens out the hosts' load, and has no subject. `restore` migrates the
+   * VMs that the host `subject` had when it was drained back to it.
    */
-  readonly type: 'evacuate' | 'place' | 'rebalance';
+  readonly type: 'evacuate' | 'place' | 'rebalance' | 'restore';
   readonly subject: string;
   /**
    * The plan's deadline, in milliseconds from when it is proposed; see {@link MoveEstimate.lateMs}.
@@ -286,7 +298,7 @@ export const NO_RULES: VmRules = {
 export const PLACEMENT_RULES = [
   'state', // the VM cannot be migrated in its current state
   'answer', // the host did not report its status
-  'leaving', // a plan is evacuating the host
+  'leaving', // the host is drained, or a plan is evacuating it
   'quarantine', // the host has provably misbehaved, or its suspicion score is too high
   'machine', // the host lacks the machine type, the accelerator or CPU features
   'room', // the host has too little free memory

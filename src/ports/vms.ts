@@ -15,7 +15,7 @@ export interface Vms {
    * `ERR_DWCP_UNSUPPORTED` names hosts that need an upgrade first, and `ERR_DWCP_CONSENT` says how
    * many more voters of a `pbft` cluster must submit the same definition.
    */
-  define(vm: string, definition: VmSpec | null): Promise<void>;
+  define(vm: string, definition: VmSpec | null, options?: DefineOptions): Promise<void>;
   /** The definitions in this host's copy of the log, by name. For libvirt's, see `Domains`. */
   list(): Promise<readonly DefinedVm[]>;
   /**
@@ -29,6 +29,11 @@ export interface Vms {
    * for the VM, and rejects with `ERR_DWCP_TIMEOUT` after 20 s.
    */
   stop(vm: string, options?: StopOptions): Promise<VmPlace>;
+}
+
+export interface DefineOptions {
+  /** Starts the VM again on its host after that host has rebooted, until the VM is stopped. */
+  readonly autostart?: boolean;
 }
 
 export interface StopOptions {
@@ -74,6 +79,8 @@ export interface DefinedVm {
   readonly memoryBytes: number;
   /** The host that owns the VM according to the replicated log. Null while the VM runs nowhere. */
   readonly owner: string | null;
+  /** Present if the VM was defined with autostart. */
+  readonly autostart?: boolean;
 }
 
 /** How this host makes sure that a dead host is off, before this host restarts a VM of that host. */
@@ -103,6 +110,8 @@ export interface Template {
 
 /** The host services that starting a VM and failover need. */
 export interface VmPorts {
+  /** Differs after each boot of this host. Without it, no VM is started again by autostart. */
+  readonly bootId?: string | undefined;
   /** Absent if this host can never have libvirt. */
   readonly domains?: LocalLibvirt | undefined;
   /** Returns why this host could not start the VM, or null if it could. Starts nothing. */

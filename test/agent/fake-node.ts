@@ -240,6 +240,10 @@ export class FakeNode implements DwcpNode {
     start: (vm) => Promise.resolve({ vm, host: 'a' }),
     stop: (vm) => Promise.resolve({ vm, host: 'a' }),
   };
+  readonly maintenance: DwcpNode['maintenance'] = {
+    drain: () => Promise.resolve(),
+    reopen: () => Promise.resolve(),
+  };
   readonly placement: Placement = {
     propose: (goal) => {
       this.calls.push(['propose', goal]);

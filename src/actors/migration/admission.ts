@@ -1,4 +1,5 @@
 /** Decides whether this host may begin a migration, as source or as destination. */
+import { drained } from '../../protocols/vms/errors.ts';
 import { DwcpError } from '../../util/errors.ts';
 import type { GuestTable } from '../node/guests.ts';
 import type { LinkTable } from '../node/links.ts';
@@ -38,6 +39,7 @@ export class Admission {
         hint: 'Name another host: dwcp host list',
       });
     }
+    if (this.#options.view.isDrained(to)) return drained(to);
     if (this.#links.get(to) === null) {
       const { leader, problem } = this.#options.ownership.group();
       if (leader === null && problem !== null) return noMajority(guestName, problem);

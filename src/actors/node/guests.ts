@@ -320,14 +320,13 @@ export class GuestTable {
     managed.isGone = true;
     if (managed.migrationId !== null) return void this.#options.view.endedInMigration.add(name);
     this.forget(name);
-    const what = `the process of "${name}" ended although dwcp did not stop it: the VM shut down, crashed or was killed`;
-    if (!managed.isStopping)
-      reportFault(
-        this.#options,
-        new DwcpError('ERR_DWCP_GUEST_FAILED', what, {
-          hint: 'If the guest was not shut down on purpose, check its log and the kernel log, then start the VM again.',
-        }),
-      );
+    if (!managed.isStopping) {
+      const what = `the process of "${name}" ended although dwcp did not stop it: the VM shut down, crashed or was killed`;
+      const hint =
+        'If the guest was not shut down on purpose, check its log and the kernel log, then start the VM again.';
+      reportFault(this.#options, new DwcpError('ERR_DWCP_GUEST_FAILED', what, { hint }));
+      this.#options.lost?.exited(name, managed.epoch);
+    }
     this.ended(name, managed.epoch, context);
   }
 

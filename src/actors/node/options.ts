@@ -3,6 +3,7 @@ import type { Ownership } from '../../ports/group/ownership.ts';
 import type { Random } from '../../ports/random.ts';
 import type { Storage } from '../../ports/storage.ts';
 import type { DwcpError } from '../../util/errors.ts';
+import type { LostVms } from './custody/lost-vms.ts';
 import type { OffNotes } from './custody/off-notes.ts';
 import type { CpuBudget } from './governor.ts';
 import type { Hypervisors, Recovery } from './recovery.ts';
@@ -18,6 +19,7 @@ export interface NodeActorOptions {
   readonly ownership: Ownership;
   readonly recovery: Recovery;
   readonly offNotes: OffNotes;
+  readonly lost?: LostVms | null;
   readonly maxConcurrentMigrations: number;
   /** How long an outgoing migration waits for a broken link while its VM runs. */
   readonly resumeGraceMs: number;

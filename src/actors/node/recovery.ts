@@ -49,6 +49,8 @@ export interface Recovery {
    * their owner.
    */
   readonly off: ReadonlyMap<string, OffNote>;
+  /** The epoch of each VM, by name, whose process ended while no agent ran. */
+  readonly vanished: ReadonlyMap<string, number>;
   /** VMs whose processes did not respond, and so may be running. */
   readonly silent: readonly SilentGuest[];
   /**
@@ -123,6 +125,7 @@ class RecoveryRun {
   readonly #incoming: Recovery['incoming'][number][] = [];
   readonly #outgoing: Recovery['outgoing'][number][] = [];
   readonly #off: Map<string, OffNote>;
+  readonly #vanished = new Map<string, number>();
   readonly #silent: SilentGuest[] = [];
   readonly #faults: DwcpError[] = [];
 
@@ -174,6 +177,7 @@ class RecoveryRun {
         return done(succeeded(undefined));
       }
       this.#faults.push(processGone(reference));
+      this.#vanished.set(name, epoch);
       const note = { epoch, isEnded: true };
       if (epoch >= (this.#off.get(name)?.epoch ?? 0)) this.#off.set(name, note);
       keepOffNote(this.#storage, name, this.#off.get(name) ?? note, (kept) => {
@@ -295,6 +299,7 @@ class RecoveryRun {
       outgoing: this.#outgoing,
       waiting: this.#records.waiting,
       off: this.#off,
+      vanished: this.#vanished,
       silent: this.#silent,
       unlogged: new Set(this.#unlogged()),
       faults: this.#faults,

@@ -13,6 +13,7 @@ import type {
   GroupView,
   GuestHandle,
   GuestStatus,
+  Maintenance,
   MigrateOptions,
   MigrationProgress,
   MigrationReceipt,
@@ -45,7 +46,7 @@ import { type CallOptions, OpenCalls, whenGivenUp } from '../../util/open-calls.
 import { complete } from '../../util/promised.ts';
 import type { ListeningPorts } from '../link/spawn.ts';
 import { newMigrationId } from '../migration/new-id.ts';
-import { PlacementFacade } from '../placement/facade.ts';
+import { maintenanceFacade, PlacementFacade } from '../placement/facade.ts';
 import type { LinkForecasts } from '../placement/link-forecasts.ts';
 import { domainsFacade, VmsFacade } from '../placement/vms/facade.ts';
 import type { NodeFlags } from '../rollout/flags.ts';
@@ -64,6 +65,7 @@ export class RunningNode implements DwcpNode {
   readonly id: string;
   readonly address: ListeningPorts;
   readonly placement: Placement;
+  readonly maintenance: Maintenance;
   readonly flags: Flags;
   readonly vms: Vms;
   readonly domains: Domains;
@@ -92,6 +94,7 @@ export class RunningNode implements DwcpNode {
     this.id = options.id;
     this.address = node.ports;
     this.placement = new PlacementFacade(node, parts.forecasts, this.#calls);
+    this.maintenance = maintenanceFacade(node.commands, this.#calls);
     this.vms = new VmsFacade(node.commands, this.#calls);
     this.domains = domainsFacade(node.commands, this.#calls);
     this.events$ = node.view.events$.asObservable();

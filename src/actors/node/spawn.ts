@@ -3,12 +3,7 @@
  * frozen for switchover stays frozen. All I/O goes through the interfaces in `src/ports`, so the
  * simulator runs exactly the same code.
  */
-import {
-  type LinkModeRules,
-  NODE_DEFAULTS,
-  type PeerAddress,
-  type StartNodeOptions,
-} from '../../api.ts';
+import { NODE_DEFAULTS, type StartNodeOptions } from '../../api.ts';
 import type { GroupMember, HostHealth } from '../../ports/group/group.ts';
 import type { Ownership } from '../../ports/group/ownership.ts';
 import type { OpenRaftLog } from '../../ports/group/raft-log.ts';
@@ -19,8 +14,6 @@ import type { BulkTransport, ControlTransport, HostPort } from '../../ports/tran
 import type { VmPorts } from '../../ports/vms.ts';
 import type { SnapshotDigest } from '../../protocols/consensus/application.ts';
 import type { StateDigest } from '../../protocols/consensus/digests.ts';
-import { MODE_LIMITS } from '../../protocols/link/mode-governor.ts';
-import { MODE_THRESHOLDS } from '../../protocols/link/mode-judge.ts';
 import { type Completion, type DwcpError, succeeded } from '../../util/errors.ts';
 import type { AppliedLog } from '../consensus/applied-log.ts';
 import { type ChangesMessage, membersOf, spawnChanges } from '../consensus/changes.ts';
@@ -30,13 +23,7 @@ import { type SpawnedGroup, spawnGroup } from '../era/spawn.ts';
 import type { ActorHost, ActorRef } from '../host/system.ts';
 import type { RdmaPlan } from '../link/rdma.ts';
 import type { LinkReport } from '../link/reports.ts';
-import { encryptionPolicy } from '../link/seal.ts';
-import {
-  type ListeningPorts,
-  type ModeRules,
-  type PeerOptions,
-  spawnLinks,
-} from '../link/spawn.ts';
+import { type ListeningPorts, spawnLinks } from '../link/spawn.ts';
 import { PeerBook, readPeers } from '../membership/peers.ts';
 import { Reach } from '../membership/reach.ts';
 import { Residence } from '../membership/residence.ts';
@@ -47,8 +34,10 @@ import { SpawnedVms } from '../placement/vms/spawn.ts';
 import { PROTOCOLS, type Protocol, type ProtocolParts } from '../protocols.ts';
 import { PeerLinks, Router } from '../router.ts';
 import { Adoption } from './adoption.ts';
+import { LostVms } from './custody/lost-vms.ts';
 import { OffNotes } from './custody/off-notes.ts';
 import type { CpuBudget } from './governor.ts';
+import { linksOptions, linkTo } from './link-options.ts';
 import { type NodeMessage, nodeActor } from './node.ts';
 import { NodeCommands } from './operator/commands.ts';
 import { type Hypervisors, type Recovery, recover } from './recovery.ts';
@@ -187,7 +176,7 @@ function spawnActors(
     links,
   );
   const reach = new Reach(host, { self: options.id, log, peers, view, links, routes });
-  const { actor, adoption } = spawnActor(
+  const { actor, adoption, lost } = spawnActor(
     host,
     options,
     parts,
@@ -238,6 +227,7 @@ function spawnActors(
   const vms = new SpawnedVms(host, {
     ...wiring,
     adoption,
+    lost,
     placement,
     ports: parts.vms,
     fencing,
@@ -250,7 +240,11 @@ function spawnActors(
   const group = { self: options.id, log, ownership, steward, isConnected, healthOf, call };
   const changes = spawnChanges(host, group);
   const members = (): readonly GroupMember[] =>
-    membersOf(group).map((member) => ({ ...member, record: view.recordOf(member.host) }));
+    membersOf(group).map((member) => ({
+      ...member,
+      ...(view.isDrained(member.host) && { isDrained: true }),
+      record: view.recordOf(member.host),
+    }));
   const commands = new NodeCommands({ self, random, actor, changes, placement, vms });
   const spawned = {
     commands,
@@ -316,14 +310,15 @@ function joinGroup(
 function spawnActor(
   host: ActorHost,
   options: SpawnNodeOptions,
-  { hypervisors, storage, random, wallMs, cpuUsedUs }: SpawnNodeParts,
+  { hypervisors, storage, random, wallMs, cpuUsedUs, vms }: SpawnNodeParts,
   view: NodeView,
   recovery: Recovery,
   ownership: Ownership,
   reach: Reach,
-): Pick<SpawnedNode, 'actor' | 'adoption'> {
+): Pick<SpawnedNode, 'actor' | 'adoption'> & { readonly lost: LostVms | null } {
   const { id, maxConcurrentMigrations = NODE_DEFAULTS.maxConcurrentMigrations, log } = options;
   const offNotes = new OffNotes({ host: id, storage, ownership }, recovery.off);
+  const lost = vms.bootId === undefined ? null : new LostVms(storage, vms.bootId);
   const actor = host.spawn(
     nodeActor({
       id,
@@ -333,6 +328,7 @@ function spawnActor(
       wallMs,
       recovery,
       offNotes,
+      lost,
       ownership,
       maxConcurrentMigrations,
       view,
@@ -345,47 +341,10 @@ function spawnActor(
       ...cpuBudget(options.maxCpuPercent ?? 0, cpuUsedUs),
     }),
   );
-  return { actor, adoption: new Adoption({ host: id, ownership, node: actor, view, offNotes }) };
-}
-
-function linksOptions(
-  options: SpawnNodeOptions,
-  { control, bulk, random }: SpawnNodeParts,
-  book: PeerBook,
-): Omit<Parameters<typeof spawnLinks>[1], 'report' | 'onListening'> {
-  const { id, listen, log } = options;
   return {
-    nodeId: id,
-    control,
-    bulk,
-    random,
-    log,
-    peers: book.opened().map((peer) => linkTo(options, peer)),
-    controlListen: listen,
-    bulkListen: { host: listen.host, port: options.bulkPort ?? 0 },
-    streams: options.streams ?? NODE_DEFAULTS.streams,
-    mode: options.linkMode ?? NODE_DEFAULTS.linkMode,
-    modeRules: rulesOf(options.linkModeRules),
-    congestionControl: options.congestionControl ?? 'auto',
-    rdma: options.rdma ?? null,
-    windowBytes: options.windowBytes ?? NODE_DEFAULTS.windowBytes,
-    chunkBytes: options.chunkBytes ?? NODE_DEFAULTS.chunkBytes,
-  };
-}
-
-function linkTo(options: SpawnNodeOptions, peer: PeerAddress): PeerOptions {
-  const { id, host, port } = peer;
-  return { id, address: { host, port }, sealing: encryptionPolicy(options, peer) };
-}
-
-function rulesOf(said: Partial<LinkModeRules> = {}): ModeRules {
-  const { nearMs, farMs, ...rest } = said;
-  return {
-    ...MODE_THRESHOLDS,
-    ...MODE_LIMITS,
-    ...rest,
-    ...(nearMs === undefined ? {} : { nearUs: nearMs * 1000 }),
-    ...(farMs === undefined ? {} : { farUs: farMs * 1000 }),
+    actor,
+    lost,
+    adoption: new Adoption({ host: id, ownership, node: actor, view, offNotes }),
   };
 }
 

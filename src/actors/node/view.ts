@@ -58,6 +58,8 @@ export class NodeView {
   readonly unhealthy: Map<string, HostHealth> = new Map();
   /** Returns the latest status record that a host published about itself, or null if none came. */
   recordOf: (host: string) => HostRecord | null = () => null;
+  /** Whether a host is closed for maintenance. */
+  isDrained: (host: string) => boolean = () => false;
   readonly events$: Subject<NodeEvent> = new Subject();
   readonly #progress = new Map<string, Subject<MigrationStatus>>();
   #leader: string | null = null;

@@ -2,6 +2,7 @@
 import type {
   GroupMoves,
   HostVerdict,
+  Maintenance,
   PeerForecast,
   Placement,
   Plan,
@@ -19,6 +20,13 @@ import type { NodeCommands } from '../node/operator/commands.ts';
 import type { SpawnedNode } from '../node/spawn.ts';
 import type { LinkForecasts } from './link-forecasts.ts';
 import type { SpawnedPlacement } from './spawn.ts';
+
+export function maintenanceFacade(commands: NodeCommands, calls: OpenCalls): Maintenance {
+  return {
+    drain: (host) => calls.begin((done) => commands.setDrained(host, true, done)),
+    reopen: (host) => calls.begin((done) => commands.setDrained(host, false, done)),
+  };
+}
 
 export class PlacementFacade implements Placement {
   readonly #placement: SpawnedPlacement;

@@ -1,6 +1,7 @@
 /** Collects the facts about each host of the cluster that planning needs. */
 import type { HostRepute } from '../../ports/group/group.ts';
 import type { Cluster, HostFacts } from '../../protocols/placement/cluster.ts';
+import type { Drains } from './drains.ts';
 
 export interface HostReader {
   /** Asks every host again. The answers arrive later. */
@@ -18,6 +19,7 @@ export interface HostTableParts {
   readonly own: (nowUs: number) => HostFacts;
   readonly query: (peer: string) => void;
   readonly rules: () => Cluster['rules'];
+  readonly drains: Pick<Drains, 'has' | 'formerVms'>;
   readonly ownerOf: (vm: string) => string | null;
   readonly reputes: () => readonly HostRepute[];
 }
@@ -75,7 +77,9 @@ export class HostTable implements HostReader {
     const quarantined = this.#parts
       .reputes()
       .flatMap((each) => (each.isQuarantined ? each.host : []));
-    const { rules, ownerOf } = this.#parts;
-    return { hosts: byName, silent, quarantined, rules: rules(), ownerOf };
+    const { rules, ownerOf, drains } = this.#parts;
+    const drained = byName.flatMap(({ name }) => (drains.has(name) ? name : []));
+    const formerVmsOf = (host: string): readonly string[] => drains.formerVms(host);
+    return { hosts: byName, silent, quarantined, drained, formerVmsOf, rules: rules(), ownerOf };
   }
 }

@@ -23,6 +23,7 @@ import type { ActorContext, SpawnOptions } from '../host/system.ts';
 import { randomHex } from '../migration/new-id.ts';
 import type { PeerNews } from '../router.ts';
 import { CheckedPlans, type CheckNews } from './checked-plans.ts';
+import type { Drains } from './drains.ts';
 import { HostTable } from './hosts.ts';
 import { type MigrationEnded, OrderedMoves, type OrderedMovesParts } from './ordered-moves.ts';
 import { PlanRecords } from './plan-records.ts';
@@ -91,6 +92,7 @@ export interface PlacementOptions extends OrderedMovesParts {
   /** This host's plans. Only this actor changes the table. */
   readonly plans: PlanTable;
   readonly rules: () => Cluster['rules'];
+  readonly drains: Drains;
 }
 
 type Context = ActorContext<PlacementNews>;
@@ -153,12 +155,13 @@ class PlacementActor {
   readonly #askers = new Set<string>();
 
   constructor(options: PlacementOptions, context: Context) {
-    const { peers, ownFacts, rules } = options;
+    const { peers, ownFacts, rules, drains } = options;
     this.#options = options;
     this.#hosts = new HostTable({
       peers,
       own: ownFacts,
       rules,
+      drains,
       ownerOf: (vm) => options.ownership.get(vm)?.owner ?? null,
       reputes: () => options.ownership.group().consensus?.reputes ?? [],
       query: (peer) => this.#send(peer, { type: 'hostQuery' }),

@@ -33,7 +33,7 @@ export const problemSchema: z.ZodType<PlacementProblem> = z.object({
 });
 
 export const goalSchema: z.ZodType<PlanGoal> = z.object({
-  type: z.enum(['evacuate', 'place', 'rebalance']),
+  type: z.enum(['evacuate', 'place', 'rebalance', 'restore']),
   subject: text,
   withinMs: amount.positive().optional(),
   assumedBytesPerSec: amount.positive().optional(),

@@ -6,6 +6,7 @@ import { Shelf, type ShelfParts } from '../consensus/shelf.ts';
 import type { ActorHost, ActorRef } from '../host/system.ts';
 import type { PeerLinks, Router } from '../router.ts';
 import { capacityGauge } from './capacity-gauge.ts';
+import { Drains } from './drains.ts';
 import { LinkRates } from './link-rates.ts';
 import { MigrationHistory } from './migration-history.ts';
 import { type HostCapacity, type OwnFactsParts, ownFacts } from './own-facts.ts';
@@ -34,6 +35,7 @@ export interface SpawnedPlacement {
   readonly actor: ActorRef<PlacementNews>;
   readonly plans: PlanTable;
   readonly rules: Shelf<VmRules>;
+  readonly drains: Drains;
   readonly history: MigrationHistory;
   readonly rates: LinkRates;
 }
@@ -45,6 +47,8 @@ export function spawnPlacement(host: ActorHost, parts: PlacementParts): SpawnedP
   const { migrationBandwidth = 0 } = options;
   const plans = new PlanTable();
   const rules = new Shelf(parts, RULES);
+  const drains = new Drains(parts);
+  parts.view.isDrained = (name) => drains.has(name);
   const history = new MigrationHistory();
   const rates = new LinkRates(parts.view, history, migrationBandwidth);
   const limits = { ...NO_LIMITS, ...options.placement };
@@ -58,6 +62,7 @@ export function spawnPlacement(host: ActorHost, parts: PlacementParts): SpawnedP
       plans,
       probe,
       rules: () => rules.all(),
+      drains,
       history,
       migrationBandwidth,
       peers: () => peers.list().map(({ id }) => id),
@@ -66,5 +71,5 @@ export function spawnPlacement(host: ActorHost, parts: PlacementParts): SpawnedP
     }),
   );
   router.register(PREFIX, actor, 'lose');
-  return { actor, plans, rules, history, rates };
+  return { actor, plans, rules, drains, history, rates };
 }

@@ -25,6 +25,8 @@ export interface GroupMember {
   readonly health: HostHealth;
   /** The VMs that the member owns or is receiving. */
   readonly vms: readonly string[];
+  /** Present while the member is closed for maintenance. */
+  readonly isDrained?: true;
   /** The latest status that the member published about itself. Null or absent until one arrives. */
   readonly record?: HostRecord | null;
 }

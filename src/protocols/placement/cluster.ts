@@ -99,6 +99,10 @@ export interface Cluster {
    * Hosts that the planning host has quarantined. VMs may migrate away from them, but not to them.
    */
   readonly quarantined?: readonly string[];
+  /** Hosts that are closed for maintenance. */
+  readonly drained?: readonly string[];
+  /** The VMs that a host had when it was last drained. */
+  readonly formerVmsOf?: (host: string) => readonly string[];
   /** Rules by VM. A VM without rules has no entry. */
   readonly rules: ReadonlyMap<string, VmRules>;
   /** The VM's owner in the replicated log. Absent for a cluster that exists only as a model. */

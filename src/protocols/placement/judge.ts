@@ -62,6 +62,10 @@ export class Judge {
     for (const [host, plan] of leaving) {
       this.#closed.set(host, { host, rule: 'leaving', reason: `${plan} evacuates the host` });
     }
+    for (const host of cluster.drained ?? []) {
+      const reason = `the host is drained until: dwcp host restore ${host}`;
+      this.#closed.set(host, { host, rule: 'leaving', name: 'host drain', reason });
+    }
     this.#places = hosts.flatMap(({ vms }, host) =>
       vms.map((vm) => ({ vm, host, rules: rules.get(vm.name) ?? NO_RULES })),
     );

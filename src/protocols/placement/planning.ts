@@ -39,7 +39,8 @@ export function plan(goal: PlanGoal, cluster: Cluster): PlannedSteps | null {
   else {
     const index = type === 'place' ? judge.vm(subject) : judge.host(subject);
     if (index === undefined) return null;
-    planner[type](index);
+    if (type === 'restore') planner.restore(index, cluster.formerVmsOf?.(subject) ?? []);
+    else planner[type](index);
   }
   return planner.finish();
 }
@@ -109,6 +110,25 @@ class Planner {
     const best = this.#best(vm);
     const staying = { vm, host: judge.evaluator.hostOf(vm) };
     if (best !== undefined && costOf(judge, best) < costOf(judge, staying)) this.#take([best]);
+  }
+
+  /** Brings those of the named VMs that run elsewhere back to `host`. */
+  restore(host: number, names: readonly string[]): void {
+    const judge = this.#judge;
+    const away = names
+      .flatMap((name) => judge.vm(name) ?? [])
+      .filter((vm) => this.#origin(vm) !== host);
+    // The members of an affinity group may return one by one.
+    const targets = new Map(away.map((vm) => [vm, host]));
+    for (const vm of away) {
+      const refusals = judge.refusals(vm, host, targets);
+      if (refusals.length === 0) this.#take([{ vm, host }]);
+      else {
+        targets.delete(vm);
+        const { name } = judge.facts(vm);
+        this.#stays = [...this.#stays, { vm: name, refusals, conflict: conflict(refusals) }];
+      }
+    }
   }
 
   /** Fixes rule violations first, then balances the load. */

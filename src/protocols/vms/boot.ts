@@ -6,6 +6,7 @@
 import type { StoredSpec } from '../../ports/vms.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { shellQuote } from '../../util/input/name.ts';
+import { drained } from './errors.ts';
 import type { BootAction, HostKnowledge } from './procedure.ts';
 
 /**
@@ -16,18 +17,37 @@ export function bootAction(vm: string, spec: StoredSpec, known: HostKnowledge): 
   return { type: 'boot', spec, version: known.bootVersion(vm) };
 }
 
+/** False once the lost VM was stopped, has run again, or was given to another host. */
+export function isAutostartWanted(vm: string, known: HostKnowledge): boolean {
+  const lostEpoch = known.lostEpoch(vm);
+  const history = known.log().histories.get(vm);
+  if (lostEpoch === null || history === null || !known.hasAutostart(vm)) return false;
+  return history.lastOwner === known.self && history.ranEpoch <= lostEpoch;
+}
+
 /**
- * Returns an error if the VM's definition or disks changed since the boot was planned, or null if
- * its process may start. Call it after this host is registered as the VM's owner.
+ * Returns an error if something that the boot was planned on has changed since, or null if the
+ * VM's process may start. Call it after this host is registered as the VM's owner.
  */
 export function refusalToOpen(
   vm: string,
-  { version }: BootAction,
+  { version, isAutostart }: BootAction,
   known: HostKnowledge,
 ): DwcpError | null {
+  // A failover that has claimed its VM goes on, because nobody would start that VM otherwise.
+  const isClaimed = known.log().get(vm)?.by.type === 'claimed';
+  if (known.isDrained(known.self) && !isClaimed) return drained(known.self);
+  if (isAutostart && !isAutostartWanted(vm, known)) return overtaken(vm);
   if (known.bootVersion(vm) === version) return null;
   const what = `the definition or the disks of "${vm}" changed while "${known.self}" was starting it`;
   return new DwcpError('ERR_DWCP_GUEST_STATE', what, {
     hint: `Nothing was started. Try again: dwcp vm start ${shellQuote(vm)}`,
+  });
+}
+
+function overtaken(vm: string): DwcpError {
+  const what = `"${vm}" was stopped or started elsewhere during its autostart`;
+  return new DwcpError('ERR_DWCP_GUEST_STATE', what, {
+    hint: 'See where the VM is with: dwcp vm list --all',
   });
 }

@@ -1,6 +1,6 @@
 /** `dwcp vm define` and `undefine`. A running VM is not touched. */
 import type { VmSpec } from '../../ports/vms.ts';
-import { isDomain, undefinedVm } from './errors.ts';
+import { isDomain, needsUpgrade, undefinedVm } from './errors.ts';
 import {
   type HostKnowledge,
   Procedure,
@@ -19,11 +19,13 @@ const TRANSITIONS: ProcedureTransitions<Phase> = {
 
 export class Define extends Procedure<Phase, void> {
   readonly #spec: VmSpec | null;
+  readonly #autostart: boolean;
 
   /** `spec` is the VM's new definition; null removes the definition. */
-  constructor(vm: string, spec: VmSpec | null, known: HostKnowledge) {
+  constructor(vm: string, spec: VmSpec | null, known: HostKnowledge, autostart = false) {
     super(vm, known, TRANSITIONS);
     this.#spec = spec;
+    this.#autostart = autostart;
   }
 
   protected advance(phase: Phase | 'new'): VmEffects<void> {
@@ -31,12 +33,16 @@ export class Define extends Procedure<Phase, void> {
     switch (phase) {
       case 'new':
         return this.enter('catchingUp', { type: 'catchUp' });
-      case 'catchingUp':
+      case 'catchingUp': {
         if (this.#spec === null && !known.isDefined(vm)) return this.fail(undefinedVm(vm));
         if (known.domains.get(vm) !== null && (this.#spec !== null || known.log().get(vm))) {
           return this.fail(isDomain(vm));
         }
-        return this.enter('writing', { type: 'putDefinition', spec: this.#spec });
+        const put = { type: 'putDefinition', spec: this.#spec } as const;
+        if (!this.#autostart) return this.enter('writing', put);
+        const refusal = needsUpgrade('autostart', known.log());
+        return refusal ? this.fail(refusal) : this.enter('writing', { ...put, autostart: true });
+      }
       case 'writing':
         return this.succeed();
     }

@@ -1,6 +1,7 @@
 /** Errors shared by several VM procedures. */
 import { DwcpError } from '../../util/errors.ts';
 import { shellQuote } from '../../util/input/name.ts';
+import type { OwnershipMachine } from '../ownership/machine.ts';
 
 export function undefinedVm(vm: string): DwcpError {
   return new DwcpError('ERR_DWCP_GUEST_UNKNOWN', `no VM "${vm}" is defined`, {
@@ -17,7 +18,7 @@ export function isDomain(vm: string): DwcpError {
 export function unknownVm(vm: string, silent: readonly string[]): DwcpError {
   const but = silent.length === 0 ? '' : `; ${silent.join(', ')} did not answer`;
   return new DwcpError('ERR_DWCP_GUEST_UNKNOWN', `no host runs a VM "${vm}"${but}`, {
-    hint: '"dwcp status --json" lists the owners of all VMs.',
+    hint: 'See all VMs with: dwcp vm list --all',
   });
 }
 
@@ -31,5 +32,21 @@ export function notApplied(vm: string, host: string): DwcpError {
   const what = `"${host}" carried out the request for "${vm}", but the cluster did not confirm it to this host in time, so this host may still show the old state of the VM`;
   return new DwcpError('ERR_DWCP_TIMEOUT', what, {
     hint: 'Check the VM and the quorum with: dwcp status',
+  });
+}
+
+export function drained(host: string): DwcpError {
+  return new DwcpError('ERR_DWCP_PLACEMENT', `"${host}" is drained, and takes no VMs`, {
+    hint: `Choose another host, or end its maintenance with: dwcp host restore ${host}`,
+  });
+}
+
+/** Refuses a feature that a host of an older release would ignore. Null once all are upgraded. */
+export function needsUpgrade(feature: string, log: OwnershipMachine): DwcpError | null {
+  if (log.isUpgraded) return null;
+  const hosts = log.upgrade.waitsFor().join(', ') || 'every host';
+  const what = `${feature} is not available until this release has run on ${hosts}`;
+  return new DwcpError('ERR_DWCP_UNSUPPORTED', what, {
+    hint: 'Upgrade and start the agents there, or remove a dead host with: dwcp group remove',
   });
 }

@@ -25,6 +25,11 @@ export interface HostKnowledge {
   /** The hosts that the failure detector reports dead and to which no link is up. */
   readonly deadHosts: () => readonly string[];
   readonly isLinked: (host: string) => boolean;
+  /** The host is closed for maintenance. */
+  readonly isDrained: (host: string) => boolean;
+  readonly hasAutostart: (vm: string) => boolean;
+  /** The epoch in which the VM's process ended here without being stopped, or null. */
+  readonly lostEpoch: (vm: string) => number | null;
   /**
    * This host has a process of the VM: running, frozen, or unresponsive since the agent started.
    */
@@ -102,6 +107,7 @@ export interface BootAction {
   readonly spec: StoredSpec;
   /** The version of the VM's definition and disks (`bootVersion`) from which `spec` was made. */
   readonly version: string;
+  readonly isAutostart?: true;
 }
 
 /**
@@ -130,7 +136,9 @@ export type VmAction =
    * `timeout` ends the watch.
    */
   | { readonly type: 'watchLog'; readonly timeoutMs: number }
-  | { readonly type: 'putDefinition'; readonly spec: VmSpec | null }
+  | { readonly type: 'putDefinition'; readonly spec: VmSpec | null; readonly autostart?: true }
+  /** Forgets that the VM ended without being stopped, so that no autostart follows. */
+  | { readonly type: 'forgetLoss' }
   /** Proposes a command to the replicated log. Fails if the log refuses it. */
   | {
       readonly type: 'propose';

@@ -85,11 +85,12 @@ class Boot extends Procedure<BootPhase, void> {
   }
 }
 
-type ShutdownPhase = 'stopping' | 'unregistering';
+type ShutdownPhase = 'forgetting' | 'stopping' | 'unregistering';
 type ShutdownRequest = Extract<VmRequest, { readonly type: 'stop' | 'giveUp' | 'alreadyOff' }>;
 
 const SHUTDOWN: ProcedureTransitions<ShutdownPhase> = {
-  new: ['stopping', 'unregistering', 'ended'],
+  new: ['forgetting', 'stopping', 'unregistering', 'ended'],
+  forgetting: ['stopping', 'unregistering', 'ended'],
   stopping: ['ended'],
   unregistering: ['ended'],
   ended: [],
@@ -107,13 +108,16 @@ class Shutdown extends Procedure<ShutdownPhase, void> {
   }
 
   protected advance(phase: ShutdownPhase | 'new'): VmEffects<void> {
-    if (phase !== 'new') return this.succeed();
+    if (phase === 'stopping' || phase === 'unregistering') return this.succeed();
     const request = this.#request;
     const meant = request.type === 'giveUp' ? undefined : request.epoch;
     const epoch = this.known.log().get(this.vm)?.epoch ?? 0;
     // A delayed request must not stop a later run of the VM.
     if (meant !== undefined && meant < epoch) return this.fail(overtaken(this.vm));
-    if (request.type === 'stop') {
+    const isLost = request.type !== 'giveUp' && this.known.lostEpoch(this.vm) !== null;
+    if (phase === 'new' && isLost) return this.enter('forgetting', { type: 'forgetLoss' });
+    const isOff = phase === 'forgetting' && !this.known.hasProcess(this.vm);
+    if (request.type === 'stop' && !isOff) {
       return this.enter('stopping', { type: 'stopGuest', force: request.force });
     }
     const isConfirmedOff = request.type === 'alreadyOff';

@@ -65,7 +65,7 @@ export class Stop extends Procedure<Phase, VmPlace> {
 
   #begin(): VmEffects<VmPlace> {
     const { log, self, isLinked } = this.known;
-    const entry = log().get(this.vm);
+    const entry = log().get(this.vm) ?? this.#lastRun();
     if (entry === null) return this.fail(unknownVm(this.vm, []));
     this.#host = entry.owner;
     this.#epoch = entry.epoch;
@@ -74,6 +74,13 @@ export class Stop extends Procedure<Phase, VmPlace> {
     const isReachable = entry.owner === self || isLinked(entry.owner);
     if (isReachable && !this.#options.alreadyOff) return this.#ask();
     return this.enter('surveying', { type: 'survey' });
+  }
+
+  /** An autostart VM that is off may be waiting to start on its last host, which a stop prevents. */
+  #lastRun(): { readonly owner: string; readonly epoch: number } | null {
+    const { log, hasAutostart } = this.known;
+    const history = hasAutostart(this.vm) ? log().histories.get(this.vm) : null;
+    return history && { owner: history.lastOwner, epoch: history.lastEpoch };
   }
 
   #ask(): VmEffects<VmPlace> {

@@ -6,6 +6,7 @@ import type { StoredSpec } from '../../ports/vms.ts';
 import { assert } from '../../util/assert.ts';
 import { DwcpError, failed, type Outcome } from '../../util/errors.ts';
 import { bootAction } from './boot.ts';
+import { drained } from './errors.ts';
 import {
   type FenceProof,
   type HostKnowledge,
@@ -69,6 +70,7 @@ export class Takeover extends Procedure<TakeoverPhase, void> {
     // If it cannot, ownership stays unchanged until the next failover attempt.
     const spec = this.#spec();
     if (!spec.ok) return this.fail(spec.error);
+    if (known.isDrained(known.self)) return this.fail(drained(known.self));
     const { epoch } = proof;
     const command = { type: 'claim', vm, epoch, host: known.self, operator: 'fencing' } as const;
     // Propose the change of owner without a timeout. If we gave up and it took effect later, this

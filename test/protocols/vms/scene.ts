@@ -23,6 +23,9 @@ export class Scene {
   leader: string | null = 'a';
   engine: 'raft' | 'pbft' = 'raft';
   isOutvoted = false;
+  drained: string[] = [];
+  hasAutostart = false;
+  lostEpoch: number | null = null;
   diskHost: string | null = null;
   /** The hosts whose disks are out of date. */
   stale: string[] = [];
@@ -52,6 +55,9 @@ export class Scene {
     },
     deadHosts: () => this.dead,
     isLinked: (host) => !this.dead.includes(host),
+    isDrained: (host) => this.drained.includes(host),
+    hasAutostart: () => this.hasAutostart,
+    lostEpoch: () => this.lostEpoch,
     hasProcess: (vm) => this.processes.includes(vm),
     isDefined: () => true,
     needsOf: (name) => succeeded({ facts: { ...EMPTY_VM, name }, diskHost: this.diskHost }),

@@ -15,7 +15,7 @@ import type { DefinedDomain, DomainOptions } from '../../../ports/domains.ts';
 import { NO_RULES, type Plan, type PlanGoal, type VmRules } from '../../../ports/placement.ts';
 import type { Random } from '../../../ports/random.ts';
 import type { HostPort } from '../../../ports/transport.ts';
-import type { DefinedVm, StopOptions, VmPlace, VmSpec } from '../../../ports/vms.ts';
+import type { DefinedVm, DefineOptions, StopOptions, VmPlace, VmSpec } from '../../../ports/vms.ts';
 import type { Cluster } from '../../../protocols/placement/cluster.ts';
 import { Define } from '../../../protocols/vms/define.ts';
 import { AdoptDomain, ReleaseDomain } from '../../../protocols/vms/domains/adopt.ts';
@@ -57,9 +57,16 @@ export class NodeCommands {
   }
 
   /** Stores the VM's definition in the cluster, or removes it if `spec` is null. */
-  define(vm: string, spec: VmSpec | null, done: Completion<void>): void {
+  define(
+    vm: string,
+    spec: VmSpec | null,
+    done: Completion<void>,
+    options: DefineOptions = {},
+  ): void {
     const { known } = this.#parts.vms;
-    this.#run(() => new Define(vmName(vm), spec === null ? null : acceptSpec(spec), known), done);
+    const autostart = spec !== null && options.autostart === true;
+    const accepted = () => (spec === null ? null : acceptSpec(spec));
+    this.#run(() => new Define(vmName(vm), accepted(), known, autostart), done);
   }
 
   definitions(): readonly DefinedVm[] {
@@ -123,6 +130,13 @@ export class NodeCommands {
     const { name, parsed } = accepted.value;
     const isEmpty = JSON.stringify(parsed) === JSON.stringify(NO_RULES);
     this.#parts.placement.rules.change(name, () => succeeded(isEmpty ? null : parsed), done);
+  }
+
+  /** Closes the host for maintenance, or opens it again. */
+  setDrained(host: string, isDrained: boolean, done: Completion<void>): void {
+    const name = outcomeOf(() => accept(nodeId, 'the host', host));
+    if (!name.ok) return done(name);
+    this.#parts.placement.drains[isDrained ? 'drain' : 'reopen'](name.value, done);
   }
 
   /** Asks every host for its resources and its VMs. */

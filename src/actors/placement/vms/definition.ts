@@ -94,7 +94,8 @@ export const DEFINITIONS: DocumentKind<Definition> = {
   // Under PBFT several voters must submit the same VM definition. This function decides whether
   // another voter's definition matches ours. It may differ in two ways: its local disks are on that
   // voter's host, and it may be based on an older revision of the VM's disk history.
-  seconds: (own, { spec, images, disks }, voter) =>
+  seconds: (own, { spec, images, disks, autostart }, voter) =>
+    (autostart ?? false) === (own.autostart ?? false) &&
     JSON.stringify(spec) === JSON.stringify(own.spec) &&
     (own.images === null ? images === null : images?.host === voter) &&
     (disks?.areCurrent ?? false) === (own.disks?.areCurrent ?? false) &&

@@ -1,6 +1,13 @@
 /** The commands on defined VMs as promises, for embedders and the agent's admin service. */
 import type { DefinedDomain, Domains } from '../../../ports/domains.ts';
-import type { DefinedVm, StopOptions, VmPlace, VmSpec, Vms } from '../../../ports/vms.ts';
+import type {
+  DefinedVm,
+  DefineOptions,
+  StopOptions,
+  VmPlace,
+  VmSpec,
+  Vms,
+} from '../../../ports/vms.ts';
 import type { OpenCalls } from '../../../util/open-calls.ts';
 import type { NodeCommands } from '../../node/operator/commands.ts';
 
@@ -20,8 +27,8 @@ export class VmsFacade implements Vms {
     this.#calls = calls;
   }
 
-  define(vm: string, spec: VmSpec | null): Promise<void> {
-    return this.#calls.begin((done) => this.#commands.define(vm, spec, done));
+  define(vm: string, spec: VmSpec | null, options: DefineOptions = {}): Promise<void> {
+    return this.#calls.begin((done) => this.#commands.define(vm, spec, done, options));
   }
 
   list(): Promise<readonly DefinedVm[]> {

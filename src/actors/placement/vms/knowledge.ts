@@ -10,6 +10,7 @@ import type { HostKnowledge } from '../../../protocols/vms/procedure.ts';
 import { failed, type Outcome, succeeded } from '../../../util/errors.ts';
 import { guestError } from '../../../util/promised.ts';
 import type { Shelf, ShelfParts } from '../../consensus/shelf.ts';
+import type { LostVms } from '../../node/custody/lost-vms.ts';
 import type { NodeView } from '../../node/view.ts';
 import { bootSpec, type DiskFacts, diskHost } from './boot-spec.ts';
 import { type Definition, factsOf } from './definition.ts';
@@ -18,6 +19,7 @@ export interface KnowledgeParts extends Pick<ShelfParts, 'self' | 'applied'> {
   readonly ownership: Ownership;
   readonly view: NodeView;
   readonly ports: VmPorts;
+  readonly lost: LostVms | null;
 }
 
 export function diskFacts({ self, applied, ports }: KnowledgeParts): DiskFacts {
@@ -49,6 +51,9 @@ export function hostKnowledge(
     group: () => ownership.group(),
     deadHosts: () => [...view.unhealthy.keys()].filter(isDead),
     isLinked: (host) => view.links.has(host),
+    isDrained: (host) => view.isDrained(host),
+    hasAutostart: (vm) => definitions.get(vm)?.autostart === true,
+    lostEpoch: (vm) => parts.lost?.epochOf(vm) ?? null,
     hasProcess: (vm) => view.guests.has(vm) || view.silent.has(vm),
     isDefined: (vm) => definitions.document(vm) !== undefined,
     needsOf: (vm) =>

@@ -10,6 +10,7 @@ import { DEFAULT_QEMU, qemuGuest } from '../../../hypervisors/qemu-guest.ts';
 import type { GuestHandle } from '../../../ports/hypervisor.ts';
 import type { NetworkSettings, QemuBinary } from '../../../ports/qemu/host.ts';
 import type { VmPorts, VmSpec } from '../../../ports/vms.ts';
+import { kernelBootId } from '../../../system/boot-id.ts';
 import { runFencingCommand } from '../../../system/fencing-command.ts';
 import { outcomeOf } from '../../../util/errors.ts';
 import { complete, guestError } from '../../../util/promised.ts';
@@ -19,6 +20,7 @@ export function realVmPorts(options: StartNodeOptions): VmPorts {
   const handle = (vm: string, spec: VmSpec): GuestHandle =>
     guestOf(vm, spec, qemu ?? DEFAULT_QEMU, network);
   return {
+    bootId: kernelBootId(),
     check: (vm, spec) => {
       const checked = outcomeOf(() => handle(vm, spec).check?.());
       return checked.ok ? null : checked.error;

@@ -5,13 +5,7 @@
 import type { StartNodeOptions } from '../../../api.ts';
 import type { Guest } from '../../../ports/hypervisor.ts';
 import { NO_RULES } from '../../../ports/placement.ts';
-import {
-  type DefinedVm,
-  NO_FENCING,
-  type StoredSpec,
-  type Template,
-  type VmSpec,
-} from '../../../ports/vms.ts';
+import { type DefinedVm, NO_FENCING, type StoredSpec, type Template } from '../../../ports/vms.ts';
 import type { Cluster } from '../../../protocols/placement/cluster.ts';
 import { refusalToOpen } from '../../../protocols/vms/boot.ts';
 import { Failover } from '../../../protocols/vms/failover.ts';
@@ -31,6 +25,7 @@ import type { ActorHost, ActorRef } from '../../host/system.ts';
 import { randomHex } from '../../migration/new-id.ts';
 import type { Adoption } from '../../node/adoption.ts';
 import type { PlacementParts, SpawnedPlacement } from '../spawn.ts';
+import { autostartActor } from './autostarts.ts';
 import { definitionOf } from './boot-spec.ts';
 import { type CallNews, callActor, tooManyCalls, unanswered } from './calls.ts';
 import { DEFINITIONS, type Definition, factsOf } from './definition.ts';
@@ -103,9 +98,13 @@ export class SpawnedVms {
         warn,
       }),
     );
-    if (ports.domains === undefined) return;
     const { known, domains } = this;
     const run = (core: VmCore<void>, done: Completion<void>): void => this.run(core, done);
+    if (parts.lost !== null) {
+      const hasCaughtUp = (): boolean => ownership.hasCaughtUp?.() !== false;
+      host.spawn(autostartActor({ known, lost: parts.lost, hasCaughtUp, run, warn }));
+    }
+    if (ports.domains === undefined) return;
     host.spawn(domainWatch({ libvirt: ports.domains, ownership, known, domains, run, warn }));
   }
 
@@ -115,10 +114,11 @@ export class SpawnedVms {
 
   /** The definitions in this host's copy of the log. */
   list(): readonly DefinedVm[] {
-    return [...this.#definitions.all()].flatMap(([vm, { spec }]) => {
+    return [...this.#definitions.all()].flatMap(([vm, { spec, autostart }]) => {
       if (spec.kind === 'libvirt') return [];
       const owner = this.#parts.ownership.get(vm)?.owner ?? null;
-      return { vm, spec, owner, memoryBytes: factsOf(vm, spec).memoryBytes };
+      const { memoryBytes } = factsOf(vm, spec);
+      return { vm, spec, owner, memoryBytes, ...(autostart && { autostart }) };
     });
   }
 
@@ -145,7 +145,9 @@ export class SpawnedVms {
       case 'askAll':
         return this.#askAll(action, done);
       case 'putDefinition':
-        return this.#put(vm, action.spec, done);
+        return this.#put(vm, action, done);
+      case 'forgetLoss':
+        return this.#parts.lost?.forget(vm, done);
       case 'propose':
         return ownership.propose(action.command, action.timeoutMs, (outcome) => {
           done(outcome.ok && !outcome.value.ok ? failed(notTaken(outcome.value.code)) : outcome);
@@ -176,9 +178,10 @@ export class SpawnedVms {
     return this.#parts.ports.check(vm, spec);
   }
 
-  #put(vm: string, spec: VmSpec | null, done: Completion<void>): void {
+  #put(vm: string, action: PortAction & { type: 'putDefinition' }, done: Completion<void>): void {
+    const { spec, autostart } = action;
     const put = (templates: readonly Template[]): void => {
-      const noted = templates.length > 0 && { templates };
+      const noted = { ...(templates.length > 0 && { templates }), ...(autostart && { autostart }) };
       const facts = diskFacts(this.#parts);
       const definition = outcomeOf(() => spec && { ...definitionOf(vm, spec, facts), ...noted });
       if (definition.ok) this.#definitions.put(vm, definition.value, done);

@@ -48,6 +48,7 @@ export function exactTask(
     evacuate: searched.stays.length > 0,
     rebalance: cost > TOLERANCE,
     place: false,
+    restore: false,
   };
   if (broken > 0 || !mayGain[goal.type]) return null;
   const problem = goal.type === 'evacuate' ? evacuation(judge, goal.subject) : withOpenHosts(judge);

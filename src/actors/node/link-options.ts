@@ -1,0 +1,51 @@
+/** Turns the node's options into those of its links. */
+import { type LinkModeRules, NODE_DEFAULTS, type PeerAddress } from '../../api.ts';
+import { MODE_LIMITS } from '../../protocols/link/mode-governor.ts';
+import { MODE_THRESHOLDS } from '../../protocols/link/mode-judge.ts';
+import { encryptionPolicy } from '../link/seal.ts';
+import type { ModeRules, PeerOptions, spawnLinks } from '../link/spawn.ts';
+import type { PeerBook } from '../membership/peers.ts';
+import type { SpawnNodeOptions } from './spawn.ts';
+
+type LinksOptions = Parameters<typeof spawnLinks>[1];
+
+export function linksOptions(
+  options: SpawnNodeOptions,
+  { control, bulk, random }: Pick<LinksOptions, 'control' | 'bulk' | 'random'>,
+  book: PeerBook,
+): Omit<LinksOptions, 'report' | 'onListening'> {
+  const { id, listen, log } = options;
+  return {
+    nodeId: id,
+    control,
+    bulk,
+    random,
+    log,
+    peers: book.opened().map((peer) => linkTo(options, peer)),
+    controlListen: listen,
+    bulkListen: { host: listen.host, port: options.bulkPort ?? 0 },
+    streams: options.streams ?? NODE_DEFAULTS.streams,
+    mode: options.linkMode ?? NODE_DEFAULTS.linkMode,
+    modeRules: rulesOf(options.linkModeRules),
+    congestionControl: options.congestionControl ?? 'auto',
+    rdma: options.rdma ?? null,
+    windowBytes: options.windowBytes ?? NODE_DEFAULTS.windowBytes,
+    chunkBytes: options.chunkBytes ?? NODE_DEFAULTS.chunkBytes,
+  };
+}
+
+export function linkTo(options: SpawnNodeOptions, peer: PeerAddress): PeerOptions {
+  const { id, host, port } = peer;
+  return { id, address: { host, port }, sealing: encryptionPolicy(options, peer) };
+}
+
+function rulesOf(said: Partial<LinkModeRules> = {}): ModeRules {
+  const { nearMs, farMs, ...rest } = said;
+  return {
+    ...MODE_THRESHOLDS,
+    ...MODE_LIMITS,
+    ...rest,
+    ...(nearMs === undefined ? {} : { nearUs: nearMs * 1000 }),
+    ...(farMs === undefined ? {} : { farUs: farMs * 1000 }),
+  };
+}

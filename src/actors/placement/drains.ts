@@ -1,0 +1,75 @@
+/** Hosts that are closed for maintenance, as documents in the replicated log. */
+import { z } from 'zod';
+import type { OwnershipMachine } from '../../protocols/ownership/machine.ts';
+import { needsUpgrade } from '../../protocols/vms/errors.ts';
+import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
+import { type DocumentKind, Shelf, type ShelfParts } from '../consensus/shelf.ts';
+import { vmName } from './schemas.ts';
+
+interface Drain {
+  readonly isDrained: boolean;
+  /** The VMs that the host had. They are kept after it reopens, so that a failed return can be repeated. */
+  readonly vms: readonly string[];
+}
+
+/** The limit of VMs in a cluster. */
+const VMS_MAX = 4_096;
+
+const DRAINS: DocumentKind<Drain> = {
+  prefix: 'drained/',
+  schema: z.object({ isDrained: z.boolean(), vms: z.array(vmName).max(VMS_MAX) }),
+  // Voters agree on a drain even if a VM came or went between their commands.
+  seconds: (own, draft) => own.isDrained === draft.isDrained,
+};
+
+export class Drains {
+  readonly #shelf: Shelf<Drain>;
+  readonly #parts: ShelfParts;
+
+  constructor(parts: ShelfParts) {
+    this.#shelf = new Shelf(parts, DRAINS);
+    this.#parts = parts;
+  }
+
+  has(host: string): boolean {
+    return this.#shelf.get(host)?.isDrained === true;
+  }
+
+  /** The VMs that `host` had when it was last drained. */
+  formerVms(host: string): readonly string[] {
+    return this.#shelf.get(host)?.vms ?? [];
+  }
+
+  drain(host: string, done: Completion<void>): void {
+    const next = (): Outcome<Drain> => {
+      const { machine } = this.#parts.applied;
+      const refusal = refusalOf(host, machine);
+      if (refusal !== null) return failed(refusal);
+      // A repeated drain must not forget the VMs that have left since the first.
+      const earlier = this.has(host) ? this.formerVms(host) : [];
+      const owned = machine.list().flatMap(({ vm, owner }) => (owner === host ? vm : []));
+      const vms = [...new Set([...earlier, ...owned])].slice(0, VMS_MAX);
+      return succeeded({ isDrained: true, vms });
+    };
+    this.#shelf.change(host, next, done);
+  }
+
+  reopen(host: string, done: Completion<void>): void {
+    const next = (): Outcome<Drain | null> => {
+      const drain = this.#shelf.get(host);
+      if (drain !== null) return succeeded({ ...drain, isDrained: false });
+      const refusal = refusalOf(host, this.#parts.applied.machine);
+      return refusal === null ? succeeded(null) : failed(refusal);
+    };
+    this.#shelf.change(host, next, done);
+  }
+}
+
+function refusalOf(host: string, machine: OwnershipMachine): DwcpError | null {
+  if (!machine.hosts.has(host)) {
+    return new DwcpError('ERR_DWCP_PEER_UNKNOWN', `no host "${host}" is in the cluster`, {
+      hint: 'See the hosts with: dwcp host list',
+    });
+  }
+  return needsUpgrade('draining a host', machine);
+}

@@ -1,0 +1,99 @@
+/**
+ * The actor that starts this host's autostart VMs after a reboot, one at a time. It keeps trying,
+ * because the quorum, the storage or libvirtd may come up later than the agent.
+ */
+import { Autostart } from '../../../protocols/vms/autostart.ts';
+import type { HostKnowledge, VmCore } from '../../../protocols/vms/procedure.ts';
+import type { Completion, Outcome } from '../../../util/errors.ts';
+import type { ActorContext, SpawnOptions } from '../../host/system.ts';
+import type { LostVms } from '../../node/custody/lost-vms.ts';
+import type { FencingParts } from './fencing.ts';
+
+export interface AutostartParts extends Pick<FencingParts, 'warn'> {
+  readonly known: HostKnowledge;
+  readonly lost: LostVms;
+  /** False while the log is being replayed, when definitions may still be missing. */
+  readonly hasCaughtUp: () => boolean;
+  readonly run: (core: VmCore<void>, done: Completion<void>) => void;
+}
+
+export type AutostartNews =
+  | { readonly type: 'look' }
+  | { readonly type: 'tried'; readonly vm: string; readonly outcome: Outcome<void> };
+
+type Context = ActorContext<AutostartNews>;
+
+interface Failure {
+  readonly message: string;
+  readonly pauseUs: number;
+  readonly againUs: number;
+}
+
+const LOOK_EVERY_US = 1_000_000;
+const PAUSE_MAX_US = 60_000_000;
+const MAILBOX_LIMIT = 4_096;
+
+export function autostartActor(parts: AutostartParts): SpawnOptions<Autostarts, AutostartNews> {
+  return {
+    name: 'autostart',
+    mailboxLimit: MAILBOX_LIMIT,
+    initialState: (context) => new Autostarts(parts, context),
+    behavior: (actor, news, context) => {
+      actor.receive(news, context);
+      return actor;
+    },
+  };
+}
+
+class Autostarts {
+  readonly #parts: AutostartParts;
+  readonly #failures = new Map<string, Failure>();
+  #isBusy = false;
+
+  constructor(parts: AutostartParts, context: Context) {
+    this.#parts = parts;
+    parts.lost.onLost = context.listener<string>(() => ({ type: 'look' }));
+    context.effect(() => parts.lost.read());
+    lookLater(context);
+  }
+
+  receive(news: AutostartNews, context: Context): void {
+    const { lost, known, hasCaughtUp } = this.#parts;
+    if (news.type === 'tried') this.#tried(news.vm, news.outcome, context);
+    // An autostart VM that is not due keeps its note for the next boot.
+    const open = lost.list().filter((vm) => lost.isDue(vm) || !known.hasAutostart(vm));
+    for (const vm of this.#failures.keys()) if (!open.includes(vm)) this.#failures.delete(vm);
+    if (open.length > 0) lookLater(context);
+    const vm = open.find((each) => (this.#failures.get(each)?.againUs ?? 0) <= context.nowUs());
+    if (vm === undefined || this.#isBusy || !hasCaughtUp()) return;
+    this.#isBusy = true;
+    const tried = context.completion<void>((outcome) => ({ type: 'tried', vm, outcome }));
+    context.effect(() =>
+      known.hasAutostart(vm) ? this.#start(vm, tried) : lost.forget(vm, tried),
+    );
+  }
+
+  #start(vm: string, done: Completion<void>): void {
+    const { lost, known, run } = this.#parts;
+    // The VM may end again as soon as it has started, and then has a new note that is not due.
+    run(new Autostart(vm, known), (ended) =>
+      ended.ok && lost.isDue(vm) ? lost.forget(vm, done) : done(ended),
+    );
+  }
+
+  #tried(vm: string, outcome: Outcome<void>, context: Context): void {
+    const { warn } = this.#parts;
+    this.#isBusy = false;
+    if (outcome.ok) return;
+    const { message, hint } = outcome.error;
+    const before = this.#failures.get(vm);
+    const pauseUs = Math.min(PAUSE_MAX_US, 2 * (before?.pauseUs ?? LOOK_EVERY_US));
+    this.#failures.set(vm, { message, pauseUs, againUs: context.nowUs() + pauseUs });
+    if (message === before?.message) return;
+    context.effect(() => warn({ vm, hint }, `autostart failed and will be retried: ${message}`));
+  }
+}
+
+function lookLater(context: Context): void {
+  context.setTimer('look', context.nowUs() + LOOK_EVERY_US, { type: 'look' });
+}
