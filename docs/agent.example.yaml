@@ -95,6 +95,9 @@ qemu:
     groups: null
     directories: [/run, /var/log, /var/tmp, /tmp]
 
+libvirt:
+  socket: /run/libvirt/libvirt-sock
+
 network:
   allow: ['*']
   hook: []

@@ -6,6 +6,7 @@ import { type HostLimits, type IdentityFiles, type LinkModeRules, NODE_DEFAULTS 
 import { NETWORK } from '../hypervisors/qemu/network/settings-forms.ts';
 import type { ContentCacheOptions } from '../ports/content-cache.ts';
 import { type Cipher, DEFAULT_CIPHER } from '../ports/encryption.ts';
+import { DEFAULT_LIBVIRT_SOCKET, type LibvirtSettings } from '../ports/libvirt/daemon.ts';
 import type { LinkMode } from '../ports/link-mode.ts';
 import {
   ALLOWED_DIRECTORIES,
@@ -56,6 +57,7 @@ export interface AgentConfig {
   readonly link: LinkConfig;
   readonly migrations: MigrationsConfig;
   readonly qemu: QemuBinary;
+  readonly libvirt?: LibvirtSettings;
   /** The page content cache, or null to run without one. */
   readonly cache: ContentCacheOptions | null;
   readonly log: { readonly level: LogLevel };
@@ -271,6 +273,8 @@ export const agentConfigSchema: z.ZodType<AgentConfig> = z.strictObject({
         .prefault({}),
     })
     .prefault({}),
+  /** The libvirtd whose domains this host manages. A host without libvirt needs no setting. */
+  libvirt: z.strictObject({ socket: of(path).default(DEFAULT_LIBVIRT_SOCKET) }).prefault({}),
   /**
    * An on-disk cache of page contents, so that peers need not send the same page to this host
    * again.

@@ -2,6 +2,7 @@
 import type { Logger } from 'pino';
 import type { ContentCacheOptions } from '../ports/content-cache.ts';
 import type { Cipher } from '../ports/encryption.ts';
+import type { LibvirtSettings } from '../ports/libvirt/daemon.ts';
 import type { LinkMode } from '../ports/link-mode.ts';
 import type { HostLimits } from '../ports/placement.ts';
 import type { NetworkSettings, QemuBinary } from '../ports/qemu/host.ts';
@@ -135,6 +136,8 @@ export interface StartNodeOptions {
   readonly directUnderKvm?: boolean;
   /** The QEMU binary for incoming VMs; default `qemu-system-x86_64` on the PATH. */
   readonly qemu?: QemuBinary;
+  /** The libvirtd whose domains this host manages; default: the one at libvirt's usual socket. */
+  readonly libvirt?: LibvirtSettings | undefined;
   /** The interfaces that defined and incoming VMs may use (default: all), and the network hook. */
   readonly network?: Partial<NetworkSettings>;
   /** A disk cache of pages, so that peers need not resend pages that this host has seen; default none. */

@@ -145,6 +145,7 @@ const OTHERS = [
   'group',
   'linkModeRules',
   'qemu',
+  'libvirt',
   'contentCache',
   'labels',
   'placement',

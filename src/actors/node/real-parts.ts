@@ -6,6 +6,9 @@ import type { StartNodeOptions } from '../../api.ts';
 import { sharedGroup } from '../../hypervisors/control-group.ts';
 import { capacityBytes } from '../../hypervisors/free-memory.ts';
 import { hostMachine, qemuProbe } from '../../hypervisors/host-machine.ts';
+import { LibvirtHypervisor } from '../../hypervisors/libvirt/hypervisor.ts';
+import { realDomainHost } from '../../hypervisors/libvirt/real/host.ts';
+import { realLocalLibvirt } from '../../hypervisors/libvirt/real/local-libvirt.ts';
 import { memoryHypervisor } from '../../hypervisors/memory-guest.ts';
 import { DEFAULT_QEMU, qemuHypervisor } from '../../hypervisors/qemu-guest.ts';
 import type { RaftLog } from '../../ports/group/raft-log.ts';
@@ -39,6 +42,8 @@ export function realParts(options: StartNodeOptions): NodeParts {
   // Query QEMU's capabilities at startup. When a placement plan first needs them, this host may be
   // too busy to start QEMU in time.
   if (qemu !== undefined) probe.ask(() => {});
+  const domainHost = realDomainHost(options);
+  const libvirt = new LibvirtHypervisor(domainHost);
   return {
     clock: systemClock(),
     random: systemRandom(),
@@ -48,8 +53,15 @@ export function realParts(options: StartNodeOptions): NodeParts {
     hypervisors: new Map<GuestKind, Hypervisor>([
       ['memory', memoryHypervisor({ dataDir })],
       ['qemu', qemuHypervisor(options)],
+      ['libvirt', libvirt],
     ]),
-    makeVmPorts: realVmPorts,
+    makeVmPorts: (accepted) => ({
+      ...realVmPorts(accepted),
+      domains: realLocalLibvirt(accepted, {
+        ...domainHost,
+        attach: (name, sharedDisks, done) => libvirt.attach({ name, sharedDisks }, done),
+      }),
+    }),
     solver: (model, done) => complete(() => solveWithHighs(model, SOLVE_SECONDS), done),
     openStorage: FileStorage.open,
     makeControl: (identity) => createTlsControlTransport({ identity }),

@@ -8,10 +8,12 @@ import type { Machine, ProcessEffect, ProcessInput } from '../../protocols/qemu/
 import { assert } from '../../util/assert.ts';
 import type { Completion } from '../../util/errors.ts';
 
+type Process = Pick<QemuProcess, 'execute' | 'freeze' | 'thaw' | 'kill' | 'onEvent' | 'onExit'>;
+
 export interface RunnerParts<Tag, Input, Effect> {
   readonly machine: Machine<Input | ProcessInput<Tag>, Effect | ProcessEffect<Tag>>;
   /** Null if QEMU is still starting. `listen` then names it. */
-  readonly process: QemuProcess | null;
+  readonly process: Process | null;
   /** Takes the commands of a machine that only talks to QEMU, and so needs no `process`. */
   readonly monitor?: Pick<QemuProcess, 'execute'>;
   readonly clock: Clock;
@@ -27,7 +29,7 @@ export class MachineRunner<Tag, Input, Effect extends { readonly type: string }>
   readonly #parts: RunnerParts<Tag, Input, Effect>;
   readonly #inputs: (Input | ProcessInput<Tag>)[] = [];
   readonly #timers = new Map<Tag, Timer>();
-  #current: QemuProcess | null;
+  #current: Process | null;
   #unsubscribers: readonly (() => void)[] = [];
   #isStepping = false;
 
@@ -36,13 +38,13 @@ export class MachineRunner<Tag, Input, Effect extends { readonly type: string }>
     this.#current = parts.process;
   }
 
-  get #process(): QemuProcess {
+  get #process(): Process {
     assert(this.#current !== null, 'QEMU has started');
     return this.#current;
   }
 
   /** Directs effects to `process`, and passes its events and its exit to the machine. */
-  listen(process: QemuProcess = this.#process): void {
+  listen(process: Process = this.#process): void {
     this.stopListening();
     this.#current = process;
     this.#unsubscribers = [

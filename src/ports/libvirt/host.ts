@@ -1,4 +1,5 @@
 /** What the libvirt driver needs of its host: libvirtd, processes, notes and QEMU's stream. */
+import type { XmlElement } from '../../protocols/libvirt/xml.ts';
 import type { Completion } from '../../util/errors.ts';
 import type { Clock } from '../clock.ts';
 import type { GuestReference, IncomingOptions } from '../hypervisor.ts';
@@ -8,12 +9,24 @@ import type { MemoryDigests } from '../qemu/guest.ts';
 import type { Feeder, FeederOptions } from '../qemu/launch.ts';
 import type { QemuProcess, Throttle } from '../qemu/process.ts';
 import type { DomainId, LibvirtDaemon, ProcessId } from './daemon.ts';
+import type { DomainDiskHost } from './disks.ts';
+import type { DomainRam } from './memory.ts';
+
+/** A domain's QEMU, as far as libvirtd lets the agent reach it. */
+export type DomainQemu = Omit<
+  QemuProcess,
+  'giveConnection' | 'lastOutput' | 'pauseCause' | 'notePauseCause'
+>;
 
 export interface DomainHost {
   readonly clock: Clock;
   readonly daemon: LibvirtDaemon;
   readonly notes: DomainNotes;
   readonly streams: DomainStreams;
+  readonly ram: DomainRam;
+  readonly disks: DomainDiskHost;
+  /** Throws unless this host allows everything in a peer's XML. */
+  checkXml(domain: XmlElement): void;
   /** The QEMU that libvirt runs for the domain, found without asking libvirtd. Null if none. */
   findQemu(name: string): ProcessId | null;
   process(id: ProcessId): HostProcess;
@@ -46,6 +59,8 @@ export interface DomainReference extends GuestReference {
 export interface DomainNote extends DomainId {
   /** The disks that the operator declared shared. */
   readonly sharedDisks?: readonly string[];
+  /** The QEMU that the note is about. Absent until Prepare has started it. */
+  readonly pid?: number | undefined;
   readonly keeper?: ProcessId | undefined;
   /** Set from before Begin until the migration is undone, or the source is removed. */
   readonly outgoing?: OutgoingNote | undefined;
@@ -54,7 +69,6 @@ export interface DomainNote extends DomainId {
 }
 
 export interface OutgoingNote {
-  readonly qemu: ProcessId;
   /** The VM ran when Perform began, so a pause is the migration's. */
   readonly wasRunning: boolean;
   /** QEMU's `downtime-limit` before the migration. */
@@ -66,6 +80,8 @@ export interface IncomingNote {
   readonly definition: string;
   /** Finish may have been sent, so the VM may have run. */
   readonly isFinishing: boolean;
+  /** Finish has succeeded, and only the definition is missing. */
+  readonly hasArrived?: true;
 }
 
 /** Notes outlive the agent, but need not outlive the host. */

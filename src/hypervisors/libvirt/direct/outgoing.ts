@@ -10,10 +10,10 @@ import type {
   RoundReport,
   TransferProgress,
 } from '../../../ports/hypervisor.ts';
+import type { DomainQemu } from '../../../ports/libvirt/host.ts';
 import type { DeviceCarrier, DomainRam } from '../../../ports/libvirt/memory.ts';
 import type { Carrier, CarrierOptions } from '../../../ports/qemu/carrier.ts';
 import type { RamRegion } from '../../../ports/qemu/launch.ts';
-import type { QemuProcess } from '../../../ports/qemu/process.ts';
 import {
   DirectDomainSource,
   type DirectEffect,
@@ -32,7 +32,7 @@ import { unlessLost } from '../../qemu/source/direct.ts';
 export interface DirectParts {
   readonly ram: DomainRam;
   readonly clock: Clock;
-  readonly process: QemuProcess;
+  readonly process: DomainQemu;
 }
 
 /** Opens the migration that drives libvirt, with its stream on the carrier from `openCarrier`. */

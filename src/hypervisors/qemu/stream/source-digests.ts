@@ -21,7 +21,7 @@ export class SourceDigests implements MemoryDigests {
   readonly #excusesDiscards: boolean;
   #ram: RamDigests | null = null;
 
-  static async of(guest: Ram, qmp: Qmp, key: DigestKey): Promise<SourceDigests> {
+  static async of(guest: Ram, qmp: Pick<Qmp, 'ask'>, key: DigestKey): Promise<SourceDigests> {
     const sizes = await qmp.ask<{ readonly 'plugged-memory'?: number }>(
       'query-memory-size-summary',
     );

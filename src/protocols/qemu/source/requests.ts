@@ -38,11 +38,14 @@ export type SourceEffect<Tag> =
    */
   | { readonly type: 'checkUnchanged'; readonly tag: Tag };
 
-export function granted(request: Request, report?: RoundReport): SourceEffect<never> {
+/** The effects that report to the migration session. */
+export type SourceReport = Extract<SourceEffect<never>, { readonly type: 'done' | 'fail' }>;
+
+export function granted(request: Request, report?: RoundReport): SourceReport {
   return { type: 'done', request, outcome: succeeded(report) };
 }
 
-export function refused(request: Request, error: DwcpError): SourceEffect<never> {
+export function refused(request: Request, error: DwcpError): SourceReport {
   return { type: 'done', request, outcome: failed(error) };
 }
 

@@ -8,7 +8,7 @@ import { DwcpError, type Outcome } from '../../../util/errors.ts';
 import { Phases, type Transitions } from '../../phases.ts';
 import { listOf, numberOf } from '../answers.ts';
 import { execute, type ProcessEffect } from '../machine.ts';
-import { granted, refused, type SourceEffect } from './requests.ts';
+import { granted, refused, type SourceReport } from './requests.ts';
 
 type Phase = 'off' | 'findingVcpus' | 'applying' | 'on' | 'lifted';
 
@@ -27,7 +27,7 @@ export type ThrottleEffect =
   | ({ readonly type: 'throttle'; readonly tag: ThrottleTag } & Throttle)
   | { readonly type: 'liftThrottle' };
 
-type Effects = readonly (ThrottleEffect | ProcessEffect<ThrottleTag> | SourceEffect<never>)[];
+type Effects = readonly (ThrottleEffect | ProcessEffect<ThrottleTag> | SourceReport)[];
 
 const RENEW = { type: 'setTimer', tag: 'renewal', afterMs: THROTTLE_LEASE_MS / 5 } as const;
 const LIFT: Effects = [{ type: 'cancelTimer', tag: 'renewal' }, { type: 'liftThrottle' }];

@@ -1,0 +1,194 @@
+/** One QEMU process of a domain: its signals, its note, and the calls that libvirtd passes to it. */
+import type { DomainId, LibvirtConnection, ProcessId } from '../../ports/libvirt/daemon.ts';
+import type {
+  DomainHost,
+  DomainNote,
+  DomainQemu,
+  DomainReference,
+  HostProcess,
+} from '../../ports/libvirt/host.ts';
+import type { QmpArguments, Throttle } from '../../ports/qemu/process.ts';
+import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
+import { call, runSteps, type Steps, sleep } from '../steps.ts';
+import { changeNote, type Job } from './job.ts';
+
+const QUIET_TIMEOUT_MS = 5_000;
+const WAIT_MS = 20;
+
+export function referenceOf(id: DomainId, qemu: ProcessId, memoryBytes: number): DomainReference {
+  const { name, uuid } = id;
+  const { pid, startTicks } = qemu;
+  const socketPath = `libvirt:${uuid}:${pid}`;
+  return { kind: 'libvirt', name, uuid, pid, startTicks, socketPath, memoryBytes };
+}
+
+export class Domain implements DomainQemu {
+  readonly host: DomainHost;
+  readonly reference: DomainReference;
+  readonly id: DomainId;
+  readonly pid: number;
+  readonly memoryBytes: number;
+  readonly process: HostProcess;
+  /** Null outside a migration, and for a job that an earlier agent began. */
+  job: Job | null = null;
+  #connection: LibvirtConnection | null = null;
+  readonly #connecting: Completion<LibvirtConnection>[] = [];
+  readonly #exitListeners = new Set<(error: DwcpError) => void>();
+  #openCommands = 0;
+  #isFreezing = false;
+  #isDetached = false;
+
+  constructor(host: DomainHost, reference: DomainReference) {
+    this.host = host;
+    this.reference = reference;
+    this.id = { name: reference.name, uuid: reference.uuid };
+    this.pid = reference.pid;
+    this.memoryBytes = reference.memoryBytes;
+    this.process = host.process(reference);
+  }
+
+  get note(): DomainNote {
+    return this.host.notes.read(this.id.name) ?? this.id;
+  }
+
+  /** Throws when the disk is full. */
+  changeNote(changes: Partial<DomainNote>): void {
+    changeNote(this.host, this.id, changes);
+  }
+
+  /** Makes a call outside any job, and connects first if libvirtd has restarted. */
+  ask<T>(
+    request: (libvirt: LibvirtConnection, done: Completion<T>) => void,
+    done: Completion<T>,
+  ): void {
+    this.#connect((connected) => (connected.ok ? request(connected.value, done) : done(connected)));
+  }
+
+  /** Sends a QMP command. libvirtd would wait for a frozen QEMU, and keep the domain locked. */
+  execute(command: string, args: QmpArguments, done: Completion<unknown>): void {
+    if (this.#isFreezing) {
+      const what = `"${this.id.name}" is frozen for switchover`;
+      return this.host.later(() => done(failed(new DwcpError('ERR_DWCP_GUEST_STATE', what))));
+    }
+    this.#openCommands += 1;
+    this.ask(
+      (libvirt, answered) => libvirt.qmp(this.id, command, args, answered),
+      (outcome) => {
+        this.#openCommands -= 1;
+        done(outcome);
+      },
+    );
+  }
+
+  freeze(done: Completion<void>): void {
+    this.#isFreezing = true;
+    this.run(this.#freeze(), done);
+  }
+
+  *#freeze(): Steps<void> {
+    const { name } = this.id;
+    for (let waitedMs = 0; this.#openCommands > 0; waitedMs++) {
+      if (waitedMs === QUIET_TIMEOUT_MS)
+        throw new DwcpError('ERR_DWCP_TIMEOUT', `the QEMU of "${name}" does not answer libvirtd`);
+      yield* sleep(this.host.clock, 1);
+    }
+    if (!this.#isFreezing || this.#isDetached)
+      throw new DwcpError('ERR_DWCP_CANCELLED', `the migration of "${name}" has ended`);
+    const { keeper } = this.note;
+    if (keeper === undefined || !this.host.process(keeper).isAlive()) {
+      const what = `cannot freeze "${name}" for switchover: the process that keeps libvirt's job open has ended`;
+      throw new DwcpError('ERR_DWCP_GUEST_STATE', what, { hint: 'Migrate the VM again.' });
+    }
+    yield* call<void>((done) => this.process.freeze(done));
+  }
+
+  thaw(): void {
+    this.#isFreezing = false;
+    this.process.thaw();
+  }
+
+  isFrozen(): boolean {
+    return this.process.isFrozen();
+  }
+
+  throttle(throttle: Throttle, done: Completion<void>): void {
+    this.process.throttle(throttle, done);
+  }
+
+  liftThrottle(): void {
+    this.process.liftThrottle();
+  }
+
+  kill(done: Completion<void>): void {
+    this.process.kill(done);
+  }
+
+  /** libvirtd keeps QEMU's events to itself. */
+  onEvent(): () => void {
+    return () => {};
+  }
+
+  onExit(listener: (error: DwcpError) => void): () => void {
+    this.#exitListeners.add(listener);
+    return () => void this.#exitListeners.delete(listener);
+  }
+
+  /** Null while QEMU is alive. Otherwise also calls the exit listeners, once. */
+  exitError(): DwcpError | null {
+    if (this.process.isAlive()) return null;
+    const { name } = this.id;
+    const error = new DwcpError('ERR_DWCP_GUEST_FAILED', `the QEMU of "${name}" has exited`, {
+      hint: `See /var/log/libvirt/qemu/${name}.log on its host.`,
+    });
+    const listeners = [...this.#exitListeners];
+    this.#exitListeners.clear();
+    for (const listener of listeners) listener(error);
+    return error;
+  }
+
+  /** A short wait before libvirtd is asked again. Fails if QEMU is gone, or the agent stops. */
+  wait(done: Completion<void>): void {
+    const { clock } = this.host;
+    clock.setTimer(clock.nowUs() + WAIT_MS * 1000, () => {
+      const error = this.#isDetached ? this.#closed() : this.exitError();
+      done(error === null ? succeeded(undefined) : failed(error));
+    });
+  }
+
+  run<T>(steps: Steps<T>, done: Completion<T>): void {
+    runSteps(this.host.clock, steps, done);
+  }
+
+  get isDetached(): boolean {
+    return this.#isDetached;
+  }
+
+  /** Closes the agent's connections. A keeper holds on to the job. */
+  detach(): void {
+    this.#isDetached = true;
+    this.job?.connection.close();
+    this.#connection?.close();
+  }
+
+  #connect(done: Completion<LibvirtConnection>): void {
+    if (this.#isDetached) return this.host.later(() => done(failed(this.#closed())));
+    if (this.#connection !== null) return done(succeeded(this.#connection));
+    if (this.#connecting.push(done) === 1)
+      this.host.daemon.connect((outcome) => this.#connected(outcome));
+  }
+
+  #connected(outcome: Outcome<LibvirtConnection>): void {
+    if (outcome.ok) {
+      this.#connection = outcome.value;
+      outcome.value.onClose(() => {
+        this.#connection = null;
+      });
+      if (this.#isDetached) outcome.value.close();
+    }
+    for (const done of this.#connecting.splice(0)) done(outcome);
+  }
+
+  #closed(): DwcpError {
+    return new DwcpError('ERR_DWCP_CLOSED', `dwcp no longer manages "${this.id.name}"`);
+  }
+}

@@ -1,0 +1,257 @@
+/** A libvirt domain that an agent manages. Its QEMU outlives the agent, and libvirtd too. */
+import type {
+  Guest,
+  GuestDescription,
+  GuestState,
+  MemoryPath,
+  MigrationRequestOptions,
+  OutgoingMigration,
+  OutgoingOptions,
+  PreflightOptions,
+  WorkloadReport,
+} from '../../ports/hypervisor.ts';
+import { type Begun, MIGRATE_FLAGS, XML_FLAGS } from '../../ports/libvirt/daemon.ts';
+import type { DomainReference } from '../../ports/libvirt/host.ts';
+import { isDirect } from '../../protocols/libvirt/direct/terms.ts';
+import { cookieText, type DomainLaunch } from '../../protocols/libvirt/launch.ts';
+import { parseXml } from '../../protocols/libvirt/xml.ts';
+import type { OpenImage } from '../../protocols/ownership/history/types.ts';
+import { type Completion, DwcpError, succeeded } from '../../util/errors.ts';
+import { PAGE_BYTES } from '../qemu/memory.ts';
+import { attempt, call, outcomeOf, type Steps } from '../steps.ts';
+import { DomainMemory } from './direct/memory.ts';
+import type { OpenDevices } from './direct/outgoing.ts';
+import { DomainDisks, imagesOf } from './disks/source.ts';
+import type { Domain } from './domain.ts';
+import { endJob } from './job.ts';
+import { DomainOutgoing, type SourceDomain } from './outgoing.ts';
+import { remove, SOURCE_FLAGS } from './removal.ts';
+import { arrive, readState, reclaim, settleArrival } from './run-state.ts';
+
+const DEFINITION_FLAGS = XML_FLAGS.secrets | XML_FLAGS.inactive | XML_FLAGS.migratable;
+const NOT_OFFERED = 'the destination offers no direct path for this domain';
+
+export class DomainGuest implements Guest {
+  readonly reference: DomainReference;
+  readonly description: GuestDescription;
+  readonly #domain: Domain;
+  readonly #memory: DomainMemory;
+  readonly #disks: DomainDisks;
+  /** Work that resumes, migrates or removes the domain runs one after the other. */
+  readonly #queue: (() => void)[] = [];
+  #isMigrating = false;
+  #isKilled = false;
+
+  constructor(domain: Domain) {
+    const { name, memoryBytes } = domain.reference;
+    this.#domain = domain;
+    this.reference = domain.reference;
+    const sizes = { memoryBytes, pageBytes: PAGE_BYTES };
+    this.description = { kind: 'libvirt', name, ...sizes, machine: {}, launch: {} };
+    const { host, pid } = domain;
+    const { clock } = host;
+    this.#memory = new DomainMemory({ ram: host.ram, clock, process: domain });
+    const { description } = this;
+    this.#disks = new DomainDisks({ host: host.disks, clock, monitor: domain, pid, description });
+  }
+
+  get memory(): MemoryPath | null {
+    return this.#memory.path;
+  }
+
+  describe(wishes: MigrationRequestOptions, done: Completion<GuestDescription>): void {
+    this.#inTurn(this.#describe(wishes), done);
+  }
+
+  onExit(listener: (error: DwcpError | null) => void): void {
+    this.#domain.onExit((error) => {
+      listener(this.#isKilled ? null : error);
+      if (!this.#isKilled) this.#inTurn(this.#cleanUpAfterExit(), () => {});
+    });
+    this.#domain.exitError();
+  }
+
+  state(done: Completion<GuestState>): void {
+    this.#domain.run(this.#state(), done);
+  }
+
+  images(done: Completion<readonly OpenImage[]>): void {
+    this.#domain.run(this.#images(), done);
+  }
+
+  /** Always null: dwcp cannot see the workload inside a VM. */
+  workload(done: Completion<WorkloadReport | null>): void {
+    this.#domain.host.later(() => done(succeeded(null)));
+  }
+
+  /** Begin has checked the domain in `describe`, and its job blocks changes during a hold. */
+  preflight(_: PreflightOptions, done: Completion<void>): void {
+    this.#domain.run(readState(this.#domain), (state) =>
+      done(state.ok ? succeeded(undefined) : state),
+    );
+  }
+
+  unfence(done: Completion<void>): void {
+    this.#inTurn(this.#takeOver(false), done);
+  }
+
+  arrivePaused(done: Completion<Guest>): void {
+    this.#inTurn(this.#takeOver(true), (taken) => done(taken.ok ? succeeded(this) : taken));
+  }
+
+  openOutgoing(options: OutgoingOptions, done: Completion<OutgoingMigration>): void {
+    this.#inTurn(this.#openOutgoing(options), done);
+  }
+
+  powerOff(done: Completion<void>): void {
+    const { id } = this.#domain;
+    this.#domain.ask((libvirt, pressed) => libvirt.shutdown(id, pressed), done);
+  }
+
+  /** Does not wait for its turn: a reclaim may be waiting for libvirtd, and ends with QEMU. */
+  kill(done: Completion<void>): void {
+    this.#isKilled = true;
+    this.#domain.run(remove(this.#domain), (removed) => {
+      this.#domain.exitError();
+      done(removed);
+    });
+  }
+
+  detach(): void {
+    this.#memory.stopRestoring();
+    this.#domain.detach();
+  }
+
+  release(done: Completion<void>): void {
+    this.#inTurn(this.#release(), done);
+  }
+
+  *#state(): Steps<GuestState> {
+    const domain = this.#domain;
+    const exit = domain.exitError();
+    if (exit !== null) throw exit;
+    if (domain.process.isFrozen()) return 'fenced';
+    const runs = (yield* readState(domain)).state === 'running';
+    const { outgoing, incoming } = domain.note;
+    // A VM that runs was never frozen, or is known to be ours. So an earlier agent's job may end.
+    const isLeft = runs ? (outgoing ?? incoming) !== undefined : incoming?.hasArrived === true;
+    const isIdle = !this.#isMigrating && !this.#isKilled && this.#queue.length === 0;
+    if (isIdle && isLeft) this.#inTurn(this.#takeOver(false), () => {});
+    else if (isIdle && runs && this.memory === null) this.#inTurn(this.#findDataPath(), () => {});
+    return runs ? 'running' : 'paused';
+  }
+
+  *#findDataPath(): Steps<void> {
+    yield* this.#memory.describe(parseXml(yield* this.#xml(0)), {});
+  }
+
+  *#images(): Steps<readonly OpenImage[]> {
+    const live = parseXml(yield* this.#xml(0));
+    // libvirtd answers for a domain that is off too.
+    const exit = this.#domain.exitError();
+    if (exit !== null) throw exit;
+    return imagesOf(live, this.#domain.note.sharedDisks ?? []);
+  }
+
+  #xml(flags: number): Steps<string> {
+    const domain = this.#domain;
+    return call((done) => domain.ask((libvirt, next) => libvirt.xml(domain.id, flags, next), done));
+  }
+
+  /** Completes or undoes the migration that the note tells of. This host must own the VM. */
+  *#takeOver(staysPaused: boolean): Steps<void> {
+    const domain = this.#domain;
+    const { incoming, outgoing } = domain.note;
+    this.#isMigrating = false;
+    if (incoming?.hasArrived)
+      yield* outcomeOf((done) => domain.run(settleArrival(domain, incoming), done));
+    else if (incoming !== undefined) yield* arrive(domain, incoming, staysPaused);
+    else if (outgoing !== undefined) yield* reclaim(domain, outgoing);
+    else domain.thaw();
+    const exit = domain.exitError();
+    if (exit !== null && incoming === undefined) throw exit;
+    // The VM has arrived or resumed whatever becomes of these.
+    if ((incoming ?? outgoing) !== undefined) attempt(() => this.#disks.settle());
+    if (outgoing !== undefined) yield* outcomeOf<void>((done) => this.#disks.removeLeftovers(done));
+  }
+
+  /** Begin without a job checks that libvirt can migrate the domain, and leaves nothing behind. */
+  *#describe(wishes: MigrationRequestOptions): Steps<GuestDescription> {
+    const domain = this.#domain;
+    const { id } = domain;
+    if (domain.process.isFrozen()) throw this.#busy();
+    const flags = SOURCE_FLAGS & ~MIGRATE_FLAGS.changeProtection;
+    const { xml, cookie } = yield* call<Begun>((done) =>
+      domain.ask((libvirt, next) => libvirt.begin(id, flags, next), done),
+    );
+    const definition = yield* this.#xml(DEFINITION_FLAGS);
+    const declaredShared = domain.note.sharedDisks ?? [];
+    const own = { uuid: id.uuid, xml, definition, cookie: cookieText(cookie), declaredShared };
+    const live = parseXml(xml);
+    const ram = yield* this.#memory.describe(live, wishes);
+    const { launch, disks } = yield* this.#disks.describe(live, declaredShared, wishes);
+    return {
+      ...this.description,
+      memoryBytes: ram.memoryBytes ?? domain.memoryBytes,
+      launch: { ...launch, ...ram.launch, ...(own satisfies DomainLaunch) },
+      ...(disks.length === 0 ? {} : { disks }),
+    };
+  }
+
+  *#openOutgoing(options: OutgoingOptions): Steps<OutgoingMigration> {
+    const domain = this.#domain;
+    // The log has just accepted this migration, which proves that this host owns the VM.
+    yield* this.#takeOver(false);
+    if (domain.note.incoming !== undefined) throw this.#busy();
+    this.#isMigrating = true;
+    const vm: SourceDomain = {
+      domain,
+      streamReason: this.memory?.reason ?? NOT_OFFERED,
+      reclaim: (done) => this.unfence(done),
+      kill: (done) => this.kill(done),
+    };
+    const openDevices: OpenDevices = (openCarrier, done) =>
+      domain.run(DomainOutgoing.open(vm, options, openCarrier), done);
+    const memory: Steps<OutgoingMigration> = isDirect(options.endpoint)
+      ? this.#memory.openDirect(options, openDevices)
+      : DomainOutgoing.open(vm, options);
+    try {
+      return yield* call<OutgoingMigration>((done) =>
+        this.#disks.openOutgoing(options, (opened) => domain.run(memory, opened), done),
+      );
+    } catch (error) {
+      yield* outcomeOf((done) => domain.run(this.#takeOver(false), done));
+      throw error;
+    }
+  }
+
+  *#release(): Steps<void> {
+    yield* this.#takeOver(false);
+    this.#domain.host.notes.remove(this.reference.name);
+    this.#domain.detach();
+  }
+
+  /** The domain stays defined, as after any shutdown. During a migration, its end decides. */
+  *#cleanUpAfterExit(): Steps<void> {
+    const { host, id, job } = this.#domain;
+    if (host.findQemu(id.name) === null) yield* endJob(host, id.name, job);
+    if (!this.#isMigrating) this.#domain.detach();
+  }
+
+  #busy(): DwcpError {
+    const what = `libvirt has not yet ended the last migration of "${this.reference.name}"`;
+    return new DwcpError('ERR_DWCP_GUEST_STATE', what, {
+      hint: 'Check the log of libvirtd, and try again.',
+    });
+  }
+
+  #inTurn<T>(steps: Steps<T>, done: Completion<T>): void {
+    const run = (): void =>
+      this.#domain.run(steps, (outcome) => {
+        this.#queue.shift();
+        this.#queue[0]?.();
+        done(outcome);
+      });
+    if (this.#queue.push(run) === 1) run();
+  }
+}

@@ -1,0 +1,143 @@
+/** Implements the `Hypervisor` interface for libvirt's domains, on a real or a simulated host. */
+import type {
+  Guest,
+  GuestDescription,
+  GuestReference,
+  Hypervisor,
+  IncomingGuest,
+  IncomingOptions,
+} from '../../ports/hypervisor.ts';
+import type { DomainId, LibvirtConnection } from '../../ports/libvirt/daemon.ts';
+import type { DomainHost, DomainNote, DomainReference } from '../../ports/libvirt/host.ts';
+import type { Remarks } from '../../ports/remarks.ts';
+import { baseMemoryBytes, readLaunch } from '../../protocols/libvirt/launch.ts';
+import { findAll, parseXml, textAt, type XmlElement } from '../../protocols/libvirt/xml.ts';
+import { protocolViolation } from '../../protocols/migration/errors.ts';
+import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
+import { call, runSteps, type Steps } from '../steps.ts';
+import { withRequestedRam } from './direct/incoming.ts';
+import { type ArrivingDisks, checkDisks, receiveDisks } from './disks/destination.ts';
+import { Domain, referenceOf } from './domain.ts';
+import { DomainGuest } from './guest.ts';
+import { type AdmittedDomain, prepareDomain, refuseRunning } from './incoming.ts';
+import { changeNote, endJob } from './job.ts';
+import { remove } from './removal.ts';
+
+export interface AttachOptions {
+  readonly name: string;
+  /** The disks that all hosts see at the same path. */
+  readonly sharedDisks?: readonly string[] | undefined;
+}
+
+/** Stands in for the process of a domain that has none. */
+const NO_QEMU = { pid: 0, startTicks: 0 };
+
+export class LibvirtHypervisor implements Hypervisor {
+  readonly kind = 'libvirt';
+  readonly #host: DomainHost;
+
+  constructor(host: DomainHost) {
+    this.#host = host;
+  }
+
+  /** Takes over an active domain, and leaves its state as it is. */
+  attach(options: AttachOptions, done: Completion<Guest>): void {
+    runSteps(this.#host.clock, this.#attach(options), done);
+  }
+
+  /** Asks libvirtd nothing, because it may be down, or waiting for a frozen QEMU. */
+  adopt(reference: GuestReference, done: Completion<Guest>): void {
+    const domain = new Domain(this.#host, reference as DomainReference);
+    const exit = domain.exitError();
+    this.#host.later(() => done(exit === null ? succeeded(new DomainGuest(domain)) : failed(exit)));
+  }
+
+  prepareIncoming(options: IncomingOptions, done: Completion<IncomingGuest>): void {
+    runSteps(this.#host.clock, this.#prepare(options), done);
+  }
+
+  checkIncoming(description: GuestDescription, done: Completion<Remarks | null>): void {
+    runSteps(this.#host.clock, this.#check(description), done);
+  }
+
+  removeOrphans(keep: ReadonlySet<string>, done: Completion<readonly string[]>): void {
+    runSteps(this.#host.clock, this.#removeOrphans(keep), done);
+  }
+
+  *#attach({ name, sharedDisks = [] }: AttachOptions): Steps<Guest> {
+    const host = this.#host;
+    const libvirt = yield* call<LibvirtConnection>((done) => host.daemon.connect(done));
+    try {
+      const id = yield* call<DomainId | null>((done) => libvirt.lookup(name, done));
+      const qemu = host.findQemu(name);
+      if (id === null || qemu === null) {
+        const what = `libvirt has no active domain named "${name}" on this host`;
+        throw new DwcpError('ERR_DWCP_GUEST_UNKNOWN', what, { hint: 'See: virsh list --all' });
+      }
+      const xml = parseXml(yield* call<string>((done) => libvirt.xml(id, 0, done)));
+      // A note of this very QEMU tells of a migration that must still be completed or undone.
+      if (host.notes.read(name)?.pid !== qemu.pid) {
+        yield* endJob(host, name, null);
+        host.notes.remove(name);
+      }
+      changeNote(host, id, { sharedDisks, pid: qemu.pid });
+      return new DomainGuest(new Domain(host, referenceOf(id, qemu, baseMemoryBytes(xml))));
+    } finally {
+      libvirt.close();
+    }
+  }
+
+  *#prepare(options: IncomingOptions): Steps<IncomingGuest> {
+    const { live, definition } = this.#admit(options.description);
+    return yield* receiveDisks(this.#disksOf(live), options, (place) =>
+      prepareDomain(this.#host, options, { live: place(live), definition: place(definition) }),
+    );
+  }
+
+  *#check(description: GuestDescription): Steps<Remarks | null> {
+    const { live } = this.#admit(description);
+    withRequestedRam(live, description, this.#host.ram);
+    (yield* call<LibvirtConnection>((done) => this.#host.daemon.connect(done))).close();
+    const diskSpace = yield* checkDisks(this.#disksOf(live), description);
+    return diskSpace === null ? null : { warnings: [], notes: [], honoured: [], diskSpace };
+  }
+
+  #disksOf(domain: XmlElement): ArrivingDisks {
+    const host = this.#host;
+    return { host: host.disks, clock: host.clock, domain, allow: (xml) => host.checkXml(xml) };
+  }
+
+  #admit({ name, launch }: GuestDescription): AdmittedDomain {
+    const { uuid, xml, definition } = readLaunch(launch);
+    refuseRunning(this.#host, name);
+    const admit = (text: string): XmlElement => {
+      const root = parseXml(text, "the source's domain XML");
+      const isOnly = (path: string, wanted: string): boolean =>
+        findAll(root, path).length === 1 && textAt(root, path) === wanted;
+      if (!isOnly('name', name) || !isOnly('uuid', uuid))
+        throw protocolViolation(`the source sent the XML of another domain than "${name}"`);
+      this.#host.checkXml(root);
+      return root;
+    };
+    return { live: admit(xml), definition: admit(definition) };
+  }
+
+  *#removeOrphans(keep: ReadonlySet<string>): Steps<readonly string[]> {
+    const host = this.#host;
+    const removed: string[] = [];
+    for (const note of host.notes.all()) {
+      const qemu = host.findQemu(note.name);
+      const reference = referenceOf(note, qemu ?? NO_QEMU, 0);
+      if (qemu !== null && (keep.has(reference.socketPath) || !isUnfinished(note))) continue;
+      if (qemu !== null) removed.push(reference.socketPath);
+      if ((note.incoming ?? note.outgoing) === undefined) host.notes.remove(note.name);
+      else yield* remove(new Domain(host, reference));
+    }
+    return removed;
+  }
+}
+
+/** An incoming domain that has certainly never run. */
+function isUnfinished({ incoming }: DomainNote): boolean {
+  return incoming?.isFinishing === false;
+}

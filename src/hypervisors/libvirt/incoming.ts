@@ -1,0 +1,240 @@
+/**
+ * The destination side of a domain's migration. libvirt starts the destination QEMU in Prepare, and
+ * its job keeps that QEMU paused until Finish, which `DomainGuest` sends after the commit.
+ */
+import type { Timer } from '../../ports/clock.ts';
+import type {
+  Guest,
+  GuestReference,
+  IncomingEndpoint,
+  IncomingGuest,
+  IncomingOptions,
+} from '../../ports/hypervisor.ts';
+import { MIGRATE_FLAGS } from '../../ports/libvirt/daemon.ts';
+import type { DomainHost, StreamSocket } from '../../ports/libvirt/host.ts';
+import type { Feeder } from '../../ports/qemu/launch.ts';
+import type { ByteReceiveEvent } from '../../ports/transport.ts';
+import { withMigrationId } from '../../protocols/libvirt/hook.ts';
+import {
+  allowedCookie,
+  baseMemoryBytes,
+  cookieText,
+  readLaunch,
+} from '../../protocols/libvirt/launch.ts';
+import { formatXml, type XmlElement } from '../../protocols/libvirt/xml.ts';
+import { writeEndpoint } from '../../protocols/qemu/endpoint.ts';
+import { ReturnPath } from '../../protocols/qemu/return-path.ts';
+import { stagingBytes } from '../../protocols/qemu/staging.ts';
+import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
+import type { ArrivingMemory } from '../qemu/direct/arriving.ts';
+import { DevicePipe } from '../qemu/incoming/device-pipe.ts';
+import { attempt, call, outcomeOf, type Steps } from '../steps.ts';
+import { receiveDirectly, withRequestedRam } from './direct/incoming.ts';
+import { Domain, referenceOf } from './domain.ts';
+import { DomainGuest } from './guest.ts';
+import { endJob, Job } from './job.ts';
+import { jobLost } from './run-state.ts';
+
+const WATCH_EVERY_US = 200_000;
+
+/** The domain as this host will run and define it. Both have passed the allow list. */
+export interface AdmittedDomain {
+  readonly live: XmlElement;
+  readonly definition: XmlElement;
+}
+
+interface Prepared {
+  readonly socket: StreamSocket;
+  /** Null if the RAM comes in QEMU's stream. */
+  readonly memory: ArrivingMemory | null;
+  readonly cookie: string;
+}
+
+export function* prepareDomain(
+  host: DomainHost,
+  options: IncomingOptions,
+  admitted: AdmittedDomain,
+): Steps<DomainIncoming> {
+  const { name, launch } = options.description;
+  const { uuid, cookie: theirs, declaredShared: sharedDisks } = readLaunch(launch);
+  const cookie = allowedCookie(theirs);
+  // Another domain of this name may have started while the disks were being prepared.
+  refuseRunning(host, name);
+  const live = withRequestedRam(admitted.live, options.description, host.ram);
+  yield* endJob(host, name, null);
+  const id = { name, uuid };
+  const incoming = { definition: formatXml(admitted.definition), isFinishing: false };
+  const job = yield* Job.open(host, id, { incoming, outgoing: undefined, sharedDisks });
+  let socket: StreamSocket | null = null;
+  let memory: ArrivingMemory | null = null;
+  try {
+    socket = host.streams.newSocket();
+    const destination_xml = formatXml(withMigrationId(live, options.migrationId));
+    const parameters = { destination_xml, migrate_uri: `unix://${socket.path}` };
+    const phase = { parameters, cookie, flags: MIGRATE_FLAGS.live };
+    const answer = yield* call<Uint8Array>((done) => job.connection.prepare(phase, done));
+    const qemu = host.findQemu(name);
+    if (qemu === null || job.loss !== null) throw jobLost(name);
+    const domain = new Domain(host, referenceOf(id, qemu, baseMemoryBytes(live)));
+    domain.job = job;
+    domain.changeNote({ pid: qemu.pid });
+    memory = receiveDirectly(host.ram, qemu.pid, live, options);
+    return new DomainIncoming(domain, options, { socket, memory, cookie: cookieText(answer) });
+  } catch (error) {
+    memory?.close();
+    socket?.remove();
+    yield* outcomeOf<void>((done) => job.connection.finish(name, MIGRATE_FLAGS.live, true, done));
+    yield* endJob(host, name, job);
+    host.notes.remove(name);
+    throw error;
+  }
+}
+
+export function refuseRunning(host: DomainHost, name: string): void {
+  if (host.findQemu(name) === null) return;
+  const what = `a libvirt domain named "${name}" is already active at the destination`;
+  throw new DwcpError('ERR_DWCP_GUEST_STATE', what, { hint: 'See it there with: virsh list' });
+}
+
+export class DomainIncoming implements IncomingGuest {
+  readonly endpoint: IncomingEndpoint;
+  readonly reference: GuestReference;
+  readonly #domain: Domain;
+  readonly #guest: DomainGuest;
+  readonly #options: IncomingOptions;
+  readonly #socket: StreamSocket;
+  readonly #memory: ArrivingMemory | null;
+  readonly #feeder: Feeder;
+  readonly #returnPath = new ReturnPath();
+  #watch: Timer | null = null;
+  #failure: DwcpError | null = null;
+  #hasLoaded = false;
+  #isClosed = false;
+  /** The digests of the pages as they arrived, for verification after the VM has resumed. */
+  #kept: ((firstPage: number, pageCount: number) => Uint8Array) | null = null;
+
+  /** Throws when the link is closed. */
+  constructor(domain: Domain, options: IncomingOptions, { socket, memory, cookie }: Prepared) {
+    const { streams } = domain.host;
+    const { memoryBytes } = options.description;
+    this.reference = domain.reference;
+    this.#domain = domain;
+    this.#guest = new DomainGuest(domain);
+    this.#options = options;
+    this.#socket = socket;
+    this.#memory = memory;
+    // Perform returns only once the source QEMU has heard that the VM is loaded.
+    this.#returnPath.letGo();
+    const mayStage = streams.hasRoomToStage(memoryBytes);
+    const onEvent = (event: ByteReceiveEvent): void => this.#carried(event);
+    // A QEMU that drops its stream too early also exits, which is noticed.
+    const fed = { incoming: options, mayStage, qemuPath: socket.path, onEvent, onLost: () => {} };
+    this.#feeder = memory ? new DevicePipe(fed, socket.path) : streams.openFeeder(fed, domain.pid);
+    const staging = mayStage ? stagingBytes(memoryBytes) : null;
+    const offer = memory
+      ? ({ path: 'direct', isEmpty: memory.wasEmpty, holdsPages: false } as const)
+      : ({ path: 'stream', stagingBytes: staging, reason: null } as const);
+    this.endpoint = { ...writeEndpoint({ memory: offer, keptDisks: {} }), cookie };
+    if (domain.job !== null) domain.job.onLost = () => this.#fail(jobLost(domain.id.name));
+    this.#watchQemu();
+  }
+
+  /** The source says "copied" only after Perform has returned, so there is nothing to wait for. */
+  loaded(done: Completion<void>): void {
+    const error = this.#failure ?? this.#domain.exitError();
+    this.#answer(done, error === null ? attempt(() => this.#memory?.revoke()) : failed(error));
+  }
+
+  digests(firstPage: number, pageCount: number, done: Completion<Uint8Array>): void {
+    this.#answer(
+      done,
+      attempt(() => this.#digests(firstPage, pageCount)),
+    );
+  }
+
+  resume(done: Completion<Guest>): void {
+    this.#keepDigests();
+    this.#guest.unfence((resumed) => {
+      this.#close();
+      done(resumed.ok ? succeeded(this.#guest) : resumed);
+    });
+  }
+
+  arrivePaused(done: Completion<Guest>): void {
+    this.#keepDigests();
+    this.#guest.arrivePaused((arrived) => {
+      this.#close();
+      done(arrived);
+    });
+  }
+
+  detach(): void {
+    this.#close();
+    this.#guest.detach();
+  }
+
+  discard(done: Completion<void>): void {
+    // The stream is cut last: a QEMU that exits by itself makes libvirt take back its images.
+    this.#failure ??= new DwcpError('ERR_DWCP_CANCELLED', 'the migration was aborted');
+    this.#guest.kill((killed) => {
+      this.#close();
+      done(killed);
+    });
+  }
+
+  #digests(firstPage: number, pageCount: number): Uint8Array {
+    const { host, pid } = this.#domain;
+    if (this.#memory !== null && !this.#isClosed) return this.#memory.digests(firstPage, pageCount);
+    const landed = this.#isClosed ? this.#kept : this.#feeder.fedDigests();
+    if (landed !== null) return landed(firstPage, pageCount);
+    if (this.#domain.note.incoming?.isFinishing === false)
+      return host.streams.readDigests(pid, this.#options, firstPage, pageCount);
+    const what =
+      "the VM's memory cannot be compared with the source: dwcp could not read the pages in QEMU's migration stream";
+    throw new DwcpError('ERR_DWCP_UNSUPPORTED', what, {
+      hint: 'The VM runs at the destination; only its verification is missing. Use --verify strict to verify before the switchover.',
+    });
+  }
+
+  #keepDigests(): void {
+    if (this.#options.verify !== 'after') return;
+    this.#kept = this.#memory?.landedDigests() ?? this.#feeder.fedDigests();
+  }
+
+  #carried(event: ByteReceiveEvent): void {
+    if (event.type === 'failed' && !this.#hasLoaded) return this.#fail(event.error);
+    if (event.type !== 'return') return;
+    const step = attempt(() => this.#returnPath.push(event.bytes));
+    if (!step.ok) return this.#fail(step.error);
+    this.#hasLoaded = step.value.loaded;
+    if (step.value.forward.length > 0) this.#feeder.say(step.value.forward);
+  }
+
+  #watchQemu(): void {
+    const { clock } = this.#domain.host;
+    this.#watch = clock.setTimer(clock.nowUs() + WATCH_EVERY_US, () => {
+      const exit = this.#domain.exitError();
+      if (exit === null) this.#watchQemu();
+      else this.#fail(exit);
+    });
+  }
+
+  #fail(error: DwcpError): void {
+    if (this.#isClosed || this.#failure !== null) return;
+    this.#failure = error;
+    this.#options.onFailure(error);
+  }
+
+  #close(): void {
+    if (this.#isClosed) return;
+    this.#isClosed = true;
+    this.#watch?.cancel();
+    this.#feeder.close();
+    this.#memory?.close();
+    this.#socket.remove();
+  }
+
+  #answer<T>(done: Completion<T>, outcome: Outcome<T>): void {
+    this.#domain.host.later(() => done(outcome));
+  }
+}

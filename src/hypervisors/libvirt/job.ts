@@ -1,0 +1,50 @@
+/** libvirt's migration job lives as long as one connection, which a keeper holds open too. */
+import type { DomainId, LibvirtConnection, ProcessId } from '../../ports/libvirt/daemon.ts';
+import type { DomainHost, DomainNote } from '../../ports/libvirt/host.ts';
+import type { DwcpError } from '../../util/errors.ts';
+import { attempt, call, type Steps } from '../steps.ts';
+
+export class Job {
+  readonly connection: LibvirtConnection;
+  /** Set once libvirtd has closed the connection, and so has lost the job. */
+  loss: DwcpError | null = null;
+  onLost: (error: DwcpError) => void = () => {};
+
+  /** Opens the connection and starts its keeper. Both are noted, with `role`, before any phase. */
+  static *open(host: DomainHost, domain: DomainId, role: Partial<DomainNote>): Steps<Job> {
+    const job = new Job(yield* call<LibvirtConnection>((done) => host.daemon.connect(done)));
+    try {
+      const keeper = yield* call<ProcessId>((done) => job.connection.keep(done));
+      const noted = attempt(() => changeNote(host, domain, { ...role, keeper }));
+      if (noted.ok) return job;
+      yield* call<void>((done) => host.process(keeper).kill(done));
+      throw noted.error;
+    } catch (error) {
+      job.connection.close();
+      throw error;
+    }
+  }
+
+  private constructor(connection: LibvirtConnection) {
+    this.connection = connection;
+    connection.onClose((error) => {
+      this.loss = error;
+      this.onLost(error);
+    });
+  }
+}
+
+/** Ends the domain's job, also one of an earlier agent. Its QEMU must not be frozen. */
+export function* endJob(host: DomainHost, name: string, job: Job | null): Steps<void> {
+  job?.connection.close();
+  const keeper = host.notes.read(name)?.keeper;
+  if (keeper !== undefined) yield* call<void>((done) => host.process(keeper).kill(done));
+}
+
+export function changeNote(
+  { notes }: DomainHost,
+  { name, uuid }: DomainId,
+  changes: Partial<DomainNote>,
+): void {
+  notes.write({ ...notes.read(name), ...changes, name, uuid });
+}

@@ -1,0 +1,286 @@
+/** The source side of a domain's migration. Connects `DomainSource` to libvirtd and to a `Carrier`. */
+import type {
+  MemoryPath,
+  OutgoingMigration,
+  OutgoingOptions,
+  RoundReport,
+  TransferProgress,
+} from '../../ports/hypervisor.ts';
+import type { Begun } from '../../ports/libvirt/daemon.ts';
+import type { StreamSocket } from '../../ports/libvirt/host.ts';
+import type { Carrier, CarrierOptions } from '../../ports/qemu/carrier.ts';
+import type { MemoryDigests } from '../../ports/qemu/guest.ts';
+import { cookieOf, isSameDomain, readLaunch } from '../../protocols/libvirt/launch.ts';
+import {
+  DomainSource,
+  type DomainSourceEffect,
+  type DomainSourceInput,
+  type DomainSourceTag,
+} from '../../protocols/libvirt/source.ts';
+import { fieldsOf, numberOf } from '../../protocols/qemu/answers.ts';
+import { readEndpoint } from '../../protocols/qemu/endpoint.ts';
+import type { Request } from '../../protocols/qemu/source/requests.ts';
+import { stagingBytes } from '../../protocols/qemu/staging.ts';
+import { assert } from '../../util/assert.ts';
+import { type Completion, DwcpError, failed, type Outcome } from '../../util/errors.ts';
+import { passThrough } from '../qemu/carrier.ts';
+import { MachineRunner } from '../qemu/machine-runner.ts';
+import { PAGE_BYTES } from '../qemu/memory.ts';
+import { attempt, call, type Steps } from '../steps.ts';
+import type { Domain } from './domain.ts';
+import { Job } from './job.ts';
+import { SOURCE_FLAGS } from './removal.ts';
+
+const QEMU_DOWNTIME_LIMIT_MS = 300;
+
+export interface SourceDomain {
+  readonly domain: Domain;
+  /** Why the RAM goes through QEMU's migration stream. */
+  readonly streamReason: string;
+  reclaim(done: Completion<void>): void;
+  kill(done: Completion<void>): void;
+}
+
+interface Opened {
+  readonly job: Job;
+  readonly cookie: Uint8Array;
+  readonly socket: StreamSocket;
+  readonly digests: MemoryDigests | null;
+  readonly isStaged: boolean;
+  readonly openCarrier: (options: CarrierOptions) => Carrier;
+}
+
+export class DomainOutgoing implements OutgoingMigration {
+  readonly memory: MemoryPath;
+  readonly comparesBefore: boolean;
+  readonly uncompared: string | null;
+  readonly #vm: SourceDomain;
+  readonly #options: OutgoingOptions;
+  readonly #opened: Opened;
+  readonly #carrier: Carrier;
+  readonly #machine: DomainSource;
+  readonly #runner: MachineRunner<DomainSourceTag, DomainSourceInput, DomainSourceEffect>;
+  readonly #pending = new Map<Request, Completion<never>>();
+  #isClosed = false;
+
+  /**
+   * Begins libvirt's job, which keeps operators from changing the domain. Perform waits for the
+   * first `round` or `stopAndCopy`. A caller that sends the RAM itself brings its own carrier.
+   * After a failure the caller must reclaim the domain.
+   */
+  static *open(
+    vm: SourceDomain,
+    options: OutgoingOptions,
+    ownCarrier?: (options: CarrierOptions) => Carrier,
+  ): Steps<DomainOutgoing> {
+    const { domain } = vm;
+    const { streams, later } = domain.host;
+    const cookie = cookieOf(options.endpoint);
+    const job = yield* begin(domain, options);
+    const digests = ownCarrier
+      ? null
+      : yield* call<MemoryDigests>((done) => streams.openDigests(domain, options.digestKey, done));
+    const isStaged = ownCarrier === undefined && mayStage(domain, options);
+    const openCarrier = (carried: CarrierOptions): Carrier => {
+      if (isStaged) return streams.openPageCarrier(carried, domain.memoryBytes, options.digestKey);
+      return ownCarrier?.(carried) ?? passThrough(carried, later.bind(domain.host));
+    };
+    const socket = streams.newSocket();
+    try {
+      return new DomainOutgoing(vm, options, {
+        job,
+        cookie,
+        socket,
+        digests,
+        isStaged,
+        openCarrier,
+      });
+    } catch (error) {
+      socket.remove();
+      throw error;
+    }
+  }
+
+  private constructor(vm: SourceDomain, options: OutgoingOptions, opened: Opened) {
+    const { domain } = vm;
+    const { clock } = domain.host;
+    const { link, transferId, epoch, profile } = options;
+    this.memory = { dataPath: 'stream', reason: vm.streamReason };
+    this.comparesBefore = !opened.isStaged;
+    this.uncompared = opened.digests?.uncompared ?? null;
+    this.#vm = vm;
+    this.#options = options;
+    this.#opened = opened;
+    this.#machine = new DomainSource(domain.id.name, options.maxDowntimeMs);
+    this.#runner = new MachineRunner({
+      machine: { step: (input) => this.#machine.step({ ...input, nowUs: clock.nowUs() }) },
+      process: domain,
+      clock,
+      perform: (effect) => this.#perform(effect),
+    });
+    const onFailure = (error: DwcpError): void => this.#runner.send({ type: 'broke', error });
+    const listenPath = opened.socket.path;
+    // The end of QEMU's stream comes before Perform returns, and so is too early for the freeze.
+    const carried = { link, transferId, epoch, profile, listenPath, onWritten: () => {} };
+    this.#carrier = opened.openCarrier({ ...carried, onFailure });
+    opened.job.onLost = onFailure;
+    this.#runner.listen();
+  }
+
+  round(done: Completion<RoundReport>): void {
+    this.#request({ type: 'round' }, done);
+  }
+
+  throttle(percent: number, done: Completion<void>): void {
+    this.#request({ type: 'throttle', percent }, done);
+  }
+
+  progress(): TransferProgress {
+    const { info } = this.#machine;
+    const { pages, wireBytes, ackedBytes, waitingBytes } = this.#carrier.counters();
+    const asQemuSays = {
+      zeroPages: info.zeroPages,
+      duplicatePages: 0,
+      deltaPages: 0,
+      compressedPages: 0,
+      rawPages: info.normalPages,
+      rawBytes: info.normalPages * PAGE_BYTES,
+    };
+    return {
+      ...(pages ?? asQemuSays),
+      wireBytes,
+      ackedBytes,
+      remainingBytes: info.remainingBytes + waitingBytes,
+      dirtyBytesPerSec: info.dirtyPagesPerSec * PAGE_BYTES,
+    };
+  }
+
+  /** Completes when Perform has returned. */
+  stopAndCopy(done: Completion<RoundReport>): void {
+    this.#request({ type: 'stopAndCopy' }, done);
+  }
+
+  fence(done: Completion<void>): void {
+    this.#request({ type: 'fence' }, done);
+  }
+
+  digests(firstPage: number, pageCount: number, done: Completion<Uint8Array>): void {
+    const { digests } = this.#opened;
+    assert(digests !== null, 'whoever sends the RAM also digests it');
+    digests.read(firstPage, pageCount, done);
+  }
+
+  abort(done: Completion<void>): void {
+    this.detach();
+    this.#vm.reclaim(done);
+  }
+
+  destroySource(done: Completion<void>): void {
+    this.detach();
+    this.#vm.kill(done);
+  }
+
+  detach(): void {
+    if (this.#isClosed) return;
+    this.#isClosed = true;
+    this.#runner.send({ type: 'close' });
+    this.#runner.stopListening();
+    this.#carrier.close();
+    this.#opened.digests?.close();
+    this.#opened.socket.remove();
+    for (const request of this.#pending.keys()) this.#answer(request, failed(this.#ended()));
+  }
+
+  writeReturn(bytes: Uint8Array): void {
+    if (!this.#isClosed) this.#carrier.writeReturn(bytes);
+  }
+
+  #request<T>(input: DomainSourceInput & { readonly type: Request }, done: Completion<T>): void {
+    this.#pending.set(input.type, done);
+    if (this.#isClosed) this.#answer(input.type, failed(this.#ended()));
+    else this.#runner.send(input);
+  }
+
+  #answer(request: Request, outcome: Outcome<unknown>): void {
+    const done = this.#pending.get(request) as Completion<unknown> | undefined;
+    this.#pending.delete(request);
+    this.#vm.domain.host.later(() => done?.(outcome));
+  }
+
+  #ended(): DwcpError {
+    const what = `the migration of "${this.#vm.domain.id.name}" has ended`;
+    return new DwcpError('ERR_DWCP_CANCELLED', what);
+  }
+
+  #perform(effect: DomainSourceEffect): void {
+    const { domain } = this.#vm;
+    const { job, cookie, socket } = this.#opened;
+    const answer =
+      (tag: DomainSourceTag): Completion<unknown> =>
+      (outcome) =>
+        this.#runner.send({ type: 'answer', tag, outcome });
+    switch (effect.type) {
+      case 'done':
+        return this.#answer(effect.request, effect.outcome);
+      case 'fail':
+        return this.#options.onFailure(effect.error);
+      case 'readState':
+        return job.connection.state(domain.id, answer(effect.tag));
+      case 'noteRunning':
+        return answer(effect.tag)(attempt(() => noteRunning(domain, effect.wasRunning)));
+      case 'perform': {
+        const parameters = { migrate_uri: `unix://${socket.path}` };
+        const phase = { parameters, cookie, flags: SOURCE_FLAGS };
+        return job.connection.perform(domain.id, phase, answer(effect.tag));
+      }
+      case 'performed':
+        return this.#options.onWritten();
+      case 'setReading':
+        return this.#carrier.setReading(effect.isReading);
+      case 'drain':
+        return this.#drain(effect.pageCount);
+      case 'throttle':
+        return domain.throttle(effect, answer(effect.tag));
+      case 'liftThrottle':
+        return domain.liftThrottle();
+    }
+  }
+
+  #drain(pageCount: number): void {
+    const carrier = this.#carrier;
+    carrier.whenCarried(() => {
+      if (this.#isClosed) return;
+      carrier.roundEnded(pageCount);
+      this.#runner.send({ type: 'drained', drained: { loadMs: carrier.loadMs() } });
+    });
+  }
+}
+
+function* begin(domain: Domain, options: OutgoingOptions): Steps<Job> {
+  const { host, id } = domain;
+  const settings = yield* call((done) => domain.execute('query-migrate-parameters', {}, done));
+  const downtimeLimitMs = numberOf(fieldsOf(settings)['downtime-limit']) ?? QEMU_DOWNTIME_LIMIT_MS;
+  const outgoing = { wasRunning: false, downtimeLimitMs };
+  const job = yield* Job.open(host, id, { outgoing });
+  domain.job = job;
+  const { xml } = yield* call<Begun>((done) => job.connection.begin(id, SOURCE_FLAGS, done));
+  if (isSameDomain(xml, readLaunch(options.launch).xml)) return job;
+  const what = `the domain "${id.name}" was changed after its migration began`;
+  throw new DwcpError('ERR_DWCP_GUEST_STATE', what, { hint: 'Migrate it again.' });
+}
+
+function noteRunning(domain: Domain, wasRunning: boolean): void {
+  const { outgoing } = domain.note;
+  if (outgoing === undefined)
+    throw new DwcpError(
+      'ERR_DWCP_STORAGE',
+      `the note on the migration of "${domain.id.name}" is gone`,
+    );
+  domain.changeNote({ outgoing: { ...outgoing, wasRunning } });
+}
+
+function mayStage({ host, memoryBytes }: Domain, { endpoint }: OutgoingOptions): boolean {
+  const offer = readEndpoint(endpoint).memory;
+  const isOffered = offer.path === 'stream' && offer.stagingBytes === stagingBytes(memoryBytes);
+  return isOffered && host.streams.hasRoomToStage(memoryBytes);
+}

@@ -1,0 +1,108 @@
+/** The real implementation of `DomainHost`. */
+import { mkdirSync, readdirSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import {
+  DEFAULT_LIBVIRT_SOCKET,
+  type LibvirtSettings,
+  type ProcessId,
+} from '../../../ports/libvirt/daemon.ts';
+import type {
+  DomainHost,
+  DomainNote,
+  DomainNotes,
+  HostProcess,
+} from '../../../ports/libvirt/host.ts';
+import { DIRECT_UNDER_KVM, type QemuSettings } from '../../../ports/qemu/host.ts';
+import { systemClock } from '../../../system/clock.ts';
+import {
+  allThreadsStopped,
+  freeze,
+  isAlive,
+  kill,
+  readStartTicks,
+  thaw,
+} from '../../process-fence.ts';
+import { textOf } from '../../qemu/find-process.ts';
+import { DEFAULT_QEMU } from '../../qemu-guest.ts';
+import { attempt } from '../../steps.ts';
+import { ThreadThrottle } from '../../thread-throttle.ts';
+import { realDomainDiskHost } from '../disks/real-host.ts';
+import { libvirtDaemon } from './daemon.ts';
+import { realDomainRam } from './ram.ts';
+import { realStreams } from './streams.ts';
+
+const SIGTERM_BIT = 1n << 14n;
+
+export interface RealHostOptions extends QemuSettings {
+  readonly dataDir: string;
+  readonly libvirt?: LibvirtSettings | undefined;
+}
+
+export function realDomainHost(options: RealHostOptions): DomainHost {
+  const { dataDir, libvirt, qemu = DEFAULT_QEMU, directUnderKvm = DIRECT_UNDER_KVM } = options;
+  const socket = libvirt?.socket ?? DEFAULT_LIBVIRT_SOCKET;
+  const runDirectory = dirname(socket);
+  return {
+    clock: systemClock(),
+    daemon: libvirtDaemon(socket),
+    notes: notesIn(join(dataDir, 'domains')),
+    streams: realStreams(join(runDirectory, 'dwcp')),
+    ram: realDomainRam(directUnderKvm),
+    disks: realDomainDiskHost({ dataDir, qemu }),
+    checkXml: () => {},
+    findQemu: (name) => findQemu(join(runDirectory, 'qemu', `${name}.pid`), name),
+    process: hostProcess,
+    later: (work) => void setImmediate(work),
+  };
+}
+
+/** A pid file outlives a QEMU that died while libvirtd was down, and its pid may be reused. */
+function findQemu(pidFile: string, name: string): ProcessId | null {
+  const pid = Number(textOf(pidFile));
+  const startTicks = pid > 0 ? readStartTicks(pid) : null;
+  if (startTicks === null) return null;
+  return textOf(`/proc/${pid}/cmdline`).includes(`guest=${name},`) ? { pid, startTicks } : null;
+}
+
+function hostProcess({ pid, startTicks }: ProcessId): HostProcess {
+  const id = { pid, startTicks };
+  const throttle = new ThreadThrottle(pid);
+  return {
+    isAlive: () => isAlive(id),
+    isFrozen: () => allThreadsStopped(id),
+    isAskedToEnd: () => {
+      const pending = /^ShdPnd:\s+([0-9a-f]+)$/m.exec(textOf(`/proc/${pid}/status`))?.[1];
+      return pending === undefined || (BigInt(`0x${pending}`) & SIGTERM_BIT) !== 0n;
+    },
+    freeze: (done) => freeze(id, done),
+    thaw: () => void thaw(id),
+    kill: (done) => kill(id, done),
+    throttle: (wanted, done) => throttle.set(wanted, done),
+    liftThrottle: () => throttle.lift(),
+  };
+}
+
+/** No `fsync`: a note only has to outlive the agent, and QEMU does not outlive the host. */
+function notesIn(directory: string): DomainNotes {
+  const pathOf = (name: string): string => join(directory, `${encodeURIComponent(name)}.json`);
+  const read = (path: string): DomainNote | null => {
+    const note = attempt(() => JSON.parse(textOf(path) || 'null') as DomainNote | null);
+    return note.ok ? note.value : null;
+  };
+  return {
+    all: () => {
+      const files = attempt(() => readdirSync(directory));
+      const names = files.ok ? files.value.filter((file) => file.endsWith('.json')) : [];
+      return names.flatMap((file) => read(join(directory, file)) ?? []);
+    },
+    read: (name) => read(pathOf(name)),
+    write: (note) => {
+      const path = pathOf(note.name);
+      // A definition holds the passwords of the domain's consoles.
+      mkdirSync(directory, { recursive: true, mode: 0o700 });
+      writeFileSync(`${path}.new`, JSON.stringify(note), { mode: 0o600 });
+      renameSync(`${path}.new`, path);
+    },
+    remove: (name) => rmSync(pathOf(name), { force: true }),
+  };
+}

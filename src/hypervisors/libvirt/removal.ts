@@ -1,0 +1,85 @@
+/**
+ * Ends a domain's QEMU. libvirtd is asked first, because only its own ends of a migration leave the
+ * owner of a shared image alone. A frozen QEMU cannot obey and must never be thawed, so it is killed.
+ */
+import { type LibvirtConnection, MIGRATE_FLAGS } from '../../ports/libvirt/daemon.ts';
+import type { Completion } from '../../util/errors.ts';
+import { call, outcomeOf, type Steps, sleep } from '../steps.ts';
+import type { Domain } from './domain.ts';
+import { endJob } from './job.ts';
+
+export const SOURCE_FLAGS: number =
+  MIGRATE_FLAGS.live |
+  MIGRATE_FLAGS.undefineSource |
+  MIGRATE_FLAGS.changeProtection |
+  // dwcp checks and copies the disks itself.
+  MIGRATE_FLAGS.unsafe;
+
+/** How long libvirtd gets before SIGKILL. One that has restarted waits for a frozen QEMU for ever. */
+const FROZEN_GRACE_MS = 1_000;
+const GRACE_MS = 15_000;
+const POLL_MS = 2;
+/** How long a stopped libvirtd is awaited. After that, the next agent undefines the domain. */
+const UNDEFINE_TRIES = 300;
+const UNDEFINE_AGAIN_MS = 100;
+
+type Request = (libvirt: LibvirtConnection, done: Completion<void>) => void;
+
+/** Kills QEMU, and undefines the domain unless it was only arriving. NVRAM and TPM state stay. */
+export function* remove(domain: Domain): Steps<void> {
+  const { host, id } = domain;
+  const { incoming } = domain.note;
+  const isArriving = incoming !== undefined && incoming.hasArrived !== true;
+  if (domain.process.isAlive()) yield* endQemu(domain, isArriving);
+  // The name may belong to a newer QEMU by now.
+  if (host.findQemu(id.name) === null) {
+    yield* endJob(host, id.name, domain.job);
+    if (isArriving || (yield* undefine(domain))) host.notes.remove(id.name);
+  }
+  domain.detach();
+}
+
+function* endQemu(domain: Domain, isArriving: boolean): Steps<void> {
+  const { id, job, process, host } = domain;
+  const isFrozen = process.isFrozen();
+  const request: Request = (libvirt, done) => {
+    if (isArriving) libvirt.finish(id.name, MIGRATE_FLAGS.live, true, done);
+    else if (isFrozen) libvirt.confirm(id, SOURCE_FLAGS, false, done);
+    else libvirt.destroy(id, done);
+  };
+  let isAnswered = false;
+  const answered = (): void => {
+    isAnswered = true;
+  };
+  if (job !== null && job.loss === null) request(job.connection, answered);
+  else domain.ask(request, answered);
+  const waitWhile = function* (holds: () => boolean, limitMs: number): Steps<void> {
+    const endUs = host.clock.nowUs() + limitMs * 1000;
+    while (!isAnswered && holds() && host.clock.nowUs() < endUs) yield* sleep(host.clock, POLL_MS);
+  };
+  if (isFrozen) yield* waitWhile(() => !process.isAskedToEnd(), FROZEN_GRACE_MS);
+  else yield* waitWhile(() => true, GRACE_MS);
+  yield* call<void>((done) => process.kill(done));
+  yield* waitWhile(() => true, GRACE_MS);
+}
+
+/** Returns whether libvirtd no longer knows the domain. */
+function* undefine(domain: Domain): Steps<boolean> {
+  const { id, host } = domain;
+  const isKnown = (libvirt: LibvirtConnection, done: Completion<unknown>): void =>
+    libvirt.lookup(id.name, done);
+  // Undefining a domain that libvirtd still takes for active would make it delete the TPM state.
+  const undefineIfOff: Request = (libvirt, done) =>
+    libvirt.state(id, (found) => {
+      if (found.ok && found.value.state === 'off') libvirt.undefine(id, done);
+      else done(found.ok ? { ok: true, value: undefined } : found);
+    });
+  for (let tries = 0; tries < UNDEFINE_TRIES && !domain.isDetached; tries++) {
+    if (host.findQemu(id.name) !== null || domain.note.incoming?.isFinishing === false) break;
+    yield* outcomeOf<void>((done) => domain.ask(undefineIfOff, done));
+    const known = yield* outcomeOf((done) => domain.ask(isKnown, done));
+    if (known.ok && known.value === null) return true;
+    yield* sleep(host.clock, UNDEFINE_AGAIN_MS);
+  }
+  return false;
+}

@@ -1,0 +1,109 @@
+/** Runs the two state machines that can resume a domain: `Reclaim` and `DomainArrival`. */
+import { type DomainState, MIGRATE_FLAGS } from '../../ports/libvirt/daemon.ts';
+import type { IncomingNote, OutgoingNote } from '../../ports/libvirt/host.ts';
+import { DomainArrival } from '../../protocols/libvirt/arrival.ts';
+import { Reclaim } from '../../protocols/libvirt/reclaim.ts';
+import type { Sequence } from '../../protocols/libvirt/sequence.ts';
+import { askAll, command } from '../../protocols/qemu/dialogue.ts';
+import { setCapabilities } from '../../protocols/qemu/settings.ts';
+import { type Completion, DwcpError, type Outcome, succeeded } from '../../util/errors.ts';
+import { talk } from '../qemu/run-dialogue.ts';
+import { attempt, call, outcomeOf, type Steps } from '../steps.ts';
+import type { Domain } from './domain.ts';
+import { endJob } from './job.ts';
+
+type Operation = (done: Completion<unknown>) => void;
+
+export function reclaim(domain: Domain, note: OutgoingNote): Steps<void> {
+  const { id, host } = domain;
+  return follow(new Reclaim(note.wasRunning), {
+    ...queries(domain),
+    thaw: atOnce(domain, () => domain.thaw()),
+    abortJob: (done) => domain.ask<void>((libvirt, next) => libvirt.abortJob(id, next), done),
+    endJob: (done) => domain.run(endJob(host, id.name, domain.job), done),
+    resume: (done) => domain.ask<void>((libvirt, next) => libvirt.resume(id, next), done),
+    restoreSettings: (done) => domain.run(restoreSettings(domain, note), done),
+    forget: atOnce(domain, () => {
+      domain.job = null;
+      domain.changeNote({ outgoing: undefined, keeper: undefined });
+    }),
+  });
+}
+
+/** With `x-ignore-shared` left on, `virsh managedsave` would save the VM without its memory. */
+function restoreSettings(domain: Domain, { downtimeLimitMs }: OutgoingNote): Steps<unknown> {
+  const limit = command('migrate-set-parameters', { 'downtime-limit': downtimeLimitMs });
+  return talk(domain, askAll(setCapabilities({ 'x-ignore-shared': false }), limit));
+}
+
+/** Call it only after the commit. */
+export function arrive(domain: Domain, note: IncomingNote, staysPaused: boolean): Steps<void> {
+  const { name } = domain.id;
+  const flags = MIGRATE_FLAGS.live | (staysPaused ? MIGRATE_FLAGS.paused : 0);
+  return follow(new DomainArrival(name, note.isFinishing), {
+    ...queries(domain),
+    noteFinishing: atOnce(domain, () => {
+      const gone = domain.exitError() ?? (domain.job?.loss ? jobLost(name) : null);
+      if (gone !== null) throw gone;
+      domain.changeNote({ incoming: { ...note, isFinishing: true } });
+    }),
+    finish: (done) => {
+      const { job } = domain;
+      if (job !== null && job.loss === null) return job.connection.finish(name, flags, false, done);
+      domain.ask<void>((libvirt, next) => libvirt.finish(name, flags, false, next), done);
+    },
+    settle: (done) => domain.run(settleArrival(domain, note), done),
+  });
+}
+
+/** Makes an arrived domain persistent. After a failure it may be called again. */
+export function* settleArrival(domain: Domain, note: IncomingNote): Steps<void> {
+  attempt(() => domain.changeNote({ incoming: { ...note, isFinishing: true, hasArrived: true } }));
+  const defined = yield* outcomeOf((done) =>
+    domain.ask((libvirt, next) => libvirt.define(note.definition, next), done),
+  );
+  yield* endJob(domain.host, domain.id.name, domain.job);
+  domain.job = null;
+  if (!defined.ok) throw defined.error;
+  domain.changeNote({ incoming: undefined, keeper: undefined });
+}
+
+export function readState(domain: Domain): Steps<DomainState> {
+  return call((done) => domain.ask((libvirt, next) => libvirt.state(domain.id, next), done));
+}
+
+export function jobLost(vm: string): DwcpError {
+  const what = `libvirtd stopped at the destination during the migration of "${vm}"`;
+  return new DwcpError('ERR_DWCP_GUEST_FAILED', what, {
+    hint: 'Check the log of libvirtd there, then migrate again.',
+  });
+}
+
+function queries(domain: Domain): Record<'lookForJob' | 'readState' | 'wait', Operation> {
+  const { id } = domain;
+  return {
+    lookForJob: (done) => domain.ask<boolean>((libvirt, next) => libvirt.hasJob(id, next), done),
+    readState: (done) => domain.run(readState(domain), done),
+    wait: (done) => domain.wait(done),
+  };
+}
+
+function atOnce({ host }: Domain, work: () => void): Operation {
+  return (done) => {
+    const outcome = attempt(work);
+    host.later(() => done(outcome));
+  };
+}
+
+function* follow<Name extends string>(
+  machine: Sequence<Name>,
+  operations: Readonly<Record<Name, Operation>>,
+): Steps<void> {
+  let outcome: Outcome<unknown> = succeeded(undefined);
+  for (;;) {
+    const next = machine.step(outcome);
+    if (next.type === 'do') outcome = yield* outcomeOf(operations[next.operation]);
+    else if (next.outcome.ok) return;
+    else throw next.outcome.error;
+  }
+}

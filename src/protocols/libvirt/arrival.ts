@@ -1,0 +1,102 @@
+/**
+ * Runs an incoming domain after the commit, with Finish. If Finish gets no answer, the VM may run
+ * all the same. So a failure is reported only once QEMU is gone, and claims that the VM never ran
+ * (`ERR_DWCP_GUEST_FAILED`) only if Finish was never sent.
+ */
+import type { DomainState } from '../../ports/libvirt/daemon.ts';
+import { DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
+import { Phases, type Transitions } from '../phases.ts';
+import type { Next, Sequence } from './sequence.ts';
+
+export type ArrivalOperation =
+  /** Notes that Finish may be sent. Fails if QEMU or its job is gone. */
+  | 'noteFinishing'
+  | 'finish'
+  /** Completes with whether the domain still has a job. */
+  | 'lookForJob'
+  | 'readState'
+  /** Fails if QEMU is gone, or the agent stops. */
+  | 'wait'
+  /** Defines the domain, and ends the keeper. */
+  | 'settle';
+
+const TRANSITIONS: Transitions<ArrivalOperation | 'start'> = {
+  start: ['noteFinishing', 'lookForJob'],
+  noteFinishing: ['finish'],
+  finish: ['settle', 'lookForJob'],
+  lookForJob: ['readState', 'wait', 'finish'],
+  readState: ['settle', 'wait'],
+  wait: ['lookForJob'],
+  settle: [],
+};
+
+/** A job that lasts for this many waits is not being finished by an earlier call. */
+const JOB_WAITS_MAX = 100;
+const FINISHES_MAX = 3;
+
+export class DomainArrival implements Sequence<ArrivalOperation> {
+  readonly #phases = new Phases<ArrivalOperation | 'start'>('an arrival', TRANSITIONS, 'start');
+  readonly #vm: string;
+  readonly #wasFinishing: boolean;
+  #jobWaits = 0;
+  #finishes = 0;
+  #refusal: DwcpError | null = null;
+
+  /** `wasFinishing`: an earlier agent may have sent Finish. */
+  constructor(vm: string, wasFinishing: boolean) {
+    this.#vm = vm;
+    this.#wasFinishing = wasFinishing;
+  }
+
+  step(outcome: Outcome<unknown>): Next<ArrivalOperation> {
+    switch (this.#phases.current) {
+      case 'start':
+        return this.#do(this.#wasFinishing ? 'lookForJob' : 'noteFinishing');
+      case 'noteFinishing':
+        return outcome.ok ? this.#finish() : { type: 'done', outcome: failed(outcome.error) };
+      case 'finish':
+        if (!outcome.ok) this.#refusal = outcome.error;
+        return this.#do(outcome.ok ? 'settle' : 'lookForJob');
+      case 'lookForJob':
+        if (!outcome.ok) return this.#do('wait');
+        return outcome.value === true ? this.#jobLasts() : this.#do('readState');
+      case 'readState': {
+        const isActive = outcome.ok && (outcome.value as DomainState).state !== 'off';
+        return this.#do(isActive ? 'settle' : 'wait');
+      }
+      case 'wait':
+        return outcome.ok ? this.#do('lookForJob') : this.#unknown(outcome.error);
+      case 'settle':
+        // The VM has arrived even if it is not defined yet. That is tried again later.
+        return { type: 'done', outcome: succeeded(undefined) };
+    }
+  }
+
+  #jobLasts(): Next<ArrivalOperation> {
+    this.#jobWaits += 1;
+    if (this.#jobWaits <= JOB_WAITS_MAX) return this.#do('wait');
+    if (this.#finishes < FINISHES_MAX) return this.#finish();
+    return this.#unknown(new DwcpError('ERR_DWCP_TIMEOUT', 'its job did not end'));
+  }
+
+  #finish(): Next<ArrivalOperation> {
+    this.#jobWaits = 0;
+    this.#finishes += 1;
+    return this.#do('finish');
+  }
+
+  #unknown(cause: DwcpError): Next<ArrivalOperation> {
+    const what = `libvirt did not finish the migration of "${this.#vm}", which may have run for a moment: ${(this.#refusal ?? cause).message}`;
+    const hint =
+      'The source host still holds the original process, paused. Check with: dwcp status';
+    return {
+      type: 'done',
+      outcome: failed(new DwcpError('ERR_DWCP_OUTCOME_UNKNOWN', what, { hint })),
+    };
+  }
+
+  #do(operation: ArrivalOperation): Next<ArrivalOperation> {
+    this.#phases.enter(operation);
+    return { type: 'do', operation };
+  }
+}

@@ -1,0 +1,67 @@
+/** What the two hosts of a domain's migration tell each other. All of it is a peer's until checked. */
+import type { GuestDescription, IncomingEndpoint } from '../../ports/hypervisor.ts';
+import { protocolViolation } from '../migration/errors.ts';
+import { findAll, formatXml, parseXml, update, type XmlElement } from './xml.ts';
+
+export interface DomainLaunch {
+  readonly uuid: string;
+  /** The running domain, from Begin. */
+  readonly xml: string;
+  /** The domain as at its next start. */
+  readonly definition: string;
+  readonly cookie: string;
+  readonly declaredShared: readonly string[];
+}
+
+const UUID = /^[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}$/;
+/** A cookie can also carry a whole domain, and addresses to which libvirtd would connect. */
+const COOKIE_ELEMENTS: ReadonlySet<string> = new Set([
+  ...['name', 'uuid', 'hostname', 'hostuuid', 'feature'],
+  ...['capabilities', 'cpu', 'allowReboot', 'lockstate'],
+]);
+
+export function readLaunch(launch: GuestDescription['launch'] = {}): DomainLaunch {
+  const { uuid, xml, definition, cookie, declaredShared } = launch;
+  const isValid =
+    typeof uuid === 'string' &&
+    UUID.test(uuid) &&
+    typeof xml === 'string' &&
+    typeof definition === 'string' &&
+    typeof cookie === 'string' &&
+    Array.isArray(declaredShared) &&
+    declaredShared.every((path) => typeof path === 'string');
+  if (isValid) return { uuid, xml, definition, cookie, declaredShared };
+  throw protocolViolation('the source sent an invalid description of the libvirt domain');
+}
+
+export function cookieOf(endpoint: IncomingEndpoint): Uint8Array {
+  const { cookie } = endpoint;
+  if (typeof cookie === 'string') return allowedCookie(cookie);
+  throw protocolViolation("the destination's answer lacks libvirt's migration cookie");
+}
+
+/** libvirt's cookie is XML that ends in a zero byte. */
+export function cookieText(cookie: Uint8Array): string {
+  return new TextDecoder().decode(cookie).replace(/\0$/, '');
+}
+
+export function allowedCookie(text: string): Uint8Array {
+  if (text === '') return new Uint8Array(0);
+  const root = parseXml(text, "the peer's migration cookie");
+  const children = root.children.filter(({ name }) => COOKIE_ELEMENTS.has(name));
+  return new TextEncoder().encode(`${formatXml({ ...root, children })}\0`);
+}
+
+/** The RAM without memory modules. libvirtd prints every size in KiB. */
+export function baseMemoryBytes(domain: XmlElement): number {
+  const bytesAt = (path: string): number =>
+    findAll(domain, path).reduce((sum, { text }) => sum + Number(text) * 1024, 0);
+  return bytesAt('memory') - bytesAt('devices/memory/target/size');
+}
+
+/** The guest's balloon changes `currentMemory` at any time. */
+export function isSameDomain(one: string, other: string): boolean {
+  const lasting = (xml: string): string =>
+    formatXml(update(parseXml(xml), 'currentMemory', () => null));
+  return one === other || lasting(one) === lasting(other);
+}

@@ -1,0 +1,240 @@
+/**
+ * The source's state machine for a domain's migration, from Perform to the freeze. QEMU and libvirt
+ * pause the VM themselves. Any other order than this one hangs libvirtd, or runs the VM twice:
+ *
+ * 1. Note whether the VM runs, for the agent that may have to resume it.
+ * 2. Perform, until it returns. Before that, a broken stream resumes the VM.
+ * 3. Freeze QEMU.
+ * 4. Ask for the state on the job's own connection. An answer proves that the job, which blocks
+ *    `virsh resume`, lasted until the freeze.
+ */
+import type { DomainState } from '../../ports/libvirt/daemon.ts';
+import { unreachable } from '../../util/assert.ts';
+import type { DwcpError, Outcome } from '../../util/errors.ts';
+import { Phases, type Transitions } from '../phases.ts';
+import { execute, type ProcessEffect, type ProcessInput } from '../qemu/machine.ts';
+import { STREAM_LIMIT_MS } from '../qemu/source/prepare.ts';
+import { granted, refused, type SourceReport, stillRuns } from '../qemu/source/requests.ts';
+import { UNLIMITED_DOWNTIME_MS } from '../qemu/source/stream-switchover.ts';
+import { type ThrottleEffect, type ThrottleTag, VcpuThrottle } from '../qemu/source/throttle.ts';
+import type { MigrationInfo } from '../qemu/status.ts';
+import { DomainRounds, type Drained, type RoundsEffect } from './rounds.ts';
+
+/** How often libvirtd is asked whether QEMU has paused the VM. That does not disturb QEMU. */
+const WATCH_EVERY_MS = 10;
+const SAMPLE_EVERY_MS = 50;
+
+/** A request that a phase waits for is tagged with that phase's name. */
+type Phase =
+  | 'ready'
+  | 'checking'
+  | 'noting'
+  | 'limiting'
+  | 'performing'
+  | 'performed'
+  | 'freezing'
+  | 'confirming'
+  | 'frozen'
+  | 'failed'
+  | 'closed';
+
+const ENDS = ['failed', 'closed'] as const;
+const TRANSITIONS: Transitions<Phase> = {
+  ready: ['checking', ...ENDS],
+  checking: ['noting', ...ENDS],
+  noting: ['limiting', ...ENDS],
+  limiting: ['performing', ...ENDS],
+  performing: ['performed', ...ENDS],
+  performed: ['freezing', ...ENDS],
+  freezing: ['confirming', ...ENDS],
+  confirming: ['frozen', ...ENDS],
+  frozen: ['closed'],
+  failed: ['closed'],
+  closed: [],
+};
+
+export type DomainSourceTag = Phase | ThrottleTag | 'watch' | 'sample' | 'lift';
+type Tag = DomainSourceTag;
+type Awaited = 'round' | 'stopAndCopy' | 'fence';
+
+export type DomainSourceInput =
+  | { readonly type: Awaited | 'close' }
+  | { readonly type: 'throttle'; readonly percent: number }
+  | { readonly type: 'drained'; readonly drained: Drained }
+  /** The stream or the job's connection broke. */
+  | { readonly type: 'broke'; readonly error: DwcpError };
+
+export type DomainSourceEffect =
+  | SourceReport
+  | ThrottleEffect
+  | RoundsEffect
+  /** Calls on the job's connection. */
+  | { readonly type: 'readState' | 'perform'; readonly tag: Tag }
+  | { readonly type: 'noteRunning'; readonly tag: Tag; readonly wasRunning: boolean }
+  /** QEMU may be frozen from now on. */
+  | { readonly type: 'performed' };
+
+type Effects = readonly (ProcessEffect<Tag> | DomainSourceEffect)[];
+
+export class DomainSource {
+  readonly #vm: string;
+  readonly #maxDowntimeMs: number;
+  readonly #phases: Phases<Phase>;
+  readonly #rounds = new DomainRounds();
+  readonly #throttle = new VcpuThrottle();
+  #awaited: Awaited | null = null;
+  #wasRunning = false;
+  #hasPaused = false;
+  #failure: DwcpError | null = null;
+
+  constructor(vm: string, maxDowntimeMs: number) {
+    this.#vm = vm;
+    this.#maxDowntimeMs = maxDowntimeMs;
+    this.#phases = new Phases(`the migration of the domain "${vm}"`, TRANSITIONS, 'ready');
+  }
+
+  get info(): MigrationInfo {
+    return this.#rounds.info;
+  }
+
+  step(input: (DomainSourceInput | ProcessInput<Tag>) & { readonly nowUs: number }): Effects {
+    // After an abort no answer may lead to a further call, which could pause the VM again.
+    if (this.#phases.is('closed')) return [];
+    switch (input.type) {
+      case 'round':
+      case 'stopAndCopy':
+      case 'fence':
+        return this.#request(input.type, input.nowUs);
+      case 'throttle':
+        return this.#throttle.set(input.percent);
+      case 'answer':
+        return this.#answered(input.tag, input.outcome, input.nowUs);
+      case 'timer':
+        return this.#timer(input.tag);
+      case 'drained': {
+        const read = this.#rounds.drained(input.drained);
+        return [...read, ...(this.#awaited === 'round' ? this.#report(input.nowUs) : [])];
+      }
+      case 'broke':
+      case 'exited':
+        return this.#fail(input.error);
+      case 'event':
+        return [];
+      case 'close':
+        this.#phases.enter('closed');
+        return this.#throttle.lift();
+      default:
+        return unreachable(input);
+    }
+  }
+
+  #request(request: Awaited, nowUs: number): Effects {
+    if (this.#failure !== null) return [refused(request, this.#failure)];
+    this.#awaited = request;
+    if (request === 'fence') return this.#enter('freezing', { type: 'freeze', tag: 'freezing' });
+    this.#rounds.begin(nowUs);
+    if (this.#phases.is('ready'))
+      return this.#enter('checking', { type: 'readState', tag: 'checking' });
+    if (this.#phases.is('performed')) return this.#report(nowUs);
+    if (request === 'round') return this.#hasPaused ? this.#report(nowUs) : [];
+    const lift = this.#hasPaused ? [] : [limit('lift', UNLIMITED_DOWNTIME_MS)];
+    return [...lift, ...this.#throttle.lift()];
+  }
+
+  #timer(tag: Tag): Effects {
+    if (tag === 'renewal') return this.#throttle.renew();
+    if (!this.#phases.is('performing') || this.#hasPaused || this.#awaited === 'stopAndCopy')
+      return [];
+    return [tag === 'watch' ? { type: 'readState', tag } : execute(tag, 'query-migrate')];
+  }
+
+  #answered(tag: Tag, outcome: Outcome<unknown>, nowUs: number): Effects {
+    const isPerforming = this.#phases.is('performing');
+    switch (tag) {
+      case 'throttle':
+        return this.#throttle.answered(outcome);
+      case 'renewal':
+        return [];
+      case 'lift':
+        return outcome.ok || !isPerforming ? [] : this.#fail(outcome.error);
+      case 'watch':
+        return isPerforming ? this.#watched(outcome, nowUs) : [];
+      case 'sample': {
+        if (!isPerforming) return [];
+        const isInRound = this.#awaited === 'round';
+        const drain = outcome.ok ? this.#rounds.sampled(outcome.value, isInRound) : [];
+        return [...drain, { type: 'setTimer', tag, afterMs: SAMPLE_EVERY_MS }];
+      }
+      default:
+        if (!this.#phases.is(tag)) return [];
+        return outcome.ok ? this.#advance(outcome.value, nowUs) : this.#fail(outcome.error);
+    }
+  }
+
+  /** The session must learn of a pause early, because it then gives a broken link less time. */
+  #watched(state: Outcome<unknown>, nowUs: number): Effects {
+    this.#hasPaused = state.ok && (state.value as DomainState).pausedBy === 'migration';
+    if (!this.#hasPaused) return [{ type: 'setTimer', tag: 'watch', afterMs: WATCH_EVERY_MS }];
+    const report = this.#awaited === 'round' ? this.#report(nowUs) : [];
+    return [...this.#rounds.end(), ...this.#throttle.lift(), ...report];
+  }
+
+  #advance(answer: unknown, nowUs: number): Effects {
+    switch (this.#phases.current) {
+      case 'checking': {
+        const wasRunning = (answer as DomainState).state === 'running';
+        this.#wasRunning = wasRunning;
+        return this.#enter('noting', { type: 'noteRunning', tag: 'noting', wasRunning });
+      }
+      case 'noting': {
+        // A low limit keeps QEMU copying until dwcp, which knows the link, decides to switch over.
+        const limitMs = this.#awaited === 'round' ? STREAM_LIMIT_MS : this.#maxDowntimeMs;
+        return this.#enter('limiting', limit('limiting', limitMs));
+      }
+      case 'limiting':
+        return [
+          ...this.#enter('performing', { type: 'perform', tag: 'performing' }),
+          { type: 'setTimer', tag: 'watch', afterMs: WATCH_EVERY_MS },
+          { type: 'setTimer', tag: 'sample', afterMs: SAMPLE_EVERY_MS },
+        ];
+      case 'performing':
+        this.#hasPaused = true;
+        return [
+          ...this.#throttle.lift(),
+          ...this.#enter('performed', { type: 'performed' }),
+          ...this.#report(nowUs),
+        ];
+      case 'freezing':
+        return this.#enter('confirming', { type: 'readState', tag: 'confirming' });
+      default:
+        if ((answer as DomainState).state !== 'paused') return this.#fail(stillRuns(this.#vm));
+        this.#awaited = null;
+        return this.#enter('frozen', granted('fence'));
+    }
+  }
+
+  #report(nowUs: number): Effects {
+    const request = this.#awaited;
+    if (request === null) return [];
+    this.#awaited = null;
+    const report = this.#rounds.report(nowUs, this.#hasPaused);
+    return [granted(request, { ...report, staysPaused: !this.#wasRunning })];
+  }
+
+  #enter(phase: Phase, effect: Effects[number]): Effects {
+    this.#phases.enter(phase);
+    return [effect];
+  }
+
+  /** A frozen QEMU needs neither stream nor job. Only the log may end its migration. */
+  #fail(error: DwcpError): Effects {
+    if (this.#phases.is('frozen', 'failed')) return [];
+    this.#phases.enter('failed');
+    this.#failure = error;
+    return [this.#awaited === null ? { type: 'fail', error } : refused(this.#awaited, error)];
+  }
+}
+
+function limit(tag: Tag, ms: number): ProcessEffect<Tag> {
+  return execute(tag, 'migrate-set-parameters', { 'downtime-limit': Math.ceil(ms) });
+}
