@@ -39,6 +39,7 @@ identity:
   caFile: /etc/dwcp/ca.pem
   crlFile: /etc/dwcp/crl.pem
   revokedFile: null
+  renew: null
 
 admin:
   listen: 127.0.0.1:7002

@@ -219,6 +219,19 @@ tests:
             exp_annotations:
               summary: 'The link from a to b is forecast at under half of its usual rate.'
               description: 'Run "dwcp forecast" there. Plans will take longer: see "Durations and deadlines" in docs/how-to/placement.md.'
+  # The CRL expires 30 days and 10 minutes after the start.
+  - interval: 1m
+    input_series:
+      - { series: 'dwcp_identity_expiry_timestamp_seconds{job="dwcp",instance="a",credential="crl"}', values: '2592600x20' }
+    alert_rule_test:
+      - { eval_time: 9m, alertname: DwcpCredentialExpires }
+      - eval_time: 12m
+        alertname: DwcpCredentialExpires
+        exp_alerts:
+          - exp_labels: { severity: warning, job: dwcp, instance: a, credential: crl }
+            exp_annotations:
+              summary: 'The crl of a expires within 30 days, or has expired.'
+              description: 'Run "dwcp status" there for the remedy. See docs/how-to/certificates.md.'
   # A healthy group of two, with a move that catches up.
   - interval: 30s
     input_series:

@@ -117,6 +117,12 @@ groups:
         annotations:
           summary: 'Two hosts hold different states at the same index of the log.'
           description: 'Run "dwcp status" to see which. See "A host whose state differs" in docs/how-to/recovery.md.'
+      - alert: DwcpCredentialExpires
+        expr: dwcp_identity_expiry_timestamp_seconds{job="dwcp"} - time() < 30 * 86400
+        labels: { severity: warning }
+        annotations:
+          summary: 'The {{ $labels.credential }} of {{ $labels.instance }} expires within 30 days, or has expired.'
+          description: 'Run "dwcp status" there for the remedy. See docs/how-to/certificates.md.'
       - alert: DwcpPlanLeftVms
         expr: dwcp_plan_left_vms{job="dwcp"} > 0 unless dwcp_plan_left_vms{job="dwcp"} offset 1h
         labels: { severity: warning }

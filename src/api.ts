@@ -13,6 +13,7 @@ import type {
 } from './api/status.ts';
 import type { ContentCacheCounters } from './ports/content-cache.ts';
 import type { DomainHandle, Domains } from './ports/domains.ts';
+import type { Expiry } from './ports/expiry.ts';
 import type { GroupChange, GroupMember } from './ports/group/group.ts';
 import type { GroupView } from './ports/group/ownership.ts';
 import type { SharedState } from './ports/group/shared-state.ts';
@@ -75,8 +76,10 @@ export interface DwcpNode extends AsyncDisposable {
    * with `group.join`.
    */
   joinGroup(address: HostPort): Promise<readonly GroupMember[]>;
-  /** Warnings for the operator: certificates and revocation lists that expire within days. */
+  /** Warnings for the operator: certificates and revocation lists that expire within 30 days. */
   warnings(): readonly string[];
+  /** When this host's certificate, the CA's certificate and the CRL expire. */
+  expiries(): readonly Expiry[];
   /** The content cache's counters. Null without a cache. */
   contentCache(): ContentCacheCounters | null;
   /**

@@ -10,7 +10,7 @@ const INTRODUCTION = `\`dwcp COMMAND -h\` also prints an example.
 - Sizes and rates are bytes, or have a unit: \`512MiB\`, \`200MiB/s\`, \`1Gbit/s\`.
 - In options and JSON, \`node\` and \`peer\` mean a host, \`guest\` a VM, \`move\` a migration and \`stoppedMs\` downtime.
 
-Commands marked † talk to a running agent. On its host, pass \`--config\`. From elsewhere, pass the other four options:`;
+Commands marked † talk to a running agent. On its host, they find it through its configuration. From elsewhere, pass the other four options:`;
 
 const CONNECTION = addConnectionOptions(new Command()).options;
 

@@ -49,6 +49,8 @@ const SECTIONS = {
     'identity.caFile': '`ca.pem`.',
     'identity.crlFile':
       "The CA's `crl.pem`, reloaded when it changes. Once it expires, new connections are refused.",
+    'identity.renew':
+      "Fetch fresh certificates and CRLs from the host that has the CA's key. An expired CRL then stays in force. `dwcp init` and `dwcp join` set it.",
     'identity.revokedFile':
       'More host names or serial numbers to refuse, one per line, reloaded when it changes.',
   },

@@ -57,6 +57,11 @@ export function fromGrpcError(error: ServiceError, address: string): DwcpError {
     };
     return new DwcpError(code, message, hint === null ? { cause: error } : { hint, cause: error });
   }
+  if (error.code === status.UNAVAILABLE && error.details.includes('certificate has expired')) {
+    const what = `the certificate of the agent at ${address}, or of its CA, has expired`;
+    const hint = 'Replace it as docs/how-to/certificates.md describes.';
+    return new DwcpError('ERR_DWCP_IDENTITY', what, { hint, cause: error });
+  }
   if (error.code === status.UNAVAILABLE) {
     // gRPC appends "Resolution note:" even when the note is empty.
     const details = error.details.replace(/ Resolution note: *$/, '');

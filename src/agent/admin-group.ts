@@ -23,13 +23,14 @@ export function membersToWire(members: readonly GroupMember[]): {
 }
 
 export function membersFromWire({ members }: dwcp.AdminGroupMembers): readonly GroupMember[] {
-  return members.map(({ host, vote, connected, health, vms, address, record }) => ({
+  return members.map(({ host, vote, connected, health, vms, address, record, isOlder }) => ({
     host: host ?? '',
     vote: vote === 'yes' || vote === 'joining' ? vote : 'no',
     address: address || null,
     connected: connected ?? null,
     health: health === 'dead' || health === 'suspect' ? health : 'alive',
     vms: vms ?? [],
+    ...(isOlder ? { isOlder } : {}),
     ...(record ? { record: recordFromWire(record) } : {}),
   }));
 }

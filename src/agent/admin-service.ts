@@ -256,6 +256,17 @@ function authorize(
       hint: `Issue another: dwcp keys issue ${name}`,
     });
   }
+  const { revocationList, isRenewed } = options.credentials;
+  // The host's own certificate still works, so that "dwcp status" there can explain the problem.
+  if (
+    name !== options.node.id &&
+    !isRenewed &&
+    (revocationList?.nextUpdateMs ?? Infinity) < Date.now()
+  ) {
+    throw new DwcpError('ERR_DWCP_IDENTITY', `the CRL of ${options.node.id} has expired`, {
+      hint: 'Sign a new one with "dwcp keys crl", and copy crl.pem to every host.',
+    });
+  }
   if (name === options.node.id || options.operators.includes(name)) return name;
   throw new DwcpError('ERR_DWCP_IDENTITY', `"${name}" may not administer ${options.node.id}`, {
     hint: `Add it to admin.operators in the configuration of ${options.node.id}.`,

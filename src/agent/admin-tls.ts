@@ -14,12 +14,12 @@ export class AdminTls extends ServerCredentials {
   }
 }
 
-function contextOf({ identity, revocationList }: Credentials): SecureContextOptions {
+/** Without the CRL: each call is checked against it, so that a refusal can say why. */
+function contextOf({ identity }: Credentials): SecureContextOptions {
   return {
     ca: identity.authorityPem,
     cert: identity.certificatePem,
     key: identity.privateKeyPem,
     minVersion: 'TLSv1.3',
-    ...(revocationList === null ? {} : { crl: revocationList.pem }),
   };
 }

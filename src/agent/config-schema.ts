@@ -197,6 +197,7 @@ export const agentConfigSchema: z.ZodType<AgentConfig> = z.strictObject({
      * The CA's certificate revocation list (CRL). The agent also reloads it whenever it changes.
      */
     crlFile: of(path).optional(),
+    renew: of(flag).optional(),
   }),
   admin: z
     .strictObject({

@@ -30,6 +30,7 @@ export function loadAgentConfig(
     dataDir: resolve(base, config.dataDir),
     ...(config.flagsFile === undefined ? {} : { flagsFile: resolve(base, config.flagsFile) }),
     identity: {
+      ...config.identity,
       certFile: resolve(base, certFile),
       keyFile: resolve(base, keyFile),
       caFile: resolve(base, caFile),

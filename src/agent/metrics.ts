@@ -8,6 +8,7 @@ import { Counter, collectDefaultMetrics, Histogram, Registry } from 'prom-client
 import type { Subscription } from 'rxjs';
 import type { ContentCacheCounters, DwcpNode, MigrationStatus } from '../api.ts';
 import { countAnomalies } from './telemetry/anomalies.ts';
+import { addExpirySeries } from './telemetry/expiry.ts';
 import { addFleetSeries } from './telemetry/fleet.ts';
 import { gauge } from './telemetry/gauge.ts';
 import { addPlacementSeries } from './telemetry/placement.ts';
@@ -38,6 +39,7 @@ export function collectAgentMetrics(node: DwcpNode, logger?: Logger): AgentMetri
   addGroupSeries(registry, node);
   addFleetSeries(registry, node);
   addTrustSeries(registry, node);
+  addExpirySeries(registry, node);
   addPlacementSeries(registry, node.placement);
   addCacheSeries(registry, node);
   addRunningSeries(registry, node);

@@ -227,4 +227,6 @@ export interface IdentityFiles {
   readonly revokedFile?: string | undefined;
   /** The CA's certificate revocation list (X.509 CRL in PEM). Optional. */
   readonly crlFile?: string | undefined;
+  /** Fetches fresh certificates and CRLs from the host that has the CA's key. Needs `crlFile`. */
+  readonly renew?: boolean | undefined;
 }

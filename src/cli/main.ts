@@ -25,6 +25,7 @@ import { addMovesCommand, addPlanCommands } from './commands/placement/plan.ts';
 import { addRelayCommand } from './commands/relay.ts';
 import { addRolloutCommands } from './commands/rollout.ts';
 import { addServiceCommand } from './commands/service.ts';
+import { addSetupCommands } from './commands/setup/cluster.ts';
 import { addCompletionCommand } from './commands/setup/completion.ts';
 import { addSimCommands } from './commands/sim/sim.ts';
 import { addStatusCommand } from './commands/status.ts';
@@ -65,6 +66,7 @@ const COMMAND_GROUPS: Readonly<Record<string, readonly ((program: Command) => vo
   'Try it:': [addDemoCommand],
   'Set up a host:': [
     addDoctorCommand,
+    addSetupCommands,
     addKeysCommands,
     addConfigCommands,
     addAgentCommand,

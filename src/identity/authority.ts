@@ -12,7 +12,7 @@ x509.cryptoProvider.set(webcrypto as never);
 export const ALGORITHM = { name: 'ECDSA', namedCurve: 'P-256', hash: 'SHA-256' } as const;
 const DAY_MS = 86_400_000;
 const AUTHORITY_DAYS = 3650;
-const NODE_DAYS = 825;
+export const NODE_DAYS = 825;
 /** The CA signs certificates and CRLs. */
 const AUTHORITY_USES = x509.KeyUsageFlags.keyCertSign | x509.KeyUsageFlags.cRLSign;
 
@@ -50,15 +50,32 @@ export async function createAuthority(): Promise<Authority> {
 
 /** Issues a certificate that identifies `nodeId`, as both TLS client and TLS server. */
 export async function issueNode(authority: Authority, nodeId: string): Promise<NodeIdentity> {
+  const keys = await generateKeys();
+  const publicKey = await webcrypto.subtle.exportKey('spki', keys.publicKey);
+  return {
+    nodeId,
+    certificatePem: await certify(authority, nodeId, new Uint8Array(publicKey)),
+    privateKeyPem: await keyToPem(keys),
+    authorityPem: authority.certificatePem,
+  };
+}
+
+/** Returns the PEM certificate for a P-256 public key in SPKI form, whose private key stays with its owner. */
+export async function certify(
+  authority: Authority,
+  nodeId: string,
+  spki: Uint8Array,
+): Promise<string> {
   checkNodeId(nodeId);
   const issuer = new x509.X509Certificate(authority.certificatePem);
   const signingKey = await importKey(authority.privateKeyPem);
-  const keys = await generateKeys();
   const certificate = await x509.X509CertificateGenerator.create({
-    ...lifetime(NODE_DAYS),
+    // Valid since the CA is, so that a renewal under a clock that ran ahead locks no host out.
+    notBefore: issuer.notBefore,
+    notAfter: lifetime(NODE_DAYS).notAfter,
     subject: [{ CN: [nodeId] }],
     issuer: issuer.subject,
-    publicKey: keys.publicKey,
+    publicKey: await webcrypto.subtle.importKey('spki', spki, ALGORITHM, true, ['verify']),
     signingKey,
     signingAlgorithm: ALGORITHM,
     extensions: [
@@ -72,12 +89,7 @@ export async function issueNode(authority: Authority, nodeId: string): Promise<N
       await x509.AuthorityKeyIdentifierExtension.create(issuer),
     ],
   });
-  return {
-    nodeId,
-    certificatePem: `${certificate.toString('pem')}\n`,
-    privateKeyPem: await keyToPem(keys),
-    authorityPem: authority.certificatePem,
-  };
+  return `${certificate.toString('pem')}\n`;
 }
 
 function generateKeys(): Promise<webcrypto.CryptoKeyPair> {

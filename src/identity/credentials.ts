@@ -40,7 +40,15 @@ export class Credentials {
     return this.#identity;
   }
 
-  /** The revocation list for TLS; null if no `crlFile` is configured. */
+  /**
+   * Whether the cluster renews these credentials itself. The CRL's expiry is then not enforced, so
+   * that losing the CA's host locks nobody out.
+   */
+  get isRenewed(): boolean {
+    return this.#files?.renew === true;
+  }
+
+  /** The revocation list; null if no `crlFile` is configured. */
   get revocationList(): RevocationList | null {
     return this.#revoked.list;
   }

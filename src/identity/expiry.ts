@@ -1,40 +1,44 @@
 /**
  * Warns before credentials expire. Every peer refuses an expired certificate, and an expired CRL
- * makes this host refuse every peer.
+ * makes this host refuse every peer, unless the cluster renews its CRL itself.
  */
 import { X509Certificate } from 'node:crypto';
+import type { Expiry } from '../ports/expiry.ts';
 import type { Credentials } from './credentials.ts';
 
 const DAY_MS = 86_400_000;
-const SOON_DAYS = 7;
+const SOON_DAYS = 30;
+const NOT_RENEWED = `the host with the CA's key is not renewing it; see the agent's log, and "If the CA is lost" in docs/how-to/certificates.md`;
 
-/** One sentence with a remedy for each credential that has expired or will within a week. */
-export function expiringSoon(
-  { identity, revocationList }: Pick<Credentials, 'identity' | 'revocationList'>,
-  nowMs: number = Date.now(),
-): readonly string[] {
-  const { nodeId } = identity;
-  const dates: readonly (readonly [string, number, string])[] = [
-    [
+type Held = Pick<Credentials, 'identity' | 'revocationList' | 'isRenewed'>;
+
+export function expiriesOf({ identity, revocationList }: Held): readonly Expiry[] {
+  const endOf = (pem: string): number => Date.parse(new X509Certificate(pem).validTo);
+  const crlMs = revocationList?.nextUpdateMs;
+  return [
+    { credential: 'certificate', untilMs: endOf(identity.certificatePem) },
+    { credential: 'ca', untilMs: endOf(identity.authorityPem) },
+    ...(crlMs === undefined ? [] : [{ credential: 'crl', untilMs: crlMs } as const]),
+  ];
+}
+
+/** One sentence with a remedy for each credential that has expired or will within 30 days. */
+export function expiringSoon(held: Held, nowMs: number = Date.now()): readonly string[] {
+  const texts = {
+    certificate: [
       'the certificate of this node',
-      Date.parse(new X509Certificate(identity.certificatePem).validTo),
-      `"dwcp keys issue ${nodeId}" issues a new one; send the agent SIGHUP to load it`,
+      `"dwcp keys issue ${held.identity.nodeId}" issues a new one; send the agent SIGHUP to load it`,
     ],
-    [
-      'the CA certificate',
-      Date.parse(new X509Certificate(identity.authorityPem).validTo),
-      'create a new CA and issue every host a certificate from it',
-    ],
-    [
+    ca: ['the CA certificate', 'create a new CA and issue every host a certificate from it'],
+    crl: [
       'the CRL (identity.crlFile)',
-      revocationList?.nextUpdateMs ?? Infinity,
       '"dwcp keys crl" signs a new one; with an expired CRL this host refuses every peer',
     ],
-  ];
-  return dates.flatMap(([what, untilMs, todo]) => {
+  };
+  return expiriesOf(held).flatMap(({ credential, untilMs }) => {
     if (untilMs - nowMs > SOON_DAYS * DAY_MS) return [];
-    const until = new Date(untilMs).toISOString();
-    const isOver = untilMs <= nowMs;
-    return [`${what} ${isOver ? 'expired on' : 'is valid until'} ${until}: ${todo}`];
+    const [what, byHand] = texts[credential];
+    const when = `${untilMs <= nowMs ? 'expired on' : 'is valid until'} ${new Date(untilMs).toISOString()}`;
+    return [`${what} ${when}: ${held.isRenewed && credential !== 'ca' ? NOT_RENEWED : byHand}`];
   });
 }

@@ -1,7 +1,16 @@
 /** Keys and certificates as PEM files. A private key is readable by its owner alone. */
 import { createPrivateKey, type KeyObject, X509Certificate } from 'node:crypto';
-import { mkdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
-import { join } from 'node:path';
+import {
+  closeSync,
+  fsyncSync,
+  mkdirSync,
+  openSync,
+  readFileSync,
+  renameSync,
+  statSync,
+  writeFileSync,
+} from 'node:fs';
+import { dirname, join } from 'node:path';
 import { DwcpError } from '../util/errors.ts';
 import type { Authority, NodeIdentity } from './authority.ts';
 import { nodeIdOf } from './node-id.ts';
@@ -14,6 +23,11 @@ export interface IdentityFiles {
   readonly revokedFile?: string | undefined;
   /** The CA's X.509 CRL in PEM. If absent, no CRL is checked. */
   readonly crlFile?: string | undefined;
+  /**
+   * Fetches fresh certificates and CRLs from the host that has the CA's key, in `ca/` beside its
+   * `caFile`. Needs `crlFile`, which then stays in force after its expiry.
+   */
+  readonly renew?: boolean | undefined;
 }
 
 /**
@@ -72,6 +86,34 @@ export function loadNode(files: IdentityFiles): NodeIdentity {
     throw refused(`${files.certFile} expired on ${certificate.validTo}`);
   }
   return { nodeId: nodeIdOf(certificate), certificatePem, privateKeyPem, authorityPem };
+}
+
+/** Replaces a file atomically and durably, because an agent may be reading it. */
+export function replaceFile(path: string, text: string, mode: number = 0o600): void {
+  const draft = `${path}.new`;
+  try {
+    mkdirSync(dirname(path), { recursive: true, mode: 0o700 });
+    writeFileSync(draft, text, { mode });
+    flush(draft);
+    renameSync(draft, path);
+    flush(dirname(path));
+  } catch (cause) {
+    const errno = (cause as NodeJS.ErrnoException).code ?? 'error';
+    throw new DwcpError('ERR_DWCP_IDENTITY', `cannot write ${path}: ${errno}`, {
+      hint: 'The directory must have free space and be writable by this user; /etc/dwcp needs root.',
+      errno,
+      cause,
+    });
+  }
+}
+
+function flush(path: string): void {
+  const descriptor = openSync(path, 'r');
+  try {
+    fsyncSync(descriptor);
+  } finally {
+    closeSync(descriptor);
+  }
 }
 
 function write(path: string, text: string, flag: 'w' | 'wx'): void {

@@ -32,9 +32,28 @@ const FILE_BYTES_MAX = 16 * 2 ** 20;
 export const PEM_TAG = 'X509 CRL';
 export const CRL_NUMBER = '2.5.29.20';
 
-export function readRevocationList(path: string, authorityPem: string): RevocationList {
-  const { crl, number } = readSigned(path, authorityPem);
-  checkDates(path, crl);
+export function readRevocationList(
+  path: string,
+  authorityPem: string,
+  checksDates: boolean = true,
+): RevocationList {
+  const signed = readSigned(path, authorityPem);
+  if (checksDates) checkDates(path, signed.crl);
+  return listOf(signed);
+}
+
+/** Checks the signature but not the dates. `source` names the text in errors. */
+export function parseRevocationList(
+  source: string,
+  text: string,
+  authorityPem: string,
+): RevocationList {
+  const signed = parse(source, text);
+  checkSigner(source, signed.crl, authorityPem);
+  return listOf(signed);
+}
+
+function listOf({ crl, number }: SignedList): RevocationList {
   return {
     pem: library().PemConverter.encode(crl.rawData, PEM_TAG),
     number,

@@ -4,12 +4,12 @@
  */
 import './reflect.ts';
 import { X509Certificate } from 'node:crypto';
-import { appendFileSync, existsSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
+import { appendFileSync, existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import * as x509 from '@peculiar/x509';
 import { DwcpError } from '../util/errors.ts';
 import { ALGORITHM, type Authority, importKey } from './authority.ts';
-import { loadAuthority } from './files.ts';
+import { loadAuthority, replaceFile } from './files.ts';
 import { LIST_DAYS } from './list-days.ts';
 import { nodeIdOf } from './node-id.ts';
 import { CRL_NUMBER, PEM_TAG, readSigned, serialOf } from './revocation-list.ts';
@@ -49,11 +49,12 @@ export function issuedTo(directory: string, nodeId: string): readonly string[] {
     .map(([serial]) => serial ?? '');
 }
 
-/** Signs the next CRL, which adds the serial numbers `added` and is valid for `days` from now. */
+/** Signs the next CRL, which adds the serial numbers `added` and is valid for `days` from now. Its number exceeds `after`. */
 export async function signList(
   directory: string,
   added: readonly string[],
   days: number = LIST_DAYS,
+  after: bigint = 0n,
 ): Promise<ListReceipt> {
   const authority = loadAuthority(directory);
   const crlFile = crlFileOf(directory);
@@ -63,7 +64,7 @@ export async function signList(
   const news = [...new Set(added.map(serialOf))].filter((serial) => !listed.has(serial));
   const nowMs = Date.now();
   const nextUpdate = new Date(nowMs + days * DAY_MS);
-  const number = (before?.number ?? 0n) + 1n;
+  const number = (before !== null && before.number > after ? before.number : after) + 1n;
   const entries = [
     ...known.map(({ serialNumber, revocationDate }) => ({ serialNumber, revocationDate })),
     ...news.map((serial) => ({ serialNumber: evenHex(serial), revocationDate: new Date(nowMs) })),
@@ -71,7 +72,7 @@ export async function signList(
   // The CRL is valid from yesterday, for hosts whose clocks run behind.
   const thisUpdate = new Date(nowMs - DAY_MS);
   const pem = await sign(authority, { number, entries, thisUpdate, nextUpdate });
-  replace(crlFile, pem);
+  replaceFile(crlFile, pem, 0o644);
   const goodUntil = nextUpdate.toISOString();
   return { crlFile, number: Number(number), added: news, revoked: entries.length, goodUntil };
 }
@@ -114,22 +115,6 @@ function extensions(number: bigint, authority: x509.X509Certificate): x509.Exten
 
 function evenHex(hex: string): string {
   return hex.length % 2 === 0 ? hex : `0${hex}`;
-}
-
-/** Replaces the file atomically, because a node may be reading it. */
-function replace(path: string, text: string): void {
-  const draft = `${path}.new`;
-  try {
-    writeFileSync(draft, text, { mode: 0o644 });
-    renameSync(draft, path);
-  } catch (cause) {
-    const errno = (cause as NodeJS.ErrnoException).code ?? 'error';
-    throw new DwcpError('ERR_DWCP_IDENTITY', `cannot write ${path}: ${errno}`, {
-      hint: 'Make the CA directory writable.',
-      errno,
-      cause,
-    });
-  }
 }
 
 function bookOf(directory: string): string {

@@ -40,8 +40,13 @@ export function readRevoked(
 ): Revoked {
   const { revokedFile, crlFile } = files;
   const names = revokedFile === undefined ? [] : readNames(revokedFile);
+  if (crlFile === undefined && files.renew === true) {
+    throw new DwcpError('ERR_DWCP_CONFIG', 'identity.renew needs identity.crlFile', {
+      hint: "Copy the CA's crl.pem to this host, and name it in identity.crlFile.",
+    });
+  }
   if (crlFile === undefined) return new Revoked(names, null);
-  const list = readRevocationList(crlFile, authorityPem);
+  const list = readRevocationList(crlFile, authorityPem, files.renew !== true);
   if (inUse !== null && inUse.list !== null) checkNotOlder(crlFile, list, inUse.list);
   return new Revoked(names, list);
 }

@@ -16,7 +16,6 @@ import { Credentials } from '../identity/credentials.ts';
 import { nodeIdOf } from '../identity/node-id.ts';
 import type {
   ControlChannel,
-  ControlEvent,
   ControlListener,
   ControlTransport,
   HostPort,
@@ -24,8 +23,8 @@ import type {
 } from '../ports/transport.ts';
 import { assert } from '../util/assert.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../util/errors.ts';
-import { encodeFrame, FrameDecoder } from './frame-decoder.ts';
 import { Refusals } from './refusals.ts';
+import { type Limits, TlsChannel } from './tls-channel.ts';
 import {
   dialError,
   handshakeError,
@@ -35,6 +34,12 @@ import {
   unreachable,
   VERDICTS,
 } from './tls-errors.ts';
+
+/** Takes the connections that ask for another ALPN protocol, and authenticates them itself. */
+export interface SharedPortService {
+  readonly protocol: string;
+  readonly serve: (socket: TLSSocket) => void;
+}
 
 export interface TlsControlOptions {
   /** This node's certificate and key. Given `Credentials`, the transport picks up each reload. */
@@ -47,12 +52,8 @@ export interface TlsControlOptions {
   readonly handshakeTimeoutMs?: number;
   /** The limit on concurrent handshakes of connections that are not authenticated yet. */
   readonly maxPendingHandshakes?: number;
+  readonly service?: SharedPortService | undefined;
 }
-
-const EXPORTER_LABEL = 'EXPORTER-dwcp-link';
-const SECRET_BYTES = 32;
-/** The time that a closed channel gets to flush its queued frames. */
-const LINGER_MS = 2000;
 
 export function createTlsControlTransport(options: TlsControlOptions): ControlTransport {
   const limits = {
@@ -61,7 +62,7 @@ export function createTlsControlTransport(options: TlsControlOptions): ControlTr
     handshakeTimeoutMs: options.handshakeTimeoutMs ?? 5000,
     maxPendingHandshakes: options.maxPendingHandshakes ?? 64,
   };
-  const { identity } = options;
+  const { identity, service } = options;
   const credentials = identity instanceof Credentials ? identity : Credentials.of(identity);
   const channels = new Channels(credentials);
   // The TLS context for dialling is cached, because creating one costs more than a handshake, and a
@@ -72,7 +73,7 @@ export function createTlsControlTransport(options: TlsControlOptions): ControlTr
   });
   return {
     listen: (address, onChannel, done, onRefused = () => {}) =>
-      listen({ credentials, channels, limits, address, onChannel, onRefused, done }),
+      listen({ credentials, channels, limits, address, onChannel, onRefused, done, service }),
     dial: (address, expectedPeer, done) => {
       secureContext ??= createSecureContext(tlsOptions(credentials));
       dial({ credentials, secureContext, channels, limits, address, expectedPeer, done });
@@ -101,9 +102,10 @@ class Channels {
 }
 
 /** The TLS options for the current credentials. Call it again after they change. */
-function tlsOptions({ identity, revocationList }: Credentials): TlsOptions {
+function tlsOptions({ identity, revocationList, isRenewed }: Credentials): TlsOptions {
   return {
-    ...(revocationList === null ? {} : { crl: revocationList.pem }),
+    // OpenSSL would enforce the CRL's expiry. Revocations are checked with `isRevoked` in any case.
+    ...(revocationList === null || isRenewed ? {} : { crl: revocationList.pem }),
     cert: identity.certificatePem,
     key: identity.privateKeyPem,
     ca: identity.authorityPem,
@@ -111,13 +113,6 @@ function tlsOptions({ identity, revocationList }: Credentials): TlsOptions {
     maxVersion: 'TLSv1.3',
     rejectUnauthorized: true,
   };
-}
-
-interface Limits {
-  readonly maxFrameBytes: number;
-  readonly maxBufferedBytes: number;
-  readonly handshakeTimeoutMs: number;
-  readonly maxPendingHandshakes: number;
 }
 
 interface TlsOptions {
@@ -130,7 +125,7 @@ interface TlsOptions {
   readonly rejectUnauthorized: true;
 }
 
-interface ListenOptions {
+interface ListenOptions extends Pick<TlsControlOptions, 'service'> {
   readonly credentials: Credentials;
   readonly channels: Channels;
   readonly limits: Limits;
@@ -141,7 +136,7 @@ interface ListenOptions {
 }
 
 function listen(options: ListenOptions): void {
-  const { credentials, channels, limits, address, onChannel, done } = options;
+  const { credentials, channels, limits, address, onChannel, done, service } = options;
   const { handshakeTimeoutMs: handshakeTimeout } = limits;
   const refusals = new Refusals(options.onRefused);
   const server = createServer({
@@ -150,6 +145,7 @@ function listen(options: ListenOptions): void {
     requestCert: true,
     rejectUnauthorized: false,
     handshakeTimeout,
+    ...(service && { ALPNProtocols: [service.protocol] }),
   });
   credentials.onChange(() => server.setSecureContext(tlsOptions(credentials)));
   const pending = new Map<string, Socket>();
@@ -187,6 +183,7 @@ function listen(options: ListenOptions): void {
   server.on('secureConnection', (socket) => {
     const name = remoteOf(socket);
     pending.delete(name);
+    if (service?.protocol === socket.alpnProtocol) return service.serve(socket);
     const found = peerOf(socket, credentials);
     if (found.peer === null) {
       socket.destroy();
@@ -261,92 +258,6 @@ function dial(options: DialOptions): void {
   socket.once('secureConnect', () => finish(null));
   socket.once('error', (error) => finish(dialError(address, expectedPeer, error)));
   socket.once('close', () => finish(unreachable(address, new Error('closed by the peer'))));
-}
-
-class TlsChannel implements ControlChannel {
-  readonly peer: string;
-  readonly secret: Uint8Array;
-  readonly #socket: TLSSocket;
-  readonly #limits: Limits;
-  readonly #decoder: FrameDecoder;
-  #listener: ((event: ControlEvent) => void) | null = null;
-  #error: DwcpError | null = null;
-  #closed = false;
-  #reported = false;
-
-  constructor(socket: TLSSocket, peer: string, limits: Limits) {
-    this.peer = peer;
-    this.secret = new Uint8Array(
-      socket.exportKeyingMaterial(SECRET_BYTES, EXPORTER_LABEL, Buffer.alloc(0)),
-    );
-    this.#socket = socket;
-    this.#limits = limits;
-    this.#decoder = new FrameDecoder(limits.maxFrameBytes);
-    socket.setNoDelay(true);
-    socket.on('error', (cause) => {
-      this.#error ??= new DwcpError('ERR_DWCP_PEER_UNREACHABLE', `lost the connection to ${peer}`, {
-        cause,
-        hint: 'It reconnects automatically. If it stays down, check the network and that agent.',
-      });
-    });
-    socket.on('close', () => this.#onClose());
-    // A half-closed channel is useless, so close it when the peer ends its side.
-    socket.on('end', () => this.close());
-  }
-
-  subscribe(listener: (event: ControlEvent) => void): void {
-    assert(this.#listener === null, 'a channel is subscribed once');
-    this.#listener = listener;
-    if (this.#socket.destroyed) setImmediate(() => this.#report());
-    else this.#socket.on('data', (chunk: Buffer) => this.#onData(chunk));
-  }
-
-  send(frame: Uint8Array): 'accepted' | 'full' | 'closed' {
-    assert(frame.length <= this.#limits.maxFrameBytes, `a frame within bounds: ${frame.length}`);
-    if (this.#closed || !this.#socket.writable) return 'closed';
-    const bytes = encodeFrame(frame);
-    if (this.#socket.writableLength + bytes.length > this.#limits.maxBufferedBytes) return 'full';
-    this.#socket.write(bytes);
-    return 'accepted';
-  }
-
-  close(): void {
-    if (this.#closed) return;
-    this.#closed = true;
-    this.#socket.destroySoon();
-    if (this.#listener === null) this.#socket.resume();
-    const timer = setTimeout(() => this.#socket.destroy(), LINGER_MS);
-    this.#socket.once('close', () => clearTimeout(timer));
-  }
-
-  /** Closes the channel at once, and reports `error` to the listener. */
-  fail(error: DwcpError): void {
-    this.#error ??= error;
-    this.#closed = true;
-    this.#socket.destroy();
-  }
-
-  #onData(chunk: Uint8Array): void {
-    try {
-      for (const frame of this.#decoder.write(chunk)) {
-        if (!this.#closed) this.#listener?.({ type: 'frame', frame });
-      }
-    } catch (error) {
-      if (!(error instanceof DwcpError)) throw error;
-      this.fail(error);
-    }
-  }
-
-  #onClose(): void {
-    this.#closed = true;
-    if (this.#listener !== null) this.#report();
-  }
-
-  #report(): void {
-    if (this.#reported) return;
-    this.#reported = true;
-    this.#listener?.({ type: 'closed', error: this.#error });
-  }
 }
 
 type Found = { readonly peer: string } | { readonly peer: null; readonly problem: string };

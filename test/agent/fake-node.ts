@@ -175,6 +175,10 @@ export class FakeNode implements DwcpNode {
     return ['the certificate ends'];
   }
 
+  expiries(): ReturnType<DwcpNode['expiries']> {
+    return [{ credential: 'crl', untilMs: 2e12 }];
+  }
+
   contentCache(): ContentCacheCounters | null {
     return this.cache;
   }

@@ -15,7 +15,15 @@ const env = { ...process.env, DWCP_NO_SETUP: '1', DWCP_TUTORIAL_ID: String(proce
 
 /** What a block that contains the command must print. The output that the tutorial shows must match too. */
 const EXPECTED: Readonly<Record<string, readonly RegExp[]>> = {
-  'dwcp status': [/leader host-/, /\b[0-9a-f]{32}\b/, /host-b +connected/, /host-c +connected/],
+  'dwcp init': [/on host-b run: dwcp join dwcp1-/],
+  'dwcp join': [/host-b +yes/],
+  'dwcp status': [
+    /voters host-a, host-b, host-c/,
+    /leader host-/,
+    /\b[0-9a-f]{32}\b/,
+    /host-b +connected/,
+    /host-c +connected/,
+  ],
   'tail -n': [/^tick [0-9a-f]{8} \d+/m],
   'ping -c': [/bytes from 10\.0\.0\.50/],
   'dwcp migrate': [/host-a -> host-b/, /\b0 differ/],
@@ -70,7 +78,7 @@ async function follow(
     return result.isOk && expected.every((pattern) => pattern.test(output));
   };
   const seen = (): string => {
-    const log = host === null ? '' : run(host, 'tail -n 20 /var/lib/dwcp/agent.log').output;
+    const log = host === null ? '' : run(host, `tail -n 20 /var/lib/dwcp/${host}.log`).output;
     return `${script}\nprinted:\n${output}\nexpected: ${expected.join(' ')}\n${log}`;
   };
   if (script.includes('; repeat until')) {
@@ -90,12 +98,15 @@ test('the tutorial leads from three empty hosts to a migrated VM', { skip }, asy
     );
   }
   context.after(() => spawnSync(HOSTS_SCRIPT, ['down'], { env }));
+  let printed = '';
   for (const { script, shown } of steps) {
     const expected = Object.entries(EXPECTED).flatMap(([command, patterns]) =>
       script.includes(command) ? patterns : [],
     );
     for (const host of placesOf(script)) {
-      const output = await follow(host, script, expected);
+      const token = new RegExp(`on ${host} run: dwcp join (\\S+)`).exec(printed)?.[1] ?? '';
+      const output = await follow(host, script.replace('TOKEN', token), expected);
+      printed += output;
       if (shown !== undefined) context.diagnostic(output);
     }
     if (shown !== undefined) for (const pattern of expected) assert.match(shown, pattern);

@@ -12,7 +12,7 @@ import { crlFileOf, signList } from '../../src/identity/revocation-signing.ts';
 
 const DAY_MS = 86_400_000;
 
-test('a certificate and a list that end within a week are told, each with what to do', async (t) => {
+test('a certificate and a list that end within 30 days are told, each with what to do', async (t) => {
   const folder = mkdtempSync(join(tmpdir(), 'dwcp-expiry-'));
   t.after(() => rmSync(folder, { recursive: true, force: true }));
   const authority = await createAuthority();
@@ -25,13 +25,13 @@ test('a certificate and a list that end within a week are told, each with what t
   const { certificatePem } = credentials.identity;
   const nodeEndsMs = Date.parse(new X509Certificate(certificatePem).validTo);
   const at = (nowMs: number): readonly string[] => expiringSoon(credentials, nowMs);
-  assert.deepEqual(at(listEndsMs - 8 * DAY_MS), []);
-  const [list, ...more] = at(listEndsMs - 6 * DAY_MS);
+  assert.deepEqual(at(listEndsMs - 31 * DAY_MS), []);
+  const [list, ...more] = at(listEndsMs - 29 * DAY_MS);
   assert.match(list ?? '', /^the CRL .* is valid until .*dwcp keys crl/);
   assert.deepEqual(more, []);
-  assert.ok(at(nodeEndsMs - 8 * DAY_MS).every((each) => !/of this node/.test(each)));
+  assert.ok(at(nodeEndsMs - 31 * DAY_MS).every((each) => !/of this node/.test(each)));
   assert.ok(
-    at(nodeEndsMs - 6 * DAY_MS).some((each) =>
+    at(nodeEndsMs - 29 * DAY_MS).some((each) =>
       /of this node is valid until.*keys issue a/.test(each),
     ),
   );

@@ -99,6 +99,11 @@ export class Gatekeeper implements LinkGuard, ActorRef<PeerNews> {
     return (this.#peers.get(peer)?.introduction ?? null) !== null;
   }
 
+  /** Whether the peer has connected without an introduction, as releases before data format 3 do. */
+  predatesFormat(peer: string): boolean {
+    return this.#peers.get(peer)?.introduction === null;
+  }
+
   /**
    * Refuses to start VMs if a peer belongs to an earlier cluster, meaning that it knows this host
    * or one of our initial voters from before our log began. Hosts that our log knows are exempt, so

@@ -33,7 +33,7 @@ export interface SpawnedGroup {
   readonly ownership: Ownership;
   readonly log: AppliedLog;
   readonly steward: ActorRef<StewardMessage>;
-  readonly guard: LinkGuard;
+  readonly guard: LinkGuard & Pick<Gatekeeper, 'predatesFormat'>;
   /** Message routes by path prefix. Each of these protocols retransmits lost messages itself. */
   readonly routes: Readonly<Record<string, ActorRef<PeerNews>>>;
 }

@@ -62,6 +62,7 @@ const IDENTITY: Forms<IdentityFiles> = {
   caFile: path,
   revokedFile: path,
   crlFile: path,
+  renew: flag,
 };
 
 export const GROUP: Forms<{

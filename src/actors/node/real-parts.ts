@@ -64,7 +64,7 @@ export function realParts(options: StartNodeOptions): NodeParts {
     }),
     solver: (model, done) => complete(() => solveWithHighs(model, SOLVE_SECONDS), done),
     openStorage: FileStorage.open,
-    makeControl: (identity) => createTlsControlTransport({ identity }),
+    makeControl: (identity, service) => createTlsControlTransport({ identity, service }),
     makeRaftLog: raftLogIn,
     makePbft: pbftIn,
     digest: sha256Hex,

@@ -30,9 +30,11 @@ import type {
 } from '../../api.ts';
 import { NODE_DEFAULTS } from '../../api.ts';
 import type { Credentials } from '../../identity/credentials.ts';
-import { expiringSoon } from '../../identity/expiry.ts';
+import { expiriesOf, expiringSoon } from '../../identity/expiry.ts';
+import type { Renewal } from '../../identity/online/renewal.ts';
 import { watchRevoked } from '../../identity/revocation-watch.ts';
 import type { DomainHandle, Domains } from '../../ports/domains.ts';
+import type { Expiry } from '../../ports/expiry.ts';
 import type { SharedState } from '../../ports/group/shared-state.ts';
 import type { Guest } from '../../ports/hypervisor.ts';
 import type { Random } from '../../ports/random.ts';
@@ -76,6 +78,7 @@ export class RunningNode implements DwcpNode {
   readonly #bulk: BulkTransport;
   readonly #credentials: Credentials;
   readonly #sharedGroup: () => string | null;
+  #renewal: Renewal | undefined;
   #endWatch: () => void = () => {};
   readonly #node: SpawnedNode;
   readonly #close: () => Promise<void>;
@@ -175,7 +178,15 @@ export class RunningNode implements DwcpNode {
   }
 
   warnings(): readonly string[] {
-    return [...expiringSoon(this.#credentials), ...endingTogether(this.#sharedGroup())];
+    return [
+      ...expiringSoon(this.#credentials),
+      ...(this.#renewal?.warnings() ?? []),
+      ...endingTogether(this.#sharedGroup()),
+    ];
+  }
+
+  expiries(): readonly Expiry[] {
+    return expiriesOf(this.#credentials);
   }
 
   contentCache(): ContentCacheCounters | null {
@@ -279,7 +290,8 @@ export class RunningNode implements DwcpNode {
    * Logs the node's warnings, such as an expiring certificate, once a day, and reloads the
    * certificate revocation files when they change.
    */
-  watchIdentity(): void {
+  watchIdentity(renewal?: Renewal): void {
+    this.#renewal = renewal;
     const warn = (): void => {
       for (const warning of this.warnings()) this.#options.logger?.warn(warning);
     };
@@ -290,6 +302,7 @@ export class RunningNode implements DwcpNode {
     this.#endWatch = () => {
       clearInterval(timer);
       endWatch();
+      renewal?.stop();
     };
   }
 

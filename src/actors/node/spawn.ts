@@ -38,6 +38,7 @@ import { LostVms } from './custody/lost-vms.ts';
 import { OffNotes } from './custody/off-notes.ts';
 import type { CpuBudget } from './governor.ts';
 import { linksOptions, linkTo } from './link-options.ts';
+import { withRecord } from './members.ts';
 import { type NodeMessage, nodeActor } from './node.ts';
 import { NodeCommands } from './operator/commands.ts';
 import { type Hypervisors, type Recovery, recover } from './recovery.ts';
@@ -241,9 +242,8 @@ function spawnActors(
   const changes = spawnChanges(host, group);
   const members = (): readonly GroupMember[] =>
     membersOf(group).map((member) => ({
-      ...member,
+      ...withRecord(member, view, self, guard.predatesFormat(member.host)),
       ...(view.isDrained(member.host) && { isDrained: true }),
-      record: view.recordOf(member.host),
     }));
   const commands = new NodeCommands({ self, random, actor, changes, placement, vms });
   const spawned = {

@@ -17,6 +17,7 @@ import type { SnapshotDigest } from '../../protocols/consensus/application.ts';
 import { processCpuUs } from '../../system/cpu.ts';
 import { linkSamples } from '../../system/link-samples.ts';
 import { lastAddressOf, resolveHost } from '../../transports/host-names.ts';
+import type { SharedPortService } from '../../transports/tls-control.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { promised } from '../../util/promised.ts';
 import { createNactHost } from '../host/nact-host.ts';
@@ -32,6 +33,7 @@ import { StateCarrier } from '../sync/state/carrier.ts';
 import { StateFacade } from '../sync/state/facade.ts';
 import { acceptNodeOptions } from './limits.ts';
 import type { Hypervisors } from './recovery.ts';
+import { loadRenewal } from './renewal.ts';
 import { RunningNode } from './running-node.ts';
 import { type SpawnedNode, spawnNode } from './spawn.ts';
 
@@ -45,7 +47,7 @@ export interface NodeParts {
   readonly makeVmPorts: (options: StartNodeOptions) => VmPorts;
   readonly solver: Solver;
   readonly openStorage: (dataDir: string) => Promise<NodeStorage>;
-  readonly makeControl: (identity: Credentials) => ControlTransport;
+  readonly makeControl: (identity: Credentials, service?: SharedPortService) => ControlTransport;
   readonly makeRaftLog: (dataDir: string) => NodeRaftLog;
   readonly makePbft: (dataDir: string) => NodePbft;
   readonly digest: SnapshotDigest;
@@ -108,6 +110,7 @@ export async function startNodeFrom(said: StartNodeOptions, parts: NodeParts): P
   };
   try {
     const rdma = rdmaPlan(options, parts.rdmaAbsent);
+    const renewal = await loadRenewal(options, credentials);
     const flags = new NodeFlags(options.id);
     const protocols = [...PROTOCOLS, flags.protocol, state.protocol, carrier.state.protocol];
     const node = await promised<SpawnedNode>((done) => {
@@ -117,7 +120,7 @@ export async function startNodeFrom(said: StartNodeOptions, parts: NodeParts): P
         logger?.[fields['what'] === 'different' ? 'error' : 'info'](fields, message);
       const warn: typeof log = (fields, message) => logger?.warn(fields, message);
       const { random, bulk, hypervisors, digest, solver } = parts;
-      const control = parts.makeControl(credentials);
+      const control = parts.makeControl(credentials, renewal?.service);
       const ports = {
         random,
         bulk,
@@ -145,7 +148,7 @@ export async function startNodeFrom(said: StartNodeOptions, parts: NodeParts): P
     const given = { ...parts, credentials, forecasts };
     const running = new RunningNode(options, given, node, close, flags, state);
     halt.listener = (error) => running.halt(error);
-    running.watchIdentity();
+    running.watchIdentity(renewal?.start(node, () => running.reloadIdentity()));
     return running;
   } catch (error) {
     await close();

@@ -144,10 +144,10 @@ async function change(options: ConnectionOptions, wanted: GroupChange): Promise<
 }
 
 export function describe(members: readonly GroupMember[]): string {
-  const rows = members.map(({ host, vote, address, connected, health, vms }) => [
+  const rows = members.map(({ host, vote, address, connected, health, vms, isOlder }) => [
     host,
     vote,
-    health,
+    isOlder ? `${health}, older release` : health,
     address ?? '-',
     connected === null ? 'this host' : connected ? 'connected' : 'down',
     vms.join(', ') || '-',

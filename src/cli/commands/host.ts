@@ -71,8 +71,15 @@ function rowOf({
   address: listens,
   vms,
   record,
+  isOlder,
 }: GroupMember): readonly string[] {
-  const logged = [host, vote, health, listens ?? '-', `${vms.length}`];
+  const logged = [
+    host,
+    vote,
+    isOlder ? `${health}, older release` : health,
+    listens ?? '-',
+    `${vms.length}`,
+  ];
   if (!record) return COLUMNS.map((_, column) => logged[column] ?? '-');
   const labels = Object.entries(record.labels).map(([key, value]) => `${key}=${value}`);
   return [

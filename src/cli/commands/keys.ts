@@ -1,7 +1,9 @@
 /** `dwcp keys`: the cluster's certificate authority, which issues and revokes certificates. */
 
-import { join } from 'node:path';
+import { existsSync } from 'node:fs';
+import { dirname, join } from 'node:path';
 import type { Command } from 'commander';
+import { withAuthorityLock } from '../../identity/authority-lock.ts';
 import { loadAuthority, saveAuthority, saveNode } from '../../identity/files.ts';
 import { LIST_DAYS, LIST_DAYS_MAX } from '../../identity/list-days.ts';
 import { checkNodeId } from '../../identity/node-id.ts';
@@ -79,8 +81,10 @@ function addRevocationCommands(keys: Command): void {
     .option('--days <days>', days, `${LIST_DAYS}`)
     .action(async (node: string, options: RevokeOptions) => {
       const { signList } = await import('../../identity/revocation-signing.ts');
-      const serials = await serialsOf(node, options);
-      const list = await signList(options.dir, serials, daysOf(options));
+      checkNodeId(node);
+      const list = await withAuthorityLock(options.dir, async () =>
+        signList(options.dir, await serialsOf(node, options), daysOf(options)),
+      );
       const what =
         list.added.length === 0
           ? `the certificates of ${node} were already revoked`
@@ -97,13 +101,14 @@ function addRevocationCommands(keys: Command): void {
     .option('--days <days>', days, `${LIST_DAYS}`)
     .action(async (options: RevokeOptions) => {
       const { signList } = await import('../../identity/revocation-signing.ts');
-      const list = await signList(options.dir, [], daysOf(options));
+      const list = await withAuthorityLock(options.dir, () =>
+        signList(options.dir, [], daysOf(options)),
+      );
       printResult(options, list, told(list));
     });
 }
 
 async function serialsOf(node: string, { dir, serial }: RevokeOptions): Promise<readonly string[]> {
-  checkNodeId(node);
   if (serial !== undefined) {
     if (serial.length <= 64 && /^[0-9a-f:]*[1-9a-f][0-9a-f:]*$/i.test(serial)) return [serial];
     throw new DwcpError('ERR_DWCP_USAGE', `"${serial}" is not a certificate serial number`, {
@@ -132,5 +137,6 @@ function daysOf({ days }: RevokeOptions): number {
 
 function told({ crlFile, number, revoked, goodUntil }: ListReceipt): string {
   const what = `CRL ${number} with ${revoked} revoked, valid until ${goodUntil.slice(0, 10)}`;
-  return `${crlFile}: ${what}; copy it to every host`;
+  const isOnline = existsSync(join(dirname(crlFile), 'hosts'));
+  return `${crlFile}: ${what}; ${isOnline ? "the agent of the CA's host distributes it" : 'copy it to every host'}`;
 }

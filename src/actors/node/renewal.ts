@@ -1,0 +1,50 @@
+/** Connects the renewal of certificates to a node's view of its cluster. */
+import { NODE_DEFAULTS, type StartNodeOptions } from '../../api.ts';
+import type { Credentials } from '../../identity/credentials.ts';
+import type { Renewal } from '../../identity/online/renewal.ts';
+import type { OwnershipAnswer } from '../../protocols/ownership/types.ts';
+import type { SharedPortService } from '../../transports/tls-control.ts';
+import { promised } from '../../util/promised.ts';
+import type { SpawnedNode } from './spawn.ts';
+
+const CATCH_UP_WITHIN_MS = 10_000;
+
+export interface NodeRenewal {
+  /** Drops connections until `start`, because the port opens before the node is complete. */
+  readonly service: SharedPortService;
+  start(node: SpawnedNode, reload: () => void): Renewal;
+}
+
+/** Null without `identity.renew`, which spares the slow loading of the X.509 library. */
+export async function loadRenewal(
+  { id, identity, group, logger }: StartNodeOptions,
+  credentials: Credentials,
+): Promise<NodeRenewal | null> {
+  const { renew, crlFile } = identity;
+  if (renew !== true || crlFile === undefined) return null;
+  const online = await import('../../identity/online/renewal.ts');
+  const { AUTHORITY_PROTOCOL: protocol } = await import('../../identity/online/exchange.ts');
+  let renewal: Renewal | null = null;
+  const start: NodeRenewal['start'] = ({ ownership, log, peers }, reload) => {
+    renewal = new online.Renewal({
+      files: { ...identity, crlFile },
+      credentials,
+      electionMs: group?.electionMs ?? NODE_DEFAULTS.electionMs,
+      peers: () => peers.list(),
+      isMember: async (host) => {
+        // A copy of the log that lags could still have a removed host, or lack a new one.
+        await promised<OwnershipAnswer>((done) =>
+          ownership.propose({ type: 'barrier', host: id }, CATCH_UP_WITHIN_MS, done),
+        );
+        return log.machine.hosts.get(host) !== null;
+      },
+      isByzantine: () => log.machine.charter.era.engine === 'pbft',
+      reload,
+      log: (level, message) => logger?.[level](message),
+    });
+    return renewal;
+  };
+  const serve: SharedPortService['serve'] = (socket) =>
+    renewal === null ? void socket.destroy() : renewal.service.serve(socket);
+  return { service: { protocol, serve }, start };
+}

@@ -1,0 +1,54 @@
+/** `dwcp init`, `dwcp join` and `dwcp token`: from installed hosts to a cluster, without editing a file. */
+import type { Command } from 'commander';
+import { CONFIG_DEFAULTS } from '../../config-file.ts';
+import { addCommand } from '../../output.ts';
+import type { SetupOptions } from '../../setup/host-files.ts';
+import type { InitOptions } from '../../setup/init.ts';
+import type { TokenOptions } from '../../setup/tokens.ts';
+
+const HOURS = ['--hours <hours>', 'hours until a token expires, 1 to 720', '24'] as const;
+
+export function addSetupCommands(program: Command): void {
+  const init = addCommand(
+    program,
+    'init [hosts...]',
+    'create a cluster on this host, and print a join token for each of the other hosts',
+    'dwcp init host-b host-c',
+  )
+    .option('--name <name>', "this host's name (default: its hostname)")
+    .option('--election-ms <ms>', 'election timeout of all hosts; raise it on slow machines')
+    .option(...HOURS);
+  addSetupOptions(init).action(async (hosts: readonly string[], options: InitOptions) =>
+    (await import('../../setup/init.ts')).init(hosts, options),
+  );
+  const join = addCommand(
+    program,
+    'join <token>',
+    'set up this host and join a cluster; "-" reads the token from stdin',
+    'dwcp join dwcp1-...',
+  );
+  addSetupOptions(join).action(async (token: string, options: SetupOptions) =>
+    (await import('../../setup/join.ts')).join(token, options),
+  );
+  addCommand(
+    program,
+    'token <names...>',
+    'print a join token for each new host; run it on the host that has the CA',
+    'dwcp token host-d',
+  )
+    .option(...HOURS)
+    .option('--config <file>', `the agent's configuration (${CONFIG_DEFAULTS})`)
+    .action(async (hosts: readonly string[], options: TokenOptions) =>
+      (await import('../../setup/tokens.ts')).printTokens(options, hosts),
+    );
+}
+
+function addSetupOptions(command: Command): Command {
+  return command
+    .option(
+      '--listen <address>',
+      "this host's IP or IP:PORT; the next three ports are used too (default: detected, port 7000)",
+    )
+    .option('--data-dir <directory>', "the agent's data directory (default: /var/lib/dwcp/NAME)")
+    .option('--config <file>', `the configuration to write (${CONFIG_DEFAULTS})`);
+}

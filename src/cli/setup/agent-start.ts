@@ -1,0 +1,83 @@
+/** Starts the agent of a host that was just set up: as a systemd service where that is possible. */
+import { spawn, spawnSync } from 'node:child_process';
+import { existsSync, mkdirSync, openSync, readlinkSync, writeFileSync } from 'node:fs';
+import { dirname } from 'node:path';
+import { setTimeout as delay } from 'node:timers/promises';
+import type { AgentStatus } from '../../agent/admin-wire.ts';
+import { DwcpError } from '../../util/errors.ts';
+import { loadConfig, withAgent } from '../agent-connection.ts';
+import { DEFAULT_CONFIG_FILE } from '../config-file.ts';
+import { serviceFiles, systemdUnit } from '../systemd-unit.ts';
+
+const UNIT_FILE = '/etc/systemd/system/dwcp.service';
+const PACKAGED_UNIT_FILE = '/lib/systemd/system/dwcp.service';
+const READY_WITHIN_MS = 60_000;
+const LOOK_EVERY_MS = 250;
+
+export function report(step: string): void {
+  process.stderr.write(`${step}\n`);
+}
+
+/** Resolves once the agent answers and `isReady`. Leaves a running agent alone. */
+export async function startAgent(
+  config: string,
+  isReady: (status: AgentStatus) => boolean,
+): Promise<void> {
+  const look = (): Promise<AgentStatus | null> =>
+    withAgent({ config }, (client) => client.status()).catch((error: DwcpError) => {
+      if (error.code === 'ERR_DWCP_PEER_UNREACHABLE') return null;
+      throw error;
+    });
+  let started = { log: "the agent's log", hasEnded: (): boolean => false };
+  if ((await look()) === null) {
+    const isService = config === DEFAULT_CONFIG_FILE && hasSystemd();
+    started = isService ? startService(config) : await startDetached(config);
+  }
+  const untilMs = performance.now() + READY_WITHIN_MS;
+  while (performance.now() < untilMs && !started.hasEnded()) {
+    const status = await look();
+    if (status !== null && isReady(status)) return;
+    await delay(LOOK_EVERY_MS);
+  }
+  const what = started.hasEnded() ? 'exited' : `was not ready within ${READY_WITHIN_MS / 1000} s`;
+  throw new DwcpError('ERR_DWCP_CLOSED', `the agent ${what}`, {
+    hint: `See ${started.log} for the cause, then repeat this command.`,
+  });
+}
+
+/** False in another network namespace than systemd's, where a service would lack our addresses. */
+function hasSystemd(): boolean {
+  if (!existsSync('/run/systemd/system') || process.getuid?.() !== 0) return false;
+  return readlinkSync('/proc/1/ns/net') === readlinkSync('/proc/self/ns/net');
+}
+
+function startService(config: string) {
+  if (!existsSync(UNIT_FILE) && !existsSync(PACKAGED_UNIT_FILE)) {
+    writeFileSync(UNIT_FILE, systemdUnit(serviceFiles(config)));
+  }
+  for (const args of [['daemon-reload'], ['enable', '--now', 'dwcp.service']]) {
+    const { status, stderr } = spawnSync('systemctl', args, { encoding: 'utf8' });
+    if (status === 0) continue;
+    throw new DwcpError('ERR_DWCP_CONFIG', `"systemctl ${args.join(' ')}" failed: ${stderr}`, {
+      hint: 'Fix that, then repeat this command.',
+    });
+  }
+  report('started and enabled dwcp.service');
+  return { log: '"journalctl -u dwcp"', hasEnded: (): boolean => false };
+}
+
+async function startDetached(config: string) {
+  const { node, program } = serviceFiles(config);
+  const { dataDir } = await loadConfig(config);
+  mkdirSync(dirname(dataDir), { recursive: true });
+  const log = `${dataDir}.log`;
+  const output = openSync(log, 'a', 0o600);
+  const agent = spawn(node, [program, 'agent', '--config', config], {
+    detached: true,
+    cwd: '/',
+    stdio: ['ignore', output, output],
+  });
+  agent.unref();
+  report(`started the agent (pid ${agent.pid}, log ${log}) without systemd: nothing restarts it`);
+  return { log, hasEnded: (): boolean => (agent.exitCode ?? agent.signalCode) !== null };
+}

@@ -1,0 +1,132 @@
+/** The files and addresses that `dwcp init` and `dwcp join` give a host. */
+import { createPublicKey, generateKeyPairSync } from 'node:crypto';
+import { once } from 'node:events';
+import { existsSync, readdirSync, readFileSync } from 'node:fs';
+import { createServer } from 'node:net';
+import { networkInterfaces } from 'node:os';
+import { dirname, join, resolve } from 'node:path';
+import { stringify } from 'yaml';
+import { isAnyAddress } from '../../actors/membership/peers.ts';
+import { type IdentityFiles, identityFiles, replaceFile } from '../../identity/files.ts';
+import { DwcpError } from '../../util/errors.ts';
+import { KEEP_OLD_DIRECTORY } from '../../util/hints.ts';
+import { type Address, address, formatAddress, host } from '../../util/input/address.ts';
+import { accept } from '../../util/input/form.ts';
+import { configPath } from '../config-file.ts';
+import type { JsonOption } from '../output.ts';
+
+export interface SetupOptions extends JsonOption {
+  readonly config?: string;
+  readonly listen?: string;
+  readonly dataDir?: string;
+}
+
+export interface HostFiles extends IdentityFiles {
+  readonly id: string;
+  readonly configFile: string;
+  readonly crlFile: string;
+  readonly dataDir: string;
+}
+
+const DEFAULT_PORT = 7000;
+
+export function hostFiles(id: string, options: SetupOptions): HostFiles {
+  const configFile = resolve(configPath(options.config));
+  const directory = dirname(configFile);
+  const dataDir = resolve(options.dataDir ?? join('/var/lib/dwcp', id));
+  const crlFile = join(directory, 'crl.pem');
+  return { id, configFile, dataDir, ...identityFiles(directory, id), crlFile };
+}
+
+/** Refuses a host that is or was in a cluster, so that nothing of it is overwritten. */
+export function refuseUsed({ configFile, dataDir }: HostFiles, others: readonly string[]): void {
+  const used = [configFile, ...others].filter((file) => existsSync(file));
+  if (existsSync(dataDir) && readdirSync(dataDir).some((name) => name !== 'lost+found')) {
+    used.push(dataDir);
+  }
+  if (used.length === 0) return;
+  throw new DwcpError('ERR_DWCP_CONFIG', `this host was set up before: it has ${used.join(', ')}`, {
+    hint: `To start again, shut down its VMs, stop its agent, and move ${dirname(configFile)} and ${dataDir} away. ${KEEP_OLD_DIRECTORY}`,
+  });
+}
+
+export function createKey({ keyFile }: HostFiles): void {
+  const { privateKey } = generateKeyPairSync('ec', { namedCurve: 'P-256' });
+  replaceFile(keyFile, privateKey.export({ type: 'pkcs8', format: 'pem' }).toString());
+}
+
+export function publicKeyOf({ keyFile }: HostFiles): string {
+  const key = createPublicKey(readFileSync(keyFile));
+  return key.export({ type: 'spki', format: 'der' }).toString('base64');
+}
+
+export interface Enrolment {
+  readonly listen: Address;
+  readonly group: { readonly join?: true; readonly electionMs?: number | undefined };
+  readonly authorityPem: string;
+  readonly certificatePem: string;
+  readonly crlPem: string;
+}
+
+/** The configuration comes last, so a host that has one has the rest too. */
+export function writeHost(files: HostFiles, enrolment: Enrolment): void {
+  const { id, configFile, dataDir, certFile, keyFile, caFile, crlFile } = files;
+  replaceFile(caFile, enrolment.authorityPem);
+  replaceFile(crlFile, enrolment.crlPem);
+  replaceFile(certFile, enrolment.certificatePem);
+  const { control, bulk, admin, metrics } = addressesOf(enrolment.listen);
+  const config = {
+    id,
+    listen: formatAddress(control),
+    bulkPort: bulk.port,
+    admin: { listen: formatAddress(admin) },
+    metrics: { listen: formatAddress(metrics) },
+    dataDir,
+    group: enrolment.group,
+    identity: { certFile, keyFile, caFile, crlFile, renew: true },
+  };
+  replaceFile(configFile, stringify(config));
+}
+
+function addressesOf(control: Address) {
+  const local = (offset: number): Address => ({ host: '127.0.0.1', port: control.port + offset });
+  const bulk = { ...control, port: control.port + 1 };
+  return { control, bulk, admin: local(2), metrics: local(3) };
+}
+
+/** Reads `--listen`, and checks that the agent will get its four ports. */
+export async function listenAddress(given: string): Promise<Address> {
+  const bare = host.read(given);
+  const listen =
+    bare === null ? accept(address, '--listen', given) : { host: bare, port: DEFAULT_PORT };
+  const hint =
+    'Pass --listen with an address of this host that the others can reach, and the first of four free ports: --listen 10.0.0.1:7000';
+  if (isAnyAddress(listen.host) || listen.port === 0 || listen.port > 65_532) {
+    throw new DwcpError('ERR_DWCP_USAGE', `--listen cannot be "${given}"`, { hint });
+  }
+  for (const each of Object.values(addressesOf(listen))) {
+    const probe = createServer().listen(each);
+    await once(probe, 'listening').catch((cause: NodeJS.ErrnoException) => {
+      const what = `cannot listen on ${formatAddress(each)}: ${cause.code}`;
+      throw new DwcpError('ERR_DWCP_LISTEN', what, { hint, cause });
+    });
+    await once(probe.close(), 'close');
+  }
+  return listen;
+}
+
+/** This host's only IPv4 address, or that of the interface with the default route. */
+export function ownAddress(): string {
+  const all = Object.entries(networkInterfaces()).flatMap(([name, addresses = []]) =>
+    addresses
+      .filter(({ internal, family }) => !internal && family === 'IPv4')
+      .map((each) => ({ name, ip: each.address })),
+  );
+  const routed = /^(\S+)\t00000000\t/m.exec(readFileSync('/proc/net/route', 'utf8'))?.[1];
+  const chosen = all.length === 1 ? all[0] : all.find(({ name }) => name === routed);
+  if (chosen !== undefined) return chosen.ip;
+  const found = all.map(({ ip }) => ip).join(', ') || 'none';
+  throw new DwcpError('ERR_DWCP_USAGE', `cannot choose among this host's addresses: ${found}`, {
+    hint: 'Pass the one that the other hosts can reach with --listen.',
+  });
+}

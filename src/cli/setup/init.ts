@@ -1,0 +1,65 @@
+/** Sets up the first host of a cluster. A run that died half-way can be repeated. */
+import { existsSync, readFileSync, renameSync, rmSync } from 'node:fs';
+import { hostname } from 'node:os';
+import { GROUP } from '../../actors/node/limits.ts';
+import { createAuthority } from '../../identity/authority.ts';
+import { loadAuthority, saveAuthority } from '../../identity/files.ts';
+import * as grants from '../../identity/online/grants.ts';
+import { crlFileOf, signList } from '../../identity/revocation-signing.ts';
+import { accept } from '../../util/input/form.ts';
+import { nodeId } from '../../util/input/name.ts';
+import { loadConfig, withAgent } from '../agent-connection.ts';
+import { report, startAgent } from './agent-start.ts';
+import * as host from './host-files.ts';
+import { acceptTokens, printTokens, type TokenOptions } from './tokens.ts';
+
+export interface InitOptions extends host.SetupOptions, TokenOptions {
+  readonly name?: string;
+  readonly electionMs?: string;
+}
+
+export async function init(hosts: readonly string[], options: InitOptions): Promise<void> {
+  const untilMs = acceptTokens(hosts, options);
+  const id = accept(nodeId, '--name', options.name ?? hostname().split('.')[0]);
+  const files = host.hostFiles(id, options);
+  const config = files.configFile;
+  const directory = grants.authorityDirectoryOf(files);
+  if (existsSync(config) && (await loadConfig(config)).identity.renew === true) {
+    if (!grants.hasAuthorityKey(directory)) host.refuseUsed(files, []);
+    report(`keeping ${config}, which exists already`);
+  } else await create(files, options, untilMs);
+  await startAgent(config, ({ group }) => group.leader !== null && !!group.cluster?.identity);
+  report(`the CA's key is in ${directory}: back it up, because hosts cannot join without it`);
+  const members = await withAgent({ config }, (client) => client.groupMembers());
+  const missing = hosts.filter((name) => !members.some((member) => member.host === name));
+  await printTokens({ ...options, config }, missing);
+}
+
+async function create(files: host.HostFiles, options: InitOptions, untilMs: number): Promise<void> {
+  const directory = grants.authorityDirectoryOf(files);
+  const isRepeated = grants.hasAuthorityKey(directory);
+  host.refuseUsed(files, isRepeated ? [] : [files.certFile, files.caFile, directory]);
+  const electionMs =
+    options.electionMs === undefined
+      ? undefined
+      : accept(GROUP.electionMs, '--election-ms', options.electionMs);
+  const listen = await host.listenAddress(options.listen ?? host.ownAddress());
+  host.createKey(files);
+  if (!isRepeated) {
+    const draft = `${directory}.new`;
+    rmSync(draft, { recursive: true, force: true });
+    saveAuthority(draft, await createAuthority());
+    await signList(draft, []);
+    renameSync(draft, directory);
+  }
+  const secret = await grants.invite(directory, files.id, untilMs);
+  const request = { host: files.id, secret, publicKey: host.publicKeyOf(files) };
+  host.writeHost(files, {
+    listen,
+    group: { electionMs },
+    certificatePem: await grants.redeem(directory, request, async () => false),
+    authorityPem: loadAuthority(directory).certificatePem,
+    crlPem: readFileSync(crlFileOf(directory), 'utf8'),
+  });
+  report(`wrote ${files.configFile} for ${files.id} at ${listen.host}`);
+}

@@ -1,0 +1,61 @@
+/** Creates join tokens, on the host that has the CA's key. */
+import { loadAuthority } from '../../identity/files.ts';
+import * as grants from '../../identity/online/grants.ts';
+import { encodeToken, pinOf } from '../../identity/online/token.ts';
+import { DwcpError } from '../../util/errors.ts';
+import { accept } from '../../util/input/form.ts';
+import { nodeId } from '../../util/input/name.ts';
+import { whole } from '../../util/input/number.ts';
+import { loadConfig, withAgent } from '../agent-connection.ts';
+import { configFileOf } from '../config-file.ts';
+import { type JsonOption, printResult } from '../output.ts';
+
+export interface TokenOptions extends JsonOption {
+  readonly config?: string;
+  readonly hours?: string;
+}
+
+const HOUR_MS = 3_600_000;
+
+/** Validates the arguments, and returns when the tokens will expire. */
+export function acceptTokens(hosts: readonly string[], { hours = '24' }: TokenOptions): number {
+  for (const host of hosts) accept(nodeId, 'the name of a host', host);
+  return Date.now() + accept(whole({ min: 1, max: 720 }), '--hours', hours) * HOUR_MS;
+}
+
+export async function printTokens(options: TokenOptions, hosts: readonly string[]): Promise<void> {
+  const untilMs = acceptTokens(hosts, options);
+  const file = configFileOf(options.config);
+  const { id, listen, identity, admin } = await loadConfig(file);
+  const directory = grants.authorityDirectoryOf(identity);
+  if (identity.renew !== true || !grants.hasAuthorityKey(directory)) {
+    throw new DwcpError('ERR_DWCP_IDENTITY', `${id} has no online CA in ${directory}`, {
+      hint: 'Run this on the host where "dwcp init" ran. If that is lost, or the CA is offline, see docs/how-to/certificates.md.',
+    });
+  }
+  const members = await withAgent({ config: file }, (client) => client.groupMembers());
+  for (const host of hosts) {
+    if (members.some((member) => member.host === host)) throw grants.nameTaken(host);
+    if (!admin.operators.includes(host)) continue;
+    throw new DwcpError('ERR_DWCP_IDENTITY', `"${host}" is the name of an operator`, {
+      hint: 'Choose another name.',
+    });
+  }
+  const issuer = {
+    issuer: id,
+    address: listen,
+    pin: pinOf(loadAuthority(directory).certificatePem),
+  };
+  const tokens: { host: string; token: string }[] = [];
+  for (const host of new Set(hosts)) {
+    const secret = await grants.invite(directory, host, untilMs);
+    tokens.push({ host, token: encodeToken({ ...issuer, host, secret }) });
+  }
+  const validUntil = new Date(untilMs).toISOString();
+  const lines = tokens.map(({ host, token }) => `on ${host} run: dwcp join ${token}`);
+  const last =
+    tokens.length === 0
+      ? 'to add a host, run here: dwcp token HOST'
+      : `each token works once, until ${validUntil}; keep it secret`;
+  printResult(options, { host: id, tokens, validUntil }, [...lines, last].join('\n'));
+}

@@ -1,0 +1,195 @@
+/**
+ * The online CA's decisions: which key gets a certificate for which host. `hosts/NAME.json` in the
+ * CA's directory has each host's latest token and certificate.
+ */
+import { randomBytes, X509Certificate } from 'node:crypto';
+import { existsSync, readFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { z } from 'zod';
+import { DwcpError } from '../../util/errors.ts';
+import { readJson } from '../../util/input/json.ts';
+import { certify, NODE_DAYS } from '../authority.ts';
+import { withAuthorityLock } from '../authority-lock.ts';
+import { type IdentityFiles, loadAuthority, replaceFile } from '../files.ts';
+import { checkNodeId, nodeIdOf } from '../node-id.ts';
+import { readSigned, serialOf } from '../revocation-list.ts';
+import { crlFileOf, issuedTo, recordIssued, signList } from '../revocation-signing.ts';
+import { SECRET_BYTES, sha256 } from './token.ts';
+
+const DAY_MS = 86_400_000;
+/** Certificates are renewed young, so that a cluster that loses its CA has two years to replace it. */
+const RENEW_AFTER_DAYS = 90;
+
+const grantSchema = z.object({
+  token: z.object({ secretSha256: z.string(), untilMs: z.number() }).optional(),
+  /** Absent until the token is redeemed. */
+  certificatePem: z.string().optional(),
+});
+
+type Grant = z.infer<typeof grantSchema>;
+
+/** Whether the cluster has this host now. Rejects if that cannot be known. */
+export type IsMember = (host: string) => Promise<boolean>;
+
+export interface Redemption {
+  readonly host: string;
+  readonly secret: string;
+  /** The host's public key, as SPKI in base64. */
+  readonly publicKey: string;
+}
+
+export function authorityDirectoryOf({ caFile }: Pick<IdentityFiles, 'caFile'>): string {
+  return join(dirname(caFile), 'ca');
+}
+
+export function hasAuthorityKey(directory: string): boolean {
+  return existsSync(join(directory, 'ca.key.pem'));
+}
+
+export function isDue(certificate: X509Certificate): boolean {
+  return Date.parse(certificate.validTo) - Date.now() < (NODE_DAYS - RENEW_AFTER_DAYS) * DAY_MS;
+}
+
+/** Returns the secret of a new token for `host`, which replaces any earlier one. */
+export function invite(directory: string, host: string, untilMs: number): Promise<string> {
+  return withAuthorityLock(directory, async () => {
+    if (readGrant(directory, host) === null && validSerials(directory, host).length > 0) {
+      const what = `the name "${host}" is taken by a certificate from "dwcp keys issue"`;
+      throw refused(what, `Choose another name, or first run: dwcp keys revoke ${host}`);
+    }
+    const secret = randomBytes(SECRET_BYTES).toString('hex');
+    writeGrant(directory, host, { token: { secretSha256: sha256(secret), untilMs } });
+    return secret;
+  });
+}
+
+/** Returns the host's certificate. The key that redeemed the token first may do so again. */
+export async function redeem(
+  directory: string,
+  request: Redemption,
+  isMember: IsMember,
+): Promise<string> {
+  const { host, publicKey } = request;
+  // Checked before the lock too, so that a stranger's request costs no more than reading a file.
+  checkToken(directory, request);
+  const isTaken = await isMember(host);
+  return withAuthorityLock(directory, async () => {
+    const grant = checkToken(directory, request);
+    if (grant.certificatePem !== undefined) return grant.certificatePem;
+    if (isTaken) throw nameTaken(host);
+    const pem = await certify(loadAuthority(directory), host, Buffer.from(publicKey, 'base64'));
+    // An earlier host of this name must not be able to pose as the new one.
+    const earlier = validSerials(directory, host);
+    if (earlier.length > 0) await signList(directory, earlier);
+    return keep(directory, grant, pem);
+  });
+}
+
+/** Returns a fresh certificate for the name and key of `current`, which the caller has verified. */
+export async function renew(
+  directory: string,
+  current: X509Certificate,
+  isMember: IsMember,
+): Promise<string> {
+  const host = nodeIdOf(current);
+  if (!(await isMember(host))) {
+    throw refused(
+      `"${host}" is not in the cluster, so its certificate is not renewed`,
+      again(host),
+    );
+  }
+  return withAuthorityLock(directory, async () => {
+    if (revokedIn(directory).has(serialOf(current.serialNumber))) throw revoked(host);
+    const grant = readGrant(directory, host) ?? {};
+    const latest = new X509Certificate(grant.certificatePem ?? current.raw);
+    if (!isDue(latest) && latest.publicKey.equals(current.publicKey)) {
+      if (revokedIn(directory).has(serialOf(latest.serialNumber))) throw revoked(host);
+      return latest.toString();
+    }
+    return keep(directory, grant, await certify(loadAuthority(directory), host, keyOf(current)));
+  });
+}
+
+/** Records a certificate that a restored backup of the CA lacks, so that it can be revoked by name. */
+export function remember(directory: string, certificate: X509Certificate): void {
+  const known = issuedTo(directory, nodeIdOf(certificate));
+  if (!known.includes(serialOf(certificate.serialNumber))) {
+    recordIssued(directory, certificate.toString());
+  }
+}
+
+export function nameTaken(host: string): DwcpError {
+  return refused(
+    `the cluster already has a host "${host}"`,
+    `Choose another name. If that host is gone for good, first run: dwcp group remove ${host}`,
+  );
+}
+
+function checkToken(directory: string, { host, secret, publicKey }: Redemption): Grant {
+  const grant = readGrant(directory, host);
+  if (grant?.token?.secretSha256 !== sha256(secret)) {
+    const what = `this token for "${host}" is unknown: it was altered, or a newer one replaced it`;
+    throw refused(what, again(host));
+  }
+  if (grant.certificatePem === undefined) {
+    if (Date.now() < grant.token.untilMs) return grant;
+    const until = new Date(grant.token.untilMs).toISOString();
+    throw refused(`this token for "${host}" expired on ${until}`, again(host));
+  }
+  const granted = new X509Certificate(grant.certificatePem);
+  if (keyOf(granted).toString('base64') !== publicKey) {
+    throw refused(`this token for "${host}" was already used with another key`, again(host));
+  }
+  if (revokedIn(directory).has(serialOf(granted.serialNumber))) throw revoked(host);
+  return grant;
+}
+
+function keep(directory: string, grant: Grant, certificatePem: string): string {
+  recordIssued(directory, certificatePem);
+  writeGrant(directory, nodeIdOf(new X509Certificate(certificatePem)), {
+    ...grant,
+    certificatePem,
+  });
+  return certificatePem;
+}
+
+function keyOf(certificate: X509Certificate): Buffer {
+  return certificate.publicKey.export({ type: 'spki', format: 'der' });
+}
+
+function validSerials(directory: string, host: string): readonly string[] {
+  const gone = revokedIn(directory);
+  return issuedTo(directory, host).filter((serial) => !gone.has(serial));
+}
+
+function revokedIn(directory: string): ReadonlySet<string> {
+  const { crl } = readSigned(crlFileOf(directory), loadAuthority(directory).certificatePem);
+  return new Set(crl.entries.map(({ serialNumber }) => serialOf(serialNumber)));
+}
+
+function grantFileOf(directory: string, host: string): string {
+  checkNodeId(host);
+  return join(directory, 'hosts', `${host}.json`);
+}
+
+function readGrant(directory: string, host: string): Grant | null {
+  const file = grantFileOf(directory, host);
+  if (!existsSync(file)) return null;
+  return grantSchema.safeParse(readJson(readFileSync(file, 'utf8'))).data ?? {};
+}
+
+function writeGrant(directory: string, host: string, grant: Grant): void {
+  replaceFile(grantFileOf(directory, host), `${JSON.stringify(grant)}\n`);
+}
+
+function again(host: string): string {
+  return `For a new token, run on the CA's host: dwcp token ${host}`;
+}
+
+function revoked(host: string): DwcpError {
+  return refused(`the certificate of "${host}" was revoked`, again(host));
+}
+
+function refused(what: string, hint: string): DwcpError {
+  return new DwcpError('ERR_DWCP_IDENTITY', what, { hint });
+}

@@ -1,0 +1,77 @@
+/** Serves the online CA's connections. Strangers reach this code, so all that they can cause is bounded. */
+import type { X509Certificate } from 'node:crypto';
+import { setTimeout as delay } from 'node:timers/promises';
+import type { TLSSocket } from 'node:tls';
+import { DwcpError } from '../../util/errors.ts';
+import {
+  type Answer,
+  EXCHANGE_WITHIN_MS,
+  REQUEST_BYTES_MAX,
+  type Request,
+  readLine,
+  requestSchema,
+} from './exchange.ts';
+
+const CONNECTIONS_MAX = 64;
+/** Refusals are answered and logged no faster than this. Valid requests do not wait for them. */
+export const REFUSAL_EVERY_MS = 250;
+
+export interface ServiceParts {
+  /** `caller` is the client's certificate, if our CA signed it and it has not expired. */
+  readonly answer: (request: Request, caller: X509Certificate | null) => Promise<Answer>;
+  readonly onRefused: (why: string, from: string) => void;
+}
+
+export class AuthorityService {
+  readonly #parts: ServiceParts;
+  readonly #open = new Set<TLSSocket>();
+  #nextRefusalMs = 0;
+
+  constructor(parts: ServiceParts) {
+    this.#parts = parts;
+  }
+
+  serve(socket: TLSSocket): void {
+    // Dropping the oldest keeps idle connections from locking hosts out.
+    const [oldest] = this.#open.size < CONNECTIONS_MAX ? [] : this.#open;
+    if (oldest !== undefined) this.#drop(oldest);
+    this.#open.add(socket);
+    const timer = setTimeout(() => this.#drop(socket), EXCHANGE_WITHIN_MS);
+    socket.once('close', () => {
+      clearTimeout(timer);
+      this.#open.delete(socket);
+    });
+    this.#answer(socket).then(
+      (answer) => socket.end(`${JSON.stringify(answer)}\n`),
+      () => this.#drop(socket),
+    );
+  }
+
+  close(): void {
+    for (const socket of this.#open) this.#drop(socket);
+  }
+
+  #drop(socket: TLSSocket): void {
+    this.#open.delete(socket);
+    socket.destroy();
+  }
+
+  async #answer(socket: TLSSocket): Promise<Answer> {
+    const from = socket.remoteAddress ?? '';
+    const request = requestSchema.parse(await readLine(socket, REQUEST_BYTES_MAX));
+    const caller = socket.authorized ? (socket.getPeerX509Certificate() ?? null) : null;
+    try {
+      return await this.#parts.answer(request, caller);
+    } catch (error) {
+      const nowMs = performance.now();
+      const waitMs = Math.max(0, this.#nextRefusalMs - nowMs);
+      if (waitMs > CONNECTIONS_MAX * REFUSAL_EVERY_MS) throw error;
+      this.#nextRefusalMs = nowMs + waitMs + REFUSAL_EVERY_MS;
+      await delay(waitMs, null, { ref: false });
+      const { message } = error as Error;
+      this.#parts.onRefused(message, from);
+      const hint = error instanceof DwcpError ? error.hint : null;
+      return { refusal: { message, hint: hint ?? "See that agent's log." } };
+    }
+  }
+}

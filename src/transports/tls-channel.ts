@@ -1,0 +1,104 @@
+/** One authenticated control connection, which carries frames. */
+import type { TLSSocket } from 'node:tls';
+import type { ControlChannel, ControlEvent } from '../ports/transport.ts';
+import { assert } from '../util/assert.ts';
+import { DwcpError } from '../util/errors.ts';
+import { encodeFrame, FrameDecoder } from './frame-decoder.ts';
+
+const EXPORTER_LABEL = 'EXPORTER-dwcp-link';
+const SECRET_BYTES = 32;
+/** The time that a closed channel gets to flush its queued frames. */
+const LINGER_MS = 2000;
+
+export interface Limits {
+  readonly maxFrameBytes: number;
+  readonly maxBufferedBytes: number;
+  readonly handshakeTimeoutMs: number;
+  readonly maxPendingHandshakes: number;
+}
+
+export class TlsChannel implements ControlChannel {
+  readonly peer: string;
+  readonly secret: Uint8Array;
+  readonly #socket: TLSSocket;
+  readonly #limits: Limits;
+  readonly #decoder: FrameDecoder;
+  #listener: ((event: ControlEvent) => void) | null = null;
+  #error: DwcpError | null = null;
+  #closed = false;
+  #reported = false;
+
+  constructor(socket: TLSSocket, peer: string, limits: Limits) {
+    this.peer = peer;
+    this.secret = new Uint8Array(
+      socket.exportKeyingMaterial(SECRET_BYTES, EXPORTER_LABEL, Buffer.alloc(0)),
+    );
+    this.#socket = socket;
+    this.#limits = limits;
+    this.#decoder = new FrameDecoder(limits.maxFrameBytes);
+    socket.setNoDelay(true);
+    socket.on('error', (cause) => {
+      this.#error ??= new DwcpError('ERR_DWCP_PEER_UNREACHABLE', `lost the connection to ${peer}`, {
+        cause,
+        hint: 'It reconnects automatically. If it stays down, check the network and that agent.',
+      });
+    });
+    socket.on('close', () => this.#onClose());
+    // A half-closed channel is useless, so close it when the peer ends its side.
+    socket.on('end', () => this.close());
+  }
+
+  subscribe(listener: (event: ControlEvent) => void): void {
+    assert(this.#listener === null, 'a channel is subscribed once');
+    this.#listener = listener;
+    if (this.#socket.destroyed) setImmediate(() => this.#report());
+    else this.#socket.on('data', (chunk: Buffer) => this.#onData(chunk));
+  }
+
+  send(frame: Uint8Array): 'accepted' | 'full' | 'closed' {
+    assert(frame.length <= this.#limits.maxFrameBytes, `a frame within bounds: ${frame.length}`);
+    if (this.#closed || !this.#socket.writable) return 'closed';
+    const bytes = encodeFrame(frame);
+    if (this.#socket.writableLength + bytes.length > this.#limits.maxBufferedBytes) return 'full';
+    this.#socket.write(bytes);
+    return 'accepted';
+  }
+
+  close(): void {
+    if (this.#closed) return;
+    this.#closed = true;
+    this.#socket.destroySoon();
+    if (this.#listener === null) this.#socket.resume();
+    const timer = setTimeout(() => this.#socket.destroy(), LINGER_MS);
+    this.#socket.once('close', () => clearTimeout(timer));
+  }
+
+  /** Closes the channel at once, and reports `error` to the listener. */
+  fail(error: DwcpError): void {
+    this.#error ??= error;
+    this.#closed = true;
+    this.#socket.destroy();
+  }
+
+  #onData(chunk: Uint8Array): void {
+    try {
+      for (const frame of this.#decoder.write(chunk)) {
+        if (!this.#closed) this.#listener?.({ type: 'frame', frame });
+      }
+    } catch (error) {
+      if (!(error instanceof DwcpError)) throw error;
+      this.fail(error);
+    }
+  }
+
+  #onClose(): void {
+    this.#closed = true;
+    if (this.#listener !== null) this.#report();
+  }
+
+  #report(): void {
+    if (this.#reported) return;
+    this.#reported = true;
+    this.#listener?.({ type: 'closed', error: this.#error });
+  }
+}

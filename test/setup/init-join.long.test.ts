@@ -1,0 +1,169 @@
+/** Real agents, set up by `dwcp init` and `dwcp join`. libfaketime moves the clock of them all, and of OpenSSL. */
+import assert from 'node:assert/strict';
+import { execFile } from 'node:child_process';
+import { X509Certificate } from 'node:crypto';
+import { cpSync, existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { test } from 'node:test';
+import { fileURLToPath } from 'node:url';
+import type { GroupMember } from '../../src/api.ts';
+import { freePort } from '../../src/cli/demo/free-ports.ts';
+import { replaceFile } from '../../src/identity/files.ts';
+import { decodeToken, encodeToken } from '../../src/identity/online/token.ts';
+import { until } from '../util/until.ts';
+
+const BIN = fileURLToPath(new URL('../../../bin/dwcp.js', import.meta.url));
+const FAKETIME = '/usr/lib/x86_64-linux-gnu/faketime/libfaketimeMT.so.1';
+const DAY_MS = 86_400_000;
+const WAIT = { withinMs: 90_000, everyMs: 200 };
+
+class Hosts {
+  readonly root = mkdtempSync(join(tmpdir(), 'dwcp-init-'));
+  readonly pids = new Map<string, number>();
+  readonly #ports = new Map<string, number>();
+  #days = 0;
+
+  constructor() {
+    this.goToDay(0);
+  }
+
+  goToDay(days: number): void {
+    this.#days = days;
+    replaceFile(join(this.root, 'clock'), `+${days}d\n`);
+  }
+
+  run(
+    host: string,
+    ...args: readonly string[]
+  ): Promise<{ isOk: boolean; out: string; err: string }> {
+    const env = {
+      ...process.env,
+      DWCP_NO_SETUP: '1',
+      DWCP_CONFIG: join(this.root, host, 'agent.yaml'),
+      LD_PRELOAD: FAKETIME,
+      FAKETIME_TIMESTAMP_FILE: join(this.root, 'clock'),
+      FAKETIME_CACHE_DURATION: '1',
+      FAKETIME_DONT_FAKE_MONOTONIC: '1',
+      FAKETIME_FORCE_MONOTONIC_FIX: '0',
+      NO_FAKE_STAT: '1',
+    };
+    return new Promise((resolve) => {
+      execFile(process.execPath, [BIN, ...args], { env }, (error, out, err) => {
+        const pid = /\(pid (\d+)/.exec(err)?.[1];
+        if (pid !== undefined) this.pids.set(host, Number(pid));
+        resolve({ isOk: error === null, out, err });
+      });
+    });
+  }
+
+  async must(host: string, ...args: readonly string[]): Promise<string> {
+    const { isOk, out, err } = await this.run(host, ...args);
+    assert.ok(isOk, `${args.join(' ')} on ${host}: ${err}\n${this.log(host).slice(-3000)}`);
+    return out;
+  }
+
+  async place(host: string): Promise<readonly string[]> {
+    const port = this.#ports.get(host) ?? (await freePort());
+    this.#ports.set(host, port);
+    return ['--listen', `127.0.0.1:${port}`, '--data-dir', join(this.root, host, 'data')];
+  }
+
+  log(host: string): string {
+    return existsSync(join(this.root, host, 'data.log')) ? this.read(host, 'data.log') : '';
+  }
+
+  read(host: string, file: string): string {
+    return readFileSync(join(this.root, host, file), 'utf8');
+  }
+
+  daysLeft(host: string): number {
+    const { validTo } = new X509Certificate(this.read(host, `${host}.pem`));
+    return (Date.parse(validTo) - Date.now()) / DAY_MS - this.#days;
+  }
+
+  async kill(host: string): Promise<void> {
+    const pid = this.pids.get(host);
+    if (!this.pids.delete(host) || !existsSync(`/proc/${pid}`)) return;
+    process.kill(Number(pid), 'SIGKILL');
+    await until(() => !existsSync(`/proc/${pid}/task/${pid}/fd/1`), `${host} is gone`);
+  }
+}
+
+test('three commands make a cluster, which renews its certificates and outlives its CA', {
+  skip: !existsSync(FAKETIME) && 'libfaketime is not installed',
+}, async (context) => {
+  const hosts = new Hosts();
+  context.after(async () => {
+    await hosts.run('b', 'vm', 'stop', 'vm1', '--force');
+    for (const host of [...hosts.pids.keys()]) await hosts.kill(host);
+    rmSync(hosts.root, { recursive: true, force: true, maxRetries: 5 });
+  });
+  const init = ['init', 'b', 'c', 'd', '--name', 'a', '--election-ms', '1000', '--json'];
+  const { tokens } = JSON.parse(await hosts.must('a', ...init, ...(await hosts.place('a'))));
+  const [b = '', c = '', d = ''] = (tokens as { token: string }[]).map(({ token }) => token);
+  const joinAs = async (host: string, token: string): Promise<string> =>
+    hosts.must(host, 'join', token, '--json', ...(await hosts.place(host)));
+  const refusal = async (token: string): Promise<string> =>
+    (await hosts.run('x', 'join', token, ...(await hosts.place('x')))).err;
+
+  // This join dies after it has redeemed its token, because others cannot reach its address.
+  assert.match(
+    (await hosts.run('b', 'join', b, ...(await hosts.place('b')), '--listen', '0.0.0.0')).err,
+    /--listen cannot be/,
+  );
+  await Promise.all([joinAs('b', b), joinAs('c', c)]);
+  const members = JSON.parse(await joinAs('c', c)) as readonly GroupMember[];
+  assert.deepEqual(
+    members.map(({ host, vote }) => `${host} ${vote}`),
+    ['a yes', 'b yes', 'c yes'],
+  );
+  assert.match(await refusal(b), /already used with another key/);
+  assert.match(
+    await refusal(encodeToken({ ...decodeToken(d), pin: '0'.repeat(64) })),
+    /another cluster/,
+  );
+  assert.match((await hosts.run('a', 'token', 'b')).err, /already has a host "b"/);
+  await hosts.must('b', 'vm', 'define', 'vm1', '--memory-guest', '16MiB', '--dirty-rate', '4KiB/s');
+  await hosts.must('b', 'vm', 'start', 'vm1', '--on', 'b');
+  cpSync(join(hosts.root, 'a/ca'), join(hosts.root, 'backup'), { recursive: true });
+
+  const renewed = (...names: readonly string[]): Promise<unknown> =>
+    until(() => names.every((host) => hosts.daysLeft(host) > 820), 'renewed certificates', {
+      ...WAIT,
+      seen: () => names.map((host) => hosts.log(host).slice(-1500)),
+    });
+  for (const day of [100, 400, 730, 900]) {
+    hosts.goToDay(day);
+    await renewed('a', 'b', 'c');
+  }
+  assert.match(await refusal(d), /expired on/);
+  assert.match(await hosts.must('b', 'migrate', 'vm1', '--to', 'c'), /b -> c/);
+  await hosts.must('c', 'migrate', 'vm1', '--to', 'b');
+  assert.doesNotMatch(await hosts.must('b', 'status'), /CRL|certificate/);
+
+  // Without the CA's host the CRL expires. A restarted agent needs new connections all the same.
+  await hosts.kill('a');
+  hosts.goToDay(1100);
+  await hosts.kill('c');
+  await joinAs('c', c);
+  assert.match(await hosts.must('b', 'status'), /CRL .* expired on .* is not renewing/);
+  assert.match(await hosts.must('b', 'migrate', 'vm1', '--to', 'c'), /b -> c/);
+
+  // An old backup of the CA takes over on another host, and its revocations spread.
+  const before = hosts.read('c', 'crl.pem');
+  cpSync(join(hosts.root, 'backup'), join(hosts.root, 'b/ca'), { recursive: true });
+  await renewed('b', 'c');
+  assert.notEqual(hosts.read('c', 'crl.pem'), before);
+  await hosts.must('c', 'vm', 'stop', 'vm1', '--force');
+  await hosts.must('b', 'keys', 'revoke', 'c', '--dir', join(hosts.root, 'b/ca'));
+  let status = '';
+  const isRefused = async (): Promise<boolean> => {
+    status = await hosts.must('b', 'status');
+    return /certificate of c was revoked/.test(status);
+  };
+  await until(isRefused, 'c is refused', {
+    ...WAIT,
+    seen: () => status + hosts.log('b').slice(-2000),
+  });
+});

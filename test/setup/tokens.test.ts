@@ -1,0 +1,68 @@
+import assert from 'node:assert/strict';
+import { generateKeyPairSync, X509Certificate } from 'node:crypto';
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { test } from 'node:test';
+import fc from 'fast-check';
+import { complete } from '../../src/cli/completion.ts';
+import { buildProgram } from '../../src/cli/main.ts';
+import { createAuthority } from '../../src/identity/authority.ts';
+import { saveAuthority } from '../../src/identity/files.ts';
+import { invite, redeem, renew } from '../../src/identity/online/grants.ts';
+import { decodeToken, encodeToken } from '../../src/identity/online/token.ts';
+import { signList } from '../../src/identity/revocation-signing.ts';
+
+const address = { host: 'fd00::1', port: 7000 };
+const TOKEN = { host: 'b', issuer: 'a', address, pin: 'ab'.repeat(32), secret: 'cd'.repeat(16) };
+
+test('a token survives line breaks, and any other change is noticed', () => {
+  const text = encodeToken(TOKEN);
+  assert.deepEqual(decodeToken(` ${text.slice(0, 50)}\n${text.slice(50)}\n`), TOKEN);
+  const edits = [fc.nat(text.length), fc.nat(text.length), fc.string()] as const;
+  fc.assert(
+    fc.property(...edits, (at, cut, put) => {
+      const changed = text.slice(0, at) + put + text.slice(at + cut);
+      fc.pre(changed.replace(/\s/g, '') !== text);
+      assert.throws(() => decodeToken(changed), { code: 'ERR_DWCP_IDENTITY' });
+    }),
+  );
+});
+
+test('a token grants one free name to one key, and only a valid member renews', async (t) => {
+  const ca = mkdtempSync(join(tmpdir(), 'dwcp-grants-'));
+  t.after(() => rmSync(ca, { recursive: true }));
+  saveAuthority(ca, await createAuthority());
+  await signList(ca, []);
+  const [yes, no] = [async () => true, async () => false];
+  const request = (secret: string) => {
+    const { publicKey } = generateKeyPairSync('ec', { namedCurve: 'P-256' });
+    const spki = publicKey.export({ type: 'spki', format: 'der' });
+    return { host: 'b', secret, publicKey: spki.toString('base64') };
+  };
+  const expired = await invite(ca, 'b', Date.now() - 1);
+  await assert.rejects(redeem(ca, request(expired), no), /expired on/);
+  const secret = await invite(ca, 'b', Date.now() + 600_000);
+  await assert.rejects(redeem(ca, request(expired), no), /is unknown/);
+  await assert.rejects(redeem(ca, request(secret), yes), /already has a host/);
+  const first = request(secret);
+  const [pem] = await Promise.all([
+    redeem(ca, first, no),
+    assert.rejects(redeem(ca, request(secret), no), /another key/),
+  ]);
+  assert.equal(await redeem(ca, first, yes), pem);
+  await assert.rejects(renew(ca, new X509Certificate(pem), no), /not in the cluster/);
+  await redeem(ca, request(await invite(ca, 'b', Date.now() + 600_000)), no);
+  await assert.rejects(renew(ca, new X509Certificate(pem), yes), /was revoked/);
+});
+
+test('completion knows commands, options, choices and the names in the cluster', async () => {
+  const after = (line: string) =>
+    complete(buildProgram(), line.split(' '), async (kind) => [`${kind}1`]);
+  assert.deepEqual(await after('ini'), ['init']);
+  assert.deepEqual(await after('join --li'), ['--listen']);
+  assert.deepEqual(await after('cluster consensus '), ['raft', 'pbft']);
+  assert.deepEqual(await after('migrate --config x '), ['vm1']);
+  assert.deepEqual(await after('migrate vm1 --to '), ['host1']);
+  assert.deepEqual(await after('vm define x -- -'), []);
+});
