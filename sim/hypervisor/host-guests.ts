@@ -74,7 +74,7 @@ export class HostGuests {
     const operationUs = world.operationUs(options.vm);
     const all = { ...options, host, log: world.log, instance, operationUs };
     const process =
-      options.kind === 'qemu' ? new SimQemu(all, this.sockets) : new GuestProcess(all);
+      options.kind === 'memory' ? new GuestProcess(all) : new SimQemu(all, this.sockets);
     this.processes.set(process.reference.socketPath, process);
     this.#living.push(process);
     if (process instanceof SimQemu) this.faults?.started(process);

@@ -56,7 +56,7 @@ class SimLauncher implements QemuLauncher {
   }
 
   runDirectories(): readonly RunDirectory[] {
-    const qemus = this.#guests.living.filter((process) => process instanceof SimQemu);
+    const qemus = this.#guests.living.filter(({ kind }) => kind === 'qemu');
     return qemus.map((qemu) => {
       const { socketPath } = qemu.reference;
       const destroy: RunDirectory['destroy'] = (done) =>

@@ -54,6 +54,9 @@ export class SimQemu extends GuestProcess {
   onWritten: () => void = () => {};
   /** Called at each change of a migration's status, in either direction. */
   onStatus: (status: MigrationStatus) => void = () => {};
+  /** The same for the libvirtd that manages this QEMU, which also hears of its exit. */
+  onManagedStatus: () => void = () => {};
+  onDeath: () => void = () => {};
   readonly #commands: Commands = commandsOf(this);
   /** The run state while the VM does not run. */
   #pausedAs: RunState;
@@ -123,6 +126,7 @@ export class SimQemu extends GuestProcess {
   migrationChanged(status: MigrationStatus): void {
     if (this.settings.has('events')) this.emit('MIGRATION', { status });
     this.onStatus(status);
+    this.onManagedStatus();
   }
 
   /** Sets a timer inside QEMU, which still fires if the agent dies. */
@@ -160,5 +164,6 @@ export class SimQemu extends GuestProcess {
     this.sending?.close();
     this.receiving?.close();
     this.monitor.close();
+    this.onDeath();
   }
 }

@@ -59,12 +59,12 @@ function track(process: SimQemuProcess): TrackedRam {
  * what the state machines can observe: it notices the end of the stream, takes time to drain, and
  * reports the destination's backlog.
  */
-function pageCarrier(guests: HostGuests, qemu: SimQemu, options: CarrierOptions): Carrier {
+export function pageCarrier(guests: HostGuests, qemu: SimQemu | null, options: CarrierOptions): Carrier {
   const { world } = guests.host;
   const later = (run: () => void): void => guests.later(CARRIED_US, run);
   const whole = passThrough(options, later);
   let loadMs = 0;
-  qemu.onWritten = options.onWritten;
+  if (qemu !== null) qemu.onWritten = options.onWritten;
   world.sometimes("pages were staged outside QEMU's stream");
   return {
     ...whole,
@@ -78,7 +78,7 @@ function pageCarrier(guests: HostGuests, qemu: SimQemu, options: CarrierOptions)
       later(done);
     },
     close: () => {
-      qemu.onWritten = () => {};
+      if (qemu !== null) qemu.onWritten = () => {};
       whole.close();
     },
   };

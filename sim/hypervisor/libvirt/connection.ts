@@ -1,0 +1,248 @@
+/** An agent's connection to the model of libvirtd: latency, and what each call waits for. */
+import {
+  type Begun,
+  type DomainId,
+  type DomainState,
+  type LibvirtConnection,
+  type Phase,
+  type ProcessId,
+  XML_FLAGS,
+} from '../../../src/ports/libvirt/daemon.ts';
+import type { QmpArguments } from '../../../src/ports/qemu/process.ts';
+import { type Completion, DwcpError, failed, succeeded } from '../../../src/util/errors.ts';
+import { notRunning, refusal, type SimDomain } from './domain.ts';
+import type { Keepers } from './keepers.ts';
+import type { Client, SimLibvirtd } from './libvirtd.ts';
+import { Phases } from './phases.ts';
+
+const DONE = succeeded(undefined);
+const OFF: DomainState = { state: 'off', pausedBy: null };
+
+type Work<T> = (domain: SimDomain, reply: Completion<T>) => void;
+
+export class SimConnection implements LibvirtConnection {
+  readonly #daemon: SimLibvirtd;
+  readonly #keepers: Keepers;
+  readonly #client: Client;
+  readonly #phases: Phases;
+  readonly #incarnation: number;
+  readonly #pending = new Set<Completion<never>>();
+  readonly #closeListeners: ((error: DwcpError) => void)[] = [];
+  #isClosed = false;
+  /** The world time at which libvirtd reads the last call. No call overtakes another. */
+  #readAtUs = 0;
+
+  constructor(daemon: SimLibvirtd, keepers: Keepers) {
+    this.#daemon = daemon;
+    this.#keepers = keepers;
+    this.#incarnation = daemon.guests.host.incarnation;
+    this.#client = { holders: new Set(['agent']), onLost: () => this.#toAgent(() => this.#lose()) };
+    this.#phases = new Phases(daemon, this.#client);
+    daemon.clients.add(this.#client);
+  }
+
+  version(done: Completion<number>): void {
+    this.#call('version', done, (reply) => reply(succeeded(9_000_000)));
+  }
+
+  list(done: Completion<readonly DomainId[]>): void {
+    this.#call('list', done, (reply) => reply(succeeded(this.#daemon.domains.map(({ id }) => id))));
+  }
+
+  lookup(name: string, done: Completion<DomainId | null>): void {
+    this.#about('lookup', { name }, done, ({ id }, reply) => reply(succeeded(id)), null);
+  }
+
+  state(id: DomainId, done: Completion<DomainState>): void {
+    this.#about('state', id, done, ({ state }, reply) => reply(succeeded(state)), OFF);
+  }
+
+  xml(id: DomainId, flags: number, done: Completion<string>): void {
+    this.#about('xml', id, done, ({ qemu, definition, liveXml }, reply) => {
+      const isLive = qemu !== null && (flags & XML_FLAGS.inactive) === 0;
+      reply(succeeded(isLive ? liveXml : (definition ?? liveXml)));
+    });
+  }
+
+  isPersistent(id: DomainId, done: Completion<boolean>): void {
+    this.#about('isPersistent', id, done, ({ definition }, reply) =>
+      reply(succeeded(definition !== null)),
+    );
+  }
+
+  define(xml: string, done: Completion<DomainId>): void {
+    this.#call('define', done, (reply) => reply(succeeded(this.#daemon.define(xml))));
+  }
+
+  undefine(id: DomainId, done: Completion<void>): void {
+    this.#modify('undefine', id, done, (domain, reply) => {
+      if (domain.definition === null) return reply(refusal('cannot undefine transient domain'));
+      domain.definition = null;
+      domain.autostart = false;
+      reply(DONE);
+    });
+  }
+
+  start(id: DomainId, done: Completion<void>): void {
+    this.#about('start', id, done, (domain, reply) => this.#daemon.start(domain, reply));
+  }
+
+  resume(id: DomainId, done: Completion<void>): void {
+    this.#about('resume', id, done, (domain, reply) => this.#daemon.resume(domain, reply));
+  }
+
+  shutdown(id: DomainId, done: Completion<void>): void {
+    this.#modify('shutdown', id, done, (domain, reply) => {
+      if (!domain.qemu?.runs) return reply(notRunning());
+      domain.ask(
+        reply,
+        (qemu) => qemu.run('system_powerdown'),
+        () => reply(DONE),
+      );
+    });
+  }
+
+  destroy(id: DomainId, done: Completion<void>): void {
+    this.#about('destroy', id, done, (domain, reply) =>
+      domain.qemu === null ? reply(notRunning()) : domain.terminate(() => reply(DONE)),
+    );
+  }
+
+  autostart(id: DomainId, done: Completion<boolean>): void {
+    this.#about('autostart', id, done, ({ autostart }, reply) => reply(succeeded(autostart)));
+  }
+
+  setAutostart(id: DomainId, isOn: boolean, done: Completion<void>): void {
+    this.#modify('setAutostart', id, done, (domain, reply) => {
+      if (domain.definition === null) return reply(refusal('the domain is transient'));
+      domain.autostart = isOn;
+      reply(DONE);
+    });
+  }
+
+  qmp(id: DomainId, command: string, args: QmpArguments, done: Completion<unknown>): void {
+    this.#about('qmp', id, done, (domain, reply) =>
+      domain.takeTurn(false, reply, () =>
+        domain.ask(reply, (qemu) => qemu.run(command, args), reply),
+      ),
+    );
+  }
+
+  hasJob(id: DomainId, done: Completion<boolean>): void {
+    this.#about('hasJob', id, done, (domain, reply) =>
+      domain.takeTurn(false, reply, () =>
+        reply(domain.qemu === null ? notRunning() : succeeded(domain.job !== null)),
+      ),
+    );
+  }
+
+  abortJob(id: DomainId, done: Completion<void>): void {
+    this.#about('abortJob', id, done, (domain, reply) => this.#phases.abortJob(domain, reply));
+  }
+
+  begin(id: DomainId, flags: number, done: Completion<Begun>): void {
+    this.#about('begin', id, done, (domain, reply) => this.#phases.begin(domain, flags, reply));
+  }
+
+  prepare(phase: Phase, done: Completion<Uint8Array>): void {
+    this.#call('prepare', done, (reply) => this.#phases.prepare(phase, reply));
+  }
+
+  perform(id: DomainId, phase: Phase, done: Completion<void>): void {
+    this.#about('perform', id, done, (domain, reply) => this.#phases.perform(domain, phase, reply));
+  }
+
+  finish(name: string, flags: number, isCancelled: boolean, done: Completion<void>): void {
+    this.#about('finish', { name }, done, (domain, reply) =>
+      this.#phases.finish(domain, flags, isCancelled, reply),
+    );
+  }
+
+  confirm(id: DomainId, flags: number, isCancelled: boolean, done: Completion<void>): void {
+    this.#about('confirm', id, done, (domain, reply) =>
+      this.#phases.confirm(domain, flags, isCancelled, reply),
+    );
+  }
+
+  /** The model sends no events, so nothing may depend on one. */
+  watch(_listener: unknown, done: Completion<void>): void {
+    this.#call('watch', done, (reply) => reply(DONE));
+  }
+
+  keep(done: Completion<ProcessId>): void {
+    const kept = this.#isClosed ? failed<never>(ended()) : succeeded(this.#keepers.start(this.#client));
+    this.#toAgent(() => done(kept));
+  }
+
+  onClose(listener: (error: DwcpError) => void): void {
+    this.#closeListeners.push(listener);
+  }
+
+  close(): void {
+    if (this.#isClosed) return;
+    this.#isClosed = true;
+    this.#daemon.release(this.#client, 'agent');
+    for (const done of this.#pending) this.#toAgent(() => done(failed(ended())));
+    this.#pending.clear();
+  }
+
+  #lose(): void {
+    if (this.#isClosed) return;
+    this.close();
+    for (const listener of this.#closeListeners) listener(ended());
+  }
+
+  #call<T>(name: string, done: Completion<T>, work: (reply: Completion<T>) => void): void {
+    if (this.#isClosed) return this.#toAgent(() => done(failed(ended())));
+    const daemon = this.#daemon;
+    const call: Completion<T> = (outcome) => done(outcome);
+    const reply: Completion<T> = (outcome) =>
+      this.#toAgent(() => {
+        if (!this.#pending.delete(call)) return;
+        daemon.onCall(`${name} answered`);
+        call(outcome);
+      });
+    this.#pending.add(call);
+    daemon.onCall(name);
+    if (!daemon.clients.has(this.#client)) return;
+    const { nowUs } = daemon.guests.host.world;
+    this.#readAtUs = Math.max(this.#readAtUs, nowUs + daemon.drawUs());
+    daemon.after(this.#readAtUs - nowUs, () => daemon.serve(() => work(reply)));
+  }
+
+  /** Without `ifMissing`, a call about an unknown domain fails. */
+  #about<T>(
+    call: string,
+    { name }: Pick<DomainId, 'name'>,
+    done: Completion<T>,
+    work: Work<T>,
+    ifMissing?: T,
+  ): void {
+    const attempt = (reply: Completion<T>): void => {
+      const domain = this.#daemon.domain(name);
+      if (domain === null)
+        return reply(ifMissing === undefined ? refusal('Domain not found') : succeeded(ifMissing));
+      if (!domain.isLocked) return work(domain, reply);
+      domain.when(
+        () => !domain.isLocked,
+        () => attempt(reply),
+      );
+    };
+    this.#call(call, done, attempt);
+  }
+
+  #modify<T>(call: string, id: DomainId, done: Completion<T>, work: Work<T>): void {
+    this.#about(call, id, done, (domain, reply) =>
+      domain.takeTurn(true, reply, () => work(domain, reply)),
+    );
+  }
+
+  #toAgent(run: () => void): void {
+    const { host } = this.#daemon.guests;
+    if (host.incarnation === this.#incarnation) host.after(this.#daemon.drawUs(), 'libvirt', run);
+  }
+}
+
+export function ended(): DwcpError {
+  return new DwcpError('ERR_DWCP_CLOSED', 'the connection to libvirtd ended');
+}

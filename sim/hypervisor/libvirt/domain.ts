@@ -1,0 +1,136 @@
+/** What a modelled libvirtd knows about one domain, and how calls take turns on it. */
+import type { DomainId, DomainState } from '../../../src/ports/libvirt/daemon.ts';
+import { type Completion, DwcpError, failed } from '../../../src/util/errors.ts';
+import type { SimQemu } from '../qemu/qemu.ts';
+import type { Client, SimLibvirtd } from './libvirtd.ts';
+
+/** A migration's job. `closing`: its connection is gone, and libvirtd resets QEMU's settings. */
+export interface Job {
+  phase: 'begun' | 'performing' | 'performed' | 'closing' | 'prepared' | 'finishing';
+  client: Client;
+  isAborted: boolean;
+}
+
+const JOB_WAIT_US = 30_000_000;
+/** How long libvirt waits after its SIGTERM before it sends SIGKILL. */
+const TERM_WAIT_US = 10_000_000;
+
+export class SimDomain {
+  readonly id: DomainId;
+  /** Null for a transient domain. */
+  definition: string | null = null;
+  liveXml = '';
+  autostart = false;
+  qemu: SimQemu | null = null;
+  job: Job | null = null;
+  /** The VM was running when its last migration began to copy. */
+  wasRunning = false;
+  /** A SIGTERM is pending. */
+  isAskedToEnd = false;
+  /** The hook is running, and every call about the domain waits for it. */
+  isLocked = false;
+  readonly #daemon: SimLibvirtd;
+  /** The calls that wait for QEMU's monitor. */
+  readonly #asking = new Set<Completion<never>>();
+  #waiting: (() => void)[] = [];
+
+  constructor(daemon: SimLibvirtd, id: DomainId) {
+    this.#daemon = daemon;
+    this.id = id;
+  }
+
+  get state(): DomainState {
+    const { qemu, job } = this;
+    if (qemu === null) return { state: 'off', pausedBy: null };
+    if (qemu.runs) return { state: 'running', pausedBy: null };
+    const isSwitched = qemu.runState === 'finish-migrate' || qemu.runState === 'postmigrate';
+    const isOwn = isIncoming(job) || qemu.runState === 'prelaunch' || (isSwitched && this.wasRunning);
+    return { state: 'paused', pausedBy: isOwn ? 'migration' : 'user' };
+  }
+
+  /** Runs `work` as soon as `isFree` holds. Call `changed` whenever it may have come to hold. */
+  when(isFree: () => boolean, work: () => void): void {
+    if (isFree()) work();
+    else this.#waiting.push(() => this.when(isFree, work));
+  }
+
+  changed(): void {
+    for (const retry of this.#waiting.splice(0)) retry();
+  }
+
+  /** Waits up to 30 s for the calls before it. A call that `modifies` also waits for a migration. */
+  takeTurn(modifies: boolean, done: Completion<never>, work: () => void): void {
+    let isOver = false;
+    const once = (run: () => void) => (): void => {
+      if (isOver) return;
+      isOver = true;
+      run();
+    };
+    const isBarred = (): boolean => (modifies ? this.job !== null : isIncoming(this.job));
+    this.when(() => isOver || (this.#asking.size === 0 && !isBarred()), once(work));
+    if (isOver) return;
+    const timeOut = () => done(refusal('Timed out during operation: cannot acquire state change lock'));
+    this.#daemon.after(JOB_WAIT_US, once(timeOut));
+  }
+
+  /**
+   * Runs `work` in QEMU's monitor. That waits without limit for a frozen QEMU, and happens even if
+   * libvirtd has died meanwhile. Only `then` is libvirtd's.
+   */
+  ask<T>(done: Completion<never>, work: (qemu: SimQemu) => T, then: (answer: T) => void): void {
+    const { qemu } = this;
+    if (qemu === null) return done(notRunning());
+    const call: Completion<never> = (outcome) => done(outcome);
+    this.#asking.add(call);
+    qemu.monitor.submit(this.#daemon.drawUs(), () => {
+      const answer = work(qemu);
+      if (!this.#asking.delete(call)) return;
+      then(answer);
+      this.changed();
+    });
+  }
+
+  endJob(): void {
+    this.job = null;
+    this.changed();
+  }
+
+  /** SIGTERM, which a frozen QEMU does not see, and then SIGKILL. */
+  terminate(then: () => void): void {
+    const { qemu } = this;
+    if (qemu === null) return then();
+    this.isAskedToEnd = true;
+    qemu.after(this.#daemon.drawUs(), () => qemu.kill());
+    this.#daemon.after(TERM_WAIT_US, () => qemu.kill());
+    this.when(() => this.qemu !== qemu, then);
+  }
+
+  exited(): void {
+    this.qemu = null;
+    this.job = null;
+    this.isAskedToEnd = false;
+    const asking = [...this.#asking];
+    this.#asking.clear();
+    for (const done of asking) done(refusal('QEMU unexpectedly closed the monitor'));
+    this.changed();
+  }
+
+  /** libvirtd has died. The job stays, as it does in the domain's status file. */
+  forgetCalls(): void {
+    this.#asking.clear();
+    this.#waiting = [];
+    this.isLocked = false;
+  }
+}
+
+export function isIncoming(job: Job | null): boolean {
+  return job?.phase === 'prepared' || job?.phase === 'finishing';
+}
+
+export function refusal(message: string): ReturnType<typeof failed<never>> {
+  return failed(new DwcpError('ERR_DWCP_GUEST_STATE', message));
+}
+
+export function notRunning(): ReturnType<typeof refusal> {
+  return refusal('Requested operation is not valid: domain is not running');
+}

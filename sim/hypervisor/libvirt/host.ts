@@ -1,0 +1,139 @@
+/** The libvirt driver's ports on a simulated host, and the state behind them that outlives an agent. */
+import type { DomainDiskHost } from '../../../src/ports/libvirt/disks.ts';
+import type {
+  DomainHost,
+  DomainNote,
+  DomainNotes,
+  DomainStreams,
+  HostProcess,
+} from '../../../src/ports/libvirt/host.ts';
+import { assert } from '../../../src/util/assert.ts';
+import { failed, succeeded } from '../../../src/util/errors.ts';
+import { simDiskHost, simProcessDisks } from '../disk/host.ts';
+import { type HostGuests, living } from '../host-guests.ts';
+import { SimFeeder } from '../launcher/feeder.ts';
+import { SimQemuProcess } from '../qemu/process.ts';
+import { SimQemu } from '../qemu/qemu.ts';
+import { pageCarrier, simSourceMemory } from '../source/memory.ts';
+import { ended, SimConnection } from './connection.ts';
+import { Keepers } from './keepers.ts';
+import { SimLibvirtd } from './libvirtd.ts';
+
+const TURN_US = [1, 50] as const;
+
+export class LibvirtMachine {
+  readonly guests: HostGuests;
+  readonly daemon: SimLibvirtd;
+  readonly keepers: Keepers;
+  /** By domain, as JSON. */
+  readonly notes: Map<string, string> = new Map();
+  /** Every QEMU that libvirt has started here, by pid. */
+  readonly #qemus = new Map<number, SimQemu>();
+  #sockets = 0;
+
+  constructor(guests: HostGuests) {
+    this.guests = guests;
+    this.daemon = new SimLibvirtd(guests);
+    this.keepers = new Keepers(this.daemon);
+  }
+
+  /** The caller kills the QEMUs. */
+  losePower(): void {
+    this.daemon.powerOff();
+    this.keepers.killAll();
+    this.notes.clear();
+  }
+
+  /** The QEMU with this pid, alive or not. */
+  qemu(pid: number): SimQemu {
+    const known = this.#qemus.get(pid) ?? this.guests.living.find((each) => each.pid === pid);
+    assert(known instanceof SimQemu, 'the driver knows the pid from this host');
+    return known;
+  }
+
+  ports(): DomainHost {
+    const { guests, daemon, keepers } = this;
+    return {
+      clock: guests.host.clock,
+      daemon: {
+        connect: (done) =>
+          guests.answer(done, () =>
+            daemon.status === 'up' || daemon.status === 'hung'
+              ? succeeded(new SimConnection(daemon, keepers))
+              : failed(ended()),
+          ),
+      },
+      notes: this.#notes(),
+      streams: this.#streams(),
+      findQemu: (name) => {
+        const qemu = daemon.domain(name)?.qemu ?? null;
+        if (qemu === null) return null;
+        this.#qemus.set(qemu.pid, qemu);
+        return { pid: qemu.pid, startTicks: qemu.instance };
+      },
+      process: ({ pid }) => this.#process(pid),
+      later: (work) => guests.later(TURN_US, work),
+    };
+  }
+
+  disks(): DomainDiskHost {
+    return {
+      ...simDiskHost(this.guests),
+      reserved: new Set(),
+      changesOwners: () => false,
+      disksOf: (pid) => simProcessDisks(this.qemu(pid)),
+    };
+  }
+
+  #process(pid: number): HostProcess {
+    const { guests, keepers, daemon } = this;
+    const qemu = this.#qemus.get(pid);
+    const port = (): SimQemuProcess => new SimQemuProcess(guests, this.qemu(pid));
+    return {
+      isAlive: () => qemu?.isAlive ?? keepers.living.has(pid),
+      isFrozen: () => qemu?.isAlive === true && qemu.isFrozen,
+      isAskedToEnd: () => daemon.domains.some((each) => each.qemu === qemu && each.isAskedToEnd),
+      freeze: (done) => port().freeze(done),
+      thaw: () => qemu?.thaw(),
+      kill: (done) => {
+        keepers.kill(pid);
+        qemu?.kill();
+        guests.answer(done, () => succeeded(undefined));
+      },
+      throttle: (throttle, done) => port().throttle(throttle, done),
+      liftThrottle: () => qemu?.threadThrottle.lift(),
+    };
+  }
+
+  #notes(): DomainNotes {
+    const { notes, guests } = this;
+    return {
+      all: () => [...notes.values()].map((text) => JSON.parse(text) as DomainNote),
+      read: (name) => JSON.parse(notes.get(name) ?? 'null') as DomainNote | null,
+      write: (note) => {
+        guests.faults?.beforeNote();
+        notes.set(note.name, JSON.stringify(note));
+      },
+      remove: (name) => void notes.delete(name),
+    };
+  }
+
+  #streams(): DomainStreams {
+    const { guests } = this;
+    return {
+      newSocket: () => {
+        this.#sockets += 1;
+        return { path: `/run/dwcp/stream-${this.#sockets}`, remove: () => {} };
+      },
+      hasRoomToStage: () => !guests.host.world.buggify('a host has no room to stage a domain'),
+      openPageCarrier: (options) => pageCarrier(guests, null, options),
+      openDigests: ({ pid }, key, done) => {
+        const process = new SimQemuProcess(guests, this.qemu(pid));
+        simSourceMemory(guests, process).openDigests(key, done);
+      },
+      openFeeder: (options) => new SimFeeder(guests, options),
+      readDigests: (pid, { digestKey }, firstPage, pageCount) =>
+        living(this.qemu(pid)).memory.digests(firstPage, pageCount, digestKey),
+    };
+  }
+}

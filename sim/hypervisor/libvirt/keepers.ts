@@ -1,0 +1,35 @@
+/** The keepers of one host: processes that only hold a connection to libvirtd open. */
+import type { ProcessId } from '../../../src/ports/libvirt/daemon.ts';
+import type { Client, SimLibvirtd } from './libvirtd.ts';
+
+/** Above the pids of QEMUs. */
+const FIRST_PID = 1_000_000;
+
+export class Keepers {
+  /** By pid. */
+  readonly living: Map<number, Client> = new Map();
+  readonly #daemon: SimLibvirtd;
+  #nextPid = FIRST_PID;
+
+  constructor(daemon: SimLibvirtd) {
+    this.#daemon = daemon;
+  }
+
+  start(client: Client): ProcessId {
+    const pid = this.#nextPid;
+    this.#nextPid += 1;
+    this.living.set(pid, client);
+    client.holders.add(pid);
+    return { pid, startTicks: 0 };
+  }
+
+  kill(pid: number): void {
+    const client = this.living.get(pid);
+    this.living.delete(pid);
+    if (client !== undefined) this.#daemon.release(client, pid);
+  }
+
+  killAll(): void {
+    for (const pid of this.living.keys()) this.kill(pid);
+  }
+}

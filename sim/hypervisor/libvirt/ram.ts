@@ -1,0 +1,97 @@
+/** The `DomainRam` port: the direct path's access to the RAM files of modelled domains. */
+import { passThrough } from '../../../src/hypervisors/qemu/carrier.ts';
+import type { DeviceCarrier, DomainRam } from '../../../src/ports/libvirt/memory.ts';
+import type { CarrierOptions } from '../../../src/ports/qemu/carrier.ts';
+import { assert } from '../../../src/util/assert.ts';
+import { succeeded } from '../../../src/util/errors.ts';
+import type { LocalEnd } from '../../transport/bulk/local-socket.ts';
+import type { SimRamFile } from '../direct/ram-file.ts';
+import { type HostGuests, living } from '../host-guests.ts';
+import { PAGE_BYTES, SimRegion } from '../memory.ts';
+import { simPageHost } from '../page-host.ts';
+import type { SimQemu } from '../qemu/qemu.ts';
+import { Channel, FEATURE, type Frame, RECORD, record } from '../qemu/stream.ts';
+import { trackWritesInSlices } from '../write-tracker.ts';
+import type { LibvirtMachine } from './host.ts';
+
+const CARRIED_US = [10, 5_000] as const;
+
+export function simDomainRam(machine: LibvirtMachine): DomainRam {
+  const { guests } = machine;
+  const ramOf = (qemu: SimQemu): SimRamFile => {
+    assert(qemu.ram !== null, 'only shared RAM takes the direct path');
+    living(qemu);
+    return qemu.ram;
+  };
+  return {
+    host: simPageHost(guests, () => {
+      throw new Error('a domain keeps no pages of an earlier attempt');
+    }),
+    find: (pid) => {
+      const { ram, isAlive } = machine.qemu(pid);
+      if (ram === null || !isAlive) return null;
+      return { layout: `pc.ram ${ram.pageCount}`, sizeBytes: ram.pageCount * PAGE_BYTES };
+    },
+    obstacle: (_process, done) => guests.answer(done, () => succeeded(null)),
+    track: (pid) => {
+      const qemu = machine.qemu(pid);
+      const ram = ramOf(qemu);
+      const region = new SimRegion(ram, () => qemu.catchUp());
+      return { region, tracker: trackWritesInSlices(qemu), holes: () => ram.holes() };
+    },
+    map: (pid) => {
+      const qemu = machine.qemu(pid);
+      const ram = ramOf(qemu);
+      const host = simPageHost(guests, () => qemu);
+      return { host, holes: () => ram.holes(), region: new SimRegion(ram) };
+    },
+    openCarrier: (options, onPaused) => deviceCarrier(guests, options, onPaused),
+    backingDirectory: () => ({ path: '/run/ram', freeBytes: 2 ** 30 }),
+  };
+}
+
+/** Takes the trace of `x-ignore-shared` out of the stream, and holds the device state back. */
+function deviceCarrier(
+  guests: HostGuests,
+  options: CarrierOptions,
+  onPaused: () => void,
+): DeviceCarrier {
+  const { sockets } = guests;
+  const listenPath = `${options.listenPath}.filtered`;
+  const whole = passThrough({ ...options, listenPath }, (run) => guests.later(CARRIED_US, run));
+  const ends: LocalEnd[] = [];
+  let release = (): void => {};
+  sockets.listen(options.listenPath, 'agent', (near) => {
+    const far = sockets.connect(listenPath, 'agent');
+    if (far === null) return near.close();
+    ends.push(near, far);
+    const from = new Channel(near);
+    const pass = ({ type, value, body }: Frame): void => {
+      far.write(record(type, type === RECORD.header ? value & ~FEATURE.ignoresShared : value, body));
+    };
+    near.subscribe(() => {
+      for (let next = from.readRecord(); next !== null; next = from.readRecord()) {
+        const frame = next;
+        if (frame.type !== RECORD.devices) pass(frame);
+        else {
+          release = () => pass(frame);
+          onPaused();
+        }
+      }
+      if (near.isAtEnd) far.end();
+    });
+    far.subscribe(() => {
+      if (far.unreadBytes > 0) near.write(far.read(far.unreadBytes));
+      if (far.isAtEnd) near.close();
+    });
+  });
+  return {
+    ...whole,
+    release: () => release(),
+    close: () => {
+      sockets.unlisten(options.listenPath);
+      for (const end of ends) end.close();
+      whole.close();
+    },
+  };
+}
