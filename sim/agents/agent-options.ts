@@ -5,6 +5,7 @@ import type { LinkModeRules, StartNodeOptions } from '../../src/api.ts';
 import type { VmPorts } from '../../src/ports/vms.ts';
 import type { DwcpError } from '../../src/util/errors.ts';
 import type { GuestWorld } from '../hypervisor/host-guests.ts';
+import type { LibvirtMachine } from '../hypervisor/libvirt/host.ts';
 import type { AllowsFault } from '../hypervisor/qemu/faults.ts';
 import type { SimHost } from '../world/host.ts';
 import { NO_VM_PORTS } from './no-vm-ports.ts';
@@ -44,6 +45,8 @@ export interface AgentOptions {
   readonly encryption?: 'on' | 'off';
   /** Pages may arrive while a destination QEMU starts. */
   readonly fillsEarly: boolean;
+  /** The host's libvirt. Default: none. */
+  readonly libvirt: (host: SimHost) => LibvirtMachine | null;
   /** Default: no fencing. */
   readonly fencing?: StartNodeOptions['fencing'];
   /** Called before each record write or removal. Returning true makes it fail. */
@@ -84,6 +87,7 @@ export const DEFAULT_OPTIONS: AgentOptions = {
   onStarted: () => {},
   strangers: [],
   vms: () => NO_VM_PORTS,
+  libvirt: () => null,
   failsRecord: () => false,
   onRecord: () => {},
   labels: () => ({}),

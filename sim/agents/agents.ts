@@ -11,6 +11,7 @@ import { GuestLog } from '../hypervisor/guest-log.ts';
 import type { GuestProcess } from '../hypervisor/guest-process.ts';
 import { type GuestSpec, type GuestWorld, HostGuests } from '../hypervisor/host-guests.ts';
 import { simQemuHypervisor } from '../hypervisor/launcher/launcher.ts';
+import { startLibvirtDriver } from '../hypervisor/libvirt/driver.ts';
 import { MemoryHypervisorModel } from '../hypervisor/memory-hypervisor.ts';
 import { simPbftParts } from '../pbft/parts.ts';
 import { SimContentCache } from '../transport/bulk/content-cache.ts';
@@ -134,6 +135,9 @@ export class SimAgents {
       ['memory', new MemoryHypervisorModel(guests)],
       ['qemu', simQemuHypervisor(guests)],
     ]);
+    const libvirt = this.#options.libvirt(host);
+    const driver = libvirt && startLibvirtDriver(libvirt);
+    if (driver !== null) hypervisors.set('libvirt', driver.hypervisor);
     for (const name of Object.keys(host.disk.durableState())) {
       world.sometimes('an agent restarted with a fence', name.startsWith('fence/'));
       world.sometimes('an agent restarted with an arrival', name.startsWith('arrival/'));
@@ -195,9 +199,12 @@ export class SimAgents {
           rttUs: (peer) => this.#roundTrip(host.name, peer),
         }),
         hypervisors,
-        vms: this.#options.vms(host),
+        vms: { ...this.#options.vms(host), domains: driver?.domains },
         cpuUsedUs: () => 0,
-        capacity: () => ({ roomBytes: GUEST_MEMORY_BYTES, machine: {} }),
+        capacity: () => ({
+          roomBytes: GUEST_MEMORY_BYTES,
+          machine: driver ? { hypervisor: ['libvirt'] } : {},
+        }),
       },
       (started) => {
         world.sometimes('an agent could not start', !started.ok);

@@ -31,11 +31,18 @@ const SHARES = {
   qemuFaults: 30,
   sabotage: 65,
   holds: 25,
+  /** The QEMU VMs are libvirt's domains. */
+  domains: 30,
 } as const;
 
 export type Feature = keyof typeof SHARES;
 
 export function drawFeatures(world: World): ReadonlySet<Feature> {
   const names = Object.keys(SHARES) as Feature[];
-  return new Set(names.filter((name) => world.random(`feature/${name}`).below(100) < SHARES[name]));
+  const isDrawn = (name: Feature): boolean =>
+    world.random(`feature/${name}`).below(100) < SHARES[name];
+  const features = new Set(names.filter(isDrawn));
+  // Domains can be adopted only under Raft. They meet PBFT after a change of engine.
+  if (features.has('pbft')) features.delete('domains');
+  return features;
 }

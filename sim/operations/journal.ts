@@ -24,6 +24,8 @@ interface Happenings {
   readonly directoryReplaced: { readonly by: 'nothing' | 'backup' };
   readonly booting: { readonly vm: string; readonly spec: VmSpec };
   readonly snapshot: { readonly vm: string; readonly file: string };
+  /** An agent has made a call to its libvirtd, or has got the answer. */
+  readonly libvirtCall: { readonly call: string };
   readonly copyStarted: { readonly copy: Copy };
   readonly copyEnded: { readonly copy: Copy };
   readonly fencing: { readonly target: SimHost; readonly stage: 'begun' | 'succeeded' | 'failed' };

@@ -50,6 +50,15 @@ export const PROBES = [
   'all hosts were off',
   'an operator made a mistake',
   'a fault followed a step',
+  'a domain migrated by its stream',
+  'a domain migrated by the direct path',
+  'a domain migrated with a local disk',
+  'fencing claimed a domain',
+  'the hook refused a virsh start',
+  'the hook allowed a virsh start',
+  'an operator tried to resume a migrating domain',
+  'libvirtd died during a migration',
+  'a keeper was killed',
 ] as const;
 
 type Count = (probe: (typeof PROBES)[number], isHit?: boolean) => void;
@@ -78,6 +87,10 @@ export function countFeatures(site: Site): void {
   journal.on('entry', (host, { now }) => {
     if (now?.owner !== host.name || now.by.type !== 'claimed' || now.by.operator !== 'fencing')
       return;
+    count(
+      'fencing claimed a domain',
+      site.vms.some(({ name, domain }) => name === now.vm && domain),
+    );
     count('a held VM failed over', held.has(now.vm));
     count(isPbft(site, host) ? 'fencing claimed a VM under PBFT' : 'fencing claimed a VM');
   });
@@ -144,7 +157,13 @@ function countSuccess(
 
 function countMigration({ vms }: Site, count: Count, receipt: MigrationReceipt): void {
   count('a held migration was cut over', receipt.cutoverMs !== null);
-  const spec = vms.find(({ name }) => name === receipt.guest)?.spec;
+  const { spec, domain } = vms.find(({ name }) => name === receipt.guest) ?? {};
+  if (domain !== undefined) {
+    count('a domain migrated with a local disk', receipt.disks.length > 0);
+    return count(
+      `a domain migrated by ${receipt.memory === 'direct' ? 'the direct path' : 'its stream'}`,
+    );
+  }
   if (spec?.kind !== 'qemu') return count('a memory guest migrated');
   count(
     receipt.memory === 'direct'

@@ -5,6 +5,7 @@ import type { SimHost } from '../world/host.ts';
 import type { World } from '../world/world.ts';
 import { wrapUp } from './ending/wrap-up.ts';
 import type { Feature } from './features.ts';
+import { sabotageLibvirt } from './libvirt-saboteur.ts';
 import { Operator } from './operator/operator.ts';
 import { perform, type Script } from './operator/script.ts';
 import { countFeatures } from './probes.ts';
@@ -36,6 +37,7 @@ export class OperationsRun {
     this.checks = watchSite(site);
     countFeatures(site);
     if (features.has('sabotage')) new Saboteur(site, (vm) => this.beginTask(vm, () => {}));
+    if (features.has('domains')) sabotageLibvirt(site);
     site.journal.on('asked', (host) => {
       this.focus = host;
     });

@@ -46,9 +46,13 @@ export class Migration {
   }
 
   async prepare(): Promise<void> {
-    const { xml, cookie } = await this.ask<Begun>((done) => this.near.begin(this.domain, FLAGS, done));
+    const { xml, cookie } = await this.ask<Begun>((done) =>
+      this.near.begin(this.domain, FLAGS, done),
+    );
     const parameters = { destination_xml: xml, migrate_uri: this.#uri };
-    this.#cookie = await this.ask((done) => this.far.prepare({ parameters, cookie, flags: FLAGS }, done));
+    this.#cookie = await this.ask((done) =>
+      this.far.prepare({ parameters, cookie, flags: FLAGS }, done),
+    );
   }
 
   readonly perform: Call<void> = (done) => {
@@ -85,8 +89,8 @@ export class Migration {
     return state === 'paused' ? `paused by ${pausedBy}` : state;
   }
 
-  hasJob(): Promise<boolean> {
-    return this.askAgain(this.fixture.source, (libvirt, done) => libvirt.hasJob(this.domain, done));
+  hasJob(host: Host = this.fixture.source): Promise<boolean> {
+    return this.askAgain(host, (libvirt, done) => libvirt.hasJob(this.domain, done));
   }
 
   end(): void {

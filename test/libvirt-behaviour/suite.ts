@@ -28,50 +28,85 @@ export function libvirtBehaviour(fixture: () => Fixture): void {
         await body(move, move.fixture);
       } finally {
         move.end();
-        for (const host of [move.fixture.source, move.fixture.destination]) await host.killKeepers();
+        for (const host of [move.fixture.source, move.fixture.destination])
+          await host.killKeepers();
       }
     });
 
-  after('Perform', 'both wait, and Finish and Confirm work on new connections', async (move, { source, destination }) => {
-    const { domain } = move;
-    for (const libvirt of [move.near, move.far]) {
-      await move.ask<ProcessId>((done) => libvirt.keep(done));
-      libvirt.close();
-    }
-    await move.fixture.settle();
-    assert.deepEqual([await move.state(source), await move.state(destination)], [WAITING, WAITING]);
-    assert.equal(await move.hasJob(), true);
-    await move.askAgain(destination, (libvirt, done) => libvirt.finish(domain.name, FLAGS, false, done));
-    await move.askAgain(source, (libvirt, done) => libvirt.confirm(domain, FLAGS, false, done));
-    assert.equal(await move.state(destination), 'running');
-    assert.equal(await move.askAgain<DomainId | null>(source, (libvirt, done) => libvirt.lookup(domain.name, done)), null);
-    assert.equal(await move.askAgain<boolean>(destination, (libvirt, done) => libvirt.isPersistent(domain, done)), false);
-  });
+  after(
+    'Perform',
+    'both wait, and Finish and Confirm work on new connections',
+    async (move, { source, destination }) => {
+      const { domain } = move;
+      for (const libvirt of [move.near, move.far]) {
+        await move.ask<ProcessId>((done) => libvirt.keep(done));
+        libvirt.close();
+      }
+      await move.fixture.settle();
+      assert.deepEqual(
+        [await move.state(source), await move.state(destination)],
+        [WAITING, WAITING],
+      );
+      assert.deepEqual([await move.hasJob(), await move.hasJob(destination)], [true, true]);
+      await move.askAgain(destination, (libvirt, done) =>
+        libvirt.finish(domain.name, FLAGS, false, done),
+      );
+      await move.askAgain(source, (libvirt, done) => libvirt.confirm(domain, FLAGS, false, done));
+      assert.equal(await move.state(destination), 'running');
+      assert.equal(
+        await move.askAgain<DomainId | null>(source, (libvirt, done) =>
+          libvirt.lookup(domain.name, done),
+        ),
+        null,
+      );
+      assert.equal(
+        await move.askAgain<boolean>(destination, (libvirt, done) =>
+          libvirt.isPersistent(domain, done),
+        ),
+        false,
+      );
+    },
+  );
 
-  after('Prepare', 'the end of its connection ends the job, and the destination QEMU', async (move, { source, destination }) => {
-    move.near.close();
-    move.far.close();
-    await move.reaches(destination, 'off');
-    assert.deepEqual([await move.state(source), await move.hasJob()], ['running', false]);
-  });
+  after(
+    'Prepare',
+    'the end of its connection ends the job, and the destination QEMU',
+    async (move, { source, destination }) => {
+      move.near.close();
+      move.far.close();
+      await move.reaches(destination, 'off');
+      assert.deepEqual([await move.state(source), await move.hasJob()], ['running', false]);
+    },
+  );
 
-  after('Prepare', 'a cancelled Finish kills the destination QEMU, and fails', async (move, { destination }) => {
-    const { name } = move.domain;
-    await assert.rejects(move.ask((done) => move.far.finish(name, FLAGS, true, done)), REFUSED);
-    assert.equal(destination.hasQemu(name), false);
-  });
+  after(
+    'Prepare',
+    'a cancelled Finish kills the destination QEMU, and fails',
+    async (move, { destination }) => {
+      const { name } = move.domain;
+      await assert.rejects(
+        move.ask((done) => move.far.finish(name, FLAGS, true, done)),
+        REFUSED,
+      );
+      assert.equal(destination.hasQemu(name), false);
+    },
+  );
 
-  after('Prepare', 'a cut at the switchover resumes the source beside a stale destination', async (move, { source, destination }) => {
-    move.stream.dropAnswers();
-    const performed = begin(move.perform);
-    await move.reaches(source, WAITING);
-    await move.fixture.settle();
-    move.stream.cut();
-    await move.fixture.until(() => performed() !== null, 'Perform ends');
-    assert.equal(performed()?.ok, false);
-    await move.reaches(source, 'running');
-    assert.deepEqual([await move.hasJob(), await move.state(destination)], [false, WAITING]);
-  });
+  after(
+    'Prepare',
+    'a cut at the switchover resumes the source beside a stale destination',
+    async (move, { source, destination }) => {
+      move.stream.dropAnswers();
+      const performed = begin(move.perform);
+      await move.reaches(source, WAITING);
+      await move.fixture.settle();
+      move.stream.cut();
+      await move.fixture.until(() => performed() !== null, 'Perform ends');
+      assert.equal(performed()?.ok, false);
+      await move.reaches(source, 'running');
+      assert.deepEqual([await move.hasJob(), await move.state(destination)], [false, WAITING]);
+    },
+  );
 
   after('Prepare', 'a restart at the switchover resumes the source', async (move, { source }) => {
     move.stream.dropAnswers();
@@ -81,48 +116,67 @@ export function libvirtBehaviour(fixture: () => Fixture): void {
     await move.reaches(source, 'running');
   });
 
-  after('Perform', 'the job holds a resume back until its connection ends', async (move, { source, settle }) => {
-    const operator = await source.connect();
-    const resumed = begin((done) => operator.resume(move.domain, done));
-    await settle();
-    assert.deepEqual([resumed(), await move.state(source)], [null, WAITING]);
-    move.near.close();
-    await move.reaches(source, 'running');
-    operator.close();
-  });
+  after(
+    'Perform',
+    'the job holds a resume back until its connection ends',
+    async (move, { source, settle }) => {
+      const operator = await source.connect();
+      const resumed = begin((done) => operator.resume(move.domain, done));
+      await settle();
+      assert.deepEqual([resumed(), await move.state(source)], [null, WAITING]);
+      move.near.close();
+      await move.reaches(source, 'running');
+      operator.close();
+    },
+  );
 
-  after('Perform', 'a restart forgets the job and leaves the source paused', async (move, { source }) => {
-    await source.restartDaemon();
-    assert.deepEqual([await move.hasJob(), await move.state(source)], [false, WAITING]);
-    await assert.rejects(move.askAgain(source, (libvirt, done) => libvirt.confirm(move.domain, FLAGS, false, done)), REFUSED);
-    await move.askAgain(source, (libvirt, done) => libvirt.resume(move.domain, done));
-    assert.equal(await move.state(source), 'running');
-  });
+  after(
+    'Perform',
+    'a restart forgets the job and leaves the source paused',
+    async (move, { source }) => {
+      await source.restartDaemon();
+      assert.deepEqual([await move.hasJob(), await move.state(source)], [false, WAITING]);
+      await assert.rejects(
+        move.askAgain(source, (libvirt, done) => libvirt.confirm(move.domain, FLAGS, false, done)),
+        REFUSED,
+      );
+      await move.askAgain(source, (libvirt, done) => libvirt.resume(move.domain, done));
+      assert.equal(await move.state(source), 'running');
+    },
+  );
 
   after('Perform', 'a restart kills the destination QEMU', async (move, { destination }) => {
     await destination.restartDaemon();
     await move.reaches(destination, 'off');
   });
 
-  after('Perform', 'a restart spares a destination that has run', async (move, { destination, settle }) => {
-    await move.ask(move.finish);
-    await destination.restartDaemon();
-    await settle();
-    assert.equal(await move.state(destination), 'running');
-  });
+  after(
+    'Perform',
+    'a restart spares a destination that has run',
+    async (move, { destination, settle }) => {
+      await move.ask(move.finish);
+      await destination.restartDaemon();
+      await settle();
+      assert.equal(await move.state(destination), 'running');
+    },
+  );
 
-  after('Perform', 'a frozen QEMU whose connection ends hangs libvirtd until it is thawed', async (move, { source, settle, until }) => {
-    const other = await source.connect();
-    source.signalQemu(move.domain.name, 'SIGSTOP');
-    assert.equal(await move.state(source), WAITING);
-    move.near.close();
-    await settle();
-    const version = begin<number>((done) => other.version(done));
-    await settle();
-    assert.equal(version(), null);
-    source.signalQemu(move.domain.name, 'SIGCONT');
-    await until(() => version() !== null, 'libvirtd answers again');
-    assert.deepEqual([await move.hasJob(), await move.state(source)], [false, WAITING]);
-    other.close();
-  });
+  after(
+    'Perform',
+    'a frozen QEMU whose connection ends hangs libvirtd until it is thawed',
+    async (move, { source, settle, until }) => {
+      const other = await source.connect();
+      source.signalQemu(move.domain.name, 'SIGSTOP');
+      assert.equal(await move.state(source), WAITING);
+      move.near.close();
+      await settle();
+      const version = begin<number>((done) => other.version(done));
+      await settle();
+      assert.equal(version(), null);
+      source.signalQemu(move.domain.name, 'SIGCONT');
+      await until(() => version() !== null, 'libvirtd answers again');
+      assert.deepEqual([await move.hasJob(), await move.state(source)], [false, WAITING]);
+      other.close();
+    },
+  );
 }

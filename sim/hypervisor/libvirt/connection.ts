@@ -10,7 +10,7 @@ import {
 } from '../../../src/ports/libvirt/daemon.ts';
 import type { QmpArguments } from '../../../src/ports/qemu/process.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../../src/util/errors.ts';
-import { notRunning, refusal, type SimDomain } from './domain.ts';
+import { isIncoming, notRunning, refusal, type SimDomain } from './domain.ts';
 import type { Keepers } from './keepers.ts';
 import type { Client, SimLibvirtd } from './libvirtd.ts';
 import { Phases } from './phases.ts';
@@ -50,7 +50,13 @@ export class SimConnection implements LibvirtConnection {
   }
 
   lookup(name: string, done: Completion<DomainId | null>): void {
-    this.#about('lookup', { name }, done, ({ id }, reply) => reply(succeeded(id)), null);
+    this.#about<DomainId | null>(
+      'lookup',
+      { name },
+      done,
+      ({ id }, reply) => reply(succeeded(id)),
+      null,
+    );
   }
 
   state(id: DomainId, done: Completion<DomainState>): void {
@@ -129,10 +135,16 @@ export class SimConnection implements LibvirtConnection {
   }
 
   hasJob(id: DomainId, done: Completion<boolean>): void {
-    this.#about('hasJob', id, done, (domain, reply) =>
-      domain.takeTurn(false, reply, () =>
-        reply(domain.qemu === null ? notRunning() : succeeded(domain.job !== null)),
-      ),
+    this.#about<boolean>(
+      'hasJob',
+      id,
+      done,
+      (domain, reply) => {
+        const answer = (): void => reply(succeeded(domain.job !== null));
+        if (isIncoming(domain.job)) answer();
+        else domain.takeTurn(false, reply, answer);
+      },
+      false,
     );
   }
 
@@ -170,7 +182,9 @@ export class SimConnection implements LibvirtConnection {
   }
 
   keep(done: Completion<ProcessId>): void {
-    const kept = this.#isClosed ? failed<never>(ended()) : succeeded(this.#keepers.start(this.#client));
+    const kept = this.#isClosed
+      ? failed<never>(ended())
+      : succeeded(this.#keepers.start(this.#client));
     this.#toAgent(() => done(kept));
   }
 

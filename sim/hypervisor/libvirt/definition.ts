@@ -10,7 +10,7 @@ export interface DomainShape extends DomainId {
   readonly pageCount: number;
   readonly hasSharedRam?: boolean;
   /** A raw image. */
-  readonly disk?: string;
+  readonly disk?: string | undefined;
 }
 
 export function domainXml({ name, uuid, pageCount, hasSharedRam, disk }: DomainShape): string {

@@ -44,7 +44,8 @@ export class SimDomain {
     if (qemu === null) return { state: 'off', pausedBy: null };
     if (qemu.runs) return { state: 'running', pausedBy: null };
     const isSwitched = qemu.runState === 'finish-migrate' || qemu.runState === 'postmigrate';
-    const isOwn = isIncoming(job) || qemu.runState === 'prelaunch' || (isSwitched && this.wasRunning);
+    const isOwn =
+      isIncoming(job) || qemu.runState === 'prelaunch' || (isSwitched && this.wasRunning);
     return { state: 'paused', pausedBy: isOwn ? 'migration' : 'user' };
   }
 
@@ -69,7 +70,8 @@ export class SimDomain {
     const isBarred = (): boolean => (modifies ? this.job !== null : isIncoming(this.job));
     this.when(() => isOver || (this.#asking.size === 0 && !isBarred()), once(work));
     if (isOver) return;
-    const timeOut = () => done(refusal('Timed out during operation: cannot acquire state change lock'));
+    const timeOut = () =>
+      done(refusal('Timed out during operation: cannot acquire state change lock'));
     this.#daemon.after(JOB_WAIT_US, once(timeOut));
   }
 

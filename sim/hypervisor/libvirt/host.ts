@@ -18,6 +18,7 @@ import { pageCarrier, simSourceMemory } from '../source/memory.ts';
 import { ended, SimConnection } from './connection.ts';
 import { Keepers } from './keepers.ts';
 import { SimLibvirtd } from './libvirtd.ts';
+import { simDomainRam } from './ram.ts';
 
 const TURN_US = [1, 50] as const;
 
@@ -65,6 +66,9 @@ export class LibvirtMachine {
       },
       notes: this.#notes(),
       streams: this.#streams(),
+      ram: simDomainRam(this),
+      disks: this.#disks(),
+      checkXml: () => {},
       findQemu: (name) => {
         const qemu = daemon.domain(name)?.qemu ?? null;
         if (qemu === null) return null;
@@ -76,7 +80,7 @@ export class LibvirtMachine {
     };
   }
 
-  disks(): DomainDiskHost {
+  #disks(): DomainDiskHost {
     return {
       ...simDiskHost(this.guests),
       reserved: new Set(),

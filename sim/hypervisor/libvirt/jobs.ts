@@ -58,8 +58,7 @@ export function undo(domain: SimDomain, then: () => void): void {
   };
   const { job } = domain;
   domain.ask(then, step, (isDone) => {
-    if (!isDone)
-      return domain.qemu?.after(LOOK_US, () => domain.job === job && undo(domain, then));
+    if (!isDone) return domain.qemu?.after(LOOK_US, () => domain.job === job && undo(domain, then));
     domain.endJob();
     then();
   });

@@ -67,7 +67,9 @@ function deviceCarrier(
     ends.push(near, far);
     const from = new Channel(near);
     const pass = ({ type, value, body }: Frame): void => {
-      far.write(record(type, type === RECORD.header ? value & ~FEATURE.ignoresShared : value, body));
+      far.write(
+        record(type, type === RECORD.header ? value & ~FEATURE.ignoresShared : value, body),
+      );
     };
     near.subscribe(() => {
       for (let next = from.readRecord(); next !== null; next = from.readRecord()) {

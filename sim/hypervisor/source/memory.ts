@@ -59,7 +59,11 @@ function track(process: SimQemuProcess): TrackedRam {
  * what the state machines can observe: it notices the end of the stream, takes time to drain, and
  * reports the destination's backlog.
  */
-export function pageCarrier(guests: HostGuests, qemu: SimQemu | null, options: CarrierOptions): Carrier {
+export function pageCarrier(
+  guests: HostGuests,
+  qemu: SimQemu | null,
+  options: CarrierOptions,
+): Carrier {
   const { world } = guests.host;
   const later = (run: () => void): void => guests.later(CARRIED_US, run);
   const whole = passThrough(options, later);

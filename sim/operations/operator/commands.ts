@@ -8,6 +8,7 @@ import type {
   GroupMember,
   MigrationReceipt,
 } from '../../../src/api.ts';
+import type { DomainOptions } from '../../../src/ports/domains.ts';
 import type { MigrateOptions } from '../../../src/ports/move.ts';
 import type { Plan, PlanGoal, VmRules } from '../../../src/ports/placement.ts';
 import type { VmPlace, VmSpec } from '../../../src/ports/vms.ts';
@@ -16,6 +17,7 @@ import type { SimHost } from '../../world/host.ts';
 
 export type Command =
   | { readonly type: 'define'; readonly vm: string; readonly spec: VmSpec | null }
+  | { readonly type: 'adoptDomain'; readonly options: DomainOptions }
   | { readonly type: 'setRules'; readonly vm: string; readonly rules: VmRules }
   | { readonly type: 'start'; readonly vm: string; readonly host?: string }
   | { readonly type: 'stop'; readonly vm: string; readonly force: boolean }
@@ -58,6 +60,8 @@ export function send(commands: NodeCommands, command: Command, done: Completion<
   switch (command.type) {
     case 'define':
       return commands.define(command.vm, command.spec, done);
+    case 'adoptDomain':
+      return commands.adoptDomain(command.options, done);
     case 'setRules':
       return commands.setRules(command.vm, command.rules, done);
     case 'start':

@@ -5,6 +5,7 @@ import { SimRamFile } from '../../hypervisor/direct/ram-file.ts';
 import type { SimImage } from '../../hypervisor/disk/image.ts';
 import { SHARED_VOLUME } from '../../hypervisor/disk/storage.ts';
 import type { GuestSpec } from '../../hypervisor/host-guests.ts';
+import type { DomainShape } from '../../hypervisor/libvirt/definition.ts';
 import type { SimHost } from '../../world/host.ts';
 import type { Feature } from '../features.ts';
 
@@ -14,6 +15,8 @@ export interface CatalogVm {
   readonly name: string;
   readonly spec: VmSpec;
   readonly rules: VmRules;
+  /** Set for a domain of libvirt. `spec` then only describes its QEMU. */
+  readonly domain?: DomainShape;
 }
 
 export const DISK_PAGES = 8;
@@ -40,7 +43,14 @@ export function catalogOf(features: ReadonlySet<Feature>): readonly CatalogVm[] 
   if (features.has('rules')) {
     vms.push({ name: 'mail', spec: memorySpec(0), rules: ruled({ requires: { rack: ['even'] } }) });
   }
-  return vms;
+  return features.has('domains') ? vms.map(asDomain) : vms;
+}
+
+function asDomain(vm: CatalogVm, index: number): CatalogVm {
+  if (vm.spec.kind !== 'qemu') return vm;
+  const { diskFiles: [disk] = [], pageCount, ram } = guestSpecOf(vm.name, vm.spec, 0);
+  const uuid = `00000000-0000-4000-8000-00000000000${index}`;
+  return { ...vm, domain: { name: vm.name, uuid, pageCount, hasSharedRam: ram !== null, disk } };
 }
 
 export function rackOf({ index }: SimHost): string {

@@ -55,6 +55,7 @@ export class Machine {
 
   losePower(): void {
     storageOf(this.host).losePower();
+    this.#site.libvirt?.on(this.host).losePower();
     for (const copy of this.#site.copies.on(this.host)) this.#site.copies.kill(copy);
     this.isHung = false;
     this.isIsolated = false;

@@ -18,6 +18,7 @@ import { type CatalogVm, catalogOf, guestSpecOf, rackOf } from './catalog.ts';
 import { Copies } from './copies.ts';
 import type { Backup } from './data-directory.ts';
 import { FENCING, runFencingCommand } from './fencing-device.ts';
+import { SiteLibvirt } from './libvirt.ts';
 import { Machine } from './machine.ts';
 
 export const SECOND_US = 1_000_000;
@@ -33,6 +34,8 @@ export class Site {
   readonly journal: Journal = new Journal();
   readonly agents: SimAgents;
   readonly copies: Copies;
+  /** Null at a site without domains. */
+  readonly libvirt: SiteLibvirt | null;
   readonly vms: readonly CatalogVm[];
   /** The VMs whose current disks an operator has named by hand. */
   readonly redefinedVms: Set<string> = new Set();
@@ -64,6 +67,7 @@ export class Site {
       labels: (host) => ({ rack: rackOf(host) }),
       fencing: features.has('fencing') ? FENCING : {},
       vms: (host) => this.#vmPorts(host),
+      libvirt: (host) => this.libvirt?.on(host) ?? null,
       failsRecord: (host) => this.#failsRecord(host),
       allowsQemuFault: () => !this.isCalm && features.has('qemuFaults'),
       fillsEarly: world.random('early pages').below(3) === 0,
@@ -78,6 +82,7 @@ export class Site {
       if (event.status.error?.message.includes('ENOSPC')) this.agents.hurt.add(host);
     });
     this.copies = new Copies(this.agents, this.journal);
+    this.libvirt = features.has('domains') ? new SiteLibvirt(this) : null;
     this.journal.on('copyStarted', (host, { copy }) => {
       if (this.machine(host).isIsolated) copy.process.setBlocked(true);
     });
@@ -91,6 +96,16 @@ export class Site {
   hasRunAtOwner(host: SimHost, vm: string): boolean {
     const ownership = this.agents.node(host)?.ownership;
     return (ownership?.history(vm)?.ranEpoch ?? 0) === ownership?.get(vm)?.epoch;
+  }
+
+  /** Returns false if the boot fails. */
+  beginBoot(host: SimHost, vm: string, spec: VmSpec): boolean {
+    if (this.failingBoots.delete(host) || this.machine(host).isIsolated) return false;
+    if (this.world.buggify('a VM fails to boot') && !this.isCalm) return false;
+    this.journal.note('booting', host, { vm, spec });
+    this.agents.log.vm(vm).isPausedByOperator = false;
+    this.agents.log.restarts(vm);
+    return true;
   }
 
   #started(host: SimHost, node: SpawnedNode): void {
@@ -122,16 +137,9 @@ export class Site {
 
   #boot(host: SimHost, vm: string, spec: VmSpec, done: Completion<Guest>): void {
     this.agents.guests(host).afterStart(() => {
-      if (
-        this.failingBoots.delete(host) ||
-        this.machine(host).isIsolated ||
-        (this.world.buggify('a VM fails to boot') && !this.isCalm)
-      ) {
+      if (!this.beginBoot(host, vm, spec)) {
         return done(failed(new DwcpError('ERR_DWCP_GUEST_FAILED', `"${vm}" ended as it started`)));
       }
-      this.journal.note('booting', host, { vm, spec });
-      this.agents.log.vm(vm).isPausedByOperator = false;
-      this.agents.log.restarts(vm);
       const epoch = this.agents.node(host)?.ownership.get(vm)?.epoch ?? 0;
       bootGuest(this.agents.guests(host), guestSpecOf(vm, spec, epoch), done);
     });

@@ -19,6 +19,7 @@ import {
 } from './outages.ts';
 import { anyPlan } from './plans.ts';
 import { repairAnyHost } from './repair.ts';
+import { restartWithVirsh, useVirsh } from './virsh.ts';
 import { crash, patrol, redefine, restart, startTwice } from './vms.ts';
 
 export interface Task {
@@ -59,6 +60,9 @@ const TASKS: Readonly<Record<string, Task>> = {
   changeEngine: { needs: 'engineChanges', weight: 2, run: changeEngine },
   hold: { needs: 'holds', weight: 12, run: holdMigration },
   holdPlan: { needs: 'holds', weight: 3, run: (op, { name }) => holdEvacuation(op, name) },
+  virsh: { needs: 'domains', weight: 5, run: useVirsh },
+  restartWithVirsh: { needs: 'domains', weight: 1, run: restartWithVirsh },
+  migrateDomain: { needs: 'domains', weight: 10, run: migrate },
 };
 
 export function drawTask(op: Operator): Task & { readonly name: string } {

@@ -29,7 +29,8 @@ export function* migrate(op: Operator, vm: CatalogVm): Script<Outcome<MigrationR
 function drawOptions(op: Operator, vm: CatalogVm, to: SimHost): MigrateOptions {
   const { features, isCalm } = op.site;
   const isLocal = op.hasLocalDisk(vm.name);
-  const mayPostcopy = features.has('postcopy') && vm.spec.kind === 'qemu' && !isLocal && !isCalm;
+  const isPlainQemu = vm.spec.kind === 'qemu' && vm.domain === undefined;
+  const mayPostcopy = features.has('postcopy') && isPlainQemu && !isLocal && !isCalm;
   const allowPostcopy = mayPostcopy && op.chance(60);
   const mayThrottle = features.has('throttle') && features.has('sharedRam') && !isCalm;
   // Copying a disk on a shared volume is a mistake. It must be refused, or the log must end up

@@ -36,7 +36,7 @@ export function* takeSnapshot(op: Operator, vm: CatalogVm): Script {
   const { world, journal } = op.site;
   const qemu = runningQemu(op, vm.name);
   const [top] = qemu?.block.images ?? [];
-  if (qemu === undefined || top === undefined) return;
+  if (qemu === undefined || top === undefined || vm.domain !== undefined) return;
   const file = `${posix.dirname(top.path)}/${vm.name}-${world.nowUs}.qcow2`;
   if (!qemu.run('blockdev-snapshot-sync', { device: 'vda', 'snapshot-file': file }).ok) return;
   journal.note('snapshot', qemu.simHost, { vm: vm.name, file });

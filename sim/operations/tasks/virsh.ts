@@ -22,7 +22,12 @@ export function* adoptDomain(op: Operator, vm: CatalogVm, host: SimHost): Script
 }
 
 /** `virsh start`, from an old copy of the XML if the host has no definition. */
-export function virshStart(site: Site, vm: CatalogVm, host: SimHost, done = (_?: unknown) => {}): void {
+export function virshStart(
+  site: Site,
+  vm: CatalogVm,
+  host: SimHost,
+  done = (_?: unknown) => {},
+): void {
   defineIfMissing(site, vm, host);
   const daemon = answering(site, host);
   const domain = daemon?.domain(vm.name);
@@ -72,7 +77,8 @@ export function* restartWithVirsh(op: Operator, vm: CatalogVm): Script {
 
 function defineIfMissing(site: Site, { domain }: CatalogVm, host: SimHost): void {
   const daemon = answering(site, host);
-  if (domain !== undefined && daemon?.domain(domain.name) === null) daemon.define(domainXml(domain));
+  if (domain !== undefined && daemon?.domain(domain.name) === null)
+    daemon.define(domainXml(domain));
 }
 
 function answering(site: Site, host: SimHost): SimLibvirtd | null {

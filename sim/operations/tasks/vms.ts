@@ -6,13 +6,17 @@ import type { Operator } from '../operator/operator.ts';
 import type { Script } from '../operator/script.ts';
 import { type CatalogVm, DISK_PAGES, memorySpec } from '../site/catalog.ts';
 import { bringUp } from './recovery.ts';
+import { adoptDomain } from './virsh.ts';
 
 /** Installs and defines the VM on the first host, which is a voter, and starts it. */
-export function* install(op: Operator, { name: vm, spec, rules }: CatalogVm): Script {
+export function* install(op: Operator, entry: CatalogVm): Script {
+  const { name: vm, spec, rules, domain } = entry;
   const host = op.site.world.hostAt(0);
   const disks = spec.kind === 'qemu' ? [...spec.sharedDisks, ...spec.localDisks] : [];
   for (const file of disks) storageOf(host).install(file, DISK_PAGES);
-  while (!(yield* withConsent(op, host, { type: 'define', vm, spec })).ok) yield* op.sleep(0.3);
+  if (domain !== undefined) yield* adoptDomain(op, entry, host);
+  else
+    while (!(yield* withConsent(op, host, { type: 'define', vm, spec })).ok) yield* op.sleep(0.3);
   while (
     rules !== NO_RULES &&
     !(yield* withConsent(op, host, { type: 'setRules', vm, rules })).ok

@@ -1,0 +1,31 @@
+/** Builds the shipped libvirt driver for a starting agent. */
+import { LibvirtHypervisor } from '../../../src/hypervisors/libvirt/hypervisor.ts';
+import { HostLibvirt } from '../../../src/hypervisors/libvirt/local-libvirt.ts';
+import type { LocalLibvirt } from '../../../src/ports/domains.ts';
+import type { Hypervisor } from '../../../src/ports/hypervisor.ts';
+import { succeeded } from '../../../src/util/errors.ts';
+import { checkResumes } from '../launcher/true-resumes.ts';
+import type { LibvirtMachine } from './host.ts';
+
+export interface LibvirtDriver {
+  readonly hypervisor: Hypervisor;
+  readonly domains: LocalLibvirt;
+}
+
+export function startLibvirtDriver(machine: LibvirtMachine): LibvirtDriver {
+  const { guests, daemon } = machine;
+  daemon.powerOn();
+  const host = machine.ports();
+  const hypervisor = new LibvirtHypervisor(host);
+  const domains = new HostLibvirt({
+    clock: host.clock,
+    daemon: host.daemon,
+    hook: daemon.hook,
+    isPresent: () => true,
+    isSaved: () => false,
+    attach: (name, sharedDisks, done) => hypervisor.attach({ name, sharedDisks }, done),
+    checkXml: host.checkXml,
+    checkFiles: (_name, _spec, done) => guests.answer(done, () => succeeded(undefined)),
+  });
+  return { hypervisor: checkResumes(guests, hypervisor), domains };
+}
