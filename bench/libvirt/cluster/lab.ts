@@ -169,7 +169,8 @@ export class LibvirtCluster {
       settingsOf: (directory, name) => {
         // As on a real host, QEMU's user may reach the data directory.
         chmodSync(directory, 0o755);
-        return { ...settings, ...settingsOf?.(directory, name) };
+        const libvirt = { allow: { paths: [this.shared] } };
+        return { libvirt, ...settings, ...settingsOf?.(directory, name) };
       },
       reach: async (name, address) => {
         const gateway = await startGateway(this.host(name), address);

@@ -10,6 +10,17 @@ export const DEFAULT_LIBVIRT_SOCKET = '/run/libvirt/libvirt-sock';
 export interface LibvirtSettings {
   /** libvirtd's unix socket; default {@link DEFAULT_LIBVIRT_SOCKET}. */
   readonly socket?: string | undefined;
+  readonly allow?: LibvirtAllowed | undefined;
+}
+
+/** What the XML of a domain from another host may name, besides libvirt's own directories. */
+export interface LibvirtAllowed {
+  /** Files, block devices and whole directories. */
+  readonly paths?: readonly string[] | undefined;
+  /** The servers of network disks. A final `*` matches any ending. */
+  readonly servers?: readonly string[] | undefined;
+  /** Elements accepted as they are, such as `devices/filesystem`. Other hosts are then root here. */
+  readonly unchecked?: readonly string[] | undefined;
 }
 
 export interface LibvirtDaemon {

@@ -1,0 +1,61 @@
+/** The other files that the header of a qcow2 image names. */
+
+export const QCOW2_HEAD_BYTES = 65_536;
+const MAGIC = 0x514649fb;
+const AT = {
+  version: 4,
+  backingOffset: 8,
+  backingLength: 16,
+  features: 76,
+  headerLength: 100,
+} as const;
+const VERSION_2_HEADER_BYTES = 72;
+const FEATURE_DATA_FILE = 4;
+const EXTENSION = { end: 0, backingFormat: 0xe2792aca } as const;
+
+export interface Qcow2Links {
+  readonly backingFile: string | null;
+  readonly isBackingRaw: boolean;
+  /** What the image has that cannot be checked. */
+  readonly problem: string | null;
+}
+
+/** Reads the start of an image. Null unless it is qcow2. */
+export function readQcow2Links(head: Uint8Array): Qcow2Links | null {
+  const view = new DataView(head.buffer, head.byteOffset, head.length);
+  if (head.length < 4 || view.getUint32(0) !== MAGIC) return null;
+  const unchecked = (problem: string): Qcow2Links => ({
+    backingFile: null,
+    isBackingRaw: false,
+    problem,
+  });
+  const textAt = (at: number, length: number): string => {
+    if (at + length > head.length) throw new RangeError();
+    return new TextDecoder('utf-8', { fatal: true, ignoreBOM: true }).decode(
+      head.subarray(at, at + length),
+    );
+  };
+  try {
+    const isOld = view.getUint32(AT.version) < 3;
+    if (!isOld && view.getUint32(AT.features) & FEATURE_DATA_FILE)
+      return unchecked('an external data file');
+    const nameAt = Number(view.getBigUint64(AT.backingOffset));
+    const backingFile = nameAt === 0 ? '' : textAt(nameAt, view.getUint32(AT.backingLength));
+    if (backingFile === '') return { backingFile: null, isBackingRaw: false, problem: null };
+    // A name such as `json:{...}` or `nbd://...` is no path.
+    if (/^[^/]*:|\0/.test(backingFile)) return unchecked('a backing store that is not a file');
+    const formats: string[] = [];
+    let at = isOld ? VERSION_2_HEADER_BYTES : view.getUint32(AT.headerLength);
+    while (at < nameAt && view.getUint32(at) !== EXTENSION.end) {
+      const length = view.getUint32(at + 4);
+      if (view.getUint32(at) === EXTENSION.backingFormat) formats.push(textAt(at + 8, length));
+      at += 8 + Math.ceil(length / 8) * 8;
+    }
+    const format = formats.join();
+    if (format !== 'raw' && format !== 'qcow2')
+      return unchecked('a backing file that is not declared as raw or qcow2');
+    return { backingFile, isBackingRaw: format === 'raw', problem: null };
+  } catch {
+    return unchecked('a damaged header');
+  }
+}

@@ -1,0 +1,158 @@
+import assert from 'node:assert/strict';
+import { mkdtempSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { after, test } from 'node:test';
+import fc from 'fast-check';
+import { peerXmlCheck } from '../../src/hypervisors/libvirt/real/peer-xml.ts';
+import type { LibvirtAllowed } from '../../src/ports/libvirt/daemon.ts';
+import { readQcow2Links } from '../../src/protocols/libvirt/allow/qcow2.ts';
+import { parseXml } from '../../src/protocols/libvirt/xml.ts';
+
+const ID = { name: 'vm1', uuid: '11111111-2222-4333-8444-555555555555' };
+const images = mkdtempSync(join(tmpdir(), 'dwcp-images-'));
+const outside = mkdtempSync(join(tmpdir(), 'dwcp-outside-'));
+const SECRET = join(outside, 'secret');
+writeFileSync(SECRET, '');
+after(() => {
+  for (const directory of [images, outside]) rmSync(directory, { recursive: true });
+});
+
+function check(body: string, allow: LibvirtAllowed = {}): void {
+  const xml = `<domain type='kvm' id='3'><name>vm1</name><uuid>${ID.uuid}</uuid>${body}</domain>`;
+  const settings = {
+    libvirt: { allow: { paths: [images], ...allow } },
+    network: { allow: ['br*'] },
+  };
+  peerXmlCheck(settings)(parseXml(xml), ID);
+}
+
+const devices = (xml: string): string => `<devices>${xml}</devices>`;
+const disk = (file: string, more = ''): string =>
+  devices(`<disk type='file'><driver type='qcow2'/><source file='${file}'/>${more}</disk>`);
+
+function qcow2(backing: string, format = 'qcow2', features = 0): Buffer {
+  const head = Buffer.alloc(1024);
+  const fields = {
+    0: 0x514649fb,
+    4: 3,
+    12: 256,
+    16: backing.length,
+    76: features,
+    100: 104,
+    104: 0xe2792aca,
+    108: format.length,
+  };
+  for (const [at, value] of Object.entries(fields)) head.writeUInt32BE(value, Number(at));
+  head.write(format, 112);
+  head.write(backing, 256);
+  return head;
+}
+
+function image(name: string, content: Buffer): string {
+  writeFileSync(join(images, name), content);
+  return join(images, name);
+}
+
+test('a running domain as virt-install makes it is allowed', () => {
+  check(`<metadata><o:libosinfo xmlns:o='http://libosinfo.org/'><o:os id='http://debian.org/12'/></o:libosinfo></metadata>
+    <description>web/db</description><memory unit='KiB'>1048576</memory><vcpu placement='static'>2</vcpu>
+    <memoryBacking><source type='memfd'/><access mode='shared'/></memoryBacking>
+    <resource><partition>/machine</partition></resource>
+    <os firmware='efi'><type arch='x86_64' machine='pc-q35-7.2'>hvm</type><boot dev='hd'/>
+      <loader readonly='yes' type='pflash'>/usr/share/OVMF/OVMF_CODE_4M.fd</loader>
+      <nvram template='/usr/share/OVMF/OVMF_VARS_4M.fd'>/var/lib/libvirt/qemu/nvram/vm1_VARS.fd</nvram></os>
+    <features><acpi/><vmport state='off'/></features><cpu mode='custom'><model>EPYC</model></cpu>
+    <clock offset='utc'><timer name='rtc' tickpolicy='catchup'/></clock><on_crash>destroy</on_crash>
+    <devices><emulator>/usr/bin/qemu-system-x86_64</emulator>
+      <disk type='file' device='disk'><driver name='qemu' type='qcow2'/><source file='${images}/new' index='1'/>
+        <backingStore/><target dev='vda' bus='virtio'/><iotune><read_iops_sec>9</read_iops_sec></iotune></disk>
+      <disk type='file' device='cdrom'><target dev='sda' bus='sata'/><readonly/></disk>
+      <controller type='pci' model='pcie-root-port'><model name='pcie-root-port'/><target chassis='1'/></controller>
+      <interface type='bridge'><mac address='52:54:00:00:00:01'/><source bridge='br0'/><target dev='vnet0'/></interface>
+      <console type='pty' tty='/dev/pts/1'><source path='/dev/pts/1'/><target type='serial'/></console>
+      <channel type='unix'><source mode='bind' path='/var/lib/libvirt/qemu/channel/target/domain-3-vm1/agent'/></channel>
+      <graphics type='vnc' port='5900' passwd='a/b'><listen type='address' address='127.0.0.1'/></graphics>
+      <tpm model='tpm-crb'><backend type='emulator' version='2.0'/></tpm><input type='tablet' bus='usb'/>
+      <rng model='virtio'><backend model='random'>/dev/urandom</backend></rng><audio id='1' type='none'/>
+      <video><model type='qxl'/></video><redirdev bus='usb' type='spicevmc'/><memballoon model='virtio'/>
+    </devices>
+    <seclabel type='dynamic' model='dac' relabel='yes'><label>+64055:+64055</label></seclabel>`);
+});
+
+test("what would reach the host's programs, files or services is refused", () => {
+  for (const body of [
+    `<q:commandline xmlns:q='http://libvirt.org/schemas/domain/qemu/1.0'/>`,
+    `<seclabel type='static' model='dac'><label>+0:+0</label></seclabel>`,
+    `<seclabel type='none' model='apparmor'/>`,
+    `<os><kernel>${SECRET}</kernel></os>`,
+    `<os><kernel>${images}/<boot/>..</kernel></os>`,
+    `<os><nvram>/usr/share/a</nvram></os>`,
+    `<os><loader type='pflash'>/usr/share/a</loader></os>`,
+    `<sysinfo type='fwcfg'><entry name='a' file='secret'/></sysinfo>`,
+    '<constructor/>',
+    disk(SECRET),
+    disk(`${images}/../a`),
+    disk(`${images}-other/a`),
+    disk(`${images}/a`, `<backingStore type='file'><source file='${SECRET}'/></backingStore>`),
+    ...[
+      `<emulator>${images}/qemu-system-x86_64</emulator>`,
+      `<filesystem><source dir='${images}'/></filesystem>`,
+      '<hostdev/>',
+      `<disk type='block'><source dev='/dev/made-up'/></disk>`,
+      `<disk type='file'><source x:file='secret'/></disk>`,
+      `<disk type='file'><driver type='vmdk'/></disk>`,
+      `<disk type='volume'><source pool='made-up' volume='a'/></disk>`,
+      `<disk type='network'><source protocol='nbd'><host name='storage.invalid'/></source></disk>`,
+      `<disk type='network'><source protocol='rbd' name='a/b'/></disk>`,
+      `<interface type='ethernet'><script path='a'/></interface>`,
+      `<interface type='bridge'><source bridge='admin0'/></interface>`,
+      `<serial type='file'><source path='${SECRET}'/></serial>`,
+      `<serial type='pty'><log file='${SECRET}'/></serial>`,
+      `<channel type='unix'><source path='/run/libvirt/qemu/channel/a'/></channel>`,
+      `<tpm><backend type='passthrough'/></tpm>`,
+      `<rng><backend model='random'>${SECRET}</backend></rng>`,
+    ].map(devices),
+  ]) {
+    assert.throws(() => check(body), { code: 'ERR_DWCP_UNSUPPORTED' }, body);
+  }
+  assert.throws(() => check('<name>vm2</name>'), /describes another domain/);
+});
+
+test('the setting that a refusal names allows it', () => {
+  const shared = devices(`<filesystem><source dir='/srv'/></filesystem>`);
+  assert.throws(() => check(shared), { hint: /"devices\/filesystem" to libvirt.allow.unchecked/ });
+  check(shared, { unchecked: ['devices/filesystem'] });
+  check(disk(SECRET), { paths: [outside] });
+  const ceph = `<disk type='network'><source protocol='rbd' name='a/b'><host name='ceph1'/></source></disk>`;
+  check(devices(ceph), { servers: ['ceph*'] });
+});
+
+test('links and the headers of images cannot lead out of the allowed directories', () => {
+  symlinkSync(SECRET, join(images, 'link'));
+  assert.throws(() => check(disk(join(images, 'link'))), /by the link/);
+  image('base', qcow2(''));
+  check(disk(image('good', qcow2('base'))));
+  const leak = image('leak', qcow2(SECRET, 'raw'));
+  assert.throws(() => check(disk(image('top', qcow2('leak')))), /the path .*secret/);
+  check(disk(leak, '<backingStore/>'));
+  assert.throws(() => check(disk(image('data', qcow2('', '', 4)), '<backingStore/>')), /data file/);
+  assert.throws(() => check(disk(image('json', qcow2('json:{}')))), /not a file/);
+  assert.throws(() => check(disk(image('vmdk', qcow2('base', 'vmdk')))), /raw or qcow2/);
+  assert.throws(() => check(disk(image('loop', qcow2('loop')))), /endless/);
+});
+
+test('a damaged header names a plain path, or none', () => {
+  const damage = fc.array(fc.tuple(fc.nat(270), fc.nat(255)));
+  fc.assert(
+    fc.property(damage, fc.nat(1024), (changes, length) => {
+      const head = qcow2('base');
+      for (const [at, value] of changes) head[at] = value;
+      assert.doesNotMatch(
+        readQcow2Links(head.subarray(0, length))?.backingFile ?? '',
+        /^[^/]*:|\0/,
+      );
+    }),
+    { numRuns: 2000 },
+  );
+});
