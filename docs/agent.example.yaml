@@ -98,6 +98,11 @@ qemu:
 
 libvirt:
   socket: /run/libvirt/libvirt-sock
+  # What a domain from another host may use, besides libvirt's own directories.
+  allow:
+    paths: []
+    servers: []
+    unchecked: []
 
 network:
   allow: ['*']

@@ -275,7 +275,19 @@ export const agentConfigSchema: z.ZodType<AgentConfig> = z.strictObject({
     })
     .prefault({}),
   /** The libvirtd whose domains this host manages. A host without libvirt needs no setting. */
-  libvirt: z.strictObject({ socket: of(path).default(DEFAULT_LIBVIRT_SOCKET) }).prefault({}),
+  libvirt: z
+    .strictObject({
+      socket: of(path).default(DEFAULT_LIBVIRT_SOCKET),
+      /** What the XML of a domain from another host may name, besides libvirt's own directories. */
+      allow: z
+        .strictObject({
+          paths: z.array(z.string().regex(/^\//, 'an absolute path')).max(1000).default([]),
+          servers: z.array(z.string().min(1)).max(100).default([]),
+          unchecked: z.array(z.string().min(1)).max(100).default([]),
+        })
+        .prefault({}),
+    })
+    .prefault({}),
   /**
    * An on-disk cache of page contents, so that peers need not send the same page to this host
    * again.

@@ -53,7 +53,8 @@ const PROCEDURES = {
   lifecycleEvent: 318,
 } as const;
 const ERRORS = { noDomain: 42, invalidOperation: 55, unsupportedOperation: 84 } as const;
-const KEEP_NVRAM_AND_TPM = 8 | 64;
+/** Removes a managed save, which would otherwise refuse the call. Keeps NVRAM and TPM state. */
+const UNDEFINE_FLAGS = 1 | 8 | 64;
 const NO_FLAGS = int(0);
 const NO_COOKIE = bytes(new Uint8Array());
 const OFF: DomainState = { state: 'off', pausedBy: null };
@@ -120,7 +121,7 @@ function connectionOn(channel: RpcChannel, socket: Socket): LibvirtConnection {
     xml: (id, flags, done) => ask(done, 'xml', [domain(id), int(flags)], (reply) => reply.text()),
     isPersistent: (id, done) => ask(done, 'isPersistent', [domain(id)], isSet),
     define: (xml, done) => ask(done, 'define', [text(xml)], readDomain),
-    undefine: (id, done) => ask(done, 'undefine', [domain(id), int(KEEP_NVRAM_AND_TPM)], nothing),
+    undefine: (id, done) => ask(done, 'undefine', [domain(id), int(UNDEFINE_FLAGS)], nothing),
     start: (id, done) => ask(done, 'start', [domain(id), NO_FLAGS], nothing),
     resume: (id, done) => ask(done, 'resume', [domain(id)], nothing),
     shutdown: (id, done) => ask(done, 'shutdown', [domain(id)], nothing),

@@ -28,6 +28,7 @@ import { attempt } from '../../steps.ts';
 import { ThreadThrottle } from '../../thread-throttle.ts';
 import { realDomainDiskHost } from '../disks/real-host.ts';
 import { libvirtDaemon } from './daemon.ts';
+import { peerXmlCheck } from './peer-xml.ts';
 import { realDomainRam } from './ram.ts';
 import { realStreams } from './streams.ts';
 
@@ -49,7 +50,7 @@ export function realDomainHost(options: RealHostOptions): DomainHost {
     streams: realStreams(join(runDirectory, 'dwcp')),
     ram: realDomainRam(directUnderKvm),
     disks: realDomainDiskHost({ dataDir, qemu }),
-    checkXml: () => {},
+    checkXml: peerXmlCheck(options),
     findQemu: (name) => findQemu(join(runDirectory, 'qemu', `${name}.pid`), name),
     process: hostProcess,
     later: (work) => void setImmediate(work),

@@ -41,11 +41,11 @@ export interface PeerXmlSettings extends Pick<QemuSettings, 'network'> {
   readonly libvirt?: LibvirtSettings | undefined;
 }
 
-/** The returned function throws a `DwcpError` unless this host allows the domain. */
+/** The returned function throws a `DwcpError` unless this host allows the domain, and it is `id`. */
 export function peerXmlCheck({
   libvirt = {},
   network,
-}: PeerXmlSettings): (domain: XmlElement, id: DomainId) => void {
+}: PeerXmlSettings): (domain: XmlElement, id?: DomainId) => void {
   const policy = { ...libvirt.allow, networks: network?.allow ?? DEFAULT_NETWORK.allow };
   const root = rootOf(libvirt.socket ?? DEFAULT_LIBVIRT_SOCKET);
 
@@ -85,7 +85,7 @@ export function peerXmlCheck({
     if (format === 'qcow2') checkImage(vm, path, find(layer, 'backingStore') === undefined);
   };
 
-  return (domain, id) => {
+  return (domain, id = idOf(domain)) => {
     const paths = checkDomainXml(domain, id, policy);
     const disks = policy.unchecked?.includes('devices/disk') ? [] : findAll(domain, 'devices/disk');
     const layers = disks
@@ -100,6 +100,10 @@ export function peerXmlCheck({
       throw new DwcpError('ERR_DWCP_STORAGE', what, { cause });
     }
   };
+}
+
+function idOf(domain: XmlElement): DomainId {
+  return { name: textAt(domain, 'name') ?? '', uuid: textAt(domain, 'uuid') ?? '' };
 }
 
 /** Follows all links. The end of the path need not exist yet, but a dangling link throws. */
