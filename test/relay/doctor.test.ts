@@ -8,7 +8,8 @@ const READY = {
 migration_host = "127.0.1.2"
 migration_address = "127.0.1.2" # for the relay
 migration_port_min = 49200
-migration_port_max = 49203`,
+migration_port_max = 49203
+dynamic_ownership = 0`,
   '/etc/libvirt/libvirtd.conf': 'keepalive_interval = -1',
   '/proc/7/cmdline': 'node\0/usr/bin/dwcp\0relay\0--accept=127.0.1.2:49200-49203\0',
 };
@@ -18,8 +19,9 @@ function examined(files: Readonly<Record<string, string>>, hasLibvirt = true): D
     ...thisHost(),
     readText: (path) => files[path] ?? null,
     names: () => ['7'],
-    access: () => 'absent',
-    run: () => ({ succeeded: hasLibvirt, output: '9.0.0\n', errors: '' }),
+    access: () => (hasLibvirt ? 'usable' : 'absent'),
+    isRoot: true,
+    run: () => ({ succeeded: hasLibvirt, output: 'Running against daemon: 9.0.0\n', errors: '' }),
   });
 }
 

@@ -30,7 +30,7 @@ export function addDemoCommand(program: Command): void {
   )
     .option(
       '--guest <kind>',
-      'memory (the built-in test VM) or qemu (Linux; downloads QEMU and a kernel)',
+      'memory (the built-in test VM), qemu (Linux; downloads QEMU and a kernel) or libvirt (the same as a domain; needs root)',
       'memory',
     )
     .addOption(
@@ -39,10 +39,13 @@ export function addDemoCommand(program: Command): void {
         'qemu: the accelerator; the default, auto, uses KVM where it works',
       ).choices(['kvm', 'tcg', 'auto']),
     )
-    .option('--size <bytes>', 'memory of the VM (default: 128MiB; 256MiB with qemu or internet)')
+    .option(
+      '--size <bytes>',
+      'memory of the VM (default: 128MiB; 256MiB with qemu, libvirt or internet)',
+    )
     .option(
       '--dirty-rate <rate>',
-      'rate of memory writes (default: 100MiB/s; qemu 16MiB/s; internet 512KiB/s)',
+      'rate of memory writes (default: 100MiB/s; qemu and libvirt 16MiB/s; internet 512KiB/s)',
     )
     .option(
       '--mode <mode>',
@@ -51,7 +54,7 @@ export function addDemoCommand(program: Command): void {
     )
     .addOption(profileOption())
     .addOption(postcopyOption())
-    .option('--disk', 'qemu: give the VM a local disk and migrate that too')
+    .option('--disk', 'qemu, libvirt: give the VM a local disk and migrate that too')
     .addOption(
       new Option('--transport <kind>', 'transport for memory')
         .choices(['auto', 'tcp', 'rdma'])

@@ -5,6 +5,7 @@ import { addCommand, type JsonOption, printResult } from '../output.ts';
 interface DoctorOptions extends JsonOption {
   readonly dataDir: string;
   readonly libvirt?: true;
+  readonly socket?: string;
 }
 
 export function addDoctorCommand(program: Command): void {
@@ -15,12 +16,16 @@ export function addDoctorCommand(program: Command): void {
     'dwcp doctor --json',
   )
     .option('--data-dir <dir>', "the agent's data directory", '/var/lib/dwcp')
-    .option('--libvirt', 'check instead what libvirt needs to migrate through a relay')
+    .option(
+      '--libvirt',
+      'check libvirt instead: its socket, version, hook, image ownership and relay',
+    )
+    .option('--socket <path>', "with --libvirt: libvirtd's socket, if it is not the usual one")
     .action(async (options: DoctorOptions) => {
       const { thisHost } = await import('../doctor/host.ts');
       const { examine, examineLibvirt, formatReport } = await import('../doctor/report.ts');
       const report = options.libvirt
-        ? examineLibvirt(thisHost())
+        ? examineLibvirt(thisHost(), options.socket)
         : examine(thisHost(), { dataDir: options.dataDir });
       printResult(options, report, formatReport(report));
       if (!report.ok) process.exitCode = 1;

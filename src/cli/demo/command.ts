@@ -23,6 +23,7 @@ import { diskArguments } from './demo-disk.ts';
 import { type DemoPath, demoOnWan, LOOPBACK, pathAt, pathInside } from './demo-path.ts';
 import { firmwareGuest } from './firmware-guest.ts';
 import { whyNoKvm, whyNoLinux } from './kvm-trial.ts';
+import type { LibvirtDemo } from './libvirt-demo.ts';
 import { demoQemu, linuxGuest } from './linux-guest.ts';
 import { type DemoDocument, type DemoOptions, runDemo } from './scenario.ts';
 import { TickWatch } from './tick-watch.ts';
@@ -31,6 +32,8 @@ export async function demo(options: DemoCommandOptions): Promise<void> {
   const say = (line: string) => process.stderr.write(`${line}\n`);
   const wanted = demoOptions(options);
   if (options.inside === undefined) warnOfPostcopy(options);
+  // The hosts of the libvirt demo make their own network.
+  if (wanted.guest === 'libvirt') return await demoOver(libvirtPath(wanted), wanted, options, say);
   if (wanted.mode === 'internet' && options.inside === undefined) {
     const { size, dirtyRate } = defaultsOf(wanted);
     if (options.size === undefined)
@@ -120,12 +123,18 @@ async function demoOver(
       settings = { ...settings, qemu };
     }
     signal.throwIfAborted();
-    cluster = await startDemoCluster({
-      settings,
-      signal,
-      ...path.cluster,
-      ...(isTrusting ? {} : WITH_LIAR),
-    });
+    let libvirt: LibvirtDemo | null = null;
+    if (guest === 'libvirt') {
+      const { startLibvirtDemo } = await import('./libvirt-demo.ts');
+      const network = wanted.mode === 'internet' ? 'wan' : 'loopback';
+      libvirt = await startLibvirtDemo(wanted, { settings, signal, network });
+      ({ cluster, watch } = libvirt);
+      choice = EMULATED_DOMAIN;
+      signal.throwIfAborted();
+    } else {
+      const liar = isTrusting ? {} : WITH_LIAR;
+      cluster = await startDemoCluster({ settings, signal, ...path.cluster, ...liar });
+    }
     say(`between the hosts: ${path.describe}`);
     if (choice?.system === 'firmware') {
       qemuArguments = await firmwareGuest(join(cluster.directory, 'firmware.bin'), wanted);
@@ -137,12 +146,13 @@ async function demoOver(
     if (guest === 'qemu') watch = new TickWatch(cluster.dataDirs);
     const scenario = { ...wanted, guestOptions, watch, say, onProgress: display.update };
     const moved = {
-      ...(await runDemo(cluster, scenario)),
+      ...(await runDemo(cluster, { ...scenario, start: libvirt?.start })),
       path: path.describe,
       ...(choice ?? NO_VM),
     };
     const document = isTrusting ? moved : { ...moved, ...(await accusationIn(cluster)) };
     display.stop();
+    for (const line of (await libvirt?.askVirsh()) ?? []) say(line);
     printResult(options, document, describeDemo(document, choice));
     if (watch?.fault) say(`the guest's serial port: ${watch.fault}`);
     const disks = [...document.disks, ...(document.back?.disks ?? [])];
@@ -162,6 +172,15 @@ async function demoOver(
 
 /** The built-in test VM is not a QEMU, so it has no accelerator. */
 const NO_VM = { accel: null, system: null, accelReason: null } as const;
+const EMULATED_DOMAIN: AcceleratorChoice = {
+  accel: 'tcg',
+  system: 'linux',
+  accelReason: 'the hosts of the libvirt demo have no /dev/kvm',
+};
+
+function libvirtPath({ mode }: Wanted): DemoPath {
+  return mode === 'internet' ? { describe: 'an emulated WAN', cluster: {} } : LOOPBACK;
+}
 
 type Wanted = RequestedAccelerator &
   Pick<
@@ -197,6 +216,7 @@ function nearPath({ transport, requireTransport }: Wanted): DemoPath {
 const DEFAULTS = {
   memory: { size: '128MiB', dirtyRate: '100MiB/s' },
   qemu: { size: '256MiB', dirtyRate: '16MiB/s' },
+  libvirt: { size: '256MiB', dirtyRate: '16MiB/s' },
   internet: { size: '256MiB', dirtyRate: '512KiB/s' },
 } as const;
 
@@ -210,15 +230,18 @@ function defaultsOf({ guest, mode }: Pick<Wanted, 'guest' | 'mode'>): {
 function demoOptions(options: DemoCommandOptions): Wanted {
   const { guest } = options;
   const mode = LINK_MODES.find((each) => each === options.mode);
-  if (guest !== 'memory' && guest !== 'qemu') throw wrong('--guest', guest, 'memory, qemu');
+  if (guest !== 'memory' && guest !== 'qemu' && guest !== 'libvirt')
+    throw wrong('--guest', guest, 'memory, qemu, libvirt');
+  if (guest === 'libvirt' && (options.trust === 'none' || options.transport === 'rdma'))
+    throw wrong('--guest', guest, 'memory or qemu, with --trust none or --transport rdma');
   if (mode === undefined) throw wrong('--mode', options.mode, LINK_MODES.join(', '));
   const { size, dirtyRate } = { ...defaultsOf({ guest, mode }), ...options };
   const memoryBytes = parseBytes(size);
-  const leastBytes = guest === 'qemu' ? 128 * 2 ** 20 : 2 ** 20;
+  const leastBytes = guest === 'memory' ? 2 ** 20 : 128 * 2 ** 20;
   if (memoryBytes < leastBytes) throw wrong('--size', size, `${formatBytes(leastBytes)} or more`);
   // This machine holds both the source and the destination VM. Outside datacenter mode, a QEMU VM
   // may need one more copy of its pages on each side.
-  const mostBytes = freemem() / (guest === 'qemu' && mode !== 'datacenter' ? 4 : 2);
+  const mostBytes = freemem() / (guest !== 'memory' && mode !== 'datacenter' ? 4 : 2);
   if (memoryBytes > mostBytes) {
     throw wrong(
       '--size',
@@ -228,7 +251,7 @@ function demoOptions(options: DemoCommandOptions): Wanted {
   }
   const profile = TRANSFER_PROFILES.find((each) => each === options.profile) ?? 'v3';
   const { allowPostcopy = false, disk = false } = options;
-  if (disk && guest !== 'qemu') throw wrong('--guest', guest, 'qemu, with --disk');
+  if (disk && guest === 'memory') throw wrong('--guest', guest, 'qemu, with --disk');
   if (options.accel !== undefined && guest !== 'qemu') {
     throw wrong('--guest', guest, 'qemu, with --accel');
   }
@@ -301,7 +324,7 @@ function describeDemo(
     ...(choice === null ? [] : [`accel      ${describeAccelerator(choice)}`]),
     `over       ${document.path}, by ${describeTransport(document)}; the link is in mode ${document.mode}`,
     `total      ${(document.totalMs / 1000).toFixed(2)} s, ${document.rounds} rounds, ${formatRate(document.goodputBytesPerSec)}`,
-    `downtime   ${document.downtimeMs.toFixed(1)} ms, ${document.guest === 'qemu' ? 'seen at its serial port' : 'seen by the guest'}`,
+    `downtime   ${document.downtimeMs.toFixed(1)} ms, ${document.guest === 'memory' ? 'seen by the guest' : 'seen at its serial port'}`,
     `sent       ${formatBytes(document.wireBytes)} (pages: ${pages.raw} raw, ${pages.compressed} compressed, ${pages.delta} delta, ${pages.duplicate} duplicate, ${pages.zero} zero)`,
     `workload   ${workload.operationsBefore} -> ${workload.operationsAfter} operations, invariant ${invariant}`,
     `verified   ${verdictOf(document)}`,

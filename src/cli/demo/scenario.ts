@@ -19,7 +19,7 @@ interface DemoClients {
   readonly clients: ReadonlyMap<string, DemoClient>;
 }
 
-const GUEST = 'demo';
+export const GUEST = 'demo';
 const SEE_LOG = 'See the log of the agents above, and run "dwcp doctor" to check this machine.';
 const LINK_WITHIN_MS = 120_000;
 const POLL_MS = 50;
@@ -42,6 +42,8 @@ export interface DemoOptions {
   readonly disk?: boolean;
   /** The options for the admin service's StartGuest call, which depend on the kind of VM. */
   readonly guestOptions: object;
+  /** Puts the VM on the first host, in place of that call. */
+  readonly start?: (() => Promise<void>) | undefined;
   /**
    * Observes the workload of a QEMU VM, which the agent cannot inspect. Null for the built-in test
    * VM.
@@ -120,7 +122,7 @@ export async function runDemo(cluster: DemoClients, options: DemoOptions): Promi
   options.say(`agents started: ${[...cluster.clients.keys()].join(', ')}`);
   const { watch } = options;
   await grouped(cluster);
-  await started(source, options);
+  await (options.start?.() ?? started(source, options));
   const { mode } = await linkTo(cluster, 'a', 'b');
   await watch?.ready();
   options.say(`VM "${GUEST}" is running on a; migrating it to b`);

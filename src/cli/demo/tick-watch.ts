@@ -32,7 +32,7 @@ const STDERR_TAIL_BYTES = 3000;
 const LINE_BYTES_MAX = 4096;
 
 export class TickWatch {
-  readonly #dataDirs: readonly string[];
+  readonly #files: () => readonly string[];
   readonly #search: NodeJS.Timeout;
   readonly #readers = new Map<string, SerialReader>();
   #text = '';
@@ -42,9 +42,12 @@ export class TickWatch {
   #longestGapMs = 0;
   #fault: string | null = null;
 
-  /** `dataDirs` are the agents' data directories, in the order in which the VM runs on them. */
-  constructor(dataDirs: readonly string[]) {
-    this.#dataDirs = dataDirs;
+  /** `dataDirs` are the agents' data directories, in the order in which the VM runs on them. `files` lists the serial files, if they are elsewhere. */
+  constructor(
+    dataDirs: readonly string[],
+    files = (): readonly string[] => dataDirs.flatMap(serialFiles),
+  ) {
+    this.#files = files;
     this.#search = setInterval(() => this.#findSerials(), SEARCH_INTERVAL_MS);
   }
 
@@ -94,7 +97,7 @@ export class TickWatch {
   protected onOtherLine(_line: string): void {}
 
   #findSerials(): void {
-    for (const path of this.#dataDirs.flatMap(serialFiles)) {
+    for (const path of this.#files()) {
       if (this.#readers.has(path)) continue;
       try {
         this.#readers.set(path, new SerialReader(path, () => this.#readAll()));

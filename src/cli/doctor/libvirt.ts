@@ -1,9 +1,10 @@
-/** Checks the host settings that libvirt needs in order to migrate through a relay. */
+/** Checks libvirt, and the settings that it needs in order to migrate through a relay. */
+import { hookFileOf } from '../../hypervisors/libvirt/real/hook.ts';
 import { parsePlaces, placeName } from '../../protocols/relay/place.ts';
 import { type Finding, fine, missing, warning } from './finding.ts';
 import type { DoctorHost } from './host.ts';
+import { probeDomains, QEMU_CONF } from './libvirt-domains.ts';
 
-const QEMU_CONF = '/etc/libvirt/qemu.conf';
 const DAEMON_CONF = '/etc/libvirt/libvirtd.conf';
 /** libvirt's own defaults. */
 const PORT_MIN = '49152';
@@ -13,9 +14,12 @@ const KEEPALIVE_COUNT = 5;
 
 type Conf = ReadonlyMap<string, string>;
 
-export function probeLibvirt(host: DoctorHost): readonly Finding[] {
+export function probeLibvirt(host: DoctorHost, socket: string): readonly Finding[] {
   const relayArguments = relayCommandLines(host);
-  const found = [probeDaemon(host), probeRelay(relayArguments)];
+  const found = [probeDaemon(host), ...probeDomains(host, socket)];
+  // A host whose agent manages domains needs no relay.
+  if (relayArguments.length === 0 && host.readText(hookFileOf(socket)) !== null) return found;
+  found.push(probeRelay(relayArguments));
   if (host.readText(QEMU_CONF) === null && host.access(QEMU_CONF) === 'denied') {
     return [
       ...found,

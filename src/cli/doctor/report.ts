@@ -1,4 +1,5 @@
 /** Runs all checks of `dwcp doctor` and formats the report. */
+import { DEFAULT_LIBVIRT_SOCKET } from '../../ports/libvirt/daemon.ts';
 import { probeDataDirectory } from './data-directory.ts';
 import type { Finding } from './finding.ts';
 import { probeGuests } from './guests.ts';
@@ -31,12 +32,12 @@ export function examine(host: DoctorHost, options: ExamineOptions): DoctorReport
   ]);
 }
 
-/**
- * The libvirt checks get a report of their own. They concern dwcp's relay for libvirt's migrations,
- * which has none of an agent's requirements.
- */
-export function examineLibvirt(host: DoctorHost): DoctorReport {
-  return reportOf(probeLibvirt(host));
+/** A report of its own, because a host with only a relay has none of an agent's requirements. */
+export function examineLibvirt(
+  host: DoctorHost,
+  socket: string = DEFAULT_LIBVIRT_SOCKET,
+): DoctorReport {
+  return reportOf(probeLibvirt(host, socket));
 }
 
 function reportOf(findings: readonly Finding[]): DoctorReport {

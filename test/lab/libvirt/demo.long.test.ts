@@ -1,0 +1,17 @@
+import assert from 'node:assert/strict';
+import { execFile } from 'node:child_process';
+import { test } from 'node:test';
+import { promisify } from 'node:util';
+import { DWCP } from '../../../bench/libvirt/hosts.ts';
+import type { DemoDocument } from '../../../src/cli/demo/scenario.ts';
+
+test('the demo migrates a domain by the direct path, and virsh shows it only where it runs', async () => {
+  const [program = '', ...args] = [...DWCP, 'demo', '--guest', 'libvirt', '--json'];
+  const { stdout, stderr } = await promisify(execFile)(program, args);
+  const { guest, memory, verified, owner, workload } = JSON.parse(stdout) as DemoDocument;
+  assert.deepEqual(
+    [guest, memory, verified, owner.after, workload.invariantHeld],
+    ['libvirt', 'direct', true, 'b', true],
+  );
+  assert.match(stderr, /virsh list on a: no domain\nvirsh list on b: demo/);
+});
