@@ -38,6 +38,8 @@ export interface ProtocolParts {
   readonly notary: Notary;
   readonly labels: Readonly<Record<string, string>>;
   readonly figures: () => HostFigures;
+  /** The configured limit on the memory of this host's VMs; 0 or absent is none. */
+  readonly memoryLimitBytes?: number | undefined;
   readonly group: ProtocolGroup;
   readonly log: (fields: Readonly<Record<string, unknown>>, message: string) => void;
   /**

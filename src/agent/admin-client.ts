@@ -47,6 +47,7 @@ import {
   statusFromWire,
 } from './admin-wire.ts';
 import { moveCheckFromWire } from './check-wire.ts';
+import type { ClusterVm } from './inventory.ts';
 import {
   forecastFromWire,
   goalToWire,
@@ -182,8 +183,17 @@ export class AdminClient {
     return (await this.#call(adminMethods.explainVm, { vm })).verdicts.map(verdictFromWire);
   }
 
-  async defineVm(vm: string, spec: VmSpec | null): Promise<void> {
-    await this.#call(adminMethods.defineVm, { vm, specJson: JSON.stringify(spec) });
+  async defineVm(vm: string, spec: VmSpec | null, autostart = false): Promise<void> {
+    const method = autostart ? adminMethods.defineAutostartVm : adminMethods.defineVm;
+    await this.#call(method, { vm, specJson: JSON.stringify(spec) });
+  }
+
+  async clusterVms(): Promise<readonly ClusterVm[]> {
+    return JSON.parse((await this.#call(adminMethods.listClusterVms, {})).json) as ClusterVm[];
+  }
+
+  async setDrained(host: string, isDrained: boolean): Promise<void> {
+    await this.#call(adminMethods.setDrained, { host, isDrained });
   }
 
   async definedVms(): Promise<readonly (DefinedVm | DefinedDomain)[]> {

@@ -8,6 +8,7 @@ import type { GroupChange, GroupMember } from '../api.ts';
 import type { GroupConsensus } from '../ports/group/group.ts';
 import type { ClusterView } from '../ports/group/ownership.ts';
 import { DwcpError } from '../util/errors.ts';
+import type { Health } from './health.ts';
 
 export function membersToWire(members: readonly GroupMember[]): {
   members: dwcp.IAdminGroupMember[];
@@ -23,16 +24,19 @@ export function membersToWire(members: readonly GroupMember[]): {
 }
 
 export function membersFromWire({ members }: dwcp.AdminGroupMembers): readonly GroupMember[] {
-  return members.map(({ host, vote, connected, health, vms, address, record, isOlder }) => ({
-    host: host ?? '',
-    vote: vote === 'yes' || vote === 'joining' ? vote : 'no',
-    address: address || null,
-    connected: connected ?? null,
-    health: health === 'dead' || health === 'suspect' ? health : 'alive',
-    vms: vms ?? [],
-    ...(isOlder ? { isOlder } : {}),
-    ...(record ? { record: recordFromWire(record) } : {}),
-  }));
+  return members.map(
+    ({ host, vote, connected, health, vms, address, record, isOlder, isDrained }) => ({
+      host: host ?? '',
+      vote: vote === 'yes' || vote === 'joining' ? vote : 'no',
+      address: address || null,
+      connected: connected ?? null,
+      health: health === 'dead' || health === 'suspect' ? health : 'alive',
+      vms: vms ?? [],
+      ...(isDrained ? { isDrained } : {}),
+      ...(isOlder ? { isOlder } : {}),
+      ...(record ? { record: recordFromWire(record) } : {}),
+    }),
+  );
 }
 
 export function changeFromWire(request: dwcp.AdminChangeGroupRequest): GroupChange {
@@ -66,6 +70,19 @@ export function clusterFromWire(wire: dwcp.IAdminCluster): ClusterView {
     disagreeing: wire.disagreeing ?? [],
     isOutvoted: wire.isOutvoted === true,
     problem: wire.problem || null,
+  };
+}
+
+export function healthToWire(health: Health): dwcp.IAdminHealth {
+  return { ...health, problems: [...health.problems], warnings: [...health.warnings] };
+}
+
+export function healthFromWire(wire: dwcp.IAdminHealth): Health {
+  return {
+    hasQuorum: wire.hasQuorum === true,
+    isReady: wire.isReady === true,
+    problems: wire.problems ?? [],
+    warnings: wire.warnings ?? [],
   };
 }
 

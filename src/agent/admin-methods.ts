@@ -50,6 +50,9 @@ export interface AdminMethods {
   readonly listMoves: AdminMethod<Empty, typeof dwcp.AdminMoves>;
   readonly explainVm: AdminMethod<typeof dwcp.AdminVmName, typeof dwcp.AdminVerdicts>;
   readonly defineVm: AdminMethod<typeof dwcp.AdminVmRequest, Empty>;
+  readonly defineAutostartVm: AdminMethods['defineVm'];
+  readonly listClusterVms: AdminMethods['listDefinedVms'];
+  readonly setDrained: AdminMethod<typeof dwcp.AdminDrainRequest, Empty>;
   readonly listDefinedVms: AdminMethod<Empty, typeof dwcp.AdminDefinedVms>;
   readonly listLocalDomains: AdminMethod<Empty, typeof dwcp.AdminLocalDomains>;
   readonly adoptDomain: AdminMethod<typeof dwcp.AdminAdoptDomainRequest, Empty>;
@@ -89,6 +92,9 @@ export const adminMethods: AdminMethods = {
   listMoves: method('ListMoves', dwcp.AdminEmpty, dwcp.AdminMoves),
   explainVm: method('ExplainVm', dwcp.AdminVmName, dwcp.AdminVerdicts),
   defineVm: method('DefineVm', dwcp.AdminVmRequest, dwcp.AdminEmpty),
+  defineAutostartVm: method('DefineAutostartVm', dwcp.AdminVmRequest, dwcp.AdminEmpty),
+  listClusterVms: method('ListClusterVms', dwcp.AdminEmpty, dwcp.AdminDefinedVms),
+  setDrained: method('SetDrained', dwcp.AdminDrainRequest, dwcp.AdminEmpty),
   listDefinedVms: method('ListDefinedVms', dwcp.AdminEmpty, dwcp.AdminDefinedVms),
   listLocalDomains: method('ListLocalDomains', dwcp.AdminEmpty, dwcp.AdminLocalDomains),
   adoptDomain: method('AdoptDomain', dwcp.AdminAdoptDomainRequest, dwcp.AdminEmpty),

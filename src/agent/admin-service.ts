@@ -24,15 +24,11 @@ import { toGrpcFailure } from './admin-error.ts';
 import { changeFromWire, membersToWire } from './admin-group.ts';
 import { type AdminMethods, adminMethods } from './admin-methods.ts';
 import { AdminTls } from './admin-tls.ts';
-import {
-  migrateOptionsFromWire,
-  migrationToWire,
-  progressToWire,
-  receiptToWire,
-  statusToWire,
-} from './admin-wire.ts';
-import { moveCheckToWire } from './check-wire.ts';
-import { type FollowedMigration, followCutover } from './follow-cutover.ts';
+import { migrationToWire, progressToWire, receiptToWire, statusToWire } from './admin-wire.ts';
+import type { FollowedMigration } from './follow-cutover.ts';
+import { Migrations } from './forwarding.ts';
+import { healthOf } from './health.ts';
+import { clusterVms, collectReports } from './inventory.ts';
 import {
   forecastToWire,
   goalFromWire,
@@ -59,7 +55,8 @@ export interface AdminServiceOptions {
   /** Builds the handle for `node.adopt` from a request. */
   readonly makeGuest: (kind: string, name: string, optionsJson: string) => GuestHandle;
   /** Returns a web UI login link for this operator. Undefined if the agent serves no web UI. */
-  readonly openPage?: (operator: string) => string;
+  readonly openPage?: (operator: string, isRevoked: () => boolean) => string;
+  readonly migrations?: Migrations;
 }
 
 export interface AdminService {
@@ -98,22 +95,24 @@ type Answers = {
   readonly [K in Exclude<keyof AdminMethods, 'migrate' | 'migrateHeld' | 'cutover'>]: (
     request: ReturnType<AdminMethods[K]['requestDeserialize']>,
     operator: string,
+    certificate: X509Certificate,
   ) => Reply<K> | Promise<Reply<K>>;
 };
 
 function addHandlers(server: Server, options: AdminServiceOptions): void {
+  const migrations = options.migrations ?? new Migrations(options.node);
+  const migrate = (call: MigrateCall): Promise<void> =>
+    stream(call, () => migrations.migrate(call.request, authorize(call, options)));
   const handlers: UntypedServiceImplementation = {
-    migrate: (call: MigrateCall) => stream(call, () => startMigration(call, options)),
-    migrateHeld: (call: MigrateCall) => stream(call, () => startMigration(call, options)),
+    migrate,
+    migrateHeld: migrate,
     cutover: (call: CutoverCall) =>
-      stream(call, () => {
-        authorize(call, options);
-        return followCutover(options.node, call.request.migrationId);
-      }),
+      stream(call, () => migrations.cutover(call.request.migrationId, authorize(call, options))),
   };
-  for (const [name, answer] of Object.entries(answersOf(options))) {
+  for (const [name, answer] of Object.entries(answersOf(options, migrations))) {
     handlers[name] = (call: ServerUnaryCall<object, object>, reply: sendUnaryData<object>) => {
-      const answered = async () => answer(call.request as never, authorize(call, options));
+      const answered = async () =>
+        answer(call.request as never, authorize(call, options), certificateOf(call));
       answered().then(
         (value) => reply(null, value),
         (error: unknown) => reply(toGrpcFailure(error)),
@@ -123,7 +122,7 @@ function addHandlers(server: Server, options: AdminServiceOptions): void {
   server.addService(adminMethods as never, handlers);
 }
 
-function answersOf(options: AdminServiceOptions): Answers {
+function answersOf(options: AdminServiceOptions, migrations: Migrations): Answers {
   const { node } = options;
   const startedMs = performance.now();
   const proposePlan: Answers['proposePlan'] = async (goal) =>
@@ -141,6 +140,7 @@ function answersOf(options: AdminServiceOptions): Answers {
         contentCache: node.contentCache(),
         dirtyTracking: bestTracking(),
         warnings: node.warnings(),
+        health: healthOf(node),
         waitingMoves: node.migrations().filter(({ isWaiting }) => isWaiting).length,
         heldMigrations: node.migrations().filter(({ hold }) => hold !== null),
       }),
@@ -148,12 +148,9 @@ function answersOf(options: AdminServiceOptions): Answers {
     listMigrations: () => ({
       migrations: node.migrations().map(migrationToWire),
     }),
-    checkMove: async (request) => {
-      const check = await node.checkMove(request.guest, migrateOptionsFromWire(request));
-      return moveCheckToWire(check);
-    },
-    cancel: async (request) => {
-      await node.cancel(request.migrationId);
+    checkMove: (request, operator) => migrations.check(request, operator),
+    cancel: async ({ migrationId }, operator) => {
+      await migrations.cancel(migrationId, operator);
       return {};
     },
     claim: async (request, operator) => {
@@ -171,8 +168,8 @@ function answersOf(options: AdminServiceOptions): Answers {
       node.setMaxBandwidth(request.peer, request.bytesPerSec);
       return {};
     },
-    limitMigration: async (request) => {
-      await node.setMigrationBandwidth(request.migrationId, request.bytesPerSec);
+    limitMigration: async ({ migrationId, bytesPerSec }, operator) => {
+      await migrations.limit(migrationId, bytesPerSec, operator);
       return {};
     },
     setLinkMode: async (request) => {
@@ -206,6 +203,20 @@ function answersOf(options: AdminServiceOptions): Answers {
       await node.vms.define(vm, specFromWire(specJson));
       return {};
     },
+    defineAutostartVm: async ({ vm, specJson }) => {
+      await node.vms.define(vm, specFromWire(specJson), { autostart: true });
+      return {};
+    },
+    listClusterVms: async () => {
+      // In a large cluster, asking for the migrations opens the links that are closed when idle.
+      if (node.peers().length + 1 < node.groupMembers().length) await node.placement.moves();
+      const reports = await collectReports(node, (host) => migrations.guestsOf(host));
+      return { json: JSON.stringify(clusterVms(node, reports)) };
+    },
+    setDrained: async ({ host, isDrained }) => {
+      await (isDrained ? node.maintenance.drain(host) : node.maintenance.reopen(host));
+      return {};
+    },
     listDefinedVms: async () => ({
       json: JSON.stringify([...(await node.vms.list()), ...(await node.domains.list())]),
     }),
@@ -232,8 +243,9 @@ function answersOf(options: AdminServiceOptions): Answers {
         return { vm, rulesJson: JSON.stringify(rules) };
       }),
     }),
-    openPage: (_request, operator) => {
-      if (options.openPage !== undefined) return { url: options.openPage(operator) };
+    openPage: (_request, operator, certificate) => {
+      const isRevoked = (): boolean => options.credentials.isRevoked(certificate);
+      if (options.openPage !== undefined) return { url: options.openPage(operator, isRevoked) };
       throw new DwcpError('ERR_DWCP_UNSUPPORTED', `${node.id} serves no web UI`, {
         hint: 'Start its agent with "dwcp agent", which serves the web UI on metrics.listen.',
       });
@@ -242,13 +254,16 @@ function answersOf(options: AdminServiceOptions): Answers {
   };
 }
 
-function authorize(
-  call: ServerUnaryCall<object, object> | MigrateCall | CutoverCall,
-  options: AdminServiceOptions,
-): string {
+type Call = ServerUnaryCall<object, object> | MigrateCall | CutoverCall;
+
+function certificateOf(call: Call): X509Certificate {
   const certificate = call.getAuthContext().sslPeerCertificate;
   assert(certificate?.raw !== undefined, 'the TLS layer demanded a client certificate');
-  const parsed = new X509Certificate(certificate.raw);
+  return new X509Certificate(certificate.raw);
+}
+
+function authorize(call: Call, options: AdminServiceOptions): string {
+  const parsed = certificateOf(call);
   const name = nodeIdOf(parsed);
   // Revocation is checked on every call, because the connection may predate the revocation.
   if (options.credentials.isRevoked(parsed)) {
@@ -279,17 +294,13 @@ function guestOf(node: DwcpNode, name: string): GuestStatus {
   return guest;
 }
 
-function startMigration(call: MigrateCall, options: AdminServiceOptions): FollowedMigration {
-  const operator = authorize(call, options);
-  const session = options.node.migrate(call.request.guest, migrateOptionsFromWire(call.request));
-  options.node.placement.attribute(session.id, operator);
-  return session;
-}
-
 /** Streams a migration's progress and result. If the client disconnects, the migration continues. */
-function stream(call: MigrateCall | CutoverCall, begin: () => FollowedMigration): void {
+async function stream(
+  call: MigrateCall | CutoverCall,
+  begin: () => FollowedMigration | Promise<FollowedMigration>,
+): Promise<void> {
   try {
-    const session = begin();
+    const session = await begin();
     const progress = session.progress$.subscribe({
       next: (each) => {
         // Drop progress samples while the client is slow. The receipt is always sent.

@@ -28,7 +28,10 @@ import {
   clusterToWire,
   consensusFromWire,
   consensusToWire,
+  healthFromWire,
+  healthToWire,
 } from './admin-group.ts';
+import type { Health } from './health.ts';
 
 /** The response of the `Status` call. */
 export interface AgentStatus {
@@ -50,6 +53,8 @@ export interface AgentStatus {
   readonly waitingMoves: number;
   /** The migrations from and to this host that wait for their cutover, or are in it. */
   readonly heldMigrations: readonly MigrationStatus[];
+  /** Absent from an agent of an older release. */
+  readonly health?: Health;
 }
 
 export function statusToWire(status: AgentStatus): dwcp.AdminStatus.$Properties {
@@ -66,6 +71,7 @@ export function statusToWire(status: AgentStatus): dwcp.AdminStatus.$Properties 
     guests: [...status.guests],
     warnings: [...status.warnings],
     heldMigrations: status.heldMigrations.map(migrationToWire),
+    health: status.health ? healthToWire(status.health) : null,
     peers,
     group: {
       ...group,
@@ -94,6 +100,7 @@ export function statusFromWire(wire: dwcp.AdminStatus): AgentStatus {
     warnings: wire.warnings,
     waitingMoves: wire.waitingMoves,
     heldMigrations: wire.heldMigrations.map(migrationFromWire),
+    ...(wire.health && { health: healthFromWire(wire.health) }),
   };
 }
 

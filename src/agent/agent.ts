@@ -8,6 +8,8 @@ import { Credentials } from '../identity/credentials.ts';
 import { DwcpError } from '../util/errors.ts';
 import { type AdminService, startAdminService } from './admin-service.ts';
 import type { AgentConfig } from './config.ts';
+import { Migrations } from './forwarding.ts';
+import { logQuorum } from './health.ts';
 import { type MetricsServer, startMetricsServer } from './metrics-server.ts';
 import { PageAccess } from './page/access.ts';
 import { followFlagsFile } from './rollout/flags-file.ts';
@@ -36,10 +38,12 @@ export async function runAgent(config: AgentConfig, parts: AgentParts): Promise<
   let admin: AdminService | null = null;
   let metrics: MetricsServer | null = null;
   let leaveFlagsFile = () => {};
+  const stopLoggingQuorum = logQuorum(node, parts.logger);
   let stopping: Promise<void> | null = null;
   const stop = () => {
     stopping ??= (async () => {
       leaveFlagsFile();
+      stopLoggingQuorum();
       admin?.close();
       await metrics?.close();
       await node.stop();
@@ -52,18 +56,20 @@ export async function runAgent(config: AgentConfig, parts: AgentParts): Promise<
     const { listen, operators } = config.admin;
     const { makeGuest } = parts;
     const access = new PageAccess();
-    const openPage = (operator: string): string => {
+    const openPage = (operator: string, isRevoked: () => boolean): string => {
       const { host } = config.metrics.listen;
       const reached = host === '0.0.0.0' ? 'localhost' : host;
-      return `http://${reached}:${metrics?.port}/#t=${access.invite(operator)}`;
+      return `http://${reached}:${metrics?.port}/#t=${access.invite(operator, isRevoked)}`;
     };
-    const asked = { operators, makeGuest, openPage };
+    const migrations = new Migrations(node);
+    const asked = { operators, migrations, makeGuest, openPage };
     admin = await startAdminService({ node, listen, credentials, ...asked });
     followIdentity(node, credentials, parts.logger);
     metrics = await startMetricsServer(node, config.metrics.listen, {
       hosts: config.metrics.hosts,
       logger: parts.logger,
       access,
+      guestsOf: (host) => migrations.guestsOf(host),
       actions: config.page?.actions,
       tracesEndpoint: config.traces?.endpoint,
     });

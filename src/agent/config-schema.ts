@@ -111,6 +111,9 @@ export type LogLevel = (typeof LOG_LEVELS)[number];
 
 const { maxBandwidth: rate } = NODE_FORMS;
 
+/** YAML reads `rack: 1` as a number, and `ssd: true` as a boolean. */
+const asText = (value: unknown): unknown =>
+  Number.isInteger(value) || typeof value === 'boolean' ? String(value) : value;
 const label = z.string().regex(/^[\w.-]{1,100}$/, 'letters, digits, ".", "_" and "-", at most 100');
 
 const accounts = z.array(z.union([z.string(), z.number()]).transform(String)).max(1000);
@@ -162,7 +165,7 @@ export const agentConfigSchema: z.ZodType<AgentConfig> = z.strictObject({
     })
     .prefault({}),
   dataDir: of(path),
-  labels: z.record(label, label).default({}),
+  labels: z.record(label, z.preprocess(asText, label)).default({}),
   placement: z
     .strictObject({
       memoryBytes: of(HOST_LIMITS.memoryBytes).default(0),

@@ -1,5 +1,5 @@
 /**
- * The plain HTTP server for `/metrics`, `/health` and the web UI. It should listen on loopback or a
+ * The plain HTTP server for `/metrics`, `/health`, `/ready` and the web UI. It should listen on loopback or a
  * private address.
  */
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
@@ -8,6 +8,7 @@ import type { DwcpNode } from '../api.ts';
 import type { HostPort } from '../ports/transport.ts';
 import { DwcpError } from '../util/errors.ts';
 import { formatAddress } from '../util/input/address.ts';
+import { healthOf } from './health.ts';
 import { collectAgentMetrics } from './metrics.ts';
 import { isOwnHost } from './page/host-check.ts';
 import { Page, type PageOptions } from './page/page.ts';
@@ -57,12 +58,13 @@ export async function startMetricsServer(
     const path = (request.url ?? '/').split('?')[0];
     if (isRefused(request)) response.writeHead(400).end('add this host name to metrics.hosts\n');
     else if (path === '/health') answerHealth(node, response);
+    else if (path === '/ready') answerReady(node, response);
     else if (path === '/metrics') {
       metrics.registry.metrics().then(
         (text) => response.setHeader('content-type', metrics.registry.contentType).end(text),
         (error: unknown) => response.writeHead(500).end(String(error)),
       );
-    } else response.writeHead(404).end('only /metrics, /health and the web UI at /\n');
+    } else response.writeHead(404).end('only /metrics, /health, /ready and the web UI at /\n');
   });
   server.maxConnections = CONNECTIONS_MAX;
   server.requestTimeout = REQUEST_WITHIN_MS;
@@ -89,6 +91,13 @@ function answerHealth(node: DwcpNode, response: ServerResponse): void {
   response.end(
     `${JSON.stringify({ ok: true, node: node.id, guests: node.guests().length, peers })}\n`,
   );
+}
+
+/** Answers 503 while this host cannot take part in decisions about VMs. It names no VM or host. */
+function answerReady(node: DwcpNode, response: ServerResponse): void {
+  const { isReady, hasQuorum } = healthOf(node);
+  response.writeHead(isReady ? 200 : 503, { 'content-type': 'application/json' });
+  response.end(`${JSON.stringify({ ready: isReady, hasQuorum, node: node.id })}\n`);
 }
 
 function listenOn(server: Server, listen: HostPort): Promise<void> {

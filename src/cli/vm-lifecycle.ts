@@ -14,6 +14,7 @@ interface DefineOptions extends ConnectionOptions {
   readonly sharedDisk?: readonly string[];
   readonly localDisk?: readonly string[];
   readonly disksAreCurrent?: true;
+  readonly autostart?: true;
   readonly memoryGuest?: string;
   readonly dirtyRate?: string;
 }
@@ -31,6 +32,23 @@ export async function listDefined(options: ConnectionOptions): Promise<void> {
     return [vm, spec.kind, formatBytes(memoryBytes), owner ?? '-'];
   };
   printResult(options, defined, formatTable(['NAME', 'KIND', 'MEMORY', 'OWNER'], defined.map(row)));
+}
+
+export async function listAll(options: ConnectionOptions): Promise<void> {
+  const vms = await withAgent(options, (client) => client.clusterVms());
+  const rows = vms.map(({ name, state, host, movingTo, kind, memoryBytes, autostart }) => [
+    name,
+    state,
+    movingTo === null ? (host ?? '-') : `${host} -> ${movingTo}`,
+    kind ?? '-',
+    memoryBytes === null ? '-' : formatBytes(memoryBytes),
+    autostart ? 'yes' : '-',
+  ]);
+  printResult(
+    options,
+    vms,
+    formatTable(['NAME', 'STATE', 'HOST', 'KIND', 'MEMORY', 'AUTOSTART'], rows),
+  );
 }
 
 function addDefineCommand(parent: Command): void {
@@ -53,16 +71,17 @@ function addDefineCommand(parent: Command): void {
       '--disks-are-current',
       'boot from these disks even if the cluster knows of newer copies',
     )
+    .option('--autostart', 'start the VM again after its host reboots, until "vm stop"')
     .addOption(memoryGuest.conflicts(['sharedDisk', 'localDisk', 'disksAreCurrent']))
     .option('--dirty-rate <rate>', 'rate at which the test VM writes memory');
   addConnectionOptions(command).action(
     async (vm: string, args: string[], options: DefineOptions) => {
       const { withConfigFiles } = await import('../hypervisors/qemu/config-files.ts');
       const spec = specOf(withConfigFiles(args, ''), options);
-      await withAgent(options, (client) => client.defineVm(vm, spec));
+      await withAgent(options, (client) => client.defineVm(vm, spec, options.autostart));
       printResult(
         options,
-        { vm, spec },
+        { vm, spec, ...(options.autostart && { autostart: true }) },
         `${vm} is defined; start it with: dwcp vm start ${shellQuote(vm)}`,
       );
     },

@@ -8,6 +8,11 @@ const BYTE_UNITS: ReadonlyMap<string, number> = new Map([
   ['mib', 2 ** 20],
   ['gib', 2 ** 30],
   ['tib', 2 ** 40],
+  // A single letter is binary, as in QEMU's `-m 2G`.
+  ['k', 2 ** 10],
+  ['m', 2 ** 20],
+  ['g', 2 ** 30],
+  ['t', 2 ** 40],
   ['kb', 1e3],
   ['mb', 1e6],
   ['gb', 1e9],
@@ -21,7 +26,9 @@ const BYTE_UNITS: ReadonlyMap<string, number> = new Map([
 export function parseBytes(text: string): number {
   const match = /^\s*([0-9]+(?:\.[0-9]+)?)\s*([a-zA-Z]*)(?:\/s)?\s*$/.exec(text);
   const unit = BYTE_UNITS.get((match?.[2] ?? '?').toLowerCase());
-  if (match?.[1] === undefined || unit === undefined) {
+  // In a rate, a single letter could as well mean bits.
+  const isAmbiguous = /\d\s*[kmgt]\/s/i.test(text);
+  if (match?.[1] === undefined || unit === undefined || isAmbiguous) {
     throw new DwcpError('ERR_DWCP_USAGE', `not a size: "${text}"`, {
       hint: 'Write a number and a unit, such as 512MiB, 1GiB, 100MiB/s or 1Gbit/s.',
     });

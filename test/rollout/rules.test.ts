@@ -117,7 +117,7 @@ test('the flags file is read again, and a wrong file changes nothing', (t) => {
   const follow = () =>
     followFlagsFile(file, flags, pino({}, { write: (line) => complaints.push(line) }));
   assert.throws(follow, { code: 'ERR_DWCP_CONFIG' });
-  writeFileSync(file, '{}');
+  writeFileSync(file, '');
   t.after(follow());
   const texts = ['encoding-v3: { deny: [a] }', '', 'encoding-v4: {}', '{', '{', '# no rules'];
   const values = texts.map((text) => {

@@ -6,11 +6,12 @@ test('sizes are read as people write them', () => {
   assert.equal(parseBytes('1GiB'), 2 ** 30);
   assert.equal(parseBytes('100MiB/s'), 100 * 2 ** 20);
   assert.equal(parseBytes('1Gbit/s'), 125_000_000);
+  assert.equal(parseBytes('64G'), 64 * 2 ** 30);
   assert.equal(parseBytes('4096'), 4096);
 });
 
 test('what is not a size is refused with a coded error', () => {
-  for (const text of ['', 'GiB', '-1MiB', '1 furlong', '1e9']) {
+  for (const text of ['', 'GiB', '-1MiB', '1 furlong', '1e9', '10G/s']) {
     assert.throws(() => parseBytes(text), { code: 'ERR_DWCP_USAGE' }, text);
   }
 });

@@ -52,6 +52,7 @@ import { maintenanceFacade, PlacementFacade } from '../placement/facade.ts';
 import type { LinkForecasts } from '../placement/link-forecasts.ts';
 import { domainsFacade, VmsFacade } from '../placement/vms/facade.ts';
 import type { NodeFlags } from '../rollout/flags.ts';
+import { offerAdminChannel } from './admin-channel.ts';
 import { acceptBandwidth, acceptGuestName, acceptMigrateOptions, linkMode } from './limits.ts';
 import type { NodeMessage } from './node.ts';
 import { notNow } from './operator/commands.ts';
@@ -98,6 +99,7 @@ export class RunningNode implements DwcpNode {
     this.address = node.ports;
     this.placement = new PlacementFacade(node, parts.forecasts, this.#calls);
     this.maintenance = maintenanceFacade(node.commands, this.#calls);
+    offerAdminChannel(this, node.vms, this.#calls);
     this.vms = new VmsFacade(node.commands, this.#calls);
     this.domains = domainsFacade(node.commands, this.#calls);
     this.events$ = node.view.events$.asObservable();

@@ -93,6 +93,7 @@ export interface SpawnedNode {
   readonly ownership: Ownership;
   readonly log: AppliedLog;
   readonly placement: SpawnedPlacement;
+  readonly vms: SpawnedVms;
   readonly changes: ActorRef<ChangesMessage>;
   /** The digest of the replicated state as of its last applied entry. Encodes the whole state. */
   readonly stateDigest: () => StateDigest;
@@ -206,7 +207,8 @@ function spawnActors(
         void steward.tell({ type: 'suspected', host: peer, reason }),
       neighboursAre: (hosts: readonly string[]) => reach.neighboursAre(hosts),
     };
-    const given = { ...shared, group, labels: options.labels ?? {}, log: options.log, send };
+    const limits = { memoryLimitBytes: options.placement?.memoryBytes };
+    const given = { ...shared, ...limits, group, labels: options.labels ?? {}, log: options.log, send };
     report.register(prefix, spawn(host, { ...given, applied: log }), 'lose');
   }
   const { random, storage, capacity, solver, wallMs } = parts;
@@ -254,6 +256,7 @@ function spawnActors(
     adoption,
     ownership,
     placement,
+    vms,
     changes,
     members,
     peers,

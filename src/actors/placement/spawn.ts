@@ -56,6 +56,9 @@ export function spawnPlacement(host: ActorHost, parts: PlacementParts): SpawnedP
   const gauge = capacityGauge(parts.view, parts.capacity);
   const { probe } = parts.capacity();
   const own = { ...parts, limits, movesMax, plans, history, rates, gauge, probe };
+  // The configuration may still list a host that was removed or replaced.
+  const isMember = (id: string): boolean =>
+    parts.applied.machine.hosts.has(id) || parts.view.links.has(id);
   const actor = host.spawn(
     placementActor({
       ...parts,
@@ -65,7 +68,7 @@ export function spawnPlacement(host: ActorHost, parts: PlacementParts): SpawnedP
       drains,
       history,
       migrationBandwidth,
-      peers: () => peers.list().map(({ id }) => id),
+      peers: () => peers.list().flatMap(({ id }) => (isMember(id) ? id : [])),
       ownFacts: (nowUs) => ownFacts(own, nowUs),
       send: (peer, body) => links.send(peer, { from: PREFIX, to: PREFIX, body }),
     }),

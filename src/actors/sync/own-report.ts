@@ -5,10 +5,14 @@ import type { ProtocolParts } from '../protocols.ts';
 const ROOM_SHARE = 0.1;
 const LOAD_SHARE = 0.25;
 
-export function ownReport({ figures, labels, view }: ProtocolParts): HostReport {
+export function ownReport({ figures, labels, view, memoryLimitBytes }: ProtocolParts): HostReport {
   const guests = [...view.guests.values()];
   const guestBytes = guests.reduce((sum, { memoryBytes }) => sum + memoryBytes, 0);
-  return { ...figures(), labels, guests: guests.length, guestBytes };
+  const report = { ...figures(), labels, guests: guests.length, guestBytes };
+  if (!memoryLimitBytes) return report;
+  const memoryBytes = Math.min(report.memoryBytes, memoryLimitBytes);
+  const roomBytes = Math.min(report.roomBytes, Math.max(0, memoryBytes - guestBytes));
+  return { ...report, memoryBytes, roomBytes };
 }
 
 /**

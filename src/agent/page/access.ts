@@ -14,6 +14,8 @@ const KEPT_MAX = 1000;
 
 interface Grant {
   readonly operator: string;
+  /** Whether the certificate with which the operator asked for the link was revoked since. */
+  readonly isRevoked: () => boolean;
   readonly untilMs: number;
 }
 
@@ -27,8 +29,8 @@ export class PageAccess {
   }
 
   /** Creates the secret for a login link, valid once and for one minute. */
-  invite(operator: string): string {
-    return this.#grant(this.#links, operator, LINK_LASTS_MS);
+  invite(operator: string, isRevoked: () => boolean = () => false): string {
+    return this.#grant(this.#links, { operator, isRevoked }, LINK_LASTS_MS);
   }
 
   /**
@@ -36,27 +38,27 @@ export class PageAccess {
    * used or expired.
    */
   enter(secret: string): string | null {
-    const operator = this.#find(this.#links, secret);
+    const link = this.#find(this.#links, secret);
     this.#links.delete(digest(secret));
-    return operator === null ? null : this.#grant(this.#sessions, operator, SESSION_LASTS_MS);
+    return link === null ? null : this.#grant(this.#sessions, link, SESSION_LASTS_MS);
   }
 
-  /** The operator whose link began the session. Null for an unknown or expired session. */
+  /** The operator whose link began the session. Null for an unknown, expired or revoked one. */
   operatorOf(session: string): string | null {
-    return this.#find(this.#sessions, session);
+    return this.#find(this.#sessions, session)?.operator ?? null;
   }
 
-  #grant(grants: Map<string, Grant>, operator: string, lastsMs: number): string {
+  #grant(grants: Map<string, Grant>, holder: Omit<Grant, 'untilMs'>, lastsMs: number): string {
     const [oldest] = grants.keys();
     if (grants.size >= KEPT_MAX && oldest !== undefined) grants.delete(oldest);
     const secret = randomBytes(32).toString('base64url');
-    grants.set(digest(secret), { operator, untilMs: this.#nowMs() + lastsMs });
+    grants.set(digest(secret), { ...holder, untilMs: this.#nowMs() + lastsMs });
     return secret;
   }
 
-  #find(grants: ReadonlyMap<string, Grant>, secret: string): string | null {
+  #find(grants: ReadonlyMap<string, Grant>, secret: string): Grant | null {
     const grant = grants.get(digest(secret));
-    return grant === undefined || grant.untilMs < this.#nowMs() ? null : grant.operator;
+    return grant === undefined || grant.untilMs < this.#nowMs() || grant.isRevoked() ? null : grant;
   }
 }
 

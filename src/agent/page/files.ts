@@ -25,7 +25,7 @@ export function readPageFiles(): ReadonlyMap<string, PageFile> {
     '/page/index.html': join(OWN, 'index.html'),
     '/page/page.css': join(OWN, 'page.css'),
     ...Object.fromEntries(
-      ['page', 'views', 'hosts', 'steering', 'table', 'chart', 'format'].map((name) => [
+      ['page', 'views', 'overview', 'hosts', 'steering', 'table', 'chart', 'format'].map((name) => [
         `/page/${name}.js`,
         join(OWN, `${name}.js`),
       ]),

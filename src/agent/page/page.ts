@@ -5,6 +5,7 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { Logger } from 'pino';
 import type { DwcpNode } from '../../api.ts';
+import type { GuestsOf } from '../inventory.ts';
 import { PageAccess, SESSION_LASTS_MS } from './access.ts';
 import { NEEDS, type PageAction, parseWish, perform } from './actions.ts';
 import { isCrossOrigin } from './cross-origin.ts';
@@ -22,6 +23,8 @@ const HEADERS = {
   'cache-control': 'no-store',
 } as const;
 
+const SESSION_CHECK_MS = 2_000;
+
 export interface PageOptions {
   /** Names under which operators reach this agent, besides its address and `localhost`. */
   readonly hosts?: readonly string[];
@@ -29,6 +32,8 @@ export interface PageOptions {
   readonly access?: PageAccess;
   /** The allowed actions. Without any, the web UI is read-only. */
   readonly actions?: readonly PageAction[] | undefined;
+  /** Asks another host for its VMs. Without it, their state is unknown. */
+  readonly guestsOf?: GuestsOf;
   readonly logger?: Logger;
 }
 
@@ -66,7 +71,7 @@ export class Page {
   readonly #readers: ReadonlyMap<string, Reader>;
 
   constructor(node: DwcpNode, options: PageOptions) {
-    const views = new Views(node, options.actions ?? []);
+    const views = new Views(node, options.actions ?? [], options.guestsOf);
     this.#node = node;
     this.#options = options;
     this.#access = options.access ?? new PageAccess();
@@ -75,6 +80,7 @@ export class Page {
     this.#feed = new LiveFeed(() => views.all(performance.now()));
     this.#readers = new Map<string, Reader>([
       ...VIEWS.map((view) => [view, () => views.list(view, performance.now())] as const),
+      ['overview', () => views.list('group', performance.now())],
       ['history', () => this.#history.columns()],
       ['why', (query) => node.placement.explain(query.get('vm') ?? '')],
       ['plans', () => node.placement.plans()],
@@ -171,8 +177,13 @@ export class Page {
   }
 
   #stream({ request, response }: Exchange): void {
-    if (this.#feed.connect(response, request.headers['last-event-id'] as string | undefined))
-      return;
-    refuse(response, 503, `${READERS_MAX} browser tabs are connected already. Close one.`);
+    if (!this.#feed.connect(response, request.headers['last-event-id'] as string | undefined)) {
+      return refuse(response, 503, `${READERS_MAX} browser tabs are connected already. Close one.`);
+    }
+    // A stream is one long request, and must not outlive its session.
+    const session = cookieOf(request, this.#cookie);
+    const check = (): unknown => this.#access.operatorOf(session) ?? response.destroy();
+    const timer = setInterval(check, SESSION_CHECK_MS).unref();
+    response.once('close', () => clearInterval(timer));
   }
 }

@@ -1,9 +1,11 @@
 /** The data behind the web UI. Each view is a list of documents with stable names. */
 import type { DwcpNode, GroupMember, MigrationStatus, PeerStatus } from '../../api.ts';
+import { healthOf } from '../health.ts';
+import { clusterVms, collectReports, type GuestsOf, type Reports } from '../inventory.ts';
 import type { PageAction } from './actions.ts';
 import { type MigrationStory, MigrationStoryBuilder } from './migration-story.ts';
 
-export const VIEWS = ['moves', 'vms', 'hosts', 'group'] as const;
+export const VIEWS = ['moves', 'vms', 'inventory', 'hosts', 'group'] as const;
 export type View = (typeof VIEWS)[number];
 
 /** The JSON objects that the web UI displays, keyed by `view/name`. */
@@ -12,13 +14,23 @@ export type Documents = ReadonlyMap<string, object>;
 const ENDED: ReadonlySet<string> = new Set(['completed', 'failed', 'cancelled', 'outcomeUnknown']);
 /** How many of the most recently finished migrations are shown. */
 const ENDED_MIGRATIONS_MAX = 100;
+/** How often other hosts are asked for their VMs, while somebody looks. */
+const REPORTS_EVERY_MS = 1_000;
 
 export class Views {
   readonly #node: DwcpNode;
   readonly #actions: readonly PageAction[];
   #tellers = new Map<string, MigrationStoryBuilder>();
+  readonly #guestsOf: GuestsOf;
+  #reports: Reports = { guests: new Map(), defined: [] };
+  #askAgainMs = 0;
 
-  constructor(node: DwcpNode, actions: readonly PageAction[]) {
+  constructor(
+    node: DwcpNode,
+    actions: readonly PageAction[],
+    guestsOf: GuestsOf = () => Promise.reject(),
+  ) {
+    this.#guestsOf = guestsOf;
     this.#actions = actions;
     this.#node = node;
   }
@@ -35,6 +47,7 @@ export class Views {
     const entries = {
       moves: () => this.#moves(nowMs),
       vms: () => this.#vms(),
+      inventory: () => this.#inventory(nowMs),
       hosts: () => this.#hosts(),
       group: () => this.#group(),
     };
@@ -71,6 +84,17 @@ export class Views {
     return [...owned, ...others];
   }
 
+  #inventory(nowMs: number): readonly (readonly [string, object])[] {
+    if (nowMs >= this.#askAgainMs) {
+      this.#askAgainMs = Number.POSITIVE_INFINITY;
+      void collectReports(this.#node, this.#guestsOf).then((reports) => {
+        this.#reports = reports;
+        this.#askAgainMs = nowMs + REPORTS_EVERY_MS;
+      });
+    }
+    return clusterVms(this.#node, this.#reports).map((vm) => [vm.name, vm]);
+  }
+
   #hosts(): readonly (readonly [string, object])[] {
     const members = new Map(this.#node.groupMembers().map((member) => [member.host, member]));
     const links = new Map(this.#node.peers().map((peer) => [peer.id, linkDocument(peer)]));
@@ -89,6 +113,7 @@ export class Views {
           node: id,
           ...this.#node.group(),
           warnings: this.#node.warnings(),
+          health: healthOf(this.#node),
           actions: this.#actions,
         },
       ],
@@ -131,7 +156,14 @@ function ofMember(member: GroupMember | undefined): object {
   // Leave out the age of the host's status record. It changes constantly, so every update sent to
   // the browser would have to include every host.
   const withoutAge = record && { ...record, ageMs: undefined };
-  return { vote, health, address, vms: vms?.length ?? null, record: withoutAge };
+  return {
+    vote,
+    health,
+    address,
+    vms: vms?.length ?? null,
+    record: withoutAge,
+    ...(member?.isDrained && { isDrained: true }),
+  };
 }
 
 function linkDocument(peer: PeerStatus): object {

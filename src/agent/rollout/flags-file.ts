@@ -13,7 +13,8 @@ const READ_EVERY_MS = 1000;
 /**
  * Applies the file now and whenever it changes, and returns a function that stops polling. Throws
  * `ERR_DWCP_CONFIG` if the file is invalid now; later errors are logged once and leave the rules
- * unchanged. An empty file counts as invalid, because editors truncate before they write.
+ * unchanged. A file that is empty at the start has no rules. One that becomes empty counts as
+ * invalid, because editors truncate before they write.
  */
 export function followFlagsFile(
   file: string,
@@ -25,7 +26,8 @@ export function followFlagsFile(
   const read = (): DwcpError | null => {
     try {
       const text = readFileSync(file, 'utf8');
-      if (text !== applied) flags.setRules(text === '' ? null : (parseYaml(text) ?? {}));
+      const isTruncated = text === '' && applied !== null;
+      if (text !== applied) flags.setRules(isTruncated ? null : (parseYaml(text) ?? {}));
       applied = text;
       return null;
     } catch (cause) {

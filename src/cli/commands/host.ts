@@ -10,6 +10,7 @@ import { formatBytes } from '../../util/units.ts';
 import { addConnectionOptions, type ConnectionOptions, withAgent } from '../agent-connection.ts';
 import { addCommand, formatTable, printResult } from '../output.ts';
 import { describe } from './group.ts';
+import { addMaintenanceCommands } from './placement/maintenance.ts';
 
 const COLUMNS = [
   'HOST',
@@ -25,7 +26,9 @@ const COLUMNS = [
 ];
 
 export function addHostCommands(program: Command): void {
-  const host = program.command('host').description('join or leave a cluster, or list its hosts');
+  const host = program
+    .command('host')
+    .description('list, drain and restore hosts; join or leave a cluster');
   host.addHelpText('after', '\nExample:\n  dwcp host join 10.0.0.1:7000 --config agent.yaml');
   const join = addCommand(
     host,
@@ -52,6 +55,7 @@ export function addHostCommands(program: Command): void {
     });
     printResult(options, { host: node, left: true }, `${node} left the cluster; its agent exits`);
   });
+  addMaintenanceCommands(host);
   const list = addCommand(
     host,
     'list',
@@ -71,12 +75,13 @@ function rowOf({
   address: listens,
   vms,
   record,
+  isDrained,
   isOlder,
 }: GroupMember): readonly string[] {
   const logged = [
     host,
     vote,
-    isOlder ? `${health}, older release` : health,
+    [health, ...(isDrained ? ['drained'] : []), ...(isOlder ? ['older release'] : [])].join(', '),
     listens ?? '-',
     `${vms.length}`,
   ];

@@ -16,7 +16,7 @@ export function addLimitCommand(program: Command): void {
   const command = addCommand(
     program,
     'limit [id]',
-    'change the bandwidth limit of a running migration or of a link; run it at the source',
+    'change the bandwidth limit of a running migration or of a link',
     'dwcp limit 7f3a --max-bandwidth 200MiB/s --config agent.yaml\n  dwcp limit --peer host-b --max-bandwidth 1Gbit/s --config agent.yaml',
   )
     .requiredOption('--max-bandwidth <rate>', 'such as 200MiB/s; 0 removes the limit')

@@ -1,4 +1,6 @@
 import type { Command } from 'commander';
+import type { AgentStatus } from '../../agent/admin-wire.ts';
+import type { Health } from '../../agent/health.ts';
 import type { ContentCacheCounters, GroupView, PeerStatus, Problem } from '../../api.ts';
 import { formatBytes, formatRate } from '../../util/units.ts';
 import { addConnectionOptions, type ConnectionOptions, withAgent } from '../agent-connection.ts';
@@ -13,9 +15,11 @@ export function addStatusCommand(program: Command): void {
     'status',
     'show the state of this host, its cluster and its links',
     'dwcp status --config agent.yaml',
-  );
-  addConnectionOptions(command).action(async (options: ConnectionOptions) => {
+  ).option('--check', 'print only what is wrong, and exit with 1 if anything is broken');
+  addConnectionOptions(command).action(async (options: ConnectionOptions & { check?: true }) => {
     const status = await withAgent(options, (client) => client.status());
+    const health = status.health ?? healthOfOlderAgent(status);
+    if (options.check) return printCheck(options, health);
     const peers = status.peers.map((peer) => [
       peer.id,
       peer.connected ? 'connected' : 'down',
@@ -44,7 +48,7 @@ export function addStatusCommand(program: Command): void {
     ];
     const text = [
       `${status.node}: control port ${status.controlPort}, bulk port ${status.bulkPort}, up ${Math.round(status.uptimeMs / 1000)} s, ${status.guests.length === 1 ? '1 VM' : `${status.guests.length} VMs`}`,
-      ...status.warnings.map((warning) => `warning: ${warning}`),
+      ...describeHealth(health),
       ...describeWaiting(status.waitingMoves),
       ...describeHolds(status.heldMigrations),
       ...describeGroup(status.group),
@@ -57,6 +61,26 @@ export function addStatusCommand(program: Command): void {
     ].join('\n');
     printResult(options, status, text);
   });
+}
+
+function healthOfOlderAgent({ group, warnings }: AgentStatus): Health {
+  const hasQuorum = group.leader !== null;
+  const problems = hasQuorum ? [] : [group.problem ?? 'the cluster has no quorum'];
+  return { hasQuorum, isReady: hasQuorum, problems, warnings };
+}
+
+function printCheck(options: ConnectionOptions, health: Health): void {
+  const ok = health.problems.length === 0;
+  const lines = [...(ok ? ['ok: the cluster is healthy'] : []), ...describeHealth(health)];
+  printResult(options, { ok, ...health }, lines.join('\n'));
+  if (!ok) process.exitCode = 1;
+}
+
+function describeHealth({ problems, warnings }: Health): readonly string[] {
+  return [
+    ...problems.map((text) => `problem: ${text}`),
+    ...warnings.map((text) => `warning: ${text}`),
+  ];
 }
 
 function describeWaiting(moves: number): readonly string[] {

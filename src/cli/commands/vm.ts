@@ -2,7 +2,7 @@
  * `dwcp vm`: the `list`, `release` and `claim` subcommands, and the registration of the
  * others.
  */
-import type { Command } from 'commander';
+import { type Command, Option } from 'commander';
 import type { ClaimReceipt, ClaimTerms, VmOwner } from '../../api.ts';
 import { undecidedCopy } from '../../protocols/migration/source/claimed-copy.ts';
 import { DwcpError } from '../../util/errors.ts';
@@ -14,11 +14,12 @@ import { describeSlowDataPaths } from '../data-paths.ts';
 import { withFaults } from '../migration-faults.ts';
 import { addCommand, formatTable, printResult } from '../output.ts';
 import { addAdoptCommand } from '../vm-adopt.ts';
-import { addLifecycleCommands, listDefined } from '../vm-lifecycle.ts';
+import { addLifecycleCommands, listAll, listDefined } from '../vm-lifecycle.ts';
 import { addSetCommand } from './placement/vm-set.ts';
 
 interface ListOptions extends ConnectionOptions {
   readonly defined?: true;
+  readonly all?: true;
 }
 
 export function addVmCommands(program: Command): void {
@@ -38,8 +39,16 @@ function addListCommand(vm: Command): void {
     'list',
     'list the VMs on this host',
     'dwcp vm list --config agent.yaml',
-  ).option('--defined', 'list all VM definitions of the cluster instead');
+  )
+    .option('--defined', 'list all VM definitions of the cluster instead')
+    .addOption(
+      new Option(
+        '--all',
+        'list every VM of the cluster, also stopped ones and those of dead hosts',
+      ).conflicts('defined'),
+    );
   addConnectionOptions(command).action(async (options: ListOptions) => {
+    if (options.all) return listAll(options);
     if (options.defined) return listDefined(options);
     const { status, migrations } = await withAgent(options, async (client) => ({
       status: await client.status(),

@@ -63,6 +63,8 @@ export class Judge {
       this.#closed.set(host, { host, rule: 'leaving', reason: `${plan} evacuates the host` });
     }
     for (const host of cluster.drained ?? []) {
+      // This lets a dry run show the plan before the host is opened. A running plan has an id.
+      if (goal?.type === 'restore' && planId === '') continue;
       const reason = `the host is drained until: dwcp host restore ${host}`;
       this.#closed.set(host, { host, rule: 'leaving', name: 'host drain', reason });
     }

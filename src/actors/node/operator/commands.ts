@@ -11,6 +11,7 @@ import type {
   MigrateOptions,
   MigrationReceipt,
 } from '../../../api.ts';
+import { refuseMisspelled } from '../../../hypervisors/qemu/misspelled.ts';
 import type { DefinedDomain, DomainOptions } from '../../../ports/domains.ts';
 import { NO_RULES, type Plan, type PlanGoal, type VmRules } from '../../../ports/placement.ts';
 import type { Random } from '../../../ports/random.ts';
@@ -65,7 +66,11 @@ export class NodeCommands {
   ): void {
     const { known } = this.#parts.vms;
     const autostart = spec !== null && options.autostart === true;
-    const accepted = () => (spec === null ? null : acceptSpec(spec));
+    const accepted = (): VmSpec | null => {
+      const checked = spec === null ? null : acceptSpec(spec);
+      if (checked?.kind === 'qemu') refuseMisspelled(checked.args);
+      return checked;
+    };
     this.#run(() => new Define(vmName(vm), accepted(), known, autostart), done);
   }
 

@@ -135,7 +135,7 @@ class Calls {
 
 export function unanswered(peer: string): DwcpError {
   return new DwcpError('ERR_DWCP_PEER_UNREACHABLE', `"${peer}" does not answer`, {
-    hint: 'That host may still have carried out the request. Check before you retry: dwcp vm list --defined',
+    hint: 'That host may still have carried out the request. Check before you retry: dwcp vm list --all',
   });
 }
 

@@ -51,6 +51,9 @@ const DONE: VmInput = { type: 'done' };
 export class SpawnedVms {
   readonly known: HostKnowledge;
   readonly domains: HostDomains;
+  /** Serves the operators' requests that other agents pass on. An agent replaces it. */
+  serveAdmin: (request: unknown, done: Completion<unknown>) => void = (_, done) =>
+    done(failed(noAgent(this.#parts.self)));
   readonly #parts: VmsParts;
   readonly #definitions: Shelf<Definition>;
   readonly #procedures: ActorRef<ProcedureNews>;
@@ -123,6 +126,8 @@ export class SpawnedVms {
   }
 
   #servePeer(said: unknown, done: Completion<unknown>): void {
+    const { admin } = Object(said) as { readonly admin?: unknown };
+    if (admin !== undefined) return this.serveAdmin(admin, done);
     const request = readRequest(said);
     if (!request.ok) return done(request);
     const refusal = refusalOfPeer(request.value, this.known);
@@ -207,8 +212,16 @@ export class SpawnedVms {
   }
 
   #ask(peer: string, request: VmRequest, done: Completion<unknown>): void {
-    const { self, view, random } = this.#parts;
-    if (peer === self) return this.run(procedureFor(request, this.known), done);
+    if (peer === this.#parts.self) this.run(procedureFor(request, this.known), done);
+    else this.call(peer, request, done);
+  }
+
+  call(
+    peer: string,
+    request: VmRequest | { readonly admin: unknown },
+    done: Completion<unknown>,
+  ): void {
+    const { view, random } = this.#parts;
     if (!view.links.has(peer)) return done(failed(unanswered(peer)));
     tell(this.#calls, { type: 'call', id: randomHex(random, 8), peer, request, done }, done);
   }
@@ -230,6 +243,11 @@ export class SpawnedVms {
 
 function onHost(host: string, { code, message, hint }: DwcpError): DwcpError {
   return new DwcpError(code, `on ${host}: ${message}`, hint === null ? {} : { hint });
+}
+
+function noAgent(host: string): DwcpError {
+  const what = `"${host}" is embedded in another program, and takes no operator's requests`;
+  return new DwcpError('ERR_DWCP_UNSUPPORTED', what, { hint: 'Use that program.' });
 }
 
 function answering<T>(answer: Completion<VmInput>, toInput: (value: T) => VmInput): Completion<T> {

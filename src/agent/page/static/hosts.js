@@ -13,7 +13,7 @@ export function drawHosts(hosts, { node }) {
 function drawMembers(members) {
   const isWell = ({ health, record }) => health === 'alive' && !record?.isStale;
   const health = (member) => {
-    const note = member.record?.isStale ? ', record stale' : '';
+    const note = `${member.isDrained ? ', drained' : ''}${member.record?.isStale ? ', record stale' : ''}`;
     return html`<span class=${isWell(member) ? 'good' : 'bad'}>${member.health}${note}</span>`;
   };
   const recorded = (fill) => (member) => (member.record === null ? '-' : fill(member.record));

@@ -12,6 +12,8 @@ import { VIEWS } from '/page/views.js';
 const STALE_AFTER_MS = 6000;
 const ASK_EVERY_MS = 5000;
 const LINK = '#t=';
+const NO_QUORUM =
+  'No quorum: running VMs keep running, but none can start or migrate, and this page may be out of date.';
 
 /** The documents received from /events, keyed by `view/name`. */
 let documents = new Map();
@@ -28,7 +30,7 @@ let proposal = null;
 function place() {
   const name = location.pathname.slice(1);
   const query = new URLSearchParams(location.search);
-  const view = Object.hasOwn(VIEWS, name) ? name : 'moves';
+  const view = Object.hasOwn(VIEWS, name) ? name : 'overview';
   return { view, filter: query.get('filter') ?? '', vm: query.get('vm') };
 }
 
@@ -75,7 +77,14 @@ function controls(vm) {
     const click = () => (question === undefined || confirm(question)) && act(wish);
     return actions.includes(needed) && html`<button onClick=${click}>${label}</button>`;
   };
-  return { node, vm, button, proposal, hosts: listOf('hosts').map(({ host }) => host) };
+  return {
+    node,
+    vm,
+    button,
+    local: listOf('vms'),
+    proposal,
+    hosts: listOf('hosts').map(({ host }) => host),
+  };
 }
 
 function listOf(view) {
@@ -93,7 +102,12 @@ function content({ view, filter, vm }) {
     if (isEmpty) return drawView([]);
     return html`${vm === null ? '' : html`<h2>${vm}</h2>`}${isKnown ? drawView(asked.document) : ''}`;
   }
-  const all = listOf(view);
+  if (view === 'overview') {
+    const hosts = listOf('hosts').filter(({ vote }) => vote !== null);
+    const lists = { hosts, vms: listOf('inventory'), moves: listOf('moves') };
+    return VIEWS.overview.draw(listOf('group'), lists);
+  }
+  const all = listOf(view === 'vms' ? 'inventory' : view);
   if (view === 'group') return drawView(all);
   const wanted = filter.toLowerCase();
   const shown = all.filter((each) => JSON.stringify(each).toLowerCase().includes(wanted));
@@ -109,7 +123,7 @@ function draw() {
   const at = place();
   const ageMs = performance.now() - heardAt;
   const isStale = heardAt === 0 || ageMs > STALE_AFTER_MS;
-  const node = documents.get('group/group')?.node ?? '';
+  const { node = '', health } = documents.get('group/group') ?? {};
   const tabs = Object.entries(VIEWS).map(([name, { title }]) => {
     const current = name === at.view ? 'page' : null;
     return html`<a href=${`/${name}`} aria-current=${current}>${title}</a>`;
@@ -117,6 +131,7 @@ function draw() {
   const heard = heardAt === 0 ? 'not connected' : `no update for ${Math.round(ageMs / 1000)} s`;
   render(
     html`<header><b>${node}</b>${tabs}<output>${isStale ? heard : 'live'}</output></header>
+      ${health?.hasQuorum === false && html`<p class="banner" role="status">${NO_QUORUM}</p>`}
       ${notice && html`<p class="bad" role="alert">${notice}</p>`}
       <main class=${isStale && heardAt > 0 ? 'stale' : ''}>${content(at)}</main>`,
     document.body,

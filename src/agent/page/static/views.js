@@ -2,6 +2,7 @@
 import { Chart } from '/page/chart.js';
 import { bytes, rate } from '/page/format.js';
 import { drawHosts } from '/page/hosts.js';
+import { drawOverview, vmState } from '/page/overview.js';
 import { drawFlags, drawPlans } from '/page/steering.js';
 import { html, table } from '/page/table.js';
 
@@ -22,6 +23,7 @@ const STEP_NAMES = {
 };
 
 export const VIEWS = {
+  overview: { title: 'Overview', draw: drawOverview },
   moves: { title: 'Migrations', draw: drawMoves },
   vms: { title: 'VMs', draw: drawVms },
   hosts: { title: 'Hosts and links', draw: drawHosts },
@@ -67,23 +69,25 @@ function drawMoves(moves, { button }) {
   );
 }
 
-function drawVms(vms) {
-  const state = ({ state, owner, movingTo }) => {
-    if (movingTo !== null) return `migrating to ${movingTo}`;
-    return state ?? html`<span class="quiet">see ${owner}</span>`;
-  };
-  const name = ({ vm }) => html`<b>${vm}</b>`;
-  const why = ({ vm }) =>
+function drawVms(vms, { local }) {
+  const gaps = new Map(local.map(({ vm, longestGapMs }) => [vm, longestGapMs]));
+  const gap = ({ name }) =>
+    typeof gaps.get(name) === 'number' ? `${gaps.get(name).toFixed(0)} ms` : '-';
+  const why = ({ name: vm, state }) =>
+    state !== 'stopped' &&
+    state !== 'unreachable' &&
     html`<a href=${`/why?${new URLSearchParams({ vm })}`}>Where may it run?</a>`;
   return table(
     vms,
     [
-      ['VM', name],
-      ['Owner', ({ owner }) => owner ?? '-'],
-      ['State', state],
-      ['Epoch#', ({ epoch }) => epoch],
+      ['VM', ({ name }) => html`<b>${name}</b>`],
+      ['Owner', ({ host }) => host ?? '-'],
+      ['State', vmState],
+      ['Kind', ({ kind }) => kind ?? '-'],
+      ['Autostart', ({ autostart }) => (autostart ? 'yes' : '-')],
+      ['Epoch#', ({ epoch }) => epoch ?? '-'],
       ['Memory#', ({ memoryBytes }) => bytes(memoryBytes)],
-      ['Longest pause#', ({ longestGapMs: gap }) => (gap === null ? '-' : `${gap.toFixed(0)} ms`)],
+      ['Longest pause#', gap],
       ['', why],
     ],
     'The cluster has no VMs.',
@@ -92,7 +96,8 @@ function drawVms(vms) {
 
 function drawGroup([group]) {
   if (group === undefined) return '';
-  const { leader, problem, voters, term, commitIndex, appliedIndex, warnings } = group;
+  const { leader, problem, voters, term, commitIndex, appliedIndex, health } = group;
+  const { warnings } = health;
   const facts = [
     ['Leader', leader ?? html`<span class="bad">${problem ?? 'none'}</span>`],
     ['Voters', voters.join(', ')],
@@ -149,7 +154,7 @@ function drawWhy(verdicts, { button, node, vm }) {
     [
       ['Host', ({ host }) => html`<b>${host}</b>`],
       ['Verdict', word, 'sentence'],
-      ['Memory use with this VM#', ({ loadShare }) => `${Math.round(100 * loadShare)} %`],
+      ['Memory use with this VM#', ({ loadShare }) => (loadShare > 1 ? 'over 100 %' : `${Math.round(100 * loadShare)} %`)],
       ['', move],
     ],
     'Choose a VM on the VMs tab.',

@@ -30,7 +30,7 @@ function describe(vm: string, rules: VmRules | null, hosts: readonly HostVerdict
   const rows = hosts.map(({ host, isThere, refusals, loadShare, cost }) => [
     host,
     isThere ? 'runs there' : refusals.length === 0 ? 'yes' : 'no',
-    `${Math.round(loadShare * 100)} %`,
+    loadShare > 1 ? 'over 100 %' : `${Math.round(loadShare * 100)} %`,
     cost.toFixed(0),
     refusals.map(({ rule, reason }) => `${rule}: ${reason}`).join('; ') || '-',
   ]);

@@ -12,7 +12,7 @@ import { runAndFollow } from '../../follow-plan.ts';
 import { addCommand, printResult } from '../../output.ts';
 import { describePlan, lateMoves } from '../../plan-display.ts';
 
-interface GoalOptions extends ConnectionOptions {
+export interface GoalOptions extends ConnectionOptions {
   readonly dryRun?: true;
   readonly by?: string;
   readonly hold?: true;
@@ -58,7 +58,7 @@ export function addGoalCommands(program: Command): void {
   );
 }
 
-function addGoalCommand(
+export function addGoalCommand(
   program: Command,
   usage: string,
   description: string,
@@ -73,7 +73,7 @@ function addGoalCommand(
   return addConnectionOptions(command);
 }
 
-function showAndRun(aim: PlanGoal, options: GoalOptions): Promise<void> {
+export function showAndRun(aim: PlanGoal, options: GoalOptions): Promise<void> {
   const { by, assumeRate, useReserve, hold, cutoverAt, disks } = options;
   const now = new Date();
   const goal: PlanGoal = {

@@ -3,6 +3,7 @@
  * but the engine can then neither compress, limit nor resume the stream. If one of these is needed
  * after all, the copy starts over through the engine.
  */
+import { formatRate } from '../../../util/units.ts';
 import type { DedicatedCounters } from '../../../ports/transport.ts';
 
 /** The name under which QEMU holds the connection's descriptor. */
@@ -35,5 +36,5 @@ export function needsEngine(link: LinkState, sent?: DedicatedCounters): string |
   if (sent === undefined || sent.networkUs < MEASURED_US) return null;
   const bytesPerSec = (sent.ackedBytes * 1e6) / sent.networkUs;
   if (bytesPerSec >= START_OVER_BELOW_BYTES_PER_SEC) return null;
-  return `the network carried only ${Math.round(bytesPerSec / 1e6)} MB/s`;
+  return `the network carried only ${formatRate(bytesPerSec)}`;
 }

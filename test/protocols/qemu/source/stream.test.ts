@@ -154,7 +154,7 @@ test('a round over a dedicated connection starts over when the link needs the en
   assert.equal(after(check({})), null);
   assert.equal(after(check({}, 1e6, 100_000)), null, 'too short to tell');
   assert.equal(after(check({}, 4e9, 4e6)), null);
-  assert.equal(after(check({}, 48e6, 4e6)), 'the network carried only 12 MB/s');
+  assert.equal(after(check({}, 48e6, 4e6)), 'the network carried only 11.4 MiB/s');
   assert.equal(after(check({ isLimited: true })), 'the link has a bandwidth limit');
   assert.equal(after(check({ isRaw: false })), 'the link compresses');
   const pausing = dedicated().send(STOP_AND_COPY);

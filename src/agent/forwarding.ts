@@ -1,0 +1,262 @@
+/**
+ * Lets an operator start and steer a migration through any agent, by passing the request to the
+ * agent of its source. Under PBFT no host acts on another's word, so only reads are served there.
+ */
+import { setTimeout as delay } from 'node:timers/promises';
+import { Subject } from 'rxjs';
+import { z } from 'zod';
+import { dwcp } from '#wire';
+import { adminChannels } from '../actors/node/admin-channel.ts';
+import { checked } from '../actors/placement/schemas.ts';
+import type { DwcpNode, GuestStatus, MigrationProgress, MigrationReceipt } from '../api.ts';
+import { DwcpError } from '../util/errors.ts';
+import { operatorName } from '../util/input/name.ts';
+import { type AdminMethods, adminMethods } from './admin-methods.ts';
+import {
+  guestFromWire,
+  migrateOptionsFromWire,
+  progressFromWire,
+  progressToWire,
+  receiptFromWire,
+  receiptToWire,
+} from './admin-wire.ts';
+import { moveCheckToWire } from './check-wire.ts';
+import { type FollowedMigration, followCutover } from './follow-cutover.ts';
+
+const METHODS = [
+  ...(['listGuests', 'checkMove', 'cancel', 'limitMigration', 'migrate', 'cutover'] as const),
+  /** Asks for the latest event of a migration that `migrate` or `cutover` began to follow. */
+  'follow',
+] as const;
+type Method = (typeof METHODS)[number];
+type Unary = 'listGuests' | 'checkMove' | 'cancel' | 'limitMigration';
+
+/** Requests and answers are messages of `admin.proto` in base64, and must fit into one frame. */
+const MESSAGE_CHARS_MAX = 900_000;
+const message = z.base64().max(MESSAGE_CHARS_MAX);
+const requestSchema = z.object({
+  method: z.enum(METHODS),
+  message,
+  operator: z.string().refine((name) => operatorName.read(name) !== null),
+});
+
+const FOLLOW_EVERY_MS = 200;
+const FOLLOWED_MAX = 256;
+
+type Event = dwcp.AdminMigrateEvent.$Properties;
+
+/** An operator's requests about migrations. Each runs here or on the migration's source. */
+export class Migrations {
+  readonly #node: DwcpNode;
+  /** The latest event or the error of each migration that another agent follows, by id. */
+  readonly #followed = new Map<string, Event | Error>();
+
+  constructor(node: DwcpNode) {
+    this.#node = node;
+    adminChannels.get(node)?.serve((request) => this.#serve(request));
+  }
+
+  migrate(request: dwcp.AdminMigrateRequest, operator: string): FollowedMigration {
+    const source = this.#sourceOfVm(request.guest);
+    if (source === null) return this.#migrateHere(request, operator);
+    const message = adminMethods.migrate.requestSerialize(request);
+    return this.#follow(async () => [
+      source,
+      await this.#call(source, 'migrate', message, operator),
+    ]);
+  }
+
+  async cutover(migrationId: string, operator: string): Promise<FollowedMigration> {
+    const source = await this.#sourceOfMigration(migrationId);
+    if (source === null) return followCutover(this.#node, migrationId);
+    const message = adminMethods.cutover.requestSerialize({ migrationId });
+    return this.#follow(async () => [
+      source,
+      await this.#call(source, 'cutover', message, operator),
+    ]);
+  }
+
+  async check(
+    request: dwcp.AdminMigrateRequest,
+    operator: string,
+  ): Promise<dwcp.AdminMoveCheck.$Properties> {
+    const source = this.#sourceOfVm(request.guest);
+    if (source !== null) return this.#ask(source, 'checkMove', request, operator);
+    return moveCheckToWire(
+      await this.#node.checkMove(request.guest, migrateOptionsFromWire(request)),
+    );
+  }
+
+  async cancel(migrationId: string, operator: string): Promise<void> {
+    // A destination can cancel too.
+    const isHere = this.#node.migrations().some((each) => each.migrationId === migrationId);
+    const source = isHere ? null : await this.#sourceOfMigration(migrationId);
+    if (source === null) return this.#node.cancel(migrationId);
+    await this.#ask(source, 'cancel', { migrationId }, operator);
+  }
+
+  async limit(migrationId: string, bytesPerSec: number, operator: string): Promise<void> {
+    const source = await this.#sourceOfMigration(migrationId);
+    if (source === null) return this.#node.setMigrationBandwidth(migrationId, bytesPerSec);
+    await this.#ask(source, 'limitMigration', { migrationId, bytesPerSec }, operator);
+  }
+
+  /** The VMs that `host` has a process of. */
+  async guestsOf(host: string): Promise<readonly GuestStatus[]> {
+    if (host === this.#node.id) return this.#node.guests();
+    return (await this.#ask(host, 'listGuests', {}, this.#node.id)).guests.map(guestFromWire);
+  }
+
+  /** Whether agents take each other's requests. Older releases do not. */
+  get #forwards(): boolean {
+    const { consensus, cluster } = this.#node.group();
+    return consensus?.engine === 'raft' && Boolean(cluster?.identity);
+  }
+
+  /** Null if the request is for this host. */
+  #sourceOfVm(name: string): string | null {
+    const node = this.#node;
+    const owner = node.owners().find(({ vm }) => vm === name)?.owner ?? node.id;
+    if (owner === node.id || node.guests().some((guest) => guest.name === name)) return null;
+    if (this.#forwards) return owner;
+    throw new DwcpError('ERR_DWCP_GUEST_UNKNOWN', `no VM "${name}" on this host`, {
+      hint: `Run the command on ${owner}, which has the VM. Agents pass requests on only under Raft, and once all hosts are upgraded.`,
+    });
+  }
+
+  async #sourceOfMigration(migrationId: string): Promise<string | null> {
+    if (!this.#forwards) return null;
+    const isMeant = (each: { migrationId: string | null }) => each.migrationId === migrationId;
+    const { id, placement } = this.#node;
+    const found =
+      this.#node.migrations().find(isMeant) ?? (await placement.moves()).moves.find(isMeant);
+    return found === undefined || found.from === id ? null : found.from;
+  }
+
+  #migrateHere(
+    request: dwcp.AdminMigrateRequest,
+    operator: string,
+  ): FollowedMigration & { id: string } {
+    const session = this.#node.migrate(request.guest, migrateOptionsFromWire(request));
+    this.#node.placement.attribute(session.id, operator);
+    return session;
+  }
+
+  /** `begin` returns the source, and its answer with the migration's id. */
+  #follow(begin: () => Promise<readonly [string, Buffer]>): FollowedMigration {
+    const progress$ = new Subject<MigrationProgress>();
+    const follow = async (): Promise<MigrationReceipt> => {
+      const [source, id] = await begin();
+      // The migration goes on at its source when the operator stops watching.
+      while (progress$.observed) {
+        const answer = await this.#call(source, 'follow', id, this.#node.id);
+        const { progress, receipt } = dwcp.AdminMigrateEvent.decode(answer);
+        if (receipt) return receiptFromWire(receipt);
+        if (progress) progress$.next(progressFromWire(progress));
+        await delay(FOLLOW_EVERY_MS);
+      }
+      throw new DwcpError('ERR_DWCP_CANCELLED', 'nobody follows the migration any more');
+    };
+    return { progress$, done: follow() };
+  }
+
+  async #ask<M extends Unary>(
+    host: string,
+    method: M,
+    request: Parameters<AdminMethods[M]['requestSerialize']>[0],
+    operator: string,
+  ): Promise<ReturnType<AdminMethods[M]['responseDeserialize']>> {
+    const { requestSerialize, responseDeserialize } = adminMethods[method];
+    const answer = await this.#call(host, method, requestSerialize(request as never), operator);
+    return responseDeserialize(answer) as never;
+  }
+
+  async #call(host: string, method: Method, request: Buffer, operator: string): Promise<Buffer> {
+    const node = this.#node;
+    // A large cluster opens links on demand, which asking all hosts does.
+    const hasLink = node.peers().some(({ id, connected }) => id === host && connected);
+    if (!hasLink && method !== 'listGuests') await node.placement.moves();
+    const said = { method, message: encoded(request), operator };
+    const answer = await adminChannels.get(node)?.call(host, said);
+    const hint = `Run the command on ${host}.`;
+    return Buffer.from(checked(message, answer, `the answer of ${host}`, hint), 'base64');
+  }
+
+  async #serve(said: unknown): Promise<string> {
+    const request = checked(requestSchema, said, 'a forwarded request', 'Update all agents.');
+    const { method, operator } = request;
+    if (method !== 'listGuests' && !this.#forwards) {
+      const what = `"${this.#node.id}" takes no requests from other hosts under pbft`;
+      throw new DwcpError('ERR_DWCP_UNSUPPORTED', what, { hint: 'Run the command there.' });
+    }
+    return encoded(await this.#answer(method, Buffer.from(request.message, 'base64'), operator));
+  }
+
+  async #answer(method: Method, request: Buffer, operator: string): Promise<Uint8Array> {
+    const node = this.#node;
+    switch (method) {
+      case 'listGuests':
+        return adminMethods.listGuests.responseSerialize({ guests: [...node.guests()] });
+      case 'checkMove': {
+        const asked = dwcp.AdminMigrateRequest.decode(request);
+        const check = await node.checkMove(asked.guest, migrateOptionsFromWire(asked));
+        return adminMethods.checkMove.responseSerialize(moveCheckToWire(check));
+      }
+      case 'cancel':
+        await node.cancel(dwcp.AdminCancelRequest.decode(request).migrationId);
+        return new Uint8Array();
+      case 'limitMigration': {
+        const { migrationId, bytesPerSec } = dwcp.AdminLimitMigrationRequest.decode(request);
+        await node.setMigrationBandwidth(migrationId, bytesPerSec);
+        return new Uint8Array();
+      }
+      case 'migrate': {
+        const session = this.#migrateHere(dwcp.AdminMigrateRequest.decode(request), operator);
+        return this.#keep(session.id, session);
+      }
+      case 'cutover': {
+        const { migrationId } = dwcp.AdminCancelRequest.decode(request);
+        return this.#keep(`${migrationId} cutover`, followCutover(node, migrationId));
+      }
+      case 'follow': {
+        const event = this.#followed.get(request.toString()) ?? lostSight(node.id);
+        if (event instanceof Error) throw event;
+        return dwcp.AdminMigrateEvent.encode(event).finish();
+      }
+    }
+  }
+
+  /** Keeps the latest event of the migration for `follow`, and returns its key. */
+  #keep(key: string, { progress$, done }: FollowedMigration): Buffer {
+    const [oldest = ''] = this.#followed.keys();
+    if (this.#followed.size >= FOLLOWED_MAX) this.#followed.delete(oldest);
+    this.#followed.set(key, {});
+    const note = (event: Event | Error): void => {
+      if (this.#followed.has(key)) this.#followed.set(key, event);
+    };
+    const following = progress$.subscribe({
+      next: (progress) => note({ progress: progressToWire(progress) }),
+      // `done` has the same error.
+      error: () => {},
+    });
+    done
+      .finally(() => following.unsubscribe())
+      .then((receipt) => note({ receipt: receiptToWire(receipt) }), note);
+    return Buffer.from(key);
+  }
+}
+
+function encoded(bytes: Uint8Array): string {
+  const text = Buffer.from(bytes).toString('base64');
+  if (text.length <= MESSAGE_CHARS_MAX) return text;
+  throw new DwcpError('ERR_DWCP_LIMIT', 'the message is too large to pass between agents', {
+    hint: 'Run the command on the host that has the VM.',
+  });
+}
+
+function lostSight(host: string): DwcpError {
+  const what = `the agent of "${host}" restarted during the migration, which may still go on`;
+  return new DwcpError('ERR_DWCP_MIGRATION_UNKNOWN', what, {
+    hint: 'See its state with: dwcp moves',
+  });
+}

@@ -1,0 +1,88 @@
+/** What is wrong with the cluster as this host sees it, for `status`, `/ready`, the web UI and the log. */
+import type { Logger } from 'pino';
+import type { DwcpNode, GroupMember } from '../api.ts';
+
+export interface Health {
+  /** Without a quorum no VM starts, stops or migrates. Running VMs keep running. */
+  readonly hasQuorum: boolean;
+  /** This host has a quorum, and takes part in decisions about VMs. */
+  readonly isReady: boolean;
+  /** What is broken now. Each sentence names the next step. */
+  readonly problems: readonly string[];
+  /** What will break or is at risk. */
+  readonly warnings: readonly string[];
+}
+
+/** An election takes a few seconds at most, and is not worth a warning. */
+const LEADERLESS_MS = 5_000;
+
+export function healthOf(node: DwcpNode): Health {
+  const { leader, problem, voters, cluster } = node.group();
+  const members = node.groupMembers();
+  const refusal = cluster?.problem ?? null;
+  const undecided = node.guests().filter(({ state }) => state === 'outcomeUnknown');
+  return {
+    hasQuorum: leader !== null,
+    isReady: leader !== null && refusal === null,
+    problems: [
+      ...(leader === null ? [noQuorum(problem)] : []),
+      ...(refusal === null ? [] : [refusal]),
+      ...members.flatMap(problemOf),
+      ...undecided.map(
+        ({ name }) => `${name} is frozen until its migration is decided; see: dwcp migrations`,
+      ),
+    ],
+    warnings: [
+      ...(voters.length === 2 ? [TWO_VOTERS] : []),
+      ...members.flatMap(warningOf),
+      ...node.warnings(),
+    ],
+  };
+}
+
+const TWO_VOTERS =
+  'the cluster has two voters, so losing either one stops all decisions; add a third host or a witness';
+
+function noQuorum(cause: string | null): string {
+  const why = cause === null ? '' : ` (${cause})`;
+  return `the cluster has no quorum, so no VM can start or migrate${why}; bring hosts back, or if they are lost for ever, see: dwcp group recover --help`;
+}
+
+function problemOf({ host, health, connected, vms, isDrained }: GroupMember): readonly string[] {
+  const isDown = health === 'dead' || connected === false;
+  if (!isDown || (isDrained && vms.length === 0)) return [];
+  const owns = vms.length === 1 ? '1 VM' : `${vms.length} VMs`;
+  const next = vms.length === 0 ? 'dwcp host list' : 'dwcp vm list --all';
+  return [`${host} is unreachable, with ${owns}; see: ${next}`];
+}
+
+function warningOf({ host, vms, isDrained }: GroupMember): readonly string[] {
+  if (!isDrained) return [];
+  if (vms.length === 0)
+    return [`${host} is drained; open it again with: dwcp host restore ${host}`];
+  return [`${host} is drained but still has VMs; repeat: dwcp host drain ${host}`];
+}
+
+/** Logs one warning when the quorum is lost, and one line when it is back. Returns how to stop. */
+export function logQuorum(node: DwcpNode, logger: Pick<Logger, 'warn' | 'info'>): () => void {
+  let timer: NodeJS.Timeout | undefined;
+  let hasWarned = false;
+  const warn = (): void => {
+    hasWarned = true;
+    logger.warn(noQuorum(node.group().problem));
+  };
+  const look = (leader: string | null): void => {
+    clearTimeout(timer);
+    if (leader === null) timer = setTimeout(warn, LEADERLESS_MS).unref();
+    else if (hasWarned) logger.info({ leader }, 'the cluster has a quorum again');
+    hasWarned = false;
+  };
+  look(node.group().leader);
+  const following = node.events$.subscribe(
+    (event) => event.type === 'leader' && look(event.leader),
+  );
+  return () => {
+    clearTimeout(timer);
+    following.unsubscribe();
+  };
+}

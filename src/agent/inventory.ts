@@ -1,0 +1,83 @@
+/** Every VM of the cluster with its state: those of other hosts, of dead hosts, and stopped ones. */
+import type { DwcpNode, GuestStatus, VmOwner } from '../api.ts';
+
+export interface ClusterVm {
+  readonly name: string;
+  /**
+   * As on the VM's host, or `migrating`, or `stopped`. It is `unreachable` if that host is down or
+   * cut off, and `unknown` if it gave no answer. In both cases the VM may still run.
+   */
+  readonly state: GuestStatus['state'] | 'migrating' | 'stopped' | 'unreachable' | 'unknown';
+  /** The VM's owner. Null if it has none. */
+  readonly host: string | null;
+  readonly movingTo: string | null;
+  readonly epoch: number | null;
+  readonly kind: GuestStatus['kind'] | null;
+  readonly memoryBytes: number | null;
+  readonly isDefined: boolean;
+  readonly autostart: boolean;
+}
+
+/** What the hosts said that they run, and the definitions. A host that gave no answer is absent. */
+export interface Reports {
+  readonly guests: ReadonlyMap<string, readonly GuestStatus[]>;
+  readonly defined: readonly Defined[];
+}
+
+interface Defined {
+  readonly vm: string;
+  readonly spec: { readonly kind: GuestStatus['kind'] };
+  readonly memoryBytes: number;
+  readonly autostart?: boolean;
+}
+
+export type GuestsOf = (host: string) => Promise<readonly GuestStatus[]>;
+
+/** A host that hangs must not hold up the list for as long as a call may take. */
+const ANSWER_WITHIN_MS = 3_000;
+
+export async function collectReports(node: DwcpNode, guestsOf: GuestsOf): Promise<Reports> {
+  const guests = new Map<string, readonly GuestStatus[]>();
+  const hosts = new Set(node.owners().map(({ owner }) => owner));
+  const ask = async (host: string): Promise<unknown> => guests.set(host, await guestsOf(host));
+  await new Promise((resolve) => {
+    const timer = setTimeout(resolve, ANSWER_WITHIN_MS).unref();
+    void Promise.allSettled([...hosts].map(ask)).then(() => resolve(clearTimeout(timer)));
+  });
+  return { guests, defined: [...(await node.vms.list()), ...(await node.domains.list())] };
+}
+
+/** Sorted by name. */
+export function clusterVms(node: DwcpNode, reports: Reports): readonly ClusterVm[] {
+  const owners = new Map(node.owners().map((owner) => [owner.vm, owner]));
+  const defined = new Map(reports.defined.map((each) => [each.vm, each]));
+  const byName = (guests: readonly GuestStatus[]) =>
+    new Map(guests.map((each) => [each.name, each]));
+  const reported = new Map([...reports.guests].map(([host, guests]) => [host, byName(guests)]));
+  const here = byName(node.guests());
+  reported.set(node.id, here);
+  const members = node.groupMembers();
+  const down = new Set(members.flatMap(({ host, connected }) => (connected === false ? host : [])));
+  const stateOf = (owner: VmOwner, guest: GuestStatus | undefined): ClusterVm['state'] => {
+    if (down.has(owner.owner)) return 'unreachable';
+    if (owner.movingTo !== null && guest?.state !== 'outcomeUnknown') return 'migrating';
+    return guest?.state ?? (reported.has(owner.owner) ? 'stopped' : 'unknown');
+  };
+  const names = new Set([...owners.keys(), ...defined.keys(), ...here.keys()]);
+  return [...names].sort().map((name) => {
+    const owner = owners.get(name);
+    const definition = defined.get(name);
+    const guest = reported.get(owner?.owner ?? node.id)?.get(name);
+    return {
+      name,
+      state: owner === undefined ? (guest?.state ?? 'stopped') : stateOf(owner, guest),
+      host: owner?.owner ?? (guest === undefined ? null : node.id),
+      movingTo: owner?.movingTo ?? null,
+      epoch: owner?.epoch ?? null,
+      kind: guest?.kind ?? definition?.spec.kind ?? null,
+      memoryBytes: guest?.memoryBytes ?? definition?.memoryBytes ?? null,
+      isDefined: definition !== undefined,
+      autostart: definition?.autostart === true,
+    };
+  });
+}

@@ -1,0 +1,60 @@
+/** `dwcp host drain` and `dwcp host restore`: closing a host for maintenance, and opening it again. */
+import type { Command } from 'commander';
+import type { AdminClient } from '../../../agent/admin-client.ts';
+import { DwcpError } from '../../../util/errors.ts';
+import { withAgent } from '../../agent-connection.ts';
+import { printResult } from '../../output.ts';
+import { addGoalCommand, type GoalOptions, showAndRun } from './goals.ts';
+
+export function addMaintenanceCommands(parent: Command): void {
+  const drain = addGoalCommand(
+    parent,
+    'drain <host>',
+    'close a host for maintenance and evacuate it; it gets no VM until "host restore"',
+    'dwcp host drain host-b',
+  );
+  drain.action((host: string, options: GoalOptions) =>
+    withAgent(options, async (client) => {
+      if (!options.dryRun) await client.setDrained(host, true);
+      // An empty host needs no plan, and may be off already.
+      if (options.dryRun || (await vmsOf(client, host)).length > 0) {
+        await showAndRun({ type: 'evacuate', subject: host }, options);
+      }
+      if (options.dryRun) return;
+      await requireEmpty(client, host);
+      const text = `${host} is drained and has no VMs; afterwards run: dwcp host restore ${host}`;
+      printResult(options, { host, isDrained: true }, text);
+    }),
+  );
+  const restore = addGoalCommand(
+    parent,
+    'restore <host>',
+    'open a drained host, and migrate its VMs back',
+    'dwcp host restore host-b',
+  ).option('--no-return', 'only open the host, and leave the VMs where they are');
+  restore.action(async (host: string, options: GoalOptions & { readonly return: boolean }) => {
+    if (!options.dryRun) await withAgent(options, (client) => client.setDrained(host, false));
+    if (options.return) await showAndRun({ type: 'restore', subject: host }, options);
+    if (!options.dryRun)
+      printResult(options, { host, isDrained: false }, `${host} takes VMs again`);
+  });
+}
+
+async function vmsOf(client: AdminClient, host: string): Promise<readonly string[]> {
+  return (await client.groupMembers()).find((each) => each.host === host)?.vms ?? [];
+}
+
+/** A plan moves only running VMs, and a start or migration may have been under way. */
+async function requireEmpty(client: AdminClient, host: string): Promise<void> {
+  // Draining again waits until this agent has applied the plan's last migration.
+  await client.setDrained(host, true);
+  const left = await vmsOf(client, host);
+  if (left.length === 0) return;
+  throw new DwcpError(
+    'ERR_DWCP_PLACEMENT',
+    `"${host}" is closed, but still has ${left.join(', ')}`,
+    {
+      hint: `See their state with "dwcp vm list --all". Stop them, or repeat: dwcp host drain ${host}`,
+    },
+  );
+}
