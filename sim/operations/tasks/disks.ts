@@ -1,6 +1,7 @@
 /** Defines a VM again with its current disks, where the log cannot name them. */
 import type { Outcome } from '../../../src/util/errors.ts';
 import { SHARED_VOLUME, storageOf } from '../../hypervisor/disk/storage.ts';
+import { domainXml } from '../../hypervisor/libvirt/definition.ts';
 import type { SimHost } from '../../world/host.ts';
 import { otherVoters, printed, withConsent } from '../operator/hints.ts';
 import type { Operator } from '../operator/operator.ts';
@@ -14,6 +15,8 @@ import { withDisk } from '../site/catalog.ts';
 export function isBeyondTheLog(op: Operator, vm: string, refusal: Outcome<unknown>): boolean {
   const text = printed(refusal);
   if (/not enough under pbft|file names were never reported/.test(text)) return true;
+  // A domain's last host is unknown, or the log cannot tell whether the VM has run there.
+  if (/on the host where it last ran|current disks of .* --libvirt/.test(text)) return true;
   // Disks that only the operator has declared current become uncertain again after the next change
   // of owner.
   return op.site.redefinedVms.has(vm) && text.includes('changed hosts after it was defined');
@@ -45,7 +48,7 @@ export function clearStaleMark(
 /** Searches the hosts for the newest image with the VM's last write, while no other operator is at work. Returns its host. */
 export function* nameCurrentDisk(op: Operator, vm: string): Script<SimHost | undefined> {
   const { site } = op;
-  const spec = site.vms.find(({ name }) => name === vm)?.spec;
+  const { spec, domain } = site.vms.find(({ name }) => name === vm) ?? {};
   if (spec?.kind !== 'qemu' || !site.isCalm || site.copies.of(vm).length > 0) return undefined;
   const last = site.agents.log.vm(vm).last;
   const found = op.agents.flatMap((host) => {
@@ -60,6 +63,14 @@ export function* nameCurrentDisk(op: Operator, vm: string): Script<SimHost | und
     found.at(-1) ??
     {};
   if (host === undefined || image === undefined) return undefined;
+  if (domain !== undefined) {
+    site.libvirt?.on(host).daemon.define(domainXml({ ...domain, disk: image.path }));
+    const options = { name: vm, disksAreCurrent: true };
+    const adopted = yield* op.run(host, { type: 'adoptDomain', options });
+    if (printed(adopted).includes('dwcp vm stop'))
+      yield* op.run(op.ownerOf(host, vm) ?? host, { type: 'stop', vm, force: false });
+    return adopted.ok ? host : undefined;
+  }
   const isShared = image.path.startsWith(SHARED_VOLUME);
   const named = withDisk(spec, image, isShared);
   const command = { type: 'define', vm, spec: { ...named, disksAreCurrent: true } } as const;

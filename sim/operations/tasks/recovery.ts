@@ -46,7 +46,9 @@ function* followAdvice(
   }
   if (isBeyondTheLog(op, vm, refusal)) return yield* nameCurrentDisk(op, vm);
   if (printed(refusal).includes('--already-off')) return yield* declareOff(op, vm, at);
-  return hostAfter(op, '(?:agent of|are on|VM on)', refusal) ?? clearStaleMark(op, vm, refusal);
+  return (
+    hostAfter(op, '(?:agent of|are on|VM on|\\.raw on)', refusal) ?? clearStaleMark(op, vm, refusal)
+  );
 }
 
 /** Fences `dead` and claims the VM, perhaps long after another operator has done so. Returns the claimant. */

@@ -154,6 +154,10 @@ test('a home follows runs and migrations, but not a claim', () => {
   assert.equal(homeOf(spec, { ...HISTORY, ranEpoch: 1, migratedFrom: 'a' }), 'b');
   assert.equal(homeOf(spec, { ...HISTORY, ranEpoch: 1 }), 'a');
   assert.equal(homeOf(spec, { ...HISTORY, lastEpoch: 3, lastOwner: 'c' }), null);
+  const disk = { drive: 'vda', file: '/d', format: 'raw', host: 'b', formerFiles: [], movedAt: 0 };
+  const claimed = { ...HISTORY, lastEpoch: 3, lastOwner: 'c', images: [disk] };
+  assert.equal(homeOf(spec, claimed), 'b');
+  assert.equal(homeOf(spec, { ...claimed, unreportedOn: 'd' }), null);
 });
 
 test('a domain boots neither without its local files nor from below a snapshot', () => {

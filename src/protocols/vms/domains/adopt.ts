@@ -114,7 +114,9 @@ export class AdoptDomain extends Procedure<Phase, void> {
     const entry = known.log().get(vm);
     if (entry !== null && (entry.owner !== known.self || entry.migration !== null)) {
       const what = `cannot adopt "${vm}": it is ${entry.migration ? 'migrating from' : 'owned by'} "${entry.owner}"`;
-      return new DwcpError('ERR_DWCP_NOT_OWNER', what, { hint: 'See it with: dwcp status' });
+      // A claim leaves an owner without a process, which need not be the host with the disks.
+      const hint = `See it with "dwcp status". If it does not run, free it with: dwcp vm stop ${shellQuote(vm)}`;
+      return new DwcpError('ERR_DWCP_NOT_OWNER', what, { hint });
     }
     if (logged === undefined || this.#options.disksAreCurrent) return null;
     if (homeOf(logged, known.log().histories.get(vm)) === known.self) return null;

@@ -49,5 +49,8 @@ export function homeOf({ host, epoch }: DomainSpec, history: VmHistory | null): 
   const { migratedFrom, ranEpoch, lastEpoch, lastOwner } = history;
   if (migratedFrom !== null || ranEpoch === lastEpoch) return lastOwner;
   // The last owner only claimed the VM, or failed to start it.
-  return ranEpoch <= epoch ? host : null;
+  if (ranEpoch <= epoch) return host;
+  // Its last run was too short for the definition to follow, but a local disk tells where that was.
+  const local = history.images.find((image) => image.drive !== null && image.host !== null);
+  return history.unreportedOn === null ? (local?.host ?? null) : null;
 }
