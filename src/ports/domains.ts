@@ -92,6 +92,8 @@ export interface LocalLibvirt {
   /** Keeps disks, NVRAM and TPM state. */
   undefine(name: string, done: Completion<void>): void;
   setAutostart(name: string, autostart: boolean, done: Completion<void>): void;
+  /** Tells a managed domain of changed shared disks. Throws a `DwcpError` if that cannot be stored. */
+  readonly declareShared?: ((name: string, sharedDisks: readonly string[]) => void) | undefined;
   /** Why this host would not start a domain from the log's definition, or null. */
   check(name: string, spec: DomainSpec): DwcpError | null;
   /**

@@ -8,7 +8,7 @@ import { capacityBytes } from '../../hypervisors/free-memory.ts';
 import { hostMachine, qemuProbe } from '../../hypervisors/host-machine.ts';
 import { LibvirtHypervisor } from '../../hypervisors/libvirt/hypervisor.ts';
 import { realDomainHost } from '../../hypervisors/libvirt/real/host.ts';
-import { realLocalLibvirt } from '../../hypervisors/libvirt/real/local-libvirt.ts';
+import { hasLibvirt, realLocalLibvirt } from '../../hypervisors/libvirt/real/local-libvirt.ts';
 import { memoryHypervisor } from '../../hypervisors/memory-guest.ts';
 import { DEFAULT_QEMU, qemuHypervisor } from '../../hypervisors/qemu-guest.ts';
 import type { RaftLog } from '../../ports/group/raft-log.ts';
@@ -59,6 +59,7 @@ export function realParts(options: StartNodeOptions): NodeParts {
       ...realVmPorts(accepted),
       domains: realLocalLibvirt(accepted, {
         ...domainHost,
+        declareShared: (name, sharedDisks) => libvirt.declareShared(name, sharedDisks),
         attach: (name, sharedDisks, done) => libvirt.attach({ name, sharedDisks }, done),
       }),
     }),
@@ -68,7 +69,11 @@ export function realParts(options: StartNodeOptions): NodeParts {
     makeRaftLog: raftLogIn,
     makePbft: pbftIn,
     digest: sha256Hex,
-    capacity: () => ({ roomBytes: capacityBytes(), machine, probe }),
+    capacity: () => ({
+      roomBytes: capacityBytes(),
+      machine: { ...machine, hypervisor: hasLibvirt(options.libvirt) ? ['libvirt'] : [] },
+      probe,
+    }),
     rdmaAbsent,
     sharedGroup,
     figures: hostFigures(capacityBytes),

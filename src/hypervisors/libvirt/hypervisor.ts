@@ -45,6 +45,12 @@ export class LibvirtHypervisor implements Hypervisor {
     runSteps(this.#host.clock, this.#attach(options), done);
   }
 
+  /** Replaces the shared disks of an attached domain. Throws when the disk is full. */
+  declareShared(name: string, sharedDisks: readonly string[]): void {
+    const note = this.#host.notes.read(name);
+    if (note !== null) changeNote(this.#host, note, { sharedDisks });
+  }
+
   /** Asks libvirtd nothing, because it may be down, or waiting for a frozen QEMU. */
   adopt(reference: GuestReference, done: Completion<Guest>): void {
     const domain = new Domain(this.#host, reference as DomainReference);

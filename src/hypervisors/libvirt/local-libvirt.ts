@@ -13,7 +13,7 @@ import { formatXml, parseXml, type XmlElement } from '../../protocols/libvirt/xm
 import { type Completion, DwcpError } from '../../util/errors.ts';
 import { attempt, call, outcomeOf, runSteps, type Steps, sleep } from '../steps.ts';
 
-export interface LocalLibvirtParts {
+export interface LocalLibvirtParts extends Pick<LocalLibvirt, 'declareShared'> {
   readonly clock: Clock;
   readonly daemon: LibvirtDaemon;
   readonly hook: DomainHook;
@@ -35,11 +35,13 @@ const STARTED_WITHIN_US = 60_000_000;
 export class HostLibvirt implements LocalLibvirt {
   readonly hook: DomainHook;
   readonly isPresent: () => boolean;
+  readonly declareShared: LocalLibvirt['declareShared'];
   readonly #parts: LocalLibvirtParts;
 
   constructor(parts: LocalLibvirtParts) {
     this.#parts = parts;
     this.hook = parts.hook;
+    this.declareShared = parts.declareShared;
     this.isPresent = parts.isPresent;
   }
 

@@ -25,16 +25,20 @@ const UNDEFINE_AGAIN_MS = 100;
 
 type Request = (libvirt: LibvirtConnection, done: Completion<void>) => void;
 
-/** Kills QEMU, and undefines the domain unless it was only arriving. NVRAM and TPM state stay. */
+/**
+ * Kills QEMU. A migration's source is undefined too, but its NVRAM and TPM state stay. A domain that
+ * is merely stopped stays defined, as after `virsh destroy`.
+ */
 export function* remove(domain: Domain): Steps<void> {
   const { host, id } = domain;
-  const { incoming } = domain.note;
+  const { incoming, outgoing } = domain.note;
   const isArriving = incoming !== undefined && incoming.hasArrived !== true;
   if (domain.process.isAlive()) yield* endQemu(domain, isArriving);
   // The name may belong to a newer QEMU by now.
   if (host.findQemu(id.name) === null) {
     yield* endJob(host, id.name, domain.job);
-    if (isArriving || (yield* undefine(domain))) host.notes.remove(id.name);
+    if (isArriving || outgoing === undefined || (yield* undefine(domain)))
+      host.notes.remove(id.name);
   }
   domain.detach();
 }

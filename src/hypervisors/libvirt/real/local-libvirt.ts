@@ -17,7 +17,7 @@ export function realLocalLibvirt(
     dataDir,
     libvirt,
   }: { readonly dataDir: string; readonly libvirt?: LibvirtSettings | undefined },
-  driver: Pick<LocalLibvirtParts, 'clock' | 'daemon' | 'attach' | 'checkXml'>,
+  driver: Pick<LocalLibvirtParts, 'clock' | 'daemon' | 'attach' | 'declareShared' | 'checkXml'>,
 ): LocalLibvirt {
   const socket = libvirt?.socket ?? DEFAULT_LIBVIRT_SOCKET;
   return new HostLibvirt({

@@ -1,4 +1,5 @@
 /** Performs what the procedures of `protocols/vms/domains/` ask of this host's libvirt. */
+import { attempt } from '../../../../hypervisors/steps.ts';
 import type { DefinedDomain, DomainSpec, LocalLibvirt } from '../../../../ports/domains.ts';
 import type { Guest } from '../../../../ports/hypervisor.ts';
 import { domainFacts, localFiles } from '../../../../protocols/libvirt/definition.ts';
@@ -132,7 +133,12 @@ export class HostDomains {
     const accepted = outcomeOf(() => acceptDomainSpec(vm, spec));
     if (!accepted.ok) return done(accepted);
     const definition = { spec: accepted.value, images: null, ...(autostart && { autostart }) };
-    this.#parts.definitions.put(vm, definition, done);
+    const { definitions, ports } = this.#parts;
+    const isRedeclared = String(this.known.get(vm)?.spec.sharedDisks) !== String(spec.sharedDisks);
+    definitions.put(vm, definition, (put) => {
+      if (!put.ok || !isRedeclared) return done(put);
+      done(attempt(() => ports.domains?.declareShared?.(vm, spec.sharedDisks)));
+    });
   }
 
   /** `registered` lets libvirt go on with a start that an operator gave it. */
