@@ -6,7 +6,14 @@ import { withLibvirtCluster } from '../../../bench/libvirt/cluster/lab.ts';
 import { DWCP } from '../../../bench/libvirt/hosts.ts';
 import type { DoctorReport } from '../../../src/cli/doctor/report.ts';
 
-test('a destination refuses a path that it does not allow, and the doctor finds each fault', async () => {
+/** libvirt adds paths, labels and controllers to the XML of these. */
+const EVERYDAY_DEVICES = `<serial type='pty'/><console type='pty'><target type='virtio'/></console>
+  <channel type='unix'><target type='virtio' name='org.qemu.guest_agent.0'/></channel>
+  <graphics type='vnc'><listen type='socket'/></graphics><video><model type='vga'/></video>
+  <disk type='file' device='cdrom'><target dev='sda' bus='sata'/></disk><sound model='ich9'/>
+  <rng model='virtio'><backend model='random'>/dev/urandom</backend></rng><watchdog model='i6300esb'/>`;
+
+test('a destination accepts everyday devices but no foreign path, and the doctor finds each fault', async () => {
   await withLibvirtCluster({ hosts: ['a', 'b'] }, async (lab) => {
     const host = lab.host('a');
     const devices = `<serial type='file'><source path='/var/lib/libvirt/elsewhere'/></serial>`;
@@ -18,6 +25,11 @@ test('a destination refuses a path that it does not allow, and the doctor finds 
     );
     assert.equal(await lab.host('b').virsh('list', '--all', '--name'), '');
     await lab.countsOn('a', 'vm1');
+
+    await lab.launch('a', { name: 'vm2', address: '10.77.0.100', devices: EVERYDAY_DEVICES });
+    await lab.client('a').adoptDomain({ name: 'vm2' });
+    await lab.client('a').migrate('vm2', { to: 'b' }, () => {});
+    await lab.countsOn('b', 'vm2');
 
     const statuses = async (): Promise<string> => {
       const json = await host
