@@ -136,6 +136,7 @@ test('links and the headers of images cannot lead out of the allowed directories
   const leak = image('leak', qcow2(SECRET, 'raw'));
   assert.throws(() => check(disk(image('top', qcow2('leak')))), /the path .*secret/);
   check(disk(leak, '<backingStore/>'));
+  assert.throws(() => check(`<os><nvram format='qcow2'>${leak}</nvram></os>`), /secret/);
   assert.throws(() => check(disk(image('data', qcow2('', '', 4)), '<backingStore/>')), /data file/);
   assert.throws(() => check(disk(image('json', qcow2('json:{}')))), /not a file/);
   assert.throws(() => check(disk(image('vmdk', qcow2('base', 'vmdk')))), /raw or qcow2/);

@@ -81,8 +81,12 @@ export function peerXmlCheck({
     const path = layer.attributes['type'] === 'volume' ? volumeOf(vm, layer, root) : fileOf(layer);
     if (path === null) return;
     checkPath(vm, { path, use: 'image' });
-    const format = attributeAt(layer, layer.name === 'disk' ? 'driver' : 'format', 'type');
-    if (format === 'qcow2') checkImage(vm, path, find(layer, 'backingStore') === undefined);
+    // A raw image starts with whatever its guest wrote there.
+    const format =
+      layer.name === 'disk'
+        ? (attributeAt(layer, 'driver', 'type') ?? 'raw')
+        : attributeAt(layer, 'format', 'type');
+    if (format !== 'raw') checkImage(vm, path, find(layer, 'backingStore') === undefined);
   };
 
   return (domain, id = idOf(domain)) => {
@@ -93,6 +97,11 @@ export function peerXmlCheck({
       .filter(({ name }) => /^(?:disk|backingStore)$/.test(name));
     try {
       for (const named of paths) checkPath(id.name, named);
+      // NVRAM and firmware can be qcow2 too.
+      for (const { path, use } of paths) {
+        if (use === 'nvram' || use === 'firmware' || path === textAt(domain, 'os/loader'))
+          checkImage(id.name, path, true);
+      }
       for (const layer of layers) checkLayer(id.name, layer);
     } catch (cause) {
       if (cause instanceof DwcpError) throw cause;
@@ -127,7 +136,8 @@ function volumeOf(vm: string, layer: XmlElement, root: string): string | null {
 
 /** Empty for a disk that a migration has yet to create. */
 function headOf(path: string): Uint8Array {
-  if (statSync(path, { throwIfNoEntry: false }) === undefined) return new Uint8Array();
+  const found = statSync(path, { throwIfNoEntry: false });
+  if (!found?.isFile() && !found?.isBlockDevice()) return new Uint8Array();
   const head = Buffer.allocUnsafe(QCOW2_HEAD_BYTES);
   const fd = openSync(path, 'r');
   try {
