@@ -88,10 +88,7 @@ const LIBVIRT_TOOLS = [
   { name: 'virsh', package: 'libvirt-clients' },
   { name: 'qemu-img', package: 'qemu-utils' },
   { name: 'swtpm_setup', package: 'swtpm-tools' },
-  { name: 'ovmf', present: 'test -e /usr/share/OVMF/OVMF_CODE.fd' },
-  { name: 'xz', package: 'xz-utils' },
-  { name: 'ip', package: 'iproute2' },
-  { name: 'ping', package: 'iputils-ping' },
+  ...KVM_LAB_TOOLS,
 ];
 
 const COMPILED = ['src', 'sim', 'bench', 'test', 'examples', 'tsconfig.json', 'proto'];

@@ -36,6 +36,12 @@ const SECTIONS = {
       'The only users that arriving and defined VMs may run as, such as `root`. Null allows all.',
     'qemu.allow.groups': "The only groups that they may have besides their user's own.",
     'qemu.allow.directories': "Where a VM's missing directories and its pid file may be created.",
+    'libvirt.socket': 'The socket of the libvirtd whose domains this host manages.',
+    'libvirt.allow.paths':
+      "Files, devices and directories that [another host's domain](../how-to/libvirt-allow-list.md) may use, besides libvirt's own.",
+    'libvirt.allow.servers': 'The servers of its network disks. A final `*` matches any ending.',
+    'libvirt.allow.unchecked':
+      'Elements of its XML that pass unchecked, such as `devices/filesystem`. Other hosts are then root here.',
     'network.allow':
       'Bridges, macvtap parents and prepared taps that defined and incoming VMs may use. A final `*` matches any ending.',
     'network.hook':
