@@ -1,4 +1,5 @@
 /** The public interface of a running node, as `startNode` in `src/index.ts` returns it. */
+
 import type { Observable } from 'rxjs';
 import type {
   ClaimReceipt,
@@ -21,6 +22,7 @@ import type { GuestHandle } from './ports/hypervisor.ts';
 import type { LinkMode } from './ports/link-mode.ts';
 import type { MigrateOptions, MoveCheck } from './ports/move.ts';
 import type { Maintenance, Placement } from './ports/placement.ts';
+import type { ClusterRecovery } from './ports/recovery.ts';
 import type { Flags } from './ports/rollout.ts';
 import type { HostPort } from './ports/transport.ts';
 import type { Vms } from './ports/vms.ts';
@@ -37,11 +39,13 @@ export type { LinkMode } from './ports/link-mode.ts';
 export type { MigrateOptions, MoveCheck } from './ports/move.ts';
 export type * from './ports/placement.ts';
 export type { QemuBinary } from './ports/qemu/host.ts';
+export type * from './ports/recovery.ts';
 export type * from './ports/vms.ts';
 export type { CallOptions } from './util/open-calls.ts';
 
 export interface DwcpNode extends AsyncDisposable {
   readonly id: string;
+  readonly recovery: ClusterRecovery;
   readonly address: { readonly controlPort: number; readonly bulkPort: number };
   /**
    * Resolves once the cluster has a leader and every peer is either connected or reports a

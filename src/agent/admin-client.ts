@@ -2,6 +2,7 @@
  * The command line's client for the admin service. Errors from the agent are rethrown as the same
  * `DwcpError`.
  */
+
 import { X509Certificate } from 'node:crypto';
 import { createSecureContext } from 'node:tls';
 import { ChannelCredentials, Client, type ServiceError } from '@grpc/grpc-js';
@@ -38,6 +39,7 @@ import { formatAddress } from '../util/input/address.ts';
 import { fromGrpcError } from './admin-error.ts';
 import { membersFromWire } from './admin-group.ts';
 import { type AdminMethod, adminMethods, type MessageClass } from './admin-methods.ts';
+import type { RecoveryAnswer, RecoveryOrder } from './admin-recovery.ts';
 import {
   type AgentStatus,
   guestFromWire,
@@ -234,6 +236,11 @@ export class AdminClient {
   async rollout(order?: RolloutOrder): Promise<readonly FlagStatus[]> {
     const orderJson = order === undefined ? '' : JSON.stringify(order);
     return JSON.parse((await this.#call(adminMethods.rollout, { orderJson })).flagsJson);
+  }
+
+  async recovery<O extends RecoveryOrder>(order: O): Promise<RecoveryAnswer<O['type']>> {
+    const { json } = await this.#call(adminMethods.recovery, { json: JSON.stringify(order) });
+    return JSON.parse(json);
   }
 
   async plans(): Promise<readonly Plan[]> {

@@ -25,7 +25,7 @@ export function membersToWire(members: readonly GroupMember[]): {
 
 export function membersFromWire({ members }: dwcp.AdminGroupMembers): readonly GroupMember[] {
   return members.map(
-    ({ host, vote, connected, health, vms, address, record, isOlder, isDrained }) => ({
+    ({ host, vote, connected, health, vms, address, record, isOlder, isDrained, isWitness }) => ({
       host: host ?? '',
       vote: vote === 'yes' || vote === 'joining' ? vote : 'no',
       address: address || null,
@@ -33,6 +33,7 @@ export function membersFromWire({ members }: dwcp.AdminGroupMembers): readonly G
       health: health === 'dead' || health === 'suspect' ? health : 'alive',
       vms: vms ?? [],
       ...(isDrained ? { isDrained } : {}),
+      ...(isWitness ? { isWitness } : {}),
       ...(isOlder ? { isOlder } : {}),
       ...(record ? { record: recordFromWire(record) } : {}),
     }),

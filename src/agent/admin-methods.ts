@@ -62,6 +62,7 @@ export interface AdminMethods {
   readonly listVmRules: AdminMethod<Empty, typeof dwcp.AdminVmRulesList>;
   readonly listForecasts: AdminMethod<Empty, typeof dwcp.AdminForecasts>;
   readonly openPage: AdminMethod<Empty, typeof dwcp.AdminPageLink>;
+  readonly recovery: AdminMethod<typeof dwcp.AdminRecoveryJson, typeof dwcp.AdminRecoveryJson>;
   readonly rollout: AdminMethod<typeof dwcp.AdminRolloutOrder, typeof dwcp.AdminFlags>;
 }
 
@@ -104,6 +105,7 @@ export const adminMethods: AdminMethods = {
   listVmRules: method('ListVmRules', dwcp.AdminEmpty, dwcp.AdminVmRulesList),
   listForecasts: method('ListForecasts', dwcp.AdminEmpty, dwcp.AdminForecasts),
   openPage: method('OpenPage', dwcp.AdminEmpty, dwcp.AdminPageLink),
+  recovery: method('OrderRecovery', dwcp.AdminRecoveryJson, dwcp.AdminRecoveryJson),
   rollout: method('OrderRollout', dwcp.AdminRolloutOrder, dwcp.AdminFlags),
 };
 

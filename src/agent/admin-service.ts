@@ -2,6 +2,7 @@
  * The agent's gRPC admin server. It requires mutual TLS 1.3, and accepts only this host's
  * certificate and those of configured operators.
  */
+
 import { X509Certificate } from 'node:crypto';
 import {
   Server,
@@ -23,6 +24,7 @@ import { formatAddress } from '../util/input/address.ts';
 import { toGrpcFailure } from './admin-error.ts';
 import { changeFromWire, membersToWire } from './admin-group.ts';
 import { type AdminMethods, adminMethods } from './admin-methods.ts';
+import { answerRecovery, type RecoveryService } from './admin-recovery.ts';
 import { AdminTls } from './admin-tls.ts';
 import { migrationToWire, progressToWire, receiptToWire, statusToWire } from './admin-wire.ts';
 import type { FollowedMigration } from './follow-cutover.ts';
@@ -41,13 +43,12 @@ import {
 import { answerRollout } from './rollout/wire.ts';
 
 /**
- * Far above any valid request, so that an oversized VM definition reaches the validation that
- * reports its real limit.
+ * Above the largest backup. An oversized VM definition so reaches the validation that reports its
+ * real limit.
  */
-const REQUEST_BYTES_MAX = 4 * 2 ** 20;
+const REQUEST_BYTES_MAX = 64 * 2 ** 20;
 
-export interface AdminServiceOptions {
-  readonly node: DwcpNode;
+export interface AdminServiceOptions extends RecoveryService {
   readonly listen: HostPort;
   /** The TLS credentials. When the caller reloads them, the service uses the new ones. */
   readonly credentials: Credentials;
@@ -250,6 +251,9 @@ function answersOf(options: AdminServiceOptions, migrations: Migrations): Answer
         hint: 'Start its agent with "dwcp agent", which serves the web UI on metrics.listen.',
       });
     },
+    recovery: async ({ json }, operator) => ({
+      json: JSON.stringify(await answerRecovery(options, json, operator)),
+    }),
     rollout: ({ orderJson }, operator) => answerRollout(node.flags, orderJson, operator),
   };
 }

@@ -18,6 +18,7 @@ export interface AgentParts {
   readonly startNode: (options: StartNodeOptions) => Promise<DwcpNode>;
   readonly makeGuest: (kind: string, name: string, optionsJson: string) => GuestHandle;
   readonly logger: Logger;
+  readonly rejoin?: () => void;
 }
 
 export interface RunningAgent {
@@ -62,7 +63,7 @@ export async function runAgent(config: AgentConfig, parts: AgentParts): Promise<
       return `http://${reached}:${metrics?.port}/#t=${access.invite(operator, isRevoked)}`;
     };
     const migrations = new Migrations(node);
-    const asked = { operators, migrations, makeGuest, openPage };
+    const asked = { operators, migrations, makeGuest, openPage, rejoin: parts.rejoin };
     admin = await startAdminService({ node, listen, credentials, ...asked });
     followIdentity(node, credentials, parts.logger);
     metrics = await startMetricsServer(node, config.metrics.listen, {

@@ -22,6 +22,7 @@ import { addExplainCommand } from './commands/placement/explain.ts';
 import { addForecastCommand } from './commands/placement/forecast.ts';
 import { addGoalCommands } from './commands/placement/goals.ts';
 import { addMovesCommand, addPlanCommands } from './commands/placement/plan.ts';
+import { addBackupCommands } from './commands/recovery.ts';
 import { addRelayCommand } from './commands/relay.ts';
 import { addRolloutCommands } from './commands/rollout.ts';
 import { addServiceCommand } from './commands/service.ts';
@@ -86,6 +87,7 @@ const COMMAND_GROUPS: Readonly<Record<string, readonly ((program: Command) => vo
   'Manage the cluster:': [
     addHostCommands,
     addGroupCommands,
+    addBackupCommands,
     addModeCommand,
     addRolloutCommands,
     addEvidenceCommands,

@@ -30,6 +30,7 @@ import { OpenCalls } from '../../src/util/open-calls.ts';
 import { FORECASTS, MODE_CHANGE, PLAN, RECEIPT, RULES, STATUS, VERDICT } from './samples.ts';
 
 export class FakeNode implements DwcpNode {
+  readonly recovery = {} as DwcpNode['recovery'];
   readonly id = 'a';
   readonly address = { controlPort: 7000, bulkPort: 7001 };
   readonly events$: Subject<NodeEvent> = new Subject();

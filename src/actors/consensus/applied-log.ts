@@ -8,13 +8,15 @@ import type { Application, SnapshotDigest } from '../../protocols/consensus/appl
 import type { LogPoint, StateDigest } from '../../protocols/consensus/digests.ts';
 import { OwnershipMachine } from '../../protocols/ownership/machine.ts';
 import type { EngineName, VmOwnership } from '../../protocols/ownership/types.ts';
-import type { ReplicaStatus } from './messages.ts';
+import type { LogTail, ReplicaStatus } from './messages.ts';
 
 /** Callbacks that a replica or a follower invokes while it handles its own messages. */
 export interface ReplicaHooks {
   readonly application: Application;
   readonly onStatus: (status: ReplicaStatus) => void;
   readonly onApplied: (appliedIndex: number) => void;
+  /** Called by an engine that can show the entries beyond those that it has applied. */
+  readonly onTail?: (tail: () => LogTail) => void;
 }
 
 export interface AppliedHooks extends ReplicaHooks {
@@ -45,6 +47,7 @@ interface Reading {
   readonly machine: OwnershipMachine;
   appliedIndex: number;
   status: ReplicaStatus | null;
+  tail?: () => LogTail;
 }
 
 export class AppliedLog {
@@ -64,6 +67,8 @@ export class AppliedLog {
    * This host was removed from the cluster, its vote is no longer needed, and it will shut down.
    */
   isLeaving = false;
+  /** Kills this host's processes of all other VMs, once the cluster has gone on without it. */
+  keepOnly: (vms: readonly string[]) => void = () => {};
   /** Cleanup that a removed host runs before it shuts down. */
   beforeLeaving: (done: () => void) => void = (done) => done();
   /** The hosts whose state digest differs from ours at the same log index. */
@@ -91,6 +96,25 @@ export class AppliedLog {
   /** The position of the last applied entry. */
   get point(): LogPoint {
     return { era: this.machine.charter.era.number, index: this.#now.appliedIndex };
+  }
+
+  /** The position of the last entry of this host's log, which may not be committed. */
+  end(): Pick<LogTail, 'lastTerm' | 'lastIndex'> {
+    const { lastTerm = 0, lastIndex = this.#now.appliedIndex } = this.#now.tail?.() ?? {};
+    return { lastTerm, lastIndex };
+  }
+
+  /**
+   * A copy of the state after that entry. A voter that restarted without a quorum has applied only
+   * its snapshot, so this is all that it knows. Expensive.
+   */
+  lastState(): OwnershipMachine {
+    const { initialVoters } = this.machine.hosts;
+    const copy = new OwnershipMachine({ ...this.#beginning, initialVoters });
+    const { tail } = this.#now;
+    if (tail === undefined) copy.restore(this.machine.encode());
+    else tail().applyTo(copy);
+    return copy;
   }
 
   /** Expensive: encodes the whole state. */
@@ -198,6 +222,9 @@ export class AppliedLog {
   #hooksOf(reading: Reading, onApplied: () => void): AppliedHooks {
     return {
       application: reading.machine,
+      onTail: (tail) => {
+        reading.tail = tail;
+      },
       onStatus: (status) => {
         const isSame = votersKey(reading.status) === votersKey(status);
         reading.status = status;

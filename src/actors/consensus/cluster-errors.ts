@@ -27,6 +27,23 @@ export function twoClusters(own: IntroducedHost, peer: IntroducedHost): DwcpErro
   });
 }
 
+/** The peer is sent the message but not the hint, so the message itself says what to do. */
+export function excluded(host: string): DwcpError {
+  const what = `"${host}" was declared powered off when its cluster was recovered, and takes no part until "dwcp host rejoin" is run on it`;
+  return new DwcpError('ERR_DWCP_IDENTITY', what, {
+    hint: 'It kills its processes of VMs that were claimed, and starts no VM.',
+  });
+}
+
+/** Ends a node that must start again from its data directory. `dwcp agent` does that by itself. */
+export class RestartNeeded extends DwcpError {
+  constructor(why: string) {
+    super('ERR_DWCP_CLOSED', `the agent must restart: ${why}`, {
+      hint: 'Start it again with the same data directory. Its VMs keep running.',
+    });
+  }
+}
+
 export function earlierCluster(peer: string): DwcpError {
   const what = `cannot start a VM: "${peer}" is in an earlier cluster, from before these hosts were bootstrapped again, and the VM may still be running in that cluster`;
   return new DwcpError('ERR_DWCP_IDENTITY', what, {
@@ -37,7 +54,7 @@ export function earlierCluster(peer: string): DwcpError {
 export function outdatedDirectory(host: string, dataDir: string, witness: Witness): DwcpError {
   const what = `the data directory ${dataDir} is a copy, or was emptied, so it is out of date: host "${witness.peer}" saw the agent of "${host}" start (start number ${witness.start.bootCount}), but this directory has no record of that start`;
   return new DwcpError('ERR_DWCP_STORAGE', what, {
-    hint: `Voting with it is unsafe: the host may have forgotten cluster changes that it confirmed. Use the data directory that ran last. If that is lost, run "dwcp group remove ${host}" on another host, then on ${host} ${JOIN_AGAIN}. Under PBFT, start it with an empty directory and run "dwcp group add ${host}". ${KEEP_OLD_DIRECTORY}`,
+    hint: `Voting with it is unsafe: the host may have forgotten cluster changes that it confirmed. Use the data directory that ran last. If that is lost, as after a reinstallation, run on ${host}: dwcp host rejoin. Under PBFT, start it with an empty directory and run "dwcp group add ${host}". ${KEEP_OLD_DIRECTORY}`,
   });
 }
 

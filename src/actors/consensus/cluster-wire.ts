@@ -2,6 +2,7 @@
  * Codecs for the two messages by which hosts check that they agree: the introduction, which says
  * which cluster a host is in, and the digest of its replicated state.
  */
+
 import { dwcp } from '#wire';
 import type { StateDigest } from '../../protocols/consensus/digests.ts';
 import {
@@ -10,13 +11,19 @@ import {
   type KnownStart,
 } from '../../protocols/consensus/introduction.ts';
 import { isIdentity } from '../../protocols/ownership/upgrade.ts';
+import { FORMER_IDENTITIES_MAX } from '../../protocols/recovery/record.ts';
 
 const TEXT_MAX = 255;
 
-export function encodeIntroduction({ identity, directoryId, starts }: Introduction): Uint8Array {
+export function encodeIntroduction(introduction: Introduction): Uint8Array {
+  const { identity, directoryId, starts, formerIdentities = [], exclusion } = introduction;
   const wireStarts = starts.map(({ bootCount, ...start }) => ({ ...start, life: bootCount }));
   const wire = { identity: identity ?? '', directoryId, starts: wireStarts };
-  return dwcp.Introduction.encode(wire).finish();
+  return dwcp.Introduction.encode({
+    ...wire,
+    formerIdentities: [...formerIdentities],
+    exclusion: exclusion ? { ownedVms: [...exclusion.ownedVms] } : null,
+  }).finish();
 }
 
 /** Returns null for malformed input, and for the empty input that an older release sends. */
@@ -35,7 +42,16 @@ export function decodeIntroduction(bytes: Uint8Array): Introduction | null {
     }),
   );
   const isSound = starts.every(({ host, nonce }) => isShort(host) && isShort(nonce));
-  return isSound ? { identity: identity || null, directoryId, starts } : null;
+  const { formerIdentities, exclusion } = wire;
+  if (!isSound || formerIdentities.length > FORMER_IDENTITIES_MAX) return null;
+  if (!formerIdentities.every(isIdentity)) return null;
+  return {
+    identity: identity || null,
+    directoryId,
+    starts,
+    ...(formerIdentities.length > 0 && { formerIdentities }),
+    ...(exclusion && { exclusion: { ownedVms: exclusion.ownedVms ?? [] } }),
+  };
 }
 
 export function encodeDigest(state: StateDigest): Uint8Array {

@@ -2,6 +2,7 @@
  * Decides which peers this host may link with, and whether it may vote. This is not a real actor,
  * because a link needs the decision synchronously, before it delivers the peer's first message.
  */
+
 import {
   areTwoClusters,
   type IntroducedHost,
@@ -9,6 +10,7 @@ import {
   isOtherDirectory,
   type KnownStart,
   startOf,
+  succeeds,
   withNews,
 } from '../../protocols/consensus/introduction.ts';
 import {
@@ -17,12 +19,14 @@ import {
   startVerdict,
   type Witness,
 } from '../../protocols/consensus/start-verdict.ts';
+import { directoryIdOf } from '../../protocols/ownership/upgrade.ts';
+import { absentHosts, recoveryOf } from '../../protocols/recovery/record.ts';
 import type { DwcpError } from '../../util/errors.ts';
 import type { ActorRef, TellResult } from '../host/system.ts';
 import type { LinkGuard } from '../link/spawn.ts';
 import type { PeerNews } from '../router.ts';
 import type { AppliedLog } from './applied-log.ts';
-import { earlierCluster, olderRelease, twoClusters } from './cluster-errors.ts';
+import { earlierCluster, excluded, olderRelease, twoClusters } from './cluster-errors.ts';
 import { decodeIntroduction, encodeIntroduction } from './cluster-wire.ts';
 import type { EngineWiring } from './engine.ts';
 
@@ -40,6 +44,10 @@ export interface GatekeeperOptions extends Pick<EngineWiring, 'send'> {
   /** This host's replica number and the voters it started with, or null if it has no replica. */
   readonly seat: () => OwnSeat | null;
   readonly onOutdated: (witness: Witness) => void;
+  /** This host has learned before that its cluster was recovered without it. */
+  readonly isExcluded?: boolean;
+  /** A peer says so now. This host may go on running only `ownedVms`. */
+  readonly onExcluded?: (ownedVms: readonly string[]) => void;
 }
 
 interface Peer {
@@ -53,6 +61,8 @@ interface Peer {
  * recently seen peer is forgotten.
  */
 const PEERS_MAX = 4096;
+/** Keeps the handshake small. An absent host kills any further VMs, as it was declared off. */
+const OWNED_VMS_MAX = 200;
 
 export class Gatekeeper implements LinkGuard, ActorRef<PeerNews> {
   readonly path = '/gatekeeper';
@@ -73,10 +83,12 @@ export class Gatekeeper implements LinkGuard, ActorRef<PeerNews> {
   #watched: readonly string[] = [];
   #era = 0;
   #mayVote = true;
+  #isExcluded: boolean;
 
   constructor(options: GatekeeperOptions) {
     this.#options = options;
     this.#known = options.known;
+    this.#isExcluded = options.isExcluded === true;
   }
 
   watch(log: AppliedLog): void {
@@ -91,7 +103,7 @@ export class Gatekeeper implements LinkGuard, ActorRef<PeerNews> {
   }
 
   get mayVote(): boolean {
-    return this.#mayVote;
+    return this.#mayVote && !this.#isExcluded;
   }
 
   /** Whether the peer runs a current release. Older releases send no introduction message. */
@@ -111,6 +123,7 @@ export class Gatekeeper implements LinkGuard, ActorRef<PeerNews> {
    */
   refusalToStart(): DwcpError | null {
     const { host, start } = this.#options;
+    if (this.#isExcluded) return excluded(host);
     // Do not refuse until the log has recorded this agent's start. Before that, our copy of the log
     // may simply be behind, and no command can complete anyway.
     if (this.#log?.hasCaughtUp !== true) return null;
@@ -126,8 +139,12 @@ export class Gatekeeper implements LinkGuard, ActorRef<PeerNews> {
     return null;
   }
 
-  introduction(): Uint8Array {
-    return encodeIntroduction(this.#known);
+  introduction(peer: string): Uint8Array {
+    const own = this.#own();
+    if (!own.formerIdentities?.length || this.#hasSurvived(peer)) return encodeIntroduction(own);
+    const owned = this.#log?.machine.list().filter(({ owner }) => owner === peer) ?? [];
+    const ownedVms = owned.slice(0, OWNED_VMS_MAX).map(({ vm }) => vm);
+    return encodeIntroduction({ ...own, exclusion: { ownedVms } });
   }
 
   met(peer: string, bytes: Uint8Array): void {
@@ -136,6 +153,10 @@ export class Gatekeeper implements LinkGuard, ActorRef<PeerNews> {
     const [oldest] = this.#peers.keys();
     if (this.#peers.size > PEERS_MAX && oldest !== undefined) this.#peers.delete(oldest);
     this.#judgeStart();
+    const isTrusting = this.#log?.machine.charter.era.engine === 'raft';
+    if (!said?.exclusion || !isTrusting || !succeeds(said, this.#known)) return;
+    this.#isExcluded = true;
+    this.#options.onExcluded?.(said.exclusion.ownedVms);
   }
 
   refusalOf(peer: string): DwcpError | null {
@@ -168,7 +189,10 @@ export class Gatekeeper implements LinkGuard, ActorRef<PeerNews> {
       return boot === null || number === undefined ? [] : [{ host, number, era, ...boot }];
     });
     const before = this.#known;
-    this.#known = withNews(before, machine.upgrade.identity, starts);
+    const { identity } = machine.upgrade;
+    // A forced recovery begins a new era, and is the only way in which an identity changes.
+    const isRenamed = era !== this.#era && succeeds(this.#own(), before);
+    this.#known = withNews(isRenamed ? { ...before, identity } : before, identity, starts);
     if (this.#known !== before) this.#options.keep(this.#known);
     // Recheck all peers when our knowledge changes, but only until we know the cluster's identity.
     // After that only identities are compared, and ours never changes.
@@ -183,7 +207,7 @@ export class Gatekeeper implements LinkGuard, ActorRef<PeerNews> {
   #introduce(peer: string): void {
     if (!this.isUpgraded(peer)) return;
     const path = INTRODUCTION_PATH;
-    this.#options.send(peer, { from: path, to: path, body: this.introduction() });
+    this.#options.send(peer, { from: path, to: path, body: this.introduction(peer) });
   }
 
   #judge(peer: string, introduction: IntroducedHost | null): void {
@@ -193,11 +217,28 @@ export class Gatekeeper implements LinkGuard, ActorRef<PeerNews> {
   }
 
   #objection(peer: string, introduction: IntroducedHost | null): DwcpError | null {
-    const own = { ...this.#known, host: this.#options.host };
+    const own = this.#own();
     if (introduction === null) {
       return own.identity === null ? null : olderRelease(peer, own.identity);
     }
+    if (succeeds(introduction, own)) return introduction.exclusion ? excluded(own.host) : null;
+    const lastDirectory = directoryIdOf(this.#log?.machine.bootOf(peer)?.nonce ?? '');
+    const isMember = lastDirectory === introduction.directoryId;
+    if (isMember && !this.#hasSurvived(peer)) return excluded(peer);
+    // A survivor keeps its link, over which it fetches the recovered state.
+    if (succeeds(own, introduction)) return isMember ? null : excluded(peer);
     return areTwoClusters(own, introduction) ? twoClusters(own, introduction) : null;
+  }
+
+  #own(): IntroducedHost {
+    const formerIdentities =
+      this.#log === null ? [] : recoveryOf(this.#log.machine).formerIdentities;
+    return { ...this.#known, host: this.#options.host, formerIdentities };
+  }
+
+  #hasSurvived(peer: string): boolean {
+    const machine = this.#log?.machine;
+    return machine?.hosts.has(peer) === true && !absentHosts(machine).includes(peer);
   }
 
   #judgeStart(): void {

@@ -2,7 +2,9 @@
  * The messages to a consensus replica. They identify hosts by name; the numeric ids that the
  * consensus algorithm uses stay inside the replica.
  */
+
 import type { dwcp } from '#wire';
+import type { Application } from '../../protocols/consensus/application.ts';
 import type { DepartureFacts } from '../../protocols/consensus/departure.ts';
 import type { ReadGuarantee, Role } from '../../protocols/consensus/replica.ts';
 import { type Completion, DwcpError } from '../../util/errors.ts';
@@ -54,6 +56,14 @@ export interface ReadPoint {
   readonly guarantee: ReadGuarantee['kind'];
 }
 
+/** The end of a replica's log, including entries that may never be committed. */
+export interface LogTail {
+  readonly lastTerm: number;
+  readonly lastIndex: number;
+  /** Brings another application to the state after the last entry. */
+  readonly applyTo: (application: Application) => void;
+}
+
 export interface ReplicaStatus {
   readonly group: string;
   readonly self: string;
@@ -90,6 +100,6 @@ export function noQuorum({ group, problem, leader, missing }: ReplicaStatus): Dw
     hint:
       missing.length === 0
         ? 'The request may still be applied later. Check "dwcp status" before you repeat it.'
-        : `Bring back ${missing.join(' or ')}, as many as a quorum needs. The request may still be applied later.`,
+        : `Bring back ${missing.join(' or ')}, as many as a quorum needs. The request may still be applied later. If they are lost for good: dwcp group recover --dry-run`,
   });
 }

@@ -43,6 +43,10 @@ export interface OwnerPlace {
    */
   readonly seat: OwnerSeat | null;
   readonly cluster: ClusterMemory;
+  /** An operator ran `dwcp host rejoin`, and the host has not finished that yet. */
+  readonly isRejoining: boolean;
+  /** The cluster was recovered without this host. */
+  readonly isExcluded: boolean;
 }
 
 export interface LogPosition {
@@ -68,6 +72,8 @@ const INITIAL_VOTERS_KEY = 'owner/founders';
 const JOINED_KEY = 'owner/joined';
 const SEAT_KEY = 'owner/seat';
 const DISMISSED_KEY = 'owner/dismissed';
+const EXCLUDED_KEY = 'owner/excluded';
+export const REJOIN_KEY = 'owner/rejoin';
 const BOOT_KEY = 'owner/life';
 /**
  * A marker stored in the `voters` field instead of the list of initial voters. Older releases
@@ -97,7 +103,7 @@ export function beginBoot(
     if (!remembered.ok) return done(remembered);
     const { bootCount, isDismissed, ...place } = remembered.value;
     if (isDismissed) return done(failed(dismissed(host)));
-    if (place.initialVoters === null && voters !== null) {
+    if (place.initialVoters === null && voters !== null && !place.isRejoining) {
       return storage.put(INITIAL_VOTERS_KEY, encode({ voters }), (kept) => {
         if (kept.ok) beginBoot(options, done);
         else done(kept);
@@ -160,6 +166,10 @@ export function keepDismissed(storage: Storage, done: Completion<void>): void {
   storage.put(DISMISSED_KEY, encode({}), done);
 }
 
+export function keepExcluded(storage: Storage, done: Completion<void>): void {
+  storage.put(EXCLUDED_KEY, encode({}), done);
+}
+
 function keepBoot(storage: Storage, { bootCount, nonce }: OwnerBoot, done: Completion<void>): void {
   storage.put(BOOT_KEY, encode({ life: bootCount, nonce }), done);
 }
@@ -189,6 +199,8 @@ function read(records: Records, { host, random }: OwnerRecordsOptions): Outcome<
       isInitialVoter,
       isJoined: isInitialVoter || hasJoined,
       joinedAt: typeof era === 'number' && typeof index === 'number' ? { era, index } : null,
+      isRejoining: records.fields(REJOIN_KEY) !== null,
+      isExcluded: records.fields(EXCLUDED_KEY) !== null,
       isDismissed: records.fields(DISMISSED_KEY) !== null,
       cluster: readClusterMemory(records, () => hex(random.bytes(DIRECTORY_ID_BYTES))),
     });
@@ -214,7 +226,7 @@ export function dismissed(host: string): DwcpError {
     'ERR_DWCP_CONFIG',
     `"${host}" was removed from its group (the cluster of dwcp hosts), so its agent can no longer take part in it`,
     {
-      hint: `To let it join again, start it with an empty data directory. ${KEEP_OLD_DIRECTORY}`,
+      hint: `To let it join again, run "dwcp host rejoin" on it, or start it with an empty data directory. ${KEEP_OLD_DIRECTORY}`,
     },
   );
 }

@@ -22,6 +22,8 @@ export interface OwnerOptions {
   readonly dataDir: string;
   readonly boot: OwnerBoot;
   readonly isJoined: boolean;
+  /** The host joins only after the message `mayJoin`, because its name is still taken. */
+  readonly isRejoining: boolean;
   /** Stores on disk that the cluster has accepted this host as a member. */
   readonly keepJoined: (done: Completion<void>) => void;
   readonly storage: Storage;
@@ -72,6 +74,7 @@ export type OwnerMessage =
   | { readonly type: 'upgradeDue'; readonly done: () => void }
   /** The upgrade entry was applied, or waiting for it timed out. */
   | { readonly type: 'upgradeOver' }
+  | { readonly type: 'mayJoin' }
   | { readonly type: 'keptJoined'; readonly outcome: Outcome<void> }
   | { readonly type: 'tookBack'; readonly error: DwcpError };
 
@@ -126,7 +129,8 @@ class Owner {
     const proposal = { id: 0, deadlineUs: null, done: () => {} };
     this.#begin = { ...proposal, command };
     this.#join = { ...proposal, command: { type: 'join', host } };
-    this.#send(options.isJoined ? this.#begin : this.#join, context);
+    if (options.isJoined) this.#send(this.#begin, context);
+    else if (!options.isRejoining) this.#send(this.#join, context);
   }
 
   receive(message: OwnerMessage, context: Context): void {
@@ -149,6 +153,8 @@ class Owner {
         return this.#upgrade(message.done, context);
       case 'upgradeOver':
         return this.#phase === 'awaitingUpgrade' ? this.#open(context) : undefined;
+      case 'mayJoin':
+        return this.#send(this.#join, context);
       case 'keptJoined':
         if (message.outcome.ok) return this.#send(this.#begin, context);
         return this.#end(message.outcome.error, context);
@@ -347,7 +353,7 @@ function cloned({ host, dataDir, boot }: OwnerOptions): DwcpError {
     'ERR_DWCP_STORAGE',
     `the data directory ${dataDir} is a copy: the cluster has already seen the agent of "${host}" start from another data directory (agent start number ${boot.bootCount} or later)`,
     {
-      hint: 'Run the agent on the data directory that ran last. A restored copy could start a VM that already runs elsewhere.',
+      hint: 'Run the agent on the data directory that ran last. A restored copy could start a VM that already runs elsewhere. If this host was reinstalled, run on it: dwcp host rejoin',
     },
   );
 }

@@ -27,6 +27,7 @@ export interface SpawnOwnerOptions extends Pick<EngineParts, 'flags'> {
    * `join` command before the `begin` command that records its agent's start.
    */
   readonly isJoined?: boolean;
+  readonly isRejoining?: boolean;
   readonly joinedAt?: LogPosition | null;
   /**
    * The initial state of the replicated log. The default is that of a new cluster that uses Raft.
@@ -117,7 +118,12 @@ export function spawnOwner(spawner: Spawner, options: SpawnOwnerOptions): Spawne
   };
   const parts = { host, dataDir, boot, isJoined, storage, replica, onBegun, onDismissed, onHalt };
   const actor = spawner.spawn(
-    ownerActor({ ...parts, keepJoined: joined, expectsUpgrade: () => upgrade.isExpected }),
+    ownerActor({
+      ...parts,
+      isRejoining: options.isRejoining === true,
+      keepJoined: joined,
+      expectsUpgrade: () => upgrade.isExpected,
+    }),
   );
   owner = actor;
   return { ownership: new OwnerPort({ ...options, log, owner: actor }), replica, log, actor };

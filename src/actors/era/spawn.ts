@@ -2,13 +2,20 @@
  * Spawns this host's consensus actors: the one that submits its commands, the Raft or PBFT engine,
  * and those that switch to another engine or voter set.
  */
+
 import type { Ownership } from '../../ports/group/ownership.ts';
+import type { OwnershipMachine } from '../../protocols/ownership/machine.ts';
+import { type Completion, failed } from '../../util/errors.ts';
 import type { AppliedLog } from '../consensus/applied-log.ts';
 import { auditorActor, DIGEST_PATH } from '../consensus/auditor.ts';
+import { busy } from '../consensus/change-errors.ts';
 import { outdatedDirectory } from '../consensus/cluster-errors.ts';
 import { IntroductionKeeper } from '../consensus/cluster-records.ts';
 import type { EngineWiring } from '../consensus/engine.ts';
 import { Gatekeeper, INTRODUCTION_PATH } from '../consensus/gatekeeper.ts';
+import type { ReplicaCommand } from '../consensus/messages.ts';
+import type { OwnerMessage } from '../consensus/owner.ts';
+import { keepExcluded } from '../consensus/owner-records.ts';
 import { spawnOwner } from '../consensus/spawn-owner.ts';
 import type { ActorHost, ActorRef } from '../host/system.ts';
 import type { LinkGuard } from '../link/spawn.ts';
@@ -34,6 +41,10 @@ export interface SpawnedGroup {
   readonly log: AppliedLog;
   readonly steward: ActorRef<StewardMessage>;
   readonly guard: LinkGuard & Pick<Gatekeeper, 'predatesFormat'>;
+  readonly replica: ActorRef<ReplicaCommand>;
+  readonly owner: ActorRef<OwnerMessage>;
+  /** Stores `machine` as the first state of the next era, and then has the agent restart. */
+  readonly forceEra: (machine: OwnershipMachine, done: Completion<void>) => void;
   /** Message routes by path prefix. Each of these protocols retransmits lost messages itself. */
   readonly routes: Readonly<Record<string, ActorRef<PeerNews>>>;
 }
@@ -44,6 +55,7 @@ export function spawnGroup(actors: ActorHost, options: SpawnGroupOptions): Spawn
   const keeper = new IntroductionKeeper(options.storage, ({ code, message }) =>
     report({ code }, message),
   );
+  let { isExcluded } = boot;
   const gate: Gatekeeper = new Gatekeeper({
     host,
     send,
@@ -51,6 +63,14 @@ export function spawnGroup(actors: ActorHost, options: SpawnGroupOptions): Spawn
     start: { directoryId: known.directoryId, bootCount: boot.bootCount, history },
     keep: (news) => keeper.keep(news),
     seat: () => engines.seat,
+    isExcluded,
+    onExcluded: (ownedVms) => {
+      log.keepOnly(ownedVms);
+      if (isExcluded) return;
+      keepExcluded(options.storage, ({ ok }) => {
+        isExcluded = ok;
+      });
+    },
     onOutdated: (witness) => {
       const error = outdatedDirectory(host, options.dataDir, witness);
       owner.actor.tell({ type: 'outdated', error });
@@ -73,6 +93,7 @@ export function spawnGroup(actors: ActorHost, options: SpawnGroupOptions): Spawn
     voters: era.regime.initialVoters,
     beginning: era.beginning,
     isJoined: boot.isJoined,
+    isRejoining: boot.isRejoining,
     joinedAt: boot.joinedAt,
     isOfNamesake: (machine) => engines.isOfNamesake(machine),
     spawnReplica: (_, log) => engines.start(log),
@@ -97,6 +118,12 @@ export function spawnGroup(actors: ActorHost, options: SpawnGroupOptions): Spawn
     log,
     steward,
     guard: gate,
+    replica: engines,
+    owner: owner.actor,
+    forceEra: (machine, done) => {
+      const told = successor.tell({ type: 'force', machine, done });
+      if (told !== 'accepted') done(failed(busy('a change of era')));
+    },
     routes: {
       replica: engines,
       [ERA_PATH]: successor,

@@ -2,6 +2,7 @@
  * Moves this host from one era (a period with one consensus engine and one log) to the next. This
  * actor performs the I/O for the state machine in `protocols/consensus/succession.ts`.
  */
+
 import { dwcp } from '#wire';
 import {
   type InheritedState,
@@ -11,8 +12,9 @@ import {
 import { namesAfter } from '../../protocols/ownership/charter.ts';
 import { OwnershipMachine } from '../../protocols/ownership/machine.ts';
 import { assert } from '../../util/assert.ts';
-import { type Outcome, succeeded } from '../../util/errors.ts';
+import { type Completion, type Outcome, succeeded } from '../../util/errors.ts';
 import { type AppliedLog, firstState } from '../consensus/applied-log.ts';
+import { RestartNeeded } from '../consensus/cluster-errors.ts';
 import { type EngineWiring, groupOf } from '../consensus/engine.ts';
 import type { ActorContext, SpawnOptions } from '../host/system.ts';
 import type { Keyring, OpenedKeys } from '../pbft/options.ts';
@@ -31,9 +33,21 @@ export interface SuccessorOptions
   readonly engines: EngineSwitch;
 }
 
+/** Begins the next era from `machine`, without a quorum. Completes once that is durable. */
+interface Forcing {
+  readonly type: 'force';
+  readonly machine: OwnershipMachine;
+  readonly done: Completion<void>;
+}
+
+/** Lets the answer to `dwcp group recover` reach the operator before the agent restarts. */
+const LINGER_US = 300_000;
+
 type SuccessorMessage =
   | PeerNews
-  | { readonly type: 'ended' | 'timer' }
+  | Forcing
+  | { readonly type: 'keptForced'; readonly outcome: Outcome<void> }
+  | { readonly type: 'ended' | 'timer' | 'restart' }
   | { readonly type: 'keys'; readonly outcome: Outcome<OpenedKeys> }
   | { readonly type: 'opened'; readonly outcome: Outcome<OpenedEra> };
 
@@ -62,6 +76,7 @@ class Successor {
    */
   #running: { readonly core: Succession; readonly signer: Keyring } | null = null;
   #isWoken = false;
+  #forcing: Forcing | null = null;
   /** Buffers each peer's latest message while the keys are loading. */
   readonly #early = new Map<string, SuccessionInput>();
 
@@ -94,6 +109,16 @@ class Successor {
       case 'opened':
         if (!message.outcome.ok) return this.#options.onHalt(message.outcome.error);
         return this.#entered(message.outcome.value, context);
+      case 'force':
+        this.#forcing = message;
+        this.#wake(context);
+        return this.#force(context);
+      case 'keptForced':
+        this.#forcing?.done(message.outcome);
+        if (!message.outcome.ok) return this.#options.onHalt(message.outcome.error);
+        return context.setTimer('restart', context.nowUs() + LINGER_US, { type: 'restart' });
+      case 'restart':
+        return this.#options.onHalt(new RestartNeeded('its cluster was recovered'));
       case 'timer':
         return this.#step({ type: 'timer' }, context);
       default:
@@ -129,6 +154,25 @@ class Successor {
     for (const input of this.#early.values()) this.#step(input, context);
     this.#early.clear();
     this.#handOver(context);
+    this.#force(context);
+  }
+
+  #force(context: Context): void {
+    if (this.#forcing === null) return;
+    const { host, digest } = this.#options;
+    const { machine } = this.#forcing;
+    const state = machine.encode();
+    const handOver = {
+      initialVoters: machine.hosts.initialVoters,
+      era: machine.charter.era.number,
+      engine: 'raft',
+      voters: machine.hosts.voters(),
+      signers: [host],
+      digest: digest(state),
+      stateBytes: state.length,
+      isForced: true,
+    } as const;
+    this.#step({ type: 'forced', handOver, state }, context);
   }
 
   #handOver(context: Context): void {
@@ -167,8 +211,18 @@ class Successor {
       ...inherited,
       namesake: this.#namesakeIn(regime.initialVoters, inherited.state),
     };
+    const { storage, boot, log, engines } = this.#options;
+    const isForced = inherited.chain.some(
+      ({ handOver }) => handOver.isForced && handOver.era > engines.era.regime.era,
+    );
+    // A recovery changes epochs under running migrations and starts. A restart ends all of those,
+    // and checks every VM against the log. A host that has never been a member has none.
+    if (isForced && (boot.isJoined || log.hasCaughtUp)) {
+      const kept = context.completion<void>((outcome) => ({ type: 'keptForced', outcome }));
+      return keepEra(storage, record, kept);
+    }
     const opened = context.completion<OpenedEra>((outcome) => ({ type: 'opened', outcome }));
-    keepEra(this.#options.storage, record, (kept) => {
+    keepEra(storage, record, (kept) => {
       if (kept.ok) openEra(this.#options, record, regime, null, opened);
       else opened(kept);
     });

@@ -46,7 +46,7 @@ export class LinkGreeter {
       requiredFeatures: [...requiredBy(peer.sealing ?? DEFAULT_CIPHER), ...rdmaRequired(rdma)],
       keyRandom: links.random.bytes(KEY_RANDOM_BYTES),
       bulkListen: { host: links.bulkListen.host, port: bulkPort },
-      introduction: links.guard?.introduction(),
+      introduction: links.guard?.introduction(peer.id),
       objectionTo: (introduction) => {
         links.guard?.met(peer.id, introduction);
         return this.objection();

@@ -60,7 +60,7 @@ export interface LinksOptions {
 /** Decides which peers may have a link, so that hosts of different clusters never connect. */
 export interface LinkGuard {
   /** The bytes that tell a peer, during the link handshake, which cluster this host belongs to. */
-  introduction(): Uint8Array;
+  introduction(peer: string): Uint8Array;
   met(peer: string, introduction: Uint8Array): void;
   /**
    * Why `peer` must be disconnected, or null. It is called for every message, because either host

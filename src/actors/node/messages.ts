@@ -208,8 +208,8 @@ export type LogReport =
    */
   | { readonly type: 'insist'; readonly command: OwnershipCommand }
   | { readonly type: 'insistAgain' }
-  /** This host was removed from the cluster, and its node is about to stop. */
-  | { readonly type: 'removed'; readonly done: () => void }
+  /** This host was removed from the cluster, or absent from its recovery. It may run only `kept`. */
+  | { readonly type: 'removed'; readonly kept?: readonly string[]; readonly done: () => void }
   | { readonly type: 'confirmAgain'; readonly guest: Guest };
 
 export type SessionReport =

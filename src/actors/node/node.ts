@@ -186,7 +186,7 @@ export class NodeState {
       case 'received':
         return this.#guests.received(message.guest, message.epoch, message.state, context);
       case 'removed':
-        return this.#ownership.removed(message.done, context);
+        return this.#ownership.removed(message.kept ?? [], message.done, context);
       case 'stopGuest':
       case 'release': {
         const reported = context.completion<void>(() => ({ type: 'reported', command: message }));

@@ -216,11 +216,12 @@ export class NodeOwnership {
    * kinds are kept: a VM frozen by a migration, which never resumes by itself and may be the last
    * copy, and a VM not yet registered in the log, which cannot have been started elsewhere.
    */
-  removed(done: () => void, context: NodeContext): void {
+  removed(kept: readonly string[], done: () => void, context: NodeContext): void {
     const { id, view } = this.#options;
     const names = [...view.guests.values()]
       .filter(({ state }) => state !== 'fenced' && state !== 'outcomeUnknown')
       .map(({ name }) => name)
+      .filter((name) => !kept.includes(name))
       .filter((name) => !this.#unlogged.has(name) && this.#guests.get(name) !== undefined);
     let left = names.length;
     if (left === 0) return context.effect(done);

@@ -2,6 +2,7 @@
  * The implementation of `DwcpNode`. Each call is validated, and then sent to an actor or answered
  * from the `NodeView`.
  */
+
 import { first, interval, merge, type Observable, Subscription, startWith } from 'rxjs';
 import type {
   ClaimReceipt,
@@ -38,6 +39,7 @@ import type { Expiry } from '../../ports/expiry.ts';
 import type { SharedState } from '../../ports/group/shared-state.ts';
 import type { Guest } from '../../ports/hypervisor.ts';
 import type { Random } from '../../ports/random.ts';
+import type { ClusterRecovery } from '../../ports/recovery.ts';
 import type { Flags } from '../../ports/rollout.ts';
 import type { BulkTransport, HostPort } from '../../ports/transport.ts';
 import type { ModePolicy } from '../../protocols/link/mode-governor.ts';
@@ -70,6 +72,7 @@ export class RunningNode implements DwcpNode {
   readonly placement: Placement;
   readonly maintenance: Maintenance;
   readonly flags: Flags;
+  readonly recovery: ClusterRecovery;
   readonly vms: Vms;
   readonly domains: Domains;
   readonly state: SharedState;
@@ -103,6 +106,7 @@ export class RunningNode implements DwcpNode {
     this.vms = new VmsFacade(node.commands, this.#calls);
     this.domains = domainsFacade(node.commands, this.#calls);
     this.events$ = node.view.events$.asObservable();
+    this.recovery = node.recovery.face(this.#calls);
     this.flags = flags.face(this.#calls);
     this.#options = options;
     this.#random = parts.random;

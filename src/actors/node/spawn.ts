@@ -3,6 +3,7 @@
  * frozen for switchover stays frozen. All I/O goes through the interfaces in `src/ports`, so the
  * simulator runs exactly the same code.
  */
+
 import { NODE_DEFAULTS, type StartNodeOptions } from '../../api.ts';
 import type { GroupMember, HostHealth } from '../../ports/group/group.ts';
 import type { Ownership } from '../../ports/group/ownership.ts';
@@ -32,6 +33,7 @@ import type { HostCapacity } from '../placement/own-facts.ts';
 import { type SpawnedPlacement, spawnPlacement } from '../placement/spawn.ts';
 import { SpawnedVms } from '../placement/vms/spawn.ts';
 import { PROTOCOLS, type Protocol, type ProtocolParts } from '../protocols.ts';
+import { RecoveryCommands } from '../recovery/commands.ts';
 import { PeerLinks, Router } from '../router.ts';
 import { Adoption } from './adoption.ts';
 import { LostVms } from './custody/lost-vms.ts';
@@ -87,6 +89,7 @@ export interface SpawnNodeParts extends Pick<ProtocolParts, 'notary' | 'figures'
 
 export interface SpawnedNode {
   readonly commands: NodeCommands;
+  readonly recovery: RecoveryCommands;
   readonly view: NodeView;
   readonly actor: ActorRef<NodeMessage>;
   readonly adoption: Adoption;
@@ -170,15 +173,10 @@ function spawnActors(
   const links = new PeerLinks();
   const { bootCount } = opened.group.boot;
   const wired = { ...parts, flags: view.flags };
-  const { ownership, routes, steward, log, guard } = joinGroup(
-    host,
-    options,
-    wired,
-    opened.group,
-    links,
-  );
+  const joined = joinGroup(host, options, wired, opened.group, links);
+  const { ownership, routes, steward, log, guard } = joined;
   const reach = new Reach(host, { self: options.id, log, peers, view, links, routes });
-  const { actor, adoption, lost } = spawnActor(
+  const { actor, adoption, lost, offNotes } = spawnActor(
     host,
     options,
     parts,
@@ -190,6 +188,7 @@ function spawnActors(
   log.beforeLeaving = (done) => {
     if (actor.tell({ type: 'removed', done }) !== 'accepted') done();
   };
+  log.keepOnly = (kept) => void actor.tell({ type: 'removed', kept, done: () => {} });
   const node = actor as ActorRef<LinkReport>;
   const report = new Router(node, links).register('migration', node, 'wait');
   for (const [prefix, ref] of Object.entries(reach.routes)) report.register(prefix, ref, 'lose');
@@ -208,7 +207,14 @@ function spawnActors(
       neighboursAre: (hosts: readonly string[]) => reach.neighboursAre(hosts),
     };
     const limits = { memoryLimitBytes: options.placement?.memoryBytes };
-    const given = { ...shared, ...limits, group, labels: options.labels ?? {}, log: options.log, send };
+    const given = {
+      ...shared,
+      ...limits,
+      group,
+      labels: options.labels ?? {},
+      log: options.log,
+      send,
+    };
     report.register(prefix, spawn(host, { ...given, applied: log }), 'lose');
   }
   const { random, storage, capacity, solver, wallMs } = parts;
@@ -245,11 +251,21 @@ function spawnActors(
   const members = (): readonly GroupMember[] =>
     membersOf(group).map((member) => ({
       ...withRecord(member, view, self, guard.predatesFormat(member.host)),
-      ...(view.isDrained(member.host) && { isDrained: true }),
+      ...(placement.drains.isWitness(member.host)
+        ? { isWitness: true }
+        : view.isDrained(member.host) && { isDrained: true }),
     }));
   const commands = new NodeCommands({ self, random, actor, changes, placement, vms });
+  const recovery = new RecoveryCommands(host, {
+    ...{ ...parts, ...joined, ...wiring, peers, offNotes, changes, commands, members },
+    boot: opened.group.boot,
+    drains: placement.drains,
+    lastImageEpoch: parts.vms.lastImageEpoch,
+    awaitsLink: (peer) => reach.use(peer),
+  });
   const spawned = {
     commands,
+    recovery,
     log,
     view,
     actor,
@@ -318,7 +334,10 @@ function spawnActor(
   recovery: Recovery,
   ownership: Ownership,
   reach: Reach,
-): Pick<SpawnedNode, 'actor' | 'adoption'> & { readonly lost: LostVms | null } {
+): Pick<SpawnedNode, 'actor' | 'adoption'> & {
+  readonly lost: LostVms | null;
+  readonly offNotes: OffNotes;
+} {
   const { id, maxConcurrentMigrations = NODE_DEFAULTS.maxConcurrentMigrations, log } = options;
   const offNotes = new OffNotes({ host: id, storage, ownership }, recovery.off);
   const lost = vms.bootId === undefined ? null : new LostVms(storage, vms.bootId);
@@ -346,6 +365,7 @@ function spawnActor(
   );
   return {
     actor,
+    offNotes,
     lost,
     adoption: new Adoption({ host: id, ownership, node: actor, view, offNotes }),
   };

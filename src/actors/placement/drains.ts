@@ -10,6 +10,8 @@ interface Drain {
   readonly isDrained: boolean;
   /** The VMs that the host had. They are kept after it reopens, so that a failed return can be repeated. */
   readonly vms: readonly string[];
+  /** The host is closed for good: it is there only to vote. */
+  readonly isWitness?: boolean | undefined;
 }
 
 /** The limit of VMs in a cluster. */
@@ -17,9 +19,13 @@ const VMS_MAX = 4_096;
 
 const DRAINS: DocumentKind<Drain> = {
   prefix: 'drained/',
-  schema: z.object({ isDrained: z.boolean(), vms: z.array(vmName).max(VMS_MAX) }),
+  schema: z.object({
+    isDrained: z.boolean(),
+    vms: z.array(vmName).max(VMS_MAX),
+    isWitness: z.boolean().optional(),
+  }),
   // Voters agree on a drain even if a VM came or went between their commands.
-  seconds: (own, draft) => own.isDrained === draft.isDrained,
+  seconds: (own, draft) => own.isDrained === draft.isDrained && own.isWitness === draft.isWitness,
 };
 
 export class Drains {
@@ -49,7 +55,21 @@ export class Drains {
       const earlier = this.has(host) ? this.formerVms(host) : [];
       const owned = machine.list().flatMap(({ vm, owner }) => (owner === host ? vm : []));
       const vms = [...new Set([...earlier, ...owned])].slice(0, VMS_MAX);
-      return succeeded({ isDrained: true, vms });
+      return succeeded({ ...this.#shelf.get(host), isDrained: true, vms });
+    };
+    this.#shelf.change(host, next, done);
+  }
+
+  isWitness(host: string): boolean {
+    return this.#shelf.get(host)?.isWitness === true;
+  }
+
+  closeWitness(host: string, done: Completion<void>): void {
+    const next = (): Outcome<Drain> => {
+      const { machine } = this.#parts.applied;
+      const refusal = machine.isNeeded(host) ? hasVms(host) : refusalOf(host, machine);
+      if (refusal !== null) return failed(refusal);
+      return succeeded({ isDrained: true, vms: [], isWitness: true });
     };
     this.#shelf.change(host, next, done);
   }
@@ -57,7 +77,7 @@ export class Drains {
   reopen(host: string, done: Completion<void>): void {
     const next = (): Outcome<Drain | null> => {
       const drain = this.#shelf.get(host);
-      if (drain !== null) return succeeded({ ...drain, isDrained: false });
+      if (drain !== null) return succeeded({ vms: drain.vms, isDrained: false });
       const refusal = refusalOf(host, this.#parts.applied.machine);
       return refusal === null ? succeeded(null) : failed(refusal);
     };
@@ -72,4 +92,11 @@ function refusalOf(host: string, machine: OwnershipMachine): DwcpError | null {
     });
   }
   return needsUpgrade('draining a host', machine);
+}
+
+function hasVms(host: string): DwcpError {
+  const what = `"${host}" cannot become a witness: it has VMs, or their only disks`;
+  return new DwcpError('ERR_DWCP_GUEST_STATE', what, {
+    hint: `Move them first: dwcp host drain ${host}`,
+  });
 }

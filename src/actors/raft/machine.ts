@@ -3,11 +3,13 @@
  * entries, restoring snapshots and taking snapshots. A restore waits for the disk, and blocks all
  * later work.
  */
+
 import type { Application, SnapshotDigest } from '../../protocols/consensus/application.ts';
 import { DIGEST_EVERY_ENTRIES } from '../../protocols/consensus/digests.ts';
 import { SessionMachine } from '../../protocols/raft/session-machine.ts';
-import type { Effect, Entry, Snapshot } from '../../protocols/raft/types.ts';
+import type { Effect, Entry, Raft, Snapshot } from '../../protocols/raft/types.ts';
 import { assert } from '../../util/assert.ts';
+import type { LogTail } from '../consensus/messages.ts';
 import { type ReplicaProposals, SESSION_LIMITS } from './proposals.ts';
 
 export type MachineWork = Extract<Effect, { readonly type: 'apply' | 'restore' | 'takeSnapshot' }>;
@@ -46,6 +48,16 @@ export class ReplicaMachine {
   /** A snapshot of the current state, for a follower that has none. */
   encode(): { readonly index: number; readonly data: Uint8Array } {
     return { index: this.appliedIndex, data: this.#sessions.encode() };
+  }
+
+  tail(raft: Raft): LogTail {
+    const { lastTerm, lastIndex, entries } = raft.tail(this.appliedIndex);
+    const applyTo = (application: Application): void => {
+      const copy = new SessionMachine(application, SESSION_LIMITS);
+      copy.restore(this.#sessions.encode());
+      copy.apply(entries);
+    };
+    return { lastTerm, lastIndex, applyTo };
   }
 
   work(work: MachineWork): void {

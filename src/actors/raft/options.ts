@@ -6,7 +6,7 @@ import type { Application, SnapshotDigest } from '../../protocols/consensus/appl
 import type { OwnershipMachine } from '../../protocols/ownership/machine.ts';
 import { DEFAULT_LIMITS, DEFAULT_TIMING } from '../../protocols/raft/limits.ts';
 import type { RaftLimits, RaftTiming } from '../../protocols/raft/types.ts';
-import type { ReplicaStatus } from '../consensus/messages.ts';
+import type { LogTail, ReplicaStatus } from '../consensus/messages.ts';
 
 export interface ReplicaOptions {
   /** The consensus group's name, which tells groups on one link apart: `[A-Za-z0-9._-]{1,64}`. */
@@ -37,6 +37,7 @@ export interface ReplicaOptions {
   /** Called when the role, term, leader, voters or phase change. */
   readonly onStatus?: (status: ReplicaStatus) => void;
   /** Called after the application has applied committed entries or restored a snapshot. */
+  readonly onTail?: (tail: () => LogTail) => void;
   readonly onApplied?: (appliedIndex: number) => void;
   /** Reports events that an operator should see. */
   readonly report?: (fields: Readonly<Record<string, unknown>>, message: string) => void;

@@ -146,6 +146,7 @@ class Replica {
     const restored = { ...log.restored, appliedIndex: snapshot.index };
     const stream = random.stream(`raft ${options.group}`);
     this.#raft = createRaft({ id, restored, random: stream, timing, limits });
+    options.onTail?.(() => this.#machine.tail(this.#raft));
     this.#retirement = new ReplicaRetirement(options, this.#raft.status);
     const encode = (): ReturnType<ReplicaMachine['encode']> => this.#machine.encode();
     const status = { status: this.#raft.status, leader: () => this.#leaderName() };

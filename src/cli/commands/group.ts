@@ -2,11 +2,13 @@
  * `dwcp group` (alias `cluster`): shows and changes the cluster's voters and its consensus
  * protocol.
  */
+
 import { Argument, type Command } from 'commander';
 import type { GroupChange, GroupMember } from '../../api.ts';
 import { addConnectionOptions, type ConnectionOptions, withAgent } from '../agent-connection.ts';
 import { describeConsensus } from '../consensus-display.ts';
 import { addCommand, formatTable, printResult } from '../output.ts';
+import { addRecoverCommand } from './recovery.ts';
 
 interface RemovalOptions extends ConnectionOptions {
   readonly hostIsFenced?: true;
@@ -22,6 +24,7 @@ export function addGroupCommands(program: Command): void {
   group.addHelpText('after', '\nExample:\n  dwcp group list --config agent.yaml');
   addListCommand(group);
   addChangeCommands(group);
+  addRecoverCommand(group);
   addConsensusCommands(group);
   addVouchCommand(group);
 }
@@ -46,8 +49,15 @@ function addChangeCommands(group: Command): void {
     'make a host that has joined a voter',
     'dwcp group add host-d --config agent.yaml',
   );
-  addConnectionOptions(add).action((host: string, options: ConnectionOptions) =>
-    change(options, { type: 'add', host }),
+  add.option('--witness', 'it only votes, and takes no VMs');
+  addConnectionOptions(add).action(
+    async (host: string, options: ConnectionOptions & { readonly witness?: true }) => {
+      if (!options.witness) return change(options, { type: 'add', host });
+      const members = await withAgent(options, (client) =>
+        client.recovery({ type: 'addWitness', host }),
+      );
+      printResult(options, members, describe(members));
+    },
   );
   const remove = addCommand(
     group,
@@ -144,9 +154,9 @@ async function change(options: ConnectionOptions, wanted: GroupChange): Promise<
 }
 
 export function describe(members: readonly GroupMember[]): string {
-  const rows = members.map(({ host, vote, address, connected, health, vms, isOlder }) => [
+  const rows = members.map(({ host, vote, address, connected, health, vms, isOlder, isWitness }) => [
     host,
-    vote,
+    isWitness ? `${vote}, witness` : vote,
     isOlder ? `${health}, older release` : health,
     address ?? '-',
     connected === null ? 'this host' : connected ? 'connected' : 'down',

@@ -2,6 +2,7 @@
  * `dwcp host`: joins a cluster through the address of any member, leaves the cluster, or lists its
  * hosts.
  */
+
 import type { Command } from 'commander';
 import type { GroupMember } from '../../api.ts';
 import { address } from '../../util/input/address.ts';
@@ -11,6 +12,7 @@ import { addConnectionOptions, type ConnectionOptions, withAgent } from '../agen
 import { addCommand, formatTable, printResult } from '../output.ts';
 import { describe } from './group.ts';
 import { addMaintenanceCommands } from './placement/maintenance.ts';
+import { addHostRecoveryCommands } from './recovery.ts';
 
 const COLUMNS = [
   'HOST',
@@ -56,6 +58,7 @@ export function addHostCommands(program: Command): void {
     printResult(options, { host: node, left: true }, `${node} left the cluster; its agent exits`);
   });
   addMaintenanceCommands(host);
+  addHostRecoveryCommands(host);
   const list = addCommand(
     host,
     'list',
@@ -76,12 +79,13 @@ function rowOf({
   vms,
   record,
   isDrained,
+  isWitness,
   isOlder,
 }: GroupMember): readonly string[] {
   const logged = [
     host,
     vote,
-    [health, ...(isDrained ? ['drained'] : []), ...(isOlder ? ['older release'] : [])].join(', '),
+    [health, ...(isDrained ? ['drained'] : []), ...(isWitness ? ['witness'] : []), ...(isOlder ? ['older release'] : [])].join(', '),
     listens ?? '-',
     `${vms.length}`,
   ];

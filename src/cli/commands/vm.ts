@@ -2,6 +2,7 @@
  * `dwcp vm`: the `list`, `release` and `claim` subcommands, and the registration of the
  * others.
  */
+
 import { type Command, Option } from 'commander';
 import type { ClaimReceipt, ClaimTerms, VmOwner } from '../../api.ts';
 import { undecidedCopy } from '../../protocols/migration/source/claimed-copy.ts';
@@ -16,6 +17,7 @@ import { addCommand, formatTable, printResult } from '../output.ts';
 import { addAdoptCommand } from '../vm-adopt.ts';
 import { addLifecycleCommands, listAll, listDefined } from '../vm-lifecycle.ts';
 import { addSetCommand } from './placement/vm-set.ts';
+import { addConfirmCommand } from './recovery.ts';
 
 interface ListOptions extends ConnectionOptions {
   readonly defined?: true;
@@ -30,6 +32,7 @@ export function addVmCommands(program: Command): void {
   addAdoptCommand(vm);
   addReleaseCommand(vm);
   addClaimCommand(vm);
+  addConfirmCommand(vm);
   addSetCommand(vm);
 }
 

@@ -29,6 +29,8 @@ export interface GroupMember {
   readonly vms: readonly string[];
   /** Present while the member is closed for maintenance. */
   readonly isDrained?: true;
+  /** The host only votes, and takes no VMs. */
+  readonly isWitness?: true;
   /** The latest status that the member published about itself. Null or absent until one arrives. */
   readonly record?: HostRecord | null;
 }

@@ -32,6 +32,8 @@ export interface HandOver extends Regime {
   readonly signers: readonly string[];
   readonly digest: string;
   readonly stateBytes: number;
+  /** An operator forced the era after the quorum was lost. Only hosts under Raft accept that. */
+  readonly isForced?: true;
 }
 
 export interface HostSignature {
@@ -79,12 +81,16 @@ export function provenPart(
     regime.initialVoters.length === 0 ||
     regime.initialVoters.join() === handOver.initialVoters.join();
   const voters = new Set(regime.engine === 'raft' ? handOver.signers : regime.voters);
-  if (!isOurs || handOver.era <= regime.era || voters.size < MEMBERS_MIN) return null;
+  const isForced = handOver.isForced === true && regime.engine === 'raft';
+  if (!isOurs || handOver.era <= regime.era || (voters.size < MEMBERS_MIN && !isForced))
+    return null;
   const valid = [...new Set(handOver.signers.slice(0, PBFT_HOSTS_MAX))]
     .flatMap((name) => signatures.find(({ voterKey }) => voterKey.nodeId === name) ?? [])
     .filter((signature) => signer.isSigned(statement, signature));
   const known = valid.filter(({ voterKey }) => voters.has(voterKey.nodeId));
-  return known.length >= quorumOf(voters.size) ? { ...certificate, signatures: valid } : null;
+  return known.length >= (isForced ? 1 : quorumOf(voters.size))
+    ? { ...certificate, signatures: valid }
+    : null;
 }
 
 export function certificateToWire({ statement, signatures }: EraCertificate): dwcp.IEraCertificate {
@@ -112,10 +118,11 @@ export function certificateFromWire(wire: dwcp.IEraCertificate): EraCertificate 
       signers,
       digest,
       stateBytes,
+      isForced,
     } = dwcp.EraHandOver.decode(statement);
     if (domain !== DOMAIN || (engine !== 'raft' && engine !== 'pbft')) return null;
     const handOver: HandOver = { era, engine, initialVoters, voters, signers, digest, stateBytes };
-    return { handOver, statement, signatures };
+    return { handOver: isForced ? { ...handOver, isForced } : handOver, statement, signatures };
   } catch {
     return null;
   }

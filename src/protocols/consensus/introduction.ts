@@ -29,6 +29,10 @@ export interface Introduction {
    * initial voter could still bootstrap a second cluster, which must be detected.
    */
   readonly starts: readonly KnownStart[];
+  /** The identities that the cluster had before its forced recoveries. */
+  readonly formerIdentities?: readonly string[];
+  /** Set if the receiver was absent from such a recovery. It lists the VMs that it still owns. */
+  readonly exclusion?: { readonly ownedVms: readonly string[] };
 }
 
 export interface IntroducedHost extends Introduction {
@@ -56,6 +60,11 @@ export function withNews(
     directoryId: known.directoryId,
     starts: [...kept, ...newer].slice(-KNOWN_STARTS_MAX),
   };
+}
+
+/** Whether the cluster of `later` came out of that of `earlier`, by forced recoveries. */
+export function succeeds(later: Introduction, earlier: Introduction): boolean {
+  return later.formerIdentities?.includes(earlier.identity ?? '') === true;
 }
 
 export function startOf({ starts }: Introduction, host: string): KnownStart | null {

@@ -45,6 +45,8 @@ export interface SuccessionOptions {
 export type SuccessionInput =
   /** This host has applied the entry that ends the current log, and `state` is the final state. */
   | { readonly type: 'ended'; readonly handOver: HandOver; readonly state: Uint8Array }
+  /** An operator begins the next era from `state`, without a quorum. */
+  | { readonly type: 'forced'; readonly handOver: HandOver; readonly state: Uint8Array }
   | { readonly type: 'message'; readonly peer: string; readonly message: dwcp.EraMessage }
   | { readonly type: 'linkUp' | 'linkDown'; readonly peer: string }
   | { readonly type: 'timer' };
@@ -116,6 +118,8 @@ export class Succession {
         };
         this.#remindAll();
         return this.#countCertificates();
+      case 'forced':
+        return this.#enter([signHandOver(input.handOver, this.#options.signer)], input.state);
       case 'message':
         return this.#hear(input.peer, input.message);
       case 'linkUp':

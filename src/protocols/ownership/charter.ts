@@ -97,6 +97,12 @@ export class Charter {
     this.#count([]);
   }
 
+  /** For a forced recovery: begins the next era under Raft, without a vote. */
+  force(sinceMs: number, why: string): void {
+    this.#era = { number: this.#era.number + 1, engine: 'raft', sinceMs, why, voterKeys: [] };
+    this.#count([]);
+  }
+
   #refusal({ host, motion }: Consent, isInUse: (host: string) => boolean): OwnershipRefusal | null {
     const { engine, adds, removes, voterKeys } = motion;
     const hosts = this.#hosts.list();

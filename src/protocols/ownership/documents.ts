@@ -76,6 +76,12 @@ export class Documents {
     return command.type === 'put' ? this.#put(command) : this.#annotate(command);
   }
 
+  /** For a forced recovery, which must not fail: writes a document even beyond the size limit. */
+  overwrite(key: string, text: string): void {
+    this.#lastRevision += 1;
+    this.#store(key, { revision: this.#lastRevision, text, notes: [] });
+  }
+
   #put({ host, key, revision, text }: DocumentDraft): OwnershipRefusal | null {
     const known = this.#byKey.get(key);
     this.#drafts = this.#drafts.filter((draft) => draft.key !== key || draft.host !== host);
@@ -120,11 +126,15 @@ export class Documents {
   /** Returns false and changes nothing if `next` would exceed the size limit. */
   #replace(key: string, next: LoggedDocument | undefined): boolean {
     const size = this.#size - sizeOf(this.#byKey.get(key)) + sizeOf(next);
-    if (size > SIZE_MAX) return false;
-    this.#size = size;
+    if (size > Math.max(SIZE_MAX, this.#size)) return false;
+    this.#store(key, next);
+    return true;
+  }
+
+  #store(key: string, next: LoggedDocument | undefined): void {
+    this.#size += sizeOf(next) - sizeOf(this.#byKey.get(key));
     if (next === undefined) this.#byKey.delete(key);
     else this.#byKey.set(key, next);
-    return true;
   }
 
   get #isVerifying(): boolean {
@@ -156,7 +166,7 @@ export class Documents {
     this.#lastRevision = reader.number();
     reader.list(() => {
       const [key, revision, text] = [reader.name(), reader.number(), reader.document()];
-      this.#replace(key, { revision, text, notes: reader.list(() => reader.name()) });
+      this.#store(key, { revision, text, notes: reader.list(() => reader.name()) });
     });
     this.#drafts = reader.list(() => readDraft(reader));
   }

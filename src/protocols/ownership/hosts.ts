@@ -121,6 +121,13 @@ export class HostTable {
     if (removes !== null) this.#remove(removes.host);
   }
 
+  /** For a forced recovery: only these hosts vote from now on. */
+  keepVoters(voters: readonly string[]): void {
+    for (const known of this.list()) {
+      this.#set({ ...known, seat: voters.includes(known.host) ? 'voter' : 'none', replaces: null });
+    }
+  }
+
   #join(host: string): OwnershipRefusal | null {
     if (this.#hosts.has(host)) return null;
     if (this.#hosts.size >= this.#hostsMax) return 'full';

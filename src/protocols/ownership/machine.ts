@@ -1,4 +1,7 @@
-/** The replicated state machine that records which host owns each VM. It runs on Raft or PBFT. */
+/**
+ * The replicated state machine that records which host owns each VM. It runs on Raft or PBFT.
+ * It is long because every kind of command meets here.
+ */
 import { assert } from '../../util/assert.ts';
 import type { Application } from '../consensus/application.ts';
 import { ByteReader, ByteWriter } from './bytes.ts';
@@ -187,6 +190,13 @@ export class OwnershipMachine implements Application {
     this.#boots.delete(this.charter.carried?.adds ?? '');
     this.charter.beginNextEra();
     this.#forgetDismissed();
+  }
+
+  /** For a forced recovery: replaces all entries. No later epoch is `epoch` or lower. */
+  replaceOwners(entries: readonly VmOwnership[], epoch: number): void {
+    this.#vms = new Map(entries.map((state) => [state.vm, { state, aborted: [] }]));
+    this.#epochGone = epoch;
+    for (const entry of entries) this.histories.recovered(entry);
   }
 
   /**

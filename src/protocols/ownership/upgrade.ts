@@ -59,7 +59,7 @@ export class Upgrade {
 
   /**
    * The cluster's id. It is random, so that a second bootstrap with the same hosts gets another.
-   * Null until the upgrade is in the log, and constant after that.
+   * Null until the upgrade is in the log, and changed only by a forced recovery.
    */
   get identity(): string | null {
     return this.#identity;
@@ -82,6 +82,11 @@ export class Upgrade {
    */
   apply(identity: string): void {
     if (isIdentity(identity) && this.waitsFor().length === 0) this.#identity ??= identity;
+  }
+
+  /** A forced recovery makes another cluster, whose log may lack commits of the old one. */
+  rename(identity: string): void {
+    this.#identity = identity;
   }
 
   /**

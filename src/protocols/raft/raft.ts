@@ -31,6 +31,13 @@ export function createRaft(options: RaftOptions): Raft {
   return {
     step: (input) => step(state, input),
     status: () => statusOf(state),
+    tail: (afterIndex) => {
+      const { firstIndex, lastIndex, lastTerm } = state.log;
+      if (afterIndex + 1 < firstIndex) return { lastTerm: 0, lastIndex: afterIndex, entries: [] };
+      const length = Math.max(0, lastIndex - afterIndex);
+      const entries = Array.from({ length }, (_, at) => state.log.at(afterIndex + 1 + at));
+      return { lastTerm, lastIndex, entries };
+    },
   };
 }
 

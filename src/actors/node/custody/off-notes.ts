@@ -42,6 +42,10 @@ export class OffNotes {
     return this.#notes.get(vm) ?? null;
   }
 
+  listEnded(): readonly { readonly vm: string; readonly epoch: number }[] {
+    return [...this.#notes].flatMap(([vm, { epoch, isEnded }]) => (isEnded ? { vm, epoch } : []));
+  }
+
   /** Records that the VM's process of `epoch` has exited, or is no longer managed. */
   ended(vm: string, epoch: number): void {
     this.#put(vm, { epoch, isEnded: true });

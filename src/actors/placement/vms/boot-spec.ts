@@ -10,6 +10,7 @@ import {
 } from '../../../protocols/ownership/history/current-disks.ts';
 import type { OwnershipMachine } from '../../../protocols/ownership/machine.ts';
 import { TPM_DRIVE } from '../../../protocols/qemu/open-images.ts';
+import { refusalOfUnconfirmed } from '../../../protocols/recovery/unconfirmed.ts';
 import { boundHost, refusalToBoot } from '../../../protocols/vms/domains/boot.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { shellQuote } from '../../../util/input/name.ts';
@@ -59,6 +60,8 @@ export function bootSpec(
   host: string,
   facts: DiskFacts,
 ): StoredSpec {
+  const unconfirmed = refusalOfUnconfirmed(vm, facts.machine);
+  if (unconfirmed !== null) throw unconfirmed;
   if (definition.spec.kind === 'libvirt') {
     const refusal = refusalToBoot(vm, definition.spec, host, facts.machine.histories.get(vm));
     if (refusal !== null) throw refusal;
@@ -69,7 +72,13 @@ export function bootSpec(
   return { ...spec, mayCreateTpm: true };
 }
 
-function currentSpec(vm: string, definition: Definition, host: string, facts: DiskFacts): VmSpec {
+/** The spec with the paths of the current images. Throws unless `host` has them. */
+export function currentSpec(
+  vm: string,
+  definition: Definition,
+  host: string,
+  facts: DiskFacts,
+): VmSpec {
   const spec = acceptSpec(definition.spec);
   if (spec.kind === 'memory') return spec;
   const disks = disksOf(vm, definition, facts);

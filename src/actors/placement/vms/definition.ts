@@ -1,4 +1,5 @@
 /** A VM's definition: its schema, its validation, and what it requires of a host. */
+
 import { z } from 'zod';
 import {
   type CommandOption,
@@ -19,6 +20,7 @@ import { domainFacts } from '../../../protocols/libvirt/definition.ts';
 import { DEFINITION_PREFIX } from '../../../protocols/ownership/types.ts';
 import { EMPTY_VM, type VmFacts } from '../../../protocols/placement/cluster.ts';
 import { imageFile } from '../../../protocols/qemu/disks/image-names.ts';
+import type { Doubt } from '../../../protocols/recovery/unconfirmed.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { shellQuote } from '../../../util/input/name.ts';
 import type { DocumentKind } from '../../consensus/shelf.ts';
@@ -37,6 +39,8 @@ export interface Definition {
    */
   readonly disks?: { readonly revision: number; readonly areCurrent: boolean } | undefined;
   readonly autostart?: boolean | undefined;
+  /** Why the VM starts only after `dwcp vm confirm`. */
+  readonly unconfirmed?: Doubt | undefined;
   /** The backing files that the disks had. Absent if there were none, or an older release defined the VM. */
   readonly templates?: readonly Template[] | undefined;
 }
@@ -86,6 +90,7 @@ export const DEFINITIONS: DocumentKind<Definition> = {
     images: z.object({ host: name, epoch: amount }).nullable(),
     disks: z.object({ revision: amount, areCurrent: z.boolean() }).optional(),
     autostart: z.boolean().optional(),
+    unconfirmed: z.enum(['restored', 'recovered']).optional(),
     templates: z
       .array(z.object({ file: name, content: contentSchema }))
       .max(TEMPLATES_MAX)
@@ -94,7 +99,8 @@ export const DEFINITIONS: DocumentKind<Definition> = {
   // Under PBFT several voters must submit the same VM definition. This function decides whether
   // another voter's definition matches ours. It may differ in two ways: its local disks are on that
   // voter's host, and it may be based on an older revision of the VM's disk history.
-  seconds: (own, { spec, images, disks, autostart }, voter) =>
+  seconds: (own, { spec, images, disks, autostart, unconfirmed }, voter) =>
+    unconfirmed === own.unconfirmed &&
     (autostart ?? false) === (own.autostart ?? false) &&
     JSON.stringify(spec) === JSON.stringify(own.spec) &&
     (own.images === null ? images === null : images?.host === voter) &&

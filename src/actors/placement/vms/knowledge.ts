@@ -2,8 +2,10 @@
  * Gives the state machines of `protocols/vms/` read access to this host's copy of the replicated
  * log, and to what it knows about the other hosts.
  */
+
 import type { Ownership } from '../../../ports/group/ownership.ts';
 import type { VmPorts } from '../../../ports/vms.ts';
+import { absentHosts } from '../../../protocols/recovery/record.ts';
 import { type DomainKnowledge, homeOf } from '../../../protocols/vms/domains/knowledge.ts';
 import { undefinedVm } from '../../../protocols/vms/errors.ts';
 import type { HostKnowledge } from '../../../protocols/vms/procedure.ts';
@@ -49,7 +51,11 @@ export function hostKnowledge(
     domains,
     log: () => applied.machine,
     group: () => ownership.group(),
-    deadHosts: () => [...view.unhealthy.keys()].filter(isDead),
+    // The log may be wrong about what a host that missed a recovery owns, so nothing fails over.
+    deadHosts: () => {
+      const absent = absentHosts(applied.machine);
+      return [...view.unhealthy.keys()].filter((host) => isDead(host) && !absent.includes(host));
+    },
     isLinked: (host) => view.links.has(host),
     isDrained: (host) => view.isDrained(host),
     hasAutostart: (vm) => definitions.get(vm)?.autostart === true,

@@ -186,7 +186,14 @@ export class SpawnedVms {
   #put(vm: string, action: PortAction & { type: 'putDefinition' }, done: Completion<void>): void {
     const { spec, autostart } = action;
     const put = (templates: readonly Template[]): void => {
-      const noted = { ...(templates.length > 0 && { templates }), ...(autostart && { autostart }) };
+      // Repeating a definition, as a script may, confirms nothing.
+      const doubt = this.#definitions.get(vm)?.unconfirmed;
+      const isSettled = doubt === 'recovered' && spec?.kind === 'qemu' && spec.disksAreCurrent;
+      const noted = {
+        ...(templates.length > 0 && { templates }),
+        ...(autostart && { autostart }),
+        ...(doubt && !isSettled && { unconfirmed: doubt }),
+      };
       const facts = diskFacts(this.#parts);
       const definition = outcomeOf(() => spec && { ...definitionOf(vm, spec, facts), ...noted });
       if (definition.ok) this.#definitions.put(vm, definition.value, done);

@@ -11,9 +11,11 @@
  * Any other applied record may be stale, because a restarted host replays the whole log. Such a
  * record only makes the source propose the abort.
  */
+
 import { DwcpError, type Outcome } from '../../../util/errors.ts';
 import type { VmHistory } from '../../ownership/history/types.ts';
 import type { OwnershipAnswer, VmOwnership } from '../../ownership/types.ts';
+import { isRecovered } from '../../recovery/record.ts';
 import { isComparedAfterwards } from '../page-space.ts';
 import { awaitChoice, needsChoice } from './claimed-copy.ts';
 import { ASK_AGAIN_US, askPeer, awaitRunning, unconfirmed } from './confirmation.ts';
@@ -77,6 +79,12 @@ export function abortApplied(state: SourceState, outcome: Outcome<OwnershipAnswe
   if (isPrepared(state, vm)) return state.setTimer('ask', ASK_AGAIN_US);
   if (isShort(state)) return lost(state, vm);
   const { epoch } = state.options.terms;
+  if (isRecovered(vm) && !state.peerResumed) {
+    // The log may have lost the commit, so only the operator can know that this copy is current.
+    const isDecided =
+      state.mayResume || state.options.isGone || state.history?.ranEpoch === vm.epoch;
+    return isDecided ? claimed(state, 'an operator') : awaitChoice(state);
+  }
   if (vm.by.type === 'claimed' && vm.epoch >= epoch) {
     // An operator gave the VM back to this host with `dwcp vm claim`. The VM frozen here is still
     // current only if the claim directly followed the commit and the destination never resumed it.

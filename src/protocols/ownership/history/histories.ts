@@ -85,6 +85,13 @@ export class VmHistories {
     if (hasCopiedDisks) this.#change(vm, { unreportedOn: owner, revision: ++this.#lastRevision });
   }
 
+  /** A forced recovery gave the VM a new epoch, without stopping it or taking it from a host. */
+  recovered({ vm, owner, epoch }: VmOwnership): void {
+    const before = this.get(vm) ?? NO_HISTORY;
+    const ended = { migratedFrom: null, claimedFrom: null, copyingMigration: null };
+    this.#byVm.set(vm, { ...before, ...ended, lastEpoch: epoch, lastOwner: owner });
+  }
+
   stopped(): void {
     const unused = [...this.#byVm].filter(([vm]) => !this.#isInUse(vm));
     for (const [vm, { images }] of unused.slice(0, -this.#limits.unusedMax)) {

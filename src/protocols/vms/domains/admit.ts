@@ -1,7 +1,9 @@
 /** Answers libvirt's hook. Success lets the domain start. It never calls libvirt, which is waiting. */
+
 import type { HookQuestion } from '../../../ports/domains.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { type HookFacts, hookVerdict, isPreparedHere } from '../../libvirt/hook.ts';
+import { refusalOfUnconfirmed } from '../../recovery/unconfirmed.ts';
 import {
   type HostKnowledge,
   Procedure,
@@ -68,6 +70,8 @@ export class Admit extends Procedure<Phase, void> {
     const verdict = hookVerdict(this.#question, facts);
     if (verdict.type === 'allow') return this.succeed();
     if (verdict.type === 'refuse') return this.fail(verdict.error);
+    const unconfirmed = refusalOfUnconfirmed(vm, log());
+    if (unconfirmed !== null) return this.fail(unconfirmed);
     if (mayWait && hasProcess(vm)) {
       return this.enter('awaitingExit', { type: 'watchLog', timeoutMs: EXIT_WITHIN_MS });
     }

@@ -2,11 +2,13 @@
  * Keeps one domain in this host's libvirt and its definition in the log in step. The log follows
  * the domain's home, and every other host drops what an earlier run left there.
  */
+
 import type { LocalDomain } from '../../../ports/domains.ts';
 import { assert } from '../../../util/assert.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { shellQuote } from '../../../util/input/name.ts';
 import { withLastingTpm } from '../../libvirt/definition.ts';
+import { refusalOfUnconfirmed } from '../../recovery/unconfirmed.ts';
 import {
   type HostKnowledge,
   Procedure,
@@ -64,6 +66,8 @@ export class Reconcile extends Procedure<Phase, void> {
     const { self } = known;
     const logged = this.known.domains.get(vm);
     if (logged?.spec.uuid !== local.uuid || this.known.domains.isStarting(vm)) return null;
+    // The log may be wrong about where this domain belongs.
+    if (refusalOfUnconfirmed(vm, known.log()) !== null) return null;
     const { spec } = logged;
     const history = known.log().histories.get(vm);
     const home = homeOf(spec, history);

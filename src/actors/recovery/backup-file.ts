@@ -1,0 +1,86 @@
+/**
+ * The backup file: JSON with every VM's definition and placement rules. A definition names the
+ * disks that were current at the time, because another cluster has no history to find them by.
+ */
+import { z } from 'zod';
+import type { VmRules } from '../../ports/placement.ts';
+import type { SnapshotDigest } from '../../protocols/consensus/application.ts';
+import { homeOf } from '../../protocols/vms/domains/knowledge.ts';
+import { DwcpError, outcomeOf } from '../../util/errors.ts';
+import { readJson } from '../../util/input/json.ts';
+import { RULES } from '../placement/rules-json.ts';
+import { vmName } from '../placement/schemas.ts';
+import { currentSpec, type DiskFacts, diskHost } from '../placement/vms/boot-spec.ts';
+import { DEFINITIONS, type Definition } from '../placement/vms/definition.ts';
+
+export interface SavedVm {
+  readonly vm: string;
+  readonly definition: Definition | null;
+  readonly rules: VmRules | null;
+}
+
+export interface Saved {
+  readonly cluster: string;
+  readonly takenAtMs: number;
+  readonly vms: readonly SavedVm[];
+}
+
+const FORMAT = 'dwcp backup 1';
+
+const savedSchema: z.ZodType<Saved> = z.object({
+  cluster: z.string().max(64),
+  takenAtMs: z.number(),
+  vms: z.array(
+    z.object({
+      vm: vmName,
+      definition: DEFINITIONS.schema.nullable(),
+      rules: RULES.schema.nullable(),
+    }),
+  ),
+});
+const fileSchema = z.object({ format: z.string(), sha256: z.string(), content: z.unknown() });
+
+export function encodeBackup(content: Saved, digest: SnapshotDigest): string {
+  const file = { format: FORMAT, sha256: checksum(content, digest), content };
+  return `${JSON.stringify(file, null, 2)}\n`;
+}
+
+/** Throws a `DwcpError` unless the whole file is sound. */
+export function decodeBackup(text: string, digest: SnapshotDigest): Saved {
+  const file = fileSchema.safeParse(readJson(text)).data;
+  if (file === undefined) throw unusable('it is truncated, or is no backup of dwcp');
+  if (file.format !== FORMAT) throw unusable('another release of dwcp wrote it');
+  if (file.sha256 !== checksum(file.content ?? null, digest)) {
+    throw unusable('its checksum does not match, so it was damaged or edited');
+  }
+  const saved = savedSchema.safeParse(file.content);
+  if (saved.success) return saved.data;
+  throw unusable(`${saved.error.issues[0]?.path.join('.')} is invalid`);
+}
+
+/** The definition, freed from this cluster's epochs and revisions. */
+export function portable(vm: string, definition: Definition, facts: DiskFacts): Definition {
+  const { spec, disks: _, unconfirmed: __, ...rest } = definition;
+  const history = facts.machine.histories.get(vm);
+  if (spec.kind === 'libvirt') {
+    const host = homeOf(spec, history) ?? spec.host;
+    return { ...rest, spec: { ...spec, host, epoch: 0, currentAt: undefined } };
+  }
+  const host = diskHost(vm, definition, facts);
+  const current = outcomeOf(() => currentSpec(vm, definition, host ?? facts.self, facts));
+  // The log cannot name the current files. The operator must check them before confirming anyway.
+  if (!current.ok) return { ...rest, spec };
+  // A host's own records of images that left later have a higher epoch, and so stop the start.
+  const epoch = Math.max(history?.lastEpoch ?? 0, definition.images?.epoch ?? 0);
+  return { ...rest, spec: current.value, images: host === null ? null : { host, epoch } };
+}
+
+function checksum(content: unknown, digest: SnapshotDigest): string {
+  return digest(new TextEncoder().encode(JSON.stringify(content)));
+}
+
+function unusable(why: string): DwcpError {
+  return new DwcpError('ERR_DWCP_CORRUPT', `cannot restore the backup: ${why}`, {
+    hint: 'Nothing was changed. Use a file as "dwcp backup" wrote it.',
+  });
+}

@@ -1,0 +1,174 @@
+/** `dwcp backup`, `dwcp restore` and `dwcp vm confirm`. None of them starts a VM or gives it an owner. */
+import type { Backup, RestoreReport } from '../../ports/recovery.ts';
+import type { VmPorts } from '../../ports/vms.ts';
+import type { SnapshotDigest } from '../../protocols/consensus/application.ts';
+import { recoveryOf } from '../../protocols/recovery/record.ts';
+import { needsUpgrade, undefinedVm } from '../../protocols/vms/errors.ts';
+import { type Completion, DwcpError, failed, outcomeOf, succeeded } from '../../util/errors.ts';
+import { inTurn } from '../../util/in-turn.ts';
+import type { AppliedLog } from '../consensus/applied-log.ts';
+import { Shelf, type ShelfParts } from '../consensus/shelf.ts';
+import { RULES } from '../placement/rules-json.ts';
+import { DEFINITIONS, type Definition } from '../placement/vms/definition.ts';
+import { decodeBackup, encodeBackup, portable, type Saved } from './backup-file.ts';
+
+export interface BackupParts extends ShelfParts, Pick<VmPorts, 'lastImageEpoch'> {
+  readonly applied: AppliedLog;
+  readonly digest: SnapshotDigest;
+  readonly wallMs: () => number;
+  /** The members whose release would start an unconfirmed VM. */
+  readonly olderHosts: () => readonly string[];
+}
+
+type Write = (done: Completion<void>) => void;
+
+const WRITES_AT_ONCE = 32;
+
+export class Backups {
+  readonly #parts: BackupParts;
+  readonly #definitions: Shelf<Definition>;
+
+  constructor(parts: BackupParts) {
+    this.#parts = parts;
+    this.#definitions = new Shelf(parts, DEFINITIONS);
+  }
+
+  /** Works without a quorum too, which is when a backup is needed most. */
+  take(done: Completion<Backup>): void {
+    if (this.#parts.applied.group().leader === null) return done(this.#backup(false));
+    this.#definitions.catchUp(({ ok }) => done(this.#backup(ok)));
+  }
+
+  /** Adds what the cluster lacks. An interrupted restore can be repeated. */
+  restore(text: string, done: Completion<RestoreReport>): void {
+    const saved = outcomeOf(() => decodeBackup(text, this.#parts.digest));
+    if (!saved.ok) return done(saved);
+    this.#definitions.catchUp((caughtUp) => {
+      const refusal = caughtUp.ok ? this.#refusal(saved.value) : caughtUp.error;
+      if (refusal !== null) return done(failed(refusal));
+      const { machine } = this.#parts.applied;
+      const rules = new Shelf(this.#parts, RULES);
+      const report = { restored: [] as string[], kept: [] as string[] };
+      const writes: Write[] = [];
+      for (const { vm, definition, rules: its } of saved.value.vms) {
+        const isKept = this.#definitions.document(vm) !== undefined || machine.get(vm) !== null;
+        if (isKept || definition !== null) report[isKept ? 'kept' : 'restored'].push(vm);
+        if (isKept) continue;
+        // The rules go first, because a repeated restore skips a VM that has its definition.
+        if (its !== null && rules.document(vm) === undefined)
+          writes.push((next) => rules.put(vm, its, next));
+        if (definition === null) continue;
+        const marked = { ...definition, unconfirmed: 'restored' } as const;
+        writes.push((next) => this.#putIfAbsent(vm, marked, next));
+      }
+      writeAll(writes, (written) => done(written.ok ? succeeded(report) : written));
+    });
+  }
+
+  confirm(named: readonly string[] | null, done: Completion<readonly string[]>): void {
+    const definitions = this.#definitions;
+    definitions.catchUp((caughtUp) => {
+      if (!caughtUp.ok) return done(caughtUp);
+      const unknown = named?.find((vm) => definitions.get(vm) === null);
+      if (unknown !== undefined) return done(failed(undefinedVm(unknown)));
+      const vms = (named ?? [...definitions.all().keys()]).filter(
+        (vm) => definitions.get(vm)?.unconfirmed !== undefined,
+      );
+      const write = (vm: string, next: Completion<void>): void => {
+        const definition = definitions.get(vm);
+        definitions.put(vm, definition && { ...definition, unconfirmed: undefined }, next);
+      };
+      const writes = vms.map(
+        (vm): Write =>
+          (next) =>
+            write(vm, next),
+      );
+      writeAll(writes, (written) => done(written.ok ? succeeded(vms) : written));
+    });
+  }
+
+  #putIfAbsent(vm: string, definition: Definition, done: Completion<void>): void {
+    if (this.#definitions.document(vm) === undefined) this.#definitions.put(vm, definition, done);
+    else done(succeeded(undefined));
+  }
+
+  #backup(isCurrent: boolean): Parameters<Completion<Backup>>[0] {
+    const { self, applied, lastImageEpoch, digest, wallMs } = this.#parts;
+    const machine = isCurrent ? applied.machine : applied.lastState();
+    if (!isCurrent && applied.end().lastIndex === 0) return failed(noState(self));
+    const parts = { ...this.#parts, applied: { machine } };
+    const [definitions, rules] = [
+      new Shelf(parts, DEFINITIONS).all(),
+      new Shelf(parts, RULES).all(),
+    ];
+    const vms = [...new Set([...definitions.keys(), ...rules.keys()])].sort().map((vm) => {
+      const definition = definitions.get(vm);
+      const facts = { self, machine, lastImageEpoch };
+      const saved = definition === undefined ? null : portable(vm, definition, facts);
+      return { vm, definition: saved, rules: rules.get(vm) ?? null };
+    });
+    const saved = { cluster: machine.upgrade.identity ?? '', takenAtMs: wallMs(), vms };
+    return succeeded({
+      text: encodeBackup(saved, digest),
+      vms: [...definitions.keys()],
+      isCurrent,
+    });
+  }
+
+  #refusal({ cluster, vms }: Saved): DwcpError | null {
+    const { applied, olderHosts } = this.#parts;
+    const { machine } = applied;
+    const older = olderHosts();
+    if (older.length > 0) return olderRelease(older);
+    if (!machine.isUpgraded) return needsUpgrade('restoring a backup', machine);
+    const identities = [machine.upgrade.identity, ...recoveryOf(machine).formerIdentities];
+    if (identities.includes(cluster)) return null;
+    const saved = new Set(vms.map(({ vm }) => vm));
+    const own = [...this.#definitions.all()].flatMap(([vm, { unconfirmed }]) =>
+      unconfirmed === 'restored' && saved.has(vm) ? [] : vm,
+    );
+    const [first] = [...own, ...machine.list().map(({ vm }) => vm)];
+    return first === undefined ? null : otherCluster(cluster, first);
+  }
+}
+
+/** Under PBFT every write needs other voters, so all are submitted before that is reported. */
+function writeAll(writes: readonly Write[], done: Completion<void>): void {
+  const batches: (readonly Write[])[] = [];
+  for (let at = 0; at < writes.length; at += WRITES_AT_ONCE) {
+    batches.push(writes.slice(at, at + WRITES_AT_ONCE));
+  }
+  let unbacked: DwcpError | null = null;
+  const writeBatch = (batch: readonly Write[], next: Completion<void>): void => {
+    let left = batch.length;
+    let failure: DwcpError | null = null;
+    const written: Completion<void> = (outcome) => {
+      if (!outcome.ok && outcome.error.code === 'ERR_DWCP_CONSENT') unbacked ??= outcome.error;
+      else if (!outcome.ok) failure ??= outcome.error;
+      left -= 1;
+      if (left === 0) next(failure === null ? succeeded(undefined) : failed(failure));
+    };
+    for (const write of batch) write(written);
+  };
+  inTurn(batches, writeBatch, (ran) => {
+    const error = ran.ok ? unbacked : ran.error;
+    done(error === null ? succeeded(undefined) : failed(error));
+  });
+}
+
+function noState(host: string): DwcpError {
+  const what = `cannot make a backup: "${host}" has no copy of the cluster's log`;
+  return new DwcpError('ERR_DWCP_NO_QUORUM', what, { hint: 'Run "dwcp backup" on a voter.' });
+}
+
+function olderRelease(hosts: readonly string[]): DwcpError {
+  const what = `cannot restore the backup: the older release on ${hosts.join(', ')} would start VMs that nobody has confirmed to be off`;
+  return new DwcpError('ERR_DWCP_UNSUPPORTED', what, { hint: 'Upgrade dwcp there first.' });
+}
+
+function otherCluster(cluster: string, vm: string): DwcpError {
+  const what = `cannot restore the backup: it is of another cluster (${cluster}), and this one has VMs, such as "${vm}"`;
+  return new DwcpError('ERR_DWCP_CONFIG', what, {
+    hint: 'Nothing was changed. Restore it in an empty cluster, or define its VMs one by one with: dwcp vm define',
+  });
+}

@@ -1,0 +1,200 @@
+/**
+ * Carries out `dwcp group recover`, and answers the inquiry of a host that does. The decisions are
+ * made in `protocols/recovery/`. The other survivors get the new state as they get any new era.
+ */
+import { z } from 'zod';
+import type { Random } from '../../ports/random.ts';
+import { Inquiry, type InquiryInput } from '../../protocols/recovery/inquiry.ts';
+import { recover } from '../../protocols/recovery/plan.ts';
+import {
+  recovering,
+  refusalToRecover,
+  silent,
+  underPbft,
+} from '../../protocols/recovery/refusal.ts';
+import type { RecoveryReport, Survivor } from '../../protocols/recovery/survivors.ts';
+import { doubted } from '../../protocols/recovery/unconfirmed.ts';
+import { type Completion, failed, type Outcome, succeeded } from '../../util/errors.ts';
+import { readJson } from '../../util/input/json.ts';
+import type { AppliedLog } from '../consensus/applied-log.ts';
+import { encode } from '../consensus/record-fields.ts';
+import type { SpawnedGroup } from '../era/spawn.ts';
+import type { ActorContext, SpawnOptions } from '../host/system.ts';
+import { randomHex } from '../migration/new-id.ts';
+import type { OffNotes } from '../node/custody/off-notes.ts';
+import type { NodeView } from '../node/view.ts';
+import type { PeerNews } from '../router.ts';
+
+export interface RecovererParts extends Pick<SpawnedGroup, 'forceEra'> {
+  readonly self: string;
+  readonly directoryId: string;
+  readonly log: AppliedLog;
+  readonly view: NodeView;
+  readonly offNotes: OffNotes;
+  readonly random: Random;
+  readonly wallMs: () => number;
+  /** Opens a link that is made only on demand. True while it may still come up. */
+  readonly awaitsLink: (peer: string) => boolean;
+  readonly send: (peer: string, body: Uint8Array) => void;
+}
+
+interface Order {
+  readonly type: 'recover';
+  readonly operator: string;
+  readonly isDryRun: boolean;
+  readonly done: Completion<RecoveryReport>;
+}
+
+export type RecovererMessage =
+  | PeerNews
+  | Order
+  | { readonly type: 'look' }
+  | { readonly type: 'ended'; readonly outcome: Outcome<RecoveryReport> };
+
+type Context = ActorContext<RecovererMessage>;
+
+const count = z.number().int().min(0);
+const name = z.string().min(1).max(255);
+const run = z.object({ vm: name, epoch: count.max(2 ** 32) });
+const messageSchema = z.object({
+  /** Random, so that an answer to an earlier inquiry is ignored. */
+  id: name,
+  survivor: z
+    .object({
+      directoryId: name,
+      era: count,
+      appliedIndex: count,
+      lastTerm: count,
+      lastIndex: count,
+      leader: name.nullable(),
+      linked: z.array(name),
+      isRecovering: z.boolean(),
+      copies: z.array(run.extend({ isFrozen: z.boolean() })),
+      ended: z.array(run),
+    })
+    .optional(),
+});
+
+export function recovererActor(parts: RecovererParts): SpawnOptions<Recoverer, RecovererMessage> {
+  return {
+    name: 'recoverer',
+    mailboxLimit: 8192,
+    initialState: () => new Recoverer(parts),
+    behavior: (recoverer, message, context) => {
+      recoverer.receive(message, context);
+      return recoverer;
+    },
+  };
+}
+
+class Recoverer {
+  readonly #parts: RecovererParts;
+  /** Stays set after a recovery, until the agent has restarted. */
+  #open: { readonly id: string; readonly order: Order; readonly inquiry: Inquiry } | null = null;
+
+  constructor(parts: RecovererParts) {
+    this.#parts = parts;
+  }
+
+  receive(message: RecovererMessage, context: Context): void {
+    switch (message.type) {
+      case 'recover':
+        return this.#begin(message, context);
+      case 'look':
+        return this.#step({ type: 'look', nowUs: context.nowUs() }, context);
+      case 'envelope':
+        return this.#heard(message.peer, message.envelope.body ?? new Uint8Array(), context);
+      case 'ended':
+        return this.#end(message.outcome, context);
+      default:
+        return;
+    }
+  }
+
+  #begin(order: Order, context: Context): void {
+    const { self, log, view, random, awaitsLink } = this.#parts;
+    const isPbft = log.machine.charter.era.engine === 'pbft';
+    const refusal = isPbft ? underPbft() : this.#open === null ? null : recovering();
+    if (refusal !== null) return context.effect(() => order.done(failed(refusal)));
+    const members = log.lastState().hosts.list();
+    const peers = new Set([...members.map(({ host }) => host), ...view.links.keys()]);
+    peers.delete(self);
+    const mayAnswer = (host: string): boolean => awaitsLink(host) || view.links.has(host);
+    const inquiry = new Inquiry({ peers: () => [...peers], mayAnswer }, context.nowUs());
+    this.#open = { id: randomHex(random, 8), order, inquiry };
+    this.receive({ type: 'look' }, context);
+  }
+
+  #heard(host: string, body: Uint8Array, context: Context): void {
+    const message = messageSchema.safeParse(readJson(new TextDecoder().decode(body))).data;
+    if (message === undefined) return;
+    const { id, survivor } = message;
+    if (survivor === undefined) this.#send(host, { id, survivor: this.#own() }, context);
+    else if (id === this.#open?.id)
+      this.#step({ type: 'answered', survivor: { ...survivor, host } }, context);
+  }
+
+  #step(input: InquiryInput, context: Context): void {
+    if (this.#open === null) return;
+    const { id, order, inquiry } = this.#open;
+    for (const effect of inquiry.step(input)) {
+      if (effect.type === 'ask') this.#send(effect.peer, { id }, context);
+      else if (effect.type === 'lookAgain') context.setTimer('look', effect.atUs, { type: 'look' });
+      else if (effect.type === 'giveUp') this.#end(failed(silent(effect.silent)), context);
+      else this.#decide(order, effect.answers, context);
+    }
+  }
+
+  #decide({ operator, isDryRun }: Order, answers: readonly Survivor[], context: Context): void {
+    const { self, log, random, wallMs, forceEra } = this.#parts;
+    const [own, machine] = [this.#own(), log.lastState()];
+    const isPbft = machine.charter.era.engine === 'pbft';
+    const refusal = isPbft ? underPbft() : refusalToRecover(own, answers, machine);
+    if (refusal !== null) return this.#end(failed(refusal), context);
+    const why = `"dwcp group recover" by ${operator} on ${self}`.slice(0, 200);
+    const terms = { identity: randomHex(random, 16), why, atMs: wallMs(), doubt: doubted };
+    const recovered = recover(machine, [own, ...answers], terms);
+    const report = succeeded({ ...recovered, isDryRun, lastIndex: own.lastIndex });
+    if (isDryRun) return this.#end(report, context);
+    const stored = context.completion<void>((outcome) => {
+      return { type: 'ended', outcome: outcome.ok ? report : outcome };
+    });
+    context.effect(() => forceEra(machine, stored));
+  }
+
+  #end(outcome: Outcome<RecoveryReport>, context: Context): void {
+    const done = this.#open?.order.done;
+    if (!outcome.ok || outcome.value.isDryRun) this.#open = null;
+    context.effect(() => done?.(outcome));
+  }
+
+  #own(): Survivor {
+    const { self, directoryId, log, view, offNotes } = this.#parts;
+    const { appliedIndex, leader } = log.group();
+    const managed = [...view.guests.values()].map(({ name: vm, epoch, state }) => {
+      return { vm, epoch, isFrozen: state === 'fenced' || state === 'outcomeUnknown' };
+    });
+    // A destination that has applied its commit resumes the VM, but lists it only afterwards.
+    const arriving = [...view.migrations.values()].flatMap(({ guest: vm, side, phase }) => {
+      const entry = log.hasCaughtUp ? log.machine.get(vm) : null;
+      const isOpen = side === 'destination' && phase === 'committing' && !view.guests.has(vm);
+      return isOpen && entry?.owner === self ? { vm, epoch: entry.epoch, isFrozen: false } : [];
+    });
+    return {
+      host: self,
+      directoryId,
+      era: log.point.era,
+      appliedIndex,
+      ...log.end(),
+      leader,
+      linked: [...view.links.keys()],
+      isRecovering: this.#open?.order.isDryRun === false,
+      copies: [...managed, ...arriving],
+      ended: offNotes.listEnded(),
+    };
+  }
+
+  #send(peer: string, message: object, context: Context): void {
+    context.effect(() => this.#parts.send(peer, encode(message)));
+  }
+}

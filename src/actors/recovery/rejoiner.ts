@@ -1,0 +1,105 @@
+/**
+ * The agent's part in `dwcp host rejoin`. A reinstalled or absent host removes the member that had
+ * its name, joins as a new host, and takes a vote if the cluster needs one. The VMs of that member
+ * stay with the name, and none starts before its process is accounted for.
+ *
+ *   removing -> joining -> voting -> done
+ */
+import type { Storage } from '../../ports/storage.ts';
+import { encodeCommand } from '../../protocols/ownership/codec.ts';
+import { Phases, type Transitions } from '../../protocols/phases.ts';
+import { failed } from '../../util/errors.ts';
+import { busy } from '../consensus/change-errors.ts';
+import type { ChangesMessage } from '../consensus/changes.ts';
+import { REJOIN_KEY } from '../consensus/owner-records.ts';
+import type { SpawnedGroup } from '../era/spawn.ts';
+import type { ActorContext, ActorRef, SpawnOptions } from '../host/system.ts';
+import type { PeerBook } from '../membership/peers.ts';
+import type { NodeView } from '../node/view.ts';
+
+export interface RejoinerParts extends Pick<SpawnedGroup, 'log' | 'replica' | 'owner'> {
+  readonly self: string;
+  readonly isJoined: boolean;
+  readonly storage: Storage;
+  readonly view: NodeView;
+  readonly peers: PeerBook;
+  readonly changes: ActorRef<ChangesMessage>;
+}
+
+type Phase = 'removing' | 'joining' | 'voting' | 'done';
+type Message = { readonly type: 'look' | 'answered' };
+
+const TRANSITIONS: Transitions<Phase> = {
+  removing: ['joining'],
+  joining: ['voting'],
+  voting: ['done'],
+  done: [],
+};
+const LOOK_EVERY_US = 500_000;
+const PROPOSAL_TIMEOUT_MS = 5_000;
+const VOTERS_WANTED = 3;
+
+export function rejoinerActor(parts: RejoinerParts): SpawnOptions<Rejoiner, Message> {
+  return {
+    name: 'rejoiner',
+    mailboxLimit: 1,
+    initialState: (context) => new Rejoiner(parts, context),
+    behavior: (rejoiner, message, context) => {
+      rejoiner.receive(message, context);
+      return rejoiner;
+    },
+  };
+}
+
+class Rejoiner {
+  readonly #parts: RejoinerParts;
+  readonly #phases: Phases<Phase>;
+
+  constructor(parts: RejoinerParts, context: ActorContext<Message>) {
+    this.#parts = parts;
+    this.#phases = new Phases('rejoining', TRANSITIONS, parts.isJoined ? 'joining' : 'removing');
+    this.receive({ type: 'answered' }, context);
+  }
+
+  receive({ type }: Message, context: ActorContext<Message>): void {
+    if (type === 'look') return this.#look(context);
+    if (this.#phases.is('done')) return;
+    context.setTimer('look', context.nowUs() + LOOK_EVERY_US, { type: 'look' });
+  }
+
+  #look(context: ActorContext<Message>): void {
+    const { self: host, log, replica, owner, changes, storage } = this.#parts;
+    const done = context.completion<unknown>(() => ({ type: 'answered' }));
+    const skip = (): void => done(failed(busy('rejoining')));
+    const { hosts, charter } = log.machine;
+    const { leader, appliedIndex, commitIndex, voters } = log.group();
+    const isRaft = charter.era.engine === 'raft';
+    if (!log.hasCaughtUp) context.effect(() => this.#callPeers());
+    if (this.#phases.is('removing')) {
+      const isKnown = leader !== null && appliedIndex > 0 && appliedIndex >= commitIndex;
+      if (isRaft && !isKnown) return context.effect(skip);
+      if (isRaft && hosts.has(host)) {
+        const command = encodeCommand({ type: 'dismiss', host, isFenced: true });
+        const message = { type: 'propose', command, timeoutMs: PROPOSAL_TIMEOUT_MS, done } as const;
+        return context.effect(() => void (replica.tell(message) === 'accepted' || skip()));
+      }
+      if (owner.tell({ type: 'mayJoin' }) === 'accepted') this.#phases.enter('joining');
+    }
+    if (this.#phases.is('joining') && log.hasCaughtUp) this.#phases.enter('voting');
+    if (!this.#phases.is('voting')) return context.effect(skip);
+    const needsVote = voters.length < VOTERS_WANTED || voters.length % 2 === 0;
+    if (isRaft && needsVote && hosts.get(host)?.seat !== 'voter') {
+      const message = { type: 'change', change: { type: 'add', host }, done } as const;
+      return context.effect(() => void (changes.tell(message) === 'accepted' || skip()));
+    }
+    this.#phases.enter('done');
+    context.effect(() => storage.remove(REJOIN_KEY, done));
+  }
+
+  /** Hosts forget the address of a removed member, unless their configuration lists it. */
+  #callPeers(): void {
+    const { peers, view } = this.#parts;
+    const unlinked = peers.opened().filter(({ id }) => !view.links.has(id));
+    for (const peer of unlinked.slice(0, VOTERS_WANTED)) peers.call(peer, () => {});
+  }
+}

@@ -1,0 +1,85 @@
+/** The admin service's method for recovery. Requests and answers travel as JSON. */
+import { z } from 'zod';
+import { REJOIN_KEY } from '../actors/consensus/owner-records.ts';
+import type { DwcpNode } from '../api.ts';
+import type { ClusterRecovery } from '../ports/recovery.ts';
+import { lockDataDirectory } from '../storage/data-directory-lock.ts';
+import { forgetCluster } from '../storage/forget-cluster.ts';
+import { NodeDisk } from '../storage/node-disk.ts';
+import { DwcpError } from '../util/errors.ts';
+import { readJson } from '../util/input/json.ts';
+import { promised } from '../util/promised.ts';
+
+export type RecoveryOrder =
+  | { readonly type: 'recover'; readonly isDryRun: boolean }
+  | { readonly type: 'backup' }
+  | { readonly type: 'restore'; readonly text: string }
+  | { readonly type: 'confirm'; readonly vms: readonly string[] | null }
+  | { readonly type: 'addWitness'; readonly host: string }
+  | { readonly type: 'rejoin' };
+
+export type RecoveryAnswer<T extends RecoveryOrder['type']> = T extends keyof ClusterRecovery
+  ? Awaited<ReturnType<ClusterRecovery[T]>>
+  : null;
+
+const orderSchema: z.ZodType<RecoveryOrder> = z.discriminatedUnion('type', [
+  z.object({ type: z.literal('recover'), isDryRun: z.boolean() }),
+  z.object({ type: z.literal('backup') }),
+  z.object({ type: z.literal('restore'), text: z.string() }),
+  z.object({ type: z.literal('confirm'), vms: z.array(z.string()).nullable() }),
+  z.object({ type: z.literal('addWitness'), host: z.string() }),
+  z.object({ type: z.literal('rejoin') }),
+]);
+
+export interface RecoveryService {
+  readonly node: DwcpNode;
+  /** Stops the agent, calls {@link prepareRejoin}, and starts the agent again. */
+  readonly rejoin?: (() => void) | undefined;
+}
+
+export async function answerRecovery(
+  { node, rejoin }: RecoveryService,
+  json: string,
+  operator: string,
+): Promise<unknown> {
+  const order = orderSchema.safeParse(readJson(json)).data;
+  switch (order?.type) {
+    case 'recover':
+      return node.recovery.recover(operator, order);
+    case 'backup':
+      return node.recovery.backup();
+    case 'restore':
+      return node.recovery.restore(order.text);
+    case 'confirm':
+      return node.recovery.confirm(order.vms);
+    case 'addWitness':
+      return node.recovery.addWitness(order.host);
+    case 'rejoin':
+      if (!node.group().cluster?.problem || rejoin === undefined) throw stillMember(node.id);
+      rejoin();
+      return null;
+    default:
+      throw new DwcpError('ERR_DWCP_USAGE', 'the agent does not know this request for recovery', {
+        hint: 'Use the dwcp command of the same release as the agent.',
+      });
+  }
+}
+
+/** Rejects with `ERR_DWCP_STORAGE` while an agent uses the directory. */
+export async function prepareRejoin(dataDir: string): Promise<void> {
+  const lock = await lockDataDirectory(dataDir);
+  const disk = new NodeDisk(dataDir);
+  try {
+    await promised<void>((done) => forgetCluster(disk, REJOIN_KEY, done));
+  } finally {
+    await new Promise<void>((resolve) => disk.close(() => resolve()));
+    await lock.release();
+  }
+}
+
+function stillMember(host: string): DwcpError {
+  const what = `"${host}" need not rejoin: its agent runs, and no cluster has refused it`;
+  return new DwcpError('ERR_DWCP_CONFIG', what, {
+    hint: 'See "dwcp status". If the quorum is lost for good: dwcp group recover --dry-run. To discard the log of this host anyway, stop its agent and repeat the command.',
+  });
+}

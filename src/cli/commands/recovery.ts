@@ -1,0 +1,109 @@
+/** The commands for the day after a failure. `src/cli/recovery/` implements them. */
+import type { Command } from 'commander';
+import { DwcpError } from '../../util/errors.ts';
+import { addConnectionOptions, type ConnectionOptions } from '../agent-connection.ts';
+import { CONFIG_DEFAULTS } from '../config-file.ts';
+import { addCommand } from '../output.ts';
+
+interface FencedOptions extends ConnectionOptions {
+  readonly hostIsFenced?: true;
+  readonly dryRun?: true;
+}
+
+export function addRecoverCommand(group: Command): void {
+  const command = addCommand(
+    group,
+    'recover',
+    'go on without a quorum that is lost for good',
+    'dwcp group recover --host-is-fenced',
+  )
+    .option('--host-is-fenced', 'confirm that every unreachable host is powered off')
+    .option('--dry-run', 'only show what would happen, and what may be lost');
+  addConnectionOptions(command).action(async (options: FencedOptions) => {
+    if (!options.hostIsFenced && !options.dryRun) {
+      throw unasserted(
+        'recovering needs --host-is-fenced, which confirms that every unreachable host is powered off',
+        'See which hosts those are, and what may be lost: dwcp group recover --dry-run',
+      );
+    }
+    await (await import('../recovery/recover.ts')).recoverCluster(options, options.dryRun === true);
+  });
+}
+
+export function addHostRecoveryCommands(host: Command): void {
+  const claim = addCommand(
+    host,
+    'claim <host>',
+    'take over and restart all VMs of a host that is powered off',
+    'dwcp host claim host-b --host-is-fenced',
+  ).option('--host-is-fenced', '(required) confirm that the host is powered off');
+  addConnectionOptions(claim).action(async (dead: string, options: FencedOptions) => {
+    if (!options.hostIsFenced) {
+      throw unasserted(
+        `claiming the VMs of ${dead} needs --host-is-fenced, which confirms that it is powered off`,
+        'Power it off first, then add the option. Two running copies would corrupt a VM.',
+      );
+    }
+    await (await import('../recovery/claim-host.ts')).claimAll(dead, options);
+  });
+  addCommand(
+    host,
+    'rejoin',
+    'take this host back into its cluster, after a reinstallation or a recovery without it',
+    'dwcp host rejoin',
+  )
+    .option('--config <file>', `the agent's configuration file (${CONFIG_DEFAULTS})`)
+    .action(async (options: ConnectionOptions) => {
+      await (await import('../recovery/rejoin.ts')).rejoin(options);
+    });
+}
+
+export function addBackupCommands(program: Command): void {
+  const backup = addCommand(
+    program,
+    'backup <file>',
+    "save the VMs' definitions, rules and disk locations, but not the disks",
+    'dwcp backup /var/backups/dwcp.json',
+  );
+  addConnectionOptions(backup).action(async (file: string, options: ConnectionOptions) => {
+    await (await import('../recovery/backup.ts')).backUp(file, options);
+  });
+  const restore = addCommand(
+    program,
+    'restore <file>',
+    'define the VMs of a backup that the cluster lacks; starts none',
+    'dwcp restore /var/backups/dwcp.json',
+  );
+  addConnectionOptions(restore).action(async (file: string, options: ConnectionOptions) => {
+    await (await import('../recovery/backup.ts')).restore(file, options);
+  });
+}
+
+export function addConfirmCommand(vm: Command): void {
+  const command = addCommand(
+    vm,
+    'confirm [vms...]',
+    'allow restored or recovered VMs to start',
+    'dwcp vm confirm vm1 --is-off',
+  )
+    .option(
+      '--is-off',
+      '(required) confirm that they run nowhere, and that their disks are current',
+    )
+    .option('--all', 'every VM that waits for this');
+  addConnectionOptions(command).action(
+    async (vms: string[], options: ConnectionOptions & { isOff?: true; all?: true }) => {
+      if (!options.isOff || (options.all === true) === vms.length > 0) {
+        throw unasserted(
+          'confirming needs --is-off, and either the names of VMs or --all',
+          'Make sure that the VMs run nowhere, not even outside this cluster, then: dwcp vm confirm --all --is-off',
+        );
+      }
+      await (await import('../recovery/backup.ts')).confirm(options.all ? null : vms, options);
+    },
+  );
+}
+
+function unasserted(what: string, hint: string): DwcpError {
+  return new DwcpError('ERR_DWCP_USAGE', what, { hint });
+}

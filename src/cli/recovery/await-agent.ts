@@ -1,0 +1,25 @@
+/** Waits for an agent that restarts. */
+import { setTimeout as sleep } from 'node:timers/promises';
+import type { AdminClient } from '../../agent/admin-client.ts';
+import { DwcpError } from '../../util/errors.ts';
+import { type ConnectionOptions, withAgent } from '../agent-connection.ts';
+
+export const LOOK_EVERY_MS = 300;
+
+/** Resolves with false if `isReady` has not held within `timeoutMs`. */
+export async function awaitAgent(
+  options: ConnectionOptions,
+  timeoutMs: number,
+  isReady: (client: AdminClient) => Promise<boolean>,
+): Promise<boolean> {
+  const untilMs = performance.now() + timeoutMs;
+  while (performance.now() < untilMs) {
+    await sleep(LOOK_EVERY_MS);
+    try {
+      if (await withAgent(options, isReady)) return true;
+    } catch (error) {
+      if (!(error instanceof DwcpError)) throw error;
+    }
+  }
+  return false;
+}

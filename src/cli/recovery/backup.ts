@@ -1,0 +1,57 @@
+/** `dwcp backup`, `dwcp restore` and `dwcp vm confirm`. */
+import { renameSync, rmSync, writeFileSync } from 'node:fs';
+import { DwcpError } from '../../util/errors.ts';
+import { type ConnectionOptions, withAgent } from '../agent-connection.ts';
+import { readText } from '../files.ts';
+import { printResult } from '../output.ts';
+
+export async function backUp(file: string, options: ConnectionOptions): Promise<void> {
+  const { text, vms, isCurrent } = await withAgent(options, (client) =>
+    client.recovery({ type: 'backup' }),
+  );
+  replaceFile(file, text);
+  const doubt = isCurrent ? '' : '; there is no quorum, so it may lack the latest changes';
+  printResult(options, { file, vms, isCurrent }, `saved ${count(vms)} in ${file}${doubt}`);
+}
+
+export async function restore(file: string, options: ConnectionOptions): Promise<void> {
+  const text = readText(file);
+  const report = await withAgent(options, (client) => client.recovery({ type: 'restore', text }));
+  const { restored, kept } = report;
+  const lines = [
+    `restored ${count(restored)}`,
+    kept.length > 0 && `left unchanged, because the cluster has them: ${kept.join(', ')}`,
+    restored.length > 0 &&
+      'make sure that they run nowhere and that their disks have not moved, then: dwcp vm confirm --all --is-off',
+  ];
+  printResult(options, report, lines.filter(Boolean).join('\n'));
+}
+
+export async function confirm(
+  vms: readonly string[] | null,
+  options: ConnectionOptions,
+): Promise<void> {
+  const confirmed = await withAgent(options, (client) => client.recovery({ type: 'confirm', vms }));
+  const text = `confirmed ${count(confirmed)}; start a VM with: dwcp vm start VM`;
+  printResult(options, { confirmed }, confirmed.length > 0 ? text : 'no VM was waiting for that');
+}
+
+/** A failure leaves the previous backup whole. Only the owner may read it, as definitions can hold passwords. */
+function replaceFile(file: string, text: string): void {
+  const temporary = `${file}.${process.pid}.tmp`;
+  try {
+    writeFileSync(temporary, text, { mode: 0o600, flag: 'wx', flush: true });
+    renameSync(temporary, file);
+  } catch (cause) {
+    rmSync(temporary, { force: true });
+    const hint = 'Choose a file in a directory that exists and is writable by this user.';
+    throw new DwcpError('ERR_DWCP_USAGE', `cannot write ${file}: ${String(cause)}`, {
+      cause,
+      hint,
+    });
+  }
+}
+
+function count({ length }: readonly string[]): string {
+  return length === 1 ? '1 VM' : `${length} VMs`;
+}

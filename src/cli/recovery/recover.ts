@@ -1,0 +1,75 @@
+/** `dwcp group recover`: prints what may be lost and what to do next, and never prompts. */
+import type { RecoveredVm, RecoveryReport } from '../../ports/recovery.ts';
+import { DwcpError } from '../../util/errors.ts';
+import { shellQuote } from '../../util/input/name.ts';
+import { type ConnectionOptions, withAgent } from '../agent-connection.ts';
+import { formatTable, printFailure, printResult } from '../output.ts';
+import { awaitAgent } from './await-agent.ts';
+
+const RESTART_WITHIN_MS = 60_000;
+
+export async function recoverCluster(options: ConnectionOptions, isDryRun: boolean): Promise<void> {
+  process.stderr.write('asking the other hosts what they have; this takes 3 to 20 s\n');
+  const report = await withAgent(options, (client) =>
+    client.recovery({ type: 'recover', isDryRun }),
+  );
+  const isBack =
+    isDryRun ||
+    (await awaitAgent(options, RESTART_WITHIN_MS, async (client) => {
+      const { leader, cluster } = (await client.status()).group;
+      return leader !== null && cluster?.identity === report.identity;
+    }));
+  if (isBack || !options.json) printResult(options, report, describe(report));
+  if (isBack) return;
+  const what = `the recovery is recorded, but the cluster has no leader after ${RESTART_WITHIN_MS / 1000} s`;
+  const hint = `Make sure that the agents on ${report.voters.join(', ')} run, then check: dwcp status`;
+  printFailure(
+    new DwcpError('ERR_DWCP_TIMEOUT', what, { hint }),
+    options.json === true,
+    null,
+    report,
+  );
+  process.exitCode = 1;
+}
+
+function describe(report: RecoveryReport): string {
+  const { isDryRun, identity, lastIndex, survivors, voters, absent, vms } = report;
+  const rows = vms.map((vm) => [
+    vm.vm,
+    vm.owner ?? '-',
+    stateOf(vm),
+    nextSteps(vm).join('; ') || '-',
+  ]);
+  return [
+    isDryRun ? 'dry run: nothing was changed' : `recovered; the cluster is now ${identity}`,
+    `survivors: ${survivors.join(', ')} (voters: ${voters.join(', ')})`,
+    `absent, and to stay powered off until their VMs are claimed: ${absent.join(', ')}`,
+    `may be lost: what they decided after log entry ${lastIndex}, such as definitions, rules, starts, stops and migrations. A VM may have been on another of them, with newer disks.`,
+    ...(vms.length > 0 ? ['', formatTable(['VM', 'OWNER', 'STATE', 'NEXT'], rows)] : []),
+    '',
+    isDryRun
+      ? 'to go on, power the absent hosts off and run: dwcp group recover --host-is-fenced'
+      : 'for each absent host, run "dwcp host rejoin" on it, or here: dwcp group remove HOST --host-is-fenced',
+  ].join('\n');
+}
+
+function stateOf({ state, wasMovingTo }: RecoveredVm): string {
+  const text = state === 'absent' ? 'owner absent' : state;
+  return wasMovingTo === null ? text : `${text}, migration to ${wasMovingTo} aborted`;
+}
+
+function nextSteps({ vm, owner, state, needsConfirmation }: RecoveredVm): readonly string[] {
+  const name = shellQuote(vm);
+  const steps = {
+    running: [],
+    stopped: [],
+    absent: [`dwcp host claim ${owner} --host-is-fenced`],
+    frozen: [
+      `on ${owner}: dwcp vm claim ${name} --host-is-fenced --discard-copy (or --resume-copy)`,
+    ],
+    unknown: [`if it has no process on ${owner}: dwcp vm stop ${name} --already-off`],
+  }[state];
+  return needsConfirmation
+    ? [`check its disks, dwcp vm confirm ${name} --is-off`, ...steps]
+    : steps;
+}

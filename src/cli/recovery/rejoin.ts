@@ -1,0 +1,66 @@
+/** `dwcp host rejoin`, whether the agent runs, is stopped, or is restarted over and over. */
+import { setTimeout as sleep } from 'node:timers/promises';
+import { prepareRejoin } from '../../agent/admin-recovery.ts';
+import { DwcpError } from '../../util/errors.ts';
+import { type ConnectionOptions, loadConfig, withAgent } from '../agent-connection.ts';
+import { configFileOf } from '../config-file.ts';
+import { printResult } from '../output.ts';
+import { awaitAgent, LOOK_EVERY_MS } from './await-agent.ts';
+
+const ATTEMPTS = 30;
+/** Long enough for a service manager to start the agent again. */
+const START_WITHIN_MS = 6_000;
+const JOIN_WITHIN_MS = 60_000;
+
+export async function rejoin(options: ConnectionOptions): Promise<void> {
+  const { id: host, dataDir } = await loadConfig(configFileOf(options.config));
+  await prepare(options, dataDir);
+  const isUp = await awaitAgent(options, START_WITHIN_MS, async (client) => {
+    return (await client.status()).node === host;
+  });
+  if (!isUp) {
+    const text = `${host} rejoins its cluster as soon as its agent runs: systemctl start dwcp`;
+    return printResult(options, { host, hasRejoined: false }, text);
+  }
+  const hasRejoined = await awaitAgent(options, JOIN_WITHIN_MS, async (client) => {
+    const { leader, cluster } = (await client.status()).group;
+    const members = await client.groupMembers();
+    // The member that it replaces is listed too, but a backup is current only once this one is in.
+    if (leader === null || cluster?.problem || !members.some((each) => each.host === host))
+      return false;
+    return (await client.recovery({ type: 'backup' })).isCurrent;
+  });
+  if (!hasRejoined) throw notYet(host);
+  printResult(options, { host, hasRejoined }, `${host} is back in its cluster`);
+}
+
+async function prepare(options: ConnectionOptions, dataDir: string): Promise<void> {
+  for (let attempt = 1; ; attempt += 1) {
+    const offline = await failureOf(prepareRejoin(dataDir));
+    if (offline === null) return;
+    const online = await failureOf(
+      withAgent(options, (client) => client.recovery({ type: 'rejoin' })),
+    );
+    if (online === null) return;
+    if (online.code !== 'ERR_DWCP_PEER_UNREACHABLE') throw online;
+    if (attempt === ATTEMPTS) throw offline;
+    await sleep(LOOK_EVERY_MS);
+  }
+}
+
+async function failureOf(work: Promise<unknown>): Promise<DwcpError | null> {
+  try {
+    await work;
+    return null;
+  } catch (error) {
+    if (error instanceof DwcpError) return error;
+    throw error;
+  }
+}
+
+function notYet(host: string): DwcpError {
+  const what = `"${host}" has not rejoined within ${JOIN_WITHIN_MS / 1000} s, and its agent keeps trying`;
+  return new DwcpError('ERR_DWCP_TIMEOUT', what, {
+    hint: `The other hosts need a quorum without it: see "dwcp status" there. If this host knows none of them, run "dwcp group remove ${host} --host-is-fenced" there, and here: dwcp host join ADDRESS. Under pbft, run there: dwcp group add ${host}`,
+  });
+}

@@ -1,0 +1,38 @@
+/** The ways out of a failure: a lost quorum, a lost cluster, and a host that was left behind. */
+import type { RecoveryReport } from '../protocols/recovery/survivors.ts';
+import type { GroupMember } from './group/group.ts';
+
+export type { RecoveredVm, RecoveryReport } from '../protocols/recovery/survivors.ts';
+
+export interface Backup {
+  /** The content of the backup file. */
+  readonly text: string;
+  readonly vms: readonly string[];
+  /** False if there was no quorum, so that the backup may lack the latest changes. */
+  readonly isCurrent: boolean;
+}
+
+export interface RestoreReport {
+  /** These VMs start only after `confirm`. */
+  readonly restored: readonly string[];
+  /** The cluster has these VMs already, and they were not changed. */
+  readonly kept: readonly string[];
+}
+
+export interface ClusterRecovery {
+  /**
+   * Goes on without the hosts that are unreachable, which the caller asserts to be powered off.
+   * Unless it is a dry run, every surviving node then halts with `ERR_DWCP_CLOSED`, and must be
+   * started again.
+   */
+  recover(operator: string, options?: { readonly isDryRun?: boolean }): Promise<RecoveryReport>;
+  backup(): Promise<Backup>;
+  restore(text: string): Promise<RestoreReport>;
+  /**
+   * Asserts that restored or recovered VMs run nowhere else, and that their recorded disks are
+   * current. Null stands for all such VMs. Resolves with those that were waiting for it.
+   */
+  confirm(vms: readonly string[] | null): Promise<readonly string[]>;
+  /** Makes a host a voter that takes no VMs. */
+  addWitness(host: string): Promise<readonly GroupMember[]>;
+}

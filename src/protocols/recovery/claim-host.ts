@@ -1,0 +1,48 @@
+/**
+ * `dwcp host claim`: takes over and restarts the VMs of a dead host, one after another. Every claim
+ * names that host, so a VM that has failed over meanwhile is left alone.
+ */
+import type { DwcpError, Outcome } from '../../util/errors.ts';
+import { undecidedCopy } from '../migration/source/claimed-copy.ts';
+
+export interface ClaimHostStep {
+  readonly type: 'claim' | 'start';
+  readonly vm: string;
+}
+
+/** The fields of a claim's receipt, or of a start's, that decide what follows. */
+export interface StepResult {
+  readonly resumed?: boolean;
+  readonly isCopyUndecided?: boolean;
+  readonly host?: string;
+}
+
+export interface ClaimedVm {
+  readonly vm: string;
+  readonly isClaimed: boolean;
+  /** Where the VM runs now, or null. */
+  readonly host: string | null;
+  readonly error: DwcpError | null;
+}
+
+/** Yields each command for the agent of `self`, and takes its outcome. A failure stops only that VM. */
+export function* claimHost(
+  self: string,
+  vms: readonly string[],
+  onVm: (result: ClaimedVm) => void,
+): Generator<ClaimHostStep, void, Outcome<StepResult>> {
+  for (const vm of vms) {
+    const claimed = yield { type: 'claim', vm };
+    const off = { vm, isClaimed: claimed.ok, host: null, error: null };
+    if (!claimed.ok) onVm({ ...off, error: claimed.error });
+    else if (claimed.value.isCopyUndecided) onVm({ ...off, error: undecidedCopy(vm) });
+    else if (claimed.value.resumed) onVm({ ...off, host: self });
+    else {
+      const started = yield { type: 'start', vm };
+      onVm({
+        ...off,
+        ...(started.ok ? { host: started.value.host ?? null } : { error: started.error }),
+      });
+    }
+  }
+}

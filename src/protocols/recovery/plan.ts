@@ -1,0 +1,120 @@
+/**
+ * Computes the state with which a cluster goes on after it lost its quorum for good.
+ *
+ * The surviving log may lack commits, and its end may never have been committed. So the processes
+ * on the surviving hosts count for more than the log, no frozen copy resumes by itself, and every
+ * epoch jumps past any that the absent hosts can have used. The surviving voters all keep their
+ * vote, so that of two simultaneous recoveries at most one gets a quorum.
+ */
+import type { OwnershipMachine } from '../ownership/machine.ts';
+import { DEFINITION_PREFIX, type VmOwnership } from '../ownership/types.ts';
+import {
+  FORMER_IDENTITIES_MAX,
+  isRecovered,
+  RECOVERY_KEY,
+  RECOVERY_OPERATOR,
+  recoveryOf,
+} from './record.ts';
+import { isMember } from './refusal.ts';
+import type { RecoveredVm, RecoveryReport, SurvivingCopy, Survivor } from './survivors.ts';
+
+/** Far more changes of owner than a survivor can have missed. Epochs have 32 bits on the wire. */
+const EPOCH_GAP = 1_000_000;
+const NEW_VOTERS_MAX = 3;
+
+export interface RecoveryTerms {
+  readonly identity: string;
+  readonly why: string;
+  readonly atMs: number;
+  /** Returns the definition marked as unconfirmed, or null if the VM has no disk to doubt. */
+  readonly doubt: (definition: string) => string | null;
+}
+
+interface Copy extends SurvivingCopy {
+  readonly host: string;
+}
+
+/** Turns `machine`, the state at the end of the surviving log, into the first state of the next log. */
+export function recover(
+  machine: OwnershipMachine,
+  answered: readonly Survivor[],
+  terms: RecoveryTerms,
+): Omit<RecoveryReport, 'isDryRun' | 'lastIndex'> {
+  const survivors = answered.filter((each) => isMember(each, machine));
+  const names = survivors.map(({ host }) => host).sort();
+  const left = machine.hosts.voters().filter((host) => names.includes(host));
+  const voters = left.length > 0 ? left : names.slice(0, NEW_VOTERS_MAX);
+  const absent = machine.hosts.list().filter(({ host }) => !names.includes(host));
+  const copies = survivors.flatMap(({ host, copies }) => copies.map((copy) => ({ ...copy, host })));
+  const epochs = [...machine.list(), ...copies].map((each) => each.epoch);
+  const epoch = epochs.reduce((a, b) => Math.max(a, b), machine.highestEpochGone) + EPOCH_GAP;
+  const vms: RecoveredVm[] = [];
+  const entries: VmOwnership[] = [];
+  for (const vm of allVms(machine, copies)) {
+    const before = machine.get(vm);
+    const own = copies.filter((copy) => copy.vm === vm);
+    const fate = fateOf(vm, machine, own, survivors);
+    const definition = machine.documents.byKey.get(DEFINITION_PREFIX + vm)?.text;
+    const doubted = fate.state === 'running' || !definition ? null : terms.doubt(definition);
+    if (doubted !== null) machine.documents.overwrite(DEFINITION_PREFIX + vm, doubted);
+    const wasMovingTo = before?.migration?.to ?? null;
+    vms.push({ vm, ...fate, needsConfirmation: doubted !== null, wasMovingTo });
+    const { owner, state } = fate;
+    if (owner === null) continue;
+    // A source offers its frozen copy to the operator only if the entry names the recovery.
+    const hasOutdatedCopy = state === 'unknown' && own.some(({ host }) => host === owner);
+    const operator = hasOutdatedCopy ? 'outdated copy' : RECOVERY_OPERATOR;
+    const by = { type: 'claimed', operator, from: before?.owner ?? owner } as const;
+    entries.push({ vm, owner, epoch, by, migration: null });
+  }
+  const { identity } = terms;
+  const formerIdentity = machine.upgrade.identity ?? '';
+  const former = [...recoveryOf(machine).formerIdentities, formerIdentity];
+  const record = {
+    formerIdentities: former.slice(-FORMER_IDENTITIES_MAX),
+    absent: absent.map(({ host, number }) => ({ host, number })),
+  };
+  machine.documents.overwrite(RECOVERY_KEY, JSON.stringify(record));
+  machine.replaceOwners(entries, epoch);
+  machine.hosts.keepVoters(voters);
+  machine.charter.force(terms.atMs, terms.why);
+  machine.upgrade.rename(identity);
+  const gone = absent.map(({ host }) => host);
+  return { identity, formerIdentity, survivors: names, voters, absent: gone, vms };
+}
+
+function allVms(machine: OwnershipMachine, copies: readonly Copy[]): readonly string[] {
+  const defined = [...machine.documents.byKey.keys()]
+    .filter((key) => key.startsWith(DEFINITION_PREFIX))
+    .map((key) => key.slice(DEFINITION_PREFIX.length));
+  return [...new Set([...defined, ...[...machine.list(), ...copies].map(({ vm }) => vm)])].sort();
+}
+
+function fateOf(
+  vm: string,
+  machine: OwnershipMachine,
+  copies: readonly Copy[],
+  survivors: readonly Survivor[],
+): Pick<RecoveredVm, 'owner' | 'state'> {
+  const entry = machine.get(vm);
+  const { lastEpoch = 0, ranEpoch = 0 } = machine.histories.get(vm) ?? {};
+  const isCurrent = ({ host, epoch, isFrozen }: Copy): boolean => {
+    if (epoch >= lastEpoch) return true;
+    if (!isFrozen) return entry?.owner === host;
+    if (entry === null) return false;
+    if (entry.owner === host && isRecovered(entry)) return true;
+    // The migration committed, and perhaps a claim undid it, but the VM is not known to have run.
+    const isHandedOver = entry.by.type === 'migrated' && entry.epoch === epoch + 1;
+    const isTakenBack = entry.owner === host && entry.epoch === epoch + 2;
+    return (isHandedOver || isTakenBack) && ranEpoch !== epoch + 1;
+  };
+  const [best] = copies
+    .filter(isCurrent)
+    .sort((a, b) => b.epoch - a.epoch || Number(a.isFrozen) - Number(b.isFrozen));
+  if (best !== undefined) return { owner: best.host, state: best.isFrozen ? 'frozen' : 'running' };
+  if (entry === null) return { owner: null, state: 'stopped' };
+  const owner = survivors.find(({ host }) => host === entry.owner);
+  if (owner === undefined) return { owner: entry.owner, state: 'absent' };
+  const hasEnded = owner.ended.some((each) => each.vm === vm && each.epoch === entry.epoch);
+  return hasEnded ? { owner: null, state: 'stopped' } : { owner: entry.owner, state: 'unknown' };
+}

@@ -1,0 +1,50 @@
+/**
+ * What the replicated log remembers of forced recoveries (`dwcp group recover`). It is stored as a
+ * document, so it reaches every host with the rest of the state.
+ */
+import type { OwnershipMachine } from '../ownership/machine.ts';
+import type { VmOwnership } from '../ownership/types.ts';
+
+export interface RecoveryRecord {
+  /** The identities that the cluster had before its recoveries, oldest first. */
+  readonly formerIdentities: readonly string[];
+  /**
+   * The hosts that were declared off. A host that rejoins gets a new number, and so stops being
+   * absent.
+   */
+  readonly absent: readonly { readonly host: string; readonly number: number }[];
+}
+
+export const RECOVERY_KEY = 'recovery/last';
+export const FORMER_IDENTITIES_MAX = 16;
+/** The operator that a recovery names in a VM's entry. No certificate has a name with a space. */
+export const RECOVERY_OPERATOR = 'group recover';
+
+const NEVER: RecoveryRecord = { formerIdentities: [], absent: [] };
+
+export function recoveryOf({ documents }: Pick<OwnershipMachine, 'documents'>): RecoveryRecord {
+  const text = documents.byKey.get(RECOVERY_KEY)?.text;
+  if (text === undefined) return NEVER;
+  try {
+    const { formerIdentities, absent } = JSON.parse(text) as RecoveryRecord;
+    return {
+      formerIdentities: formerIdentities.map(String),
+      absent: absent.map(({ host, number }) => ({ host, number })),
+    };
+  } catch {
+    return NEVER;
+  }
+}
+
+/** The members that a recovery declared off, and that have not rejoined since. */
+export function absentHosts(machine: OwnershipMachine): readonly string[] {
+  const { absent } = recoveryOf(machine);
+  return absent.flatMap(({ host, number }) =>
+    machine.hosts.get(host)?.number === number ? host : [],
+  );
+}
+
+/** Whether a recovery gave the VM its present epoch. */
+export function isRecovered({ by }: VmOwnership): boolean {
+  return by.type === 'claimed' && by.operator === RECOVERY_OPERATOR;
+}

@@ -1,0 +1,41 @@
+/**
+ * A definition that was restored from a backup, or that outlived a forced recovery, carries the mark
+ * `unconfirmed`. Its VM starts nowhere until an operator has removed the mark.
+ */
+import { DwcpError } from '../../util/errors.ts';
+import { readJson } from '../../util/input/json.ts';
+import { shellQuote } from '../../util/input/name.ts';
+import type { OwnershipMachine } from '../ownership/machine.ts';
+import { DEFINITION_PREFIX } from '../ownership/types.ts';
+
+export type Doubt = 'restored' | 'recovered';
+
+interface Marked {
+  readonly unconfirmed?: Doubt;
+  readonly spec?: { kind?: string; sharedDisks?: unknown[]; localDisks?: unknown[] };
+}
+
+/** Marks a definition after a recovery. Null if the VM has no writable disk that could have moved. */
+export function doubted(text: string): string | null {
+  const definition = readJson(text) as Marked | null | undefined;
+  const { kind = 'memory', sharedDisks, localDisks } = definition?.spec ?? {};
+  const isDiskless = kind === 'qemu' && !sharedDisks?.length && !localDisks?.length;
+  if (kind === 'memory' || isDiskless) return null;
+  return JSON.stringify({ ...definition, unconfirmed: definition?.unconfirmed ?? 'recovered' });
+}
+
+/** Why the VM must not start yet, or null. */
+export function refusalOfUnconfirmed(vm: string, log: OwnershipMachine): DwcpError | null {
+  const text = log.documents.byKey.get(DEFINITION_PREFIX + vm)?.text ?? '';
+  // Nearly every definition is spared the parsing.
+  if (!text.includes('"unconfirmed"')) return null;
+  const doubt = (readJson(text) as Marked | null | undefined)?.unconfirmed;
+  if (doubt === undefined) return null;
+  const why =
+    doubt === 'restored'
+      ? 'was restored from a backup: it may still run elsewhere, and its disks may have moved since'
+      : 'did not run on a surviving host when the cluster was recovered: its disks may have moved in a change that was lost';
+  return new DwcpError('ERR_DWCP_GUEST_STATE', `"${vm}" ${why}`, {
+    hint: `Make sure that it is off everywhere, and that "dwcp vm list --defined --json" names its newest disks. Then: dwcp vm confirm ${shellQuote(vm)} --is-off`,
+  });
+}
