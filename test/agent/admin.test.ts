@@ -238,7 +238,7 @@ test('an operator whose certificate was revoked gets no further call through, co
       connected.migrate('vm1', { to: 'b' }, () => {}),
       told,
     );
-    await assert.rejects(late.status(), coded('ERR_DWCP_PEER_UNREACHABLE'));
+    await assert.rejects(late.status(), told);
     assert.equal((await renewed.status()).node, 'a');
   } finally {
     for (const each of [connected, late, renewed]) each.close();

@@ -8,7 +8,7 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import type { GroupMember } from '../../src/api.ts';
-import { freePort } from '../../src/cli/demo/free-ports.ts';
+import { freePortRange } from '../../src/cli/demo/free-ports.ts';
 import { replaceFile } from '../../src/identity/files.ts';
 import { decodeToken, encodeToken } from '../../src/identity/online/token.ts';
 import { until } from '../util/until.ts';
@@ -64,7 +64,7 @@ class Hosts {
   }
 
   async place(host: string): Promise<readonly string[]> {
-    const port = this.#ports.get(host) ?? (await freePort());
+    const port = this.#ports.get(host) ?? (await freePortRange(4));
     this.#ports.set(host, port);
     return ['--listen', `127.0.0.1:${port}`, '--data-dir', join(this.root, host, 'data')];
   }

@@ -25,17 +25,27 @@ export function freePorts(count: number): Promise<readonly number[]> {
 }
 
 /** Returns a free port that this function will not give to any other caller, in any process. */
-export async function freePort(tries: number = TRIES_PER_PORT): Promise<number> {
-  const port = randomInt(FIRST_PORT, END_PORT);
+export function freePort(tries: number = TRIES_PER_PORT): Promise<number> {
+  return freePortRange(1, tries);
+}
+
+/** Returns the first of `count` consecutive ports; see `freePort`. */
+export async function freePortRange(
+  count: number,
+  tries: number = TRIES_PER_PORT,
+): Promise<number> {
+  const first = randomInt(FIRST_PORT, END_PORT - count + 1);
   try {
-    claims.push((await listen({ path: `\0dwcp-port-${port}` })).unref());
-    if (claims.length > MAX_CLAIMS) claims.shift()?.close();
-    const probe = await listen({ port, host: '127.0.0.1' });
-    await once(probe.close(), 'close');
-    return port;
+    for (let port = first; port < first + count; port += 1) {
+      claims.push((await listen({ path: `\0dwcp-port-${port}` })).unref());
+      if (claims.length > MAX_CLAIMS) claims.shift()?.close();
+      const probe = await listen({ port, host: '127.0.0.1' });
+      await once(probe.close(), 'close');
+    }
+    return first;
   } catch (error) {
     if (tries <= 1) throw error;
-    return freePort(tries - 1);
+    return freePortRange(count, tries - 1);
   }
 }
 
