@@ -14,6 +14,7 @@ import { stateSyncBench } from './fleet/state-sync.ts';
 import { headlineBench } from './headline/headline.ts';
 import { labBench } from './lab/ceiling.ts';
 import { libvirtBench } from './libvirt/bench.ts';
+import { libvirtDomainsBench } from './libvirt/domains-bench.ts';
 import { encryptionBench } from './link/encryption.ts';
 import { modeSwitchBench } from './link/mode-switch.ts';
 import { transportBench } from './link/transport.ts';
@@ -43,6 +44,7 @@ export const benches: ReadonlyMap<string, Bench> = new Map(
     headlineBench,
     labBench,
     libvirtBench,
+    libvirtDomainsBench,
     migrationBench,
     modeSwitchBench,
     pageBench,

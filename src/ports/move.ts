@@ -39,7 +39,7 @@ export interface MigrateOptions extends DiskCopyOptions {
    */
   readonly verify?: 'after' | 'strict' | 'off';
   /**
-   * Gives a QEMU VM shared RAM at its destination, in place of private RAM, so that its next
+   * Gives a QEMU VM or a libvirt domain shared RAM at its destination, so that its next
    * migration can take the direct path. Default false.
    */
   readonly sharedRam?: boolean;

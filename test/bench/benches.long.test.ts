@@ -12,10 +12,16 @@ const smaller: ReadonlyMap<string, ReadonlyMap<string, string>> = new Map([
 ]);
 
 /**
- * Not run here. test/rdma/ and test/lab/libvirt/ run `rdma` and `libvirt`. Run the others by hand:
+ * Not run here. test/rdma/ and test/lab/libvirt/ run `rdma` and those of libvirt. Run the others by hand:
  * `disk-migration` boots three guests, and `page` starts two browsers.
  */
-const elsewhere: ReadonlySet<string> = new Set(['disk-migration', 'libvirt', 'page', 'rdma']);
+const elsewhere: ReadonlySet<string> = new Set([
+  'disk-migration',
+  'libvirt',
+  'libvirt-domains',
+  'page',
+  'rdma',
+]);
 
 /** Runs each benchmark at a small size to check that it still works. Speed is not checked. */
 describe('benchmarks', () => {

@@ -61,7 +61,7 @@ export function addMigrateCommand(program: Command): void {
       '--verify <mode>',
       'compare memory after the switchover (after, the default), during the downtime (strict), or never (off)',
     )
-    .option('--shared-ram', 'QEMU: arrive with shared RAM, so that the next migration is direct')
+    .option('--shared-ram', 'arrive with shared RAM, so that the next migration is direct')
     .addOption(profileOption());
   addDiskOptions(command);
   addConnectionOptions(command).action(async (vm: string, options: MigrateCommandOptions) => {
