@@ -118,7 +118,6 @@ export class DomainGuest implements Guest {
   }
 
   detach(): void {
-    this.#memory.stopRestoring();
     this.#domain.detach();
   }
 

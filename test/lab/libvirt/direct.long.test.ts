@@ -47,11 +47,14 @@ test('a domain gains shared RAM, migrates directly, and never keeps x-ignore-sha
 
     // A destination QEMU that is stopped never confirms the device state, so Perform waits.
     const stallAtSwitchover = async (): Promise<{ readonly pid: number }> => {
-      await lab.client('b').hold(VM, { to: 'a', hold: true }, () => {});
+      const { migrationId } = await lab.client('b').hold(VM, { to: 'a', hold: true }, () => {});
       const pid = a.qemuPid(VM);
       assert.ok(pid !== null);
       process.kill(pid, 'SIGSTOP');
-      lab.dwcp('b', 'cutover', VM).catch(() => {});
+      lab
+        .client('b')
+        .cutover(migrationId, () => {})
+        .catch(() => {});
       await until(async () => (await b.virsh('domstate', VM)) === 'paused', 'the switchover');
       assert.equal(await leavesRamOut(b), true);
       return { pid };

@@ -45,7 +45,6 @@ export class DirectDomainOutgoing implements OutgoingMigration {
   readonly memory: MemoryPath = { dataPath: 'direct', reason: null };
   readonly #parts: DirectParts;
   readonly #options: OutgoingOptions;
-  readonly #afterAbort: (done: () => void) => void;
   readonly #region: RamRegion;
   readonly #rounds: PageRounds;
   readonly #runner: MachineRunner<DirectTag, DirectInput, DirectEffect>;
@@ -55,18 +54,13 @@ export class DirectDomainOutgoing implements OutgoingMigration {
   #onDrained: (() => void) | null = null;
 
   /** Throws if the RAM cannot be tracked. `open` must follow. */
-  constructor(
-    parts: DirectParts,
-    options: OutgoingOptions,
-    afterAbort: (done: () => void) => void,
-  ) {
+  constructor(parts: DirectParts, options: OutgoingOptions) {
     const { ram, clock, process } = parts;
     const { name, pid } = process.reference;
     const offer = readEndpoint(options.endpoint).memory;
     const tracked = ram.track(pid);
     this.#parts = parts;
     this.#options = options;
-    this.#afterAbort = afterAbort;
     this.#region = tracked.region;
     this.#rounds = new PageRounds(
       {
@@ -138,7 +132,7 @@ export class DirectDomainOutgoing implements OutgoingMigration {
 
   abort(done: Completion<void>): void {
     this.#close();
-    this.#devices.abort((outcome) => this.#afterAbort(() => done(outcome)));
+    this.#devices.abort(done);
   }
 
   destroySource(done: Completion<void>): void {
