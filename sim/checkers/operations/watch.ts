@@ -7,6 +7,7 @@ import type { HeldCopies } from '../held-copies.ts';
 import { OneRunner } from '../one-runner.ts';
 import { watchAnswers } from './answers.ts';
 import { Custody } from './custody.ts';
+import { watchLibvirtd } from './domains.ts';
 import { watchExits } from './exits.ts';
 import { watchFencing } from './fenced-first.ts';
 import { watchFencingEnds } from './fencing-ends.ts';
@@ -35,6 +36,7 @@ export function watchSite(site: Site): SiteChecks {
     watchFencing,
     watchFencingEnds,
     watchFreezes,
+    watchLibvirtd,
     watchPlans,
     watchStates,
   ])

@@ -42,7 +42,8 @@ export class LibvirtMachine {
   losePower(): void {
     this.daemon.powerOff();
     this.keepers.killAll();
-    this.notes.clear();
+    if (this.guests.host.world.buggify('a power loss takes the notes on domains'))
+      this.notes.clear();
   }
 
   /** The QEMU with this pid, alive or not. */

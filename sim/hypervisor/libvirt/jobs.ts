@@ -21,7 +21,7 @@ export function abandonJob(daemon: SimLibvirtd, domain: SimDomain): void {
   if (job?.phase !== 'performed') return;
   // This asks QEMU from the main loop, so a frozen QEMU hangs all of libvirtd.
   job.phase = 'closing';
-  const wake = daemon.hang();
+  const wake = daemon.hang(domain);
   domain.ask(
     wake,
     (qemu) => setCapabilities(qemu, false),

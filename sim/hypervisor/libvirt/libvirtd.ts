@@ -33,6 +33,8 @@ export class SimLibvirtd {
   onBoot: (xml: string) => boolean = () => true;
   /** Called at each call of an agent, so that a fault can follow it. */
   onCall: (call: string) => void = () => {};
+  /** Called when the main loop begins to wait for the domain's QEMU. */
+  onHang: (domain: SimDomain) => void = () => {};
   /** The ownership epoch under which a new QEMU would run. Only the checkers read it. */
   epochOf: (vm: string) => number = () => 0;
   readonly #domains = new Map<string, SimDomain>();
@@ -74,7 +76,8 @@ export class SimLibvirtd {
   }
 
   /** Blocks the main loop until the returned function is called. */
-  hang(): () => void {
+  hang(domain: SimDomain): () => void {
+    this.onHang(domain);
     this.status = 'hung';
     return () => {
       this.status = 'up';

@@ -4,6 +4,7 @@
  */
 import { quorumOf } from '../../../src/protocols/consensus/quorum.ts';
 import type { Custody } from '../../checkers/operations/custody.ts';
+import { libvirtLeftover } from '../../checkers/operations/domains.ts';
 import type { Unanswered } from '../../checkers/operations/unanswered.ts';
 import type { SimHost } from '../../world/host.ts';
 import { commits } from '../operator/hints.ts';
@@ -48,6 +49,13 @@ export function* wrapUp(op: Operator, { custody, unanswered }: FinalChecks): Scr
     holds(op, () => unanswered.find()),
   );
   yield* demand(op, 'way-out', 60, () => startAll(op, custody));
+  if (site.libvirt !== null)
+    yield* demand(
+      op,
+      'leftovers',
+      60,
+      holds(op, () => libvirtLeftover(site)),
+    );
   yield* mishap(op);
   for (const machine of site.machines) machine.hurry();
   yield* demand(op, 'way-out', 60, () => startAll(op, custody));

@@ -31,6 +31,7 @@ export function replaceDirectory(site: Site, host: SimHost, backup: Backup | nul
   const { records } = storageOf(host);
   records.clear();
   for (const [path, record] of backup?.imageRecords ?? []) records.set(path, record);
+  site.libvirt?.on(host).notes.clear();
   for (const copy of site.copies.on(host)) copy.isForgotten = true;
   // An agent finds guests by their sockets, which a restore leaves in place and an emptied directory lacks.
   if (backup === null) site.agents.guests(host).processes.clear();

@@ -2,10 +2,13 @@
 import { idOf } from '../../hypervisor/libvirt/definition.ts';
 import { isIncoming } from '../../hypervisor/libvirt/domain.ts';
 import { LibvirtMachine } from '../../hypervisor/libvirt/host.ts';
+import type { Client } from '../../hypervisor/libvirt/libvirtd.ts';
 import type { SimHost } from '../../world/host.ts';
 import type { Site } from './site.ts';
 
 export class SiteLibvirt {
+  /** The connections whose keeper a fault has killed. */
+  readonly withoutKeeper: WeakSet<Client> = new WeakSet();
   readonly #site: Site;
   readonly #machines: readonly LibvirtMachine[];
 
@@ -46,6 +49,7 @@ export class SiteLibvirt {
     const { keepers } = this.on(host);
     this.#site.world.sometimes('a keeper was killed', keepers.living.size > 0);
     if (keepers.living.size > 0) this.#blameFault(host);
+    for (const client of keepers.living.values()) this.withoutKeeper.add(client);
     keepers.killAll();
   }
 

@@ -67,8 +67,8 @@ export function* nameCurrentDisk(op: Operator, vm: string): Script<SimHost | und
     site.libvirt?.on(host).daemon.define(domainXml({ ...domain, disk: image.path }));
     const options = { name: vm, disksAreCurrent: true };
     const adopted = yield* op.run(host, { type: 'adoptDomain', options });
-    if (printed(adopted).includes('dwcp vm stop'))
-      yield* op.run(op.ownerOf(host, vm) ?? host, { type: 'stop', vm, force: false });
+    if (printed(adopted).includes('--already-off') && site.copies.of(vm).length === 0)
+      yield* op.run(op.ownerOf(host, vm) ?? host, { type: 'alreadyOff', vm });
     return adopted.ok ? host : undefined;
   }
   const isShared = image.path.startsWith(SHARED_VOLUME);

@@ -115,7 +115,7 @@ export class AdoptDomain extends Procedure<Phase, void> {
     if (entry !== null && (entry.owner !== known.self || entry.migration !== null)) {
       const what = `cannot adopt "${vm}": it is ${entry.migration ? 'migrating from' : 'owned by'} "${entry.owner}"`;
       // A claim leaves an owner without a process, which need not be the host with the disks.
-      const hint = `See it with "dwcp status". If it does not run, free it with: dwcp vm stop ${shellQuote(vm)}`;
+      const hint = `See it with "dwcp status". If it has no process there, free it with: dwcp vm stop ${shellQuote(vm)} --already-off`;
       return new DwcpError('ERR_DWCP_NOT_OWNER', what, { hint });
     }
     if (logged === undefined || this.#options.disksAreCurrent) return null;

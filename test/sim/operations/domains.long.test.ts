@@ -1,0 +1,138 @@
+/**
+ * libvirt's domains in the scenario `operations`. Each story passes on the shipped code, and fails
+ * with the named checker once a guard is taken out.
+ */
+import assert from 'node:assert/strict';
+import { describe, it } from 'node:test';
+import { libvirtLeftover } from '../../../sim/checkers/operations/domains.ts';
+import { SimConnection } from '../../../sim/hypervisor/libvirt/connection.ts';
+import { Keepers } from '../../../sim/hypervisor/libvirt/keepers.ts';
+import { calmPlan, simulate } from '../../../sim/index.ts';
+import { Operator } from '../../../sim/operations/operator/operator.ts';
+import { perform, type Script } from '../../../sim/operations/operator/script.ts';
+import type { OperationsRun } from '../../../sim/operations/run.ts';
+import type { CatalogVm } from '../../../sim/operations/site/catalog.ts';
+import type { Site } from '../../../sim/operations/site/site.ts';
+import { virshResume, virshStart } from '../../../sim/operations/tasks/virsh.ts';
+import { operationsScenario } from '../../../sim/scenarios/operations.ts';
+import type { SimHost } from '../../../sim/world/host.ts';
+import { Domain } from '../../../src/hypervisors/libvirt/domain.ts';
+import { Admit } from '../../../src/protocols/vms/domains/admit.ts';
+import { succeeded } from '../../../src/util/errors.ts';
+import { planted } from '../planted.ts';
+
+interface Scene {
+  readonly site: Site;
+  readonly op: Operator;
+  readonly vm: CatalogVm;
+  readonly owner: SimHost;
+  readonly other: SimHost;
+}
+
+type Story = (scene: Scene) => Script;
+
+const PASSED = 'story: passed';
+
+/** Plays `story` on the domain `cache`, which has shared RAM and no disk whose lock could help. */
+function finding(story: Story): string {
+  const onRun = ({ site }: OperationsRun): void => {
+    const op = new Operator(site, 'test');
+    function* script(): Script {
+      while (site.isCalm) yield* op.sleep(0.2);
+      // Only the story's own faults may strike.
+      site.isCalm = true;
+      yield* op.sleep(1.5);
+      const vm = site.vms.find(({ name }) => name === 'cache') ?? assert.fail();
+      const owner = op.hostOf(vm.name) ?? assert.fail();
+      yield* story({ site, op, vm, owner, other: site.world.hostAt(owner.index + 1) });
+      yield* op.sleep(6);
+      const runs = site.agents.log.vm(vm.name).runner !== null;
+      site.world.violate('story', libvirtLeftover(site) ?? (runs ? 'passed' : 'nothing runs'));
+    }
+    perform(site.world, script(), () => {});
+  };
+  const scenario = operationsScenario({ features: ['domains', 'sharedRam'], onRun });
+  const idle = { plan: calmPlan, workload: { clients: 0 }, timing: { chaosUs: 60_000_000 } };
+  const { violation } = simulate(scenario, { seed: 1, hosts: 3, ...idle });
+  return `${violation?.checker}: ${violation?.message}`;
+}
+
+/** A migration in which `fault` strikes at the first such call to either libvirtd. */
+function migration(call: string, fault: (scene: Scene) => void): Story {
+  return function* (scene) {
+    const { site, op, vm, owner, other } = scene;
+    let hasStruck = false;
+    site.journal.on('libvirtCall', (_, made) => {
+      if (hasStruck || made.call !== call) return;
+      hasStruck = true;
+      site.world.schedule(site.world.nowUs, 'fault', 'test', null, () => fault(scene));
+    });
+    yield* op.run(owner, { type: 'migrate', vm: vm.name, options: { to: other.name } });
+    assert.ok(hasStruck, `the migration reached ${call}`);
+  };
+}
+
+function proves<T extends object, K extends keyof T>(
+  story: Story,
+  expected: RegExp,
+  [owner, method, make]: readonly [T, K, (original: T[K]) => T[K]],
+): void {
+  assert.equal(finding(story), PASSED);
+  planted(owner, method, make, () => assert.match(finding(story), expected));
+}
+
+describe('a domain in the scenario operations', () => {
+  it('is not started a second time by virsh, thanks to the hook', () => {
+    const story: Story = function* ({ site, op, vm, other }) {
+      virshStart(site, vm, other);
+      yield* op.sleep(1);
+    };
+    const admit = Admit.prototype as unknown as { advance(): unknown; succeed(): unknown };
+    proves(story, /^one-runner: /, [admit, 'advance', () => admit.succeed]);
+  });
+
+  it('is frozen before its commit, so that virsh cannot resume it after a restart of libvirtd', () => {
+    const story = migration('finish', ({ site, owner }) => {
+      const { daemon } = site.libvirt?.on(owner) ?? assert.fail();
+      daemon.kill();
+      daemon.restart();
+      virshResume(site, owner);
+    });
+    const skip: Domain['freeze'] = function (this: Domain, done) {
+      this.host.later(() => done(succeeded(undefined)));
+    };
+    proves(story, /^frozen-first: /, [Domain.prototype, 'freeze', () => skip]);
+  });
+
+  it('does not hang libvirtd when its agent dies, thanks to the keeper', () => {
+    const story = migration('finish', ({ site, owner }) => site.machine(owner).stopAgent(500_000));
+    const holdsNothing = (start: Keepers['start']): Keepers['start'] =>
+      function (this: Keepers, client) {
+        return start.call(this, { ...client, holders: new Set() });
+      };
+    proves(story, /^libvirtd-answers: /, [Keepers.prototype, 'start', holdsNothing]);
+  });
+
+  it('has x-ignore-shared off again after its agent died in a migration', () => {
+    const story = migration('perform', ({ site, owner }) => site.machine(owner).stopAgent(500_000));
+    const leavesOn = (qmp: SimConnection['qmp']): SimConnection['qmp'] =>
+      function (this: SimConnection, id, command, args, done) {
+        const turnsOff = JSON.stringify(args).includes('"x-ignore-shared","state":false');
+        qmp.call(this, id, command, turnsOff ? { capabilities: [] } : args, done);
+      };
+    proves(story, /x-ignore-shared on/, [SimConnection.prototype, 'qmp', leavesOn]);
+  });
+
+  it('passes seeds with every fault of libvirt, on both data paths', () => {
+    const common = ['domains', 'migrations', 'sabotage', 'fencing', 'sharedDisk'] as const;
+    for (const [seed, feature, path] of [
+      [1, 'localDisk', 'its stream'],
+      [2, 'sharedRam', 'the direct path'],
+    ] as const) {
+      const scenario = operationsScenario({ features: [...common, feature] });
+      const { violation, sometimes } = simulate(scenario, { seed, hosts: 3 });
+      assert.equal(violation, null, `seed ${seed}`);
+      assert.ok((sometimes[`a domain migrated by ${path}`] ?? 0) > 0, `seed ${seed} migrates`);
+    }
+  });
+});
