@@ -143,7 +143,7 @@ export function nodeOptions(config: AgentConfig, logger: Logger): StartNodeOptio
     maxCpuPercent: config.migrations.maxCpuPercent,
     migrationBandwidth: config.migrations.maxBandwidth,
     qemu: config.qemu,
-    libvirt: config.libvirt,
+    ...(config.libvirt && { libvirt: config.libvirt }),
     ...(config.cache === null ? {} : { contentCache: config.cache }),
     logger,
   };

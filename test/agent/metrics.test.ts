@@ -57,6 +57,7 @@ const EXPECTED: readonly (readonly [string, number])[] = [
   ['dwcp_group_tolerated_liars', 0],
   ['dwcp_group_convicted_voters', 0],
   ['dwcp_group_upgraded', 0],
+  ['dwcp_identity_expiry_timestamp_seconds{credential="crl"}', 2e9],
   ['dwcp_group_state_mismatches', 0],
   ['dwcp_group_outvoted', 0],
   ['dwcp_link_forecast_bytes_per_second{peer="c",estimate="expected"}', 1e6],

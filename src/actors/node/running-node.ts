@@ -58,6 +58,7 @@ import { offerAdminChannel } from './admin-channel.ts';
 import { acceptBandwidth, acceptGuestName, acceptMigrateOptions, linkMode } from './limits.ts';
 import type { NodeMessage } from './node.ts';
 import { notNow } from './operator/commands.ts';
+import { endingTogether } from './shared-cgroup.ts';
 import type { SpawnedNode } from './spawn.ts';
 import type { NodeParts } from './start.ts';
 import { peerStatus } from './view.ts';
@@ -392,10 +393,4 @@ function whenHeld(progress$: Observable<MigrationProgress>, done: Promise<unknow
 
 function vmOwner({ vm, owner, epoch, migration }: VmOwnership): VmOwner {
   return { vm, owner, epoch, movingTo: migration?.to ?? null };
-}
-
-function endingTogether(problem: string | null): readonly string[] {
-  if (problem === null) return [];
-  const what = 'VMs that this agent starts will be killed if its whole cgroup is stopped';
-  return [`${what} (${problem}); under systemd, set KillMode=process as "dwcp service" does`];
 }
