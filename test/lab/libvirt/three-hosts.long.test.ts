@@ -51,7 +51,7 @@ test('domains are adopted, evacuated, kept from a second start, and fail over', 
     const oldCopy = `${lab.shared}/old.xml`;
     await a.run('sh', '-c', `virsh -c qemu:///system dumpxml --inactive full > ${oldCopy}`);
 
-    await lab.dwcp('a', 'evacuate', 'a');
+    await lab.dwcp('a', 'evacuate', 'a').catch(({ stdout }) => assert.fail(stdout));
     await until(async () => (await a.virsh('list', '--all', '--name')) === '', 'a shows nothing');
     const home = await hostsShowing(lab, 'full');
     assert.match(home, /^[bc]$/);
