@@ -148,11 +148,12 @@ export class AdminClient {
     return (await this.#call(adminMethods.listLocalDomains, {})).names;
   }
 
-  async adoptDomain(options: DomainOptions): Promise<void> {
+  /** Resolves with warnings for the operator. */
+  async adoptDomain(options: DomainOptions): Promise<readonly string[]> {
     const { name, sharedDisks = [], disksAreCurrent = false, autostart } = options;
     const choice = { autostart: autostart === true, noAutostart: autostart === false };
     const request = { name, sharedDisks: [...sharedDisks], disksAreCurrent, ...choice };
-    await this.#call(adminMethods.adoptDomain, request);
+    return (await this.#call(adminMethods.adoptDomain, request)).warnings;
   }
 
   async releaseGuest(guest: string): Promise<void> {

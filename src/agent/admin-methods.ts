@@ -55,7 +55,10 @@ export interface AdminMethods {
   readonly setDrained: AdminMethod<typeof dwcp.AdminDrainRequest, Empty>;
   readonly listDefinedVms: AdminMethod<Empty, typeof dwcp.AdminDefinedVms>;
   readonly listLocalDomains: AdminMethod<Empty, typeof dwcp.AdminLocalDomains>;
-  readonly adoptDomain: AdminMethod<typeof dwcp.AdminAdoptDomainRequest, Empty>;
+  readonly adoptDomain: AdminMethod<
+    typeof dwcp.AdminAdoptDomainRequest,
+    typeof dwcp.AdminAdoptDomainReply
+  >;
   readonly startVm: AdminMethod<typeof dwcp.AdminVmRequest, typeof dwcp.AdminVmPlace>;
   readonly stopVm: AdminMethod<typeof dwcp.AdminVmRequest, typeof dwcp.AdminVmPlace>;
   readonly setVmRules: AdminMethod<typeof dwcp.AdminVmRules, Empty>;
@@ -98,7 +101,7 @@ export const adminMethods: AdminMethods = {
   setDrained: method('SetDrained', dwcp.AdminDrainRequest, dwcp.AdminEmpty),
   listDefinedVms: method('ListDefinedVms', dwcp.AdminEmpty, dwcp.AdminDefinedVms),
   listLocalDomains: method('ListLocalDomains', dwcp.AdminEmpty, dwcp.AdminLocalDomains),
-  adoptDomain: method('AdoptDomain', dwcp.AdminAdoptDomainRequest, dwcp.AdminEmpty),
+  adoptDomain: method('AdoptDomain', dwcp.AdminAdoptDomainRequest, dwcp.AdminAdoptDomainReply),
   startVm: method('StartVm', dwcp.AdminVmRequest, dwcp.AdminVmPlace),
   stopVm: method('StopVm', dwcp.AdminVmRequest, dwcp.AdminVmPlace),
   setVmRules: method('SetVmRules', dwcp.AdminVmRules, dwcp.AdminEmpty),

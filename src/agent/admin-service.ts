@@ -228,7 +228,11 @@ function answersOf(options: AdminServiceOptions, migrations: Migrations): Answer
         ...((autostart || noAutostart) && { autostart }),
       };
       await node.adopt(libvirtGuest({ name, disksAreCurrent, ...changes }));
-      return {};
+      const objection = node.domains.objectionTo(name);
+      if (objection === null) return {};
+      return {
+        warnings: [`other hosts will refuse it: ${objection.message}. ${objection.hint ?? ''}`],
+      };
     },
     startVm: ({ vm, host }) => node.vms.start(vm, host ? { host } : {}),
     stopVm: ({ vm, force, alreadyOff }) => node.vms.stop(vm, { force, alreadyOff }),

@@ -16,9 +16,10 @@ interface AdoptOptions extends ConnectionOptions {
   readonly disksAreCurrent?: true;
 }
 
-/** `result` is one of `adopted`, `skipped` (managed already) and `failed`. */
 type Adopted =
-  | ({ readonly result: 'adopted' | 'skipped' } & DefinedDomain)
+  | ({ readonly result: 'adopted'; readonly warnings: readonly string[] } & DefinedDomain)
+  /** It was managed already. */
+  | ({ readonly result: 'skipped' } & DefinedDomain)
   | { readonly result: 'failed'; readonly vm: string; readonly error: DwcpError };
 
 export function addAdoptCommand(vm: Command): void {
@@ -88,14 +89,15 @@ async function adoptDomain(
   options: AdoptOptions,
 ): Promise<Adopted> {
   const { sharedDisk: sharedDisks, autostart, disksAreCurrent } = options;
+  let warnings: readonly string[];
   try {
-    await client.adoptDomain({ name: vm, sharedDisks, autostart, disksAreCurrent });
+    warnings = await client.adoptDomain({ name: vm, sharedDisks, autostart, disksAreCurrent });
   } catch (error) {
     if (!options.all || !(error instanceof DwcpError)) throw error;
     return { result: 'failed', vm, error };
   }
   const domain = (await domainsOf(client)).find((each) => each.vm === vm);
-  if (domain !== undefined) return { result: 'adopted', ...domain };
+  if (domain !== undefined) return { result: 'adopted', ...domain, warnings };
   throw new DwcpError('ERR_DWCP_GUEST_STATE', `"${vm}" was released right after its adoption`, {
     hint: 'Adopt it again.',
   });
@@ -112,11 +114,11 @@ function describe(adopted: Adopted): string {
     return `${vm} was not adopted: ${adopted.error.message}. ${adopted.error.hint ?? ''}`;
   }
   if (adopted.result === 'skipped') return `${vm} is managed already`;
-  const { owner, autostart, spec } = adopted;
+  const { owner, autostart, spec, warnings } = adopted;
   const state = `${owner === null ? 'shut off' : 'running'}${autostart ? ', with autostart' : ''}`;
-  const line = `${vm} is now managed by dwcp (${state})`;
-  if (spec.localDisks.length === 0) return line;
-  return `${line}\n  it cannot fail over, because these are not declared shared: ${spec.localDisks.join(', ')}`;
+  const local = `it cannot fail over, because these are not declared shared: ${spec.localDisks.join(', ')}`;
+  const remarks = spec.localDisks.length === 0 ? warnings : [local, ...warnings];
+  return [`${vm} is now managed by dwcp (${state})`, ...remarks].join('\n  ');
 }
 
 function usage(): DwcpError {

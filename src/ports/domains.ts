@@ -7,6 +7,8 @@ export interface Domains {
   local(): Promise<readonly string[]>;
   /** The managed domains in this host's copy of the log, by name. */
   list(): Promise<readonly DefinedDomain[]>;
+  /** Why a host with this one's allow list would refuse the managed domain, or null. */
+  objectionTo(vm: string): DwcpError | null;
 }
 
 export interface DomainOptions {

@@ -238,7 +238,11 @@ export class FakeNode implements DwcpNode {
     this.calls.push(['setMigrationBandwidth', migrationId, bytesPerSec]);
     return Promise.resolve();
   }
-  readonly domains: DwcpNode['domains'] = { local: async () => [], list: async () => [] };
+  readonly domains: DwcpNode['domains'] = {
+    local: async () => [],
+    list: async () => [],
+    objectionTo: () => null,
+  };
   readonly vms: DwcpNode['vms'] = {
     define: () => Promise.resolve(),
     list: () => Promise.resolve([]),

@@ -1,11 +1,11 @@
 /** A cluster takes over the domains of three libvirt hosts, and keeps them through the loss of one. */
 import assert from 'node:assert/strict';
+import { writeFileSync } from 'node:fs';
 import { test } from 'node:test';
 import { type LibvirtCluster, withLibvirtCluster } from '../../../bench/libvirt/cluster/lab.ts';
 import { until } from '../../util/until.ts';
 
-const STATE = ['/var/lib/libvirt/qemu/nvram', '/var/lib/libvirt/swtpm'];
-const ADDRESS = '10.77.0.100';
+const ADDRESSES = { full: '10.77.0.100', web: '10.77.0.101' };
 const BOOT = { withinMs: 300_000, everyMs: 500 };
 const disk = { on: 'shared', relabel: false } as const;
 
@@ -18,63 +18,56 @@ async function hostsShowing(lab: LibvirtCluster, domain: string): Promise<string
 test('domains are adopted, evacuated, kept from a second start, and fail over', async () => {
   let command: readonly string[] = [];
   const settingsOf = () => ({ fencing: { command, afterMs: 3_000 } });
-  await withLibvirtCluster({ alsoShared: STATE, agents: false, settingsOf }, async (lab) => {
+  await withLibvirtCluster({ agents: false, settingsOf }, async (lab) => {
     const a = lab.host('a');
-    const answers = () => a.run('ping', '-c1', '-W1', ADDRESS).catch(() => null);
+    const ping = (address: string) => a.run('ping', '-c1', '-W1', address).catch(() => null);
     command = lab.fencingCommand;
     await lab.startAgents();
+    const linux = { system: 'linux', disk } as const;
     await lab.launch('a', {
       name: 'full',
-      system: 'linux',
+      ...linux,
       uefi: true,
       tpm: true,
-      address: ADDRESS,
-      disk,
+      address: ADDRESSES.full,
     });
     await lab.launch('a', { name: 'small', disk });
-    await lab.launch('c', { name: 'third' });
     await lab.define('b', { name: 'off' });
-    for (const { name } of lab.hosts) {
-      const adopted = await lab.dwcp(
-        name,
-        'vm',
-        'adopt',
-        '--libvirt',
-        '--all',
-        '--shared-disk',
-        lab.shared,
-        ...STATE,
-      );
-      assert.match(adopted, /is now managed/);
-      assert.doesNotMatch(adopted, /cannot fail over/);
-    }
+    await lab.launch('c', { name: 'web', ...linux, address: ADDRESSES.web });
+    const adopt = ['vm', 'adopt', '--libvirt', '--all', '--shared-disk', lab.shared];
+    assert.match(
+      await lab.dwcp('a', ...adopt),
+      /^full is now managed.*\n.*cannot fail over.*swtpm.*\nsmall is now/,
+    );
+    assert.equal(await lab.dwcp('b', ...adopt), 'off is now managed by dwcp (shut off)');
+    assert.equal(await lab.dwcp('c', ...adopt), 'web is now managed by dwcp (running)');
+    assert.equal(await lab.dwcp('c', ...adopt), 'web is managed already');
     const oldCopy = `${lab.shared}/old.xml`;
-    await a.run('sh', '-c', `virsh -c qemu:///system dumpxml --inactive full > ${oldCopy}`);
+    writeFileSync(oldCopy, await a.virsh('dumpxml', '--inactive', 'full'));
 
     await lab.dwcp('a', 'evacuate', 'a').catch(({ stdout }) => assert.fail(stdout));
     await until(async () => (await a.virsh('list', '--all', '--name')) === '', 'a shows nothing');
     const home = await hostsShowing(lab, 'full');
     assert.match(home, /^[bc]$/);
     await lab.countsOn(home, 'full');
+    await until(() => ping(ADDRESSES.full), 'the migrated VM answers');
     await lab.countsOn(await hostsShowing(lab, 'small'), 'small');
     assert.deepEqual([...lab.repeatedTicks('full'), ...lab.repeatedTicks('small')], []);
 
-    // The agent may drop the definition as a leftover, so both are tried until the hook has spoken.
-    const start = `virsh -c qemu:///system 'define ${oldCopy}; start full'`;
+    // The agent drops a leftover definition once, and may take this one for that.
     await until(async () => {
-      const said = await a.run('sh', '-c', start).then(() => 'started', String);
+      const said = await a.virsh(`define ${oldCopy}; start full`).then(() => 'started', String);
       assert.notEqual(said, 'started');
       return said.includes(`dwcp: "full" is owned by "${home}"`);
     }, 'the hook refuses virsh start');
 
-    await lab.powerOff(home);
-    assert.equal(await answers(), null);
-    await until(answers, 'the restarted VM answers', BOOT);
-    const refuge = (await lab.client('a').status()).owners.find(({ vm }) => vm === 'full')?.owner;
-    assert.ok(refuge !== undefined && refuge !== home);
-    await lab.countsOn(refuge, 'full');
+    await lab.powerOff('c');
+    await until(() => ping(ADDRESSES.web), 'the restarted VM answers', BOOT);
+    const target = await hostsShowing(lab, 'web');
+    assert.match(target, /^[ab]$/);
+    await lab.countsOn(target, 'web');
 
-    await lab.powerOn(home);
-    await until(async () => (await hostsShowing(lab, 'full')) === refuge, 'one host shows it');
+    await lab.powerOn('c');
+    await until(async () => (await hostsShowing(lab, 'web')) === target, 'c drops its copy');
   });
 });

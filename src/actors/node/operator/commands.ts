@@ -90,6 +90,10 @@ export class NodeCommands {
     this.#parts.vms.domains.names(done);
   }
 
+  objectionToDomain(vm: string): DwcpError | null {
+    return this.#parts.vms.domains.objectionTo(vm);
+  }
+
   domains(): readonly DefinedDomain[] {
     return this.#parts.vms.domains.list();
   }

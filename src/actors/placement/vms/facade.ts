@@ -15,6 +15,7 @@ export function domainsFacade(commands: NodeCommands, calls: OpenCalls): Domains
   return {
     local: () => calls.begin((done) => commands.localDomains(done)),
     list: (): Promise<readonly DefinedDomain[]> => Promise.resolve(commands.domains()),
+    objectionTo: (vm) => commands.objectionToDomain(vm),
   };
 }
 

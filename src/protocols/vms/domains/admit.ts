@@ -4,6 +4,7 @@ import type { HookQuestion } from '../../../ports/domains.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { type HookFacts, hookVerdict, isPreparedHere } from '../../libvirt/hook.ts';
 import { refusalOfUnconfirmed } from '../../recovery/unconfirmed.ts';
+import { drained } from '../errors.ts';
 import {
   type HostKnowledge,
   Procedure,
@@ -72,6 +73,7 @@ export class Admit extends Procedure<Phase, void> {
     if (verdict.type === 'refuse') return this.fail(verdict.error);
     const unconfirmed = refusalOfUnconfirmed(vm, log());
     if (unconfirmed !== null) return this.fail(unconfirmed);
+    if (this.known.isDrained(self)) return this.fail(drained(self));
     if (mayWait && hasProcess(vm)) {
       return this.enter('awaitingExit', { type: 'watchLog', timeoutMs: EXIT_WITHIN_MS });
     }

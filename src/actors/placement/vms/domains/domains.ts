@@ -85,6 +85,12 @@ export class HostDomains {
     return this.homeOf(vm, spec) === self ? null : ports.domains.check(vm, spec);
   }
 
+  /** What this host's allow list has against the domain's definition, or null. */
+  objectionTo(vm: string): DwcpError | null {
+    const spec = this.known.get(vm)?.spec;
+    return (spec && this.#parts.ports.domains?.check(vm, spec)) ?? null;
+  }
+
   /** Starts a domain that this host has just registered. */
   open(vm: string, spec: DomainSpec, done: Completion<Guest>): void {
     const isHome = this.homeOf(vm, spec) === this.#parts.self;
@@ -132,8 +138,14 @@ export class HostDomains {
   #put(vm: string, { spec, autostart }: LoggedDomain, done: Completion<void>): void {
     const accepted = outcomeOf(() => acceptDomainSpec(vm, spec));
     if (!accepted.ok) return done(accepted);
-    const definition = { spec: accepted.value, images: null, ...(autostart && { autostart }) };
     const { definitions, ports } = this.#parts;
+    const { unconfirmed } = definitions.get(vm) ?? {};
+    const definition = {
+      spec: accepted.value,
+      images: null,
+      unconfirmed,
+      ...(autostart && { autostart }),
+    };
     const isRedeclared = String(this.known.get(vm)?.spec.sharedDisks) !== String(spec.sharedDisks);
     definitions.put(vm, definition, (put) => {
       if (!put.ok || !isRedeclared) return done(put);
