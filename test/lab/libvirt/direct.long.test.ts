@@ -46,7 +46,7 @@ test('a domain gains shared RAM, migrates directly, and never keeps x-ignore-sha
     }
 
     // A destination QEMU that is stopped never confirms the device state, so Perform waits.
-    const stallAtSwitchover = async (): Promise<{ readonly pid: number }> => {
+    const stallAtSwitchover = async (): Promise<{ pid: number; migrationId: string }> => {
       const { migrationId } = await lab.client('b').hold(VM, { to: 'a', hold: true }, () => {});
       const pid = a.qemuPid(VM);
       assert.ok(pid !== null);
@@ -57,7 +57,7 @@ test('a domain gains shared RAM, migrates directly, and never keeps x-ignore-sha
         .catch(() => {});
       await until(async () => (await b.virsh('domstate', VM)) === 'paused', 'the switchover');
       assert.equal(await leavesRamOut(b), true);
-      return { pid };
+      return { pid, migrationId };
     };
     const recovers = async (): Promise<void> => {
       await until(async () => !(await leavesRamOut(b)), 'x-ignore-shared is off');
@@ -69,10 +69,16 @@ test('a domain gains shared RAM, migrates directly, and never keeps x-ignore-sha
     process.kill((await stallAtSwitchover()).pid, 'SIGKILL');
     await recovers();
 
-    const { pid } = await stallAtSwitchover();
+    const { pid, migrationId } = await stallAtSwitchover();
     await lab.killAgent('b');
     process.kill(pid, 'SIGKILL');
     await lab.startAgent('b');
+    await until(async () => !(await leavesRamOut(b)), 'the next agent turns x-ignore-shared off');
+    // A held migration outlasts its agent, unless it has failed by now.
+    await lab
+      .client('b')
+      .cancel(migrationId)
+      .catch(() => {});
     await recovers();
 
     await lab.ready();
