@@ -21,7 +21,7 @@ export async function paintingCases(
 ): Promise<readonly BenchResult[]> {
   const link = await stage.link();
   await browser.go(link.href);
-  await browser.textWith('No migrations from or to');
+  await browser.textWith('VMs running');
   const measure = (name: string, limitMs: number, run: () => Promise<number>) =>
     measureCase({
       case: `${name}, ${CROWD.hosts} made-up hosts with ${CROWD.vms} VMs`,

@@ -31,6 +31,8 @@ const SHARES = {
   qemuFaults: 30,
   sabotage: 65,
   holds: 25,
+  /** Hosts are drained and rebooted, and a VM has autostart. */
+  maintenance: 20,
   /** The QEMU VMs are libvirt's domains. */
   domains: 30,
 } as const;

@@ -38,6 +38,8 @@ export const PROBES = [
   'a held VM failed over',
   'a plan moved a VM',
   'a plan was stopped',
+  'a VM returned to a restored host',
+  'autostart followed a reboot',
   'a voter was added',
   'a voter was replaced',
   'a host was removed',
@@ -107,12 +109,11 @@ export function countFeatures(site: Site): void {
     const isByAgent = site.machine(host).isIsolated && !copy.isKilledFromOutside;
     count('a host that was back killed its old copy', isByAgent);
   });
-  journal.on('planEnded', (_, { plan: { moves, isCutOver = false } }) => {
-    count('a held plan moved a VM', isCutOver && moves.some(({ state }) => state === 'moved'));
-    count(
-      'a plan moved a VM',
-      moves.some(({ state }) => state === 'moved'),
-    );
+  journal.on('planEnded', (_, { plan: { goal, moves, isCutOver = false } }) => {
+    const hasMoved = moves.some(({ state }) => state === 'moved');
+    count('a VM returned to a restored host', goal.type === 'restore' && hasMoved);
+    count('a held plan moved a VM', isCutOver && hasMoved);
+    count('a plan moved a VM', hasMoved);
   });
   journal.on('directoryReplaced', (host, { by }) => {
     const how = by === 'backup' ? 'restored' : 'emptied';

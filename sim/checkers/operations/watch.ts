@@ -8,6 +8,7 @@ import { OneRunner } from '../one-runner.ts';
 import { watchAnswers } from './answers.ts';
 import { Custody } from './custody.ts';
 import { watchLibvirtd } from './domains.ts';
+import { watchDrains } from './drains.ts';
 import { watchExits } from './exits.ts';
 import { watchFencing } from './fenced-first.ts';
 import { watchFencingEnds } from './fencing-ends.ts';
@@ -32,6 +33,7 @@ export function watchSite(site: Site): SiteChecks {
   new HealthyVms(site);
   for (const watch of [
     watchAnswers,
+    watchDrains,
     watchExits,
     watchFencing,
     watchFencingEnds,

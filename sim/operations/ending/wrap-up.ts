@@ -16,6 +16,7 @@ import { bringUp } from '../tasks/recovery.ts';
 import { needsRepair, repair } from '../tasks/repair.ts';
 import { demand, holds } from './demand.ts';
 import { drill } from './drills.ts';
+import { rebootDrill, reopenHosts } from './maintenance.ts';
 import { mishap } from './mishaps.ts';
 
 export interface FinalChecks {
@@ -36,6 +37,7 @@ export function* wrapUp(op: Operator, { custody, unanswered }: FinalChecks): Scr
   });
   if (isQuorumLost) return 'a quorum of the voters lost their data directories';
   for (const host of site.world.hosts) yield* reconnect(op, host);
+  if (site.features.has('maintenance')) yield* reopenHosts(op);
   yield* demand(op, 'custody', 90, function* () {
     endBrokenPostcopies(op);
     yield* op.sleep(0);
@@ -56,7 +58,8 @@ export function* wrapUp(op: Operator, { custody, unanswered }: FinalChecks): Scr
       60,
       holds(op, () => libvirtLeftover(site)),
     );
-  yield* mishap(op);
+  if (site.features.has('maintenance')) yield* rebootDrill(op);
+  else yield* mishap(op);
   for (const machine of site.machines) machine.hurry();
   yield* demand(op, 'way-out', 60, () => startAll(op, custody));
   yield* drill(op);

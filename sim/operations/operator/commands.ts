@@ -16,7 +16,13 @@ import type { Completion } from '../../../src/util/errors.ts';
 import type { SimHost } from '../../world/host.ts';
 
 export type Command =
-  | { readonly type: 'define'; readonly vm: string; readonly spec: VmSpec | null }
+  | {
+      readonly type: 'define';
+      readonly vm: string;
+      readonly spec: VmSpec | null;
+      readonly autostart?: boolean;
+    }
+  | { readonly type: 'setDrained'; readonly host: string; readonly isDrained: boolean }
   | { readonly type: 'adoptDomain'; readonly options: DomainOptions }
   | { readonly type: 'setRules'; readonly vm: string; readonly rules: VmRules }
   | { readonly type: 'start'; readonly vm: string; readonly host?: string }
@@ -59,7 +65,9 @@ const OPERATOR = 'ada';
 export function send(commands: NodeCommands, command: Command, done: Completion<unknown>): void {
   switch (command.type) {
     case 'define':
-      return commands.define(command.vm, command.spec, done);
+      return commands.define(command.vm, command.spec, done, command);
+    case 'setDrained':
+      return commands.setDrained(command.host, command.isDrained, done);
     case 'adoptDomain':
       return commands.adoptDomain(command.options, done);
     case 'setRules':

@@ -16,6 +16,7 @@ export class Machine {
   exit: DwcpError | null = null;
   /** The data directory was emptied or restored, and the host has not committed anything since. */
   hasLostRecords = false;
+  powerLosses = 0;
   isPowered = true;
   isHung = false;
   /** The host is cut off from its storage, so its guests block permanently and can harm nothing. */
@@ -54,6 +55,7 @@ export class Machine {
   }
 
   losePower(): void {
+    this.powerLosses += 1;
     storageOf(this.host).losePower();
     this.#site.libvirt?.on(this.host).losePower();
     for (const copy of this.#site.copies.on(this.host)) this.#site.copies.kill(copy);

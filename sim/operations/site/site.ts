@@ -128,6 +128,7 @@ export class Site {
 
   #vmPorts(host: SimHost): VmPorts {
     return {
+      bootId: this.features.has('maintenance') ? `${this.machine(host).powerLosses}` : undefined,
       check: () => null,
       open: (vm, spec, done) => this.#boot(host, vm, spec, done),
       lastImageEpoch: (vm) => new SimImageRecords(host).of(vm)[0]?.epoch ?? 0,

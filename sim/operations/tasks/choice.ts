@@ -6,6 +6,7 @@ import type { CatalogVm } from '../site/catalog.ts';
 import { changeEngine, changeVoters, leaveTogether } from './cluster.ts';
 import { loseDirectory, reinstallVoters, takeBackups } from './directories.ts';
 import { holdEvacuation, holdMigration } from './holds.ts';
+import { maintainHost, rebootHost } from './maintenance.ts';
 import { migrate } from './migrations.ts';
 import { makeMistake } from './mistakes.ts';
 import { pauseAWhile, takeSnapshot } from './monitor.ts';
@@ -58,6 +59,8 @@ const TASKS: Readonly<Record<string, Task>> = {
   changeVoters: { needs: 'voterChanges', weight: 5, run: changeVoters },
   leaveTogether: { needs: 'voterChanges', weight: 1, run: leaveTogether },
   changeEngine: { needs: 'engineChanges', weight: 2, run: changeEngine },
+  maintain: { needs: 'maintenance', weight: 6, run: (op, { name }) => maintainHost(op, name) },
+  reboot: { needs: 'maintenance', weight: 2, run: (op) => rebootHost(op, 'web') },
   hold: { needs: 'holds', weight: 12, run: holdMigration },
   holdPlan: { needs: 'holds', weight: 3, run: (op, { name }) => holdEvacuation(op, name) },
   virsh: { needs: 'domains', weight: 5, run: useVirsh },

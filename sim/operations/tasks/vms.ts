@@ -16,7 +16,8 @@ export function* install(op: Operator, entry: CatalogVm): Script {
   for (const file of disks) storageOf(host).install(file, DISK_PAGES);
   if (domain !== undefined) yield* adoptDomain(op, entry, host);
   else
-    while (!(yield* withConsent(op, host, { type: 'define', vm, spec })).ok) yield* op.sleep(0.3);
+    while (!(yield* withConsent(op, host, { type: 'define', vm, spec, ...autostartOf(op, vm) })).ok)
+      yield* op.sleep(0.3);
   while (
     rules !== NO_RULES &&
     !(yield* withConsent(op, host, { type: 'setRules', vm, rules })).ok
@@ -61,7 +62,12 @@ export function* redefine(op: Operator): Script {
   const at = op.pick(op.agents);
   if (at === undefined) return;
   yield* stop(op, 'web');
-  yield* withConsent(op, at, { type: 'define', vm: 'web', spec: memorySpec(op.site.world.nowUs) });
+  yield* withConsent(op, at, {
+    type: 'define',
+    vm: 'web',
+    spec: memorySpec(op.site.world.nowUs),
+    ...autostartOf(op, 'web'),
+  });
   yield* bringUp(op, 'web');
 }
 
@@ -71,4 +77,8 @@ export function* crash(op: Operator, vm: string): Script {
   if (copy !== undefined) op.site.copies.kill(copy);
   yield* op.sleep(0, 0.05);
   yield* bringUp(op, vm);
+}
+
+function autostartOf({ site }: Operator, vm: string): { readonly autostart?: boolean } {
+  return vm === 'web' && site.features.has('maintenance') ? { autostart: true } : {};
 }

@@ -1,7 +1,7 @@
 /** This host's part in starting or stopping a VM, whichever agent received the command. */
 import { DwcpError } from '../../util/errors.ts';
 import { shellQuote } from '../../util/input/name.ts';
-import { bootAction } from './boot.ts';
+import { bootAction, isAutostartWanted } from './boot.ts';
 import { GuardDomain } from './domains/adopt.ts';
 import { Reconcile } from './domains/reconcile.ts';
 import {
@@ -85,11 +85,12 @@ class Boot extends Procedure<BootPhase, void> {
   }
 }
 
-type ShutdownPhase = 'forgetting' | 'stopping' | 'unregistering';
+type ShutdownPhase = 'catchingUp' | 'forgetting' | 'stopping' | 'unregistering';
 type ShutdownRequest = Extract<VmRequest, { readonly type: 'stop' | 'giveUp' | 'alreadyOff' }>;
 
 const SHUTDOWN: ProcedureTransitions<ShutdownPhase> = {
-  new: ['forgetting', 'stopping', 'unregistering', 'ended'],
+  new: ['catchingUp', 'stopping', 'unregistering', 'ended'],
+  catchingUp: ['forgetting', 'ended'],
   forgetting: ['stopping', 'unregistering', 'ended'],
   stopping: ['ended'],
   unregistering: ['ended'],
@@ -114,14 +115,21 @@ class Shutdown extends Procedure<ShutdownPhase, void> {
     const epoch = this.known.log().get(this.vm)?.epoch ?? 0;
     // A delayed request must not stop a later run of the VM.
     if (meant !== undefined && meant < epoch) return this.fail(overtaken(this.vm));
-    const isLost = request.type !== 'giveUp' && this.known.lostEpoch(this.vm) !== null;
-    if (phase === 'new' && isLost) return this.enter('forgetting', { type: 'forgetLoss' });
-    const isOff = phase === 'forgetting' && !this.known.hasProcess(this.vm);
+    // A VM that has ended here may run elsewhere by now, which only the current log can tell.
+    const isOff = this.#awaitsAutostart() || phase === 'forgetting';
+    if (phase === 'new' && isOff) return this.enter('catchingUp', { type: 'catchUp' });
+    if (phase === 'catchingUp' && !isOff) return this.fail(overtaken(this.vm));
+    if (phase === 'catchingUp') return this.enter('forgetting', { type: 'forgetLoss' });
     if (request.type === 'stop' && !isOff) {
       return this.enter('stopping', { type: 'stopGuest', force: request.force });
     }
     const isConfirmedOff = request.type === 'alreadyOff';
     return this.enter('unregistering', { type: 'unregister', isConfirmedOff });
+  }
+
+  #awaitsAutostart(): boolean {
+    const { vm, known } = this;
+    return this.#request.type !== 'giveUp' && !known.hasProcess(vm) && isAutostartWanted(vm, known);
   }
 }
 

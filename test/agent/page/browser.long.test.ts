@@ -98,7 +98,7 @@ test('without a link the page says how to get one', { skip }, async () => {
 
 test('a link opens the page, is gone from the address, and names stay text', { skip }, async () => {
   await browser.go('about:blank');
-  await browser.go(`${address}/#t=${access.invite('ann')}`);
+  await browser.go(`${address}/moves#t=${access.invite('ann')}`);
   const text = await browser.textWith('web-1');
   assert.match(text, /Ends in \d+ to \d+ s\./);
   assert.match(text, /Does not converge/);
@@ -130,6 +130,28 @@ test('every view has an address, and shows what the agent knows', { skip }, asyn
   await look('history', 'Concurrent migrations');
   const curves = 'document.querySelectorAll("canvas").length';
   assert.equal(await browser.evaluate(curves), 2);
+});
+
+test('the first view is an overview, and every view shows a lost quorum', { skip }, async () => {
+  await browser.go(address);
+  assert.match(await browser.textWith('Needs attention'), /Quorum\s+yes.*d is unreachable/s);
+  const healthy = node.groupView;
+  node.groupView = { ...healthy, leader: null };
+  for (const view of [
+    'overview',
+    'moves',
+    'vms',
+    'hosts',
+    'group',
+    'plans',
+    'flags',
+    'history',
+    'why',
+  ]) {
+    await browser.go(`${address}/${view}`);
+    await browser.textWith('No quorum: running VMs keep running');
+  }
+  node.groupView = healthy;
 });
 
 test('a filter is a part of the address', { skip }, async () => {

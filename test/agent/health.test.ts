@@ -1,0 +1,62 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { Subject } from 'rxjs';
+import { healthOf, logQuorum } from '../../src/agent/health.ts';
+import { startMetricsServer } from '../../src/agent/metrics-server.ts';
+import { PageAccess } from '../../src/agent/page/access.ts';
+import type { NodeEvent } from '../../src/api.ts';
+import { refuseMisspelled } from '../../src/hypervisors/qemu/misspelled.ts';
+import { FakeNode } from './fake-node.ts';
+
+test('/ready follows the quorum, while /health stays ok', async (t) => {
+  const node = new FakeNode();
+  const server = await startMetricsServer(node, { host: '127.0.0.1', port: 0 });
+  t.after(() => server.close());
+  const statusOf = async (path: string) =>
+    (await fetch(`http://127.0.0.1:${server.port}${path}`)).status;
+  assert.equal(await statusOf('/ready'), 200);
+  node.groupView = { ...node.groupView, leader: null };
+  assert.deepEqual([await statusOf('/ready'), await statusOf('/health')], [503, 200]);
+});
+
+test('a dead host is a problem unless it is drained and empty, and two voters get a warning', () => {
+  const node = new FakeNode();
+  assert.match(healthOf(node).problems.join(), /^d is unreachable/);
+  const members = node.groupMembers();
+  node.groupMembers = () => members.map((each) => ({ ...each, isDrained: true }));
+  node.groupView = { ...node.groupView, voters: ['a', 'b'] };
+  const { problems, warnings } = healthOf(node);
+  assert.deepEqual(problems, []);
+  assert.match(
+    warnings.join('\n'),
+    /two voters.*\na is drained but still has VMs.*\nd is drained;/,
+  );
+});
+
+test('a lost quorum is logged once, and an election is not', (t) => {
+  t.mock.timers.enable({ apis: ['setTimeout'] });
+  const events$ = new Subject<NodeEvent>();
+  const lines: string[] = [];
+  const logger = { warn: () => lines.push('lost'), info: () => lines.push('back') };
+  t.after(logQuorum(Object.assign(new FakeNode(), { events$ }), logger));
+  for (const leaderlessMs of [2_000, 600_000]) {
+    events$.next({ type: 'leader', leader: null, term: 1 });
+    t.mock.timers.tick(leaderlessMs);
+    events$.next({ type: 'leader', leader: 'b', term: 2 });
+  }
+  assert.deepEqual(lines, ['lost', 'back']);
+});
+
+test('a web session ends when its operator is revoked', () => {
+  let isRevoked = false;
+  const access = new PageAccess();
+  const session = access.enter(access.invite('ann', () => isRevoked)) ?? '';
+  assert.equal(access.operatorOf(session), 'ann');
+  isRevoked = true;
+  assert.equal(access.operatorOf(session), null);
+});
+
+test('a misspelled QEMU option is refused, and an unknown one is not', () => {
+  assert.throws(() => refuseMisspelled(['-dispaly', 'none']), { hint: 'Did you mean -display?' });
+  refuseMisspelled(['-display', 'none', '-no-hpet', '-no-acpi', '-of-tomorrow', 'x']);
+});

@@ -1,0 +1,100 @@
+/** Maintenance and the view of the whole cluster, on three real agents. */
+import assert from 'node:assert/strict';
+import { spawnSync } from 'node:child_process';
+import { join } from 'node:path';
+import { after, before, test } from 'node:test';
+import { fileURLToPath } from 'node:url';
+import type { DemoCluster } from '../../src/cli/demo/cluster.ts';
+import { clientOf, settled, startCluster } from '../util/cluster.ts';
+import { until } from '../util/until.ts';
+
+const BIN = fileURLToPath(new URL('../../../bin/dwcp.js', import.meta.url));
+const SPEC = { kind: 'memory', memoryBytes: 2 ** 22, dirtyBytesPerSec: 0 } as const;
+let cluster: DemoCluster;
+const at = (host: string) => clientOf(cluster, host);
+
+function dwcp(host: string, ...args: string[]) {
+  const config = ['--config', join(cluster.directory, `${host}.yaml`)];
+  const env = { ...process.env, DWCP_NO_SETUP: '1' };
+  return spawnSync(process.execPath, [BIN, ...args, ...config], { encoding: 'utf8', env });
+}
+
+function shows(host: string, wanted: string): Promise<unknown> {
+  const shown = async () =>
+    (await at(host).clusterVms()).map((vm) => `${vm.name} ${vm.state} ${vm.host}`).join(', ');
+  return until(async () => (await shown()) === wanted, `${host} shows ${wanted}`);
+}
+
+async function powerOff(host: string): Promise<void> {
+  const guests = await at(host).guests();
+  await cluster.crash(host);
+  for (const { pid } of guests) process.kill(pid, 'SIGKILL');
+}
+
+before(async () => {
+  cluster = await startCluster({ settings: { group: { electionMs: 1_000 } } });
+  await settled(cluster);
+  for (const host of ['a', 'b', 'c']) {
+    await until(async () => Boolean((await at(host).status()).group.cluster?.identity), 'upgraded');
+  }
+  await at('a').defineVm('auto', SPEC, true);
+  await at('a').defineVm('plain', SPEC);
+  await at('c').startVm('auto', 'a');
+});
+
+after(() => cluster.stop());
+
+test('a third host checks, holds, cancels and cuts over a migration', async () => {
+  await shows('c', 'auto running a, plain stopped null');
+  await at('c').checkMove('auto', { to: 'b' });
+  await assert.rejects(
+    at('c').migrate('auto', { to: 'a' }, () => {}),
+    /already on "a"/,
+  );
+  const first = await at('c').hold('auto', { to: 'b' }, () => {});
+  await shows('c', 'auto migrating a, plain stopped null');
+  await at('c').limitMigration(first.migrationId, 2 ** 30);
+  await at('c').cancel(first.migrationId);
+  await shows('a', 'auto running a, plain stopped null');
+  const second = await at('c').hold('auto', { to: 'b' }, () => {});
+  const receipt = await at('c').cutover(second.migrationId, () => {});
+  assert.deepEqual([receipt.from, receipt.to, receipt.verified], ['a', 'b', true]);
+  await shows('c', 'auto running b, plain stopped null');
+});
+
+test('a drained host takes no VM until it is restored, and then gets its own back', async () => {
+  const drained = dwcp('c', 'host', 'drain', 'b');
+  assert.equal(drained.status, 0, drained.stderr);
+  assert.deepEqual(await at('b').guests(), []);
+  await assert.rejects(at('a').startVm('plain', 'b'), /is drained/);
+  await assert.rejects(
+    at('c').migrate('auto', { to: 'b' }, () => {}),
+    /is drained/,
+  );
+  const restored = dwcp('a', 'host', 'restore', 'b');
+  assert.equal(restored.status, 0, restored.stderr);
+  await shows('a', 'auto running b, plain stopped null');
+});
+
+test('after a reboot only the autostart VM runs again, in a new epoch', async () => {
+  await at('a').startVm('plain', 'b');
+  const epoch =
+    (await at('b').guests()).find(({ name }) => name === 'auto')?.epoch ?? assert.fail();
+  await powerOff('b');
+  await shows('a', 'auto unreachable b, plain unreachable b');
+  assert.match(dwcp('a', 'status', '--check').stdout, /^problem: b is unreachable, with 2 VMs/m);
+  await cluster.restart('b');
+  await shows('a', 'auto running b, plain stopped null');
+  assert.ok(((await at('b').guests())[0]?.epoch ?? 0) > epoch);
+});
+
+test('status --check passes with a quorum, and fails without', async () => {
+  await until(async () => (await at('a').status()).health?.problems.length === 0, 'a is healthy');
+  assert.equal(dwcp('a', 'status', '--check').status, 0);
+  await powerOff('b');
+  await powerOff('c');
+  await until(async () => (await at('a').status()).health?.hasQuorum === false, 'no quorum');
+  const checked = dwcp('a', 'status', '--check');
+  assert.equal(checked.status, 1);
+  assert.match(checked.stdout, /no quorum.*dwcp group recover/);
+});
