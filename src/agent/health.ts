@@ -44,8 +44,7 @@ const TWO_VOTERS =
   'the cluster has two voters, so losing either one stops all decisions; add a third host or a witness';
 
 function noQuorum(cause: string | null): string {
-  const why = cause === null ? '' : ` (${cause})`;
-  return `the cluster has no quorum, so no VM can start or migrate${why}; bring hosts back, or if they are lost for ever, see: dwcp group recover --help`;
+  return `${cause ?? 'no quorum'}. No VM can start or migrate. Bring hosts back or, if they are lost for ever, see: dwcp group recover --help`;
 }
 
 function problemOf({ host, health, connected, vms, isDrained }: GroupMember): readonly string[] {
