@@ -17,7 +17,6 @@ import type {
   Problem,
   VmOwner,
 } from '../api.ts';
-import { GUEST_KINDS } from '../ports/guest-kinds.ts';
 import { LINK_MODES, type LinkMode } from '../ports/link-mode.ts';
 import type { DirtyTrackingBackend } from '../ports/memory.ts';
 import type { BulkRdmaCounters } from '../ports/rdma.ts';
@@ -158,7 +157,8 @@ export function guestFromWire(wire: dwcp.AdminGuest.$Properties): GuestStatus {
   const workload = wire.workload ?? null;
   return {
     name: wire.name ?? '',
-    kind: GUEST_KINDS.find((kind) => kind === wire.kind) ?? 'memory',
+    kind: wire.kind === 'qemu' ? 'qemu' : 'memory',
+    ...(wire.isDomain && { isDomain: true }),
     state: (wire.state ?? 'outcomeUnknown') as GuestStatus['state'],
     memoryBytes: wire.memoryBytes ?? 0,
     pageBytes: wire.pageBytes || null,

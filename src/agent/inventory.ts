@@ -1,5 +1,6 @@
 /** Every VM of the cluster with its state: those of other hosts, of dead hosts, and stopped ones. */
 import type { DwcpNode, GuestStatus, VmOwner } from '../api.ts';
+import type { GuestKind } from '../ports/guest-kinds.ts';
 
 export interface ClusterVm {
   readonly name: string;
@@ -12,7 +13,7 @@ export interface ClusterVm {
   readonly host: string | null;
   readonly movingTo: string | null;
   readonly epoch: number | null;
-  readonly kind: GuestStatus['kind'] | null;
+  readonly kind: GuestKind | null;
   readonly memoryBytes: number | null;
   readonly isDefined: boolean;
   readonly autostart: boolean;
@@ -26,7 +27,7 @@ export interface Reports {
 
 interface Defined {
   readonly vm: string;
-  readonly spec: { readonly kind: GuestStatus['kind'] };
+  readonly spec: { readonly kind: GuestKind };
   readonly memoryBytes: number;
   readonly autostart?: boolean;
 }
@@ -74,7 +75,7 @@ export function clusterVms(node: DwcpNode, reports: Reports): readonly ClusterVm
       host: owner?.owner ?? (guest === undefined ? null : node.id),
       movingTo: owner?.movingTo ?? null,
       epoch: owner?.epoch ?? null,
-      kind: guest?.kind ?? definition?.spec.kind ?? null,
+      kind: (guest?.isDomain ? 'libvirt' : guest?.kind) ?? definition?.spec.kind ?? null,
       memoryBytes: guest?.memoryBytes ?? definition?.memoryBytes ?? null,
       isDefined: definition !== undefined,
       autostart: definition?.autostart === true,

@@ -4,8 +4,8 @@
 import type { Cipher } from '../ports/encryption.ts';
 import type { HostHealth } from '../ports/group/group.ts';
 import type {
-  GuestKind,
   MemoryPath,
+  ProcessKind,
   TransferProgress,
   WorkloadReport,
 } from '../ports/hypervisor.ts';
@@ -192,7 +192,9 @@ export interface ClaimReceipt {
 
 export interface GuestStatus {
   readonly name: string;
-  readonly kind: GuestKind;
+  readonly kind: ProcessKind;
+  /** The QEMU belongs to a libvirt domain. */
+  readonly isDomain?: true;
   readonly state: 'running' | 'paused' | 'fenced' | 'incoming' | 'outcomeUnknown';
   readonly memoryBytes: number;
   /** The size of the host's pages behind the VM's RAM, such as 4 KiB or 2 MiB. Null if unknown. */

@@ -7,6 +7,8 @@
  */
 export const GUEST_KINDS = ['memory', 'qemu', 'libvirt'] as const;
 export type GuestKind = (typeof GUEST_KINDS)[number];
+/** The kinds in the public API, on which programs may switch. A domain is a `qemu` there. */
+export type ProcessKind = Exclude<GuestKind, 'libvirt'>;
 
 export interface GuestAbilities {
   /** The VM can run at its destination before all of its memory has arrived. */

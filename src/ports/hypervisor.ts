@@ -20,7 +20,7 @@ import type {
   GuestDescription,
   MigrationRequestOptions,
 } from './guest-description.ts';
-import type { GuestKind } from './guest-kinds.ts';
+import type { GuestKind, ProcessKind } from './guest-kinds.ts';
 import type { DigestKey } from './memory.ts';
 import type { QemuSettings } from './qemu/host.ts';
 import type {
@@ -62,7 +62,7 @@ export interface Hypervisor {
 }
 
 export type * from './guest-description.ts';
-export type { GuestKind };
+export type { GuestKind, ProcessKind };
 
 /**
  * Identifies a VM's process, so that a restarted agent can find it. Plain JSON, kept in the data
@@ -161,7 +161,7 @@ export interface GuestHost extends QemuSettings {
 
 /** Describes a VM to start or adopt. Created by `memoryGuest(...)` or `qemuGuest(...)`. */
 export interface GuestHandle {
-  readonly kind: GuestKind;
+  readonly kind: ProcessKind;
   readonly name: string;
   /** Throws a `DwcpError` for invalid options. Runs before the guest is registered or started. */
   readonly check?: () => void;

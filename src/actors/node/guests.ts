@@ -379,7 +379,7 @@ export class GuestTable {
     if (guest.needs !== undefined) view.needs.set(name, guest.needs);
     view.showGuest({
       name,
-      kind,
+      ...(kind === 'libvirt' ? { kind: 'qemu', isDomain: true } : { kind }),
       pid,
       state: migration?.phase === 'outcomeUnknown' ? 'outcomeUnknown' : state,
       memoryBytes: guest.description.memoryBytes,

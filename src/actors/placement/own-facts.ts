@@ -74,7 +74,7 @@ function roundTrips({ links }: NodeView): Readonly<Record<string, number>> {
 }
 
 function vmFacts(
-  { name, kind, memoryBytes, state, migrationId, workload }: GuestStatus,
+  { name, isDomain, memoryBytes, state, migrationId, workload }: GuestStatus,
   host: HostCapacity['machine'],
   description: Readonly<Record<string, string>>,
 ): VmFacts {
@@ -88,7 +88,7 @@ function vmFacts(
     held: migrationId === null ? obstacle : `the VM is in migration ${migrationId}`,
     machine: {
       ...machineNeeds(description, host),
-      ...(kind === 'libvirt' && NEEDS_LIBVIRT),
+      ...(isDomain && NEEDS_LIBVIRT),
     },
   };
 }

@@ -146,7 +146,8 @@ function moveDocument(move: MigrationStatus, story: MigrationStory): object {
 
 /** All fields are null for a VM on another host, because only that host's agent can inspect the VM. */
 function ofGuest(guest: ReturnType<DwcpNode['guests']>[number] | undefined): object {
-  const { state = null, kind = null, memoryBytes = null, workload = null } = guest ?? {};
+  const { state = null, memoryBytes = null, workload = null } = guest ?? {};
+  const kind = guest?.isDomain ? 'libvirt' : (guest?.kind ?? null);
   return { state, kind, memoryBytes, longestGapMs: workload?.longestGapMs ?? null };
 }
 

@@ -62,7 +62,7 @@ function addListCommand(vm: Command): void {
     const waiting = migrations.filter(({ phase }) => phase === 'outcomeUnknown');
     const rows = guests.map((guest) => [
       guest.name,
-      guest.kind,
+      guest.isDomain ? 'libvirt' : guest.kind,
       guest.state,
       formatBytes(guest.memoryBytes),
       String(guest.pid),

@@ -11,12 +11,13 @@ import type {
   WorkloadReport,
 } from '../../ports/hypervisor.ts';
 import { type Begun, MIGRATE_FLAGS, XML_FLAGS } from '../../ports/libvirt/daemon.ts';
-import type { DomainReference } from '../../ports/libvirt/host.ts';
+import type { DomainReference, OutgoingNote } from '../../ports/libvirt/host.ts';
 import { isDirect } from '../../protocols/libvirt/direct/terms.ts';
 import { cookieText, type DomainLaunch } from '../../protocols/libvirt/launch.ts';
 import { parseXml } from '../../protocols/libvirt/xml.ts';
 import type { OpenImage } from '../../protocols/ownership/history/types.ts';
 import { type Completion, DwcpError, succeeded } from '../../util/errors.ts';
+import { measureDirtyRate } from '../qemu/guest/dirty-rate.ts';
 import { PAGE_BYTES } from '../qemu/memory.ts';
 import { attempt, call, outcomeOf, type Steps } from '../steps.ts';
 import { DomainMemory } from './direct/memory.ts';
@@ -84,6 +85,10 @@ export class DomainGuest implements Guest {
     this.#domain.host.later(() => done(succeeded(null)));
   }
 
+  dirtyRate(done: Completion<number>): void {
+    this.#domain.run(measureDirtyRate(this.#domain, this.#domain.host.clock), done);
+  }
+
   /** Begin has checked the domain in `describe`, and its job blocks changes during a hold. */
   preflight(_: PreflightOptions, done: Completion<void>): void {
     this.#domain.run(readState(this.#domain), (state) =>
@@ -129,7 +134,10 @@ export class DomainGuest implements Guest {
     const domain = this.#domain;
     const exit = domain.exitError();
     if (exit !== null) throw exit;
-    if (domain.process.isFrozen()) return 'fenced';
+    if (domain.isFrozen()) {
+      domain.job?.replaceDeadKeeper(domain.host, domain.id);
+      return 'fenced';
+    }
     const runs = (yield* readState(domain)).state === 'running';
     const { outgoing, incoming } = domain.note;
     // A VM that runs was never frozen, or is known to be ours. So an earlier agent's job may end.
@@ -165,7 +173,7 @@ export class DomainGuest implements Guest {
     if (incoming?.hasArrived)
       yield* outcomeOf((done) => domain.run(settleArrival(domain, incoming), done));
     else if (incoming !== undefined) yield* arrive(domain, incoming, staysPaused);
-    else if (outgoing !== undefined) yield* reclaim(domain, outgoing);
+    else if (outgoing !== undefined) yield* this.#reclaim(outgoing);
     else domain.thaw();
     const exit = domain.exitError();
     if (exit !== null && incoming === undefined) throw exit;
@@ -174,11 +182,20 @@ export class DomainGuest implements Guest {
     if (outgoing !== undefined) yield* outcomeOf<void>((done) => this.#disks.removeLeftovers(done));
   }
 
+  *#reclaim(note: OutgoingNote): Steps<void> {
+    try {
+      yield* reclaim(this.#domain, note);
+    } finally {
+      if (!this.#isKilled && !this.#domain.process.isAlive()) this.#domain.detach();
+    }
+  }
+
   /** Begin without a job checks that libvirt can migrate the domain, and leaves nothing behind. */
   *#describe(wishes: MigrationRequestOptions): Steps<GuestDescription> {
     const domain = this.#domain;
     const { id } = domain;
-    if (domain.process.isFrozen()) throw this.#busy();
+    // Begin would wait for the job, and keep an abort waiting.
+    if (this.#isMigrating || domain.isFrozen()) throw this.#busy();
     const flags = SOURCE_FLAGS & ~MIGRATE_FLAGS.changeProtection;
     const { xml, cookie } = yield* call<Begun>((done) =>
       domain.ask((libvirt, next) => libvirt.begin(id, flags, next), done),
@@ -232,8 +249,8 @@ export class DomainGuest implements Guest {
 
   /** The domain stays defined, as after any shutdown. During a migration, its end decides. */
   *#cleanUpAfterExit(): Steps<void> {
-    const { host, id, job } = this.#domain;
-    if (host.findQemu(id.name) === null) yield* endJob(host, id.name, job);
+    const { host, id, job, note, pid } = this.#domain;
+    if (note.pid === pid) yield* endJob(host, id.name, job);
     if (!this.#isMigrating) this.#domain.detach();
   }
 

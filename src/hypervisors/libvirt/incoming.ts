@@ -64,7 +64,12 @@ export function* prepareDomain(
   yield* endJob(host, name, null);
   const id = { name, uuid };
   const incoming = { definition: formatXml(admitted.definition), isFinishing: false };
-  const job = yield* Job.open(host, id, { incoming, outgoing: undefined, sharedDisks });
+  const job = yield* Job.open(host, id, {
+    incoming,
+    outgoing: undefined,
+    pid: undefined,
+    sharedDisks,
+  });
   let socket: StreamSocket | null = null;
   let memory: ArrivingMemory | null = null;
   try {

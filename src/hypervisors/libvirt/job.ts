@@ -9,6 +9,8 @@ export class Job {
   /** Set once libvirtd has closed the connection, and so has lost the job. */
   loss: DwcpError | null = null;
   onLost: (error: DwcpError) => void = () => {};
+  #isStartingKeeper = false;
+  #isEnded = false;
 
   /** Opens the connection and starts its keeper. Both are noted, with `role`, before any phase. */
   static *open(host: DomainHost, domain: DomainId, role: Partial<DomainNote>): Steps<Job> {
@@ -32,11 +34,31 @@ export class Job {
       this.onLost(error);
     });
   }
+
+  /** Without a keeper, this agent's end would leave libvirtd waiting for the frozen QEMU. */
+  replaceDeadKeeper(host: DomainHost, domain: DomainId): void {
+    const dead = host.notes.read(domain.name)?.keeper;
+    if (this.#isStartingKeeper || this.#isEnded || this.loss !== null) return;
+    if (dead === undefined || host.process(dead).isAlive()) return;
+    this.#isStartingKeeper = true;
+    this.connection.keep((started) => {
+      this.#isStartingKeeper = false;
+      if (!started.ok) return;
+      const keeper = started.value;
+      const isNoted = !this.#isEnded && attempt(() => changeNote(host, domain, { keeper })).ok;
+      if (!isNoted) host.process(keeper).kill(() => {});
+    });
+  }
+
+  end(): void {
+    this.#isEnded = true;
+    this.connection.close();
+  }
 }
 
 /** Ends the domain's job, also one of an earlier agent. Its QEMU must not be frozen. */
 export function* endJob(host: DomainHost, name: string, job: Job | null): Steps<void> {
-  job?.connection.close();
+  job?.end();
   const keeper = host.notes.read(name)?.keeper;
   if (keeper !== undefined) yield* call<void>((done) => host.process(keeper).kill(done));
 }

@@ -48,7 +48,7 @@ export function realDomainRam(directUnderKvm: boolean): DomainRam {
     },
     obstacle(process, done) {
       const ask = <T>(command: string, args = {}): Promise<T> =>
-        promised((answered) => process.execute(command, args, answered)) as Promise<T>;
+        promised<unknown>((answered) => process.execute(command, args, answered)) as Promise<T>;
       const { pid } = process.reference;
       complete(async () => {
         const files = ramFiles(pid);

@@ -1,9 +1,10 @@
 /** Measures a VM's dirty rate by having QEMU sample pages for one second. */
+import type { Clock } from '../../../ports/clock.ts';
+import type { QemuProcess } from '../../../ports/qemu/process.ts';
 import { ask } from '../../../protocols/qemu/dialogue.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { type Steps, sleep } from '../../steps.ts';
 import { talk } from '../run-dialogue.ts';
-import type { QemuGuestParts } from './parts.ts';
 
 const POLL_MS = 100;
 const POLLS_MAX = 50;
@@ -14,7 +15,10 @@ interface DirtyRate {
 }
 
 /** Returns bytes per second. */
-export function* measureDirtyRate({ process, clock }: QemuGuestParts): Steps<number> {
+export function* measureDirtyRate(
+  process: Pick<QemuProcess, 'execute' | 'reference'>,
+  clock: Clock,
+): Steps<number> {
   yield* talk(process, ask('calc-dirty-rate', { 'calc-time': 1, 'sample-pages': 4096 }));
   for (let polls = 0; polls < POLLS_MAX; polls += 1) {
     yield* sleep(clock, POLL_MS);

@@ -110,7 +110,7 @@ export class QemuGuest implements Guest {
   }
 
   dirtyRate(done: Completion<number>): void {
-    this.#run(measureDirtyRate(this.#parts), done);
+    this.#run(measureDirtyRate(this.process, this.#parts.clock), done);
   }
 
   preflight(options: PreflightOptions, done: Completion<void>): void {

@@ -2,12 +2,14 @@
  * Creates empty placeholders for the disks that a migration would copy, so that a dry run can start
  * the destination QEMU too.
  */
+
 import { truncateSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { GuestDescription } from '../../../ports/hypervisor.ts';
+import type { PlacedImage } from '../../../ports/qemu/disk-images.ts';
 import { readDiskTerms } from '../disk-terms.ts';
 import { type ImageHost, Qcow2Server } from '../disks/images/qcow2-server.ts';
-import { type PlacedImage, withImages } from '../disks/placed-images.ts';
+import { withImages } from '../disks/placed-images.ts';
 
 /**
  * Creates an empty sparse image in `folder` for each copied disk, and returns the VM's launch

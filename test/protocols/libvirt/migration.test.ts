@@ -1,0 +1,115 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { DomainArrival } from '../../../src/protocols/libvirt/arrival.ts';
+import { allowedCookie, cookieText, readLaunch } from '../../../src/protocols/libvirt/launch.ts';
+import { Reclaim } from '../../../src/protocols/libvirt/reclaim.ts';
+import type { Sequence } from '../../../src/protocols/libvirt/sequence.ts';
+import { DomainSource, type DomainSourceTag } from '../../../src/protocols/libvirt/source.ts';
+import { DwcpError, failed, succeeded } from '../../../src/util/errors.ts';
+
+const RUNNING = { state: 'running', pausedBy: null };
+const PAUSED = { state: 'paused', pausedBy: 'migration' };
+const DOWN = new DwcpError('ERR_DWCP_CLOSED', 'libvirtd is down');
+const GONE = new DwcpError('ERR_DWCP_GUEST_FAILED', 'QEMU has exited');
+
+const outcomeOf = (value: unknown) =>
+  value instanceof DwcpError ? failed(value) : succeeded(value);
+
+/** The operations in order, and the ending. `answers` has each operation's results, by call. */
+function story(machine: Sequence<string>, answers: Record<string, unknown[]>): string {
+  const told: string[] = [];
+  let next = machine.step(succeeded(undefined));
+  while (next.type === 'do') {
+    told.push(next.operation);
+    next = machine.step(outcomeOf(answers[next.operation]?.shift()));
+  }
+  return [...told, next.outcome.ok ? 'ok' : next.outcome.error.code].join(' ');
+}
+
+/** A source whose Perform has begun. Both functions name an input's effects, without timers. */
+function performing(request: 'round' | 'stopAndCopy') {
+  const source = new DomainSource('web', 300);
+  const next = (input: object): string[] =>
+    source
+      .step({ ...input, nowUs: 0 } as Parameters<DomainSource['step']>[0])
+      .map((each) => (each.type === 'done' ? `${each.request} ${each.outcome.ok}` : each.type))
+      .filter((name) => !name.endsWith('Timer'));
+  const answer = (tag: DomainSourceTag, value?: unknown) =>
+    next({ type: 'answer', tag, outcome: outcomeOf(value) });
+  assert.deepEqual(next({ type: request }), ['readState']);
+  assert.deepEqual(answer('checking', RUNNING), ['noteRunning']);
+  assert.deepEqual(answer('noting'), ['execute']);
+  assert.deepEqual(answer('limiting'), ['perform']);
+  return { next, answer };
+}
+
+test('a domain is never frozen before Perform has returned', () => {
+  const { next, answer } = performing('round');
+  assert.deepEqual(answer('watch', PAUSED), ['setReading', 'round true']);
+  assert.deepEqual(next({ type: 'stopAndCopy' }), []);
+  assert.throws(() => next({ type: 'fence' }), /may not go from performing to freezing/);
+});
+
+test("a freeze counts only if the job's connection then finds the domain paused", () => {
+  for (const [state, isFenced] of [
+    [PAUSED, true],
+    [RUNNING, false],
+    [DOWN, false],
+  ] as const) {
+    const { next, answer } = performing('stopAndCopy');
+    assert.deepEqual(answer('performing'), ['performed', 'stopAndCopy true']);
+    assert.deepEqual(next({ type: 'fence' }), ['freeze']);
+    assert.deepEqual(answer('freezing'), ['readState']);
+    assert.deepEqual(answer('confirming', state), [`fence ${isFenced}`]);
+  }
+});
+
+test('a domain whose job is lost after Perform is not frozen', () => {
+  const { next, answer } = performing('stopAndCopy');
+  answer('performing');
+  assert.deepEqual(next({ type: 'broke', error: DOWN }), ['fail']);
+  assert.deepEqual(next({ type: 'fence' }), ['fence false']);
+});
+
+test('a round ends when the next pass has begun and the link is drained', () => {
+  const { next, answer } = performing('round');
+  assert.deepEqual(answer('sample', { ram: { 'dirty-sync-count': 1 } }), []);
+  assert.deepEqual(answer('sample', { ram: { 'dirty-sync-count': 2 } }), ['setReading', 'drain']);
+  assert.deepEqual(next({ type: 'drained', drained: { loadMs: 0 } }), ['setReading', 'round true']);
+});
+
+test('an abort thaws QEMU first, and waits for libvirtd and its job before it resumes', () => {
+  assert.equal(
+    story(new Reclaim(true), { lookForJob: [DOWN, true, false], readState: [PAUSED] }),
+    'thaw abortJob endJob lookForJob wait lookForJob wait lookForJob readState resume restoreSettings forget ok',
+  );
+});
+
+test("an abort does not undo an operator's pause", () => {
+  assert.doesNotMatch(story(new Reclaim(false), { readState: [PAUSED] }), /resume/);
+  const byUser = { state: 'paused', pausedBy: 'user' };
+  assert.doesNotMatch(story(new Reclaim(true), { readState: [byUser] }), /resume/);
+});
+
+test('an arrival claims that the VM never ran only if Finish was never sent', () => {
+  const arrive = (answers: Record<string, unknown[]>) =>
+    story(new DomainArrival('web', false), answers);
+  assert.equal(arrive({ noteFinishing: [GONE] }), 'noteFinishing ERR_DWCP_GUEST_FAILED');
+  assert.match(arrive({ finish: [DOWN], lookForJob: [DOWN], wait: [GONE] }), /OUTCOME_UNKNOWN$/);
+  assert.match(arrive({ finish: [DOWN], readState: [RUNNING] }), /readState settle ok$/);
+});
+
+test('a restarted agent repeats Finish only if the job lasts', () => {
+  const arrive = (lookForJob: boolean[]) =>
+    story(new DomainArrival('web', true), { lookForJob, readState: [RUNNING] });
+  assert.doesNotMatch(arrive([true, true, false]), /finish/);
+  assert.match(arrive(Array(200).fill(true)), /finish settle ok$/);
+});
+
+test("a peer's cookie loses its domain and its addresses", () => {
+  const cookie = `<qemu-migration><name>web</name><domain/><graphics listen="x"/></qemu-migration>`;
+  const allowed = cookieText(allowedCookie(cookie));
+  assert.match(allowed, /<name>web/);
+  assert.doesNotMatch(allowed, /domain|graphics/);
+  assert.throws(() => readLaunch({ uuid: '../x' }), /invalid description/);
+});
