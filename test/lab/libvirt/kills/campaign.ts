@@ -74,26 +74,28 @@ export class Campaign {
     const sides = this.#sides(plan);
     const witness = sides[fault.witness];
     const path = join(lab.agents.directory, `${witness}.fail`);
-    const agent = lab.host(witness).pids(/^\S*node .* agent /)[0] ?? assert.fail('no agent runs');
-    armFailPoint(path, { step, action: victim === 'link' ? 'cutLink' : 'stop', skip: 0, delayMs });
+    const host = victim === 'link' ? null : lab.host(sides[victim.side]);
+    const part = victim === 'link' ? null : victim.part;
+    const killsItself = part === 'agent' && host?.name === witness;
+    const action = host === null ? 'cutLink' : killsItself ? 'kill' : 'stop';
+    // This is nsenter, which stops with the agent, and wakes it.
+    const agent = lab.agents.pid(witness);
+    armFailPoint(path, { step, action, skip: 0, delayMs });
     const moving = this.#migrate(plan).catch((error: Error) => error);
-    const isReached = (): boolean => !isArmed(path) && (victim === 'link' || isFrozen(agent));
-    await until(isReached, step, PATIENTLY).catch(async () =>
-      assert.fail(`never ${step}: ${describeEnding(await moving)}`),
-    );
-    if (victim !== 'link') {
-      const host = lab.host(sides[victim.side]);
-      if (victim.part === 'agent') await lab.killAgent(host.name);
-      else if (victim.part === 'libvirtd') await host.killDaemon();
-      else await host.killKeepers();
-      if (victim.part !== 'agent' || host.name !== witness) process.kill(agent, 'SIGCONT');
-      if (victim.part === 'libvirtd') await host.startDaemon();
-      await this.#checkDaemons();
-      if (victim.part === 'agent') await lab.startAgent(host.name);
+    try {
+      const isReached = (): boolean => !isArmed(path) && (action !== 'stop' || isFrozen(agent));
+      await until(isReached, step, { ...PATIENTLY, everyMs: 5, seen: () => moving.then(describeEnding) });
+      if (part === 'agent') await lab.killAgent(host?.name ?? '');
+      if (part === 'libvirtd') await host?.killDaemon();
+      if (part === 'keeper') await host?.killKeepers();
+    } finally {
+      if (action === 'stop') process.kill(agent, 'SIGCONT');
     }
+    if (part === 'libvirtd') await host?.startDaemon();
+    await this.#checkDaemons();
+    if (part === 'agent') await lab.startAgent(host?.name ?? '');
     // libvirtd kills a waiting QEMU when it restarts. After the commit, only an operator can help.
-    const mayClaim =
-      victim !== 'link' && victim.side === 'destination' && victim.part === 'libvirtd';
+    const mayClaim = part === 'libvirtd' && host?.name === sides.destination;
     const result = await this.#settle(plan, mayClaim);
     const ending = await moving;
     assertNoDifference(ending);
