@@ -3,7 +3,10 @@ import { existsSync } from 'node:fs';
 import type { LocalLibvirt } from '../../../ports/domains.ts';
 import { DEFAULT_LIBVIRT_SOCKET, type LibvirtSettings } from '../../../ports/libvirt/daemon.ts';
 import { writtenFiles } from '../../../protocols/libvirt/definition.ts';
+import { parseXml } from '../../../protocols/libvirt/xml.ts';
 import { complete } from '../../../util/promised.ts';
+import { ImageRecords } from '../../qemu/disks/images/records.ts';
+import { refuseStaleDisks } from '../disks/destination.ts';
 import { HostLibvirt, type LocalLibvirtParts } from '../local-libvirt.ts';
 import { RealHook, rootOf } from './hook.ts';
 import { refuseUnknownOverlays } from './overlays.ts';
@@ -26,6 +29,9 @@ export function realLocalLibvirt(
     isPresent: () => hasLibvirt(libvirt),
     isSaved: (name) => existsSync(`${rootOf(socket)}/var/lib/libvirt/qemu/save/${name}.save`),
     checkFiles: (name, spec, done) =>
-      complete(() => refuseUnknownOverlays(name, writtenFiles(spec)), done),
+      complete(async () => {
+        refuseStaleDisks(new ImageRecords(dataDir), parseXml(spec.xml));
+        await refuseUnknownOverlays(name, writtenFiles(spec));
+      }, done),
   });
 }

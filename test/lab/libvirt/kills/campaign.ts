@@ -84,7 +84,11 @@ export class Campaign {
     const moving = this.#migrate(plan).catch((error: Error) => error);
     try {
       const isReached = (): boolean => !isArmed(path) && (action !== 'stop' || isFrozen(agent));
-      await until(isReached, step, { ...PATIENTLY, everyMs: 5, seen: () => moving.then(describeEnding) });
+      await until(isReached, step, {
+        ...PATIENTLY,
+        everyMs: 5,
+        seen: () => moving.then(describeEnding),
+      });
       if (part === 'agent') await lab.killAgent(host?.name ?? '');
       if (part === 'libvirtd') await host?.killDaemon();
       if (part === 'keeper') await host?.killKeepers();
