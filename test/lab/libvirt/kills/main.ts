@@ -13,7 +13,9 @@ await withCampaign(async (campaign) => {
     const { result, story } = await campaign.strike(plan, fault).catch((error: unknown) => {
       console.error(`seed ${seed} failed: ${plan.name}, ${describeFault(fault)}`);
       for (const { name, log } of campaign.lab.hosts)
-        console.error(`libvirtd on ${name}: ${log.slice(-1500)}`);
+        console.error(
+          `libvirtd on ${name}: ${log.replaceAll(/.*virNetSocketReadWire.*\n/g, '').slice(-1500)}`,
+        );
       throw error;
     });
     counts[result] += 1;
