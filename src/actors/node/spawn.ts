@@ -257,7 +257,14 @@ function spawnActors(
     }));
   const commands = new NodeCommands({ self, random, actor, changes, placement, vms });
   const recovery = new RecoveryCommands(host, {
-    ...{ ...parts, ...joined, ...wiring, peers, offNotes, changes, commands, members },
+    ...parts,
+    ...joined,
+    ...wiring,
+    peers,
+    offNotes,
+    changes,
+    commands,
+    members,
     boot: opened.group.boot,
     drains: placement.drains,
     lastImageEpoch: parts.vms.lastImageEpoch,

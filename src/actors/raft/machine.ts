@@ -6,6 +6,7 @@
 
 import type { Application, SnapshotDigest } from '../../protocols/consensus/application.ts';
 import { DIGEST_EVERY_ENTRIES } from '../../protocols/consensus/digests.ts';
+import { tailOf } from '../../protocols/raft/raft.ts';
 import { SessionMachine } from '../../protocols/raft/session-machine.ts';
 import type { Effect, Entry, Raft, Snapshot } from '../../protocols/raft/types.ts';
 import { assert } from '../../util/assert.ts';
@@ -51,7 +52,7 @@ export class ReplicaMachine {
   }
 
   tail(raft: Raft): LogTail {
-    const { lastTerm, lastIndex, entries } = raft.tail(this.appliedIndex);
+    const { lastTerm, lastIndex, entries } = tailOf(raft, this.appliedIndex);
     const applyTo = (application: Application): void => {
       const copy = new SessionMachine(application, SESSION_LIMITS);
       copy.restore(this.#sessions.encode());

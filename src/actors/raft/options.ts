@@ -36,8 +36,9 @@ export interface ReplicaOptions {
   readonly proposals?: Partial<ProposalLimits>;
   /** Called when the role, term, leader, voters or phase change. */
   readonly onStatus?: (status: ReplicaStatus) => void;
-  /** Called after the application has applied committed entries or restored a snapshot. */
+  /** Receives the function that reads the entries which are not applied yet. */
   readonly onTail?: (tail: () => LogTail) => void;
+  /** Called after the application has applied committed entries or restored a snapshot. */
   readonly onApplied?: (appliedIndex: number) => void;
   /** Reports events that an operator should see. */
   readonly report?: (fields: Readonly<Record<string, unknown>>, message: string) => void;

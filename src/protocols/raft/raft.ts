@@ -9,6 +9,7 @@
  * - configuration/: quorums and membership changes
  * - disk-queue: which writes are durable, and which messages wait for them
  */
+import { assert } from '../../util/assert.ts';
 import { applied } from './apply.ts';
 import { durable } from './durable.ts';
 import { electionTimer, startPreVote } from './election.ts';
@@ -24,21 +25,31 @@ import { start } from './start.ts';
 import { ReplicaState } from './state.ts';
 import { statusOf } from './status.ts';
 import { transferLeadership } from './succession.ts';
-import type { Effect, Input, Raft, RaftOptions, Timed } from './types.ts';
+import type { Effect, Entry, Input, Raft, RaftOptions, Timed } from './types.ts';
 
 export function createRaft(options: RaftOptions): Raft {
   const state = new ReplicaState(options);
-  return {
-    step: (input) => step(state, input),
-    status: () => statusOf(state),
-    tail: (afterIndex) => {
-      const { firstIndex, lastIndex, lastTerm } = state.log;
-      if (afterIndex + 1 < firstIndex) return { lastTerm: 0, lastIndex: afterIndex, entries: [] };
-      const length = Math.max(0, lastIndex - afterIndex);
-      const entries = Array.from({ length }, (_, at) => state.log.at(afterIndex + 1 + at));
-      return { lastTerm, lastIndex, entries };
-    },
-  };
+  const raft: Raft = { step: (input) => step(state, input), status: () => statusOf(state) };
+  states.set(raft, state);
+  return raft;
+}
+
+/** Keeps `tailOf` out of the public interface. */
+const states = new WeakMap<Raft, ReplicaState>();
+
+export interface RaftTail extends Pick<ReplicaState['log'], 'lastTerm' | 'lastIndex'> {
+  readonly entries: readonly Entry[];
+}
+
+/** The entries after an index, committed or not. None if they were compacted away. */
+export function tailOf(raft: Raft, afterIndex: number): RaftTail {
+  const log = states.get(raft)?.log;
+  assert(log !== undefined, 'the raft comes from createRaft');
+  const { firstIndex, lastIndex, lastTerm } = log;
+  if (afterIndex + 1 < firstIndex) return { lastTerm: 0, lastIndex: afterIndex, entries: [] };
+  const length = Math.max(0, lastIndex - afterIndex);
+  const entries = Array.from({ length }, (_, at) => log.at(afterIndex + 1 + at));
+  return { lastTerm, lastIndex, entries };
 }
 
 function step(state: ReplicaState, input: Timed<Input>): readonly Effect[] {

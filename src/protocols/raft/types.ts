@@ -560,12 +560,6 @@ export interface RaftStatus {
 }
 
 export interface Raft {
-  /** The entries after an index, committed or not. None if they were compacted away. */
-  readonly tail: (afterIndex: LogIndex) => {
-    readonly lastTerm: Term;
-    readonly lastIndex: LogIndex;
-    readonly entries: readonly Entry[];
-  };
   readonly step: (input: Timed<Input>) => readonly Effect[];
   readonly status: () => RaftStatus;
 }

@@ -205,7 +205,7 @@ test('one reader too many is refused with the reason, until another leaves', asy
 test('the whole page fits into 60 KB', () => {
   const files = readPageFiles();
   const packed = [...files.values()].reduce((sum, file) => sum + file.packed.length, 0);
-  assert.ok(files.size === 13 && packed < 60_000, `${packed} bytes`);
+  assert.ok(files.size === 14 && packed < 60_000, `${packed} bytes`);
 });
 
 test('an action needs its own origin, a session, a sound body and its word in page.actions', async () => {
