@@ -33,6 +33,8 @@ const SHARES = {
   holds: 25,
   /** Hosts are drained and rebooted, and a VM has autostart. */
   maintenance: 20,
+  /** The run ends with a lost quorum and a restored backup. */
+  disaster: 30,
   /** The QEMU VMs are libvirt's domains. */
   domains: 30,
 } as const;

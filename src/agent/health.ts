@@ -41,7 +41,7 @@ export function healthOf(node: DwcpNode): Health {
 }
 
 const TWO_VOTERS =
-  'the cluster has two voters, so losing either one stops all decisions; add a third host or a witness';
+  'the cluster has two voters, so losing either one stops all decisions; add a third host, or a witness with: dwcp group add HOST --witness';
 
 function noQuorum(cause: string | null): string {
   return `${cause ?? 'no quorum'}. No VM can start or migrate. Bring hosts back or, if they are lost for ever, see: dwcp group recover --help`;

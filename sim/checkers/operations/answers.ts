@@ -1,5 +1,7 @@
 /** A command that reports success has done what it says. */
+
 import type { ClaimReceipt, GroupChange, GroupMember, MigrationReceipt } from '../../../src/api.ts';
+import type { RestoreReport } from '../../../src/ports/recovery.ts';
 import type { VmPlace, VmSpec } from '../../../src/ports/vms.ts';
 import type { Call } from '../../operations/operator/commands.ts';
 import type { Site } from '../../operations/site/site.ts';
@@ -50,6 +52,14 @@ function lieOf(site: Site, history: History, call: Call, value: unknown): string
       for (const [key, known] of history.definitions) {
         if (!key.startsWith(`${command.vm} `) || known.endedUs >= beganUs) continue;
         known.replacedUs = Math.min(known.replacedUs, site.world.nowUs);
+      }
+      return null;
+    case 'restore':
+      for (const vm of (value as RestoreReport).restored) {
+        const [saved] = [...history.definitions]
+          .filter(([key]) => key.startsWith(`${vm} `) && key !== keyOf(vm, null))
+          .sort(([, a], [, b]) => b.endedUs - a.endedUs);
+        if (saved !== undefined) saved[1].replacedUs = Number.POSITIVE_INFINITY;
       }
       return null;
     case 'start':

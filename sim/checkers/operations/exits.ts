@@ -1,7 +1,8 @@
 /**
- * Checks that an agent exits by itself only after a disk failure, a replaced data directory, or its
- * removal from the cluster. A removed host's agent must leave no VM running.
+ * Checks that an agent exits by itself only after a disk failure, a replaced data directory, a
+ * forced recovery, or its removal from the cluster. A removed host's agent must leave no VM running.
  */
+import { RestartNeeded } from '../../../src/actors/consensus/cluster-errors.ts';
 import type { Site } from '../../operations/site/site.ts';
 
 export function watchExits({ journal, world, agents, copies }: Site): void {
@@ -14,6 +15,7 @@ export function watchExits({ journal, world, agents, copies }: Site): void {
   });
   journal.on('directoryReplaced', (host) => replaced.add(host.name));
   journal.on('agentExited', (host, { error, hadStarted }) => {
+    if (error instanceof RestartNeeded) return;
     if (!hadStarted || agents.hurt.has(host) || replaced.has(host.name)) return;
     if (!leaving.has(host.name)) return world.violate('exits', `${host.name}: ${error.message}`);
     const left = copies.on(host).find(({ process }) => process.runs && !process.isFrozen);

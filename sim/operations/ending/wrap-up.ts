@@ -2,6 +2,7 @@
  * After the faults are healed, one operator repairs the site using only commands. Each stage has a
  * deadline.
  */
+
 import { quorumOf } from '../../../src/protocols/consensus/quorum.ts';
 import type { Custody } from '../../checkers/operations/custody.ts';
 import { libvirtLeftover } from '../../checkers/operations/domains.ts';
@@ -15,6 +16,7 @@ import { reconnect } from '../tasks/outages.ts';
 import { bringUp } from '../tasks/recovery.ts';
 import { needsRepair, repair } from '../tasks/repair.ts';
 import { demand, holds } from './demand.ts';
+import { loseQuorum, restoreVm } from './disaster.ts';
 import { drill } from './drills.ts';
 import { rebootDrill, reopenHosts } from './maintenance.ts';
 import { mishap } from './mishaps.ts';
@@ -69,6 +71,13 @@ export function* wrapUp(op: Operator, { custody, unanswered }: FinalChecks): Scr
     30,
     holds(op, () => custody.unattended()),
   );
+  for (const story of site.features.has('disaster') ? [loseQuorum, restoreVm] : []) {
+    for (const machine of site.machines) machine.hurry();
+    yield* demand(op, 'quorum-commits', 150, () => repairCluster(op));
+    yield* demand(op, 'way-out', 60, () => startAll(op, custody));
+    yield* story(op);
+    yield* demand(op, 'way-out', 90, () => startAll(op, custody));
+  }
   return null;
 }
 

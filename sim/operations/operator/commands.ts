@@ -1,6 +1,6 @@
 /** The commands of the command line that change something, as data. */
 import type { MigrationIds } from '../../../src/actors/migration/new-id.ts';
-import type { NodeCommands } from '../../../src/actors/node/operator/commands.ts';
+import type { SpawnedNode } from '../../../src/actors/node/spawn.ts';
 import type {
   ClaimReceipt,
   ClaimTerms,
@@ -11,6 +11,7 @@ import type {
 import type { DomainOptions } from '../../../src/ports/domains.ts';
 import type { MigrateOptions } from '../../../src/ports/move.ts';
 import type { Plan, PlanGoal, VmRules } from '../../../src/ports/placement.ts';
+import type { Backup, RecoveryReport, RestoreReport } from '../../../src/ports/recovery.ts';
 import type { VmPlace, VmSpec } from '../../../src/ports/vms.ts';
 import type { Completion } from '../../../src/util/errors.ts';
 import type { SimHost } from '../../world/host.ts';
@@ -40,9 +41,16 @@ export type Command =
   | { readonly type: 'proposePlan'; readonly goal: PlanGoal }
   | { readonly type: 'runPlan'; readonly planId: string }
   | { readonly type: 'stopPlan' | 'cutoverPlan'; readonly planId: string }
+  | { readonly type: 'recover'; readonly isDryRun: boolean }
+  | { readonly type: 'backup' }
+  | { readonly type: 'restore'; readonly text: string }
+  | { readonly type: 'confirm'; readonly vm: string }
   | { readonly type: 'group'; readonly change: GroupChange };
 
 interface Results {
+  readonly recover: RecoveryReport;
+  readonly backup: Backup;
+  readonly restore: RestoreReport;
   readonly start: VmPlace;
   readonly claim: ClaimReceipt;
   readonly migrate: MigrationReceipt;
@@ -62,7 +70,8 @@ export interface Call {
 
 const OPERATOR = 'ada';
 
-export function send(commands: NodeCommands, command: Command, done: Completion<unknown>): void {
+export function send(node: SpawnedNode, command: Command, done: Completion<unknown>): void {
+  const { commands, recovery } = node;
   switch (command.type) {
     case 'define':
       return commands.define(command.vm, command.spec, done, command);
@@ -94,6 +103,14 @@ export function send(commands: NodeCommands, command: Command, done: Completion<
       return commands.cutoverPlan(command.planId, done);
     case 'stopPlan':
       return commands.stopPlan(command.planId, done);
+    case 'recover':
+      return recovery.recover(OPERATOR, command.isDryRun, done);
+    case 'backup':
+      return recovery.backups.take(done);
+    case 'restore':
+      return recovery.backups.restore(command.text, done);
+    case 'confirm':
+      return recovery.backups.confirm([command.vm], done);
     case 'group':
       return commands.changeGroup(command.change, done);
   }

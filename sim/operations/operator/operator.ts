@@ -118,7 +118,7 @@ export class Operator {
         world.schedule(world.nowUs + LOOK_FOR_AGENT_US, 'wait', 'operator', null, watch);
     };
     journal.note('asked', host, { call });
-    host.after(TYPING_US, 'command', () => send(node.commands, command, answer), command);
+    host.after(TYPING_US, 'command', () => send(node, command, answer), command);
     watch();
   }
 

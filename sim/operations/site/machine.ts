@@ -2,7 +2,9 @@
  * The physical controls of one host: its power switch, its storage cable, and its agent's
  * supervisor.
  */
+import { REJOIN_KEY } from '../../../src/actors/consensus/owner-records.ts';
 import type { StartNodeOptions } from '../../../src/api.ts';
+import { forgetCluster } from '../../../src/storage/forget-cluster.ts';
 import type { DwcpError } from '../../../src/util/errors.ts';
 import { storageOf } from '../../hypervisor/disk/storage.ts';
 import type { SimHost } from '../../world/host.ts';
@@ -23,6 +25,7 @@ export class Machine {
   isIsolated = false;
   readonly #site: Site;
   #isAgentHeld = false;
+  #mustRejoin = false;
   #isUnplugged = false;
   #backAtUs = 0;
   #locks = 0;
@@ -36,7 +39,20 @@ export class Machine {
   /** Starts the agent when an ordinary fault ends, unless the host is being kept down. */
   boot(): void {
     if (this.#isAgentHeld) this.host.crash();
-    else this.#site.agents.boot(this.host);
+    else if (!this.#mustRejoin) this.#site.agents.boot(this.host);
+    else {
+      forgetCluster(this.host.disk, REJOIN_KEY, ({ ok }) => {
+        this.#mustRejoin = !ok;
+        this.boot();
+      });
+    }
+  }
+
+  /** `dwcp host rejoin`. The VMs keep running. */
+  rejoin(): void {
+    this.#mustRejoin = true;
+    this.exit = null;
+    this.stopAgent(0);
   }
 
   /** Stops only the agent, so the VMs keep running. The supervisor restarts it after `forUs`. */

@@ -23,7 +23,7 @@ export function twoClusters(own: IntroducedHost, peer: IntroducedHost): DwcpErro
   const [ours, theirs] = [own, peer].map(({ identity }) => identity ?? 'no identity yet');
   const what = `"${own.host}" (${ours}) and "${peer.host}" (${theirs}) are in two different clusters, probably because wiped hosts were bootstrapped again`;
   return new DwcpError('ERR_DWCP_IDENTITY', what, {
-    hint: `Choose the cluster to keep. For each host of the other one: shut down its VMs, remove it from the cluster that you keep, and ${JOIN_AGAIN}. See "A second bootstrap" in docs/how-to/recovery.md. ${KEEP_OLD_DIRECTORY}`,
+    hint: `Choose the cluster to keep. For each host of the other one: shut down its VMs, stop its agent, and run "dwcp host rejoin" on it. See "A second bootstrap" in docs/how-to/recovery.md. ${KEEP_OLD_DIRECTORY}`,
   });
 }
 

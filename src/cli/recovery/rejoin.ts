@@ -24,11 +24,10 @@ export async function rejoin(options: ConnectionOptions): Promise<void> {
   }
   const hasRejoined = await awaitAgent(options, JOIN_WITHIN_MS, async (client) => {
     const { leader, cluster } = (await client.status()).group;
-    const members = await client.groupMembers();
-    // The member that it replaces is listed too, but a backup is current only once this one is in.
-    if (leader === null || cluster?.problem || !members.some((each) => each.host === host))
-      return false;
-    return (await client.recovery({ type: 'backup' })).isCurrent;
+    if (leader === null || cluster?.problem) return false;
+    // Confirming no VM changes nothing, but takes a commit, which only a member gets.
+    await client.recovery({ type: 'confirm', vms: [] });
+    return true;
   });
   if (!hasRejoined) throw notYet(host);
   printResult(options, { host, hasRejoined }, `${host} is back in its cluster`);

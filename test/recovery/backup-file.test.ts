@@ -1,0 +1,46 @@
+/** The backup file is read whole and unchanged, or not at all. */
+import assert from 'node:assert/strict';
+import { it } from 'node:test';
+import fc from 'fast-check';
+import { decodeBackup, encodeBackup, portable } from '../../src/actors/recovery/backup-file.ts';
+import { NO_RULES } from '../../src/ports/placement.ts';
+import { OwnershipMachine } from '../../src/protocols/ownership/machine.ts';
+import { sha256Hex } from '../../src/system/sha256.ts';
+import { outcomeOf } from '../../src/util/errors.ts';
+
+const spec = { kind: 'memory', memoryBytes: 2 ** 20, dirtyBytesPerSec: 0 } as const;
+const definition = { spec, images: null, autostart: true };
+const SAVED = { cluster: 'c', takenAtMs: 1, vms: [{ vm: 'vm1', definition, rules: NO_RULES }] };
+const TEXT = encodeBackup(SAVED, sha256Hex);
+
+it('refuses a backup that is cut or changed anywhere', () => {
+  assert.deepEqual(decodeBackup(TEXT, sha256Hex), SAVED);
+  const change = (at: number, insert: string, isCut: boolean): void => {
+    const text = TEXT.slice(0, at) + insert + (isCut ? '' : TEXT.slice(at + 1));
+    const read = outcomeOf(() => decodeBackup(text, sha256Hex));
+    if (read.ok) assert.deepEqual(read.value, SAVED);
+    else assert.equal(read.error.code, 'ERR_DWCP_CORRUPT');
+  };
+  fc.assert(fc.property(fc.nat(TEXT.length), fc.string({ maxLength: 3 }), fc.boolean(), change));
+});
+
+it('names the disk that a VM has moved to, and its host', () => {
+  const machine = new OwnershipMachine();
+  const entry = { vm: 'vm1', by: { type: 'registered' }, migration: null } as const;
+  const run = (host: string, epoch: number, file: string): void => {
+    const by = { type: 'migrated', migrationId: 'm', from: 'a' } as const;
+    machine.histories.ownerChanged({ ...entry, owner: host, epoch, ...(epoch > 1 && { by }) });
+    const images = [{ drive: 'vda', file, format: 'raw', backingFiles: [], isShared: false }];
+    machine.histories.ran({ type: 'ran', vm: 'vm1', epoch, host, images });
+  };
+  run('a', 1, '/old.raw');
+  run('b', 2, '/new.raw');
+  const args = ['-drive', 'file=/old.raw,format=raw'];
+  const defined = {
+    spec: { kind: 'qemu', args, sharedDisks: [], localDisks: ['/old.raw'] },
+    images: { host: 'a', epoch: 0 },
+  } as const;
+  const saved = portable('vm1', defined, { self: 'c', machine, lastImageEpoch: () => 0 });
+  assert.deepEqual(saved.images, { host: 'b', epoch: 2 });
+  assert.match(saved.spec.kind === 'qemu' ? saved.spec.args.join() : '', /file=\/new\.raw/);
+});

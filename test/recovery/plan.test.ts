@@ -1,0 +1,105 @@
+/** What a forced recovery makes of a surviving log, and when it is refused. */
+import assert from 'node:assert/strict';
+import { it } from 'node:test';
+import { OwnershipMachine } from '../../src/protocols/ownership/machine.ts';
+import type { OwnershipCommand } from '../../src/protocols/ownership/types.ts';
+import { nonceOf } from '../../src/protocols/ownership/upgrade.ts';
+import { recover } from '../../src/protocols/recovery/plan.ts';
+import { absentHosts, isRecovered } from '../../src/protocols/recovery/record.ts';
+import { refusalToRecover } from '../../src/protocols/recovery/refusal.ts';
+import type { Survivor } from '../../src/protocols/recovery/survivors.ts';
+import { doubted, refusalOfUnconfirmed } from '../../src/protocols/recovery/unconfirmed.ts';
+
+const HOSTS = ['a', 'b', 'c', 'd', 'e'];
+const TERMS = { identity: 'b'.repeat(32), why: 'a test', atMs: 1, doubt: doubted };
+const ON_DISK = JSON.stringify({ spec: { kind: 'qemu', sharedDisks: ['/san/vm'] } });
+
+function logOf(...commands: readonly OwnershipCommand[]): OwnershipMachine {
+  const machine = new OwnershipMachine({ initialVoters: HOSTS });
+  for (const host of HOSTS) {
+    machine.apply({ type: 'begin', host, bootCount: 1, nonce: nonceOf(`dir-${host}`, '1') });
+  }
+  machine.apply({ type: 'upgrade', host: 'a', identity: 'a'.repeat(32) });
+  machine.apply({ type: 'put', host: 'a', key: 'vm/vm', revision: 0, text: ON_DISK });
+  for (const command of commands) assert.ok(machine.apply(command).ok, command.type);
+  return machine;
+}
+
+function survivor(host: string, known: Partial<Survivor> = {}): Survivor {
+  const log = { era: 1, appliedIndex: 9, lastTerm: 2, lastIndex: 9, leader: null };
+  const idle = { linked: [], isRecovering: false, copies: [], ended: [] };
+  return { host, directoryId: `dir-${host}`, ...log, ...idle, ...known };
+}
+
+const startOn = (host: string) => ({ type: 'register', vm: 'vm', host }) as const;
+const copy = (epoch: number, isFrozen = false) => ({ copies: [{ vm: 'vm', epoch, isFrozen }] });
+const MOVE = { vm: 'vm', epoch: 1, migrationId: 'm' };
+const A_TO_C: readonly OwnershipCommand[] = [
+  startOn('a'),
+  { type: 'prepare', ...MOVE, from: 'a', to: 'c' },
+  { type: 'commit', ...MOVE, host: 'c' },
+];
+
+function fate(machine: OwnershipMachine, ...survivors: readonly Survivor[]): string {
+  const [vm] = recover(machine, survivors, TERMS).vms;
+  return `${vm?.state} ${machine.get('vm')?.owner}`;
+}
+
+it('leaves absent hosts their VMs, under a new identity and a far higher epoch', () => {
+  const machine = logOf(startOn('c'));
+  recover(machine, [survivor('a'), survivor('b')], TERMS);
+  const next = new OwnershipMachine({ initialVoters: HOSTS });
+  next.beginEra(machine.encode());
+  assert.equal(next.get('vm')?.owner, 'c');
+  assert.ok((next.get('vm')?.epoch ?? 0) > 1_000_000);
+  assert.deepEqual([next.upgrade.identity, next.charter.era.number], [TERMS.identity, 2]);
+  assert.deepEqual(next.hosts.voters(), ['a', 'b']);
+  assert.deepEqual(absentHosts(next), ['c', 'd', 'e']);
+  assert.match(refusalOfUnconfirmed('vm', next)?.hint ?? '', /dwcp vm confirm vm --is-off/);
+  next.apply({ type: 'dismiss', host: 'c', isFenced: true });
+  next.apply({ type: 'join', host: 'c' });
+  assert.deepEqual(absentHosts(next), ['d', 'e']);
+});
+
+it('believes a running process more than a log that lacks its commit', () => {
+  const machine = logOf(startOn('c'));
+  assert.equal(fate(machine, survivor('a', copy(1, true)), survivor('b', copy(2))), 'running b');
+  assert.equal(refusalOfUnconfirmed('vm', machine), null);
+});
+
+it('does not give a VM back to a process that it was claimed from', () => {
+  const claim = { type: 'claim', vm: 'vm', epoch: 1, host: 'c', operator: 'ada' } as const;
+  assert.equal(fate(logOf(startOn('a'), claim), survivor('a', copy(1))), 'absent c');
+});
+
+it('leaves a frozen copy to the operator, unless the VM is known to have run elsewhere', () => {
+  const machine = logOf(...A_TO_C);
+  assert.equal(fate(machine, survivor('a', copy(1, true))), 'frozen a');
+  assert.ok(machine.list().every(isRecovered));
+  const ran = { type: 'ran', vm: 'vm', epoch: 2, host: 'c', images: [] } as const;
+  assert.equal(fate(logOf(...A_TO_C, ran), survivor('a', copy(1, true))), 'absent c');
+});
+
+it("frees a survivor's VM only if that host knows it to have ended", () => {
+  const ended = [{ vm: 'vm', epoch: 1 }];
+  assert.equal(fate(logOf(startOn('a')), survivor('a', { ended })), 'stopped undefined');
+  assert.equal(fate(logOf(startOn('a')), survivor('a')), 'unknown a');
+});
+
+it('counts a reinstalled host as absent', () => {
+  const empty = survivor('b', { directoryId: 'new', lastTerm: 0, lastIndex: 0, appliedIndex: 0 });
+  assert.deepEqual(recover(logOf(), [survivor('a'), empty], TERMS).survivors, ['a']);
+});
+
+it('is refused with a quorum, behind a longer log, or while an absent host lives', () => {
+  const refusal = (...peers: readonly Survivor[]): string => {
+    const error = refusalToRecover(survivor('a'), peers, logOf());
+    return `${error?.message} ${error?.hint}`;
+  };
+  assert.equal(refusalToRecover(survivor('a'), [survivor('b')], logOf()), null);
+  assert.match(refusal(survivor('b'), survivor('c')), /3 of its 5 voters/);
+  assert.match(refusal(survivor('b', { leader: 'c' })), /"c" leads it/);
+  assert.match(refusal(survivor('b', { lastIndex: 10 })), /Run on b/);
+  assert.match(refusal(survivor('b', { linked: ['a', 'd'] })), /"d" is not off/);
+  assert.match(refusal(survivor('b', { isRecovering: true })), /another recovery/);
+});
