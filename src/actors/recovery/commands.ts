@@ -1,7 +1,7 @@
 /** Spawns the actors of recovery, and offers its commands in callback form and as promises. */
 import type { GroupMember } from '../../ports/group/group.ts';
 import type { ClusterRecovery, RecoveryReport } from '../../ports/recovery.ts';
-import { type Completion, failed, outcomeOf } from '../../util/errors.ts';
+import { type Completion, failed, outcomeOf, succeeded } from '../../util/errors.ts';
 import { accept } from '../../util/input/form.ts';
 import { nodeId, operatorName } from '../../util/input/name.ts';
 import type { OpenCalls } from '../../util/open-calls.ts';
@@ -57,12 +57,14 @@ export class RecoveryCommands {
   }
 
   addWitness(said: string, done: Completion<readonly GroupMember[]>): void {
-    const { drains, commands } = this.#parts;
+    const { drains, commands, members } = this.#parts;
     const host = outcomeOf(() => accept(nodeId, 'the host', said));
     if (!host.ok) return done(host);
     drains.closeWitness(host.value, (closed) => {
-      if (closed.ok) commands.changeGroup({ type: 'add', host: host.value }, done);
-      else done(closed);
+      if (!closed.ok) return done(closed);
+      commands.changeGroup({ type: 'add', host: host.value }, (added) => {
+        done(added.ok ? succeeded(members()) : added);
+      });
     });
   }
 
