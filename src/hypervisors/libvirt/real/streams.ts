@@ -9,14 +9,14 @@ import { readStartTicks } from '../../process-fence.ts';
 import { openRamDigests } from '../../qemu/digests/ram-digests.ts';
 import type { Qmp } from '../../qemu/qmp.ts';
 import { QemuFeeder } from '../../qemu/stream/feeder.ts';
-import { PageCarrier } from '../../qemu/stream/page-carrier.ts';
+import { PageCarrier, SHORT_QUEUE } from '../../qemu/stream/page-carrier.ts';
 import { SourceDigests } from '../../qemu/stream/source-digests.ts';
 
 export function realStreams(directory: string): DomainStreams {
   return {
     newSocket: () => newSocket(directory),
     hasRoomToStage: (memoryBytes) => freeMemoryBytes() > memoryBytes,
-    openPageCarrier: (options, memoryBytes, key) => new PageCarrier(options, memoryBytes, key),
+    openPageCarrier: (options, memoryBytes, key) => new PageCarrier(options, memoryBytes, key, SHORT_QUEUE),
     openDigests: (vm, key, done) => complete(() => SourceDigests.of(vm, monitorOf(vm), key), done),
     openFeeder: (options, pid) => new QemuFeeder(options, pid),
     readDigests: (pid, { description, digestKey }, firstPage, pageCount) => {

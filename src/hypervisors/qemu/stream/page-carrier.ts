@@ -23,16 +23,23 @@ import { reserveMemory } from '../../free-memory.ts';
 import { WINDOW_BYTES } from '../carrier.ts';
 import { PAGE_BYTES } from '../memory.ts';
 
+export interface PageQueue {
+  /** The limit on pages that were read from QEMU but not yet sent. */
+  readonly backlogBytes: number;
+  /** The limit on unacknowledged batches of pages. Each holds at most one backlog. */
+  readonly batchesMax: number;
+}
+
 /**
- * The limit on pages that were read from QEMU but not yet sent. This backlog is drained after each
- * pre-copy round, so that no old pages add to the downtime.
+ * Keeps a link with a long round trip busy. It is drained after each pre-copy round, so that no old
+ * pages add to the downtime.
  */
-const BACKLOG_BYTES = 8 * 2 ** 20;
+const LONG_QUEUE: PageQueue = { backlogBytes: 8 * 2 ** 20, batchesMax: 16 };
 /**
- * The limit on unacknowledged batches of pages. It takes many to keep a link with a long round trip
- * busy.
+ * For a QEMU that pauses the VM by itself, as under libvirt. It takes queued pages for sent, so all
+ * of them may add to the downtime.
  */
-const BATCHES_MAX = 16;
+export const SHORT_QUEUE: PageQueue = { backlogBytes: 2 ** 20, batchesMax: 4 };
 /**
  * The smallest batch worth sending while the link is busy, because pages compress better together.
  * The link counts as busy with this many pages in flight.
@@ -63,6 +70,7 @@ export class PageCarrier implements Carrier {
   #isWhole = false;
   /** The page count of each batch in flight, oldest first. */
   readonly #batches: number[] = [];
+  readonly #batchesMax: number;
   /** False for an older destination, which cannot wait for a chunk by its sequence number. */
   readonly #peerAwaitsPages: boolean;
   #lastPagesPoll: NodeJS.Timeout | undefined;
@@ -72,8 +80,9 @@ export class PageCarrier implements Carrier {
   #onCarried: (() => void) | null = null;
   #isClosed = false;
 
-  constructor(options: CarrierOptions, memoryBytes: number, digestKey: DigestKey) {
+  constructor(options: CarrierOptions, memoryBytes: number, digestKey: DigestKey, queue: PageQueue = LONG_QUEUE) {
     const { link, transferId, epoch, profile, listenPath } = options;
+    this.#batchesMax = queue.batchesMax;
     this.#peerAwaitsPages = digestKey !== null;
     this.#onWritten = options.onWritten;
     this.#onFailure = options.onFailure;
@@ -95,7 +104,7 @@ export class PageCarrier implements Carrier {
       );
       this.#control = control;
       this.#source = openQemuSource(
-        { shadow: this.#shadow, listenPath, controlPath, backlogBytes: BACKLOG_BYTES },
+        { shadow: this.#shadow, listenPath, controlPath, backlogBytes: queue.backlogBytes },
         (event) => this.#happened(event),
       );
     } catch (error) {
@@ -209,7 +218,8 @@ export class PageCarrier implements Carrier {
     // Send even a small batch if little is in flight. Holding it back for an acknowledgement would
     // add a round trip at the end of each pre-copy round.
     const isWorth = waiting >= BATCH_PAGES_MIN || underWay < BATCH_PAGES_MIN;
-    if (waiting > 0 && (isWorth || this.#ramEnded) && this.#batches.length < BATCHES_MAX) {
+    const hasRoom = this.#batches.length < this.#batchesMax;
+    if (waiting > 0 && (isWorth || this.#ramEnded) && hasRoom) {
       this.#dirty.clear();
       this.#batches.push(this.#source.takeDirty(this.#dirty));
       this.#pages.send(this.#dirty);
