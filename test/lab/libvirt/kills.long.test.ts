@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { statSync } from 'node:fs';
 import { test } from 'node:test';
 import { imageOf } from '../../../bench/libvirt/cluster/domains.ts';
+import { LOCAL_IMAGES } from '../../../bench/libvirt/cluster/host.ts';
 import { until } from '../../util/until.ts';
 import { DOMAINS, withCampaign } from './kills/campaign.ts';
 import type { Fault } from './kills/faults.ts';
@@ -23,6 +24,27 @@ test('domains migrate with their disks under faults', async (t) => {
     await t.test('a frozen source does not run again when its libvirtd restarts', async () => {
       const { result } = await campaign.strike(DIRECT, atSource('libvirtd', 'after put fence'));
       assert.equal(result, 'moved');
+    });
+
+    await t.test('an overlay migrates to another path, without its backing file', async () => {
+      const plan = { ...STREAM, name: 'overlay' };
+      const [a, b] = [lab.host('a'), lab.host('b')];
+      const target = `${LOCAL_IMAGES}/elsewhere.qcow2`;
+      await campaign.adopt(plan);
+      await a.virsh('snapshot-create-as', plan.name, 'top', '--disk-only', '--no-metadata');
+      await assert.rejects(
+        lab.client('a').migrate(plan.name, { to: 'b' }, () => {}),
+        /not set to be copied/,
+      );
+      const options = { to: 'b', diskChoices: { hda: target } };
+      assert.ok((await lab.client('a').migrate(plan.name, options, () => {})).verified);
+      await lab.countsOn('b', plan.name, 20);
+      for (const flags of [[], ['--inactive']]) {
+        const files = (await b.virsh('dumpxml', plan.name, ...flags)).match(
+          /(?<=source file=')[^']+/g,
+        );
+        assert.deepEqual(files, [target]);
+      }
     });
 
     await t.test('a shared image that libvirt would give to root does not migrate', async () => {

@@ -16,7 +16,8 @@ export function realStreams(directory: string): DomainStreams {
   return {
     newSocket: () => newSocket(directory),
     hasRoomToStage: (memoryBytes) => freeMemoryBytes() > memoryBytes,
-    openPageCarrier: (options, memoryBytes, key) => new PageCarrier(options, memoryBytes, key, SHORT_QUEUE),
+    openPageCarrier: (options, memoryBytes, key) =>
+      new PageCarrier(options, memoryBytes, key, SHORT_QUEUE),
     openDigests: (vm, key, done) => complete(() => SourceDigests.of(vm, monitorOf(vm), key), done),
     openFeeder: (options, pid) => new QemuFeeder(options, pid),
     readDigests: (pid, { description, digestKey }, firstPage, pageCount) => {

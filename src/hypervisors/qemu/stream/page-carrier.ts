@@ -80,7 +80,12 @@ export class PageCarrier implements Carrier {
   #onCarried: (() => void) | null = null;
   #isClosed = false;
 
-  constructor(options: CarrierOptions, memoryBytes: number, digestKey: DigestKey, queue: PageQueue = LONG_QUEUE) {
+  constructor(
+    options: CarrierOptions,
+    memoryBytes: number,
+    digestKey: DigestKey,
+    queue: PageQueue = LONG_QUEUE,
+  ) {
     const { link, transferId, epoch, profile, listenPath } = options;
     this.#batchesMax = queue.batchesMax;
     this.#peerAwaitsPages = digestKey !== null;
