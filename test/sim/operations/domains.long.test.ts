@@ -108,7 +108,7 @@ describe('a domain in the scenario operations', () => {
     const story = migration('finish', ({ site, owner }) => site.machine(owner).stopAgent(500_000));
     const holdsNothing = (start: Keepers['start']): Keepers['start'] =>
       function (this: Keepers, client) {
-        return start.call(this, { ...client, holders: new Set() });
+        return start.call(this, { ...client, holders: new Set<number | 'agent'>() });
       };
     proves(story, /^libvirtd-answers: /, [Keepers.prototype, 'start', holdsNothing]);
   });
