@@ -7,6 +7,8 @@ name=$1 files=$2
 shift 2
 mount -t tmpfs -o mode=755 tmpfs /run
 mkdir -p /run/libvirt /run/lock /run/ram /run/lab/dev
+# As dwcp advises for shared RAM. A kernel without transparent huge pages refuses the option.
+mount -t tmpfs -o huge=within_size,mode=755 tmpfs /run/ram 2>/dev/null || true
 umount -l /sys/fs/cgroup 2>/dev/null || true
 mount -t sysfs sysfs /sys
 
