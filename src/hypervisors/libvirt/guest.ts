@@ -43,7 +43,7 @@ export class DomainGuest implements Guest {
   #isMigrating = false;
   #isKilled = false;
 
-  constructor(domain: Domain) {
+  constructor(domain: Domain, arrivesDirectly = false) {
     const { name, memoryBytes } = domain.reference;
     this.#domain = domain;
     this.reference = domain.reference;
@@ -51,7 +51,7 @@ export class DomainGuest implements Guest {
     this.description = { kind: 'libvirt', name, ...sizes, machine: {}, launch: {} };
     const { host, pid } = domain;
     const { clock } = host;
-    this.#memory = new DomainMemory({ ram: host.ram, clock, process: domain });
+    this.#memory = new DomainMemory({ ram: host.ram, clock, process: domain }, arrivesDirectly);
     const { description } = this;
     this.#disks = new DomainDisks({ host: host.disks, clock, monitor: domain, pid, description });
   }

@@ -124,7 +124,7 @@ export class DomainIncoming implements IncomingGuest {
     const { memoryBytes } = options.description;
     this.reference = domain.reference;
     this.#domain = domain;
-    this.#guest = new DomainGuest(domain);
+    this.#guest = new DomainGuest(domain, memory !== null);
     this.#options = options;
     this.#socket = socket;
     this.#memory = memory;

@@ -25,9 +25,11 @@ export interface DescribedRam {
 
 export class DomainMemory {
   readonly #parts: DirectParts;
-  #path: MemoryPath | null = null;
+  #path: MemoryPath | null;
 
-  constructor(parts: DirectParts) {
+  /** A domain that is arriving on the direct path needs no probe, which would delay its verification. */
+  constructor(parts: DirectParts, arrivesDirectly: boolean) {
+    this.#path = arrivesDirectly ? { dataPath: 'direct', reason: null } : null;
     this.#parts = parts;
   }
 

@@ -136,8 +136,12 @@ export class DirectDomainOutgoing implements OutgoingMigration {
   }
 
   destroySource(done: Completion<void>): void {
-    this.#close();
-    this.#devices.destroySource(done);
+    this.#runner.send({ type: 'close' });
+    // Tracking ends for free with QEMU. Before that, the kernel would unprotect every page.
+    this.#devices.destroySource((outcome) => {
+      this.#close();
+      done(outcome);
+    });
   }
 
   detach(): void {
