@@ -101,8 +101,8 @@ export class LibvirtHypervisor implements Hypervisor {
   }
 
   *#check(description: GuestDescription): Steps<Remarks | null> {
-    const { live } = this.#admit(description);
-    withRequestedRam(live, description, this.#host.ram);
+    const { live, definition } = this.#admit(description);
+    withRequestedRam({ live, definition }, description, this.#host.ram);
     (yield* call<LibvirtConnection>((done) => this.#host.daemon.connect(done))).close();
     const diskSpace = yield* checkDisks(this.#disksOf(live), description);
     return diskSpace === null ? null : { warnings: [], notes: [], honoured: [], diskSpace };

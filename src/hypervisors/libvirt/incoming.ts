@@ -60,7 +60,7 @@ export function* prepareDomain(
   const cookie = allowedCookie(theirs);
   // Another domain of this name may have started while the disks were being prepared.
   refuseRunning(host, name);
-  const live = withRequestedRam(admitted.live, options.description, host.ram);
+  const live = withRequestedRam(admitted, options.description, host.ram);
   yield* endJob(host, name, null);
   const id = { name, uuid };
   const incoming = { definition: formatXml(admitted.definition), isFinishing: false };

@@ -87,6 +87,11 @@ test('a domain gains shared RAM, migrates directly, and never keeps x-ignore-sha
     assert.equal(await a.virsh('domstate', VM), 'paused');
     await a.virsh('resume', VM);
     await checksAllOn('a');
+
+    await b.run('mount', '--bind', '/var/lib/libvirt/images', '/run/ram');
+    const onDisk = (await b.run('stat', '-f', '-c%T', '/run/ram')) !== 'tmpfs';
+    assert.equal((await migrate('a', { to: 'b' })).memory, onDisk ? 'stream' : 'direct');
+    await checksAllOn('b');
     assert.deepEqual(lab.repeatedTicks(VM), []);
   });
 });

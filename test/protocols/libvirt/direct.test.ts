@@ -4,6 +4,7 @@ import {
   checkRoom,
   deviceObstacle,
   privateRamReason,
+  withDefinedRam,
   withSharedRam,
 } from '../../../src/protocols/libvirt/direct/backing.ts';
 import { DirectDomainSource } from '../../../src/protocols/libvirt/direct/source.ts';
@@ -77,6 +78,13 @@ test('a domain gains shared RAM on a tmpfs or on its huge pages, and keeps its o
   assert.deepEqual(withSharedRam(backed('<hugepages/>'), DISK), backed(`<hugepages/>${SHARED}`));
   assert.throws(() => withSharedRam(domain(''), DISK), { hint: /mount -t tmpfs .* \/ram$/ });
   assert.throws(() => checkRoom(TMPFS, 2 ** 31), { code: 'ERR_DWCP_NO_ROOM' });
+});
+
+test('a domain can give back the shared RAM that it gained', () => {
+  for (const body of ['<locked/>', "<source type='memfd'/><access mode='shared'/>", SHARED]) {
+    const definition = domain(`<memoryBacking>${body}</memoryBacking>`);
+    assert.deepEqual(withDefinedRam(withSharedRam(definition, TMPFS), definition), definition);
+  }
 });
 
 test('shared RAM is offered only to a domain that it would help', () => {

@@ -5,6 +5,7 @@ import {
   checkRoom,
   deviceObstacle,
   usesBackingDirectory,
+  withDefinedRam,
   withSharedRam,
 } from '../../../protocols/libvirt/direct/backing.ts';
 import { readRamTerms } from '../../../protocols/libvirt/direct/terms.ts';
@@ -13,13 +14,17 @@ import { ArrivingMemory } from '../../qemu/direct/arriving.ts';
 
 /** Returns the XML from which libvirt builds the destination QEMU. Throws if its RAM has no room. */
 export function withRequestedRam(
-  domain: XmlElement,
+  { live: domain, definition }: Readonly<Record<'live' | 'definition', XmlElement>>,
   { launch, memoryBytes }: GuestDescription,
   ram: DomainRam,
 ): XmlElement {
-  const { gainsSharedRam } = readRamTerms(launch);
+  const { gainsSharedRam, ramLayout } = readRamTerms(launch);
   if (!gainsSharedRam && !usesBackingDirectory(domain)) return domain;
   const directory = ram.backingDirectory();
+  // RAM that was gained on a tmpfs must not end up on a disk. With a direct offer, no device needs it shared.
+  if (!gainsSharedRam && directory.freeBytes === null && ramLayout !== null) {
+    return withDefinedRam(domain, definition);
+  }
   const arriving = gainsSharedRam ? withSharedRam(domain, directory) : domain;
   if (usesBackingDirectory(arriving)) checkRoom(directory, memoryBytes);
   return arriving;

@@ -2,7 +2,7 @@
 import type { BackingDirectory } from '../../../ports/libvirt/memory.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { formatBytes } from '../../../util/units.ts';
-import { attributeAt, element, find, findAll, withChild, type XmlElement } from '../xml.ts';
+import { attributeAt, element, find, findAll, update, withChild, type XmlElement } from '../xml.ts';
 
 /** From this machine type on, NUMA nodes have the same RAM blocks with any backing. */
 const NUMA_BACKENDS = 5.2;
@@ -59,6 +59,13 @@ export function withSharedRam(domain: XmlElement, directory: BackingDirectory): 
   }
   const inFile = withChild(backing, element('source', { type: 'file' }));
   return withChild(domain, withChild(inFile, element('access', { mode: 'shared' })));
+}
+
+/** Gives the domain the kind of RAM that its definition asks for, as before it gained shared RAM. */
+export function withDefinedRam(domain: XmlElement, definition: XmlElement): XmlElement {
+  const restore = (root: XmlElement, path: string): XmlElement =>
+    update(root, path, () => find(definition, path) ?? null);
+  return ['memoryBacking/source', 'memoryBacking/access'].reduce(restore, domain);
 }
 
 /** Whether libvirt creates the domain's RAM in its `memory_backing_dir`. */
