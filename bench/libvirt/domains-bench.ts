@@ -14,7 +14,7 @@ import { type LabOptions, type LibvirtCluster, withLibvirtCluster } from './clus
 import { badBlocks, type ImagePlan, writeImage } from './image.ts';
 
 /** `memory` and `runs` belong to the loopback case, `used` and `wanRuns` to the WAN. */
-const FULL = { cases: 'loopback,wan', memory: '1GiB', runs: '6', used: '128MiB', wanRuns: '3' };
+const FULL = { cases: 'loopback,wan', memory: '1GiB', runs: '6', used: '128MiB', wanRuns: '2' };
 const QUICK = {
   ...FULL,
   cases: 'loopback',
