@@ -48,8 +48,19 @@ test('the cluster follows virsh, and libvirt starts no second copy', async () =>
     await a.restartDaemon();
     await lab.countsOn('a', 'vm1');
 
-    await a.virsh('destroy vm1; start vm1');
-    await until(async () => (await lab.client('a').guests()).length === 1, 'a manages it again');
+    const saved = `${lab.shared}/vm1.saved`;
+    await a.virsh('destroy vm1; start vm1; destroy vm1; start vm1');
+    await a.virsh('save', 'vm1', saved);
+    await assert.rejects(b.virsh('restore', saved), /dwcp: "vm1"/);
+    await a.virsh('restore', saved);
+    await a.virsh('managedsave', 'vm1');
+    await ownerIs(null);
+    await assert.rejects(cluster.startVm('vm1', 'b'), /has its saved memory on "a"/);
+    await a.virsh('start', 'vm1');
+    await until(async () => (await lab.client('a').guests()).length === 1, 'a manages it');
+    await lab.powerOff('a');
+    await lab.powerOn('a');
+    await until(async () => (await lab.client('a').guests()).length === 1, 'autostart has run');
     await lab.ready();
     await cluster.stopVm('vm1', true);
     assert.equal(await a.virsh('domstate', 'vm1'), 'shut off');

@@ -74,7 +74,16 @@ export class RealHook implements DomainHook {
   #install(uuids: readonly string[]): void {
     this.#listen();
     const [before, program] = [textOf(this.#file), hookProgram(this.#pipes, uuids)];
-    if (before === program) return;
+    const reloaded = join(this.#pipes, 'reloaded');
+    if (before === '') fs.rmSync(reloaded, { force: true });
+    if (before !== program) this.#write(program);
+    // The file makes up for a crash between the first installation and the reload.
+    if (fs.existsSync(reloaded)) return;
+    this.#reloadDaemon();
+    fs.writeFileSync(reloaded, '');
+  }
+
+  #write(program: string): void {
     const directory = dirname(this.#file);
     // libvirt would run a half-written file in the hook's own directory.
     const draft = join(directory, '..', '.dwcp');
@@ -84,7 +93,6 @@ export class RealHook implements DomainHook {
     const descriptor = fs.openSync(directory, 'r');
     fs.fsyncSync(descriptor);
     fs.closeSync(descriptor);
-    if (before === '') this.#reloadDaemon();
   }
 
   /** libvirt looks for hooks only when it starts or reloads. */

@@ -9,17 +9,19 @@ import {
   type HostKnowledge,
   Procedure,
   type ProcedureTransitions,
+  trustsPeers,
   type VmEffects,
   type VmInput,
 } from '../procedure.ts';
 import { homeOf } from './knowledge.ts';
 
-type Phase = 'catchingUp' | 'awaitingExit' | 'registering';
+type Phase = 'catchingUp' | 'awaitingExit' | 'placing' | 'registering';
 
 const TRANSITIONS: ProcedureTransitions<Phase> = {
   new: ['catchingUp', 'ended'],
-  catchingUp: ['awaitingExit', 'registering', 'ended'],
-  awaitingExit: ['registering', 'ended'],
+  catchingUp: ['awaitingExit', 'placing', 'registering', 'ended'],
+  awaitingExit: ['placing', 'registering', 'ended'],
+  placing: ['placing', 'registering', 'ended'],
   registering: ['ended'],
   ended: [],
 };
@@ -51,6 +53,8 @@ export class Admit extends Procedure<Phase, void> {
         return input.type !== 'timeout' && this.known.hasProcess(this.vm)
           ? []
           : this.#decide(false);
+      case 'placing':
+        return input.type === 'done' ? this.#decide(false) : [];
       case 'registering':
         return input.type === 'done' ? this.succeed() : [];
     }
@@ -76,6 +80,15 @@ export class Admit extends Procedure<Phase, void> {
     if (this.known.isDrained(self)) return this.fail(drained(self));
     if (mayWait && hasProcess(vm)) {
       return this.enter('awaitingExit', { type: 'watchLog', timeoutMs: EXIT_WITHIN_MS });
+    }
+    const epoch = log().histories.get(vm)?.lastEpoch ?? 0;
+    if (spec.epoch < epoch && trustsPeers(this.known)) {
+      // After a short run only the history names this home, and a registration overwrites that.
+      const domain = {
+        spec: { ...spec, host: self, epoch },
+        autostart: this.known.hasAutostart(vm),
+      };
+      return this.enter('placing', { type: 'putDomain', domain });
     }
     return this.enter('registering', { type: 'expectDomain', sharedDisks: spec.sharedDisks });
   }
