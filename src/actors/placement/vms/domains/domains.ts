@@ -14,6 +14,7 @@ import {
   type Completion,
   DwcpError,
   failed,
+  type Outcome,
   outcomeOf,
   succeeded,
 } from '../../../../util/errors.ts';
@@ -30,13 +31,15 @@ export interface DomainParts extends KnowledgeParts {
   readonly warn: (fields: Readonly<Record<string, unknown>>, message: string) => void;
 }
 
+type Shared = Pick<DomainSpec, 'sharedDisks'>;
+
 const DONE: VmInput = { type: 'done' };
 
 export class HostDomains {
   readonly known: DomainKnowledge;
   readonly hookList: HookList;
   readonly #parts: DomainParts;
-  readonly #starting = new Set<string>();
+  readonly #starting = new Map<string, { readonly wasAllowed: boolean }>();
 
   constructor(parts: DomainParts) {
     this.#parts = parts;
@@ -91,10 +94,17 @@ export class HostDomains {
     return (spec && this.#parts.ports.domains?.check(vm, spec)) ?? null;
   }
 
+  /** The hook has let libvirt start the domain. */
+  allowed(vm: string): void {
+    if (this.#starting.has(vm)) this.#starting.set(vm, { wasAllowed: true });
+  }
+
   /** Starts a domain that this host has just registered. */
   open(vm: string, spec: DomainSpec, done: Completion<Guest>): void {
     const isHome = this.homeOf(vm, spec) === this.#parts.self;
-    this.#withLibvirt(done, (libvirt) => libvirt.start(vm, spec, isHome, this.#while(vm, done)));
+    this.#withLibvirt(done, (libvirt) =>
+      libvirt.start(vm, spec, isHome, this.#while(libvirt, vm, spec, done)),
+    );
   }
 
   perform(vm: string, action: DomainAction, answer: Completion<VmInput>): void {
@@ -157,7 +167,7 @@ export class HostDomains {
   #expect(
     libvirt: LocalLibvirt,
     vm: string,
-    { sharedDisks }: Pick<DomainSpec, 'sharedDisks'>,
+    { sharedDisks }: Shared,
     registered: Completion<unknown>,
   ): void {
     const { adoption, warn, self } = this.#parts;
@@ -168,21 +178,39 @@ export class HostDomains {
       if (spec === undefined || this.homeOf(vm, spec) !== self) return opened(failed(moved(vm)));
       isAllowed = true;
       registered(succeeded(undefined));
-      libvirt.attach(vm, sharedDisks, this.#while(vm, opened));
+      libvirt.attach(vm, sharedDisks, this.#while(libvirt, vm, spec, opened));
     };
     adoption.adopt({ name: vm, open, isDomain: true }, (adopted) => {
       if (!isAllowed) registered(adopted);
-      else if (!adopted.ok) warn({ vm }, `libvirt's start failed: ${adopted.error.message}`);
+      else if (!adopted.ok)
+        warn(
+          { vm },
+          `a start through libvirt ended before dwcp took over: ${adopted.error.message}`,
+        );
     });
   }
 
-  /** Marks the domain as starting until the returned completion is called. */
-  #while(vm: string, done: Completion<Guest>): Completion<Guest> {
-    this.#starting.add(vm);
-    return (outcome) => {
+  /** Marks the domain as starting until it is attached, or certainly off. */
+  #while(
+    libvirt: LocalLibvirt,
+    vm: string,
+    { sharedDisks }: Shared,
+    done: Completion<Guest>,
+  ): Completion<Guest> {
+    let firstFailure: Outcome<Guest> | null = null;
+    const ended: Completion<Guest> = (outcome) => {
+      const isOff = !outcome.ok && outcome.error.code !== 'ERR_DWCP_OUTCOME_UNKNOWN';
+      // libvirt may have said "off" just before a start that the hook has allowed since.
+      if (isOff && this.#starting.get(vm)?.wasAllowed) {
+        firstFailure ??= outcome;
+        this.#starting.set(vm, { wasAllowed: false });
+        return libvirt.attach(vm, sharedDisks, ended);
+      }
       this.#starting.delete(vm);
-      done(outcome);
+      done((isOff && firstFailure) || outcome);
     };
+    this.#starting.set(vm, { wasAllowed: false });
+    return ended;
   }
 
   #withLibvirt(done: Completion<never>, use: (libvirt: LocalLibvirt) => void): void {

@@ -58,10 +58,13 @@ class Watch {
   #round: string[] = [];
 
   constructor(parts: WatchParts, context: Context) {
-    const { libvirt, known, run } = parts;
+    const { libvirt, known, domains, run } = parts;
     this.#parts = parts;
     this.stopServing = libvirt.hook.serve((question, done) => {
-      run(new Admit(question, known), done);
+      run(new Admit(question, known), (verdict) => {
+        if (verdict.ok) domains.allowed(question.name);
+        done(verdict);
+      });
     });
     lookLater(context);
   }
