@@ -1,43 +1,67 @@
 /** A libvirt domain migrates on both data paths, and an abort leaves it as it was. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { inspect } from 'node:util';
 import { withLibvirtCluster } from '../../../bench/libvirt/cluster/lab.ts';
+import type { MigrateOptions } from '../../../src/api.ts';
 import { until } from '../../util/until.ts';
+
+const MIB = 2 ** 20;
 
 test('a domain migrates, stays paused if it was, and survives an abort', async (t) => {
   await withLibvirtCluster({ hosts: ['a', 'b'] }, async (lab) => {
-    const migrate = async (from: string, vm: string, to: string, ...flags: string[]) =>
-      JSON.parse(await lab.dwcp(from, 'migrate', vm, '--to', to, '--json', ...flags));
-    const listed = async (host: string) => await lab.host(host).virsh('list', '--all', '--name');
+    const migrate = (from: string, vm: string, options: MigrateOptions) =>
+      lab.client(from).migrate(vm, options, () => {});
+    const listed = (host: string) => lab.host(host).virsh('list', '--all', '--name');
+    const monitor = (vm: string, execute: string) =>
+      lab.host('a').virsh('qemu-monitor-command', vm, JSON.stringify({ execute }));
+    const settings = async (vm: string) =>
+      [
+        await monitor(vm, 'query-migrate-parameters'),
+        await monitor(vm, 'query-migrate-capabilities'),
+      ]
+        .join()
+        .match(/"downtime-limit":\d+|"state":true,"capability":"[^"]+"/g);
+    const abort = async (vm: string, options: MigrateOptions): Promise<void> => {
+      const before = await settings(vm);
+      const ending = migrate('a', vm, options).catch((error: Error) => error);
+      const isCopying = async () => {
+        const own = (await lab.client('a').migrations()).find(({ guest }) => guest === vm);
+        return own?.phase === 'precopy' && own.wireBytes > 0 && own;
+      };
+      const first = await Promise.race([until(isCopying, 'pages travel'), ending]);
+      if (!('phase' in first)) assert.fail(`it ended before the abort: ${inspect(first)}`);
+      const { migrationId } = first;
+      await lab.client('a').cancel(migrationId);
+      assert.match(String(await ending), /cancelled/);
+      await until(async () => (await listed('b')) === '', 'the destination QEMU is gone');
+      assert.match(await lab.host('a').virsh('domjobinfo', vm), /None/);
+      assert.deepEqual(await settings(vm), before);
+      await lab.countsOn('a', vm);
+    };
+
     for (const plan of [{ name: 'stream' }, { name: 'direct', sharedRam: 'file' }] as const) {
       const { name } = plan;
-      await lab.launch('a', plan);
-      await lab.client('a').adoptDomain({ name, sharedDisks: [] });
-      const receipt = await lab.client('a').migrate(name, { to: 'b' }, () => {});
-      t.diagnostic(JSON.stringify(receipt));
-      assert.deepEqual([receipt.memory, receipt.verified], [name, true]);
-      await lab.countsOn('b', name);
-      assert.doesNotMatch(await listed('a'), new RegExp(name));
-      assert.match(await lab.host('b').virsh('dominfo', name), /Persistent: +yes/);
+      await t.test(`on the ${name} path`, async () => {
+        await lab.launch('a', plan);
+        await lab.client('a').adoptDomain({ name, sharedDisks: [] });
+        await abort(name, { to: 'b', maxBandwidth: MIB / 16, hold: name === 'direct' });
 
-      await lab.host('b').virsh('suspend', name);
-      await lab.client('b').migrate(name, { to: 'a' }, () => {});
-      assert.equal(await lab.host('a').virsh('domstate', name), 'paused');
-      await lab.host('a').virsh('resume', name);
-      await lab.countsOn('a', name);
-      assert.deepEqual(lab.repeatedTicks(name), []);
+        const receipt = await migrate('a', name, { to: 'b' });
+        assert.deepEqual([receipt.memory, receipt.verified], [name, true]);
+        await lab.countsOn('b', name);
+        assert.doesNotMatch(await listed('a'), new RegExp(name));
+        assert.match(await lab.host('b').virsh('dominfo', name), /Persistent: +yes/);
+
+        await lab.host('b').virsh('suspend', name);
+        await migrate('b', name, { to: 'a' });
+        assert.equal(await lab.host('a').virsh('domstate', name), 'paused');
+        await lab.host('a').virsh('resume', name);
+        await lab.countsOn('a', name);
+        assert.deepEqual(lab.repeatedTicks(name), []);
+      });
     }
-
     await lab.dwcp('a', 'migrate', 'direct', '--to', 'b', '--check');
     assert.equal(await listed('b'), '');
-    const held = migrate('a', 'direct', 'b', '--hold').catch(() => null);
-    const isHeld = async () => /held/.test(await lab.dwcp('a', 'migrations'));
-    await until(isHeld, 'the migration is held', { everyMs: 500 });
-    await lab.dwcp('a', 'cancel', 'direct');
-    await held;
-    await until(async () => (await listed('b')) === '', 'the destination QEMU is gone');
-    const job = () => lab.host('a').virsh('domjobinfo', 'direct');
-    await until(async () => /None/.test(await job()), "libvirt's job has ended");
-    await lab.countsOn('a', 'direct');
   });
 });
