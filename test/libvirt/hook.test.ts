@@ -65,9 +65,17 @@ test('without an agent the hook refuses only starts, and only of managed domains
   stop();
   assert.match(await run('prepare'), /^1 dwcp: the agent does not answer/);
   assert.equal(await run('prepare', domain(UUID.replace('1', '9'))), '0');
-  for (const operation of ['reconnect', 'started', 'stopped', 'release', 'migrate', 'restore']) {
+  for (const operation of ['reconnect', 'started', 'stopped', 'release', 'restore']) {
     assert.equal(await run(operation), '0');
   }
+});
+
+test('virsh migrate is refused before libvirt has a domain to clean up', async (t) => {
+  const { questions, run } = await installed(t);
+  assert.match(await run('migrate'), /^1 dwcp: .* Move it with: dwcp migrate$/);
+  assert.equal(await run('migrate', withMigrationId(domain(UUID), 'm-1')), '0');
+  assert.equal(await run('migrate', domain(UUID.replace('1', '9'))), '0');
+  assert.deepEqual(questions, []);
 });
 
 test('a snapshot beside a disk is found by its backing file', async (t) => {

@@ -29,9 +29,6 @@ export interface AttachOptions {
   readonly sharedDisks?: readonly string[] | undefined;
 }
 
-/** Stands in for the process of a domain that has none. */
-const NO_QEMU = { pid: 0, startTicks: 0 };
-
 export class LibvirtHypervisor implements Hypervisor {
   readonly kind = 'libvirt';
   readonly #host: DomainHost;
@@ -133,11 +130,16 @@ export class LibvirtHypervisor implements Hypervisor {
     const removed: string[] = [];
     for (const note of host.notes.all()) {
       const qemu = host.findQemu(note.name);
-      const reference = referenceOf(note, qemu ?? NO_QEMU, 0);
-      if (qemu !== null && (keep.has(reference.socketPath) || !isUnfinished(note))) continue;
-      if (qemu !== null) removed.push(reference.socketPath);
-      if ((note.incoming ?? note.outgoing) === undefined) host.notes.remove(note.name);
-      else yield* remove(new Domain(host, reference));
+      if (qemu === null) {
+        // Only the log can tell whether the domain has left. If not, it may have saved memory here.
+        yield* endJob(host, note.name, null);
+        host.notes.remove(note.name);
+        continue;
+      }
+      const reference = referenceOf(note, qemu, 0);
+      if (keep.has(reference.socketPath) || !isUnfinished(note)) continue;
+      removed.push(reference.socketPath);
+      yield* remove(new Domain(host, reference));
     }
     return removed;
   }

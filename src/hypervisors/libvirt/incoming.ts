@@ -10,10 +10,16 @@ import type {
   IncomingGuest,
   IncomingOptions,
 } from '../../ports/hypervisor.ts';
-import { MIGRATE_FLAGS } from '../../ports/libvirt/daemon.ts';
+import {
+  type DomainId,
+  type DomainState,
+  type LibvirtConnection,
+  MIGRATE_FLAGS,
+} from '../../ports/libvirt/daemon.ts';
 import type { DomainHost, StreamSocket } from '../../ports/libvirt/host.ts';
 import type { Feeder } from '../../ports/qemu/launch.ts';
 import type { ByteReceiveEvent } from '../../ports/transport.ts';
+import { emulatedTpms, keepingTpm } from '../../protocols/libvirt/definition.ts';
 import { withMigrationId } from '../../protocols/libvirt/hook.ts';
 import {
   allowedCookie,
@@ -73,8 +79,12 @@ export function* prepareDomain(
   let socket: StreamSocket | null = null;
   let memory: ArrivingMemory | null = null;
   try {
+    yield* dropLeftover(job.connection, id);
+    // libvirt deletes the TPM state of a transient domain that fails to arrive, even a shared one.
+    if (emulatedTpms(live).length > 0)
+      yield* call<DomainId>((done) => job.connection.define(incoming.definition, done));
     socket = host.streams.newSocket();
-    const destination_xml = formatXml(withMigrationId(live, options.migrationId));
+    const destination_xml = formatXml(withMigrationId(keepingTpm(live), options.migrationId));
     const parameters = { destination_xml, migrate_uri: `unix://${socket.path}` };
     const phase = { parameters, cookie, flags: MIGRATE_FLAGS.live };
     const answer = yield* call<Uint8Array>((done) => job.connection.prepare(phase, done));
@@ -93,6 +103,22 @@ export function* prepareDomain(
     host.notes.remove(name);
     throw error;
   }
+}
+
+/** An earlier stay may have left saved memory, which the next start would restore over newer disks. */
+function* dropLeftover(libvirt: LibvirtConnection, id: DomainId): Steps<void> {
+  const isKnown = function* (): Steps<boolean> {
+    const found = yield* call<DomainId | null>((done) => libvirt.lookup(id.name, done));
+    return found?.uuid === id.uuid;
+  };
+  if (!(yield* isKnown())) return;
+  if ((yield* call<DomainState>((done) => libvirt.state(id, done))).state !== 'off') return;
+  const dropped = yield* outcomeOf<void>((done) => libvirt.undefine(id, done));
+  if (dropped.ok || !(yield* isKnown())) return;
+  const what = `the destination cannot drop its old definition of "${id.name}": ${dropped.error.message}`;
+  throw new DwcpError('ERR_DWCP_GUEST_STATE', what, {
+    hint: 'Remove it there with: virsh undefine --keep-nvram --keep-tpm --managed-save --snapshots-metadata --checkpoints-metadata',
+  });
 }
 
 export function refuseRunning(host: DomainHost, name: string): void {

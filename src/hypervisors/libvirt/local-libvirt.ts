@@ -120,7 +120,9 @@ export class HostLibvirt implements LocalLibvirt {
       if (refusal !== null) throw refusal;
       yield* call<void>((next) => this.#parts.checkFiles(name, spec, next));
       // An old definition may have saved memory, which libvirt would restore over newer disks.
-      if (local !== null) yield* call<void>((next) => libvirt.undefine(local, next));
+      // Any other is only replaced, because libvirt does not undefine a domain with snapshots.
+      if (local !== null && this.#parts.isSaved(name))
+        yield* call<void>((next) => libvirt.undefine(local, next));
       yield* call<DomainId>((next) => libvirt.define(formatXml(parseXml(spec.xml)), next));
     }
     const started = yield* outcomeOf<void>((next) => libvirt.start(domain, next));

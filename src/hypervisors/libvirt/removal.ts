@@ -8,9 +8,9 @@ import { call, outcomeOf, type Steps, sleep } from '../steps.ts';
 import type { Domain } from './domain.ts';
 import { endJob } from './job.ts';
 
+/** Without `undefineSource`, with which Confirm would also delete the TPM state. */
 export const SOURCE_FLAGS: number =
   MIGRATE_FLAGS.live |
-  MIGRATE_FLAGS.undefineSource |
   MIGRATE_FLAGS.changeProtection |
   // dwcp checks and copies the disks itself.
   MIGRATE_FLAGS.unsafe;
@@ -19,7 +19,7 @@ export const SOURCE_FLAGS: number =
 const FROZEN_GRACE_MS = 1_000;
 const GRACE_MS = 15_000;
 const POLL_MS = 2;
-/** How long a stopped libvirtd is awaited. After that, the next agent undefines the domain. */
+/** How long a stopped libvirtd is awaited. After that, the periodic look undefines the domain. */
 const UNDEFINE_TRIES = 300;
 const UNDEFINE_AGAIN_MS = 100;
 

@@ -32,9 +32,9 @@ export function writtenFiles({ xml, uuid }: Pick<DomainSpec, 'xml' | 'uuid'>): r
   const root = parseXml(xml);
   const disks = findAll(root, 'devices/disk').filter((disk) => !find(disk, 'readonly'));
   const nvram = findAll(root, 'os/nvram').map((each) => sourceOf(each) ?? each.text.trim());
-  const tpm = findAll(root, 'devices/tpm/backend')
-    .filter(EMULATED_TPM)
-    .map((backend) => attributeAt(backend, 'source', 'path') ?? `${TPM_STATES}/${uuid}`);
+  const tpm = emulatedTpms(root).map(
+    (backend) => attributeAt(backend, 'source', 'path') ?? `${TPM_STATES}/${uuid}`,
+  );
   return [...disks.map(sourceOf), ...nvram, ...tpm].flatMap((file) => file || []);
 }
 
@@ -59,9 +59,16 @@ export function isDeclaredShared(file: string, sharedDisks: readonly string[]): 
 export function withLastingTpm(xml: string): string {
   const root = parseXml(xml);
   const isAtRisk = (backend: XmlElement): boolean =>
-    EMULATED_TPM(backend) && backend.attributes['persistent_state'] !== 'yes';
-  if (!findAll(root, 'devices/tpm/backend').some(isAtRisk)) return xml;
-  const lasting = (backend: XmlElement): XmlElement =>
-    isAtRisk(backend) ? withAttributes(backend, { persistent_state: 'yes' }) : backend;
-  return formatXml(update(root, 'devices/tpm/backend', lasting));
+    backend.attributes['persistent_state'] !== 'yes';
+  return emulatedTpms(root).some(isAtRisk) ? formatXml(keepingTpm(root)) : xml;
+}
+
+export function keepingTpm(domain: XmlElement): XmlElement {
+  return update(domain, 'devices/tpm/backend', (backend) =>
+    EMULATED_TPM(backend) ? withAttributes(backend, { persistent_state: 'yes' }) : backend,
+  );
+}
+
+export function emulatedTpms(domain: XmlElement): readonly XmlElement[] {
+  return findAll(domain, 'devices/tpm/backend').filter(EMULATED_TPM);
 }

@@ -110,8 +110,10 @@ test('an adoption guards every host, and owns a running domain before it defines
     'ok',
   ]);
   assert.deepEqual(adopt(surveyed({ a: [] })), ['ERR_DWCP_PEER_UNREACHABLE']);
-  const guard = new GuardDomain('d', uuid, 'b', known);
-  assert.equal(steps(guard, BEGIN, DONE, read({ isActive: true }))[2], 'ERR_DWCP_GUEST_STATE');
+  for (const copy of [{ isActive: true }, { isSaved: true }]) {
+    const guard = new GuardDomain('d', uuid, 'b', known);
+    assert.equal(steps(guard, BEGIN, DONE, read(copy))[2], 'ERR_DWCP_GUEST_STATE');
+  }
 });
 
 test("a leftover definition replaces the cluster's only on the operator's word", () => {

@@ -22,7 +22,7 @@ ${uuids.filter((uuid) => UUID.test(uuid)).join('\n')}
 pipes=${shellQuote(directory)}
 
 # Every start and incoming migration passes "prepare". Failing "reconnect" would kill a running VM.
-[ "$2" = prepare ] || exit 0
+[ "$2" = prepare ] || [ "$2" = migrate ] || exit 0
 PATH=/usr/bin:/bin uuid= migration=- answer=
 while IFS= read -r line; do
   case $line in
@@ -33,6 +33,12 @@ while IFS= read -r line; do
 done
 case $managed in *"\${uuid:-none}"*) ;; *) exit 0 ;; esac
 case $migration in '' | *' '*) migration=- ;; esac
+if [ "$2" = migrate ]; then
+  # A refusal in "prepare" would make libvirt delete the TPM state of a domain that ran before dwcp.
+  [ "$migration" = - ] || exit 0
+  printf 'dwcp: "%s" is managed by the cluster. Move it with: dwcp migrate\\n' "$1" >&2
+  exit 1
+fi
 
 rm -f "$pipes/$$"
 if mkfifo -m 600 "$pipes/$$" 2>/dev/null; then

@@ -169,6 +169,8 @@ export class GuardDomain extends Procedure<GuardPhase, void> {
     if (adopter === self) return this.succeed();
     if (phase === 'guarding') return this.enter('reading', { type: 'readDomain' });
     assert(input.type === 'domainRead', 'a read is answered with the domain');
+    // This host would drop its definition, and the saved memory with it.
+    if (input.domain?.isSaved && input.domain.uuid === uuid) return this.fail(saved(this.vm, self));
     if (!input.domain?.isActive) return this.succeed();
     const what = `a domain named "${this.vm}" runs on "${self}"`;
     const hint = 'Adopt it there. If it runs on both hosts, shut one down or rename it.';
@@ -227,6 +229,12 @@ export class ReleaseDomain extends Procedure<ReleasePhase, void> {
 function noDomain(vm: string, host: string): DwcpError {
   return new DwcpError('ERR_DWCP_GUEST_UNKNOWN', `libvirt on "${host}" has no domain "${vm}"`, {
     hint: 'See its domains with: virsh list --all',
+  });
+}
+
+function saved(vm: string, host: string): DwcpError {
+  return new DwcpError('ERR_DWCP_GUEST_STATE', `"${vm}" has saved memory on "${host}"`, {
+    hint: `Adopt it there. If that memory is out of date, run there: virsh managedsave-remove ${shellQuote(vm)}`,
   });
 }
 

@@ -73,7 +73,9 @@ class Watch {
     if (news.type === 'look') return this.#look(context);
     if (news.type === 'guarded') return this.#report('', news.outcome, context);
     this.#open.delete(news.vm);
-    if (news.outcome.ok && news.settles !== null) this.#settled.set(news.vm, news.settles);
+    // An aborted migration leaves the log as it was, but may leave a definition here.
+    if (news.settles === null) this.#settled.delete(news.vm);
+    else if (news.outcome.ok) this.#settled.set(news.vm, news.settles);
     this.#report(news.vm, news.outcome, context);
   }
 
