@@ -5,6 +5,7 @@
 import assert from 'node:assert/strict';
 import { existsSync } from 'node:fs';
 import { test } from 'node:test';
+import type { LabHost } from '../../../bench/libvirt/cluster/host.ts';
 import { withLibvirtCluster } from '../../../bench/libvirt/cluster/lab.ts';
 import { until } from '../../util/until.ts';
 
@@ -14,20 +15,26 @@ test('no migration deletes a TPM state, however it ends', async () => {
     await lab.launch('a', { name: 'vm1', tpm: true });
     await lab.client('a').adoptDomain({ name: 'vm1', sharedDisks: [] });
     const mark = `/var/lib/libvirt/swtpm/${await a.virsh('domuuid', 'vm1')}/tpm2/mark`;
-    const deletedBy = new Set();
-    const watching = async (host = a, what = '', work = async () => {}) => {
+    const deletedBy = new Set<string>();
+    const watching = async (host: LabHost, what: string, work: () => Promise<void>) => {
       await host.run('install', '-D', '/dev/null', mark);
       await work();
-      await until(async () => (await host.virsh('list', '--all', '--name')) === '', 'no copy');
+      const isGone = async () => (await host.virsh('list', '--all', '--name')) === '';
+      await until(isGone, `${host.name} has no copy after ${what}`, { everyMs: 200 });
+console.log('DBG', what, existsSync(host.file(mark)), host.log.split('End of file').length);
       if (!existsSync(host.file(mark))) deletedBy.add(what);
     };
 
     await watching(b, 'a cancelled migration', async () => {
-      const held = lab.dwcp('a', 'migrate', 'vm1', '--to', 'b', '--hold').catch(() => null);
-      const isHeld = async () => /held/.test(await lab.dwcp('a', 'migrations'));
-      await until(isHeld, 'the migration is held', { everyMs: 1000 });
-      await lab.dwcp('a', 'cancel', 'vm1');
-      await held;
+      let id = '';
+      const slow = { to: 'b', maxBandwidth: 65_536 };
+      const moving = lab.client('a').migrate('vm1', slow, ({ phase, migrationId }) => {
+        if (phase === 'precopy') id = migrationId;
+      });
+      await Promise.race([until(() => id, 'pages travel'), moving]);
+      const cancelled = assert.rejects(moving, { code: 'ERR_DWCP_CANCELLED' });
+      await lab.client('a').cancel(id);
+      await cancelled;
     });
     await watching(b, 'a refused virsh migrate', async () => {
       await assert.rejects(a.virsh('migrate', '--live', 'vm1', b.uri), /dwcp: /);

@@ -27,6 +27,7 @@ const QEMU_PROGRAM = 0x20008087;
 const QEMU_MONITOR_COMMAND = 1;
 const PROCEDURES = {
   open: 1,
+  close: 2,
   define: 11,
   destroy: 12,
   xml: 14,
@@ -97,6 +98,7 @@ function open(channel: RpcChannel, done: Completion<void>): void {
 function connectionOn(channel: RpcChannel, socket: Socket): LibvirtConnection {
   const ask = <T>(done: Completion<T>, ...call: Parameters<typeof request<T>>): void =>
     channel.call(request(...call), done);
+  let isKept = false;
   const listeners: ((event: LifecycleEvent) => void)[] = [];
   channel.readEvent = (program, procedure, body) => {
     if (program !== PROGRAM || procedure !== PROCEDURES.lifecycleEvent) return null;
@@ -165,11 +167,13 @@ function connectionOn(channel: RpcChannel, socket: Socket): LibvirtConnection {
         listeners[reply.int()] = listener;
       }),
     keep(done) {
+      isKept = true;
       if (channel.error === null) startKeeper(socket, done);
       else setImmediate(done, failed(channel.error));
     },
     onClose: (listener) => channel.onClose(listener),
-    close: () => channel.close(),
+    // libvirtd logs an error for a connection that ends without Close. A kept one must stay open.
+    close: () => channel.close(isKept ? undefined : request('close', [], nothing)),
   };
 }
 

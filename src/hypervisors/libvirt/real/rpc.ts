@@ -7,6 +7,7 @@ const HEADER_BYTES = 28;
 /** libvirt's own limit. */
 const MESSAGE_BYTES_MAX = 32 * 2 ** 20;
 const PENDING_MAX = 4096;
+const LINGER_MS = 1_000;
 const VERSION = 1;
 const KIND = { call: 0, reply: 1, event: 2 } as const;
 
@@ -66,16 +67,20 @@ export class RpcChannel {
     else if (this.#ended.isLost) setImmediate(listener, this.#ended.error);
   }
 
-  close(): void {
+  /** `last` asks libvirtd to close its side first. It is sent only if no other call is pending. */
+  close(last?: Call<unknown>): void {
+    const lingers = last !== undefined && this.#ended === null && this.#pending.size === 0;
+    if (lingers) this.call(last, () => {});
     this.#closeListeners.length = 0;
-    this.#end(closed('was closed by the agent'), false);
+    this.#end(closed('was closed by the agent'), false, lingers);
   }
 
-  #end(error: DwcpError, isLost: boolean): void {
+  #end(error: DwcpError, isLost: boolean, lingers = false): void {
     if (this.#ended !== null) return;
     this.#ended = { error, isLost };
     // `end` would shut the connection down for a keeper too.
-    this.#socket.destroy();
+    if (lingers) setTimeout(() => this.#socket.destroy(), LINGER_MS).unref();
+    else this.#socket.destroy();
     setImmediate(() => {
       for (const { done } of this.#pending.values()) done(failed(error));
       this.#pending.clear();
