@@ -34,7 +34,7 @@ done
 case $managed in *"\${uuid:-none}"*) ;; *) exit 0 ;; esac
 case $migration in '' | *' '*) migration=- ;; esac
 if [ "$2" = migrate ]; then
-  # A refusal in "prepare" would make libvirt delete the TPM state of a domain that ran before dwcp.
+  # A refusal in "prepare" could make libvirt delete the TPM state.
   [ "$migration" = - ] || exit 0
   printf 'dwcp: "%s" is managed by the cluster. Move it with: dwcp migrate\\n' "$1" >&2
   exit 1
