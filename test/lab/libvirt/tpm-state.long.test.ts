@@ -21,7 +21,6 @@ test('no migration deletes a TPM state, however it ends', async () => {
       await work();
       const isGone = async () => (await host.virsh('list', '--all', '--name')) === '';
       await until(isGone, `${host.name} has no copy after ${what}`, { everyMs: 200 });
-console.log('DBG', what, existsSync(host.file(mark)), host.log.split('End of file').length);
       if (!existsSync(host.file(mark))) deletedBy.add(what);
     };
 
