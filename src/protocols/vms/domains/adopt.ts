@@ -183,7 +183,7 @@ type ReleasePhase = 'catchingUp' | 'removing' | 'releasing' | 'restoring';
 const RELEASE: ProcedureTransitions<ReleasePhase> = {
   new: ['catchingUp'],
   catchingUp: ['removing', 'ended'],
-  removing: ['releasing', 'restoring', 'ended'],
+  removing: ['catchingUp', 'releasing', 'restoring', 'ended'],
   releasing: ['restoring', 'ended'],
   restoring: ['ended'],
   ended: [],
@@ -192,9 +192,20 @@ const RELEASE: ProcedureTransitions<ReleasePhase> = {
 /** Hands a domain back to this host's libvirt, with its autostart. */
 export class ReleaseDomain extends Procedure<ReleasePhase, void> {
   #autostart = false;
+  #removals = 0;
+  #isRemoving = false;
 
   constructor(vm: string, known: HostKnowledge) {
     super(vm, known, RELEASE);
+  }
+
+  /** Right after a migration this host updates the definition, which may overtake one removal. */
+  override step(input: VmInput): VmEffects<void> {
+    const isOvertaken =
+      this.#isRemoving && input.type === 'failed' && input.error.code === 'ERR_DWCP_USAGE';
+    this.#isRemoving = false;
+    if (isOvertaken && this.#removals === 1) return this.enter('catchingUp', { type: 'catchUp' });
+    return super.step(input);
   }
 
   protected advance(phase: ReleasePhase | 'new'): VmEffects<void> {
@@ -222,6 +233,8 @@ export class ReleaseDomain extends Procedure<ReleasePhase, void> {
       return this.fail(new DwcpError('ERR_DWCP_NOT_OWNER', what, { hint }));
     }
     this.#autostart = logged.autostart;
+    this.#removals += 1;
+    this.#isRemoving = true;
     return this.enter('removing', { type: 'putDefinition', spec: null });
   }
 }
