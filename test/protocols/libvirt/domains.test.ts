@@ -14,6 +14,7 @@ import { refusalToBoot } from '../../../src/protocols/vms/domains/boot.ts';
 import { homeOf } from '../../../src/protocols/vms/domains/knowledge.ts';
 import { Reconcile } from '../../../src/protocols/vms/domains/reconcile.ts';
 import type { VmInput } from '../../../src/protocols/vms/procedure.ts';
+import { DwcpError } from '../../../src/util/errors.ts';
 import { BEGIN, DONE, Scene, steps, surveyed } from '../vms/scene.ts';
 
 const uuid = '11111111-2222-4333-8444-555555555555';
@@ -133,6 +134,19 @@ test('a running domain loses its definition before its owner', () => {
   const release = steps(new ReleaseDomain('d', scene.known), BEGIN, DONE, DONE, DONE);
   assert.deepEqual(release, ['catchUp', 'putDefinition', 'releaseGuest', 'ok']);
   assert.equal(steps(new Define('d', null, scene.known), BEGIN, DONE)[1], 'ERR_DWCP_GUEST_STATE');
+});
+
+test('a release is repeated once if an update of the definition overtakes it', () => {
+  const lost: VmInput = { type: 'failed', error: new DwcpError('ERR_DWCP_USAGE', 'overtaken') };
+  const release = steps(
+    new ReleaseDomain('d', sceneOf('a', 'a').known),
+    BEGIN,
+    DONE,
+    lost,
+    DONE,
+    lost,
+  );
+  assert.deepEqual(release.slice(2), ['catchUp', 'putDefinition', 'ERR_DWCP_USAGE']);
 });
 
 test('libvirt and the log are brought in step only after catching up', () => {
