@@ -1,7 +1,6 @@
 /** A command that reports success has done what it says. */
 
 import type { ClaimReceipt, GroupChange, GroupMember, MigrationReceipt } from '../../../src/api.ts';
-import type { RestoreReport } from '../../../src/ports/recovery.ts';
 import type { VmPlace, VmSpec } from '../../../src/ports/vms.ts';
 import type { Call } from '../../operations/operator/commands.ts';
 import type { Site } from '../../operations/site/site.ts';
@@ -20,12 +19,14 @@ interface History {
    * certainly replaced it.
    */
   readonly definitions: Map<string, { endedUs: number; replacedUs: number }>;
+  /** The definitions that the last backup may hold. */
+  saved: { replacedUs: number }[];
   readonly cancelled: Set<string>;
 }
 
 export function watchAnswers(site: Site): void {
   const { journal, world } = site;
-  const history: History = { boots: [], definitions: new Map(), cancelled: new Set() };
+  const history: History = { boots: [], definitions: new Map(), saved: [], cancelled: new Set() };
   const never = Number.POSITIVE_INFINITY;
   journal.on('booting', ({ name: host }, { vm, spec }) => {
     history.boots.push({ vm, host, spec, atUs: world.nowUs });
@@ -54,13 +55,13 @@ function lieOf(site: Site, history: History, call: Call, value: unknown): string
         known.replacedUs = Math.min(known.replacedUs, site.world.nowUs);
       }
       return null;
+    case 'backup':
+      history.saved = [...history.definitions.values()].filter(
+        ({ replacedUs }) => replacedUs > beganUs,
+      );
+      return null;
     case 'restore':
-      for (const vm of (value as RestoreReport).restored) {
-        const [saved] = [...history.definitions]
-          .filter(([key]) => key.startsWith(`${vm} `) && key !== keyOf(vm, null))
-          .sort(([, a], [, b]) => b.endedUs - a.endedUs);
-        if (saved !== undefined) saved[1].replacedUs = Number.POSITIVE_INFINITY;
-      }
+      for (const known of history.saved) known.replacedUs = Number.POSITIVE_INFINITY;
       return null;
     case 'start':
       return lieOfStart(history, call, command.host, value as VmPlace);
