@@ -22,7 +22,7 @@ const BLOCKS = 8;
 const SMALL = { fillPercent: 10, dirtyBytesPerSec: 1 } as const;
 const DISK = { sizeBytes: 2 ** 21, workBytes: BLOCKS * 4096 } as const;
 /** libvirt changes the owners of the local images. dwcp refuses to migrate a shared one of that kind. */
-export const DOMAINS = [
+export const DOMAINS: readonly [DomainPlan, DomainPlan, ...DomainPlan[]] = [
   { ...SMALL, name: 'stream-local', disk: { ...DISK, on: 'local', format: 'qcow2' } },
   { ...SMALL, name: 'direct-local', sharedRam: 'file', disk: { ...DISK, on: 'local' } },
   { ...SMALL, name: 'stream-shared', disk: { ...DISK, on: 'shared', relabel: false } },
@@ -32,7 +32,7 @@ export const DOMAINS = [
     sharedRam: 'file',
     disk: { ...DISK, on: 'shared', relabel: false },
   },
-] as const satisfies readonly DomainPlan[];
+];
 
 const PATIENTLY = { everyMs: 50, withinMs: Number(process.env['DWCP_KILLS_WITHIN_MS'] ?? 120_000) };
 
