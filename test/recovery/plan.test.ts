@@ -67,6 +67,16 @@ it('believes a running process more than a log that lacks its commit', () => {
   assert.equal(refusalOfUnconfirmed('vm', machine), null);
 });
 
+it('trusts no recorded disk of a VM that moved in a lost commit, until its host reports', () => {
+  const unreportedOn = (...commands: readonly OwnershipCommand[]) => {
+    const machine = logOf(...commands);
+    recover(machine, [survivor('c', copy(2))], TERMS);
+    return machine.histories.get('vm')?.unreportedOn;
+  };
+  assert.equal(unreportedOn(...A_TO_C.slice(0, -1)), 'c');
+  assert.equal(unreportedOn(...A_TO_C), null);
+});
+
 it('does not give a VM back to a process that it was claimed from', () => {
   const claim = { type: 'claim', vm: 'vm', epoch: 1, host: 'c', operator: 'ada' } as const;
   assert.equal(fate(logOf(startOn('a'), claim), survivor('a', copy(1))), 'absent c');

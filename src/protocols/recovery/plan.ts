@@ -61,6 +61,11 @@ export function recover(
     vms.push({ vm, ...fate, needsConfirmation: doubted !== null, wasMovingTo });
     const { owner, state } = fate;
     if (owner === null) continue;
+    // The lost commit may have copied its disks, and the VM may end before its host says so.
+    const { lastEpoch = Infinity } = machine.histories.get(vm) ?? {};
+    if (state === 'running' && own.some((copy) => copy.host === owner && copy.epoch > lastEpoch)) {
+      machine.histories.awaitReport(vm, owner);
+    }
     // A source offers its frozen copy to the operator only if the entry names the recovery.
     const hasOutdatedCopy = state === 'unknown' && own.some(({ host }) => host === owner);
     const operator = hasOutdatedCopy ? 'outdated copy' : RECOVERY_OPERATOR;

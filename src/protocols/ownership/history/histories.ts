@@ -82,7 +82,12 @@ export class VmHistories {
       copyingMigration: null,
       isSameRun: before.isSameRun && by.type === 'migrated',
     });
-    if (hasCopiedDisks) this.#change(vm, { unreportedOn: owner, revision: ++this.#lastRevision });
+    if (hasCopiedDisks) this.awaitReport(vm, owner);
+  }
+
+  /** The recorded images may be outdated, until `host` reports the ones that the VM has there. */
+  awaitReport(vm: string, host: string): void {
+    this.#change(vm, { unreportedOn: host, revision: ++this.#lastRevision });
   }
 
   /** A forced recovery gave the VM a new epoch, without stopping it or taking it from a host. */
