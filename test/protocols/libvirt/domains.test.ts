@@ -149,6 +149,15 @@ test('a release is repeated once if an update of the definition overtakes it', (
   assert.deepEqual(release.slice(2), ['catchUp', 'putDefinition', 'ERR_DWCP_USAGE']);
 });
 
+test('a release gives libvirt its autostart back, unless the domain is unconfirmed', () => {
+  const scene = sceneOf('a');
+  scene.domains.set('d', { spec: SPEC, autostart: true });
+  const last = () => steps(new ReleaseDomain('d', scene.known), BEGIN, DONE, DONE)[2];
+  assert.equal(last(), 'setAutostart');
+  scene.log.documents.overwrite('vm/d', JSON.stringify({ unconfirmed: 'restored' }));
+  assert.equal(last(), 'ok');
+});
+
 test('libvirt and the log are brought in step only after catching up', () => {
   const fix = (scene: Scene, local: VmInput): string | undefined => {
     const all = steps(new Reconcile('d', scene.known), BEGIN, local, DONE, local);

@@ -6,6 +6,7 @@ import type { DomainOptions, LocalDomain } from '../../../ports/domains.ts';
 import { assert } from '../../../util/assert.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { shellQuote } from '../../../util/input/name.ts';
+import { refusalOfUnconfirmed } from '../../recovery/unconfirmed.ts';
 import {
   type HostKnowledge,
   Procedure,
@@ -232,7 +233,8 @@ export class ReleaseDomain extends Procedure<ReleasePhase, void> {
       const what = `the domain "${vm}" is not on "${known.self}"`;
       return this.fail(new DwcpError('ERR_DWCP_NOT_OWNER', what, { hint }));
     }
-    this.#autostart = logged.autostart;
+    // libvirt would start it at the next boot, although nobody has confirmed its disks.
+    this.#autostart = logged.autostart && refusalOfUnconfirmed(vm, known.log()) === null;
     this.#removals += 1;
     this.#isRemoving = true;
     return this.enter('removing', { type: 'putDefinition', spec: null });
