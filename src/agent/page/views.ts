@@ -164,6 +164,8 @@ function ofMember(member: GroupMember | undefined): object {
     vms: vms?.length ?? null,
     record: withoutAge,
     ...(member?.isDrained && { isDrained: true }),
+    ...(member?.isWitness && { isWitness: true }),
+    ...(member?.isOlder && { isOlder: true }),
   };
 }
 

@@ -13,8 +13,14 @@ export function drawHosts(hosts, { node }) {
 function drawMembers(members) {
   const isWell = ({ health, record }) => health === 'alive' && !record?.isStale;
   const health = (member) => {
-    const note = `${member.isDrained ? ', drained' : ''}${member.record?.isStale ? ', record stale' : ''}`;
-    return html`<span class=${isWell(member) ? 'good' : 'bad'}>${member.health}${note}</span>`;
+    const words = [
+      member.health,
+      member.isDrained && 'drained',
+      member.isWitness && 'witness',
+      member.isOlder && 'older release',
+      member.record?.isStale && 'record stale',
+    ];
+    return html`<span class=${isWell(member) ? 'good' : 'bad'}>${words.filter(Boolean).join(', ')}</span>`;
   };
   const recorded = (fill) => (member) => (member.record === null ? '-' : fill(member.record));
   const room = ({ roomBytes, memoryBytes }) => `${bytes(roomBytes)} of ${bytes(memoryBytes)}`;

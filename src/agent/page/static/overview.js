@@ -99,10 +99,11 @@ function drawHosts(hosts, { leader }) {
   const state = (host) => {
     if (host.isDrained) return isUp(host) ? 'drained' : 'drained, off';
     return isUp(host)
-      ? html`<span class="good">up</span>`
+      ? html`<span class="good">${host.isOlder ? 'up, older release' : 'up'}</span>`
       : html`<span class="bad">unreachable</span>`;
   };
-  const role = ({ host, vote }) => {
+  const role = ({ host, vote, isWitness }) => {
+    if (isWitness && vote === 'yes') return host === leader ? 'witness, leader' : 'witness';
     return host === leader ? 'leader' : { yes: 'voter', joining: 'joining', no: 'no vote' }[vote];
   };
   const memory = (host) => {

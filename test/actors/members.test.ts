@@ -1,0 +1,31 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { withRecord } from '../../src/actors/node/members.ts';
+import type { GroupMember } from '../../src/ports/group/group.ts';
+
+const SUSPECT = { host: 'b', health: 'suspect' } as GroupMember;
+
+/** Host a runs 0.10.0, and has a link to b. */
+function seen(version: string | null, predatesFormat = false): GroupMember {
+  const recordOf = (host: string) => {
+    const dwcp = host === 'a' ? '0.10.0' : version;
+    return dwcp === null ? null : { versions: { dwcp } };
+  };
+  return withRecord(
+    SUSPECT,
+    { recordOf, links: new Map([['b', {}]]) } as never,
+    'a',
+    predatesFormat,
+  );
+}
+
+test('a member is older only if its version is numerically lower', () => {
+  const older = ['0.9.0', '0.10.0', '0.11.0', null].filter((version) => seen(version).isOlder);
+  assert.deepEqual(older, ['0.9.0']);
+  assert.equal(seen('0.9.0').health, 'suspect');
+});
+
+test('a linked host of the first release is older and alive, not suspect', () => {
+  const { health, isOlder } = seen(null, true);
+  assert.deepEqual({ health, isOlder }, { health: 'alive', isOlder: true });
+});
