@@ -167,3 +167,38 @@ test('three commands make a cluster, which renews its certificates and outlives 
     seen: () => status + hosts.log('b').slice(-2000),
   });
 });
+
+test('one command takes a reinstalled host back, and maintenance leaves a witness one', {
+  skip: !existsSync(FAKETIME) && 'libfaketime is not installed',
+}, async (context) => {
+  const hosts = new Hosts();
+  context.after(async () => {
+    for (const host of [...hosts.pids.keys()]) await hosts.kill(host);
+    rmSync(hosts.root, { recursive: true, force: true, maxRetries: 5 });
+  });
+  const joinAll = async (printed: string): Promise<void> => {
+    for (const { host, token } of JSON.parse(printed).tokens) {
+      await hosts.must(host, 'join', token, ...(await hosts.place(host)));
+    }
+  };
+  const init = ['init', 'b', 'c', '--name', 'a', '--election-ms', '1000', '--json'];
+  await joinAll(await hosts.must('a', ...init, ...(await hosts.place('a'))));
+  const replace = ['token', 'c', '--replace', '--host-is-fenced', '--json'];
+  const refused = await hosts.run('a', ...replace);
+  assert.match(refused.out + refused.err, /still running/);
+  await hosts.kill('c');
+  rmSync(join(hosts.root, 'c'), { recursive: true });
+  await until(
+    async () => /^c .* down /m.test(await hosts.must('a', 'group', 'list')),
+    'c is down',
+    WAIT,
+  );
+  await joinAll(await hosts.must('a', ...replace));
+  assert.match(await hosts.must('c', 'group', 'list'), /^c +yes/m);
+
+  await hosts.must('a', 'group', 'add', 'c', '--witness');
+  await hosts.must('a', 'host', 'drain', 'c');
+  await hosts.must('a', 'host', 'restore', 'c');
+  assert.match(await hosts.must('a', 'group', 'list'), /^c +yes, witness/m);
+  assert.match(await hosts.must('a', 'host', 'restore', 'c', '--end-witness'), /takes VMs again/);
+});

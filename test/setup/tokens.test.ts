@@ -3,13 +3,16 @@ import { generateKeyPairSync, X509Certificate } from 'node:crypto';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { Duplex } from 'node:stream';
 import { test } from 'node:test';
+import type { TLSSocket } from 'node:tls';
 import fc from 'fast-check';
 import { complete } from '../../src/cli/completion.ts';
 import { buildProgram } from '../../src/cli/main.ts';
 import { createAuthority } from '../../src/identity/authority.ts';
 import { saveAuthority } from '../../src/identity/files.ts';
 import { invite, redeem, renew } from '../../src/identity/online/grants.ts';
+import { AuthorityService, REFUSAL_EVERY_MS } from '../../src/identity/online/service.ts';
 import { decodeToken, encodeToken } from '../../src/identity/online/token.ts';
 import { signList } from '../../src/identity/revocation-signing.ts';
 
@@ -54,6 +57,29 @@ test('a token grants one free name to one key, and only a valid member renews', 
   await assert.rejects(renew(ca, new X509Certificate(pem), no), /not in the cluster/);
   await redeem(ca, request(await invite(ca, 'b', Date.now() + 600_000)), no);
   await assert.rejects(renew(ca, new X509Certificate(pem), yes), /was revoked/);
+});
+
+test('refused tokens are answered in turn, and a valid one does not wait for them', async (t) => {
+  const service = new AuthorityService({
+    answer: async (request) => {
+      if (request.type === 'join' && request.secret !== 'valid') throw new Error('unknown');
+      return {};
+    },
+    onRefused: () => {},
+  });
+  t.after(() => service.close());
+  const answers: string[] = [];
+  const present = (secret: string): Promise<unknown> =>
+    new Promise((resolve) => {
+      const write = (line: Buffer) => resolve(answers.push(JSON.parse(`${line}`).refusal?.message));
+      const socket = new Duplex({ read: () => {}, write });
+      socket.push(`${JSON.stringify({ type: 'join', host: 'b', secret, publicKey: '' })}\n`);
+      service.serve(socket as TLSSocket);
+    });
+  const beganMs = performance.now();
+  await Promise.all(['one', 'two', 'three', 'four', 'valid'].map(present));
+  assert.deepEqual(answers, [undefined, 'unknown', 'unknown', 'unknown', 'unknown']);
+  assert.ok(performance.now() - beganMs > 2 * REFUSAL_EVERY_MS);
 });
 
 test('completion knows commands, options, choices and the names in the cluster', async () => {

@@ -43,7 +43,7 @@ function describe(report: RecoveryReport): string {
   return [
     isDryRun ? 'dry run: nothing was changed' : `recovered; the cluster is now ${identity}`,
     `survivors: ${survivors.join(', ')} (voters: ${voters.join(', ')})`,
-    `absent, and to stay powered off until their VMs are claimed: ${absent.join(', ')}`,
+    `absent: ${absent.join(', ')}. Together they may be a quorum of the old cluster, and start its VMs again. So keep them off, and bring back only one at a time.`,
     `may be lost: what they decided after log entry ${lastIndex}, such as definitions, rules, starts, stops and migrations. A VM may have been on another of them, with newer disks.`,
     ...(vms.length > 0 ? ['', formatTable(['VM', 'OWNER', 'STATE', 'NEXT'], rows)] : []),
     '',

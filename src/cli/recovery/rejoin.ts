@@ -5,7 +5,7 @@ import { DwcpError } from '../../util/errors.ts';
 import { type ConnectionOptions, loadConfig, withAgent } from '../agent-connection.ts';
 import { configFileOf } from '../config-file.ts';
 import { printResult } from '../output.ts';
-import { awaitAgent, LOOK_EVERY_MS } from './await-agent.ts';
+import { awaitAgent, canCommit, LOOK_EVERY_MS } from './await-agent.ts';
 
 const ATTEMPTS = 30;
 /** Long enough for a service manager to start the agent again. */
@@ -22,13 +22,7 @@ export async function rejoin(options: ConnectionOptions): Promise<void> {
     const text = `${host} rejoins its cluster as soon as its agent runs: systemctl start dwcp`;
     return printResult(options, { host, hasRejoined: false }, text);
   }
-  const hasRejoined = await awaitAgent(options, JOIN_WITHIN_MS, async (client) => {
-    const { leader, cluster } = (await client.status()).group;
-    if (leader === null || cluster?.problem) return false;
-    // Confirming no VM changes nothing, but takes a commit, which only a member gets.
-    await client.recovery({ type: 'confirm', vms: [] });
-    return true;
-  });
+  const hasRejoined = await awaitAgent(options, JOIN_WITHIN_MS, canCommit);
   if (!hasRejoined) throw notYet(host);
   printResult(options, { host, hasRejoined }, `${host} is back in its cluster`);
 }

@@ -6,14 +6,17 @@ import { replaceFile } from '../../identity/files.ts';
 import { ask } from '../../identity/online/exchange.ts';
 import { decodeToken, type JoinToken, sha256 } from '../../identity/online/token.ts';
 import { assert } from '../../util/assert.ts';
+import { DwcpError } from '../../util/errors.ts';
 import { withAgent } from '../agent-connection.ts';
 import { describe } from '../commands/group.ts';
 import { printResult } from '../output.ts';
+import { awaitAgent, canCommit } from '../recovery/await-agent.ts';
 import { report, startAgent } from './agent-start.ts';
 import * as host from './host-files.ts';
 
-/** Three voters survive the loss of one. More are the operator's choice. */
+/** Three voters survive the loss of one. More are the operator's choice, but an even number gains nothing. */
 const VOTERS_WANTED = 3;
+const JOIN_WITHIN_MS = 60_000;
 
 export async function join(text: string, options: host.SetupOptions): Promise<void> {
   const token = decodeToken(text === '-' ? readFileSync(0, 'utf8') : text);
@@ -29,10 +32,7 @@ export async function join(text: string, options: host.SetupOptions): Promise<vo
   }
   if (!existsSync(config)) await enrol(token, files, options);
   await startAgent(config, () => true);
-  await withAgent({ config }, async (client) => {
-    if ((await client.groupMembers()).length === 0) await client.joinGroup(token.address);
-  });
-  await startAgent(config, ({ group }) => group.leader !== null);
+  await enter(config, token);
   const members = await withAgent({ config }, (client) => voteIfNeeded(client, token));
   printResult(options, members, describe(members));
 }
@@ -52,12 +52,28 @@ async function enrol(
   report(`wrote ${files.configFile} for ${name} at ${listen.host}`);
 }
 
+async function enter(config: string, { host: name, address }: JoinToken): Promise<void> {
+  await withAgent({ config }, (client) =>
+    client.joinGroup(address).catch(async (error: unknown) => {
+      // The agent has the log already if this is a repetition, or a host that knew its name has called.
+      if ((await client.groupMembers()).length === 0) throw error;
+    }),
+  );
+  // The log lists an earlier host of this name too. Only a commit shows that this one is in.
+  if (await awaitAgent({ config }, JOIN_WITHIN_MS, canCommit)) return;
+  const what = `"${name}" has not joined within ${JOIN_WITHIN_MS / 1000} s`;
+  throw new DwcpError('ERR_DWCP_TIMEOUT', what, {
+    hint: 'See "dwcp status" here and on another host, then repeat this command.',
+  });
+}
+
 async function voteIfNeeded(
   client: AdminClient,
   token: JoinToken,
 ): Promise<readonly GroupMember[]> {
   const members = await client.groupMembers();
   const voters = members.filter(({ vote }) => vote !== 'no').map((member) => member.host);
-  if (voters.length >= VOTERS_WANTED && !voters.includes(token.host)) return members;
+  const areEnough = voters.length >= VOTERS_WANTED && voters.length % 2 === 1;
+  if (areEnough && !voters.includes(token.host)) return members;
   return client.changeGroup({ type: 'add', host: token.host });
 }

@@ -1,4 +1,5 @@
 /** Creates join tokens, on the host that has the CA's key. */
+import type { GroupMember } from '../../api.ts';
 import { loadAuthority } from '../../identity/files.ts';
 import * as grants from '../../identity/online/grants.ts';
 import { encodeToken, pinOf } from '../../identity/online/token.ts';
@@ -9,10 +10,13 @@ import { whole } from '../../util/input/number.ts';
 import { loadConfig, withAgent } from '../agent-connection.ts';
 import { configFileOf } from '../config-file.ts';
 import { type JsonOption, printResult } from '../output.ts';
+import { report } from './agent-start.ts';
 
 export interface TokenOptions extends JsonOption {
   readonly config?: string;
   readonly hours?: string;
+  readonly replace?: true;
+  readonly hostIsFenced?: true;
 }
 
 const HOUR_MS = 3_600_000;
@@ -34,13 +38,15 @@ export async function printTokens(options: TokenOptions, hosts: readonly string[
     });
   }
   const members = await withAgent({ config: file }, (client) => client.groupMembers());
+  const replaced = members.filter(({ host }) => hosts.includes(host));
+  for (const member of replaced) checkReplaceable(member, options);
   for (const host of hosts) {
-    if (members.some((member) => member.host === host)) throw grants.nameTaken(host);
     if (!admin.operators.includes(host)) continue;
     throw new DwcpError('ERR_DWCP_IDENTITY', `"${host}" is the name of an operator`, {
       hint: 'Choose another name.',
     });
   }
+  for (const member of replaced) await remove(file, member);
   const issuer = {
     issuer: id,
     address: listen,
@@ -58,4 +64,22 @@ export async function printTokens(options: TokenOptions, hosts: readonly string[
       ? 'to add a host, run here: dwcp token HOST'
       : `each token works once, until ${validUntil}; keep it secret`;
   printResult(options, { host: id, tokens, validUntil }, [...lines, last].join('\n'));
+}
+
+function checkReplaceable({ host, connected }: GroupMember, options: TokenOptions): void {
+  if (!options.replace || !options.hostIsFenced) throw grants.nameTaken(host);
+  if (connected === false) return;
+  throw new DwcpError('ERR_DWCP_CONFIG', `cannot replace "${host}": its agent is still running`, {
+    hint: 'Check the name. If that host has only just gone down, wait a minute and try again.',
+  });
+}
+
+async function remove(config: string, { host, vms }: GroupMember): Promise<void> {
+  const change = { type: 'remove', host, hostIsFenced: true } as const;
+  await withAgent({ config }, (client) => client.changeGroup(change));
+  report(`removed the old ${host} from the cluster`);
+  if (vms.length === 0) return;
+  report(
+    `it owned ${vms.join(', ')}; before the join, run: dwcp host claim ${host} --host-is-fenced`,
+  );
 }

@@ -1,10 +1,16 @@
 /** `dwcp host drain` and `dwcp host restore`: closing a host for maintenance, and opening it again. */
 import type { Command } from 'commander';
 import type { AdminClient } from '../../../agent/admin-client.ts';
+import type { GroupMember } from '../../../api.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { withAgent } from '../../agent-connection.ts';
 import { printResult } from '../../output.ts';
 import { addGoalCommand, type GoalOptions, showAndRun } from './goals.ts';
+
+interface RestoreOptions extends GoalOptions {
+  readonly return: boolean;
+  readonly endWitness?: true;
+}
 
 export function addMaintenanceCommands(parent: Command): void {
   const drain = addGoalCommand(
@@ -31,8 +37,16 @@ export function addMaintenanceCommands(parent: Command): void {
     'restore <host>',
     'open a drained host, and migrate its VMs back',
     'dwcp host restore host-b',
-  ).option('--no-return', 'only open the host, and leave the VMs where they are');
-  restore.action(async (host: string, options: GoalOptions & { readonly return: boolean }) => {
+  )
+    .option('--no-return', 'only open the host, and leave the VMs where they are')
+    .option('--end-witness', 'make a witness an ordinary host; otherwise it stays closed');
+  restore.action(async (host: string, options: RestoreOptions) => {
+    // Draining and restoring every host in turn must not put VMs on a witness.
+    const member = await withAgent(options, (client) => memberOf(client, host));
+    if (member?.isWitness && !options.endWitness) {
+      const text = `${host} stays a witness; to let it take VMs, add --end-witness`;
+      return printResult(options, { host, isDrained: true, isWitness: true }, text);
+    }
     if (!options.dryRun) await withAgent(options, (client) => client.setDrained(host, false));
     if (options.return) await showAndRun({ type: 'restore', subject: host }, options);
     if (!options.dryRun)
@@ -40,8 +54,12 @@ export function addMaintenanceCommands(parent: Command): void {
   });
 }
 
+async function memberOf(client: AdminClient, host: string): Promise<GroupMember | undefined> {
+  return (await client.groupMembers()).find((each) => each.host === host);
+}
+
 async function vmsOf(client: AdminClient, host: string): Promise<readonly string[]> {
-  return (await client.groupMembers()).find((each) => each.host === host)?.vms ?? [];
+  return (await memberOf(client, host))?.vms ?? [];
 }
 
 /** A plan moves only running VMs, and a start or migration may have been under way. */

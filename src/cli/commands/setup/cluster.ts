@@ -36,6 +36,8 @@ export function addSetupCommands(program: Command): void {
     'print a join token for each new host; run it on the host that has the CA',
     'dwcp token host-d',
   )
+    .option('--replace', 'first remove the member of that name, which was reinstalled or lost')
+    .option('--host-is-fenced', 'with --replace: confirm that the old host runs no VM any more')
     .option(...HOURS)
     .option('--config <file>', `the agent's configuration (${CONFIG_DEFAULTS})`)
     .action(async (hosts: readonly string[], options: TokenOptions) =>
