@@ -26,7 +26,7 @@ export function virshStart(
   site: Site,
   vm: CatalogVm,
   host: SimHost,
-  done = (_?: unknown) => {},
+  done: (outcome?: unknown) => void = () => {},
 ): void {
   defineIfMissing(site, vm, host);
   const daemon = answering(site, host);
