@@ -160,6 +160,8 @@ export class Gatekeeper implements LinkGuard, ActorRef<PeerNews> {
   }
 
   refusalOf(peer: string): DwcpError | null {
+    // Otherwise a rejoining host could get the old cluster's state from this one.
+    if (this.#isExcluded) return excluded(this.#options.host);
     return this.#peers.get(peer)?.refusal ?? null;
   }
 
