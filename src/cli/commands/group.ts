@@ -154,13 +154,15 @@ async function change(options: ConnectionOptions, wanted: GroupChange): Promise<
 }
 
 export function describe(members: readonly GroupMember[]): string {
-  const rows = members.map(({ host, vote, address, connected, health, vms, isOlder, isWitness }) => [
-    host,
-    isWitness ? `${vote}, witness` : vote,
-    isOlder ? `${health}, older release` : health,
-    address ?? '-',
-    connected === null ? 'this host' : connected ? 'connected' : 'down',
-    vms.join(', ') || '-',
-  ]);
+  const rows = members.map(
+    ({ host, vote, address, connected, health, vms, isOlder, isWitness }) => [
+      host,
+      isWitness ? `${vote}, witness` : vote,
+      isOlder ? `${health}, older release` : health,
+      address ?? '-',
+      connected === null ? 'this host' : connected ? 'connected' : 'down',
+      vms.join(', ') || '-',
+    ],
+  );
   return formatTable(['HOST', 'VOTES', 'HEALTH', 'ADDRESS', 'LINK', 'VMS'], rows);
 }

@@ -85,7 +85,12 @@ function rowOf({
   const logged = [
     host,
     vote,
-    [health, ...(isDrained ? ['drained'] : []), ...(isWitness ? ['witness'] : []), ...(isOlder ? ['older release'] : [])].join(', '),
+    [
+      health,
+      ...(isDrained ? ['drained'] : []),
+      ...(isWitness ? ['witness'] : []),
+      ...(isOlder ? ['older release'] : []),
+    ].join(', '),
     listens ?? '-',
     `${vms.length}`,
   ];

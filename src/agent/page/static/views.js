@@ -154,7 +154,10 @@ function drawWhy(verdicts, { button, node, vm }) {
     [
       ['Host', ({ host }) => html`<b>${host}</b>`],
       ['Verdict', word, 'sentence'],
-      ['Memory use with this VM#', ({ loadShare }) => (loadShare > 1 ? 'over 100 %' : `${Math.round(100 * loadShare)} %`)],
+      [
+        'Memory use with this VM#',
+        ({ loadShare }) => (loadShare > 1 ? 'over 100 %' : `${Math.round(100 * loadShare)} %`),
+      ],
       ['', move],
     ],
     'Choose a VM on the VMs tab.',

@@ -3,8 +3,9 @@
  * but the engine can then neither compress, limit nor resume the stream. If one of these is needed
  * after all, the copy starts over through the engine.
  */
-import { formatRate } from '../../../util/units.ts';
+
 import type { DedicatedCounters } from '../../../ports/transport.ts';
+import { formatRate } from '../../../util/units.ts';
 
 /** The name under which QEMU holds the connection's descriptor. */
 export const DESCRIPTOR_NAME = 'dwcp-stream';
