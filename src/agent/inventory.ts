@@ -17,6 +17,8 @@ export interface ClusterVm {
   readonly memoryBytes: number | null;
   readonly isDefined: boolean;
   readonly autostart: boolean;
+  /** The VM was restored or recovered, and starts only after `dwcp vm confirm`. */
+  readonly isUnconfirmed: boolean;
 }
 
 /** What the hosts said that they run, and the definitions. A host that gave no answer is absent. */
@@ -30,6 +32,7 @@ interface Defined {
   readonly spec: { readonly kind: GuestKind };
   readonly memoryBytes: number;
   readonly autostart?: boolean;
+  readonly isUnconfirmed?: boolean;
 }
 
 export type GuestsOf = (host: string) => Promise<readonly GuestStatus[]>;
@@ -79,6 +82,7 @@ export function clusterVms(node: DwcpNode, reports: Reports): readonly ClusterVm
       memoryBytes: guest?.memoryBytes ?? definition?.memoryBytes ?? null,
       isDefined: definition !== undefined,
       autostart: definition?.autostart === true,
+      isUnconfirmed: definition?.isUnconfirmed === true,
     };
   });
 }

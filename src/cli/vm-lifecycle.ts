@@ -36,14 +36,16 @@ export async function listDefined(options: ConnectionOptions): Promise<void> {
 
 export async function listAll(options: ConnectionOptions): Promise<void> {
   const vms = await withAgent(options, (client) => client.clusterVms());
-  const rows = vms.map(({ name, state, host, movingTo, kind, memoryBytes, autostart }) => [
-    name,
-    state,
-    movingTo === null ? (host ?? '-') : `${host} -> ${movingTo}`,
-    kind ?? '-',
-    memoryBytes === null ? '-' : formatBytes(memoryBytes),
-    autostart ? 'yes' : '-',
-  ]);
+  const rows = vms.map(
+    ({ name, state, host, movingTo, kind, memoryBytes, autostart, isUnconfirmed }) => [
+      name,
+      isUnconfirmed ? `${state}, unconfirmed` : state,
+      movingTo === null ? (host ?? '-') : `${host} -> ${movingTo}`,
+      kind ?? '-',
+      memoryBytes === null ? '-' : formatBytes(memoryBytes),
+      autostart ? 'yes' : '-',
+    ],
+  );
   printResult(
     options,
     vms,

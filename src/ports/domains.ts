@@ -41,6 +41,8 @@ export interface DefinedDomain {
   readonly memoryBytes: number;
   readonly owner: string | null;
   readonly autostart: boolean;
+  /** Present after a restore or a recovery, until an operator confirms the VM. */
+  readonly isUnconfirmed?: boolean;
 }
 
 /** A domain's definition in the log. */

@@ -31,6 +31,7 @@ interface Failure {
 
 const LOOK_EVERY_US = 1_000_000;
 const PAUSE_MAX_US = 60_000_000;
+const MEET_HOSTS_US = 15_000_000;
 const MAILBOX_LIMIT = 4_096;
 
 export function autostartActor(parts: AutostartParts): SpawnOptions<Autostarts, AutostartNews> {
@@ -48,10 +49,12 @@ export function autostartActor(parts: AutostartParts): SpawnOptions<Autostarts, 
 class Autostarts {
   readonly #parts: AutostartParts;
   readonly #failures = new Map<string, Failure>();
+  readonly #startedUs: number;
   #isBusy = false;
 
   constructor(parts: AutostartParts, context: Context) {
     this.#parts = parts;
+    this.#startedUs = context.nowUs();
     parts.lost.onLost = context.listener<string>(() => ({ type: 'look' }));
     context.effect(() => parts.lost.read());
     lookLater(context);
@@ -66,11 +69,22 @@ class Autostarts {
     if (open.length > 0) lookLater(context);
     const vm = open.find((each) => (this.#failures.get(each)?.againUs ?? 0) <= context.nowUs());
     if (vm === undefined || this.#isBusy || !hasCaughtUp()) return;
+    if (known.hasAutostart(vm) && this.#awaitsHosts(context)) return;
     this.#isBusy = true;
     const tried = context.completion<void>((outcome) => ({ type: 'tried', vm, outcome }));
     context.effect(() =>
       known.hasAutostart(vm) ? this.#start(vm, tried) : lost.forget(vm, tried),
     );
+  }
+
+  /**
+   * Hosts that missed a forced recovery and return together may have their old quorum. The wait
+   * lets them reach a survivor, which stops them, before they start a VM that now runs there.
+   */
+  #awaitsHosts(context: Context): boolean {
+    const { self, log, isLinked } = this.#parts.known;
+    const isMet = ({ host }: { readonly host: string }): boolean => host === self || isLinked(host);
+    return context.nowUs() - this.#startedUs < MEET_HOSTS_US && !log().hosts.list().every(isMet);
   }
 
   #start(vm: string, done: Completion<void>): void {

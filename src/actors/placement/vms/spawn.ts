@@ -117,11 +117,15 @@ export class SpawnedVms {
 
   /** The definitions in this host's copy of the log. */
   list(): readonly DefinedVm[] {
-    return [...this.#definitions.all()].flatMap(([vm, { spec, autostart }]) => {
+    return [...this.#definitions.all()].flatMap(([vm, { spec, autostart, unconfirmed }]) => {
       if (spec.kind === 'libvirt') return [];
       const owner = this.#parts.ownership.get(vm)?.owner ?? null;
       const { memoryBytes } = factsOf(vm, spec);
-      return { vm, spec, owner, memoryBytes, ...(autostart && { autostart }) };
+      const flags = {
+        ...(autostart && { autostart }),
+        ...(unconfirmed && { isUnconfirmed: true }),
+      };
+      return { vm, spec, owner, memoryBytes, ...flags };
     });
   }
 

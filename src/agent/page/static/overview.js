@@ -11,10 +11,10 @@ const STATE_KINDS = {
   outcomeUnknown: 'bad',
 };
 
-export function vmState({ state, movingTo }) {
+export function vmState({ state, movingTo, isUnconfirmed }) {
   if (state === 'migrating') return `migrating to ${movingTo}`;
   const name = state === 'unreachable' ? 'host unreachable' : (STATE_NAMES[state] ?? state);
-  return html`<span class=${STATE_KINDS[state] ?? ''}>${name}</span>`;
+  return html`<span class=${STATE_KINDS[state] ?? ''}>${name}</span>${isUnconfirmed ? ', unconfirmed' : ''}`;
 }
 
 export function drawOverview([group], { hosts, vms, moves }) {

@@ -69,6 +69,7 @@ export class HostDomains {
         owner: this.#parts.ownership.get(vm)?.owner ?? null,
         memoryBytes: domainFacts(vm, xml).memoryBytes,
         autostart,
+        ...(this.#parts.definitions.get(vm)?.unconfirmed && { isUnconfirmed: true }),
       }));
       return listed.ok ? [listed.value] : [];
     });
