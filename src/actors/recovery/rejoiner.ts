@@ -77,7 +77,10 @@ class Rejoiner {
     if (!log.hasCaughtUp) context.effect(() => this.#callPeers());
     if (this.#phases.is('removing')) {
       const isKnown = leader !== null && appliedIndex > 0 && appliedIndex >= commitIndex;
-      if (isRaft && !isKnown) return context.effect(skip);
+      // An empty directory has only the engine of the bootstrap, which may have changed since. Under
+      // PBFT the voters admit this host in a later era.
+      const isAdmitted = leader !== null && charter.era.number > 1;
+      if (!(isRaft ? isKnown : isAdmitted)) return context.effect(skip);
       if (isRaft && hosts.has(host)) {
         const command = encodeCommand({ type: 'dismiss', host, isFenced: true });
         const message = { type: 'propose', command, timeoutMs: PROPOSAL_TIMEOUT_MS, done } as const;

@@ -15,6 +15,10 @@ it('recovers a cluster, takes its hosts back and restores a VM', () => {
   for (const seed of [1, 2, 3, 4]) assert.equal(run(seed), null);
 });
 
+it('takes a reinstalled host back into a cluster that changed from PBFT to Raft', () => {
+  assert.equal(simulate(operationsScenario(), { seed: 24 }).violation, null);
+});
+
 it('catches an absent host that keeps its copy of a claimed VM', () => {
   const plant = ({ site }: OperationsRun): void =>
     site.journal.on('agentStarted', (_, { node }) => {
