@@ -18,7 +18,11 @@ export async function withAuthorityLock<T>(directory: string, work: () => Promis
   while (performance.now() < untilMs) {
     const lock = createServer((socket) => socket.destroy()).listen(`\0dwcp-ca-${dev}-${ino}`);
     const isLocked = await once(lock, 'listening').then(Boolean, () => false);
-    if (isLocked) return work().finally(() => lock.close());
+    try {
+      if (isLocked) return await work();
+    } finally {
+      if (isLocked) lock.close();
+    }
     await delay(TRY_EVERY_MS);
   }
   throw new DwcpError('ERR_DWCP_TIMEOUT', `the CA in ${directory} is in use by another process`, {
