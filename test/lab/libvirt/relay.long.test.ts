@@ -1,0 +1,123 @@
+/** `virsh migrate --live --copy-storage-all` between two libvirts over two relays. The lab checks guest and disk after each move. */
+import assert from 'node:assert/strict';
+import { closeSync, openSync, writeSync } from 'node:fs';
+import { test } from 'node:test';
+import { SMALL_GUEST } from '../../../bench/libvirt/domain.ts';
+import { DWCP } from '../../../bench/libvirt/hosts.ts';
+import { imageOf, withLibvirtLab } from '../../../bench/libvirt/lab.ts';
+import { until } from '../../util/until.ts';
+
+const IN_THE_LAB = { withinMs: 300_000 };
+
+test('a VM of libvirt', (t) =>
+  withLibvirtLab('metro', SMALL_GUEST, async (lab) => {
+    await lab.startRelays();
+
+    await t.test('moves with its disk, whose writes are answered early', async () => {
+      const { relayLog } = lab.source;
+      const { error } = await lab.move('ports');
+      assert.equal(error, null);
+      const ended = () => relayLog.filter(({ msg }) => msg === 'a connection ended');
+      await until(() => ended().length === 2, 'disk and memory have ended', IN_THE_LAB);
+      for (const line of ended()) t.diagnostic(JSON.stringify(line));
+      const { earlyWrites = 0, unchangedPages = 0 } =
+        ended().find(({ stage }) => stage === 'disk') ?? {};
+      assert.ok(earlyWrites > 0 && unchangedPages > 0);
+    });
+
+    await t.test('has a disk in which one planted byte shows', async () => {
+      const fd = openSync(imageOf(lab.destination), 'r+');
+      writeSync(fd, 'x', SMALL_GUEST.diskBytes - 1);
+      closeSync(fd);
+      assert.equal(await lab.badBlocks(), 1);
+    });
+
+    await t.test('stays at its source when a relay dies', async () => {
+      const { source, destination } = lab;
+      const midway = (await lab.linkBytes()) + 2 ** 20;
+      const moving = lab.move('ports', ['--bandwidth', '2']);
+      await until(
+        async () => (await lab.linkBytes()) > midway,
+        'the disk is on its way',
+        IN_THE_LAB,
+      );
+      await source.killRelay();
+      assert.notEqual((await moving).error, null);
+      await lab.startRelay(source);
+      await destination.linked();
+    });
+
+    await t.test('moves by post-copy, and its pages are found', async () => {
+      const { relayLog } = lab.source;
+      assert.equal(
+        (await lab.move('sockets', ['--postcopy', '--postcopy-after-precopy'])).error,
+        null,
+      );
+      await until(
+        () => relayLog.some(({ stage, knownPages = 0 }) => stage === 'stream' && knownPages > 0),
+        'memory has ended with known pages',
+        IN_THE_LAB,
+      );
+    });
+
+    await t.test('moves by qemu.conf alone, in parallel, and known pages stay behind', async () => {
+      const { relayLog } = lab.source;
+      const earlier = relayLog.length;
+      const { error } = await lab.move('configured', [
+        '--parallel',
+        '--copy-storage-synchronous-writes',
+      ]);
+      assert.equal(error, null);
+      const ended = () => relayLog.slice(earlier).filter(({ reason }) => reason !== undefined);
+      await until(
+        () => ended().length === 4,
+        'disk, memory and two channels have ended',
+        IN_THE_LAB,
+      );
+      for (const line of ended()) t.diagnostic(JSON.stringify(line));
+      const known = (wanted: string): number =>
+        ended().reduce(
+          (sum, { stage, knownPages = 0 }) => sum + (stage === wanted ? knownPages : 0),
+          0,
+        );
+      assert.ok(known('disk') > 2_000 && known('stream') > 2_000);
+    });
+
+    await t.test('moves on over the same connections after its link was cut', async () => {
+      // Empty caches make the disk cross the link in full.
+      await lab.startRelays();
+      const { relayLog } = lab.source;
+      const midway = (await lab.linkBytes()) + 2 ** 20;
+      // The bandwidth limit keeps the migration from finishing between two polls.
+      const moving = lab.move('ports', ['--bandwidth', '12']);
+      await until(
+        async () => (await lab.linkBytes()) > midway,
+        'the disk is on its way',
+        IN_THE_LAB,
+      );
+      const earlier = relayLog.length;
+      const events = () => relayLog.slice(earlier).map(({ msg }) => msg);
+      await lab.wan.set({ cut: true });
+      await until(
+        () => events().includes('a link is down'),
+        'the relay has lost its link',
+        IN_THE_LAB,
+      );
+      await lab.wan.set({ cut: false });
+      assert.equal((await moving).error, null);
+      const ended = () => events().filter((msg) => msg === 'a connection ended');
+      await until(() => ended().length === 2, 'disk and memory have ended', IN_THE_LAB);
+      assert.equal(
+        events().find((msg) => msg === 'a link is up' || msg === 'a connection ended'),
+        'a link is up',
+        'no connection ended before the link was back',
+      );
+    });
+
+    await t.test('has a host whose relay the doctor finds', async () => {
+      const report = await lab.source.run(...DWCP, 'doctor', '--libvirt');
+      t.diagnostic(report);
+      assert.match(report, /ok +relay /);
+      assert.match(report, /ok +migration address /);
+    });
+  }));
