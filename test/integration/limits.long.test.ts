@@ -113,7 +113,7 @@ test('a migration keeps to its limit, one more than allowed waits, and a lifted 
   await assert.rejects(move('vm3', 2 ** 60).done, { code: 'ERR_DWCP_USAGE' });
 });
 
-test('a limit can be lowered while a migration runs, and only where it sends', async () => {
+test('a limit can be lowered while a migration runs, also through its destination', async () => {
   // Host b stores its records after the receipts, and refuses new migrations until then.
   await until(
     async () => (await b.migrations()).every(hasEnded),
@@ -122,8 +122,9 @@ test('a limit can be lowered while a migration runs, and only where it sends', a
   const begunMs = performance.now();
   const third = move('vm3', 32 * MIB);
   const id = await third.id;
-  await a.limitMigration(id, 4 * MIB);
-  await assert.rejects(b.limitMigration(id, 1), { code: 'ERR_DWCP_MIGRATION_UNKNOWN' });
+  await a.limitMigration(id, 8 * MIB);
+  await b.limitMigration(id, 4 * MIB);
+  await assert.rejects(b.limitMigration('0123', 1), { code: 'ERR_DWCP_MIGRATION_UNKNOWN' });
   await until(async () => third.seen.some(({ maxBandwidth }) => maxBandwidth === 4 * MIB));
   const loweredMs = performance.now();
   await until(async () => performance.now() - loweredMs > 1000);
