@@ -27,7 +27,6 @@ test('a held QEMU outlasts both agents and a refused cutover, and then arrives v
     const id = /dwcp cutover (\w+)/.exec(printed)?.[1] ?? assert.fail(printed);
     assert.match(await dwcp(hosts, 'status'), /vm \(\w+\) is held: .*predicted downtime \d+ ms/);
     await heldCopyIsCurrent(b);
-    await assert.rejects(b.cutover(id, ignore), { hint: /source host, a/ });
     for (const [host, record] of [
       ['b', 'incoming'],
       ['a', 'outgoing'],
@@ -46,7 +45,12 @@ test('a held QEMU outlasts both agents and a refused cutover, and then arrives v
     await tell(dataDir, 'blockdev-add', { ...node, 'node-name': 'other' });
     const job = { 'job-id': 'job', device: 'spare', target: 'other', sync: 'none' };
     await tell(dataDir, 'blockdev-backup', job);
-    await assert.rejects(a.cutover(id, ignore), { message: /^no cutover: /, hint: /still held/ });
+    for (const agent of [a, b]) {
+      await assert.rejects(agent.cutover(id, ignore), {
+        message: /^no cutover: /,
+        hint: /still held/,
+      });
+    }
     await tell(dataDir, 'job-cancel', { id: 'job' });
     await untilEqual(() => tell(dataDir, 'query-jobs'), [], 'the job has ended');
     for (const name of ['spare', 'other'])
