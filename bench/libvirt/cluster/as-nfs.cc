@@ -15,7 +15,8 @@ __attribute__((constructor)) void stay_in_libvirtd() { unsetenv("LD_PRELOAD"); }
 bool is_shared(const char* path) {
   for (const char* at = getenv("LAB_SHARED"); at != nullptr && *at != '\0';) {
     const size_t length = strcspn(at, ":");
-    if (strncmp(path, at, length) == 0 && (path[length] == '/' || path[length] == '\0')) return true;
+    if (strncmp(path, at, length) == 0 && (path[length] == '/' || path[length] == '\0'))
+      return true;
     at += length + (at[length] == ':');
   }
   return false;
