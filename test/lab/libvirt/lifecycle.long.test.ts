@@ -1,5 +1,6 @@
 /** Operators go on using virsh on an adopted domain, and the cluster follows. */
 import assert from 'node:assert/strict';
+import { existsSync } from 'node:fs';
 import { test } from 'node:test';
 import { imageOf } from '../../../bench/libvirt/cluster/domains.ts';
 import { withLibvirtCluster } from '../../../bench/libvirt/cluster/lab.ts';
@@ -58,6 +59,8 @@ test('the cluster follows virsh, and libvirt starts no second copy', async () =>
     await assert.rejects(cluster.startVm('vm1', 'b'), /has its saved memory on "a"/);
     await a.virsh('start', 'vm1');
     await until(async () => (await lab.client('a').guests()).length === 1, 'a manages it');
+    // A VM is listed before its record is on disk, and autostart needs that record.
+    await until(() => existsSync(`${lab.agents.dataDirs[0]}/guest/vm1`), 'a has recorded it');
     await lab.powerOff('a');
     await lab.powerOn('a');
     await until(async () => (await lab.client('a').guests()).length === 1, 'autostart has run');
