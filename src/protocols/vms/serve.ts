@@ -91,7 +91,7 @@ type ShutdownRequest = Extract<VmRequest, { readonly type: 'stop' | 'giveUp' | '
 const SHUTDOWN: ProcedureTransitions<ShutdownPhase> = {
   new: ['catchingUp', 'stopping', 'unregistering', 'ended'],
   catchingUp: ['forgetting', 'ended'],
-  forgetting: ['stopping', 'unregistering', 'ended'],
+  forgetting: ['unregistering', 'ended'],
   stopping: ['ended'],
   unregistering: ['ended'],
   ended: [],
