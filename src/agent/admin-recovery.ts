@@ -80,6 +80,6 @@ export async function prepareRejoin(dataDir: string): Promise<void> {
 function stillMember(host: string): DwcpError {
   const what = `"${host}" need not rejoin: its agent runs, and no cluster has refused it`;
   return new DwcpError('ERR_DWCP_CONFIG', what, {
-    hint: 'See "dwcp status". If the quorum is lost for good: dwcp group recover --dry-run. To discard the log of this host anyway, stop its agent and repeat the command.',
+    hint: 'See "dwcp status". If the quorum is permanently lost: dwcp group recover --dry-run. To discard the log of this host anyway, stop its agent and repeat the command.',
   });
 }

@@ -1,5 +1,5 @@
 /**
- * The last part of some runs: a quorum of the voters is lost for good, perhaps with commits that no
+ * The last part of some runs: a quorum of the voters is permanently lost, perhaps with commits that no
  * survivor has seen. The operator recovers the cluster, claims the VMs and takes the hosts back.
  */
 import type { RecoveryReport } from '../../../src/ports/recovery.ts';

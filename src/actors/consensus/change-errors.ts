@@ -31,7 +31,7 @@ export function busy(change: string): DwcpError {
 export function leaderless(problem: string | null): DwcpError {
   const what = `the cluster cannot be changed: ${problem ?? 'it has no leader'}`;
   return new DwcpError('ERR_DWCP_NO_QUORUM', what, {
-    hint: 'Bring enough voters back online for a quorum, then try again. If they are lost for good: dwcp group recover --dry-run',
+    hint: 'Bring enough voters back online for a quorum, then try again. If they are permanently lost: dwcp group recover --dry-run',
   });
 }
 

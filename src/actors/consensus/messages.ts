@@ -100,6 +100,6 @@ export function noQuorum({ group, problem, leader, missing }: ReplicaStatus): Dw
     hint:
       missing.length === 0
         ? 'The request may still be applied later. Check "dwcp status" before you repeat it.'
-        : `Bring back ${missing.join(' or ')}, as many as a quorum needs. The request may still be applied later. If they are lost for good: dwcp group recover --dry-run`,
+        : `Bring back ${missing.join(' or ')}, as many as a quorum needs. The request may still be applied later. If they are permanently lost: dwcp group recover --dry-run`,
   });
 }

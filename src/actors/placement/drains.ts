@@ -10,7 +10,7 @@ interface Drain {
   readonly isDrained: boolean;
   /** The VMs that the host had. They are kept after it reopens, so that a failed return can be repeated. */
   readonly vms: readonly string[];
-  /** The host is closed for good: it is there only to vote. */
+  /** The host is permanently closed: it is there only to vote. */
   readonly isWitness?: boolean | undefined;
 }
 

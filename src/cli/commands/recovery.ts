@@ -14,7 +14,7 @@ export function addRecoverCommand(group: Command): void {
   const command = addCommand(
     group,
     'recover',
-    'go on without a quorum that is lost for good',
+    'go on without a quorum that is permanently lost',
     'dwcp group recover --host-is-fenced',
   )
     .option('--host-is-fenced', 'confirm that every unreachable host is powered off')

@@ -121,7 +121,7 @@ export function remember(directory: string, certificate: X509Certificate): void 
 export function nameTaken(host: string): DwcpError {
   return refused(
     `the cluster already has a host "${host}"`,
-    `Choose another name. If that host is gone for good, or was reinstalled, run on the CA's host: dwcp token ${host} --replace --host-is-fenced`,
+    `Choose another name. If that host is permanently gone, or was reinstalled, run on the CA's host: dwcp token ${host} --replace --host-is-fenced`,
   );
 }
 

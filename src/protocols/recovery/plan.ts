@@ -1,5 +1,5 @@
 /**
- * Computes the state with which a cluster goes on after it lost its quorum for good.
+ * Computes the state with which a cluster goes on after it permanently lost its quorum.
  *
  * The surviving log may lack commits, and its end may never have been committed. So the processes
  * on the surviving hosts count for more than the log, no frozen copy resumes by itself, and every
