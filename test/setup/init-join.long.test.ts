@@ -154,7 +154,8 @@ test('three commands make a cluster, which renews its certificates and outlives 
   const before = hosts.read('c', 'crl.pem');
   cpSync(join(hosts.root, 'backup'), join(hosts.root, 'b/ca'), { recursive: true });
   await renewed('b', 'c');
-  assert.notEqual(hosts.read('c', 'crl.pem'), before);
+  // The CA may renew c's certificate before it has signed a new CRL.
+  await until(() => hosts.read('c', 'crl.pem') !== before, 'a new CRL at c', WAIT);
   await hosts.must('c', 'vm', 'stop', 'vm1', '--force');
   await hosts.must('b', 'keys', 'revoke', 'c', '--dir', join(hosts.root, 'b/ca'));
   let status = '';
