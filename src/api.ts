@@ -1,6 +1,8 @@
 /** The public interface of a running node, as `startNode` in `src/index.ts` returns it. */
 
 import type { Observable } from 'rxjs';
+import type { ActorHandle, ActorType } from './api/actors.ts';
+import type { Documents, DocumentsOptions } from './api/documents.ts';
 import type {
   ClaimReceipt,
   ClaimTerms,
@@ -12,6 +14,7 @@ import type {
   PeerStatus,
   VmOwner,
 } from './api/status.ts';
+import type { Streams } from './api/streams.ts';
 import type { ContentCacheCounters } from './ports/content-cache.ts';
 import type { DomainHandle, Domains } from './ports/domains.ts';
 import type { Expiry } from './ports/expiry.ts';
@@ -28,8 +31,11 @@ import type { HostPort } from './ports/transport.ts';
 import type { Vms } from './ports/vms.ts';
 import type { CallOptions } from './util/open-calls.ts';
 
+export type * from './api/actors.ts';
+export type * from './api/documents.ts';
 export * from './api/node-options.ts';
 export type * from './api/status.ts';
+export type * from './api/streams.ts';
 export type { ContentCacheCounters, ContentCacheOptions } from './ports/content-cache.ts';
 export type { Cipher } from './ports/encryption.ts';
 export type { GroupChange, GroupMember, HostHealth } from './ports/group/group.ts';
@@ -143,6 +149,14 @@ export interface DwcpNode extends AsyncDisposable {
   readonly vms: Vms;
   /** libvirt's domains. `adopt(libvirtGuest(...))` makes one a VM of the cluster. */
   readonly domains: Domains;
+  /** One of the embedder's actors, on `host` or else on this host. */
+  actor<Message, Reply>(
+    type: ActorType<Message, Reply>,
+    host?: string,
+  ): ActorHandle<Message, Reply>;
+  /** A collection of the embedder's documents in the replicated log. */
+  documents<T>(collection: string, options: DocumentsOptions<T>): Documents<T>;
+  readonly streams: Streams;
   readonly events$: Observable<NodeEvent>;
   /**
    * Rereads the identity files. New connections use the new identity. Open connections continue, unless their peer

@@ -10,6 +10,10 @@ import { realParts } from './actors/node/real-parts.ts';
 import { startNodeFrom } from './actors/node/start.ts';
 import type { DwcpNode, StartNodeOptions } from './api.ts';
 
+export { defineActor } from './actors/embedder/actors/define.ts';
+export type * from './api/actors.ts';
+export type * from './api/documents.ts';
+export type * from './api/streams.ts';
 export type {
   DwcpNode,
   GroupChange,

@@ -8,6 +8,7 @@ import type { HostLimits } from '../ports/placement.ts';
 import type { NetworkSettings, QemuBinary } from '../ports/qemu/host.ts';
 import type { CongestionControl, HostPort } from '../ports/transport.ts';
 import type { Fencing } from '../ports/vms.ts';
+import type { ActorDefinition } from './actors.ts';
 
 /**
  * The options of `startNode`. If it fails, it rejects with a `DwcpError` and leaves nothing
@@ -26,6 +27,8 @@ export interface StartNodeOptions {
   /** The directory for the node's durable state. It is locked while the node runs. */
   readonly dataDir: string;
   readonly identity: IdentityFiles;
+  /** The embedder's actors, from `defineActor`, that run on this node. */
+  readonly actors?: readonly ActorDefinition<unknown, unknown, unknown>[];
   /** The labels that VMs may require of their host, such as `site` and `rack`. */
   readonly labels?: Readonly<Record<string, string>>;
   /** The resources of this host that plans may use. Default: all. */

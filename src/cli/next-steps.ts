@@ -42,6 +42,9 @@ export const NEXT_STEPS: Readonly<Record<ErrorCode, string>> = {
   ERR_DWCP_ARRIVED_DIFFERENT: 'Restart the VM and check its data.',
   ERR_DWCP_PLACEMENT: 'Fix the rule that is named, and plan again.',
   ERR_DWCP_STORAGE: 'Check the free space and the permissions of the data directory.',
+  ERR_DWCP_CONFLICT: 'Read the document again, and repeat the change if it is still needed.',
+  ERR_DWCP_NO_HANDLER: 'Check the name, and that the program on that host serves it.',
+  ERR_DWCP_HANDLER_FAILED: 'Look for the exception in the log of the host that is named.',
   ERR_DWCP_TIMEOUT: 'Check "dwcp status" before you repeat the command.',
   ERR_DWCP_CLOSED: 'Check that the agent runs with "dwcp status", then try again.',
 };

@@ -37,6 +37,9 @@ export type ErrorCode =
   | 'ERR_DWCP_ARRIVED_DIFFERENT' // pages differed after the switchover; the VM runs at its destination
   | 'ERR_DWCP_PLACEMENT' // a plan leaves VMs where they are, or there is no such plan
   | 'ERR_DWCP_STORAGE' // disk full, permission, fsync failure in the data directory
+  | 'ERR_DWCP_CONFLICT' // a compare-and-set found another revision
+  | 'ERR_DWCP_NO_HANDLER' // the host runs no such actor, or accepts no such stream
+  | 'ERR_DWCP_HANDLER_FAILED' // the embedder's actor, stream handler or subscriber threw
   | 'ERR_DWCP_TIMEOUT'
   | 'ERR_DWCP_CLOSED'; // used after it was stopped
 

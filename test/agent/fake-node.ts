@@ -31,6 +31,9 @@ import { FORECASTS, MODE_CHANGE, PLAN, RECEIPT, RULES, STATUS, VERDICT } from '.
 
 export class FakeNode implements DwcpNode {
   readonly recovery = {} as DwcpNode['recovery'];
+  readonly actor = {} as DwcpNode['actor'];
+  readonly documents = {} as DwcpNode['documents'];
+  readonly streams = {} as DwcpNode['streams'];
   readonly id = 'a';
   readonly address = { controlPort: 7000, bulkPort: 7001 };
   readonly events$: Subject<NodeEvent> = new Subject();

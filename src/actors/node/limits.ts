@@ -148,6 +148,7 @@ const OTHERS = [
   'qemu',
   'libvirt',
   'contentCache',
+  'actors',
   'labels',
   'placement',
   'fencing',

@@ -48,6 +48,7 @@ import { type Completion, DwcpError, failed, succeeded } from '../../util/errors
 import { accept } from '../../util/input/form.ts';
 import { type CallOptions, OpenCalls, whenGivenUp } from '../../util/open-calls.ts';
 import { complete } from '../../util/promised.ts';
+import type { EmbedderServices } from '../embedder/services.ts';
 import type { ListeningPorts } from '../link/spawn.ts';
 import { newMigrationId } from '../migration/new-id.ts';
 import { maintenanceFacade, PlacementFacade } from '../placement/facade.ts';
@@ -77,6 +78,9 @@ export class RunningNode implements DwcpNode {
   readonly vms: Vms;
   readonly domains: Domains;
   readonly state: SharedState;
+  readonly actor: DwcpNode['actor'];
+  readonly documents: DwcpNode['documents'];
+  readonly streams: DwcpNode['streams'];
   readonly events$: Observable<NodeEvent>;
   readonly #options: StartNodeOptions;
   readonly #random: Random;
@@ -92,7 +96,11 @@ export class RunningNode implements DwcpNode {
 
   constructor(
     options: StartNodeOptions,
-    parts: NodeParts & { readonly credentials: Credentials; readonly forecasts: LinkForecasts },
+    parts: NodeParts & {
+      readonly credentials: Credentials;
+      readonly forecasts: LinkForecasts;
+      readonly embedder: EmbedderServices;
+    },
     node: SpawnedNode,
     close: () => Promise<void>,
     flags: NodeFlags,
@@ -116,6 +124,14 @@ export class RunningNode implements DwcpNode {
     this.#sharedGroup = parts.sharedGroup;
     this.#node = node;
     this.#close = close;
+    const onException = (error: DwcpError): void => {
+      options.logger?.error({ err: error }, error.message);
+      node.view.events$.next({ type: 'fault', error });
+    };
+    const embedder = parts.embedder.start({ node: this, calls: this.#calls, onException });
+    this.actor = embedder.actor;
+    this.documents = embedder.documents;
+    this.streams = embedder.streams;
     node.ownership.onChange((vm, now) => {
       const owner = now === null ? null : vmOwner(now);
       node.view.events$.next({ type: 'owner', vm, owner });

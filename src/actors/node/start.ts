@@ -20,6 +20,7 @@ import { lastAddressOf, resolveHost } from '../../transports/host-names.ts';
 import type { SharedPortService } from '../../transports/tls-control.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { promised } from '../../util/promised.ts';
+import { EmbedderServices } from '../embedder/services.ts';
 import { createNactHost } from '../host/nact-host.ts';
 import type { ActorHost } from '../host/system.ts';
 import { rdmaPlan } from '../link/rdma.ts';
@@ -112,7 +113,9 @@ export async function startNodeFrom(said: StartNodeOptions, parts: NodeParts): P
     const rdma = rdmaPlan(options, parts.rdmaAbsent);
     const renewal = await loadRenewal(options, credentials);
     const flags = new NodeFlags(options.id);
-    const protocols = [...PROTOCOLS, flags.protocol, state.protocol, carrier.state.protocol];
+    const embedder = new EmbedderServices(options);
+    const own = [flags.protocol, state.protocol, carrier.state.protocol, ...embedder.protocols];
+    const protocols = [...PROTOCOLS, ...own];
     const node = await promised<SpawnedNode>((done) => {
       // If a migrated VM's memory or disks differ from the source's, log that as an error, so that
       // it shows at every log level.
@@ -145,7 +148,7 @@ export async function startNodeFrom(said: StartNodeOptions, parts: NodeParts): P
     parts.onSpawned?.(node);
     const forecasts = new LinkForecasts(node.view, linkSamples(join(options.dataDir, 'links')));
     host.spawn(forecastActor(forecasts));
-    const given = { ...parts, credentials, forecasts };
+    const given = { ...parts, credentials, forecasts, embedder };
     const running = new RunningNode(options, given, node, close, flags, state);
     halt.listener = (error) => running.halt(error);
     running.watchIdentity(renewal?.start(node, () => running.reloadIdentity()));

@@ -1,0 +1,66 @@
+/** The embedder's own actors. One instance of each runs on every node that lists it in `actors`. */
+import type { DwcpNode } from '../api.ts';
+import type { CallOptions } from '../util/open-calls.ts';
+
+/**
+ * A protobuf message type: a protobufjs `Type`, or a class that pbjs or ts-proto generated. A
+ * message that `verify` or `decode` refuses never reaches an actor.
+ */
+export interface MessageType<T> {
+  encode(message: T): { finish(): Uint8Array };
+  decode(bytes: Uint8Array): unknown;
+  /** Returns what is wrong with a message that is about to be sent, or null. */
+  verify?(message: object): string | null;
+}
+
+/** What a sender needs to know of an actor. */
+export interface ActorType<Message, Reply = void> {
+  /** Identifies the actor on every host. */
+  readonly name: string;
+  readonly message: MessageType<Message>;
+  /** Without it, a reply has no content. */
+  readonly reply?: MessageType<Reply>;
+}
+
+export interface ActorDefinition<State, Message, Reply = void> extends ActorType<Message, Reply> {
+  /** Runs when the node starts, and again after the actor has crashed. State is not stored. */
+  initialState(context: ActorTools<Message>): State;
+  /**
+   * Handles one message and returns the next state. It must be synchronous. If it throws, the actor
+   * restarts from `initialState`.
+   */
+  behavior(state: State, message: Message, context: MessageContext<Message, Reply>): State;
+}
+
+export interface ActorTools<Message> {
+  readonly node: DwcpNode;
+  /** Tells the actor of the same name on `host`. */
+  readonly send: (host: string, message: Message) => void;
+  /** Delivers `message` to this actor after `delayMs`, replacing any timer with the same id. */
+  readonly setTimer: (id: string, delayMs: number, message: Message) => void;
+  readonly cancelTimer: (id: string) => void;
+}
+
+export interface MessageContext<Message, Reply = void> extends ActorTools<Message> {
+  /** The authenticated sender. It is this host for a timer. */
+  readonly from: string;
+  /**
+   * Answers an `ask`, now or after the behavior has returned. Only the first call counts, and it
+   * does nothing for a `tell`.
+   */
+  readonly reply: (reply: Reply) => void;
+}
+
+/**
+ * An actor on one host. A message is delivered at most once, and those from one host arrive in the
+ * order in which they were sent.
+ */
+export interface ActorHandle<Message, Reply = void> {
+  /**
+   * Sends without waiting. Throws if the message is invalid or too large. If it is refused later,
+   * this node emits a `fault` event.
+   */
+  tell(message: Message): void;
+  /** Sends, and resolves with the actor's reply. */
+  ask(message: Message, options?: CallOptions): Promise<Reply>;
+}

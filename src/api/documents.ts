@@ -1,0 +1,41 @@
+/** The embedder's own values in the replicated log. */
+import type { Observable } from 'rxjs';
+import type { CallOptions } from '../util/open-calls.ts';
+
+export interface DocumentsOptions<T> {
+  /** Checks a JSON value before it is written and after it is read. Throws to refuse it. */
+  readonly parse: (value: unknown) => T;
+}
+
+/** A named collection of JSON documents, the same on every host. All calls are linearizable. */
+export interface Documents<T> {
+  /** Resolves with null if there is no such document. */
+  get(name: string, options?: CallOptions): Promise<StoredDocument<T> | null>;
+  /** All documents, sorted by name. */
+  list(options?: CallOptions): Promise<readonly StoredDocument<T>[]>;
+  /** Resolves with the new revision. */
+  put(name: string, value: T, options?: WriteOptions): Promise<number>;
+  delete(name: string, options?: WriteOptions): Promise<void>;
+  /** The changes that this host applies after the subscription, in the order of the log. */
+  readonly changes$: Observable<DocumentChange<T>>;
+}
+
+export interface StoredDocument<T> {
+  readonly name: string;
+  readonly value: T;
+  /** Grows with every write, and is not used again after a deletion. */
+  readonly revision: number;
+}
+
+export type DocumentChange<T> =
+  | StoredDocument<T>
+  /** The document was deleted. */
+  | { readonly name: string; readonly value: null; readonly revision: 0 };
+
+export interface WriteOptions extends CallOptions {
+  /**
+   * Makes the write a compare-and-set: it rejects with `ERR_DWCP_CONFLICT` unless the document has
+   * this revision. 0 means that the document does not exist.
+   */
+  readonly ifRevision?: number | undefined;
+}
