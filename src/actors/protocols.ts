@@ -21,6 +21,11 @@ export interface Protocol {
    */
   readonly prefix: string;
   /**
+   * Announced in each link's hello. `linkUp` lists it if the peer announced it too, which tells the
+   * protocol that the peer will not drop its messages.
+   */
+  readonly feature?: string;
+  /**
    * Starts the protocol's actor. Messages from peers are dropped while its mailbox is full, so the
    * protocol must retransmit.
    */

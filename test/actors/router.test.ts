@@ -69,7 +69,14 @@ test('a replica that is full costs its message and stops nobody from reading', (
 
 test('what the replica sends travels on the link that is up, and is lost on one that is down', () => {
   const { node, replica, links, link, router } = parts();
-  const up = { type: 'linkUp', peer: 'b', bulk: {} as never, link, peerRestarted: false } as const;
+  const up = {
+    type: 'linkUp',
+    peer: 'b',
+    bulk: {} as never,
+    link,
+    peerRestarted: false,
+    features: [],
+  } as const;
   router.tell(up);
   links.send('b', { raftMessage: {} });
   const error = new DwcpError('ERR_DWCP_PEER_UNREACHABLE', 'cut');

@@ -41,6 +41,7 @@ export class LinkGreeter {
         ...[MODES_FEATURE, ...SEALING_FEATURES, ...contentFeatures(links.bulk)],
         ...rdmaFeatures(rdma),
         ...(links.bulk.hasTcpZeroCopy ? [TCP_DIRECT_FEATURE] : []),
+        ...new Set(links.features),
       ],
       lastPeerIncarnation: this.#lastPeerIncarnation,
       requiredFeatures: [...requiredBy(peer.sealing ?? DEFAULT_CIPHER), ...rdmaRequired(rdma)],

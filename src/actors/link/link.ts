@@ -15,7 +15,7 @@ import { type LinkAgreement, type LinkHandshake, refusal } from '../../protocols
 import { hmacSha256 } from '../../system/hmac.ts';
 import { type DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import { nextBeatUs } from '../host/beat.ts';
-import type { ActorRef, Terminated } from '../host/system.ts';
+import type { Terminated } from '../host/system.ts';
 import { refusesName } from './calls.ts';
 import { CONTENT_CACHE } from './content.ts';
 import { LinkDialler } from './dialler.ts';
@@ -32,7 +32,6 @@ import { KeptBulk } from './kept-bulk.ts';
 import type { LinkContext, LinkMessage, StreamJoin } from './messages.ts';
 import { LinkModes, MODES_FEATURE } from './modes.ts';
 import { LinkReports } from './report-queue.ts';
-import type { LinkCommand } from './reports.ts';
 import { LinkSession } from './session.ts';
 import { LinkStreams } from './streams.ts';
 
@@ -293,9 +292,9 @@ export class Link {
     this.#dialler.succeeded();
     this.#reports.forgetProblems();
     this.#greeter.connected(agreement);
-    const { peerRestarted } = agreement;
-    const link: ActorRef<LinkCommand> = context.self;
-    this.#reports.tell({ type: 'linkUp', peer: this.#peer, bulk, link, peerRestarted }, context);
+    const { peerRestarted, features } = agreement;
+    const up = { peer: this.#peer, bulk, link: context.self, peerRestarted, features };
+    this.#reports.tell({ type: 'linkUp', ...up }, context);
     const early = session.early;
     session.early = [];
     for (const envelope of early) this.#reportEnvelope(session, envelope, context);

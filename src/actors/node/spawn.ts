@@ -192,7 +192,8 @@ function spawnActors(
   const node = actor as ActorRef<LinkReport>;
   const report = new Router(node, links).register('migration', node, 'wait');
   for (const [prefix, ref] of Object.entries(reach.routes)) report.register(prefix, ref, 'lose');
-  for (const { prefix, spawn } of options.protocols ?? PROTOCOLS) {
+  const { protocols = PROTOCOLS } = options;
+  for (const { prefix, spawn } of protocols) {
     const send = (peer: string, body: Uint8Array): void =>
       links.send(peer, { from: prefix, to: prefix, body });
     const { random, storage, notary, figures } = parts;
@@ -303,6 +304,7 @@ function spawnActors(
   };
   const transport = spawnLinks(host, {
     ...linksOptions(options, parts, peers),
+    features: protocols.flatMap(({ feature }) => feature ?? []),
     report,
     guard,
     onListening,

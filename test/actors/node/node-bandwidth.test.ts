@@ -31,7 +31,7 @@ function wire(defaultBytesPerSec: number = 0): Wire {
         return 'accepted';
       },
     };
-    links.up({ type: 'linkUp', peer, bulk, link, peerRestarted: false });
+    links.up({ type: 'linkUp', peer, bulk, link, peerRestarted: false, features: [] });
     table.apply(peer);
   };
   return { view, table, rates, up };

@@ -102,7 +102,7 @@ export function connect(
         return state;
       },
     });
-    from.actor.tell({ type: 'linkUp', peer, bulk: BULK, link, peerRestarted: true });
+    from.actor.tell({ type: 'linkUp', peer, bulk: BULK, link, peerRestarted: true, features: [] });
   };
   attach(left, 'b', right, 'a');
   attach(right, 'a', left, 'b');
