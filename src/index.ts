@@ -13,31 +13,38 @@ import type { DwcpNode, StartNodeOptions } from './api.ts';
 export { defineActor } from './actors/embedder/actors/define.ts';
 export type * from './api/actors.ts';
 export type * from './api/documents.ts';
-export type * from './api/streams.ts';
 export type {
-  DwcpNode,
-  GroupChange,
-  GroupMember,
-  GroupView,
-  GuestHandle,
-  GuestStatus,
-  HostHealth,
-  MigrateOptions,
-  MigrationProgress,
-  MigrationReceipt,
-  MigrationSession,
-  MigrationStatus,
-  MoveCheck,
-  NodeEvent,
-  PeerStatus,
-  QemuBinary,
+  IdentityFiles,
+  LinkModeRules,
+  PeerAddress,
   StartNodeOptions,
-  VmOwner,
-} from './api.ts';
+} from './api/node-options.ts';
+export type * from './api/status.ts';
+export type * from './api/streams.ts';
+export type { DwcpNode, MigrationSession } from './api.ts';
 export { type LibvirtGuestOptions, libvirtGuest } from './hypervisors/libvirt-guest.ts';
 export { type MemoryGuestOptions, memoryGuest } from './hypervisors/memory-guest.ts';
 export { type QemuGuestOptions, qemuGuest } from './hypervisors/qemu-guest.ts';
-export type { HostRecord } from './ports/group/host-record.ts';
+export type { ContentCacheCounters, ContentCacheOptions } from './ports/content-cache.ts';
+export type {
+  DefinedDomain,
+  DomainHandle,
+  DomainOptions,
+  DomainSpec,
+  Domains,
+} from './ports/domains.ts';
+export type { Cipher } from './ports/encryption.ts';
+export type { Expiry } from './ports/expiry.ts';
+export type {
+  GroupChange,
+  GroupConsensus,
+  GroupMember,
+  HostHealth,
+  HostRepute,
+  MembershipChange,
+} from './ports/group/group.ts';
+export type { HostFigures, HostRecord, HostReport } from './ports/group/host-record.ts';
+export type { ClusterView, GroupView } from './ports/group/ownership.ts';
 export type {
   PublishOptions,
   SharedState,
@@ -46,8 +53,75 @@ export type {
   StateReceipt,
   StateSummary,
 } from './ports/group/shared-state.ts';
-export type { FlagRules, FlagStatus, Flags, RolloutOrder } from './ports/rollout.ts';
-export { DwcpError, type ErrorCode } from './util/errors.ts';
+export type { DiskCopyOptions, DiskDescription, DiskPolicy } from './ports/guest-description.ts';
+export type { GuestKind, ProcessKind } from './ports/guest-kinds.ts';
+export type {
+  GuestHandle,
+  MemoryPath,
+  TransferProgress,
+  WorkloadReport,
+} from './ports/hypervisor.ts';
+export type { LibvirtAllowed, LibvirtSettings } from './ports/libvirt/daemon.ts';
+export type { LinkMode } from './ports/link-mode.ts';
+export type { MigrateOptions, MoveCheck } from './ports/move.ts';
+export type {
+  GroupMove,
+  GroupMoves,
+  HeldMove,
+  HostLimits,
+  HostRefusal,
+  HostVerdict,
+  Interval,
+  LinkForecast,
+  Maintenance,
+  MoveEstimate,
+  PeerForecast,
+  Placement,
+  PlacementProblem,
+  PlacementRule,
+  Plan,
+  PlanGoal,
+  PlannedMove,
+  StayingVm,
+  VmRules,
+  VmTie,
+} from './ports/placement.ts';
+export type { NetworkSettings, QemuAllowed, QemuBinary } from './ports/qemu/host.ts';
+export type { BulkRdmaCounters } from './ports/rdma.ts';
+export type {
+  Backup,
+  ClusterRecovery,
+  RecoveredVm,
+  RecoveryReport,
+  RestoreReport,
+} from './ports/recovery.ts';
+export type { DiskSpace } from './ports/remarks.ts';
+export type {
+  Flag,
+  FlagRule,
+  FlagRules,
+  FlagStatus,
+  Flags,
+  FlagValue,
+  RolloutDecision,
+  RolloutOrder,
+  RolloutPhase,
+  RolloutStatus,
+  RolloutTerms,
+} from './ports/rollout.ts';
+export type { TransferProfile } from './ports/transfer-profile.ts';
+export type { CongestionControl, HostPort, PageClasses } from './ports/transport.ts';
+export type {
+  DefinedVm,
+  DefineOptions,
+  Fencing,
+  StopOptions,
+  VmPlace,
+  VmSpec,
+  Vms,
+} from './ports/vms.ts';
+export { DwcpError, type DwcpErrorOptions, type ErrorCode } from './util/errors.ts';
+export type { CallOptions } from './util/open-calls.ts';
 
 /**
  * Starts a node on this host. On failure it rejects with a `DwcpError` and leaves nothing running.

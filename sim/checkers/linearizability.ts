@@ -8,7 +8,7 @@
 import { DwcpError } from '../../src/util/errors.ts';
 import type { Model } from './models.ts';
 import { type Operation, type PlacedOperation, placed } from './operation.ts';
-import { checkRegister, type Stuck } from './register-zones.ts';
+import { checkRegister, type OrderConflict } from './register-zones.ts';
 import { RepeatingSearch } from './repeating-search.ts';
 
 export interface LinearizabilityOptions {
@@ -23,7 +23,7 @@ export interface LinearizabilityResult {
 }
 
 /** The point where the search got stuck: no order of earlier operations explains the answer of `operation`. */
-export interface LinearizabilityWitness extends Stuck {
+export interface LinearizabilityWitness extends OrderConflict {
   readonly key: string;
 }
 
@@ -130,7 +130,7 @@ class Search<S, I, O> {
     this.#openFrom = this.#firstOpenCalls();
   }
 
-  run(): 'linearizable' | 'unknown' | Stuck {
+  run(): 'linearizable' | 'unknown' | OrderConflict {
     // If an order exists, the search usually finds it at once. If none exists, it can take
     // exponential time.
     const quick = this.#search(QUICK_STEPS);
@@ -158,7 +158,7 @@ class Search<S, I, O> {
    * Tries to prove a violation with `RepeatingSearch`, which is faster only if some outcomes are
    * unknown.
    */
-  #searchRepeating(): Stuck | null {
+  #searchRepeating(): OrderConflict | null {
     if (this.#unknown.length === 0) return null;
     const now = performance.now();
     const deadlineMs = now + (this.#deadlineMs - now) / 2;
@@ -171,7 +171,7 @@ class Search<S, I, O> {
   #search(
     stepsMax: number,
     trailMax: number = Number.POSITIVE_INFINITY,
-  ): 'linearizable' | 'unknown' | Stuck {
+  ): 'linearizable' | 'unknown' | OrderConflict {
     const state = this.#model.initial();
     const root = {
       state,
@@ -323,7 +323,7 @@ class Search<S, I, O> {
     return openFrom;
   }
 
-  #stuck(deepest: number, longest: readonly PlacedOperation<I, O>[]): Stuck {
+  #stuck(deepest: number, longest: readonly PlacedOperation<I, O>[]): OrderConflict {
     const wanted = this.#returns[deepest] as PlacedOperation<I, O>;
     return { operation: wanted.op, longestOrder: longest.map(({ op }) => op) };
   }

@@ -9,7 +9,7 @@ import { keyOf, type Model } from './models.ts';
 import { type Operation, type PlacedOperation, placed } from './operation.ts';
 
 /** The operation that fits no order, and the operations that block or precede it. */
-export interface Stuck {
+export interface OrderConflict {
   readonly operation: Operation;
   /** The last operations of the longest order that a search found. */
   readonly longestOrder: readonly Operation[];
@@ -34,7 +34,7 @@ interface Place {
 export function checkRegister<S, I, O>(
   model: Model<S, I, O>,
   ops: readonly Operation<I, O>[],
-): 'linearizable' | Stuck | null {
+): 'linearizable' | OrderConflict | null {
   const clusters = new Map<string | number, Cluster>();
   const reads: PlacedOperation<I, O>[] = [];
   const initialKey = mapKeyOf(model.initial());
@@ -70,7 +70,7 @@ function mapKeyOf(value: unknown): string | number {
   return typeof value === 'number' ? value : keyOf(value);
 }
 
-function findConflict(clusters: readonly Cluster[]): Stuck | null {
+function findConflict(clusters: readonly Cluster[]): OrderConflict | null {
   const isSpan = ({ firstReturn, lastCall }: Cluster): boolean => firstReturn.at < lastCall.at;
   // Treat the initial state as a write that precedes all others.
   const spans = clusters
@@ -104,6 +104,6 @@ function lastBegunBefore(spans: readonly Cluster[], at: number): Cluster | null 
   return spans[low - 1] ?? null;
 }
 
-function stuck({ op }: Place, others: readonly Place[]): Stuck {
+function stuck({ op }: Place, others: readonly Place[]): OrderConflict {
   return { operation: op, longestOrder: others.map((other) => other.op) };
 }

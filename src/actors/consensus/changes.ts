@@ -5,7 +5,12 @@
  *   idle -> proposed (not applied yet) -> polling -> idle
  */
 
-import type { GroupChange, GroupMember, HostHealth, SeatChange } from '../../ports/group/group.ts';
+import type {
+  GroupChange,
+  GroupMember,
+  HostHealth,
+  MembershipChange,
+} from '../../ports/group/group.ts';
 import type { Ownership } from '../../ports/group/ownership.ts';
 import type { HostPort } from '../../ports/transport.ts';
 import { hasMajority } from '../../protocols/consensus/quorum.ts';
@@ -71,7 +76,7 @@ interface Joining {
 }
 
 interface UnderWay {
-  readonly change: SeatChange | Joining;
+  readonly change: MembershipChange | Joining;
   readonly done: Changed;
   readonly untilUs: number;
 }
@@ -266,7 +271,7 @@ class Changes {
   }
 
   /** Fails a change that timed out, and withdraws a learner that did not catch up. */
-  #giveUp(change: SeatChange | Joining, context: ChangesContext): void {
+  #giveUp(change: MembershipChange | Joining, context: ChangesContext): void {
     if (change.type === 'join') {
       const behind = this.#options.log.machine.outdatedBy(null);
       if (behind.length > 0) return this.#end(failed(outdated(behind)), context);
@@ -299,7 +304,7 @@ class Changes {
    * Returns why a membership change must be refused, or null. It uses only what this host knows;
    * the change is checked again by the leader and when its log entry is applied.
    */
-  #refusal(change: SeatChange): DwcpError | null {
+  #refusal(change: MembershipChange): DwcpError | null {
     const members = membersOf(this.#options);
     const { leader, problem } = this.#options.log.group();
     if (leader === null) return leaderless(problem);
@@ -328,7 +333,10 @@ class Changes {
   }
 }
 
-function refusalOfMajority(change: SeatChange, members: readonly GroupMember[]): DwcpError | null {
+function refusalOfMajority(
+  change: MembershipChange,
+  members: readonly GroupMember[],
+): DwcpError | null {
   const newcomer = newcomerOf(change);
   const voters = members.filter(({ host, vote }) => {
     if (host === newcomer) return change.type !== 'remove';
@@ -349,7 +357,7 @@ function refusalOfMajority(change: SeatChange, members: readonly GroupMember[]):
 }
 
 function isDone(
-  change: SeatChange | Joining,
+  change: MembershipChange | Joining,
   voters: readonly string[],
   members: readonly GroupMember[],
 ): boolean {
@@ -363,17 +371,17 @@ function isDone(
   return votes(newcomerOf(change)) && (change.type === 'add' || !voters.includes(change.host));
 }
 
-function newcomerOf(change: SeatChange): string {
+function newcomerOf(change: MembershipChange): string {
   return change.type === 'replace' ? change.by : change.host;
 }
 
-function commandOf(change: SeatChange): HostCommand {
+function commandOf(change: MembershipChange): HostCommand {
   const isFenced = change.type !== 'add' && change.hostIsFenced === true;
   if (change.type === 'remove') return { type: 'dismiss', host: change.host, isFenced };
   const replaces = change.type === 'replace' ? { host: change.host, isFenced } : null;
   return { type: 'seat', host: newcomerOf(change), seat: 'learner', replaces };
 }
 
-function busyWith({ type, host }: SeatChange | Joining): DwcpError {
+function busyWith({ type, host }: MembershipChange | Joining): DwcpError {
   return busy(`${type} ${host}`);
 }

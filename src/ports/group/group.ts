@@ -70,7 +70,7 @@ export interface HostRepute {
 }
 
 export type GroupChange =
-  | SeatChange
+  | MembershipChange
   /** Changes the engine. `why` is shown in the status of all hosts. */
   | { readonly type: 'consensus'; readonly engine: 'raft' | 'pbft'; readonly why?: string }
   /** Under PBFT: withdraws this host's consent to a change that still waits for other voters. */
@@ -81,7 +81,7 @@ export type GroupChange =
    */
   | { readonly type: 'vouch'; readonly vm: string; readonly host: string };
 
-export type SeatChange =
+export type MembershipChange =
   /** Gives a vote to a host that has joined. */
   | { readonly type: 'add'; readonly host: string }
   /**

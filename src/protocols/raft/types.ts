@@ -95,7 +95,8 @@ export type Message =
   | ReadIndexRequest
   | ReadIndexReply;
 
-interface Addressed {
+/** The fields of every message. */
+export interface Addressed {
   readonly from: ReplicaId;
   readonly to: ReplicaId;
   readonly term: Term;
