@@ -102,18 +102,21 @@ type Answers = {
 
 function addHandlers(server: Server, options: AdminServiceOptions): void {
   const migrations = options.migrations ?? new Migrations(options.node);
+  const operatorOf = (call: Call): string => authorize(certificateOf(call), options);
   const migrate = (call: MigrateCall): Promise<void> =>
-    stream(call, () => migrations.migrate(call.request, authorize(call, options)));
+    stream(call, () => migrations.migrate(call.request, operatorOf(call)));
   const handlers: UntypedServiceImplementation = {
     migrate,
     migrateHeld: migrate,
     cutover: (call: CutoverCall) =>
-      stream(call, () => migrations.cutover(call.request.migrationId, authorize(call, options))),
+      stream(call, () => migrations.cutover(call.request.migrationId, operatorOf(call))),
   };
   for (const [name, answer] of Object.entries(answersOf(options, migrations))) {
     handlers[name] = (call: ServerUnaryCall<object, object>, reply: sendUnaryData<object>) => {
-      const answered = async () =>
-        answer(call.request as never, authorize(call, options), certificateOf(call));
+      const answered = async () => {
+        const certificate = certificateOf(call);
+        return answer(call.request as never, authorize(certificate, options), certificate);
+      };
       answered().then(
         (value) => reply(null, value),
         (error: unknown) => reply(toGrpcFailure(error)),
@@ -270,11 +273,10 @@ function certificateOf(call: Call): X509Certificate {
   return new X509Certificate(certificate.raw);
 }
 
-function authorize(call: Call, options: AdminServiceOptions): string {
-  const parsed = certificateOf(call);
-  const name = nodeIdOf(parsed);
+function authorize(certificate: X509Certificate, options: AdminServiceOptions): string {
+  const name = nodeIdOf(certificate);
   // Revocation is checked on every call, because the connection may predate the revocation.
-  if (options.credentials.isRevoked(parsed)) {
+  if (options.credentials.isRevoked(certificate)) {
     throw new DwcpError('ERR_DWCP_IDENTITY', `the certificate of "${name}" was revoked`, {
       hint: `Issue another: dwcp keys issue ${name}`,
     });

@@ -1,6 +1,6 @@
 /** Hosts that are closed for maintenance, as documents in the replicated log. */
 import { z } from 'zod';
-import type { OwnershipMachine } from '../../protocols/ownership/machine.ts';
+import { OWNERSHIP_LIMITS, type OwnershipMachine } from '../../protocols/ownership/machine.ts';
 import { needsUpgrade } from '../../protocols/vms/errors.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import { type DocumentKind, Shelf, type ShelfParts } from '../consensus/shelf.ts';
@@ -14,14 +14,11 @@ interface Drain {
   readonly isWitness?: boolean | undefined;
 }
 
-/** The limit of VMs in a cluster. */
-const VMS_MAX = 4_096;
-
 const DRAINS: DocumentKind<Drain> = {
   prefix: 'drained/',
   schema: z.object({
     isDrained: z.boolean(),
-    vms: z.array(vmName).max(VMS_MAX),
+    vms: z.array(vmName).max(OWNERSHIP_LIMITS.vms),
     isWitness: z.boolean().optional(),
   }),
   // Voters agree on a drain even if a VM came or went between their commands.
@@ -54,7 +51,7 @@ export class Drains {
       // A repeated drain must not forget the VMs that have left since the first.
       const earlier = this.has(host) ? this.formerVms(host) : [];
       const owned = machine.list().flatMap(({ vm, owner }) => (owner === host ? vm : []));
-      const vms = [...new Set([...earlier, ...owned])].slice(0, VMS_MAX);
+      const vms = [...new Set([...earlier, ...owned])].slice(0, OWNERSHIP_LIMITS.vms);
       return succeeded({ ...this.#shelf.get(host), isDrained: true, vms });
     };
     this.#shelf.change(host, next, done);

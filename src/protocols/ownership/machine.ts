@@ -30,7 +30,7 @@ export interface OwnershipLimits {
   readonly hosts: number;
 }
 
-const OWNERSHIP_LIMITS: OwnershipLimits = { vms: 4096, hosts: 4096 };
+export const OWNERSHIP_LIMITS: OwnershipLimits = { vms: 4096, hosts: 4096 };
 
 /**
  * Marks a snapshot that starts with the host table; no epoch is this high. Until the membership
