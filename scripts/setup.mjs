@@ -22,6 +22,7 @@ import { download } from './download.mjs';
 const root = dirname(dirname(fileURLToPath(import.meta.url)));
 const stamps = join(root, 'build', 'stamps');
 const ADDON = 'native/build/Release/dwcp.node';
+const WIRE = 'scripts/wire.mjs';
 
 const header = (name) => `echo '#include <${name}>' | g++ -E -x c++ - > /dev/null`;
 const BUILD_TOOLS = [
@@ -98,7 +99,7 @@ const OUTPUTS = ['node_modules', 'build/wire/wire.d.ts', ADDON, 'dist/src'];
 export function setUpIfTouched() {
   const stamp = join(stamps, 'untouched');
   const begun = new Date();
-  const inputs = [...COMPILED, 'native', 'package-lock.json', 'scripts/setup.mjs'];
+  const inputs = [...COMPILED, 'native', 'package-lock.json', 'scripts/setup.mjs', WIRE];
   const isSetUp = [stamp, ...OUTPUTS.map((path) => join(root, path))].every(existsSync);
   if (isSetUp && !wasTouched(inputs, statSync(stamp).mtimeMs)) return;
   setUp();
@@ -153,8 +154,8 @@ export function setUp({
     const env = { ...process.env, DWCP_NO_SETUP: '1' };
     run('npm', ['ci', '--include=dev', ...quietly], { env, quiet: true, by: download });
   });
-  const wireInputs = ['proto', 'package-lock.json', 'scripts/setup.mjs'];
-  step('wire types', wireInputs, 'build/wire/wire.d.ts', generateWire);
+  const wireInputs = ['proto', 'package-lock.json', WIRE];
+  step('wire types', wireInputs, 'build/wire/wire.d.ts', () => run(process.execPath, [WIRE]));
   setUpNative();
   if (!packageOnly) setUpBenches();
   if (rdma) {
@@ -271,39 +272,6 @@ function buildVerbs(program, binary) {
     .map((name) => join('native/rdma', name));
   const flags = ['-std=c++17', '-O2', '-Wall', '-Wextra', '-Werror', '-pthread', '-Inative'];
   run('g++', [...flags, program, ...sources, '-o', binary]);
-}
-
-/**
- * Replaces protobufjs's oneof setter, which deletes every other field whether it is set or not.
- * That was most of the cost of decoding a short message.
- */
-const ONE_OF_SETTER = `$protobuf.util.oneOfSetter = (names) => {
-  const fields = new Set(names);
-  return function (chosen) {
-    for (const key of Object.keys(this)) if (key !== chosen && fields.has(key)) delete this[key];
-  };
-};`;
-
-function generateWire() {
-  mkdirSync(join(root, 'build/wire'), { recursive: true });
-  const protos = readdirSync(join(root, 'proto'))
-    .filter((name) => name.endsWith('.proto'))
-    .map((name) => join('proto', name));
-  const flags = ['--force-number', '--no-create', '--no-verify', '--no-delimited', '--no-service'];
-  run(packageBin('pbjs'), [
-    ...['-t', 'static-module', '-w', 'es6', '--es6', '-p', 'proto'],
-    ...[...flags, '-o', 'build/wire/wire.js', ...protos],
-  ]);
-  // 64-bit fields are numbers at run time too: --force-number alone changes only the types.
-  const wire = readFileSync(join(root, 'build/wire/wire.js'), 'utf8');
-  const load = 'import $protobuf from "protobufjs/minimal.js";';
-  if (!wire.includes(load)) throw new Error('pbjs no longer writes the import that we extend');
-  const numbers = `$protobuf.util.Long = null;\n$protobuf.configure();`;
-  writeFileSync(
-    join(root, 'build/wire/wire.js'),
-    wire.replace(load, () => [load, numbers, ONE_OF_SETTER].join('\n')),
-  );
-  run(packageBin('pbts'), ['-o', 'build/wire/wire.d.ts', 'build/wire/wire.js']);
 }
 
 /**

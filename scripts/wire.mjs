@@ -1,0 +1,71 @@
+// Generates build/wire from proto/: the message classes, their types, and a private copy of
+// protobufjs's runtime. protobufjs keeps its settings in the module, so with the shared copy dwcp
+// and the program that embeds it would change each other's decoding.
+import { mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { createRequire } from 'node:module';
+import { dirname, join } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import { promisify } from 'node:util';
+import { pbjs, pbts } from 'protobufjs-cli';
+
+const root = dirname(dirname(fileURLToPath(import.meta.url)));
+const require = createRequire(import.meta.url);
+
+/** dwcp calls only `encode` and `decode`. */
+const UNUSED = ['create', 'verify', 'convert', 'delimited', 'typeurl', 'service'];
+
+/** Replaces the part of protobufjs's bundle that publishes it as a global and as an AMD module. */
+const SETTINGS = `// Changed for dwcp: no global is set, and 64-bit fields are decoded as numbers.
+    protobuf.util.Long = null;
+    protobuf.configure();
+
+    // The original deletes every other field of a oneof, whether it is set or not, which is most of
+    // the cost of decoding a short message.
+    protobuf.util.oneOfSetter = (names) => {
+        const fields = new Set(names);
+        return function (chosen) {
+            for (const key of Object.keys(this)) if (key !== chosen && fields.has(key)) delete this[key];
+        };
+    };
+
+    `;
+
+function runtime() {
+  const read = (path) => readFileSync(require.resolve(`protobufjs/${path}`), 'utf8');
+  const bundle = read('dist/minimal/protobuf.js');
+  const isolated = patch(bundle, /\/\/ Expose globally.*?(?=\/\/ Be nice to CommonJS)/s, SETTINGS);
+  return `/*\n${read('LICENSE')}*/\n${patch(isolated, /\/\/# sourceMappingURL=.*/, '')}`;
+}
+
+function classes(...flags) {
+  const directory = join(root, 'proto');
+  const protos = readdirSync(directory).filter((name) => name.endsWith('.proto'));
+  return promisify(pbjs.main)([
+    ...['--target', 'static-module', '--wrap', 'esm', '--force-number', '--path', directory],
+    ...UNUSED.map((name) => `--no-${name}`),
+    ...flags,
+    ...protos.map((name) => join(directory, name)),
+  ]);
+}
+
+/** pbts derives the types from the comments, so it gets classes that still have them. */
+async function types() {
+  const text = await promisify(pbts.process)(await classes(), ['--no-comments']);
+  // No field has this type, and dwcp does not depend on the package.
+  return patch(text, /import Long = .*\n/, '');
+}
+
+function patch(text, pattern, replacement) {
+  if (!pattern.test(text)) throw new Error(`protobufjs has changed: nothing matches ${pattern}`);
+  return text.replace(pattern, () => replacement);
+}
+
+const files = {
+  'protobuf.cjs': runtime(),
+  'wire.js': await classes('--no-comments', '--dependency', './protobuf.cjs'),
+  'wire.d.ts': await types(),
+};
+mkdirSync(join(root, 'build/wire'), { recursive: true });
+for (const [name, text] of Object.entries(files)) {
+  writeFileSync(join(root, 'build/wire', name), text);
+}
