@@ -1,13 +1,12 @@
 /**
  * The cluster's certificate authority (CA). Whoever holds its key decides which hosts may connect.
  */
-import './reflect.ts';
 import { webcrypto } from 'node:crypto';
-import * as x509 from '@peculiar/x509';
 import { DwcpError } from '../util/errors.ts';
 import { checkNodeId, nodeUri } from './node-id.ts';
+import { loadX509 } from './x509.ts';
 
-x509.cryptoProvider.set(webcrypto as never);
+const x509 = loadX509();
 
 export const ALGORITHM = { name: 'ECDSA', namedCurve: 'P-256', hash: 'SHA-256' } as const;
 const DAY_MS = 86_400_000;

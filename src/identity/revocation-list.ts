@@ -2,12 +2,11 @@
  * An X.509 CRL (RFC 5280, section 5): signed by the CA, numbered, and with an expiry date. It is
  * validated before TLS gets it, because an unusable CRL would make TLS refuse every peer.
  */
-import './reflect.ts';
 import { verify, X509Certificate } from 'node:crypto';
 import { readFileSync, statSync } from 'node:fs';
-import { createRequire } from 'node:module';
 import type * as x509 from '@peculiar/x509';
 import { DwcpError } from '../util/errors.ts';
+import { loadX509 } from './x509.ts';
 
 export interface RevocationList {
   readonly pem: string;
@@ -17,13 +16,6 @@ export interface RevocationList {
   /** The revoked serial numbers, normalised by `serialOf`. */
   readonly serials: ReadonlySet<string>;
 }
-
-const require = createRequire(import.meta.url);
-/**
- * Loaded lazily, because the library takes a fifth of an agent's startup time and many agents have
- * no CRL.
- */
-const library = (): typeof x509 => require('@peculiar/x509');
 
 /** The maximum number of revoked certificates, which is more than any cluster issues. */
 export const REVOKED_MAX = 100_000;
@@ -55,7 +47,7 @@ export function parseRevocationList(
 
 function listOf({ crl, number }: SignedList): RevocationList {
   return {
-    pem: library().PemConverter.encode(crl.rawData, PEM_TAG),
+    pem: loadX509().PemConverter.encode(crl.rawData, PEM_TAG),
     number,
     nextUpdateMs: crl.nextUpdate?.getTime() ?? 0,
     serials: new Set(crl.entries.map(({ serialNumber }) => serialOf(serialNumber))),
@@ -90,7 +82,7 @@ export interface SignedList {
 
 function parse(path: string, text: string): SignedList {
   try {
-    const crl = new (library().X509Crl)(onlyBlock(text));
+    const crl = new (loadX509().X509Crl)(onlyBlock(text));
     // Reading `entries` parses the whole list now, so that no error surfaces later.
     if (crl.entries.length > REVOKED_MAX) throw new Error(`more than ${REVOKED_MAX} entries`);
     return { crl, number: numberOf(crl) };
@@ -116,7 +108,7 @@ function readText(path: string): string {
 }
 
 function onlyBlock(text: string): ArrayBuffer {
-  const [block, ...others] = library().PemConverter.decodeWithHeaders(text);
+  const [block, ...others] = loadX509().PemConverter.decodeWithHeaders(text);
   if (block?.type !== PEM_TAG || others.length > 0) {
     throw new Error(`one block "${PEM_TAG}" is expected`);
   }
@@ -145,7 +137,7 @@ function integerOf(der: Uint8Array): bigint {
 }
 
 function checkSigner(path: string, crl: x509.X509Crl, authorityPem: string): void {
-  const { KeyUsageFlags, KeyUsagesExtension, X509Certificate: Certificate } = library();
+  const { KeyUsageFlags, KeyUsagesExtension, X509Certificate: Certificate } = loadX509();
   const authority = new Certificate(authorityPem);
   const uses = authority.getExtension(KeyUsagesExtension)?.usages;
   if (uses !== undefined && (uses & KeyUsageFlags.cRLSign) === 0) {

@@ -2,18 +2,19 @@
  * Issues CRLs. In the CA's directory, `issued` records every issued certificate, and `crl.pem` is
  * the latest CRL, which the next one extends.
  */
-import './reflect.ts';
 import { X509Certificate } from 'node:crypto';
 import { appendFileSync, existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import * as x509 from '@peculiar/x509';
+import type { X509Certificate as Certificate, Extension, X509CrlEntryParams } from '@peculiar/x509';
 import { DwcpError } from '../util/errors.ts';
 import { ALGORITHM, type Authority, importKey } from './authority.ts';
 import { loadAuthority, replaceFile } from './files.ts';
 import { LIST_DAYS } from './list-days.ts';
 import { nodeIdOf } from './node-id.ts';
 import { CRL_NUMBER, PEM_TAG, readSigned, serialOf } from './revocation-list.ts';
+import { loadX509 } from './x509.ts';
 
+const x509 = loadX509();
 const DAY_MS = 86_400_000;
 
 export interface ListReceipt {
@@ -79,7 +80,7 @@ export async function signList(
 
 interface ListParts {
   readonly number: bigint;
-  readonly entries: x509.X509CrlEntryParams[];
+  readonly entries: X509CrlEntryParams[];
   readonly thisUpdate: Date;
   readonly nextUpdate: Date;
 }
@@ -103,7 +104,7 @@ async function sign(authority: Authority, parts: ListParts): Promise<string> {
   return x509.PemConverter.encode(crl.rawData, PEM_TAG);
 }
 
-function extensions(number: bigint, authority: x509.X509Certificate): x509.Extension[] {
+function extensions(number: bigint, authority: Certificate): Extension[] {
   const bytes = Buffer.from(evenHex(number.toString(16)), 'hex');
   // A set top bit would make the DER integer negative.
   const body = (bytes[0] ?? 0) < 0x80 ? bytes : Buffer.concat([Buffer.of(0), bytes]);

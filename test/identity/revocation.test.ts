@@ -1,5 +1,4 @@
 /** How the CA creates its CRL, and which CRLs a node rejects. */
-import '../../src/identity/reflect.ts';
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { X509Certificate } from 'node:crypto';
@@ -7,7 +6,7 @@ import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'nod
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
-import * as x509 from '@peculiar/x509';
+import type { Extension } from '@peculiar/x509';
 import {
   ALGORITHM,
   type Authority,
@@ -24,7 +23,9 @@ import {
   recordIssued,
   signList,
 } from '../../src/identity/revocation-signing.ts';
+import { loadX509 } from '../../src/identity/x509.ts';
 
+const x509 = loadX509();
 const DAY_MS = 86_400_000;
 let directory = '';
 let authority: Authority;
@@ -94,7 +95,7 @@ test('the book knows every good certificate of a node, and no other one', async 
 interface Parts {
   readonly thisUpdate?: Date;
   readonly nextUpdate?: Date | null;
-  readonly extensions?: x509.Extension[];
+  readonly extensions?: Extension[];
   readonly signer?: Authority;
   readonly issuer?: string;
 }

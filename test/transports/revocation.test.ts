@@ -1,5 +1,4 @@
 /** How the CRL applies to new handshakes and to established links. */
-import '../../src/identity/reflect.ts';
 import assert from 'node:assert/strict';
 import { X509Certificate } from 'node:crypto';
 import {
@@ -13,7 +12,6 @@ import {
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
-import * as x509 from '@peculiar/x509';
 import {
   ALGORITHM,
   type Authority,
@@ -25,12 +23,14 @@ import { Credentials } from '../../src/identity/credentials.ts';
 import { saveAuthority, saveNode } from '../../src/identity/files.ts';
 import { crlFileOf, signList } from '../../src/identity/revocation-signing.ts';
 import { watchRevoked } from '../../src/identity/revocation-watch.ts';
+import { loadX509 } from '../../src/identity/x509.ts';
 import type { ControlEvent, ControlTransport } from '../../src/ports/transport.ts';
 import { createTlsControlTransport } from '../../src/transports/tls-control.ts';
 import type { DwcpError } from '../../src/util/errors.ts';
 import { until } from '../util/until.ts';
 import { dial, dialled, events, type Listening, listening } from './control-ends.ts';
 
+const x509 = loadX509();
 let directory = '';
 let authority: Authority;
 let made = 0;
