@@ -38,7 +38,7 @@ export interface ProtocolParts {
   readonly random: Random;
   readonly storage: Storage;
   readonly ownership: Ownership;
-  readonly applied: Pick<AppliedLog, 'machine'>;
+  readonly applied: Pick<AppliedLog, 'machine' | 'entryListeners'>;
   readonly view: NodeView;
   readonly notary: Notary;
   readonly labels: Readonly<Record<string, string>>;

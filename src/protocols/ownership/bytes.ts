@@ -14,6 +14,10 @@ const fromUtf8 = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
  */
 const NAME_BYTES_MAX = 255;
 
+export function utf8Length(text: string): number {
+  return utf8.encode(text).length;
+}
+
 export class ByteWriter {
   readonly #parts: Uint8Array[] = [];
 

@@ -3,6 +3,7 @@
  * order of the type. A number takes eight bytes, and a name has a one-byte length prefix.
  */
 import { ByteReader, ByteWriter } from './bytes.ts';
+import { readBatch, writeBatch } from './collections/codec.ts';
 import { readConsent, readTestimony, writeConsent, writeTestimony } from './era-codec.ts';
 import { readRan, writeRan } from './history/codec.ts';
 import type {
@@ -38,6 +39,7 @@ const COMMANDS = [
   'barrier',
   'upgrade',
   'ran',
+  'batch',
 ] as const satisfies readonly OwnershipCommand['type'][];
 
 const REFUSALS: readonly OwnershipRefusal[] = [
@@ -119,6 +121,8 @@ export function encodeCommand(command: OwnershipCommand): Uint8Array {
       return writeDraft(writer, command).finish();
     case 'ran':
       return writeRan(writer, command).finish();
+    case 'batch':
+      return writeBatch(writer, command).finish();
     case 'annotate':
       writer.name(command.host).name(command.key).number(command.revision);
       return writer.name(command.note).finish();
@@ -177,6 +181,8 @@ function readCommand(reader: ByteReader): OwnershipCommand | null {
       return { type, ...readDraft(reader) };
     case 'ran':
       return readRan(reader);
+    case 'batch':
+      return readBatch(reader);
     case 'annotate':
       return { type, host: name(), key: name(), revision: reader.number(), note: name() };
     case 'upgrade':

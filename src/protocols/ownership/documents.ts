@@ -5,10 +5,10 @@
  * A change names the revision that it replaces. Under PBFT a change stays a draft until f + 1
  * voters have submitted the same text.
  */
-import { weakQuorumOf } from '../consensus/quorum.ts';
 import type { ByteReader, ByteWriter } from './bytes.ts';
 import type { Charter } from './charter.ts';
 import { readDraft, writeDraft } from './codec.ts';
+import { Drafts } from './drafts.ts';
 import type { HostTable } from './hosts.ts';
 import type { DocumentCommand, DocumentDraft, OwnershipRefusal } from './types.ts';
 
@@ -22,37 +22,24 @@ export interface LoggedDocument {
 
 /** The limit on all documents, in characters, because every snapshot contains them all. */
 const SIZE_MAX = 8 << 20;
-/**
- * The limit on the size of one voter's drafts: changes that still wait for other voters to submit
- * the same text. Beyond it, that voter's oldest drafts are dropped.
- */
-const DRAFTS_SIZE_MAX = 256 << 10;
-/**
- * A fixed size added for each document and draft, so that the size limits also bound the number of
- * empty ones.
- */
+/** A fixed size added for each document, so that the limit also bounds the number of empty ones. */
 const OVERHEAD = 300;
 const NOTES_MAX = 4096;
 
 export class Documents {
-  readonly #hosts: HostTable;
+  readonly #drafts: Drafts;
   readonly #charter: Charter;
   #byKey = new Map<string, LoggedDocument>();
-  /**
-   * Under PBFT, the changes that too few voters have submitted so far, in log order. Each voter has
-   * at most one per key.
-   */
-  #drafts: readonly DocumentDraft[] = [];
   #lastRevision = 0;
   #size = 0;
 
   constructor(hosts: HostTable, charter: Charter) {
-    this.#hosts = hosts;
+    this.#drafts = new Drafts(hosts);
     this.#charter = charter;
   }
 
   get isUnused(): boolean {
-    return this.#lastRevision === 0 && this.#drafts.length === 0;
+    return this.#lastRevision === 0 && this.#drafts.all.length === 0;
   }
 
   get byKey(): ReadonlyMap<string, LoggedDocument> {
@@ -60,14 +47,12 @@ export class Documents {
   }
 
   draftsOf(key: string): readonly DocumentDraft[] {
-    return this.#drafts.filter((draft) => draft.key === key);
+    return this.#drafts.of(key);
   }
 
   /** How many more voters must submit the same `text` under PBFT. */
-  votersMissing({ key, text }: DocumentDraft): number {
-    const voters = this.#hosts.voters();
-    const equal = this.draftsOf(key).filter((draft) => draft.text === text);
-    return weakQuorumOf(voters.length) - equal.filter(({ host }) => voters.includes(host)).length;
+  votersMissing(draft: DocumentDraft): number {
+    return this.#drafts.votersMissing(draft);
   }
 
   /** Returns null if the command took effect, now or earlier. */
@@ -84,29 +69,16 @@ export class Documents {
 
   #put({ host, key, revision, text }: DocumentDraft): OwnershipRefusal | null {
     const known = this.#byKey.get(key);
-    this.#drafts = this.#drafts.filter((draft) => draft.key !== key || draft.host !== host);
+    this.#drafts.withdraw(key, host);
     if (text === (known?.text ?? null)) return null;
     if (revision !== (known?.revision ?? 0)) return 'otherRevision';
-    const unbacked = this.#isVerifying ? this.#draft({ host, key, revision, text }) : null;
+    const unbacked = this.#isVerifying ? this.#drafts.submit({ host, key, revision, text }) : null;
     if (unbacked !== null) return unbacked;
     const next = text === null ? undefined : { revision: this.#lastRevision + 1, text, notes: [] };
     if (!this.#replace(key, next)) return 'full';
     this.#lastRevision += 1;
-    this.#drafts = this.#drafts.filter((draft) => draft.key !== key);
+    this.#drafts.forget(key);
     return null;
-  }
-
-  #draft(draft: DocumentDraft): OwnershipRefusal | null {
-    const voters = this.#hosts.voters();
-    if (!voters.includes(draft.host)) return 'otherSeat';
-    let ownSize = 0;
-    const isKept = ({ host, text }: DocumentDraft): boolean => {
-      if (host !== draft.host) return voters.includes(host);
-      ownSize += OVERHEAD + (text?.length ?? 0);
-      return ownSize <= DRAFTS_SIZE_MAX;
-    };
-    this.#drafts = [...this.#drafts, draft].reverse().filter(isKept).reverse();
-    return this.votersMissing(draft) > 0 ? 'notVouched' : null;
   }
 
   #annotate({
@@ -150,7 +122,7 @@ export class Documents {
       writer.name(key).number(revision).document(text);
       writer.list(notes, (note) => writer.name(note));
     });
-    writer.list(this.#drafts, (draft) => writeDraft(writer, draft));
+    writer.list(this.#drafts.all, (draft) => writeDraft(writer, draft));
   }
 
   /**
@@ -159,7 +131,7 @@ export class Documents {
    */
   read(reader: ByteReader): void {
     this.#byKey = new Map();
-    this.#drafts = [];
+    this.#drafts.all = [];
     this.#lastRevision = 0;
     this.#size = 0;
     if (reader.isWhole) return;
@@ -168,7 +140,7 @@ export class Documents {
       const [key, revision, text] = [reader.name(), reader.number(), reader.document()];
       this.#store(key, { revision, text, notes: reader.list(() => reader.name()) });
     });
-    this.#drafts = reader.list(() => readDraft(reader));
+    this.#drafts.all = reader.list(() => readDraft(reader));
   }
 }
 

@@ -7,6 +7,7 @@ import type { Application } from '../consensus/application.ts';
 import { ByteReader, ByteWriter } from './bytes.ts';
 import { Charter } from './charter.ts';
 import { decodeCommand, encodeAnswer, readVm, writeVm } from './codec.ts';
+import { Collections } from './collections/collections.ts';
 import { Documents } from './documents.ts';
 import { VmHistories } from './history/histories.ts';
 import { HostTable } from './hosts.ts';
@@ -69,6 +70,7 @@ export class OwnershipMachine implements Application {
   readonly charter: Charter;
   readonly testimonies: Testimonies;
   readonly documents: Documents;
+  readonly collections: Collections;
   readonly upgrade: Upgrade;
   readonly histories: VmHistories;
   #vms: Map<string, VmRecord> = new Map();
@@ -87,6 +89,7 @@ export class OwnershipMachine implements Application {
     this.charter = new Charter(options.engine ?? 'raft', this.hosts);
     this.testimonies = new Testimonies(this.hosts);
     this.documents = new Documents(this.hosts, this.charter);
+    this.collections = new Collections(this.hosts, this.charter);
     this.upgrade = new Upgrade(() =>
       this.hosts.list().map(({ host }) => [host, this.bootOf(host)?.nonce ?? null]),
     );
@@ -159,6 +162,9 @@ export class OwnershipMachine implements Application {
         return answerOf(null);
       case 'ran':
         return answerOf(this.histories.ran(command));
+      case 'batch':
+        this.collections.apply(command);
+        return answerOf(null);
       case 'begin':
         return this.#begin(command);
       case 'consent':
@@ -204,6 +210,7 @@ export class OwnershipMachine implements Application {
    */
   #forgetDismissed(): void {
     for (const host of this.#boots.keys()) if (!this.hosts.has(host)) this.#boots.delete(host);
+    this.collections.forgetDismissed();
   }
 
   /** The VMs that this host owns or is receiving. */
@@ -289,6 +296,7 @@ export class OwnershipMachine implements Application {
     }
     this.#boots.set(host, { bootCount, nonce });
     this.histories.hostStarted(host);
+    this.collections.hostStarted(host, bootCount);
     // A host that starts is no longer powered off, so drop the voters' statements that it is.
     this.testimonies.forget(({ type, vm }) => type === 'vouch' && this.get(vm)?.owner === host);
     return { ok: true, vm: null };
@@ -318,6 +326,7 @@ export class OwnershipMachine implements Application {
     if (this.isUpgraded) {
       this.upgrade.write(writer);
       this.histories.write(writer);
+      this.collections.write(writer);
     }
     return writer.finish();
   }
@@ -350,6 +359,7 @@ export class OwnershipMachine implements Application {
     this.documents.read(reader);
     this.upgrade.read(reader);
     this.histories.read(reader);
+    this.collections.read(reader);
     assert(reader.isWhole, 'the digest of the snapshot was checked');
     this.#onHosts();
     this.#tellDifferences(before);
@@ -365,7 +375,7 @@ export class OwnershipMachine implements Application {
 
 function isOfFormat3(command: OwnershipCommand): boolean {
   if (command.type === 'prepare') return command.copiesDisks === true;
-  return command.type === 'upgrade' || command.type === 'ran';
+  return command.type === 'upgrade' || command.type === 'ran' || command.type === 'batch';
 }
 
 const HOST_COMMANDS: ReadonlySet<OwnershipCommand['type']> = new Set<HostCommand['type']>([

@@ -34,7 +34,7 @@ export type VmCommand = Exclude<
   | EraCommand
   | Testimony
   | DocumentCommand
-  | { readonly type: 'begin' | 'upgrade' | 'ran' }
+  | { readonly type: 'begin' | 'upgrade' | 'ran' | 'batch' }
 >;
 
 /** `next` is the record after the command; null when there is no such VM (any more). */

@@ -7,6 +7,7 @@
  * froze that VM, or through an operator's claim.
  */
 import type { VoterKey } from '../../ports/group/signatures.ts';
+import type { BatchCommand } from './collections/types.ts';
 import type { RanCommand } from './history/types.ts';
 
 /** Hosts are named by node id; `epoch` grows by one with every change of the owner. */
@@ -201,6 +202,7 @@ export type OwnershipCommand =
   | DocumentCommand
   | UpgradeCommand
   | RanCommand
+  | BatchCommand
   /**
    * Succeeds if the VM is new or `host` already owns it. A new VM's epoch is above that of every
    * unregistered VM.

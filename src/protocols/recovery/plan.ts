@@ -80,6 +80,7 @@ export function recover(
     absent: absent.map(({ host, number }) => ({ host, number })),
   };
   machine.documents.overwrite(RECOVERY_KEY, JSON.stringify(record));
+  machine.collections.renumber();
   machine.replaceOwners(entries, epoch);
   machine.hosts.keepVoters(voters);
   machine.charter.force(terms.atMs, terms.why);

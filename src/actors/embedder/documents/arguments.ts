@@ -1,0 +1,76 @@
+/** Validates the arguments of `node.documents`, which may come from plain JavaScript. */
+import type { CallOptions } from '../../../api.ts';
+import { utf8Length } from '../../../protocols/ownership/bytes.ts';
+import { accept, type Form, record } from '../../../util/input/form.ts';
+import { nodeId } from '../../../util/input/name.ts';
+
+const DEFAULT_TIMEOUT_MS = 10_000;
+/** The longest delay that a timer accepts. */
+const TIMEOUT_MS_MAX = 2 ** 31 - 1;
+const NAME_BYTES_MAX = 255;
+
+const collectionName: Form<string> = {
+  allowed: '1 to 63 letters, digits, ".", "-" and "_", starting with a letter or digit',
+  read: nodeId.read,
+};
+
+const documentName: Form<string> = {
+  allowed: `a string of 1 to ${NAME_BYTES_MAX} bytes in UTF-8, without lone surrogates`,
+  read: (value) => {
+    const isText = typeof value === 'string' && value !== '' && !/\p{Cs}/u.test(value);
+    return isText && utf8Length(value) <= NAME_BYTES_MAX ? value : null;
+  },
+};
+
+const parser: Form<unknown> = {
+  allowed: 'a function that returns the value or throws',
+  read: (value) => (typeof value === 'function' ? value : null),
+};
+
+const revision: Form<number> = {
+  allowed: "a document's revision, or 0 if the document must not exist",
+  read: (value) => (Number.isSafeInteger(value) && Number(value) >= 0 ? Number(value) : null),
+};
+
+const timeout: Form<number> = {
+  allowed: 'a number of milliseconds, 0 or more',
+  read: (value) =>
+    typeof value === 'number' && value >= 0 ? Math.min(value, TIMEOUT_MS_MAX) : null,
+};
+
+const abortSignal: Form<AbortSignal> = {
+  allowed: 'an AbortSignal',
+  read: (value) => (value instanceof AbortSignal ? value : null),
+};
+
+const writeOption: Form<unknown> = {
+  allowed: 'ifRevision, signal or timeoutMs',
+  read: (key) => (key === 'signal' || key === 'timeoutMs' ? key : null),
+};
+
+export function acceptCollection(name: unknown, options: unknown): void {
+  accept(collectionName, 'the name of a collection', name);
+  accept(parser, `"parse" of the collection "${name}"`, record.read(options)?.['parse']);
+}
+
+export function acceptName(name: unknown): string {
+  return accept(documentName, 'the name of a document', name);
+}
+
+export function acceptCall(options: unknown = {}): CallOptions {
+  const { signal, timeoutMs = DEFAULT_TIMEOUT_MS } = accept(record, 'the options', options);
+  return {
+    signal: signal === undefined ? undefined : accept(abortSignal, 'signal', signal),
+    timeoutMs: accept(timeout, 'timeoutMs', timeoutMs),
+  };
+}
+
+export function acceptWrite(options: unknown = {}): CallOptions & { ifRevision: number | null } {
+  // A misspelt `ifRevision` would silently make the write unconditional.
+  const { ifRevision, ...others } = accept(record, 'the options', options);
+  for (const key of Object.keys(others)) accept(writeOption, 'an option of a write', key);
+  return {
+    ...acceptCall(others),
+    ifRevision: ifRevision === undefined ? null : accept(revision, 'ifRevision', ifRevision),
+  };
+}

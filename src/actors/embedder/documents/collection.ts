@@ -1,0 +1,121 @@
+/** One collection of `node.documents`. It validates the calls, and turns their results into values. */
+import { EMPTY, mergeMap, type Observable, of } from 'rxjs';
+import type {
+  CallOptions,
+  DocumentChange,
+  Documents,
+  DocumentsOptions,
+  StoredDocument,
+  WriteOptions,
+} from '../../../api.ts';
+import type {
+  DocumentWrite,
+  Revision,
+  WriteResult,
+} from '../../../protocols/ownership/collections/types.ts';
+import { DwcpError, outcomeOf } from '../../../util/errors.ts';
+import type { ProtocolParts } from '../../protocols.ts';
+import { guarded } from '../guarded.ts';
+import type { EmbedderParts } from '../parts.ts';
+import { acceptCall, acceptCollection, acceptName, acceptWrite } from './arguments.ts';
+import type { KeyChange } from './changes.ts';
+import { queueFull, refusalOf, timedOut } from './errors.ts';
+import type { DocumentCall, DocumentProposer } from './proposer.ts';
+import { decodeValue, encodeValue } from './values.ts';
+
+export interface CollectionParts
+  extends Pick<EmbedderParts, 'calls' | 'onException'>,
+    Pick<ProtocolParts, 'applied'> {
+  readonly proposer: DocumentProposer;
+  readonly changes$: Observable<KeyChange>;
+}
+
+export class Collection<T> implements Documents<T> {
+  readonly changes$: Observable<DocumentChange<T>>;
+  readonly #parts: CollectionParts;
+  readonly #name: string;
+  readonly #prefix: string;
+  readonly #parse: (value: unknown) => T;
+
+  constructor(parts: CollectionParts, name: string, options: DocumentsOptions<T>) {
+    acceptCollection(name, options);
+    this.#parts = parts;
+    this.#name = name;
+    this.#prefix = `${name}/`;
+    this.#parse = options.parse.bind(options);
+    const own$ = parts.changes$.pipe(mergeMap((change) => this.#decodeChange(change)));
+    this.changes$ = guarded(own$, `changes$ of "${name}"`, parts.onException);
+  }
+
+  async get(name: string, options?: CallOptions): Promise<StoredDocument<T> | null> {
+    const key = this.#prefix + acceptName(name);
+    await this.#call(`read ${this.#describe(name)}`, null, acceptCall(options));
+    const found = this.#parts.applied.machine.collections.byKey.get(key);
+    return found === undefined ? null : this.#decode(key, found);
+  }
+
+  async list(options?: CallOptions): Promise<readonly StoredDocument<T>[]> {
+    await this.#call(`list the documents of "${this.#name}"`, null, acceptCall(options));
+    return [...this.#parts.applied.machine.collections.byKey]
+      .filter(([key]) => key.startsWith(this.#prefix))
+      .sort(([a], [b]) => (a < b ? -1 : 1))
+      .map(([key, found]) => this.#decode(key, found));
+  }
+
+  async put(name: string, value: T, options?: WriteOptions): Promise<number> {
+    const what = `write ${this.#describe(acceptName(name))}`;
+    return this.#write(what, name, encodeValue(what, value, this.#parse), options);
+  }
+
+  async delete(name: string, options?: WriteOptions): Promise<void> {
+    await this.#write(`delete ${this.#describe(acceptName(name))}`, name, null, options);
+  }
+
+  async #write(what: string, name: string, text: string | null, given: unknown): Promise<number> {
+    const { ifRevision, ...options } = acceptWrite(given);
+    const write = { key: this.#prefix + name, text, ifRevision };
+    const result = (await this.#call(what, write, options)) as WriteResult;
+    const refusal = refusalOf(what, write, result);
+    if (refusal !== null) throw refusal;
+    return result.revision;
+  }
+
+  /** Resolves once this host has applied everything that was committed before the call. */
+  async #call(
+    what: string,
+    write: DocumentWrite | null,
+    options: CallOptions,
+  ): Promise<WriteResult | null> {
+    const { calls, proposer } = this.#parts;
+    let call: DocumentCall | undefined;
+    try {
+      return await calls.begin<WriteResult | null>((done) => {
+        call = { write, done };
+        if (!proposer.submit(call)) throw queueFull(what);
+      }, options);
+    } catch (error) {
+      if (call !== undefined) proposer.withdraw(call);
+      if (!(error instanceof DwcpError) || error.code !== 'ERR_DWCP_TIMEOUT') throw error;
+      throw timedOut(what, proposer.obstacle() ?? error.message, write !== null);
+    }
+  }
+
+  #decodeChange({ key, now }: KeyChange): Observable<DocumentChange<T>> {
+    if (!key.startsWith(this.#prefix)) return EMPTY;
+    if (now === null) return of({ name: key.slice(this.#prefix.length), value: null, revision: 0 });
+    const decoded = outcomeOf(() => this.#decode(key, now));
+    if (decoded.ok) return of(decoded.value);
+    this.#parts.onException(decoded.error);
+    return EMPTY;
+  }
+
+  #decode(key: string, { text, revision }: Revision): StoredDocument<T> {
+    const name = key.slice(this.#prefix.length);
+    const what = `revision ${revision} of ${this.#describe(name)}`;
+    return { name, value: decodeValue(what, text, this.#parse), revision };
+  }
+
+  #describe(name: string): string {
+    return `the document ${JSON.stringify(name)} of "${this.#name}"`;
+  }
+}

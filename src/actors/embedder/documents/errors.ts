@@ -1,0 +1,76 @@
+/** The errors of `node.documents`. `what` names the call, such as `write the document "a" of "b"`. */
+import { QUEUE_LIMITS } from '../../../protocols/ownership/collections/call-queue.ts';
+import {
+  COLLECTION_LIMITS,
+  type DocumentWrite,
+  type WriteResult,
+} from '../../../protocols/ownership/collections/types.ts';
+import { DwcpError } from '../../../util/errors.ts';
+import { shown } from '../../../util/input/form.ts';
+import { formatBytes } from '../../../util/units.ts';
+
+/** Describes whatever the embedder's code threw. */
+export function reasonOf(thrown: unknown): string {
+  return thrown instanceof Error ? thrown.message : shown(thrown);
+}
+
+/** Null if the write took effect. */
+export function refusalOf(
+  what: string,
+  { ifRevision }: DocumentWrite,
+  { verdict, revision }: WriteResult,
+): DwcpError | null {
+  switch (verdict) {
+    case 'written':
+      return null;
+    case 'conflict': {
+      const found = revision === 0 ? 'it does not exist' : `it has revision ${revision}`;
+      const why = `${found}, but ifRevision is ${ifRevision}`;
+      return new DwcpError('ERR_DWCP_CONFLICT', `cannot ${what}: ${why}`, {
+        hint: 'Read the document again, and repeat the change if it is still needed.',
+      });
+    }
+    case 'full': {
+      const { documents, totalBytes } = COLLECTION_LIMITS;
+      const why = `all collections together may hold ${documents} documents and ${formatBytes(totalBytes)}`;
+      return new DwcpError('ERR_DWCP_LIMIT', `cannot ${what}: ${why}`, {
+        hint: 'Delete or shorten some documents.',
+      });
+    }
+    case 'notVouched': {
+      const why = 'under consensus "pbft", more voters must submit the same write';
+      return new DwcpError('ERR_DWCP_CONSENT', `cannot ${what} yet: ${why}`, {
+        hint: 'The request is recorded. Make the same call on other voters: it takes effect once f + 1 have made it.',
+      });
+    }
+    case 'otherSeat': {
+      const why = 'under consensus "pbft", only voters may write';
+      return new DwcpError('ERR_DWCP_UNSUPPORTED', `cannot ${what}: ${why}`, {
+        hint: 'Make the call on the voters. List them with: dwcp group list',
+      });
+    }
+  }
+}
+
+export function queueFull(what: string): DwcpError {
+  const why = `this host already queues its limit of ${QUEUE_LIMITS.calls} calls or ${formatBytes(QUEUE_LIMITS.bytes)}`;
+  return new DwcpError('ERR_DWCP_LIMIT', `cannot ${what}: ${why}`, {
+    hint: 'Wait for earlier calls to finish, then try again.',
+  });
+}
+
+export function olderRelease(hosts: readonly string[]): DwcpError {
+  const what = `documents are not available while an older release of dwcp runs on ${hosts.join(', ')}`;
+  return new DwcpError('ERR_DWCP_UNSUPPORTED', what, {
+    hint: 'Upgrade and start the agents there, or remove a dead host with: dwcp group remove',
+  });
+}
+
+export function timedOut(what: string, why: string, isWrite: boolean): DwcpError {
+  const outcome = isWrite ? ', so the outcome is unknown' : '';
+  return new DwcpError('ERR_DWCP_TIMEOUT', `the call to ${what} timed out${outcome}: ${why}`, {
+    hint: isWrite
+      ? 'The write may still take effect. Read the document on this host to find out.'
+      : 'Check the cluster with "dwcp status", then try again.',
+  });
+}

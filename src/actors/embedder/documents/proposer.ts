@@ -1,0 +1,141 @@
+/**
+ * Proposes this host's calls on documents to the replicated log, one batch at a time.
+ *
+ *   idle -> due -> proposing -> idle
+ *
+ * A batch is proposed without a time limit, so that abandoned batches cannot pile up in the engine.
+ * It is held back while there is no leader, so that a call that times out then is never applied.
+ */
+import { CallQueue, type QueuedCall } from '../../../protocols/ownership/collections/call-queue.ts';
+import type { WriteResult } from '../../../protocols/ownership/collections/types.ts';
+import type { OwnershipAnswer } from '../../../protocols/ownership/types.ts';
+import {
+  type Completion,
+  type DwcpError,
+  failed,
+  type Outcome,
+  succeeded,
+} from '../../../util/errors.ts';
+import { notTaken } from '../../consensus/change-errors.ts';
+import type { ActorContext, ActorHost, ActorRef } from '../../host/system.ts';
+import type { ProtocolParts } from '../../protocols.ts';
+import type { PeerNews } from '../../router.ts';
+import { olderRelease } from './errors.ts';
+
+export interface DocumentCall extends QueuedCall {
+  /** Called once this host has applied the call's batch. The result is null for a read. */
+  readonly done: Completion<WriteResult | null>;
+}
+
+type Message =
+  | PeerNews
+  | { readonly type: 'due' }
+  | { readonly type: 'answered'; readonly outcome: Outcome<OwnershipAnswer> };
+
+type Context = ActorContext<Message>;
+
+const RETRY_US = 20_000;
+const MAILBOX_LIMIT = 1024;
+
+export class DocumentProposer {
+  readonly actor: ActorRef<Message>;
+  readonly #parts: ProtocolParts;
+  readonly #queue = new CallQueue<DocumentCall>();
+  #phase: 'idle' | 'due' | 'proposing' = 'idle';
+
+  constructor(host: ActorHost, parts: ProtocolParts) {
+    this.#parts = parts;
+    this.actor = host.spawn<null, Message>({
+      name: 'documents',
+      mailboxLimit: MAILBOX_LIMIT,
+      initialState: () => null,
+      behavior: (_, message, context) => {
+        if (message.type === 'answered') this.#answered(message.outcome, context);
+        // Any message will do, because `due` is lost if news of links has filled the mailbox.
+        else if (this.#phase === 'due') this.#propose(context);
+        return null;
+      },
+    });
+  }
+
+  /** Returns false if too many calls are waiting. */
+  submit(call: DocumentCall): boolean {
+    if (!this.#queue.add(call)) return false;
+    if (this.#phase !== 'idle') return true;
+    this.#phase = 'due';
+    this.actor.tell({ type: 'due' });
+    return true;
+  }
+
+  withdraw(call: DocumentCall): void {
+    this.#queue.withdraw(call);
+  }
+
+  /** Why no batch can be proposed now, or null. */
+  obstacle(): string | null {
+    const { ownership, applied } = this.#parts;
+    const { leader, problem } = ownership.group();
+    if (leader === null) return problem ?? 'the cluster has no leader';
+    if (ownership.hasCaughtUp?.() === false) return 'this host is still catching up with the log';
+    if (applied.machine.isUpgraded) return null;
+    const hosts = applied.machine.upgrade.waitsFor().join(', ') || 'every host';
+    return `documents are not available until this release of dwcp has run on ${hosts}`;
+  }
+
+  #propose(context: Context): void {
+    if (this.#queue.isEmpty) {
+      this.#phase = 'idle';
+      return;
+    }
+    const older = this.#olderHosts();
+    if (older.length > 0) return this.#fail(olderRelease(older), context);
+    if (this.obstacle() !== null) return this.#retry(context);
+    this.#phase = 'proposing';
+    const { self: host, group, ownership } = this.#parts;
+    const { sequence, writes } = this.#queue.open();
+    const command = { type: 'batch', host, bootCount: group.bootCount, sequence, writes } as const;
+    const done = context.completion<OwnershipAnswer>((outcome) => ({ type: 'answered', outcome }));
+    context.effect(() => ownership.propose(command, null, done));
+  }
+
+  /** A host that has never started is not among them: it may be starting now, so calls wait. */
+  #olderHosts(): readonly string[] {
+    const { ownership, applied } = this.#parts;
+    if (ownership.hasCaughtUp?.() === false) return [];
+    const { machine } = applied;
+    return machine.upgrade.waitsFor().filter((host) => machine.bootOf(host) !== null);
+  }
+
+  #answered(outcome: Outcome<OwnershipAnswer>, context: Context): void {
+    if (!outcome.ok) {
+      // A full queue may have refused only the repetition of a batch that was applied.
+      const isBusy = outcome.error.code === 'ERR_DWCP_LIMIT';
+      return isBusy ? this.#retry(context) : this.#fail(outcome.error, context);
+    }
+    if (!outcome.value.ok) return this.#fail(notTaken(outcome.value.code), context);
+    const { self, group, applied } = this.#parts;
+    const id = { bootCount: group.bootCount, sequence: this.#queue.open().sequence };
+    const results = applied.machine.collections.resultsOf(self, id)?.values();
+    // While a host becomes a voter, the state machine that serves reads may lag the one that answers.
+    if (results === undefined) return this.#retry(context);
+    this.#finish(context, ({ write }) => succeeded((write && results.next().value) ?? null));
+  }
+
+  #fail(error: DwcpError, context: Context): void {
+    this.#finish(context, () => failed(error));
+  }
+
+  #finish(context: Context, outcomeOf: (call: DocumentCall) => Outcome<WriteResult | null>): void {
+    const { calls } = this.#queue.open();
+    this.#queue.close();
+    context.effect(() => {
+      for (const call of calls) call.done(outcomeOf(call));
+    });
+    this.#propose(context);
+  }
+
+  #retry(context: Context): void {
+    this.#phase = 'due';
+    context.setTimer('retry', context.nowUs() + RETRY_US, { type: 'due' });
+  }
+}

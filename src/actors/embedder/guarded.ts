@@ -1,0 +1,68 @@
+/**
+ * rxjs rethrows a subscriber's exception as an uncaught one, which ends the process. A guarded
+ * observable reports it instead, and so does every observable that is piped from it.
+ */
+import { isObservable, Observable, type Observer, type Subscription } from 'rxjs';
+import { DwcpError } from '../../util/errors.ts';
+import { reasonOf } from './documents/errors.ts';
+
+type Report = (thrown: unknown) => void;
+type Listener<T> = Partial<Observer<T>> | ((value: T) => void) | null;
+
+/** `name` says which observable this is, such as "events$". */
+export function guarded<T>(
+  source: Observable<T>,
+  name: string,
+  onException: (error: DwcpError) => void,
+): Observable<T> {
+  return new Guarded(source, (cause) => {
+    const what = `a subscriber of ${name} threw: ${reasonOf(cause)}`;
+    const hint = 'Fix the calling program: catch the exception in the subscriber.';
+    onException(new DwcpError('ERR_DWCP_HANDLER_FAILED', what, { cause, hint }));
+  });
+}
+
+class Guarded<T> extends Observable<T> {
+  readonly #report: Report;
+
+  constructor(source: Observable<T>, report: Report) {
+    // This guards the operators' teardown, such as the callback of `finalize`.
+    super((subscriber) => source.subscribe(guard(subscriber, report)));
+    this.#report = report;
+  }
+
+  override pipe(...operators: unknown[]): Observable<never> {
+    const piped: unknown = super.pipe(...(operators as []));
+    // A wrapper would hide the `connect` method of a connectable observable.
+    const isPlain = isObservable(piped) && !('connect' in piped);
+    return (isPlain ? new Guarded(piped, this.#report) : piped) as Observable<never>;
+  }
+
+  override subscribe(
+    next?: Listener<T>,
+    error?: ((error: unknown) => void) | null,
+    complete?: (() => void) | null,
+  ): Subscription {
+    const isObserver = typeof next === 'object' && next !== null;
+    // An operator subscribes with a subscription, which rxjs needs in order to unsubscribe it.
+    if (isObserver && 'add' in next && 'unsubscribe' in next) return super.subscribe(next);
+    const observer = isObserver ? next : ({ next, error, complete } as Partial<Observer<T>>);
+    return super.subscribe(guard(observer, this.#report));
+  }
+}
+
+function guard<T>(observer: Partial<Observer<T>>, report: Report): Observer<T> {
+  const run = (handler: () => unknown): void => {
+    try {
+      const result = handler();
+      if (result instanceof Promise) result.catch(report);
+    } catch (thrown) {
+      report(thrown);
+    }
+  };
+  return {
+    next: (value) => run(() => observer.next?.(value)),
+    error: (error) => run(() => (observer.error ? observer.error(error) : report(error))),
+    complete: () => run(() => observer.complete?.()),
+  };
+}

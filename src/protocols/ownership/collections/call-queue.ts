@@ -1,0 +1,80 @@
+/**
+ * Queues a host's calls on documents, and groups them into batches in the order of the calls. Only
+ * one batch is open at a time. The embedder therefore takes a single place among the host's
+ * proposals, and one receipt per host is enough to recognize a repeated batch.
+ */
+import { assert } from '../../../util/assert.ts';
+import { utf8Length } from '../bytes.ts';
+import { COLLECTION_LIMITS, type DocumentWrite } from './types.ts';
+
+export const QUEUE_LIMITS = { calls: 4096, bytes: 16_777_216 } as const;
+/** Half of the largest command that both engines accept. */
+const BATCH_BYTES_MAX = 128 << 10;
+
+export interface QueuedCall {
+  /** Null for a read. It needs only a batch that is proposed after the call. */
+  readonly write: DocumentWrite | null;
+}
+
+export interface Batch<Call> {
+  readonly sequence: number;
+  readonly calls: readonly Call[];
+  readonly writes: readonly DocumentWrite[];
+}
+
+export class CallQueue<Call extends QueuedCall> {
+  /** The calls that are in no batch yet, each with its size in bytes. */
+  readonly #waiting = new Map<Call, number>();
+  #waitingBytes = 0;
+  #sequence = 0;
+  #open: Batch<Call> | null = null;
+
+  get isEmpty(): boolean {
+    return this.#open === null && this.#waiting.size === 0;
+  }
+
+  /** Returns false if the queue is full. */
+  add(call: Call): boolean {
+    const { key = '', text } = call.write ?? {};
+    const bytes = utf8Length(key) + utf8Length(text ?? '');
+    const isFull =
+      this.#waiting.size >= QUEUE_LIMITS.calls || this.#waitingBytes + bytes > QUEUE_LIMITS.bytes;
+    if (isFull) return false;
+    this.#waiting.set(call, bytes);
+    this.#waitingBytes += bytes;
+    return true;
+  }
+
+  /** Has no effect on a call that is already in a batch. */
+  withdraw(call: Call): void {
+    this.#waitingBytes -= this.#waiting.get(call) ?? 0;
+    this.#waiting.delete(call);
+  }
+
+  /** The batch to propose. It stays the same until `close`. */
+  open(): Batch<Call> {
+    assert(!this.isEmpty, 'a batch has a call');
+    this.#open ??= this.#take();
+    return this.#open;
+  }
+
+  close(): void {
+    assert(this.#open !== null, 'only an open batch is closed');
+    this.#open = null;
+  }
+
+  #take(): Batch<Call> {
+    const calls: Call[] = [];
+    const writes: DocumentWrite[] = [];
+    let batchBytes = 0;
+    for (const [call, bytes] of this.#waiting) {
+      batchBytes += bytes;
+      if (batchBytes > BATCH_BYTES_MAX || writes.length === COLLECTION_LIMITS.writesPerBatch) break;
+      this.withdraw(call);
+      calls.push(call);
+      if (call.write !== null) writes.push(call.write);
+    }
+    this.#sequence += 1;
+    return { sequence: this.#sequence, calls, writes };
+  }
+}

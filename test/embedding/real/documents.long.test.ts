@@ -1,0 +1,4 @@
+import { documentCases } from '../../conformance/embedder/documents.ts';
+import { runOnRealNodes } from './run-cases.ts';
+
+runOnRealNodes(documentCases);

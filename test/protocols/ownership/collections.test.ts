@@ -1,0 +1,214 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import fc from 'fast-check';
+import { AuthorCheck } from '../../../src/protocols/consensus/author-check.ts';
+import { decodeCommand, encodeCommand } from '../../../src/protocols/ownership/codec.ts';
+import { CallQueue } from '../../../src/protocols/ownership/collections/call-queue.ts';
+import {
+  type BatchCommand,
+  COLLECTION_LIMITS,
+  type DocumentWrite,
+} from '../../../src/protocols/ownership/collections/types.ts';
+import { OwnershipMachine } from '../../../src/protocols/ownership/machine.ts';
+import { nonceOf } from '../../../src/protocols/ownership/upgrade.ts';
+import { recover } from '../../../src/protocols/recovery/plan.ts';
+import { LoggedVm } from './logged-vm.ts';
+
+const NO_COMMAND = Uint8Array.of(254);
+let lastSequence = 0;
+
+function put(key: string, text: string | null, ifRevision: number | null = null): DocumentWrite {
+  return { key, text, ifRevision };
+}
+
+function batch(host: string, ...writes: DocumentWrite[]): BatchCommand {
+  lastSequence += 1;
+  return { type: 'batch', host, bootCount: 1, sequence: lastSequence, writes };
+}
+
+/** Each write's verdict and revision, or null if the batch has no receipt. */
+function run(machine: OwnershipMachine, command: BatchCommand): string[] | null {
+  machine.execute(encodeCommand(command));
+  const results = machine.collections.resultsOf(command.host, command);
+  return results?.map(({ verdict, revision }) => `${verdict} ${revision}`) ?? null;
+}
+
+function copyOf(machine: OwnershipMachine): OwnershipMachine {
+  const { initialVoters } = machine.hosts;
+  const copy = new OwnershipMachine({ initialVoters, engine: machine.charter.era.engine });
+  copy.restore(machine.encode());
+  assert.deepEqual(copy.encode(), machine.encode());
+  return copy;
+}
+
+test('before the upgrade a batch is answered like bytes that an older release cannot decode', () => {
+  const { machine } = new LoggedVm('pbft', false);
+  const before = machine.encode();
+  const bytes = encodeCommand(batch('a', put('k', '1')));
+  for (const author of ['a', 'b']) {
+    assert.deepEqual(new AuthorCheck(machine).execute(bytes, author), machine.execute(NO_COMMAND));
+  }
+  assert.deepEqual(machine.encode(), before);
+});
+
+test('a repeated or overtaken batch changes nothing, even in the next era', () => {
+  const { machine } = new LoggedVm();
+  const [late, first] = [batch('a', put('k', 'late')), batch('a', put('k', '1'), put('k', '2', 0))];
+  assert.deepEqual(run(machine, first), ['written 1', 'conflict 1']);
+  assert.deepEqual(run(machine, batch('b', put('k', null))), ['written 0']);
+  const next = copyOf(machine);
+  next.beginEra(machine.encode());
+  assert.deepEqual(run(next, first), ['written 1', 'conflict 1']);
+  assert.equal(run(next, late), null);
+  next.apply({ type: 'begin', host: 'a', bootCount: 2, nonce: nonceOf('a', '2') });
+  run(next, first);
+  assert.equal(next.collections.byKey.size, 0);
+  const restarted = { ...batch('a', put('k', '1', 0)), bootCount: 2, sequence: 1 };
+  assert.deepEqual(run(next, restarted), ['written 3']);
+});
+
+test('a host that was removed cannot write, and counts its batches from 1 when it is back', () => {
+  const log = new LoggedVm();
+  run(log.machine, { ...batch('d'), sequence: 1000 });
+  log.must({ type: 'dismiss', host: 'd', isFenced: false });
+  assert.equal(log.apply(batch('d', put('k', '1'))), 'unknownHost');
+  log.must({ type: 'join', host: 'd' });
+  assert.deepEqual(run(log.machine, { ...batch('d', put('k', '1')), sequence: 1 }), ['written 1']);
+});
+
+test('a forced recovery invalidates every revision that the lost log may have used', () => {
+  const { machine } = new LoggedVm();
+  const unused = copyOf(machine);
+  run(machine, batch('a', put('k', '1')));
+  for (const each of [machine, unused]) {
+    recover(each, [], { identity: 'cd'.repeat(16), why: '', atMs: 0, doubt: () => null });
+  }
+  assert.deepEqual(run(copyOf(machine), batch('a', put('k', '2', 1))), [`conflict ${2 ** 32 + 2}`]);
+  assert.deepEqual(run(copyOf(unused), batch('a', put('k', '2'))), [`written ${2 ** 32 + 1}`]);
+});
+
+test('a snapshot reports its net changes in the order of the log', () => {
+  const { machine } = new LoggedVm();
+  run(machine, batch('a', put('same', '1'), put('again', '1'), put('gone', '1')));
+  const behind = copyOf(machine);
+  const changes: string[] = [];
+  behind.collections.onChange = (key, now) => changes.push(`${key} ${now?.revision}`);
+  run(
+    machine,
+    batch('a', put('again', null), put('new', '1'), put('again', '1'), put('gone', null)),
+  );
+  behind.restore(machine.encode());
+  assert.deepEqual(changes, ['gone undefined', 'new 5', 'again 6']);
+});
+
+test("the embedder's quota and that of VM definitions are independent", () => {
+  const log = new LoggedVm();
+  const define = (at: number) =>
+    log.apply({ type: 'put', host: 'a', key: `vm/${at}`, revision: 0, text: 'x'.repeat(130_000) });
+  const half = 'é'.repeat((COLLECTION_LIMITS.textBytes - 2) / 2);
+  for (let at = 0; at < 32; at += 1) assert.equal(define(at), 'ok');
+  for (let at = 10; at < 74; at += 1) run(log.machine, batch('a', put(`${at}`, half)));
+  for (let at = 32; at < 64; at += 1) assert.equal(define(at), 'ok');
+  assert.equal(define(64), 'full');
+  const writes = [
+    put('k', ''),
+    put('10', half),
+    put('11', `${half}x`),
+    put('11', null),
+    put('k', ''),
+  ];
+  assert.deepEqual(run(copyOf(log.machine), batch('a', ...writes)), [
+    ...['full 0', 'written 65', 'full 2'],
+    ...['written 0', 'written 67'],
+  ]);
+});
+
+test('the number of documents is limited', () => {
+  const { machine } = new LoggedVm();
+  const { documents } = COLLECTION_LIMITS;
+  for (let at = 0; at < documents; at += 1) machine.apply(batch('a', put(`${at}`, '1')));
+  assert.deepEqual(run(machine, batch('a', put('k', '1'), put('0', '2'), put('1', null))), [
+    'full 0',
+    `written ${documents + 1}`,
+    'written 0',
+  ]);
+});
+
+test('under PBFT a write takes effect when f + 1 voters have submitted it', () => {
+  const log = new LoggedVm('pbft');
+  log.must({ type: 'join', host: 'e' });
+  const key = 'k'.repeat(COLLECTION_LIMITS.keyBytes);
+  assert.deepEqual(run(log.machine, batch('a', put(key, '1'))), ['notVouched 0']);
+  const machine = copyOf(log.machine);
+  assert.deepEqual(run(machine, batch('a', put(key, '1'))), ['notVouched 0']);
+  assert.deepEqual(run(machine, batch('b', put(key, '2'))), ['notVouched 0']);
+  assert.deepEqual(run(machine, batch('e', put(key, '1'))), ['otherSeat 0']);
+  new AuthorCheck(machine).execute(encodeCommand(batch('c', put(key, '1'))), 'a');
+  assert.equal(machine.collections.byKey.size, 0, 'a voter cannot speak for another');
+  assert.deepEqual(run(machine, batch('c', put(key, '1', 0))), ['written 1']);
+  assert.deepEqual(run(machine, batch('d', put(key, '1'), put(key, '1', 0))), [
+    'written 1',
+    'conflict 1',
+  ]);
+  assert.deepEqual(run(machine, batch('a', put(key, '2'))), ['notVouched 1'], "b's draft is void");
+  assert.deepEqual(run(machine, batch('a', put(key, null))), ['notVouched 1']);
+  assert.deepEqual(run(machine, batch('b', put(key, null))), ['written 0']);
+});
+
+test('a batch beyond the limits is malformed', () => {
+  const { keyBytes, textBytes, writesPerBatch } = COLLECTION_LIMITS;
+  for (const writes of [
+    [put('k'.repeat(keyBytes + 1), '1')],
+    [put('k', 'x'.repeat(textBytes + 1))],
+    Array.from({ length: writesPerBatch + 1 }, () => put('k', '1')),
+  ]) {
+    assert.equal(decodeCommand(encodeCommand(batch('a', ...writes))), null);
+  }
+});
+
+test('damaged batches never break the state machine or its snapshots', () => {
+  const write = fc.record({
+    key: fc.string({ unit: 'binary', maxLength: 2 }),
+    text: fc.option(fc.string({ unit: 'binary' })),
+    ifRevision: fc.option(fc.nat(3)),
+  });
+  const damage = fc.array(fc.tuple(fc.nat(), fc.nat(255)), { maxLength: 2 });
+  const step = fc.tuple(fc.constantFrom('a', 'b'), fc.array(write), damage);
+  fc.assert(
+    fc.property(fc.constantFrom('raft', 'pbft'), fc.array(step), (engine, steps) => {
+      const { machine } = new LoggedVm(engine);
+      for (const [host, writes, flips] of steps) {
+        const command = batch(host, ...writes.map((each) => ({ ...each })));
+        const bytes = encodeCommand(command);
+        assert.deepEqual(decodeCommand(bytes), command);
+        for (const [at, byte] of flips) bytes[at % bytes.length] = byte;
+        const restored = copyOf(machine);
+        assert.deepEqual(restored.execute(bytes), machine.execute(bytes));
+        assert.deepEqual(restored.encode(), machine.encode());
+      }
+    }),
+    { numRuns: 50 },
+  );
+});
+
+test('the queue keeps a batch until it is closed, and drops withdrawn calls', () => {
+  const queue = new CallQueue<{ write: DocumentWrite | null }>();
+  const large = () => ({ write: put('k', 'x'.repeat(60_000)) });
+  const [first, withdrawn, read, second, third] = [
+    large(),
+    large(),
+    { write: null },
+    large(),
+    large(),
+  ];
+  for (const call of [first, withdrawn, read, second, third]) assert.ok(queue.add(call));
+  queue.withdraw(withdrawn);
+  const open = queue.open();
+  assert.deepEqual(open.calls, [first, read, second]);
+  queue.withdraw(first);
+  assert.equal(queue.open(), open);
+  queue.close();
+  assert.deepEqual(queue.open(), { sequence: 2, calls: [third], writes: [third.write] });
+  const accepted = Array.from({ length: 300 }, () => queue.add(large())).filter(Boolean);
+  assert.equal(accepted.length, Math.floor((16 << 20) / 60_001));
+});
