@@ -6,12 +6,13 @@ export interface Streams {
   /**
    * Opens a stream to the handler that `host` has for `name`. The stream finishes only after that
    * handler has read every byte and has succeeded. `timeoutMs` limits the opening, while `signal`
-   * also destroys the open stream.
+   * also destroys the open stream. Without `timeoutMs`, it waits 10 s for a link that is down.
    */
   open(host: string, name: string, options?: CallOptions): Promise<Writable>;
   /**
-   * Calls `handler` for each stream that a host opens under `name`. If it throws or rejects, the
-   * stream fails at both ends. Returns a function that stops accepting new streams.
+   * Calls `handler` for each stream that a host opens under `name`. The stream fails at both ends
+   * if the handler throws, rejects, or returns and leaves the stream unread. A name has one handler
+   * at a time. Returns a function that stops accepting new streams.
    */
   accept(name: string, handler: (incoming: IncomingStream) => unknown): () => void;
 }
@@ -19,5 +20,6 @@ export interface Streams {
 export interface IncomingStream {
   /** The authenticated sender. */
   readonly from: string;
+  /** Emits 'end' only after every byte that was written. A failure destroys it with an error. */
   readonly stream: Readable;
 }

@@ -12,6 +12,7 @@ import type { ContentCacheCounters } from './content-cache.ts';
 import type { BulkRdmaCounters, RdmaPolicy } from './rdma.ts';
 import type { HostPort, RefusedConnections } from './transport/control.ts';
 import type { DedicatedConnection, DedicatedConnections } from './transport/dedicated.ts';
+import type { PipeListener, PipeOptions, PipeReader, PipeWriter } from './transport/pipes.ts';
 import type {
   ByteReceiveEvent,
   ByteReceiveOptions,
@@ -29,6 +30,7 @@ import type {
 
 export type * from './transport/control.ts';
 export type * from './transport/dedicated.ts';
+export type * from './transport/pipes.ts';
 export type * from './transport/transfers.ts';
 
 export interface BulkTransport {
@@ -209,6 +211,9 @@ export interface BulkLink {
     options: ByteReceiveOptions,
     listener: (event: ByteReceiveEvent) => void,
   ): ByteReceiver;
+  /** Open a pipe's writer only after the peer has opened its reader. */
+  writePipe(options: PipeOptions): PipeWriter;
+  readPipe(options: PipeOptions, onBytes: PipeListener): PipeReader;
   /** Detaches the streams and fails every open transfer. Idempotent. */
   close(): void;
 }

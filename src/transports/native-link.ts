@@ -30,11 +30,16 @@ import type {
   PageSendCounters,
   PageSender,
   PageSendOptions,
+  PipeListener,
+  PipeOptions,
+  PipeReader,
+  PipeWriter,
   ReceiveEvent,
   SendEvent,
 } from '../ports/transport.ts';
 import { assert, assertSafeInteger } from '../util/assert.ts';
 import { DwcpError, type ErrorCode } from '../util/errors.ts';
+import { readPipe, writePipe } from './native-pipes.ts';
 import {
   NO_BYTE_COUNTERS,
   NO_COUNTERS,
@@ -331,6 +336,14 @@ export class NativeBulkLink implements BulkLink {
         listener({ type: 'failed', error: this.#why(event) });
     });
     return { counters, close: () => this.#closeTransfer(handle, counters) };
+  }
+
+  writePipe(options: PipeOptions): PipeWriter {
+    return writePipe(this, options);
+  }
+
+  readPipe(options: PipeOptions, onBytes: PipeListener): PipeReader {
+    return readPipe(this, options, onBytes);
   }
 
   close(): void {

@@ -20,6 +20,10 @@ import type {
   PageReceiver,
   PageSender,
   PageSendOptions,
+  PipeListener,
+  PipeOptions,
+  PipeReader,
+  PipeWriter,
   ReceiveEvent,
   SendEvent,
 } from '../../../src/ports/transport.ts';
@@ -36,6 +40,7 @@ import type { LocalSockets } from './local-socket.ts';
 import { Outbound } from './outbound.ts';
 import { PageReceiving } from './page-receiving.ts';
 import { PageSending } from './page-sending.ts';
+import { pipeReader, pipeWriter } from './pipes.ts';
 import { type SealObserver, SimLinkKeys } from './seal.ts';
 import type { Receiving, TransferHost, TransferObserver } from './sending.ts';
 
@@ -255,6 +260,25 @@ export class SimBulkLink implements BulkLink {
     return this.#opened(receiver);
   }
 
+  writePipe(options: PipeOptions): PipeWriter {
+    this.#mayOpen(this.outbound.senders.length);
+    const [local, engines] = this.#around.sockets.pair('agent', 'agent');
+    const host = this.#transferHost;
+    const sender = new ByteSending(host, nameOf(options), failuresTo(options), () => {});
+    sender.accepted(engines);
+    this.outbound.senders.push(sender);
+    const transfer = this.#removing(this.outbound.senders, sender);
+    return pipeWriter({ local, transfer, later: host.later });
+  }
+
+  readPipe(options: PipeOptions, onBytes: PipeListener): PipeReader {
+    this.#mayOpen(this.inbound.receivers.length);
+    const [local, engines] = this.#around.sockets.pair('agent', 'agent');
+    const host = this.#transferHost;
+    const receiver = new ByteReceiving(host, nameOf(options), engines, failuresTo(options));
+    return pipeReader({ local, transfer: this.#opened(receiver), later: host.later }, onBytes);
+  }
+
   close(): void {
     if (this.#state.isClosed) return;
     this.#state.isClosed = true;
@@ -309,4 +333,8 @@ export class SimBulkLink implements BulkLink {
     };
     return transfer;
   }
+}
+
+function failuresTo({ onFailure }: PipeOptions): (event: ByteSendEvent | ByteReceiveEvent) => void {
+  return (event) => event.type === 'failed' && onFailure(event.error);
 }

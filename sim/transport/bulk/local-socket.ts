@@ -38,12 +38,16 @@ export class LocalSockets {
   connect(path: string, by: Side): LocalEnd | null {
     const listener = this.#listeners.get(path);
     if (listener === undefined) return null;
-    const ours = this.#end(by);
-    const theirs = this.#end(listener.by);
-    ours.pairWith(theirs);
-    theirs.pairWith(ours);
+    const [ours, theirs] = this.pair(by, listener.by);
     listener.accept(theirs);
     return ours;
+  }
+
+  pair(one: Side, other: Side): [LocalEnd, LocalEnd] {
+    const [first, second] = [this.#end(one), this.#end(other)];
+    first.pairWith(second);
+    second.pairWith(first);
+    return [first, second];
   }
 
   #end(side: Side): LocalEnd {

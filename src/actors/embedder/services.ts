@@ -4,7 +4,7 @@ import type { Protocol } from '../protocols.ts';
 import { EmbedderActors } from './actors/facade.ts';
 import { EmbedderDocuments } from './documents/facade.ts';
 import type { EmbedderParts } from './parts.ts';
-import { EmbedderStreams } from './streams/facade.ts';
+import { EmbedderStreams, type StreamsSettings } from './streams/facade.ts';
 
 export type EmbedderApi = Pick<DwcpNode, 'actor' | 'documents' | 'streams'>;
 
@@ -13,11 +13,12 @@ export class EmbedderServices {
   readonly protocols: readonly Protocol[];
   readonly #actors: EmbedderActors;
   readonly #documents = new EmbedderDocuments();
-  readonly #streams = new EmbedderStreams();
+  readonly #streams: EmbedderStreams;
 
   /** Throws if an actor's definition is invalid. */
-  constructor({ actors = [] }: Pick<StartNodeOptions, 'actors'>) {
-    this.#actors = new EmbedderActors(actors);
+  constructor(options: Pick<StartNodeOptions, 'actors'> & StreamsSettings) {
+    this.#actors = new EmbedderActors(options.actors ?? []);
+    this.#streams = new EmbedderStreams(options);
     this.protocols = [this.#actors, this.#documents, this.#streams].flatMap(
       ({ protocols }) => protocols,
     );
@@ -30,5 +31,10 @@ export class EmbedderServices {
       documents: this.#documents.start(parts),
       streams: this.#streams.start(parts),
     };
+  }
+
+  /** Call it while the links are still up, so that the peers learn of the stop. */
+  stop(): Promise<void> {
+    return this.#streams.stop();
   }
 }

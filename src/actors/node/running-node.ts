@@ -123,7 +123,7 @@ export class RunningNode implements DwcpNode {
     this.#credentials = parts.credentials;
     this.#sharedGroup = parts.sharedGroup;
     this.#node = node;
-    this.#close = close;
+    this.#close = () => parts.embedder.stop().then(close);
     const onException = (error: DwcpError): void => {
       options.logger?.error({ err: error }, error.message);
       node.view.events$.next({ type: 'fault', error });

@@ -1,0 +1,173 @@
+/**
+ * Performs the effects of `StreamsCore`. The bytes of a stream do not pass through this actor: they
+ * flow between a Node stream and a pipe of the bulk link.
+ */
+import type { BulkLink, PipeOptions } from '../../../ports/transport.ts';
+import { StreamsCore, type StreamsOptions } from '../../../protocols/streams/streams.ts';
+import {
+  keyOf,
+  type StreamEnd,
+  type StreamsEffect,
+  type StreamsInput,
+} from '../../../protocols/streams/types.ts';
+import { assert } from '../../../util/assert.ts';
+import { type DwcpError, outcomeOf } from '../../../util/errors.ts';
+import { nextBeatUs } from '../../host/beat.ts';
+import type { ActorContext } from '../../host/system.ts';
+import type { ProtocolParts } from '../../protocols.ts';
+import type { PeerNews } from '../../router.ts';
+import { EMBEDDER_FEATURE, olderRelease } from '../feature.ts';
+import type { EndParts } from './ends.ts';
+import { type StreamHandler, StreamReader } from './reader.ts';
+import { decodeStreamMessage, encodeStreamMessage } from './wire.ts';
+import type { StreamWriter } from './writer.ts';
+
+export type StreamsNews =
+  | PeerNews
+  | { readonly type: 'input'; readonly input: StreamsInput }
+  | {
+      readonly type: 'open';
+      readonly input: StreamsInput & { type: 'open' };
+      readonly writer: StreamWriter;
+    }
+  /** `done` runs once the peers have been told, or at the latest after `STOP_WAIT_US`. */
+  | { readonly type: 'stop'; readonly done: () => void }
+  | { readonly type: 'stopDue'; readonly done: () => void };
+
+export interface StreamsActorParts extends Pick<ProtocolParts, 'send' | 'group'> {
+  readonly options: Omit<StreamsOptions, 'hasHandler'>;
+  readonly handlers: ReadonlyMap<string, StreamHandler>;
+  readonly partsOf: (end: StreamEnd, name: string) => EndParts;
+  readonly report: EndParts['report'];
+}
+
+type Context = ActorContext<StreamsNews>;
+
+const BEAT_US = 1_000_000;
+const STOP_WAIT_US = 500_000;
+/** The unacknowledged bytes of one stream. */
+const WINDOW_BYTES = 8 * 2 ** 20;
+/** Migrations and state transfers count their epochs up from 1, so their names never collide. */
+const EPOCH = 2 ** 32 - 1;
+
+export class StreamsActor {
+  readonly #parts: StreamsActorParts;
+  readonly #core: StreamsCore;
+  readonly #links = new Map<string, PeerNews & { type: 'linkUp' }>();
+  readonly #writers = new Map<string, StreamWriter>();
+  readonly #readers = new Map<string, StreamReader>();
+
+  constructor(parts: StreamsActorParts) {
+    this.#parts = parts;
+    const hasHandler = (name: string): boolean => parts.handlers.has(name);
+    this.#core = new StreamsCore({ ...parts.options, hasHandler });
+  }
+
+  get hasStreams(): boolean {
+    return this.#writers.size + this.#readers.size > 0;
+  }
+
+  receive(news: StreamsNews, context: Context): void {
+    switch (news.type) {
+      case 'linkUp': {
+        const { peer, features } = news;
+        this.#links.set(peer, news);
+        const refusal = features.includes(EMBEDDER_FEATURE) ? null : olderRelease(peer, 'streams');
+        return void this.#step({ type: 'linkUp', peer, refusal }, context);
+      }
+      case 'linkDown':
+        this.#links.delete(news.peer);
+        return void this.#step(news, context);
+      case 'envelope': {
+        const message = decodeStreamMessage(news.envelope.body ?? new Uint8Array());
+        if (message !== null) this.#step({ type: 'heard', peer: news.peer, message }, context);
+        return;
+      }
+      case 'open':
+        this.#writers.set(keyOf(news.input.end), news.writer);
+        return void this.#step(news.input, context);
+      case 'input':
+        if (news.input.type === 'beat')
+          for (const each of this.#readers.values()) each.checkAbandoned();
+        return void this.#step(news.input, context);
+      case 'stop':
+        return this.#stop(news.done, context);
+      case 'stopDue':
+        return news.done();
+    }
+  }
+
+  /** Fails the streams that are still open when the actor stops. */
+  close(): void {
+    for (const effect of this.#core.step({ type: 'stop' }, 0)) {
+      if (effect.type === 'close') this.#close(effect.end, effect.error);
+    }
+  }
+
+  /** The links close next. A peer that has not been told by then waits out its grace period. */
+  #stop(done: () => void, context: Context): void {
+    const effects = this.#step({ type: 'stop' }, context);
+    const peers = new Set(effects.flatMap((effect) => (effect.type === 'send' ? effect.peer : [])));
+    if (peers.size === 0) return done();
+    context.setTimer('stop', context.nowUs() + STOP_WAIT_US, { type: 'stopDue', done });
+    for (const peer of peers) {
+      const onHeard = (): void => void (peers.delete(peer) && peers.size === 0 && done());
+      this.#links.get(peer)?.link.tell({ type: 'probe', onHeard });
+    }
+  }
+
+  #step(input: StreamsInput, context: Context): readonly StreamsEffect[] {
+    const effects = this.#core.step(input, context.nowUs());
+    for (const effect of effects) this.#perform(effect, context);
+    return effects;
+  }
+
+  #perform(effect: StreamsEffect, context: Context): void {
+    switch (effect.type) {
+      case 'send':
+        return this.#parts.send(effect.peer, encodeStreamMessage(effect.message));
+      case 'needLink':
+        return this.#parts.group.needLink(effect.peer);
+      case 'scheduleBeat': {
+        const atUs = nextBeatUs(context.nowUs(), BEAT_US);
+        return context.setTimer('beat', atUs, { type: 'input', input: { type: 'beat' } });
+      }
+      case 'read':
+        return this.#read(effect.end, effect.name);
+      case 'write':
+        return this.#openPipe(effect.end, (link, options) => {
+          this.#writers.get(keyOf(effect.end))?.start(link.writePipe(options));
+        });
+      case 'expect':
+        return this.#readers.get(keyOf(effect.end))?.expect(effect.sizeBytes);
+      case 'close':
+        return this.#close(effect.end, effect.error);
+    }
+  }
+
+  #read(end: StreamEnd, name: string): void {
+    const handler = this.#parts.handlers.get(name);
+    assert(handler !== undefined, 'the core accepts only streams that have a handler');
+    const reader = new StreamReader(this.#parts.partsOf(end, name));
+    this.#readers.set(keyOf(end), reader);
+    this.#openPipe(end, (link, options) => {
+      const pipe = link.readPipe(options, (bytes) => reader.receive(bytes));
+      reader.start(pipe, handler);
+    });
+  }
+
+  #openPipe(end: StreamEnd, open: (link: BulkLink, options: PipeOptions) => void): void {
+    const link = this.#links.get(end.peer)?.bulk;
+    assert(link !== undefined, 'the core opens pipes only on links that are up');
+    const onFailure = (error: DwcpError): void => this.#parts.report({ type: 'broke', end, error });
+    const options = { transferId: end.id, epoch: EPOCH, windowBytes: WINDOW_BYTES, onFailure };
+    const opened = outcomeOf(() => open(link, options));
+    if (!opened.ok) onFailure(opened.error);
+  }
+
+  #close(end: StreamEnd, error: DwcpError | null): void {
+    const ends = end.side === 'writer' ? this.#writers : this.#readers;
+    ends.get(keyOf(end))?.close(error);
+    ends.delete(keyOf(end));
+  }
+}

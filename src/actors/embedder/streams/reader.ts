@@ -1,0 +1,147 @@
+/**
+ * The receiving end of a stream: a `Readable` over a pipe of the bulk link, and its handler. The
+ * stream has succeeded once it has emitted 'end' and the handler has returned.
+ */
+import { Readable } from 'node:stream';
+import type { IncomingStream } from '../../../api.ts';
+import type { PipeReader } from '../../../ports/transport.ts';
+import { type Failure, failure, streamError } from '../../../protocols/streams/failures.ts';
+import { DwcpError } from '../../../util/errors.ts';
+import { containErrors, type EndParts, messageOf } from './ends.ts';
+
+export type StreamHandler = (incoming: IncomingStream) => unknown;
+
+const HIGH_WATER_BYTES = 64 * 1024;
+/** How far to follow an exception's causes, which may form a cycle. */
+const CAUSES_MAX = 8;
+
+export class StreamReader {
+  readonly #parts: EndParts;
+  readonly #stream: Readable;
+  #pipe: PipeReader | null = null;
+  #receivedBytes = 0;
+  /** Null until the writer has ended the stream. */
+  #sizeBytes: number | null = null;
+  #hasReturned = false;
+  #wasAbandoned = false;
+  /** The error that this side gave the stream, as opposed to one of the handler's. */
+  #error: DwcpError | null = null;
+
+  constructor(parts: EndParts) {
+    this.#parts = parts;
+    this.#stream = new Readable({
+      highWaterMark: HIGH_WATER_BYTES,
+      read: () => this.#pipe?.resume(),
+      destroy: (error, callback) => {
+        callback(error);
+        // Queued behind the 'error' event, whose listeners may still throw.
+        process.nextTick(() => this.#settle());
+      },
+    });
+    containErrors(this.#stream, (thrown) => this.#threw(thrown));
+  }
+
+  start(pipe: PipeReader, handler: StreamHandler): void {
+    this.#pipe = pipe;
+    const incoming = { from: this.#parts.title.from, stream: this.#stream };
+    Promise.resolve(incoming)
+      .then(handler)
+      .then(
+        () => {
+          this.#hasReturned = true;
+          this.#settle();
+        },
+        (thrown) => this.#threw(thrown),
+      );
+  }
+
+  /** Takes bytes from the pipe. Returns whether the stream wants more. */
+  receive(bytes: Uint8Array): boolean {
+    this.#receivedBytes += bytes.length;
+    const wantsMore = this.#stream.push(bytes);
+    this.#endIfComplete();
+    return wantsMore;
+  }
+
+  /** Only the size ends the stream. A pipe that closes early therefore never looks like an end. */
+  expect(sizeBytes: number): void {
+    queueMicrotask(() => {
+      this.#sizeBytes = sizeBytes;
+      this.#endIfComplete();
+    });
+  }
+
+  /**
+   * Called at every beat, so that a writer does not wait for ever for a stream that nobody reads.
+   * It takes two beats, because a handler may pass its stream on to code that starts a little later.
+   */
+  checkAbandoned(): void {
+    const stream = this.#stream;
+    const listeners = stream.listenerCount('data') + stream.listenerCount('readable');
+    const isUnread = this.#hasReturned && listeners === 0 && stream.readableFlowing !== true;
+    const isAbandoned = !stream.readableEnded && (stream.destroyed || isUnread);
+    if (isAbandoned && this.#wasAbandoned) this.#giveUp();
+    this.#wasAbandoned = isAbandoned;
+  }
+
+  close(error: DwcpError | null): void {
+    this.#pipe?.close();
+    // The embedder's listeners must not run inside the actor.
+    if (error !== null) queueMicrotask(() => this.#destroy(error));
+  }
+
+  #endIfComplete(): void {
+    if (this.#sizeBytes === null || this.#receivedBytes < this.#sizeBytes) return;
+    if (this.#receivedBytes === this.#sizeBytes) return void this.#stream.push(null);
+    const { from } = this.#parts.title;
+    this.#fail(failure('ERR_DWCP_PROTOCOL', `${from} sent more bytes than it announced`));
+  }
+
+  /** A destroyed stream waits for its handler, whose exception says more than the destruction. */
+  #settle(): void {
+    if (!this.#hasReturned || !this.#stream.destroyed) return;
+    if (!this.#stream.readableEnded) return this.#giveUp();
+    this.#parts.report({ type: 'succeeded', end: this.#parts.end });
+  }
+
+  #giveUp(): void {
+    const { destroyed, errored } = this.#stream;
+    const what = destroyed
+      ? 'destroyed it before its end'
+      : 'returned without reading it to its end';
+    this.#fail(this.#handlerFailure(errored ? `${what}: ${messageOf(errored)}` : what));
+  }
+
+  #threw(cause: unknown): void {
+    if (this.#error !== null && isCausedBy(cause, this.#error)) return;
+    const failed = this.#handlerFailure(`threw: ${messageOf(cause)}`);
+    const { code, message } = streamError(this.#parts.title, failed);
+    this.#fail(failed);
+    this.#parts.onException(new DwcpError(code, message, { cause, hint: 'Fix the handler.' }));
+  }
+
+  #handlerFailure(what: string): Failure {
+    return failure('ERR_DWCP_HANDLER_FAILED', `the handler on ${this.#parts.title.to} ${what}`);
+  }
+
+  #fail(cause: Failure): void {
+    const { end, title, report } = this.#parts;
+    report({ type: 'failed', end, failure: cause });
+    queueMicrotask(() => this.#destroy(streamError(title, cause)));
+  }
+
+  #destroy(error: DwcpError): void {
+    this.#error ??= error;
+    this.#stream.destroy(error);
+  }
+}
+
+/** A handler that passes on the stream's own error, even wrapped, has no bug. */
+function isCausedBy(thrown: unknown, error: DwcpError): boolean {
+  let cause = thrown;
+  for (let depth = 0; depth < CAUSES_MAX && cause instanceof Error; depth += 1) {
+    if (cause === error) return true;
+    cause = cause.cause;
+  }
+  return false;
+}

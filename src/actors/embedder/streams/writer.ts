@@ -1,0 +1,106 @@
+/** The sending end of a stream: a `Writable` over a pipe of the bulk link. */
+import { Writable } from 'node:stream';
+import type { PipeWriter } from '../../../ports/transport.ts';
+import { failure, titleOf } from '../../../protocols/streams/failures.ts';
+import { type Completion, DwcpError, failed, succeeded } from '../../../util/errors.ts';
+import { containErrors, type EndParts, messageOf } from './ends.ts';
+
+const HIGH_WATER_BYTES = 64 * 1024;
+const PIECE_BYTES_MAX = 16 * 2 ** 20;
+/** Copying a smaller chunk costs less than a system call of its own. */
+const SMALL_CHUNK_BYTES = 16 * 1024;
+
+type Callback = (error?: Error | null) => void;
+
+export class StreamWriter {
+  readonly stream: Writable;
+  readonly #parts: EndParts;
+  readonly #onOpened: Completion<Writable>;
+  #pipe: PipeWriter | null = null;
+  #sizeBytes = 0;
+  /** Node's callback for the write or the end that is in progress. */
+  #pending: Callback | null = null;
+
+  constructor(parts: EndParts, onOpened: Completion<Writable>) {
+    this.#parts = parts;
+    this.#onOpened = onOpened;
+    const { end, title, report } = parts;
+    this.stream = new Writable({
+      highWaterMark: HIGH_WATER_BYTES,
+      writev: (chunks, callback) => {
+        this.#pending = callback;
+        this.#write(piecesOf(chunks.map(({ chunk }) => chunk)));
+      },
+      final: (callback) => {
+        this.#pending = callback;
+        report({ type: 'ended', end, sizeBytes: this.#sizeBytes });
+      },
+      destroy: (error, callback) => {
+        const reason = `${title.from} destroyed it${error ? `: ${messageOf(error)}` : ''}`;
+        report({ type: 'failed', end, failure: failure('ERR_DWCP_CANCELLED', reason) });
+        // Node calls no callback inside `destroy`, so neither do we.
+        queueMicrotask(() => {
+          this.#complete(error ?? destroyed(parts));
+          callback(error);
+        });
+      },
+    });
+    containErrors(this.stream, (thrown) => this.#threw(thrown));
+  }
+
+  start(pipe: PipeWriter): void {
+    this.#pipe = pipe;
+    this.#onOpened(succeeded(this.stream));
+  }
+
+  close(error: DwcpError | null): void {
+    if (this.#pipe !== null) this.#pipe.close();
+    else if (error !== null) this.#onOpened(failed(error));
+    // The embedder's callbacks must not run inside the actor.
+    queueMicrotask(() => (error === null ? this.#complete(null) : this.stream.destroy(error)));
+  }
+
+  #write(pieces: Iterator<Uint8Array>): void {
+    // The embedder may already be reusing the buffers of a destroyed stream.
+    if (this.stream.destroyed) return;
+    const { done, value: piece } = pieces.next();
+    if (done) return this.#complete(null);
+    this.#sizeBytes += piece.length;
+    this.#pipe?.write(piece, () => this.#write(pieces));
+  }
+
+  #complete(error: Error | null): void {
+    const callback = this.#pending;
+    this.#pending = null;
+    try {
+      callback?.(error);
+    } catch (thrown) {
+      this.#threw(thrown);
+    }
+  }
+
+  #threw(cause: unknown): void {
+    const what = `a callback of ${titleOf(this.#parts.title)} threw: ${messageOf(cause)}`;
+    const hint = 'Fix the code that writes the stream.';
+    const error = new DwcpError('ERR_DWCP_HANDLER_FAILED', what, { cause, hint });
+    this.#parts.onException(error);
+    this.stream.destroy(error);
+  }
+}
+
+function destroyed({ title }: EndParts): DwcpError {
+  return new DwcpError('ERR_DWCP_CANCELLED', `${titleOf(title)} was destroyed`, {
+    hint: 'Open a new stream to send the data again.',
+  });
+}
+
+/** Joins the chunks if they are small, and otherwise splits the large ones. */
+function* piecesOf(chunks: readonly Buffer[]): Generator<Uint8Array> {
+  const sizeBytes = chunks.reduce((sum, { length }) => sum + length, 0);
+  const isJoined = chunks.length > 1 && sizeBytes <= chunks.length * SMALL_CHUNK_BYTES;
+  for (const chunk of isJoined && sizeBytes <= PIECE_BYTES_MAX ? [Buffer.concat(chunks)] : chunks) {
+    for (let at = 0; at < chunk.length; at += PIECE_BYTES_MAX) {
+      yield chunk.subarray(at, at + PIECE_BYTES_MAX);
+    }
+  }
+}

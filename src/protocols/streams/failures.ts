@@ -1,0 +1,48 @@
+/** Why a stream fails. Both ends report the same failure, so each reason names its host. */
+import { DwcpError } from '../../util/errors.ts';
+import { shown } from '../../util/input/form.ts';
+
+const HINTS = {
+  ERR_DWCP_NO_HANDLER: 'Call streams.accept() with this name on that host first.',
+  ERR_DWCP_HANDLER_FAILED: 'Check the handler. It must read the stream to its end.',
+  ERR_DWCP_CANCELLED: 'Discard the bytes that arrived.',
+  ERR_DWCP_LIMIT: 'Wait until other streams have finished, then open the stream again.',
+  ERR_DWCP_PEER_UNKNOWN: "List the cluster's hosts with: dwcp host list",
+  ERR_DWCP_PEER_UNREACHABLE: 'Send the stream again when "dwcp status" shows the host connected.',
+  ERR_DWCP_CLOSED: 'Send the stream again when the node runs.',
+  ERR_DWCP_NATIVE: "Check the host's free memory and its limit on open files.",
+  ERR_DWCP_PROTOCOL: 'Check that both hosts run an unmodified release of dwcp.',
+} as const;
+
+export interface Failure {
+  readonly code: keyof typeof HINTS;
+  readonly reason: string;
+}
+
+const REASON_CHARS_MAX = 500;
+
+/** Bounds the reason. A code that streams do not use, such as a later release's, is replaced. */
+export function failure(code: string, reason: string): Failure {
+  return {
+    code: Object.hasOwn(HINTS, code) ? (code as Failure['code']) : 'ERR_DWCP_PROTOCOL',
+    reason: reason.slice(0, REASON_CHARS_MAX),
+  };
+}
+
+export function unreachable(reason: string): Failure {
+  return failure('ERR_DWCP_PEER_UNREACHABLE', reason);
+}
+
+export interface StreamTitle {
+  readonly name: string;
+  readonly from: string;
+  readonly to: string;
+}
+
+export function titleOf({ name, from, to }: StreamTitle): string {
+  return `the stream ${shown(name)} from ${from} to ${to}`;
+}
+
+export function streamError(title: StreamTitle, { code, reason }: Failure): DwcpError {
+  return new DwcpError(code, `${titleOf(title)} failed: ${reason}`, { hint: HINTS[code] });
+}

@@ -1,0 +1,50 @@
+/** The state of this host's end of one stream. */
+import { Phases, type Transitions } from '../phases.ts';
+import type { StreamEnd, StreamMessage } from './types.ts';
+
+/**
+ * A writer is `waiting` until the link is up, and `opening` until the reader answers. A reader is
+ * `draining` once it knows the stream's size. A stream may close in any phase.
+ */
+type Phase = 'waiting' | 'opening' | 'writing' | 'ended' | 'reading' | 'draining';
+
+const TRANSITIONS: Transitions<Phase> = {
+  waiting: ['opening'],
+  opening: ['writing'],
+  writing: ['ended'],
+  ended: [],
+  reading: ['draining'],
+  draining: [],
+};
+
+export class Stream {
+  readonly end: StreamEnd;
+  readonly name: string;
+  readonly phase: Phases<Phase>;
+  /** When the stream fails unless its link comes up. Null while the link is up. */
+  deadlineUs: number | null = null;
+  sizeBytes = 0;
+
+  constructor(end: StreamEnd, name: string) {
+    this.end = end;
+    this.name = name;
+    this.phase = new Phases('a stream', TRANSITIONS, end.side === 'writer' ? 'waiting' : 'reading');
+  }
+
+  /** What this end tells the other. */
+  state(): StreamMessage {
+    const { id } = this.end;
+    switch (this.phase.current) {
+      case 'waiting':
+      case 'opening':
+        return { id, type: 'opening', name: this.name };
+      case 'writing':
+        return { id, type: 'writing' };
+      case 'ended':
+        return { id, type: 'ended', sizeBytes: this.sizeBytes };
+      case 'reading':
+      case 'draining':
+        return { id, type: 'reading' };
+    }
+  }
+}

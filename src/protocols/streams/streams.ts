@@ -1,0 +1,267 @@
+/**
+ * Opens and closes the embedder's streams. The bulk link carries their bytes and resends them after
+ * a cut, so this protocol only agrees on how each stream begins and ends:
+ *
+ *   writer   opening ->            writing -> ended(size) ->
+ *   reader             <- reading                            <- succeeded
+ *
+ * Either end may send a failure instead. Any message may be lost, so each end repeats its state at
+ * every beat and when the link comes up. An end that has closed answers with its result.
+ */
+import type { DwcpError } from '../../util/errors.ts';
+import { type Failure, failure, streamError, unreachable } from './failures.ts';
+import { Results } from './results.ts';
+import { Stream } from './stream.ts';
+import {
+  keyOf,
+  type ReaderState,
+  STREAM_LIMITS,
+  type StreamEnd,
+  type StreamMessage,
+  type StreamsEffect,
+  type StreamsInput,
+  type WriterState,
+} from './types.ts';
+
+export interface StreamsOptions {
+  readonly self: string;
+  /** How long a stream outlasts the loss of its link. */
+  readonly graceMs: number;
+  readonly hasHandler: (name: string) => boolean;
+  readonly isMember: (host: string) => boolean;
+}
+
+export class StreamsCore {
+  readonly #options: StreamsOptions;
+  readonly #streams = new Map<string, Stream>();
+  readonly #results = new Results();
+  /** The links that are up, each with the reason why its peer takes no streams, or null. */
+  readonly #links = new Map<string, DwcpError | null>();
+  #effects: StreamsEffect[] = [];
+  #nowUs = 0;
+  #isBeatScheduled = false;
+  #isStopped = false;
+
+  constructor(options: StreamsOptions) {
+    this.#options = options;
+  }
+
+  step(input: StreamsInput, nowUs: number): readonly StreamsEffect[] {
+    this.#effects = [];
+    this.#nowUs = nowUs;
+    this.#take(input);
+    if (this.#streams.size > 0 && !this.#isBeatScheduled) {
+      this.#isBeatScheduled = true;
+      this.#effects.push({ type: 'scheduleBeat' });
+    }
+    return this.#effects;
+  }
+
+  #take(input: StreamsInput): void {
+    switch (input.type) {
+      case 'linkUp':
+        this.#links.set(input.peer, input.refusal);
+        for (const stream of this.#streamsWith(input.peer)) this.#resume(stream);
+        return;
+      case 'linkDown':
+        if (!this.#links.delete(input.peer)) return;
+        for (const stream of this.#streamsWith(input.peer)) {
+          this.#awaitLink(stream, this.#options.graceMs);
+        }
+        return;
+      case 'heard':
+        return this.#heard(input.peer, input.message);
+      case 'open':
+        return this.#open(new Stream(input.end, input.name), input.linkWaitMs);
+      case 'beat':
+        return this.#beat();
+      case 'stop':
+        this.#isStopped = true;
+        for (const stream of this.#streams.values()) this.#close(stream, this.#stopped());
+        return;
+      default:
+        return this.#onLocal(input);
+    }
+  }
+
+  #onLocal(
+    input: Extract<StreamsInput, { type: 'ended' | 'succeeded' | 'failed' | 'broke' }>,
+  ): void {
+    const stream = this.#streams.get(keyOf(input.end));
+    if (stream === undefined) return;
+    switch (input.type) {
+      case 'ended':
+        stream.phase.enter('ended');
+        stream.sizeBytes = input.sizeBytes;
+        return this.#announce(stream);
+      case 'succeeded':
+        return this.#close(stream, null);
+      case 'failed':
+        return this.#close(stream, input.failure);
+      case 'broke': {
+        const { code, message } = input.error;
+        // The reader has closed its transfer. Its result, which says why, is still to come.
+        if (input.end.side === 'writer' && code === 'ERR_DWCP_PROTOCOL') return;
+        return this.#close(stream, failure(code, `on ${this.#options.self}, ${message}`));
+      }
+    }
+  }
+
+  #open(stream: Stream, linkWaitMs: number): void {
+    const { peer } = stream.end;
+    const refusal = this.#refusal(stream.end);
+    if (refusal !== null) return this.#drop(stream, refusal);
+    this.#streams.set(keyOf(stream.end), stream);
+    this.#effects.push({ type: 'needLink', peer });
+    if (this.#links.has(peer)) this.#resume(stream);
+    else this.#awaitLink(stream, linkWaitMs);
+  }
+
+  #accept(stream: Stream): void {
+    const { end, name } = stream;
+    const { self, hasHandler } = this.#options;
+    const refusal = hasHandler(name)
+      ? this.#refusal(end)
+      : failure('ERR_DWCP_NO_HANDLER', `${self} accepts no stream of this name`);
+    if (refusal !== null) return this.#tellResult(end, refusal);
+    this.#streams.set(keyOf(end), stream);
+    this.#effects.push({ type: 'read', end, name });
+    this.#announce(stream);
+  }
+
+  /** Why this host cannot take one more stream, or null. */
+  #refusal({ peer, side }: StreamEnd): Failure | null {
+    const { self, isMember } = this.#options;
+    if (this.#isStopped) return this.#stopped();
+    if (!isMember(peer)) {
+      return failure('ERR_DWCP_PEER_UNKNOWN', `${self} knows no host ${peer} in this cluster`);
+    }
+    const { perPeer, perHost } = STREAM_LIMITS;
+    const open = [...this.#streams.values()].filter(({ end }) => end.side === side);
+    const streams = `${side === 'writer' ? 'outgoing' : 'incoming'} streams open`;
+    if (open.filter(({ end }) => end.peer === peer).length >= perPeer) {
+      return failure('ERR_DWCP_LIMIT', `${self} already has ${perPeer} ${streams} with ${peer}`);
+    }
+    if (open.length < perHost) return null;
+    return failure('ERR_DWCP_LIMIT', `${self} already has ${perHost} ${streams}`);
+  }
+
+  #heard(peer: string, message: StreamMessage): void {
+    if (!this.#links.has(peer)) return;
+    const { id, type } = message;
+    if (type === 'reading' || type === 'succeeded' || type === 'failed') {
+      this.#heardReader({ peer, side: 'writer', id }, message);
+    } else {
+      this.#heardWriter({ peer, side: 'reader', id }, message);
+    }
+  }
+
+  #heardReader(end: StreamEnd, state: ReaderState): void {
+    const stream = this.#streams.get(keyOf(end));
+    if (stream === undefined) {
+      if (state.type === 'reading') this.#tellResult(end, this.#forgotten());
+    } else if (state.type === 'failed') {
+      this.#drop(stream, state.failure);
+    } else if (state.type === 'succeeded') {
+      const early = failure('ERR_DWCP_PROTOCOL', `${end.peer} reported success before the end`);
+      this.#drop(stream, stream.phase.is('ended') ? null : early);
+    } else if (stream.phase.is('opening')) {
+      stream.phase.enter('writing');
+      this.#effects.push({ type: 'write', end });
+    }
+  }
+
+  #heardWriter(end: StreamEnd, state: WriterState): void {
+    const stream = this.#streams.get(keyOf(end));
+    if (stream === undefined) {
+      if (state.type === 'aborted') return;
+      const result = this.#results.get(end.peer, end.id);
+      if (result !== undefined) this.#send(end.peer, result);
+      else if (state.type === 'opening') this.#accept(new Stream(end, state.name));
+      else this.#tellResult(end, this.#forgotten());
+    } else if (state.type === 'aborted') {
+      this.#drop(stream, state.failure);
+    } else if (state.type === 'ended' && stream.phase.is('reading')) {
+      stream.phase.enter('draining');
+      this.#effects.push({ type: 'expect', end, sizeBytes: state.sizeBytes });
+    }
+  }
+
+  #beat(): void {
+    this.#isBeatScheduled = false;
+    for (const stream of this.#streams.values()) {
+      this.#announce(stream);
+      this.#checkDeadline(stream);
+    }
+    const peers = new Set([...this.#streams.values()].map(({ end }) => end.peer));
+    for (const peer of peers) this.#effects.push({ type: 'needLink', peer });
+  }
+
+  #resume(stream: Stream): void {
+    const error = this.#links.get(stream.end.peer) ?? null;
+    if (error !== null) return this.#remove(stream, error);
+    stream.deadlineUs = null;
+    if (stream.phase.is('waiting')) stream.phase.enter('opening');
+    this.#announce(stream);
+  }
+
+  #awaitLink(stream: Stream, waitMs: number): void {
+    stream.deadlineUs = this.#nowUs + waitMs * 1000;
+    this.#checkDeadline(stream);
+  }
+
+  #checkDeadline(stream: Stream): void {
+    if (stream.deadlineUs === null || this.#nowUs < stream.deadlineUs) return;
+    const { self, graceMs } = this.#options;
+    const why = stream.phase.is('waiting')
+      ? 'did not come up in time'
+      : `stayed down for ${graceMs} ms (resumeGraceMs)`;
+    this.#close(stream, unreachable(`the link from ${self} to ${stream.end.peer} ${why}`));
+  }
+
+  /** Closes this end, and tells the other. */
+  #close(stream: Stream, cause: Failure | null): void {
+    this.#tellResult(stream.end, cause);
+    this.#drop(stream, cause);
+  }
+
+  /** Closes this end only, because the other has closed or never opened. */
+  #drop(stream: Stream, cause: Failure | null): void {
+    const { end, name } = stream;
+    const { self } = this.#options;
+    const [from, to] = end.side === 'writer' ? [self, end.peer] : [end.peer, self];
+    this.#remove(stream, cause && streamError({ name, from, to }, cause));
+  }
+
+  #remove({ end }: Stream, error: DwcpError | null): void {
+    this.#streams.delete(keyOf(end));
+    this.#effects.push({ type: 'close', end, error });
+  }
+
+  #tellResult({ peer, side, id }: StreamEnd, cause: Failure | null): void {
+    const type = side === 'writer' ? 'aborted' : 'failed';
+    const result: StreamMessage = cause ? { id, type, failure: cause } : { id, type: 'succeeded' };
+    if (side === 'reader') this.#results.add(peer, result);
+    this.#send(peer, result);
+  }
+
+  #announce(stream: Stream): void {
+    this.#send(stream.end.peer, stream.state());
+  }
+
+  #send(peer: string, message: StreamMessage): void {
+    if (this.#links.has(peer)) this.#effects.push({ type: 'send', peer, message });
+  }
+
+  #streamsWith(peer: string): Stream[] {
+    return [...this.#streams.values()].filter(({ end }) => end.peer === peer);
+  }
+
+  #stopped(): Failure {
+    return failure('ERR_DWCP_CLOSED', `the node on ${this.#options.self} was stopped`);
+  }
+
+  #forgotten(): Failure {
+    return unreachable(`${this.#options.self} restarted, or gave up while the link was down`);
+  }
+}

@@ -1,0 +1,4 @@
+import { streamCases } from '../../conformance/embedder/streams.ts';
+import { runOnRealNodes } from './run-cases.ts';
+
+runOnRealNodes(streamCases);
