@@ -51,6 +51,7 @@ export class QemuGuest implements Guest {
   readonly #reclaims: Completion<void>[] = [];
   #onExit: (error: DwcpError | null) => void = () => {};
   #exit: { readonly error: DwcpError | null } | null = null;
+  #sawAllMemory = false;
 
   constructor(parts: QemuGuestParts) {
     const { process, clock } = parts;
@@ -160,8 +161,15 @@ export class QemuGuest implements Guest {
     this.#isMigrationComplete(done);
   }
 
+  noteAllMemory(): void {
+    this.#sawAllMemory = true;
+  }
+
+  /** QEMU reports only its latest migration, so an attempt to migrate on hides the arrival. */
   hasAllMemory(done: Completion<boolean>): void {
-    this.#isMigrationComplete(done);
+    this.#isMigrationComplete((complete) =>
+      done(complete.ok ? succeeded(complete.value || this.#sawAllMemory) : complete),
+    );
   }
 
   #isMigrationComplete(done: Completion<boolean>): void {
