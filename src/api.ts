@@ -150,7 +150,7 @@ export interface DwcpNode extends AsyncDisposable {
   /** libvirt's domains. `adopt(libvirtGuest(...))` makes one a VM of the cluster. */
   readonly domains: Domains;
   /** One of the embedder's actors, on `host` or else on this host. */
-  actor<Message, Reply>(
+  actor<Message, Reply = void>(
     type: ActorType<Message, Reply>,
     host?: string,
   ): ActorHandle<Message, Reply>;

@@ -26,12 +26,13 @@ export interface ActorDefinition<State, Message, Reply = void> extends ActorType
   /** Runs when the node starts, and again after the actor has crashed. State is not stored. */
   initialState(context: ActorTools<Message>): State;
   /**
-   * Handles one message and returns the next state. It must be synchronous. If it throws, the actor
-   * restarts from `initialState`.
+   * Handles one message and returns the next state. If it throws or returns a promise, the actor
+   * crashes: it loses its state, timers and mailbox, and restarts from `initialState`.
    */
   behavior(state: State, message: Message, context: MessageContext<Message, Reply>): State;
 }
 
+/** These stay usable after the behavior has returned, and do nothing once the actor has crashed. */
 export interface ActorTools<Message> {
   readonly node: DwcpNode;
   /** Tells the actor of the same name on `host`. */
@@ -57,10 +58,10 @@ export interface MessageContext<Message, Reply = void> extends ActorTools<Messag
  */
 export interface ActorHandle<Message, Reply = void> {
   /**
-   * Sends without waiting. Throws if the message is invalid or too large. If it is refused later,
-   * this node emits a `fault` event.
+   * Sends without waiting. Throws if the message is invalid or too large, or if this node has
+   * stopped. If the message is refused later, this node emits a `fault` event.
    */
   tell(message: Message): void;
-  /** Sends, and resolves with the actor's reply. */
+  /** Sends, and resolves with the actor's reply. `timeoutMs` defaults to 30 seconds. */
   ask(message: Message, options?: CallOptions): Promise<Reply>;
 }

@@ -60,6 +60,10 @@ export class PeerBook {
     return this.#met.size > 0 && 1 + configured.length + this.#met.size > this.meshHostsMax;
   }
 
+  has(id: string): boolean {
+    return this.#met.has(id) || this.isConfigured(id);
+  }
+
   isConfigured(id: string): boolean {
     return this.#options.configured.some((peer) => peer.id === id);
   }

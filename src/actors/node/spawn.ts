@@ -202,6 +202,7 @@ function spawnActors(
       bootCount,
       hosts: () => log.machine.hosts.list().map(({ host }) => host),
       onHosts: (listener: () => void) => void log.hostListeners.push(listener),
+      isPeer: (peer: string) => peers.has(peer),
       needLink: (peer: string) => void reach.use(peer),
       suspect: (peer: string, reason: string) =>
         void steward.tell({ type: 'suspected', host: peer, reason }),

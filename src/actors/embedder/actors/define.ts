@@ -1,8 +1,61 @@
-import type { ActorDefinition } from '../../../api.ts';
+/** Checks the actors that the embedder defines or addresses, which may come from plain JavaScript. */
+import type { ActorDefinition, ActorType } from '../../../api.ts';
+import { NAME_LENGTH_MAX } from '../../../protocols/messaging/types.ts';
+import { DwcpError } from '../../../util/errors.ts';
+import { accept, type Form, list, record } from '../../../util/input/form.ts';
+
+export type AnyActorType = ActorType<unknown, unknown>;
+export type AnyActor = ActorDefinition<unknown, unknown, unknown>;
+
+const actorName: Form<string> = {
+  allowed: `1 to ${NAME_LENGTH_MAX} characters without control characters, such as "rebalancer"`,
+  read: (value) => {
+    const isText = typeof value === 'string' && /^[^\p{Cc}\p{Cs}]+$/u.test(value);
+    return isText && value.length <= NAME_LENGTH_MAX ? value : null;
+  },
+};
+
+const callable: Form<unknown> = {
+  allowed: 'a function',
+  read: (value) => (typeof value === 'function' ? value : null),
+};
+
+const messageType: Form<unknown> = {
+  allowed: 'a protobuf message type with encode and decode, such as root.lookupType("Ping")',
+  read: (value) => {
+    const { encode, decode } = Object(value);
+    return callable.read(encode) && callable.read(decode) ? value : null;
+  },
+};
 
 /** Checks an actor's definition, and returns it for `startNode({ actors })` and `node.actor`. */
 export function defineActor<State, Message, Reply = void>(
   definition: ActorDefinition<State, Message, Reply>,
 ): ActorDefinition<State, Message, Reply> {
+  checkType(definition);
+  accept(callable, `initialState of actor "${definition.name}"`, definition.initialState);
+  accept(callable, `behavior of actor "${definition.name}"`, definition.behavior);
   return definition;
+}
+
+export function checkType(type: AnyActorType): void {
+  accept(record, 'an actor', type);
+  const name = accept(actorName, 'the name of an actor', type.name);
+  accept(messageType, `message of actor "${name}"`, type.message);
+  if (type.reply !== undefined) accept(messageType, `reply of actor "${name}"`, type.reply);
+}
+
+/** Checks the `actors` option of a node. */
+export function checkActors(definitions: readonly AnyActor[]): void {
+  accept(list, 'actors', definitions);
+  const names = new Set<string>();
+  for (const definition of definitions) {
+    const { name } = defineActor(definition);
+    if (names.has(name)) {
+      throw new DwcpError('ERR_DWCP_USAGE', `actors lists two actors named "${name}"`, {
+        hint: 'Give each actor a name of its own.',
+      });
+    }
+    names.add(name);
+  }
 }

@@ -1,13 +1,104 @@
-import type { DwcpNode, StartNodeOptions } from '../../../api.ts';
+/** `node.actor`: checks and encodes what the embedder sends, and turns answers into promises. */
+import type { ActorHandle, ActorType, DwcpNode } from '../../../api.ts';
+import { refusal, refusalError } from '../../../protocols/messaging/refusal.ts';
+import { type Answer, TELL } from '../../../protocols/messaging/types.ts';
+import { assert } from '../../../util/assert.ts';
+import { DwcpError, succeeded } from '../../../util/errors.ts';
+import { accept, record } from '../../../util/input/form.ts';
+import { nodeId } from '../../../util/input/name.ts';
+import { real } from '../../../util/input/number.ts';
+import type { CallOptions, OpenCalls } from '../../../util/open-calls.ts';
 import type { Protocol } from '../../protocols.ts';
+import { EMBEDDER_FEATURE } from '../feature.ts';
 import type { EmbedderParts } from '../parts.ts';
+import { decode, encode } from './codec.ts';
+import { type AnyActor, checkActors, checkType } from './define.ts';
+import { Exchange } from './exchange.ts';
+import { PREFIX } from './peer.ts';
+
+const ASK_TIMEOUT_MS = 30_000;
+
+/** The range of `setTimeout`. */
+const timeout = real({ min: 0, max: 2 ** 31 - 1 });
 
 export class EmbedderActors {
-  readonly protocols: readonly Protocol[] = [];
+  readonly protocols: readonly Protocol[];
+  readonly #definitions: readonly AnyActor[];
+  #exchange: Exchange | null = null;
 
-  constructor(_definitions: NonNullable<StartNodeOptions['actors']>) {}
-
-  start(_parts: EmbedderParts): DwcpNode['actor'] {
-    return undefined as never;
+  constructor(definitions: readonly AnyActor[]) {
+    checkActors(definitions);
+    this.#definitions = [...definitions];
+    const spawn: Protocol['spawn'] = (host, parts) => {
+      this.#exchange = new Exchange(host, parts, this.#definitions);
+      return this.#exchange;
+    };
+    this.protocols = [{ prefix: PREFIX, feature: EMBEDDER_FEATURE, spawn }];
   }
+
+  start({ node, calls, onException }: EmbedderParts): DwcpNode['actor'] {
+    const exchange = this.#exchange;
+    assert(exchange !== null, "the embedder's protocols have been spawned");
+    for (const definition of this.#definitions) {
+      const subject = { actor: definition.name, ask: TELL };
+      exchange.supervisors.get(definition.name)?.start({
+        node,
+        onException,
+        send: (host, message) => handleOf(exchange, calls, definition, host).tell(message),
+        fromSelf: (payload) => exchange.fromSelf(subject, payload),
+      });
+    }
+    return (type, host = node.id) => {
+      checkType(type);
+      return handleOf(exchange, calls, type, host);
+    };
+  }
+}
+
+function handleOf<Message, Reply>(
+  exchange: Exchange,
+  calls: OpenCalls,
+  type: ActorType<Message, Reply>,
+  host: string,
+): ActorHandle<Message, Reply> {
+  const { name } = type;
+  const what = `the message to actor "${name}"`;
+  accept(nodeId, `the host of actor "${name}"`, host);
+  return {
+    tell(message) {
+      if (exchange.scheduler.isStopped) {
+        throw new DwcpError('ERR_DWCP_CLOSED', `${what} was not sent: the node has stopped`, {
+          hint: 'Use the node that the next startNode returns.',
+        });
+      }
+      exchange.send(host, name, encode(type.message, message, what));
+    },
+    async ask(message, options) {
+      const payload = encode(type.message, message, what);
+      let forget = (): void => {};
+      try {
+        const answer = await calls.begin<Answer>((done) => {
+          forget = exchange.ask(host, name, payload, (given) => done(succeeded(given)));
+        }, withTimeout(options));
+        return replyOf(type, host, answer);
+      } finally {
+        forget();
+      }
+    },
+  };
+}
+
+function withTimeout(options: CallOptions = {}): CallOptions {
+  accept(record, 'the options of ask', options);
+  const { signal, timeoutMs = ASK_TIMEOUT_MS } = options;
+  return { signal, timeoutMs: accept(timeout, 'timeoutMs', timeoutMs) };
+}
+
+function replyOf<Reply>(type: ActorType<unknown, Reply>, host: string, answer: Answer): Reply {
+  if (!(answer instanceof Uint8Array)) throw refusalError(type.name, host, answer);
+  if (type.reply === undefined) return undefined as Reply;
+  const decoded = decode(type.reply, answer);
+  if ('value' in decoded) return decoded.value;
+  const why = `its reply cannot be decoded: ${decoded.problem}`;
+  throw refusalError(type.name, host, refusal('ERR_DWCP_PROTOCOL', why));
 }

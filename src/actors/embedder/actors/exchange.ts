@@ -1,0 +1,132 @@
+/** Routes encoded messages between the embedder's callers, this host's actors and the peers. */
+import { refusal } from '../../../protocols/messaging/refusal.ts';
+import {
+  type Answer,
+  QUEUE_LENGTH_MAX,
+  type Subject,
+  TELL,
+} from '../../../protocols/messaging/types.ts';
+import type { ActorHost, ActorRef, TellResult } from '../../host/system.ts';
+import type { ProtocolParts } from '../../protocols.ts';
+import type { PeerNews } from '../../router.ts';
+import type { AnyActor } from './define.ts';
+import { TellFaults } from './faults.ts';
+import type { Delivery } from './instance.ts';
+import { OpenAsks } from './open-asks.ts';
+import { Peer } from './peer.ts';
+import { Scheduler } from './scheduler.ts';
+import { Supervisor } from './supervisor.ts';
+
+/** The way to the actors of one host. */
+interface Route {
+  readonly asks: OpenAsks;
+  send(subject: Subject, payload: Uint8Array): void;
+}
+
+const NO_ACTOR = refusal('ERR_DWCP_NO_HANDLER', 'that host runs no such actor');
+const NO_HOST = refusal('ERR_DWCP_PEER_UNKNOWN', 'this host knows no such peer');
+const TOO_MANY = refusal('ERR_DWCP_LIMIT', `${QUEUE_LENGTH_MAX} asks to that host are unanswered`);
+
+/**
+ * The router calls it directly instead of through a mailbox, which could drop a frame. It runs none
+ * of the embedder's code: only the scheduler does.
+ */
+export class Exchange implements ActorRef<PeerNews> {
+  readonly path: string;
+  readonly incarnation: number;
+  readonly scheduler: Scheduler;
+  readonly supervisors: ReadonlyMap<string, Supervisor>;
+  readonly #parts: ProtocolParts;
+  readonly #faults: TellFaults;
+  readonly #local: Route;
+  readonly #peers = new Map<string, Peer>();
+
+  constructor(host: ActorHost, parts: ProtocolParts, definitions: readonly AnyActor[]) {
+    const scheduler = new Scheduler(host);
+    this.path = scheduler.actor.path;
+    this.incarnation = scheduler.actor.incarnation;
+    this.scheduler = scheduler;
+    this.supervisors = new Map(
+      definitions.map((one) => [one.name, new Supervisor(one, scheduler)]),
+    );
+    this.#parts = parts;
+    this.#faults = new TellFaults(scheduler, (error) => {
+      parts.log({ code: error.code }, error.message);
+      parts.view.events$.next({ type: 'fault', error });
+    });
+    this.#local = {
+      asks: this.#asksTo(parts.self),
+      send: (subject, payload) => this.#deliver(subject.actor, this.fromSelf(subject, payload)),
+    };
+  }
+
+  tell(news: PeerNews): TellResult {
+    const peer = this.#peer(news.peer);
+    peer.hear(news);
+    if (news.type === 'linkDown' && peer.isIdle) this.#peers.delete(news.peer);
+    return 'accepted';
+  }
+
+  send(host: string, actor: string, payload: Uint8Array): void {
+    const route = this.#routeTo(host);
+    if (route === null) this.#faults.report(actor, host, NO_HOST);
+    else route.send({ actor, ask: TELL }, payload);
+  }
+
+  /** Calls `onAnswer` once, unless the returned function is called first. */
+  ask(
+    host: string,
+    actor: string,
+    payload: Uint8Array,
+    onAnswer: (answer: Answer) => void,
+  ): () => void {
+    // A caller that retries a refusal at once would otherwise never let the event loop turn.
+    const settle = (answer: Answer): void =>
+      answer instanceof Uint8Array
+        ? onAnswer(answer)
+        : this.scheduler.defer(() => onAnswer(answer));
+    const route = this.#routeTo(host);
+    const ask = route?.asks.open(settle) ?? null;
+    if (route === null || ask === null) {
+      settle(route === null ? NO_HOST : TOO_MANY);
+      return () => {};
+    }
+    route.send({ actor, ask }, payload);
+    return () => route.asks.forget(ask);
+  }
+
+  fromSelf(subject: Subject, payload: Uint8Array): Delivery {
+    const answer = (given: Answer): void => this.#local.asks.answered(subject, given);
+    return { from: this.#parts.self, payload, isAsk: subject.ask !== TELL, answer };
+  }
+
+  #deliver(actor: string, delivery: Delivery): void {
+    const supervisor = this.supervisors.get(actor);
+    if (supervisor === undefined) delivery.answer(NO_ACTOR);
+    else supervisor.deliver(delivery);
+  }
+
+  #routeTo(host: string): Route | null {
+    const { self, group } = this.#parts;
+    if (host === self) return this.#local;
+    return group.isPeer(host) ? this.#peer(host) : null;
+  }
+
+  #peer(host: string): Peer {
+    const known = this.#peers.get(host);
+    if (known !== undefined) return known;
+    const peer = new Peer({
+      host,
+      asks: this.#asksTo(host),
+      scheduler: this.scheduler,
+      needLink: this.#parts.group.needLink,
+      deliver: (actor, delivery) => this.#deliver(actor, delivery),
+    });
+    this.#peers.set(host, peer);
+    return peer;
+  }
+
+  #asksTo(host: string): OpenAsks {
+    return new OpenAsks((actor, refused) => this.#faults.report(actor, host, refused));
+  }
+}

@@ -1,0 +1,30 @@
+/** Reports refused tells as `fault` events, at a bounded rate. */
+import { type Refusal, refusalError } from '../../../protocols/messaging/refusal.ts';
+import type { DwcpError } from '../../../util/errors.ts';
+import type { Scheduler } from './scheduler.ts';
+
+const PERIOD_US = 1_000_000;
+const PER_PERIOD_MAX = 16;
+
+/** Within a period, each combination of host, actor and code is reported only once. */
+export class TellFaults {
+  readonly #scheduler: Scheduler;
+  readonly #emit: (error: DwcpError) => void;
+  readonly #reported = new Set<string>();
+
+  constructor(scheduler: Scheduler, emit: (error: DwcpError) => void) {
+    this.#scheduler = scheduler;
+    this.#emit = emit;
+  }
+
+  report(actor: string, host: string, refusal: Refusal): void {
+    const key = `${host} ${refusal.code} ${actor}`;
+    if (this.#reported.has(key) || this.#reported.size >= PER_PERIOD_MAX) return;
+    if (this.#reported.size === 0) {
+      this.#scheduler.setTimer('faults', PERIOD_US, () => this.#reported.clear());
+    }
+    this.#reported.add(key);
+    // A subscriber is the embedder's code, which must not run inside `tell` or inside a link.
+    this.#scheduler.defer(() => this.#emit(refusalError(actor, host, refusal)));
+  }
+}

@@ -1,0 +1,111 @@
+/** Performs the effects of the `ActorChannel` to one peer. */
+import { ActorChannel, TICK_US } from '../../../protocols/messaging/channel.ts';
+import type { ChannelEffect, ChannelInput, Subject } from '../../../protocols/messaging/types.ts';
+import { TELL } from '../../../protocols/messaging/types.ts';
+import type { ActorRef } from '../../host/system.ts';
+import type { LinkCommand } from '../../link/reports.ts';
+import type { PeerNews } from '../../router.ts';
+import { EMBEDDER_FEATURE } from '../feature.ts';
+import type { Delivery } from './instance.ts';
+import type { OpenAsks } from './open-asks.ts';
+import type { Scheduler } from './scheduler.ts';
+
+export const PREFIX = 'actors';
+const RETRY_US = 10_000;
+
+export interface PeerParts {
+  readonly host: string;
+  readonly asks: OpenAsks;
+  readonly scheduler: Scheduler;
+  readonly needLink: (host: string) => void;
+  readonly deliver: (actor: string, delivery: Delivery) => void;
+}
+
+export class Peer {
+  readonly asks: OpenAsks;
+  readonly #parts: PeerParts;
+  readonly #channel = new ActorChannel();
+  #link: ActorRef<LinkCommand> | null = null;
+  /** The frames that the link's mailbox had no room for. The window bounds them. */
+  #unsent: Uint8Array[] = [];
+  #isTicking = false;
+
+  constructor(parts: PeerParts) {
+    this.#parts = parts;
+    this.asks = parts.asks;
+  }
+
+  /** No message waits for the link, and no ask for its answer. */
+  get isIdle(): boolean {
+    return !this.#channel.isWaiting && this.asks.isEmpty;
+  }
+
+  send(subject: Subject, payload: Uint8Array): void {
+    this.#step({ type: 'send', subject, payload });
+    if (!this.#isTicking) this.#keepLink();
+  }
+
+  hear(news: PeerNews): void {
+    if (news.type === 'envelope') {
+      return this.#step({ type: 'frame', frame: news.envelope.body ?? new Uint8Array() });
+    }
+    const link = news.type === 'linkUp' ? news.link : null;
+    if (link !== this.#link) {
+      this.#link = link;
+      this.#unsent = [];
+      this.#step({ type: 'linkDown' });
+    }
+    if (news.type === 'linkUp') {
+      this.#step({ type: 'linkUp', hasActors: news.features.includes(EMBEDDER_FEATURE) });
+    }
+  }
+
+  /** Asks for the link now, and again at each tick while a message or an ask is waiting. */
+  #keepLink(): void {
+    const { host, scheduler, needLink } = this.#parts;
+    needLink(host);
+    this.#isTicking = true;
+    scheduler.setTimer(`tick ${host}`, TICK_US, () => {
+      this.#isTicking = false;
+      this.#step({ type: 'tick' });
+      if (!this.isIdle) this.#keepLink();
+    });
+  }
+
+  #step(input: ChannelInput): void {
+    const effects = this.#channel.step(input);
+    // Frames go first, because a delivery may be refused at once, which steps the channel again.
+    for (const effect of effects) if (effect.type === 'transmit') this.#unsent.push(effect.frame);
+    for (const effect of effects) this.#perform(effect);
+  }
+
+  #perform(effect: ChannelEffect): void {
+    switch (effect.type) {
+      case 'transmit':
+        return this.#flush();
+      case 'answered':
+        return this.asks.answered(effect.subject, effect.answer);
+      case 'lost':
+        return this.asks.refuseAll(effect.refusal);
+      case 'deliver': {
+        const { session, subject, payload } = effect;
+        return this.#parts.deliver(subject.actor, {
+          from: this.#parts.host,
+          payload,
+          isAsk: subject.ask !== TELL,
+          answer: (answer) => this.#step({ type: 'answer', session, subject, answer }),
+        });
+      }
+    }
+  }
+
+  #flush(): void {
+    const { host, scheduler } = this.#parts;
+    for (let body = this.#unsent[0]; body !== undefined; body = this.#unsent[0]) {
+      if (this.#link?.tell({ type: 'send', envelope: { to: PREFIX, body } }) === 'full') {
+        return scheduler.setTimer(`flush ${host}`, RETRY_US, () => this.#flush());
+      }
+      this.#unsent.shift();
+    }
+  }
+}

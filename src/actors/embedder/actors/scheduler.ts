@@ -1,0 +1,123 @@
+/**
+ * Runs the embedder's code in short slices. All of the embedder's actors share this one actor of
+ * the node, so however many are busy, consensus gets the event loop after each slice.
+ *
+ * Unlike an actor's context, its methods may be called at any time, as from a promise callback.
+ */
+import type { ActorContext, ActorHost, ActorRef } from '../../host/system.ts';
+
+export interface Job {
+  /** Does one piece of work, and returns true if more is left. It never throws. */
+  runOnce(): boolean;
+}
+
+interface Timer {
+  readonly delayUs: number;
+  readonly fire: () => void;
+}
+
+type Message = { readonly type: 'wake' } | { readonly type: 'timer'; readonly fire: () => void };
+
+const SLICE_US = 2_000;
+/** Ends a slice in a simulation too, where no time passes while code runs. */
+const SLICE_RUNS_MAX = 256;
+const REST_US = 1_000;
+
+export class Scheduler {
+  readonly actor: ActorRef<Message>;
+  /** In the order of their next turn. */
+  readonly #jobs = new Set<Job>();
+  /** The timers to set, or with null to cancel, at the end of the next turn. */
+  readonly #timerChanges = new Map<string, Timer | null>();
+  #deferred: (() => void)[] = [];
+  #isAwake = false;
+  #isResting = false;
+  #isStopped = false;
+
+  constructor(host: ActorHost) {
+    this.actor = host.spawn<null, Message>({
+      name: 'embedder-actors',
+      mailboxLimit: 1,
+      initialState: () => null,
+      behavior: (state, message, context) => {
+        this.#turn(message, context);
+        return state;
+      },
+      onStop: () => {
+        this.#isStopped = true;
+      },
+    });
+  }
+
+  /** The node has stopped, and nothing runs any more. */
+  get isStopped(): boolean {
+    return this.#isStopped;
+  }
+
+  schedule(job: Job): void {
+    this.#jobs.add(job);
+    if (!this.#isResting) this.#wake();
+  }
+
+  /** Calls `run` after the event loop has turned. */
+  defer(run: () => void): void {
+    this.#deferred.push(run);
+    this.#wake();
+  }
+
+  /** Replaces any timer with the same id. If that one is already due, it may still fire. */
+  setTimer(id: string, delayUs: number, fire: () => void): void {
+    this.#timerChanges.set(id, { delayUs, fire });
+    this.#wake();
+  }
+
+  cancelTimer(id: string): void {
+    this.#timerChanges.set(id, null);
+    this.#wake();
+  }
+
+  #wake(): void {
+    if (this.#isAwake) return;
+    this.#isAwake = true;
+    // `full` means that a wake-up is already on its way.
+    if (this.actor.tell({ type: 'wake' }) === 'dead') this.#isStopped = true;
+  }
+
+  #turn(message: Message, context: ActorContext<Message>): void {
+    this.#isAwake = true;
+    if (message.type === 'timer') message.fire();
+    if (!this.#isResting) this.#runSlice(context);
+    const deferred = this.#deferred;
+    this.#deferred = [];
+    for (const run of deferred) run();
+    // Work that the deferred calls have added waits for a rest, in case it defers more endlessly.
+    if (this.#jobs.size > 0 || this.#deferred.length > 0) this.#rest();
+    for (const [id, timer] of this.#timerChanges) {
+      if (timer === null) context.cancelTimer(id);
+      else
+        context.setTimer(id, context.nowUs() + timer.delayUs, { type: 'timer', fire: timer.fire });
+    }
+    this.#timerChanges.clear();
+    this.#isAwake = false;
+  }
+
+  #runSlice(context: ActorContext<Message>): void {
+    const endUs = context.nowUs() + SLICE_US;
+    let runs = 0;
+    // A job that is added again goes to the end of the set, and this loop reaches it again.
+    for (const job of this.#jobs) {
+      this.#jobs.delete(job);
+      if (job.runOnce()) this.#jobs.add(job);
+      runs += 1;
+      if (runs === SLICE_RUNS_MAX || context.nowUs() >= endUs) return this.#rest();
+    }
+  }
+
+  #rest(): void {
+    if (this.#isResting) return;
+    this.#isResting = true;
+    this.setTimer('rest', REST_US, () => {
+      this.#isResting = false;
+    });
+  }
+}

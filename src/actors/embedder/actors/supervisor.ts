@@ -1,0 +1,125 @@
+/** Keeps the mailbox of one of the embedder's actors, and restarts the actor after a crash. */
+import { refusal } from '../../../protocols/messaging/refusal.ts';
+import {
+  QUEUE_BOUNDS,
+  QUEUE_BYTES_MAX,
+  QUEUE_LENGTH_MAX,
+} from '../../../protocols/messaging/types.ts';
+import { DwcpError } from '../../../util/errors.ts';
+import { Mailbox } from '../../host/mailbox.ts';
+import type { EmbedderParts } from '../parts.ts';
+import { textOf } from './codec.ts';
+import type { AnyActor } from './define.ts';
+import { type Delivery, Instance, type InstanceParts } from './instance.ts';
+import type { Job, Scheduler } from './scheduler.ts';
+import { type ActorTimer, ActorTimers } from './timers.ts';
+
+export interface SupervisorParts extends Pick<EmbedderParts, 'node' | 'onException'> {
+  readonly send: InstanceParts['send'];
+  /** Makes the delivery of a timer's message. */
+  readonly fromSelf: (payload: Uint8Array) => Delivery;
+}
+
+const FIRST_PAUSE_US = 50_000;
+const LONGEST_PAUSE_US = 5_000_000;
+/** An actor that has run for this long is again restarted without a pause. */
+const STABLE_US = 10_000_000;
+
+const FULL = refusal('ERR_DWCP_LIMIT', `its mailbox is full (${QUEUE_BOUNDS})`);
+
+export class Supervisor implements Job {
+  readonly #definition: AnyActor;
+  readonly #scheduler: Scheduler;
+  readonly #mailbox = new Mailbox<Delivery | ActorTimer>(QUEUE_LENGTH_MAX);
+  readonly #timers: ActorTimers;
+  #mailboxBytes = 0;
+  /** Null until the node has started. */
+  #parts: SupervisorParts | null = null;
+  #instance: Instance | null = null;
+  #isPaused = false;
+  #nextPauseUs = 0;
+
+  constructor(definition: AnyActor, scheduler: Scheduler) {
+    this.#definition = definition;
+    this.#scheduler = scheduler;
+    this.#timers = new ActorTimers(definition, scheduler, (timer) => {
+      this.#mailbox.putReserved(timer);
+      scheduler.schedule(this);
+    });
+  }
+
+  start(parts: SupervisorParts): void {
+    this.#parts = parts;
+    this.#scheduler.schedule(this);
+  }
+
+  deliver(delivery: Delivery): void {
+    const bytes = this.#mailboxBytes + delivery.payload.length;
+    if (bytes > QUEUE_BYTES_MAX || !this.#mailbox.offer(delivery)) return delivery.answer(FULL);
+    this.#mailboxBytes = bytes;
+    this.#scheduler.schedule(this);
+  }
+
+  runOnce(): boolean {
+    if (this.#parts === null || this.#isPaused) return false;
+    if (this.#instance === null) {
+      this.#startInstance(this.#parts);
+    } else {
+      const delivery = this.#take(this.#parts);
+      if (delivery !== null) this.#instance.handle(delivery);
+    }
+    return this.#mailbox.size > 0;
+  }
+
+  #take({ fromSelf }: SupervisorParts): Delivery | null {
+    const next = this.#mailbox.take()?.message;
+    if (next === undefined) return null;
+    if ('id' in next) return this.#timers.take(next) ? fromSelf(next.payload) : null;
+    this.#mailboxBytes -= next.payload.length;
+    return next;
+  }
+
+  #startInstance(parts: SupervisorParts): void {
+    this.#scheduler.setTimer(this.#timerId, STABLE_US, () => {
+      if (this.#instance === instance) this.#nextPauseUs = 0;
+    });
+    const instance: Instance = new Instance({
+      definition: this.#definition,
+      node: parts.node,
+      timers: this.#timers,
+      send: parts.send,
+      isStopped: () => this.#scheduler.isStopped,
+      onCrash: (thrown) => this.#crash(parts, thrown),
+    });
+    this.#instance = instance;
+    instance.start();
+  }
+
+  #crash(parts: SupervisorParts, thrown: unknown): void {
+    const text = textOf(thrown);
+    const crashed = refusal('ERR_DWCP_HANDLER_FAILED', `the actor crashed: ${text}`);
+    this.#instance?.end(crashed);
+    this.#instance = null;
+    this.#timers.cancelAll();
+    // These messages were meant for the state that has just been lost.
+    while (this.#mailbox.size > 0) this.#take(parts)?.answer(crashed);
+    this.#restartLater();
+    const what = `actor "${this.#definition.name}" on ${parts.node.id} crashed: ${text}`;
+    const hint = 'It restarts from initialState. The exception is the cause of this error.';
+    parts.onException(new DwcpError('ERR_DWCP_HANDLER_FAILED', what, { cause: thrown, hint }));
+  }
+
+  #restartLater(): void {
+    const pauseUs = this.#nextPauseUs;
+    this.#nextPauseUs = Math.min(LONGEST_PAUSE_US, Math.max(FIRST_PAUSE_US, 2 * pauseUs));
+    this.#isPaused = true;
+    this.#scheduler.setTimer(this.#timerId, pauseUs, () => {
+      this.#isPaused = false;
+      this.#scheduler.schedule(this);
+    });
+  }
+
+  get #timerId(): string {
+    return `restart ${this.#definition.name}`;
+  }
+}

@@ -1,0 +1,83 @@
+/** The timers of one of the embedder's actors. A cancelled or replaced timer is never delivered. */
+import {
+  QUEUE_BOUNDS,
+  QUEUE_BYTES_MAX,
+  QUEUE_LENGTH_MAX,
+} from '../../../protocols/messaging/types.ts';
+import { DwcpError } from '../../../util/errors.ts';
+import { accept, type Form } from '../../../util/input/form.ts';
+import { encode } from './codec.ts';
+import type { AnyActorType } from './define.ts';
+import type { Scheduler } from './scheduler.ts';
+
+export interface ActorTimer {
+  readonly id: string;
+  readonly payload: Uint8Array;
+}
+
+const timerId: Form<string> = {
+  allowed: 'text of at most 1024 characters',
+  read: (value) => (typeof value === 'string' && value.length <= 1024 ? value : null),
+};
+
+const delay: Form<number> = {
+  allowed: 'a finite number of milliseconds',
+  read: (value) => (typeof value === 'number' && Number.isFinite(value) ? value : null),
+};
+
+export class ActorTimers {
+  readonly #type: AnyActorType;
+  readonly #scheduler: Scheduler;
+  readonly #onDue: (timer: ActorTimer) => void;
+  readonly #timers = new Map<string, ActorTimer>();
+  #bytes = 0;
+
+  constructor(type: AnyActorType, scheduler: Scheduler, onDue: (timer: ActorTimer) => void) {
+    this.#type = type;
+    this.#scheduler = scheduler;
+    this.#onDue = onDue;
+  }
+
+  set(id: string, delayMs: number, message: unknown): void {
+    accept(timerId, 'the id of a timer', id);
+    // As with setTimeout, a time that has passed means soon.
+    const delayUs = Math.ceil(Math.max(1, accept(delay, 'the delay of a timer', delayMs)) * 1000);
+    const timer = { id, payload: encode(this.#type.message, message, 'the message of a timer') };
+    this.cancel(id);
+    const bytes = this.#bytes + timer.payload.length;
+    if (this.#timers.size >= QUEUE_LENGTH_MAX || bytes > QUEUE_BYTES_MAX) throw this.#tooMany();
+    this.#timers.set(id, timer);
+    this.#bytes = bytes;
+    this.#scheduler.setTimer(this.#keyOf(id), delayUs, () => this.#onDue(timer));
+  }
+
+  cancel(id: string): void {
+    const timer = this.#timers.get(id);
+    if (timer === undefined) return;
+    this.#timers.delete(id);
+    this.#bytes -= timer.payload.length;
+    this.#scheduler.cancelTimer(this.#keyOf(id));
+  }
+
+  cancelAll(): void {
+    for (const id of this.#timers.keys()) this.cancel(id);
+  }
+
+  /** Ends a timer that is due. Returns false if it has been cancelled or replaced meanwhile. */
+  take(timer: ActorTimer): boolean {
+    if (this.#timers.get(timer.id) !== timer) return false;
+    this.cancel(timer.id);
+    return true;
+  }
+
+  #keyOf(id: string): string {
+    return `timer\n${this.#type.name}\n${id}`;
+  }
+
+  #tooMany(): DwcpError {
+    const what = `actor "${this.#type.name}" has too many timers (${QUEUE_BOUNDS})`;
+    return new DwcpError('ERR_DWCP_LIMIT', what, {
+      hint: 'Reuse the ids of timers, or cancel those that are no longer needed.',
+    });
+  }
+}

@@ -1,0 +1,33 @@
+/**
+ * Why a message was not handled. A refusal is plain data, because it crosses links, and because a
+ * flood is refused too often to build an error each time.
+ */
+import { DwcpError } from '../../util/errors.ts';
+
+const HINTS = {
+  ERR_DWCP_LIMIT: 'Send fewer or smaller messages. Use node.streams for large data.',
+  ERR_DWCP_PROTOCOL: 'Check that both hosts use compatible message types and releases.',
+  ERR_DWCP_NO_HANDLER: 'List the actor in the "actors" option of startNode on that host.',
+  ERR_DWCP_HANDLER_FAILED: 'The actor restarts by itself. The log of that host has the exception.',
+  ERR_DWCP_PEER_UNKNOWN: 'node.groupMembers() lists the hosts of the cluster.',
+  ERR_DWCP_PEER_UNREACHABLE: 'The link reconnects automatically. No message is sent twice.',
+  ERR_DWCP_FEATURE: 'Upgrade dwcp on that host.',
+} as const;
+
+const WHY_LENGTH_MAX = 300;
+
+export interface Refusal {
+  readonly code: keyof typeof HINTS;
+  readonly why: string;
+}
+
+/** Bounds the text, and takes a code that this release does not know as `ERR_DWCP_PROTOCOL`. */
+export function refusal(code: string, why: string): Refusal {
+  const known = Object.hasOwn(HINTS, code) ? (code as Refusal['code']) : 'ERR_DWCP_PROTOCOL';
+  return { code: known, why: why.slice(0, WHY_LENGTH_MAX) };
+}
+
+export function refusalError(actor: string, host: string, { code, why }: Refusal): DwcpError {
+  const message = `a message to actor "${actor}" on ${host} failed: ${why}`;
+  return new DwcpError(code, message, { hint: HINTS[code] });
+}

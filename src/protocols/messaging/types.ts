@@ -1,0 +1,50 @@
+/** The inputs and effects of an `ActorChannel`, and the bounds that both of its ends share. */
+import type { Refusal } from './refusal.ts';
+
+/** The largest encoded message or reply. */
+export const MESSAGE_BYTES_MAX: number = 2 ** 20;
+/** The bounds of an actor's mailbox, and of the queue for one host. */
+export const QUEUE_LENGTH_MAX = 10_000;
+export const QUEUE_BYTES_MAX: number = 16 * 2 ** 20;
+export const QUEUE_BOUNDS: string = `${QUEUE_LENGTH_MAX} messages or ${QUEUE_BYTES_MAX / 2 ** 20} MiB`;
+export const NAME_LENGTH_MAX = 128;
+/** The `ask` of a message that expects no reply. */
+export const TELL = 0;
+
+/** Identifies a message, so that its answer can be matched to it. */
+export interface Subject {
+  readonly actor: string;
+  readonly ask: number;
+}
+
+/** An encoded reply, or why there is none. */
+export type Answer = Uint8Array | Refusal;
+
+export type ChannelInput =
+  | { readonly type: 'send'; readonly subject: Subject; readonly payload: Uint8Array }
+  /** Answers a `deliver` effect, whose `session` and `subject` it repeats. */
+  | {
+      readonly type: 'answer';
+      readonly session: number;
+      readonly subject: Subject;
+      readonly answer: Answer;
+    }
+  | { readonly type: 'linkUp'; readonly hasActors: boolean }
+  | { readonly type: 'linkDown' }
+  | { readonly type: 'frame'; readonly frame: Uint8Array }
+  /** Due every `TICK_US` while `isWaiting`. */
+  | { readonly type: 'tick' };
+
+export type ChannelEffect =
+  /** Frames must reach the link in order, and none may be dropped while it is up. */
+  | { readonly type: 'transmit'; readonly frame: Uint8Array }
+  | {
+      readonly type: 'deliver';
+      readonly session: number;
+      readonly subject: Subject;
+      readonly payload: Uint8Array;
+    }
+  /** The answer to one of this host's messages. */
+  | { readonly type: 'answered'; readonly subject: Subject; readonly answer: Answer }
+  /** No ask that was sent so far will be answered. */
+  | { readonly type: 'lost'; readonly refusal: Refusal };

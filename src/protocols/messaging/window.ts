@@ -1,0 +1,93 @@
+/**
+ * Carries records in small frames over one connection, under credit-based flow control. Consensus
+ * shares that connection, and the window bounds what can be queued ahead of its next heartbeat.
+ * Credit is returned on receipt, so a slow actor never holds up the link.
+ */
+import { dwcp } from '#wire';
+import type { SendQueue } from './send-queue.ts';
+import { MESSAGE_BYTES_MAX } from './types.ts';
+
+/** At 2 Mbit/s a full window delays a heartbeat by 66 ms, under half the default election timeout. */
+export const WINDOW_BYTES: number = 16 * 1024;
+const FRAME_BYTES = 4 * 1024;
+/** Covers the headers of a frame, and bounds the number of frames in a link's mailbox. */
+const FRAME_COST = 128;
+/** Covers the tag and the length of a piece. */
+const PIECE_COST = 3;
+/** A record is a message with an actor's name and a few numbers. */
+const RECORD_BYTES_MAX = MESSAGE_BYTES_MAX + 1024;
+/** Each piece keeps its frame in memory, and only the first and the last of a record are short. */
+const PIECES_MAX = (2 * RECORD_BYTES_MAX) / FRAME_BYTES;
+
+export class Window {
+  #credit = WINDOW_BYTES;
+  /** The cost of the frames that have arrived since credit was last returned. */
+  #owed = 0;
+  /** The start of a record that the next frame continues. */
+  #begun: Uint8Array[] = [];
+  #begunBytes = 0;
+
+  /** Returns the next frame to transmit, or null if none is due. */
+  write(queue: SendQueue): Uint8Array | null {
+    const pieces: Uint8Array[] = [];
+    let isCut = false;
+    let room = this.#credit >= FRAME_BYTES ? FRAME_BYTES - FRAME_COST : 0;
+    while (room > PIECE_COST && !queue.isEmpty) {
+      const cut = queue.cut(room - PIECE_COST);
+      pieces.push(cut.piece);
+      isCut = cut.isCut;
+      room -= cut.piece.length + PIECE_COST;
+    }
+    // Credit normally travels with a reply. It needs a frame of its own only in one-way traffic.
+    if (pieces.length === 0 && this.#owed < FRAME_BYTES) return null;
+    const frame = dwcp.ActorFrame.encode({ credit: this.#owed, pieces, isCut }).finish();
+    this.#credit -= costOf(pieces);
+    this.#owed = 0;
+    return frame;
+  }
+
+  /** Returns the records that a frame completes, or null if the peer has broken the protocol. */
+  read(frame: Uint8Array): readonly dwcp.ActorRecord[] | null {
+    if (frame.length > FRAME_BYTES) return null;
+    try {
+      const { credit, pieces, isCut } = dwcp.ActorFrame.decode(frame);
+      this.#credit += credit;
+      this.#owed += costOf(pieces);
+      const isValid = this.#credit <= WINDOW_BYTES && pieces.every(({ length }) => length > 0);
+      const records = this.#assemble(pieces, isCut);
+      if (!isValid || records === null) return null;
+      return records.map((record) => dwcp.ActorRecord.decode(record));
+    } catch {
+      return null;
+    }
+  }
+
+  #assemble(pieces: readonly Uint8Array[], isCut: boolean): readonly Uint8Array[] | null {
+    const records: Uint8Array[] = [];
+    for (const [index, piece] of pieces.entries()) {
+      this.#begun.push(piece);
+      this.#begunBytes += piece.length;
+      if (this.#begunBytes > RECORD_BYTES_MAX || this.#begun.length > PIECES_MAX) return null;
+      if (isCut && index === pieces.length - 1) break;
+      records.push(this.#begun.length === 1 ? piece : joined(this.#begun, this.#begunBytes));
+      this.#begun = [];
+      this.#begunBytes = 0;
+    }
+    return records;
+  }
+}
+
+function costOf(pieces: readonly Uint8Array[]): number {
+  if (pieces.length === 0) return 0;
+  return pieces.reduce((cost, { length }) => cost + length + PIECE_COST, FRAME_COST);
+}
+
+function joined(pieces: readonly Uint8Array[], length: number): Uint8Array {
+  const whole = new Uint8Array(length);
+  let offset = 0;
+  for (const piece of pieces) {
+    whole.set(piece, offset);
+    offset += piece.length;
+  }
+  return whole;
+}

@@ -1,0 +1,4 @@
+import { actorCases, actorCrashCases } from '../../conformance/embedder/actors.ts';
+import { runOnRealNodes } from './run-cases.ts';
+
+runOnRealNodes([...actorCases, ...actorCrashCases]);
