@@ -87,3 +87,29 @@ test('wrong names, hosts and sizes are refused', async () => {
     code: 'ERR_DWCP_LIMIT',
   });
 });
+
+test('a publication whose signal has already aborted stores nothing', async () => {
+  const options = { to, signal: AbortSignal.abort() };
+  await assert.rejects(fleet.node('a').state.publish('never', image, options), {
+    code: 'ERR_DWCP_CANCELLED',
+  });
+  assert.equal(await read('a', 'never'), null);
+});
+
+test('a publication that its caller gave up is not sent on, and its name is free at once', async () => {
+  const { state } = fleet.node('a');
+  const note = Buffer.from('note');
+  await fleet.stop('c');
+  await assert.rejects(state.publish('note', note, { to: ['c'], timeoutMs: 1 }), {
+    code: 'ERR_DWCP_TIMEOUT',
+  });
+  const caller = new AbortController();
+  const aborted = state.publish('note', note, { to, signal: caller.signal });
+  await until(async () => (await read('b', 'note')) !== null, 'the first host to have the state');
+  caller.abort();
+  await assert.rejects(aborted, { code: 'ERR_DWCP_CANCELLED' });
+  await fleet.start('c');
+  await publish('later', image);
+  assert.equal(await read('c', 'note'), null);
+  await publish('note', note);
+});

@@ -1,5 +1,6 @@
 /** Shared state: named byte arrays that one host writes and sends to other hosts of its cluster. */
 import type { Completion, DwcpError } from '../../util/errors.ts';
+import type { CallOptions } from '../../util/open-calls.ts';
 import type { BulkLink } from '../transport.ts';
 
 export const STATE_LIMITS = {
@@ -21,12 +22,14 @@ export interface StateName {
   readonly name: string;
 }
 
+/** The name and size of a stored state. */
 export interface StateSummary extends StateName {
   readonly sizeBytes: number;
   /** The size on the wire and on disk. Less than `sizeBytes` when chunks are compressed. */
   readonly storedBytes: number;
 }
 
+/** How much of a published state one host has. */
 export interface StateProgress {
   readonly host: string;
   /** How many of `totalBytes` the host has stored and verified. Identical chunks count once. */
@@ -39,7 +42,11 @@ export interface StateProgress {
   readonly fetchedBytes: number;
 }
 
-export interface PublishOptions {
+/**
+ * The options of {@link SharedState.publish}. An abort or a timeout stops the sending. Each host,
+ * this one included, then has either the old version or the whole new one.
+ */
+export interface PublishOptions extends CallOptions {
   /**
    * 1 to 16 hosts, each of which forwards the data to the next. List the hosts of a site together,
    * so that a slow link is crossed only once.
@@ -49,10 +56,12 @@ export interface PublishOptions {
   readonly onProgress?: (progress: StateProgress) => void;
 }
 
+/** The result of {@link SharedState.publish}. */
 export interface StateReceipt extends StateSummary {
   readonly hosts: readonly StateProgress[];
 }
 
+/** Copies named byte arrays to other hosts, and needs no quorum. It is `node.state`. */
 export interface SharedState {
   /**
    * Stores up to 128 MiB under `name`, and resolves when every host of `to` holds them durably. Do not change `bytes`

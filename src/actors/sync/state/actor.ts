@@ -25,7 +25,7 @@ import { decodeState, encodeState } from './wire.ts';
  * A request to send a named blob of state to other hosts. Only one per name may be in progress. If
  * `tell` returns `full` or `dead`, the sender must complete `done` itself.
  */
-interface Publication extends PublishOptions {
+interface Publication extends Pick<PublishOptions, 'to' | 'onProgress'> {
   readonly type: 'publish';
   readonly manifest: StateManifest;
   readonly done: Completion<readonly StateProgress[]>;
@@ -92,6 +92,9 @@ export class StateActor {
         return news;
       case 'publish':
         this.#publications.set(news.manifest.name, news);
+        return news;
+      case 'withdraw':
+        this.#publications.delete(news.name);
         return news;
       default:
         return news;

@@ -16,11 +16,11 @@ import {
 import { storedBytesOf } from '../../../protocols/sync/state/types.ts';
 import { FileShelf } from '../../../transports/state/file-shelf.ts';
 import { assert } from '../../../util/assert.ts';
-import { DwcpError, failed } from '../../../util/errors.ts';
+import { DwcpError, failed, succeeded } from '../../../util/errors.ts';
 import { accept } from '../../../util/input/form.ts';
 import { nodeId } from '../../../util/input/name.ts';
-import { OpenCalls } from '../../../util/open-calls.ts';
-import { complete } from '../../../util/promised.ts';
+import { type CallOptions, OpenCalls } from '../../../util/open-calls.ts';
+import { complete, promised } from '../../../util/promised.ts';
 import { formatBytes } from '../../../util/units.ts';
 import type { ActorRef } from '../../host/system.ts';
 import { spawnBody } from '../../membership/actor-body.ts';
@@ -66,14 +66,24 @@ export class StateFacade implements SharedState {
     // Run the caller's listener in a microtask, so that an exception in it cannot crash the actor.
     const onProgress = (progress: StateProgress): void =>
       queueMicrotask(() => options.onProgress?.(progress));
-    this.#publishing.add(name);
-    try {
-      const manifest = await this.#call(() => this.#shelf.write(state, bytes));
-      const hosts = await this.#calls.begin<readonly StateProgress[]>((done) => {
+    let isWanted = true;
+    const send = async (): Promise<StateReceipt> => {
+      const manifest = await this.#shelf.write(state, bytes);
+      const hosts = await promised<readonly StateProgress[]>((done) => {
+        if (!isWanted) return done(succeeded([]));
         const told = actor.tell({ type: 'publish', manifest, to, onProgress, done });
         if (told !== 'accepted') done(failed(busy('this host is too busy to publish state')));
       });
       return { ...summaryOf(manifest), hosts };
+    };
+    this.#publishing.add(name);
+    try {
+      return await this.#call(send, options);
+    } catch (error) {
+      isWanted = false;
+      // If the mailbox is full, the transfer runs on until it ends or the next one replaces it.
+      actor.tell({ type: 'withdraw', name });
+      throw error;
     } finally {
       this.#publishing.delete(name);
     }
@@ -106,8 +116,8 @@ export class StateFacade implements SharedState {
     return this.#shelf.settled();
   }
 
-  #call<T>(work: () => Promise<T>): Promise<T> {
-    return this.#calls.begin<T>((done) => complete(work, done));
+  #call<T>(work: () => Promise<T>, options?: CallOptions): Promise<T> {
+    return this.#calls.begin<T>((done) => complete(work, done), options);
   }
 }
 

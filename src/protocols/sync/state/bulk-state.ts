@@ -58,6 +58,8 @@ export class BulkState {
         this.#chains.set(input.manifest.name, chain);
         return chain.offer();
       }
+      case 'withdraw':
+        return void this.#chains.delete(input.name);
       case 'heard':
         return this.#hear(input.from, input.message);
       case 'linkUp':

@@ -57,6 +57,8 @@ export type StateInput =
    * on this host.
    */
   | { readonly type: 'publish'; readonly manifest: StateManifest; readonly to: readonly string[] }
+  /** Stops offering and serving a state. No `published` effect follows. */
+  | { readonly type: 'withdraw'; readonly name: string }
   | { readonly type: 'heard'; readonly from: string; readonly message: StateMessage }
   | { readonly type: 'linkUp' | 'linkDown'; readonly peer: string }
   | { readonly type: 'beat' }
