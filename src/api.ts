@@ -49,9 +49,16 @@ export type * from './ports/recovery.ts';
 export type * from './ports/vms.ts';
 export type { CallOptions } from './util/open-calls.ts';
 
+/**
+ * dwcp on one host: a member of the cluster that manages this host's VMs. {@link startNode} starts
+ * it.
+ */
 export interface DwcpNode extends AsyncDisposable {
+  /** This host's name. */
   readonly id: string;
+  /** Backs up the cluster, and recovers from a lost quorum. */
   readonly recovery: ClusterRecovery;
+  /** The ports on which this node listens. */
   readonly address: { readonly controlPort: number; readonly bulkPort: number };
   /**
    * Resolves once the cluster has a leader and every peer is either connected or reports a
@@ -65,8 +72,11 @@ export interface DwcpNode extends AsyncDisposable {
    * free.
    */
   release(guestName: string): Promise<void>;
+  /** The VMs on this host. */
   guests(): readonly GuestStatus[];
+  /** This host's links to other hosts. */
   peers(): readonly PeerStatus[];
+  /** The cluster's leader and voters, as this host sees them. */
   group(): GroupView;
   /**
    * Publishes named byte arrays from this host to other hosts, and reads those that arrived here.
@@ -103,7 +113,9 @@ export interface DwcpNode extends AsyncDisposable {
    * migration.
    */
   checkMove(guestName: string, options: MigrateOptions & CallOptions): Promise<MoveCheck>;
+  /** The running and recent migrations to and from this host. */
   migrations(): readonly MigrationStatus[];
+  /** Cancels a migration, if that is still possible. */
   cancel(migrationId: string, options?: CallOptions): Promise<void>;
   /**
    * Lets a held migration switch over; call it on the source. Resolves once the repeated preflight
@@ -142,6 +154,7 @@ export interface DwcpNode extends AsyncDisposable {
   ): Promise<void>;
   /** Finds suitable hosts for VMs, and proposes and runs migration plans. */
   readonly placement: Placement;
+  /** Drains hosts and reopens them. */
   readonly maintenance: Maintenance;
   /** Feature flags and their gradual rollouts. */
   readonly flags: Flags;
@@ -156,7 +169,9 @@ export interface DwcpNode extends AsyncDisposable {
   ): ActorHandle<Message, Reply>;
   /** A collection of the embedder's documents in the replicated log. */
   documents<T>(collection: string, options: DocumentsOptions<T>): Documents<T>;
+  /** Byte streams of any length between hosts. */
   readonly streams: Streams;
+  /** Changes of links, VMs, migrations and the cluster, and faults. */
   readonly events$: Observable<NodeEvent>;
   /**
    * Rereads the identity files. New connections use the new identity. Open connections continue, unless their peer
@@ -171,6 +186,7 @@ export interface DwcpNode extends AsyncDisposable {
   stop(): Promise<void>;
 }
 
+/** An outgoing migration, as {@link DwcpNode.migrate} returns it. */
 export interface MigrationSession {
   readonly id: string;
   readonly progress$: Observable<MigrationProgress>;

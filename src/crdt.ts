@@ -13,6 +13,7 @@ export type { Delta, Json } from './protocols/crdt/delta.ts';
 export type { Counter, List, OrSet, Register } from './protocols/crdt/fields.ts';
 export type { OrMap, Replica } from './protocols/crdt/replica.ts';
 
+/** The options of {@link createReplica}. */
 export interface ReplicaOptions {
   /** The replica's id. It must be unique, even across restarts of a program. Default: random. */
   readonly id?: string;

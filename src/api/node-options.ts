@@ -15,6 +15,7 @@ import type { ActorDefinition } from './actors.ts';
  * running.
  */
 export interface StartNodeOptions {
+  /** This host's name, as in its certificate. */
   readonly id: string;
   /** Port 0 lets the kernel choose; `DwcpNode.address` has the chosen port. */
   readonly listen: HostPort;
@@ -23,6 +24,7 @@ export interface StartNodeOptions {
    * `listen`. Default 0: the kernel chooses.
    */
   readonly bulkPort?: number;
+  /** The other hosts to connect to. */
   readonly peers: readonly PeerAddress[];
   /** The directory for the node's durable state. It is locked while the node runs. */
   readonly dataDir: string;
@@ -214,6 +216,7 @@ export const NODE_DEFAULTS: {
 /** The bounds of `group.electionMs`. */
 export const ELECTION_MS: { readonly min: number; readonly max: number } = { min: 50, max: 60_000 };
 
+/** Another host, and the address on which it listens. */
 export interface PeerAddress extends HostPort {
   readonly id: string;
   /**
@@ -222,6 +225,7 @@ export interface PeerAddress extends HostPort {
   readonly trustedNetwork?: boolean | undefined;
 }
 
+/** The paths of this host's certificate, its private key and the CA's certificate, all in PEM. */
 export interface IdentityFiles {
   readonly certFile: string;
   readonly keyFile: string;

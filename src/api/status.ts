@@ -14,6 +14,7 @@ import type { BulkRdmaCounters } from '../ports/rdma.ts';
 import type { PageClasses } from '../ports/transport.ts';
 import type { DwcpError } from '../util/errors.ts';
 
+/** How far a migration has got. */
 export interface MigrationProgress extends TransferProgress {
   readonly migrationId: string;
   readonly phase: MigrationPhase;
@@ -34,6 +35,7 @@ export interface MigrationProgress extends TransferProgress {
   readonly hold: HoldStatus | null;
 }
 
+/** The state of a migration that waits for its cutover. */
 export interface HoldStatus {
   /** The copy is made, and paced rounds keep it current. The phase stays `precopy` meanwhile. */
   readonly isHolding: boolean;
@@ -49,6 +51,7 @@ export interface HoldStatus {
   readonly problem: Problem | null;
 }
 
+/** The phases of a migration, in order. The last four are its possible ends. */
 export type MigrationPhase =
   | 'preflight'
   | 'precopy'
@@ -62,6 +65,7 @@ export type MigrationPhase =
   | 'cancelled'
   | 'outcomeUnknown';
 
+/** The result of a migration after which the VM is at its destination. */
 export interface MigrationReceipt extends PageClasses {
   readonly migrationId: string;
   readonly guest: string;
@@ -76,6 +80,7 @@ export interface MigrationReceipt extends PageClasses {
   /** The VM ran at its destination before all of its memory had arrived. */
   readonly postcopy: boolean;
   readonly totalMs: number;
+  /** The downtime: how long the VM was paused for the switchover. */
   readonly stoppedMs: number;
   /**
    * From the request to cut over until the source heard that the VM runs at its destination. Null
@@ -133,6 +138,7 @@ export interface MigrationReceipt extends PageClasses {
   readonly notes: readonly string[];
 }
 
+/** A disk that a migration copied. */
 export interface MovedDisk {
   /** QEMU's name for the drive, or for the device that uses the drive. */
   readonly name: string;
@@ -148,6 +154,7 @@ export interface MovedDisk {
   readonly verified: boolean | null;
 }
 
+/** The host that may run a VM, according to the replicated log. */
 export interface VmOwner {
   readonly vm: string;
   readonly owner: string;
@@ -156,6 +163,7 @@ export interface VmOwner {
   readonly movingTo: string | null;
 }
 
+/** The options of {@link DwcpNode.claim}. */
 export interface ClaimTerms {
   /**
    * The VM's current owner, which the operator knows to be powered off. The request to take over
@@ -174,6 +182,7 @@ export interface ClaimTerms {
   readonly resumeCopy?: boolean | undefined;
 }
 
+/** The result of {@link DwcpNode.claim}. */
 export interface ClaimReceipt {
   readonly guest: string;
   readonly epoch: number;
@@ -190,6 +199,7 @@ export interface ClaimReceipt {
   readonly isCopyUndecided?: true;
 }
 
+/** A VM on this host. */
 export interface GuestStatus {
   readonly name: string;
   readonly kind: ProcessKind;
@@ -213,6 +223,7 @@ export interface GuestStatus {
   readonly workload: WorkloadReport | null;
 }
 
+/** The link to another host. */
 export interface PeerStatus {
   readonly id: string;
   readonly connected: boolean;
@@ -246,6 +257,7 @@ export interface PeerStatus {
   readonly framesReplayed: number;
 }
 
+/** A migration to or from this host, running or ended. */
 export interface MigrationStatus extends MigrationProgress {
   readonly guest: string;
   readonly from: string;
@@ -292,12 +304,14 @@ export interface LinkModeChange {
 /** Why a migration failed or its VM is paused, with a hint about what to do. */
 export type MigrationFault = Problem;
 
+/** The code, message and hint of a {@link DwcpError}, as plain data. */
 export interface Problem {
   readonly code: string;
   readonly message: string;
   readonly hint: string | null;
 }
 
+/** What `DwcpNode.events$` emits. */
 export type NodeEvent =
   | { readonly type: 'peerUp' | 'peerDown'; readonly peer: string; readonly detail: string }
   | { readonly type: 'migration'; readonly status: MigrationStatus }

@@ -3,6 +3,7 @@ import type { DomainHandle, DomainOptions } from '../ports/domains.ts';
 import { DwcpError } from '../util/errors.ts';
 import { shellQuote } from '../util/input/name.ts';
 
+/** The options of {@link libvirtGuest}. */
 export type LibvirtGuestOptions = DomainOptions;
 
 /** Describes a domain for `node.adopt`. A domain that is shut off is adopted too, and stays off. */

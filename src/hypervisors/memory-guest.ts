@@ -35,6 +35,7 @@ import { allThreadsStopped, isAlive, kill, readStartTicks } from './process-fenc
 // The path is relative to dist/src/hypervisors.
 const BINARY = fileURLToPath(new URL('../../../native/build/Release/dwcp-guest', import.meta.url));
 
+/** A test VM: a process whose workload keeps writing and checking its own memory. */
 export interface MemoryGuestOptions {
   readonly name: string;
   /** A multiple of 4096, at least 1 MiB. */

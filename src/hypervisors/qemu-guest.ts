@@ -49,6 +49,7 @@ import { attempt } from './steps.ts';
 
 export { DEFAULT_QEMU };
 
+/** Either `args` for a QEMU to start, or the `qmpPath` of one that is running. */
 export type QemuGuestOptions = {
   readonly name: string;
   /**
@@ -78,6 +79,7 @@ export type QemuGuestOptions = {
     }
 );
 
+/** Describes a QEMU VM for `node.adopt`. */
 export function qemuGuest(options: QemuGuestOptions): GuestHandle {
   const { name, sharedDisks = [] } = options;
   const open = async (host: GuestHost): Promise<Guest> => {

@@ -8,6 +8,7 @@ export interface Clock {
   setTimer(atUs: number, fire: () => void): Timer;
 }
 
+/** A timer that has been set. */
 export interface Timer {
   /** Idempotent. After it returns `fire` will not be called. */
   cancel(): void;

@@ -16,6 +16,7 @@ export interface ContentCacheOptions {
   readonly secretFile: string;
 }
 
+/** The size and hit counts of this host's cache of pages. */
 export interface ContentCacheCounters {
   readonly pages: number;
   /** The total size of the cache files. */

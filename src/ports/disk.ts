@@ -32,6 +32,7 @@ export interface Disk {
   list(prefix: string, done: Completion<readonly DiskFile[]>): void;
 }
 
+/** A file in a listing. */
 export interface DiskFile {
   readonly name: string;
   readonly size: number;

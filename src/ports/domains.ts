@@ -2,6 +2,7 @@
 import type { Completion, DwcpError } from '../util/errors.ts';
 import type { Guest } from './hypervisor.ts';
 
+/** Lists libvirt's domains. It is `node.domains`. */
 export interface Domains {
   /** The names of all domains in this host's libvirt, running or not, managed or not. */
   local(): Promise<readonly string[]>;
@@ -11,6 +12,7 @@ export interface Domains {
   objectionTo(vm: string): DwcpError | null;
 }
 
+/** A libvirt domain to adopt. */
 export interface DomainOptions {
   /** The domain's name in libvirt, which becomes the name of the VM. */
   readonly name: string;

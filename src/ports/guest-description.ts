@@ -20,6 +20,7 @@ export interface GuestDescription {
   readonly disks?: readonly DiskDescription[];
 }
 
+/** A disk that a migration copies. */
 export interface DiskDescription {
   /** The name that operators use, unique within the VM. */
   readonly name: string;
@@ -31,8 +32,10 @@ export interface DiskDescription {
 }
 
 export const DISK_POLICIES = ['auto', 'shared', 'copy'] as const;
+/** See {@link DiskCopyOptions.disks}. */
 export type DiskPolicy = (typeof DISK_POLICIES)[number];
 
+/** Which disks a migration copies, and where to. */
 export interface DiskCopyOptions {
   /**
    * The policy for disks not declared shared. `copy` copies them. `auto` copies them too, except disks on a network

@@ -6,6 +6,7 @@
  * differ between two migrations of one VM: see `comparesBefore` in `hypervisor.ts`.
  */
 export const GUEST_KINDS = ['memory', 'qemu', 'libvirt'] as const;
+/** `memory` is the built-in test VM, and `libvirt` is a QEMU that libvirt runs. */
 export type GuestKind = (typeof GUEST_KINDS)[number];
 /** The kinds in the public API, on which programs may switch. A domain is a `qemu` there. */
 export type ProcessKind = Exclude<GuestKind, 'libvirt'>;

@@ -317,6 +317,7 @@ export interface RoundReport {
   readonly staysPaused?: boolean;
 }
 
+/** A migration's byte counters. `rawBytes` counts before encoding, and `wireBytes` after it. */
 export interface TransferProgress extends PageClasses {
   readonly rawBytes: number;
   readonly wireBytes: number;

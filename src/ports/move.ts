@@ -55,7 +55,7 @@ export interface MigrateOptions extends DiskCopyOptions {
    * milliseconds since 1970, by the source's clock.
    */
   readonly cutoverAt?: number;
-  /** The pause between the rounds of a held migration. Default {@link HOLD_INTERVAL_MS}. */
+  /** The pause between the rounds of a held migration. Default 500. */
   readonly holdIntervalMs?: number;
 }
 

@@ -1,6 +1,7 @@
 /** VM placement and migration plans. An operator may ask any agent of the cluster. */
 import type { DiskPolicy } from './guest-description.ts';
 
+/** Proposes and runs migration plans, on any host of the cluster. It is `node.placement`. */
 export interface Placement {
   /**
    * Computes a plan without migrating anything, and checks each migration of a QEMU VM by a dry run.
@@ -70,11 +71,13 @@ export const NO_LIMITS: HostLimits = {
   reserve: false,
 };
 
+/** The result of {@link Placement.moves}. */
 export interface GroupMoves {
   readonly moves: readonly GroupMove[];
   readonly silent: readonly string[];
 }
 
+/** A migration anywhere in the cluster. */
 export interface GroupMove
   extends Pick<PlannedMove, 'vm' | 'from' | 'to' | 'memoryBytes' | 'state'> {
   /** Null while the migration is queued in a plan. */
@@ -90,6 +93,7 @@ export interface GroupMove
   readonly ageMs: number;
 }
 
+/** The expected bandwidth of the link to one peer. */
 export interface PeerForecast {
   readonly peer: string;
   /**
@@ -111,11 +115,13 @@ export interface LinkForecast {
   readonly within90: Interval | null;
 }
 
+/** A range of bandwidths, in bytes per second. */
 export interface Interval {
   readonly low: number;
   readonly high: number;
 }
 
+/** The migrations that reach a goal, and their progress. */
 export interface Plan {
   readonly id: string;
   readonly goal: PlanGoal;
@@ -137,6 +143,7 @@ export interface Plan {
   readonly isCutOver?: boolean | undefined;
 }
 
+/** What a plan should achieve. */
 export interface PlanGoal {
   /**
    * `evacuate` migrates all VMs off the host `subject`. `place` migrates the VM `subject` to its
@@ -166,6 +173,7 @@ export interface PlanGoal {
 
 export const MOVE_STATES = ['waiting', 'moving', 'moved', 'failed', 'stopped'] as const;
 
+/** One migration of a plan. */
 export interface PlannedMove {
   readonly vm: string;
   readonly from: string;
@@ -189,6 +197,7 @@ export interface PlannedMove {
   readonly warnings?: readonly string[] | undefined;
 }
 
+/** A planned migration that waits for its cutover. */
 export interface HeldMove {
   /** The downtime that a cutover would have now; null while that is unknown. */
   readonly downtimeMs: number | null;
@@ -214,12 +223,14 @@ export interface MoveEstimate {
   readonly lateMs: number | null;
 }
 
+/** The code, message and hint of an error, as plain data. */
 export interface PlacementProblem {
   readonly code: string;
   readonly message: string;
   readonly hint: string | null;
 }
 
+/** A VM for which a plan found no host. */
 export interface StayingVm {
   readonly vm: string;
   /** Every reason why each candidate host cannot take the VM. */
@@ -240,6 +251,7 @@ export interface HostRefusal {
   readonly reason: string;
 }
 
+/** Whether a VM may run on a host, and at what cost. */
 export interface HostVerdict {
   readonly host: string;
   readonly isThere: boolean;
@@ -296,15 +308,15 @@ export const NO_RULES: VmRules = {
 };
 
 export const PLACEMENT_RULES = [
-  'state', // the VM cannot be migrated in its current state
-  'answer', // the host did not report its status
-  'leaving', // the host is drained, or a plan is evacuating it
-  'quarantine', // the host has provably misbehaved, or its suspicion score is too high
-  'machine', // the host lacks the machine type, the accelerator or CPU features
-  'room', // the host has too little free memory
-  'cpu', // the host is at its limit of virtual CPUs
-  'reserve', // the failover capacity would be used up
-  'pinned', // this rule and those below are set by operators
+  'state',
+  'answer',
+  'leaving',
+  'quarantine',
+  'machine',
+  'room',
+  'cpu',
+  'reserve',
+  'pinned',
   'label',
   'near',
   'apart',
@@ -312,4 +324,16 @@ export const PLACEMENT_RULES = [
   'spread',
 ] as const;
 
+/**
+ * Why a host is ruled out:
+ * - `state`: the VM cannot be migrated in its current state.
+ * - `answer`: the host did not report its status.
+ * - `leaving`: the host is drained, or a plan is evacuating it.
+ * - `quarantine`: the host has provably misbehaved, or its suspicion score is too high.
+ * - `machine`: the host lacks the machine type, the accelerator or CPU features.
+ * - `room`: the host has too little free memory.
+ * - `cpu`: the host is at its limit of virtual CPUs.
+ * - `reserve`: the failover capacity would be used up.
+ * - `pinned`, `label`, `near`, `apart`, `together`, `spread`: one of the {@link VmRules}.
+ */
 export type PlacementRule = (typeof PLACEMENT_RULES)[number];

@@ -4,6 +4,7 @@ import type { GroupMember } from './group/group.ts';
 
 export type { RecoveredVm, RecoveryReport } from '../protocols/recovery/survivors.ts';
 
+/** The result of {@link ClusterRecovery.backup}. */
 export interface Backup {
   /** The content of the backup file. */
   readonly text: string;
@@ -12,6 +13,7 @@ export interface Backup {
   readonly isCurrent: boolean;
 }
 
+/** The result of {@link ClusterRecovery.restore}. */
 export interface RestoreReport {
   /** These VMs start only after `confirm`. */
   readonly restored: readonly string[];
@@ -19,6 +21,7 @@ export interface RestoreReport {
   readonly kept: readonly string[];
 }
 
+/** Backs up the cluster, and recovers from a lost quorum. It is `node.recovery`. */
 export interface ClusterRecovery {
   /**
    * Goes on without the hosts that are unreachable, which the caller asserts to be powered off.

@@ -26,8 +26,10 @@ export interface FlagRule {
   readonly percent?: number | undefined;
 }
 
+/** One host's rules, by feature flag. */
 export type FlagRules = Readonly<Partial<Record<Flag, FlagRule>>>;
 
+/** Whether a feature flag is on, and why. */
 export interface FlagValue {
   readonly value: boolean;
   /**
@@ -37,6 +39,7 @@ export interface FlagValue {
   readonly reason: 'DISABLED' | 'TARGETING_MATCH' | 'SPLIT' | 'DEFAULT';
 }
 
+/** The steps of a rollout, and how each is judged. */
 export interface RolloutTerms {
   /**
    * The percentage of hosts that have the flag at each step, rising to 100. Default 10, 50, 100.
@@ -65,8 +68,10 @@ export type RolloutOrder =
   | { readonly type: (typeof ROLLOUT_ORDERS)[number]; readonly flag: Flag };
 
 export const ROLLOUT_PHASES = ['soaking', 'completed', 'paused', 'rolledBack', 'aborted'] as const;
+/** A rollout is `soaking` while its current step collects migration results. */
 export type RolloutPhase = (typeof ROLLOUT_PHASES)[number];
 
+/** One change of a rollout's phase or percentage. */
 export interface RolloutDecision {
   /** The operator who made the decision or, if it was automatic, the host that was leader. */
   readonly by: string;
@@ -81,6 +86,7 @@ export interface RolloutDecision {
   readonly reason: string;
 }
 
+/** The progress of a rollout. */
 export interface RolloutStatus extends RolloutTerms {
   readonly phase: RolloutPhase;
   readonly percent: number;
@@ -101,6 +107,7 @@ export interface FlagStatus extends FlagValue {
   readonly rollout: RolloutStatus | null;
 }
 
+/** Feature flags and their gradual rollouts. It is `node.flags`. */
 export interface Flags {
   list(): readonly FlagStatus[];
   /**

@@ -56,6 +56,7 @@ export interface BulkTransport {
   close(): void;
 }
 
+/** The TCP congestion control algorithms, by their names in Linux. */
 export type CongestionControl = 'cubic' | 'reno' | 'bbr';
 
 export interface BulkDialOptions {

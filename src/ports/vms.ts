@@ -7,6 +7,7 @@ import type { DomainSpec, LocalLibvirt } from './domains.ts';
 import type { Content } from './file-content.ts';
 import type { Guest } from './hypervisor.ts';
 
+/** VM definitions, from which any host can start a VM by name. It is `node.vms`. */
 export interface Vms {
   /**
    * Resolves once the definition is in the replicated log; null removes the definition. A running
@@ -31,11 +32,13 @@ export interface Vms {
   stop(vm: string, options?: StopOptions): Promise<VmPlace>;
 }
 
+/** The options of {@link Vms.define}. */
 export interface DefineOptions {
   /** Starts the VM again on its host after that host has rebooted, until the VM is stopped. */
   readonly autostart?: boolean;
 }
 
+/** The options of {@link Vms.stop}. */
 export interface StopOptions {
   readonly force?: boolean;
   /**
@@ -45,6 +48,7 @@ export interface StopOptions {
   readonly alreadyOff?: boolean;
 }
 
+/** How to start a VM: the built-in test VM, or a QEMU. */
 export type VmSpec =
   | { readonly kind: 'memory'; readonly memoryBytes: number; readonly dirtyBytesPerSec: number }
   | {
@@ -68,11 +72,13 @@ export type VmSpec =
 /** What the log can hold for a VM. A domain gets there only by adoption. */
 export type StoredSpec = VmSpec | DomainSpec;
 
+/** The host on which a VM was started or stopped. */
 export interface VmPlace {
   readonly vm: string;
   readonly host: string;
 }
 
+/** A VM's definition, with its current owner. */
 export interface DefinedVm {
   readonly vm: string;
   readonly spec: VmSpec;

@@ -1,7 +1,6 @@
-/**
- * One error class with a stable code. A code exists only where some caller can react to it;
- * the message says what was wrong and where, the hint says what to do.
- */
+/** One error class, with a code for each failure to which some caller can react. */
+
+/** The stable code of a {@link DwcpError}. The reference of errors explains each one. */
 export type ErrorCode =
   | 'ERR_DWCP_USAGE' // wrong command line: exit 2
   | 'ERR_DWCP_CONFIG' // configuration refused: names the key's path and the allowed values
@@ -43,6 +42,7 @@ export type ErrorCode =
   | 'ERR_DWCP_TIMEOUT'
   | 'ERR_DWCP_CLOSED'; // used after it was stopped
 
+/** The optional parts of a {@link DwcpError}. */
 export interface DwcpErrorOptions {
   /** A remedy for the reader, as a full sentence. */
   readonly hint?: string;
@@ -51,6 +51,7 @@ export interface DwcpErrorOptions {
   readonly errno?: string;
 }
 
+/** The error of every failed call. Branch on `code`; `hint` tells a person what to do. */
 export class DwcpError extends Error {
   override readonly name = 'DwcpError';
   readonly code: ErrorCode;

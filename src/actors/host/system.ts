@@ -19,6 +19,7 @@ export type Behavior<S, M> = (state: S, message: M, context: ActorContext<M>) =>
  */
 export type TellResult = 'accepted' | 'full' | 'dead';
 
+/** The address of an actor on the same host. */
 export interface ActorRef<M> {
   /** The actor's position in the actor tree, such as `/node/link-b/stream-3`. */
   readonly path: string;
@@ -30,6 +31,7 @@ export interface ActorRef<M> {
   tell(message: M): TellResult;
 }
 
+/** An actor with state `S` that takes messages `M`. */
 export interface SpawnOptions<S, M> {
   readonly name: string;
   readonly behavior: Behavior<S, M>;
@@ -45,6 +47,7 @@ export interface SpawnOptions<S, M> {
   readonly onUnread?: (message: M) => void;
 }
 
+/** What an actor can do while it starts or handles a message. */
 export interface ActorContext<M> {
   readonly self: ActorRef<M>;
   nowUs(): number;
@@ -73,6 +76,7 @@ export interface ActorContext<M> {
   effect(run: () => void): void;
 }
 
+/** Tells a watcher that an actor has ended. */
 export interface Terminated {
   readonly path: string;
   readonly incarnation: number;

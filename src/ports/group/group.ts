@@ -7,6 +7,7 @@ import type { HostRecord } from './host-record.ts';
  */
 export type HostHealth = 'alive' | 'suspect' | 'dead';
 
+/** A host of the cluster, as this host sees it. */
 export interface GroupMember {
   readonly host: string;
   /** A `joining` host becomes a voter as soon as it has caught up with the log. */
@@ -59,6 +60,7 @@ export interface GroupConsensus {
   readonly reputes: readonly HostRepute[];
 }
 
+/** What this host holds against another one under PBFT. */
 export interface HostRepute {
   readonly host: string;
   /** A score that gains 1 per suspicion and halves every ten minutes. The score proves nothing. */
@@ -69,6 +71,7 @@ export interface HostRepute {
   readonly isQuarantined: boolean;
 }
 
+/** A request to {@link DwcpNode.changeGroup}. */
 export type GroupChange =
   | MembershipChange
   /** Changes the engine. `why` is shown in the status of all hosts. */
@@ -81,6 +84,7 @@ export type GroupChange =
    */
   | { readonly type: 'vouch'; readonly vm: string; readonly host: string };
 
+/** A change to the cluster's hosts or voters. */
 export type MembershipChange =
   /** Gives a vote to a host that has joined. */
   | { readonly type: 'add'; readonly host: string }

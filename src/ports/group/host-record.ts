@@ -12,6 +12,7 @@ export interface HostFigures {
   readonly versions: Readonly<Record<string, string>>;
 }
 
+/** What a host tells the others about its load and its VMs. */
 export interface HostReport extends HostFigures {
   /** The labels from the host's configuration, such as its site or rack. */
   readonly labels: Readonly<Record<string, string>>;

@@ -71,6 +71,7 @@ export interface RunAttestations {
  */
 export const GROUP_IS_STUCK = 'the group is stuck';
 
+/** This host's view of the cluster's leader and replicated log. */
 export interface GroupView {
   readonly voters: readonly string[];
   readonly leader: string | null;

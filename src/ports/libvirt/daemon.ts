@@ -7,8 +7,9 @@ import type { QmpArguments } from '../qemu/process.ts';
 
 export const DEFAULT_LIBVIRT_SOCKET = '/run/libvirt/libvirt-sock';
 
+/** How to reach this host's libvirtd, and which domains to accept from other hosts. */
 export interface LibvirtSettings {
-  /** libvirtd's unix socket; default {@link DEFAULT_LIBVIRT_SOCKET}. */
+  /** libvirtd's unix socket; default `/run/libvirt/libvirt-sock`. */
   readonly socket?: string | undefined;
   readonly allow?: LibvirtAllowed | undefined;
 }

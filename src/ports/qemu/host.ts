@@ -17,7 +17,7 @@ export interface QemuAllowed {
   readonly users?: readonly string[] | null;
   /** The groups that QEMU may have besides its user's own. Default: none if `users` is set, else all. */
   readonly groups?: readonly string[] | null;
-  /** Where missing directories and pid files are created; default {@link ALLOWED_DIRECTORIES}. */
+  /** Where missing directories and pid files are created; default /run, /var/log, /var/tmp, /tmp. */
   readonly directories?: readonly string[];
 }
 

@@ -121,8 +121,6 @@ export interface ArrivingGuest extends Guest {
   readonly process: QemuProcess;
   /** Takes over the files that only the VM's owner may change. Call it after the commit. */
   beforeResume(): void;
-  /** Call it once QEMU has loaded the whole VM. */
-  noteAllMemory(): void;
   /**
    * Records that the VM's current images are now on this host. Throws when the record cannot be
    * written.

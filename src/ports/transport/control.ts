@@ -19,6 +19,7 @@ export interface ControlTransport {
   dial(address: HostPort, expectedPeer: string | null, done: Completion<ControlChannel>): void;
 }
 
+/** A TCP address. */
 export interface HostPort {
   readonly host: string;
   readonly port: number;

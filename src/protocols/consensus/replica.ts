@@ -20,6 +20,8 @@ export interface Stale {
   readonly kind: 'stale';
 }
 
+/** How current the result of a read must be. */
 export type ReadGuarantee = Linearizable | Lease | Stale;
 
+/** A `preCandidate` is asking whether it could win an election, before it starts one. */
 export type Role = 'follower' | 'preCandidate' | 'candidate' | 'leader';

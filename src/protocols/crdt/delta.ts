@@ -6,6 +6,7 @@ import { DwcpError } from '../../util/errors.ts';
 import { CausalContext, type Dot, type DotRange } from './causal-context.ts';
 import type { Position } from './position.ts';
 
+/** The values that a replica can hold. */
 export type Json =
   | null
   | boolean

@@ -46,6 +46,7 @@ export class OrMap extends Field {
   }
 }
 
+/** One copy of the data, and its outermost map. */
 export class Replica extends OrMap {
   /**
    * Merges a delta or a full state. Merging is commutative and idempotent. Returns true if a write

@@ -67,7 +67,7 @@ const THROTTLE_STEP_PERCENT = 25;
 const DOWNTIME_SHARE = 1.1;
 
 /** A round must send at least this many bytes for its transfer rate to be meaningful. */
-export const TELLING_BYTES: number = 2 ** 20;
+const TELLING_BYTES = 2 ** 20;
 const POSTCOPY = 'post-copy';
 
 type WireRate = Pick<LadderRound, 'sentBytes' | 'elapsedUs'>;

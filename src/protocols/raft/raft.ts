@@ -27,6 +27,7 @@ import { statusOf } from './status.ts';
 import { transferLeadership } from './succession.ts';
 import type { Effect, Entry, Input, Raft, RaftOptions, Timed } from './types.ts';
 
+/** Creates a replica from its stored state. Its first input must be `start`. */
 export function createRaft(options: RaftOptions): Raft {
   const state = new ReplicaState(options);
   const raft: Raft = { step: (input) => step(state, input), status: () => statusOf(state) };

@@ -14,6 +14,7 @@ import {
 } from '../consensus/sessions/table.ts';
 import type { Entry, LogIndex, Term } from './types.ts';
 
+/** What became of a proposed command. */
 export type ProposalOutcome =
   | SessionResult
   /** Another leader overwrote the entry. The command did not run, and should be proposed again. */
@@ -24,6 +25,7 @@ export type ProposalOutcome =
    */
   | { readonly kind: 'unknown' };
 
+/** A proposal of this replica whose outcome is now decided. */
 export interface Settled {
   readonly requestId: number;
   readonly outcome: ProposalOutcome;
@@ -36,6 +38,10 @@ interface Proposal {
 
 const U64_BYTES = 8;
 
+/**
+ * Applies committed entries to an application. Client sessions keep a retried command from running
+ * twice.
+ */
 export class SessionMachine {
   readonly #application: Application;
   readonly #sessions: SessionTable;

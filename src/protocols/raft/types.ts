@@ -18,6 +18,7 @@ export type ReplicaId = number;
 
 /** Position in the log; the first entry has 1, and 0 is "before the log". */
 export type LogIndex = number;
+/** Raft's election counter. A term has at most one leader. */
 export type Term = number;
 
 /**
@@ -43,6 +44,7 @@ export interface NoopEntry {
   readonly term: Term;
 }
 
+/** A proposed command. */
 export interface CommandEntry {
   readonly kind: 'command';
   readonly index: LogIndex;
@@ -79,6 +81,7 @@ export interface Snapshot {
 
 // Messages ---------------------------------------------------------------------------------------
 
+/** What replicas send to each other. The caller encodes and transports it. */
 export type Message =
   | PreVoteRequest
   | PreVoteReply
@@ -117,6 +120,7 @@ export interface PreVoteReply extends Addressed {
   readonly damaged: boolean;
 }
 
+/** A candidate's request for a vote. */
 export interface VoteRequest extends Addressed {
   readonly type: 'voteRequest';
   readonly lastIndex: LogIndex;
@@ -130,6 +134,7 @@ export interface VoteRequest extends Addressed {
   readonly unanimous: boolean;
 }
 
+/** Grants or refuses a vote. */
 export interface VoteReply extends Addressed {
   readonly type: 'voteReply';
   readonly granted: boolean;
@@ -146,6 +151,7 @@ export interface AppendRequest extends Addressed {
   readonly round: number;
 }
 
+/** Accepts or rejects an {@link AppendRequest}. */
 export interface AppendReply extends Addressed {
   readonly type: 'appendReply';
   readonly round: number;
@@ -163,6 +169,7 @@ export interface AppendReply extends Addressed {
   } | null;
 }
 
+/** Keeps a follower from starting an election. */
 export interface Heartbeat extends Addressed {
   readonly type: 'heartbeat';
   /** The leader's commit index, capped at the last entry that this follower is known to have. */
@@ -170,6 +177,7 @@ export interface Heartbeat extends Addressed {
   readonly round: number;
 }
 
+/** Confirms the leader for the heartbeat's `round`. */
 export interface HeartbeatReply extends Addressed {
   readonly type: 'heartbeatReply';
   readonly round: number;
@@ -184,6 +192,7 @@ export interface SnapshotOffer extends Addressed {
   readonly round: number;
 }
 
+/** The bytes of a snapshot from `offset` on. */
 export interface SnapshotChunk extends Addressed {
   readonly type: 'snapshotChunk';
   readonly snapshot: Snapshot;
@@ -192,6 +201,7 @@ export interface SnapshotChunk extends Addressed {
   readonly round: number;
 }
 
+/** Answers a {@link SnapshotOffer} or a {@link SnapshotChunk}. */
 export interface SnapshotReply extends Addressed {
   readonly type: 'snapshotReply';
   readonly round: number;
@@ -217,6 +227,7 @@ export interface ReadIndexRequest extends Addressed {
   readonly requestId: number;
 }
 
+/** The leader's answer to a {@link ReadIndexRequest}. */
 export interface ReadIndexReply extends Addressed {
   readonly type: 'readIndexReply';
   readonly incarnation: number;
@@ -227,6 +238,7 @@ export interface ReadIndexReply extends Addressed {
 
 // Inputs -----------------------------------------------------------------------------------------
 
+/** `simple` changes at most one voter. Larger changes need `enterJoint`, and then `leaveJoint`. */
 export type ConfigurationMode = 'simple' | 'enterJoint' | 'leaveJoint';
 
 /**
@@ -244,6 +256,7 @@ export type TimerId = 'election' | 'heartbeat';
 /** `nowUs` is this host's monotonic clock (CLOCK_BOOTTIME), in integer microseconds. */
 export type Timed<T> = T & { readonly nowUs: number };
 
+/** Everything that can happen to a replica. */
 export type Input =
   /** Must be the first input, and is given exactly once. */
   | { readonly type: 'start' }
@@ -295,6 +308,7 @@ export type Input =
   /** Starts an election now, at bootstrap or on an operator's request. Still runs a pre-vote. */
   | { readonly type: 'campaign' };
 
+/** Bytes to append to the log. The effect that answers the proposal has the same `requestId`. */
 export interface Command {
   readonly requestId: number;
   readonly data: Uint8Array;
@@ -407,6 +421,7 @@ export interface Persist {
   readonly snapshot: Snapshot | null;
 }
 
+/** Writes part of a snapshot that is arriving from the leader. */
 export interface PersistSnapshotChunk {
   readonly type: 'persistSnapshotChunk';
   readonly token: number;
@@ -434,6 +449,7 @@ export interface Apply {
   readonly entries: readonly Entry[];
 }
 
+/** Why a proposal or a read was rejected. */
 export type RejectionCode =
   | 'notLeader'
   | 'transferring' // leadership is being handed over
@@ -490,6 +506,7 @@ export interface Restored {
   readonly voteDamaged: boolean;
 }
 
+/** Bounds on a replica's messages, queues and log. Each has a default. */
 export interface RaftLimits {
   /** The most entry bytes in one append. */
   readonly messageBytes: number;
@@ -512,6 +529,7 @@ export interface RaftLimits {
   readonly logBytes: number;
 }
 
+/** The intervals of a replica, in microseconds. Each has a default. */
 export interface RaftTiming {
   readonly heartbeatUs: number;
   /** The minimum election timeout. Each actual timeout is random, between this and twice this. */
@@ -520,6 +538,7 @@ export interface RaftTiming {
   readonly diskStallUs: number;
 }
 
+/** The options of {@link createRaft}. */
 export interface RaftOptions {
   readonly id: ReplicaId;
   readonly restored: Restored;
@@ -528,6 +547,7 @@ export interface RaftOptions {
   readonly limits?: Partial<RaftLimits>;
 }
 
+/** The leader's view of one follower. */
 export interface PeerStatus {
   readonly id: ReplicaId;
   readonly state: 'probe' | 'replicate' | 'snapshot';
@@ -539,6 +559,7 @@ export interface PeerStatus {
   readonly snapshotBytesAcknowledged: number;
 }
 
+/** A replica's current state, for inspection. */
 export interface RaftStatus {
   readonly id: ReplicaId;
   readonly role: Role;
@@ -560,6 +581,10 @@ export interface RaftStatus {
   readonly halted: string | null;
 }
 
+/**
+ * One replica. `step` takes an input and returns the effects to perform. It never blocks: the disk,
+ * the state machine, timers and other replicas all respond with further inputs.
+ */
 export interface Raft {
   readonly step: (input: Timed<Input>) => readonly Effect[];
   readonly status: () => RaftStatus;

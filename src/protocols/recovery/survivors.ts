@@ -25,6 +25,7 @@ export interface Survivor {
   readonly ended: readonly { readonly vm: string; readonly epoch: number }[];
 }
 
+/** What a recovery knows about one VM. */
 export interface RecoveredVm {
   readonly vm: string;
   readonly owner: string | null;
@@ -40,6 +41,7 @@ export interface RecoveredVm {
   readonly wasMovingTo: string | null;
 }
 
+/** What a recovery changes, or in a dry run would change. */
 export interface RecoveryReport {
   readonly isDryRun: boolean;
   readonly identity: string;

@@ -51,7 +51,6 @@ export class QemuGuest implements Guest {
   readonly #reclaims: Completion<void>[] = [];
   #onExit: (error: DwcpError | null) => void = () => {};
   #exit: { readonly error: DwcpError | null } | null = null;
-  #sawAllMemory = false;
 
   constructor(parts: QemuGuestParts) {
     const { process, clock } = parts;
@@ -161,15 +160,8 @@ export class QemuGuest implements Guest {
     this.#isMigrationComplete(done);
   }
 
-  noteAllMemory(): void {
-    this.#sawAllMemory = true;
-  }
-
-  /** QEMU reports only its latest migration, so an attempt to migrate on hides the arrival. */
   hasAllMemory(done: Completion<boolean>): void {
-    this.#isMigrationComplete((complete) =>
-      done(complete.ok ? succeeded(complete.value || this.#sawAllMemory) : complete),
-    );
+    this.#isMigrationComplete(done);
   }
 
   #isMigrationComplete(done: Completion<boolean>): void {

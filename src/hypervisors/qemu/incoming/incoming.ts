@@ -228,7 +228,6 @@ export class QemuIncoming implements IncomingQemu {
       case 'reportFailure':
         return options.onFailure(this.#errorOf(effect.failure));
       case 'answerLoad':
-        if (effect.failure === null) this.#qemu.guest.noteAllMemory();
         return this.#answerLoad(effect.failure);
       case 'answerResume':
         return this.#answer(this.#onResumed, this.#outcomeOf(effect.failure, this.#qemu.guest));

@@ -9,12 +9,14 @@
  */
 import { assert, assertSafeInteger } from '../../../util/assert.ts';
 
+/** Opens, uses or closes a client's session. */
 export type SessionCommand =
   /** The session id is this entry's log index. A client recognizes its own entry by the nonce. */
   | { readonly kind: 'open'; readonly nonce?: Uint8Array }
   | RunCommand
   | { readonly kind: 'close'; readonly session: number };
 
+/** Runs `command` in the application once, however often it is proposed. */
 export interface RunCommand {
   readonly kind: 'run';
   readonly session: number;
@@ -35,6 +37,7 @@ const RUN_HEADER_BYTES = 1 + 3 * U64_BYTES;
 const HIGH = 2 ** 32;
 export const NONCE_BYTES = 16;
 
+/** Returns the `data` to propose for a {@link SessionMachine}. */
 export function encodeSessionCommand(command: SessionCommand): Uint8Array {
   if (command.kind === 'open') {
     const { nonce } = command;

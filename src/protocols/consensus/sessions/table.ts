@@ -6,6 +6,7 @@
 import { assert } from '../../../util/assert.ts';
 import { getU64, putU64, type SessionCommand } from './command.ts';
 
+/** The result of applying a {@link SessionCommand}. */
 export type SessionResult =
   | { readonly kind: 'opened'; readonly session: number }
   /** `repeated`: the command ran earlier, and this is its cached result. */
@@ -18,6 +19,7 @@ export type SessionResult =
   /** The command did not run, because the session has too many unacknowledged results. */
   | { readonly kind: 'windowFull' };
 
+/** Bounds the sessions and their cached results. */
 export interface SessionLimits {
   /** At this limit, the least recently used session is evicted. */
   readonly sessions: number;

@@ -222,7 +222,7 @@ function lost(state: SourceState, vm: VmOwnership | null): void {
   const { guestName, epoch } = state.options.terms;
   const owner = vm === null ? 'the VM has ended' : `"${vm.owner}" owns the VM now`;
   state.note('lost', owner);
-  if (isShort(state) && !hasMovedOn(state, vm)) {
+  if (isShort(state)) {
     state.isLost = true;
     const what = `"${guestName}" was lost in post-copy, because neither host has all of its memory: ${owner}`;
     state.failure = new DwcpError('ERR_DWCP_GUEST_FAILED', what, {
@@ -282,11 +282,6 @@ function isAwaitedToRun({ phase }: SourceState): boolean {
 /** Whether this migration gave the VM its current owner. */
 function isByUs(state: SourceState, vm: VmOwnership | null): boolean {
   return vm?.by.type === 'migrated' && vm.by.migrationId === state.options.terms.migrationId;
-}
-
-/** Whether the destination has itself migrated the VM, which it cannot do without every page. */
-function hasMovedOn(state: SourceState, vm: VmOwnership | null): boolean {
-  return vm?.by.type === 'migrated' && vm.epoch === state.options.terms.epoch + 1;
 }
 
 function isPrepared(state: SourceState, vm: VmOwnership | null): boolean {

@@ -54,7 +54,6 @@ export function runsThere(state: SourceState): void {
     'postcopy',
     `post-copy: the VM runs at ${to} and fetches its remaining memory from the source`,
   );
-  state.setTimer('outcome', ASK_AGAIN_US);
   // If the post-copy stream broke before the destination confirmed that the VM runs, handle that
   // error again in the new phase.
   if (state.shortBecause !== null) broken(state, state.shortBecause);
@@ -93,24 +92,15 @@ export function broken(state: SourceState, error: DwcpError): void {
  */
 export function wholeAfterAll(state: SourceState): boolean {
   if (state.shortBecause === null || !state.isWholeThere) return false;
-  endAsWhole(state);
+  state.failure = null;
+  // Stop waiting for the hypervisor to report the end of post-copy: its stream broke, so it never
+  // will.
+  if (state.busy === 'postcopy') state.busy = null;
+  postcopyDone(state, succeeded(undefined));
   return true;
 }
 
-/** Ends post-copy on the destination's report, and stops waiting for the hypervisor's. */
-function endAsWhole(state: SourceState): void {
-  state.failure = null;
-  if (state.busy === 'postcopy') state.busy = null;
-  postcopyDone(state, succeeded(undefined));
-}
-
-/**
- * Asks the destination until it has all pages, even if nothing seems broken. The source QEMU
- * completes only on the destination QEMU's last reply. If a broken link loses that reply, QEMU waits
- * without an error, and a destination that has ended its session cannot send it again.
- */
 export function keepAsking(state: SourceState): void {
-  if (state.phase === 'postcopy' && state.isWholeThere) return endAsWhole(state);
   if (state.phase === 'postcopy' && state.options.isGone) return endWithoutPages(state);
   askPeer(state);
   state.setTimer('outcome', ASK_AGAIN_US);

@@ -13,6 +13,7 @@ import type {
 } from '../types.ts';
 import { isJoint } from './configuration.ts';
 
+/** The new configuration, or why the change is invalid. */
 export type ChangeResult =
   | { readonly ok: true; readonly configuration: Configuration }
   | { readonly ok: false; readonly code: ConfigurationRejectionCode };

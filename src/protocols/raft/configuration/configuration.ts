@@ -3,6 +3,7 @@ import type { Configuration, ReplicaId } from '../types.ts';
 
 const NOBODY: ReadonlySet<ReplicaId> = new Set();
 
+/** A configuration without voters or learners. */
 export const EMPTY_CONFIGURATION: Configuration = {
   voters: NOBODY,
   votersOutgoing: NOBODY,
@@ -11,10 +12,12 @@ export const EMPTY_CONFIGURATION: Configuration = {
   autoLeave: false,
 };
 
+/** A configuration with these voters and no learners. */
 export function votersOnly(ids: Iterable<ReplicaId>): Configuration {
   return { ...EMPTY_CONFIGURATION, voters: new Set(ids) };
 }
 
+/** True while decisions need a majority of both the old and the new voters. */
 export function isJoint(configuration: Configuration): boolean {
   return configuration.votersOutgoing.size > 0;
 }

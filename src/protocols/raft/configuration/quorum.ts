@@ -4,6 +4,7 @@
  */
 import type { Configuration, ReplicaId } from '../types.ts';
 
+/** The state of an election. */
 export type VoteResult = 'won' | 'lost' | 'pending';
 
 /** The highest index that a quorum has acknowledged. A voter missing from `acked` counts as 0. */
