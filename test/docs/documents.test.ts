@@ -2,12 +2,13 @@
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
-import { dirname, join } from 'node:path';
+import { join } from 'node:path';
 import { test } from 'node:test';
 import { fileURLToPath } from 'node:url';
+import { brokenLinks } from './links.ts';
 
 const checkout = fileURLToPath(new URL('../../../', import.meta.url));
-const pages = ['docs', 'bench', 'sim'].flatMap((directory) =>
+const pages = ['docs', 'bench', 'sim', 'examples'].flatMap((directory) =>
   readdirSync(join(checkout, directory), { recursive: true, encoding: 'utf8' })
     .filter((name) => name.endsWith('.md'))
     .map((name) => `${directory}/${name}`),
@@ -24,16 +25,6 @@ function dwcp(...args: readonly string[]): string {
   const bin = join(checkout, 'bin/dwcp.js');
   const env = { ...process.env, DWCP_NO_SETUP: '1' };
   return spawnSync(process.execPath, [bin, ...args], { encoding: 'utf8', env }).stdout;
-}
-
-/** Derives anchors from headings the way GitHub does. */
-function anchorsOf(text: string): readonly string[] {
-  return [...text.matchAll(/^#+ (.+)$/gm)].map((match) =>
-    (match[1] ?? '')
-      .toLowerCase()
-      .replace(/[^\w -]/g, '')
-      .replaceAll(' ', '-'),
-  );
 }
 
 for (const document of DOCUMENTS) {
@@ -54,15 +45,7 @@ for (const document of DOCUMENTS) {
   });
 
   test(`every link of ${document} leads somewhere`, () => {
-    const links = [...read(document).matchAll(/\]\(([^)\s]+)\)/g)].map((match) => match[1] ?? '');
-    const broken = links.filter((link) => {
-      if (/^https?:/.test(link)) return false;
-      const [path = '', anchor] = link.split('#');
-      const target = path === '' ? document : join(dirname(document), path);
-      if (!existsSync(join(checkout, target))) return true;
-      return anchor !== undefined && !anchorsOf(read(target)).includes(anchor);
-    });
-    assert.deepEqual(broken, []);
+    assert.deepEqual(brokenLinks(checkout, document), []);
   });
 
   test(`every npm script that ${document} names exists`, () => {

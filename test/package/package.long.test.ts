@@ -19,6 +19,7 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
+import { brokenLinks } from '../docs/links.ts';
 
 const checkout = fileURLToPath(new URL('../../../', import.meta.url));
 const project = mkdtempSync(join(tmpdir(), 'dwcp-package-'));
@@ -66,6 +67,27 @@ function filesBelow(folder: string): readonly string[] {
     .sort();
 }
 
+function entryPoints(): readonly string[] {
+  const { exports } = JSON.parse(readFileSync(join(installed, 'package.json'), 'utf8')) as {
+    exports: Record<string, unknown>;
+  };
+  const paths = Object.keys(exports).filter((path) => !path.endsWith('.json'));
+  return paths.map((path) => `dwcp${path.slice(1)}`);
+}
+
+/** Compiles strictly, and also checks the declarations of all packages. */
+function compile(...args: readonly string[]): void {
+  const compiler = join(checkout, 'node_modules/typescript/bin/tsc');
+  const strictly = ['--strict', '--skipLibCheck', 'false', '--module', 'nodenext'];
+  const platform = ['--target', 'es2022', '--lib', 'es2023,esnext.disposable', '--types', 'node'];
+  const { status, stdout } = spawnSync(
+    process.execPath,
+    [compiler, ...strictly, ...platform, ...args],
+    { cwd: project, encoding: 'utf8' },
+  );
+  assert.equal(status, 0, stdout);
+}
+
 test('the package has the addon, all that it is built from, and no test', () => {
   const packed = filesBelow(installed);
   const sources = filesBelow(join(checkout, 'native'))
@@ -82,6 +104,21 @@ test('the package has the addon, all that it is built from, and no test', () => 
       (name) => `native/build/Release/${name}`,
     ),
   );
+});
+
+test('every link in the documents of the package leads to a file of the package', () => {
+  const documents = filesBelow(installed).filter((path) => path.endsWith('.md'));
+  assert.ok(documents.includes('docs/reference/api.md'));
+  const broken = documents.flatMap((document) =>
+    brokenLinks(installed, document).map((link) => `${document}: ${link}`),
+  );
+  assert.deepEqual(broken, []);
+});
+
+test('the declarations of every entry point pass a strict type check', () => {
+  const source = entryPoints().map((name, at) => `export type * as entry${at} from '${name}';`);
+  writeFileSync(join(project, 'entries.ts'), source.join('\n'));
+  compile('entries.ts', '--noEmit', '--exactOptionalPropertyTypes');
 });
 
 test('what is built runs on a host that has nothing but its C library', () => {
@@ -133,20 +170,14 @@ test('a host agent that embeds the package compiles against its types and moves 
   const dwcp = join(installed, 'bin/dwcp.js');
   const run = (...args: string[]) =>
     execFileSync(process.execPath, args, { cwd: project, encoding: 'utf8', stdio: 'pipe' });
-  const { exports } = JSON.parse(readFileSync(join(installed, 'package.json'), 'utf8')) as {
-    exports: Record<string, unknown>;
-  };
-  for (const entrance of Object.keys(exports).filter((name) => !name.endsWith('.json'))) {
-    const specifier = `dwcp${entrance.slice(1)}`;
+  for (const specifier of entryPoints()) {
     run('--input-type=module', '--eval', `import ${JSON.stringify(specifier)}; process.exit(0)`);
   }
   run(dwcp, 'keys', 'init');
   run(dwcp, 'keys', 'issue', 'host-a');
   run(dwcp, 'keys', 'issue', 'host-b');
   cpSync(join(installed, 'examples/embed.ts'), join(project, 'embed.ts'));
-  const compiler = join(checkout, 'node_modules/typescript/bin/tsc');
-  const libraries = ['--lib', 'es2023,esnext.disposable', '--types', 'node'];
-  run(compiler, '--strict', '--target', 'es2022', '--module', 'nodenext', ...libraries, 'embed.ts');
+  compile('embed.ts');
   const receipt = JSON.parse(run('embed.js', './dwcp-keys')) as unknown;
   assert.deepEqual(receipt, { verified: true, from: 'host-a', to: 'host-b' });
 });

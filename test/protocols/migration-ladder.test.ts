@@ -7,7 +7,6 @@ import {
   ConvergenceLadder,
   type LadderDecision,
   type LadderHelp,
-  TELLING_BYTES,
 } from '../../src/protocols/migration/ladder.ts';
 import { LOW_POINT_ROUNDS } from '../../src/protocols/migration/ladder-trend.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../src/util/errors.ts';
@@ -47,7 +46,7 @@ interface Ending {
   readonly rounds: number;
   /** The dirty bytes remaining after each round. */
   readonly left: readonly number[];
-  /** The time to send the last remainder at the rate of the last round large enough to measure. */
+  /** The time to send the last remainder at the measured rate. */
   readonly neededMs: number;
   readonly ladder: ConvergenceLadder;
   readonly helps: readonly LadderHelp[];
@@ -62,7 +61,6 @@ function run(trace: Trace): Ending {
   let wire = trace.wireBytesPerSec;
   let speed = 1;
   let toSend = MEMORY;
-  let rate = 0;
   for (let round = 1; ; round += 1) {
     assert.ok(round <= ROUNDS_MAX + LADDER_LENGTH, 'it always ends');
     const elapsedUs = Math.max(1, Math.round((toSend / wire) * 1e6));
@@ -90,7 +88,7 @@ function run(trace: Trace): Ending {
       if (next === null) break;
       decision = next;
     }
-    if (toSend >= TELLING_BYTES) rate = (toSend / elapsedUs) * 1e6;
+    const rate = (toSend / elapsedUs) * 1e6;
     const neededMs = remainingBytes === 0 ? 0 : Math.ceil((remainingBytes / rate) * 1000);
     const ending = { decision, rounds: round, left, neededMs, ladder, helps };
     if (decision.action !== 'round' && decision.action !== 'help') return ending;

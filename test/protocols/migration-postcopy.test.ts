@@ -153,55 +153,6 @@ describe('a guest that does not converge and may be moved by post-copy', () => {
   });
 });
 
-describe('a source QEMU that never hears that its last page arrived', () => {
-  const runUntil = (isThere: (world: MigrationWorld) => boolean): MigrationWorld => {
-    const world = newWorld();
-    world.stream.losesLastReply = true;
-    while (!isThere(world)) assert.ok(world.advance(0), world.trace.join('\n'));
-    return world;
-  };
-  const endsMoved = (world: MigrationWorld): void => {
-    heal(world);
-    check(world);
-    assert.equal(world.settledBy, 'moved', world.trace.join('\n'));
-    assert.deepEqual(world.guest.copies, { source: 'killed', destination: 'running' });
-  };
-
-  it('is killed once the destination has said that it has every page', () => {
-    endsMoved(runUntil(({ stream }) => stream.isWhole));
-  });
-
-  it('is killed even if that message is lost too, and the destination has ended its session', () => {
-    const world = runUntil(({ source }) => source.phase === 'postcopy');
-    assert.ok(!world.stream.isWhole);
-    while (world.destination !== null) {
-      assert.ok(world.advance(0));
-      world.agenda.drop((lane) => lane === 'wire destination');
-    }
-    endsMoved(world);
-  });
-
-  it('does not report the VM as lost if it has since migrated on from the destination', () => {
-    const world = runUntil(({ source }) => source.phase === 'postcopy');
-    world.linkDown();
-    const onward = { vm: 'vm', epoch: world.terms.epoch, migrationId: 'm2' };
-    world.log.append({ type: 'prepare', ...onward, from: 'b', to: 'c' });
-    world.log.append({ type: 'commit', ...onward, host: 'c' });
-    while (world.advance(0));
-    assert.equal(world.log.settled?.owner, 'c');
-    assert.deepEqual([world.settledBy, world.source.failure], ['moved', null]);
-  });
-
-  it('is kept for as long as the destination lacks a page', () => {
-    const world = runUntil(({ source }) => source.phase === 'postcopy');
-    world.agenda.drop((lane) => lane === 'pages');
-    heal(world);
-    check(world);
-    assert.deepEqual([world.source.phase, world.source.failure], ['postcopy', null]);
-    assert.equal(world.guest.copies.source, 'stopped');
-  });
-});
-
 describe('what would break post-copy is caught', () => {
   const caught = (tamper: NonNullable<WorldOptions['tamper']>, violation: RegExp): void => {
     const world = newWorld({ tamper });

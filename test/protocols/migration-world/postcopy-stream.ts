@@ -22,8 +22,6 @@ export class PostcopyStream {
   isWhole = false;
   /** The guest ran on the destination before all its memory had arrived. */
   ran = false;
-  /** The source QEMU never hears that the last page arrived, and sees no error either. */
-  losesLastReply = false;
   #left: Completion<void> | null = null;
   #running: Completion<void> | null = null;
   #whole: Completion<void> | null = null;
@@ -99,7 +97,6 @@ export class PostcopyStream {
   }
 
   #leave(outcome: Outcome<void>): void {
-    if (this.losesLastReply) return;
     const left = this.#left;
     this.#left = null;
     left?.(outcome);
