@@ -87,7 +87,7 @@ export function parseReplay(text: string, where: string): Replay {
 }
 
 /** Rejects unknown fault kinds. Skipping them would silently produce a different run. */
-function checkFaults(faults: readonly { readonly kind: string }[], where: string): void {
+export function checkFaults(faults: readonly { readonly kind: string }[], where: string): void {
   const known: readonly string[] = knownFaultKinds;
   const unknown = faults.find(({ kind }) => !known.includes(kind));
   if (unknown === undefined) return;

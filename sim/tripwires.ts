@@ -20,10 +20,24 @@ import timers from 'node:timers';
 import timersPromises from 'node:timers/promises';
 import tls from 'node:tls';
 import workerThreads from 'node:worker_threads';
-import { AssertionError } from '../src/util/assert.ts';
+import zlib from 'node:zlib';
+import { AssertionError, assert } from '../src/util/assert.ts';
 
 let stepping = 0;
 let installed = false;
+let interceptor: Interceptor | null = null;
+
+export type AnyFunction = (...args: never[]) => unknown;
+
+/** Takes over from the tripwires in a simulation that runs asynchronous code. */
+export interface Interceptor {
+  /** False for code that merely runs during the simulation, and gets the real functions. */
+  isSimulated(): boolean;
+  /** The simulated version of a function such as `Date.now`, if there is one. */
+  substitute(what: string): AnyFunction | undefined;
+  /** Sees the error before it is thrown, because the caller may catch it. */
+  tripped(error: TripwireError): void;
+}
 
 /** Thrown when simulated code calls a nondeterministic function. */
 export class TripwireError extends AssertionError {
@@ -50,10 +64,50 @@ export function withTripwires<T>(run: () => T): T {
   }
 }
 
+export function areTripwiresActive(): boolean {
+  return stepping > 0;
+}
+
+/** Installs `next`, and returns a function that removes it. */
+export function intercept(next: Interceptor): () => void {
+  assert(interceptor === null, 'one asynchronous simulation runs at a time');
+  interceptor = next;
+  return () => {
+    interceptor = null;
+  };
+}
+
+/** Calls `run` with the real functions, even inside a simulation. */
+export function withoutTripwires<T>(run: () => T): T {
+  const live = stepping;
+  stepping = 0;
+  try {
+    return run();
+  } finally {
+    stepping = live;
+  }
+}
+
+/**
+ * Returns the function to call in place of `what`, or undefined for the real one. Throws if the
+ * call is forbidden, in which case `instead` says what to do.
+ */
+function check(what: string, instead: string | null): AnyFunction | undefined {
+  if (stepping === 0 || interceptor?.isSimulated() === false) return undefined;
+  const substitute = interceptor?.substitute(what);
+  if (substitute !== undefined || instead === null) return substitute;
+  // Node reads source files itself, for `require` and for the message of a failed assertion.
+  if (interceptor !== null && /^node:fs\.\w+Sync$/.test(what) && isCalledByNode()) return undefined;
+  const error = new TripwireError(what.replace(/\.bigint$/, ''), instead);
+  interceptor?.tripped(error);
+  throw error;
+}
+
 const TIME = 'time comes from the Clock port';
 const CHANCE = 'chance comes from a labelled random stream';
 const DISK = 'files are behind the Disk and Storage ports';
 const NETWORK = 'the network is behind a port';
+const UNORDERED = 'its answers come in no fixed order';
 const PROCESS = 'a simulated host has no process of its own';
 
 /** Functions that are deterministic, or that the module loader may need. */
@@ -71,16 +125,24 @@ export function installTripwires(): void {
   patch(Math, 'Math', ['random'], CHANCE);
   const clock = Object.getPrototypeOf(performance) as object;
   patch(clock, 'performance', ['now', 'mark', 'measure'], TIME);
+  patch(process.hrtime, 'process.hrtime', ['bigint'], TIME);
   patch(process, 'process', ['hrtime', 'uptime', 'nextTick', 'cpuUsage', 'memoryUsage'], TIME);
   const clocks = ['setTimeout', 'setInterval', 'setImmediate'];
   patch(globalThis, 'globalThis', [...clocks, 'queueMicrotask'], TIME);
   patch(timers, 'node:timers', clocks, TIME);
   patch(timersPromises, 'node:timers/promises', clocks, TIME);
+  const cancellers = ['clearTimeout', 'clearInterval', 'clearImmediate'];
+  patch(globalThis, 'globalThis', cancellers, null);
+  patch(timers, 'node:timers', cancellers, null);
+  patch(AbortSignal, 'AbortSignal', ['timeout'], TIME);
+  const scheduler = Object.getPrototypeOf(timersPromises.scheduler) as object;
+  patch(scheduler, 'scheduler', ['wait', 'yield'], TIME);
+  patch(zlib, 'node:zlib', functionsOf(zlib).filter(isThreaded), UNORDERED);
   patch(crypto, 'node:crypto', CHANCY, CHANCE);
   const webCrypto = Object.getPrototypeOf(crypto.webcrypto) as object;
   patch(webCrypto, 'crypto', ['getRandomValues', 'randomUUID'], CHANCE);
   const subtle = Object.getPrototypeOf(crypto.webcrypto.subtle) as object;
-  patch(subtle, 'crypto.subtle', functionsOf(subtle), 'its answers come in no fixed order');
+  patch(subtle, 'crypto.subtle', functionsOf(subtle), UNORDERED);
   patch(fs, 'node:fs', functionsOf(fs), DISK);
   patch(fsPromises, 'node:fs/promises', functionsOf(fsPromises), DISK);
   for (const [name, module] of Object.entries({ net, tls, dgram, dns, http, https })) {
@@ -102,21 +164,33 @@ function functionsOf(module: object): string[] {
   });
 }
 
-/** A proxy keeps the function's properties: `hrtime.bigint`, `util.promisify.custom`, statics, `instanceof`. */
-function patch(owner: object, ownerName: string, names: readonly string[], instead: string): void {
+/** Whether a function of `node:zlib` works on the thread pool. */
+function isThreaded(name: string): boolean {
+  return /^(?!crc32)[a-z]/.test(name) && !name.endsWith('Sync');
+}
+
+/**
+ * A proxy keeps the function's properties: `hrtime.bigint`, `util.promisify.custom`, statics,
+ * `instanceof`. With `instead` null the function stays legal, and can only be substituted.
+ */
+function patch(
+  owner: object,
+  ownerName: string,
+  names: readonly string[],
+  instead: string | null,
+): void {
   const record = owner as Record<string, unknown>;
   for (const name of names) {
     const original = record[name];
     if (typeof original !== 'function') continue;
     const label = ownerName === 'globalThis' ? name : `${ownerName}.${name}`;
-    const check = (): void => {
-      if (stepping > 0) throw new TripwireError(label, instead);
-    };
-    const replaced = guarded(original, check);
-    if (name === 'hrtime') {
-      const hrtime = replaced as unknown as { bigint: () => bigint };
-      hrtime.bigint = guarded(process.hrtime.bigint, check) as () => bigint;
-    }
+    const replaced = new Proxy(original, {
+      apply: (target, self, args) => Reflect.apply(check(label, instead) ?? target, self, args),
+      construct: (target, args, newTarget) => {
+        check(label, instead);
+        return Reflect.construct(target, args, newTarget) as object;
+      },
+    });
     const descriptor = Object.getOwnPropertyDescriptor(owner, name);
     if (descriptor?.writable === true || descriptor?.configurable === true) {
       Object.defineProperty(owner, name, { ...WRITABLE, value: replaced });
@@ -126,57 +200,48 @@ function patch(owner: object, ownerName: string, names: readonly string[], inste
 
 const WRITABLE = { configurable: true, enumerable: true, writable: true };
 
-type AnyFunction = (...args: unknown[]) => unknown;
-
-function guarded(original: unknown, check: () => void): AnyFunction {
-  return new Proxy(original as AnyFunction, {
-    apply: (target, self, args) => {
-      check();
-      return Reflect.apply(target, self, args);
-    },
-    construct: (target, args, newTarget) => {
-      check();
-      return Reflect.construct(target, args, newTarget) as object;
-    },
-  });
-}
-
 /** `new Date(ms)` is arithmetic and stays legal; reading the current time does not. */
 function patchDate(): void {
   const original = Date;
-  const check = (what: string): void => {
-    if (stepping > 0) throw new TripwireError(what, TIME);
-  };
   const realNow = original.now;
-  original.now = () => {
-    check('Date.now');
-    return realNow();
-  };
+  const now = (what: string): number => (check(what, TIME) ?? realNow)() as number;
+  original.now = () => now('Date.now');
   const proxy = new Proxy(original, {
-    apply: (target) => {
-      check('Date()');
-      return target();
-    },
-    construct: (target, args, newTarget) => {
-      if (args.length === 0) check('new Date()');
-      return Reflect.construct(target, args, newTarget) as object;
-    },
+    apply: (target) => new target(now('Date()')).toString(),
+    construct: (target, args, newTarget) =>
+      Reflect.construct(
+        target,
+        args.length === 0 ? [now('new Date()')] : args,
+        newTarget,
+      ) as object,
   });
   original.prototype.constructor = proxy;
   globalThis.Date = proxy;
 }
 
-/** The first frame outside this file. */
-function callerHere(): string {
-  // Formatting a stack with source maps reads files, so disable the tripwires meanwhile.
-  const live = stepping;
-  stepping = 0;
-  const frames = (new Error().stack ?? '').split('\n').slice(1);
-  stepping = live;
-  const frame = frames.find(
-    (line) => !/[\\/]tripwires\.[jt]s\b/.test(line) && !/at Proxy\./.test(line),
-  );
-  return /\(?((?:file:\/\/)?[^\s(]+:\d+:\d+)\)?$/.exec(frame ?? '')?.[1] ?? 'an unknown place';
+/** The stack frames outside this file, innermost first. */
+function frames(): string[] {
+  // Formatting a stack with source maps reads files.
+  const stack = withoutTripwires(() => new Error().stack ?? '');
+  const isOurs = (line: string): boolean => /[\\/]tripwires\.[jt]s\b|at Proxy\./.test(line);
+  return stack
+    .split('\n')
+    .slice(1)
+    .filter((line) => !isOurs(line));
+}
+
+const NODE_FRAME = /[( ]node:/;
+
+function isCalledByNode(): boolean {
+  return NODE_FRAME.test(frames()[0] ?? '');
+}
+
+/** `file:line:column` of the innermost frame that is neither Node's own nor matches `skipped`. */
+export function callerHere(skipped?: RegExp): string {
+  const places = frames()
+    .filter((line) => !NODE_FRAME.test(line) && skipped?.test(line) !== true)
+    .flatMap((line) => /\(?((?:file:\/\/)?[^\s(]+:\d+:\d+)\)?$/.exec(line)?.[1] ?? []);
+  return places[0] ?? 'an unknown place';
 }
 
 installTripwires();

@@ -2,6 +2,7 @@
 import type { SpawnedNode } from '../../src/actors/node/spawn.ts';
 import { PROTOCOLS, type Protocol } from '../../src/actors/protocols.ts';
 import type { LinkModeRules, StartNodeOptions } from '../../src/api.ts';
+import type { BulkTransport } from '../../src/ports/transport.ts';
 import type { VmPorts } from '../../src/ports/vms.ts';
 import type { DwcpError } from '../../src/util/errors.ts';
 import type { GuestWorld } from '../hypervisor/host-guests.ts';
@@ -27,7 +28,7 @@ export interface AgentOptions {
   readonly voters: readonly string[];
   /** Further group options for a host's configuration. */
   readonly group: (host: SimHost) => Partial<StartNodeOptions['group']>;
-  readonly onStarted: (host: SimHost, node: SpawnedNode) => void;
+  readonly onStarted: (host: SimHost, node: SpawnedNode, bulk: BulkTransport) => void;
   /**
    * Hosts that have no configured peers and are in no other host's configuration. They join by
    * address.

@@ -1,4 +1,5 @@
 import { type SpawnedNode, spawnNode } from '../../src/actors/node/spawn.ts';
+import type { PeerAddress } from '../../src/api.ts';
 import type { Guest, GuestKind, Hypervisor } from '../../src/ports/hypervisor.ts';
 import { MODE_LIMITS } from '../../src/protocols/link/mode-governor.ts';
 import type { Completion, DwcpError } from '../../src/util/errors.ts';
@@ -121,16 +122,22 @@ export class SimAgents {
     return this.#nodes.get(host.name) ?? null;
   }
 
+  /** The peers in a host's configuration. */
+  peersOf(host: SimHost): readonly PeerAddress[] {
+    const { strangers } = this.#options;
+    return this.world.hosts
+      .filter((other) => other !== host)
+      .filter(({ name }) => !strangers.includes(name) && !strangers.includes(host.name))
+      .map(({ name }) => ({ id: name, host: name, port: CONTROL_PORT }));
+  }
+
   /** Starts a host's agent, initially and after each crash. */
   boot(host: SimHost): void {
     const { world } = this;
     const guests = this.guests(host);
     const { streams, windowBytes, chunkBytes, modeRules, protocols, voters, strangers, onLog } =
       this.#options;
-    const peers = world.hosts
-      .filter((other) => other !== host)
-      .filter(({ name }) => !strangers.includes(name) && !strangers.includes(host.name))
-      .map(({ name }) => ({ id: name, host: name, port: CONTROL_PORT }));
+    const peers = this.peersOf(host);
     const hypervisors = new Map<GuestKind, Hypervisor>([
       ['memory', new MemoryHypervisorModel(guests)],
       ['qemu', simQemuHypervisor(guests)],
@@ -148,6 +155,15 @@ export class SimAgents {
       fails: () => this.#options.failsRecord(host),
       onError: () => this.hurt.add(host),
       onStep: (step) => this.#options.onRecord(host, step),
+    });
+    const bulk = simBulk({
+      tcp,
+      host,
+      sockets,
+      observers: [ledger, landings],
+      seals,
+      caches: (name) => this.#caches.get(name) ?? null,
+      rttUs: (peer) => this.#roundTrip(host.name, peer),
     });
     spawnNode(
       host.actorHost(),
@@ -189,15 +205,7 @@ export class SimAgents {
         notary: simNotary(host.name),
         figures: () => FIGURES,
         control: simControl(tcp, host),
-        bulk: simBulk({
-          tcp,
-          host,
-          sockets,
-          observers: [ledger, landings],
-          seals,
-          caches: (name) => this.#caches.get(name) ?? null,
-          rttUs: (peer) => this.#roundTrip(host.name, peer),
-        }),
+        bulk,
         hypervisors,
         vms: { ...this.#options.vms(host), domains: driver?.domains },
         cpuUsedUs: () => 0,
@@ -211,7 +219,7 @@ export class SimAgents {
         if (!started.ok) return this.#exit(host, started.error);
         this.#nodes.set(host.name, started.value);
         this.#watch(started.value);
-        this.#options.onStarted(host, started.value);
+        this.#options.onStarted(host, started.value, bulk);
         this.#watchModes(started.value);
       },
     );

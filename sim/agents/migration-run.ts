@@ -11,6 +11,7 @@ import { NeedlessPause } from '../checkers/qemu/needless-pause.ts';
 import { type SettledView, unsettled } from '../checkers/settled.ts';
 import { SimRamFile } from '../hypervisor/direct/ram-file.ts';
 import { installDisk, maybeSnapshot } from '../hypervisor/disk/operator.ts';
+import { TrueImageRecords } from '../hypervisor/disk/true-records.ts';
 import type { GuestProcess } from '../hypervisor/guest-process.ts';
 import type { AllowsFault, QemuFault } from '../hypervisor/qemu/faults.ts';
 import type { SimHost } from '../world/host.ts';
@@ -60,6 +61,7 @@ export class MigrationRun {
   readonly agents: SimAgents;
   readonly oneRunner: OneRunner;
   readonly guestWrites: GuestWrites;
+  readonly imageRecords: TrueImageRecords;
   /** Null unless this world has only QEMU faults. */
   readonly needlessPause: NeedlessPause | null;
   /** The name of the current VM in each slot. */
@@ -99,9 +101,9 @@ export class MigrationRun {
       (fault === favoured ? 'often' : true);
     const mayTrust = !this.#hasDisk && !this.#hasSharedRam;
     const encryption = mayTrust && has('trusted network', options.hasTrustedNetwork) ? 'off' : 'on';
-    const onStarted: AgentOptions['onStarted'] = (host, node) => {
+    const onStarted: AgentOptions['onStarted'] = (host, node, bulk) => {
       node.ownership.onChange((_, now) => this.heldCopies.applied(now));
-      options.onStarted?.(host, node);
+      options.onStarted?.(host, node, bulk);
     };
     this.agents = new SimAgents(world, {
       failsRecord,
@@ -119,6 +121,7 @@ export class MigrationRun {
     this.needlessPause = isQemuOnly ? new NeedlessPause(this.agents.log, copies) : null;
     this.oneRunner = new OneRunner(this.agents.log);
     this.guestWrites = new GuestWrites(this.agents.log);
+    this.imageRecords = new TrueImageRecords(world, this.agents.log);
     handleProcessFaults(this.agents);
   }
 

@@ -3,7 +3,7 @@ import type { SimEvent } from '../world/event-queue.ts';
 import type { SimHost } from '../world/host.ts';
 
 /** The start of simulated calendars, so that a wall-clock time is never mistaken for monotonic time. */
-const WALL_EPOCH_MS = 1_700_000_000_000;
+export const WALL_EPOCH_MS = 1_700_000_000_000;
 const PPM = 1_000_000;
 
 /**

@@ -6,18 +6,15 @@
 import { HOLD_PROBES } from '../agents/holds.ts';
 import type { MigrationInput, MigrationOptions } from '../agents/migration-options.ts';
 import { MigrationRun, SLOTS } from '../agents/migration-run.ts';
-import { checkers } from '../checkers/checkers.ts';
-import { frozenTooEarly } from '../checkers/qemu/devices-left.ts';
+import { migrationCheckers } from '../checkers/migration.ts';
 import { lostVms, unsettled } from '../checkers/settled.ts';
-import { TrueImageRecords } from '../hypervisor/disk/true-records.ts';
 import { QEMU_FAULTS } from '../hypervisor/qemu/faults.ts';
 import { nodeState } from '../viewer/node-state.ts';
 import type { ClientCall } from '../world/clients.ts';
 import type { LabelledStream } from '../world/decisions.ts';
 import type { FaultKind } from '../world/fault-plan.ts';
 import type { SimHost } from '../world/host.ts';
-import type { Run, Scenario } from '../world/scenario.ts';
-import type { Checker } from '../world/violation.ts';
+import type { Scenario } from '../world/scenario.ts';
 import type { World } from '../world/world.ts';
 
 export type { MigrationInput, MigrationOptions };
@@ -71,16 +68,6 @@ export function migrationScenario(change: MigrationOptions = {}): Scenario<Migra
     runs.set(world, run);
     return run;
   };
-  const records = new WeakMap<MigrationRun, TrueImageRecords>();
-  const recordsOf = (run: MigrationRun): TrueImageRecords => {
-    const known = records.get(run) ?? new TrueImageRecords(run.agents.world, run.agents.log);
-    records.set(run, known);
-    return known;
-  };
-  const rule = (
-    name: string,
-    look: (run: MigrationRun) => string | null,
-  ): Checker<Run<MigrationInput>> => checkers.invariant(name, ({ world }) => look(runOf(world)));
   return {
     name: change.name ?? 'migration',
     depth: 'whole agents',
@@ -103,23 +90,11 @@ export function migrationScenario(change: MigrationOptions = {}): Scenario<Migra
     faults: MODELS.flat(),
     models: MODELS,
     faultyHostsMax: 3,
-    checkers: [
-      rule('one-runner', (run) => run.oneRunner.look()?.message ?? null),
-      rule('guest-writes', (run) => run.guestWrites.look()?.message ?? null),
-      rule('held-copies', (run) => run.heldCopies.look()),
-      rule('image-records', (run) => recordsOf(run).look()),
-      rule('devices-left', (run) => frozenTooEarly(run.agents.log)),
-      rule('needless-pause', (run) => run.needlessPause?.look(run.agents.world.nowUs) ?? null),
-      rule('ledger', (run) => run.agents.ledger.finding),
-      rule('landings', (run) => run.agents.landings.look()?.message ?? null),
-      rule('nonces', (run) => run.agents.nonces.look()?.message ?? null),
-      rule('mode-changes', (run) => run.agents.modeChanges.look()?.message ?? null),
-      checkers.ownership(({ world }) => runOf(world).agents.log.intervals),
-    ],
+    checkers: migrationCheckers(runOf),
     progressed: ({ world }) => {
       const run = runOf(world);
       if (!run.progressed()) return false;
-      const untrue = recordsOf(run).lookWhenHealed();
+      const untrue = run.imageRecords.lookWhenHealed();
       if (untrue !== null) world.violate('image-records', untrue);
       return true;
     },

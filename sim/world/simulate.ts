@@ -6,6 +6,7 @@ import { type DecisionLog, Decisions, type ReplayFit } from './decisions.ts';
 import type { SimEvent } from './event-queue.ts';
 import { type FaultKind, type FaultPlan, faultKinds } from './fault-plan.ts';
 import { Faults } from './faults.ts';
+import { isAsync, PromiseGuard } from './promises.ts';
 import type { Run, Scenario, Timing } from './scenario.ts';
 import type { Violation } from './violation.ts';
 import type { Witness } from './witness.ts';
@@ -113,6 +114,7 @@ export function simulate<I, O>(
   options: SimulateOptions,
 ): SimulationResult {
   const startedMs = performance.now();
+  using promises = isAsync(scenario) ? null : new PromiseGuard();
   const configuration = configure(scenario, options);
   const { hosts, plan, workload, timing } = configuration;
   const world = new World({
@@ -125,6 +127,8 @@ export function simulate<I, O>(
     onEvent: options.onEvent ?? null,
     witness: options.witness ?? null,
   });
+  promises?.reportTo(world);
+  using _loop = isAsync(scenario) ? scenario.openEventLoop(world, timing) : null;
   const rules = scenario.clients ?? NO_CLIENTS;
   const clients = new Clients<I, O>(world, workload, rules as NonNullable<typeof scenario.clients>);
   const run: Run<I, O> = { world, clients };
@@ -147,7 +151,8 @@ export function simulate<I, O>(
   if (world.violation === null) unrecoverable = demandProgress(scenario, run, faults, timing);
   if (world.violation === null) world.audit();
   // The hash also covers the verdict and the final state.
-  world.hash.value([world.violation, scenario.finalState?.(run) ?? null]);
+  const finalState = scenario.finalState?.(run) ?? null;
+  world.hash.value([world.violation, finalState]);
   for (const host of world.hosts) world.hash.value(host.disk.durableState());
   return {
     scenario: scenario.name,

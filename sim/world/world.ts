@@ -51,6 +51,8 @@ export class World {
    */
   readonly freezesMessages: boolean;
   readonly witness: Witness | null;
+  /** Runs one event. A simulation of asynchronous code also runs the promise jobs that follow. */
+  perform: (event: SimEvent) => unknown = (event) => event.run(event);
   readonly #queue = new EventQueue();
   readonly #names = new Map<string, SimHost>();
   readonly #onEvent: ((event: SimEvent, rolling: number) => void) | null;
@@ -216,7 +218,7 @@ export class World {
     this.#onEvent?.(event, this.hash.rolling);
     this.witness?.begins(event, this);
     try {
-      const returned: unknown = event.run(event);
+      const returned = this.perform(event);
       // Fast path: nearly every event returns nothing.
       if (returned !== undefined) assertNoPromise(returned, event);
     } catch (error) {

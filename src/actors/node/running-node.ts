@@ -16,8 +16,6 @@ import type {
   GuestStatus,
   Maintenance,
   MigrateOptions,
-  MigrationProgress,
-  MigrationReceipt,
   MigrationSession,
   MigrationStatus,
   MoveCheck,
@@ -30,10 +28,6 @@ import type {
   Vms,
 } from '../../api.ts';
 import { NODE_DEFAULTS } from '../../api.ts';
-import type { Credentials } from '../../identity/credentials.ts';
-import { expiriesOf, expiringSoon } from '../../identity/expiry.ts';
-import type { Renewal } from '../../identity/online/renewal.ts';
-import { watchRevoked } from '../../identity/revocation-watch.ts';
 import type { DomainHandle, Domains } from '../../ports/domains.ts';
 import type { Expiry } from '../../ports/expiry.ts';
 import type { SharedState } from '../../ports/group/shared-state.ts';
@@ -46,7 +40,7 @@ import type { ModePolicy } from '../../protocols/link/mode-governor.ts';
 import type { VmOwnership } from '../../protocols/ownership/types.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
 import { accept } from '../../util/input/form.ts';
-import { type CallOptions, OpenCalls, whenGivenUp } from '../../util/open-calls.ts';
+import { type CallOptions, OpenCalls } from '../../util/open-calls.ts';
 import { complete } from '../../util/promised.ts';
 import type { EmbedderServices } from '../embedder/services.ts';
 import type { ListeningPorts } from '../link/spawn.ts';
@@ -56,17 +50,41 @@ import type { LinkForecasts } from '../placement/link-forecasts.ts';
 import { domainsFacade, VmsFacade } from '../placement/vms/facade.ts';
 import type { NodeFlags } from '../rollout/flags.ts';
 import { offerAdminChannel } from './admin-channel.ts';
+import type { HostIdentity } from './host-identity.ts';
 import { acceptBandwidth, acceptGuestName, acceptMigrateOptions, linkMode } from './limits.ts';
+import { startMigration } from './migration-session.ts';
 import type { NodeMessage } from './node.ts';
 import { notNow } from './operator/commands.ts';
-import { endingTogether } from './shared-cgroup.ts';
 import type { SpawnedNode } from './spawn.ts';
-import type { NodeParts } from './start.ts';
 import { peerStatus } from './view.ts';
 
-const WARN_EVERY_MS = 86_400_000;
 /** How often `ready()` checks its conditions. It must poll, because not all of them emit events. */
 const READY_LOOK_MS = 100;
+
+export type RunningOptions = Pick<
+  StartNodeOptions,
+  'id' | 'peers' | 'dataDir' | 'qemu' | 'directUnderKvm' | 'linkMode' | 'logger'
+>;
+
+/** What differs between a real and a simulated node. */
+export interface RunningParts {
+  readonly random: Random;
+  readonly bulk: BulkTransport;
+  readonly identity: HostIdentity;
+  /** Stops the actors and closes their I/O. */
+  readonly close: () => Promise<void>;
+  /** Lets the simulator start a model in place of the process that `handle` describes. */
+  readonly substituteGuest?: (handle: GuestHandle) => GuestHandle;
+  /** Sees each exception of the embedder's code that the node survives. */
+  readonly onException?: (error: DwcpError) => void;
+}
+
+interface Facades {
+  readonly state: SharedState;
+  readonly flags: NodeFlags;
+  readonly forecasts: LinkForecasts;
+  readonly embedder: EmbedderServices;
+}
 
 export class RunningNode implements DwcpNode {
   readonly id: string;
@@ -82,31 +100,14 @@ export class RunningNode implements DwcpNode {
   readonly documents: DwcpNode['documents'];
   readonly streams: DwcpNode['streams'];
   readonly events$: Observable<NodeEvent>;
-  readonly #options: StartNodeOptions;
-  readonly #random: Random;
-  readonly #bulk: BulkTransport;
-  readonly #credentials: Credentials;
-  readonly #sharedGroup: () => string | null;
-  #renewal: Renewal | undefined;
-  #endWatch: () => void = () => {};
+  readonly #options: RunningOptions;
   readonly #node: SpawnedNode;
-  readonly #close: () => Promise<void>;
+  readonly #parts: RunningParts & Facades;
   readonly #calls: OpenCalls = new OpenCalls();
   #stopped: Promise<void> | null = null;
 
-  constructor(
-    options: StartNodeOptions,
-    parts: NodeParts & {
-      readonly credentials: Credentials;
-      readonly forecasts: LinkForecasts;
-      readonly embedder: EmbedderServices;
-    },
-    node: SpawnedNode,
-    close: () => Promise<void>,
-    flags: NodeFlags,
-    state: SharedState,
-  ) {
-    this.state = state;
+  constructor(options: RunningOptions, node: SpawnedNode, parts: RunningParts & Facades) {
+    this.state = parts.state;
     this.id = options.id;
     this.address = node.ports;
     this.placement = new PlacementFacade(node, parts.forecasts, this.#calls);
@@ -116,16 +117,13 @@ export class RunningNode implements DwcpNode {
     this.domains = domainsFacade(node.commands, this.#calls);
     this.events$ = node.view.events$.asObservable();
     this.recovery = node.recovery.face(this.#calls);
-    this.flags = flags.face(this.#calls);
+    this.flags = parts.flags.face(this.#calls);
     this.#options = options;
-    this.#random = parts.random;
-    this.#bulk = parts.bulk;
-    this.#credentials = parts.credentials;
-    this.#sharedGroup = parts.sharedGroup;
     this.#node = node;
-    this.#close = () => parts.embedder.stop().then(close);
+    this.#parts = parts;
     const onException = (error: DwcpError): void => {
       options.logger?.error({ err: error }, error.message);
+      parts.onException?.(error);
       node.view.events$.next({ type: 'fault', error });
     };
     const embedder = parts.embedder.start({ node: this, calls: this.#calls, onException });
@@ -151,12 +149,12 @@ export class RunningNode implements DwcpNode {
     return ready.finally(() => looking.unsubscribe());
   }
 
-  adopt(handle: GuestHandle | DomainHandle, options: CallOptions = {}): Promise<string> {
-    if ('domain' in handle) {
-      const adopt = (done: Completion<void>) =>
-        this.#node.commands.adoptDomain(handle.domain, done);
-      return this.#calls.begin(adopt, options).then(() => handle.name);
+  adopt(guest: GuestHandle | DomainHandle, options: CallOptions = {}): Promise<string> {
+    if ('domain' in guest) {
+      const adopt = (done: Completion<void>) => this.#node.commands.adoptDomain(guest.domain, done);
+      return this.#calls.begin(adopt, options).then(() => guest.name);
     }
+    const handle = this.#parts.substituteGuest?.(guest) ?? guest;
     const { dataDir, qemu, directUnderKvm } = this.#options;
     const managed = this.#node.view.guests.get(handle.name);
     if (managed !== undefined && handle.declareAgain?.({ dataDir, pid: managed.pid }) === true) {
@@ -201,43 +199,24 @@ export class RunningNode implements DwcpNode {
   }
 
   warnings(): readonly string[] {
-    return [
-      ...expiringSoon(this.#credentials),
-      ...(this.#renewal?.warnings() ?? []),
-      ...endingTogether(this.#sharedGroup()),
-    ];
+    return this.#parts.identity.warnings();
   }
 
   expiries(): readonly Expiry[] {
-    return expiriesOf(this.#credentials);
+    return this.#parts.identity.expiries();
   }
 
   contentCache(): ContentCacheCounters | null {
-    return this.#bulk.contentCache();
+    return this.#parts.bulk.contentCache();
   }
 
   owners(): readonly VmOwner[] {
     return this.#node.ownership.list().map(vmOwner);
   }
 
-  migrate(
-    guestName: string,
-    { signal, timeoutMs, ...options }: MigrateOptions & CallOptions,
-  ): MigrationSession {
-    const ids = newMigrationId(this.#random);
-    const { migrationId } = ids;
-    const { view, commands } = this.#node;
-    const progress$: Observable<MigrationProgress> = view.progressOf(migrationId).asObservable();
-    const cancel = (): void => void this.cancel(migrationId).catch(() => {});
-    const moved = this.#calls.begin<MigrationReceipt>((answer) => {
-      commands.migrate(guestName, options, answer, ids);
-    });
-    const done = cancelled(moved, { signal, timeoutMs }, cancel);
-    // A refused migration never starts, so nothing else would complete `progress$`, and its
-    // subscribers would hang.
-    done.catch(() => view.complete(migrationId));
-    const cutover = (): Promise<void> => this.cutover(migrationId);
-    return { id: migrationId, progress$, done, held: whenHeld(progress$, done), cutover, cancel };
+  migrate(guestName: string, options: MigrateOptions & CallOptions): MigrationSession {
+    const parts = { node: this.#node, calls: this.#calls, random: this.#parts.random };
+    return startMigration(parts, guestName, options);
   }
 
   checkMove(
@@ -247,7 +226,7 @@ export class RunningNode implements DwcpNode {
     const command = (done: Completion<MoveCheck>): NodeMessage => ({
       type: 'dryRun',
       step: 'begin',
-      id: newMigrationId(this.#random).migrationId,
+      id: newMigrationId(this.#parts.random).migrationId,
       guestName: acceptGuestName(guestName),
       options: acceptMigrateOptions(options),
       linkBytesPerSec: this.#node.placement.rates.expected(options.to),
@@ -305,38 +284,8 @@ export class RunningNode implements DwcpNode {
   }
 
   reloadIdentity(): void {
-    this.#credentials.reload();
+    this.#parts.identity.reload();
     this.#node.view.events$.next({ type: 'identity', read: 'all' });
-  }
-
-  /**
-   * Logs the node's warnings, such as an expiring certificate, once a day, and reloads the
-   * certificate revocation files when they change.
-   */
-  watchIdentity(renewal?: Renewal): void {
-    this.#renewal = renewal;
-    const warn = (): void => {
-      for (const warning of this.warnings()) this.#options.logger?.warn(warning);
-    };
-    warn();
-    const timer = setInterval(warn, WARN_EVERY_MS);
-    timer.unref();
-    const endWatch = this.#watchRevoked();
-    this.#endWatch = () => {
-      clearInterval(timer);
-      endWatch();
-      renewal?.stop();
-    };
-  }
-
-  #watchRevoked(): () => void {
-    const { events$ } = this.#node.view;
-    return watchRevoked(this.#credentials, (error) => {
-      if (error === null) return events$.next({ type: 'identity', read: 'revoked' });
-      const what = 'the changed revocation list is invalid; the previous one stays in use';
-      this.#options.logger?.error({ err: error }, what);
-      events$.next({ type: 'fault', error });
-    });
   }
 
   stop(): Promise<void> {
@@ -357,12 +306,13 @@ export class RunningNode implements DwcpNode {
   }
 
   async #stop(): Promise<void> {
-    this.#endWatch();
+    this.#parts.identity.stopWatching();
     const what = `node "${this.id}" was stopped`;
     const hint =
       'Its VMs keep running. Migrations continue or are aborted when the node starts again.';
     this.#calls.close(new DwcpError('ERR_DWCP_CLOSED', what, { hint }));
-    await this.#close();
+    await this.#parts.embedder.stop();
+    await this.#parts.close();
     this.#node.view.close();
   }
 
@@ -371,40 +321,6 @@ export class RunningNode implements DwcpNode {
       if (this.#node.actor.tell(message(done)) !== 'accepted') done(failed(notNow(this.id)));
     }, options);
   }
-}
-
-/**
- * Waits for a migration, and cancels it if the caller's signal aborts or its timeout expires. The
- * migration's real outcome is still returned, because the cancellation may come too late.
- */
-async function cancelled<T>(
-  moved: Promise<T>,
-  options: CallOptions,
-  cancel: () => void,
-): Promise<T> {
-  let reason: DwcpError | null = null;
-  const stopWaiting = whenGivenUp(options, (error) => {
-    reason = error;
-    cancel();
-  });
-  try {
-    return await moved;
-  } catch (error) {
-    const isOurs = error instanceof DwcpError && error.code === 'ERR_DWCP_CANCELLED';
-    throw isOurs ? (reason ?? error) : error;
-  } finally {
-    stopWaiting();
-  }
-}
-
-function whenHeld(progress$: Observable<MigrationProgress>, done: Promise<unknown>): Promise<void> {
-  const held = new Promise<void>((resolve, reject) => {
-    progress$.subscribe(({ hold }) => hold?.isHolding && resolve());
-    done.then(() => resolve(), reject);
-  });
-  // Most callers never look at this promise, and get the same error from `done`.
-  held.catch(() => {});
-  return held;
 }
 
 function vmOwner({ vm, owner, epoch, migration }: VmOwnership): VmOwner {

@@ -17,25 +17,21 @@ import type { SnapshotDigest } from '../../protocols/consensus/application.ts';
 import { processCpuUs } from '../../system/cpu.ts';
 import { linkSamples } from '../../system/link-samples.ts';
 import { lastAddressOf, resolveHost } from '../../transports/host-names.ts';
+import { FileShelf } from '../../transports/state/file-shelf.ts';
 import type { SharedPortService } from '../../transports/tls-control.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { promised } from '../../util/promised.ts';
-import { EmbedderServices } from '../embedder/services.ts';
 import { createNactHost } from '../host/nact-host.ts';
-import type { ActorHost } from '../host/system.ts';
 import { rdmaPlan } from '../link/rdma.ts';
 import { encryptionPolicy } from '../link/seal.ts';
 import type { PbftParts } from '../pbft/options.ts';
-import { forecastActor, LinkForecasts } from '../placement/link-forecasts.ts';
 import type { HostCapacity } from '../placement/own-facts.ts';
-import { PROTOCOLS } from '../protocols.ts';
-import { NodeFlags } from '../rollout/flags.ts';
 import { StateCarrier } from '../sync/state/carrier.ts';
-import { StateFacade } from '../sync/state/facade.ts';
+import { NodeAssembly } from './assembly.ts';
+import { IdentityOnDisk } from './host-identity.ts';
 import { acceptNodeOptions } from './limits.ts';
 import type { Hypervisors } from './recovery.ts';
 import { loadRenewal } from './renewal.ts';
-import { RunningNode } from './running-node.ts';
 import { type SpawnedNode, spawnNode } from './spawn.ts';
 
 /** All I/O interfaces that a node depends on. `real-parts.ts` has the production versions. */
@@ -97,12 +93,11 @@ export async function startNodeFrom(said: StartNodeOptions, parts: NodeParts): P
   warnOfTrust(options);
   const raftLog = parts.makeRaftLog(options.dataDir);
   const pbft = parts.makePbft(options.dataDir);
-  const state = new StateFacade(options.dataDir);
+  let assembly: NodeAssembly | undefined;
   const carrier = new StateCarrier(options.dataDir);
   const halt = new HaltSignal();
   const close = async (): Promise<void> => {
-    await shutdown(host);
-    await state.close();
+    await assembly?.close();
     await carrier.state.close();
     parts.bulk.close();
     await raftLog.close();
@@ -112,10 +107,12 @@ export async function startNodeFrom(said: StartNodeOptions, parts: NodeParts): P
   try {
     const rdma = rdmaPlan(options, parts.rdmaAbsent);
     const renewal = await loadRenewal(options, credentials);
-    const flags = new NodeFlags(options.id);
-    const embedder = new EmbedderServices(options);
-    const own = [flags.protocol, state.protocol, carrier.state.protocol, ...embedder.protocols];
-    const protocols = [...PROTOCOLS, ...own];
+    assembly = new NodeAssembly(options, {
+      host,
+      stateStore: new FileShelf(join(options.dataDir, 'state')),
+      linkSamples: linkSamples(join(options.dataDir, 'links')),
+    });
+    const protocols = [...assembly.protocols, carrier.state.protocol];
     const node = await promised<SpawnedNode>((done) => {
       // If a migrated VM's memory or disks differ from the source's, log that as an error, so that
       // it shows at every log level.
@@ -146,12 +143,12 @@ export async function startNodeFrom(said: StartNodeOptions, parts: NodeParts): P
     });
     if (halt.error !== null) throw halt.error;
     parts.onSpawned?.(node);
-    const forecasts = new LinkForecasts(node.view, linkSamples(join(options.dataDir, 'links')));
-    host.spawn(forecastActor(forecasts));
-    const given = { ...parts, credentials, forecasts, embedder };
-    const running = new RunningNode(options, given, node, close, flags, state);
+    const identity = new IdentityOnDisk(credentials, parts.sharedGroup);
+    const { random, bulk } = parts;
+    const running = assembly.start(node, { random, bulk, identity, close });
     halt.listener = (error) => running.halt(error);
-    running.watchIdentity(renewal?.start(node, () => running.reloadIdentity()));
+    const renewing = renewal?.start(node, () => running.reloadIdentity());
+    identity.watch(node.view, logger, renewing);
     return running;
   } catch (error) {
     await close();
@@ -226,8 +223,4 @@ async function openNode(said: StartNodeOptions, parts: NodeParts): Promise<Opene
     parts.bulk.close();
     throw error;
   }
-}
-
-function shutdown(host: ActorHost): Promise<void> {
-  return new Promise((resolve) => host.shutdown(resolve));
 }

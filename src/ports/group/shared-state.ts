@@ -135,3 +135,14 @@ export interface StateShelf {
   /** Atomically makes this version, whose chunks are all stored, the state's current version. */
   commit(manifest: StateManifest, done: Completion<void>): void;
 }
+
+/** A shelf, together with the operations on whole states that the public API needs. */
+export interface StateStore extends StateShelf {
+  write(state: StateName, bytes: Uint8Array): Promise<StateManifest>;
+  read(state: StateName): Promise<Uint8Array | null>;
+  list(): Promise<readonly StateManifest[]>;
+  remove(state: StateName): Promise<void>;
+  clear(): Promise<void>;
+  /** Resolves when all pending writes have finished. Close the transfers first. */
+  settled(): Promise<void>;
+}

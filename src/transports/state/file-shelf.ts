@@ -11,7 +11,7 @@ import {
   STATE_LIMITS,
   type StateManifest,
   type StateName,
-  type StateShelf,
+  type StateStore,
 } from '../../ports/group/shared-state.ts';
 import type { BulkLink } from '../../ports/transport.ts';
 import { type Completion, DwcpError } from '../../util/errors.ts';
@@ -20,7 +20,7 @@ import { shelfError } from './chunk-file.ts';
 import { landChunk, serveChunk } from './chunk-transfer.ts';
 import { ifMissing, StateFolder } from './state-folder.ts';
 
-export class FileShelf implements StateShelf {
+export class FileShelf implements StateStore {
   readonly #root: string;
   readonly #transfers = new Set<Promise<unknown>>();
   #last: Promise<unknown> = Promise.resolve();
@@ -86,7 +86,6 @@ export class FileShelf implements StateShelf {
     return this.#inTurn(() => rm(this.#root, { recursive: true, force: true }));
   }
 
-  /** Resolves when all pending writes have finished. Close the transfers first. */
   async settled(): Promise<void> {
     await Promise.all([this.#last, ...this.#transfers]);
   }

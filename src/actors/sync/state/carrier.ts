@@ -3,7 +3,9 @@
  * applications for their own data. Snapshots use a separate namespace, so applications never see
  * them.
  */
+import { join } from 'node:path';
 import type { OpenRaftLog, SnapshotCarrier } from '../../../ports/group/raft-log.ts';
+import { FileShelf } from '../../../transports/state/file-shelf.ts';
 import { type Completion, succeeded } from '../../../util/errors.ts';
 import { complete } from '../../../util/promised.ts';
 import { StateFacade } from './facade.ts';
@@ -13,7 +15,7 @@ export class StateCarrier implements SnapshotCarrier {
   #deliveries = 0;
 
   constructor(dataDir: string) {
-    this.state = new StateFacade(dataDir, 'catch-up');
+    this.state = new StateFacade(new FileShelf(join(dataDir, 'catch-up')), 'catch-up');
   }
 
   /**

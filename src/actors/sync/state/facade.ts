@@ -2,7 +2,6 @@
  * The public API for sending large named blobs ("states") to other hosts. It validates arguments,
  * and wraps the file store and the transfer actor in promises.
  */
-import { join } from 'node:path';
 import {
   type PublishOptions,
   type SharedState,
@@ -11,10 +10,10 @@ import {
   type StateName,
   type StateProgress,
   type StateReceipt,
+  type StateStore,
   type StateSummary,
 } from '../../../ports/group/shared-state.ts';
 import { storedBytesOf } from '../../../protocols/sync/state/types.ts';
-import { FileShelf } from '../../../transports/state/file-shelf.ts';
 import { assert } from '../../../util/assert.ts';
 import { DwcpError, failed, succeeded } from '../../../util/errors.ts';
 import { accept } from '../../../util/input/form.ts';
@@ -34,13 +33,13 @@ export class StateFacade implements SharedState {
    * The transfer actor's registration, which the host uses to spawn it and route messages to it.
    */
   readonly protocol: Protocol;
-  readonly #shelf: FileShelf;
+  readonly #shelf: StateStore;
   readonly #calls = new OpenCalls();
   readonly #publishing = new Set<string>();
   #spawned: { readonly actor: ActorRef<StateNews>; readonly parts: ProtocolParts } | null = null;
 
-  constructor(dataDir: string, space: StateSpace = 'state') {
-    this.#shelf = new FileShelf(join(dataDir, space));
+  constructor(shelf: StateStore, space: StateSpace = 'state') {
+    this.#shelf = shelf;
     this.protocol = {
       prefix: space,
       spawn: (host, parts) => {

@@ -1,0 +1,198 @@
+/** One world of `simulateCluster`: a shipped node on every host, with the embedder's agent on top. */
+import { RestartNeeded } from '../../src/actors/consensus/cluster-errors.ts';
+import { NodeAssembly } from '../../src/actors/node/assembly.ts';
+import type { HostIdentity } from '../../src/actors/node/host-identity.ts';
+import type { RunningNode } from '../../src/actors/node/running-node.ts';
+import type { SpawnedNode } from '../../src/actors/node/spawn.ts';
+import type { Protocol } from '../../src/actors/protocols.ts';
+import { type DwcpNode, NODE_DEFAULTS, type StartNodeOptions } from '../../src/api.ts';
+import type { BulkTransport } from '../../src/ports/transport.ts';
+import { DwcpError } from '../../src/util/errors.ts';
+import { SimAgents } from '../agents/agents.ts';
+import { randomOf } from '../agents/group.ts';
+import { handleProcessFaults } from '../agents/process-faults.ts';
+import { GuestWrites } from '../checkers/guest-writes.ts';
+import { HeldCopies } from '../checkers/held-copies.ts';
+import type { MigrationWatch } from '../checkers/migration.ts';
+import { OneRunner } from '../checkers/one-runner.ts';
+import { NeedlessPause } from '../checkers/qemu/needless-pause.ts';
+import { SimEventLoop } from '../event-loop/event-loop.ts';
+import { randomFraction } from '../event-loop/substitutes.ts';
+import { after } from '../event-loop/timers.ts';
+import { TrueImageRecords } from '../hypervisor/disk/true-records.ts';
+import type { SimHost } from '../world/host.ts';
+import type { Timing } from '../world/scenario.ts';
+import type { World } from '../world/world.ts';
+import { ClusterGuests } from './guests.ts';
+import type { ClusterScenario } from './options.ts';
+import { Requests } from './requests.ts';
+import { Settling } from './settling.ts';
+import { SimStateStore } from './state-store.ts';
+
+/** The fields beyond `ClusterScenario` serve dwcp's own tests. */
+export interface RunOptions extends ClusterScenario {
+  readonly actorsOf?: (host: string) => StartNodeOptions['actors'];
+  readonly onRun?: (run: ClusterRun) => void;
+}
+
+/** A simulated host has no certificates. */
+const NO_CERTIFICATES: HostIdentity = {
+  warnings: () => [],
+  expiries: () => [],
+  reload: () => {},
+  stopWatching: () => {},
+};
+const NO_LINK_SAMPLES = { read: () => [], add: () => {} };
+
+interface Started {
+  readonly node: RunningNode;
+  /** Aborted when the node stops. */
+  readonly signal: AbortSignal;
+}
+
+export class ClusterRun implements MigrationWatch {
+  readonly loop: SimEventLoop;
+  readonly agents: SimAgents;
+  readonly settling: Settling;
+  readonly oneRunner: OneRunner;
+  readonly guestWrites: GuestWrites;
+  readonly heldCopies: HeldCopies = new HeldCopies();
+  readonly imageRecords: TrueImageRecords;
+  readonly needlessPause: NeedlessPause | null;
+  readonly #options: RunOptions;
+  readonly #guests: ClusterGuests;
+  readonly #requests: Requests;
+  readonly #stateStores: readonly SimStateStore[];
+  readonly #assemblies = new Map<SimHost, NodeAssembly>();
+  readonly #started = new Map<SimHost, Started>();
+  #isSetUp = false;
+
+  constructor(world: World, options: RunOptions, timing: Timing) {
+    this.#options = options;
+    const agents = new SimAgents(world, {
+      resumeGraceMs: NODE_DEFAULTS.resumeGraceMs,
+      protocols: (host) => this.#assemble(host),
+      vms: (host) => this.#guests.vmPorts(host),
+      onStarted: (host, spawned, bulk) => this.#startNode(host, spawned, bulk),
+      onExit: (host, error) => this.#exited(host, error),
+    });
+    this.agents = agents;
+    this.oneRunner = new OneRunner(agents.log);
+    this.guestWrites = new GuestWrites(agents.log);
+    this.imageRecords = new TrueImageRecords(world, agents.log);
+    const isCalm = world.plan.faults.length === 0;
+    this.needlessPause = isCalm
+      ? new NeedlessPause(agents.log, (vm) => agents.processesOf(vm))
+      : null;
+    this.#guests = new ClusterGuests(agents, options.guests ?? {});
+    this.#requests = new Requests(agents, this.heldCopies);
+    this.#stateStores = world.hosts.map((host) => new SimStateStore(host));
+    handleProcessFaults(agents);
+    for (const host of world.hosts) host.whenCrashed(() => void this.#started.delete(host));
+    world.schedule(timing.setUpUs, 'phase', 'agents', null, () => this.#endSetUp());
+    const nodes = (): readonly DwcpNode[] => world.hosts.flatMap((host) => this.node(host) ?? []);
+    this.settling = new Settling({
+      agents,
+      requests: this.#requests,
+      nodes,
+      settled: options.settled,
+    });
+    options.onRun?.(this);
+    // Last, because it changes global state that only its disposal restores.
+    this.loop = new SimEventLoop(world);
+  }
+
+  /** Null while the host is down or starting, and after its node was stopped. */
+  node(host: SimHost): DwcpNode | null {
+    const started = this.#started.get(host);
+    return started === undefined || started.signal.aborted ? null : started.node;
+  }
+
+  leader(): SimHost | undefined {
+    return this.agents.world.hosts.find((host) => this.node(host)?.group().leader === host.name);
+  }
+
+  #assemble(host: SimHost): readonly Protocol[] {
+    const actors = this.#options.actorsOf?.(host.name) ?? this.#options.actors ?? [];
+    const assembly = new NodeAssembly(
+      { id: host.name, peers: this.agents.peersOf(host), dataDir: `/data/${host.name}`, actors },
+      {
+        host: host.actorHost(),
+        stateStore: this.#stateStores[host.index] as SimStateStore,
+        linkSamples: NO_LINK_SAMPLES,
+      },
+    );
+    this.#assemblies.set(host, assembly);
+    return assembly.protocols;
+  }
+
+  #startNode(host: SimHost, spawned: SpawnedNode, bulk: BulkTransport): void {
+    const assembly = this.#assemblies.get(host) as NodeAssembly;
+    const stopping = new AbortController();
+    this.#requests.watch(host, spawned);
+    this.#guests.started(host, spawned);
+    const node = assembly.start(spawned, {
+      random: randomOf(host),
+      bulk,
+      identity: NO_CERTIFICATES,
+      substituteGuest: (handle) => this.#guests.substitute(host, handle),
+      onException: (error) => {
+        if (this.#options.tolerateExceptions !== true) this.loop.fail('exception', error);
+      },
+      close: async () => {
+        this.settling.stopped(host);
+        stopping.abort();
+        await assembly.close();
+        bulk.close();
+      },
+    });
+    this.#started.set(host, { node, signal: stopping.signal });
+    if (this.#isSetUp) this.#startAgent(host);
+  }
+
+  #endSetUp(): void {
+    const { world } = this.agents;
+    const missing = this.#guests.notYetRunning();
+    if (missing !== null) {
+      return world.violate('set-up', `${missing} when the set-up ended: raise timing.setUpUs`);
+    }
+    this.#isSetUp = true;
+    for (const host of this.#started.keys()) this.#startAgent(host);
+  }
+
+  /** Starts the agent in an event of its host, which makes the host's process its own. */
+  #startAgent(host: SimHost): void {
+    const { node, signal } = this.#started.get(host) as Started;
+    const process = this.loop.processOf(host);
+    const sleep = (ms: number): Promise<void> =>
+      this.loop.timers.wait(after(ms), undefined, { signal });
+    const run = async (): Promise<void> => {
+      try {
+        await this.#options.agent(node, { sleep, random: () => randomFraction(process), signal });
+      } catch (error) {
+        if (!(signal.aborted && isCausedByStop(error))) this.loop.fail('agent', error);
+      }
+    };
+    host.after(0, 'agent', () => void run());
+  }
+
+  /** Acts as the service manager of an agent whose node has halted or could not start. */
+  #exited(host: SimHost, error: DwcpError): void {
+    const { agents } = this;
+    const started = this.#started.get(host);
+    const isRemoved = this.#requests.removed.has(host.name);
+    const mayRestart =
+      started === undefined || agents.hurt.has(host) || error instanceof RestartNeeded;
+    started?.node.halt(error);
+    if (error.code === 'ERR_DWCP_CORRUPT') this.settling.damaged(host, error);
+    if (isRemoved && error.code === 'ERR_DWCP_CONFIG') this.settling.stopped(host);
+    else if (mayRestart) host.after(0, 'exited', () => agents.restart(host));
+    else agents.world.violate('owner-halted', `${host.name}: ${error.message}`);
+  }
+}
+
+function isCausedByStop(error: unknown): boolean {
+  if (error instanceof DwcpError)
+    return ['ERR_DWCP_CLOSED', 'ERR_DWCP_CANCELLED'].includes(error.code);
+  return error instanceof Error && error.name === 'AbortError';
+}

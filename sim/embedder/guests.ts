@@ -1,0 +1,88 @@
+/** Starts the VMs of `simulateCluster`. Each is a small memory guest, whatever size was asked for. */
+import type { SpawnedNode } from '../../src/actors/node/spawn.ts';
+import type { Guest, GuestHandle } from '../../src/ports/hypervisor.ts';
+import type { VmPorts } from '../../src/ports/vms.ts';
+import { type Completion, DwcpError, failed } from '../../src/util/errors.ts';
+import { promised } from '../../src/util/promised.ts';
+import type { SimAgents } from '../agents/agents.ts';
+import { bootGuest } from '../agents/boot-guest.ts';
+import { NO_VM_PORTS } from '../agents/no-vm-ports.ts';
+import type { SimHost } from '../world/host.ts';
+
+const PAGE_COUNT = 16;
+const UNRECORDED = 'its agent ended before it had recorded it';
+
+export class ClusterGuests {
+  readonly #agents: SimAgents;
+  readonly #initial: Readonly<Record<string, readonly string[]>>;
+
+  constructor(agents: SimAgents, initial: Readonly<Record<string, readonly string[]>>) {
+    this.#agents = agents;
+    this.#initial = initial;
+  }
+
+  /** Call it for every new node. A host's first node starts the initial VMs. */
+  started(host: SimHost, node: SpawnedNode): void {
+    node.view.events$.subscribe((event) => {
+      if (event.type !== 'guest' || event.status === null) return;
+      const history = this.#agents.log.vm(event.guest);
+      if (history.lostBecause === UNRECORDED) history.lostBecause = null;
+    });
+    if (host.incarnation > 1) return;
+    for (const name of this.#initial[host.name] ?? []) {
+      node.adoption.adopt({ name, open: (done) => this.#boot(host, name, done) }, () => {});
+    }
+  }
+
+  /** Describes an initial VM that does not run, or that some host does not know yet. */
+  notYetRunning(): string | null {
+    const { world } = this.#agents;
+    for (const [owner, names] of Object.entries(this.#initial)) {
+      const { view } = this.#agents.node(world.hostNamed(owner)) ?? {};
+      const isKnown = (name: string): boolean =>
+        world.hosts.every((host) => this.#agents.node(host)?.ownership.get(name)?.owner === owner);
+      const late = names.find(
+        (name) => view?.guests.get(name)?.state !== 'running' || !isKnown(name),
+      );
+      if (late !== undefined) return `${late} was not yet running on ${owner}`;
+    }
+    return null;
+  }
+
+  /** The handle that `node.adopt` uses in place of the embedder's. */
+  substitute(host: SimHost, handle: GuestHandle): GuestHandle {
+    const { kind, name } = handle;
+    const check = (): void => {
+      if (kind !== 'memory') throw unsupported(name);
+      handle.check?.();
+    };
+    return { kind, name, check, open: () => promised((done) => this.#boot(host, name, done)) };
+  }
+
+  vmPorts(host: SimHost): VmPorts {
+    return {
+      ...NO_VM_PORTS,
+      check: (vm, { kind }) => (kind === 'memory' ? null : unsupported(vm)),
+      open: (vm, { kind }, done) =>
+        kind === 'memory' ? this.#boot(host, vm, done) : done(failed(unsupported(vm))),
+    };
+  }
+
+  #boot(host: SimHost, vm: string, done: Completion<Guest>): void {
+    const { log } = this.#agents;
+    const guests = this.#agents.guests(host);
+    guests.afterStart(() => {
+      const epoch = this.#agents.node(host)?.ownership.get(vm)?.epoch ?? 0;
+      log.restarts(vm);
+      // A restarted agent kills any guest that has no record yet.
+      log.vm(vm).lostBecause = UNRECORDED;
+      bootGuest(guests, { kind: 'memory', vm, pageCount: PAGE_COUNT, epoch }, done);
+    });
+  }
+}
+
+function unsupported(vm: string): DwcpError {
+  return new DwcpError('ERR_DWCP_UNSUPPORTED', `a simulated node cannot run "${vm}" in QEMU`, {
+    hint: 'Use a memory guest in the simulation.',
+  });
+}

@@ -1,0 +1,148 @@
+/**
+ * Decides when a healed cluster has settled: every node is back, every VM runs under its agent, and
+ * the embedder's own condition holds.
+ */
+import { inspect } from 'node:util';
+import type { DwcpNode } from '../../src/api.ts';
+import type { DwcpError } from '../../src/util/errors.ts';
+import type { SimAgents } from '../agents/agents.ts';
+import { type SettledView, unsettled } from '../checkers/settled.ts';
+import { GuestLog } from '../hypervisor/guest-log.ts';
+import type { SimHost } from '../world/host.ts';
+import type { ClusterScenario } from './options.ts';
+import type { Requests } from './requests.ts';
+
+const LOOK_EVERY_US = 100_000;
+
+interface SettlingParts {
+  readonly agents: SimAgents;
+  readonly requests: Requests;
+  readonly nodes: () => readonly DwcpNode[];
+  readonly settled: ClusterScenario['settled'];
+}
+
+export class Settling {
+  readonly #parts: SettlingParts;
+  /** The hosts whose node was stopped on purpose. */
+  readonly #stopped = new Set<SimHost>();
+  /** The migrations that were under way when the faults ended. Null until then. */
+  #oldMigrations: ReadonlySet<string> | null = null;
+  #isOver = false;
+  #problem = { checker: 'progress', message: '', cause: undefined as unknown };
+  /** Why the cluster cannot settle without an operator, or null. */
+  #unrecoverable: string | null = null;
+
+  constructor(parts: SettlingParts) {
+    this.#parts = parts;
+    for (const host of parts.agents.world.hosts) {
+      host.whenCrashed(() => void this.#stopped.delete(host));
+    }
+  }
+
+  stopped(host: SimHost): void {
+    this.#stopped.add(host);
+  }
+
+  /** A node has refused its data directory. That is expected only after a fault has damaged it. */
+  damaged(host: SimHost, error: DwcpError): void {
+    const { faults } = host.world.plan;
+    if (!faults.some(({ kind }) => kind === 'disk-bit-rot')) return;
+    this.#unrecoverable ??= `${host.name}: ${error.message}`;
+  }
+
+  /** The first call means that the faults have ended. */
+  isOver(): boolean {
+    if (this.#oldMigrations === null) this.#healed();
+    return this.#isOver;
+  }
+
+  /** For a run that did not settle: returns why it could not, or else fails it. */
+  verdict(): string | null {
+    if (this.#unrecoverable !== null) return this.#unrecoverable;
+    const { checker, message, cause } = this.#problem;
+    const details = cause === undefined ? null : new Error(message, { cause });
+    this.#parts.agents.world.violate(checker, `after the faults ended, ${message}`, details);
+    return null;
+  }
+
+  #healed(): void {
+    const guests = this.#parts.nodes().flatMap((node) => node.guests());
+    this.#oldMigrations = new Set(guests.flatMap(({ migrationId }) => migrationId ?? []));
+    this.#lookLater();
+  }
+
+  #lookLater(): void {
+    const { world } = this.#parts.agents;
+    world.schedule(
+      world.nowUs + LOOK_EVERY_US,
+      'settled?',
+      'observer',
+      null,
+      () => void this.#look(),
+    );
+  }
+
+  async #look(): Promise<void> {
+    const { agents } = this.#parts;
+    // The error of a failed disk asks the operator to restart the agent.
+    for (const host of agents.hurt) agents.restart(host);
+    const stuck = this.#missingNode() ?? unsettled(this.#view());
+    if (stuck !== null) this.#problem = { checker: 'progress', message: stuck, cause: undefined };
+    else this.#isOver = await this.#askEmbedder();
+    if (!this.#isOver) this.#lookLater();
+  }
+
+  async #askEmbedder(): Promise<boolean> {
+    const { nodes, settled = () => true } = this.#parts;
+    const note = (message: string, cause?: unknown): void => {
+      this.#problem = { checker: 'settled', message, cause };
+    };
+    if (this.#problem.checker !== 'settled') note('settled(nodes) never answered');
+    try {
+      if (await settled(nodes())) return true;
+      note('settled(nodes) never became true');
+    } catch (error) {
+      note(
+        `settled(nodes) kept throwing: ${error instanceof Error ? error.message : inspect(error)}`,
+        error,
+      );
+    }
+    return false;
+  }
+
+  #missingNode(): string | null {
+    const { agents, nodes } = this.#parts;
+    const expected = agents.world.hosts.filter((host) => !this.#stopped.has(host));
+    const down = expected.find((host) => agents.node(host) === null);
+    if (down !== undefined) return `the node of ${down.name} did not start`;
+    // The stopped nodes may have taken the quorum with them.
+    if (this.#stopped.size > 0) return null;
+    const leaderless = nodes().find((node) => node.group().leader === null);
+    return leaderless === undefined ? null : `${leaderless.id} has no leader`;
+  }
+
+  /** An agent may migrate forever, so a held migration, or one begun after healing, is in order. */
+  #view(): SettledView {
+    const { agents, requests } = this.#parts;
+    const viewOf = (host: string) => agents.node(agents.world.hostNamed(host))?.view;
+    const isMoving = (host: string, vm: string): boolean => {
+      const id = viewOf(host)?.guests.get(vm)?.migrationId ?? null;
+      return id !== null && (!this.#oldMigrations?.has(id) || viewOf(host)?.isHeld(id) === true);
+    };
+    const log = new GuestLog();
+    for (const [vm, history] of agents.log.vms)
+      if (!requests.givenUp.has(vm)) log.vms.set(vm, history);
+    return {
+      log,
+      copies: (vm) => {
+        const copies = agents.processesOf(vm);
+        const source = copies.find(({ host, isExecuting }) => isExecuting && isMoving(host, vm));
+        return source === undefined ? copies : [source];
+      },
+      isManaged: (host, vm) => {
+        const status = viewOf(host)?.guests.get(vm);
+        return (status?.state === 'running' && status.migrationId === null) || isMoving(host, vm);
+      },
+    };
+  }
+}

@@ -1,0 +1,127 @@
+/**
+ * Runs asynchronous code inside a world. After each event it runs all promise jobs, so code after
+ * an `await` runs at the simulated instant at which its promise settled. The whole run is one
+ * synchronous call, which keeps the test runner and other simulations out of it.
+ */
+import { AsyncLocalStorage } from 'node:async_hooks';
+import { inspect } from 'node:util';
+import {
+  type AnyFunction,
+  areTripwiresActive,
+  callerHere,
+  intercept,
+  withoutTripwires,
+} from '../tripwires.ts';
+import type { SimEvent } from '../world/event-queue.ts';
+import type { SimHost } from '../world/host.ts';
+import type { World } from '../world/world.ts';
+import { ENDLESS_JOBS, JobQueue } from './job-queue.ts';
+import { hostProcess, observerProcess, type SimProcess } from './process.ts';
+import { allowOutput, takeRejections, watchRealIo } from './real-world.ts';
+import { clockSubstitutes, timerSubstitutes } from './substitutes.ts';
+import { SimTimers } from './timers.ts';
+
+/** The process to which the running code belongs. It follows promises, ticks and timers. */
+const running = new AsyncLocalStorage<SimProcess>();
+
+export class SimEventLoop implements Disposable {
+  readonly observer: SimProcess;
+  readonly timers: SimTimers;
+  readonly #world: World;
+  readonly #jobs: JobQueue;
+  readonly #processes = new Map<SimHost, SimProcess>();
+  readonly #undo: readonly (() => void)[];
+
+  constructor(world: World) {
+    this.#world = world;
+    this.#jobs = new JobQueue(() => this.#violate('endless-loop', ENDLESS_JOBS));
+    this.observer = observerProcess(world);
+    const current = (): SimProcess => this.#current();
+    this.timers = new SimTimers(current, (callback) => this.#call(callback));
+    const substitutes: Readonly<Record<string, AnyFunction>> = {
+      ...clockSubstitutes(current),
+      ...timerSubstitutes(this.timers),
+      'process.nextTick': this.#queueing((job) => process.nextTick(job)),
+      queueMicrotask: this.#queueing((job) => queueMicrotask(job)),
+    };
+    this.#undo = [
+      intercept({
+        isSimulated,
+        substitute: (what) => substitutes[what],
+        tripped: (error) => this.fail('tripwire', error),
+      }),
+      allowOutput(process.stdout),
+      allowOutput(process.stderr),
+      takeRejections((reason) => this.fail('unhandled-rejection', reason)),
+      watchRealIo((kind) => this.#startedRealIo(kind)),
+    ];
+    world.perform = (event) => this.#perform(event);
+  }
+
+  processOf(host: SimHost): SimProcess {
+    const known = this.#processes.get(host);
+    if (known?.isAlive()) return known;
+    const started = hostProcess(host);
+    this.#processes.set(host, started);
+    return started;
+  }
+
+  /** Fails the run because the current process threw `error`. */
+  fail(checker: string, error: unknown): void {
+    const what = error instanceof Error ? `${error.name}: ${error.message}` : inspect(error);
+    // As a cause, the error shows its stack when printed, but stays out of hashes and JSON.
+    this.#violate(checker, what, new Error(what, { cause: error }));
+  }
+
+  [Symbol.dispose](): void {
+    for (const undo of this.#undo) undo();
+    this.#jobs[Symbol.dispose]();
+    running.disable();
+  }
+
+  #perform(event: SimEvent): void {
+    const process = event.owner === null ? this.observer : this.processOf(event.owner as SimHost);
+    try {
+      running.run(process, event.run, event);
+    } finally {
+      this.#jobs.drain();
+    }
+  }
+
+  #current(): SimProcess {
+    return running.getStore() ?? this.observer;
+  }
+
+  #call(callback: () => void): void {
+    try {
+      callback();
+    } catch (error) {
+      this.fail('uncaught', error);
+    }
+  }
+
+  /** Wraps `nextTick` or `queueMicrotask`, so that an exception fails the run and not the process. */
+  #queueing(queue: (job: () => void) => void): AnyFunction {
+    return (callback: (...args: unknown[]) => void, ...args: unknown[]) => {
+      const job = (): void => {
+        if (this.#jobs.count()) this.#call(() => callback(...args));
+      };
+      withoutTripwires(() => queue(job));
+    };
+  }
+
+  #startedRealIo(kind: string): void {
+    if (!areTripwiresActive() || !isSimulated()) return;
+    const caller = callerHere(/[\\/]sim[\\/]event-loop[\\/]/);
+    const what = `real I/O or a real timer (${kind}) was started at ${caller}, and cannot finish in a simulation`;
+    this.#violate('tripwire', `${what}: import dwcp/sim first, and load modules before the run`);
+  }
+
+  #violate(checker: string, what: string, details: unknown = null): void {
+    this.#world.violate(checker, `${this.#current().name}: ${what}`, details);
+  }
+}
+
+function isSimulated(): boolean {
+  return running.getStore() !== undefined;
+}

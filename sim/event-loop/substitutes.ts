@@ -1,0 +1,60 @@
+/** The simulated versions of Node's clocks, timers and `Math.random`, by their tripwires' names. */
+import type { AnyFunction } from '../tripwires.ts';
+import type { SimProcess } from './process.ts';
+import { after, IMMEDIATE, type SimTimers, type WaitOptions } from './timers.ts';
+
+type Substitutes = Readonly<Record<string, AnyFunction>>;
+
+const RANDOM_STEPS = 2 ** 53;
+
+export function clockSubstitutes(current: () => SimProcess): Substitutes {
+  const wallMs = (): number => current().clock.wallMs();
+  const nowUs = (): number => current().clock.nowUs();
+  return {
+    'Date.now': wallMs,
+    'Date()': wallMs,
+    'new Date()': wallMs,
+    'performance.now': () => nowUs() / 1_000,
+    'process.uptime': () => nowUs() / 1_000_000,
+    'process.hrtime.bigint': () => BigInt(nowUs()) * 1_000n,
+    'process.hrtime': ([seconds, nanoseconds]: readonly [number, number] = [0, 0]) => {
+      const elapsedNs = (nowUs() - seconds * 1e6) * 1_000 - nanoseconds;
+      return [Math.floor(elapsedNs / 1e9), elapsedNs % 1e9];
+    },
+    'Math.random': () => randomFraction(current()),
+  };
+}
+
+export function randomFraction({ random }: SimProcess): number {
+  return random.below(RANDOM_STEPS) / RANDOM_STEPS;
+}
+
+export function timerSubstitutes(timers: SimTimers): Substitutes {
+  const clear = (timer: unknown): void => timers.clear(timer);
+  const globals: Substitutes = {
+    setTimeout: (callback: () => void, ms: unknown, ...args: unknown[]) =>
+      timers.set(after(ms), callback, args),
+    setInterval: (callback: () => void, ms: unknown, ...args: unknown[]) =>
+      timers.set(after(ms, true), callback, args),
+    setImmediate: (callback: () => void, ...args: unknown[]) =>
+      timers.set(IMMEDIATE, callback, args),
+    clearTimeout: clear,
+    clearInterval: clear,
+    clearImmediate: clear,
+  };
+  const ofModule = Object.entries(globals).map(([name, each]) => [`node:timers.${name}`, each]);
+  return {
+    ...globals,
+    ...Object.fromEntries(ofModule),
+    'node:timers/promises.setTimeout': (ms: unknown, value: unknown, options?: WaitOptions) =>
+      timers.wait(after(ms), value, options),
+    'node:timers/promises.setImmediate': (value: unknown, options?: WaitOptions) =>
+      timers.wait(IMMEDIATE, value, options),
+    'node:timers/promises.setInterval': (ms: unknown, value: unknown, options?: WaitOptions) =>
+      timers.ticks(ms, value, options),
+    'scheduler.wait': (ms: unknown, options?: WaitOptions) =>
+      timers.wait(after(ms), undefined, options),
+    'scheduler.yield': () => timers.wait(IMMEDIATE, undefined),
+    'AbortSignal.timeout': (ms: number) => timers.timeoutSignal(ms),
+  };
+}
