@@ -41,7 +41,14 @@ export { shrinkCluster, simulateCluster } from './embedder/simulate-cluster.ts';
 export type { HostClock } from './models/clock.ts';
 export type { SimDisk } from './models/disk.ts';
 export type { SimNetwork } from './models/network.ts';
-export { parseReplay, type Replay, type ReplayOutcome, recordReplay, runReplay } from './replay.ts';
+export {
+  parseReplay,
+  type Replay,
+  type ReplayOutcome,
+  recordReplay,
+  runReplay,
+  writeReplay,
+} from './replay.ts';
 export { type ShrinkOptions, type ShrinkResult, shrink } from './shrink.ts';
 export { installTripwires, TripwireError, withTripwires } from './tripwires.ts';
 export type { ClientCall, ClientRules, Clients, Workload } from './world/clients.ts';

@@ -2,7 +2,10 @@
  * A recorded run. It repeats exactly on the same commit, and approximately on a later one, through
  * its labelled random draws.
  */
+import { writeFileSync } from 'node:fs';
 import { DwcpError } from '../src/util/errors.ts';
+import { accept } from '../src/util/input/form.ts';
+import { path } from '../src/util/input/name.ts';
 import type { DecisionLog } from './world/decisions.ts';
 import { knownFaultKinds } from './world/fault-plan.ts';
 import type { Scenario } from './world/scenario.ts';
@@ -36,8 +39,26 @@ export function recordReplay<I, O>(
   origin: Pick<Replay, 'scenario' | 'commit' | 'bug'>,
 ): Replay {
   const { seed, configuration } = run;
-  const result = simulate(scenario, { ...configuration, seed, recordDecisions: true });
-  const { decisions, traceHash, violation } = result;
+  return replayOf(simulate(scenario, { ...configuration, seed, recordDecisions: true }), origin);
+}
+
+/**
+ * Writes a finished run to `file`, for `dwcp sim replay`, `shrink` and `view`. `scenario` is the
+ * path or file URL of the JavaScript module that exports the run's `scenario`.
+ */
+export function writeReplay(
+  result: SimulationResult,
+  { file, scenario }: { readonly file: string; readonly scenario: string | URL },
+): void {
+  const module = scenario instanceof URL ? scenario.href : accept(path, 'scenario', scenario);
+  const replay = replayOf(result, { scenario: module, commit: 'unknown' });
+  writeFileSync(accept(path, 'file', file), `${JSON.stringify(replay)}\n`);
+}
+
+function replayOf(
+  { seed, configuration, decisions, traceHash, violation }: SimulationResult,
+  origin: Pick<Replay, 'scenario' | 'commit' | 'bug'>,
+): Replay {
   const made = { format: 'dwcp-replay-1', ...origin, nodeVersion: process.version } as const;
   return { ...made, seed, configuration, decisions, traceHash, violation };
 }
@@ -55,7 +76,9 @@ export function runReplay<I, O>(
   replay: Replay,
   options: Pick<SimulateOptions, 'onEvent' | 'witness'> = {},
 ): ReplayOutcome {
-  const { seed, configuration, decisions, traceHash, violation } = replay;
+  const { seed, configuration, traceHash, violation } = replay;
+  // A run that recorded no draws is repeated from its seed.
+  const decisions = Object.keys(replay.decisions).length === 0 ? null : replay.decisions;
   const result = simulate(scenario, { ...configuration, ...options, seed, decisions });
   const reproduced = result.violation?.checker === violation?.checker;
   return { result, sameTrace: result.traceHash === traceHash, reproduced };

@@ -14,4 +14,5 @@ export { parseReplay, type Replay, recordReplay, runReplay } from './replay.ts';
 export { shrink } from './shrink.ts';
 export { recordTimeline, timelineHtml } from './viewer/timeline.ts';
 export { toPlain } from './world/plain.ts';
+export { inOwnTask } from './world/promises.ts';
 export { configure } from './world/simulate.ts';

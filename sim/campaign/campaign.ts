@@ -1,5 +1,6 @@
 /** Runs many seeds on the cores of one machine. `--shard` spreads them over several machines. */
 import type { Replay } from '../replay.ts';
+import { inOwnTask } from '../world/promises.ts';
 import { loadScenario } from './registry.ts';
 import { runSeed, type SeedReport, type SeedRun, type SeedRunOptions } from './seed-run.ts';
 
@@ -45,7 +46,9 @@ export async function runCampaign(options: CampaignOptions): Promise<CampaignSum
   // configured.
   if (workers > 1 || options.seeds.length >= CAMPAIGN_SEEDS_MIN)
     await runOnThreads(options, workers, onRun);
-  else for (const seed of options.seeds) onRun(runSeed(scenario, seed, options));
+  else
+    for (const seed of options.seeds)
+      onRun(await inOwnTask(() => runSeed(scenario, seed, options)));
   const missed =
     options.seeds.length < (scenario.probeSeedsMin ?? CAMPAIGN_SEEDS_MIN)
       ? []

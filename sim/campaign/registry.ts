@@ -2,6 +2,7 @@ import { existsSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { DwcpError } from '../../src/util/errors.ts';
+import type { ClusterScenario } from '../embedder/options.ts';
 import { correctRegister, registerScenario } from '../scenarios/register.ts';
 import type { Scenario } from '../world/scenario.ts';
 
@@ -53,7 +54,7 @@ export async function loadScenario(name: string): Promise<AnyScenario> {
   const known = scenarios.get(name);
   if (known !== undefined) return known();
   if (!/[/\\]|\.[cm]?js$/.test(name)) throw unknownScenario(name);
-  let module: { readonly scenario?: AnyScenario };
+  let module: { readonly scenario?: AnyScenario | ClusterScenario };
   try {
     const path = resolve(name);
     const place = existsSync(path) ? pathToFileURL(path) : new URL(name, PACKAGE);
@@ -65,12 +66,19 @@ export async function loadScenario(name: string): Promise<AnyScenario> {
     });
   }
   const { scenario } = module;
-  if (typeof scenario?.boot !== 'function') {
-    throw new DwcpError('ERR_DWCP_USAGE', `${name} exports no "scenario" with a boot function`, {
-      hint: 'docs/programming/simulation.md has a complete example.',
-    });
+  if (typeof (scenario as ClusterScenario | undefined)?.agent === 'function') {
+    return (await import('../embedder/scenario.ts')).clusterScenario(scenario as ClusterScenario);
   }
-  return scenario;
+  if (typeof (scenario as AnyScenario | undefined)?.boot !== 'function') {
+    throw new DwcpError(
+      'ERR_DWCP_USAGE',
+      `${name} exports no "scenario" with a boot function or an agent`,
+      {
+        hint: 'docs/programming/simulation.md has a complete example.',
+      },
+    );
+  }
+  return scenario as AnyScenario;
 }
 
 function unknownScenario(name: string): DwcpError {

@@ -2,6 +2,7 @@
 import '../tripwires.ts';
 import { parentPort, workerData } from 'node:worker_threads';
 import { shrink } from '../shrink.ts';
+import { inOwnTask } from '../world/promises.ts';
 import type { RunConfiguration } from '../world/simulate.ts';
 import { loadScenario } from './registry.ts';
 import { runSeed, type SeedRun, type SeedRunOptions } from './seed-run.ts';
@@ -34,8 +35,10 @@ const options = workerData as SeedRunOptions;
 const loading = loadScenario(options.scenario);
 
 parentPort?.on('message', (job: Job) => {
-  void loading.then((scenario) => {
-    const answer = job.kind === 'seed' ? runSeed(scenario, job.seed, options) : shrunk(job);
+  void loading.then(async (scenario) => {
+    const answer = await inOwnTask(() =>
+      job.kind === 'seed' ? runSeed(scenario, job.seed, options) : shrunk(job),
+    );
     parentPort?.postMessage(answer satisfies SeedRun | Shrunk | null);
 
     function shrunk({ seed, configuration, maxMs }: ShrinkJob): Shrunk | null {

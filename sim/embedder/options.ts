@@ -27,7 +27,7 @@ export interface ClusterScenario {
   readonly tolerateExceptions?: boolean | undefined;
   /**
    * Defaults: 2 s to set up, at least 5 s of faults and until a given plan ends, and then at most
-   * 60 s to settle.
+   * 30 s to settle.
    */
   readonly timing?: Partial<Timing> | undefined;
 }

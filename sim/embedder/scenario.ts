@@ -11,7 +11,6 @@ import { checkScenario } from './options.ts';
 const SECOND_US = 1_000_000;
 const SET_UP_US = 2 * SECOND_US;
 const CHAOS_MIN_US = 5 * SECOND_US;
-const PROGRESS_US = 60 * SECOND_US;
 
 /** After these faults, every VM still runs and every disk is intact. */
 const FAULTS: readonly FaultKind[] = [
@@ -33,7 +32,7 @@ export function clusterScenario(
     hosts: options.hosts,
     faults: FAULTS,
     faultyHostsMax: options.hosts,
-    timing: { setUpUs: SET_UP_US, chaosUs, progressUs: PROGRESS_US, ...options.timing },
+    timing: { setUpUs: SET_UP_US, chaosUs, ...options.timing },
     openEventLoop: (world, timing) => {
       const run = new ClusterRun(world, options, timing);
       runs.set(world, run);

@@ -5,7 +5,7 @@ import { after, IMMEDIATE, type SimTimers, type WaitOptions } from './timers.ts'
 
 type Substitutes = Readonly<Record<string, AnyFunction>>;
 
-const RANDOM_STEPS = 2 ** 53;
+const RANDOM_STEPS = 2 ** 52;
 
 export function clockSubstitutes(current: () => SimProcess): Substitutes {
   const wallMs = (): number => current().clock.wallMs();

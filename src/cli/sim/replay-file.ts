@@ -36,6 +36,6 @@ export async function openReplay(file: string): Promise<OpenReplay> {
 
 function warnOfOtherCommit({ commit }: Replay): void {
   const here = currentCommit();
-  if (commit === here) return;
+  if (commit === here || commit === 'unknown') return;
   process.stderr.write(`recorded at commit ${commit}, this is ${here}: replaying draws by label\n`);
 }

@@ -43,7 +43,10 @@ async function view(file: string, options: ViewOptions): Promise<void> {
       ? [`replay ${file}`, file.replace(/\.json$/, '')]
       : [`run ${file} --seed ${seed}`, `dwcp-replay-${basename(file, '.js')}-${seed}`];
   const command = `npx dwcp sim ${words}`;
-  const timeline = run.tools.recordTimeline(run.scenario, run.replay, { command, eventsMax });
+  const { tools, scenario, replay } = run;
+  const timeline = await tools.inOwnTask(() =>
+    tools.recordTimeline(scenario, replay, { command, eventsMax }),
+  );
   const page = options.out ?? `${stem}.html`;
   // Render with this installation's simulator and not with `run.tools`. That may be a temporary
   // copy with an injected bug, which lacks the viewer's static files.
@@ -68,6 +71,7 @@ async function openSeed(name: string, word: string): Promise<OpenReplay> {
   const tools = await loadTools();
   const scenario = await tools.loadScenario(name);
   const run = { seed, configuration: tools.configure(scenario, { seed }) };
-  const replay = tools.recordReplay(scenario, run, { scenario: name, commit: currentCommit() });
+  const origin = { scenario: name, commit: currentCommit() };
+  const replay = await tools.inOwnTask(() => tools.recordReplay(scenario, run, origin));
   return { tools, replay, scenario, [Symbol.dispose]: () => {} };
 }

@@ -11,6 +11,7 @@ import type { Command } from 'commander';
 import type { SeedReport } from '../../../../sim/campaign/seed-run.ts';
 import type { Replay } from '../../../../sim/replay.ts';
 import type { ReplayFit } from '../../../../sim/world/decisions.ts';
+import type { SimEvent } from '../../../../sim/world/event-queue.ts';
 import type { SimulateOptions } from '../../../../sim/world/simulate.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { currentCommit } from '../../commit.ts';
@@ -112,14 +113,15 @@ function addReplayCommand(sim: Command): void {
     .action(async (file: string, options: JsonOption & { readonly trace?: string }) => {
       using opened = await openReplay(file);
       const { tools, replay, scenario } = opened;
-      const { runReplay, reportOf, toPlain } = tools;
+      const { inOwnTask, runReplay, reportOf, toPlain } = tools;
       const lines: string[] = [];
-      const { result, sameTrace, reproduced } = runReplay(scenario, replay, {
-        onEvent: ({ atUs, kind, actor, data }) => {
-          if (options.trace === undefined) return;
-          lines.push(`${JSON.stringify({ atUs, kind, actor, data: toPlain(data) })}\n`);
-        },
-      });
+      const onEvent = ({ atUs, kind, actor, data }: SimEvent): void => {
+        if (options.trace === undefined) return;
+        lines.push(`${JSON.stringify({ atUs, kind, actor, data: toPlain(data) })}\n`);
+      };
+      const { result, sameTrace, reproduced } = await inOwnTask(() =>
+        runReplay(scenario, replay, { onEvent }),
+      );
       if (options.trace !== undefined) writeText(options.trace, lines.join(''));
       const document = {
         ...reportOf(result),
@@ -149,13 +151,14 @@ function addShrinkCommand(sim: Command): void {
     .action(async (file: string, options: ShrinkOptions) => {
       using opened = await openReplay(file);
       const { tools, replay, scenario } = opened;
-      const { recordReplay, shrink } = tools;
+      const { inOwnTask, recordReplay, shrink } = tools;
       const maxMs = parseCount(options.maxMs, 60_000, '--max-ms');
-      const shrunk = shrink(scenario, replay, {
-        maxMs,
-        maxRuns: 10_000,
-        onProgress: (faults, runs) => process.stderr.write(`${faults} faults after ${runs} runs\n`),
-      });
+      const onProgress = (faults: number, runs: number): void => {
+        process.stderr.write(`${faults} faults after ${runs} runs\n`);
+      };
+      const shrunk = await inOwnTask(() =>
+        shrink(scenario, replay, { maxMs, maxRuns: 10_000, onProgress }),
+      );
       if (shrunk === null) {
         throw new DwcpError(
           'ERR_DWCP_USAGE',
@@ -168,7 +171,8 @@ function addShrinkCommand(sim: Command): void {
       const { scenario: name, bug } = replay;
       const planted = bug === undefined ? {} : { bug };
       const origin = { scenario: name, commit: currentCommit(), ...planted };
-      const small = recordReplay(scenario, { ...shrunk, seed: replay.seed }, origin);
+      const run = { ...shrunk, seed: replay.seed };
+      const small = await inOwnTask(() => recordReplay(scenario, run, origin));
       const out = options.out ?? `${file.replace(/\.json$/, '')}.small.json`;
       writeText(out, `${JSON.stringify(small)}\n`);
       const { runs, faultsBefore, faultsAfter, result, configuration } = shrunk;
