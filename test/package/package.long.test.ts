@@ -136,6 +136,12 @@ test('what is built runs on a host that has nothing but its C library', () => {
   }
 });
 
+test('the install script finds all that it imports, and keeps the packaged addon', () => {
+  const args = [join(installed, 'scripts/setup.mjs'), '--installed'];
+  const { status, stderr } = spawnSync(process.execPath, args, { encoding: 'utf8' });
+  assert.deepEqual({ status, stderr }, { status: 0, stderr: '' });
+});
+
 test('an example runs by the name that the documents give it', () => {
   const args = ['sim', 'run', 'dist/examples/simulate.js', '--seed', '12', '--json'];
   const { stdout, status } = spawnSync(

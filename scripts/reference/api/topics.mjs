@@ -65,7 +65,15 @@ const TOPICS = [
     title: 'Simulations',
     about: 'Running, replaying and shrinking simulations.',
     guide: SIMULATION,
-    roots: ['simulate', 'Scenario', 'shrink', 'recordReplay', 'runReplay'],
+    roots: [
+      'simulateCluster',
+      'shrinkCluster',
+      'simulate',
+      'Scenario',
+      'shrink',
+      'recordReplay',
+      'runReplay',
+    ],
   },
   {
     page: 'api-sim-faults',
