@@ -1,6 +1,6 @@
 /**
- * Three agents run as operators run them, through configuration files and the command line, without
- * the library API.
+ * Three agents run as operators run them, through configuration files and the command line. A test
+ * may embed one of the hosts instead.
  */
 import { type ChildProcess, execFile, execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -12,6 +12,8 @@ import { fileURLToPath } from 'node:url';
 import { parse, stringify } from 'yaml';
 import type { AgentStatus } from '../../src/agent/admin-wire.ts';
 import { freePorts } from '../../src/cli/demo/free-ports.ts';
+import { identityFiles } from '../../src/identity/files.ts';
+import { type DwcpNode, type StartNodeOptions, startNode } from '../../src/index.ts';
 import { until } from '../util/until.ts';
 import { codeOf, SavedAdmin } from './admin.ts';
 
@@ -104,6 +106,20 @@ export class Group {
     const lines = createInterface({ input: agent.stdout ?? process.stdin });
     const [line] = (await once(lines, 'line')) as [string];
     return JSON.parse(line);
+  }
+
+  /** Starts `id` as a node of this checkout in this process, as a host agent would. */
+  embed(id: Host, more: Partial<StartNodeOptions> = {}): Promise<DwcpNode> {
+    const addressOf = (host: Host) => ({ host: '127.0.0.1', port: this.port(host, 'control') });
+    return startNode({
+      id,
+      listen: addressOf(id),
+      peers: HOSTS.filter((peer) => peer !== id).map((peer) => ({ id: peer, ...addressOf(peer) })),
+      group: { voters: HOSTS, electionMs: 2000 },
+      dataDir: join(this.folder, 'data', id),
+      identity: identityFiles(join(this.folder, 'dwcp-keys', id), id),
+      ...more,
+    });
   }
 
   /** Runs an agent that is expected to end by itself. */

@@ -1,5 +1,5 @@
 /**
- * Carries records in small frames over one connection, under credit-based flow control. Consensus
+ * Carries records in frames over one connection, under credit-based flow control. Consensus
  * shares that connection, and the window bounds what can be queued ahead of its next heartbeat.
  * Credit is returned on receipt, so a slow actor never holds up the link.
  */
@@ -9,7 +9,8 @@ import { MESSAGE_BYTES_MAX } from './types.ts';
 
 /** At 2 Mbit/s a full window delays a heartbeat by 66 ms, under half the default election timeout. */
 export const WINDOW_BYTES: number = 16 * 1024;
-const FRAME_BYTES = 4 * 1024;
+/** With less credit a sender waits, instead of cutting a record into tiny pieces. */
+const CREDIT_MIN = WINDOW_BYTES / 4;
 /** Covers the headers of a frame, and bounds the number of frames in a link's mailbox. */
 const FRAME_COST = 128;
 /** Covers the tag and the length of a piece. */
@@ -17,7 +18,7 @@ const PIECE_COST = 3;
 /** A record is a message with an actor's name and a few numbers. */
 const RECORD_BYTES_MAX = MESSAGE_BYTES_MAX + 1024;
 /** Each piece keeps its frame in memory, and only the first and the last of a record are short. */
-const PIECES_MAX = (2 * RECORD_BYTES_MAX) / FRAME_BYTES;
+const PIECES_MAX = (2 * RECORD_BYTES_MAX) / CREDIT_MIN;
 
 export class Window {
   #credit = WINDOW_BYTES;
@@ -31,15 +32,15 @@ export class Window {
   write(queue: SendQueue): Uint8Array | null {
     const pieces: Uint8Array[] = [];
     let isCut = false;
-    let room = this.#credit >= FRAME_BYTES ? FRAME_BYTES - FRAME_COST : 0;
+    let room = this.#credit >= CREDIT_MIN ? this.#credit - FRAME_COST : 0;
     while (room > PIECE_COST && !queue.isEmpty) {
       const cut = queue.cut(room - PIECE_COST);
       pieces.push(cut.piece);
       isCut = cut.isCut;
       room -= cut.piece.length + PIECE_COST;
     }
-    // Credit normally travels with a reply. It needs a frame of its own only in one-way traffic.
-    if (pieces.length === 0 && this.#owed < FRAME_BYTES) return null;
+    // Credit normally travels with a reply. It gets a frame of its own once the peer waits for it.
+    if (pieces.length === 0 && WINDOW_BYTES - this.#owed >= CREDIT_MIN) return null;
     const frame = dwcp.ActorFrame.encode({ credit: this.#owed, pieces, isCut }).finish();
     this.#credit -= costOf(pieces);
     this.#owed = 0;
@@ -48,7 +49,7 @@ export class Window {
 
   /** Returns the records that a frame completes, or null if the peer has broken the protocol. */
   read(frame: Uint8Array): readonly dwcp.ActorRecord[] | null {
-    if (frame.length > FRAME_BYTES) return null;
+    if (frame.length > WINDOW_BYTES) return null;
     try {
       const { credit, pieces, isCut } = dwcp.ActorFrame.decode(frame);
       this.#credit += credit;

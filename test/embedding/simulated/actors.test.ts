@@ -1,0 +1,4 @@
+import { actorCases, actorCrashCases } from '../../conformance/embedder/actors.ts';
+import { runOnSimulatedNodes } from './run-cases.ts';
+
+runOnSimulatedNodes([...actorCases, ...actorCrashCases]);
