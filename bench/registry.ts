@@ -7,6 +7,7 @@ import { readsBench } from './consensus/reads.ts';
 import { dirtyTrackingBench } from './dirty-tracking.ts';
 import { diskMigrationBench } from './disk/disk-migration.ts';
 import type { Bench } from './document.ts';
+import { askBench } from './embedder/ask.ts';
 import { encodingBench } from './encoding.ts';
 import { enduranceBench } from './endurance/endurance.ts';
 import { fleetBench } from './fleet/fleet.ts';
@@ -32,6 +33,7 @@ import { wanMigrationBench } from './wan/migration.ts';
 export const benches: ReadonlyMap<string, Bench> = new Map(
   [
     actorsBench,
+    askBench,
     dirtyTrackingBench,
     diskMigrationBench,
     encodingBench,

@@ -42,7 +42,7 @@ function syncsUs(path: string, bytes: number): readonly number[] {
 }
 
 /** Times round trips with a request of `bytes` bytes and a one-byte reply. */
-async function tripsUs(bytes: number): Promise<readonly number[]> {
+export async function tripsUs(bytes: number): Promise<readonly number[]> {
   const child = fork(new URL('./echo-end.js', import.meta.url), [String(bytes)], {
     stdio: ['ignore', 2, 2, 'ipc'],
   });

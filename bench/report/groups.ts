@@ -11,6 +11,7 @@ export interface Entry {
 const ENTRIES: readonly Entry[] = [
   { group: 'transport', bench: 'transport' },
   { group: 'transport', bench: 'encryption' },
+  { group: 'transport', bench: 'ask' },
   { group: 'encoding', bench: 'encoding' },
   { group: 'prediction', bench: 'forecast' },
   { group: 'sync', bench: 'state-sync' },
