@@ -3,20 +3,31 @@ import type { Observable } from 'rxjs';
 import type { CallOptions } from '../util/open-calls.ts';
 
 export interface DocumentsOptions<T> {
-  /** Checks a JSON value before it is written and after it is read. Throws to refuse it. */
+  /**
+   * Checks a JSON value before it is written and after it is read. Returns it, or throws to refuse
+   * it. Reading a stored value that it refuses is `ERR_DWCP_PROTOCOL`.
+   */
   readonly parse: (value: unknown) => T;
 }
 
-/** A named collection of JSON documents, the same on every host. All calls are linearizable. */
+/**
+ * A named collection of JSON documents, the same on every host. All calls are linearizable, and
+ * wait for a quorum for 10 s unless `timeoutMs` is given. A write that times out, is aborted or is
+ * cut short by `stop` may still take effect, at most once.
+ */
 export interface Documents<T> {
   /** Resolves with null if there is no such document. */
   get(name: string, options?: CallOptions): Promise<StoredDocument<T> | null>;
   /** All documents, sorted by name. */
   list(options?: CallOptions): Promise<readonly StoredDocument<T>[]>;
-  /** Resolves with the new revision. */
+  /** Resolves with the revision of this write. */
   put(name: string, value: T, options?: WriteOptions): Promise<number>;
+  /** Succeeds if there is no such document, unless `ifRevision` expects one. */
   delete(name: string, options?: WriteOptions): Promise<void>;
-  /** The changes that this host applies after the subscription, in the order of the log. */
+  /**
+   * The changes that this host applies after the subscription, in the order of the log. A host that
+   * catches up by snapshot reports only each document's latest state. Completes when the node stops.
+   */
   readonly changes$: Observable<DocumentChange<T>>;
 }
 

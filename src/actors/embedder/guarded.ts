@@ -4,7 +4,7 @@
  */
 import { isObservable, Observable, type Observer, type Subscription } from 'rxjs';
 import { DwcpError } from '../../util/errors.ts';
-import { reasonOf } from './documents/errors.ts';
+import { textOf } from './actors/codec.ts';
 
 type Report = (thrown: unknown) => void;
 type Listener<T> = Partial<Observer<T>> | ((value: T) => void) | null;
@@ -16,7 +16,7 @@ export function guarded<T>(
   onException: (error: DwcpError) => void,
 ): Observable<T> {
   return new Guarded(source, (cause) => {
-    const what = `a subscriber of ${name} threw: ${reasonOf(cause)}`;
+    const what = `a subscriber of ${name} threw: ${textOf(cause)}`;
     const hint = 'Fix the calling program: catch the exception in the subscriber.';
     onException(new DwcpError('ERR_DWCP_HANDLER_FAILED', what, { cause, hint }));
   });

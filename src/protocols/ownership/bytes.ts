@@ -60,6 +60,12 @@ export class ByteWriter {
     return this;
   }
 
+  /** Appends what another writer has finished. */
+  append(bytes: Uint8Array): this {
+    this.#parts.push(bytes);
+    return this;
+  }
+
   list<T>(items: readonly T[], write: (item: T) => void): this {
     this.number(items.length);
     for (const item of items) write(item);

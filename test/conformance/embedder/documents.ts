@@ -145,8 +145,8 @@ export const documentCases: readonly EmbedderCase[] = [
       const revision = await notes(cluster, 'host-0').put('a', 'text');
       const documents = counts(cluster, 'host-1');
       const message = new RegExp(`revision ${revision} of the document "a" .*not a number`);
-      await assert.rejects(documents.get('a'), { code: 'ERR_DWCP_CORRUPT', message });
-      await assert.rejects(documents.list(), { code: 'ERR_DWCP_CORRUPT', message });
+      await assert.rejects(documents.get('a'), { code: 'ERR_DWCP_PROTOCOL', message });
+      await assert.rejects(documents.list(), { code: 'ERR_DWCP_PROTOCOL', message });
       await assert.rejects(documents.put('a', 1, { ifRevision: 0 }), CONFLICT);
       await documents.put('a', 1);
       assert.equal((await documents.get('a'))?.value, 1);

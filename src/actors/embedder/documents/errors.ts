@@ -6,13 +6,7 @@ import {
   type WriteResult,
 } from '../../../protocols/ownership/collections/types.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import { shown } from '../../../util/input/form.ts';
 import { formatBytes } from '../../../util/units.ts';
-
-/** Describes whatever the embedder's code threw. */
-export function reasonOf(thrown: unknown): string {
-  return thrown instanceof Error ? thrown.message : shown(thrown);
-}
 
 /** Null if the write took effect. */
 export function refusalOf(

@@ -3,7 +3,7 @@ import { utf8Length } from '../../../protocols/ownership/bytes.ts';
 import { COLLECTION_LIMITS } from '../../../protocols/ownership/collections/types.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { formatBytes } from '../../../util/units.ts';
-import { reasonOf } from './errors.ts';
+import { textOf } from '../actors/codec.ts';
 
 const DEPTH_MAX = 100;
 const TOO_LARGE = Symbol('too large');
@@ -24,7 +24,7 @@ export function encodeValue<T>(what: string, value: T, parse: Parse<T>): string 
       const hint = 'Split it into several documents, or send it with node.streams.';
       throw new DwcpError('ERR_DWCP_LIMIT', `cannot ${what}: ${why}`, { hint });
     }
-    throw new DwcpError('ERR_DWCP_USAGE', `cannot ${what}: ${reasonOf(cause)}`, {
+    throw new DwcpError('ERR_DWCP_USAGE', `cannot ${what}: ${textOf(cause)}`, {
       cause,
       hint: 'Pass a value that "parse" accepts, made of plain objects, arrays, strings, finite numbers, booleans and null.',
     });
@@ -36,7 +36,7 @@ export function decodeValue<T>(what: string, text: string, parse: Parse<T>): T {
   try {
     return parseText(text, parse);
   } catch (cause) {
-    throw new DwcpError('ERR_DWCP_CORRUPT', `"parse" refuses ${what}: ${reasonOf(cause)}`, {
+    throw new DwcpError('ERR_DWCP_PROTOCOL', `"parse" refuses ${what}: ${textOf(cause)}`, {
       cause,
       hint: 'Overwrite or delete the document, or make "parse" accept it. Another version of the calling program may have written it.',
     });
@@ -76,8 +76,13 @@ function foreignKindOf(value: unknown): string | null {
   if (typeof value === 'string' || typeof value === 'boolean' || value === null) return null;
   if (typeof value === 'number') return Number.isFinite(value) ? null : String(value);
   if (typeof value !== 'object') return value === undefined ? 'undefined' : `a ${typeof value}`;
+  if (Array.isArray(value)) {
+    return Object.keys(value).length > value.length ? 'an array with named properties' : null;
+  }
   // A plain object of another realm, such as a test runner's sandbox, has another prototype.
   const prototype: object | null = Object.getPrototypeOf(value);
   const isPlain = prototype === null || Object.getPrototypeOf(prototype) === null;
-  return isPlain || Array.isArray(value) ? null : `an instance of ${value.constructor?.name}`;
+  if (!isPlain) return `an instance of ${value.constructor?.name}`;
+  const hasSymbols = Object.getOwnPropertySymbols({ ...value }).length > 0;
+  return hasSymbols ? 'an object with symbol keys' : null;
 }

@@ -5,7 +5,7 @@
  * A write is not idempotent, and the engines' sessions do not outlast an era. So the state keeps a
  * receipt for each host's latest batch, and ignores that batch and all earlier ones from then on.
  */
-import { type ByteReader, type ByteWriter, utf8Length } from '../bytes.ts';
+import { type ByteReader, ByteWriter, utf8Length } from '../bytes.ts';
 import type { Charter } from '../charter.ts';
 import { Drafts } from '../drafts.ts';
 import type { HostTable } from '../hosts.ts';
@@ -33,6 +33,8 @@ export class Collections {
   /** In the order of their revisions. */
   #byKey = new Map<string, Revision>();
   #receipts = new Map<string, BatchReceipt>();
+  /** Replicas encode their whole state every few hundred entries, to compare digests. */
+  readonly #encoded = new WeakMap<Revision, Uint8Array>();
   #lastRevision = 0;
   #sizeBytes = 0;
 
@@ -126,11 +128,17 @@ export class Collections {
   write(writer: ByteWriter): void {
     if (this.#lastRevision === 0 && this.#receipts.size + this.#drafts.all.length === 0) return;
     writer.number(this.#lastRevision);
-    writer.list([...this.#byKey], ([key, { revision, text }]) => {
-      writer.document(key).number(revision).document(text);
-    });
+    writer.list([...this.#byKey], ([key, now]) => writer.append(this.#encode(key, now)));
     writer.list([...this.#receipts], ([host, receipt]) => writeReceipt(writer.name(host), receipt));
     writer.list(this.#drafts.all, (draft) => writeLongDraft(writer, draft));
+  }
+
+  #encode(key: string, now: Revision): Uint8Array {
+    const bytes =
+      this.#encoded.get(now) ??
+      new ByteWriter().document(key).number(now.revision).document(now.text).finish();
+    this.#encoded.set(now, bytes);
+    return bytes;
   }
 
   read(reader: ByteReader): void {
