@@ -171,7 +171,10 @@ export interface DwcpNode extends AsyncDisposable {
   documents<T>(collection: string, options: DocumentsOptions<T>): Documents<T>;
   /** Byte streams of any length between hosts. */
   readonly streams: Streams;
-  /** Changes of links, VMs, migrations and the cluster, and faults. */
+  /**
+   * Changes of links, VMs, migrations and the cluster, and faults. A subscriber's exception goes to
+   * the logger, or else becomes a process warning, and the subscription goes on.
+   */
   readonly events$: Observable<NodeEvent>;
   /**
    * Rereads the identity files. New connections use the new identity. Open connections continue, unless their peer

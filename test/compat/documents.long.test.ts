@@ -1,27 +1,12 @@
 /** A host agent that uses documents shares its cluster with agents of an earlier release. */
 import assert from 'node:assert/strict';
-import { join } from 'node:path';
 import { test } from 'node:test';
-import { identityFiles } from '../../src/identity/files.ts';
-import { type DwcpNode, startNode } from '../../src/index.ts';
 import { until } from '../util/until.ts';
-import { Group, HOSTS } from './group.ts';
+import { Group } from './group.ts';
 import { releaseProgram } from './release.ts';
 
 const OLD_HOSTS = ['host-a', 'host-b'] as const;
 const PATIENT = { timeoutMs: 120_000 };
-
-function embed(group: Group): Promise<DwcpNode> {
-  const [id, host] = ['host-c', '127.0.0.1'] as const;
-  return startNode({
-    id,
-    listen: { host, port: group.port(id, 'control') },
-    peers: OLD_HOSTS.map((peer) => ({ id: peer, host, port: group.port(peer, 'control') })),
-    group: { voters: HOSTS, electionMs: 2000 },
-    dataDir: join(group.folder, 'data', id),
-    identity: identityFiles(join(group.folder, 'dwcp-keys', id), id),
-  });
-}
 
 for (const release of ['3fe6deb', '35eca741']) {
   test(`documents are refused until the last host of ${release} is upgraded`, async (context) => {
@@ -30,7 +15,7 @@ for (const release of ['3fe6deb', '35eca741']) {
     const group = await Group.onSaved('group.tar.gz');
     context.after(() => group.close());
     await Promise.all(OLD_HOSTS.map((host) => group.start(host, program)));
-    await using node = await embed(group);
+    await using node = await group.embed('host-c');
     const documents = node.documents('notes', { parse: Number });
 
     const refused = { code: 'ERR_DWCP_UNSUPPORTED', message: /runs on host-a, host-b$/ };

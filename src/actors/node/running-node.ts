@@ -42,6 +42,7 @@ import { type Completion, DwcpError, failed, succeeded } from '../../util/errors
 import { accept } from '../../util/input/form.ts';
 import { type CallOptions, OpenCalls } from '../../util/open-calls.ts';
 import { complete } from '../../util/promised.ts';
+import { guarded } from '../embedder/guarded.ts';
 import type { EmbedderServices } from '../embedder/services.ts';
 import type { ListeningPorts } from '../link/spawn.ts';
 import { newMigrationId } from '../migration/new-id.ts';
@@ -115,17 +116,14 @@ export class RunningNode implements DwcpNode {
     offerAdminChannel(this, node.vms, this.#calls);
     this.vms = new VmsFacade(node.commands, this.#calls);
     this.domains = domainsFacade(node.commands, this.#calls);
-    this.events$ = node.view.events$.asObservable();
+    // A `fault` event would go to the subscriber that threw, which could throw again.
+    this.events$ = guarded(node.view.events$, 'events$', (error) => this.#report(error));
     this.recovery = node.recovery.face(this.#calls);
     this.flags = parts.flags.face(this.#calls);
     this.#options = options;
     this.#node = node;
     this.#parts = parts;
-    const onException = (error: DwcpError): void => {
-      options.logger?.error({ err: error }, error.message);
-      parts.onException?.(error);
-      node.view.events$.next({ type: 'fault', error });
-    };
+    const onException = (error: DwcpError): void => this.#onException(error);
     const embedder = parts.embedder.start({ node: this, calls: this.#calls, onException });
     this.actor = embedder.actor;
     this.documents = embedder.documents;
@@ -216,7 +214,9 @@ export class RunningNode implements DwcpNode {
 
   migrate(guestName: string, options: MigrateOptions & CallOptions): MigrationSession {
     const parts = { node: this.#node, calls: this.#calls, random: this.#parts.random };
-    return startMigration(parts, guestName, options);
+    const session = startMigration(parts, guestName, options);
+    const progress$ = guarded(session.progress$, 'progress$', (error) => this.#onException(error));
+    return { ...session, progress$ };
   }
 
   checkMove(
@@ -314,6 +314,18 @@ export class RunningNode implements DwcpNode {
     await this.#parts.embedder.stop();
     await this.#parts.close();
     this.#node.view.close();
+  }
+
+  #onException(error: DwcpError): void {
+    this.#report(error);
+    this.#node.view.events$.next({ type: 'fault', error });
+  }
+
+  #report(error: DwcpError): void {
+    const { logger } = this.#options;
+    logger?.error({ err: error }, error.message);
+    if (this.#parts.onException !== undefined) this.#parts.onException(error);
+    else if (logger === undefined) process.emitWarning(error);
   }
 
   #ask<T>(message: (done: Completion<T>) => NodeMessage, options: CallOptions = {}): Promise<T> {

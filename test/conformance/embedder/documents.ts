@@ -153,6 +153,23 @@ export const documentCases: readonly EmbedderCase[] = [
     },
   },
   {
+    name: 'changes$ reports a value that parse refuses and a throwing subscriber, and goes on',
+    async run(cluster) {
+      const faults: string[] = [];
+      cluster.node('host-0').events$.subscribe((event) => {
+        if (event.type === 'fault') faults.push(event.error.code);
+      });
+      const values: unknown[] = [];
+      counts(cluster, 'host-0').changes$.subscribe(({ value }) => {
+        values.push(value);
+        if (value === 1) throw new Error('planted');
+      });
+      for (const value of ['text', 1, 2]) await notes(cluster, 'host-0').put('a', value);
+      assert.deepEqual(values, [1, 2]);
+      assert.deepEqual(faults, ['ERR_DWCP_PROTOCOL', 'ERR_DWCP_HANDLER_FAILED']);
+    },
+  },
+  {
     name: 'at the quota a write is refused, until a document is deleted',
     async run(cluster) {
       const documents = notes(cluster, 'host-0');

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import type { DocumentChange, Documents, DwcpError, DwcpNode } from '../../../src/index.ts';
 import { Fleet } from '../../integration/fleet.ts';
-import { anyError, until, untilEqual } from '../../util/until.ts';
+import { anyError, until } from '../../util/until.ts';
 
 const PATIENT = { timeoutMs: 120_000 };
 
@@ -27,6 +27,12 @@ function newFleet(context: TestContext, hosts: string, voters: string): Fleet {
 async function startAll(fleet: Fleet, hosts: string): Promise<void> {
   for (const host of hosts) await fleet.start(host);
   for (const host of hosts) await notes(fleet.node(host)).list(PATIENT);
+}
+
+async function untilLinked({ nodes }: Fleet): Promise<void> {
+  await until(() =>
+    [...nodes.values()].every((node) => node.peers().every((peer) => peer.connected)),
+  );
 }
 
 /** Calls `write` with 0, 1, 2, ... until the cluster has no space left. Returns the count. */
@@ -69,6 +75,7 @@ test('with both quotas full, a new host gets the snapshot, becomes a voter and t
   const known = mirror(late);
   assert.equal((await notes(late).list(PATIENT)).length, count);
   assert.equal(known.size, count);
+  await untilLinked(fleet);
   const promoted = first.changeGroup({ type: 'add', host: 'd' });
   for (let at = 0; at < count; at += 1) await notes(late).put(`${at}`, `${at}${text}`, PATIENT);
   await promoted;
@@ -100,6 +107,7 @@ test('a flood of writes leaves room for the commands of dwcp', async (context) =
 test('under PBFT a write needs f + 1 voters, and across changes of engine it runs once', async (context) => {
   const fleet = newFleet(context, 'abcd', 'abcd');
   await startAll(fleet, 'abcd');
+  await untilLinked(fleet);
   const nodes = [...fleet.nodes.values()];
   const [a, b, c] = [fleet.node('a'), fleet.node('b'), fleet.node('c')];
   const seen: number[] = [];
@@ -156,19 +164,4 @@ test('after a forced recovery documents have their values, and revisions that no
   for (const ifRevision of [known, lost]) {
     await assert.rejects(documents.put('x', 1, { ifRevision }), { code: 'ERR_DWCP_CONFLICT' });
   }
-});
-
-test('changes$ reports a value that parse refuses and a throwing subscriber, and goes on', async (context) => {
-  const node = await newFleet(context, 'a', 'a').start('a');
-  const faults: string[] = [];
-  node.events$.subscribe((event) => event.type === 'fault' && faults.push(event.error.code));
-  const values: unknown[] = [];
-  const parse = (value: unknown) => (typeof value === 'number' ? value : assert.fail('no number'));
-  node.documents('notes', { parse }).changes$.subscribe(({ value }) => {
-    values.push(value);
-    if (value === 1) throw new Error('planted');
-  });
-  for (const value of ['text', 1, 2]) await notes(node).put('x', value, PATIENT);
-  await untilEqual(() => values, [1, 2], 'the valid values arrive');
-  assert.deepEqual(faults, ['ERR_DWCP_PROTOCOL', 'ERR_DWCP_HANDLER_FAILED']);
 });

@@ -1,0 +1,4 @@
+import { documentCases } from '../../conformance/embedder/documents.ts';
+import { runOnSimulatedNodes } from './run-cases.ts';
+
+runOnSimulatedNodes(documentCases);
