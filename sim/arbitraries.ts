@@ -3,6 +3,7 @@
  * every seed, and users can generate and shrink them in their own property tests.
  */
 import fc from 'fast-check';
+import { ShrinkingPlans } from './shrinking-plans.ts';
 import type { Workload } from './world/clients.ts';
 import {
   type Fault,
@@ -107,7 +108,7 @@ function faultPlan(shape: PlanShape): fc.Arbitrary<FaultPlan> {
     firePermyriad: sitePermyriad,
     disabled: [],
   }));
-  return faultyHosts(shape).chain((hosts) =>
+  const plans = faultyHosts(shape).chain((hosts) =>
     record({
       network: networkPlan(shape.lossMaxPermyriad ?? LOSS_MAX_PERMYRIAD),
       disk: record({
@@ -128,6 +129,7 @@ function faultPlan(shape: PlanShape): fc.Arbitrary<FaultPlan> {
       ).map((faults) => [...faults].sort((a, b) => a.atUs - b.atUs)),
     }),
   );
+  return new ShrinkingPlans(plans, faultsMax === 0 ? [] : (shape.models ?? []));
 }
 
 /** Adds one fault from each group in `shape.models`, so that every seed with faults exercises every group. */
