@@ -4,60 +4,14 @@
  */
 import assert from 'node:assert/strict';
 import { execFileSync, spawnSync } from 'node:child_process';
-import {
-  cpSync,
-  existsSync,
-  mkdirSync,
-  mkdtempSync,
-  readdirSync,
-  readFileSync,
-  rmSync,
-  symlinkSync,
-  writeFileSync,
-} from 'node:fs';
-import { tmpdir } from 'node:os';
-import { dirname, join } from 'node:path';
+import { cpSync, existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { after, before, test } from 'node:test';
-import { fileURLToPath } from 'node:url';
 import { brokenLinks } from '../docs/links.ts';
+import { checkout, compile, install, installed, project, uninstall } from './project.ts';
 
-const checkout = fileURLToPath(new URL('../../../', import.meta.url));
-const project = mkdtempSync(join(tmpdir(), 'dwcp-package-'));
-const installed = join(project, 'node_modules/dwcp');
-
-/**
- * Recreate npm's layout without a registry: unpack the tarball, and link our dependencies next to
- * it.
- */
-before(() => {
-  // Skip the pack scripts. The checkout is already built, or this test would not be running.
-  const pack = ['pack', '--ignore-scripts', '--json', '--pack-destination', project];
-  execFileSync('npm', pack, { cwd: checkout, stdio: ['ignore', 'pipe', 'ignore'] });
-  mkdirSync(installed, { recursive: true });
-  const tarball = readdirSync(project).find((name) => name.endsWith('.tgz'));
-  assert.ok(tarball !== undefined);
-  execFileSync('tar', ['-xzf', join(project, tarball), '--strip-components=1', '-C', installed]);
-  for (const path of productionPackages()) {
-    mkdirSync(dirname(join(project, path)), { recursive: true });
-    symlinkSync(join(checkout, path), join(project, path));
-  }
-  writeFileSync(join(project, 'package.json'), '{"type":"module","private":true}');
-});
-
-after(() => rmSync(project, { recursive: true, force: true }));
-
-/** The packages that npm would install with this one, without the development dependencies. */
-function productionPackages(): readonly string[] {
-  const lock = JSON.parse(readFileSync(join(checkout, 'package-lock.json'), 'utf8')) as {
-    packages: Record<string, { dev?: boolean }>;
-  };
-  const types = ['node_modules/@types/node', 'node_modules/undici-types'];
-  const all = Object.entries(lock.packages).filter(([path]) => path !== '');
-  return all
-    .filter(([path, { dev }]) => dev !== true || types.includes(path))
-    .map(([path]) => path)
-    .filter((path) => path.lastIndexOf('node_modules/') === 0);
-}
+before(install);
+after(uninstall);
 
 function filesBelow(folder: string): readonly string[] {
   const entries = readdirSync(folder, { recursive: true, withFileTypes: true });
@@ -73,19 +27,6 @@ function entryPoints(): readonly string[] {
   };
   const paths = Object.keys(exports).filter((path) => !path.endsWith('.json'));
   return paths.map((path) => `dwcp${path.slice(1)}`);
-}
-
-/** Compiles strictly, and also checks the declarations of all packages. */
-function compile(...args: readonly string[]): void {
-  const compiler = join(checkout, 'node_modules/typescript/bin/tsc');
-  const strictly = ['--strict', '--skipLibCheck', 'false', '--module', 'nodenext'];
-  const platform = ['--target', 'es2022', '--lib', 'es2023,esnext.disposable', '--types', 'node'];
-  const { status, stdout } = spawnSync(
-    process.execPath,
-    [compiler, ...strictly, ...platform, ...args],
-    { cwd: project, encoding: 'utf8' },
-  );
-  assert.equal(status, 0, stdout);
 }
 
 test('the package has the addon, all that it is built from, and no test', () => {
