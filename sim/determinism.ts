@@ -29,6 +29,7 @@ export interface EventText {
 /** Enough for a minute of a busy cluster; beyond it runs are compared by their hashes alone. */
 const EVENTS_KEPT_MAX = 2_000_000;
 
+/** Runs a seed twice, and reports the first event that differs. */
 export function checkDeterminism<I, O>(
   scenario: Scenario<I, O>,
   options: SimulateOptions,

@@ -17,6 +17,7 @@ import {
 } from './world/simulate.ts';
 import type { Violation } from './world/violation.ts';
 
+/** The content of a replay file. */
 export interface Replay {
   readonly format: 'dwcp-replay-1';
   /** The scenario as requested: a built-in name, or the path of a module. */
@@ -71,6 +72,7 @@ export interface ReplayOutcome {
   readonly reproduced: boolean;
 }
 
+/** Repeats a recorded run, and compares it with the recording. */
 export function runReplay<I, O>(
   scenario: Scenario<I, O>,
   replay: Replay,
@@ -84,6 +86,7 @@ export function runReplay<I, O>(
   return { result, sameTrace: result.traceHash === traceHash, reproduced };
 }
 
+/** Parses a replay file's text. `where` names the file in errors. */
 export function parseReplay(text: string, where: string): Replay {
   let parsed: Partial<Replay> | null;
   try {

@@ -150,6 +150,7 @@ export function installTripwires(): void {
   }
   patch(globalThis, 'globalThis', ['fetch', 'WebSocket', 'BroadcastChannel'], NETWORK);
   patch(childProcess, 'node:child_process', functionsOf(childProcess), PROCESS);
+  patch(process, 'process', ['exit', 'kill'], PROCESS);
   patch(workerThreads, 'node:worker_threads', ['Worker'], PROCESS);
   patch(os, 'node:os', ['hostname', 'loadavg', 'freemem', 'uptime', 'networkInterfaces'], PROCESS);
   const collected = 'when the collector runs is not repeatable';
@@ -219,10 +220,16 @@ function patchDate(): void {
   globalThis.Date = proxy;
 }
 
+/** Enough to see past the simulator's frames and Node's own. */
+const FRAMES_MAX = 30;
+
 /** The stack frames outside this file, innermost first. */
 function frames(): string[] {
+  const { stackTraceLimit } = Error;
+  Error.stackTraceLimit = FRAMES_MAX;
   // Formatting a stack with source maps reads files.
   const stack = withoutTripwires(() => new Error().stack ?? '');
+  Error.stackTraceLimit = stackTraceLimit;
   const isOurs = (line: string): boolean => /[\\/]tripwires\.[jt]s\b|at Proxy\./.test(line);
   return stack
     .split('\n')

@@ -11,7 +11,7 @@ export interface LiveCopy {
 }
 
 export interface SettledView {
-  readonly log: GuestLog;
+  readonly log: Pick<GuestLog, 'vms'>;
   /** The VM's live processes. */
   readonly copies: (vm: string) => readonly LiveCopy[];
   /** Whether the agent of that host manages the VM as running; false while it is down. */

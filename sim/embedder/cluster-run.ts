@@ -40,7 +40,6 @@ const NO_CERTIFICATES: HostIdentity = {
   warnings: () => [],
   expiries: () => [],
   reload: () => {},
-  stopWatching: () => {},
 };
 const NO_LINK_SAMPLES = { read: () => [], add: () => {} };
 
@@ -139,9 +138,11 @@ export class ClusterRun implements MigrationWatch {
       onException: (error) => {
         if (this.#options.tolerateExceptions !== true) this.loop.fail('exception', error);
       },
-      close: async () => {
+      onStopping: () => {
         this.settling.stopped(host);
         stopping.abort();
+      },
+      close: async () => {
         await assembly.close();
         bulk.close();
       },
@@ -164,8 +165,7 @@ export class ClusterRun implements MigrationWatch {
   #startAgent(host: SimHost): void {
     const { node, signal } = this.#started.get(host) as Started;
     const process = this.loop.processOf(host);
-    const sleep = (ms: number): Promise<void> =>
-      this.loop.timers.wait(after(ms), undefined, { signal });
+    const sleep = (ms: number): Promise<void> => this.loop.timers.wait(after(ms), undefined);
     const run = async (): Promise<void> => {
       try {
         await this.#options.agent(node, { sleep, random: () => randomFraction(process), signal });

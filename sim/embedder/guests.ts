@@ -1,5 +1,6 @@
 /** Starts the VMs of `simulateCluster`. Each is a small memory guest, whatever size was asked for. */
 import type { SpawnedNode } from '../../src/actors/node/spawn.ts';
+import type { DomainHandle } from '../../src/ports/domains.ts';
 import type { Guest, GuestHandle } from '../../src/ports/hypervisor.ts';
 import type { VmPorts } from '../../src/ports/vms.ts';
 import { type Completion, DwcpError, failed } from '../../src/util/errors.ts';
@@ -50,13 +51,14 @@ export class ClusterGuests {
   }
 
   /** The handle that `node.adopt` uses in place of the embedder's. */
-  substitute(host: SimHost, handle: GuestHandle): GuestHandle {
-    const { kind, name } = handle;
+  substitute(host: SimHost, handle: GuestHandle | DomainHandle): GuestHandle {
+    const { name } = handle;
     const check = (): void => {
-      if (kind !== 'memory') throw unsupported(name);
+      if ('domain' in handle || handle.kind !== 'memory') throw unsupported(name);
       handle.check?.();
     };
-    return { kind, name, check, open: () => promised((done) => this.#boot(host, name, done)) };
+    const open = (): Promise<Guest> => promised((done) => this.#boot(host, name, done));
+    return { kind: 'memory', name, check, open };
   }
 
   vmPorts(host: SimHost): VmPorts {
@@ -82,7 +84,11 @@ export class ClusterGuests {
 }
 
 function unsupported(vm: string): DwcpError {
-  return new DwcpError('ERR_DWCP_UNSUPPORTED', `a simulated node cannot run "${vm}" in QEMU`, {
-    hint: 'Use a memory guest in the simulation.',
-  });
+  return new DwcpError(
+    'ERR_DWCP_UNSUPPORTED',
+    `cannot run "${vm}": a simulated node has no QEMU or libvirt`,
+    {
+      hint: 'Use a memory guest in the simulation.',
+    },
+  );
 }

@@ -32,14 +32,16 @@ export interface ClusterScenario {
   readonly timing?: Partial<Timing> | undefined;
 }
 
+/** A cluster, and the seed and faults of one run. */
 export interface ClusterOptions extends ClusterScenario {
   readonly seed: number;
   /** Default: drawn from the seed, without faults that kill a VM or damage a disk. */
   readonly plan?: FaultPlan | undefined;
 }
 
+/** What an agent gets besides its node. */
 export interface AgentContext {
-  /** Waits on the host's clock. Rejects with an `AbortError` once `signal` is aborted. */
+  /** Waits on the host's clock, as `setTimeout` does in a simulation. */
   readonly sleep: (ms: number) => Promise<void>;
   /** A number in [0, 1) that the seed determines, as `Math.random` returns in a simulation. */
   readonly random: () => number;

@@ -2,6 +2,7 @@
  * Notes what the embedder's code asks of its nodes, because the checkers must tell a requested stop
  * or switchover from a wrong one. It changes no request and no answer.
  */
+import { askedId } from '../../src/actors/migration/new-id.ts';
 import type { SpawnedNode } from '../../src/actors/node/spawn.ts';
 import type { SimAgents } from '../agents/agents.ts';
 import { judgeReceipt } from '../agents/receipts.ts';
@@ -9,10 +10,12 @@ import type { HeldCopies } from '../checkers/held-copies.ts';
 import type { SimHost } from '../world/host.ts';
 
 export class Requests {
-  /** The VMs that were asked to stop, or released. They need not run under an agent any more. */
-  readonly givenUp: Set<string> = new Set();
+  /** The VMs that were asked to stop, and so need not run any more. */
+  readonly stopped: Set<string> = new Set();
   /** The hosts that were asked to leave the cluster. */
   readonly removed: Set<string> = new Set();
+  /** The ids of all migrations so far, including those of plans. */
+  readonly migrations: Set<string> = new Set();
   readonly #agents: SimAgents;
   readonly #heldCopies: HeldCopies;
 
@@ -21,7 +24,10 @@ export class Requests {
     this.#heldCopies = heldCopies;
   }
 
-  watch(host: SimHost, { commands, ownership }: SpawnedNode): void {
+  watch(host: SimHost, { commands, ownership, view }: SpawnedNode): void {
+    view.events$.subscribe((event) => {
+      if (event.type === 'migration') this.migrations.add(askedId(event.status.migrationId));
+    });
     ownership.onChange((_, now) => this.#heldCopies.applied(now));
     const migrate = commands.migrate.bind(commands);
     commands.migrate = (vm, options, done, ids) => {
@@ -34,17 +40,16 @@ export class Requests {
       return id;
     };
     spy(commands, 'cutover', (id) => this.#heldCopies.released(id));
-    spy(commands, 'release', (vm) => this.#giveUp(vm));
-    spy(commands, 'stop', (vm) => this.#giveUp(vm));
+    spy(commands, 'stop', (vm) => this.#stopping(vm));
     spy(commands, 'changeGroup', (change) => {
       if (change?.type === 'remove') this.removed.add(change.host);
     });
   }
 
-  #giveUp(vm: string): void {
-    this.givenUp.add(vm);
+  #stopping(vm: string): void {
+    this.stopped.add(vm);
     const history = this.#agents.log.vms.get(vm);
-    if (history !== undefined) history.lostBecause ??= 'it was stopped or released';
+    if (history !== undefined) history.lostBecause ??= 'it was stopped';
   }
 }
 

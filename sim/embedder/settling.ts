@@ -3,11 +3,13 @@
  * the embedder's own condition holds.
  */
 import { inspect } from 'node:util';
+import { askedId } from '../../src/actors/migration/new-id.ts';
+import type { NodeView } from '../../src/actors/node/view.ts';
 import type { DwcpNode } from '../../src/api.ts';
 import type { DwcpError } from '../../src/util/errors.ts';
 import type { SimAgents } from '../agents/agents.ts';
-import { type SettledView, unsettled } from '../checkers/settled.ts';
-import { GuestLog } from '../hypervisor/guest-log.ts';
+import { lostVms, type SettledView, unsettled } from '../checkers/settled.ts';
+import type { GuestProcess } from '../hypervisor/guest-process.ts';
 import type { SimHost } from '../world/host.ts';
 import type { ClusterScenario } from './options.ts';
 import type { Requests } from './requests.ts';
@@ -25,12 +27,12 @@ export class Settling {
   readonly #parts: SettlingParts;
   /** The hosts whose node was stopped on purpose. */
   readonly #stopped = new Set<SimHost>();
-  /** The migrations that were under way when the faults ended. Null until then. */
+  /** The migrations that began before the faults ended. Null until then. */
   #oldMigrations: ReadonlySet<string> | null = null;
   #isOver = false;
   #problem = { checker: 'progress', message: '', cause: undefined as unknown };
-  /** Why the cluster cannot settle without an operator, or null. */
-  #unrecoverable: string | null = null;
+  /** Describes the first data directory that a fault has made unusable. */
+  #damage: string | null = null;
 
   constructor(parts: SettlingParts) {
     this.#parts = parts;
@@ -47,7 +49,7 @@ export class Settling {
   damaged(host: SimHost, error: DwcpError): void {
     const { faults } = host.world.plan;
     if (!faults.some(({ kind }) => kind === 'disk-bit-rot')) return;
-    this.#unrecoverable ??= `${host.name}: ${error.message}`;
+    this.#damage ??= `${host.name}: ${error.message}`;
   }
 
   /** The first call means that the faults have ended. */
@@ -58,16 +60,21 @@ export class Settling {
 
   /** For a run that did not settle: returns why it could not, or else fails it. */
   verdict(): string | null {
-    if (this.#unrecoverable !== null) return this.#unrecoverable;
+    const excuse = this.#damage ?? this.#awaitedClaim();
+    if (excuse !== null) return excuse;
     const { checker, message, cause } = this.#problem;
+    const lost = lostVms(this.#view());
     const details = cause === undefined ? null : new Error(message, { cause });
-    this.#parts.agents.world.violate(checker, `after the faults ended, ${message}`, details);
+    this.#parts.agents.world.violate(
+      checker,
+      [`after the faults ended, ${message}`, ...lost].join('; lost '),
+      details,
+    );
     return null;
   }
 
   #healed(): void {
-    const guests = this.#parts.nodes().flatMap((node) => node.guests());
-    this.#oldMigrations = new Set(guests.flatMap(({ migrationId }) => migrationId ?? []));
+    this.#oldMigrations = new Set(this.#parts.requests.migrations);
     this.#lookLater();
   }
 
@@ -121,28 +128,43 @@ export class Settling {
     return leaderless === undefined ? null : `${leaderless.id} has no leader`;
   }
 
-  /** An agent may migrate forever, so a held migration, or one begun after healing, is in order. */
+  /** If a fault kills the destination after the commit, only an operator may resume the source. */
+  #awaitedClaim(): string | null {
+    const { agents } = this.#parts;
+    for (const [vm, { lostBecause, runner }] of agents.log.vms) {
+      if (lostBecause === null || runner !== null) continue;
+      const isUndecided = ({ host }: GuestProcess): boolean =>
+        this.#viewOf(host)?.guests.get(vm)?.state === 'outcomeUnknown';
+      if (agents.processesOf(vm).some(isUndecided)) return `${vm} needs a claim: ${lostBecause}`;
+    }
+    return null;
+  }
+
+  /** The VMs that must come to rest. */
   #view(): SettledView {
     const { agents, requests } = this.#parts;
-    const viewOf = (host: string) => agents.node(agents.world.hostNamed(host))?.view;
-    const isMoving = (host: string, vm: string): boolean => {
-      const id = viewOf(host)?.guests.get(vm)?.migrationId ?? null;
-      return id !== null && (!this.#oldMigrations?.has(id) || viewOf(host)?.isHeld(id) === true);
-    };
-    const log = new GuestLog();
-    for (const [vm, history] of agents.log.vms)
-      if (!requests.givenUp.has(vm)) log.vms.set(vm, history);
+    const isExempt = (vm: string): boolean => requests.stopped.has(vm) || this.#isMoving(vm);
     return {
-      log,
-      copies: (vm) => {
-        const copies = agents.processesOf(vm);
-        const source = copies.find(({ host, isExecuting }) => isExecuting && isMoving(host, vm));
-        return source === undefined ? copies : [source];
-      },
+      log: { vms: new Map([...agents.log.vms].filter(([vm]) => !isExempt(vm))) },
+      copies: (vm) => agents.processesOf(vm),
       isManaged: (host, vm) => {
-        const status = viewOf(host)?.guests.get(vm);
-        return (status?.state === 'running' && status.migrationId === null) || isMoving(host, vm);
+        const status = this.#viewOf(host)?.guests.get(vm);
+        return status?.state === 'running' && status.migrationId === null;
       },
     };
+  }
+
+  /** An agent may migrate forever, so a held migration, or one begun after healing, is in order. */
+  #isMoving(vm: string): boolean {
+    return this.#parts.agents.processesOf(vm).some(({ host }) => {
+      const view = this.#viewOf(host);
+      const id = view?.guests.get(vm)?.migrationId ?? null;
+      return id !== null && (!this.#oldMigrations?.has(askedId(id)) || view?.isHeld(id));
+    });
+  }
+
+  #viewOf(host: string): NodeView | undefined {
+    const { agents } = this.#parts;
+    return agents.node(agents.world.hostNamed(host))?.view;
   }
 }

@@ -16,6 +16,7 @@ import type { SimEvent } from '../world/event-queue.ts';
 import type { SimHost } from '../world/host.ts';
 import type { World } from '../world/world.ts';
 import { ENDLESS_JOBS, JobQueue } from './job-queue.ts';
+import { OutsidePromises } from './outside-promises.ts';
 import { hostProcess, observerProcess, type SimProcess } from './process.ts';
 import { allowOutput, takeRejections, watchRealIo } from './real-world.ts';
 import { clockSubstitutes, timerSubstitutes } from './substitutes.ts';
@@ -44,7 +45,12 @@ export class SimEventLoop implements Disposable {
       'process.nextTick': this.#queueing((job) => process.nextTick(job)),
       queueMicrotask: this.#queueing((job) => queueMicrotask(job)),
     };
+    const outside = new OutsidePromises(() =>
+      isSimulated() ? `${current().name}: the code at ${simulatedCaller()}` : null,
+    );
+    world.checkers.push({ name: 'tripwire', audit: () => outside.audit() });
     this.#undo = [
+      outside.stop,
       intercept({
         isSimulated,
         substitute: (what) => substitutes[what],
@@ -112,14 +118,17 @@ export class SimEventLoop implements Disposable {
 
   #startedRealIo(kind: string): void {
     if (!areTripwiresActive() || !isSimulated()) return;
-    const caller = callerHere(/[\\/]sim[\\/]event-loop[\\/]/);
-    const what = `real I/O or a real timer (${kind}) was started at ${caller}, and cannot finish in a simulation`;
+    const what = `real I/O or a real timer (${kind}) was started at ${simulatedCaller()}, and cannot finish in a simulation`;
     this.#violate('tripwire', `${what}: import dwcp/sim first, and load modules before the run`);
   }
 
   #violate(checker: string, what: string, details: unknown = null): void {
     this.#world.violate(checker, `${this.#current().name}: ${what}`, details);
   }
+}
+
+function simulatedCaller(): string {
+  return callerHere(/[\\/]sim[\\/]event-loop[\\/]/);
 }
 
 function isSimulated(): boolean {

@@ -2,6 +2,7 @@
 import { MemoryGuest } from '../../src/hypervisors/memory/guest.ts';
 import type {
   Guest,
+  GuestDescription,
   GuestReference,
   Hypervisor,
   IncomingGuest,
@@ -39,6 +40,10 @@ export class MemoryHypervisorModel implements Hypervisor {
       const process = this.#guests.start({ kind: 'memory', vm, pageCount, epoch });
       memoryGuestIn(this.#guests, process).openIncoming(options, done);
     });
+  }
+
+  checkIncoming(_description: GuestDescription, done: Completion<null>): void {
+    this.#guests.answer(done, () => succeeded(null));
   }
 
   protect(reference: GuestReference): void {

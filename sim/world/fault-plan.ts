@@ -37,6 +37,7 @@ export interface FaultSpan {
   readonly aimed?: boolean;
 }
 
+/** One fault. It begins `atUs` after the start of the chaos phase, and lasts `forUs`. */
 export type Fault = FaultSpan &
   (
     | { readonly kind: 'crash'; readonly host: number }
@@ -122,6 +123,7 @@ export const calmNetwork: NetworkPlan = {
 
 export const calmDisk: DiskPlan = { latencyMinUs: 200, latencyMaxUs: 400 };
 
+/** A plan without faults. Add your own with `{ ...calmPlan, faults }`. */
 export const calmPlan: FaultPlan = {
   network: calmNetwork,
   disk: calmDisk,

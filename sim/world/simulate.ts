@@ -12,6 +12,7 @@ import type { Violation } from './violation.ts';
 import type { Witness } from './witness.ts';
 import { World } from './world.ts';
 
+/** The seed of a run, and overrides of the scenario's settings. */
 export interface SimulateOptions {
   readonly seed: number;
   /** Default: drawn from the seed. */
@@ -27,6 +28,7 @@ export interface SimulateOptions {
   readonly witness?: Witness;
 }
 
+/** What happened in one run. Two runs are the same if their `traceHash` is. */
 export interface SimulationResult {
   readonly scenario: string;
   readonly seed: number;
@@ -109,6 +111,7 @@ export function configure<I, O>(
   return { hosts, plan, workload, timing };
 }
 
+/** Runs a scenario under one seed. All of its code must be synchronous: a promise fails the run. */
 export function simulate<I, O>(
   scenario: Scenario<I, O>,
   options: SimulateOptions,

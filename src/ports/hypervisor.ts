@@ -46,7 +46,7 @@ export interface Hypervisor {
    * host cannot accept the VM.
    */
   prepareIncoming(options: IncomingOptions, done: Completion<IncomingGuest>): void;
-  /** A dry run of `prepareIncoming`, which leaves nothing behind. Simulated hypervisors omit it. */
+  /** A dry run of `prepareIncoming`, which leaves nothing behind. The simulated QEMU omits it. */
   checkIncoming?(
     description: GuestDescription,
     done: Completion<Remarks | null>,

@@ -14,7 +14,6 @@ export interface HostIdentity {
   warnings(): readonly string[];
   expiries(): readonly Expiry[];
   reload(): void;
-  stopWatching(): void;
 }
 
 export class IdentityOnDisk implements HostIdentity {

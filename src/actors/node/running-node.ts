@@ -72,10 +72,12 @@ export interface RunningParts {
   readonly random: Random;
   readonly bulk: BulkTransport;
   readonly identity: HostIdentity;
+  /** Called first when the node stops, before pending calls are rejected. */
+  readonly onStopping: () => void;
   /** Stops the actors and closes their I/O. */
   readonly close: () => Promise<void>;
   /** Lets the simulator start a model in place of the process that `handle` describes. */
-  readonly substituteGuest?: (handle: GuestHandle) => GuestHandle;
+  readonly substituteGuest?: (handle: GuestHandle | DomainHandle) => GuestHandle;
   /** Sees each exception of the embedder's code that the node survives. */
   readonly onException?: (error: DwcpError) => void;
 }
@@ -148,11 +150,12 @@ export class RunningNode implements DwcpNode {
   }
 
   adopt(guest: GuestHandle | DomainHandle, options: CallOptions = {}): Promise<string> {
-    if ('domain' in guest) {
-      const adopt = (done: Completion<void>) => this.#node.commands.adoptDomain(guest.domain, done);
-      return this.#calls.begin(adopt, options).then(() => guest.name);
-    }
     const handle = this.#parts.substituteGuest?.(guest) ?? guest;
+    if ('domain' in handle) {
+      const adopt = (done: Completion<void>) =>
+        this.#node.commands.adoptDomain(handle.domain, done);
+      return this.#calls.begin(adopt, options).then(() => handle.name);
+    }
     const { dataDir, qemu, directUnderKvm } = this.#options;
     const managed = this.#node.view.guests.get(handle.name);
     if (managed !== undefined && handle.declareAgain?.({ dataDir, pid: managed.pid }) === true) {
@@ -306,7 +309,7 @@ export class RunningNode implements DwcpNode {
   }
 
   async #stop(): Promise<void> {
-    this.#parts.identity.stopWatching();
+    this.#parts.onStopping();
     const what = `node "${this.id}" was stopped`;
     const hint =
       'Its VMs keep running. Migrations continue or are aborted when the node starts again.';

@@ -145,7 +145,8 @@ export async function startNodeFrom(said: StartNodeOptions, parts: NodeParts): P
     parts.onSpawned?.(node);
     const identity = new IdentityOnDisk(credentials, parts.sharedGroup);
     const { random, bulk } = parts;
-    const running = assembly.start(node, { random, bulk, identity, close });
+    const onStopping = (): void => identity.stopWatching();
+    const running = assembly.start(node, { random, bulk, identity, onStopping, close });
     halt.listener = (error) => running.halt(error);
     const renewing = renewal?.start(node, () => running.reloadIdentity());
     identity.watch(node.view, logger, renewing);

@@ -1,0 +1,157 @@
+/** Each way in which `simulateCluster` must fail a run, or refuse its options. */
+import './saved-early.ts';
+import assert from 'node:assert/strict';
+import { randomUUID } from 'node:crypto';
+import { readFile } from 'node:fs/promises';
+import { PassThrough } from 'node:stream';
+import { test } from 'node:test';
+import { promisify } from 'node:util';
+import zlib from 'node:zlib';
+import { SimMemory } from '../../../sim/hypervisor/memory.ts';
+import type { ClusterOptions } from '../../../sim/index.ts';
+import { memoryGuest } from '../../../src/index.ts';
+import { until } from '../../util/until.ts';
+import { type Agent, planOf, runToEnd, violationOf } from './agents.ts';
+import { realSetTimeout } from './saved-early.ts';
+
+function boom(): never {
+  throw new Error('boom');
+}
+
+const outside = new Promise(() => {});
+
+const FAILING: readonly [what: string, agent: Agent, checker: string, message: RegExp][] = [
+  ['throws', boom, 'agent', /^host-0: Error: boom$/],
+  ['rejects later', (_, { sleep }) => sleep(100).then(boom), 'agent', /boom/],
+  ['rejects with no error', () => Promise.reject({ why: 1n }), 'agent', /why: 1n/],
+  ['drops a rejection', () => void Promise.resolve().then(boom), 'unhandled-rejection', /boom/],
+  ['throws in a timer', () => setTimeout(boom, 100), 'uncaught', /^host-0: Error: boom$/],
+  ['throws in a tick', () => process.nextTick(boom), 'uncaught', /boom/],
+  ['throws in a microtask', () => queueMicrotask(boom), 'uncaught', /boom/],
+  [
+    "ignores a stream's error",
+    () => new PassThrough().destroy(new Error('boom')),
+    'uncaught',
+    /boom/,
+  ],
+  ['reads a file', (_, { sleep }) => sleep(1).then(() => readFile('none')), 'tripwire', /readFile/],
+  [
+    'catches a tripwire',
+    () =>
+      Promise.resolve()
+        .then(() => randomUUID())
+        .catch(() => {}),
+    'tripwire',
+    /randomUUID.*violations\.test/,
+  ],
+  ['fetches', () => fetch('data:,'), 'tripwire', /fetch/],
+  ['compresses on a thread', () => promisify(zlib.gzip)('text'), 'tripwire', /zlib\.gzip/],
+  ['exits', () => process.exit(0), 'tripwire', /process\.exit/],
+  [
+    'sets a real timer',
+    () => new Promise((resolve) => realSetTimeout(resolve, 1)),
+    'tripwire',
+    /real timer \(Timeout\).*violations\.test/,
+  ],
+  ['loads a module', () => import('../../../src/crdt.ts'), 'tripwire', /real I\/O|readFile/],
+  [
+    'awaits a promise from before the run',
+    async () => void (await outside),
+    'tripwire',
+    /violations\.test.*outside the simulation/,
+  ],
+];
+
+for (const [what, agent, checker, message] of FAILING) {
+  test(`a run fails if the agent ${what}`, async () => {
+    const violation = await violationOf(agent);
+    assert.equal(violation?.checker, checker, violation?.message);
+    assert.match(violation.message, message);
+  });
+}
+
+test('deterministic work is no violation, nor is a caught assertion', async () => {
+  const loaded = Promise.resolve('settings');
+  await runToEnd(async () => {
+    assert.equal(await loaded, 'settings');
+    assert.equal(String(zlib.gunzipSync(zlib.gzipSync('text'))), 'text');
+    assert.throws(
+      () => assert.ok(false),
+      (error: Error) => error.stack?.includes('violations.test'),
+    );
+    process.stderr.write('');
+  });
+});
+
+test("a subscriber's exception fails the run, unless exceptions are tolerated", async () => {
+  const agent: Agent = (node) => {
+    node.events$.subscribe(({ type }) => type === 'identity' && boom());
+    node.reloadIdentity();
+  };
+  assert.equal((await violationOf(agent))?.checker, 'exception');
+  assert.equal(await violationOf(agent, { tolerateExceptions: true }), null);
+});
+
+const UNSETTLED: readonly [ClusterOptions['settled'], RegExp][] = [
+  [() => false, /never became true/],
+  [async () => false, /never became true/],
+  [boom, /kept throwing: boom/],
+  [() => new Promise(() => {}), /never answered/],
+];
+
+test('a run fails if it never settles', async () => {
+  for (const [settled, message] of UNSETTLED) {
+    const violation = await violationOf(() => {}, { settled });
+    assert.equal(violation?.checker, 'settled');
+    assert.match(violation.message, message);
+  }
+});
+
+const WITH_VM = { hosts: 3, guests: { 'host-0': ['x'] }, timing: {} };
+
+test('one-runner catches an agent that restarts the VM of a host that is only cut off', async () => {
+  const agent: Agent = async (node) => {
+    if (node.id !== 'host-1') return;
+    await until(() => node.claim('x', 'agent'), 'the claim', {
+      retriesOn: () => true,
+      everyMs: 500,
+    });
+    await node.adopt(memoryGuest({ name: 'x', memoryBytes: 2 ** 20 }));
+  };
+  const plan = planOf({ kind: 'partition', side: [0], oneWay: false, atUs: 0, forUs: 40_000_000 });
+  assert.equal((await violationOf(agent, { ...WITH_VM, plan }))?.checker, 'one-runner');
+});
+
+test('the checkers catch a planted fault that loses a page', async ({ mock }) => {
+  mock.method(SimMemory.prototype, 'land', () => {});
+  const agent: Agent = (node) =>
+    node.id === 'host-0' && node.migrate('x', { to: 'host-1', verify: 'off' }).done;
+  assert.match((await violationOf(agent, WITH_VM))?.checker ?? '', /^(?:landings|guest-writes)$/);
+});
+
+test('a run fails if its VMs do not run when the set-up ends', async () => {
+  const violation = await violationOf(() => {}, { ...WITH_VM, timing: { setUpUs: 1_000 } });
+  assert.match(violation?.message ?? '', /x was not yet running on host-0.*timing\.setUpUs/);
+});
+
+const INVALID: readonly [object, RegExp][] = [
+  [{ hosts: 0 }, /hosts cannot be 0/],
+  [{ seed: 0.5 }, /seed cannot be 0.5/],
+  [{ agent: undefined }, /agent is missing/],
+  [{ settled: true }, /settled cannot be true/],
+  [{ plan: { faults: [] } }, /plan cannot be/],
+  [{ plan: planOf({ kind: 'flood' } as never) }, /"flood", which is unknown/],
+  [{ guests: { 'host-7': ['x'] } }, /"host-7"/],
+  [{ guests: { 'host-0': ['x', 'x'] } }, /"x" twice/],
+  [{ timing: { chaosMs: 1 } }, /"chaosMs"/],
+  [{ actors: [{}] }, /actor/],
+];
+
+test('invalid options are refused with the cause', async () => {
+  for (const [options, message] of INVALID) {
+    await assert.rejects(
+      violationOf(() => {}, options),
+      { code: 'ERR_DWCP_USAGE', message },
+    );
+  }
+});

@@ -1,0 +1,55 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { calmPlan, checkers, type Scenario, simulate } from '../../sim/index.ts';
+
+/** Stands for any handler: the type checker does not stop a plain JavaScript caller either. */
+const waits = (async () => {
+  await null;
+}) as () => never;
+
+const crash = { kind: 'crash', host: 0, atUs: 10, forUs: 10 } as const;
+const plan = { ...calmPlan, faults: [{ ...crash, aimed: true }] };
+const to = (): string => 'host-0/server';
+
+const handlers: Readonly<Record<string, Partial<Scenario>>> = {
+  boot: { boot: waits },
+  'boot after a crash': { boot: (host) => host.incarnation > 1 && waits() },
+  'host.on': {
+    boot: (host) => {
+      host.on('server', waits);
+      host.send(to(), 'hello');
+    },
+  },
+  'host.after': { boot: (host) => void host.after(1, 'later', waits) },
+  'a timer': { boot: (host) => void host.clock.setTimer(host.clock.nowUs() + 1, waits) },
+  'a completion of the disk': { boot: (host) => host.disk.syncDir(waits) },
+  'a crash listener': { boot: (host) => host.whenCrashed(waits) },
+  'a call whose promise is dropped': { boot: () => void waits() },
+  vary: { vary: waits },
+  focus: { focus: waits },
+  'clients.next': { clients: { next: waits, to } },
+  'clients.perform': { clients: { next: () => null, perform: waits } },
+  'an invariant': { checkers: [checkers.invariant('rule', waits)] },
+  'an audit': { checkers: [{ name: 'rule', audit: waits }] },
+  progressed: { progressed: waits },
+  unrecoverable: { progressed: () => false, unrecoverable: waits },
+  finalState: { finalState: waits },
+};
+
+function violationOf(change: Partial<Scenario>) {
+  const scenario = { name: 'waiting', hosts: 1, boot: () => {}, ...change };
+  return simulate(scenario, { seed: 1, plan, timing: { chaosUs: 1_000_000 } }).violation;
+}
+
+for (const [name, change] of Object.entries(handlers)) {
+  test(`simulate fails a run with async code in ${name}`, () => {
+    const violation = violationOf(change);
+    assert.equal(violation?.checker, 'async');
+    assert.match(violation.message, /async-handlers\.test\.[jt]s:\d+.*simulateCluster/);
+  });
+}
+
+test('promises before and after a run do not fail it', async () => {
+  await waits();
+  assert.equal(violationOf({}), null);
+});
