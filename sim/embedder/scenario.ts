@@ -23,7 +23,7 @@ export function clusterScenario(
 ): AsyncScenario {
   checkScenario(options);
   // Throws for an invalid actor, as `startNode` does.
-  new EmbedderServices({ id: 'host-0', peers: [], actors: options.actors ?? [] });
+  new EmbedderServices({ id: 'host-0', actors: options.actors ?? [] });
   const runs = new WeakMap<World, ClusterRun>();
   const runOf = (world: World): ClusterRun => runs.get(world) as ClusterRun;
   const chaosUs = Math.max(CHAOS_MIN_US, ...(options.plan?.faults.map(endUs) ?? []));

@@ -32,6 +32,7 @@ export interface EngineEvent {
     | 'localConnected'
     | 'localClosed'
     | 'drained'
+    | 'pipeReady'
     | 'return';
   /** The stream's or the transfer's id; for `refused`, the number of connections. */
   readonly id: number;
@@ -155,6 +156,16 @@ export interface NativeEngine {
     windowBytes: number,
   ): HandleOrErrno;
   writeReturn(transfer: number, bytes: Uint8Array): void;
+  openPipe(
+    link: number,
+    transferId: number,
+    epoch: number,
+    windowBytes: number,
+    isWriter: boolean,
+  ): HandleOrErrno;
+  /** Both return the number of bytes copied. After 0, a `pipeReady` event says when to try again. */
+  writePipe(transfer: number, pieces: readonly Uint8Array[]): number;
+  readPipe(transfer: number, into: Uint8Array): number;
   closeTransfer(transfer: number): void;
   close(): void;
 }

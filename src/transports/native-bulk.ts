@@ -1,6 +1,5 @@
 /**
  * Implements `BulkTransport` on one native engine, and dispatches the engine's events by handle.
- * Native error codes and errno names become `DwcpError` only here and in `native-link.ts`.
  */
 import { availableParallelism } from 'node:os';
 import { type EngineEvent, type NativeContentCache, NativeEngine } from '../native.ts';
@@ -23,7 +22,8 @@ import { DwcpError, failed, type Outcome, succeeded } from '../util/errors.ts';
 import { formatAddress } from '../util/input/address.ts';
 import { dedicatedSocket } from './dedicated-socket.ts';
 import { lastAddressOf } from './host-names.ts';
-import { checkChunkBytes, errorOf, type Listener, NativeBulkLink } from './native-link.ts';
+import { errorOf } from './native-errors.ts';
+import { checkChunkBytes, type Listener, NativeBulkLink } from './native-link.ts';
 
 const JOIN_BYTES_MAX = 256;
 const ENCODE_THREADS_USEFUL = 4;

@@ -38,8 +38,9 @@ import type {
   SendEvent,
 } from '../ports/transport.ts';
 import { assert, assertSafeInteger } from '../util/assert.ts';
-import { DwcpError, type ErrorCode } from '../util/errors.ts';
-import { readPipe, writePipe } from './native-pipes.ts';
+import { DwcpError } from '../util/errors.ts';
+import { errorOf, transferClosed } from './native-errors.ts';
+import { NativePipeReader, NativePipeWriter, type PipeTransfer } from './native-pipes.ts';
 import {
   NO_BYTE_COUNTERS,
   NO_COUNTERS,
@@ -70,21 +71,6 @@ export function checkChunkBytes(chunkBytes: number): void {
   assert(
     isInRange && chunkBytes % 4096 === 0,
     `chunkBytes must be whole pages, 4 KiB to 16 MiB, got ${chunkBytes}`,
-  );
-}
-
-export function errorOf(event: EngineEvent): DwcpError {
-  const options = event.errno === null ? {} : { errno: event.errno };
-  return new DwcpError(event.code as ErrorCode, event.message, options);
-}
-
-function transferClosed(): DwcpError {
-  return new DwcpError(
-    'ERR_DWCP_CLOSED',
-    'no more data can be copied between the hosts: the transfer was closed, usually because its migration has ended',
-    {
-      hint: 'See why the migration ended with: dwcp migrations',
-    },
   );
 }
 
@@ -339,11 +325,11 @@ export class NativeBulkLink implements BulkLink {
   }
 
   writePipe(options: PipeOptions): PipeWriter {
-    return writePipe(this, options);
+    return new NativePipeWriter(this.#openPipe(options, true));
   }
 
   readPipe(options: PipeOptions, onBytes: PipeListener): PipeReader {
-    return readPipe(this, options, onBytes);
+    return new NativePipeReader(this.#openPipe(options, false), onBytes);
   }
 
   close(): void {
@@ -368,6 +354,18 @@ export class NativeBulkLink implements BulkLink {
     return new DwcpError('ERR_DWCP_PEER_UNREACHABLE', `the link to ${this.peer} was lost`, {
       hint: `The link reconnects automatically. If it stays down, check the agent on ${this.peer}.`,
     });
+  }
+
+  #openPipe(options: PipeOptions, isWriter: boolean): PipeTransfer {
+    const { transferId, epoch, windowBytes, onFailure } = options;
+    const engine = this.#engine;
+    const handle = this.#opened(engine.openPipe(this.id, transferId, epoch, windowBytes, isWriter));
+    const onReady = (wake: () => void): void => {
+      this.#transfers.set(handle, (event) =>
+        event.type === 'pipeReady' ? wake() : onFailure(this.#why(event)),
+      );
+    };
+    return { engine, handle, onReady, close: () => this.#closeTransfer(handle, () => {}) };
   }
 
   /** Reads the counters one last time, because callers still ask for them after the close. */

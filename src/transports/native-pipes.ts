@@ -1,86 +1,115 @@
-/** Implements pipes: a socket pair connects JavaScript to one of the engine's byte transfers. */
-import { closeSync } from 'node:fs';
-import { type OnReadOpts, Socket, type SocketConstructorOpts } from 'node:net';
-import { socketPair } from '../native.ts';
-import type {
-  BulkLink,
-  ByteReceiveEvent,
-  ByteSendEvent,
-  PipeListener,
-  PipeOptions,
-  PipeReader,
-  PipeWriter,
-} from '../ports/transport.ts';
-import { DwcpError } from '../util/errors.ts';
+/**
+ * Implements pipes on the engine. Each end moves one chunk per turn of the event loop, so that a
+ * stream that never has to wait cannot keep timers, and so consensus, from running.
+ */
+import type { NativeEngine } from '../native.ts';
+import type { PipeListener, PipeReader, PipeWriter } from '../ports/transport.ts';
 
-/** Successive reads share a buffer of this size, so that a short read wastes no memory. */
-const SLAB_BYTES = 256 * 1024;
-const READ_BYTES_MIN = 16 * 1024;
-/** The engine closes its socket only when the transfer fails, and then reports the cause itself. */
-const CLOSED_BY_ENGINE: readonly unknown[] = ['EPIPE', 'ECONNRESET'];
+const PIECES_PER_CALL_MAX = 4_096;
+/**
+ * Successive reads share a buffer, so that a short read wastes no memory. Each buffer is twice as
+ * large as the last, so that a short stream wastes none either.
+ */
+const SLAB_BYTES = { first: 16 * 1024, max: 2 ** 20 };
 
-export function writePipe(link: BulkLink, options: PipeOptions): PipeWriter {
-  const { socket, close } = connect(options, { readable: false }, (listenPath, listener) =>
-    link.sendBytes({ ...options, listenPath }, listener),
-  );
-  return {
-    // The engine may empty the socket as fast as it is filled. Without `setImmediate`, a writer
-    // that never has to wait would keep the event loop, and so consensus, from running.
-    write: (bytes, done) =>
-      void socket.write(bytes, (error) => setImmediate(() => error || socket.destroyed || done())),
-    close,
-  };
+/** An open transfer of the engine. */
+export interface PipeTransfer {
+  readonly engine: NativeEngine;
+  readonly handle: number;
+  onReady(wake: () => void): void;
+  close(): void;
 }
 
-export function readPipe(link: BulkLink, options: PipeOptions, onBytes: PipeListener): PipeReader {
-  let free = Buffer.alloc(0);
-  const onread: OnReadOpts = {
-    buffer: () => {
-      if (free.length < READ_BYTES_MIN) free = Buffer.allocUnsafeSlow(SLAB_BYTES);
-      return free;
-    },
-    callback: (count) => {
-      const bytes = free.subarray(0, count);
-      free = free.subarray(count);
-      return onBytes(bytes);
-    },
-  };
-  const { socket, close } = connect(options, { writable: false, onread }, (connectPath, listener) =>
-    link.receiveBytes({ ...options, connectPath }, listener),
-  );
-  return { resume: () => void socket.resume(), close };
+abstract class NativePipe {
+  readonly #transfer: PipeTransfer;
+  #isAwake = false;
+  #isClosed = false;
+
+  constructor(transfer: PipeTransfer) {
+    this.#transfer = transfer;
+    transfer.onReady(() => this.wake());
+  }
+
+  /** Continues in the next turn of the event loop. */
+  protected wake(): void {
+    if (this.#isAwake) return;
+    this.#isAwake = true;
+    setImmediate(() => {
+      this.#isAwake = false;
+      if (!this.#isClosed) this.move(this.#transfer);
+    });
+  }
+
+  close(): void {
+    if (this.#isClosed) return;
+    this.#isClosed = true;
+    this.#transfer.close();
+  }
+
+  /** If the engine moves no bytes, it calls `wake` once it can. */
+  protected abstract move(transfer: PipeTransfer): void;
 }
 
-type OpenTransfer = (
-  fd: number,
-  listener: (event: ByteSendEvent | ByteReceiveEvent) => void,
-) => { close(): void };
+export class NativePipeWriter extends NativePipe implements PipeWriter {
+  #pieces: Uint8Array[] = [];
+  #index = 0;
+  #done: (() => void) | null = null;
 
-function connect(
-  { onFailure }: PipeOptions,
-  socketOptions: SocketConstructorOpts & { readonly onread?: OnReadOpts },
-  open: OpenTransfer,
-): { readonly socket: Socket; readonly close: () => void } {
-  const [ours, engines] = socketPair();
-  const socket = new Socket({ ...socketOptions, fd: ours });
-  socket.on('error', (cause: NodeJS.ErrnoException) => {
-    if (CLOSED_BY_ENGINE.includes(cause.code)) return;
-    const hint = "Check this host's free memory.";
-    onFailure(
-      new DwcpError('ERR_DWCP_NATIVE', `a local socket failed: ${cause.code}`, { cause, hint }),
-    );
-  });
-  try {
-    const transfer = open(engines, (event) => event.type === 'failed' && onFailure(event.error));
-    const close = (): void => {
-      transfer.close();
-      socket.destroy();
-    };
-    return { socket, close };
-  } catch (error) {
-    socket.destroy();
-    throw error;
-  } finally {
-    closeSync(engines);
+  write(pieces: readonly Uint8Array[], done: () => void): void {
+    this.#pieces = pieces.filter(({ length }) => length > 0);
+    this.#index = 0;
+    this.#done = done;
+    this.wake();
+  }
+
+  protected move({ engine, handle }: PipeTransfer): void {
+    const offered = this.#pieces.slice(this.#index, this.#index + PIECES_PER_CALL_MAX);
+    let taken = engine.writePipe(handle, offered);
+    if (taken === 0 && offered.length > 0) return;
+    for (const piece of offered) {
+      if (taken < piece.length) {
+        this.#pieces[this.#index] = piece.subarray(taken);
+        break;
+      }
+      taken -= piece.length;
+      this.#index += 1;
+    }
+    if (this.#index < this.#pieces.length) return this.wake();
+    const done = this.#done;
+    this.#pieces = [];
+    this.#done = null;
+    done?.();
+  }
+}
+
+export class NativePipeReader extends NativePipe implements PipeReader {
+  readonly #onBytes: PipeListener;
+  #free = Buffer.alloc(0);
+  #nextSlabBytes = SLAB_BYTES.first;
+  #isPaused = false;
+
+  constructor(transfer: PipeTransfer, onBytes: PipeListener) {
+    super(transfer);
+    this.#onBytes = onBytes;
+  }
+
+  resume(): void {
+    this.#isPaused = false;
+    this.wake();
+  }
+
+  protected move({ engine, handle }: PipeTransfer): void {
+    if (this.#isPaused) return;
+    if (this.#free.length === 0) {
+      this.#free = Buffer.allocUnsafeSlow(this.#nextSlabBytes);
+      this.#nextSlabBytes = Math.min(2 * this.#nextSlabBytes, SLAB_BYTES.max);
+    }
+    const count = engine.readPipe(handle, this.#free);
+    if (count === 0) return;
+    const bytes = this.#free.subarray(0, count);
+    this.#free = this.#free.subarray(count);
+    // The listener may call `resume`, which must then win.
+    this.#isPaused = true;
+    if (this.#onBytes(bytes)) this.resume();
   }
 }

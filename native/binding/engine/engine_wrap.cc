@@ -15,6 +15,7 @@
 #include "binding/cache_wrap.h"
 #include "binding/codec_policy.h"
 #include "binding/disk_binding.h"
+#include "binding/engine/arguments.h"
 #include "binding/memory/digest_key.h"
 #include "binding/memory/page_set_wrap.h"
 #include "binding/memory/region_wrap.h"
@@ -26,24 +27,6 @@ namespace {
 
 constexpr int kTcpInfo = 11;        // TCP_INFO
 constexpr int kTcpCongestion = 13;  // TCP_CONGESTION
-
-int Int(const Napi::CallbackInfo& info, size_t index) {
-  return info[index].As<Napi::Number>().Int32Value();
-}
-
-uint64_t Wide(const Napi::CallbackInfo& info, size_t index) {
-  return static_cast<uint64_t>(info[index].As<Napi::Number>().Int64Value());
-}
-
-TransferName Name(const Napi::CallbackInfo& info, size_t index) {
-  return {Wide(info, index), info[index + 1].As<Napi::Number>().Uint32Value()};
-}
-
-Napi::Value ErrnoName(Napi::Env env, int error_number) {
-  if (error_number == 0) return env.Null();
-  const char* name = strerrorname_np(error_number);
-  return Napi::String::New(env, name == nullptr ? "UNKNOWN" : name);
-}
 
 // `local` is a socket path or a file descriptor. Returns the path, or "" for a descriptor.
 std::string PathOf(const Napi::Value& local) {
@@ -58,12 +41,6 @@ int Duplicate(const Napi::Value& local) {
 
 Napi::Value Bytes(Napi::Env env, const std::vector<uint8_t>& bytes) {
   return Napi::Buffer<uint8_t>::Copy(env, bytes.data(), bytes.size());
-}
-
-// Returns a non-negative `result` as a number, and a negative one as its errno name.
-Napi::Value HandleOrErrno(Napi::Env env, int result) {
-  if (result < 0) return ErrnoName(env, -result);
-  return Napi::Number::New(env, result);
 }
 
 void Set(Napi::Object object, const char* name, uint64_t value) {
@@ -98,9 +75,9 @@ void Deliver(Napi::Env env, Napi::Function listener, Engine* engine) {
   listener.Call({batch});
   // A "return" event carries bytes that a local socket sends back to the peer. JavaScript has just
   // consumed these events, so allow each receiver to read that many more bytes from its socket.
-  Engine::Guard guard(engine);
   for (const Event& event : events) {
     if (std::strcmp(event.type, "return") != 0) continue;
+    Engine::Guard guard(engine);
     auto* receiver = dynamic_cast<ByteReceiver*>(engine->receiver(event.id));
     if (receiver != nullptr) receiver->ReturnTaken(event.bytes.size());
   }
@@ -137,6 +114,9 @@ Napi::Function EngineWrap::Define(Napi::Env env) {
                       InstanceMethod<&EngineWrap::SendBytes>("sendBytes"),
                       InstanceMethod<&EngineWrap::ReceiveBytes>("receiveBytes"),
                       InstanceMethod<&EngineWrap::WriteReturn>("writeReturn"),
+                      InstanceMethod<&EngineWrap::OpenPipe>("openPipe"),
+                      InstanceMethod<&EngineWrap::WritePipe>("writePipe"),
+                      InstanceMethod<&EngineWrap::ReadPipe>("readPipe"),
                       InstanceMethod<&EngineWrap::SendBatch>("sendBatch"),
                       InstanceMethod<&EngineWrap::SendCounters>("sendCounters"),
                       InstanceMethod<&EngineWrap::ReceiveCounters>("receiveCounters"),

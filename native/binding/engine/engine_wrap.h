@@ -44,6 +44,9 @@ class EngineWrap : public Napi::ObjectWrap<EngineWrap> {
   Napi::Value SendBytes(const Napi::CallbackInfo& info);
   Napi::Value ReceiveBytes(const Napi::CallbackInfo& info);
   void WriteReturn(const Napi::CallbackInfo& info);
+  Napi::Value OpenPipe(const Napi::CallbackInfo& info);
+  Napi::Value WritePipe(const Napi::CallbackInfo& info);
+  Napi::Value ReadPipe(const Napi::CallbackInfo& info);
   Napi::Value SendBatch(const Napi::CallbackInfo& info);
   Napi::Value SendCounters(const Napi::CallbackInfo& info);
   Napi::Value ReceiveCounters(const Napi::CallbackInfo& info);

@@ -1,6 +1,6 @@
 /** The agent's side of a simulated pipe; see `src/transports/native-pipes.ts`. */
 import type { PipeListener, PipeReader, PipeWriter } from '../../../src/ports/transport.ts';
-import type { LocalEnd } from './local-socket.ts';
+import { joined, type LocalEnd } from './local-socket.ts';
 import type { TransferHost } from './sending.ts';
 
 const READ_BYTES_MAX = 256 * 1024;
@@ -15,7 +15,7 @@ export function pipeWriter({ local, transfer, later }: PipeParts): PipeWriter {
   let pending: { rest: Uint8Array; readonly done: () => void } | null = null;
   let isClosed = false;
   const flush = (): void => {
-    if (pending === null || local.isBroken) return;
+    if (pending === null || isClosed || local.isBroken) return;
     const { rest, done } = pending;
     pending.rest = rest.subarray(local.write(rest));
     if (pending.rest.length > 0) return;
@@ -24,7 +24,11 @@ export function pipeWriter({ local, transfer, later }: PipeParts): PipeWriter {
   };
   local.subscribe(flush);
   return {
-    write: (bytes, done) => {
+    write: (pieces, done) => {
+      const bytes = joined(
+        pieces,
+        pieces.reduce((sum, { length }) => sum + length, 0),
+      );
       // The socket copies with `slice`, which does not copy a Buffer.
       pending = { rest: new Uint8Array(bytes.buffer, bytes.byteOffset, bytes.length), done };
       flush();

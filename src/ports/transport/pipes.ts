@@ -14,8 +14,8 @@ export interface PipeOptions extends TransferName {
 
 export interface PipeWriter {
   /** `done` runs once the bytes were copied, and never if the pipe fails. One write at a time. */
-  write(bytes: Uint8Array, done: () => void): void;
-  /** Discards the bytes that have not arrived yet. */
+  write(pieces: readonly Uint8Array[], done: () => void): void;
+  /** Discards the bytes that have not arrived yet. Idempotent. */
   close(): void;
 }
 

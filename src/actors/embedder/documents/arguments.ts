@@ -3,10 +3,9 @@ import type { CallOptions } from '../../../api.ts';
 import { utf8Length } from '../../../protocols/ownership/bytes.ts';
 import { accept, type Form, record } from '../../../util/input/form.ts';
 import { nodeId } from '../../../util/input/name.ts';
+import { acceptCallOptions } from '../call-options.ts';
 
 const DEFAULT_TIMEOUT_MS = 10_000;
-/** The longest delay that a timer accepts. */
-const TIMEOUT_MS_MAX = 2 ** 31 - 1;
 const NAME_BYTES_MAX = 255;
 
 const collectionName: Form<string> = {
@@ -32,17 +31,6 @@ const revision: Form<number> = {
   read: (value) => (Number.isSafeInteger(value) && Number(value) >= 0 ? Number(value) : null),
 };
 
-const timeout: Form<number> = {
-  allowed: 'a number of milliseconds, 0 or more',
-  read: (value) =>
-    typeof value === 'number' && value >= 0 ? Math.min(value, TIMEOUT_MS_MAX) : null,
-};
-
-const abortSignal: Form<AbortSignal> = {
-  allowed: 'an AbortSignal',
-  read: (value) => (value instanceof AbortSignal ? value : null),
-};
-
 const writeOption: Form<unknown> = {
   allowed: 'ifRevision, signal or timeoutMs',
   read: (key) => (key === 'signal' || key === 'timeoutMs' ? key : null),
@@ -57,12 +45,8 @@ export function acceptName(name: unknown): string {
   return accept(documentName, 'the name of a document', name);
 }
 
-export function acceptCall(options: unknown = {}): CallOptions {
-  const { signal, timeoutMs = DEFAULT_TIMEOUT_MS } = accept(record, 'the options', options);
-  return {
-    signal: signal === undefined ? undefined : accept(abortSignal, 'signal', signal),
-    timeoutMs: accept(timeout, 'timeoutMs', timeoutMs),
-  };
+export function acceptCall(options: unknown): CallOptions {
+  return acceptCallOptions(options, DEFAULT_TIMEOUT_MS);
 }
 
 export function acceptWrite(options: unknown = {}): CallOptions & { ifRevision: number | null } {

@@ -10,6 +10,7 @@ import { type CallOptions, whenGivenUp } from '../../../util/open-calls.ts';
 import type { ActorHost, ActorRef } from '../../host/system.ts';
 import type { Protocol, ProtocolParts } from '../../protocols.ts';
 import type { PeerNews } from '../../router.ts';
+import { acceptCallOptions } from '../call-options.ts';
 import { EMBEDDER_FEATURE } from '../feature.ts';
 import type { EmbedderParts } from '../parts.ts';
 import { StreamsActor, type StreamsNews } from './actor.ts';
@@ -18,7 +19,7 @@ import { streamName } from './name.ts';
 import type { StreamHandler } from './reader.ts';
 import { StreamWriter } from './writer.ts';
 
-export type StreamsSettings = Pick<StartNodeOptions, 'id' | 'peers' | 'resumeGraceMs'>;
+export type StreamsSettings = Pick<StartNodeOptions, 'id' | 'resumeGraceMs'>;
 
 const PREFIX = 'streams';
 const MAILBOX_LIMIT = 4_096;
@@ -48,7 +49,7 @@ export class EmbedderStreams {
   start({ calls, onException }: EmbedderParts): Streams {
     this.#onException = onException;
     return {
-      open: (host, name, options) => this.#open(calls, host, name, options ?? {}),
+      open: (host, name, options) => this.#open(calls, host, name, options),
       accept: (name, handler) => this.#accept(name, handler),
     };
   }
@@ -63,11 +64,12 @@ export class EmbedderStreams {
     calls: EmbedderParts['calls'],
     host: string,
     name: string,
-    options: CallOptions,
+    given: CallOptions | undefined,
   ): Promise<Writable> {
     assert(this.#spawned !== null, 'a running node has spawned its protocols');
     const peer = accept(nodeId, 'the host of a stream', host);
     accept(streamName, 'the name of a stream', name);
+    const options = acceptCallOptions(given);
     if (peer === this.#settings.id) {
       throw new DwcpError('ERR_DWCP_USAGE', `${peer} cannot open a stream to itself`, {
         hint: 'Call the handler directly, with a PassThrough stream.',
@@ -108,11 +110,11 @@ export class EmbedderStreams {
   }
 
   #spawn(host: ActorHost, parts: ProtocolParts): ActorRef<PeerNews> {
-    const { id: self, peers, resumeGraceMs = NODE_DEFAULTS.resumeGraceMs } = this.#settings;
+    const { id: self, resumeGraceMs = NODE_DEFAULTS.resumeGraceMs } = this.#settings;
     const isMember = (peer: string): boolean => {
       const hosts = parts.group.hosts();
       // A host that has just started may not know its cluster yet.
-      return hosts.length === 0 || hosts.includes(peer) || peers.some(({ id }) => id === peer);
+      return hosts.length === 0 || hosts.includes(peer) || parts.group.isPeer(peer);
     };
     const actor = new StreamsActor({
       ...parts,

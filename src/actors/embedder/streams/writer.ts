@@ -5,10 +5,8 @@ import { failure, titleOf } from '../../../protocols/streams/failures.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../../util/errors.ts';
 import { containErrors, type EndParts, messageOf } from './ends.ts';
 
-const HIGH_WATER_BYTES = 64 * 1024;
-const PIECE_BYTES_MAX = 16 * 2 ** 20;
-/** Copying a smaller chunk costs less than a system call of its own. */
-const SMALL_CHUNK_BYTES = 16 * 1024;
+/** Writes that wait together share a chunk of the transfer. */
+const HIGH_WATER_BYTES = 256 * 1024;
 
 type Callback = (error?: Error | null) => void;
 
@@ -29,13 +27,17 @@ export class StreamWriter {
       highWaterMark: HIGH_WATER_BYTES,
       writev: (chunks, callback) => {
         this.#pending = callback;
-        this.#write(piecesOf(chunks.map(({ chunk }) => chunk)));
+        const pieces = chunks.map(({ chunk }): Buffer => chunk);
+        for (const { length } of pieces) this.#sizeBytes += length;
+        this.#pipe?.write(pieces, () => this.#complete(null));
       },
       final: (callback) => {
         this.#pending = callback;
         report({ type: 'ended', end, sizeBytes: this.#sizeBytes });
       },
       destroy: (error, callback) => {
+        // The pending write's callback is about to free the embedder to reuse its buffers.
+        this.#pipe?.close();
         const reason = `${title.from} destroyed it${error ? `: ${messageOf(error)}` : ''}`;
         report({ type: 'failed', end, failure: failure('ERR_DWCP_CANCELLED', reason) });
         // Node calls no callback inside `destroy`, so neither do we.
@@ -58,15 +60,6 @@ export class StreamWriter {
     else if (error !== null) this.#onOpened(failed(error));
     // The embedder's callbacks must not run inside the actor.
     queueMicrotask(() => (error === null ? this.#complete(null) : this.stream.destroy(error)));
-  }
-
-  #write(pieces: Iterator<Uint8Array>): void {
-    // The embedder may already be reusing the buffers of a destroyed stream.
-    if (this.stream.destroyed) return;
-    const { done, value: piece } = pieces.next();
-    if (done) return this.#complete(null);
-    this.#sizeBytes += piece.length;
-    this.#pipe?.write(piece, () => this.#write(pieces));
   }
 
   #complete(error: Error | null): void {
@@ -92,15 +85,4 @@ function destroyed({ title }: EndParts): DwcpError {
   return new DwcpError('ERR_DWCP_CANCELLED', `${titleOf(title)} was destroyed`, {
     hint: 'Open a new stream to send the data again.',
   });
-}
-
-/** Joins the chunks if they are small, and otherwise splits the large ones. */
-function* piecesOf(chunks: readonly Buffer[]): Generator<Uint8Array> {
-  const sizeBytes = chunks.reduce((sum, { length }) => sum + length, 0);
-  const isJoined = chunks.length > 1 && sizeBytes <= chunks.length * SMALL_CHUNK_BYTES;
-  for (const chunk of isJoined && sizeBytes <= PIECE_BYTES_MAX ? [Buffer.concat(chunks)] : chunks) {
-    for (let at = 0; at < chunk.length; at += PIECE_BYTES_MAX) {
-      yield chunk.subarray(at, at + PIECE_BYTES_MAX);
-    }
-  }
 }

@@ -1,0 +1,25 @@
+/** Validates `CallOptions`, which may come from plain JavaScript. */
+import { accept, type Form, record } from '../../util/input/form.ts';
+import type { CallOptions } from '../../util/open-calls.ts';
+
+/** The longest delay that a timer accepts. */
+const TIMEOUT_MS_MAX = 2 ** 31 - 1;
+
+const timeout: Form<number> = {
+  allowed: 'a number of milliseconds, 0 or more',
+  read: (value) =>
+    typeof value === 'number' && value >= 0 ? Math.min(value, TIMEOUT_MS_MAX) : null,
+};
+
+const abortSignal: Form<AbortSignal> = {
+  allowed: 'an AbortSignal',
+  read: (value) => (value instanceof AbortSignal ? value : null),
+};
+
+export function acceptCallOptions(options: unknown = {}, defaultTimeoutMs?: number): CallOptions {
+  const { signal, timeoutMs = defaultTimeoutMs } = accept(record, 'the options', options);
+  return {
+    signal: signal === undefined ? undefined : accept(abortSignal, 'signal', signal),
+    timeoutMs: timeoutMs === undefined ? undefined : accept(timeout, 'timeoutMs', timeoutMs),
+  };
+}
