@@ -8,6 +8,7 @@ import { dirtyTrackingBench } from './dirty-tracking.ts';
 import { diskMigrationBench } from './disk/disk-migration.ts';
 import type { Bench } from './document.ts';
 import { askBench } from './embedder/ask.ts';
+import { streamsBench } from './embedder/streams.ts';
 import { encodingBench } from './encoding.ts';
 import { enduranceBench } from './endurance/endurance.ts';
 import { fleetBench } from './fleet/fleet.ts';
@@ -59,6 +60,7 @@ export const benches: ReadonlyMap<string, Bench> = new Map(
     resumeBench,
     simBench,
     stateSyncBench,
+    streamsBench,
     transportBench,
     wanMigrationBench,
   ].map((bench) => [bench.name, bench]),

@@ -237,7 +237,7 @@ async function measureGrowth(options: BenchRunOptions): Promise<BenchResult> {
  * An upper bound on the rate: the kernel alone copies each byte twice, so no run can beat half the
  * memcpy rate of all cores.
  */
-function memcpyFloor(bytes: number): Floor {
+export function memcpyFloor(bytes: number): Floor {
   const source = Buffer.alloc(bytes, 1);
   const target = Buffer.alloc(bytes, 2);
   let best = 0;

@@ -12,6 +12,7 @@ const ENTRIES: readonly Entry[] = [
   { group: 'transport', bench: 'transport' },
   { group: 'transport', bench: 'encryption' },
   { group: 'transport', bench: 'ask' },
+  { group: 'transport', bench: 'streams' },
   { group: 'encoding', bench: 'encoding' },
   { group: 'prediction', bench: 'forecast' },
   { group: 'sync', bench: 'state-sync' },

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import type { Readable } from 'node:stream';
 
 /** A prime, so that no chunk or buffer of the transport is a multiple of it. */
-const PERIOD_BYTES = 1_048_573;
+const PERIOD_BYTES = 1_048_583;
 const PATTERN = pattern();
 
 /** The bytes from `offset` on, as a view that must not be changed. At most `PERIOD_BYTES`. */
