@@ -1,0 +1,156 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import fc from 'fast-check';
+import {
+  decodeStreamMessage,
+  encodeStreamMessage,
+} from '../../src/actors/embedder/streams/wire.ts';
+import { failure } from '../../src/protocols/streams/failures.ts';
+import { StreamsCore } from '../../src/protocols/streams/streams.ts';
+import {
+  STREAM_LIMITS,
+  type StreamEnd,
+  type StreamMessage,
+  type StreamsEffect,
+  type StreamsInput,
+} from '../../src/protocols/streams/types.ts';
+import { DwcpError } from '../../src/util/errors.ts';
+
+const SECOND_US = 1_000_000;
+const WRITER: StreamEnd = { peer: 'b', side: 'writer', id: 7 };
+const READER: StreamEnd = { peer: 'a', side: 'reader', id: 7 };
+const OPEN = { type: 'open', end: WRITER, name: 'x', linkWaitMs: 10_000 } as const;
+
+class Host {
+  readonly effects: StreamsEffect[] = [];
+  readonly outbox: StreamMessage[] = [];
+  readonly #core: StreamsCore;
+
+  constructor(self: string, ...linked: string[]) {
+    const always = (): boolean => true;
+    this.#core = new StreamsCore({ self, graceMs: 60_000, hasHandler: always, isMember: always });
+    for (const peer of linked) this.step({ type: 'linkUp', peer, refusal: null });
+  }
+
+  step(input: StreamsInput, nowUs = 0): void {
+    for (const effect of this.#core.step(input, nowUs)) {
+      if (effect.type === 'send') this.outbox.push(effect.message);
+      else this.effects.push(effect);
+    }
+  }
+
+  count(type: StreamsEffect['type']): number {
+    return this.effects.filter((effect) => effect.type === type).length;
+  }
+
+  results(): readonly string[] {
+    return this.effects.flatMap((each) =>
+      each.type === 'close' ? (each.error?.code ?? 'ok') : [],
+    );
+  }
+}
+
+const id = fc.nat({ max: 3 });
+const messages: fc.Arbitrary<StreamMessage> = fc.oneof(
+  fc.record({ id, type: fc.constantFrom('writing', 'reading', 'succeeded') }),
+  fc.record({ id, type: fc.constant('opening'), name: fc.constantFrom('x', 'dépôt/1') }),
+  fc.record({ id, type: fc.constant('ended'), sizeBytes: fc.maxSafeNat() }),
+  fc.record({
+    id,
+    type: fc.constantFrom('aborted', 'failed'),
+    failure: fc.string().map((reason) => failure('ERR_DWCP_CLOSED', reason)),
+  }),
+) as fc.Arbitrary<StreamMessage>;
+
+test('a stream opens once and succeeds at both ends, whichever messages are lost', () => {
+  const property = fc.property(fc.array(fc.boolean(), { maxLength: 30 }), (losses) => {
+    const [a, b] = [new Host('a', 'b'), new Host('b', 'a')];
+    const carry = (from: Host, peer: string, to: Host): void => {
+      from.step({ type: 'beat' });
+      for (const message of from.outbox.splice(0)) {
+        if (losses.pop() !== true) to.step({ type: 'heard', peer, message });
+      }
+    };
+    a.step(OPEN);
+    for (let round = 0, hasEnded = false; round < 40; round += 1) {
+      carry(a, 'a', b);
+      if (b.count('expect') > 0) b.step({ type: 'succeeded', end: READER });
+      carry(b, 'b', a);
+      if (hasEnded || a.count('write') === 0) continue;
+      a.step({ type: 'ended', end: WRITER, sizeBytes: 5 });
+      hasEnded = true;
+    }
+    assert.deepEqual([a.results(), b.results()], [['ok'], ['ok']]);
+    assert.deepEqual([a.count('write'), b.count('read'), b.count('expect')], [1, 1, 1]);
+  });
+  fc.assert(property);
+});
+
+test('no message of a peer makes an unended stream succeed, or fails an assertion', () => {
+  const property = fc.property(fc.array(messages), (heard) => {
+    const host = new Host('a', 'b');
+    host.step({ ...OPEN, end: { ...WRITER, id: 1 } });
+    for (const message of heard) host.step({ type: 'heard', peer: 'b', message });
+    host.step({ type: 'stop' });
+    assert.equal(host.results().length, 1 + host.count('read'));
+    assert.ok(!host.results().includes('ok'));
+  });
+  fc.assert(property);
+});
+
+test('a stream waits for its first link briefly, and for a broken one through the grace', () => {
+  for (const [wasUp, seconds] of [
+    [false, 10],
+    [true, 60],
+  ] as const) {
+    const host = wasUp ? new Host('a', 'b') : new Host('a');
+    host.step(OPEN);
+    host.step({ type: 'linkDown', peer: 'b' });
+    // A failed attempt to reconnect does not restart the wait.
+    host.step({ type: 'linkDown', peer: 'b' }, 5 * SECOND_US);
+    host.step({ type: 'beat' }, seconds * SECOND_US - 1);
+    assert.deepEqual([host.results(), host.count('needLink')], [[], 2]);
+    host.step({ type: 'beat' }, seconds * SECOND_US);
+    assert.deepEqual(host.results(), ['ERR_DWCP_PEER_UNREACHABLE']);
+  }
+});
+
+test("a writer whose transfer the reader has closed waits for the reader's reason", () => {
+  const host = new Host('a', 'b');
+  host.step(OPEN);
+  host.step({ type: 'broke', end: WRITER, error: new DwcpError('ERR_DWCP_PROTOCOL', 'reset') });
+  const cause = failure('ERR_DWCP_HANDLER_FAILED', 'a bug');
+  host.step({ type: 'heard', peer: 'b', message: { id: 7, type: 'failed', failure: cause } });
+  assert.deepEqual(host.results(), [cause.code]);
+});
+
+test('incoming streams are limited for each peer and for the host', () => {
+  const peers = [...'bcdefghijk'];
+  const host = new Host('a', ...peers);
+  const accepted = peers.map((peer) => {
+    const before = host.count('read');
+    for (let id = 0; id < 20; id += 1) {
+      host.step({ type: 'heard', peer, message: { id, type: 'opening', name: 'x' } });
+    }
+    return host.count('read') - before;
+  });
+  assert.deepEqual(accepted, [...Array(8).fill(STREAM_LIMITS.perPeer), 0, 0]);
+  const last = host.outbox.at(-1);
+  assert.equal(last?.type === 'failed' && last.failure.code, 'ERR_DWCP_LIMIT');
+});
+
+test('a message survives the wire, and a damaged one is valid or dropped', () => {
+  const damage = fc.array(fc.tuple(fc.nat(), fc.nat(255)), { maxLength: 4 });
+  const property = fc.property(messages, damage, fc.uint8Array(), (message, changes, tail) => {
+    const bytes = Uint8Array.from(encodeStreamMessage(message));
+    assert.deepEqual(decodeStreamMessage(bytes), { ...message });
+    for (const [at, byte] of changes) bytes[at % bytes.length] = byte;
+    for (const damaged of [bytes, tail, Buffer.concat([bytes, tail])]) {
+      const decoded = decodeStreamMessage(damaged);
+      if (decoded === null) continue;
+      assert.ok(Number.isSafeInteger(decoded.id));
+      assert.equal(decodeStreamMessage(encodeStreamMessage(decoded))?.type, decoded.type);
+    }
+  });
+  fc.assert(property, { numRuns: 500 });
+});
