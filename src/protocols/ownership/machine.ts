@@ -4,6 +4,7 @@
  */
 import { assert } from '../../util/assert.ts';
 import type { Application } from '../consensus/application.ts';
+import { recoveryOf } from '../recovery/record.ts';
 import { ByteReader, ByteWriter } from './bytes.ts';
 import { Charter } from './charter.ts';
 import { decodeCommand, encodeAnswer, readVm, writeVm } from './codec.ts';
@@ -89,7 +90,8 @@ export class OwnershipMachine implements Application {
     this.charter = new Charter(options.engine ?? 'raft', this.hosts);
     this.testimonies = new Testimonies(this.hosts);
     this.documents = new Documents(this.hosts, this.charter);
-    this.collections = new Collections(this.hosts, this.charter);
+    const recoveries = (): number => recoveryOf(this).formerIdentities.length;
+    this.collections = new Collections(this.hosts, this.charter, recoveries);
     this.upgrade = new Upgrade(() =>
       this.hosts.list().map(({ host }) => [host, this.bootOf(host)?.nonce ?? null]),
     );

@@ -30,6 +30,7 @@ export class Collections {
   readonly #hosts: HostTable;
   readonly #charter: Charter;
   readonly #drafts: Drafts;
+  readonly #recoveries: () => number;
   /** In the order of their revisions. */
   #byKey = new Map<string, Revision>();
   #receipts = new Map<string, BatchReceipt>();
@@ -38,7 +39,9 @@ export class Collections {
   #lastRevision = 0;
   #sizeBytes = 0;
 
-  constructor(hosts: HostTable, charter: Charter) {
+  /** `recoveries` counts the forced recoveries that this state has been through. */
+  constructor(hosts: HostTable, charter: Charter, recoveries: () => number) {
+    this.#recoveries = recoveries;
     this.#hosts = hosts;
     this.#charter = charter;
     this.#drafts = new Drafts(hosts);
@@ -81,7 +84,7 @@ export class Collections {
    * log may have used the same numbers for other values.
    */
   renumber(): void {
-    this.#lastRevision += RECOVERY_GAP;
+    if (this.#lastRevision > 0) this.#lastRevision += RECOVERY_GAP;
     this.#drafts.all = [];
     for (const [key, { text }] of [...this.#byKey]) this.#store(key, text);
   }
@@ -117,6 +120,8 @@ export class Collections {
   }
 
   #store(key: string, text: string | null): void {
+    // Even before the first write, a log that a recovery replaced may have used revisions.
+    this.#lastRevision ||= this.#recoveries() * RECOVERY_GAP;
     this.#lastRevision += 1;
     const now = text === null ? null : { revision: this.#lastRevision, text };
     this.#byKey.delete(key);
