@@ -13,11 +13,13 @@ import {
   type NetworkPlan,
 } from './world/fault-plan.ts';
 
+/** How many hosts and clients a world has. */
 export interface Topology {
   readonly hosts: number;
   readonly clients: number;
 }
 
+/** The bounds within which a fault plan is drawn. */
 export interface PlanShape extends Topology {
   /** Faults start within this time, and all of them end when it is over. */
   readonly durationUs: number;
@@ -279,6 +281,7 @@ function record<T>(model: { [K in keyof T]: fc.Arbitrary<T[K]> }): fc.Arbitrary<
   return fc.record<T>(model, { noNullPrototype: true });
 }
 
+/** Generators for fast-check: of cluster sizes, workloads and fault plans. */
 export const arbitraries: {
   readonly topology: typeof topology;
   readonly workload: typeof workload;

@@ -6,6 +6,7 @@ import { toPlain } from './world/plain.ts';
 import type { Scenario } from './world/scenario.ts';
 import { type SimulateOptions, type SimulationResult, simulate } from './world/simulate.ts';
 
+/** Whether two runs of a seed were equal, and where they first differed. */
 export interface DeterminismReport {
   readonly equal: boolean;
   /** The result of the first run. */
@@ -19,6 +20,7 @@ export interface DeterminismReport {
   } | null;
 }
 
+/** An event as plain data. */
 export interface EventText {
   readonly atUs: number;
   readonly kind: string;

@@ -64,6 +64,7 @@ function replayOf(
   return { ...made, seed, configuration, decisions, traceHash, violation };
 }
 
+/** A repeated run, compared with its recording. */
 export interface ReplayOutcome {
   readonly result: SimulationResult;
   /** True if the replay produced exactly the recorded events. */

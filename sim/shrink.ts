@@ -8,6 +8,7 @@ import { calmDisk, calmNetwork, faultCount } from './world/fault-plan.ts';
 import type { Scenario } from './world/scenario.ts';
 import { type RunConfiguration, type SimulationResult, simulate } from './world/simulate.ts';
 
+/** Shrinking stops at either limit, and returns the smallest failing run so far. */
 export interface ShrinkOptions {
   readonly maxMs: number;
   readonly maxRuns: number;
@@ -15,6 +16,7 @@ export interface ShrinkOptions {
   readonly onProgress?: (faults: number, runs: number) => void;
 }
 
+/** The smallest failing run that was found. */
 export interface ShrinkResult {
   readonly configuration: RunConfiguration;
   readonly result: SimulationResult;

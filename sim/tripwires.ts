@@ -118,6 +118,7 @@ const CHANCY = [
   ...['scrypt', 'hkdf'],
 ];
 
+/** Importing `dwcp/sim` calls this. Further calls do nothing. */
 export function installTripwires(): void {
   if (installed) return;
   installed = true;

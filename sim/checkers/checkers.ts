@@ -60,6 +60,7 @@ function invariant<I, O>(
   return { name, onEvent: finding, audit: finding };
 }
 
+/** The built-in checkers, for a scenario's `checkers`. */
 export const checkers: {
   readonly linearizability: typeof linearizability;
   readonly ownership: typeof ownership;

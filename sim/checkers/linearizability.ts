@@ -11,11 +11,13 @@ import { type Operation, type PlacedOperation, placed } from './operation.ts';
 import { checkRegister, type OrderConflict } from './register-zones.ts';
 import { RepeatingSearch } from './repeating-search.ts';
 
+/** Limits on the search for a linearization. */
 export interface LinearizabilityOptions {
   /** Wall time for the whole history; past it the verdict is `unknown`. */
   readonly maxMs: number;
 }
 
+/** The verdict of `checkLinearizability`. */
 export interface LinearizabilityResult {
   /** `unknown` means that the search timed out. Do not treat it as a pass. */
   readonly verdict: 'linearizable' | 'violation' | 'unknown';

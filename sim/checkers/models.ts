@@ -29,14 +29,17 @@ export interface Model<S = unknown, I = unknown, O = unknown> {
   asRegister?(input: I): RegisterInput | null;
 }
 
+/** A read or a write of a single value. */
 export type RegisterInput =
   | { readonly op: 'read' }
   | { readonly op: 'write'; readonly value: unknown };
 
+/** An operation on a register with compare-and-set. */
 export type CasRegisterInput =
   | RegisterInput
   | { readonly op: 'cas'; readonly expect: unknown; readonly value: unknown };
 
+/** An operation on a key-value store. */
 export type KvInput =
   | { readonly op: 'get'; readonly key: string }
   | { readonly op: 'put'; readonly key: string; readonly value: unknown }
@@ -93,6 +96,7 @@ const kv: Model<unknown, KvInput, unknown> = {
   },
 };
 
+/** Sequential specifications to check a history against. */
 export const models: {
   readonly register: typeof register;
   readonly casRegister: typeof casRegister;

@@ -1,3 +1,4 @@
+/** One client's call and its result, as an entry of a history. */
 export interface Operation<I = unknown, O = unknown> {
   readonly client: number | string;
   readonly callUs: number;

@@ -13,6 +13,7 @@ export interface RunInterval {
   readonly toUs: number | null;
 }
 
+/** The verdict of `checkOwnership`. */
 export interface OwnershipResult {
   readonly verdict: 'ok' | 'violation';
   readonly witness?: {
@@ -22,6 +23,7 @@ export interface OwnershipResult {
   };
 }
 
+/** Checks that no two copies of a VM ran at once, and that no VM's epoch decreased. */
 export function checkOwnership(intervals: readonly RunInterval[]): OwnershipResult {
   const byVm = new Map<string, RunInterval[]>();
   for (const interval of intervals) {

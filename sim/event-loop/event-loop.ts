@@ -128,7 +128,7 @@ export class SimEventLoop implements Disposable {
 }
 
 function simulatedCaller(): string {
-  return callerHere(/[\\/]sim[\\/]event-loop[\\/]/);
+  return callerHere(/[\\/]sim[\\/](?:event-loop|world)[\\/]/);
 }
 
 function isSimulated(): boolean {

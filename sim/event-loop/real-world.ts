@@ -7,8 +7,8 @@ const NATIVE: ReadonlySet<string> = new Set([
   ...Object.keys((asyncHooks as { asyncWrapProviders?: object }).asyncWrapProviders ?? {}),
   ...['Timeout', 'Immediate'],
 ]);
-/** Synchronous functions create these too. Their asynchronous forms have tripwires. */
-const ALSO_SYNCHRONOUS = /^(?:PROMISE|ZLIB|\w+REQUEST)$/;
+/** Work in memory creates these too. The forms that use a thread or a file have tripwires. */
+const ALSO_SYNCHRONOUS = /^(?:PROMISE|ZLIB|BLOBREADER|\w+REQUEST)$/;
 
 /**
  * Reports real timers and I/O that no tripwire saw, such as a dynamic `import` or a `setTimeout`

@@ -18,6 +18,7 @@ export interface Workload {
   readonly timeoutUs: number;
 }
 
+/** What a scenario's clients request, and from whom. */
 export interface ClientRules<I> {
   /** Draws the next input. `serial` is different for every operation of the run. */
   readonly next: (random: LabelledStream, serial: number, world: World) => I;
@@ -30,6 +31,7 @@ export interface ClientRules<I> {
   readonly perform?: (node: SimHost, call: ClientCall<I>, done: (output: unknown) => void) => void;
 }
 
+/** One operation that a client should perform. */
 export interface ClientCall<I> {
   /** Different for every operation of a run, from 1. */
   readonly id: number;

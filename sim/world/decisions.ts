@@ -82,6 +82,7 @@ export class Decisions implements Random {
   }
 }
 
+/** The random numbers of one label. They depend only on the seed and the label. */
 export class LabelledStream implements RandomStream {
   readonly drawn: number[] = [];
   count = 0;

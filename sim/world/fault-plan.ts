@@ -25,11 +25,13 @@ export interface NetworkPlan {
   readonly reorderMaxUs: number;
 }
 
+/** How long disk operations take during chaos. */
 export interface DiskPlan {
   readonly latencyMinUs: number;
   readonly latencyMaxUs: number;
 }
 
+/** When a fault begins, and how long it lasts. */
 export interface FaultSpan {
   readonly atUs: number;
   readonly forUs: number;
@@ -97,8 +99,10 @@ export type Fault = FaultSpan &
     | { readonly kind: 'disk-misdirect'; readonly host: number }
   );
 
+/** The name of a kind of fault, such as `crash`. */
 export type FaultKind = Fault['kind'];
 
+/** The kinds that every scenario supports, and the default of `arbitraries.faultPlan`. */
 export const faultKinds: readonly FaultKind[] = [
   ...(['crash', 'pause', 'partition', 'clog', 'loss', 'clock'] as const),
   ...(['disk-stall', 'disk-full', 'disk-fsync-error', 'disk-bit-rot'] as const),

@@ -18,6 +18,7 @@ export interface Request<I = unknown> {
   readonly input: I;
 }
 
+/** A server's answer to a {@link Request}. */
 export interface Reply<O = unknown> {
   readonly type: 'reply';
   readonly id: number;

@@ -16,6 +16,7 @@ export interface Checker<W> {
   readonly audit?: (world: W) => Finding | null;
 }
 
+/** What a checker found wrong. */
 export interface Finding {
   readonly message: string;
   readonly details?: unknown;

@@ -11,6 +11,7 @@ import { TraceHash } from './trace-hash.ts';
 import type { Checker, Violation } from './violation.ts';
 import type { Witness } from './witness.ts';
 
+/** What a `World` is built from. `simulate` fills these in from a scenario. */
 export interface WorldOptions {
   readonly seed: number;
   readonly plan: FaultPlan;

@@ -15,10 +15,17 @@ export function guarded<T>(
   name: string,
   onException: (error: DwcpError) => void,
 ): Observable<T> {
-  return new Guarded(source, (cause) => {
-    const what = `a subscriber of ${name} threw: ${textOf(cause)}`;
-    const hint = 'Fix the calling program: catch the exception in the subscriber.';
-    onException(new DwcpError('ERR_DWCP_HANDLER_FAILED', what, { cause, hint }));
+  return new Guarded(source, (cause) =>
+    onException(handlerFailed(`a subscriber of ${name}`, cause)),
+  );
+}
+
+/** The error for an exception in one of the embedder's callbacks. */
+export function handlerFailed(callback: string, cause: unknown): DwcpError {
+  const hint = 'Fix the calling program: catch the exception in the callback.';
+  return new DwcpError('ERR_DWCP_HANDLER_FAILED', `${callback} threw: ${textOf(cause)}`, {
+    cause,
+    hint,
   });
 }
 

@@ -51,7 +51,11 @@ export class NodeAssembly {
 
   /** Stops the actors, and waits for the state store's pending writes. */
   async close(): Promise<void> {
-    await new Promise<void>((resolve) => this.#parts.host.shutdown(resolve));
+    await shutDown(this.#parts.host);
     await this.#state.close();
   }
+}
+
+export function shutDown(host: ActorHost): Promise<void> {
+  return new Promise((resolve) => host.shutdown(resolve));
 }

@@ -50,6 +50,7 @@ import { maintenanceFacade, PlacementFacade } from '../placement/facade.ts';
 import type { LinkForecasts } from '../placement/link-forecasts.ts';
 import { domainsFacade, VmsFacade } from '../placement/vms/facade.ts';
 import type { NodeFlags } from '../rollout/flags.ts';
+import type { StateFacade } from '../sync/state/facade.ts';
 import { offerAdminChannel } from './admin-channel.ts';
 import type { HostIdentity } from './host-identity.ts';
 import { acceptBandwidth, acceptGuestName, acceptMigrateOptions, linkMode } from './limits.ts';
@@ -83,7 +84,7 @@ export interface RunningParts {
 }
 
 interface Facades {
-  readonly state: SharedState;
+  readonly state: StateFacade;
   readonly flags: NodeFlags;
   readonly forecasts: LinkForecasts;
   readonly embedder: EmbedderServices;
@@ -126,6 +127,7 @@ export class RunningNode implements DwcpNode {
     this.#node = node;
     this.#parts = parts;
     const onException = (error: DwcpError): void => this.#onException(error);
+    parts.state.onException = onException;
     const embedder = parts.embedder.start({ node: this, calls: this.#calls, onException });
     this.actor = embedder.actor;
     this.documents = embedder.documents;

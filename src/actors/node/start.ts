@@ -27,7 +27,7 @@ import { encryptionPolicy } from '../link/seal.ts';
 import type { PbftParts } from '../pbft/options.ts';
 import type { HostCapacity } from '../placement/own-facts.ts';
 import { StateCarrier } from '../sync/state/carrier.ts';
-import { NodeAssembly } from './assembly.ts';
+import { NodeAssembly, shutDown } from './assembly.ts';
 import { IdentityOnDisk } from './host-identity.ts';
 import { acceptNodeOptions } from './limits.ts';
 import type { Hypervisors } from './recovery.ts';
@@ -97,7 +97,7 @@ export async function startNodeFrom(said: StartNodeOptions, parts: NodeParts): P
   const carrier = new StateCarrier(options.dataDir);
   const halt = new HaltSignal();
   const close = async (): Promise<void> => {
-    await assembly?.close();
+    await (assembly?.close() ?? shutDown(host));
     await carrier.state.close();
     parts.bulk.close();
     await raftLog.close();

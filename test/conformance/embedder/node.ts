@@ -15,6 +15,19 @@ export const nodeCases: readonly EmbedderCase[] = [
     },
   },
   {
+    name: "an exception in a publication's onProgress is a fault event, and the state arrives",
+    run: async (cluster) => {
+      const node = cluster.node('host-0');
+      const codes: string[] = [];
+      node.events$.subscribe((event) => event.type === 'fault' && codes.push(event.error.code));
+      const bytes = Buffer.from('state');
+      await node.state.publish('s', bytes, { to: ['host-1'], onProgress: () => assert.fail() });
+      await until(() => codes.includes('ERR_DWCP_HANDLER_FAILED'));
+      const arrived = await cluster.node('host-1').state.read({ origin: 'host-0', name: 's' });
+      assert.deepEqual(arrived, bytes);
+    },
+  },
+  {
     name: 'a stopped node refuses calls, and its successor knows the cluster',
     run: async (cluster) => {
       const stopped = cluster.node('host-2');

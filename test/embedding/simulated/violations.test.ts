@@ -3,7 +3,8 @@ import './saved-early.ts';
 import assert from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
 import { readFile } from 'node:fs/promises';
-import { PassThrough } from 'node:stream';
+import { PassThrough, Readable } from 'node:stream';
+import { buffer } from 'node:stream/consumers';
 import { test } from 'node:test';
 import { promisify } from 'node:util';
 import zlib from 'node:zlib';
@@ -53,7 +54,6 @@ const FAILING: readonly [what: string, agent: Agent, checker: string, message: R
     'tripwire',
     /real timer \(Timeout\).*violations\.test/,
   ],
-  ['loads a module', () => import('../../../src/crdt.ts'), 'tripwire', /real I\/O|readFile/],
   [
     'awaits a promise from before the run',
     async () => void (await outside),
@@ -70,6 +70,15 @@ for (const [what, agent, checker, message] of FAILING) {
   });
 }
 
+test('an import either finishes, as in Node 24, or fails the run', async () => {
+  let isLoaded = false;
+  const violation = await violationOf(async () => {
+    await import('../../../src/crdt.ts');
+    isLoaded = true;
+  });
+  assert.equal(violation?.checker, isLoaded ? undefined : 'tripwire');
+});
+
 test('deterministic work is no violation, nor is a caught assertion', async () => {
   const loaded = Promise.resolve('settings');
   await runToEnd(async () => {
@@ -79,6 +88,8 @@ test('deterministic work is no violation, nor is a caught assertion', async () =
       () => assert.ok(false),
       (error: Error) => error.stack?.includes('violations.test'),
     );
+    assert.equal(String(await buffer(Readable.from(['te', 'xt']))), 'text');
+    assert.deepEqual(structuredClone({ text: 1 }), { text: 1 });
     process.stderr.write('');
   });
 });

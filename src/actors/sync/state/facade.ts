@@ -21,6 +21,7 @@ import { nodeId } from '../../../util/input/name.ts';
 import { type CallOptions, OpenCalls } from '../../../util/open-calls.ts';
 import { complete, promised } from '../../../util/promised.ts';
 import { formatBytes } from '../../../util/units.ts';
+import { handlerFailed } from '../../embedder/guarded.ts';
 import type { ActorRef } from '../../host/system.ts';
 import { spawnBody } from '../../membership/actor-body.ts';
 import type { Protocol, ProtocolParts } from '../../protocols.ts';
@@ -33,6 +34,8 @@ export class StateFacade implements SharedState {
    * The transfer actor's registration, which the host uses to spawn it and route messages to it.
    */
   readonly protocol: Protocol;
+  /** Reports an exception of the caller's `onProgress`. */
+  onException: (error: DwcpError) => void = () => {};
   readonly #shelf: StateStore;
   readonly #calls = new OpenCalls();
   readonly #publishing = new Set<string>();
@@ -62,9 +65,12 @@ export class StateFacade implements SharedState {
     const to = acceptReceivers(options?.to, parts);
     checkBytes(name, bytes);
     if (this.#publishing.has(name)) throw busy(`"${name}" is already being published`);
-    // Run the caller's listener in a microtask, so that an exception in it cannot crash the actor.
-    const onProgress = (progress: StateProgress): void =>
-      queueMicrotask(() => options.onProgress?.(progress));
+    // Run the caller's listener in a promise job, so that an exception in it cannot crash the actor.
+    const onProgress = (progress: StateProgress): void => {
+      Promise.resolve()
+        .then(() => options.onProgress?.(progress))
+        .catch((cause) => this.onException(handlerFailed(`the onProgress of "${name}"`, cause)));
+    };
     let isWanted = true;
     const send = async (): Promise<StateReceipt> => {
       const manifest = await this.#shelf.write(state, bytes);
