@@ -1,7 +1,7 @@
 /** The options of `simulateCluster`, and their validation. */
 import type { DwcpNode, StartNodeOptions } from '../../src/api.ts';
 import { DwcpError } from '../../src/util/errors.ts';
-import { accept, type Form, listOf, record } from '../../src/util/input/form.ts';
+import { accept, callable, type Form, listOf, record } from '../../src/util/input/form.ts';
 import { guestName } from '../../src/util/input/name.ts';
 import { whole, word } from '../../src/util/input/number.ts';
 import { checkFaults } from '../replay.ts';
@@ -52,10 +52,6 @@ export interface AgentContext {
 const HOSTS = whole({ min: 1, max: 64 });
 const SEED = whole({ min: Number.MIN_SAFE_INTEGER, max: Number.MAX_SAFE_INTEGER });
 const DURATION = whole({ min: 1, max: Number.MAX_SAFE_INTEGER / 4 });
-const FUNCTION: Form<unknown> = {
-  allowed: 'a function',
-  read: (value) => (typeof value === 'function' ? value : null),
-};
 const PLAN: Form<unknown> = {
   allowed: 'a fault plan, such as from drawPlan or { ...calmPlan, faults }',
   read: (value) => {
@@ -73,8 +69,8 @@ export function checkOptions(options: ClusterOptions): void {
 
 export function checkScenario({ hosts, agent, settled, guests, timing }: ClusterScenario): void {
   accept(HOSTS, 'hosts', hosts);
-  accept(FUNCTION, 'agent', agent);
-  if (settled !== undefined) accept(FUNCTION, 'settled', settled);
+  accept(callable, 'agent', agent);
+  if (settled !== undefined) accept(callable, 'settled', settled);
   for (const [phase, us] of Object.entries(accept(record, 'timing', timing ?? {}))) {
     accept(word(['setUpUs', 'chaosUs', 'progressUs']), 'a key of timing', phase);
     accept(DURATION, `timing.${phase}`, us);

@@ -22,6 +22,7 @@ export interface ActorType<Message, Reply = void> {
   readonly reply?: MessageType<Reply>;
 }
 
+/** An actor: its messages, its first state and its handler. */
 export interface ActorDefinition<State, Message, Reply = void> extends ActorType<Message, Reply> {
   /** Runs when the node starts, and again after the actor has crashed. State is not stored. */
   initialState(context: ActorTools<Message>): State;
@@ -42,6 +43,7 @@ export interface ActorTools<Message> {
   readonly cancelTimer: (id: string) => void;
 }
 
+/** What an actor gets with each message. */
 export interface MessageContext<Message, Reply = void> extends ActorTools<Message> {
   /** The authenticated sender. It is this host for a timer. */
   readonly from: string;

@@ -2,6 +2,7 @@
 import type { Observable } from 'rxjs';
 import type { CallOptions } from '../util/open-calls.ts';
 
+/** The options of a collection. */
 export interface DocumentsOptions<T> {
   /**
    * Checks a JSON value before it is written and after it is read. Returns it, or throws to refuse
@@ -31,6 +32,7 @@ export interface Documents<T> {
   readonly changes$: Observable<DocumentChange<T>>;
 }
 
+/** A document as it was read. */
 export interface StoredDocument<T> {
   readonly name: string;
   readonly value: T;
@@ -38,11 +40,13 @@ export interface StoredDocument<T> {
   readonly revision: number;
 }
 
+/** A write or a deletion. */
 export type DocumentChange<T> =
   | StoredDocument<T>
   /** The document was deleted. */
   | { readonly name: string; readonly value: null; readonly revision: 0 };
 
+/** The options of `put` and `delete`. */
 export interface WriteOptions extends CallOptions {
   /**
    * Makes the write a compare-and-set: it rejects with `ERR_DWCP_CONFLICT` unless the document has

@@ -2,6 +2,7 @@
 import type { Readable, Writable } from 'node:stream';
 import type { CallOptions } from '../util/open-calls.ts';
 
+/** Opens streams to other hosts, and accepts theirs. */
 export interface Streams {
   /**
    * Opens a stream to the handler that `host` has for `name`. The stream finishes only after that
@@ -17,6 +18,7 @@ export interface Streams {
   accept(name: string, handler: (incoming: IncomingStream) => unknown): () => void;
 }
 
+/** What the handler of a stream gets. */
 export interface IncomingStream {
   /** The authenticated sender. */
   readonly from: string;

@@ -18,7 +18,7 @@ const TOPICS = [
     entry: 'dwcp',
     title: 'Actors, documents and streams',
     about: "Your own actors, your own values in the cluster's log, and bulk data between hosts.",
-    guide: EMBEDDING,
+    guide: '[embedding](../programming/embedding.md#your-own-actors-documents-and-streams)',
     roots: [
       ...['defineActor', 'ActorDefinition', 'ActorHandle'],
       ...['Documents', 'DocumentsOptions', 'Streams', 'SharedState'],

@@ -52,6 +52,11 @@ export const record: Form<Readonly<Record<string, unknown>>> = {
   },
 };
 
+export const callable: Form<unknown> = {
+  allowed: 'a function',
+  read: (value) => (typeof value === 'function' ? value : null),
+};
+
 export const list: Form<readonly unknown[]> = {
   allowed: 'a list',
   read: (value) => (Array.isArray(value) ? value : null),

@@ -2,7 +2,7 @@
 import type { ActorDefinition, ActorType } from '../../../api.ts';
 import { NAME_LENGTH_MAX } from '../../../protocols/messaging/types.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import { accept, type Form, list, record } from '../../../util/input/form.ts';
+import { accept, callable, type Form, list, record } from '../../../util/input/form.ts';
 
 export type AnyActorType = ActorType<unknown, unknown>;
 export type AnyActor = ActorDefinition<unknown, unknown, unknown>;
@@ -13,11 +13,6 @@ const actorName: Form<string> = {
     const isText = typeof value === 'string' && /^[^\p{Cc}\p{Cs}]+$/u.test(value);
     return isText && value.length <= NAME_LENGTH_MAX ? value : null;
   },
-};
-
-const callable: Form<unknown> = {
-  allowed: 'a function',
-  read: (value) => (typeof value === 'function' ? value : null),
 };
 
 const messageType: Form<unknown> = {

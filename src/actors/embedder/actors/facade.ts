@@ -4,11 +4,11 @@ import { refusal, refusalError } from '../../../protocols/messaging/refusal.ts';
 import { type Answer, TELL } from '../../../protocols/messaging/types.ts';
 import { assert } from '../../../util/assert.ts';
 import { DwcpError, succeeded } from '../../../util/errors.ts';
-import { accept, record } from '../../../util/input/form.ts';
+import { accept } from '../../../util/input/form.ts';
 import { nodeId } from '../../../util/input/name.ts';
-import { real } from '../../../util/input/number.ts';
-import type { CallOptions, OpenCalls } from '../../../util/open-calls.ts';
+import type { OpenCalls } from '../../../util/open-calls.ts';
 import type { Protocol } from '../../protocols.ts';
+import { acceptCallOptions } from '../call-options.ts';
 import { EMBEDDER_FEATURE } from '../feature.ts';
 import type { EmbedderParts } from '../parts.ts';
 import { decode, encode } from './codec.ts';
@@ -17,9 +17,6 @@ import { Exchange } from './exchange.ts';
 import { PREFIX } from './peer.ts';
 
 const ASK_TIMEOUT_MS = 30_000;
-
-/** The range of `setTimeout`. */
-const timeout = real({ min: 0, max: 2 ** 31 - 1 });
 
 export class EmbedderActors {
   readonly protocols: readonly Protocol[];
@@ -77,21 +74,18 @@ function handleOf<Message, Reply>(
       const payload = encode(type.message, message, what);
       let forget = (): void => {};
       try {
-        const answer = await calls.begin<Answer>((done) => {
-          forget = exchange.ask(host, name, payload, (given) => done(succeeded(given)));
-        }, withTimeout(options));
+        const answer = await calls.begin<Answer>(
+          (done) => {
+            forget = exchange.ask(host, name, payload, (given) => done(succeeded(given)));
+          },
+          acceptCallOptions(options, ASK_TIMEOUT_MS),
+        );
         return replyOf(type, host, answer);
       } finally {
         forget();
       }
     },
   };
-}
-
-function withTimeout(options: CallOptions = {}): CallOptions {
-  accept(record, 'the options of ask', options);
-  const { signal, timeoutMs = ASK_TIMEOUT_MS } = options;
-  return { signal, timeoutMs: accept(timeout, 'timeoutMs', timeoutMs) };
 }
 
 function replyOf<Reply>(type: ActorType<unknown, Reply>, host: string, answer: Answer): Reply {

@@ -4,7 +4,7 @@ import { NODE_DEFAULTS, type StartNodeOptions, type Streams } from '../../../api
 import type { StreamEnd, StreamsInput } from '../../../protocols/streams/types.ts';
 import { assert } from '../../../util/assert.ts';
 import { DwcpError, succeeded } from '../../../util/errors.ts';
-import { accept, type Form, shown } from '../../../util/input/form.ts';
+import { accept, callable, shown } from '../../../util/input/form.ts';
 import { nodeId } from '../../../util/input/name.ts';
 import { type CallOptions, whenGivenUp } from '../../../util/open-calls.ts';
 import type { ActorHost, ActorRef } from '../../host/system.ts';
@@ -25,11 +25,6 @@ const PREFIX = 'streams';
 const MAILBOX_LIMIT = 4_096;
 /** How long `open` waits for a link that is down, unless the caller sets `timeoutMs`. */
 const LINK_WAIT_MS = 10_000;
-
-const handlerForm: Form<StreamHandler> = {
-  allowed: 'a function',
-  read: (value) => (typeof value === 'function' ? (value as StreamHandler) : null),
-};
 
 export class EmbedderStreams {
   readonly protocols: readonly Protocol[] = [
@@ -95,7 +90,7 @@ export class EmbedderStreams {
 
   #accept(name: string, handler: StreamHandler): () => void {
     accept(streamName, 'the name of a stream', name);
-    accept(handlerForm, 'the handler of a stream', handler);
+    accept(callable, 'the handler of a stream', handler);
     if (this.#handlers.has(name)) {
       throw new DwcpError('ERR_DWCP_USAGE', `the stream ${shown(name)} already has a handler`, {
         hint: 'Call the function that the earlier accept() returned first.',
