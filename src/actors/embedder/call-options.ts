@@ -17,7 +17,11 @@ const abortSignal: Form<AbortSignal> = {
 };
 
 export function acceptCallOptions(options: unknown = {}, defaultTimeoutMs?: number): CallOptions {
-  const { signal, timeoutMs = defaultTimeoutMs } = accept(record, 'the options', options);
+  const { signal, timeoutMs = defaultTimeoutMs } = accept(
+    record,
+    'the options of the call',
+    options,
+  );
   return {
     signal: signal === undefined ? undefined : accept(abortSignal, 'signal', signal),
     timeoutMs: timeoutMs === undefined ? undefined : accept(timeout, 'timeoutMs', timeoutMs),

@@ -79,7 +79,10 @@ test('wrong input from plain JavaScript is refused with its cause', async (conte
     [() => actor('probe' as never), /an actor cannot be "probe"/],
     [() => actor(probe, 7 as never), /the host of actor "probe" cannot be 7/],
     [() => actor(probe).tell(undefined as never), /is invalid: object expected/],
-    [() => actor(probe).ask({ verb: 'echo' }, 500 as never), /the options of ask cannot be 500/],
+    [
+      () => actor(probe).ask({ verb: 'echo' }, 500 as never),
+      /the options of the call cannot be 500/,
+    ],
     [() => actor(probe).ask({ verb: 'echo' }, { timeoutMs: -1 }), /timeoutMs cannot be -1/],
   ];
   for (const [call, message] of wrong)
