@@ -21,6 +21,7 @@
 #include "engine/local_socket.h"
 #include "fuzz/caches.h"
 #include "fuzz/memory_content.h"
+#include "fuzz/pipe_ends.h"
 #include "fuzz/stranger.h"
 
 namespace {
@@ -213,9 +214,11 @@ class Round {
     }
     std::unique_ptr<ByteEnds> bytes;
     if (with_bytes) bytes = Carry(source, target, source_link, target_link, window_bytes, folder);
+    dwcp::PipeEnds pipe(source.get(), source_link, target.get(), target_link, seed_, window_bytes);
     const uint64_t end_us = Engine::NowUs() + kRoundMaxUs;
     size_t sent_batches = 1;
-    while (acked_batches_ < batches || (with_bytes && !drained_)) {
+    while (acked_batches_ < batches || (with_bytes && !drained_) || !pipe.done()) {
+      if (!pipe.Step()) Die("the bytes of a pipe differ", seed_);
       if (acked_batches_ == sent_batches && sent_batches < batches) {
         Edit(from.get(), to.get());
         Engine::Guard guard(source.get());
