@@ -46,7 +46,7 @@ import { answerRollout } from './rollout/wire.ts';
  * Above the largest backup. An oversized VM definition so reaches the validation that reports its
  * real limit.
  */
-const REQUEST_BYTES_MAX = 64 * 2 ** 20;
+const REQUEST_BYTES_MAX = 128 * 2 ** 20;
 
 export interface AdminServiceOptions extends RecoveryService {
   readonly listen: HostPort;

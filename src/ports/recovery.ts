@@ -9,6 +9,8 @@ export interface Backup {
   /** The content of the backup file. */
   readonly text: string;
   readonly vms: readonly string[];
+  /** The saved documents of `node.documents`, each as `collection/name`. Absent if there are none. */
+  readonly documents?: readonly string[];
   /** False if there was no quorum, so that the backup may lack the latest changes. */
   readonly isCurrent: boolean;
 }
@@ -19,6 +21,11 @@ export interface RestoreReport {
   readonly restored: readonly string[];
   /** The cluster has these VMs already, and they were not changed. */
   readonly kept: readonly string[];
+  /**
+   * The backup's documents, each as `collection/name`: those that were written, and those that the
+   * cluster has already. Absent if the backup has none.
+   */
+  readonly documents?: { readonly restored: readonly string[]; readonly kept: readonly string[] };
 }
 
 /** Backs up the cluster, and recovers from a lost quorum. It is `node.recovery`. */

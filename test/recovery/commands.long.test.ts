@@ -1,29 +1,15 @@
 /** The commands of recovery, typed as an administrator would, against real agents. */
 import assert from 'node:assert/strict';
-import { execFile } from 'node:child_process';
 import { existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { it } from 'node:test';
-import { fileURLToPath } from 'node:url';
-import type { DemoCluster } from '../../src/cli/demo/cluster.ts';
 import { clientOf, startCluster } from '../util/cluster.ts';
 import { anyError, until } from '../util/until.ts';
+import { dwcp } from './command-line.ts';
 
-const BIN = fileURLToPath(new URL('../../../bin/dwcp.js', import.meta.url));
 const SPEC = { kind: 'memory', memoryBytes: 2 ** 20, dirtyBytesPerSec: 0 } as const;
 const settings = { group: { electionMs: 1000 } };
 const PATIENT = { withinMs: 120_000, retriesOn: anyError };
-
-/** Resolves with the exit status and all that the command printed. */
-function dwcp({ directory }: DemoCluster, host: string, ...args: string[]): Promise<string> {
-  const config = ['--config', join(directory, `${host}.yaml`)];
-  const env = { ...process.env, DWCP_NO_SETUP: '1' };
-  return new Promise((resolve) => {
-    execFile(process.execPath, [BIN, ...args, ...config], { env }, (error, out, err) =>
-      resolve(`${error?.code ?? 0} ${out}${err}`),
-    );
-  });
-}
 
 function isAlive(pid: number | undefined): boolean {
   const stat = `/proc/${pid}/stat`;

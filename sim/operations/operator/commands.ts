@@ -108,7 +108,7 @@ export function send(node: SpawnedNode, command: Command, done: Completion<unkno
     case 'backup':
       return recovery.backups.take(done);
     case 'restore':
-      return recovery.backups.restore(command.text, done);
+      return recovery.backups.restore(command.text, null, done);
     case 'confirm':
       return recovery.backups.confirm([command.vm], done);
     case 'group':

@@ -121,7 +121,6 @@ export class RunningNode implements DwcpNode {
     this.domains = domainsFacade(node.commands, this.#calls);
     // A `fault` event would go to the subscriber that threw, which could throw again.
     this.events$ = guarded(node.view.events$, 'events$', (error) => this.#report(error));
-    this.recovery = node.recovery.face(this.#calls);
     this.flags = parts.flags.face(this.#calls);
     this.#options = options;
     this.#node = node;
@@ -132,6 +131,7 @@ export class RunningNode implements DwcpNode {
     this.actor = embedder.actor;
     this.documents = embedder.documents;
     this.streams = embedder.streams;
+    this.recovery = node.recovery.face(this.#calls, this.documents);
     node.ownership.onChange((vm, now) => {
       const owner = now === null ? null : vmOwner(now);
       node.view.events$.next({ type: 'owner', vm, owner });

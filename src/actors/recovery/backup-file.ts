@@ -1,6 +1,7 @@
 /**
- * The backup file: JSON with every VM's definition and placement rules. A definition names the
- * disks that were current at the time, because another cluster has no history to find them by.
+ * The backup file: JSON with every VM's definition and placement rules, and the embedder's
+ * documents. A definition names the disks that were current at the time, because another cluster
+ * has no history to find them by.
  */
 import { z } from 'zod';
 import type { VmRules } from '../../ports/placement.ts';
@@ -12,6 +13,7 @@ import { RULES } from '../placement/rules-json.ts';
 import { vmName } from '../placement/schemas.ts';
 import { currentSpec, type DiskFacts, diskHost } from '../placement/vms/boot-spec.ts';
 import { DEFINITIONS, type Definition } from '../placement/vms/definition.ts';
+import { documentsSchema, type SavedDocument } from './saved-documents.ts';
 
 export interface SavedVm {
   readonly vm: string;
@@ -23,9 +25,13 @@ export interface Saved {
   readonly cluster: string;
   readonly takenAtMs: number;
   readonly vms: readonly SavedVm[];
+  /** Absent if the cluster had none. */
+  readonly documents?: readonly SavedDocument[] | undefined;
 }
 
 const FORMAT = 'dwcp backup 1';
+/** Older releases refuse this format. They would read the first one, and drop its documents. */
+const FORMAT_WITH_DOCUMENTS = 'dwcp backup 2';
 
 const savedSchema: z.ZodType<Saved> = z.object({
   cluster: z.string().max(64),
@@ -37,11 +43,13 @@ const savedSchema: z.ZodType<Saved> = z.object({
       rules: RULES.schema.nullable(),
     }),
   ),
+  documents: documentsSchema.optional(),
 });
 const fileSchema = z.object({ format: z.string(), sha256: z.string(), content: z.unknown() });
 
 export function encodeBackup(content: Saved, digest: SnapshotDigest): string {
-  const file = { format: FORMAT, sha256: checksum(content, digest), content };
+  const format = content.documents === undefined ? FORMAT : FORMAT_WITH_DOCUMENTS;
+  const file = { format, sha256: checksum(content, digest), content };
   return `${JSON.stringify(file, null, 2)}\n`;
 }
 
@@ -49,8 +57,10 @@ export function encodeBackup(content: Saved, digest: SnapshotDigest): string {
 export function decodeBackup(text: string, digest: SnapshotDigest): Saved {
   const file = fileSchema.safeParse(readJson(text)).data;
   if (file === undefined) throw unusable('it is truncated, or is no backup of dwcp');
-  if (file.format !== FORMAT) throw unusable('another release of dwcp wrote it');
-  if (file.sha256 !== checksum(file.content ?? null, digest)) {
+  if (file.format !== FORMAT && file.format !== FORMAT_WITH_DOCUMENTS) {
+    throw unusable('another release of dwcp wrote it');
+  }
+  if (!hasChecksum(file.content ?? null, file.sha256, digest)) {
     throw unusable('its checksum does not match, so it was damaged or edited');
   }
   const saved = savedSchema.safeParse(file.content);
@@ -77,6 +87,15 @@ export function portable(vm: string, definition: Definition, facts: DiskFacts): 
 
 function checksum(content: unknown, digest: SnapshotDigest): string {
   return digest(new TextEncoder().encode(JSON.stringify(content)));
+}
+
+function hasChecksum(content: unknown, sha256: string, digest: SnapshotDigest): boolean {
+  try {
+    return checksum(content, digest) === sha256;
+  } catch {
+    // `JSON.parse` accepts nesting that overflows the stack of `JSON.stringify`.
+    return false;
+  }
 }
 
 function unusable(why: string): DwcpError {

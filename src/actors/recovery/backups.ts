@@ -1,9 +1,12 @@
 /** `dwcp backup`, `dwcp restore` and `dwcp vm confirm`. None of them starts a VM or gives it an owner. */
+import type { DwcpNode } from '../../api.ts';
 import type { Backup, RestoreReport } from '../../ports/recovery.ts';
 import type { VmPorts } from '../../ports/vms.ts';
 import type { SnapshotDigest } from '../../protocols/consensus/application.ts';
+import { COLLECTION_LIMITS } from '../../protocols/ownership/collections/types.ts';
 import { recoveryOf } from '../../protocols/recovery/record.ts';
 import { needsUpgrade, undefinedVm } from '../../protocols/vms/errors.ts';
+import { assert } from '../../util/assert.ts';
 import { type Completion, DwcpError, failed, outcomeOf, succeeded } from '../../util/errors.ts';
 import { inTurn } from '../../util/in-turn.ts';
 import type { AppliedLog } from '../consensus/applied-log.ts';
@@ -11,6 +14,7 @@ import { Shelf, type ShelfParts } from '../consensus/shelf.ts';
 import { RULES } from '../placement/rules-json.ts';
 import { DEFINITIONS, type Definition } from '../placement/vms/definition.ts';
 import { decodeBackup, encodeBackup, portable, type Saved } from './backup-file.ts';
+import { createDocument, keyOf, type SavedDocument, savedDocuments } from './saved-documents.ts';
 
 export interface BackupParts extends ShelfParts, Pick<VmPorts, 'lastImageEpoch'> {
   readonly applied: AppliedLog;
@@ -23,6 +27,8 @@ export interface BackupParts extends ShelfParts, Pick<VmPorts, 'lastImageEpoch'>
 type Write = (done: Completion<void>) => void;
 
 const WRITES_AT_ONCE = 32;
+/** These failures to restore a VM do not hold up the documents, which have their own quota and drafts. */
+const OF_VMS_ONLY: ReadonlySet<string> = new Set(['ERR_DWCP_CONSENT', 'ERR_DWCP_LIMIT']);
 
 export class Backups {
   readonly #parts: BackupParts;
@@ -39,8 +45,15 @@ export class Backups {
     this.#definitions.catchUp(({ ok }) => done(this.#backup(ok)));
   }
 
-  /** Adds what the cluster lacks. An interrupted restore can be repeated. */
-  restore(text: string, done: Completion<RestoreReport>): void {
+  /**
+   * Adds what the cluster lacks. An interrupted restore can be repeated. `documents` is null on a
+   * simulated host that runs no embedder.
+   */
+  restore(
+    text: string,
+    documents: DwcpNode['documents'] | null,
+    done: Completion<RestoreReport>,
+  ): void {
     const saved = outcomeOf(() => decodeBackup(text, this.#parts.digest));
     if (!saved.ok) return done(saved);
     this.#definitions.catchUp((caughtUp) => {
@@ -61,7 +74,16 @@ export class Backups {
         const marked = { ...definition, unconfirmed: 'restored' } as const;
         writes.push((next) => this.#putIfAbsent(vm, marked, next));
       }
-      writeAll(writes, (written) => done(written.ok ? succeeded(report) : written));
+      writeAll(writes, WRITES_AT_ONCE, (written) => {
+        const outcome = written.ok ? succeeded(report) : written;
+        const mayGoOn = written.ok || OF_VMS_ONLY.has(written.error.code);
+        if (saved.value.documents === undefined || !mayGoOn) return done(outcome);
+        assert(documents !== null, 'a host that restores documents runs an embedder');
+        this.#restoreDocuments(saved.value.documents, documents, (added) => {
+          if (!added.ok) return done(added);
+          done(outcome.ok ? succeeded({ ...report, documents: added.value }) : outcome);
+        });
+      });
     });
   }
 
@@ -83,7 +105,36 @@ export class Backups {
           (next) =>
             write(vm, next),
       );
-      writeAll(writes, (written) => done(written.ok ? succeeded(vms) : written));
+      writeAll(writes, WRITES_AT_ONCE, (written) => done(written.ok ? succeeded(vms) : written));
+    });
+  }
+
+  #restoreDocuments(
+    saved: readonly SavedDocument[],
+    documents: DwcpNode['documents'],
+    done: Completion<NonNullable<RestoreReport['documents']>>,
+  ): void {
+    const isMissing = (each: SavedDocument): boolean =>
+      !this.#parts.applied.machine.collections.byKey.has(keyOf(each));
+    const created = new Set<SavedDocument>();
+    const writes = saved.filter(isMissing).map(
+      (each): Write =>
+        (next) =>
+          createDocument(documents, each, (outcome) => {
+            if (outcome.ok && outcome.value) created.add(each);
+            next(outcome.ok ? succeeded(undefined) : outcome);
+          }),
+    );
+    writeAll(writes, COLLECTION_LIMITS.writesPerBatch, (written) => {
+      if (!written.ok) {
+        const missing = saved.filter(isMissing).length;
+        if (written.error.code !== 'ERR_DWCP_CONSENT') return done(written);
+        // Other voters may be restoring at the same time, and have completed these writes.
+        if (missing > 0) return done(failed(awaitsVoters(missing, saved.length)));
+      }
+      const restored = saved.filter((each) => created.has(each)).map(keyOf);
+      const kept = saved.filter((each) => !created.has(each)).map(keyOf);
+      done(succeeded({ restored, kept }));
     });
   }
 
@@ -108,9 +159,12 @@ export class Backups {
       return { vm, definition: saved, rules: rules.get(vm) ?? null };
     });
     const saved = { cluster: machine.upgrade.identity ?? '', takenAtMs: wallMs(), vms };
+    const documents = savedDocuments(machine.collections.byKey);
+    const hasDocuments = documents.length > 0;
     return succeeded({
-      text: encodeBackup(saved, digest),
+      text: encodeBackup({ ...saved, ...(hasDocuments && { documents }) }, digest),
       vms: [...definitions.keys()],
+      ...(hasDocuments && { documents: documents.map(keyOf) }),
       isCurrent,
     });
   }
@@ -133,10 +187,10 @@ export class Backups {
 }
 
 /** Under PBFT every write needs other voters, so all are submitted before that is reported. */
-function writeAll(writes: readonly Write[], done: Completion<void>): void {
+function writeAll(writes: readonly Write[], atOnce: number, done: Completion<void>): void {
   const batches: (readonly Write[])[] = [];
-  for (let at = 0; at < writes.length; at += WRITES_AT_ONCE) {
-    batches.push(writes.slice(at, at + WRITES_AT_ONCE));
+  for (let at = 0; at < writes.length; at += atOnce) {
+    batches.push(writes.slice(at, at + atOnce));
   }
   let unbacked: DwcpError | null = null;
   const writeBatch = (batch: readonly Write[], next: Completion<void>): void => {
@@ -159,6 +213,13 @@ function writeAll(writes: readonly Write[], done: Completion<void>): void {
 function noState(host: string): DwcpError {
   const what = `cannot make a backup: "${host}" has no copy of the cluster's log`;
   return new DwcpError('ERR_DWCP_NO_QUORUM', what, { hint: 'Run "dwcp backup" on a voter.' });
+}
+
+function awaitsVoters(missing: number, total: number): DwcpError {
+  const what = `the restore still lacks ${missing} of ${total} documents: under consensus "pbft", other voters must confirm them`;
+  return new DwcpError('ERR_DWCP_CONSENT', what, {
+    hint: 'Run the same command on the voters in turn, until it succeeds. A large backup takes several rounds.',
+  });
 }
 
 function olderRelease(hosts: readonly string[]): DwcpError {

@@ -1,4 +1,5 @@
 /** Spawns the actors of recovery, and offers its commands in callback form and as promises. */
+import type { DwcpNode } from '../../api.ts';
 import type { GroupMember } from '../../ports/group/group.ts';
 import type { ClusterRecovery, RecoveryReport } from '../../ports/recovery.ts';
 import { type Completion, failed, outcomeOf, succeeded } from '../../util/errors.ts';
@@ -68,12 +69,12 @@ export class RecoveryCommands {
     });
   }
 
-  face(calls: OpenCalls): ClusterRecovery {
+  face(calls: OpenCalls, documents: DwcpNode['documents']): ClusterRecovery {
     return {
       recover: (operator, { isDryRun = false } = {}) =>
         calls.begin((done) => this.recover(operator, isDryRun, done)),
       backup: () => calls.begin((done) => this.backups.take(done)),
-      restore: (text) => calls.begin((done) => this.backups.restore(text, done)),
+      restore: (text) => calls.begin((done) => this.backups.restore(text, documents, done)),
       confirm: (vms) => calls.begin((done) => this.backups.confirm(vms, done)),
       addWitness: (host) => calls.begin((done) => this.addWitness(host, done)),
     };

@@ -62,7 +62,7 @@ export function addBackupCommands(program: Command): void {
   const backup = addCommand(
     program,
     'backup <file>',
-    "save the VMs' definitions, rules and disk locations, but not the disks",
+    "save the VMs' definitions, rules and disk locations, and the embedder's documents, but no disks",
     'dwcp backup /var/backups/dwcp.json',
   );
   addConnectionOptions(backup).action(async (file: string, options: ConnectionOptions) => {
@@ -71,7 +71,7 @@ export function addBackupCommands(program: Command): void {
   const restore = addCommand(
     program,
     'restore <file>',
-    'define the VMs of a backup that the cluster lacks; starts none',
+    'add the VMs and documents of a backup that the cluster lacks; starts no VM',
     'dwcp restore /var/backups/dwcp.json',
   );
   addConnectionOptions(restore).action(async (file: string, options: ConnectionOptions) => {

@@ -6,23 +6,27 @@ import { readText } from '../files.ts';
 import { printResult } from '../output.ts';
 
 export async function backUp(file: string, options: ConnectionOptions): Promise<void> {
-  const { text, vms, isCurrent } = await withAgent(options, (client) =>
+  const { text, vms, documents, isCurrent } = await withAgent(options, (client) =>
     client.recovery({ type: 'backup' }),
   );
   replaceFile(file, text);
   const doubt = isCurrent ? '' : '; there is no quorum, so it may lack the latest changes';
-  printResult(options, { file, vms, isCurrent }, `saved ${count(vms)} in ${file}${doubt}`);
+  const saved = `saved ${countBoth(vms, documents)} in ${file}${doubt}`;
+  printResult(options, { file, vms, documents, isCurrent }, saved);
 }
 
 export async function restore(file: string, options: ConnectionOptions): Promise<void> {
   const text = readText(file);
   const report = await withAgent(options, (client) => client.recovery({ type: 'restore', text }));
-  const { restored, kept } = report;
+  const { restored, kept, documents } = report;
   const lines = [
-    `restored ${count(restored)}`,
+    `restored ${countBoth(restored, documents?.restored)}`,
     kept.length > 0 && `left unchanged, because the cluster has them: ${kept.join(', ')}`,
+    documents !== undefined &&
+      documents.kept.length > 0 &&
+      `left ${count(documents.kept, 'document')} unchanged that the cluster has already; --json lists the names`,
     restored.length > 0 &&
-      'make sure that they run nowhere and that their disks have not moved, then: dwcp vm confirm --all --is-off',
+      'make sure that the VMs run nowhere and that their disks have not moved, then: dwcp vm confirm --all --is-off',
   ];
   printResult(options, report, lines.filter(Boolean).join('\n'));
 }
@@ -52,6 +56,10 @@ function replaceFile(file: string, text: string): void {
   }
 }
 
-function count({ length }: readonly string[]): string {
-  return length === 1 ? '1 VM' : `${length} VMs`;
+function countBoth(vms: readonly string[], documents: readonly string[] | undefined): string {
+  return documents === undefined ? count(vms) : `${count(vms)} and ${count(documents, 'document')}`;
+}
+
+function count({ length }: readonly string[], noun = 'VM'): string {
+  return `${length} ${noun}${length === 1 ? '' : 's'}`;
 }

@@ -8,12 +8,12 @@ import { acceptCallOptions } from '../call-options.ts';
 const DEFAULT_TIMEOUT_MS = 10_000;
 const NAME_BYTES_MAX = 255;
 
-const collectionName: Form<string> = {
+export const collectionName: Form<string> = {
   allowed: '1 to 63 letters, digits, ".", "-" and "_", starting with a letter or digit',
   read: nodeId.read,
 };
 
-const documentName: Form<string> = {
+export const documentName: Form<string> = {
   allowed: `a string of 1 to ${NAME_BYTES_MAX} bytes in UTF-8, without lone surrogates`,
   read: (value) => {
     const isText = typeof value === 'string' && value !== '' && !/\p{Cs}/u.test(value);

@@ -1,0 +1,60 @@
+/** A backup file with documents is accepted only if a cluster could have written it. */
+import assert from 'node:assert/strict';
+import { it } from 'node:test';
+import fc from 'fast-check';
+import { decodeBackup, encodeBackup, type Saved } from '../../src/actors/recovery/backup-file.ts';
+import { sha256Hex } from '../../src/system/sha256.ts';
+import { outcomeOf } from '../../src/util/errors.ts';
+
+const EMPTY = { cluster: 'c', takenAtMs: 1, vms: [] };
+const ONE = { collection: 'notes', name: 'a/b', json: '{"__proto__":[null]}' };
+const CORRUPT = { code: 'ERR_DWCP_CORRUPT' };
+
+/** The checksum is right, as anybody can compute it. */
+function fileOf(documents: unknown): string {
+  return encodeBackup({ ...EMPTY, documents } as Saved, sha256Hex);
+}
+
+function many(length: number, json: string): unknown[] {
+  return Array.from({ length }, (_, at) => ({ ...ONE, name: `${at}`, json }));
+}
+
+it('uses a format that older releases refuse only if there are documents', () => {
+  assert.equal(JSON.parse(encodeBackup(EMPTY, sha256Hex)).format, 'dwcp backup 1');
+  assert.equal(JSON.parse(fileOf([ONE])).format, 'dwcp backup 2');
+  assert.deepEqual(decodeBackup(fileOf([ONE]), sha256Hex), { ...EMPTY, documents: [ONE] });
+});
+
+it('refuses documents that no cluster can hold', () => {
+  const changes = [
+    ...['', 'a/b', 'x'.repeat(64), 7].map((collection) => ({ collection })),
+    ...['', '\ud800', 'é'.repeat(128), null].map((name) => ({ name })),
+    ...['', '{', '1e999', `"${'x'.repeat(65_535)}"`, 7].map((json) => ({ json })),
+    { json: '['.repeat(30_000) + ']'.repeat(30_000) },
+  ];
+  const lists = [null, [null], [ONE, ONE], many(8193, '0'), many(65, `"${'x'.repeat(65_000)}"`)];
+  for (const documents of [...changes.map((change) => [{ ...ONE, ...change }]), ...lists]) {
+    assert.throws(() => decodeBackup(fileOf(documents), sha256Hex), CORRUPT);
+  }
+});
+
+it('refuses a file that is nested too deeply to compute its checksum', () => {
+  const content = '['.repeat(100_000) + ']'.repeat(100_000);
+  const text = `{"format":"dwcp backup 2","sha256":"","content":${content}}`;
+  assert.throws(() => decodeBackup(text, sha256Hex), CORRUPT);
+});
+
+it('reads any list of documents unchanged, or refuses it with a code', () => {
+  const field = (usual: fc.Arbitrary<string>) =>
+    fc.oneof({ arbitrary: usual, weight: 8 }, { arbitrary: fc.jsonValue(), weight: 1 });
+  const document = fc.record(
+    { collection: field(fc.constant('notes')), name: field(fc.string()), json: field(fc.json()) },
+    { noNullPrototype: true },
+  );
+  const check = (documents: unknown): void => {
+    const read = outcomeOf(() => decodeBackup(fileOf(documents), sha256Hex));
+    if (read.ok) assert.deepEqual(read.value.documents, documents);
+    else assert.equal(read.error.code, CORRUPT.code);
+  };
+  fc.assert(fc.property(fc.array(document, { maxLength: 3 }), check));
+});
