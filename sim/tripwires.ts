@@ -26,6 +26,8 @@ import { AssertionError, assert } from '../src/util/assert.ts';
 let stepping = 0;
 let installed = false;
 let interceptor: Interceptor | null = null;
+/** The patched clocks and timers, by where they belong. */
+const timekeepers: [owner: object, name: string, patched: unknown][] = [];
 
 export type AnyFunction = (...args: never[]) => unknown;
 
@@ -33,8 +35,8 @@ export type AnyFunction = (...args: never[]) => unknown;
 export interface Interceptor {
   /** False for code that merely runs during the simulation, and gets the real functions. */
   isSimulated(): boolean;
-  /** The simulated version of a function such as `Date.now`, if there is one. */
-  substitute(what: string): AnyFunction | undefined;
+  /** The simulated version of a function such as `Date.now`, if there is one for these arguments. */
+  substitute(what: string, args: readonly unknown[]): AnyFunction | undefined;
   /** Sees the error before it is thrown, because the caller may catch it. */
   tripped(error: TripwireError): void;
 }
@@ -68,12 +70,20 @@ export function areTripwiresActive(): boolean {
   return stepping > 0;
 }
 
-/** Installs `next`, and returns a function that removes it. */
+/**
+ * Installs `next`, and returns a function that removes it. A test's mock timers are set aside
+ * meanwhile, since simulated code would wait for them forever.
+ */
 export function intercept(next: Interceptor): () => void {
   assert(interceptor === null, 'one asynchronous simulation runs at a time');
   interceptor = next;
+  const found = timekeepers.map(
+    ([owner, name]) => [owner, name, Reflect.get(owner, name)] as const,
+  );
+  for (const [owner, name, patched] of timekeepers) Reflect.set(owner, name, patched);
   return () => {
     interceptor = null;
+    for (const [owner, name, value] of found) Reflect.set(owner, name, value);
   };
 }
 
@@ -92,17 +102,27 @@ export function withoutTripwires<T>(run: () => T): T {
  * Returns the function to call in place of `what`, or undefined for the real one. Throws if the
  * call is forbidden, in which case `instead` says what to do.
  */
-function check(what: string, instead: string | null): AnyFunction | undefined {
+function check(
+  what: string,
+  instead: string | null,
+  args: readonly unknown[] = [],
+): AnyFunction | undefined {
   if (stepping === 0 || interceptor?.isSimulated() === false) return undefined;
-  const substitute = interceptor?.substitute(what);
+  const substitute = interceptor?.substitute(what, args);
   if (substitute !== undefined || instead === null) return substitute;
-  // Node reads source files itself, for `require` and for the message of a failed assertion.
-  if (interceptor !== null && /^node:fs\.\w+Sync$/.test(what) && isCalledByNode()) return undefined;
-  const error = new TripwireError(what.replace(/\.bigint$/, ''), instead);
+  if (interceptor !== null && USED_BY_NODE.test(what) && isCalledByNode()) return undefined;
+  const advice = interceptor === null ? instead : FOR_AGENTS;
+  const error = new TripwireError(what.replace(/\.bigint$/, ''), advice);
   interceptor?.tripped(error);
   throw error;
 }
 
+/** Node uses these to load its own modules, for `require`, and to quote a failed assertion. */
+const USED_BY_NODE = /^(?:node:fs\.\w+Sync$|WebAssembly\.|WeakRef$|FinalizationRegistry$)/;
+
+/** An agent has no ports, so the advice below is of no use to its author. */
+const FOR_AGENTS =
+  'no seed could repeat it. Do this, and every import(), before the run, or give the agent a fake';
 const TIME = 'time comes from the Clock port';
 const CHANCE = 'chance comes from a labelled random stream';
 const DISK = 'files are behind the Disk and Storage ports';
@@ -115,8 +135,18 @@ const HARMLESS: ReadonlySet<string> = new Set(['isIP', 'isIPv4', 'isIPv6', 'Stat
 const CHANCY = [
   ...['randomBytes', 'randomFill', 'randomFillSync', 'randomInt', 'randomUUID'],
   ...['getRandomValues', 'generateKeyPair', 'generateKeyPairSync', 'generateKeySync', 'pbkdf2'],
-  ...['scrypt', 'hkdf'],
+  ...[
+    'scrypt',
+    'hkdf',
+    'argon2',
+    'generateKey',
+    'generatePrime',
+    'generatePrimeSync',
+    'checkPrime',
+  ],
 ];
+/** These use the thread pool only when they are given a callback. */
+const MAYBE_THREADED = ['sign', 'verify', 'diffieHellman', 'encapsulate', 'decapsulate'];
 
 /** Importing `dwcp/sim` calls this. Further calls do nothing. */
 export function installTripwires(): void {
@@ -140,6 +170,21 @@ export function installTripwires(): void {
   patch(scheduler, 'scheduler', ['wait', 'yield'], TIME);
   patch(zlib, 'node:zlib', functionsOf(zlib).filter(isThreaded), UNORDERED);
   patch(crypto, 'node:crypto', CHANCY, CHANCE);
+  patch(
+    crypto,
+    'node:crypto',
+    MAYBE_THREADED,
+    UNORDERED,
+    (args) => typeof args.at(-1) === 'function',
+  );
+  patch(Atomics, 'Atomics', ['waitAsync'], UNORDERED);
+  // The object is missing under `node --jitless`.
+  patch(
+    Reflect.get(globalThis, 'WebAssembly') ?? {},
+    'WebAssembly',
+    ['compile', 'instantiate'],
+    UNORDERED,
+  );
   const webCrypto = Object.getPrototypeOf(crypto.webcrypto) as object;
   patch(webCrypto, 'crypto', ['getRandomValues', 'randomUUID'], CHANCE);
   const subtle = Object.getPrototypeOf(crypto.webcrypto.subtle) as object;
@@ -180,6 +225,7 @@ function patch(
   ownerName: string,
   names: readonly string[],
   instead: string | null,
+  applies: (args: readonly unknown[]) => boolean = () => true,
 ): void {
   const record = owner as Record<string, unknown>;
   for (const name of names) {
@@ -187,7 +233,10 @@ function patch(
     if (typeof original !== 'function') continue;
     const label = ownerName === 'globalThis' ? name : `${ownerName}.${name}`;
     const replaced = new Proxy(original, {
-      apply: (target, self, args) => Reflect.apply(check(label, instead) ?? target, self, args),
+      apply: (target, self, args) => {
+        const substitute = applies(args) ? check(label, instead, args) : undefined;
+        return Reflect.apply(substitute ?? target, self, args);
+      },
       construct: (target, args, newTarget) => {
         check(label, instead);
         return Reflect.construct(target, args, newTarget) as object;
@@ -196,6 +245,7 @@ function patch(
     const descriptor = Object.getOwnPropertyDescriptor(owner, name);
     if (descriptor?.writable === true || descriptor?.configurable === true) {
       Object.defineProperty(owner, name, { ...WRITABLE, value: replaced });
+      if (instead === TIME || instead === null) timekeepers.push([owner, name, replaced]);
     }
   }
 }
@@ -219,6 +269,7 @@ function patchDate(): void {
   });
   original.prototype.constructor = proxy;
   globalThis.Date = proxy;
+  timekeepers.push([globalThis, 'Date', proxy], [original, 'now', original.now]);
 }
 
 /** Enough to see past the simulator's frames and Node's own. */

@@ -67,7 +67,9 @@ export async function loadScenario(name: string): Promise<AnyScenario> {
   }
   const { scenario } = module;
   if (typeof (scenario as ClusterScenario | undefined)?.agent === 'function') {
-    return (await import('../embedder/scenario.ts')).clusterScenario(scenario as ClusterScenario);
+    const cluster = scenario as ClusterScenario;
+    (await import('../embedder/options.ts')).checkOptionNames(cluster);
+    return (await import('../embedder/scenario.ts')).clusterScenario(cluster);
   }
   if (typeof (scenario as AnyScenario | undefined)?.boot !== 'function') {
     throw new DwcpError(

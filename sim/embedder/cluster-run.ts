@@ -1,4 +1,6 @@
 /** One world of `simulateCluster`: a shipped node on every host, with the embedder's agent on top. */
+import { isGeneratorObject } from 'node:util/types';
+import { isObservable } from 'rxjs';
 import { RestartNeeded } from '../../src/actors/consensus/cluster-errors.ts';
 import { NodeAssembly } from '../../src/actors/node/assembly.ts';
 import type { HostIdentity } from '../../src/actors/node/host-identity.ts';
@@ -64,6 +66,8 @@ export class ClusterRun implements MigrationWatch {
   readonly #stateStores: readonly SimStateStore[];
   readonly #assemblies = new Map<SimHost, NodeAssembly>();
   readonly #started = new Map<SimHost, Started>();
+  /** The hosts whose latest agent has not returned. */
+  readonly #busy = new Set<SimHost>();
   #isSetUp = false;
 
   constructor(world: World, options: RunOptions, timing: Timing) {
@@ -95,6 +99,8 @@ export class ClusterRun implements MigrationWatch {
       requests: this.#requests,
       nodes,
       settled: options.settled,
+      haveAgentsReturned: () => this.#busy.size === 0,
+      progressUs: timing.progressUs,
     });
     options.onRun?.(this);
     // Last, because it changes global state that only its disposal restores.
@@ -168,11 +174,14 @@ export class ClusterRun implements MigrationWatch {
     const sleep = (ms: number): Promise<void> => this.loop.timers.wait(after(ms), undefined);
     const run = async (): Promise<void> => {
       try {
-        await this.#options.agent(node, { sleep, random: () => randomFraction(process), signal });
+        const random = (): number => randomFraction(process);
+        refuseUnstarted(await this.#options.agent(node, { sleep, random, signal }));
       } catch (error) {
         if (!(signal.aborted && isCausedByStop(error))) this.loop.fail('agent', error);
       }
+      this.#busy.delete(host);
     };
+    this.#busy.add(host);
     host.after(0, 'agent', () => void run());
   }
 
@@ -189,6 +198,13 @@ export class ClusterRun implements MigrationWatch {
     else if (mayRestart) host.after(0, 'exited', () => agents.restart(host));
     else agents.world.violate('owner-halted', `${host.name}: ${error.message}`);
   }
+}
+
+/** These do nothing until they are used, so the run would pass without the agent's code. */
+function refuseUnstarted(result: unknown): void {
+  if (typeof result !== 'function' && !isGeneratorObject(result) && !isObservable(result)) return;
+  const what = 'the agent returned a function, a generator or an Observable, which nothing runs';
+  throw new DwcpError('ERR_DWCP_USAGE', `${what}: call, iterate or subscribe to it in the agent`);
 }
 
 function isCausedByStop(error: unknown): boolean {

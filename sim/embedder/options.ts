@@ -20,7 +20,8 @@ export interface ClusterScenario {
   readonly agent: (node: DwcpNode, context: AgentContext) => unknown;
   /**
    * Must return true at some time after the faults have ended. It gets the running nodes, in the
-   * order of their hosts. An exception counts as false, and the last one is reported.
+   * order of their hosts. An exception counts as false, and the last one is reported. Without it, the
+   * run goes on until every agent has returned or the time to settle is over.
    */
   readonly settled?: ((nodes: readonly DwcpNode[]) => boolean | Promise<boolean>) | undefined;
   /** Lets a run pass although an actor, a stream handler or a subscriber threw. Default false. */
@@ -49,6 +50,10 @@ export interface AgentContext {
   readonly signal: AbortSignal;
 }
 
+const OPTION = word([
+  ...['hosts', 'seed', 'plan', 'guests', 'actors'],
+  ...['agent', 'settled', 'tolerateExceptions', 'timing'],
+]);
 const HOSTS = whole({ min: 1, max: 64 });
 const SEED = whole({ min: Number.MIN_SAFE_INTEGER, max: Number.MAX_SAFE_INTEGER });
 const DURATION = whole({ min: 1, max: Number.MAX_SAFE_INTEGER / 4 });
@@ -62,9 +67,15 @@ const PLAN: Form<unknown> = {
 
 export function checkOptions(options: ClusterOptions): void {
   accept(record, 'the options', options);
+  checkOptionNames(options);
   accept(SEED, 'seed', options.seed);
   if (options.plan !== undefined)
     checkFaults((accept(PLAN, 'plan', options.plan) as FaultPlan).faults, 'the plan');
+}
+
+/** A misspelled `settled` would otherwise let every run pass. */
+export function checkOptionNames(options: object): void {
+  for (const name of Object.keys(options)) accept(OPTION, 'the name of an option', name);
 }
 
 export function checkScenario({ hosts, agent, settled, guests, timing }: ClusterScenario): void {

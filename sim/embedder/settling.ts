@@ -21,6 +21,8 @@ interface SettlingParts {
   readonly requests: Requests;
   readonly nodes: () => readonly DwcpNode[];
   readonly settled: ClusterScenario['settled'];
+  readonly haveAgentsReturned: () => boolean;
+  readonly progressUs: number;
 }
 
 export class Settling {
@@ -30,6 +32,9 @@ export class Settling {
   /** The migrations that began before the faults ended. Null until then. */
   #oldMigrations: ReadonlySet<string> | null = null;
   #isOver = false;
+  #deadlineUs = Number.POSITIVE_INFINITY;
+  /** The cluster has come to rest, and the run goes on only to let the agents finish. */
+  #isWaitingForAgents = false;
   #problem = { checker: 'progress', message: '', cause: undefined as unknown };
   /** Describes the first data directory that a fault has made unusable. */
   #damage: string | null = null;
@@ -55,7 +60,8 @@ export class Settling {
   /** The first call means that the faults have ended. */
   isOver(): boolean {
     if (this.#oldMigrations === null) this.#healed();
-    return this.#isOver;
+    const isTimeUp = this.#parts.agents.world.nowUs + LOOK_EVERY_US >= this.#deadlineUs;
+    return this.#isOver || (this.#isWaitingForAgents && isTimeUp);
   }
 
   /** For a run that did not settle: returns why it could not, or else fails it. */
@@ -75,6 +81,7 @@ export class Settling {
 
   #healed(): void {
     this.#oldMigrations = new Set(this.#parts.requests.migrations);
+    this.#deadlineUs = this.#parts.agents.world.nowUs + this.#parts.progressUs;
     this.#lookLater();
   }
 
@@ -100,14 +107,21 @@ export class Settling {
   }
 
   async #askEmbedder(): Promise<boolean> {
-    const { nodes, settled = () => true } = this.#parts;
+    const { nodes, settled, haveAgentsReturned } = this.#parts;
+    if (settled === undefined) {
+      this.#isWaitingForAgents = true;
+      return haveAgentsReturned();
+    }
     const note = (message: string, cause?: unknown): void => {
       this.#problem = { checker: 'settled', message, cause };
     };
     if (this.#problem.checker !== 'settled') note('settled(nodes) never answered');
     try {
-      if (await settled(nodes())) return true;
-      note('settled(nodes) never became true');
+      const answer: unknown = await settled(nodes());
+      if (answer === true) return true;
+      const instead =
+        answer === false ? '' : `: it must return a boolean, not ${inspect(answer, { depth: -1 })}`;
+      note(`settled(nodes) never became true${instead}`);
     } catch (error) {
       note(
         `settled(nodes) kept throwing: ${error instanceof Error ? error.message : inspect(error)}`,

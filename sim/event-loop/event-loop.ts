@@ -18,8 +18,14 @@ import type { World } from '../world/world.ts';
 import { ENDLESS_JOBS, JobQueue } from './job-queue.ts';
 import { OutsidePromises } from './outside-promises.ts';
 import { hostProcess, observerProcess, type SimProcess } from './process.ts';
-import { allowOutput, takeRejections, watchRealIo } from './real-world.ts';
-import { clockSubstitutes, timerSubstitutes } from './substitutes.ts';
+import {
+  allowOutput,
+  confineListeners,
+  outputSubstitute,
+  takeRejections,
+  watchRealIo,
+} from './real-world.ts';
+import { clockSubstitutes, randomSubstitutes, timerSubstitutes } from './substitutes.ts';
 import { SimTimers } from './timers.ts';
 
 /** The process to which the running code belongs. It follows promises, ticks and timers. */
@@ -41,6 +47,7 @@ export class SimEventLoop implements Disposable {
     this.timers = new SimTimers(current, (callback) => this.#call(callback));
     const substitutes: Readonly<Record<string, AnyFunction>> = {
       ...clockSubstitutes(current),
+      ...randomSubstitutes(current),
       ...timerSubstitutes(this.timers),
       'process.nextTick': this.#queueing((job) => process.nextTick(job)),
       queueMicrotask: this.#queueing((job) => queueMicrotask(job)),
@@ -53,11 +60,12 @@ export class SimEventLoop implements Disposable {
       outside.stop,
       intercept({
         isSimulated,
-        substitute: (what) => substitutes[what],
+        substitute: (what, args) => substitutes[what] ?? outputSubstitute(what, args),
         tripped: (error) => this.fail('tripwire', error),
       }),
       allowOutput(process.stdout),
       allowOutput(process.stderr),
+      confineListeners(),
       takeRejections((reason) => this.fail('unhandled-rejection', reason)),
       watchRealIo((kind) => this.#startedRealIo(kind)),
     ];
@@ -119,7 +127,10 @@ export class SimEventLoop implements Disposable {
   #startedRealIo(kind: string): void {
     if (!areTripwiresActive() || !isSimulated()) return;
     const what = `real I/O or a real timer (${kind}) was started at ${simulatedCaller()}, and cannot finish in a simulation`;
-    this.#violate('tripwire', `${what}: import dwcp/sim first, and load modules before the run`);
+    this.#violate(
+      'tripwire',
+      `${what}: load modules before the run, and dwcp/sim before them, as with node --import dwcp/sim`,
+    );
   }
 
   #violate(checker: string, what: string, details: unknown = null): void {

@@ -1,4 +1,4 @@
-/** The simulated versions of Node's clocks, timers and `Math.random`, by their tripwires' names. */
+/** The simulated versions of Node's clocks, timers and random numbers, by their tripwires' names. */
 import type { AnyFunction } from '../tripwires.ts';
 import type { SimProcess } from './process.ts';
 import { after, IMMEDIATE, type SimTimers, type WaitOptions } from './timers.ts';
@@ -21,7 +21,23 @@ export function clockSubstitutes(current: () => SimProcess): Substitutes {
       const elapsedNs = (nowUs() - seconds * 1e6) * 1_000 - nanoseconds;
       return [Math.floor(elapsedNs / 1e9), elapsedNs % 1e9];
     },
+  };
+}
+
+/**
+ * Random bytes have no substitute: libraries keep a pool of them, which would carry one run's bytes
+ * into the next.
+ */
+export function randomSubstitutes(current: () => SimProcess): Substitutes {
+  const digit = (from: string): string => from.charAt(current().random.below(from.length));
+  const uuid = (): string =>
+    'xxxxxxxx-xxxx-4xxx-yxxx-xxxxxxxxxxxx'.replace(/[xy]/g, (place) =>
+      digit(place === 'x' ? '0123456789abcdef' : '89ab'),
+    );
+  return {
     'Math.random': () => randomFraction(current()),
+    'node:crypto.randomUUID': uuid,
+    'crypto.randomUUID': uuid,
   };
 }
 

@@ -2,6 +2,7 @@
  * A simulation either runs promise jobs or forbids promises. Otherwise an `async` handler would stop
  * at its first `await`, and the run would pass without having tested it.
  */
+import { setImmediate } from 'node:timers'; // A test may have mocked the global one.
 import { promiseHooks } from 'node:v8';
 import { callerHere } from '../tripwires.ts';
 import type { Scenario, Timing } from './scenario.ts';

@@ -1,13 +1,14 @@
 /** Each way in which `simulateCluster` must fail a run, or refuse its options. */
 import './saved-early.ts';
 import assert from 'node:assert/strict';
-import { randomUUID } from 'node:crypto';
+import { generateKeyPairSync, generatePrime, randomBytes, sign } from 'node:crypto';
 import { readFile } from 'node:fs/promises';
 import { PassThrough, Readable } from 'node:stream';
 import { buffer } from 'node:stream/consumers';
 import { test } from 'node:test';
 import { promisify } from 'node:util';
 import zlib from 'node:zlib';
+import { timer } from 'rxjs';
 import { SimMemory } from '../../../sim/hypervisor/memory.ts';
 import type { ClusterOptions } from '../../../sim/index.ts';
 import { memoryGuest } from '../../../src/index.ts';
@@ -20,6 +21,7 @@ function boom(): never {
 }
 
 const outside = new Promise(() => {});
+const { privateKey } = generateKeyPairSync('ed25519');
 
 const FAILING: readonly [what: string, agent: Agent, checker: string, message: RegExp][] = [
   ['throws', boom, 'agent', /^host-0: Error: boom$/],
@@ -40,13 +42,42 @@ const FAILING: readonly [what: string, agent: Agent, checker: string, message: R
     'catches a tripwire',
     () =>
       Promise.resolve()
-        .then(() => randomUUID())
+        .then(() => randomBytes(1))
         .catch(() => {}),
     'tripwire',
-    /randomUUID.*violations\.test/,
+    /randomBytes.*violations\.test.*give the agent a fake/,
   ],
   ['fetches', () => fetch('data:,'), 'tripwire', /fetch/],
   ['compresses on a thread', () => promisify(zlib.gzip)('text'), 'tripwire', /zlib\.gzip/],
+  ['seeks a prime on a thread', () => promisify(generatePrime)(16), 'tripwire', /generatePrime/],
+  [
+    'signs on a thread',
+    () => sign(null, Buffer.of(1), privateKey, boom),
+    'tripwire',
+    /crypto\.sign/,
+  ],
+  [
+    'compiles on a thread',
+    () => Reflect.get(globalThis, 'WebAssembly').compile(Buffer.of()),
+    'tripwire',
+    /WebAssembly/,
+  ],
+  [
+    'throws after the faults have ended',
+    (_, { sleep }) => sleep(4_000).then(boom),
+    'agent',
+    /boom/,
+  ],
+  [
+    'is a generator',
+    async function* () {
+      yield boom();
+    },
+    'agent',
+    /nothing runs/,
+  ],
+  ['returns an Observable', () => timer(1), 'agent', /nothing runs/],
+  ['returns the real agent', () => boom, 'agent', /nothing runs/],
   ['exits', () => process.exit(0), 'tripwire', /process\.exit/],
   [
     'sets a real timer',
@@ -90,6 +121,8 @@ test('deterministic work is no violation, nor is a caught assertion', async () =
     );
     assert.equal(String(await buffer(Readable.from(['te', 'xt']))), 'text');
     assert.deepEqual(structuredClone({ text: 1 }), { text: 1 });
+    assert.equal(sign(null, Buffer.of(1), privateKey).length, 64);
+    assert.equal(await new Response('text').text(), 'text');
     process.stderr.write('');
   });
 });
@@ -106,6 +139,7 @@ test("a subscriber's exception fails the run, unless exceptions are tolerated", 
 const UNSETTLED: readonly [ClusterOptions['settled'], RegExp][] = [
   [() => false, /never became true/],
   [async () => false, /never became true/],
+  [() => [false] as never, /must return a boolean, not \[Array\]/],
   [boom, /kept throwing: boom/],
   [() => new Promise(() => {}), /never answered/],
 ];
@@ -149,6 +183,7 @@ const INVALID: readonly [object, RegExp][] = [
   [{ hosts: 0 }, /hosts cannot be 0/],
   [{ seed: 0.5 }, /seed cannot be 0.5/],
   [{ agent: undefined }, /agent is missing/],
+  [{ setled: () => false }, /"setled"/],
   [{ settled: true }, /settled cannot be true/],
   [{ plan: { faults: [] } }, /plan cannot be/],
   [{ plan: planOf({ kind: 'flood' } as never) }, /"flood", which is unknown/],
