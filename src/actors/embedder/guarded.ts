@@ -20,6 +20,16 @@ export function guarded<T>(
   );
 }
 
+/** Runs the embedder's code, and reports its exception or the rejection of its promise. */
+export function runGuarded(code: () => unknown, report: Report): void {
+  try {
+    const result = code();
+    if (result instanceof Promise) result.catch(report);
+  } catch (thrown) {
+    report(thrown);
+  }
+}
+
 /** The error for an exception in one of the embedder's callbacks. */
 export function handlerFailed(callback: string, cause: unknown): DwcpError {
   const hint = 'Fix the calling program: catch the exception in the callback.';
@@ -59,14 +69,7 @@ class Guarded<T> extends Observable<T> {
 }
 
 function guard<T>(observer: Partial<Observer<T>>, report: Report): Observer<T> {
-  const run = (handler: () => unknown): void => {
-    try {
-      const result = handler();
-      if (result instanceof Promise) result.catch(report);
-    } catch (thrown) {
-      report(thrown);
-    }
-  };
+  const run = (handler: () => unknown): void => runGuarded(handler, report);
   return {
     next: (value) => run(() => observer.next?.(value)),
     error: (error) => run(() => (observer.error ? observer.error(error) : report(error))),

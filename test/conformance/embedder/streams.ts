@@ -198,6 +198,7 @@ const handlerCases: readonly EmbedderCase[] = [
         (stream) => text(stream).then(fail),
         (stream) => stream.on('data', fail),
         (stream) => stream.resume().on('end', fail),
+        (stream) => finished(stream.once('readable', async () => fail())),
       ];
       for (const [index, handler] of handlers.entries()) {
         cluster.node('host-1').streams.accept(`${index}`, ({ stream }) => handler(stream));
@@ -206,6 +207,28 @@ const handlerCases: readonly EmbedderCase[] = [
         await assert.rejects(pipeline(content(100), writer), failure);
       }
       assert.deepEqual(faults, Array(handlers.length).fill(bug));
+    },
+  },
+  {
+    name: "an exception in a writer's callback or listener is reported, whatever was thrown",
+    run: async (cluster) => {
+      const faults = faultsOf(cluster.node('host-0'));
+      const bug = Object.assign(new Error(), { message: Object.create(null) });
+      const fail = (): never => {
+        throw bug;
+      };
+      const uses: readonly ((writer: Writable) => unknown)[] = [
+        (writer) => writer.write('x', fail),
+        (writer) => writer.write('x', 'utf8', async () => fail()),
+        (writer) => writer.destroy().write('x', fail),
+        (writer) => writer.end('x', fail),
+        (writer) => writer.end().on('finish', fail),
+        (writer) => writer.end().on('finish', async () => fail()),
+      ];
+      cluster.node('host-1').streams.accept('sink', ({ stream }) => text(stream));
+      for (const use of uses) use(await cluster.node('host-0').streams.open('host-1', 'sink'));
+      await until(() => faults.length >= uses.length);
+      assert.deepEqual(faults, Array(uses.length).fill(bug));
     },
   },
 ];

@@ -1,9 +1,10 @@
 /** What the writer's and the reader's Node streams have in common. */
-import type { EventEmitter } from 'node:events';
+import { EventEmitter } from 'node:events';
+import type { Writable } from 'node:stream';
 import type { StreamTitle } from '../../../protocols/streams/failures.ts';
 import type { StreamEnd, StreamsInput } from '../../../protocols/streams/types.ts';
 import type { DwcpError } from '../../../util/errors.ts';
-import { shown } from '../../../util/input/form.ts';
+import { runGuarded } from '../guarded.ts';
 
 export interface EndParts {
   readonly end: StreamEnd;
@@ -13,13 +14,17 @@ export interface EndParts {
   readonly onException: (error: DwcpError) => void;
 }
 
+/** The options that a stream needs for `containErrors`. */
+export const CONTAINED = { captureRejections: true } as const;
+
 /**
  * Keeps a stream from ending the process, through an 'error' event that nobody listens to or
- * through a listener that throws.
+ * through a listener that throws or rejects.
  */
 export function containErrors(stream: EventEmitter, onThrown: (thrown: unknown) => void): void {
   const emit = stream.emit.bind(stream);
   stream.on('error', () => {});
+  stream[EventEmitter.captureRejectionSymbol] = onThrown;
   stream.emit = (event, ...args) => {
     try {
       return emit(event, ...args);
@@ -30,6 +35,13 @@ export function containErrors(stream: EventEmitter, onThrown: (thrown: unknown) 
   };
 }
 
-export function messageOf(thrown: unknown): string {
-  return thrown instanceof Error ? thrown.message : shown(thrown);
+/** Does the same for the callbacks of `write` and `end`, which Node may call in a later tick. */
+export function containCallbacks(stream: Writable, onThrown: (thrown: unknown) => void): void {
+  const contained = (argument: unknown): unknown =>
+    typeof argument === 'function'
+      ? (...results: unknown[]) => runGuarded(() => argument(...results), onThrown)
+      : argument;
+  const { write, end } = stream;
+  stream.write = (...args: unknown[]) => Reflect.apply(write, stream, args.map(contained));
+  stream.end = (...args: unknown[]) => Reflect.apply(end, stream, args.map(contained));
 }

@@ -7,7 +7,8 @@ import type { IncomingStream } from '../../../api.ts';
 import type { PipeReader } from '../../../ports/transport.ts';
 import { type Failure, failure, streamError } from '../../../protocols/streams/failures.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import { containErrors, type EndParts, messageOf } from './ends.ts';
+import { textOf } from '../actors/codec.ts';
+import { CONTAINED, containErrors, type EndParts } from './ends.ts';
 
 export type StreamHandler = (incoming: IncomingStream) => unknown;
 
@@ -30,6 +31,7 @@ export class StreamReader {
   constructor(parts: EndParts) {
     this.#parts = parts;
     this.#stream = new Readable({
+      ...CONTAINED,
       highWaterMark: HIGH_WATER_BYTES,
       read: () => this.#pipe?.resume(),
       destroy: (error, callback) => {
@@ -109,12 +111,12 @@ export class StreamReader {
     const what = destroyed
       ? 'destroyed it before its end'
       : 'returned without reading it to its end';
-    this.#fail(this.#handlerFailure(errored ? `${what}: ${messageOf(errored)}` : what));
+    this.#fail(this.#handlerFailure(errored ? `${what}: ${textOf(errored)}` : what));
   }
 
   #threw(cause: unknown): void {
     if (this.#error !== null && isCausedBy(cause, this.#error)) return;
-    const failed = this.#handlerFailure(`threw: ${messageOf(cause)}`);
+    const failed = this.#handlerFailure(`threw: ${textOf(cause)}`);
     const { code, message } = streamError(this.#parts.title, failed);
     this.#fail(failed);
     this.#parts.onException(new DwcpError(code, message, { cause, hint: 'Fix the handler.' }));

@@ -3,7 +3,8 @@ import { Writable } from 'node:stream';
 import type { PipeWriter } from '../../../ports/transport.ts';
 import { failure, titleOf } from '../../../protocols/streams/failures.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../../util/errors.ts';
-import { containErrors, type EndParts, messageOf } from './ends.ts';
+import { textOf } from '../actors/codec.ts';
+import { CONTAINED, containCallbacks, containErrors, type EndParts } from './ends.ts';
 
 /** Writes that wait together share a chunk of the transfer. */
 const HIGH_WATER_BYTES = 256 * 1024;
@@ -24,6 +25,7 @@ export class StreamWriter {
     this.#onOpened = onOpened;
     const { end, title, report } = parts;
     this.stream = new Writable({
+      ...CONTAINED,
       highWaterMark: HIGH_WATER_BYTES,
       writev: (chunks, callback) => {
         this.#pending = callback;
@@ -38,7 +40,7 @@ export class StreamWriter {
       destroy: (error, callback) => {
         // The pending write's callback is about to free the embedder to reuse its buffers.
         this.#pipe?.close();
-        const reason = `${title.from} destroyed it${error ? `: ${messageOf(error)}` : ''}`;
+        const reason = `${title.from} destroyed it${error ? `: ${textOf(error)}` : ''}`;
         report({ type: 'failed', end, failure: failure('ERR_DWCP_CANCELLED', reason) });
         // Node calls no callback inside `destroy`, so neither do we.
         queueMicrotask(() => {
@@ -48,6 +50,7 @@ export class StreamWriter {
       },
     });
     containErrors(this.stream, (thrown) => this.#threw(thrown));
+    containCallbacks(this.stream, (thrown) => this.#threw(thrown));
   }
 
   start(pipe: PipeWriter): void {
@@ -65,15 +68,11 @@ export class StreamWriter {
   #complete(error: Error | null): void {
     const callback = this.#pending;
     this.#pending = null;
-    try {
-      callback?.(error);
-    } catch (thrown) {
-      this.#threw(thrown);
-    }
+    callback?.(error);
   }
 
   #threw(cause: unknown): void {
-    const what = `a callback of ${titleOf(this.#parts.title)} threw: ${messageOf(cause)}`;
+    const what = `a callback of ${titleOf(this.#parts.title)} threw: ${textOf(cause)}`;
     const hint = 'Fix the code that writes the stream.';
     const error = new DwcpError('ERR_DWCP_HANDLER_FAILED', what, { cause, hint });
     this.#parts.onException(error);
