@@ -3,11 +3,25 @@
  * times out, or on `close`.
  */
 import { type Completion, DwcpError } from './errors.ts';
+import { accept, type Form } from './input/form.ts';
 
 /** Limits on a caller's wait. The operation may still take effect afterwards. */
 export interface CallOptions {
   readonly signal?: AbortSignal | undefined;
   readonly timeoutMs?: number | undefined;
+}
+
+/** `setTimeout` treats a longer delay as 1 ms. */
+const TIMEOUT_MS_MAX = 2 ** 31 - 1;
+
+const abortSignal: Form<unknown> = {
+  allowed: 'an AbortSignal, such as the "signal" of an AbortController',
+  read: (value) => (typeof Object(value).addEventListener === 'function' ? value : null),
+};
+
+/** Call it before the operation starts, so that a refused call has no effect. */
+export function checkSignal({ signal }: CallOptions): void {
+  if (signal !== undefined && signal !== null) accept(abortSignal, 'signal', signal);
 }
 
 export class OpenCalls {
@@ -28,6 +42,7 @@ export class OpenCalls {
         reject(error);
       };
       if (this.#closed !== null) return reject(this.#closed);
+      checkSignal(options);
       this.#open.add(fail);
       stopWaiting = whenGivenUp(options, fail);
       if (!this.#open.has(fail)) return;
@@ -61,7 +76,8 @@ export function whenGivenUp(
 ): () => void {
   const abort = (): void => giveUp(aborted(signal?.reason));
   const late = (): void => giveUp(timedOut(`no answer within ${timeoutMs} ms`));
-  const timer = timeoutMs === undefined ? undefined : setTimeout(late, timeoutMs);
+  const timer =
+    timeoutMs === undefined ? undefined : setTimeout(late, Math.min(timeoutMs, TIMEOUT_MS_MAX));
   if (signal?.aborted) abort();
   else signal?.addEventListener('abort', abort, { once: true });
   return () => {

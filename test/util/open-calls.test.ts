@@ -39,3 +39,10 @@ test('an answer that comes after the end changes nothing', async () => {
   await assert.rejects(late, { code: 'ERR_DWCP_TIMEOUT' });
   answer(succeeded(1));
 });
+
+test('a time-out beyond the range of timers does not expire at once', async () => {
+  const answerLater = (done: Completion<number>) => void setTimeout(done, 10, succeeded(7));
+  for (const timeoutMs of [2 ** 31, Number.POSITIVE_INFINITY]) {
+    assert.equal(await new OpenCalls().begin(answerLater, { timeoutMs }), 7);
+  }
+});

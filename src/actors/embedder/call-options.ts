@@ -2,13 +2,9 @@
 import { accept, type Form, record } from '../../util/input/form.ts';
 import type { CallOptions } from '../../util/open-calls.ts';
 
-/** The longest delay that a timer accepts. */
-const TIMEOUT_MS_MAX = 2 ** 31 - 1;
-
 const timeout: Form<number> = {
   allowed: 'a number of milliseconds, 0 or more',
-  read: (value) =>
-    typeof value === 'number' && value >= 0 ? Math.min(value, TIMEOUT_MS_MAX) : null,
+  read: (value) => (typeof value === 'number' && value >= 0 ? value : null),
 };
 
 const abortSignal: Form<AbortSignal> = {

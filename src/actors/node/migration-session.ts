@@ -8,7 +8,12 @@ import type {
 } from '../../api.ts';
 import type { Random } from '../../ports/random.ts';
 import { DwcpError } from '../../util/errors.ts';
-import { type CallOptions, type OpenCalls, whenGivenUp } from '../../util/open-calls.ts';
+import {
+  type CallOptions,
+  checkSignal,
+  type OpenCalls,
+  whenGivenUp,
+} from '../../util/open-calls.ts';
 import { newMigrationId } from '../migration/new-id.ts';
 import type { SpawnedNode } from './spawn.ts';
 
@@ -31,10 +36,9 @@ export function startMigration(
   };
   const cutover = (): Promise<void> =>
     calls.begin((answer) => commands.cutover(migrationId, answer));
-  const moved = calls.begin<MigrationReceipt>((answer) => {
-    commands.migrate(guestName, options, answer, ids);
-  });
-  const done = cancelled(moved, { signal, timeoutMs }, cancel);
+  const move = (): Promise<MigrationReceipt> =>
+    calls.begin((answer) => commands.migrate(guestName, options, answer, ids));
+  const done = cancelled(move, { signal, timeoutMs }, cancel);
   // A refused migration never starts, so nothing else would complete `progress$`, and its
   // subscribers would hang.
   done.catch(() => view.complete(migrationId));
@@ -42,14 +46,16 @@ export function startMigration(
 }
 
 /**
- * Waits for a migration, and cancels it if the caller's signal aborts or its timeout expires. The
+ * Runs a migration, and cancels it if the caller's signal aborts or its timeout expires. The
  * migration's real outcome is still returned, because the cancellation may come too late.
  */
 async function cancelled<T>(
-  moved: Promise<T>,
+  move: () => Promise<T>,
   options: CallOptions,
   cancel: () => void,
 ): Promise<T> {
+  checkSignal(options);
+  const moved = move();
   let reason: DwcpError | null = null;
   const stopWaiting = whenGivenUp(options, (error) => {
     reason = error;

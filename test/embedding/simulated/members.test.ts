@@ -67,6 +67,15 @@ onCluster('holds a migration until its time-out, its signal or its cutover', asy
   assert.equal((await session.done).to, 'host-1');
 });
 
+onCluster('refuses a wrong signal before it starts a migration', async (node) => {
+  const signal = new AbortController() as never;
+  await assert.rejects(node.ready({ signal }), { code: 'ERR_DWCP_USAGE' });
+  await assert.rejects(node.migrate('x', { to: 'host-1', signal }).done, {
+    code: 'ERR_DWCP_USAGE',
+  });
+  assert.equal((await node.migrate('x', { to: 'host-2' }).done).to, 'host-2');
+});
+
 onCluster('defines, starts and stops a VM', async (node) => {
   await node.vms.define('y', { kind: 'memory', memoryBytes: 2 ** 20, dirtyBytesPerSec: 0 });
   for (const host of ['host-2', 'host-1']) {
