@@ -63,8 +63,8 @@ export interface ProtocolGroup {
   readonly onHosts: (listener: () => void) => void;
   /** Names the hosts to which this host must always keep a link. */
   readonly neighboursAre: (hosts: readonly string[]) => void;
-  /** Whether this host has an address for `host`, from its options or from the log. */
-  readonly isPeer: (host: string) => boolean;
+  /** False if neither the options nor the log name `host`, once this host has caught up. */
+  readonly mayBeMember: (host: string) => boolean;
   /** Opens the link to `peer`, or keeps it open for a few more seconds. */
   readonly needLink: (peer: string) => void;
   /** Raises the local suspicion score of `host`, without reporting it to other hosts. */

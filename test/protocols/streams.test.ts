@@ -154,3 +154,14 @@ test('a message survives the wire, and a damaged one is valid or dropped', () =>
   });
   fc.assert(property, { numRuns: 500 });
 });
+
+test('a stream stops waiting for a link once its peer turns out to be no member', () => {
+  let isMember = true;
+  const options = { self: 'a', graceMs: 60_000, hasHandler: () => true, isMember: () => isMember };
+  const core = new StreamsCore(options);
+  const codesAfter = (input: StreamsInput) =>
+    core.step(input, 0).flatMap((effect) => (effect.type === 'close' ? effect.error?.code : []));
+  assert.deepEqual([...codesAfter(OPEN), ...codesAfter({ type: 'beat' })], []);
+  isMember = false;
+  assert.deepEqual(codesAfter({ type: 'beat' }), ['ERR_DWCP_PEER_UNKNOWN']);
+});

@@ -202,7 +202,8 @@ function spawnActors(
       bootCount,
       hosts: () => log.machine.hosts.list().map(({ host }) => host),
       onHosts: (listener: () => void) => void log.hostListeners.push(listener),
-      isPeer: (peer: string) => peers.has(peer),
+      mayBeMember: (peer: string) =>
+        peers.has(peer) || !log.hasCaughtUp || log.machine.hosts.get(peer) !== null,
       needLink: (peer: string) => void reach.use(peer),
       suspect: (peer: string, reason: string) =>
         void steward.tell({ type: 'suspected', host: peer, reason }),

@@ -41,6 +41,7 @@ const NO_ROOM_FOR_REPLY = refusal(
   `it was handled, but for its reply ${FULL.why}`,
 );
 const NO_LINK = refusal('ERR_DWCP_PEER_UNREACHABLE', `no link came up in ${LINK_WAIT_TICKS} s`);
+export const NO_HOST: Refusal = refusal('ERR_DWCP_PEER_UNKNOWN', 'this host knows no such peer');
 const LINK_LOST = refusal('ERR_DWCP_PEER_UNREACHABLE', 'the link broke; it may have been handled');
 const OLDER = refusal(
   'ERR_DWCP_FEATURE',
@@ -91,6 +92,8 @@ export class ActorChannel {
         return [];
       case 'linkDown':
         return this.#phase.is('down') ? [] : this.#end('down', LINK_LOST);
+      case 'noMember':
+        return this.#phase.is('down') ? this.#drop(this.#tick, NO_HOST) : [];
       case 'tick':
         this.#tick += 1;
         return this.#phase.is('down') ? this.#drop(this.#tick - LINK_WAIT_TICKS, NO_LINK) : [];

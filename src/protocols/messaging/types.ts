@@ -31,6 +31,8 @@ export type ChannelInput =
     }
   | { readonly type: 'linkUp'; readonly hasActors: boolean }
   | { readonly type: 'linkDown' }
+  /** The peer has turned out not to be in the cluster, so no link will come up. */
+  | { readonly type: 'noMember' }
   | { readonly type: 'frame'; readonly frame: Uint8Array }
   /** Due every `TICK_US` while `isWaiting`. */
   | { readonly type: 'tick' };

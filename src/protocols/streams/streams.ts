@@ -133,9 +133,7 @@ export class StreamsCore {
   #refusal({ peer, side }: StreamEnd): Failure | null {
     const { self, isMember } = this.#options;
     if (this.#isStopped) return this.#stopped();
-    if (!isMember(peer)) {
-      return failure('ERR_DWCP_PEER_UNKNOWN', `${self} knows no host ${peer} in this cluster`);
-    }
+    if (!isMember(peer)) return this.#unknown(peer);
     const { perPeer, perHost } = STREAM_LIMITS;
     const open = [...this.#streams.values()].filter(({ end }) => end.side === side);
     const streams = `${side === 'writer' ? 'outgoing' : 'incoming'} streams open`;
@@ -211,8 +209,10 @@ export class StreamsCore {
   }
 
   #checkDeadline(stream: Stream): void {
-    if (stream.deadlineUs === null || this.#nowUs < stream.deadlineUs) return;
-    const { self, graceMs } = this.#options;
+    if (stream.deadlineUs === null) return;
+    const { self, graceMs, isMember } = this.#options;
+    if (!isMember(stream.end.peer)) return this.#close(stream, this.#unknown(stream.end.peer));
+    if (this.#nowUs < stream.deadlineUs) return;
     const why = stream.phase.is('waiting')
       ? 'did not come up in time'
       : `stayed down for ${graceMs} ms (resumeGraceMs)`;
@@ -259,6 +259,11 @@ export class StreamsCore {
 
   #stopped(): Failure {
     return failure('ERR_DWCP_CLOSED', `the node on ${this.#options.self} was stopped`);
+  }
+
+  #unknown(peer: string): Failure {
+    const { self } = this.#options;
+    return failure('ERR_DWCP_PEER_UNKNOWN', `${self} knows no host ${peer} in this cluster`);
   }
 
   #forgotten(): Failure {

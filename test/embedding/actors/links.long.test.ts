@@ -139,3 +139,19 @@ test('in a large cluster a message opens the link that it needs, whichever host 
     group.until(() => sinks.received.get(to) === 1, `${from} reaches ${to}`, 5);
   }
 });
+
+/** "c" has joined through "a". It has "b" neither in its options nor, at first, in its log. */
+test('a message waits until its host has read the log, which tells members from strangers', () => {
+  const sinks = new Sinks(['a', 'b', 'c'], ['c']);
+  const { group } = sinks;
+  const faults: string[] = [];
+  group.node('c').view.events$.subscribe((event) => {
+    if (event.type === 'fault') faults.push(`${event.error.code} ${event.error.message}`);
+  });
+  group.until(() => group.node('a').ownership.group().leader !== null, 'a leader');
+  sinks.tell('c', 'b', 1);
+  sinks.tell('c', 'nobody', 1);
+  assert.equal(refusal(group.join('c', 'a')), 'done');
+  group.until(() => sinks.received.get('b') === 1 && faults.length > 0, 'both are settled', 8);
+  assert.match(faults.join('\n'), /^ERR_DWCP_PEER_UNKNOWN .* on nobody failed.*$/);
+});

@@ -31,7 +31,7 @@ function startHost(context: TestContext, definitions: NonNullable<StartNodeOptio
     host.shutdown(() => {});
   });
   const actors = new EmbedderActors(definitions);
-  const group = { isPeer: (peer: string) => peer === 'b', needLink: () => {} };
+  const group = { mayBeMember: (peer: string) => peer === 'b', needLink: () => {} };
   const parts = { self: 'a', group, view: { events$: new Subject() }, log: () => {} };
   const router = (actors.protocols[0] as Protocol).spawn(host, parts as never);
   const exceptions: DwcpError[] = [];

@@ -1,4 +1,5 @@
 /** Routes encoded messages between the embedder's callers, this host's actors and the peers. */
+import { NO_HOST } from '../../../protocols/messaging/channel.ts';
 import { refusal } from '../../../protocols/messaging/refusal.ts';
 import {
   type Answer,
@@ -24,7 +25,6 @@ interface Route {
 }
 
 const NO_ACTOR = refusal('ERR_DWCP_NO_HANDLER', 'that host runs no such actor');
-const NO_HOST = refusal('ERR_DWCP_PEER_UNKNOWN', 'this host knows no such peer');
 const TOO_MANY = refusal('ERR_DWCP_LIMIT', `${QUEUE_LENGTH_MAX} asks to that host are unanswered`);
 
 /**
@@ -61,9 +61,7 @@ export class Exchange implements ActorRef<PeerNews> {
   }
 
   tell(news: PeerNews): TellResult {
-    const peer = this.#peer(news.peer);
-    peer.hear(news);
-    if (news.type === 'linkDown' && peer.isIdle) this.#peers.delete(news.peer);
+    this.#peer(news.peer).hear(news);
     return 'accepted';
   }
 
@@ -109,17 +107,18 @@ export class Exchange implements ActorRef<PeerNews> {
   #routeTo(host: string): Route | null {
     const { self, group } = this.#parts;
     if (host === self) return this.#local;
-    return group.isPeer(host) ? this.#peer(host) : null;
+    return group.mayBeMember(host) ? this.#peer(host) : null;
   }
 
   #peer(host: string): Peer {
     const known = this.#peers.get(host);
     if (known !== undefined) return known;
-    const peer = new Peer({
+    const peer: Peer = new Peer({
       host,
       asks: this.#asksTo(host),
       scheduler: this.scheduler,
-      needLink: this.#parts.group.needLink,
+      group: this.#parts.group,
+      onUnused: () => void (this.#peers.get(host) === peer && this.#peers.delete(host)),
       deliver: (actor, delivery) => this.#deliver(actor, delivery),
     });
     this.#peers.set(host, peer);

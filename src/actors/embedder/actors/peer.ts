@@ -4,6 +4,7 @@ import type { ChannelEffect, ChannelInput, Subject } from '../../../protocols/me
 import { TELL } from '../../../protocols/messaging/types.ts';
 import type { ActorRef } from '../../host/system.ts';
 import type { LinkCommand } from '../../link/reports.ts';
+import type { ProtocolGroup } from '../../protocols.ts';
 import type { PeerNews } from '../../router.ts';
 import { EMBEDDER_FEATURE } from '../feature.ts';
 import type { Delivery } from './instance.ts';
@@ -17,7 +18,9 @@ export interface PeerParts {
   readonly host: string;
   readonly asks: OpenAsks;
   readonly scheduler: Scheduler;
-  readonly needLink: (host: string) => void;
+  readonly group: Pick<ProtocolGroup, 'needLink' | 'mayBeMember'>;
+  /** The peer has no link, and nothing waits for one. */
+  readonly onUnused: () => void;
   readonly deliver: (actor: string, delivery: Delivery) => void;
 }
 
@@ -36,7 +39,7 @@ export class Peer {
   }
 
   /** No message waits for the link, and no ask for its answer. */
-  get isIdle(): boolean {
+  get #isIdle(): boolean {
     return !this.#channel.isWaiting && this.asks.isEmpty;
   }
 
@@ -57,18 +60,22 @@ export class Peer {
     }
     if (news.type === 'linkUp') {
       this.#step({ type: 'linkUp', hasActors: news.features.includes(EMBEDDER_FEATURE) });
+    } else if (this.#isIdle) {
+      this.#parts.onUnused();
     }
   }
 
   /** Asks for the link now, and again at each tick while a message or an ask is waiting. */
   #keepLink(): void {
-    const { host, scheduler, needLink } = this.#parts;
-    needLink(host);
+    const { host, scheduler, group, onUnused } = this.#parts;
+    group.needLink(host);
     this.#isTicking = true;
     scheduler.setTimer(`tick ${host}`, TICK_US, () => {
       this.#isTicking = false;
       this.#step({ type: 'tick' });
-      if (!this.isIdle) this.#keepLink();
+      if (!group.mayBeMember(host)) this.#step({ type: 'noMember' });
+      if (!this.#isIdle) this.#keepLink();
+      else if (this.#link === null) onUnused();
     });
   }
 

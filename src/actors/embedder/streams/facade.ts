@@ -106,14 +106,9 @@ export class EmbedderStreams {
 
   #spawn(host: ActorHost, parts: ProtocolParts): ActorRef<PeerNews> {
     const { id: self, resumeGraceMs = NODE_DEFAULTS.resumeGraceMs } = this.#settings;
-    const isMember = (peer: string): boolean => {
-      const hosts = parts.group.hosts();
-      // A host that has just started may not know its cluster yet.
-      return hosts.length === 0 || hosts.includes(peer) || parts.group.isPeer(peer);
-    };
     const actor = new StreamsActor({
       ...parts,
-      options: { self, graceMs: resumeGraceMs, isMember },
+      options: { self, graceMs: resumeGraceMs, isMember: parts.group.mayBeMember },
       handlers: this.#handlers,
       partsOf: (end, name) => this.#partsOf(end, name),
       report: this.#report,
