@@ -3,6 +3,7 @@
  * at its first `await`, and the run would pass without having tested it.
  */
 import { setImmediate } from 'node:timers'; // A test may have mocked the global one.
+import { inspect } from 'node:util';
 import { promiseHooks } from 'node:v8';
 import { callerHere } from '../tripwires.ts';
 import type { Scenario, Timing } from './scenario.ts';
@@ -33,15 +34,34 @@ export function inOwnTask<T>(run: () => T): Promise<T> {
   });
 }
 
-/** Fails the run at the first promise that is created, by whichever handler. */
-export class PromiseGuard implements Disposable {
-  readonly #stop = promiseHooks.onInit(() => this.#created());
-  #world: World | null = null;
-  #caller: string | null = null;
+/** Promises are examined in batches, because one is still pending while its handler runs. */
+const BATCH = 1_000;
 
-  /** Also reports a promise that was created before the world. */
+interface Created {
+  readonly promise: Promise<unknown>;
+  readonly caller: string;
+}
+
+/**
+ * Fails the run if any handler waits for a promise, or leaves a result or an error in one. An
+ * `async` handler that does neither has run completely, and is allowed.
+ */
+export class PromiseGuard implements Disposable {
+  readonly #stop = promiseHooks.onInit((promise, parent) => this.#note(promise, parent));
+  #world: World | null = null;
+  #created: Created[] = [];
+  #culprit: string | null = null;
+
+  /** Also reports a wait that began before the world existed. */
   reportTo(world: World): void {
     this.#world = world;
+    this.#report();
+  }
+
+  /** Call it when no handler is running. */
+  audit(): void {
+    this.#dropHarmless();
+    this.#culprit ??= this.#created[0]?.caller ?? null;
     this.#report();
   }
 
@@ -49,16 +69,29 @@ export class PromiseGuard implements Disposable {
     this.#stop();
   }
 
-  #created(): void {
-    this.#caller ??= callerHere(/[\\/]world[\\/]promises\.[jt]s\b/);
+  /** Only `await` and `then` create a promise that has a parent. */
+  #note(promise: Promise<unknown>, parent: Promise<unknown> | undefined): void {
+    if (this.#culprit !== null) return;
+    const caller = callerHere(/[\\/]world[\\/]promises\.[jt]s\b/);
+    if (this.#created.length === BATCH) this.#dropHarmless();
+    if (parent !== undefined) this.#culprit = caller;
+    else if (this.#created.length === BATCH) this.#culprit = this.#created[0]?.caller ?? caller;
+    else this.#created.push({ promise, caller });
     this.#report();
   }
 
+  /** Only `inspect` can read the state of a promise without waiting for it. */
+  #dropHarmless(): void {
+    this.#created = this.#created.filter(
+      ({ promise }) => !/^Promise \{\s+undefined\b/.test(inspect(promise, { colors: false })),
+    );
+  }
+
   #report(): void {
-    if (this.#caller === null) return;
+    if (this.#culprit === null) return;
     this.#world?.violate(
       'async',
-      `the code at ${this.#caller} returned a promise; it must be synchronous, because simulate never runs what follows an await. Test asynchronous code with simulateCluster`,
+      `the code at ${this.#culprit} returned a promise; it must be synchronous, because simulate never runs what follows an await. Test asynchronous code with simulateCluster`,
     );
   }
 }

@@ -111,7 +111,7 @@ export function configure<I, O>(
   return { hosts, plan, workload, timing };
 }
 
-/** Runs a scenario under one seed. All of its code must be synchronous: a promise fails the run. */
+/** Runs a scenario under one seed. All of its code must be synchronous: an `await` fails the run. */
 export function simulate<I, O>(
   scenario: Scenario<I, O>,
   options: SimulateOptions,
@@ -155,6 +155,7 @@ export function simulate<I, O>(
   if (world.violation === null) world.audit();
   // The hash also covers the verdict and the final state.
   const finalState = scenario.finalState?.(run) ?? null;
+  promises?.audit();
   world.hash.value([world.violation, finalState]);
   for (const host of world.hosts) world.hash.value(host.disk.durableState());
   return {

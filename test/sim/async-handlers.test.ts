@@ -49,6 +49,31 @@ for (const [name, change] of Object.entries(handlers)) {
   });
 }
 
+test('an async handler without an await runs as in earlier releases', () => {
+  let heard = 0;
+  const boot: Scenario['boot'] = async (host) => {
+    host.on('server', async () => {
+      heard += 1;
+      if (heard < 2_500) host.send(to(), 'again');
+    });
+    host.send(to(), 'hello');
+  };
+  assert.equal(simulate({ name: 'eager', hosts: 1, boot }, { seed: 1, plan: calmPlan }).ok, true);
+  assert.equal(heard, 2_500);
+});
+
+test('a result that is left in a promise fails the run', () => {
+  const progressed = (async () => false) as () => never;
+  assert.equal(violationOf({ progressed })?.checker, 'async');
+});
+
+test('an error that is left in a promise fails the run', async () => {
+  const rejected: Promise<void>[] = [];
+  const boot = () => void rejected.push(Promise.reject(new Error('lost')));
+  assert.equal(violationOf({ boot })?.checker, 'async');
+  await Promise.allSettled(rejected);
+});
+
 test('promises before and after a run do not fail it', async () => {
   await waits();
   assert.equal(violationOf({}), null);
