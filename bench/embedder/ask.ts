@@ -13,7 +13,7 @@ type Hosts = NodeProcesses<AskOrder, AskAnswer>;
 
 const HOST_PROGRAM = new URL('./ask-host.js', import.meta.url);
 const GRPC = '@grpc/grpc-js 1.14.7, unary, without retries and channelz';
-/** The last is larger than the window of a link, so it takes several round trips. */
+/** The last is larger than the smallest window of a link, so it depends on the window's growth. */
 const PAYLOADS_BYTES = [64, 1024, 8 * 1024, 64 * 1024];
 
 export const askBench: Bench = {

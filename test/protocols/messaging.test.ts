@@ -9,13 +9,26 @@ import {
   type ChannelInput,
   MESSAGE_BYTES_MAX,
 } from '../../src/protocols/messaging/types.ts';
-import { WINDOW_BYTES } from '../../src/protocols/messaging/window.ts';
+import {
+  PERIOD_US,
+  WINDOW_BYTES_MAX,
+  WINDOW_BYTES_MIN,
+} from '../../src/protocols/messaging/window-size.ts';
 
 const UP = { type: 'linkUp', hasActors: true } as const;
 
+/** A channel whose time stands still unless a test advances it. */
+class Channel extends ActorChannel {
+  nowUs = 0;
+
+  override step(input: ChannelInput): readonly ChannelEffect[] {
+    return super.step(input, this.nowUs);
+  }
+}
+
 /** One host. A message and its reply carry the number of the ask in every byte. */
 class End {
-  readonly channel = new ActorChannel();
+  readonly channel = new Channel();
   /** The frames on their way to the other end. */
   wire: Uint8Array[] = [];
   readonly unanswered: Extract<ChannelEffect, { type: 'deliver' }>[] = [];
@@ -59,14 +72,19 @@ class End {
       }
     }
     // Besides the window, a few frames may be on their way that only return credit.
-    assert.ok(this.wire.reduce((sum, { length }) => sum + length, 0) <= WINDOW_BYTES + 64);
+    assert.ok(this.wireBytes <= WINDOW_BYTES_MAX + 1024);
+  }
+
+  get wireBytes(): number {
+    return this.wire.reduce((sum, { length }) => sum + length, 0);
   }
 }
 
-const size = fc.oneof(fc.nat(40), fc.integer({ min: 12_000, max: 12_400 }), fc.nat(40_000));
+const size = fc.oneof(fc.nat(40), fc.integer({ min: 12_000, max: 12_400 }), fc.nat(200_000));
 const action = fc.oneof(
   { weight: 12, arbitrary: fc.constantFrom('receive' as const, 'answer' as const) },
   { weight: 6, arbitrary: size },
+  { weight: 2, arbitrary: fc.constant('wait' as const) },
   { weight: 1, arbitrary: fc.constant('reconnect' as const) },
 );
 
@@ -87,6 +105,7 @@ test('asks arrive in order, at most once and within the window, and each gets it
       if (what === 'receive') end.receive(other);
       else if (what === 'answer') end.answer();
       else if (what === 'reconnect') reconnect();
+      else if (what === 'wait') end.channel.nowUs += PERIOD_US;
       else end.ask(what);
     }
     while ([a, b].some(({ wire, unanswered }) => wire.length + unanswered.length > 0)) {
@@ -100,8 +119,40 @@ test('asks arrive in order, at most once and within the window, and each gets it
   fc.assert(property);
 });
 
-function linked(): ActorChannel {
-  const channel = new ActorChannel();
+/** Floods a link, and returns the bytes in flight after each round trip. */
+function windowsOver(roundTripsUs: readonly number[]): readonly number[] {
+  const [a, b] = [new End(), new End()];
+  for (const end of [a, b]) end.step(UP);
+  for (let count = 0; count < 4; count += 1) a.ask(MESSAGE_BYTES_MAX);
+  return roundTripsUs.map((roundTripUs) => {
+    a.channel.nowUs += roundTripUs;
+    while (a.wire.length > 0) b.receive(a);
+    while (b.wire.length > 0) a.receive(b);
+    return Math.round(a.wireBytes / 1024) * 1024;
+  });
+}
+
+test('the window grows only on a fast link, and closes after one slow round trip', () => {
+  const [fast, slow] = [Array(6).fill(100), Array(3).fill(66_000)];
+  assert.deepEqual(windowsOver(slow), Array(3).fill(WINDOW_BYTES_MIN));
+  const windows = windowsOver([...fast, ...slow]);
+  assert.deepEqual(windows.slice(5), [WINDOW_BYTES_MAX, ...Array(3).fill(WINDOW_BYTES_MIN)]);
+});
+
+test('small messages stay within the smallest window, also on a fast link', () => {
+  const [a, b] = [new End(), new End()];
+  for (const end of [a, b]) end.step(UP);
+  a.ask(MESSAGE_BYTES_MAX);
+  while (a.wire.length + b.wire.length > 0) {
+    b.receive(a);
+    a.receive(b);
+  }
+  for (let count = 0; count < 1000; count += 1) a.ask(1);
+  assert.ok(a.wire.length <= 128, `${a.wire.length} frames`);
+});
+
+function linked(): Channel {
+  const channel = new Channel();
   channel.step(UP);
   return channel;
 }
@@ -148,7 +199,7 @@ test('a peer that breaks a bound is refused until it connects again', () => {
   for (const inputs of [
     [frameOf({ credit: 1 })],
     [frameOf({ pieces: [longName] })],
-    endless(WINDOW_BYTES, 1),
+    endless(WINDOW_BYTES_MAX, 1),
     endless(1, 1000),
     endless(4000, Math.ceil(MESSAGE_BYTES_MAX / 4000) + 1),
   ]) {
@@ -162,7 +213,7 @@ test('a peer that breaks a bound is refused until it connects again', () => {
 });
 
 test('a message waits ten ticks for a link, and not at all for a peer of an older release', () => {
-  const channel = new ActorChannel();
+  const channel = new Channel();
   const tick = (): readonly string[] => codesOf(channel.step({ type: 'tick' }));
   channel.step(SEND);
   assert.deepEqual(Array.from({ length: 9 }, tick).flat(), []);
@@ -176,13 +227,13 @@ test('a message waits ten ticks for a link, and not at all for a peer of an olde
 });
 
 test('a reply that finds the queue full becomes a refusal', () => {
-  const [asker, answerer] = [new ActorChannel(), linked()];
+  const [asker, answerer] = [new Channel(), linked()];
   asker.step(UP);
   const answer = new Uint8Array(MESSAGE_BYTES_MAX);
   const effects = Array.from({ length: 17 }, (_, index) =>
     answerer.step({ type: 'answer', session: 1, subject: { actor: 'a', ask: index + 1 }, answer }),
   ).flat();
-  const carry = (to: ActorChannel, effect: ChannelEffect): readonly ChannelEffect[] =>
+  const carry = (to: Channel, effect: ChannelEffect): readonly ChannelEffect[] =>
     effect.type === 'transmit' ? to.step({ type: 'frame', frame: effect.frame }) : [];
   const answers: ChannelEffect[] = [];
   for (const effect of effects) {

@@ -61,7 +61,8 @@ export class ActorChannel {
     return !this.#queue.isEmpty;
   }
 
-  step(input: ChannelInput): readonly ChannelEffect[] {
+  step(input: ChannelInput, nowUs: number): readonly ChannelEffect[] {
+    this.#window.advance(nowUs);
     const effects = this.#react(input);
     while (this.#phase.current === 'up') {
       const frame = this.#window.write(this.#queue);

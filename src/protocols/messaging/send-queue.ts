@@ -19,6 +19,10 @@ export class SendQueue {
     return this.#queued.length === 0;
   }
 
+  get bytesLeft(): number {
+    return this.#bytes - this.#offset;
+  }
+
   /** Returns false if the queue is full. `share` scales its bounds. */
   offer(queued: Queued, share = 1): boolean {
     const bytes = this.#bytes + queued.record.length;

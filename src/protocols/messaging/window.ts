@@ -6,61 +6,72 @@
 import { dwcp } from '#wire';
 import type { SendQueue } from './send-queue.ts';
 import { MESSAGE_BYTES_MAX } from './types.ts';
+import { WINDOW_BYTES_MAX, WINDOW_BYTES_MIN, WindowSize } from './window-size.ts';
 
-/** At 2 Mbit/s a full window delays a heartbeat by 66 ms, under half the default election timeout. */
-export const WINDOW_BYTES: number = 16 * 1024;
 /** With less credit a sender waits, instead of cutting a record into tiny pieces. */
-const CREDIT_MIN = WINDOW_BYTES / 4;
+const CREDIT_MIN = WINDOW_BYTES_MIN / 4;
 /** Covers the headers of a frame, and bounds the number of frames in a link's mailbox. */
 const FRAME_COST = 128;
 /** Covers the tag and the length of a piece. */
-const PIECE_COST = 3;
+const PIECE_COST = 4;
 /** A record is a message with an actor's name and a few numbers. */
 const RECORD_BYTES_MAX = MESSAGE_BYTES_MAX + 1024;
 /** Each piece keeps its frame in memory, and only the first and the last of a record are short. */
 const PIECES_MAX = (2 * RECORD_BYTES_MAX) / CREDIT_MIN;
 
 export class Window {
-  #credit = WINDOW_BYTES;
+  readonly #size = new WindowSize();
   /** The cost of the frames that have arrived since credit was last returned. */
   #owed = 0;
   /** The start of a record that the next frame continues. */
   #begun: Uint8Array[] = [];
   #begunBytes = 0;
 
+  advance(nowUs: number): void {
+    this.#size.advance(nowUs);
+  }
+
   /** Returns the next frame to transmit, or null if none is due. */
   write(queue: SendQueue): Uint8Array | null {
     const pieces: Uint8Array[] = [];
     let isCut = false;
-    let room = this.#credit >= CREDIT_MIN ? this.#credit - FRAME_COST : 0;
+    let room = this.#roomFor(queue);
     while (room > PIECE_COST && !queue.isEmpty) {
       const cut = queue.cut(room - PIECE_COST);
       pieces.push(cut.piece);
       isCut = cut.isCut;
       room -= cut.piece.length + PIECE_COST;
     }
-    // Credit normally travels with a reply. It gets a frame of its own once the peer waits for it.
-    if (pieces.length === 0 && WINDOW_BYTES - this.#owed >= CREDIT_MIN) return null;
+    // Credit normally travels with a reply. It gets a frame of its own once the peer may wait for it.
+    if (pieces.length === 0 && WINDOW_BYTES_MIN - this.#owed >= CREDIT_MIN) return null;
     const frame = dwcp.ActorFrame.encode({ credit: this.#owed, pieces, isCut }).finish();
-    this.#credit -= costOf(pieces);
+    this.#size.sent(costOf(pieces));
     this.#owed = 0;
     return frame;
   }
 
   /** Returns the records that a frame completes, or null if the peer has broken the protocol. */
   read(frame: Uint8Array): readonly dwcp.ActorRecord[] | null {
-    if (frame.length > WINDOW_BYTES) return null;
+    if (frame.length > WINDOW_BYTES_MAX) return null;
     try {
       const { credit, pieces, isCut } = dwcp.ActorFrame.decode(frame);
-      this.#credit += credit;
+      if (credit > this.#size.inFlightBytes || pieces.some(({ length }) => length === 0))
+        return null;
+      this.#size.credited(credit);
       this.#owed += costOf(pieces);
-      const isValid = this.#credit <= WINDOW_BYTES && pieces.every(({ length }) => length > 0);
-      const records = this.#assemble(pieces, isCut);
-      if (!isValid || records === null) return null;
-      return records.map((record) => dwcp.ActorRecord.decode(record));
+      return (
+        this.#assemble(pieces, isCut)?.map((record) => dwcp.ActorRecord.decode(record)) ?? null
+      );
     } catch {
       return null;
     }
+  }
+
+  #roomFor(queue: SendQueue): number {
+    // Only large frames use a grown window, because small ones could fill the link's mailbox.
+    const windowBytes = queue.bytesLeft > WINDOW_BYTES_MIN ? this.#size.bytes : WINDOW_BYTES_MIN;
+    const credit = windowBytes - this.#size.inFlightBytes;
+    return credit >= CREDIT_MIN ? credit - FRAME_COST : 0;
   }
 
   #assemble(pieces: readonly Uint8Array[], isCut: boolean): readonly Uint8Array[] | null {

@@ -80,7 +80,7 @@ export class Peer {
   }
 
   #step(input: ChannelInput): void {
-    const effects = this.#channel.step(input);
+    const effects = this.#channel.step(input, this.#parts.scheduler.nowUs());
     // Frames go first, because a delivery may be refused at once, which steps the channel again.
     for (const effect of effects) if (effect.type === 'transmit') this.#unsent.push(effect.frame);
     for (const effect of effects) this.#perform(effect);

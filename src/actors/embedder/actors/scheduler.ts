@@ -30,6 +30,7 @@ export class Scheduler {
   /** The timers to set, or with null to cancel, at the end of the next turn. */
   readonly #timerChanges = new Map<string, Timer | null>();
   #deferred: (() => void)[] = [];
+  #clock: Pick<ActorContext<Message>, 'nowUs'> | null = null;
   #isAwake = false;
   #isResting = false;
   #isStopped = false;
@@ -38,7 +39,10 @@ export class Scheduler {
     this.actor = host.spawn<null, Message>({
       name: 'embedder-actors',
       mailboxLimit: 1,
-      initialState: () => null,
+      initialState: (context) => {
+        this.#clock = context;
+        return null;
+      },
       behavior: (state, message, context) => {
         this.#turn(message, context);
         return state;
@@ -52,6 +56,10 @@ export class Scheduler {
   /** The node has stopped, and nothing runs any more. */
   get isStopped(): boolean {
     return this.#isStopped;
+  }
+
+  nowUs(): number {
+    return this.#clock?.nowUs() ?? 0;
   }
 
   schedule(job: Job): void {
