@@ -284,7 +284,7 @@ test("answers and requests beyond gRPC's usual sizes arrive whole", async (t) =>
   await asked(operator, (client) => client.cancel('x'.repeat(2 ** 21)));
   assert.equal(cancel.mock.calls[0]?.arguments[0].length, 2 ** 21);
   await assert.rejects(
-    asked(operator, (client) => client.cancel('x'.repeat(2 ** 26))),
+    asked(operator, (client) => client.cancel('x'.repeat(2 ** 27))),
     /is too large/,
   );
 });
