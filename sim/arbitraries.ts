@@ -131,7 +131,8 @@ function faultPlan(shape: PlanShape): fc.Arbitrary<FaultPlan> {
       ).map((faults) => [...faults].sort((a, b) => a.atUs - b.atUs)),
     }),
   );
-  return new ShrinkingPlans(plans, faultsMax === 0 ? [] : (shape.models ?? []));
+  const models = faultsMax === 0 ? [] : (shape.models ?? []);
+  return new ShrinkingPlans(plans, { ...shape, models });
 }
 
 /** Adds one fault from each group in `shape.models`, so that every seed with faults exercises every group. */

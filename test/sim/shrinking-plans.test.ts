@@ -21,14 +21,24 @@ function kindsOf({ faults }: FaultPlan): string[] {
   return faults.map(({ kind }) => kind).sort();
 }
 
-test('a plan shrinks to the faults that matter, in a few dozen runs', () => {
+test('a plan shrinks to the faults that matter, in about a hundred runs', () => {
   const fails = (plan: FaultPlan) =>
     ['crash', 'pause'].every((kind) => kindsOf(plan).includes(kind));
   for (let seed = 1; seed <= 10; seed += 1) {
     const { plan, runs } = shrunk(SHAPE, seed, fails);
     assert.deepEqual(kindsOf(plan), ['crash', 'pause']);
     assert.equal(faultCount(plan), 2);
-    assert.ok(runs <= 60, `${runs} runs for seed ${seed}`);
+    assert.ok(runs <= 110, `${runs} runs for seed ${seed}`);
+  }
+});
+
+test('faults that only delay the run give way to one fault at another time', () => {
+  // A crash must hit a certain half second, which every other fault delays.
+  const fails = ({ faults }: FaultPlan) =>
+    faults.some(({ kind, atUs }) => kind === 'crash' && Math.floor(atUs / 5e5) === faults.length);
+  for (let seed = 1; seed <= 10; seed += 1) {
+    const { plan } = shrunk({ ...SHAPE, kinds: ['crash', 'pause', 'loss'] }, seed, fails);
+    assert.deepEqual(kindsOf(plan), ['crash']);
   }
 });
 
