@@ -112,3 +112,4 @@ cache: null
 
 log:
   level: info
+  format: auto

@@ -79,13 +79,13 @@ function copyProgram() {
 }
 
 async function addSystemFiles() {
-  const { systemdUnit } = await import('../dist/src/cli/systemd-unit.js');
+  const { systemdFiles } = await import('../dist/src/cli/systemd-unit.js');
   const { DEFAULT_CONFIG_FILE } = await import('../dist/src/cli/config-file.js');
   const { COMPLETION_SCRIPTS } = await import('../dist/src/cli/completion.js');
   const files = { node: `${HOME}/node`, program: `${HOME}/bin/dwcp.js` };
   write('/usr/bin/dwcp', `#!/bin/sh\nexec ${files.node} ${files.program} "$@"\n`, 0o755);
-  const unit = systemdUnit({ ...files, config: DEFAULT_CONFIG_FILE });
-  write('/lib/systemd/system/dwcp.service', unit.slice(unit.indexOf('[Unit]')));
+  const units = systemdFiles({ ...files, config: DEFAULT_CONFIG_FILE });
+  for (const [path, text] of Object.entries(units)) write(`/lib/systemd/system/${path}`, text);
   write('/usr/share/bash-completion/completions/dwcp', COMPLETION_SCRIPTS.bash);
   write('/usr/share/zsh/vendor-completions/_dwcp', COMPLETION_SCRIPTS.zsh);
   write('/usr/share/fish/vendor_completions.d/dwcp.fish', COMPLETION_SCRIPTS.fish);

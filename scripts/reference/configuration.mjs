@@ -46,8 +46,9 @@ const SECTIONS = {
       'Bridges, macvtap parents and prepared taps that defined and incoming VMs may use. A final `*` matches any ending.',
     'network.hook':
       'Connects [what dwcp cannot](../how-to/networks.md#the-hook), such as `[/etc/dwcp/network-hook]`.',
-    'log.level':
-      '`trace`, `debug`, `info`, `warn`, `error` or `fatal`. The log goes to stderr, as JSON unless that is a terminal.',
+    'log.level': '`trace`, `debug`, `info`, `warn`, `error` or `fatal`. The log goes to stderr.',
+    'log.format':
+      '`text` for sentences, which have priorities in the journal, or `json`. `auto` is JSON unless stderr is a terminal. `init` and `join` write `text`.',
   },
   Certificates: {
     'identity.certFile': '`HOST.pem` from `dwcp keys issue`. SIGHUP reloads all `identity` files.',

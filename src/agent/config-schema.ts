@@ -60,7 +60,7 @@ export interface AgentConfig {
   readonly libvirt?: LibvirtSettings;
   /** The page content cache, or null to run without one. */
   readonly cache: ContentCacheOptions | null;
-  readonly log: { readonly level: LogLevel };
+  readonly log: { readonly level: LogLevel; readonly format?: LogFormat };
 }
 
 export interface PeerConfig {
@@ -106,8 +106,10 @@ export interface MigrationsConfig {
 }
 
 const LOG_LEVELS = ['trace', 'debug', 'info', 'warn', 'error', 'fatal'] as const;
+const LOG_FORMATS = ['auto', 'text', 'json'] as const;
 
 export type LogLevel = (typeof LOG_LEVELS)[number];
+export type LogFormat = (typeof LOG_FORMATS)[number];
 
 const { maxBandwidth: rate } = NODE_FORMS;
 
@@ -302,6 +304,7 @@ export const agentConfigSchema: z.ZodType<AgentConfig> = z.strictObject({
   log: z
     .strictObject({
       level: of(word(LOG_LEVELS)).default('info'),
+      format: of(word(LOG_FORMATS)).default('auto'),
     })
     .prefault({}),
 });

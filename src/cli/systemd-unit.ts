@@ -1,4 +1,4 @@
-/** Generates the systemd unit for an agent, with the paths of this host. */
+/** Generates the systemd files for an agent, with the paths of this host. */
 import { realpathSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 
@@ -16,17 +16,33 @@ export function serviceFiles(config: string): ServiceFiles {
   return { node: realpathSync(process.execPath), program, config };
 }
 
-export function systemdUnit({ node, program, config }: ServiceFiles): string {
-  const command = [node, program, 'agent', '--config', config].map(arg).join(' ');
-  return `# /etc/systemd/system/dwcp.service, printed by: dwcp service
-[Unit]
+export const AGENT_UNIT = 'dwcp.service';
+
+/**
+ * Every unit and drop-in of a host, by its path in systemd's unit directory. The package installs
+ * them, and so do `dwcp init` and `dwcp join` without it. Only the agent's unit is enabled and
+ * restarted. It pulls in the others with `Wants=`, which also starts them at an upgrade.
+ */
+export function systemdFiles(files: ServiceFiles): Readonly<Record<string, string>> {
+  return {
+    [AGENT_UNIT]: systemdUnit(files),
+  };
+}
+
+/** A dwcp command as the value of `ExecStart=` or `ExecStop=`. */
+export function execLine({ node, program }: ServiceFiles, ...args: string[]): string {
+  return [node, program, ...args].map(arg).join(' ');
+}
+
+export function systemdUnit(files: ServiceFiles): string {
+  return `[Unit]
 Description=dwcp host agent
 Wants=network-online.target
 After=network-online.target
 StartLimitIntervalSec=0
 
 [Service]
-ExecStart=${command}
+ExecStart=${execLine(files, 'agent', '--config', files.config)}
 ExecReload=/bin/kill -HUP $MAINPID
 Restart=always
 RestartSec=2

@@ -1,16 +1,16 @@
 /** Starts the agent of a host that was just set up: as a systemd service where that is possible. */
 import { spawn, spawnSync } from 'node:child_process';
 import { existsSync, mkdirSync, openSync, readlinkSync, writeFileSync } from 'node:fs';
-import { dirname } from 'node:path';
+import { dirname, join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { AgentStatus } from '../../agent/admin-wire.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { loadConfig, withAgent } from '../agent-connection.ts';
 import { DEFAULT_CONFIG_FILE } from '../config-file.ts';
-import { serviceFiles, systemdUnit } from '../systemd-unit.ts';
+import { AGENT_UNIT, serviceFiles, systemdFiles } from '../systemd-unit.ts';
 
-const UNIT_FILE = '/etc/systemd/system/dwcp.service';
-const PACKAGED_UNIT_FILE = '/lib/systemd/system/dwcp.service';
+const LOCAL_UNITS = '/etc/systemd/system';
+const PACKAGED_UNITS = '/lib/systemd/system';
 const READY_WITHIN_MS = 60_000;
 const LOOK_EVERY_MS = 250;
 
@@ -52,10 +52,13 @@ function hasSystemd(): boolean {
 }
 
 function startService(config: string) {
-  if (!existsSync(UNIT_FILE) && !existsSync(PACKAGED_UNIT_FILE)) {
-    writeFileSync(UNIT_FILE, systemdUnit(serviceFiles(config)));
+  for (const [path, text] of Object.entries(systemdFiles(serviceFiles(config)))) {
+    const file = join(LOCAL_UNITS, path);
+    if (existsSync(file) || existsSync(join(PACKAGED_UNITS, path))) continue;
+    mkdirSync(dirname(file), { recursive: true });
+    writeFileSync(file, text);
   }
-  for (const args of [['daemon-reload'], ['enable', '--now', 'dwcp.service']]) {
+  for (const args of [['daemon-reload'], ['enable', '--now', AGENT_UNIT]]) {
     const { status, stderr } = spawnSync('systemctl', args, { encoding: 'utf8' });
     if (status === 0) continue;
     throw new DwcpError('ERR_DWCP_CONFIG', `"systemctl ${args.join(' ')}" failed: ${stderr}`, {

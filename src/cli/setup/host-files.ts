@@ -84,6 +84,7 @@ export function writeHost(files: HostFiles, enrolment: Enrolment): void {
     dataDir,
     group: enrolment.group,
     identity: { certFile, keyFile, caFile, crlFile, renew: true },
+    log: { format: 'text' },
   };
   replaceFile(configFile, stringify(config));
 }
