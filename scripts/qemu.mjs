@@ -25,7 +25,8 @@ import { download } from './download.mjs';
 
 const MINIMUM_MAJOR = 9;
 const QEMU_HINT = `Install qemu-system-x86_64 ${MINIMUM_MAJOR} or newer, or name it in DWCP_QEMU.`;
-const cache = join(process.env.XDG_CACHE_HOME || join(homedir(), '.cache'), 'dwcp');
+export const CODENAMES = { 12: 'bookworm', 13: 'trixie' };
+export const cache = join(process.env.XDG_CACHE_HOME || join(homedir(), '.cache'), 'dwcp');
 const apt = join(cache, 'apt');
 
 /**
@@ -174,16 +175,22 @@ function madeOnce(name, wanted, needed, suite) {
   });
 }
 
+/** The lines of sources.list for a release with its updates, and for further suites. */
+export function sourcesOf(release, others = []) {
+  const line = (archive, suite) =>
+    `deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] http://deb.debian.org/${archive} ${suite} main`;
+  const suites = [...new Set([release, `${release}-updates`, ...others])];
+  return [
+    ...suites.map((suite) => line('debian', suite)),
+    line('debian-security', `${release}-security`),
+  ];
+}
+
 function updateLists(wantedSuite) {
   mkdirSync(join(apt, 'lists/partial'), { recursive: true });
   mkdirSync(join(apt, 'cache'), { recursive: true });
-  const suites = [codename(), `${codename()}-updates`, `${codename()}-backports`];
-  if (wantedSuite !== null && !suites.includes(wantedSuite)) suites.push(wantedSuite);
-  const line = (uri, suite) =>
-    `deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] ${uri} ${suite} main\n`;
-  const lines = suites.map((suite) => line('http://deb.debian.org/debian', suite));
-  lines.push(line('http://deb.debian.org/debian-security', `${codename()}-security`));
-  writeFileSync(join(apt, 'sources.list'), lines.join(''));
+  const sources = sourcesOf(codename(), wantedSuite === null ? [] : [wantedSuite]);
+  writeFileSync(join(apt, 'sources.list'), `${sources.join('\n')}\n`);
   // Without this option a failed download of a package list is only a warning, and QEMU would later
   // seem not to exist.
   aptGet(['-o', 'APT::Update::Error-Mode=any', 'update']);
@@ -208,18 +215,18 @@ function aptGet(args) {
 
 function codename() {
   const name = /^VERSION_CODENAME=(\w+)/m.exec(readFileSync('/etc/os-release', 'utf8'))?.[1];
-  if (name === 'bookworm') return name;
-  throw new Error('it is not on this machine, and only Debian 12 is known here to fetch it from');
+  if (Object.values(CODENAMES).includes(name)) return name;
+  throw new Error('it is not on this machine, and dwcp can download it only on Debian 12 and 13');
 }
 
 /**
  * Runs `work` under a lock file shared by this user's processes. The file holds a pid, so that a
  * stale lock is detected.
  */
-function locked(work) {
+export function locked(work, name = 'lock') {
   mkdirSync(cache, { recursive: true });
-  const lock = join(cache, 'lock');
-  const giveUpAtMs = Date.now() + 600_000;
+  const lock = join(cache, name);
+  const giveUpAtMs = Date.now() + 1_800_000;
   for (;;) {
     try {
       writeFileSync(lock, `${process.pid}`, { flag: 'wx' });

@@ -1,0 +1,58 @@
+/** Reaches the agent of a host: its configuration file, and its admin port. */
+import { once } from 'node:events';
+import { type AddressInfo, createServer } from 'node:net';
+import { pipeline } from 'node:stream';
+import { parse, stringify } from 'yaml';
+import { AdminClient } from '../../../src/agent/admin-client.ts';
+import { DEFAULT_CONFIG_FILE } from '../../../src/cli/config-file.ts';
+import type { StockHost } from './host.ts';
+
+export type Settings = Readonly<Record<string, unknown>>;
+
+export interface AgentConnection {
+  readonly client: AdminClient;
+  close(): void;
+}
+
+/** The client outlasts restarts and reboots, and works whatever the state of the host's links. */
+export async function connectAgent(host: StockHost): Promise<AgentConnection> {
+  const { id, admin, identity: files } = parse(await host.run('cat', DEFAULT_CONFIG_FILE));
+  const identity = {
+    nodeId: id,
+    certificatePem: await host.run('cat', files.certFile),
+    privateKeyPem: await host.run('cat', files.keyFile),
+    authorityPem: await host.run('cat', files.caFile),
+  };
+  const server = createServer({ noDelay: true }, (socket) => {
+    if (!host.isOn) return void socket.destroy();
+    const { stdin, stdout } = host.spawn('socat', '-t0', 'STDIO', `TCP:${admin.listen},nodelay`);
+    pipeline(stdout, socket, stdin, () => socket.destroy());
+  });
+  await once(server.listen(0, '127.0.0.1').unref(), 'listening');
+  const address = { host: '127.0.0.1', port: (server.address() as AddressInfo).port };
+  const client = new AdminClient({ address, identity, expectedNode: id });
+  return {
+    client,
+    close() {
+      client.close();
+      server.close();
+    },
+  };
+}
+
+/** Merges the settings into the agent's configuration, and restarts it. */
+export async function configureAgent(host: StockHost, settings: Settings): Promise<void> {
+  const text = stringify(merged(parse(await host.run('cat', DEFAULT_CONFIG_FILE)), settings));
+  await host.run('sh', '-c', `printf %s "$0" > ${DEFAULT_CONFIG_FILE}`, text);
+  await host.run('systemctl', 'restart', 'dwcp');
+}
+
+function merged(old: unknown, change: unknown): unknown {
+  if (!isSettings(old) || !isSettings(change)) return change;
+  const entries = Object.entries(change).map(([key, value]) => [key, merged(old[key], value)]);
+  return { ...old, ...Object.fromEntries(entries) };
+}
+
+function isSettings(value: unknown): value is Settings {
+  return typeof value === 'object' && value !== null && !Array.isArray(value);
+}

@@ -1,0 +1,143 @@
+/**
+ * The lab's guests. Both print `tick N` on their serial port, check their own memory and disk, and
+ * print `BAD ...` for a fault. The firmware guest starts at once and costs almost nothing.
+ */
+import { chownSync, copyFileSync, existsSync, readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { runScript } from '../../../src/cli/demo/linux-guest.ts';
+import { LOCAL_IMAGES, QEMU_UID, SHARED, type StockHost } from './host.ts';
+
+const MIB = 2 ** 20;
+const PAGE_BYTES = 4096;
+const TICKS_PER_SEC = 50;
+
+export interface DiskPlan {
+  readonly on: 'shared' | 'local';
+  /** Default: raw. An image that already exists at `imageOf` is used as it is. */
+  readonly format?: 'raw' | 'qcow2';
+  /** Default: 16 MiB. */
+  readonly sizeBytes?: number;
+  /** The part at the start that the guest rewrites and checks. Default: 1 MiB. */
+  readonly workBytes?: number;
+  /** Writes of 4 KiB by Linux. The firmware guest writes one sector per tick. */
+  readonly writesPerSec?: number;
+  /** False adds `relabel='no'`. */
+  readonly relabel?: boolean;
+}
+
+export interface DomainPlan {
+  readonly name: string;
+  /** Default: firmware. Linux takes several processor seconds to boot. */
+  readonly system?: 'firmware' | 'linux';
+  /** Default: 16 MiB for firmware, 128 MiB for Linux, 256 MiB with UEFI. */
+  readonly memoryBytes?: number;
+  readonly fillPercent?: number;
+  readonly dirtyBytesPerSec?: number;
+  readonly sharedRam?: 'file' | 'memfd';
+  readonly disk?: DiskPlan;
+  /** Adds a network card on `br0`. Linux answers pings at this address. */
+  readonly address?: string;
+  readonly tpm?: boolean;
+  /** Only for Linux. */
+  readonly uefi?: boolean;
+  /** Further XML, for `<domain>` and for `<devices>`. */
+  readonly more?: string;
+  readonly devices?: string;
+}
+
+export function imageOf({ name, disk }: DomainPlan): string {
+  return join(disk?.on === 'shared' ? SHARED : LOCAL_IMAGES, `${name}.${disk?.format ?? 'raw'}`);
+}
+
+const serialPath = (name: string): string => `/var/log/libvirt/qemu/${name}.serial`;
+export const serialFile = (host: StockHost, name: string): string => host.file(serialPath(name));
+
+/** All that the guest has printed on this host. */
+export function serialOutput(host: StockHost, name: string): string {
+  const file = serialFile(host, name);
+  return existsSync(file) ? readFileSync(file, 'latin1') : '';
+}
+
+/** Makes the files that the domain needs on `host` and on shared storage, and returns its XML. */
+export async function buildDomain(host: StockHost, plan: DomainPlan): Promise<string> {
+  const { name, system = 'firmware', sharedRam, address } = plan;
+  const isLinux = system === 'linux';
+  const { memoryBytes = (isLinux ? (plan.uefi ? 256 : 128) : 16) * MIB } = plan;
+  const boot = await (isLinux ? linux : firmware)(host, plan, memoryBytes);
+  const backing = `<memoryBacking><source type='${sharedRam}'/><access mode='shared'/></memoryBacking>`;
+  const card = `<interface type='bridge'><source bridge='br0'/><model type='virtio'/><driver name='qemu'/><rom enabled='no'/></interface>`;
+  const tpm = `<tpm model='tpm-tis'><backend type='emulator' version='2.0'/></tpm>`;
+  return `<domain type='qemu'>
+  <name>${name}</name>
+  <memory unit='bytes'>${memoryBytes}</memory>
+  ${sharedRam === undefined ? '' : backing}${plan.more ?? ''}
+  <os><type arch='x86_64' machine='${isLinux ? 'q35' : 'pc'}'>hvm</type>${boot}</os>
+  <features><acpi/></features>
+  <devices>
+    <controller type='usb' model='none'/>
+    <memballoon model='none'/>
+    <serial type='file'><source path='${serialPath(name)}' append='on'/></serial>
+    ${plan.disk === undefined ? '' : await disk(host, imageOf(plan), plan.disk, isLinux)}
+    ${address === undefined ? '' : card}${plan.tpm ? tpm : ''}${plan.devices ?? ''}
+  </devices>
+</domain>
+`;
+}
+
+async function firmware(host: StockHost, plan: DomainPlan, memoryBytes: number): Promise<string> {
+  const { fillPercent = 50, dirtyBytesPerSec = MIB, disk } = plan;
+  const pages = Math.floor(Math.min((memoryBytes * fillPercent) / 100, 2000 * MIB) / PAGE_BYTES);
+  const symbols = {
+    PAGES: pages,
+    PAGES_PER_TICK: Math.min(pages, Math.ceil(dirtyBytesPerSec / PAGE_BYTES / TICKS_PER_SEC)),
+    TICKS_PER_SEC,
+    NO_KVMCLOCK: 1,
+    ...(disk === undefined ? {} : { DISK_BLOCKS: (disk.workBytes ?? MIB) / PAGE_BYTES }),
+  };
+  const image = join(SHARED, `${plan.name}.rom`);
+  const definitions = Object.entries(symbols).map(([key, value]) => `${key}=${value}`);
+  await runScript('guests/counter.mjs', host.file(image), 'rewriter', ...definitions);
+  return `<loader type='rom'>${image}</loader>`;
+}
+
+async function linux(host: StockHost, plan: DomainPlan): Promise<string> {
+  const { fillPercent = 20, dirtyBytesPerSec = 256 * 1024, disk, address, uefi } = plan;
+  const built = JSON.parse(await runScript('guests/linux.mjs', 'domain'));
+  const { kernel, initrd } = built as { readonly kernel: string; readonly initrd: string };
+  // These are copies, because libvirt changes their owner.
+  const copy = (path: string, ending: string): string => {
+    const target = join(SHARED, `${plan.name}.${ending}`);
+    copyFileSync(path, host.file(target));
+    return target;
+  };
+  const workload = [
+    `dwcp.fill=${fillPercent} dwcp.dirty=${dirtyBytesPerSec}`,
+    disk && `dwcp.disk=${disk.workBytes ?? MIB}`,
+    disk && `dwcp.disk-dirty=${(disk.writesPerSec ?? 50) * PAGE_BYTES}`,
+    address && `dwcp.ip=${address}`,
+  ];
+  const ovmf = `<loader readonly='yes' type='pflash'>/usr/share/OVMF/OVMF_CODE_4M.fd</loader>
+    <nvram template='/usr/share/OVMF/OVMF_VARS_4M.fd'/>`;
+  // The unpacked kernel boots in half the time, but UEFI cannot load it.
+  return `${uefi ? ovmf : ''}
+    <kernel>${copy(uefi ? kernel.replace('/vmlinux-', '/vmlinuz-') : kernel, 'kernel')}</kernel>
+    <initrd>${copy(initrd, 'initrd')}</initrd>
+    <cmdline>console=ttyS0 panic=-1 quiet no_timer_check ${workload.filter(Boolean).join(' ')}</cmdline>`;
+}
+
+async function disk(
+  host: StockHost,
+  image: string,
+  plan: DiskPlan,
+  isLinux: boolean,
+): Promise<string> {
+  const { format = 'raw', sizeBytes = 16 * MIB, relabel = true } = plan;
+  const file = host.file(image);
+  if (!existsSync(file)) await host.run('qemu-img', 'create', '-f', format, image, `${sizeBytes}`);
+  if (!relabel) chownSync(file, QEMU_UID, QEMU_UID);
+  return `<disk type='file' device='disk'>
+      <driver name='qemu' type='${format}' discard='unmap'/>
+      <source file='${image}'>${relabel ? '' : `<seclabel model='dac' relabel='no'/>`}</source>
+      <target ${isLinux ? `dev='vda' bus='virtio'` : `dev='hda' bus='ide'`}/>
+    </disk>`;
+}

@@ -1,0 +1,301 @@
+/**
+ * A cluster of stock Debian hosts on this machine. It needs root. The hosts and their files go with
+ * this process, even if it is killed.
+ */
+import { mkdirSync, statSync } from 'node:fs';
+import { join } from 'node:path';
+import type { AdminClient } from '../../../src/agent/admin-client.ts';
+import type { AgentStatus } from '../../../src/agent/admin-wire.ts';
+import { cleanedUp } from '../../interruption.ts';
+import { until } from '../../until.ts';
+import { type AgentConnection, configureAgent, connectAgent, type Settings } from './agent.ts';
+import { buildDomain, type DomainPlan, serialFile, serialOutput } from './domains.ts';
+import { EXCHANGE, serveFencing } from './fencing.ts';
+import { SHARED, StockHost } from './host.ts';
+import { type Network, type NetworkKind, startNetwork } from './network.ts';
+import { linkCheckout, pretendNfs, provision } from './provision.ts';
+import {
+  CHECKOUT_MOUNTS,
+  debianPackage,
+  type Mount,
+  type Release,
+  rootFileSystem,
+} from './software.ts';
+import { createWorkspace } from './workspace.ts';
+
+export interface LabOptions {
+  /** Default: a, b and c. */
+  readonly hosts?: readonly string[];
+  /** Default: 13. Debian 12's QEMU can corrupt a busy guest that migrates without KVM. */
+  readonly release?: Release;
+  /** Default: package, the checkout's .deb. `checkout` mounts this copy of dwcp instead. */
+  readonly dwcp?: 'package' | 'checkout' | 'none';
+  /** False leaves it to `formCluster`. */
+  readonly cluster?: boolean;
+  /** Merged into each agent's configuration. */
+  readonly settings?: Settings;
+  /** The hosts that boot Debian's kernel in QEMU, and so have AppArmor. They are slow. */
+  readonly emulated?: readonly string[];
+  /** Whether libvirt takes the shared storage for NFS. */
+  readonly nfs?: boolean;
+  /** Default: switch. */
+  readonly network?: NetworkKind;
+}
+
+const TICK_BYTES = 'tick 00000000\n'.length;
+
+export async function withStockLab<T>(
+  options: LabOptions,
+  work: (lab: StockLab) => Promise<T>,
+): Promise<T> {
+  const lab = new StockLab(options);
+  return await cleanedUp(
+    () => lab.stop(),
+    async () => work(await lab.start()),
+  );
+}
+
+export class StockLab {
+  /** Shared storage, which is a libvirt storage pool on each host. */
+  readonly shared: string = SHARED;
+  readonly hosts: StockHost[] = [];
+  readonly #names: readonly string[];
+  readonly #options: LabOptions;
+  readonly #agents = new Map<string, AgentConnection>();
+  readonly #cleanUps: (() => unknown)[] = [];
+  #network: Network | null = null;
+
+  constructor(options: LabOptions = {}) {
+    this.#options = options;
+    this.#names = options.hosts ?? ['a', 'b', 'c'];
+  }
+
+  async start(): Promise<this> {
+    const { dwcp = 'package', cluster = true, emulated = [] } = this.#options;
+    const booting = this.#createHosts().then(() => all(this.hosts, (host) => host.powerOn()));
+    const deb = dwcp === 'package' ? debianPackage() : null;
+    await all([booting, deb], (step) => step);
+    await all(this.hosts, async (host) => {
+      await host.virsh(
+        `pool-define-as shared dir --target ${SHARED}; pool-autostart shared; pool-start shared`,
+      );
+      // libvirt probes QEMU at its first use, for seconds. A real host has done that long ago.
+      await host.virsh('domcapabilities');
+      if (deb !== null) await host.install(await deb);
+      if (emulated.includes(host.name)) await host.emulate();
+    });
+    if (cluster && dwcp !== 'none') await this.formCluster();
+    return this;
+  }
+
+  async stop(): Promise<void> {
+    for (const cleanUp of this.#cleanUps.splice(0).reverse()) await cleanUp();
+  }
+
+  host(name: string): StockHost {
+    return present(
+      this.hosts.find((host) => host.name === name),
+      `host ${name}`,
+    );
+  }
+
+  get network(): Network {
+    return present(this.#network, 'network');
+  }
+
+  /** Available once `settled` has seen that host. */
+  client(name: string): AdminClient {
+    return present(this.#agents.get(name), `agent ${name}`).client;
+  }
+
+  dwcp(name: string, ...args: readonly string[]): Promise<string> {
+    return this.host(name).run('dwcp', ...args);
+  }
+
+  /** Runs `dwcp init` on the first of these hosts and `dwcp join` on the others. */
+  async formCluster(names: readonly string[] = this.#names): Promise<void> {
+    const { network = 'switch', emulated = [], settings } = this.#options;
+    const [first = '', ...others] = names;
+    // Only on a switch does each host have its ports to itself.
+    const listen = ({ address, number }: StockHost): string[] =>
+      network === 'switch' ? [] : ['--listen', `${address}:${7000 + 10 * number}`];
+    // All hosts share a few cores, and a busy leader must not look dead.
+    const election = ['--election-ms', emulated.length > 0 ? '10000' : '3000'];
+    const init = ['init', ...others, ...election, ...listen(this.host(first)), '--json'];
+    for (const { host, token } of JSON.parse(await this.dwcp(first, ...init)).tokens) {
+      await this.dwcp(host, 'join', token, ...listen(this.host(host)));
+    }
+    await this.settled(names);
+    if (settings !== undefined) await this.configure(settings, names);
+  }
+
+  /** Merges the settings into the configuration of these hosts, and restarts their agents. */
+  async configure(settings: Settings, names: readonly string[] = this.#names): Promise<void> {
+    await all(names, (name) => configureAgent(this.host(name), settings));
+    await this.settled(names);
+  }
+
+  /**
+   * Waits until the agents of these hosts are ready and linked to each other, follow one leader, and
+   * have applied all that is committed. Call it after whatever starts or stops an agent.
+   */
+  async settled(names: readonly string[] = this.#names): Promise<void> {
+    // A link to a leader that has lost its power looks alive for a while.
+    const isOn = (name: string | null): boolean => name !== null && this.host(name).isOn;
+    let obstacle: string | null = null;
+    const isSettled = async (): Promise<boolean> => {
+      obstacle = await all(names, (name) => this.#status(name)).then(
+        (agents) => obstacleOf(agents, isOn),
+        String,
+      );
+      return obstacle === null;
+    };
+    await until(isSettled, 'the cluster', { everyMs: 200, withinMs: 300_000 }).catch((cause) => {
+      throw new Error(`the cluster did not settle: ${obstacle}`, { cause });
+    });
+  }
+
+  /** The agent stays dead until `startAgent`. */
+  killAgent(name: string): Promise<void> {
+    return this.host(name).killService('dwcp');
+  }
+
+  /** Resolves once the agent answers. */
+  async startAgent(name: string): Promise<void> {
+    await this.host(name).run('systemctl', 'start', 'dwcp');
+    const answers = () => this.#status(name).catch(() => null);
+    await until(answers, `agent ${name} answers`, { everyMs: 100 });
+  }
+
+  /** Cuts the link between two hosts, or without `other`, all links of `name`. */
+  cut(name: string, other?: string): Promise<void> {
+    return this.#setCut(name, other, true);
+  }
+
+  heal(name: string, other?: string): Promise<void> {
+    return this.#setCut(name, other, false);
+  }
+
+  /** Defines the domain with virsh, and returns the path of its XML on shared storage. */
+  async define(name: string, plan: DomainPlan): Promise<string> {
+    const [host, file] = [this.host(name), join(SHARED, `${plan.name}.xml`)];
+    host.write(file, await buildDomain(host, plan));
+    await host.virsh('define', file);
+    return file;
+  }
+
+  /** Defines and starts the domain with virsh, and resolves once its guest counts. */
+  async launch(name: string, plan: DomainPlan): Promise<void> {
+    await this.define(name, plan);
+    await this.host(name).virsh('start', plan.name);
+    await until(
+      () => serialOutput(this.host(name), plan.name).includes('tick '),
+      `${plan.name} boots`,
+      { withinMs: 300_000 },
+    );
+  }
+
+  /** Resolves once the guest has counted on at that host. Rejects if it ever found a fault. */
+  async countsOn(name: string, domain: string, ticks = 10): Promise<void> {
+    const file = serialFile(this.host(name), domain);
+    const size = (): number => statSync(file, { throwIfNoEntry: false })?.size ?? 0;
+    const wanted = size() + ticks * TICK_BYTES;
+    await until(() => size() >= wanted, `${domain} counts on ${name}`);
+    for (const host of this.hosts) {
+      const bad = /BAD.*/.exec(serialOutput(host, domain));
+      if (bad !== null) throw new Error(`${domain} printed on ${host.name}: ${bad[0]}`);
+    }
+  }
+
+  /**
+   * The ticks that the guest printed more than once, on all hosts together. Unless it was booted
+   * again, there are some only if two copies ran, or if one went back in time.
+   */
+  repeatedTicks(domain: string): number[] {
+    const all = this.hosts.flatMap((host) => [
+      ...serialOutput(host, domain).matchAll(/tick ([0-9a-f]{8})\s/g),
+    ]);
+    const ticks = all
+      .map(([, hex = '']) => Number.parseInt(hex, 16))
+      .sort((one, other) => one - other);
+    return ticks.filter((tick, at) => tick === ticks[at - 1]);
+  }
+
+  async #createHosts(): Promise<void> {
+    const { release = 13, emulated = [], dwcp, nfs } = this.#options;
+    const workspace = createWorkspace();
+    this.#cleanUps.push(workspace.remove);
+    const network = await startNetwork(this.#options.network ?? 'switch');
+    this.#network = network;
+    this.#cleanUps.push(network.stop);
+    const base = await rootFileSystem(release, emulated.length > 0);
+    const common = (to: string): Mount => {
+      const from = join(workspace.directory, to);
+      mkdirSync(from, { recursive: true });
+      return { from, to, mode: 'rw' };
+    };
+    const exchange = common(EXCHANGE);
+    const mounts = [common(SHARED), exchange, ...(dwcp === 'checkout' ? CHECKOUT_MOUNTS : [])];
+    for (const [index, name] of this.#names.entries()) {
+      const [directory, cgroup] = [join(workspace.directory, name), join(workspace.cgroup, name)];
+      const plan = { name, number: index + 1, base, directory, cgroup, mounts, network };
+      this.hosts.push(new StockHost(plan));
+    }
+    for (const host of this.hosts) {
+      provision(host, this.hosts, base);
+      if (dwcp === 'checkout') linkCheckout(host);
+      if (nfs) pretendNfs(host, SHARED);
+      this.#cleanUps.push(() => host.powerOff());
+    }
+    const fencing = serveFencing(exchange.from, this.hosts);
+    this.#cleanUps.push(() => fencing.close());
+  }
+
+  async #status(name: string): Promise<AgentStatus> {
+    if (!this.#agents.has(name)) {
+      const connection = await connectAgent(this.host(name));
+      this.#agents.set(name, connection);
+      this.#cleanUps.push(connection.close);
+    }
+    return await this.client(name).status();
+  }
+
+  async #setCut(name: string, other: string | undefined, isCut: boolean): Promise<void> {
+    const others =
+      other === undefined ? this.hosts.filter((host) => host.name !== name) : [this.host(other)];
+    for (const { number } of others)
+      await this.network.setCut(this.host(name).number, number, isCut);
+  }
+}
+
+/** Why these agents have not settled, or null. */
+function obstacleOf(
+  agents: readonly AgentStatus[],
+  isOn: (name: string | null) => boolean,
+): string | null {
+  const committed = Math.max(1, ...agents.map(({ group }) => group.commitIndex));
+  for (const { node, group, peers, health } of agents) {
+    const reaches = (name: string | null): boolean =>
+      name === node || peers.some((peer) => peer.id === name && peer.connected && peer.streams > 0);
+    const unlinked = agents.find((other) => !reaches(other.node));
+    if (unlinked !== undefined) return `${node} has no link to ${unlinked.node}`;
+    if (!health?.isReady) return `${node} is not ready: ${health?.problems.join('; ')}`;
+    if (!isOn(group.leader) || !reaches(group.leader) || group.leader !== agents[0]?.group.leader)
+      return `${node} follows ${group.leader}`;
+    if (group.voters.length < 3 && agents.length >= 3) return `the voters are ${group.voters}`;
+    if (group.appliedIndex < committed) return `${node} has not applied entry ${committed}`;
+  }
+  return null;
+}
+
+/** Like `Promise.all`, but after a failure it waits for the rest, so that a clean-up comes last. */
+async function all<T, R>(items: readonly T[], work: (item: T) => R): Promise<Awaited<R>[]> {
+  const running = items.map(work);
+  await Promise.allSettled(running);
+  return await Promise.all(running);
+}
+
+function present<T>(value: T | null | undefined, what: string): T {
+  if (value === null || value === undefined) throw new Error(`the lab has no ${what}`);
+  return value;
+}

@@ -1,0 +1,118 @@
+/** What joins the hosts of a lab. All of it is in network namespaces that end with the lab. */
+import { execFileSync, spawn } from 'node:child_process';
+import { once } from 'node:events';
+import type { WanProfile } from '../../lab/profiles.ts';
+import { startWan, type Wan } from '../../lab/wan.ts';
+
+/**
+ * `switch`: each host has a bridge `br0` at 10.77.0.N; guests may use .100 to .199.
+ * `loopback`: the hosts share one network, and no link can be cut.
+ * A WAN profile: the second host is on one side of the WAN, and all others on the other.
+ */
+export type NetworkKind = 'switch' | 'loopback' | WanProfile;
+
+export interface Network {
+  readonly wan: Wan | null;
+  /** Hosts are numbered from 1. */
+  address(number: number): string;
+  /** The command prefix that gives a booting host its network namespace. */
+  enter(number: number): readonly string[];
+  plug(number: number, pid: number): void;
+  unplug(number: number): void;
+  /** Silently drops all packets between two hosts, or delivers them again. */
+  setCut(one: number, other: number, isCut: boolean): Promise<void>;
+  stop(): Promise<void>;
+}
+
+export async function startNetwork(kind: NetworkKind): Promise<Network> {
+  if (kind !== 'switch' && kind !== 'loopback') return acrossWan(await startWan({ profile: kind }));
+  const holder = spawn('unshare', ['--net', 'sh', '-c', 'echo ready; read _'], {
+    stdio: ['pipe', 'pipe', 'inherit'],
+    detached: true,
+  });
+  const ended = once(holder, 'exit');
+  const [said] = await Promise.race([once(holder.stdout, 'data'), ended]);
+  if (String(said) !== 'ready\n') throw new Error('cannot make a network namespace');
+  const center = holder.pid as number;
+  const stop = async (): Promise<void> => {
+    holder.stdin.end();
+    await ended;
+  };
+  return { wan: null, stop, ...(kind === 'switch' ? bySwitch(center) : byLoopback(center)) };
+}
+
+type Wiring = Omit<Network, 'wan' | 'stop'>;
+
+function bySwitch(center: number): Wiring {
+  ip(center, 'link add switch up type bridge');
+  const pids = new Map<number, number>();
+  const address = (number: number): string => `10.77.0.${number}`;
+  const mac = (number: number): string => `02:77:00:00:00:${number.toString(16).padStart(2, '0')}`;
+  return {
+    address,
+    enter: () => ['unshare', '--net'],
+    plug(number, pid) {
+      pids.set(number, pid);
+      ip(center, `link add port${number} master switch up type veth peer eth0 netns ${pid}`);
+      ip(
+        pid,
+        'link set lo up',
+        `link add br0 address ${mac(number)} type bridge`,
+        'link set eth0 master br0 up',
+        `address add ${address(number)}/24 dev br0`,
+        'link set br0 up',
+        // No such router exists. virt-install and dwcp choose the interface of the default route.
+        `route add default via ${address(254)}`,
+      );
+    },
+    unplug(number) {
+      try {
+        if (pids.delete(number)) ip(center, `link delete port${number}`);
+      } catch {
+        // The host has shut down, and the port has gone with its namespace.
+      }
+    },
+    async setCut(one, other, isCut) {
+      // Frames to an address that nobody has are lost without an error, as on a cut cable.
+      const aim = (from: number, to: number): void => {
+        const pid = pids.get(from);
+        const entry = `${address(to)} lladdr ${mac(isCut ? 255 : to)} nud permanent dev br0`;
+        if (pid !== undefined) ip(pid, `neighbour replace ${entry}`);
+      };
+      aim(one, other);
+      aim(other, one);
+    },
+  };
+}
+
+function byLoopback(center: number): Wiring {
+  ip(center, 'link set lo up');
+  return {
+    address: (number) => `127.0.3.${number}`,
+    enter: () => ['nsenter', `--net=/proc/${center}/ns/net`, '--'],
+    plug() {},
+    unplug() {},
+    setCut: () => Promise.reject(new Error('loopback cannot be cut: use the network "switch"')),
+  };
+}
+
+function acrossWan(wan: Wan): Network {
+  const side = (number: number): 'a' | 'b' => (number === 2 ? 'b' : 'a');
+  return {
+    wan,
+    address: (number) => wan.addresses[side(number)],
+    enter: (number) => wan.enter[side(number)],
+    plug() {},
+    unplug() {},
+    async setCut(one, other, cut) {
+      if (side(one) === side(other)) throw new Error('only the WAN can be cut');
+      await wan.set({ cut });
+    },
+    stop: () => wan.stop(),
+  };
+}
+
+function ip(pid: number, ...commands: readonly string[]): void {
+  const args = [`--net=/proc/${pid}/ns/net`, 'ip', '-batch', '-'];
+  execFileSync('nsenter', args, { input: `${commands.join('\n')}\n`, stdio: 'pipe' });
+}

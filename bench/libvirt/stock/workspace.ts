@@ -1,0 +1,47 @@
+/** The directory and the cgroup that hold all files and processes of one lab. */
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { mkdirSync, mkdtempSync, readFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { basename, join } from 'node:path';
+import { DwcpError } from '../../../src/util/errors.ts';
+
+/** A shell script that kills the processes of the cgroup `$0`, and removes it. */
+export const REMOVE_CGROUP = `
+while [ -d "$0" ]; do
+  echo 1 > "$0/cgroup.kill" || break
+  find "$0" -depth -type d -exec rmdir {} + || sleep 0.05
+done`;
+
+export interface Workspace {
+  readonly directory: string;
+  readonly cgroup: string;
+  remove(): Promise<void>;
+}
+
+/** A separate process cleans up when its input closes, and so also if this process is killed. */
+export function createWorkspace(): Workspace {
+  const hierarchy = /^\S+ (\S+) cgroup2 rw/m.exec(readFileSync('/proc/mounts', 'utf8'))?.[1];
+  if (process.getuid?.() !== 0 || hierarchy === undefined) {
+    throw new DwcpError('ERR_DWCP_UNSUPPORTED', 'the libvirt lab needs root and cgroup v2', {
+      hint: 'Run it as root, outside a container. It leaves the libvirt of this machine alone.',
+    });
+  }
+  const directory = mkdtempSync(join(tmpdir(), 'dwcp-lab-'));
+  const cgroup = join(hierarchy, basename(directory));
+  const script = `read _ ${REMOVE_CGROUP}; rm -rf --one-file-system "$1"`;
+  const cleaner = spawn('sh', ['-c', script, cgroup, directory], {
+    stdio: ['pipe', 'ignore', 'ignore'],
+    detached: true,
+  });
+  const ended = once(cleaner, 'exit');
+  mkdirSync(cgroup);
+  return {
+    directory,
+    cgroup,
+    async remove() {
+      cleaner.stdin.end();
+      await ended;
+    },
+  };
+}
