@@ -128,7 +128,8 @@ export class LibvirtMachine {
     return {
       newSocket: () => {
         this.#sockets += 1;
-        return { path: `/run/dwcp/stream-${this.#sockets}`, remove: () => {} };
+        const path = `/run/dwcp/stream-${this.#sockets}`;
+        return { path, uri: `unix://${path}`, remove: () => {} };
       },
       hasRoomToStage: () => !guests.host.world.buggify('a host has no room to stage a domain'),
       openPageCarrier: (options) => pageCarrier(guests, null, options),

@@ -83,9 +83,9 @@ export function* prepareDomain(
     // libvirt deletes the TPM state of a transient domain that fails to arrive, even a shared one.
     if (emulatedTpms(live).length > 0)
       yield* call<DomainId>((done) => job.connection.define(incoming.definition, done));
-    socket = host.streams.newSocket();
+    socket = host.streams.newSocket(name);
     const destination_xml = formatXml(withMigrationId(keepingTpm(live), options.migrationId));
-    const parameters = { destination_xml, migrate_uri: `unix://${socket.path}` };
+    const parameters = { destination_xml, migrate_uri: socket.uri };
     const phase = { parameters, cookie, flags: MIGRATE_FLAGS.live };
     const answer = yield* call<Uint8Array>((done) => job.connection.prepare(phase, done));
     const qemu = host.findQemu(name);

@@ -85,7 +85,7 @@ export class DomainOutgoing implements OutgoingMigration {
       if (isStaged) return streams.openPageCarrier(carried, domain.memoryBytes, options.digestKey);
       return ownCarrier?.(carried) ?? passThrough(carried, later.bind(domain.host));
     };
-    const socket = streams.newSocket();
+    const socket = streams.newSocket(domain.id.name);
     try {
       return new DomainOutgoing(vm, options, {
         job,
@@ -229,7 +229,7 @@ export class DomainOutgoing implements OutgoingMigration {
       case 'noteRunning':
         return answer(effect.tag)(attempt(() => noteRunning(domain, effect.wasRunning)));
       case 'perform': {
-        const parameters = { migrate_uri: `unix://${socket.path}` };
+        const parameters = { migrate_uri: socket.uri };
         const phase = { parameters, cookie, flags: SOURCE_FLAGS };
         return job.connection.perform(domain.id, phase, answer(effect.tag));
       }

@@ -95,6 +95,8 @@ export interface DomainNotes {
 
 export interface StreamSocket {
   readonly path: string;
+  /** The path as libvirt's `migrate_uri`. */
+  readonly uri: string;
   /** Removes the socket. Idempotent. */
   remove(): void;
 }
@@ -105,8 +107,8 @@ export interface StreamedVm extends Pick<QemuProcess, 'execute'> {
 }
 
 export interface DomainStreams {
-  /** An unused path, which QEMU's user can reach and create. Throws if there is none. */
-  newSocket(): StreamSocket;
+  /** An unused path, which the domain's QEMU may create. Throws if there is none. */
+  newSocket(domain: string): StreamSocket;
   /** The host has free memory for a second copy of this much RAM. */
   hasRoomToStage(memoryBytes: number): boolean;
   /** As `SourceMemory.openPageCarrier`. */

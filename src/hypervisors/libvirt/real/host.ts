@@ -47,7 +47,7 @@ export function realDomainHost(options: RealHostOptions): DomainHost {
     clock: systemClock(),
     daemon: libvirtDaemon(socket),
     notes: notesIn(join(dataDir, 'domains')),
-    streams: realStreams(join(runDirectory, 'dwcp')),
+    streams: realStreams(runDirectory),
     ram: realDomainRam(directUnderKvm),
     disks: realDomainDiskHost({ dataDir, qemu }),
     checkXml: peerXmlCheck(options),
