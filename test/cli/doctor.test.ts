@@ -73,6 +73,7 @@ function fakeHost(differences: Differences = {}): DoctorHost {
     cpuModels: ['Fast', 'Fast'],
     readText: (path) => ({ ...FILES, ...files })[path] ?? null,
     names: (path) => ({ ...FOLDERS, ...folders })[path] ?? [],
+    realPath: (path) => path,
     access: () => 'usable',
     run: (program) => {
       programs?.(program);

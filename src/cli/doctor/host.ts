@@ -6,6 +6,7 @@ import {
   mkdirSync,
   readdirSync,
   readFileSync,
+  realpathSync,
   rmdirSync,
   statfsSync,
   writeFileSync,
@@ -33,6 +34,8 @@ export interface DoctorHost {
   readText(path: string): string | null;
   /** The entries of a directory. Empty if the directory is missing. */
   names(path: string): readonly string[];
+  /** Follows all links. A path that does not exist stays as it is. */
+  realPath(path: string): string;
   /** Checks for both read and write access. */
   access(path: string): 'usable' | 'denied' | 'absent';
   run(program: Program): ProgramEnd;
@@ -83,6 +86,7 @@ export function thisHost(): DoctorHost {
     cpuModels: cpus().map((cpu) => cpu.model),
     readText: (path) => orNull(() => readFileSync(path, 'utf8').trim()),
     names: (path) => orNull(() => readdirSync(path)) ?? [],
+    realPath: (path) => orNull(() => realpathSync(path)) ?? path,
     access: accessOf,
     run: runProgram,
     fileSystem: (path) =>

@@ -8,12 +8,17 @@ import { dirname, join, resolve } from 'node:path';
 import { stringify } from 'yaml';
 import { isAnyAddress } from '../../actors/membership/peers.ts';
 import { type IdentityFiles, identityFiles, replaceFile } from '../../identity/files.ts';
+import type { LibvirtSettings } from '../../ports/libvirt/daemon.ts';
+import { directoriesFor, isBelow } from '../../protocols/libvirt/allow/check.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { KEEP_OLD_DIRECTORY } from '../../util/hints.ts';
 import { type Address, address, formatAddress, host } from '../../util/input/address.ts';
 import { accept } from '../../util/input/form.ts';
 import { configPath } from '../config-file.ts';
+import { thisHost } from '../doctor/host.ts';
 import type { JsonOption } from '../output.ts';
+import { report } from './agent-start.ts';
+import { storagePools } from './storage-pools.ts';
 
 export interface SetupOptions extends JsonOption {
   readonly config?: string;
@@ -84,9 +89,32 @@ export function writeHost(files: HostFiles, enrolment: Enrolment): void {
     dataDir,
     group: enrolment.group,
     identity: { certFile, keyFile, caFile, crlFile, renew: true },
+    ...allowedPools(files),
     log: { format: 'text' },
   };
   replaceFile(configFile, stringify(config));
+}
+
+/** The section that lets domains arrive on this host's storage pools. Says what it allows. */
+function allowedPools({ configFile, dataDir }: HostFiles): { readonly libvirt?: LibvirtSettings } {
+  const pools = storagePools(thisHost(), [dirname(configFile), dataDir]);
+  for (const { name, paths, servers, objection } of pools) {
+    const pool = `the storage pool "${name}" (${[...paths, ...servers].join(', ')})`;
+    report(
+      objection === null
+        ? `domains from other hosts may use ${pool}`
+        : `left ${pool} out of the allow list: ${objection}`,
+    );
+  }
+  const allowed = pools.filter(({ objection }) => objection === null);
+  const paths = directoriesToAdd(allowed.flatMap((pool) => pool.paths));
+  const servers = [...new Set(allowed.flatMap((pool) => pool.servers))];
+  return paths.length + servers.length === 0 ? {} : { libvirt: { allow: { paths, servers } } };
+}
+
+/** Without libvirt's own directories, which need no entry. */
+function directoriesToAdd(paths: readonly string[]): readonly string[] {
+  return [...new Set(paths)].filter((path) => !isBelow(path, directoriesFor('image', {})));
 }
 
 function addressesOf(control: Address) {

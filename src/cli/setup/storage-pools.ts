@@ -1,0 +1,99 @@
+/**
+ * Finds what libvirt's storage pools add to a host's allow list. Another host can hand any allowed
+ * file to a guest, and virt-install makes a pool of every directory that it is given a disc from.
+ * So a pool is left out if it holds files of the system or of a user.
+ */
+import { posix } from 'node:path';
+import { isBelow } from '../../protocols/libvirt/allow/check.ts';
+import { findAll, parseXml, textAt, type XmlElement } from '../../protocols/libvirt/xml.ts';
+import { outcomeOf } from '../../util/errors.ts';
+import type { DoctorHost } from '../doctor/host.ts';
+
+export type PoolHost = Pick<DoctorHost, 'names' | 'readText' | 'realPath'>;
+
+export interface StoragePool {
+  readonly name: string;
+  readonly paths: readonly string[];
+  /** The servers to which QEMU itself connects. */
+  readonly servers: readonly string[];
+  /** Why the pool does not belong in an allow list, or null. */
+  readonly objection: string | null;
+}
+
+/** The defined pools and the active ones. The files are there whether or not libvirt runs. */
+const POOL_DIRECTORIES = ['/etc/libvirt/storage', '/run/libvirt/storage'];
+const SERVED_TYPES = ['rbd', 'gluster', 'iscsi-direct'];
+const below = (parent: string, names: string): string[] =>
+  names.split(' ').map((name) => `${parent}/${name}`);
+const SYSTEM = [
+  ...below('', 'bin boot efi etc lib lib32 lib64 proc run sbin snap sys tmp usr'),
+  ...below('/var', 'backups cache log mail spool tmp www'),
+  ...below('/var/lib', 'apt containers docker dpkg dwcp private rpm systemd'),
+  ...below('/var/lib/libvirt', 'dnsmasq qemu swtpm'),
+];
+const HOMES = ['/home', '/root', '/var/home'];
+const USER_IDS = { first: 1000, last: 59_999 };
+
+/** `own` are the directories of dwcp's keys and data. */
+export function storagePools(host: PoolHost, own: readonly string[]): readonly StoragePool[] {
+  const pools = new Map<string, StoragePool>();
+  for (const directory of POOL_DIRECTORIES) {
+    for (const file of host.names(directory).filter((each) => each.endsWith('.xml'))) {
+      const name = posix.basename(file, '.xml');
+      const parsed = outcomeOf(() => parseXml(host.readText(`${directory}/${file}`) ?? ''));
+      const pool = parsed.ok
+        ? poolOf(findAll(parsed.value, 'pool')[0] ?? parsed.value, host, own)
+        : { paths: [], servers: [], objection: 'its definition cannot be read' };
+      if (!pools.has(name)) pools.set(name, { name, ...pool });
+    }
+  }
+  return [...pools.values()];
+}
+
+function poolOf(
+  pool: XmlElement,
+  host: PoolHost,
+  own: readonly string[],
+): Omit<StoragePool, 'name'> {
+  const { type = '' } = pool.attributes;
+  if (SERVED_TYPES.includes(type)) {
+    const servers = findAll(pool, 'source/host').flatMap((each) => each.attributes['name'] || []);
+    return { paths: [], servers, objection: null };
+  }
+  const path = posix.resolve('/', textAt(pool, 'target/path') ?? '');
+  const objection = isBelow(path, ['/dev'])
+    ? objectionToDevices(path, type, host)
+    : objectionToDirectory(path, host, own);
+  return { paths: [path], servers: [], objection };
+}
+
+function objectionToDirectory(path: string, host: PoolHost, own: readonly string[]): string | null {
+  const spellings = (each: string): string[] => [each, host.realPath(each)];
+  const overlaps = (directories: readonly string[]): boolean =>
+    directories
+      .flatMap(spellings)
+      .some((other) =>
+        spellings(path).some((one) => isBelow(one, [other]) || isBelow(other, [one])),
+      );
+  if (overlaps([...SYSTEM, '/dev'])) return 'it is a system directory';
+  if (overlaps(own)) return "it holds dwcp's own files";
+  return overlaps([...HOMES, ...userHomes(host)]) ? 'it is a home directory' : null;
+}
+
+function userHomes(host: PoolHost): readonly string[] {
+  return (host.readText('/etc/passwd') ?? '').split('\n').flatMap((line) => {
+    const [, , uid, , , home = ''] = line.split(':');
+    const isUser = Number(uid) >= USER_IDS.first && Number(uid) <= USER_IDS.last;
+    return isUser && /^\/./.test(home) ? home : [];
+  });
+}
+
+/** Only a volume group and a ZFS pool have a directory of their own. */
+function objectionToDevices(path: string, type: string, host: PoolHost): string | null {
+  if (!['logical', 'zfs'].includes(type) || ['/dev', '/dev/mapper', '/dev/zvol'].includes(path))
+    return "that directory holds the host's own disks too";
+  const tables = `${host.readText('/proc/mounts')}\n${host.readText('/proc/swaps')}`;
+  const used = (tables.match(/^\/dev\/\S+/gm) ?? []).map((device) => host.realPath(device));
+  const volume = host.names(path).find((name) => used.includes(host.realPath(`${path}/${name}`)));
+  return volume === undefined ? null : `the host itself uses its volume "${volume}"`;
+}
