@@ -79,9 +79,11 @@ export interface HookQuestion {
 }
 
 export interface DomainHook {
+  /** Why the last `guard` failed. Until one succeeds, no domain may start or arrive on this host. */
+  readonly problem?: DwcpError | null;
   /** The UUIDs about which the installed hook asks. It lets all other domains pass. */
   guarded(): readonly string[];
-  /** Installs the hook for these UUIDs, durably. Does nothing on a host without libvirt. */
+  /** Installs the hook for these UUIDs, durably, if libvirt is installed. It need not be running. */
   guard(uuids: readonly string[], done: Completion<void>): void;
   /** Answers the hook until the returned function is called. A failure refuses the start. */
   serve(answer: (question: HookQuestion, done: Completion<void>) => void): () => void;
@@ -92,7 +94,7 @@ export interface LocalLibvirt {
   readonly hook: DomainHook;
   isPresent(): boolean;
   names(done: Completion<readonly string[]>): void;
-  /** Null if libvirt has no domain of that name. */
+  /** Null if libvirt has no such domain, or is stopped and has neither its QEMU nor its saved memory. */
   read(name: string, done: Completion<LocalDomain | null>): void;
   define(xml: string, done: Completion<void>): void;
   /** Keeps disks, NVRAM and TPM state. */

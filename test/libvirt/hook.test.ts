@@ -1,10 +1,11 @@
 /** Runs the installed hook as libvirt does, against an agent that answers as the test says. */
 import assert from 'node:assert/strict';
-import { execFile } from 'node:child_process';
-import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { execFile, execFileSync, spawnSync } from 'node:child_process';
+import { chmodSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
+import { libvirtDaemon } from '../../src/hypervisors/libvirt/real/daemon.ts';
 import { hookFileOf, RealHook } from '../../src/hypervisors/libvirt/real/hook.ts';
 import { refuseUnknownOverlays } from '../../src/hypervisors/libvirt/real/overlays.ts';
 import { refuseLibvirtQemu } from '../../src/hypervisors/libvirt-guest.ts';
@@ -28,8 +29,10 @@ async function installed(t: TestContext) {
   const root = temporary(t);
   const socket = join(root, 'run/libvirt/libvirt-sock');
   mkdirSync(join(root, 'run/libvirt'), { recursive: true });
-  writeFileSync(socket, '');
-  const hook = new RealHook(socket, join(root, 'data'));
+  // libvirt is installed, but stopped.
+  mkdirSync(join(root, 'etc/libvirt/qemu'), { recursive: true });
+  const newHook = () => new RealHook(socket, join(root, 'data'), libvirtDaemon(socket));
+  const hook = newHook();
   const questions: HookQuestion[] = [];
   const refusal = failed(new DwcpError('ERR_DWCP_NOT_OWNER', 'not here', { hint: 'Go there.' }));
   const stop = hook.serve((question, done) => {
@@ -46,7 +49,7 @@ async function installed(t: TestContext) {
       });
       child.stdin?.on('error', () => {}).end(formatXml(xml));
     });
-  return { hook, questions, stop, run };
+  return { root, file: hookFileOf(socket), hook, newHook, questions, stop, run };
 }
 
 test('the hook passes on the question and the answer', async (t) => {
@@ -76,6 +79,62 @@ test('virsh migrate is refused before libvirt has a domain to clean up', async (
   assert.equal(await run('migrate', withMigrationId(domain(UUID), 'm-1')), '0');
   assert.equal(await run('migrate', domain(UUID.replace('1', '9'))), '0');
   assert.deepEqual(questions, []);
+});
+
+test('a starting agent restores a hook that was deleted or disabled, without the log', async (t) => {
+  const { file, newHook, stop, run } = await installed(t);
+  stop();
+  for (const damage of [() => rmSync(file), () => chmodSync(file, 0o644)]) {
+    damage();
+    newHook().serve(() => {})();
+    assert.match(await run('migrate'), /managed by the cluster/);
+  }
+});
+
+test('a hook that cannot be written is a problem until it can', async (t) => {
+  const { root, hook } = await installed(t);
+  const hooks = join(root, 'etc/libvirt/hooks');
+  const guard = () => promised<void>((done) => hook.guard([UUID], done));
+  rmSync(hooks, { recursive: true });
+  writeFileSync(hooks, '');
+  await assert.rejects(guard(), (error) => error === hook.problem);
+  rmSync(hooks);
+  await guard();
+  assert.equal(hook.problem, null);
+});
+
+test('only shared images are read-only while libvirt would take them back', async (t) => {
+  const ownMounts = ['--map-root-user', '--mount'];
+  if (spawnSync('unshare', [...ownMounts, 'true']).status !== 0)
+    return t.skip('needs root or user namespaces');
+  const { root, file, hook, stop } = await installed(t);
+  stop();
+  const [image, nvram] = ['nfs/R&D <1>', 'nfs/vars'];
+  const names = [image, nvram, 'nfs/disc', 'nfs/base', 'nfs-not'];
+  mkdirSync(join(root, 'nfs'));
+  for (const name of names) writeFileSync(join(root, name), '');
+  hook.keepOwners(UUID, [join(root, 'nfs')]);
+  const source = (name: string) => element('source', { file: join(root, name), index: '1' });
+  const disks = [
+    [source(image), element('backingStore', {}, [source('nfs/base')])],
+    [source('nfs/disc'), element('readonly')],
+    [source('nfs-not')],
+  ].map((children) => element('disk', { type: 'file' }, children));
+  const xml = element('domain', {}, [
+    element('uuid', {}, UUID),
+    element('os', { firmware: 'efi' }, [element('nvram', { format: 'raw' }, join(root, nvram))]),
+    element('devices', {}, disks),
+  ]);
+  writeFileSync(join(root, 'xml'), formatXml(xml));
+  const readOnlyAfter = (steps: string) => {
+    const script = `for step in ${steps}; do "$0" vm $step < xml 2> /dev/null; done
+      for name; do [ -w "$name" ] || echo "$name"; done`;
+    const args = [...ownMounts, 'sh', '-c', script, file, ...names];
+    return execFileSync('unshare', args, { cwd: root, encoding: 'utf8' });
+  };
+  assert.equal(readOnlyAfter('stopped release'), '');
+  assert.equal(readOnlyAfter('stopped stopped prepare'), '');
+  assert.equal(readOnlyAfter('stopped'), `${image}\n${nvram}\n`);
 });
 
 test('a snapshot beside a disk is found by its backing file', async (t) => {

@@ -8,8 +8,7 @@ const READY = {
 migration_host = "127.0.1.2"
 migration_address = "127.0.1.2" # for the relay
 migration_port_min = 49200
-migration_port_max = 49203
-dynamic_ownership = 0`,
+migration_port_max = 49203`,
   '/etc/libvirt/libvirtd.conf': 'keepalive_interval = -1',
   '/proc/7/cmdline': 'node\0/usr/bin/dwcp\0relay\0--accept=127.0.1.2:49200-49203\0',
 };
@@ -40,8 +39,14 @@ test('the doctor names the ports of qemu.conf that the relay does not accept', (
   assert.deepEqual(fixes(report), ['dwcp relay ... --accept 127.0.1.2:49200-49203']);
 });
 
-test('the doctor tells a bare host what to install, start and set', () => {
+test('the doctor tells a bare host what to install, and nothing about a relay', () => {
   const report = examined({}, false);
   assert.equal(report.ok, false);
-  assert.match(fixes(report).join(), /apt-get.*dwcp relay.*migration_host.*keepalive_interval/);
+  assert.match(fixes(report).join(), /apt-get/);
+  assert.doesNotMatch(fixes(report).join(), /relay|migration_host|keepalive/);
+});
+
+test('the doctor tells a host with a relay what to set', () => {
+  const report = examined({ '/proc/7/cmdline': READY['/proc/7/cmdline'] });
+  assert.match(fixes(report).join(), /migration_host.*keepalive_interval/);
 });

@@ -23,6 +23,7 @@ export function startLibvirtDriver(machine: LibvirtMachine): LibvirtDriver {
     hook: daemon.hook,
     isPresent: () => true,
     isSaved: () => false,
+    wasActive: (name) => host.findQemu(name) !== null,
     attach: (name, sharedDisks, done) => hypervisor.attach({ name, sharedDisks }, done),
     checkXml: host.checkXml,
     checkFiles: (_name, _spec, done) => guests.answer(done, () => succeeded(undefined)),

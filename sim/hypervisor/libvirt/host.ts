@@ -65,6 +65,7 @@ export class LibvirtMachine {
               : failed(ended()),
           ),
       },
+      hook: { keepOwners: () => {} },
       notes: this.#notes(),
       streams: this.#streams(),
       ram: simDomainRam(this),
@@ -85,7 +86,6 @@ export class LibvirtMachine {
     return {
       ...simDiskHost(this.guests),
       reserved: new Set(),
-      changesOwners: () => false,
       disksOf: (pid) => simProcessDisks(this.qemu(pid)),
     };
   }

@@ -44,6 +44,8 @@ export function realParts(options: StartNodeOptions): NodeParts {
   if (qemu !== undefined) probe.ask(() => {});
   const domainHost = realDomainHost(options);
   const libvirt = new LibvirtHypervisor(domainHost);
+  const runsDomains = (): boolean =>
+    hasLibvirt(options.libvirt) && domainHost.hook.problem === null;
   return {
     clock: systemClock(),
     random: systemRandom(),
@@ -71,7 +73,7 @@ export function realParts(options: StartNodeOptions): NodeParts {
     digest: sha256Hex,
     capacity: () => ({
       roomBytes: capacityBytes(),
-      machine: { ...machine, hypervisor: hasLibvirt(options.libvirt) ? ['libvirt'] : [] },
+      machine: { ...machine, hypervisor: runsDomains() ? ['libvirt'] : [] },
       probe,
     }),
     rdmaAbsent,

@@ -16,10 +16,7 @@ export function addDoctorCommand(program: Command): void {
     'dwcp doctor --json',
   )
     .option('--data-dir <dir>', "the agent's data directory", '/var/lib/dwcp')
-    .option(
-      '--libvirt',
-      'check libvirt instead: its socket, version, hook, image ownership and relay',
-    )
+    .option('--libvirt', 'check only libvirt, and the relay if one runs')
     .option('--socket <path>', "with --libvirt: libvirtd's socket, if it is not the usual one")
     .action(async (options: DoctorOptions) => {
       const { thisHost } = await import('../doctor/host.ts');

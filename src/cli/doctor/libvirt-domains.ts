@@ -1,42 +1,53 @@
 /** Checks what an agent needs in order to manage this host's libvirt domains. */
+
+import { dirname } from 'node:path';
 import { hookFileOf } from '../../hypervisors/libvirt/real/hook.ts';
 import { QUESTIONS, uuidsIn } from '../../hypervisors/libvirt/real/hook-program.ts';
-import { hasDynamicOwnership, relabelledFiles } from '../../protocols/libvirt/disks/ownership.ts';
-import { parseXml } from '../../protocols/libvirt/xml.ts';
-import { outcomeOf } from '../../util/errors.ts';
+import { socketsFor } from '../../hypervisors/libvirt/real/installation.ts';
+import { missingRule } from '../../hypervisors/libvirt/real/stream-socket.ts';
 import { shellQuote } from '../../util/input/name.ts';
+import { probeAllowList } from './allow-list.ts';
 import { type Finding, fine, missing, warning } from './finding.ts';
 import type { DoctorHost, ProgramEnd } from './host.ts';
 
 export const QEMU_CONF = '/etc/libvirt/qemu.conf';
 /** libvirt calls its migration phases internal, so each release needs a test. */
-const TESTED = ['9.0'];
+const TESTED = ['9.0', '11.3'];
 /** The first release that can undefine a domain and keep its TPM state. */
 const OLDEST = { major: 8, minor: 9 };
+const QEMU_RULES = '/etc/apparmor.d/abstractions/libvirt-qemu';
 const AS_ROOT = 'sudo dwcp doctor --libvirt';
 
 type Virsh = (...args: readonly string[]) => ProgramEnd;
 
-export function probeDomains(host: DoctorHost, socket: string): readonly Finding[] {
-  const access = host.access(socket);
-  if (access === 'denied') return [warning('socket', `this user may not use ${socket}`, AS_ROOT)];
-  if (access === 'absent') {
-    const fix =
-      'systemctl start libvirtd.socket; for virtqemud, set libvirt.socket and pass --socket';
-    return [missing('socket', `${socket} does not exist`, fix)];
+export function probeDomains(host: DoctorHost, configured: string): readonly Finding[] {
+  const sockets = socketsFor(configured).filter((path) => host.access(path) !== 'absent');
+  if (sockets.some((path) => host.access(path) === 'denied'))
+    return [warning('socket', `this user may not use ${sockets.join(' or ')}`, AS_ROOT)];
+  const hook = probeHook(host, hookFileOf(configured));
+  for (const socket of sockets) {
+    const uri = `qemu+unix:///system?socket=${encodeURIComponent(socket)}`;
+    const virsh: Virsh = (...args) =>
+      host.run({ command: 'virsh', args: ['-c', uri, ...args], environment: { LC_ALL: 'C' } });
+    const version = /daemon: (\d+)\.(\d+)/.exec(virsh('version', '--daemon').output);
+    if (version === null) continue;
+    return [
+      fine('socket', socket),
+      probeVersion(Number(version[1]), Number(version[2])),
+      hook,
+      probeOwnership(host),
+      probeConfinement(host, virsh, dirname(socket)),
+      ...probeAllowList(host),
+    ];
   }
-  const uri = `qemu+unix:///system?socket=${encodeURIComponent(socket)}`;
-  const virsh: Virsh = (...args) =>
-    host.run({ command: 'virsh', args: ['-c', uri, ...args], environment: { LC_ALL: 'C' } });
-  const version = /daemon: (\d+)\.(\d+)/.exec(virsh('version', '--daemon').output);
-  if (version === null)
-    return [missing('socket', `no answer at ${socket}`, 'systemctl restart libvirtd')];
-  return [
-    fine('socket', socket),
-    probeVersion(Number(version[1]), Number(version[2])),
-    probeHook(host, hookFileOf(socket)),
-    probeOwnership(host, virsh),
-  ];
+  const what = sockets.length === 0 ? `${configured} does not exist` : `no answer at ${sockets[0]}`;
+  return [missing('socket', what, `systemctl restart ${daemonUnit(host)}`), hook];
+}
+
+/** The daemon that runs this host's domains. */
+export function daemonUnit(host: DoctorHost): string {
+  const { output } = host.run({ command: 'systemctl', args: ['is-enabled', 'virtqemud.socket'] });
+  return output.startsWith('enabled') ? 'virtqemud' : 'libvirtd';
 }
 
 function probeVersion(major: number, minor: number): Finding {
@@ -68,7 +79,7 @@ function probeHook(host: DoctorHost, file: string): Finding {
     return missing(
       'hook',
       what,
-      `chmod 755 ${shellQuote(file)} && systemctl reload libvirtd`,
+      `chmod 755 ${shellQuote(file)} && systemctl try-reload-or-restart ${daemonUnit(host)}`,
       true,
     );
   }
@@ -81,21 +92,41 @@ function probeHook(host: DoctorHost, file: string): Finding {
   return warning('hook', `${guards}, which cannot start here: the agent does not answer`, fix);
 }
 
-function probeOwnership(host: DoctorHost, virsh: Virsh): Finding {
+function probeOwnership(host: DoctorHost): Finding {
   const name = 'image ownership';
-  if (host.access(QEMU_CONF) === 'denied')
-    return warning(name, `${QEMU_CONF} is not readable`, AS_ROOT);
-  if (!hasDynamicOwnership(host.readText(QEMU_CONF) ?? ''))
-    return fine(name, 'libvirt leaves the owners of images alone');
-  const domains = virsh('list', '--all', '--name').output.split('\n').filter(Boolean);
-  const relabelled = domains.filter((domain) => {
-    const xml = outcomeOf(() => parseXml(virsh('dumpxml', '--domain', domain).output));
-    return !xml.ok || relabelledFiles(xml.value).length > 0;
-  });
-  if (relabelled.length === 0) return fine(name, "libvirt changes the owner of no domain's images");
+  // libvirt takes the first of repeated settings.
+  const setting = /^[ \t]*dynamic_ownership[ \t]*=[ \t]*(\d+)/m.exec(
+    host.readText(QEMU_CONF) ?? '',
+  );
+  if (setting?.[1] !== '0')
+    return fine(name, 'libvirt manages it, and the hook protects shared images');
   return warning(
     name,
-    `libvirt changes the owners of the images of ${relabelled.join(', ')}; dwcp refuses to migrate such images on shared storage`,
-    `Set dynamic_ownership = 0 in ${QEMU_CONF} on every host, restart libvirtd, and give new images to QEMU's user yourself.`,
+    'dynamic_ownership = 0 keeps domains with a TPM from starting, and dwcp does not need it once every host is upgraded',
+    `sed -i '/^\\s*dynamic_ownership/d' ${QEMU_CONF} && systemctl restart ${daemonUnit(host)}`,
   );
+}
+
+function probeConfinement(host: DoctorHost, virsh: Virsh, runDirectory: string): Finding {
+  const name = 'confinement';
+  const model = /<model>(apparmor|selinux)<\/model>/.exec(virsh('capabilities').output)?.[1];
+  if (model === undefined)
+    return fine(name, 'none; a domain that runs under AppArmor or SELinux cannot migrate here');
+  if (model === 'selinux') {
+    const fix = 'Migrate an unimportant domain first, and look for denials with: ausearch -m avc';
+    return warning(name, 'SELinux, with which dwcp is untested', fix);
+  }
+  const rules = host.readText(QEMU_RULES)?.includes('libvirt-qemu.d')
+    ? `${QEMU_RULES}.d/dwcp`
+    : '/etc/apparmor.d/local/abstractions/libvirt-qemu';
+  for (const domain of virsh('list', '--all', '--name').output.split('\n')) {
+    const rule = missingRule(runDirectory, domain);
+    if (rule === null || host.readText(rules)?.includes(rule)) continue;
+    return warning(
+      name,
+      `"${domain}" has too long a name to migrate under AppArmor, unless every host has one more rule`,
+      `mkdir -p ${dirname(rules)} && echo ${shellQuote(rule)} >> ${rules}`,
+    );
+  }
+  return fine(name, "AppArmor; libvirt's own profile allows all that a migration needs");
 }

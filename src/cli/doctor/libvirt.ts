@@ -1,9 +1,8 @@
 /** Checks libvirt, and the settings that it needs in order to migrate through a relay. */
-import { hookFileOf } from '../../hypervisors/libvirt/real/hook.ts';
 import { parsePlaces, placeName } from '../../protocols/relay/place.ts';
 import { type Finding, fine, missing, warning } from './finding.ts';
 import type { DoctorHost } from './host.ts';
-import { probeDomains, QEMU_CONF } from './libvirt-domains.ts';
+import { daemonUnit, probeDomains, QEMU_CONF } from './libvirt-domains.ts';
 
 const DAEMON_CONF = '/etc/libvirt/libvirtd.conf';
 /** libvirt's own defaults. */
@@ -17,8 +16,8 @@ type Conf = ReadonlyMap<string, string>;
 export function probeLibvirt(host: DoctorHost, socket: string): readonly Finding[] {
   const relayArguments = relayCommandLines(host);
   const found = [probeDaemon(host), ...probeDomains(host, socket)];
-  // A host whose agent manages domains needs no relay.
-  if (relayArguments.length === 0 && host.readText(hookFileOf(socket)) !== null) return found;
+  // Only `virsh migrate` needs a relay, so a host without one lacks nothing.
+  if (relayArguments.length === 0) return found;
   found.push(probeRelay(relayArguments));
   if (host.readText(QEMU_CONF) === null && host.access(QEMU_CONF) === 'denied') {
     return [
@@ -55,11 +54,10 @@ function probeDaemon(host: DoctorHost): Finding {
   });
   if (succeeded) return fine('libvirt', `${virsh.output.trim()} answers`);
   const why = errors.trim().split('\n').at(-1) || 'no answer';
-  return missing('libvirt', why, 'systemctl start libvirtd (or virtqemud)', true);
+  return missing('libvirt', why, `systemctl restart ${daemonUnit(host)}`, true);
 }
 
 function probeRelay(args: readonly string[]): Finding {
-  if (args.length === 0) return missing('relay', 'none runs on this host', 'dwcp relay --help');
   const list = (option: string): string => valuesOf(args, option).join(' ') || 'nothing';
   return fine('relay', `forwards ${list('--forward')}; accepts ${list('--accept')}`);
 }

@@ -5,6 +5,7 @@ import type { Finding } from './finding.ts';
 import { probeGuests } from './guests.ts';
 import type { DoctorHost } from './host.ts';
 import { probeLibvirt } from './libvirt.ts';
+import { probeDomains, QEMU_CONF } from './libvirt-domains.ts';
 import { probeMachine } from './machine.ts';
 import { probeMemory } from './memory.ts';
 import { probeNetwork } from './network.ts';
@@ -29,6 +30,7 @@ export function examine(host: DoctorHost, options: ExamineOptions): DoctorReport
     probeDataDirectory(host, options.dataDir),
     ...probeNetwork(host),
     ...probeGuests(host),
+    ...(host.readText(QEMU_CONF) === null ? [] : probeDomains(host, DEFAULT_LIBVIRT_SOCKET)),
   ]);
 }
 

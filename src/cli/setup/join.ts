@@ -2,12 +2,17 @@
 import { existsSync, readFileSync } from 'node:fs';
 import type { AdminClient } from '../../agent/admin-client.ts';
 import type { GroupMember } from '../../api.ts';
+import { hookFileOf } from '../../hypervisors/libvirt/real/hook.ts';
+import { uuidsIn } from '../../hypervisors/libvirt/real/hook-program.ts';
+import { isInstalled } from '../../hypervisors/libvirt/real/installation.ts';
+import { textOf } from '../../hypervisors/qemu/find-process.ts';
 import { replaceFile } from '../../identity/files.ts';
 import { ask } from '../../identity/online/exchange.ts';
 import { decodeToken, type JoinToken, sha256 } from '../../identity/online/token.ts';
+import { DEFAULT_LIBVIRT_SOCKET } from '../../ports/libvirt/daemon.ts';
 import { assert } from '../../util/assert.ts';
 import { DwcpError } from '../../util/errors.ts';
-import { withAgent } from '../agent-connection.ts';
+import { loadConfig, withAgent } from '../agent-connection.ts';
 import { describe } from '../commands/group.ts';
 import { printResult } from '../output.ts';
 import { awaitAgent, canCommit } from '../recovery/await-agent.ts';
@@ -17,6 +22,7 @@ import * as host from './host-files.ts';
 /** Three voters survive the loss of one. More are the operator's choice, but an even number gains nothing. */
 const VOTERS_WANTED = 3;
 const JOIN_WITHIN_MS = 60_000;
+const HOOK_WITHIN_MS = 30_000;
 
 export async function join(text: string, options: host.SetupOptions): Promise<void> {
   const token = decodeToken(text === '-' ? readFileSync(0, 'utf8') : text);
@@ -34,6 +40,7 @@ export async function join(text: string, options: host.SetupOptions): Promise<vo
   await startAgent(config, () => true);
   await enter(config, token);
   const members = await withAgent({ config }, (client) => voteIfNeeded(client, token));
+  await awaitHook(config);
   printResult(options, members, describe(members));
 }
 
@@ -64,6 +71,21 @@ async function enter(config: string, { host: name, address }: JoinToken): Promis
   const what = `"${name}" has not joined within ${JOIN_WITHIN_MS / 1000} s`;
   throw new DwcpError('ERR_DWCP_TIMEOUT', what, {
     hint: 'See "dwcp status" here and on another host, then repeat this command.',
+  });
+}
+
+/** This host may have old definitions of the cluster's domains, which libvirt would start. */
+async function awaitHook(config: string): Promise<void> {
+  const socket = (await loadConfig(config)).libvirt?.socket ?? DEFAULT_LIBVIRT_SOCKET;
+  const isInPlace = async (client: AdminClient): Promise<boolean> => {
+    const guarded = uuidsIn(textOf(hookFileOf(socket)));
+    const vms = await client.definedVms();
+    return vms.every(({ spec }) => spec.kind !== 'libvirt' || guarded.includes(spec.uuid));
+  };
+  if (!isInstalled(socket) || (await awaitAgent({ config }, HOOK_WITHIN_MS, isInPlace))) return;
+  const what = `this host has joined, but its agent has not installed ${hookFileOf(socket)}, so libvirt here could start a second copy of a domain`;
+  throw new DwcpError('ERR_DWCP_TIMEOUT', what, {
+    hint: 'See why with "journalctl -u dwcp", then repeat this command.',
   });
 }
 

@@ -22,7 +22,7 @@ import { PAGE_BYTES } from '../qemu/memory.ts';
 import { attempt, call, outcomeOf, type Steps } from '../steps.ts';
 import { DomainMemory } from './direct/memory.ts';
 import type { OpenDevices } from './direct/outgoing.ts';
-import { DomainDisks, imagesOf } from './disks/source.ts';
+import { DomainDisks, imagesOf, sharedImagesOf } from './disks/source.ts';
 import type { Domain } from './domain.ts';
 import { endJob } from './job.ts';
 import { DomainOutgoing, type SourceDomain } from './outgoing.ts';
@@ -196,6 +196,8 @@ export class DomainGuest implements Guest {
     const { id } = domain;
     // Begin would wait for the job, and keep an abort waiting.
     if (this.#isMigrating || domain.isFrozen()) throw this.#busy();
+    // Without the hook, libvirt could take the shared images away from the destination.
+    if (domain.host.hook.problem) throw domain.host.hook.problem;
     const flags = SOURCE_FLAGS & ~MIGRATE_FLAGS.changeProtection;
     const { xml, cookie } = yield* call<Begun>((done) =>
       domain.ask((libvirt, next) => libvirt.begin(id, flags, next), done),
@@ -219,6 +221,7 @@ export class DomainGuest implements Guest {
     // The log has just accepted this migration, which proves that this host owns the VM.
     yield* this.#takeOver(false);
     if (domain.note.incoming !== undefined) throw this.#busy();
+    domain.changeNote({ sharedImages: sharedImagesOf(options) });
     this.#isMigrating = true;
     const vm: SourceDomain = {
       domain,

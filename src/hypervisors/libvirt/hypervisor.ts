@@ -112,6 +112,7 @@ export class LibvirtHypervisor implements Hypervisor {
 
   #admit({ name, launch }: GuestDescription): AdmittedDomain {
     const { uuid, xml, definition } = readLaunch(launch);
+    if (this.#host.hook.problem) throw this.#host.hook.problem;
     refuseRunning(this.#host, name);
     const admit = (text: string): XmlElement => {
       const root = parseXml(text, "the source's domain XML");

@@ -36,6 +36,7 @@ import type { ArrivingMemory } from '../qemu/direct/arriving.ts';
 import { DevicePipe } from '../qemu/incoming/device-pipe.ts';
 import { attempt, call, outcomeOf, type Steps } from '../steps.ts';
 import { receiveDirectly, withRequestedRam } from './direct/incoming.ts';
+import { sharedImagesOf } from './disks/source.ts';
 import { Domain, referenceOf } from './domain.ts';
 import { DomainGuest } from './guest.ts';
 import { endJob, Job } from './job.ts';
@@ -75,6 +76,7 @@ export function* prepareDomain(
     outgoing: undefined,
     pid: undefined,
     sharedDisks,
+    sharedImages: sharedImagesOf(options.description),
   });
   let socket: StreamSocket | null = null;
   let memory: ArrivingMemory | null = null;

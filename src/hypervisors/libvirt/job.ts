@@ -64,9 +64,12 @@ export function* endJob(host: DomainHost, name: string, job: Job | null): Steps<
 }
 
 export function changeNote(
-  { notes }: DomainHost,
+  { notes, hook }: DomainHost,
   { name, uuid }: DomainId,
   changes: Partial<DomainNote>,
 ): void {
-  notes.write({ ...notes.read(name), ...changes, name, uuid });
+  const note = { ...notes.read(name), ...changes, name, uuid };
+  const { sharedDisks, sharedImages = [] } = note;
+  if (sharedDisks !== undefined) hook.keepOwners(uuid, [...sharedDisks, ...sharedImages]);
+  notes.write(note);
 }

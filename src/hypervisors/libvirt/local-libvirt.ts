@@ -10,7 +10,7 @@ import {
   XML_FLAGS,
 } from '../../ports/libvirt/daemon.ts';
 import { formatXml, parseXml, type XmlElement } from '../../protocols/libvirt/xml.ts';
-import { type Completion, DwcpError } from '../../util/errors.ts';
+import { type Completion, DwcpError, succeeded } from '../../util/errors.ts';
 import { attempt, call, outcomeOf, runSteps, type Steps, sleep } from '../steps.ts';
 
 export interface LocalLibvirtParts extends Pick<LocalLibvirt, 'declareShared'> {
@@ -20,6 +20,8 @@ export interface LocalLibvirtParts extends Pick<LocalLibvirt, 'declareShared'> {
   readonly isPresent: () => boolean;
   /** Whether the domain has a managed save image. */
   readonly isSaved: (name: string) => boolean;
+  /** Whether the domain had a QEMU when libvirt's daemon stopped. */
+  readonly wasActive: (name: string) => boolean;
   readonly attach: (name: string, sharedDisks: readonly string[], done: Completion<Guest>) => void;
   /** Throws unless this host allows what a definition from another host asks for. */
   readonly checkXml: (xml: XmlElement, domain: DomainId) => void;
@@ -53,7 +55,10 @@ export class HostLibvirt implements LocalLibvirt {
   }
 
   read(name: string, done: Completion<LocalDomain | null>): void {
-    const { isSaved } = this.#parts;
+    const { isSaved, wasActive, clock } = this.#parts;
+    // A domain outlives a stopped daemon. With one, the attempt to connect says what is wrong.
+    if (!this.isPresent() && !wasActive(name) && !isSaved(name))
+      return void clock.setTimer(clock.nowUs(), () => done(succeeded(null)));
     this.#run(done, function* (libvirt) {
       const domain = yield* lookup(libvirt, name);
       if (domain === null) return null;

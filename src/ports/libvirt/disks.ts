@@ -9,8 +9,6 @@ import type { DiskSpace } from '../remarks.ts';
 export interface DomainDiskHost extends DiskHost {
   /** The targets of all migrations that are writing disks on this host. */
   readonly reserved: Set<Target>;
-  /** Whether libvirt changes the owners of images, unless a domain exempts them. */
-  changesOwners(): boolean;
   disksOf(pid: number): ProcessDisks;
   /** Absent if all hosts have the same files, and none is ever replaced. */
   readonly contents?: DiskContents;

@@ -2,6 +2,7 @@
 import type { XmlElement } from '../../protocols/libvirt/xml.ts';
 import type { Completion } from '../../util/errors.ts';
 import type { Clock } from '../clock.ts';
+import type { DomainHook } from '../domains.ts';
 import type { GuestReference, IncomingOptions } from '../hypervisor.ts';
 import type { DigestKey } from '../memory.ts';
 import type { Carrier, CarrierOptions } from '../qemu/carrier.ts';
@@ -21,6 +22,7 @@ export type DomainQemu = Omit<
 export interface DomainHost {
   readonly clock: Clock;
   readonly daemon: LibvirtDaemon;
+  readonly hook: HookState;
   readonly notes: DomainNotes;
   readonly streams: DomainStreams;
   readonly ram: DomainRam;
@@ -32,6 +34,14 @@ export interface DomainHost {
   process(id: ProcessId): HostProcess;
   /** Runs `work` after the current call. Unlike a timer, it adds nothing to the downtime. */
   later(work: () => void): void;
+}
+
+export interface HookState extends Pick<DomainHook, 'problem'> {
+  /**
+   * From now on, libvirt leaves the owners of the domain's images in these files and directories
+   * alone when its QEMU ends. Throws when the disk is full.
+   */
+  keepOwners(uuid: string, places: readonly string[]): void;
 }
 
 /** A QEMU or a keeper. Neither is a child that the agent could wait for. */
@@ -59,6 +69,8 @@ export interface DomainReference extends GuestReference {
 export interface DomainNote extends DomainId {
   /** The disks that the operator declared shared. */
   readonly sharedDisks?: readonly string[];
+  /** The images that the last migration took for shared, whether declared or not. */
+  readonly sharedImages?: readonly string[];
   /** The QEMU that the note is about. Absent until Prepare has started it. */
   readonly pid?: number | undefined;
   readonly keeper?: ProcessId | undefined;

@@ -7,53 +7,21 @@ import {
   refuseUnnamed,
 } from '../../../src/protocols/libvirt/disks/checks.ts';
 import { diskFilesOf, disksOf } from '../../../src/protocols/libvirt/disks/domain-disks.ts';
-import {
-  hasDynamicOwnership,
-  refuseRelabelling,
-  relabelledFiles,
-} from '../../../src/protocols/libvirt/disks/ownership.ts';
 import { withImages } from '../../../src/protocols/libvirt/disks/placement.ts';
 import { parseXml, type XmlElement } from '../../../src/protocols/libvirt/xml.ts';
 import { OutgoingDisks, type OutgoingTag } from '../../../src/protocols/qemu/disks/outgoing.ts';
 import { succeeded } from '../../../src/util/errors.ts';
 import { copiedDisk } from '../../disks/images.ts';
 
-const EXEMPT = `<seclabel model='dac' relabel='no'/>`;
 const BASE = `<backingStore type='file'><source file='/i/base'/><backingStore/></backingStore>`;
-const disk = (name: string, more = '', label = ''): string =>
-  `<disk type='file'><source file='/i/${name}'>${label}</source><target dev='${name}'/>${more}</disk>`;
+const disk = (name: string, more = ''): string =>
+  `<disk type='file'><source file='/i/${name}'/><target dev='${name}'/>${more}</disk>`;
 const domain = (disks: string, more = ''): XmlElement =>
   parseXml(`<domain><name>vm</name>${more}<devices>${disks}</devices></domain>`);
 const VDA = { ...copiedDisk({}), name: 'vda', file: '/i/vda', nodeName: 'node' };
 const copying = (changes: Partial<typeof VDA> = {}): DiskTerms => ({
   copied: [{ ...VDA, ...changes }],
   shared: [],
-});
-
-describe("the owner of a domain's images", () => {
-  it('is dynamic unless qemu.conf turns that off', () => {
-    assert.equal(hasDynamicOwnership(''), true);
-    assert.equal(hasDynamicOwnership('#dynamic_ownership = 0\n'), true);
-    assert.equal(hasDynamicOwnership('user = "a"\n dynamic_ownership=0 # shared\n'), false);
-  });
-
-  it('changes for writable disks and NVRAM without an exemption', () => {
-    const disks =
-      disk('a') + disk('b', '', EXEMPT) + disk('c', '<readonly/>') + disk('d', '<shareable/>');
-    assert.deepEqual(relabelledFiles(domain(disks, '<os><nvram>/i/vars</nvram></os>')), [
-      '/i/a',
-      '/i/vars',
-    ]);
-    assert.deepEqual(relabelledFiles(domain(disks, EXEMPT)), []);
-  });
-
-  it('stops a migration only if the image is shared', () => {
-    refuseRelabelling(domain(disk('a')), () => false, 'the source');
-    assert.throws(
-      () => refuseRelabelling(domain(disk('a')), () => true, 'the source'),
-      /\/i\/a to root/,
-    );
-  });
 });
 
 describe("a domain's disks", () => {

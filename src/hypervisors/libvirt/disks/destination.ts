@@ -11,7 +11,6 @@ import type { DiskTerms } from '../../../ports/qemu/disk-terms.ts';
 import type { DiskSpace } from '../../../ports/remarks.ts';
 import { refuseUnnamed } from '../../../protocols/libvirt/disks/checks.ts';
 import { diskFilesOf } from '../../../protocols/libvirt/disks/domain-disks.ts';
-import { refuseRelabelling } from '../../../protocols/libvirt/disks/ownership.ts';
 import { withImages } from '../../../protocols/libvirt/disks/placement.ts';
 import type { XmlElement } from '../../../protocols/libvirt/xml.ts';
 import { refuseStale } from '../../../protocols/qemu/disks/records.ts';
@@ -19,7 +18,6 @@ import type { Completion } from '../../../util/errors.ts';
 import { concernsDestination, readDiskTerms } from '../../qemu/disk-terms.ts';
 import { type PreparationParts, prepareWithDisks } from '../../qemu/disks/prepare-incoming.ts';
 import { call, runSteps, type Steps } from '../../steps.ts';
-import { isSharedBy } from './source.ts';
 
 export interface ArrivingDisks {
   readonly host: DomainDiskHost;
@@ -77,7 +75,6 @@ export function refuseStaleDisks(records: RecordedImages, domain: XmlElement): v
 
 function checkTerms({ host, domain, allow }: ArrivingDisks, terms: DiskTerms): void {
   refuseUnnamed(domain, terms);
-  if (host.changesOwners()) refuseRelabelling(domain, isSharedBy(terms), 'the destination');
   const chosen = terms.copied.flatMap(({ file: sourceFile, target: file, format }) => {
     if (file === null) return [];
     const isDevice = host.files.isDevice(file);

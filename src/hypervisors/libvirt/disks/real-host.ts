@@ -1,9 +1,7 @@
 /** The real implementation of `DomainDiskHost`. */
-import { readFileSync } from 'node:fs';
 import { dirname } from 'node:path';
 import type { DiskContents, DomainDiskHost } from '../../../ports/libvirt/disks.ts';
 import type { Target } from '../../../ports/qemu/disk-images.ts';
-import { hasDynamicOwnership } from '../../../protocols/libvirt/disks/ownership.ts';
 import { RemarkList } from '../../../protocols/migration/remarks.ts';
 import { complete } from '../../../util/promised.ts';
 import { checkTargets } from '../../qemu/disks/check-targets.ts';
@@ -16,8 +14,6 @@ import { commandLine } from '../../qemu/find-process.ts';
 import { drivesIn } from '../../qemu/inventory.ts';
 import { attempt } from '../../steps.ts';
 
-const QEMU_CONF = '/etc/libvirt/qemu.conf';
-
 export function realDomainDiskHost(
   host: ImageHost,
   reserved: Set<Target> = new Set(),
@@ -25,18 +21,11 @@ export function realDomainDiskHost(
   return {
     ...realDiskHost(host),
     reserved,
-    changesOwners,
     disksOf: (pid) => realProcessDisks(pid, privateDirectoryOf(pid)),
     contents: CONTENTS,
     checkTargets: (description, done) =>
       complete(() => checkTargets(host.dataDir, description, [...reserved], true), done),
   };
-}
-
-/** libvirt's default applies if the file cannot be read. */
-export function changesOwners(): boolean {
-  const conf = attempt(() => readFileSync(QEMU_CONF, 'utf8'));
-  return hasDynamicOwnership(conf.ok ? conf.value : '');
 }
 
 /** The one directory in which a confined QEMU may create sockets. libvirt removes it with the domain. */

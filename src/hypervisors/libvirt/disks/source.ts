@@ -19,8 +19,8 @@ import {
   type DomainDisk,
   diskFilesOf,
   disksOf,
+  nvramFilesOf,
 } from '../../../protocols/libvirt/disks/domain-disks.ts';
-import { refuseRelabelling, relabelledFiles } from '../../../protocols/libvirt/disks/ownership.ts';
 import type { XmlElement } from '../../../protocols/libvirt/xml.ts';
 import type { OpenImage } from '../../../protocols/ownership/history/types.ts';
 import { ask } from '../../../protocols/qemu/dialogue.ts';
@@ -28,7 +28,7 @@ import { nodesIn } from '../../../protocols/qemu/disks/block-nodes.ts';
 import { imageFile } from '../../../protocols/qemu/disks/image-names.ts';
 import type { Completion } from '../../../util/errors.ts';
 import type { DriveDefinition } from '../../qemu/definition.ts';
-import { NO_DISKS, toldDisk } from '../../qemu/disk-terms.ts';
+import { NO_DISKS, readDiskTerms, toldDisk } from '../../qemu/disk-terms.ts';
 import { findDisks } from '../../qemu/disks/find-disks.ts';
 import { GuestDisks } from '../../qemu/disks/guest-disks.ts';
 import { drivesIn } from '../../qemu/inventory.ts';
@@ -79,7 +79,6 @@ export class DomainDisks extends GuestDisks {
     refuseLeftBehind(domain, terms);
     if (terms.copied.length > 0)
       refuseCheckpoints(terms, nodesIn(yield* talk(monitor, ask('query-named-block-nodes'))));
-    if (host.changesOwners()) refuseRelabelling(domain, isSharedBy(terms), 'the source');
     const { contents } = host;
     const files =
       contents &&
@@ -107,12 +106,12 @@ export function imagesOf(domain: XmlElement, places: readonly string[]): readonl
   });
 }
 
-export function isSharedBy({ shared }: DiskTerms): (file: string) => boolean {
-  return (file) => shared.some((disk) => disk.file === file);
+export function sharedImagesOf(migration: GuestDescription | OutgoingOptions): readonly string[] {
+  return readDiskTerms(migration).shared.map(({ file }) => file);
 }
 
 function declaredFiles(domain: XmlElement, places: readonly string[]): readonly string[] {
-  const files = new Set([...diskFilesOf(domain), ...relabelledFiles(domain)]);
+  const files = new Set([...diskFilesOf(domain), ...nvramFilesOf(domain)]);
   return [...files].filter((file) => isDeclaredShared(file, places));
 }
 

@@ -1,4 +1,5 @@
 /** The real libvirtd, by its RPC on a unix socket. The numbers are those of remote_protocol.x. */
+import { existsSync } from 'node:fs';
 import { connect, type Socket } from 'node:net';
 import type {
   DomainId,
@@ -9,6 +10,7 @@ import type {
   Phase,
 } from '../../../ports/libvirt/daemon.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../../util/errors.ts';
+import { socketsFor } from './installation.ts';
 import { startKeeper } from './keeper.ts';
 import { type Call, RpcChannel } from './rpc.ts';
 import {
@@ -72,19 +74,30 @@ const PAUSED_BY: Readonly<Record<number, DomainState['pausedBy']>> = {
 
 export function libvirtDaemon(path: string): LibvirtDaemon {
   return {
-    connect(done) {
-      const socket = connect(path);
-      const refuse = (error: Error): void => done(failed(unreachable(path, error)));
-      socket.once('error', refuse).once('connect', () => {
-        socket.off('error', refuse);
-        const channel = new RpcChannel(socket);
-        open(channel, (opened) => {
-          if (!opened.ok) channel.close();
-          done(opened.ok ? succeeded(connectionOn(channel, socket)) : opened);
-        });
-      });
-    },
+    connect: (done) => connectToFirst(socketsFor(path).filter(existsSync), path, done),
   };
+}
+
+/** A daemon that no longer runs may have left its socket behind. */
+function connectToFirst(
+  paths: readonly string[],
+  configured: string,
+  done: Completion<LibvirtConnection>,
+): void {
+  const [path = configured, ...others] = paths;
+  const socket = connect(path);
+  const refuse = (error: Error): void =>
+    others.length > 0
+      ? connectToFirst(others, configured, done)
+      : done(failed(unreachable(path, error)));
+  socket.once('error', refuse).once('connect', () => {
+    socket.off('error', refuse);
+    const channel = new RpcChannel(socket);
+    open(channel, (opened) => {
+      if (!opened.ok) channel.close();
+      done(opened.ok ? succeeded(connectionOn(channel, socket)) : opened);
+    });
+  });
 }
 
 function open(channel: RpcChannel, done: Completion<void>): void {

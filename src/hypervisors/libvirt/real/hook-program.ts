@@ -4,6 +4,7 @@
  */
 import { MIGRATION_ELEMENT } from '../../../protocols/libvirt/hook.ts';
 import { shellQuote } from '../../../util/input/name.ts';
+import { OWNER_FUNCTIONS } from './hook-owners.ts';
 
 export const UUID: RegExp = /^[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}$/;
 export const QUESTIONS = 'questions';
@@ -15,23 +16,30 @@ const ANSWER_WITHIN_S = 30;
 export function hookProgram(directory: string, uuids: readonly string[]): string {
   return `#!/bin/sh
 # Written by the dwcp agent, which overwrites any change. It keeps libvirt from starting a second
-# copy of these domains of the cluster, and leaves all others alone.
+# copy of these domains of the cluster, and from giving their shared images to root. It leaves
+# all other domains alone.
 managed='
 ${uuids.filter((uuid) => UUID.test(uuid)).join('\n')}
 '
 pipes=${shellQuote(directory)}
 
+${OWNER_FUNCTIONS}
+
 # Every start and incoming migration passes "prepare". Failing "reconnect" would kill a running VM.
-[ "$2" = prepare ] || [ "$2" = migrate ] || exit 0
+case $2 in prepare | migrate | stopped | release) ;; *) exit 0 ;; esac
 PATH=/usr/bin:/bin uuid= migration=- answer=
 while IFS= read -r line; do
   case $line in
     '  <uuid>'*) [ "$uuid" ] || { uuid=\${line#*>}; uuid=\${uuid%<*}; } ;;
     *'</${MIGRATION_ELEMENT}>'*) migration=\${line%%</${MIGRATION_ELEMENT}>*}; migration=\${migration##*>} ;;
-    '  <devices>') break ;;
+    '  <os'[' >']* | '  <devices>') break ;;
   esac
 done
+# Not in the data directory, whose disk may be full. A libvirtd that was killed sends no "release".
+protected=\${0%/etc/libvirt/*}/run/libvirt/dwcp-$uuid.protected
+case $2 in prepare | release) end_protection ;; esac
 case $managed in *"\${uuid:-none}"*) ;; *) exit 0 ;; esac
+case $2 in stopped) protect_owners; exit 0 ;; release) exit 0 ;; esac
 case $migration in '' | *' '*) migration=- ;; esac
 if [ "$2" = migrate ]; then
   # A refusal in "prepare" could make libvirt delete the TPM state.
@@ -50,7 +58,7 @@ if mkfifo -m 600 "$pipes/$$" 2>/dev/null; then
   rm -f "$pipes/$$"
 fi
 [ "$answer" = ${ALLOW} ] && exit 0
-printf 'dwcp: %s\\n' "\${answer:-the agent does not answer, so \\"$1\\" may be running on another host. Start the agent.}" >&2
+printf 'dwcp: %s\\n' "\${answer:-the agent does not answer, so \\"$1\\" may be running on another host. Start the agent. If dwcp was removed and the domain runs nowhere else, delete $0.}" >&2
 exit 1
 `;
 }

@@ -4,61 +4,76 @@ import * as fs from 'node:fs';
 import { Socket } from 'node:net';
 import { dirname, join, resolve } from 'node:path';
 import { createInterface } from 'node:readline';
+import { setTimeout as sleep } from 'node:timers/promises';
 import type { DomainHook, HookQuestion } from '../../../ports/domains.ts';
+import type { LibvirtConnection, LibvirtDaemon } from '../../../ports/libvirt/daemon.ts';
+import type { HookState } from '../../../ports/libvirt/host.ts';
 import { type Completion, DwcpError, type Outcome } from '../../../util/errors.ts';
-import { complete } from '../../../util/promised.ts';
+import { complete, promised } from '../../../util/promised.ts';
 import { textOf } from '../../qemu/find-process.ts';
+import { SHARED_PLACES } from './hook-owners.ts';
 import { ALLOW, hookProgram, QUESTIONS, uuidsIn } from './hook-program.ts';
+import { daemonPids, isInstalled, rootOf } from './installation.ts';
 
 type Answer = (question: HookQuestion, done: Completion<void>) => void;
 
-const { O_RDWR, O_WRONLY, O_NONBLOCK } = fs.constants;
-const DAEMONS = ['libvirtd', 'virtqemud'];
-
-/**
- * The root directory of the libvirt that listens on `socket`: empty, unless it lives in a container
- * or another mount namespace.
- */
-export function rootOf(socket: string): string {
-  return /^(.*?)(?:\/var)?\/run\/libvirt\/[^/]+$/.exec(socket)?.[1] ?? '';
-}
+const { O_RDWR, O_WRONLY, O_NONBLOCK, S_IXUSR } = fs.constants;
+/** A copy of the hook's list, from which a deleted hook is restored without a quorum. */
+const GUARDED = 'guarded';
+const DAEMON_ANSWERS_WITHIN_MS = 10_000;
 
 export function hookFileOf(socket: string): string {
   return `${rootOf(socket)}/etc/libvirt/hooks/qemu.d/dwcp`;
 }
 
-export class RealHook implements DomainHook {
+export class RealHook implements DomainHook, HookState {
+  problem: DwcpError | null = null;
   readonly #socket: string;
+  readonly #daemon: LibvirtDaemon;
   readonly #file: string;
   readonly #pipes: string;
   #answer: Answer | null = null;
   #questions: Socket | null = null;
+  #reloading: Promise<void> | null = null;
 
-  constructor(socket: string, dataDir: string) {
+  constructor(socket: string, dataDir: string, daemon: LibvirtDaemon) {
     this.#socket = socket;
+    this.#daemon = daemon;
     this.#file = hookFileOf(socket);
     this.#pipes = resolve(dataDir, 'hook');
   }
 
   guarded(): readonly string[] {
-    return this.#isOurs() ? uuidsIn(textOf(this.#file)) : [];
+    return uuidsIn(textOf(this.#isOurs() ? this.#file : join(this.#pipes, GUARDED)));
   }
 
   guard(uuids: readonly string[], done: Completion<void>): void {
     complete(async () => {
       try {
-        if (fs.existsSync(this.#socket) || this.#isOurs()) this.#install(uuids);
+        if (isInstalled(this.#socket) || this.#isOurs()) await this.#install(uuids);
+        this.problem = null;
       } catch (cause) {
         const what = `cannot install libvirt's hook ${this.#file}: ${(cause as Error).message}`;
-        const hint = 'Run the agent as root on every host with libvirt.';
-        throw new DwcpError('ERR_DWCP_STORAGE', what, { hint, cause });
+        const hint = 'Run the agent as root on every host with libvirt. See: dwcp doctor --libvirt';
+        this.problem = new DwcpError('ERR_DWCP_STORAGE', what, { hint, cause });
+        throw this.problem;
       }
     }, done);
   }
 
+  keepOwners(uuid: string, places: readonly string[]): void {
+    const file = join(this.#pipes, SHARED_PLACES, uuid);
+    const text = places.map((place) => `${place.replace(/\/*$/, '/')}\n`).join('');
+    if (textOf(file) === text) return;
+    fs.mkdirSync(dirname(file), { recursive: true, mode: 0o700 });
+    fs.writeFileSync(`${file}.new`, text);
+    fs.renameSync(`${file}.new`, file);
+  }
+
   serve(answer: Answer): () => void {
     this.#answer = answer;
-    if (this.#isOurs()) this.guard(this.guarded(), () => {});
+    const uuids = this.guarded();
+    if (uuids.length > 0 || this.#isOurs()) this.guard(uuids, () => {});
     return () => {
       this.#answer = null;
       this.#questions?.destroy();
@@ -71,15 +86,24 @@ export class RealHook implements DomainHook {
     return program.includes(`pipes='${this.#pipes.replaceAll("'", "'\\''")}'\n`);
   }
 
-  #install(uuids: readonly string[]): void {
+  async #install(uuids: readonly string[]): Promise<void> {
+    fs.mkdirSync(this.#pipes, { recursive: true, mode: 0o700 });
     this.#listen();
-    const [before, program] = [textOf(this.#file), hookProgram(this.#pipes, uuids)];
+    // libvirt ignores a hook that is not executable.
+    const mode = fs.statSync(this.#file, { throwIfNoEntry: false })?.mode ?? 0;
+    const before = mode & S_IXUSR ? textOf(this.#file) : '';
+    const program = hookProgram(this.#pipes, uuids);
     const reloaded = join(this.#pipes, 'reloaded');
     if (before === '') fs.rmSync(reloaded, { force: true });
-    if (before !== program) this.#write(program);
+    if (before !== program) {
+      this.#write(program);
+      fs.writeFileSync(join(this.#pipes, GUARDED), uuids.join('\n'));
+      for (const released of uuidsIn(before).filter((uuid) => !uuids.includes(uuid)))
+        fs.rmSync(join(this.#pipes, SHARED_PLACES, released), { force: true });
+    }
     // The file makes up for a crash between the first installation and the reload.
     if (fs.existsSync(reloaded)) return;
-    this.#reloadDaemon();
+    if (daemonPids(this.#socket).length > 0) await Promise.race([this.#reload(), unanswered()]);
     fs.writeFileSync(reloaded, '');
   }
 
@@ -95,18 +119,25 @@ export class RealHook implements DomainHook {
     fs.closeSync(descriptor);
   }
 
-  /** libvirt looks for hooks only when it starts or reloads. */
-  #reloadDaemon(): void {
-    for (const daemon of DAEMONS) {
-      const pid = Number(textOf(`${rootOf(this.#socket)}/run/${daemon}.pid`));
-      if (textOf(`/proc/${pid}/comm`).trim() === daemon) return void process.kill(pid, 'SIGHUP');
-    }
+  /**
+   * libvirt looks for hooks only when it starts or reloads. A daemon that is still starting ignores
+   * the signal, so this first waits until it answers.
+   */
+  #reload(): Promise<void> {
+    this.#reloading ??= promised<LibvirtConnection>((done) => this.#daemon.connect(done))
+      .then((connection) => {
+        connection.close();
+        for (const pid of daemonPids(this.#socket)) process.kill(pid, 'SIGHUP');
+      })
+      .finally(() => {
+        this.#reloading = null;
+      });
+    return this.#reloading;
   }
 
   #listen(): void {
     if (this.#questions !== null || this.#answer === null) return;
     const path = join(this.#pipes, QUESTIONS);
-    fs.mkdirSync(this.#pipes, { recursive: true, mode: 0o700 });
     if (!fs.existsSync(path)) execFileSync('mkfifo', ['-m', '600', path]);
     // Opened for writing too, so that the pipe does not end with each hook.
     const fd = fs.openSync(path, O_RDWR | O_NONBLOCK);
@@ -129,6 +160,11 @@ export class RealHook implements DomainHook {
       fs.write(fd, `${lineOf(outcome)}\n`, () => fs.close(fd, () => {}));
     });
   }
+}
+
+async function unanswered(): Promise<never> {
+  await sleep(DAEMON_ANSWERS_WITHIN_MS, undefined, { ref: false });
+  throw new Error('libvirt does not answer, so it cannot be told to load the hook');
 }
 
 function lineOf(outcome: Outcome<void>): string {

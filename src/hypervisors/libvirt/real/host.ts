@@ -28,6 +28,7 @@ import { attempt } from '../../steps.ts';
 import { ThreadThrottle } from '../../thread-throttle.ts';
 import { realDomainDiskHost } from '../disks/real-host.ts';
 import { libvirtDaemon } from './daemon.ts';
+import { RealHook } from './hook.ts';
 import { peerXmlCheck } from './peer-xml.ts';
 import { realDomainRam } from './ram.ts';
 import { realStreams } from './streams.ts';
@@ -39,13 +40,15 @@ export interface RealHostOptions extends QemuSettings {
   readonly libvirt?: LibvirtSettings | undefined;
 }
 
-export function realDomainHost(options: RealHostOptions): DomainHost {
+export function realDomainHost(options: RealHostOptions): DomainHost & { readonly hook: RealHook } {
   const { dataDir, libvirt, qemu = DEFAULT_QEMU, directUnderKvm = DIRECT_UNDER_KVM } = options;
   const socket = libvirt?.socket ?? DEFAULT_LIBVIRT_SOCKET;
   const runDirectory = dirname(socket);
+  const daemon = libvirtDaemon(socket);
   return {
     clock: systemClock(),
-    daemon: libvirtDaemon(socket),
+    daemon,
+    hook: new RealHook(socket, dataDir, daemon),
     notes: notesIn(join(dataDir, 'domains')),
     streams: realStreams(runDirectory),
     ram: realDomainRam(directUnderKvm),

@@ -8,11 +8,11 @@ import { complete } from '../../../util/promised.ts';
 import { ImageRecords } from '../../qemu/disks/images/records.ts';
 import { refuseStaleDisks } from '../disks/destination.ts';
 import { HostLibvirt, type LocalLibvirtParts } from '../local-libvirt.ts';
-import { RealHook, rootOf } from './hook.ts';
+import { hasSocket, rootOf } from './installation.ts';
 import { refuseUnknownOverlays } from './overlays.ts';
 
 export function hasLibvirt(settings: LibvirtSettings | undefined): boolean {
-  return existsSync(settings?.socket ?? DEFAULT_LIBVIRT_SOCKET);
+  return hasSocket(settings?.socket ?? DEFAULT_LIBVIRT_SOCKET);
 }
 
 export function realLocalLibvirt(
@@ -20,14 +20,14 @@ export function realLocalLibvirt(
     dataDir,
     libvirt,
   }: { readonly dataDir: string; readonly libvirt?: LibvirtSettings | undefined },
-  driver: Pick<LocalLibvirtParts, 'clock' | 'daemon' | 'attach' | 'declareShared' | 'checkXml'>,
+  driver: Omit<LocalLibvirtParts, 'isPresent' | 'isSaved' | 'wasActive' | 'checkFiles'>,
 ): LocalLibvirt {
   const socket = libvirt?.socket ?? DEFAULT_LIBVIRT_SOCKET;
   return new HostLibvirt({
     ...driver,
-    hook: new RealHook(socket, dataDir),
     isPresent: () => hasLibvirt(libvirt),
     isSaved: (name) => existsSync(`${rootOf(socket)}/var/lib/libvirt/qemu/save/${name}.save`),
+    wasActive: (name) => existsSync(`${rootOf(socket)}/run/libvirt/qemu/${name}.xml`),
     checkFiles: (name, spec, done) =>
       complete(async () => {
         refuseStaleDisks(new ImageRecords(dataDir), parseXml(spec.xml));

@@ -31,7 +31,7 @@ import {
 } from '../../../protocols/libvirt/xml.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { textOf } from '../../qemu/find-process.ts';
-import { rootOf } from './hook.ts';
+import { rootOf } from './installation.ts';
 
 /** libvirt's own limit. */
 const CHAIN_LENGTH_MAX = 200;

@@ -39,6 +39,10 @@ export function diskFilesOf(domain: XmlElement, except: readonly string[] = []):
   });
 }
 
+export function nvramFilesOf(domain: XmlElement): readonly string[] {
+  return findAll(domain, 'os/nvram').flatMap((nvram) => fileOf(nvram) ?? (nvram.text.trim() || []));
+}
+
 /** The path in the `<source>` of a disk, a backing store or an NVRAM. */
 export function fileOf(layer: XmlElement): string | null {
   return (

@@ -86,6 +86,7 @@ export class HostDomains {
   check(vm: string, spec: DomainSpec): DwcpError | null {
     const { self, ports } = this.#parts;
     if (!ports.domains?.isPresent()) return noLibvirt(self);
+    if (ports.domains.hook.problem) return ports.domains.hook.problem;
     return this.homeOf(vm, spec) === self ? null : ports.domains.check(vm, spec);
   }
 
@@ -140,7 +141,7 @@ export class HostDomains {
 
   #read(vm: string, answer: Completion<VmInput>): void {
     const libvirt = this.#parts.ports.domains;
-    if (!libvirt?.isPresent()) return answer(succeeded({ type: 'domainRead', domain: null }));
+    if (libvirt === undefined) return answer(succeeded({ type: 'domainRead', domain: null }));
     libvirt.read(vm, (read) => {
       answer(read.ok ? succeeded({ type: 'domainRead', domain: read.value }) : read);
     });
@@ -227,9 +228,13 @@ function loggedDomain(definition: Definition | null): LoggedDomain | null {
 }
 
 export function noLibvirt(host: string): DwcpError {
-  return new DwcpError('ERR_DWCP_UNSUPPORTED', `"${host}" has no libvirt: its socket is missing`, {
-    hint: 'Start libvirtd, or set libvirt.socket in agent.yaml. See: dwcp doctor --libvirt',
-  });
+  return new DwcpError(
+    'ERR_DWCP_UNSUPPORTED',
+    `"${host}" has no running libvirt: its socket is missing`,
+    {
+      hint: 'Start libvirtd or virtqemud, or set libvirt.socket in agent.yaml. See: dwcp doctor --libvirt',
+    },
+  );
 }
 
 function moved(vm: string): DwcpError {

@@ -1,0 +1,51 @@
+/**
+ * The part of the hook that keeps libvirt from taking back a shared image.
+ *
+ * When a QEMU ends, libvirt gives its images to root. By then the VM may run on another host, whose
+ * writes to network storage would fail. A running domain's XML cannot be changed to prevent that.
+ * But libvirt does it between the hook's steps "stopped" and "release", and skips a file on a
+ * read-only mount. So the hook mounts each shared image read-only for that moment, on this host only.
+ */
+
+/** Has a file for each UUID, with the files and directories that are shared. Each ends in a slash. */
+export const SHARED_PLACES = 'shared';
+
+/** Shell functions. They use `$pipes`, `$uuid` and `$protected`, and read the rest of the domain's XML. */
+export const OWNER_FUNCTIONS: string = String.raw`# The NVRAM and the top image of each disk. libvirt leaves read-only and shareable disks alone.
+written_files() {
+  sed -n -E "
+    s/^    <nvram[^>]*>(.+)<\/nvram>/\1/p
+    /^    <(disk|nvram)[ >]|^      <(readonly|shareable)\/>/ { z; h; }
+    /^      <source file='/ { s/^[^']*'([^']*)'.*/\1/; h; }
+    /^    <\/(disk|nvram)>/ { g; /./p; }" |
+    sed "s/&lt;/</g; s/&gt;/>/g; s/&quot;/\"/g; s/&apos;/'/g; s/&amp;/\&/g"
+}
+
+is_shared() {
+  while IFS= read -r place; do
+    case $1/ in "$place"*) return 0 ;; esac
+  done < "$pipes/${SHARED_PLACES}/$uuid"
+  return 1
+}
+
+protect_owners() {
+  [ -s "$pipes/${SHARED_PLACES}/$uuid" ] || return
+  written_files | while IFS= read -r file; do
+    is_shared "$file" && [ -f "$file" ] && [ -w "$file" ] || continue
+    # libvirt counts the users of an image, and will miss this one's end. This makes it count afresh.
+    for driver in dac selinux; do
+      setfattr -x "trusted.libvirt.security.timestamp_$driver" "$file" 2>/dev/null
+    done
+    printf '%s %s\n' "$(stat -L -c %u:%g "$file")" "$file" >> "$protected" &&
+      mount --bind -o ro "$file" "$file"
+  done
+}
+
+end_protection() {
+  [ -e "$protected" ] || return
+  while IFS=' ' read -r owner file; do
+    # Where the hook may not mount, it can only undo libvirt's change.
+    if [ -w "$file" ]; then chown "$owner" "$file"; else umount --lazy "$file"; fi
+  done < "$protected"
+  rm -f "$protected"
+}`;

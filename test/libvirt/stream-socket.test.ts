@@ -1,0 +1,18 @@
+import assert from 'node:assert/strict';
+import { mkdtempSync, rmSync } from 'node:fs';
+import { test } from 'node:test';
+import { missingRule, newStreamSocket } from '../../src/hypervisors/libvirt/real/stream-socket.ts';
+
+test("a stream's socket has a name that libvirt's AppArmor profile grants, and a URI that leads to it", (t) => {
+  // As long as /run/libvirt.
+  const run = mkdtempSync('/tmp/d');
+  t.after(() => rmSync(run, { recursive: true }));
+  for (const name of ['web', 'Büro #1 at 100%', 'n'.repeat(63)]) {
+    const { path, uri } = newStreamSocket(run, name);
+    assert.ok(path.endsWith(`.tunnelmigrate.dest.${name}`) || path.endsWith(`/${name}.pid`), path);
+    assert.equal(decodeURIComponent(new URL(uri).pathname), path);
+    assert.equal(missingRule(run, name), null);
+  }
+  assert.ok(newStreamSocket(run, 'n'.repeat(240)).path.length < 100);
+  assert.equal(missingRule('/run/libvirt', 'n'.repeat(64)), '/run/libvirt/qemu/dwcp/*/stream rw,');
+});
