@@ -9,10 +9,8 @@ shift 2
 umask 022
 read -r outer_pid _ < /proc/self/stat
 
-# "volatile" keeps an unmount from waiting for every dirty page of the machine. It needs a new work directory.
-rm -rf "$directory/work"
 mkdir -p "$directory"/{work,root}
-mount -t overlay -o "volatile,lowerdir=$base,upperdir=$directory/upper,workdir=$directory/work" overlay "$directory/root"
+mount -t overlay -o "lowerdir=$base,upperdir=$directory/upper,workdir=$directory/work" overlay "$directory/root"
 cd "$directory/root"
 while (($# > 0)); do
   if [[ -d $1 ]]; then mkdir -p ".$2"; else touch ".$2"; fi

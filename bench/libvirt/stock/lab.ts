@@ -38,6 +38,8 @@ export interface LabOptions {
   readonly emulated?: readonly string[];
   /** Whether libvirt takes the shared storage for NFS. */
   readonly nfs?: boolean;
+  /** Keeps the hosts' own files on disk and not in memory, as a benchmark must. */
+  readonly onDisk?: boolean;
   /** Default: switch. */
   readonly network?: NetworkKind;
 }
@@ -222,7 +224,7 @@ export class StockLab {
   }
 
   async #createHosts(): Promise<void> {
-    const { release = 13, emulated = [], dwcp, nfs } = this.#options;
+    const { release = 13, emulated = [], dwcp, nfs, onDisk } = this.#options;
     const workspace = createWorkspace();
     this.#cleanUps.push(workspace.remove);
     const network = await startNetwork(this.#options.network ?? 'switch');
@@ -236,8 +238,9 @@ export class StockLab {
     };
     const exchange = common(EXCHANGE);
     const mounts = [common(SHARED), exchange, ...(dwcp === 'checkout' ? CHECKOUT_MOUNTS : [])];
+    const disks = onDisk ? workspace.directory : workspace.inMemory;
     for (const [index, name] of this.#names.entries()) {
-      const [directory, cgroup] = [join(workspace.directory, name), join(workspace.cgroup, name)];
+      const [directory, cgroup] = [join(disks, name), join(workspace.cgroup, name)];
       const plan = { name, number: index + 1, base, directory, cgroup, mounts, network };
       this.hosts.push(new StockHost(plan));
     }

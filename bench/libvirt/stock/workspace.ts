@@ -1,4 +1,4 @@
-/** The directory and the cgroup that hold all files and processes of one lab. */
+/** The directories and the cgroup that hold all files and processes of one lab. */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdirSync, mkdtempSync, readFileSync } from 'node:fs';
@@ -15,6 +15,8 @@ done`;
 
 export interface Workspace {
   readonly directory: string;
+  /** Deleting the thousands of files of an installation from a disk can take a minute. */
+  readonly inMemory: string;
   readonly cgroup: string;
   remove(): Promise<void>;
 }
@@ -28,9 +30,10 @@ export function createWorkspace(): Workspace {
     });
   }
   const directory = mkdtempSync(join(tmpdir(), 'dwcp-lab-'));
+  const inMemory = mkdtempSync('/dev/shm/dwcp-lab-');
   const cgroup = join(hierarchy, basename(directory));
-  const script = `read _ ${REMOVE_CGROUP}; rm -rf --one-file-system "$1"`;
-  const cleaner = spawn('sh', ['-c', script, cgroup, directory], {
+  const script = `read _ ${REMOVE_CGROUP}; rm -rf --one-file-system "$@"`;
+  const cleaner = spawn('sh', ['-c', script, cgroup, directory, inMemory], {
     stdio: ['pipe', 'ignore', 'ignore'],
     detached: true,
   });
@@ -38,6 +41,7 @@ export function createWorkspace(): Workspace {
   mkdirSync(cgroup);
   return {
     directory,
+    inMemory,
     cgroup,
     async remove() {
       cleaner.stdin.end();
