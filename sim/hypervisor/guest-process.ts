@@ -55,6 +55,8 @@ export class GuestProcess implements GuestInstance {
   readonly missingPages: Set<number> = new Set();
   /** An agent has marked the process as a recorded VM. */
   isProtected = false;
+  /** The guest runs a guest of its own, whose virtual APIC is the last page. */
+  isNesting = false;
   readonly #host: SimHost;
   readonly #log: GuestLog;
   /** The percentage of the guest's CPU time that throttling takes away. */
@@ -225,6 +227,8 @@ export class GuestProcess implements GuestInstance {
     if (counter % OPERATIONS_PER_DISK_WRITE === 0) this.block.write(page, first);
     if (counter % OPERATIONS_PER_DISK_READ === 0 && this.missingPages.size === 0)
       this.ram?.beginRead(1 + (first % (memory.pageCount - 1)), draw);
+    if (this.isNesting && this.missingPages.size === 0)
+      this.ram?.writeUntracked(memory.pageCount - 1, counter);
     memory.write(0, COUNTER_WORD, counter);
     const entry = LOG_WORD + (counter % LOG_ENTRIES) * 2;
     memory.write(0, entry, counter);

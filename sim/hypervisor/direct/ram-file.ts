@@ -4,11 +4,8 @@
 import { PAGE_BYTES, SimMemory, SimPageSet } from '../memory.ts';
 
 export class SimRamFile extends SimMemory {
-  /**
-   * The pages filled by finished disk reads. QEMU's dirty log has them, but dwcp's tracker does
-   * not.
-   */
-  readonly readPages: Set<number> = new Set();
+  /** The pages that QEMU's dirty log has, but dwcp's tracker does not. */
+  readonly untrackedPages: Set<number> = new Set();
   readonly #touched = new Uint8Array(this.pageCount);
   #reading: { readonly page: number; readonly value: number } | null = null;
 
@@ -35,9 +32,15 @@ export class SimRamFile extends SimMemory {
   /** Finishes the pending disk read by writing its data to the page. */
   drain(): void {
     if (this.#reading === null) return;
-    this.words[(this.#reading.page * PAGE_BYTES) / 4] = this.#reading.value;
-    this.readPages.add(this.#reading.page);
+    this.writeUntracked(this.#reading.page, this.#reading.value);
     this.#reading = null;
+  }
+
+  /** A write by physical address: a disk's DMA, or the processor's for a nested guest. */
+  writeUntracked(page: number, value: number): void {
+    this.words[(page * PAGE_BYTES) / 4] = value;
+    this.#touched[page] = 1;
+    this.untrackedPages.add(page);
   }
 
   holes(): SimPageSet {

@@ -130,6 +130,14 @@ function otherCommands(qemu: SimQemu): Commands {
   return {
     'announce-self': () => {},
     'query-cpus-fast': () => [{ 'thread-id': qemu.pid + 1 }],
+    'query-kvm': () => ({ enabled: true, present: true }),
+    'query-stats': () => {
+      const stats = [
+        { name: 'nested_run', value: Number(qemu.isNesting) },
+        { name: 'guest_mode', value: false },
+      ];
+      return [{ provider: 'kvm', stats }];
+    },
     'blockdev-set-active': ({ active }) => {
       if (qemu.isOld) throw refusal('The command blockdev-set-active has not been found');
       if (active) takeDisks(qemu);

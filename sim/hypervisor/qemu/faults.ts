@@ -14,6 +14,7 @@ export const QEMU_FAULTS = {
   operatorPause: 'an operator paused a migrating VM',
   slowMemory: 'a QEMU read its memory slowly',
   oldRelease: 'a QEMU was of an old release',
+  nestedGuest: 'a migrating VM started a nested guest',
   fullDisk: 'a note in the run directory could not be written',
 } as const;
 export type QemuFault = keyof typeof QEMU_FAULTS;
@@ -97,6 +98,7 @@ export class QemuFaults {
     if (isArriving && this.#strikes('destinationDeath', 4)) {
       qemu.after(this.#draw(SOON_US), () => this.#kill(qemu));
     }
+    if (qemu.runs && qemu.ram !== null && this.#strikes('nestedGuest', 8)) qemu.isNesting = true;
     if (qemu.runs && this.#strikes('operatorPause', 4)) {
       qemu.after(this.#draw(SOON_US), () => this.#pause(qemu));
     }

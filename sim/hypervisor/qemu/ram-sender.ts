@@ -30,8 +30,8 @@ export class RamSender {
       qemu.catchUp();
       const dirty = new SimPageSet(qemu.memory.pageCount);
       qemu.memory.scan(dirty);
-      for (const page of [...this.left, ...(qemu.ram?.readPages ?? [])]) dirty.add(page);
-      qemu.ram?.readPages.clear();
+      for (const page of [...this.left, ...(qemu.ram?.untrackedPages ?? [])]) dirty.add(page);
+      qemu.ram?.untrackedPages.clear();
       this.left = dirty.sorted();
     }
     this.#passes += 1;

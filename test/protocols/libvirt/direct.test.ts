@@ -19,7 +19,7 @@ const answer = (tag: 'leaveRamOut' | 'perform' | 'round' | 'lastRound', more = {
 
 /** A switchover whose Perform has begun. `next` names the effects of an input, without timers. */
 function performing() {
-  const source = new DirectDomainSource('web');
+  const source = new DirectDomainSource('web', false);
   const next = (input: Input): string[] =>
     source
       .step(input)
@@ -57,7 +57,7 @@ test('the switchover fails if Perform ends before the last pages have arrived', 
 });
 
 test('after an abort, no answer begins Perform', () => {
-  const source = new DirectDomainSource('web');
+  const source = new DirectDomainSource('web', false);
   source.step({ type: 'stopAndCopy' });
   source.step({ type: 'close' });
   assert.deepEqual(source.step(answer('leaveRamOut')), []);

@@ -1,4 +1,5 @@
 /** Plants bugs in the direct path, which the `migration` scenario must find. */
+import { withNestedGuests } from '../nested-guests.ts';
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { HostGuests } from '../../../sim/hypervisor/host-guests.ts';
@@ -62,4 +63,13 @@ test('a source that is frozen before its devices left is caught', () => {
       else execute.call(this, command, args, done);
     };
   planted(SimQemuProcess.prototype, 'execute', frozenAtOnce, finds('devices-left', /vm-q/));
+});
+
+test('a nested guest that starts during a migration, held or not, loses writes unless KVM reports it', () => {
+  const scenario = migrationScenario({ hasSharedRam: true, hasHolds: 'drawn' });
+  withNestedGuests('reported', () => {
+    for (let seed = 1; seed <= 4; seed += 1)
+      assert.equal(simulate(scenario, { seed, ...small }).violation, null);
+  });
+  withNestedGuests('hidden', finds('guest-writes', /vm-q.* another page/));
 });

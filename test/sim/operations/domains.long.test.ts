@@ -2,6 +2,7 @@
  * libvirt's domains in the scenario `operations`. Each story passes on the shipped code, and fails
  * with the named checker once a guard is taken out.
  */
+import { withNestedGuests } from '../nested-guests.ts';
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { libvirtLeftover } from '../../../sim/checkers/operations/domains.ts';
@@ -121,6 +122,18 @@ describe('a domain in the scenario operations', () => {
         qmp.call(this, id, command, turnsOff ? { capabilities: [] } : args, done);
       };
     proves(story, /x-ignore-shared on/, [SimConnection.prototype, 'qmp', leavesOn]);
+  });
+
+  it('stays on its source if it starts a nested guest, and then migrates by the stream', () => {
+    const story: Story = function* ({ op, vm, owner, other }) {
+      for (const expected of [owner, other]) {
+        yield* op.run(owner, { type: 'migrate', vm: vm.name, options: { to: other.name } });
+        yield* op.sleep(1);
+        assert.equal(op.hostOf(vm.name)?.name, expected.name);
+      }
+    };
+    withNestedGuests('reported', () => assert.equal(finding(story), PASSED));
+    withNestedGuests('hidden', () => assert.match(finding(story), /^guest-writes: /));
   });
 
   it('passes seeds with every fault of libvirt, on both data paths', () => {

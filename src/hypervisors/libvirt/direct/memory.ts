@@ -1,4 +1,6 @@
 /** Chooses the data path for a running domain's RAM. */
+import { talk } from '../../qemu/run-dialogue.ts';
+import { checkNestingAtStart, nestingObstacle } from '../../../protocols/qemu/source/nesting.ts';
 import type {
   MemoryPath,
   MigrationRequestOptions,
@@ -43,10 +45,11 @@ export class DomainMemory {
     const { hold = false, sharedRam: gainsSharedRam = false, mayGoDirect = () => true } = wishes;
     if (gainsSharedRam) checkMayGain(domain);
     const shared = ram.find(process.reference.pid);
+    const nesting = yield* talk(process, nestingObstacle());
     const obstacle =
       shared === null
         ? privateRamReason(domain)
-        : (deviceObstacle(domain) ??
+        : (deviceObstacle(domain) ?? nesting ??
           (yield* call<string | null>((done) => ram.obstacle(process, done))));
     const facts = { obstacle, isFlagOn: mayGoDirect, mayPostcopy: false, prepared: null };
     this.#path = chooseDataPath(facts).memory;
@@ -60,7 +63,9 @@ export class DomainMemory {
   }
 
   *openDirect(options: OutgoingOptions, openDevices: OpenDevices): Steps<OutgoingMigration> {
-    const outgoing = new DirectDomainOutgoing(this.#parts, options);
+    const { process } = this.#parts;
+    const mayNest = yield* talk(process, checkNestingAtStart(process.reference.name));
+    const outgoing = new DirectDomainOutgoing(this.#parts, options, mayNest);
     return yield* call<OutgoingMigration>((done) => outgoing.open(openDevices, done));
   }
 }

@@ -54,7 +54,7 @@ export class DirectDomainOutgoing implements OutgoingMigration {
   #onDrained: (() => void) | null = null;
 
   /** Throws if the RAM cannot be tracked. `open` must follow. */
-  constructor(parts: DirectParts, options: OutgoingOptions) {
+  constructor(parts: DirectParts, options: OutgoingOptions, mayNest: boolean) {
     const { ram, clock, process } = parts;
     const { name, pid } = process.reference;
     const offer = readEndpoint(options.endpoint).memory;
@@ -76,7 +76,7 @@ export class DirectDomainOutgoing implements OutgoingMigration {
         onFailure: (error) => this.#runner.send({ type: 'pagesFailed', error }),
       },
     );
-    const machine = new DirectDomainSource(name);
+    const machine = new DirectDomainSource(name, mayNest);
     const perform = (effect: DirectEffect): void => this.#perform(effect);
     this.#runner = new MachineRunner({ machine, process, clock, perform });
   }

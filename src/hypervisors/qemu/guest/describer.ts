@@ -2,6 +2,8 @@
  * Describes a QEMU VM for a migration. It also remembers whether the VM's RAM can be copied
  * directly (shared RAM) or must go through QEMU's migration stream.
  */
+import { talk } from '../run-dialogue.ts';
+import { nestingObstacle } from '../../../protocols/qemu/source/nesting.ts';
 import type {
   GuestDescription,
   MemoryPath,
@@ -60,19 +62,20 @@ export class Describer {
   }
 
   *describe(wishes: MigrationRequestOptions): Steps<GuestDescription> {
-    const { inspector, description } = this.#parts;
+    const { inspector, description, process } = this.#parts;
     const { mayPostcopy = false, mayGoDirect } = wishes;
     const settings = yield* call<MigrationSettings>((done) => this.#settings.original(done));
     const { launch, disks } = yield* call<DescribedLaunch>((done) =>
       inspector.describeLaunch(wishes, done),
     );
     const ram = yield* call<RamProbe>((done) => inspector.probeRam(done));
+    const obstacle = ram.obstacle ?? (yield* talk(process, nestingObstacle()));
     // `mayGoDirect` reads the feature flag that lets dwcp copy the RAM itself, bypassing QEMU's
     // stream. Read the flag at most once and keep the value, so that the migration uses the same
     // method that is announced to the destination here.
     let flag: boolean | undefined;
     const isFlagOn = (): boolean => (flag ??= mayGoDirect?.() ?? true);
-    const found = { obstacle: ram.obstacle, isFlagOn };
+    const found = { obstacle, isFlagOn };
     const { dataPath, reason } = chooseDataPath({ ...found, mayPostcopy, prepared: null }).memory;
     this.#found = { ...found, isFlagOn: () => flag ?? true };
     if (wishes.hold && reason !== null) throw unholdable(description.name, reason);

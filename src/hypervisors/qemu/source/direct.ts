@@ -12,6 +12,7 @@ import type { TrackedRam } from '../../../ports/qemu/guest.ts';
 import {
   type DirectEffect,
   type DirectInput,
+  type DirectOptions,
   DirectSource,
   type DirectTag,
 } from '../../../protocols/qemu/source/direct.ts';
@@ -32,8 +33,8 @@ export class DirectOutgoing implements OutgoingMigration {
    * Takes ownership of `ram`, and closes it even if the constructor throws. `isPeerEmpty` says that
    * the destination's memory is all zeros, so pages that the VM never touched are not sent.
    */
-  constructor(parts: SourceParts, ram: TrackedRam, isPeerEmpty: boolean) {
-    const { vm, options, socketPath, isPausedByOperator, hasDisks } = parts;
+  constructor(parts: SourceParts & Pick<DirectOptions, 'mayNest'>, ram: TrackedRam, isPeerEmpty: boolean) {
+    const { vm, options, socketPath, isPausedByOperator, hasDisks, mayNest } = parts;
     const { transferId, epoch, digestKey, link, profile } = options;
     const { host } = vm.memory;
     const guestName = vm.description.name;
@@ -53,7 +54,7 @@ export class DirectOutgoing implements OutgoingMigration {
       this.#rounds.close();
       throw error;
     }
-    const machine = new DirectSource(guestName, isPausedByOperator, { socketPath, hasDisks });
+    const machine = new DirectSource(guestName, isPausedByOperator, { socketPath, hasDisks, mayNest });
     this.#runner = new SourceRunner(parts, machine, (effect) => this.#perform(effect));
   }
 

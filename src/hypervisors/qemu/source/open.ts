@@ -2,6 +2,7 @@
  * Opens the outgoing migration of a QEMU VM. `chooseDataPath` decides whether dwcp copies the RAM
  * itself or QEMU sends it in its migration stream.
  */
+import { checkNestingAtStart } from '../../../protocols/qemu/source/nesting.ts';
 import type { OutgoingMigration, OutgoingOptions } from '../../../ports/hypervisor.ts';
 import type { MemoryDigests, TrackedRam } from '../../../ports/qemu/guest.ts';
 import type { DedicatedConnection } from '../../../ports/transport.ts';
@@ -153,12 +154,13 @@ function* openStream(
 }
 
 function* openDirect(opening: Opening, isPeerEmpty: boolean): Steps<DirectOutgoing> {
-  const { process, memory } = opening.vm;
+  const { process, memory, description } = opening.vm;
+  const mayNest = yield* talk(process, checkNestingAtStart(description.name));
   yield* talk(process, prepareDirect(opening.hasDisks));
   yield* talk(process, carryBitmaps(bitmapsOf(opening.options), true));
   const parts = yield* takeControl(opening, false);
   const ram = yield* call<TrackedRam>((done) => memory.trackRam(done));
-  return new DirectOutgoing(parts, ram, isPeerEmpty);
+  return new DirectOutgoing({ ...parts, mayNest }, ram, isPeerEmpty);
 }
 
 /**

@@ -6,7 +6,9 @@
  * 2. libvirt's Perform phase begins. QEMU pauses the VM and drains its disks.
  * 3. The last dirty scan. The destination acknowledges the last pages.
  * 4. The device state, after which Perform returns.
+ * 5. The check that no nested guest has run. QEMU may answer nothing earlier in the pause.
  */
+import { nestingError, QUERY_NESTING } from '../../qemu/source/nesting.ts';
 import type { RoundReport } from '../../../ports/hypervisor.ts';
 import { unreachable } from '../../../util/assert.ts';
 import { DwcpError, type Outcome } from '../../../util/errors.ts';
@@ -30,6 +32,7 @@ type Phase =
   | 'endingRound'
   | 'lastRound'
   | 'sendingDevices'
+  | 'checkingNesting'
   | 'copied'
   | 'failed'
   | 'closed';
@@ -42,7 +45,8 @@ const TRANSITIONS: Transitions<Phase> = {
   catchingUp: ['pausing', 'endingRound', ...ENDS],
   endingRound: ['lastRound', ...ENDS],
   lastRound: ['sendingDevices', ...ENDS],
-  sendingDevices: ['copied', ...ENDS],
+  sendingDevices: ['checkingNesting', 'copied', ...ENDS],
+  checkingNesting: ['copied', ...ENDS],
   copied: ['closed'],
   failed: ['closed'],
   closed: [],
@@ -50,7 +54,7 @@ const TRANSITIONS: Transitions<Phase> = {
 
 /** The effects that are answered under their own name. */
 type Work = 'perform' | 'round' | 'lastRound';
-export type DirectTag = ThrottleTag | Work | 'leaveRamOut' | 'catchUp';
+export type DirectTag = ThrottleTag | Work | 'leaveRamOut' | 'catchUp' | 'nesting';
 
 export type DirectInput =
   | { readonly type: 'stopAndCopy' | 'paused' | 'close' }
@@ -68,11 +72,16 @@ const CATCH_UP = { type: 'setTimer', tag: 'catchUp', afterMs: CATCH_UP_AFTER_MS 
 const NO_CATCH_UP = { type: 'cancelTimer', tag: 'catchUp' } as const;
 
 export class DirectDomainSource {
+  readonly #vm: string;
+  readonly #mayNest: boolean;
   readonly #phases: Phases<Phase>;
   readonly #throttle = new VcpuThrottle();
   #lastRound: RoundReport = { sentPages: 0, remainingBytes: 0, elapsedUs: 1, stopped: true };
 
-  constructor(vm: string) {
+  /** `mayNest`: the guest may start a nested guest during the migration. */
+  constructor(vm: string, mayNest: boolean) {
+    this.#vm = vm;
+    this.#mayNest = mayNest;
     this.#phases = new Phases(`the direct migration of "${vm}"`, TRANSITIONS, 'copying');
   }
 
@@ -128,12 +137,23 @@ export class DirectDomainSource {
       case 'lastRound':
         this.#lastRound = outcome.value as RoundReport;
         return this.#enter('sendingDevices', { type: 'releaseDevices' });
+      case 'nesting': {
+        const error = nestingError(this.#vm, outcome.value);
+        return error === null ? this.#copied() : this.#fail(error);
+      }
       default: {
         if (!this.#phases.is('sendingDevices')) return this.#fail(outOfOrder());
         const { staysPaused = false } = outcome.value as RoundReport;
-        return this.#enter('copied', granted('stopAndCopy', { ...this.#lastRound, staysPaused }));
+        this.#lastRound = { ...this.#lastRound, staysPaused };
+        if (!this.#mayNest) return this.#copied();
+        const { command, args } = QUERY_NESTING;
+        return this.#enter('checkingNesting', execute('nesting', command, args));
       }
     }
+  }
+
+  #copied(): Effects {
+    return this.#enter('copied', granted('stopAndCopy', this.#lastRound));
   }
 
   #enter(phase: Phase, ...effects: Effects): Effects {

@@ -3,11 +3,12 @@
  * device state. Any order other than this one loses writes:
  *
  * 1. Pre-copy rounds.
- * 2. QEMU pauses the VM, drains its disks and waits.
+ * 2. QEMU pauses the VM, drains its disks and waits. A guest that has run nested guests fails here.
  * 3. The last dirty scan, and the last pages. The last blocks of copied disks go at the same time.
  * 4. The device state.
  * 5. Freeze the process.
  */
+import { nestingError, QUERY_NESTING } from './nesting.ts';
 import type { RoundReport } from '../../../ports/hypervisor.ts';
 import type { QmpArguments, QmpEvent } from '../../../ports/qemu/process.ts';
 import { unreachable } from '../../../util/assert.ts';
@@ -47,6 +48,7 @@ type Phase =
   | 'leavingRamOut'
   /** QEMU's migration has been started, and has not reached `pre-switchover` yet. */
   | 'pausing'
+  | 'checkingNesting'
   | 'lastRound'
   | 'continuing'
   | 'sendingDevices'
@@ -62,7 +64,8 @@ const TRANSITIONS: Transitions<Phase> = {
   checking: ['notingCause', 'leavingRamOut', ...ENDS],
   notingCause: ['leavingRamOut', ...ENDS],
   leavingRamOut: ['pausing', ...ENDS],
-  pausing: ['lastRound', ...ENDS],
+  pausing: ['checkingNesting', 'lastRound', ...ENDS],
+  checkingNesting: ['lastRound', ...ENDS],
   lastRound: ['continuing', 'sendingDevices', ...ENDS],
   continuing: ['sendingDevices', ...ENDS],
   sendingDevices: ['confirming', 'closed'],
@@ -100,6 +103,8 @@ export interface DirectOptions {
   readonly socketPath: string;
   /** Disks are copied too, so `OutgoingDisks` lets QEMU continue once it has read their last blocks. */
   readonly hasDisks: boolean;
+  /** The guest may start a nested guest during the migration. */
+  readonly mayNest: boolean;
 }
 
 export class DirectSource {
@@ -196,6 +201,10 @@ export class DirectSource {
       case 'leavingRamOut':
         this.#phases.enter('pausing');
         return [execute('migrate', 'migrate', { uri: `unix:${this.#options.socketPath}` })];
+      case 'checkingNesting': {
+        const error = nestingError(this.#vm, answer);
+        return error === null ? this.#beginLastRound() : this.#fail(error);
+      }
       case 'lastRound':
         this.#lastRound = answer as RoundReport;
         return this.#afterSideCheck();
@@ -211,6 +220,11 @@ export class DirectSource {
       default:
         return this.#afterSideCheck();
     }
+  }
+
+  #beginLastRound(): Effects {
+    this.#phases.enter('lastRound');
+    return [this.#checkBeside('checkRamLeftOut'), { type: 'lastRound', tag: 'lastRound' }];
   }
 
   #afterSideCheck(): Effects {
@@ -243,10 +257,9 @@ export class DirectSource {
     if (event.name === 'RESUME') return this.#resumed();
     const status = migrationStatus(event);
     if (status === 'pre-switchover' && this.#phases.is('pausing')) {
-      this.#phases.enter('lastRound');
-      const check = this.#checkBeside('checkRamLeftOut');
+      const next = this.#options.mayNest ? this.#ask('checkingNesting', QUERY_NESTING.command, QUERY_NESTING.args) : this.#beginLastRound();
       // The throttle stays until now, or the VM would dirty more than the last round may carry.
-      return [UNWATCH, ...this.#throttle.lift(), check, { type: 'lastRound', tag: 'lastRound' }];
+      return [UNWATCH, ...this.#throttle.lift(), ...next];
     }
     if (status !== 'failed' && status !== 'cancelled') return [];
     this.#endedAs = status;

@@ -13,7 +13,7 @@ type Direct = Bench<DirectTag, DirectInput>;
 const CHANGED = new DwcpError('ERR_DWCP_GUEST_STATE', 'a disc was changed');
 
 function pausing(hasDisks = false, status = 'running'): Direct {
-  const bench: Direct = new Bench(new DirectSource('vm', false, { socketPath: '/out', hasDisks }));
+  const bench: Direct = new Bench(new DirectSource('vm', false, { socketPath: '/out', hasDisks, mayNest: false }));
   bench.send({ type: 'stopAndCopy' }).status(status);
   bench.answer(status === 'running' ? 'note moving' : 'note own');
   return bench.answer('checkUnchanged').answer('migrate-set-capabilities').answer('migrate');
@@ -69,7 +69,7 @@ test('a QEMU that hangs while it pauses fails the switchover', () => {
 
 function throttled(): Direct {
   const bench: Direct = new Bench(
-    new DirectSource('vm', false, { socketPath: '/out', hasDisks: false }),
+    new DirectSource('vm', false, { socketPath: '/out', hasDisks: false, mayNest: false }),
   );
   const cpus = [{ 'thread-id': 7 }, { 'thread-id': 7 }, { 'thread-id': 'eight' }];
   return bench.send({ type: 'throttle', percent: 25 }).answer('query-cpus-fast', cpus);

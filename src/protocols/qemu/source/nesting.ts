@@ -1,0 +1,95 @@
+/**
+ * Keeps guests that run nested guests off the direct path. While a nested guest runs, the processor
+ * writes pages such as its virtual APIC by physical address, and only KVM's own dirty log sees that.
+ *
+ * KVM has two statistics for each vCPU. `nested_run` counts the entries into nested guests, and
+ * never falls. But it is zero in a new QEMU, even if the vCPU was loaded inside a nested guest, which
+ * only `guest_mode` shows. If both are zero before tracking begins and again in the pause, no nested
+ * guest ran in between.
+ */
+import { DwcpError } from '../../../util/errors.ts';
+import { fieldsOf, listOf } from '../answers.ts';
+import { ask, command, type Dialogue, type QmpCommand } from '../dialogue.ts';
+import { isRefusal } from '../machine.ts';
+
+/** `impossible` includes an emulated CPU, all of whose writes go through QEMU's page tables. */
+type Nesting = 'impossible' | 'unused' | 'used' | 'unknown';
+
+const STATISTICS = ['nested_run', 'guest_mode'];
+
+export const QUERY_NESTING: QmpCommand = command('query-stats', {
+  target: 'vcpu',
+  providers: [{ provider: 'kvm', names: STATISTICS }],
+});
+
+const OBSTACLES: Readonly<Record<Nesting, string | null>> = {
+  impossible: null,
+  unused: null,
+  used: 'it has run nested guests, whose writes only QEMU can track',
+  unknown:
+    'its CPU can run nested guests, and this QEMU does not report whether it does; upgrade to QEMU 7.1, or turn off the CPU features vmx and svm',
+};
+
+/** Says why nested guests rule the direct path out. Null if they do not. */
+export function* nestingObstacle(): Dialogue<string | null> {
+  return OBSTACLES[yield* readNesting()];
+}
+
+/**
+ * The check just before tracking begins. Returns whether the pause must repeat it with
+ * `QUERY_NESTING`, and throws if the direct path is no longer safe.
+ */
+export function* checkNestingAtStart(vm: string): Dialogue<boolean> {
+  const nesting = yield* readNesting();
+  const error = errorOf(vm, nesting);
+  if (error !== null) throw error;
+  return nesting === 'unused';
+}
+
+/** Judges a paused VM's answer to `QUERY_NESTING`. Null if the switchover may go on. */
+export function nestingError(vm: string, answer: unknown): DwcpError | null {
+  return errorOf(vm, nestingIn(answer));
+}
+
+function errorOf(vm: string, nesting: Nesting): DwcpError | null {
+  const obstacle = OBSTACLES[nesting];
+  if (obstacle === null) return null;
+  const what = `"${vm}" can no longer migrate on the direct path: ${obstacle}`;
+  return new DwcpError('ERR_DWCP_GUEST_STATE', what, {
+    hint: "The VM stays on its source. Migrate it again, without --hold, and it takes QEMU's migration stream.",
+  });
+}
+
+function* readNesting(): Dialogue<Nesting> {
+  const accelerator =
+    (yield* askIfKnown(command('query-kvm'))) ?? (yield* askIfKnown(command('query-accelerators')));
+  const { enabled } = fieldsOf(accelerator);
+  if (enabled === false || enabled === 'tcg') return 'impossible';
+  const nesting = nestingIn(yield* askIfKnown(QUERY_NESTING));
+  if (nesting !== 'unknown') return nesting;
+  const path = listOf(yield* ask('query-cpus-fast'))[0]?.['qom-path'];
+  for (const property of ['vmx', 'svm']) {
+    if ((yield* askIfKnown(command('qom-get', { path, property }))) !== false) return 'unknown';
+  }
+  return 'impossible';
+}
+
+function nestingIn(answer: unknown): Nesting {
+  const values = listOf(answer).flatMap(({ stats }) =>
+    STATISTICS.map((wanted) => listOf(stats).find(({ name }) => name === wanted)?.['value']),
+  );
+  if (values.some(Boolean)) return 'used';
+  // Kernels report `guest_mode` as a number or as a boolean.
+  const isZero = (value: unknown): boolean => value === 0 || value === false;
+  return values.length > 0 && values.every(isZero) ? 'unused' : 'unknown';
+}
+
+/** Null if QEMU refuses the command. */
+function* askIfKnown({ command: name, args }: QmpCommand): Dialogue<unknown> {
+  try {
+    return yield* ask(name, args);
+  } catch (error) {
+    if (isRefusal(error)) return null;
+    throw error;
+  }
+}
