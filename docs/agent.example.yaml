@@ -98,6 +98,8 @@ qemu:
 
 libvirt:
   socket: /run/libvirt/libvirt-sock
+  # Domains that migrate to this host get shared RAM, for the direct path.
+  sharedRam: true
   # What a domain from another host may use, besides libvirt's own directories.
   allow:
     paths: []

@@ -43,6 +43,7 @@ import type { RecoveryAnswer, RecoveryOrder } from './admin-recovery.ts';
 import {
   type AgentStatus,
   guestFromWire,
+  migrateRequestToWire,
   migrationFromWire,
   progressFromWire,
   receiptFromWire,
@@ -101,7 +102,7 @@ export class AdminClient {
   }
 
   async checkMove(guest: string, options: MigrateOptions): Promise<MoveCheck> {
-    return moveCheckFromWire(await this.#call(adminMethods.checkMove, { guest, ...options }));
+    return moveCheckFromWire(await this.#call(adminMethods.checkMove, migrateRequestToWire(guest, options)));
   }
 
   async cancel(migrationId: string): Promise<void> {
@@ -255,7 +256,7 @@ export class AdminClient {
   ): Promise<MigrationReceipt> {
     const isHeld = options.hold === true || options.cutoverAt !== undefined;
     const method = isHeld ? adminMethods.migrateHeld : adminMethods.migrate;
-    return this.#follow(method, { guest, ...options }, onProgress);
+    return this.#follow(method, migrateRequestToWire(guest, options), onProgress);
   }
 
   /** Starts a held migration, and resolves once its copy is current. The agent goes on holding it. */
@@ -272,7 +273,7 @@ export class AdminClient {
         resolve(progress);
         leaving.abort();
       };
-      const request = { guest, ...options, hold: true };
+      const request = migrateRequestToWire(guest, { ...options, hold: true });
       this.#follow(adminMethods.migrateHeld, request, look, leaving.signal).then(resolve, reject);
     });
   }

@@ -143,12 +143,17 @@ function ownerFromWire(wire: dwcp.AdminOwner.$Properties): VmOwner {
   };
 }
 
+export function migrateRequestToWire(guest: string, options: MigrateOptions): dwcp.AdminMigrateRequest.$Properties {
+  return { guest, ...options, noSharedRam: options.sharedRam === false };
+}
+
 /** The request's fields have the names of the options; 0, false and empty mean unset. The node checks the values. */
 export function migrateOptionsFromWire(wire: dwcp.AdminMigrateRequest): MigrateOptions {
-  const { guest: _guest, to, diskChoices, overwriteDisks, ...scalars } = wire;
+  const { guest: _guest, to, diskChoices, overwriteDisks, noSharedRam, ...scalars } = wire;
   return {
     to,
     ...Object.fromEntries(Object.entries(scalars).filter(([, value]) => value)),
+    ...(noSharedRam && { sharedRam: false }),
     ...(Object.keys(diskChoices).length === 0 ? {} : { diskChoices, overwriteDisks }),
   };
 }

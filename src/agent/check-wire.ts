@@ -3,11 +3,11 @@ import type { dwcp } from '#wire';
 import type { MoveCheck } from '../api.ts';
 
 export function moveCheckToWire(check: MoveCheck): dwcp.AdminMoveCheck.$Properties {
-  return { ...check, disks: [...check.disks], warnings: [...check.warnings] };
+  return { ...check, disks: [...check.disks], warnings: [...check.warnings], notes: [...(check.notes ?? [])] };
 }
 
 export function moveCheckFromWire(wire: dwcp.AdminMoveCheck): MoveCheck {
-  const { guest, from, to, totalBytes, wouldWait, warnings } = wire;
+  const { guest, from, to, totalBytes, wouldWait, warnings, notes } = wire;
   return {
     guest,
     from,
@@ -26,5 +26,6 @@ export function moveCheckFromWire(wire: dwcp.AdminMoveCheck): MoveCheck {
     dirtyBytesPerSec: wire.dirtyBytesPerSec ?? null,
     totalMs: wire.totalMs ?? null,
     warnings,
+    ...(notes.length > 0 && { notes }),
   };
 }

@@ -283,6 +283,7 @@ export const agentConfigSchema: z.ZodType<AgentConfig> = z.strictObject({
   libvirt: z
     .strictObject({
       socket: of(path).default(DEFAULT_LIBVIRT_SOCKET),
+      sharedRam: of(flag).default(true),
       /** What the XML of a domain from another host may name, besides libvirt's own directories. */
       allow: z
         .strictObject({

@@ -105,6 +105,7 @@ export function describeCheck(check: MoveCheck): string {
     `size    ${formatBytes(check.totalBytes)} before compression${writes}`,
     `time    ${describeTime(check)}`,
     ...(disks.length === 0 ? [] : [`not checked: the VM's devices on ${to}`]),
+    ...(check.notes ?? []),
     ...check.warnings.map((warning) => `warning: ${warning}`),
   ].join('\n');
 }

@@ -39,8 +39,9 @@ export interface MigrateOptions extends DiskCopyOptions {
    */
   readonly verify?: 'after' | 'strict' | 'off';
   /**
-   * Gives a QEMU VM or a libvirt domain shared RAM at its destination, so that its next
-   * migration can take the direct path. Default false.
+   * Whether the VM arrives with shared RAM, so that its next migration can take the direct path.
+   * With true, the migration fails if it cannot. By default a libvirt domain gets it where that
+   * suits the domain and the destination. With false it has the RAM that its definition asks for.
    */
   readonly sharedRam?: boolean;
   /** How pages are encoded and sent. Default `v3`; `v1` is a simple baseline for benchmarks. */
@@ -98,4 +99,6 @@ export interface MoveCheck {
   readonly totalMs: number | null;
   /** What the VM has now, and would not have in the same way at the destination. */
   readonly warnings: readonly string[];
+  /** Facts about the VM at its destination, such as whether it would get shared RAM. */
+  readonly notes?: readonly string[];
 }

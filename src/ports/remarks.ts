@@ -8,6 +8,8 @@ export interface Remarks {
   readonly honoured: readonly string[];
   /** Only in a dry run that would copy disks. */
   readonly diskSpace?: DiskSpace;
+  /** Why the destination turns down the direct path that the source has offered. */
+  readonly streamReason?: string;
 }
 
 /** What a VM's disks would take in the destination's data directory, and what is available there. */

@@ -14,6 +14,7 @@ import { Channel, FEATURE, type Frame, RECORD, record } from '../qemu/stream.ts'
 import { trackWritesInSlices } from '../write-tracker.ts';
 import type { LibvirtMachine } from './host.ts';
 
+const FREE_BYTES = 2 ** 30;
 const CARRIED_US = [10, 5_000] as const;
 
 export function simDomainRam(machine: LibvirtMachine): DomainRam {
@@ -46,7 +47,14 @@ export function simDomainRam(machine: LibvirtMachine): DomainRam {
       return { host, holes: () => ram.holes(), region: new SimRegion(ram) };
     },
     openCarrier: (options, onPaused) => deviceCarrier(guests, options, onPaused),
-    backingDirectory: () => ({ path: '/run/ram', freeBytes: 2 ** 30 }),
+    isMerged: () => guests.host.world.buggify('KSM has merged pages of a domain'),
+    restrict: () => {},
+    offer: () => {
+      const isFull = guests.host.world.buggify("the tmpfs for domains' RAM is full");
+      const directory = { path: '/run/ram', freeBytes: isFull ? 0 : FREE_BYTES };
+      const allowed = { isEnabled: true, directUnderKvm: true, canTrack: true };
+      return { ...allowed, freeMemoryBytes: FREE_BYTES, directory };
+    },
   };
 }
 

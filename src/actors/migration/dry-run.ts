@@ -28,6 +28,7 @@ const ANSWER_WITHIN_US = 25_000_000;
 const LINK_LOOK_US = 100_000;
 
 const spaceSchema = z.object({ neededBytes: z.number().min(0), roomBytes: z.number().min(0) });
+const reasonSchema = z.string().regex(/^[ -~]{1,200}$/);
 
 interface DryRunCommand {
   readonly step: 'begin';
@@ -92,12 +93,13 @@ export class DryRuns {
     if (trouble !== undefined) return this.#end(run, failed(trouble), context);
     const remarks = new HeardRemarks(run.examined.terms.launchJson, peer);
     remarks.hear(envelope);
-    const { refusal, warnings } = remarks;
+    const { refusal, warnings, notes } = remarks;
     if (refusal !== null) return this.#end(run, failed(refusal), context);
     const wouldWait = outcome.value['isFull'] === true || this.#parts.admission.isFull();
     const diskSpace = spaceSchema.safeParse(outcome.value['diskSpace']).data;
-    const told = { wouldWait, warnings, ...(diskSpace && { diskSpace }) };
-    this.#end(run, succeeded({ ...this.#found(run, run.examined), ...told }), context);
+    const told = { wouldWait, warnings, ...(diskSpace && { diskSpace }), ...(notes.length > 0 && { notes }) };
+    const theirReason = reasonSchema.safeParse(outcome.value['streamReason']).data ?? null;
+    this.#end(run, succeeded({ ...this.#found(run, run.examined, theirReason), ...told }), context);
   }
 
   #begin(id: string, command: DryRunCommand, context: NodeContext): void {
@@ -154,17 +156,18 @@ export class DryRuns {
   #found(
     run: DryRun,
     { terms, dirtyBytesPerSec }: Examined,
+    theirReason: string | null,
   ): Omit<MoveCheck, 'wouldWait' | 'warnings'> {
     const { id: from, view, migrationBandwidth } = this.#host;
-    const { to, maxBandwidth = migrationBandwidth, throttlePercentMax = 0 } = run.options;
+    const { to, maxBandwidth = migrationBandwidth } = run.options;
     const rates = [run.linkBytesPerSec, maxBandwidth, view.bandwidth.get(to)];
     const known = rates.flatMap((rate) => (rate ? [rate] : []));
     const bytesPerSec = known.length === 0 ? null : Math.min(...known);
     const { guestName: guest, memoryBytes, maxDowntimeMs, disks = [] } = terms;
     const bytes = bytesOf(terms);
     const dirtied = evenly(dirtyBytesPerSec ?? 0, memoryBytes);
-    const needsStream = run.guest.memory && (terms.allowPostcopy || throttlePercentMax > 0);
-    const memoryReason = run.guest.memory?.reason ?? (needsStream ? NEEDS_STREAM : null);
+    const needsStream = run.guest.memory && terms.allowPostcopy;
+    const memoryReason = run.guest.memory?.reason ?? (needsStream ? NEEDS_STREAM : theirReason);
     return {
       guest,
       from,
@@ -186,7 +189,7 @@ export class DryRuns {
   }
 }
 
-const NEEDS_STREAM = "post-copy and throttling need QEMU's migration stream";
+const NEEDS_STREAM = "post-copy needs QEMU's migration stream";
 
 function examine(
   { id, guest, options }: DryRun,

@@ -25,7 +25,7 @@ interface MigrateCommandOptions extends ConnectionOptions, DiskOptions {
   readonly maxBandwidth?: string;
   readonly verify?: string;
   readonly profile?: string;
-  readonly sharedRam?: true;
+  readonly sharedRam?: boolean;
 }
 
 export function addMigrateCommand(program: Command): void {
@@ -61,7 +61,8 @@ export function addMigrateCommand(program: Command): void {
       '--verify <mode>',
       'compare memory after the switchover (after, the default), during the downtime (strict), or never (off)',
     )
-    .option('--shared-ram', 'arrive with shared RAM, so that the next migration is direct')
+    .option('--shared-ram', 'arrive with shared RAM, so that the next migration is direct, or fail')
+    .option('--no-shared-ram', 'libvirt: arrive without the shared RAM that a domain gets by default')
     .addOption(profileOption());
   addDiskOptions(command);
   addConnectionOptions(command).action(async (vm: string, options: MigrateCommandOptions) => {
@@ -161,7 +162,7 @@ function migrateOptions(options: MigrateCommandOptions): MigrateOptions {
     ...(hold === undefined ? {} : { hold }),
     ...(cutoverAt === undefined ? {} : { cutoverAt: cutoverTime(cutoverAt) }),
     ...(holdInterval === undefined ? {} : { holdIntervalMs }),
-    ...(options.sharedRam ? { sharedRam: true } : {}),
+    ...(options.sharedRam === undefined ? {} : { sharedRam: options.sharedRam }),
   };
 }
 

@@ -15,7 +15,7 @@ import { findAll, parseXml, textAt, type XmlElement } from '../../protocols/libv
 import { protocolViolation } from '../../protocols/migration/errors.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
 import { call, runSteps, type Steps } from '../steps.ts';
-import { withRequestedRam } from './direct/incoming.ts';
+import { RamArrivals } from './direct/incoming.ts';
 import { type ArrivingDisks, checkDisks, receiveDisks } from './disks/destination.ts';
 import { Domain, referenceOf } from './domain.ts';
 import { DomainGuest } from './guest.ts';
@@ -32,9 +32,11 @@ export interface AttachOptions {
 export class LibvirtHypervisor implements Hypervisor {
   readonly kind = 'libvirt';
   readonly #host: DomainHost;
+  readonly #ram: RamArrivals;
 
   constructor(host: DomainHost) {
     this.#host = host;
+    this.#ram = new RamArrivals(host);
   }
 
   /** Takes over an active domain, and leaves its state as it is. */
@@ -93,16 +95,16 @@ export class LibvirtHypervisor implements Hypervisor {
   *#prepare(options: IncomingOptions): Steps<IncomingGuest> {
     const { live, definition } = this.#admit(options.description);
     return yield* receiveDisks(this.#disksOf(live), options, (place) =>
-      prepareDomain(this.#host, options, { live: place(live), definition: place(definition) }),
+      this.#ram.reserving({ live: place(live), definition }, options.description, (ram) => prepareDomain(this.#host, options, place(definition), ram)),
     );
   }
 
   *#check(description: GuestDescription): Steps<Remarks | null> {
     const { live, definition } = this.#admit(description);
-    withRequestedRam({ live, definition }, description, this.#host.ram);
+    const { remarks } = this.#ram.choose({ live, definition }, description);
     (yield* call<LibvirtConnection>((done) => this.#host.daemon.connect(done))).close();
     const diskSpace = yield* checkDisks(this.#disksOf(live), description);
-    return diskSpace === null ? null : { warnings: [], notes: [], honoured: [], diskSpace };
+    return diskSpace === null ? remarks : { ...remarks, diskSpace };
   }
 
   #disksOf(domain: XmlElement): ArrivingDisks {

@@ -2,6 +2,7 @@
  * The destination side of a domain's migration. libvirt starts the destination QEMU in Prepare, and
  * its job keeps that QEMU paused until Finish, which `DomainGuest` sends after the commit.
  */
+import type { Remarks } from '../../ports/remarks.ts';
 import type { Timer } from '../../ports/clock.ts';
 import type {
   Guest,
@@ -35,8 +36,8 @@ import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../
 import type { ArrivingMemory } from '../qemu/direct/arriving.ts';
 import { DevicePipe } from '../qemu/incoming/device-pipe.ts';
 import { attempt, call, outcomeOf, type Steps } from '../steps.ts';
-import { receiveDirectly, withRequestedRam } from './direct/incoming.ts';
 import { sharedImagesOf } from './disks/source.ts';
+import { type ChosenRam, receiveDirectly } from './direct/incoming.ts';
 import { Domain, referenceOf } from './domain.ts';
 import { DomainGuest } from './guest.ts';
 import { endJob, Job } from './job.ts';
@@ -55,22 +56,23 @@ interface Prepared {
   /** Null if the RAM comes in QEMU's stream. */
   readonly memory: ArrivingMemory | null;
   readonly cookie: string;
+  readonly remarks: Remarks;
 }
 
 export function* prepareDomain(
   host: DomainHost,
   options: IncomingOptions,
-  admitted: AdmittedDomain,
+  definition: XmlElement,
+  { live, change, remarks }: ChosenRam,
 ): Steps<DomainIncoming> {
   const { name, launch } = options.description;
   const { uuid, cookie: theirs, declaredShared: sharedDisks } = readLaunch(launch);
   const cookie = allowedCookie(theirs);
   // Another domain of this name may have started while the disks were being prepared.
   refuseRunning(host, name);
-  const live = withRequestedRam(admitted, options.description, host.ram);
   yield* endJob(host, name, null);
   const id = { name, uuid };
-  const incoming = { definition: formatXml(admitted.definition), isFinishing: false };
+  const incoming = { definition: formatXml(definition), isFinishing: false };
   const job = yield* Job.open(host, id, {
     incoming,
     outgoing: undefined,
@@ -95,8 +97,9 @@ export function* prepareDomain(
     const domain = new Domain(host, referenceOf(id, qemu, baseMemoryBytes(live)));
     domain.job = job;
     domain.changeNote({ pid: qemu.pid });
+    if (change === 'gains' || change === 'keeps') host.ram.restrict(qemu.pid);
     memory = receiveDirectly(host.ram, qemu.pid, live, options);
-    return new DomainIncoming(domain, options, { socket, memory, cookie: cookieText(answer) });
+    return new DomainIncoming(domain, options, { socket, memory, cookie: cookieText(answer), remarks });
   } catch (error) {
     memory?.close();
     socket?.remove();
@@ -132,6 +135,7 @@ export function refuseRunning(host: DomainHost, name: string): void {
 export class DomainIncoming implements IncomingGuest {
   readonly endpoint: IncomingEndpoint;
   readonly reference: GuestReference;
+  readonly remarks: Remarks;
   readonly #domain: Domain;
   readonly #guest: DomainGuest;
   readonly #options: IncomingOptions;
@@ -147,10 +151,11 @@ export class DomainIncoming implements IncomingGuest {
   #kept: ((firstPage: number, pageCount: number) => Uint8Array) | null = null;
 
   /** Throws when the link is closed. */
-  constructor(domain: Domain, options: IncomingOptions, { socket, memory, cookie }: Prepared) {
+  constructor(domain: Domain, options: IncomingOptions, { socket, memory, cookie, remarks }: Prepared) {
     const { streams } = domain.host;
     const { memoryBytes } = options.description;
     this.reference = domain.reference;
+    this.remarks = remarks;
     this.#domain = domain;
     this.#guest = new DomainGuest(domain, memory !== null);
     this.#options = options;
@@ -166,7 +171,7 @@ export class DomainIncoming implements IncomingGuest {
     const staging = mayStage ? stagingBytes(memoryBytes) : null;
     const offer = memory
       ? ({ path: 'direct', isEmpty: memory.wasEmpty, holdsPages: false } as const)
-      : ({ path: 'stream', stagingBytes: staging, reason: null } as const);
+      : ({ path: 'stream', stagingBytes: staging, reason: remarks.streamReason ?? null } as const);
     this.endpoint = { ...writeEndpoint({ memory: offer, keptDisks: {} }), cookie };
     if (domain.job !== null) domain.job.onLost = () => this.#fail(jobLost(domain.id.name));
     this.#watchQemu();

@@ -105,7 +105,9 @@ export class DomainOutgoing implements OutgoingMigration {
     const { domain } = vm;
     const { clock } = domain.host;
     const { link, transferId, epoch, profile } = options;
-    this.memory = { dataPath: 'stream', reason: vm.streamReason };
+    const offer = readEndpoint(options.endpoint).memory;
+    const theirReason = offer.path === 'stream' ? offer.reason : null;
+    this.memory = { dataPath: 'stream', reason: theirReason ?? vm.streamReason };
     this.comparesBefore = !opened.isStaged;
     this.uncompared = opened.digests?.uncompared ?? null;
     this.#vm = vm;

@@ -36,10 +36,26 @@ export interface DomainRam {
    * closed.
    */
   openCarrier(options: CarrierOptions, onPaused: () => void): DeviceCarrier;
-  /** Where libvirt creates RAM files. */
-  backingDirectory(): BackingDirectory;
+  /** Whether KSM has merged pages of this QEMU. */
+  isMerged(pid: number): boolean;
+  /** Keeps other processes of QEMU's user from opening its RAM files. Throws when it cannot. */
+  restrict(pid: number): void;
+  offer(): RamOffer;
 }
 
+/** What a host can give to an arriving domain. */
+export interface RamOffer {
+  /** The setting `libvirt.sharedRam`. */
+  readonly isEnabled: boolean;
+  readonly directUnderKvm: boolean;
+  /** The host can track a QEMU's writes, as the source of a direct migration must. */
+  readonly canTrack: boolean;
+  /** The memory to which no running VM is entitled. */
+  readonly freeMemoryBytes: number;
+  readonly directory: BackingDirectory;
+}
+
+/** Where libvirt creates RAM files. */
 export interface BackingDirectory {
   readonly path: string;
   /** The space that no domain has claimed. Null unless the directory is on a tmpfs. */

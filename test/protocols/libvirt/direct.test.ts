@@ -3,7 +3,7 @@ import { test } from 'node:test';
 import {
   checkRoom,
   deviceObstacle,
-  privateRamReason,
+  gainObstacle,
   withDefinedRam,
   withSharedRam,
 } from '../../../src/protocols/libvirt/direct/backing.ts';
@@ -76,7 +76,7 @@ test('a domain gains shared RAM on a tmpfs or on its huge pages, and keeps its o
   const memfd = backed("<locked/><source type='memfd'/>");
   assert.deepEqual(withSharedRam(memfd, TMPFS), backed(`<locked/>${SHARED}`));
   assert.deepEqual(withSharedRam(backed('<hugepages/>'), DISK), backed(`<hugepages/>${SHARED}`));
-  assert.throws(() => withSharedRam(domain(''), DISK), { hint: /mount -t tmpfs .* \/ram$/ });
+  assert.throws(() => withSharedRam(domain(''), DISK), { hint: /dwcp doctor/ });
   assert.throws(() => checkRoom(TMPFS, 2 ** 31), { code: 'ERR_DWCP_NO_ROOM' });
 });
 
@@ -91,10 +91,9 @@ test('shared RAM is offered only to a domain that it would help', () => {
   const numa = (machine: string) =>
     domain(`<os><type machine='${machine}'/></os><cpu><numa><cell/></numa></cpu>`);
   const nvdimm = domain("<devices><memory model='dimm'/><memory model='nvdimm'/></devices>");
-  assert.match(privateRamReason(numa('pc-q35-10.0')), /--shared-ram/);
+  assert.equal(gainObstacle(numa('pc-q35-10.0')), null);
   assert.match(deviceObstacle(nvdimm) ?? '', /nvdimm/);
   for (const unfit of [numa('pc-i440fx-2.12'), nvdimm, domain('<devices><shmem/></devices>')]) {
-    assert.doesNotMatch(privateRamReason(unfit), /--shared-ram/);
     assert.throws(() => withSharedRam(unfit, TMPFS), { code: 'ERR_DWCP_UNSUPPORTED' });
   }
 });

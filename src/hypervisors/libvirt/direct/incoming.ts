@@ -1,33 +1,77 @@
 /** The destination side of a domain's migration on the direct path, and gaining shared RAM. */
 import type { GuestDescription, IncomingOptions } from '../../../ports/hypervisor.ts';
-import type { DomainRam } from '../../../ports/libvirt/memory.ts';
-import {
-  checkRoom,
-  deviceObstacle,
-  usesBackingDirectory,
-  withDefinedRam,
-  withSharedRam,
-} from '../../../protocols/libvirt/direct/backing.ts';
+import type { DomainRam, RamOffer } from '../../../ports/libvirt/memory.ts';
+import type { DomainHost } from '../../../ports/libvirt/host.ts';
+import type { Remarks } from '../../../ports/remarks.ts';
+import { type ArrivalFacts, type ArrivalRam, arrivalNote, chooseArrivalRam } from '../../../protocols/libvirt/direct/arrival-ram.ts';
+import { deviceObstacle, totalMemoryBytes, usesBackingDirectory } from '../../../protocols/libvirt/direct/backing.ts';
+import type { Steps } from '../../steps.ts';
 import { readRamTerms } from '../../../protocols/libvirt/direct/terms.ts';
 import type { XmlElement } from '../../../protocols/libvirt/xml.ts';
 import { ArrivingMemory } from '../../qemu/direct/arriving.ts';
 
-/** Returns the XML from which libvirt builds the destination QEMU. Throws if its RAM has no room. */
-export function withRequestedRam(
-  { live: domain, definition }: Readonly<Record<'live' | 'definition', XmlElement>>,
-  { launch, memoryBytes }: GuestDescription,
-  ram: DomainRam,
-): XmlElement {
-  const { gainsSharedRam, ramLayout } = readRamTerms(launch);
-  if (!gainsSharedRam && !usesBackingDirectory(domain)) return domain;
-  const directory = ram.backingDirectory();
-  // RAM that was gained on a tmpfs must not end up on a disk. With a direct offer, no device needs it shared.
-  if (!gainsSharedRam && directory.freeBytes === null && ramLayout !== null) {
-    return withDefinedRam(domain, definition);
+type Host = Pick<DomainHost, 'findQemu'> & { readonly ram: Pick<DomainRam, 'find' | 'offer'> };
+type Admitted = Pick<ArrivalFacts, 'live' | 'definition'>;
+
+export interface ChosenRam extends ArrivalRam {
+  readonly remarks: Remarks;
+}
+
+/** Chooses the RAM of a host's arriving domains, and never promises the same space twice. */
+export class RamArrivals {
+  readonly #host: Host;
+  /** The domains whose QEMUs are starting. Afterwards their files claim the space. */
+  readonly #starting = new Set<{ readonly name: string; readonly sizeBytes: number }>();
+
+  constructor(host: Host) {
+    this.#host = host;
   }
-  const arriving = gainsSharedRam ? withSharedRam(domain, directory) : domain;
-  if (usesBackingDirectory(arriving)) checkRoom(directory, memoryBytes);
-  return arriving;
+
+  /** Throws if the domain needs RAM that this host lacks. */
+  choose(admitted: Admitted, { launch }: GuestDescription): ChosenRam {
+    const source = readRamTerms(launch);
+    const chosen = chooseArrivalRam({ ...admitted, source, destination: this.#offer() });
+    const note = arrivalNote(chosen, source);
+    const leavesDirectPath = chosen.change === 'loses' && source.ramLayout !== null;
+    const remarks = {
+      warnings: [],
+      notes: note === null ? [] : [note],
+      honoured: [],
+      ...(leavesDirectPath && { streamReason: 'its RAM is not shared at the destination' }),
+    };
+    return { ...chosen, remarks };
+  }
+
+  /** Chooses the RAM, and reserves its space while `start` starts the QEMU. */
+  *reserving<T>(admitted: Admitted, description: GuestDescription, start: (ram: ChosenRam) => Steps<T>): Steps<T> {
+    const chosen = this.choose(admitted, description);
+    const claim = { name: description.name, sizeBytes: totalMemoryBytes(chosen.live) };
+    if (usesBackingDirectory(chosen.live)) this.#starting.add(claim);
+    try {
+      return yield* start(chosen);
+    } finally {
+      this.#starting.delete(claim);
+    }
+  }
+
+  #offer(): RamOffer {
+    const host = this.#host;
+    // In this order, a file that QEMU creates meanwhile counts twice rather than not at all.
+    let reservedBytes = 0;
+    for (const { name, sizeBytes } of this.#starting) {
+      const qemu = host.findQemu(name);
+      const created = qemu === null ? null : host.ram.find(qemu.pid);
+      reservedBytes += Math.max(0, sizeBytes - (created?.sizeBytes ?? 0));
+    }
+    const offer = host.ram.offer();
+    const { path, freeBytes } = offer.directory;
+    const unreserved = (bytes: number): number => Math.max(0, bytes - reservedBytes);
+    return {
+      ...offer,
+      freeMemoryBytes: unreserved(offer.freeMemoryBytes),
+      directory: { path, freeBytes: freeBytes === null ? null : unreserved(freeBytes) },
+    };
+  }
 }
 
 /**

@@ -10,7 +10,6 @@ import type {
 import {
   checkMayGain,
   deviceObstacle,
-  privateRamReason,
 } from '../../../protocols/libvirt/direct/backing.ts';
 import type { RamTerms } from '../../../protocols/libvirt/direct/terms.ts';
 import type { XmlElement } from '../../../protocols/libvirt/xml.ts';
@@ -42,13 +41,13 @@ export class DomainMemory {
 
   *describe(domain: XmlElement, wishes: MigrationRequestOptions): Steps<DescribedRam> {
     const { ram, process } = this.#parts;
-    const { hold = false, sharedRam: gainsSharedRam = false, mayGoDirect = () => true } = wishes;
-    if (gainsSharedRam) checkMayGain(domain);
+    const { hold = false, sharedRam, mayGoDirect = () => true } = wishes;
+    if (sharedRam) checkMayGain(domain);
     const shared = ram.find(process.reference.pid);
     const nesting = yield* talk(process, nestingObstacle());
     const obstacle =
       shared === null
-        ? privateRamReason(domain)
+        ? 'its RAM is not shared'
         : (deviceObstacle(domain) ?? nesting ??
           (yield* call<string | null>((done) => ram.obstacle(process, done))));
     const facts = { obstacle, isFlagOn: mayGoDirect, mayPostcopy: false, prepared: null };
@@ -57,7 +56,7 @@ export class DomainMemory {
     if (hold && reason !== null) throw unholdable(process.reference.name, reason);
     const offered = reason === null ? shared : null;
     return {
-      launch: { ramLayout: offered?.layout ?? null, gainsSharedRam },
+      launch: { ramLayout: offered?.layout ?? null, gainsSharedRam: sharedRam === true, declinesSharedRam: sharedRam === false, isMerged: ram.isMerged(process.reference.pid), isNesting: nesting !== null },
       memoryBytes: offered?.sizeBytes ?? null,
     };
   }

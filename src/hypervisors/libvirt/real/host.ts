@@ -51,7 +51,7 @@ export function realDomainHost(options: RealHostOptions): DomainHost & { readonl
     hook: new RealHook(socket, dataDir, daemon),
     notes: notesIn(join(dataDir, 'domains')),
     streams: realStreams(runDirectory),
-    ram: realDomainRam(directUnderKvm),
+    ram: realDomainRam({ isEnabled: libvirt?.sharedRam ?? true, directUnderKvm }),
     disks: realDomainDiskHost({ dataDir, qemu }),
     checkXml: peerXmlCheck(options),
     findQemu: (name) => findQemu(join(runDirectory, 'qemu', `${name}.pid`), name),

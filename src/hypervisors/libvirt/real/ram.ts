@@ -1,8 +1,11 @@
 /** Finds a domain's shared RAM from outside of its QEMU, which at a destination takes no command. */
-import { existsSync, readdirSync, statfsSync, statSync } from 'node:fs';
-import { basename, dirname, join } from 'node:path';
+import { backingDirectory, backingPath, TMPFS } from './backing-directory.ts';
+import { freeMemoryBytes } from '../../free-memory.ts';
+import { thisTrackingHost, trackingProblem } from '../../qemu/direct/host-tracking.ts';
+import { chmodSync, chownSync, statfsSync } from 'node:fs';
+import { basename } from 'node:path';
 import { openDeviceGate } from '../../../native.ts';
-import type { BackingDirectory, DeviceCarrier, DomainRam } from '../../../ports/libvirt/memory.ts';
+import type { DeviceCarrier, DomainRam, RamOffer } from '../../../ports/libvirt/memory.ts';
 import type { CarrierOptions } from '../../../ports/qemu/carrier.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { complete, promised } from '../../../util/promised.ts';
@@ -24,10 +27,6 @@ import type { Qmp } from '../../qemu/qmp.ts';
 import { HUGETLBFS } from '../../qemu/ram-arguments.ts';
 import { attempt } from '../../steps.ts';
 
-const QEMU_CONF = '/etc/libvirt/qemu.conf';
-const DEFAULT_BACKING_DIRECTORY = '/var/lib/libvirt/qemu/ram';
-const TMPFS = 0x01021994;
-const BLOCK_BYTES = 512;
 const MEMFD = 'memory-backend-memfd';
 /** From this release on, QEMU sends a memfd in its stream despite `x-ignore-shared`. */
 const SENDS_MEMFD = { major: 8, minor: 1 };
@@ -37,7 +36,8 @@ const RAM_FILE = new RegExp(
   `^(?:qemu_back_mem\\.|memfd:)?(?:_objects_)?([\\w-]+\\.ram|ram-node\\d+|(?:mem)?dimm\\d+|${MEMFD})(?:\\.\\w{6})?(?: \\(deleted\\))?$`,
 );
 
-export function realDomainRam(directUnderKvm: boolean): DomainRam {
+export function realDomainRam(settings: Pick<RamOffer, 'isEnabled' | 'directUnderKvm'>): DomainRam {
+  const { directUnderKvm } = settings;
   return {
     host: nativePageHost,
     find(pid) {
@@ -66,7 +66,20 @@ export function realDomainRam(directUnderKvm: boolean): DomainRam {
       return { ...destinationRam(() => files), isTouchedByQemu };
     },
     openCarrier,
-    backingDirectory,
+    isMerged: (pid) => isMerged(pid, textOf),
+    restrict(pid) {
+      // QEMU has its files open and never opens them again. Every other domain runs as the same user.
+      for (const { path } of ramFiles(pid)) {
+        chownSync(path, process.geteuid?.() ?? 0, -1);
+        chmodSync(path, 0o600);
+      }
+    },
+    offer: () => ({
+      ...settings,
+      canTrack: trackingProblem(thisTrackingHost) === null,
+      freeMemoryBytes: freeMemoryBytes(),
+      directory: backingDirectory(backingPath(textOf)),
+    }),
   };
 }
 
@@ -86,15 +99,14 @@ async function whyUnfit(qmp: Pick<Qmp, 'ask'>, files: readonly RamFile[]): Promi
     return 'only a part of its RAM is shared';
   }
   if (files.some(({ path }) => ![TMPFS, HUGETLBFS].includes(statfsSync(path).type))) {
-    return `its RAM is in a file on a disk; mount a tmpfs at ${backingDirectory().path}`;
+    return 'its RAM is in a file on a disk; see "dwcp doctor --libvirt"';
   }
   const memfds = files.filter(({ id }) => id === MEMFD).length;
   if (memfds === 0) return null;
-  const offer = 'migrate it once with --shared-ram, and later migrations are direct';
-  if (memfds > 1) return `its RAM is in several memfds, which all have the same name; ${offer}`;
+  if (memfds > 1) return 'its RAM is in several memfds, which all have the same name';
   const { qemu } = await qmp.ask<{ qemu: typeof SENDS_MEMFD }>('query-version');
   const isOlder = (qemu.major - SENDS_MEMFD.major || qemu.minor - SENDS_MEMFD.minor) < 0;
-  return isOlder ? null : `its RAM is a memfd, which this QEMU always sends itself; ${offer}`;
+  return isOlder ? null : 'its RAM is a memfd, which this QEMU always sends itself';
 }
 
 function openCarrier(options: CarrierOptions, onPaused: () => void): DeviceCarrier {
@@ -132,23 +144,8 @@ function unfollowed(why: string): DwcpError {
   });
 }
 
-function backingDirectory(): BackingDirectory {
-  const configured = /^\s*memory_backing_dir\s*=\s*["'](.+?)["']/m.exec(textOf(QEMU_CONF))?.[1];
-  const path = configured ?? DEFAULT_BACKING_DIRECTORY;
-  let existing = path;
-  while (!existsSync(existing)) existing = dirname(existing);
-  const { type, bavail, bsize } = statfsSync(existing);
-  if (type !== TMPFS) return { path, freeBytes: null };
-  return { path, freeBytes: Math.max(0, bavail * bsize - untouchedBytes(path)) };
-}
-
-/** The RAM that other domains have not touched yet, and may at any time. */
-function untouchedBytes(directory: string): number {
-  const names = attempt(() => readdirSync(directory, { recursive: true, encoding: 'utf8' }));
-  let bytes = 0;
-  for (const name of names.ok ? names.value : []) {
-    const file = statSync(join(directory, name), { throwIfNoEntry: false });
-    if (file?.isFile()) bytes += Math.max(0, file.size - file.blocks * BLOCK_BYTES);
-  }
-  return bytes;
+/** Before Linux 5.19 there is no count for each process, so any merged page may be this QEMU's. */
+export function isMerged(pid: number, read: (path: string) => string): boolean {
+  const merged = read(`/proc/${pid}/ksm_merging_pages`) || read('/sys/kernel/mm/ksm/pages_sharing');
+  return Number(merged) > 0 || /^ksm_zero_pages [1-9]/m.test(read(`/proc/${pid}/ksm_stat`));
 }

@@ -2,10 +2,17 @@
 import type { BackingDirectory } from '../../../ports/libvirt/memory.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { formatBytes } from '../../../util/units.ts';
-import { attributeAt, element, find, findAll, update, withChild, type XmlElement } from '../xml.ts';
+import { attributeAt, element, find, findAll, textAt, update, withChild, type XmlElement } from '../xml.ts';
 
 /** From this machine type on, NUMA nodes have the same RAM blocks with any backing. */
 const NUMA_BACKENDS = 5.2;
+const EXTERNAL_DEVICES: Readonly<Record<string, readonly string[]>> = {
+  hostdev: ['pci', 'mdev', 'scsi_host'],
+  interface: ['hostdev', 'vdpa', 'vhostuser'],
+  disk: ['nvme', 'vhostvdpa', 'vhostuser'],
+  'filesystem/driver': ['virtiofs'],
+  'video/driver': ['vhostuser'],
+};
 
 /** Names a device that rules the direct path out. Null if there is none. */
 export function deviceObstacle(domain: XmlElement): string | null {
@@ -31,11 +38,30 @@ export function gainObstacle(domain: XmlElement): string | null {
   return deviceObstacle(domain);
 }
 
-/** The reason why a domain with private RAM takes QEMU's stream, and the offer to change that. */
-export function privateRamReason(domain: XmlElement): string {
-  const reason = 'its RAM is not shared';
-  if (gainObstacle(domain) !== null) return reason;
-  return `${reason}; migrate it once with --shared-ram, and later migrations are direct`;
+/** Names a device whose back-end writes to the RAM from outside of QEMU. Null if there is none. */
+export function externalDevice(domain: XmlElement): string | null {
+  for (const [path, types] of Object.entries(EXTERNAL_DEVICES)) {
+    const found = findAll(domain, `devices/${path}`).map(({ attributes }) => attributes['type'] ?? attributes['name']);
+    const type = types.find((each) => found.includes(each));
+    if (type !== undefined) return `its ${type} device writes to its RAM, bypassing QEMU`;
+  }
+  return null;
+}
+
+export function choosesBacking(domain: XmlElement): boolean {
+  const isSet = (path: string, name: string): boolean =>
+    findAll(domain, path).some(({ attributes }) => name in attributes);
+  return (
+    findAll(domain, 'memoryBacking').some(({ children }) => children.length > 0) ||
+    findAll(domain, 'devices/memory/source').length > 0 ||
+    isSet('devices/memory', 'access') ||
+    isSet('cpu/numa/cell', 'memAccess')
+  );
+}
+
+/** The RAM with its memory modules. libvirtd prints every size in KiB. */
+export function totalMemoryBytes(domain: XmlElement): number {
+  return Number(textAt(domain, 'memory')) * 1024;
 }
 
 /** Throws unless the domain can gain shared RAM, as far as its XML tells. */
@@ -54,7 +80,7 @@ export function withSharedRam(domain: XmlElement, directory: BackingDirectory): 
   if (directory.freeBytes === null && find(backing, 'hugepages') === undefined) {
     throw unshareable(
       `libvirt would keep its RAM on a disk, in ${directory.path} at the destination`,
-      `On every host, run: mount -t tmpfs -o size=100%,huge=within_size,mode=751 tmpfs ${directory.path}`,
+      'Run "dwcp doctor --libvirt" there. It says how to mount a tmpfs.',
     );
   }
   const inFile = withChild(backing, element('source', { type: 'file' }));

@@ -5,14 +5,24 @@ import { readEndpoint } from '../../qemu/endpoint.ts';
 export interface RamTerms {
   /** The layout of the shared RAM that the source offers to copy directly. Null for QEMU's stream. */
   readonly ramLayout: string | null;
-  /** The domain is to arrive with shared RAM. */
+  /** The operator demands that the domain arrives with shared RAM. */
   readonly gainsSharedRam: boolean;
+  /** The operator forbids that. */
+  readonly declinesSharedRam: boolean;
+  /** KSM has merged pages of the domain. Null from an older release, which does not look. */
+  readonly isMerged: boolean | null;
+  /** The guest has run nested guests, or the source cannot rule that out. */
+  readonly isNesting: boolean;
 }
 
-export function readRamTerms({ ramLayout, gainsSharedRam }: GuestDescription['launch']): RamTerms {
+export function readRamTerms(launch: GuestDescription['launch']): RamTerms {
+  const { ramLayout, gainsSharedRam, declinesSharedRam, isMerged, isNesting } = launch;
   return {
     ramLayout: typeof ramLayout === 'string' ? ramLayout : null,
     gainsSharedRam: gainsSharedRam === true,
+declinesSharedRam: declinesSharedRam === true,
+isMerged: typeof isMerged === 'boolean' ? isMerged : null,
+isNesting: isNesting === true,
   };
 }
 

@@ -1,0 +1,34 @@
+/** The systemd unit that mounts the tmpfs for domains' shared RAM. The agent itself mounts nothing. */
+import { dirname, join } from 'node:path';
+
+export const RAM_UNIT = 'dwcp-ram.service';
+const DAEMONS = ['libvirtd', 'virtqemud'];
+
+/** The script that mounts the tmpfs, which is beside `bin/dwcp.js`. */
+export function mountScript(program: string): string {
+  return join(dirname(program), 'mount-ram.sh');
+}
+
+/**
+ * The unit does not stay active, so it runs again whenever libvirt or the agent starts. That covers
+ * a libvirt that is installed later, and a change of `memory_backing_dir`.
+ */
+export function ramUnits(quotedScript: string): Readonly<Record<string, string>> {
+  const services = DAEMONS.map((daemon) => `${daemon}.service`);
+  const wanting = [...services, ...DAEMONS.map((daemon) => `${daemon}.socket`)];
+  const unit = `[Unit]
+Description=tmpfs for the shared RAM of libvirt's domains
+ConditionPathIsDirectory=/var/lib/libvirt/qemu
+After=local-fs.target remote-fs.target
+Before=${services.join(' ')} dwcp.service
+StartLimitIntervalSec=0
+
+[Service]
+Type=oneshot
+ExecStart=/bin/sh ${quotedScript}
+SyslogIdentifier=dwcp-ram
+TimeoutStartSec=60
+`;
+  const dropIns = wanting.map((name) => [`${name}.d/dwcp-ram.conf`, `[Unit]\nWants=${RAM_UNIT}\n`]);
+  return { [RAM_UNIT]: unit, ...Object.fromEntries(dropIns) };
+}
