@@ -37,7 +37,8 @@ const SECTIONS = {
     'qemu.allow.groups': "The only groups that they may have besides their user's own.",
     'qemu.allow.directories': "Where a VM's missing directories and its pid file may be created.",
     'libvirt.socket': 'The socket of the libvirtd whose domains this host manages.',
-    'libvirt.sharedRam': 'Domains that migrate to this host get [shared RAM](../how-to/shared-ram.md) by default.',
+    'libvirt.sharedRam':
+      'Domains that migrate to this host get [shared RAM](../how-to/shared-ram.md) by default.',
     'libvirt.allow.paths':
       "Files, devices and directories that [another host's domain](../how-to/libvirt-allow-list.md) may use, besides libvirt's own.",
     'libvirt.allow.servers': 'The servers of its network disks. A final `*` matches any ending.',

@@ -102,7 +102,9 @@ export class AdminClient {
   }
 
   async checkMove(guest: string, options: MigrateOptions): Promise<MoveCheck> {
-    return moveCheckFromWire(await this.#call(adminMethods.checkMove, migrateRequestToWire(guest, options)));
+    return moveCheckFromWire(
+      await this.#call(adminMethods.checkMove, migrateRequestToWire(guest, options)),
+    );
   }
 
   async cancel(migrationId: string): Promise<void> {

@@ -143,7 +143,10 @@ function ownerFromWire(wire: dwcp.AdminOwner.$Properties): VmOwner {
   };
 }
 
-export function migrateRequestToWire(guest: string, options: MigrateOptions): dwcp.AdminMigrateRequest.$Properties {
+export function migrateRequestToWire(
+  guest: string,
+  options: MigrateOptions,
+): dwcp.AdminMigrateRequest.$Properties {
   return { guest, ...options, noSharedRam: options.sharedRam === false };
 }
 

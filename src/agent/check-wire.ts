@@ -3,7 +3,12 @@ import type { dwcp } from '#wire';
 import type { MoveCheck } from '../api.ts';
 
 export function moveCheckToWire(check: MoveCheck): dwcp.AdminMoveCheck.$Properties {
-  return { ...check, disks: [...check.disks], warnings: [...check.warnings], notes: [...(check.notes ?? [])] };
+  return {
+    ...check,
+    disks: [...check.disks],
+    warnings: [...check.warnings],
+    notes: [...(check.notes ?? [])],
+  };
 }
 
 export function moveCheckFromWire(wire: dwcp.AdminMoveCheck): MoveCheck {

@@ -1,6 +1,8 @@
 /** Generates the systemd files for an agent, with the paths of this host. */
+
 import { realpathSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
+import { mountScript, RAM_UNIT, ramUnits } from './ram-unit.ts';
 
 export interface ServiceFiles {
   /** All three paths are absolute. */
@@ -26,6 +28,7 @@ export const AGENT_UNIT = 'dwcp.service';
 export function systemdFiles(files: ServiceFiles): Readonly<Record<string, string>> {
   return {
     [AGENT_UNIT]: systemdUnit(files),
+    ...ramUnits(arg(mountScript(files.program))),
   };
 }
 
@@ -37,7 +40,7 @@ export function execLine({ node, program }: ServiceFiles, ...args: string[]): st
 export function systemdUnit(files: ServiceFiles): string {
   return `[Unit]
 Description=dwcp host agent
-Wants=network-online.target
+Wants=network-online.target ${RAM_UNIT}
 After=network-online.target
 StartLimitIntervalSec=0
 

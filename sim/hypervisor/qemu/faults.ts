@@ -98,7 +98,7 @@ export class QemuFaults {
     if (isArriving && this.#strikes('destinationDeath', 4)) {
       qemu.after(this.#draw(SOON_US), () => this.#kill(qemu));
     }
-    if (qemu.runs && qemu.ram !== null && this.#strikes('nestedGuest', 8)) qemu.isNesting = true;
+    if (qemu.runs && this.#strikes('nestedGuest', 8)) qemu.isNesting = true;
     if (qemu.runs && this.#strikes('operatorPause', 4)) {
       qemu.after(this.#draw(SOON_US), () => this.#pause(qemu));
     }

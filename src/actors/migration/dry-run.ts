@@ -9,6 +9,7 @@ import type { Guest, GuestDescription } from '../../ports/hypervisor.ts';
 import type { MoveCheck } from '../../ports/move.ts';
 import { evenly, moveMs } from '../../protocols/forecast/duration.ts';
 import type { MigrationTerms } from '../../protocols/migration/types.ts';
+import { unholdable } from '../../protocols/migration/unholdable.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import type { NodeContext } from '../node/messages.ts';
 import type { NodeActorOptions } from '../node/options.ts';
@@ -97,8 +98,17 @@ export class DryRuns {
     if (refusal !== null) return this.#end(run, failed(refusal), context);
     const wouldWait = outcome.value['isFull'] === true || this.#parts.admission.isFull();
     const diskSpace = spaceSchema.safeParse(outcome.value['diskSpace']).data;
-    const told = { wouldWait, warnings, ...(diskSpace && { diskSpace }), ...(notes.length > 0 && { notes }) };
+    const told = {
+      wouldWait,
+      warnings,
+      ...(diskSpace && { diskSpace }),
+      ...(notes.length > 0 && { notes }),
+    };
     const theirReason = reasonSchema.safeParse(outcome.value['streamReason']).data ?? null;
+    if (theirReason !== null && run.options.hold) {
+      const why = [theirReason, ...notes].join('; ');
+      return this.#end(run, failed(unholdable(run.guestName, why)), context);
+    }
     this.#end(run, succeeded({ ...this.#found(run, run.examined, theirReason), ...told }), context);
   }
 

@@ -77,7 +77,11 @@ export class NodeInbox {
     this.#checkCount -= 1;
     const isFull = this.#parts.admission.isFull();
     const answer = outcome.ok
-      ? succeeded({ isFull, diskSpace: outcome.value?.diskSpace, streamReason: outcome.value?.streamReason })
+      ? succeeded({
+          isFull,
+          diskSpace: outcome.value?.diskSpace,
+          streamReason: outcome.value?.streamReason,
+        })
       : outcome;
     const envelope = encodeMessage(id, { type: 'prepareReply', outcome: answer });
     if (outcome.ok) addRemarks(envelope, outcome.value);

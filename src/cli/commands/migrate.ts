@@ -62,7 +62,10 @@ export function addMigrateCommand(program: Command): void {
       'compare memory after the switchover (after, the default), during the downtime (strict), or never (off)',
     )
     .option('--shared-ram', 'arrive with shared RAM, so that the next migration is direct, or fail')
-    .option('--no-shared-ram', 'libvirt: arrive without the shared RAM that a domain gets by default')
+    .option(
+      '--no-shared-ram',
+      'libvirt: arrive without the shared RAM that a domain gets by default',
+    )
     .addOption(profileOption());
   addDiskOptions(command);
   addConnectionOptions(command).action(async (vm: string, options: MigrateCommandOptions) => {

@@ -95,7 +95,9 @@ export class LibvirtHypervisor implements Hypervisor {
   *#prepare(options: IncomingOptions): Steps<IncomingGuest> {
     const { live, definition } = this.#admit(options.description);
     return yield* receiveDisks(this.#disksOf(live), options, (place) =>
-      this.#ram.reserving({ live: place(live), definition }, options.description, (ram) => prepareDomain(this.#host, options, place(definition), ram)),
+      this.#ram.reserving({ live: place(live), definition }, options.description, (ram) =>
+        prepareDomain(this.#host, options, place(definition), ram),
+      ),
     );
   }
 

@@ -2,7 +2,7 @@
  * The destination side of a domain's migration. libvirt starts the destination QEMU in Prepare, and
  * its job keeps that QEMU paused until Finish, which `DomainGuest` sends after the commit.
  */
-import type { Remarks } from '../../ports/remarks.ts';
+
 import type { Timer } from '../../ports/clock.ts';
 import type {
   Guest,
@@ -19,6 +19,7 @@ import {
 } from '../../ports/libvirt/daemon.ts';
 import type { DomainHost, StreamSocket } from '../../ports/libvirt/host.ts';
 import type { Feeder } from '../../ports/qemu/launch.ts';
+import type { Remarks } from '../../ports/remarks.ts';
 import type { ByteReceiveEvent } from '../../ports/transport.ts';
 import { emulatedTpms, keepingTpm } from '../../protocols/libvirt/definition.ts';
 import { withMigrationId } from '../../protocols/libvirt/hook.ts';
@@ -99,7 +100,12 @@ export function* prepareDomain(
     domain.changeNote({ pid: qemu.pid });
     if (change === 'gains' || change === 'keeps') host.ram.restrict(qemu.pid);
     memory = receiveDirectly(host.ram, qemu.pid, live, options);
-    return new DomainIncoming(domain, options, { socket, memory, cookie: cookieText(answer), remarks });
+    return new DomainIncoming(domain, options, {
+      socket,
+      memory,
+      cookie: cookieText(answer),
+      remarks,
+    });
   } catch (error) {
     memory?.close();
     socket?.remove();
@@ -151,7 +157,11 @@ export class DomainIncoming implements IncomingGuest {
   #kept: ((firstPage: number, pageCount: number) => Uint8Array) | null = null;
 
   /** Throws when the link is closed. */
-  constructor(domain: Domain, options: IncomingOptions, { socket, memory, cookie, remarks }: Prepared) {
+  constructor(
+    domain: Domain,
+    options: IncomingOptions,
+    { socket, memory, cookie, remarks }: Prepared,
+  ) {
     const { streams } = domain.host;
     const { memoryBytes } = options.description;
     this.reference = domain.reference;

@@ -1,11 +1,12 @@
 /** Plants bugs in the direct path, which the `migration` scenario must find. */
-import { withNestedGuests } from '../nested-guests.ts';
+
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { HostGuests } from '../../../sim/hypervisor/host-guests.ts';
 import { SimQemuProcess } from '../../../sim/hypervisor/qemu/process.ts';
 import { simulate } from '../../../sim/index.ts';
 import { migrationScenario } from '../../../sim/scenarios/migration.ts';
+import { withNestedGuests } from '../nested-guests.ts';
 import { assertFound, planted } from '../planted.ts';
 
 type Execute = SimQemuProcess['execute'];

@@ -2,7 +2,7 @@
  * libvirt's domains in the scenario `operations`. Each story passes on the shipped code, and fails
  * with the named checker once a guard is taken out.
  */
-import { withNestedGuests } from '../nested-guests.ts';
+
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { libvirtLeftover } from '../../../sim/checkers/operations/domains.ts';
@@ -20,6 +20,7 @@ import type { SimHost } from '../../../sim/world/host.ts';
 import { Domain } from '../../../src/hypervisors/libvirt/domain.ts';
 import { Admit } from '../../../src/protocols/vms/domains/admit.ts';
 import { succeeded } from '../../../src/util/errors.ts';
+import { withNestedGuests } from '../nested-guests.ts';
 import { planted } from '../planted.ts';
 
 interface Scene {
@@ -133,7 +134,7 @@ describe('a domain in the scenario operations', () => {
       }
     };
     withNestedGuests('reported', () => assert.equal(finding(story), PASSED));
-    withNestedGuests('hidden', () => assert.match(finding(story), /^guest-writes: /));
+    withNestedGuests('hidden', () => assert.match(finding(story), /^last-write: /));
   });
 
   it('passes seeds with every fault of libvirt, on both data paths', () => {

@@ -1,14 +1,23 @@
 /** The destination side of a domain's migration on the direct path, and gaining shared RAM. */
 import type { GuestDescription, IncomingOptions } from '../../../ports/hypervisor.ts';
-import type { DomainRam, RamOffer } from '../../../ports/libvirt/memory.ts';
 import type { DomainHost } from '../../../ports/libvirt/host.ts';
+import type { DomainRam, RamOffer } from '../../../ports/libvirt/memory.ts';
 import type { Remarks } from '../../../ports/remarks.ts';
-import { type ArrivalFacts, type ArrivalRam, arrivalNote, chooseArrivalRam } from '../../../protocols/libvirt/direct/arrival-ram.ts';
-import { deviceObstacle, totalMemoryBytes, usesBackingDirectory } from '../../../protocols/libvirt/direct/backing.ts';
-import type { Steps } from '../../steps.ts';
+import {
+  type ArrivalFacts,
+  type ArrivalRam,
+  arrivalNote,
+  chooseArrivalRam,
+} from '../../../protocols/libvirt/direct/arrival-ram.ts';
+import {
+  deviceObstacle,
+  totalMemoryBytes,
+  usesBackingDirectory,
+} from '../../../protocols/libvirt/direct/backing.ts';
 import { readRamTerms } from '../../../protocols/libvirt/direct/terms.ts';
 import type { XmlElement } from '../../../protocols/libvirt/xml.ts';
 import { ArrivingMemory } from '../../qemu/direct/arriving.ts';
+import type { Steps } from '../../steps.ts';
 
 type Host = Pick<DomainHost, 'findQemu'> & { readonly ram: Pick<DomainRam, 'find' | 'offer'> };
 type Admitted = Pick<ArrivalFacts, 'live' | 'definition'>;
@@ -43,7 +52,11 @@ export class RamArrivals {
   }
 
   /** Chooses the RAM, and reserves its space while `start` starts the QEMU. */
-  *reserving<T>(admitted: Admitted, description: GuestDescription, start: (ram: ChosenRam) => Steps<T>): Steps<T> {
+  *reserving<T>(
+    admitted: Admitted,
+    description: GuestDescription,
+    start: (ram: ChosenRam) => Steps<T>,
+  ): Steps<T> {
     const chosen = this.choose(admitted, description);
     const claim = { name: description.name, sizeBytes: totalMemoryBytes(chosen.live) };
     if (usesBackingDirectory(chosen.live)) this.#starting.add(claim);

@@ -1,20 +1,18 @@
 /** Chooses the data path for a running domain's RAM. */
-import { talk } from '../../qemu/run-dialogue.ts';
-import { checkNestingAtStart, nestingObstacle } from '../../../protocols/qemu/source/nesting.ts';
+
 import type {
   MemoryPath,
   MigrationRequestOptions,
   OutgoingMigration,
   OutgoingOptions,
 } from '../../../ports/hypervisor.ts';
-import {
-  checkMayGain,
-  deviceObstacle,
-} from '../../../protocols/libvirt/direct/backing.ts';
+import { checkMayGain, deviceObstacle } from '../../../protocols/libvirt/direct/backing.ts';
 import type { RamTerms } from '../../../protocols/libvirt/direct/terms.ts';
 import type { XmlElement } from '../../../protocols/libvirt/xml.ts';
 import { unholdable } from '../../../protocols/migration/unholdable.ts';
 import { chooseDataPath } from '../../../protocols/qemu/source/data-path.ts';
+import { checkNestingAtStart, nestingObstacle } from '../../../protocols/qemu/source/nesting.ts';
+import { talk } from '../../qemu/run-dialogue.ts';
 import { call, type Steps } from '../../steps.ts';
 import { DirectDomainOutgoing, type DirectParts, type OpenDevices } from './outgoing.ts';
 
@@ -48,7 +46,8 @@ export class DomainMemory {
     const obstacle =
       shared === null
         ? 'its RAM is not shared'
-        : (deviceObstacle(domain) ?? nesting ??
+        : (deviceObstacle(domain) ??
+          nesting ??
           (yield* call<string | null>((done) => ram.obstacle(process, done))));
     const facts = { obstacle, isFlagOn: mayGoDirect, mayPostcopy: false, prepared: null };
     this.#path = chooseDataPath(facts).memory;
@@ -56,7 +55,13 @@ export class DomainMemory {
     if (hold && reason !== null) throw unholdable(process.reference.name, reason);
     const offered = reason === null ? shared : null;
     return {
-      launch: { ramLayout: offered?.layout ?? null, gainsSharedRam: sharedRam === true, declinesSharedRam: sharedRam === false, isMerged: ram.isMerged(process.reference.pid), isNesting: nesting !== null },
+      launch: {
+        ramLayout: offered?.layout ?? null,
+        gainsSharedRam: sharedRam === true,
+        declinesSharedRam: sharedRam === false,
+        isMerged: ram.isMerged(process.reference.pid),
+        isNesting: nesting !== null,
+      },
       memoryBytes: offered?.sizeBytes ?? null,
     };
   }

@@ -1,5 +1,5 @@
 /** The directory in which libvirt creates RAM files. `bin/mount-ram.sh` makes it a tmpfs. */
-import { existsSync, readdirSync, statfsSync, lstatSync } from 'node:fs';
+import { existsSync, lstatSync, readdirSync, statfsSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import type { BackingDirectory } from '../../../ports/libvirt/memory.ts';
 import { attempt } from '../../steps.ts';
@@ -11,7 +11,9 @@ const BLOCK_BYTES = 512;
 export function backingPath(read: (path: string) => string | null): string {
   const settings = read('/etc/libvirt/qemu.conf') ?? '';
   const configured = /^\s*memory_backing_dir\s*=\s*["'](.+?)["']/m.exec(settings)?.[1];
-  return configured === undefined ? '/var/lib/libvirt/qemu/ram' : resolve('/', configured, 'libvirt/qemu');
+  return configured === undefined
+    ? '/var/lib/libvirt/qemu/ram'
+    : resolve('/', configured, 'libvirt/qemu');
 }
 
 export function backingDirectory(path: string): BackingDirectory {

@@ -1,7 +1,5 @@
 /** Finds a domain's shared RAM from outside of its QEMU, which at a destination takes no command. */
-import { backingDirectory, backingPath, TMPFS } from './backing-directory.ts';
-import { freeMemoryBytes } from '../../free-memory.ts';
-import { thisTrackingHost, trackingProblem } from '../../qemu/direct/host-tracking.ts';
+
 import { chmodSync, chownSync, statfsSync } from 'node:fs';
 import { basename } from 'node:path';
 import { openDeviceGate } from '../../../native.ts';
@@ -9,8 +7,10 @@ import type { DeviceCarrier, DomainRam, RamOffer } from '../../../ports/libvirt/
 import type { CarrierOptions } from '../../../ports/qemu/carrier.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { complete, promised } from '../../../util/promised.ts';
+import { freeMemoryBytes } from '../../free-memory.ts';
 import { nativePageHost } from '../../memory/page-host.ts';
 import { passThrough } from '../../qemu/carrier.ts';
+import { thisTrackingHost, trackingProblem } from '../../qemu/direct/host-tracking.ts';
 import { directObstacle } from '../../qemu/direct/obstacle.ts';
 import {
   byId,
@@ -26,6 +26,7 @@ import { sharedFiles } from '../../qemu/memory.ts';
 import type { Qmp } from '../../qemu/qmp.ts';
 import { HUGETLBFS } from '../../qemu/ram-arguments.ts';
 import { attempt } from '../../steps.ts';
+import { backingDirectory, backingPath, TMPFS } from './backing-directory.ts';
 
 const MEMFD = 'memory-backend-memfd';
 /** From this release on, QEMU sends a memfd in its stream despite `x-ignore-shared`. */

@@ -2,8 +2,7 @@
  * Describes a QEMU VM for a migration. It also remembers whether the VM's RAM can be copied
  * directly (shared RAM) or must go through QEMU's migration stream.
  */
-import { talk } from '../run-dialogue.ts';
-import { nestingObstacle } from '../../../protocols/qemu/source/nesting.ts';
+
 import type {
   GuestDescription,
   MemoryPath,
@@ -14,8 +13,10 @@ import { unholdable } from '../../../protocols/migration/unholdable.ts';
 import { launchMemory } from '../../../protocols/qemu/launch-memory.ts';
 import type { MigrationSettings } from '../../../protocols/qemu/settings.ts';
 import { chooseDataPath } from '../../../protocols/qemu/source/data-path.ts';
+import { nestingObstacle } from '../../../protocols/qemu/source/nesting.ts';
 import type { Completion } from '../../../util/errors.ts';
 import { call, type Steps } from '../../steps.ts';
+import { talk } from '../run-dialogue.ts';
 import type { FoundDataPath } from '../source/open.ts';
 import type { QemuGuestParts } from './parts.ts';
 import type { Restorer } from './restorer.ts';

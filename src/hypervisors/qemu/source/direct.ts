@@ -33,7 +33,11 @@ export class DirectOutgoing implements OutgoingMigration {
    * Takes ownership of `ram`, and closes it even if the constructor throws. `isPeerEmpty` says that
    * the destination's memory is all zeros, so pages that the VM never touched are not sent.
    */
-  constructor(parts: SourceParts & Pick<DirectOptions, 'mayNest'>, ram: TrackedRam, isPeerEmpty: boolean) {
+  constructor(
+    parts: SourceParts & Pick<DirectOptions, 'mayNest'>,
+    ram: TrackedRam,
+    isPeerEmpty: boolean,
+  ) {
     const { vm, options, socketPath, isPausedByOperator, hasDisks, mayNest } = parts;
     const { transferId, epoch, digestKey, link, profile } = options;
     const { host } = vm.memory;
@@ -54,7 +58,11 @@ export class DirectOutgoing implements OutgoingMigration {
       this.#rounds.close();
       throw error;
     }
-    const machine = new DirectSource(guestName, isPausedByOperator, { socketPath, hasDisks, mayNest });
+    const machine = new DirectSource(guestName, isPausedByOperator, {
+      socketPath,
+      hasDisks,
+      mayNest,
+    });
     this.#runner = new SourceRunner(parts, machine, (effect) => this.#perform(effect));
   }
 

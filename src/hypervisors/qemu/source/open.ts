@@ -2,7 +2,7 @@
  * Opens the outgoing migration of a QEMU VM. `chooseDataPath` decides whether dwcp copies the RAM
  * itself or QEMU sends it in its migration stream.
  */
-import { checkNestingAtStart } from '../../../protocols/qemu/source/nesting.ts';
+
 import type { OutgoingMigration, OutgoingOptions } from '../../../ports/hypervisor.ts';
 import type { MemoryDigests, TrackedRam } from '../../../ports/qemu/guest.ts';
 import type { DedicatedConnection } from '../../../ports/transport.ts';
@@ -21,6 +21,7 @@ import {
   type DataPathFacts,
   mayStartOver,
 } from '../../../protocols/qemu/source/data-path.ts';
+import { checkNestingAtStart } from '../../../protocols/qemu/source/nesting.ts';
 import {
   prepareDirect,
   prepareStream,

@@ -5,7 +5,16 @@
 import type { RamOffer } from '../../../ports/libvirt/memory.ts';
 import { formatBytes } from '../../../util/units.ts';
 import type { XmlElement } from '../xml.ts';
-import { checkRoom, choosesBacking, externalDevice, gainObstacle, totalMemoryBytes, usesBackingDirectory, withDefinedRam, withSharedRam } from './backing.ts';
+import {
+  checkRoom,
+  choosesBacking,
+  externalDevice,
+  gainObstacle,
+  totalMemoryBytes,
+  usesBackingDirectory,
+  withDefinedRam,
+  withSharedRam,
+} from './backing.ts';
 import type { RamTerms } from './terms.ts';
 
 const SEE_DOCTOR = 'run "dwcp doctor --libvirt" there';
@@ -58,7 +67,8 @@ function choose(facts: ArrivalFacts): ArrivalRam {
 
 function whyNotGain(facts: ArrivalFacts): string | null {
   const { live, definition, source, destination } = facts;
-  if (choosesBacking(live) || choosesBacking(definition)) return 'its XML chooses a memory backing, which only --shared-ram overrides';
+  if (choosesBacking(live) || choosesBacking(definition))
+    return 'its XML chooses a memory backing, which only --shared-ram overrides';
   const reason = whyNotHave(facts) ?? gainObstacle(live) ?? externalDevice(live);
   if (reason !== null) return reason;
   if (source.isMerged === null) return 'the source runs an older release of dwcp';

@@ -2,7 +2,16 @@
 import type { BackingDirectory } from '../../../ports/libvirt/memory.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { formatBytes } from '../../../util/units.ts';
-import { attributeAt, element, find, findAll, textAt, update, withChild, type XmlElement } from '../xml.ts';
+import {
+  attributeAt,
+  element,
+  find,
+  findAll,
+  textAt,
+  update,
+  withChild,
+  type XmlElement,
+} from '../xml.ts';
 
 /** From this machine type on, NUMA nodes have the same RAM blocks with any backing. */
 const NUMA_BACKENDS = 5.2;
@@ -41,7 +50,9 @@ export function gainObstacle(domain: XmlElement): string | null {
 /** Names a device whose back-end writes to the RAM from outside of QEMU. Null if there is none. */
 export function externalDevice(domain: XmlElement): string | null {
   for (const [path, types] of Object.entries(EXTERNAL_DEVICES)) {
-    const found = findAll(domain, `devices/${path}`).map(({ attributes }) => attributes['type'] ?? attributes['name']);
+    const found = findAll(domain, `devices/${path}`).map(
+      ({ attributes }) => attributes['type'] ?? attributes['name'],
+    );
     const type = types.find((each) => found.includes(each));
     if (type !== undefined) return `its ${type} device writes to its RAM, bypassing QEMU`;
   }

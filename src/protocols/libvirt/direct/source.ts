@@ -8,13 +8,14 @@
  * 4. The device state, after which Perform returns.
  * 5. The check that no nested guest has run. QEMU may answer nothing earlier in the pause.
  */
-import { nestingError, QUERY_NESTING } from '../../qemu/source/nesting.ts';
+
 import type { RoundReport } from '../../../ports/hypervisor.ts';
 import { unreachable } from '../../../util/assert.ts';
 import { DwcpError, type Outcome } from '../../../util/errors.ts';
 import { Phases, type Transitions } from '../../phases.ts';
 import { execute, type ProcessEffect, type ProcessInput } from '../../qemu/machine.ts';
 import { setCapabilities } from '../../qemu/settings.ts';
+import { nestingError, QUERY_NESTING } from '../../qemu/source/nesting.ts';
 import { granted, refused, type SourceEffect } from '../../qemu/source/requests.ts';
 import { type ThrottleEffect, type ThrottleTag, VcpuThrottle } from '../../qemu/source/throttle.ts';
 

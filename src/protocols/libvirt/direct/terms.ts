@@ -20,9 +20,9 @@ export function readRamTerms(launch: GuestDescription['launch']): RamTerms {
   return {
     ramLayout: typeof ramLayout === 'string' ? ramLayout : null,
     gainsSharedRam: gainsSharedRam === true,
-declinesSharedRam: declinesSharedRam === true,
-isMerged: typeof isMerged === 'boolean' ? isMerged : null,
-isNesting: isNesting === true,
+    declinesSharedRam: declinesSharedRam === true,
+    isMerged: typeof isMerged === 'boolean' ? isMerged : null,
+    isNesting: isNesting === true,
   };
 }
 

@@ -8,7 +8,7 @@
  * 4. The device state.
  * 5. Freeze the process.
  */
-import { nestingError, QUERY_NESTING } from './nesting.ts';
+
 import type { RoundReport } from '../../../ports/hypervisor.ts';
 import type { QmpArguments, QmpEvent } from '../../../ports/qemu/process.ts';
 import { unreachable } from '../../../util/assert.ts';
@@ -17,6 +17,7 @@ import { Phases, type Transitions } from '../../phases.ts';
 import { execute, type ProcessEffect, type ProcessInput } from '../machine.ts';
 import { setCapabilities } from '../settings.ts';
 import { isLive, isPausedByMigration, mayBeRunning, statusOf } from '../status.ts';
+import { nestingError, QUERY_NESTING } from './nesting.ts';
 import {
   causeWhileMigrating,
   endedEarly,
@@ -257,7 +258,9 @@ export class DirectSource {
     if (event.name === 'RESUME') return this.#resumed();
     const status = migrationStatus(event);
     if (status === 'pre-switchover' && this.#phases.is('pausing')) {
-      const next = this.#options.mayNest ? this.#ask('checkingNesting', QUERY_NESTING.command, QUERY_NESTING.args) : this.#beginLastRound();
+      const next = this.#options.mayNest
+        ? this.#ask('checkingNesting', QUERY_NESTING.command, QUERY_NESTING.args)
+        : this.#beginLastRound();
       // The throttle stays until now, or the VM would dirty more than the last round may carry.
       return [UNWATCH, ...this.#throttle.lift(), ...next];
     }

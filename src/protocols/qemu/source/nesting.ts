@@ -56,7 +56,7 @@ function errorOf(vm: string, nesting: Nesting): DwcpError | null {
   if (obstacle === null) return null;
   const what = `"${vm}" can no longer migrate on the direct path: ${obstacle}`;
   return new DwcpError('ERR_DWCP_GUEST_STATE', what, {
-    hint: "The VM stays on its source. Migrate it again, without --hold, and it takes QEMU's migration stream.",
+    hint: "Migrate it again, without --hold, and it takes QEMU's migration stream.",
   });
 }
 

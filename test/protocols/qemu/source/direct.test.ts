@@ -13,7 +13,9 @@ type Direct = Bench<DirectTag, DirectInput>;
 const CHANGED = new DwcpError('ERR_DWCP_GUEST_STATE', 'a disc was changed');
 
 function pausing(hasDisks = false, status = 'running'): Direct {
-  const bench: Direct = new Bench(new DirectSource('vm', false, { socketPath: '/out', hasDisks, mayNest: false }));
+  const bench: Direct = new Bench(
+    new DirectSource('vm', false, { socketPath: '/out', hasDisks, mayNest: false }),
+  );
   bench.send({ type: 'stopAndCopy' }).status(status);
   bench.answer(status === 'running' ? 'note moving' : 'note own');
   return bench.answer('checkUnchanged').answer('migrate-set-capabilities').answer('migrate');

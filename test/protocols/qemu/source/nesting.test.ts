@@ -1,7 +1,11 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Dialogue } from '../../../../src/protocols/qemu/dialogue.ts';
-import { checkNestingAtStart, nestingError, nestingObstacle } from '../../../../src/protocols/qemu/source/nesting.ts';
+import {
+  checkNestingAtStart,
+  nestingError,
+  nestingObstacle,
+} from '../../../../src/protocols/qemu/source/nesting.ts';
 import { DwcpError, failed, succeeded } from '../../../../src/util/errors.ts';
 import { REFUSAL, TIMEOUT } from './bench.ts';
 
@@ -9,8 +13,12 @@ import { REFUSAL, TIMEOUT } from './bench.ts';
 function play<T>(dialogue: Dialogue<T>, answers: Readonly<Record<string, unknown>>): T {
   let next = dialogue.next([]);
   while (!next.done) {
-    const found = next.value.map(({ command, args }) => answers[String(args['property'] ?? command)] ?? REFUSAL);
-    next = dialogue.next(found.map((each) => (each instanceof DwcpError ? failed(each) : succeeded(each))));
+    const found = next.value.map(
+      ({ command, args }) => answers[String(args['property'] ?? command)] ?? REFUSAL,
+    );
+    next = dialogue.next(
+      found.map((each) => (each instanceof DwcpError ? failed(each) : succeeded(each))),
+    );
   }
   return next.value;
 }
@@ -38,13 +46,17 @@ test('one vCPU that entered a nested guest, or arrived inside one, rules the dir
 test('a KVM guest is checked again in the pause, and an emulated one is not', () => {
   assert.equal(play(checkNestingAtStart('vm'), { ...KVM, 'query-stats': [PLAIN] }), true);
   assert.equal(nestingError('vm', [PLAIN]), null);
-  for (const tcg of [{ 'query-kvm': { enabled: false } }, { 'query-accelerators': { enabled: 'tcg' } }])
+  for (const tcg of [
+    { 'query-kvm': { enabled: false } },
+    { 'query-accelerators': { enabled: 'tcg' } },
+  ])
     assert.equal(play(checkNestingAtStart('vm'), tcg), false);
 });
 
 test('without complete statistics, only a CPU that cannot nest takes the direct path', () => {
   for (const stats of [REFUSAL, [], 'garbled', [PLAIN, vcpu({ nested_run: 0 })]]) {
-    const obstacle = (cpu: object): string | null => play(nestingObstacle(), { ...KVM, 'query-stats': stats, ...cpu });
+    const obstacle = (cpu: object): string | null =>
+      play(nestingObstacle(), { ...KVM, 'query-stats': stats, ...cpu });
     assert.equal(obstacle({ vmx: false, svm: false }), null);
     for (const cpu of [{ vmx: true, svm: false }, { vmx: false, svm: true }, {}])
       assert.match(obstacle(cpu) ?? '', /does not report/);

@@ -1,0 +1,126 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { RamArrivals } from '../../../src/hypervisors/libvirt/direct/incoming.ts';
+import { isMerged } from '../../../src/hypervisors/libvirt/real/ram.ts';
+import { call } from '../../../src/hypervisors/steps.ts';
+import type { GuestDescription } from '../../../src/ports/hypervisor.ts';
+import type { RamOffer } from '../../../src/ports/libvirt/memory.ts';
+import { chooseArrivalRam } from '../../../src/protocols/libvirt/direct/arrival-ram.ts';
+import { usesBackingDirectory } from '../../../src/protocols/libvirt/direct/backing.ts';
+import { type RamTerms, readRamTerms } from '../../../src/protocols/libvirt/direct/terms.ts';
+import { parseXml, type XmlElement } from '../../../src/protocols/libvirt/xml.ts';
+
+const GIB = 2 ** 30;
+const SHARED = "<memoryBacking><source type='file'/><access mode='shared'/></memoryBacking>";
+const tmpfs = (freeBytes: number | null) => ({ directory: { path: '/ram', freeBytes } });
+const OFFER: RamOffer = {
+  isEnabled: true,
+  directUnderKvm: true,
+  canTrack: true,
+  freeMemoryBytes: 8 * GIB,
+  ...tmpfs(GIB),
+};
+
+type Case = Partial<RamOffer & RamTerms & Record<'live' | 'definition', string>>;
+
+function domain(body = ''): XmlElement {
+  return parseXml(`<domain type='kvm'><memory>${GIB / 1024}</memory>${body}</domain>`);
+}
+
+function outcome(given: Case): string {
+  const { live, change, reason } = chooseArrivalRam({
+    live: domain(given.live),
+    definition: domain(given.definition),
+    source: readRamTerms({ isMerged: false, ...given }),
+    destination: { ...OFFER, ...given },
+  });
+  assert.equal(usesBackingDirectory(live), reason === null);
+  return reason ?? change;
+}
+
+const GAINED: Case = { live: SHARED, ramLayout: 'pc.ram' };
+const NEITHER_GAINS_NOR_KEEPS: readonly (readonly [Case, RegExp])[] = [
+  [{ declinesSharedRam: true }, /--no-shared-ram/],
+  [{ isEnabled: false }, /libvirt.sharedRam/],
+  [{ directUnderKvm: false }, /directUnderKvm/],
+  [{ isNesting: true }, /nested/],
+  [tmpfs(null), /no tmpfs at \/ram/],
+  [tmpfs(GIB - 1), /tmpfs has/],
+];
+
+test('a domain gains shared RAM by default, and every exception gives its reason', () => {
+  assert.equal(outcome({}), 'gains');
+  for (const [given, reason] of [
+    ...NEITHER_GAINS_NOR_KEEPS,
+    [{ live: '<memoryBacking><hugepages/></memoryBacking>' }, /XML chooses/],
+    [{ definition: "<memoryBacking><source type='anonymous'/></memoryBacking>" }, /XML chooses/],
+    [{ live: "<devices><memory model='dimm' access='private'/></devices>" }, /XML chooses/],
+    [{ live: "<devices><hostdev type='pci'/></devices>" }, /bypassing QEMU/],
+    [{ live: '<devices><shmem/></devices>' }, /shmem/],
+    [{ isMerged: true }, /KSM/],
+    [{ isMerged: null }, /older release/],
+    [{ canTrack: false }, /Linux 6.7/],
+    [{ freeMemoryBytes: GIB - 1 }, /memory has/],
+  ] as const) {
+    assert.match(outcome(given), reason);
+  }
+});
+
+test('a domain gives gained RAM back rather than failing to migrate', () => {
+  assert.equal(outcome({ ...GAINED, canTrack: false, isMerged: null }), 'keeps');
+  for (const [given, reason] of NEITHER_GAINS_NOR_KEEPS)
+    assert.match(outcome({ ...GAINED, ...given }), reason);
+});
+
+test('shared RAM that the operator, the XML or a device demands is never dropped', () => {
+  const virtiofs = "<devices><filesystem><driver type='virtiofs'/></filesystem></devices>";
+  for (const [demand, change] of [
+    [{ gainsSharedRam: true }, 'gains'],
+    [{ ...GAINED, definition: SHARED }, 'own'],
+    [{ live: SHARED + virtiofs }, 'keeps'],
+  ] as const) {
+    assert.equal(outcome({ ...demand, isEnabled: false, isMerged: true }), change);
+    assert.throws(() => outcome({ ...demand, ...tmpfs(1) }), { code: 'ERR_DWCP_NO_ROOM' });
+  }
+});
+
+test('a domain whose QEMU is starting claims its space exactly once', () => {
+  let createdBytes = 0;
+  const arrivals = new RamArrivals({
+    findQemu: (name) => (name === 'one' ? { pid: 1, startTicks: 1 } : null),
+    ram: {
+      find: () => ({ layout: '', sizeBytes: createdBytes }),
+      offer: () => ({ ...OFFER, ...tmpfs(2 * GIB - createdBytes) }),
+    },
+  });
+  const admitted = { live: domain(), definition: domain() };
+  const described = (name: string): GuestDescription => ({
+    kind: 'libvirt',
+    name,
+    memoryBytes: GIB,
+    pageBytes: 4096,
+    machine: {},
+    launch: { isMerged: false },
+  });
+  const starting = (name: string) =>
+    arrivals.reserving(admitted, described(name), () => call(() => {}));
+  const next = (): string => arrivals.choose(admitted, described('next')).change;
+  const [one, two] = [starting('one'), starting('two')];
+  one.next();
+  two.next();
+  assert.equal(next(), 'none');
+  assert.throws(() => two.throw(new Error('QEMU did not start')));
+  assert.equal(next(), 'gains');
+  createdBytes = GIB;
+  assert.equal(next(), 'gains');
+});
+
+test("KSM's count for the host matters only where the kernel has none for the process", () => {
+  const merged = (files: Record<string, string>): boolean =>
+    isMerged(1, (path) => files[path.replace(/.*\//, '')] ?? '');
+  assert.equal(merged({}), false);
+  assert.equal(merged({ pages_sharing: '9\n' }), true);
+  assert.equal(merged({ pages_sharing: '9\n', ksm_merging_pages: '0\n' }), false);
+  assert.equal(merged({ ksm_merging_pages: '2\n' }), true);
+  assert.equal(merged({ ksm_merging_pages: '0\n', ksm_stat: 'ksm_zero_pages 7\n' }), true);
+});
