@@ -37,8 +37,8 @@ import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../
 import type { ArrivingMemory } from '../qemu/direct/arriving.ts';
 import { DevicePipe } from '../qemu/incoming/device-pipe.ts';
 import { attempt, call, outcomeOf, type Steps } from '../steps.ts';
-import { sharedImagesOf } from './disks/source.ts';
 import { type ChosenRam, receiveDirectly } from './direct/incoming.ts';
+import { sharedImagesOf } from './disks/source.ts';
 import { Domain, referenceOf } from './domain.ts';
 import { DomainGuest } from './guest.ts';
 import { endJob, Job } from './job.ts';
