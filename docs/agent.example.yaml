@@ -31,6 +31,11 @@ fencing:
   command: []
   afterMs: 120000
   timeoutMs: 60000
+  shutdownMs: 600000
+
+shutdown:
+  vms: stop
+  timeoutMs: 300000
 
 # "dwcp keys issue host-a" writes the first three files, and "dwcp keys init" writes crl.pem.
 identity:

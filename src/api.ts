@@ -46,6 +46,7 @@ export type { MigrateOptions, MoveCheck } from './ports/move.ts';
 export type * from './ports/placement.ts';
 export type { QemuBinary } from './ports/qemu/host.ts';
 export type * from './ports/recovery.ts';
+export type * from './ports/shutdown.ts';
 export type * from './ports/vms.ts';
 export type { CallOptions } from './util/open-calls.ts';
 

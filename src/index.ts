@@ -109,6 +109,12 @@ export type {
   RolloutStatus,
   RolloutTerms,
 } from './ports/rollout.ts';
+export type {
+  ShutdownOptions,
+  ShutdownProgress,
+  ShutdownSettings,
+  ShutdownStage,
+} from './ports/shutdown.ts';
 export type { TransferProfile } from './ports/transfer-profile.ts';
 export type { CongestionControl, HostPort, PageClasses } from './ports/transport.ts';
 export type {

@@ -88,6 +88,12 @@ const SECTIONS = {
     'fencing.afterMs':
       'Fence a host whose agent is unreachable for this long, even if its VMs still run.',
     'fencing.timeoutMs': 'Time limit for the command.',
+    'fencing.shutdownMs':
+      'Do not fence a host for this long after it last announced a shutdown or reboot.',
+    'shutdown.vms':
+      'What happens to VMs when the host shuts down. With `migrate`, those that cannot migrate are shut down.',
+    'shutdown.timeoutMs':
+      'Time limit for the migrations, and then for each guest, which is killed after it.',
   },
   Migrations: {
     'migrations.concurrent': 'Incoming plus outgoing migrations at a time. More are queued.',

@@ -32,6 +32,7 @@ import type {
   VmRules,
 } from '../ports/placement.ts';
 import type { FlagStatus, RolloutOrder } from '../ports/rollout.ts';
+import type { ShutdownOptions, ShutdownProgress } from '../ports/shutdown.ts';
 import type { HostPort } from '../ports/transport.ts';
 import type { DefinedVm, VmSpec } from '../ports/vms.ts';
 import { DwcpError } from '../util/errors.ts';
@@ -196,6 +197,11 @@ export class AdminClient {
 
   async clusterVms(): Promise<readonly ClusterVm[]> {
     return JSON.parse((await this.#call(adminMethods.listClusterVms, {})).json) as ClusterVm[];
+  }
+
+  async prepareShutdown(options: ShutdownOptions): Promise<ShutdownProgress> {
+    const { isOver, remaining, killed } = await this.#call(adminMethods.prepareShutdown, options);
+    return { isOver, remaining, killed };
   }
 
   async setDrained(host: string, isDrained: boolean): Promise<void> {

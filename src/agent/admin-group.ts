@@ -25,7 +25,19 @@ export function membersToWire(members: readonly GroupMember[]): {
 
 export function membersFromWire({ members }: dwcp.AdminGroupMembers): readonly GroupMember[] {
   return members.map(
-    ({ host, vote, connected, health, vms, address, record, isOlder, isDrained, isWitness }) => ({
+    ({
+      host,
+      vote,
+      connected,
+      health,
+      vms,
+      address,
+      record,
+      isOlder,
+      isDrained,
+      isWitness,
+      shutdownWaitMs,
+    }) => ({
       host: host ?? '',
       vote: vote === 'yes' || vote === 'joining' ? vote : 'no',
       address: address || null,
@@ -34,6 +46,7 @@ export function membersFromWire({ members }: dwcp.AdminGroupMembers): readonly G
       vms: vms ?? [],
       ...(isDrained ? { isDrained } : {}),
       ...(isWitness ? { isWitness } : {}),
+      ...(shutdownWaitMs ? { shutdownWaitMs } : {}),
       ...(isOlder ? { isOlder } : {}),
       ...(record ? { record: recordFromWire(record) } : {}),
     }),

@@ -52,6 +52,10 @@ export interface AdminMethods {
   readonly defineVm: AdminMethod<typeof dwcp.AdminVmRequest, Empty>;
   readonly defineAutostartVm: AdminMethods['defineVm'];
   readonly listClusterVms: AdminMethods['listDefinedVms'];
+  readonly prepareShutdown: AdminMethod<
+    typeof dwcp.AdminShutdownRequest,
+    typeof dwcp.AdminShutdownProgress
+  >;
   readonly setDrained: AdminMethod<typeof dwcp.AdminDrainRequest, Empty>;
   readonly listDefinedVms: AdminMethod<Empty, typeof dwcp.AdminDefinedVms>;
   readonly listLocalDomains: AdminMethod<Empty, typeof dwcp.AdminLocalDomains>;
@@ -98,6 +102,7 @@ export const adminMethods: AdminMethods = {
   defineVm: method('DefineVm', dwcp.AdminVmRequest, dwcp.AdminEmpty),
   defineAutostartVm: method('DefineAutostartVm', dwcp.AdminVmRequest, dwcp.AdminEmpty),
   listClusterVms: method('ListClusterVms', dwcp.AdminEmpty, dwcp.AdminDefinedVms),
+  prepareShutdown: method('PrepareShutdown', dwcp.AdminShutdownRequest, dwcp.AdminShutdownProgress),
   setDrained: method('SetDrained', dwcp.AdminDrainRequest, dwcp.AdminEmpty),
   listDefinedVms: method('ListDefinedVms', dwcp.AdminEmpty, dwcp.AdminDefinedVms),
   listLocalDomains: method('ListLocalDomains', dwcp.AdminEmpty, dwcp.AdminLocalDomains),

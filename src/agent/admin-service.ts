@@ -221,6 +221,10 @@ function answersOf(options: AdminServiceOptions, migrations: Migrations): Answer
       await (isDrained ? node.maintenance.drain(host) : node.maintenance.reopen(host));
       return {};
     },
+    prepareShutdown: async ({ isPowerOff }) => {
+      const { isOver, remaining, killed } = await node.maintenance.prepareShutdown({ isPowerOff });
+      return { isOver, remaining: [...remaining], killed: [...killed] };
+    },
     listDefinedVms: async () => ({
       json: JSON.stringify([...(await node.vms.list()), ...(await node.domains.list())]),
     }),

@@ -1,12 +1,14 @@
 /**
  * Starts and stops the parts of a host agent: the node, the admin service and the metrics server.
  */
+
 import { mkdirSync } from 'node:fs';
 import type { Logger } from 'pino';
 import type { DwcpNode, GuestHandle, StartNodeOptions } from '../api.ts';
 import { Credentials } from '../identity/credentials.ts';
 import { DwcpError } from '../util/errors.ts';
 import { type AdminService, startAdminService } from './admin-service.ts';
+import { orderAdoptedUnits } from './adopted-units.ts';
 import type { AgentConfig } from './config.ts';
 import { Migrations } from './forwarding.ts';
 import { logQuorum } from './health.ts';
@@ -66,6 +68,7 @@ export async function runAgent(config: AgentConfig, parts: AgentParts): Promise<
     const asked = { operators, migrations, makeGuest, openPage, rejoin: parts.rejoin };
     admin = await startAdminService({ node, listen, credentials, ...asked });
     followIdentity(node, credentials, parts.logger);
+    orderAdoptedUnits(node, parts.logger);
     metrics = await startMetricsServer(node, config.metrics.listen, {
       hosts: config.metrics.hosts,
       logger: parts.logger,
@@ -125,6 +128,7 @@ export function nodeOptions(config: AgentConfig, logger: Logger): StartNodeOptio
     ...(config.placement && { placement: config.placement }),
     ...(config.network && { network: config.network }),
     ...(config.fencing && { fencing: config.fencing }),
+    ...(config.shutdown && { shutdown: config.shutdown }),
     identity: config.identity,
     bulkPort: config.bulkPort,
     linkMode: mode,

@@ -1,7 +1,8 @@
 /** The schema of an agent's configuration. Every validation error names the allowed values. */
+
 import { z } from 'zod';
 import { GROUP, HOST_LIMITS, MODE_RULES, NODE_FORMS } from '../actors/node/limits.ts';
-import { FENCING } from '../actors/placement/vms/fencing-forms.ts';
+import { FENCING, SHUTDOWN } from '../actors/placement/vms/settings-forms.ts';
 import { type HostLimits, type IdentityFiles, type LinkModeRules, NODE_DEFAULTS } from '../api.ts';
 import { NETWORK } from '../hypervisors/qemu/network/settings-forms.ts';
 import type { ContentCacheOptions } from '../ports/content-cache.ts';
@@ -15,6 +16,7 @@ import {
   type NetworkSettings,
   type QemuBinary,
 } from '../ports/qemu/host.ts';
+import { DEFAULT_SHUTDOWN, type ShutdownSettings } from '../ports/shutdown.ts';
 import type { CongestionControl, HostPort } from '../ports/transport.ts';
 import { type Fencing, NO_FENCING } from '../ports/vms.ts';
 import { address } from '../util/input/address.ts';
@@ -43,6 +45,7 @@ export interface AgentConfig {
   readonly labels: Readonly<Record<string, string>>;
   readonly placement?: HostLimits;
   readonly fencing?: Fencing;
+  readonly shutdown?: ShutdownSettings;
   readonly network?: NetworkSettings;
   readonly identity: IdentityFiles;
   readonly admin: { readonly listen: HostPort; readonly operators: readonly string[] };
@@ -181,6 +184,13 @@ export const agentConfigSchema: z.ZodType<AgentConfig> = z.strictObject({
       command: of(FENCING.command).default([]),
       afterMs: of(FENCING.afterMs).default(NO_FENCING.afterMs),
       timeoutMs: of(FENCING.timeoutMs).default(NO_FENCING.timeoutMs),
+      shutdownMs: of(FENCING.shutdownMs).default(NO_FENCING.shutdownMs),
+    })
+    .prefault({}),
+  shutdown: z
+    .strictObject({
+      vms: of(SHUTDOWN.vms).default(DEFAULT_SHUTDOWN.vms),
+      timeoutMs: of(SHUTDOWN.timeoutMs).default(DEFAULT_SHUTDOWN.timeoutMs),
     })
     .prefault({}),
   network: z

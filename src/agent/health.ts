@@ -5,7 +5,7 @@ import type { DwcpNode, GroupMember } from '../api.ts';
 export interface Health {
   /** Without a quorum no VM starts, stops or migrates. Running VMs keep running. */
   readonly hasQuorum: boolean;
-  /** This host has a quorum, and takes part in decisions about VMs. */
+  /** This host has a quorum, takes part in decisions about VMs, and is not shutting down. */
   readonly isReady: boolean;
   /** What is broken now. Each sentence names the next step. */
   readonly problems: readonly string[];
@@ -20,10 +20,11 @@ export function healthOf(node: DwcpNode): Health {
   const { leader, problem, voters, cluster } = node.group();
   const members = node.groupMembers();
   const refusal = cluster?.problem ?? null;
+  const isShuttingDown = members.some(({ host, record }) => host === node.id && record?.shutdown);
   const undecided = node.guests().filter(({ state }) => state === 'outcomeUnknown');
   return {
     hasQuorum: leader !== null,
-    isReady: leader !== null && refusal === null,
+    isReady: leader !== null && refusal === null && !isShuttingDown,
     problems: [
       ...(leader === null ? [noQuorum(problem)] : []),
       ...(refusal === null ? [] : [refusal]),
@@ -35,6 +36,7 @@ export function healthOf(node: DwcpNode): Health {
     warnings: [
       ...(voters.length === 2 ? [TWO_VOTERS] : []),
       ...members.flatMap(warningOf),
+      ...members.flatMap(shutdownOf),
       ...node.warnings(),
     ],
   };
@@ -53,6 +55,16 @@ function problemOf({ host, health, connected, vms, isDrained }: GroupMember): re
   const owns = vms.length === 1 ? '1 VM' : `${vms.length} VMs`;
   const next = vms.length === 0 ? 'dwcp host list' : 'dwcp vm list --all';
   return [`${host} is unreachable, with ${owns}; see: ${next}`];
+}
+
+function shutdownOf({ host, record, connected, shutdownWaitMs }: GroupMember): readonly string[] {
+  if (record?.shutdown === undefined) return [];
+  if (connected !== false) return [`${host} is shutting down, and takes no VMs`];
+  if (record.shutdown === 'poweringOff') return [`${host} was shut down`];
+  const what = record.shutdown === 'rebooting' ? 'a reboot' : 'a shutdown';
+  if (shutdownWaitMs === undefined) return [`${host} announced ${what}, but has not come back`];
+  const seconds = Math.ceil(shutdownWaitMs / 1000);
+  return [`${host} announced ${what}; it is not fenced for another ${seconds} s`];
 }
 
 function warningOf({ host, vms, isDrained }: GroupMember): readonly string[] {

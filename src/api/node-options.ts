@@ -1,4 +1,5 @@
 /** The options of `startNode`, with their defaults. */
+
 import type { Logger } from 'pino';
 import type { ContentCacheOptions } from '../ports/content-cache.ts';
 import type { Cipher } from '../ports/encryption.ts';
@@ -6,6 +7,7 @@ import type { LibvirtSettings } from '../ports/libvirt/daemon.ts';
 import type { LinkMode } from '../ports/link-mode.ts';
 import type { HostLimits } from '../ports/placement.ts';
 import type { NetworkSettings, QemuBinary } from '../ports/qemu/host.ts';
+import type { ShutdownSettings } from '../ports/shutdown.ts';
 import type { CongestionControl, HostPort } from '../ports/transport.ts';
 import type { Fencing } from '../ports/vms.ts';
 import type { ActorDefinition } from './actors.ts';
@@ -40,6 +42,8 @@ export interface StartNodeOptions {
    * automatic failover.
    */
   readonly fencing?: Partial<Fencing>;
+  /** What {@link Maintenance.prepareShutdown} does. Default: each guest gets 300 s to shut down. */
+  readonly shutdown?: Partial<ShutdownSettings>;
   /**
    * The cluster, whose quorum decides which host runs which VM. All initial voters must list the
    * same `voters`; absent or empty means this node and all its peers. A node that is not in

@@ -28,6 +28,7 @@ export const NEXT_STEPS: Readonly<Record<ErrorCode, string>> = {
   ERR_DWCP_NO_ROOM: 'Free memory or disk space on the destination, or choose another host.',
   ERR_DWCP_LOCAL_DISK:
     'Copy the disk with --disks auto, or put it on shared storage and declare it shared.',
+  ERR_DWCP_NOT_MOUNTED: 'Mount the storage on that host, or choose another host.',
   ERR_DWCP_NOT_CONVERGING: 'Allow more bandwidth, --throttle or --max-downtime-ceiling.',
   ERR_DWCP_CANCELLED: 'Run the command again if it is still needed.',
   ERR_DWCP_MIGRATION_UNKNOWN: 'Check the id with: dwcp migrations',

@@ -3,6 +3,7 @@
 import { realpathSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 import { mountScript, RAM_UNIT, ramUnits } from './ram-unit.ts';
+import { shutdownUnits } from './shutdown-units.ts';
 
 export interface ServiceFiles {
   /** All three paths are absolute. */
@@ -23,12 +24,13 @@ export const AGENT_UNIT = 'dwcp.service';
 /**
  * Every unit and drop-in of a host, by its path in systemd's unit directory. The package installs
  * them, and so do `dwcp init` and `dwcp join` without it. Only the agent's unit is enabled and
- * restarted. It pulls in the others with `Wants=`, which also starts them at an upgrade.
+ * restarted. It pulls in the others, which also starts them at an upgrade.
  */
 export function systemdFiles(files: ServiceFiles): Readonly<Record<string, string>> {
   return {
     [AGENT_UNIT]: systemdUnit(files),
     ...ramUnits(arg(mountScript(files.program))),
+    ...shutdownUnits(execLine(files, 'host', 'prepare-shutdown', '--config', files.config)),
   };
 }
 
@@ -41,7 +43,7 @@ export function systemdUnit(files: ServiceFiles): string {
   return `[Unit]
 Description=dwcp host agent
 Wants=network-online.target ${RAM_UNIT}
-After=network-online.target
+After=network-online.target remote-fs.target
 StartLimitIntervalSec=0
 
 [Service]

@@ -5,6 +5,9 @@
 import { execFile } from 'node:child_process';
 import { existsSync } from 'node:fs';
 
+/** The unit that shuts the VMs down when the host does. */
+export const VMS_UNIT = 'dwcp-vms.service';
+
 const SLICE = 'machine.slice';
 const CALL_WITHIN_MS = 5_000;
 const MANAGER = [
@@ -42,5 +45,22 @@ export function requestScope(
     if (error === null) return done(null);
     const why = error.killed ? 'no answer' : errors.trim() || `busctl: ${error.code}`;
     done(`systemd did not create a scope: ${why}`);
+  });
+}
+
+/**
+ * Makes the host's shutdown spare `unit` until the VMs are shut down. A running unit cannot get a
+ * new order, so an empty unit goes between the two, and ends with `unit`.
+ */
+export function outlastVms(unit: string, done: (refusal: string | null) => void): void {
+  const properties = [`After=${unit}`, `StopPropagatedFrom=${unit}`, `Before=${VMS_UNIT}`];
+  const args = [
+    `--unit=dwcp-adopted-${unit.replace('@', '-')}.service`,
+    `--description=Shutdown order of the VMs that dwcp adopted in ${unit}`,
+    ...properties.map((property) => `--property=${property}`),
+    ...['--no-block', '--collect', '--remain-after-exit', 'true'],
+  ];
+  execFile('systemd-run', args, { timeout: CALL_WITHIN_MS }, (error, _output, errors) => {
+    done(error === null || errors.includes('already') ? null : errors.trim() || error.message);
   });
 }

@@ -104,10 +104,7 @@ export interface Guest extends Partial<PostcopyGuest> {
   workload(done: Completion<WorkloadReport | null>): void;
   /** Briefly measures the dirty rate in bytes per second. Absent if `workload` reports it. */
   dirtyRate?(done: Completion<number>): void;
-  /**
-   * Fails with a preflight error when the VM cannot be migrated. Runs before the destination is
-   * contacted.
-   */
+  /** Fails if the VM cannot be migrated. Runs before the destination is contacted. */
   preflight(options: PreflightOptions, done: Completion<void>): void;
   /**
    * Resumes a frozen VM. Call it only once the log confirms this host as owner, never on a timeout.
@@ -126,6 +123,8 @@ export interface Guest extends Partial<PostcopyGuest> {
   resumeIncoming?(options: IncomingOptions, done: Completion<IncomingGuest>): void;
   /** Presses the VM's power button, if it has one. The guest may react slowly or not at all. */
   powerOff?(done: Completion<void>): void;
+  /** Resumes a VM that its operator paused. The log must have confirmed this host as owner. */
+  unpause?(done: Completion<void>): void;
   /** Completes when the process has exited. */
   kill(done: Completion<void>): void;
   /** Drops the agent's handles. The guest's process is not touched. */

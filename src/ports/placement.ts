@@ -1,5 +1,7 @@
 /** VM placement and migration plans. An operator may ask any agent of the cluster. */
+
 import type { DiskPolicy } from './guest-description.ts';
+import type { ShutdownOptions, ShutdownProgress } from './shutdown.ts';
 
 /** Proposes and runs migration plans, on any host of the cluster. It is `node.placement`. */
 export interface Placement {
@@ -47,6 +49,11 @@ export interface Maintenance {
   drain(host: string): Promise<void>;
   /** Opens a drained host again. A `restore` plan brings its VMs back. */
   reopen(host: string): Promise<void>;
+  /**
+   * Announces that this host is going down, and begins to shut down or migrate its VMs. Resolves at
+   * once: repeat the call until `isOver`. The host takes no VM until its node is started again.
+   */
+  prepareShutdown(options?: ShutdownOptions): Promise<ShutdownProgress>;
 }
 
 /** The resources of a host that plans may use. A limit of 0 is no limit. */
@@ -328,7 +335,7 @@ export const PLACEMENT_RULES = [
  * Why a host is ruled out:
  * - `state`: the VM cannot be migrated in its current state.
  * - `answer`: the host did not report its status.
- * - `leaving`: the host is drained, or a plan is evacuating it.
+ * - `leaving`: the host is drained or shutting down, or a plan is evacuating it.
  * - `quarantine`: the host has provably misbehaved, or its suspicion score is too high.
  * - `machine`: the host lacks the machine type, the accelerator or CPU features.
  * - `room`: the host has too little free memory.

@@ -108,6 +108,11 @@ export interface Fencing {
    * The time limit for the fencing command. After it the command is killed and counts as failed.
    */
   readonly timeoutMs: number;
+  /**
+   * How long fencing waits for a host that has announced a shutdown or reboot, counted from its
+   * last announcement. Default: ten minutes.
+   */
+  readonly shutdownMs?: number;
 }
 
 /** A backing file of a defined VM, as it was on the host that defined the VM. */
@@ -124,6 +129,13 @@ export interface VmPorts {
   readonly domains?: LocalLibvirt | undefined;
   /** Returns why this host could not start the VM, or null if it could. Starts nothing. */
   readonly check: (vm: string, spec: VmSpec) => DwcpError | null;
+  /** Fails with `ERR_DWCP_NOT_MOUNTED` if the VM's files need a mount that is not up. */
+  readonly checkMounts?: (
+    vm: string,
+    spec: StoredSpec,
+    templates: readonly Template[],
+    done: Completion<void>,
+  ) => void;
   /**
    * Starts the VM's process, after the VM was registered in the log. A failure leaves no process
    * behind. Fails if one of the `templates` has other content here.
@@ -145,4 +157,9 @@ export interface VmPorts {
   readonly fence: (host: string, done: Completion<void>) => () => void;
 }
 
-export const NO_FENCING: Fencing = { command: [], afterMs: 120_000, timeoutMs: 60_000 };
+export const NO_FENCING: Required<Fencing> = {
+  command: [],
+  afterMs: 120_000,
+  timeoutMs: 60_000,
+  shutdownMs: 600_000,
+};

@@ -23,6 +23,7 @@ export type ErrorCode =
   | 'ERR_DWCP_INCOMPATIBLE' // preflight: machine type, CPU model, RAM blocks, page size differ
   | 'ERR_DWCP_NO_ROOM' // preflight: the destination lacks memory
   | 'ERR_DWCP_LOCAL_DISK' // preflight: a writable local disk not declared shared
+  | 'ERR_DWCP_NOT_MOUNTED' // a VM's files are below a mount point that is not up
   | 'ERR_DWCP_NOT_CONVERGING' // the VM dirties memory faster than the link can carry it
   | 'ERR_DWCP_CANCELLED' // the operator cancelled
   | 'ERR_DWCP_MIGRATION_UNKNOWN' // no such migration

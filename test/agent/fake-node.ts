@@ -254,6 +254,7 @@ export class FakeNode implements DwcpNode {
   };
   readonly maintenance: DwcpNode['maintenance'] = {
     drain: () => Promise.resolve(),
+    prepareShutdown: () => Promise.resolve({ isOver: true, remaining: [], killed: [] }),
     reopen: () => Promise.resolve(),
   };
   readonly placement: Placement = {

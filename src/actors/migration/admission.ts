@@ -1,5 +1,5 @@
 /** Decides whether this host may begin a migration, as source or as destination. */
-import { drained } from '../../protocols/vms/errors.ts';
+import { drained, shuttingDown } from '../../protocols/vms/errors.ts';
 import { DwcpError } from '../../util/errors.ts';
 import type { GuestTable } from '../node/guests.ts';
 import type { LinkTable } from '../node/links.ts';
@@ -33,6 +33,15 @@ export class Admission {
       return new DwcpError('ERR_DWCP_GUEST_STATE', what, {
         hint: 'Wait for it to end, or cancel it. See its progress with: dwcp migrations',
       });
+    }
+    if (managed.isEndingWithHost) {
+      return new DwcpError(
+        'ERR_DWCP_GUEST_STATE',
+        `"${guestName}" is shutting down with its host`,
+        {
+          hint: 'Once it is off, start it elsewhere with: dwcp vm start',
+        },
+      );
     }
     if (to === this.#options.id) {
       return new DwcpError('ERR_DWCP_PEER_UNREACHABLE', `"${guestName}" is already on "${to}"`, {
@@ -72,14 +81,13 @@ export class Admission {
   /** Why this host cannot receive the VM, or null if it can. */
   refusalToReceive(guestName: string): DwcpError | null {
     const { id, maxConcurrentMigrations } = this.#options;
-    return this.isFull()
-      ? limitReached(id, maxConcurrentMigrations)
-      : this.refusalOfName(guestName);
+    return this.isFull() ? limitReached(id, maxConcurrentMigrations) : this.refusalOfVm(guestName);
   }
 
-  /** Refuses a name that a VM on this host already has. Null if the name is free. */
-  refusalOfName(guestName: string): DwcpError | null {
+  /** Like `refusalToReceive`, but without the limit of concurrent migrations. */
+  refusalOfVm(guestName: string): DwcpError | null {
     const { id, view } = this.#options;
+    if (view.shutdown !== null) return shuttingDown(id);
     const pid = view.silent.get(guestName);
     if (pid !== undefined) return mayRun(guestName, id, pid);
     if (this.#guests.get(guestName) === undefined) return null;

@@ -94,7 +94,7 @@ export class NodeInbox {
     const { guestName, guestKind } = terms.value;
     const refusal =
       this.#checkCount < DRY_RUNS_MAX
-        ? this.#parts.admission.refusalOfName(guestName)
+        ? this.#parts.admission.refusalOfVm(guestName)
         : tooManyDryRuns(this.#options.id);
     if (refusal !== null) return this.#refuse(peer, id, refusal, context);
     const hypervisor = this.#options.hypervisors.get(guestKind);

@@ -20,7 +20,6 @@ import type { NodeView } from './view.ts';
  * but the links between hosts may need several seconds to come up.
  */
 const REGISTER_TIMEOUT_MS = 10_000;
-const ENDED: ReadonlySet<string> = new Set(['completed', 'failed', 'cancelled']);
 
 export interface AdoptionParts {
   readonly host: string;
@@ -62,6 +61,11 @@ export class Adoption {
 
   constructor(parts: AdoptionParts) {
     this.#parts = parts;
+  }
+
+  /** The VMs that may get a process here at any moment. */
+  get opening(): ReadonlySet<string> {
+    return this.#names;
   }
 
   /** Completes with the guest's name once it is managed here. */
@@ -129,8 +133,7 @@ export class Adoption {
 
   /** Whether a migration of the VM from or to this host is under way. */
   isMigrating(vm: string): boolean {
-    const migrations = [...this.#parts.view.migrations.values()];
-    return migrations.some(({ guest, phase }) => guest === vm && !ENDED.has(phase));
+    return this.#parts.view.openMigrations().some(({ guest }) => guest === vm);
   }
 
   #open({ name, open, isDomain }: Candidate, done: Completion<Guest>): void {
@@ -175,9 +178,8 @@ export class Adoption {
    * destination as owner before the destination starts managing the VM.
    */
   #isArriving(vm: string): boolean {
-    return [...this.#parts.view.migrations.values()].some(({ guest, side, phase }) => {
-      return guest === vm && side === 'destination' && !ENDED.has(phase);
-    });
+    const open = this.#parts.view.openMigrations();
+    return open.some(({ guest, side }) => guest === vm && side === 'destination');
   }
 
   #manage(guest: Guest, epoch: number, done: Completion<string>): void {

@@ -6,9 +6,9 @@ import type { Guest, WorkloadReport } from '../../ports/hypervisor.ts';
 import type { OwnershipCommand } from '../../protocols/ownership/types.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
 import { nextBeatUs } from '../host/beat.ts';
-import { askedId } from '../migration/new-id.ts';
 import { encodeRecordValue } from '../migration/records.ts';
 import { isReported, RunReports } from './custody/run-reports.ts';
+import { type ManagedGuest, statusOf } from './managed-guest.ts';
 import type {
   GuestNews,
   GuestNoted,
@@ -18,24 +18,6 @@ import type {
   RecordRemoved,
 } from './messages.ts';
 import { type NodeActorOptions, reportFault } from './options.ts';
-
-export interface ManagedGuest {
-  readonly guest: Guest;
-  /** The VM's ownership epoch according to the replicated log. It rises with each new owner. */
-  epoch: number;
-  /** The ownership epoch in the VM's record on disk, which may lag behind `epoch`. */
-  recordedEpoch: number;
-  /** The VM's current outgoing migration, or null. */
-  migrationId: string | null;
-  isGone: boolean;
-  /** An operator asked to stop the VM, so its exit is not reported as a fault. */
-  isStopping?: true;
-  /**
-   * True if the log confirmed this host as owner while the VM was migrating. The VM could not be
-   * resumed then, so it may still have to be resumed if the migration fails.
-   */
-  needsResume: boolean;
-}
 
 const POLL_INTERVAL_US = 200_000;
 /**
@@ -320,6 +302,8 @@ export class GuestTable {
     managed.isGone = true;
     if (managed.migrationId !== null) return void this.#options.view.endedInMigration.add(name);
     this.forget(name);
+    const isWithHost = this.#options.view.shutdown !== null && !managed.isStopping;
+    if (isWithHost) return this.#endedWithHost(name, managed.epoch, context);
     if (!managed.isStopping) {
       const what = `the process of "${name}" ended although dwcp did not stop it: the VM shut down, crashed or was killed`;
       const hint =
@@ -328,6 +312,21 @@ export class GuestTable {
       this.#options.lost?.exited(name, managed.epoch);
     }
     this.ended(name, managed.epoch, context);
+  }
+
+  /**
+   * A VM that can fail over stays registered, so that fencing restarts it if this host does not
+   * return. Otherwise the next agent finds its off note, and unregisters it.
+   */
+  #endedWithHost(name: string, epoch: number, context: NodeContext): void {
+    const { lost, view, offNotes, storage, log } = this.#options;
+    log({ vm: name }, `"${name}" has stopped for the host's shutdown`);
+    lost?.vanished(name, epoch);
+    if (!view.canFailOver(name)) return this.ended(name, epoch, context);
+    context.effect(() => {
+      offNotes.ended(name, epoch);
+      storage.remove(`guest/${name}`, () => {});
+    });
   }
 
   /**
@@ -369,27 +368,11 @@ export class GuestTable {
   }
 
   #observed(guest: Guest, state: GuestState, workload: WorkloadReport | null): void {
-    const { name, kind, pid } = guest.reference;
+    const { name } = guest.reference;
     const managed = this.#guests.get(name);
     if (managed?.guest !== guest) return;
     const { view } = this.#options;
-    const { epoch } = managed;
-    const migrationId = managed.migrationId && askedId(managed.migrationId);
-    const migration = migrationId === null ? null : view.migrations.get(migrationId);
     if (guest.needs !== undefined) view.needs.set(name, guest.needs);
-    view.showGuest({
-      name,
-      ...(kind === 'libvirt' ? { kind: 'qemu', isDomain: true } : { kind }),
-      pid,
-      state: migration?.phase === 'outcomeUnknown' ? 'outcomeUnknown' : state,
-      memoryBytes: guest.description.memoryBytes,
-      pageBytes: 'hostPageBytes' in guest ? guest.hostPageBytes : guest.description.pageBytes,
-      memory: guest.memory === undefined ? 'direct' : (guest.memory?.dataPath ?? null),
-      memoryReason: guest.memory?.reason ?? null,
-      consoles: [...(guest.consoles ?? [])],
-      migrationId,
-      epoch,
-      workload: workload ?? view.guests.get(name)?.workload ?? null,
-    });
+    view.showGuest(statusOf(managed, state, workload, view));
   }
 }

@@ -24,7 +24,7 @@ import { diskChoices } from '../../util/input/disk-choices.ts';
 import { accept, type Form, list, record } from '../../util/input/form.ts';
 import { guestName, nodeId, path } from '../../util/input/name.ts';
 import { amount, either, flag, real, whole, word } from '../../util/input/number.ts';
-import { FENCING } from '../placement/vms/fencing-forms.ts';
+import { FENCING, SHUTDOWN } from '../placement/vms/settings-forms.ts';
 
 const KIB = 2 ** 10;
 const MIB = 2 ** 20;
@@ -152,6 +152,7 @@ const OTHERS = [
   'labels',
   'placement',
   'fencing',
+  'shutdown',
   'network',
   'logger',
   'onFatal',
@@ -173,6 +174,7 @@ export function acceptNodeOptions(options: StartNodeOptions): StartNodeOptions {
     ...(placement && { placement: acceptAll('placement', placement, HOST_LIMITS) }),
     ...(options.network && { network: acceptAll('network', options.network, NETWORK) }),
     ...(fencing && { fencing: acceptAll('fencing', fencing, FENCING) }),
+    ...(options.shutdown && { shutdown: acceptAll('shutdown', options.shutdown, SHUTDOWN) }),
     ...(linkModeRules && { linkModeRules: acceptAll('linkModeRules', linkModeRules, MODE_RULES) }),
   };
 }

@@ -65,8 +65,12 @@ export type NodeCommand =
       readonly type: 'stopGuest';
       readonly guestName: string;
       readonly force: boolean;
+      /** The host's shutdown asks, not an operator, so the VM is still meant to run. */
+      readonly isByHost?: boolean;
       readonly done: Completion<void>;
     }
+  /** Lets a paused guest shut down with its host. Send it right after catching up with the log. */
+  | { readonly type: 'resumeGuest'; readonly guestName: string }
   | { readonly type: 'release'; readonly guestName: string; readonly done: Completion<void> }
   | {
       readonly type: 'cancel';

@@ -203,6 +203,8 @@ export class NodeState {
         if (this.#holds.postponesStop(message, context)) return;
         return this.#operations.stopGuest(command, context);
       }
+      case 'resumeGuest':
+        return this.#operations.resumeGuest(message.guestName, context);
       case 'guestExited':
         this.#guests.receive(message, context);
         return this.#holds.guestExited(message.guest.reference.name);

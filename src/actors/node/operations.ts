@@ -9,8 +9,9 @@ import type { SessionTable } from '../migration/sessions.ts';
 import { tooLate } from '../migration/shell.ts';
 import { bytesOf, describeFor, termsOf } from '../migration/terms.ts';
 import type { BandwidthTable } from './bandwidth.ts';
-import type { GuestTable, ManagedGuest } from './guests.ts';
+import type { GuestTable } from './guests.ts';
 import type { LinkTable } from './links.ts';
+import type { ManagedGuest } from './managed-guest.ts';
 import type { DescribedMove, MigrateCommand, NodeContext, NodeMessage } from './messages.ts';
 import type { NodeActorOptions } from './options.ts';
 
@@ -92,7 +93,7 @@ export class Operations {
   }
 
   stopGuest(
-    { guestName, force, done }: NodeMessage & { type: 'stopGuest' },
+    { guestName, force, isByHost, done }: NodeMessage & { type: 'stopGuest' },
     context: NodeContext,
   ): void {
     const managed = this.#parts.guests.get(guestName);
@@ -102,14 +103,25 @@ export class Operations {
     const refusal = isFree ? null : refusalToRelease(guestName, managed);
     if (refusal !== null) return context.effect(() => done(failed(refusal)));
     const { guest } = managed;
-    managed.isStopping = true;
+    if (isByHost) managed.isEndingWithHost = true;
+    else managed.isStopping = true;
     if (!force && guest.powerOff) return context.effect(() => guest.powerOff?.(done));
     // `kill` does not call the exit listener, so send the `released` message, which removes the
     // VM's records.
     const killed = context.completion<void>((outcome) => {
+      if (isByHost && outcome.ok) return { type: 'guestExited', guest };
       return { type: 'released', guest, outcome, done };
     });
     context.effect(() => guest.kill(killed));
+  }
+
+  resumeGuest(name: string, context: NodeContext): void {
+    const { id, ownership } = this.#parts.options;
+    const managed = this.#parts.guests.get(name);
+    const entry = ownership.get(name);
+    if (managed?.migrationId !== null || entry?.owner !== id || entry.migration !== null) return;
+    managed.isEndingWithHost = true;
+    context.effect(() => managed.guest.unpause?.(() => {}));
   }
 
   cancel(

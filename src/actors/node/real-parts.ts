@@ -2,6 +2,7 @@
  * The production implementations of a node's I/O interfaces: files, TLS, native streams and VMs.
  */
 
+import { resolve } from 'node:path';
 import type { StartNodeOptions } from '../../api.ts';
 import { sharedGroup } from '../../hypervisors/control-group.ts';
 import { capacityBytes } from '../../hypervisors/free-memory.ts';
@@ -10,6 +11,7 @@ import { LibvirtHypervisor } from '../../hypervisors/libvirt/hypervisor.ts';
 import { realDomainHost } from '../../hypervisors/libvirt/real/host.ts';
 import { hasLibvirt, realLocalLibvirt } from '../../hypervisors/libvirt/real/local-libvirt.ts';
 import { memoryHypervisor } from '../../hypervisors/memory-guest.ts';
+import { requiringMounts } from '../../hypervisors/mounts.ts';
 import { DEFAULT_QEMU, qemuHypervisor } from '../../hypervisors/qemu-guest.ts';
 import type { RaftLog } from '../../ports/group/raft-log.ts';
 import type { GuestKind, Hypervisor } from '../../ports/hypervisor.ts';
@@ -46,6 +48,7 @@ export function realParts(options: StartNodeOptions): NodeParts {
   const libvirt = new LibvirtHypervisor(domainHost);
   const runsDomains = (): boolean =>
     hasLibvirt(options.libvirt) && domainHost.hook.problem === null;
+  const disks = resolve(dataDir, 'disks');
   return {
     clock: systemClock(),
     random: systemRandom(),
@@ -54,8 +57,8 @@ export function realParts(options: StartNodeOptions): NodeParts {
     ),
     hypervisors: new Map<GuestKind, Hypervisor>([
       ['memory', memoryHypervisor({ dataDir })],
-      ['qemu', qemuHypervisor(options)],
-      ['libvirt', libvirt],
+      ['qemu', requiringMounts(qemuHypervisor(options), disks)],
+      ['libvirt', requiringMounts(libvirt, disks)],
     ]),
     makeVmPorts: (accepted) => ({
       ...realVmPorts(accepted),

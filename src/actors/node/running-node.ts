@@ -202,7 +202,10 @@ export class RunningNode implements DwcpNode {
   }
 
   warnings(): readonly string[] {
-    return this.#parts.identity.warnings();
+    const waiting = [...this.#node.view.autostartObstacles].map(
+      ([vm, { message }]) => `the autostart of ${vm} is waiting: ${message}`,
+    );
+    return [...this.#parts.identity.warnings(), ...waiting];
   }
 
   expiries(): readonly Expiry[] {

@@ -235,7 +235,7 @@ function spawnActors(
   const labels = options.labels ?? {};
   const planning = { ...wiring, peers, labels, options, capacity, storage, solver, wallMs };
   const placement = reach.serve(spawnPlacement(host, planning));
-  const { fencing, warn = options.log } = options;
+  const { fencing, shutdown, warn = options.log } = options;
   const vms = new SpawnedVms(host, {
     ...wiring,
     adoption,
@@ -243,6 +243,7 @@ function spawnActors(
     placement,
     ports: parts.vms,
     fencing,
+    shutdown,
     warn,
   });
   const residence = new Residence({ self: options.id, log, ownership, peers });
@@ -254,6 +255,7 @@ function spawnActors(
   const members = (): readonly GroupMember[] =>
     membersOf(group).map((member) => ({
       ...withRecord(member, view, self, guard.predatesFormat(member.host)),
+      ...vms.shutdownWaitOf(member.host),
       ...(placement.drains.isWitness(member.host)
         ? { isWitness: true }
         : view.isDrained(member.host) && { isDrained: true }),

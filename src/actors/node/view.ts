@@ -1,4 +1,5 @@
 /** The node's state for outside readers. Only the node's actors write the view. */
+
 import { Subject } from 'rxjs';
 import type {
   GroupView,
@@ -11,6 +12,7 @@ import type {
 import type { HostRecord } from '../../ports/group/host-record.ts';
 import type { GuestNeeds } from '../../ports/hypervisor.ts';
 import { NO_RDMA_COUNTERS } from '../../ports/rdma.ts';
+import type { ShutdownStage } from '../../ports/shutdown.ts';
 import type { BulkLink } from '../../ports/transport.ts';
 import type { ModePolicy } from '../../protocols/link/mode-governor.ts';
 import { sealingName } from '../../protocols/link/sealing.ts';
@@ -23,6 +25,7 @@ import { FlagChoices } from '../rollout/choices.ts';
 
 /** How many finished migrations `migrations()` still lists. */
 const MIGRATIONS_KEPT_MAX = 256;
+const ENDED: ReadonlySet<string> = new Set(['completed', 'failed', 'cancelled']);
 
 export class NodeView {
   readonly guests: Map<string, GuestStatus> = new Map();
@@ -60,6 +63,13 @@ export class NodeView {
   recordOf: (host: string) => HostRecord | null = () => null;
   /** Whether a host is closed for maintenance. */
   isDrained: (host: string) => boolean = () => false;
+  /** Whether fencing would restart the VM elsewhere if this host died. */
+  canFailOver: (vm: string) => boolean = () => false;
+  /** How far this host's own shutdown has come. Null unless it has begun. */
+  shutdown: ShutdownStage | null = null;
+  onAnnounce: () => void = () => {};
+  /** Why each VM whose autostart is due has not started. */
+  readonly autostartObstacles: Map<string, DwcpError> = new Map();
   readonly events$: Subject<NodeEvent> = new Subject();
   readonly #progress = new Map<string, Subject<MigrationStatus>>();
   #leader: string | null = null;
@@ -100,6 +110,16 @@ export class NodeView {
     if (this.#leader === leader) return;
     this.#leader = leader;
     this.events$.next({ type: 'leader', leader, term });
+  }
+
+  announce(stage: ShutdownStage): void {
+    if (this.shutdown === stage) return;
+    this.shutdown = stage;
+    this.onAnnounce();
+  }
+
+  openMigrations(): readonly MigrationStatus[] {
+    return [...this.migrations.values()].filter(({ phase }) => !ENDED.has(phase));
   }
 
   /** Whether the migration waits for a cutover, even if its copy is not current yet. */

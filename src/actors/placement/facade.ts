@@ -25,6 +25,8 @@ export function maintenanceFacade(commands: NodeCommands, calls: OpenCalls): Mai
   return {
     drain: (host) => calls.begin((done) => commands.setDrained(host, true, done)),
     reopen: (host) => calls.begin((done) => commands.setDrained(host, false, done)),
+    prepareShutdown: (options = {}) =>
+      calls.begin((done) => commands.prepareShutdown(options, done)),
   };
 }
 

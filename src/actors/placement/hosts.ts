@@ -20,6 +20,7 @@ export interface HostTableParts {
   readonly query: (peer: string) => void;
   readonly rules: () => Cluster['rules'];
   readonly drains: Pick<Drains, 'has' | 'formerVms'>;
+  readonly isShuttingDown: (host: string) => boolean;
   readonly ownerOf: (vm: string) => string | null;
   readonly reputes: () => readonly HostRepute[];
 }
@@ -79,7 +80,17 @@ export class HostTable implements HostReader {
       .flatMap((each) => (each.isQuarantined ? each.host : []));
     const { rules, ownerOf, drains } = this.#parts;
     const drained = byName.flatMap(({ name }) => (drains.has(name) ? name : []));
+    const shuttingDown = byName.map(({ name }) => name).filter(this.#parts.isShuttingDown);
     const formerVmsOf = (host: string): readonly string[] => drains.formerVms(host);
-    return { hosts: byName, silent, quarantined, drained, formerVmsOf, rules: rules(), ownerOf };
+    return {
+      hosts: byName,
+      silent,
+      quarantined,
+      drained,
+      shuttingDown,
+      formerVmsOf,
+      rules: rules(),
+      ownerOf,
+    };
   }
 }

@@ -162,6 +162,7 @@ class PlacementActor {
       own: ownFacts,
       rules,
       drains,
+      isShuttingDown: (host) => options.view.recordOf(host)?.shutdown !== undefined,
       ownerOf: (vm) => options.ownership.get(vm)?.owner ?? null,
       reputes: () => options.ownership.group().consensus?.reputes ?? [],
       query: (peer) => this.#send(peer, { type: 'hostQuery' }),

@@ -8,7 +8,9 @@ const LOAD_SHARE = 0.25;
 export function ownReport({ figures, labels, view, memoryLimitBytes }: ProtocolParts): HostReport {
   const guests = [...view.guests.values()];
   const guestBytes = guests.reduce((sum, { memoryBytes }) => sum + memoryBytes, 0);
-  const report = { ...figures(), labels, guests: guests.length, guestBytes };
+  const { shutdown } = view;
+  const own = { labels, guests: guests.length, guestBytes, ...(shutdown && { shutdown }) };
+  const report = { ...figures(), ...own };
   if (!memoryLimitBytes) return report;
   const memoryBytes = Math.min(report.memoryBytes, memoryLimitBytes);
   const roomBytes = Math.min(report.roomBytes, Math.max(0, memoryBytes - guestBytes));

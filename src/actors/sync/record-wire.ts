@@ -2,8 +2,10 @@
  * Encodes and decodes the messages that spread each host's signed resource report ("record"). All
  * validation of a peer's message happens here.
  */
+
 import { dwcp } from '#wire';
 import type { HostRecord, HostReport } from '../../ports/group/host-record.ts';
+import { SHUTDOWN_STAGES } from '../../ports/shutdown.ts';
 import type { RecordVersion } from '../../protocols/sync/record-table.ts';
 import type { RecordMessage, TravellingRecord } from '../../protocols/sync/record-types.ts';
 import { BUCKETS_MAX, RECORDS_MAX } from '../../protocols/sync/records.ts';
@@ -78,6 +80,7 @@ export function recordFromWire({ report, ageMs, isStale }: dwcp.IShownRecord): H
 
 function reportIn(wire: dwcp.IRecordReport): HostReport {
   const load = wire.load ?? 0;
+  const shutdown = SHUTDOWN_STAGES.find((stage) => stage === wire.shutdown);
   return {
     labels: printable(wire.labels ?? {}),
     processors: wire.processors ?? 0,
@@ -87,6 +90,7 @@ function reportIn(wire: dwcp.IRecordReport): HostReport {
     guests: wire.guests ?? 0,
     guestBytes: wire.guestBytes ?? 0,
     versions: printable(wire.versions ?? {}),
+    ...(shutdown && { shutdown }),
   };
 }
 

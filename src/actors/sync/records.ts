@@ -4,7 +4,7 @@
  */
 import type { HostRecord } from '../../ports/group/host-record.ts';
 import type { RecordInput } from '../../protocols/sync/record-types.ts';
-import { Records, ROUND_US } from '../../protocols/sync/records.ts';
+import { predatesBoot, Records, ROUND_US } from '../../protocols/sync/records.ts';
 import type { ActorContext } from '../host/system.ts';
 import { type HostsNews, spawnBody } from '../membership/actor-body.ts';
 import type { Protocol, ProtocolParts } from '../protocols.ts';
@@ -12,7 +12,7 @@ import type { PeerNews } from '../router.ts';
 import { isNews, looksWrong, ownReport } from './own-report.ts';
 import { decodeRecords, decodeReport, encodeRecords, encodeReport } from './record-wire.ts';
 
-type RecordNews = PeerNews | HostsNews | { readonly type: 'round' };
+type RecordNews = PeerNews | HostsNews | { readonly type: 'round' | 'announce' };
 type Context = ActorContext<RecordNews>;
 
 export const recordsProtocol: Protocol = {
@@ -42,6 +42,7 @@ class RecordActor {
       bootCount: group.bootCount,
       random: random.stream('records'),
     });
+    view.onAnnounce = context.listener<void>(() => ({ type: 'announce' }));
     view.recordOf = (host) => this.#recordOf(host, context.nowUs());
     context.setTimer('round', context.nowUs(), { type: 'round' });
   }
@@ -76,6 +77,8 @@ class RecordActor {
           isNews: before === null || isNews(before, now),
         };
       }
+      case 'announce':
+        return { type: 'announce', body: encodeReport(ownReport(this.#parts)) };
       case 'linkUp':
         return { type: 'peers', peers: [...this.#peers.add(news.peer)] };
       case 'linkDown':
@@ -101,6 +104,9 @@ class RecordActor {
     const report = held === null ? null : decodeReport(held.body);
     if (held === null || report === null) return null;
     const ageMs = Math.round((nowUs - held.writtenUs) / 1_000);
-    return { ...report, ageMs, isStale: this.#core.isStale(held, nowUs) };
+    const { shutdown: _, ...returned } = report;
+    // The log may learn of the host's return before its next record arrives.
+    const isBack = predatesBoot(held, this.#parts.applied.machine.bootOf(host)?.bootCount ?? 0);
+    return { ...(isBack ? returned : report), ageMs, isStale: this.#core.isStale(held, nowUs) };
   }
 }

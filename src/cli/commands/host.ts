@@ -88,6 +88,7 @@ function rowOf({
     [
       health,
       ...(isDrained ? ['drained'] : []),
+      ...(record?.shutdown ? ['shutdown announced'] : []),
       ...(isWitness ? ['witness'] : []),
       ...(isOlder ? ['older release'] : []),
     ].join(', '),

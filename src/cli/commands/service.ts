@@ -1,23 +1,44 @@
-/** `dwcp service`: prints a systemd unit for this host's agent. It installs nothing. */
-import { resolve } from 'node:path';
+/** `dwcp service`: prints a systemd unit for this host's agent, or writes all of dwcp's units. */
+import { mkdirSync } from 'node:fs';
+import { dirname, join, resolve } from 'node:path';
 import type { Command } from 'commander';
 import { loadConfig } from '../agent-connection.ts';
 import { CONFIG_DEFAULTS, configFileOf } from '../config-file.ts';
+import { writeText } from '../files.ts';
 import { addCommand, type JsonOption, printResult } from '../output.ts';
-import { serviceFiles, systemdUnit } from '../systemd-unit.ts';
+import { serviceFiles, systemdFiles, systemdUnit } from '../systemd-unit.ts';
+
+interface ServiceOptions extends JsonOption {
+  readonly config?: string;
+  readonly write?: string;
+}
 
 export function addServiceCommand(program: Command): void {
   addCommand(
     program,
     'service',
     'print a systemd unit for the agent of this host',
-    'dwcp service --config /etc/dwcp/agent.yaml > /etc/systemd/system/dwcp.service',
+    'dwcp service --write /etc/systemd/system',
   )
     .option('--config <file>', `the agent's configuration (${CONFIG_DEFAULTS})`)
-    .action(async (options: JsonOption & { readonly config?: string }) => {
+    .option('--write <directory>', 'write it there, with the units for shutdown and shared RAM')
+    .action(async (options: ServiceOptions) => {
       const config = resolve(configFileOf(options.config));
       await loadConfig(config);
+      if (options.write !== undefined) {
+        const files = writeUnits(options.write, config);
+        return printResult(options, { files }, files.map((file) => `wrote ${file}`).join('\n'));
+      }
       const unit = systemdUnit(serviceFiles(config));
       printResult(options, { unit }, unit.trimEnd());
     });
+}
+
+function writeUnits(directory: string, config: string): readonly string[] {
+  return Object.entries(systemdFiles(serviceFiles(config))).map(([name, text]) => {
+    const path = join(directory, name);
+    if (name.includes('/')) mkdirSync(dirname(path), { recursive: true });
+    writeText(path, text);
+    return path;
+  });
 }

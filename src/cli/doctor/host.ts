@@ -1,11 +1,10 @@
 /** The doctor's interface to a machine. Checks use nothing else, so a test can fake any machine. */
+
 import { spawnSync } from 'node:child_process';
 import {
   accessSync,
   constants,
   mkdirSync,
-  readdirSync,
-  readFileSync,
   realpathSync,
   rmdirSync,
   statfsSync,
@@ -22,18 +21,15 @@ import {
   rdmaPorts,
 } from '../../native.ts';
 import type { KernelTracking } from '../../ports/memory.ts';
+import { HOST_FILES, type HostFiles, orNull } from '../../system/host-files.ts';
 
 const TIMEOUT_MS = 5_000;
 
-export interface DoctorHost {
+export interface DoctorHost extends HostFiles {
   readonly nodeVersion: string;
   readonly kernelRelease: string;
   readonly isRoot: boolean;
   readonly cpuModels: readonly string[];
-  /** Returns the file's trimmed text, or null if the file is missing or unreadable. */
-  readText(path: string): string | null;
-  /** The entries of a directory. Empty if the directory is missing. */
-  names(path: string): readonly string[];
   /** Follows all links. A path that does not exist stays as it is. */
   realPath(path: string): string;
   /** Checks for both read and write access. */
@@ -84,8 +80,7 @@ export function thisHost(): DoctorHost {
     kernelRelease: release(),
     isRoot: process.getuid?.() === 0,
     cpuModels: cpus().map((cpu) => cpu.model),
-    readText: (path) => orNull(() => readFileSync(path, 'utf8').trim()),
-    names: (path) => orNull(() => readdirSync(path)) ?? [],
+    ...HOST_FILES,
     realPath: (path) => orNull(() => realpathSync(path)) ?? path,
     access: accessOf,
     run: runProgram,
@@ -138,14 +133,6 @@ function freezeGroup(parent: string): string | null {
     return codeOf(error);
   } finally {
     rmdirSync(group);
-  }
-}
-
-function orNull<T>(work: () => T): T | null {
-  try {
-    return work();
-  } catch {
-    return null;
   }
 }
 

@@ -1,4 +1,5 @@
 /** Runs all checks of `dwcp doctor` and formats the report. */
+
 import { DEFAULT_LIBVIRT_SOCKET } from '../../ports/libvirt/daemon.ts';
 import { probeDataDirectory } from './data-directory.ts';
 import type { Finding } from './finding.ts';
@@ -6,6 +7,7 @@ import { probeGuests } from './guests.ts';
 import type { DoctorHost } from './host.ts';
 import { probeLibvirt } from './libvirt.ts';
 import { probeDomains, QEMU_CONF } from './libvirt-domains.ts';
+import { probeLifeCycle } from './life-cycle.ts';
 import { probeMachine } from './machine.ts';
 import { probeMemory } from './memory.ts';
 import { probeNetwork } from './network.ts';
@@ -29,6 +31,7 @@ export function examine(host: DoctorHost, options: ExamineOptions): DoctorReport
     ...probeMemory(host),
     probeDataDirectory(host, options.dataDir),
     ...probeNetwork(host),
+    ...probeLifeCycle(host),
     ...probeGuests(host),
     ...(host.readText(QEMU_CONF) === null ? [] : probeDomains(host, DEFAULT_LIBVIRT_SOCKET)),
   ]);

@@ -27,7 +27,7 @@ import type { Domain } from './domain.ts';
 import { endJob } from './job.ts';
 import { DomainOutgoing, type SourceDomain } from './outgoing.ts';
 import { remove, SOURCE_FLAGS } from './removal.ts';
-import { arrive, readState, reclaim, settleArrival } from './run-state.ts';
+import { arrive, readState, reclaim, settleArrival, unpause } from './run-state.ts';
 
 const DEFINITION_FLAGS = XML_FLAGS.secrets | XML_FLAGS.inactive | XML_FLAGS.migratable;
 const NOT_OFFERED = 'the destination offers no direct path for this domain';
@@ -111,6 +111,10 @@ export class DomainGuest implements Guest {
   powerOff(done: Completion<void>): void {
     const { id } = this.#domain;
     this.#domain.ask((libvirt, pressed) => libvirt.shutdown(id, pressed), done);
+  }
+
+  unpause(done: Completion<void>): void {
+    this.#inTurn(unpause(this.#domain), done);
   }
 
   /** Does not wait for its turn: a reclaim may be waiting for libvirtd, and ends with QEMU. */

@@ -68,6 +68,12 @@ export function* settleArrival(domain: Domain, note: IncomingNote): Steps<void> 
   domain.changeNote({ incoming: undefined, keeper: undefined });
 }
 
+/** Ends an operator's pause, and no other. */
+export function* unpause(domain: Domain): Steps<void> {
+  if ((yield* readState(domain)).pausedBy !== 'user') return;
+  yield* call<void>((done) => domain.ask((libvirt, next) => libvirt.resume(domain.id, next), done));
+}
+
 export function readState(domain: Domain): Steps<DomainState> {
   return call((done) => domain.ask((libvirt, next) => libvirt.state(domain.id, next), done));
 }

@@ -30,6 +30,8 @@ export interface GroupMember {
   readonly vms: readonly string[];
   /** Present while the member is closed for maintenance. */
   readonly isDrained?: true;
+  /** Present while the member's announced shutdown delays fencing: the time that is left. */
+  readonly shutdownWaitMs?: number;
   /** The host only votes, and takes no VMs. */
   readonly isWitness?: true;
   /** The latest status that the member published about itself. Null or absent until one arrives. */

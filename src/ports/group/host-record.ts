@@ -1,4 +1,5 @@
 /** The report that each host publishes about itself to its cluster. */
+import type { ShutdownStage } from '../shutdown.ts';
 
 /** The part of a host's report that comes from the kernel and the installed software. */
 export interface HostFigures {
@@ -18,6 +19,8 @@ export interface HostReport extends HostFigures {
   readonly labels: Readonly<Record<string, string>>;
   readonly guests: number;
   readonly guestBytes: number;
+  /** Present from the start of the host's shutdown until its agent has started again. */
+  readonly shutdown?: ShutdownStage;
 }
 
 /** A host's report as received by this host, after its signature was verified. */

@@ -101,6 +101,7 @@ export interface Cluster {
   readonly quarantined?: readonly string[];
   /** Hosts that are closed for maintenance. */
   readonly drained?: readonly string[];
+  readonly shuttingDown?: readonly string[];
   /** The VMs that a host had when it was last drained. */
   readonly formerVmsOf?: (host: string) => readonly string[];
   /** Rules by VM. A VM without rules has no entry. */

@@ -68,6 +68,10 @@ export class Judge {
       const reason = `the host is drained until: dwcp host restore ${host}`;
       this.#closed.set(host, { host, rule: 'leaving', name: 'host drain', reason });
     }
+    for (const host of cluster.shuttingDown ?? []) {
+      const reason = 'the host is shutting down';
+      this.#closed.set(host, { host, rule: 'leaving', name: 'host shutdown', reason });
+    }
     this.#places = hosts.flatMap(({ vms }, host) =>
       vms.map((vm) => ({ vm, host, rules: rules.get(vm.name) ?? NO_RULES })),
     );

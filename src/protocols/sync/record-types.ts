@@ -26,6 +26,8 @@ export type RecordMessage =
     };
 
 export type RecordInput =
+  /** Publishes this host's report at once. */
+  | { readonly type: 'announce'; readonly body: Uint8Array }
   /** All hosts of the cluster, according to the log. */
   | { readonly type: 'hosts'; readonly hosts: ReadonlySet<string> }
   /** The hosts to which a link is up. */

@@ -49,6 +49,11 @@ function renewalUs(hosts: number): number {
   return Math.max(RENEWAL_MIN_US, hosts * RENEWAL_PER_HOST_US);
 }
 
+/** Whether the record was written before the agent's start with that number. */
+export function predatesBoot({ version }: HeldRecord, bootCount: number): boolean {
+  return version < bootCount * VERSIONS_PER_BOOT;
+}
+
 export class Records {
   readonly #options: RecordsOptions;
   readonly #table = new RecordTable();
@@ -87,6 +92,8 @@ export class Records {
         return [];
       case 'round':
         return [...(this.#isDue(input.isNews) ? this.#write(input.body) : []), ...this.#compare()];
+      case 'announce':
+        return this.#write(input.body);
       case 'heard':
         return this.#hosts.has(input.from) ? this.#hear(input.from, input.message) : [];
     }

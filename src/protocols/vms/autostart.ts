@@ -2,8 +2,7 @@
  * Restarts a VM that was defined with `--autostart` after its host has rebooted. It is an ordinary
  * boot, so the VM gets a new ownership epoch from the log before its process starts.
  */
-import { bootAction, isAutostartWanted } from './boot.ts';
-import { drained } from './errors.ts';
+import { bootAction, isAutostartWanted, refusalOfHost } from './boot.ts';
 import {
   type HostKnowledge,
   Procedure,
@@ -33,7 +32,8 @@ export class Autostart extends Procedure<Phase, void> {
         return this.enter('catchingUp', { type: 'catchUp' });
       case 'catchingUp': {
         if (!isAutostartWanted(vm, known)) return this.succeed();
-        if (known.isDrained(known.self)) return this.fail(drained(known.self));
+        const closed = refusalOfHost(known);
+        if (closed !== null) return this.fail(closed);
         const spec = known.bootSpec(vm, known.self);
         if (!spec.ok) return this.fail(spec.error);
         return this.enter('booting', { ...bootAction(vm, spec.value, known), isAutostart: true });

@@ -6,7 +6,7 @@
 import type { StoredSpec } from '../../ports/vms.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { shellQuote } from '../../util/input/name.ts';
-import { drained } from './errors.ts';
+import { drained, shuttingDown } from './errors.ts';
 import type { BootAction, HostKnowledge } from './procedure.ts';
 
 /**
@@ -15,6 +15,16 @@ import type { BootAction, HostKnowledge } from './procedure.ts';
  */
 export function bootAction(vm: string, spec: StoredSpec, known: HostKnowledge): BootAction {
   return { type: 'boot', spec, version: known.bootVersion(vm) };
+}
+
+/** Why this host takes no VM now, or null if it does. */
+export function refusalOfHost({
+  self,
+  isDrained,
+  isShuttingDown,
+}: HostKnowledge): DwcpError | null {
+  if (isShuttingDown()) return shuttingDown(self);
+  return isDrained(self) ? drained(self) : null;
 }
 
 /** False once the lost VM was stopped, has run again, or was given to another host. */
@@ -36,7 +46,8 @@ export function refusalToOpen(
 ): DwcpError | null {
   // A failover that has claimed its VM goes on, because nobody would start that VM otherwise.
   const isClaimed = known.log().get(vm)?.by.type === 'claimed';
-  if (known.isDrained(known.self) && !isClaimed) return drained(known.self);
+  const closed = refusalOfHost(known);
+  if (closed !== null && !isClaimed) return closed;
   if (isAutostart && !isAutostartWanted(vm, known)) return overtaken(vm);
   if (known.bootVersion(vm) === version) return null;
   const what = `the definition or the disks of "${vm}" changed while "${known.self}" was starting it`;

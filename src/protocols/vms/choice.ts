@@ -4,7 +4,7 @@ import { shellQuote } from '../../util/input/name.ts';
 import { type Cluster, hostOf, hostOfVm, type VmFacts } from '../placement/cluster.ts';
 import { conflict } from '../placement/conflict.ts';
 import { verdictsOnStart } from '../placement/verdicts.ts';
-import { drained } from './errors.ts';
+import { drained, shuttingDown } from './errors.ts';
 import type { HostKnowledge } from './procedure.ts';
 
 export interface HostWish {
@@ -46,6 +46,7 @@ export function chooseHost(
   );
   if (hosts.length === 0 && wanted !== undefined) return failed(absent(wanted));
   if (wanted !== undefined && cluster.drained?.includes(wanted)) return failed(drained(wanted));
+  if (wanted && cluster.shuttingDown?.includes(wanted)) return failed(shuttingDown(wanted));
   const allowed = hosts.filter(({ refusals }) => refusals.every(({ rule }) => rule === 'reserve'));
   let unbootable: DwcpError | null = null;
   for (const { host } of allowed) {

@@ -41,6 +41,12 @@ export function drained(host: string): DwcpError {
   });
 }
 
+export function shuttingDown(host: string): DwcpError {
+  return new DwcpError('ERR_DWCP_PLACEMENT', `"${host}" is shutting down, and takes no VMs`, {
+    hint: 'Choose another host, or wait until it is back. If it stays up, restart its agent.',
+  });
+}
+
 /** Refuses a feature that a host of an older release would ignore. Null once all are upgraded. */
 export function needsUpgrade(feature: string, log: OwnershipMachine): DwcpError | null {
   if (log.isUpgraded) return null;

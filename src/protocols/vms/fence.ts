@@ -63,14 +63,26 @@ interface Death<Asker> {
 
 type Effects<Asker> = readonly FenceEffect<Asker>[];
 
+/**
+ * How much longer a host that announced its shutdown is spared. The record's age travels with it,
+ * so a new leader or a restarted agent comes to the same deadline.
+ */
+export function shutdownWaitMs(
+  record: ReturnType<HostKnowledge['recordOf']>,
+  limitMs: number,
+): number {
+  if (record?.shutdown === undefined || record.shutdown === 'poweringOff') return 0;
+  return Math.max(0, limitMs - record.ageMs);
+}
+
 export class Fence<Asker> {
   readonly #known: HostKnowledge;
-  readonly #settings: Fencing;
+  readonly #settings: Required<Fencing>;
   readonly #deaths = new Map<string, Death<Asker>>();
   #nowUs = 0;
   #runs = 0;
 
-  constructor(known: HostKnowledge, settings: Fencing) {
+  constructor(known: HostKnowledge, settings: Required<Fencing>) {
     this.#known = known;
     this.#settings = settings;
   }
@@ -80,7 +92,7 @@ export class Fence<Asker> {
    * this host first saw them dead, or since the last failed attempt.
    */
   get due(): readonly string[] {
-    const deaths = [...this.#deaths.values()];
+    const deaths = [...this.#deaths.values()].filter(({ host }) => !this.#isAwaited(host));
     return deaths.filter(({ dueUs }) => dueUs <= this.#nowUs).map(({ host }) => host);
   }
 
@@ -144,6 +156,15 @@ export class Fence<Asker> {
       return [this.#refuse(question, owner, 'fencing.afterMs has not passed')];
     }
     if (death.phases.is('fenced')) return this.#answer(death, [question]);
+    if (death.phases.is('dead') && this.#isAwaited(owner)) {
+      return [
+        this.#refuse(
+          question,
+          owner,
+          'it announced a shutdown, and fencing.shutdownMs has not passed',
+        ),
+      ];
+    }
     death.waiting.push(question);
     if (death.phases.is('fencing')) return [];
     death.phases.enter('fencing');
@@ -186,6 +207,10 @@ export class Fence<Asker> {
   #retryLater(death: Death<Asker>): void {
     death.phases.enter('dead');
     death.dueUs = this.#afterPause();
+  }
+
+  #isAwaited(host: string): boolean {
+    return shutdownWaitMs(this.#known.recordOf(host), this.#settings.shutdownMs) > 0;
   }
 
   #afterPause(): number {

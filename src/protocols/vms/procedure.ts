@@ -3,6 +3,7 @@
  * start. It waits for one effect at a time, and ends with `finish`. No procedure grants the right
  * to run a VM: only the log does, when the starting host registers the VM.
  */
+import type { HostRecord } from '../../ports/group/host-record.ts';
 import type { GroupView } from '../../ports/group/ownership.ts';
 import type { StoredSpec, VmSpec } from '../../ports/vms.ts';
 import { assert } from '../../util/assert.ts';
@@ -27,6 +28,10 @@ export interface HostKnowledge {
   readonly isLinked: (host: string) => boolean;
   /** The host is closed for maintenance. */
   readonly isDrained: (host: string) => boolean;
+  /** This host has begun to shut down. */
+  readonly isShuttingDown: () => boolean;
+  /** The latest report that another host has published, which announces its shutdown. */
+  readonly recordOf: (host: string) => Pick<HostRecord, 'shutdown' | 'ageMs'> | null;
   readonly hasAutostart: (vm: string) => boolean;
   /** The epoch in which the VM's process ended here without being stopped, or null. */
   readonly lostEpoch: (vm: string) => number | null;
@@ -108,6 +113,8 @@ export interface BootAction {
   /** The version of the VM's definition and disks (`bootVersion`) from which `spec` was made. */
   readonly version: string;
   readonly isAutostart?: true;
+  /** A `check` came first, so the VM is registered without delay. */
+  readonly isChecked?: true;
 }
 
 /**

@@ -5,8 +5,7 @@
 import type { StoredSpec } from '../../ports/vms.ts';
 import { assert } from '../../util/assert.ts';
 import { DwcpError, failed, type Outcome } from '../../util/errors.ts';
-import { bootAction } from './boot.ts';
-import { drained } from './errors.ts';
+import { bootAction, refusalOfHost } from './boot.ts';
 import {
   type FenceProof,
   type HostKnowledge,
@@ -70,7 +69,8 @@ export class Takeover extends Procedure<TakeoverPhase, void> {
     // If it cannot, ownership stays unchanged until the next failover attempt.
     const spec = this.#spec();
     if (!spec.ok) return this.fail(spec.error);
-    if (known.isDrained(known.self)) return this.fail(drained(known.self));
+    const closed = refusalOfHost(known);
+    if (closed !== null) return this.fail(closed);
     const { epoch } = proof;
     const command = { type: 'claim', vm, epoch, host: known.self, operator: 'fencing' } as const;
     // Propose the change of owner without a timeout. If we gave up and it took effect later, this
@@ -87,7 +87,7 @@ export class Takeover extends Procedure<TakeoverPhase, void> {
     if (known.log().get(vm)?.epoch !== this.#proof.epoch + 1) return this.fail(overtaken(vm));
     const spec = this.#spec();
     if (!spec.ok) return this.fail(spec.error);
-    return this.enter('booting', bootAction(vm, spec.value, known));
+    return this.enter('booting', { ...bootAction(vm, spec.value, known), isChecked: true });
   }
 
   /**

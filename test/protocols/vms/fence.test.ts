@@ -11,7 +11,7 @@ class FenceScene extends Scene {
 
   constructor(command = ['off', '@HOST@']) {
     super();
-    this.#fence = new Fence(this.known, { command, afterMs: 10, timeoutMs: 1 });
+    this.#fence = new Fence(this.known, { command, afterMs: 10, timeoutMs: 1, shutdownMs: 50 });
     this.look();
   }
 

@@ -24,6 +24,8 @@ export class Scene {
   engine: 'raft' | 'pbft' = 'raft';
   isOutvoted = false;
   drained: string[] = [];
+  isShuttingDown = false;
+  readonly records: Map<string, ReturnType<HostKnowledge['recordOf']>> = new Map();
   hasAutostart = false;
   lostEpoch: number | null = null;
   diskHost: string | null = null;
@@ -55,6 +57,8 @@ export class Scene {
     },
     deadHosts: () => this.dead,
     isLinked: (host) => !this.dead.includes(host),
+    isShuttingDown: () => this.isShuttingDown,
+    recordOf: (host) => this.records.get(host) ?? null,
     isDrained: (host) => this.drained.includes(host),
     hasAutostart: () => this.hasAutostart,
     lostEpoch: () => this.lostEpoch,

@@ -13,7 +13,8 @@ interface LostVm {
   readonly epoch: number;
   /**
    * The kernel's boot id if the agent saw the VM end. Such a VM may have shut itself down, so it
-   * stays off until the next boot. Null if the VM vanished while the agent was down.
+   * stays off until the next boot. Null if the VM vanished while the agent was down, or ended for
+   * the host's shutdown.
    */
   readonly bootId: string | null;
 }

@@ -3,6 +3,7 @@
  * actor. The public API wraps them in promises, and the simulator calls them directly. Invalid
  * input calls `done` synchronously.
  */
+
 import type {
   ClaimReceipt,
   ClaimTerms,
@@ -15,6 +16,7 @@ import { refuseMisspelled } from '../../../hypervisors/qemu/misspelled.ts';
 import type { DefinedDomain, DomainOptions } from '../../../ports/domains.ts';
 import { NO_RULES, type Plan, type PlanGoal, type VmRules } from '../../../ports/placement.ts';
 import type { Random } from '../../../ports/random.ts';
+import type { ShutdownOptions, ShutdownProgress } from '../../../ports/shutdown.ts';
 import type { HostPort } from '../../../ports/transport.ts';
 import type { DefinedVm, DefineOptions, StopOptions, VmPlace, VmSpec } from '../../../ports/vms.ts';
 import type { Cluster } from '../../../protocols/placement/cluster.ts';
@@ -36,6 +38,7 @@ import { parseRules } from '../../placement/rules-json.ts';
 import { checked, goalSchema } from '../../placement/schemas.ts';
 import type { SpawnedPlacement } from '../../placement/spawn.ts';
 import { acceptSpec } from '../../placement/vms/definition.ts';
+import type { ShutdownNews } from '../../placement/vms/host-shutdown.ts';
 import type { SpawnedVms } from '../../placement/vms/spawn.ts';
 import { contradictoryChoice } from '../custody/claim-errors.ts';
 import { acceptGuestName, acceptMigrateOptions } from '../limits.ts';
@@ -146,6 +149,17 @@ export class NodeCommands {
     const name = outcomeOf(() => accept(nodeId, 'the host', host));
     if (!name.ok) return done(name);
     this.#parts.placement.drains[isDrained ? 'drain' : 'reopen'](name.value, done);
+  }
+
+  prepareShutdown(
+    { isPowerOff = false }: ShutdownOptions,
+    done: Completion<ShutdownProgress>,
+  ): void {
+    this.#tell<ShutdownNews>(this.#parts.vms.shutdown, done, () => ({
+      type: 'prepare',
+      isPowerOff,
+      done,
+    }));
   }
 
   /** Asks every host for its resources and its VMs. */

@@ -4,7 +4,7 @@
  */
 import { Autostart } from '../../../protocols/vms/autostart.ts';
 import type { HostKnowledge, VmCore } from '../../../protocols/vms/procedure.ts';
-import type { Completion, Outcome } from '../../../util/errors.ts';
+import type { Completion, DwcpError, Outcome } from '../../../util/errors.ts';
 import type { ActorContext, SpawnOptions } from '../../host/system.ts';
 import type { LostVms } from '../../node/custody/lost-vms.ts';
 import type { FencingParts } from './fencing.ts';
@@ -12,6 +12,8 @@ import type { FencingParts } from './fencing.ts';
 export interface AutostartParts extends Pick<FencingParts, 'warn'> {
   readonly known: HostKnowledge;
   readonly lost: LostVms;
+  /** Receives the last failure of each VM that still waits. */
+  readonly obstacles: Map<string, DwcpError>;
   /** False while the log is being replayed, when definitions may still be missing. */
   readonly hasCaughtUp: () => boolean;
   readonly run: (core: VmCore<void>, done: Completion<void>) => void;
@@ -24,13 +26,13 @@ export type AutostartNews =
 type Context = ActorContext<AutostartNews>;
 
 interface Failure {
-  readonly message: string;
   readonly pauseUs: number;
   readonly againUs: number;
 }
 
 const LOOK_EVERY_US = 1_000_000;
 const PAUSE_MAX_US = 60_000_000;
+const MOUNT_PAUSE_MAX_US = 5_000_000;
 const MEET_HOSTS_US = 15_000_000;
 const MAILBOX_LIMIT = 4_096;
 
@@ -61,13 +63,20 @@ class Autostarts {
   }
 
   receive(news: AutostartNews, context: Context): void {
-    const { lost, known, hasCaughtUp } = this.#parts;
+    const { lost, known, hasCaughtUp, obstacles } = this.#parts;
     if (news.type === 'tried') this.#tried(news.vm, news.outcome, context);
     // An autostart VM that is not due keeps its note for the next boot.
     const open = lost.list().filter((vm) => lost.isDue(vm) || !known.hasAutostart(vm));
-    for (const vm of this.#failures.keys()) if (!open.includes(vm)) this.#failures.delete(vm);
+    for (const table of [this.#failures, obstacles]) {
+      for (const vm of table.keys()) if (!open.includes(vm)) table.delete(vm);
+    }
+    if (known.isShuttingDown()) return;
     if (open.length > 0) lookLater(context);
-    const vm = open.find((each) => (this.#failures.get(each)?.againUs ?? 0) <= context.nowUs());
+    // The longest overdue goes first, or VMs whose attempts are slow could starve the others.
+    const dueUs = (vm: string): number => this.#failures.get(vm)?.againUs ?? 0;
+    const vm = open
+      .sort((a, b) => dueUs(a) - dueUs(b))
+      .find((each) => dueUs(each) <= context.nowUs());
     if (vm === undefined || this.#isBusy || !hasCaughtUp()) return;
     if (known.hasAutostart(vm) && this.#awaitsHosts(context)) return;
     this.#isBusy = true;
@@ -96,14 +105,16 @@ class Autostarts {
   }
 
   #tried(vm: string, outcome: Outcome<void>, context: Context): void {
-    const { warn } = this.#parts;
+    const { warn, obstacles } = this.#parts;
     this.#isBusy = false;
     if (outcome.ok) return;
-    const { message, hint } = outcome.error;
+    const { code, message, hint } = outcome.error;
     const before = this.#failures.get(vm);
-    const pauseUs = Math.min(PAUSE_MAX_US, 2 * (before?.pauseUs ?? LOOK_EVERY_US));
-    this.#failures.set(vm, { message, pauseUs, againUs: context.nowUs() + pauseUs });
-    if (message === before?.message) return;
+    const pauseMaxUs = code === 'ERR_DWCP_NOT_MOUNTED' ? MOUNT_PAUSE_MAX_US : PAUSE_MAX_US;
+    const pauseUs = Math.min(pauseMaxUs, 2 * (before?.pauseUs ?? LOOK_EVERY_US));
+    this.#failures.set(vm, { pauseUs, againUs: context.nowUs() + pauseUs });
+    if (message === obstacles.get(vm)?.message) return;
+    obstacles.set(vm, outcome.error);
     context.effect(() => warn({ vm, hint }, `autostart failed and will be retried: ${message}`));
   }
 }

@@ -12,7 +12,7 @@ import {
   succeeded,
 } from '../../../util/errors.ts';
 import { readJson } from '../../../util/input/json.ts';
-import type { ActorContext, SpawnOptions } from '../../host/system.ts';
+import type { ActorContext, ActorRef, SpawnOptions } from '../../host/system.ts';
 import type { PeerNews } from '../../router.ts';
 
 interface Call {
@@ -143,6 +143,11 @@ export function tooManyCalls(): DwcpError {
   return new DwcpError('ERR_DWCP_LIMIT', 'too many VM requests are pending on this host', {
     hint: 'Try again in a few seconds.',
   });
+}
+
+/** Fails `done` if the actor refuses the message. */
+export function tell<M>(actor: ActorRef<M>, message: M, done: Completion<never>): void {
+  if (actor.tell(message) !== 'accepted') done(failed(tooManyCalls()));
 }
 
 function decode(body: Uint8Array): dwcp.VmCall | null {

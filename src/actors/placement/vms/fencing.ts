@@ -13,7 +13,7 @@ import type { ActorContext, SpawnOptions } from '../../host/system.ts';
 
 export interface FencingParts extends Pick<VmPorts, 'fence'> {
   readonly known: HostKnowledge;
-  readonly settings: Fencing;
+  readonly settings: Required<Fencing>;
   readonly priorityOf: (vm: string) => VmRules['priority'];
   readonly failOver: (vm: string, done: Completion<void>) => void;
   readonly pokeLog: () => void;

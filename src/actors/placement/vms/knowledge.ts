@@ -58,6 +58,8 @@ export function hostKnowledge(
     },
     isLinked: (host) => view.links.has(host),
     isDrained: (host) => view.isDrained(host),
+    isShuttingDown: () => view.shutdown !== null,
+    recordOf: (host) => view.recordOf(host),
     hasAutostart: (vm) => definitions.get(vm)?.autostart === true,
     lostEpoch: (vm) => parts.lost?.epochOf(vm) ?? null,
     hasProcess: (vm) => view.guests.has(vm) || view.silent.has(vm),

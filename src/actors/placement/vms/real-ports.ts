@@ -2,8 +2,10 @@
  * The production implementation of `VmPorts`: real processes, image records and the operator's
  * fencing command.
  */
+
 import type { StartNodeOptions } from '../../../api.ts';
 import { memoryGuest } from '../../../hypervisors/memory-guest.ts';
+import { requireMounts } from '../../../hypervisors/mounts.ts';
 import { ImageRecords } from '../../../hypervisors/qemu/disks/images/records.ts';
 import { readTemplates, refuseOtherTemplates } from '../../../hypervisors/qemu/disks/templates.ts';
 import { DEFAULT_QEMU, qemuGuest } from '../../../hypervisors/qemu-guest.ts';
@@ -25,6 +27,8 @@ export function realVmPorts(options: StartNodeOptions): VmPorts {
       const checked = outcomeOf(() => handle(vm, spec).check?.());
       return checked.ok ? null : checked.error;
     },
+    checkMounts: (vm, spec, templates, done) =>
+      complete(() => requireMounts(vm, [spec, templates]), done),
     open: (vm, spec, done, templates = []) =>
       complete(async () => {
         if (spec.kind === 'qemu') await refuseOtherTemplates(vm, spec.args, templates);

@@ -2,13 +2,17 @@
  * Spawns the actors that define, start, stop and fail over VMs, and performs the actions of their
  * state machines.
  */
+
 import type { StartNodeOptions } from '../../../api.ts';
+import type { GroupMember } from '../../../ports/group/group.ts';
 import type { Guest } from '../../../ports/hypervisor.ts';
 import { NO_RULES } from '../../../ports/placement.ts';
+import { DEFAULT_SHUTDOWN } from '../../../ports/shutdown.ts';
 import { type DefinedVm, NO_FENCING, type StoredSpec, type Template } from '../../../ports/vms.ts';
 import type { Cluster } from '../../../protocols/placement/cluster.ts';
 import { refusalToOpen } from '../../../protocols/vms/boot.ts';
 import { Failover } from '../../../protocols/vms/failover.ts';
+import { shutdownWaitMs } from '../../../protocols/vms/fence.ts';
 import type {
   BootAction,
   FenceProof,
@@ -27,11 +31,12 @@ import type { Adoption } from '../../node/adoption.ts';
 import type { PlacementParts, SpawnedPlacement } from '../spawn.ts';
 import { autostartActor } from './autostarts.ts';
 import { definitionOf } from './boot-spec.ts';
-import { type CallNews, callActor, tooManyCalls, unanswered } from './calls.ts';
+import { type CallNews, callActor, tell, unanswered } from './calls.ts';
 import { DEFINITIONS, type Definition, factsOf } from './definition.ts';
 import { HostDomains } from './domains/domains.ts';
 import { domainWatch } from './domains/watch.ts';
 import { type FencingNews, type FencingParts, fencingActor } from './fencing.ts';
+import { type ShutdownNews, shutdownActor } from './host-shutdown.ts';
 import { diskFacts, hostKnowledge, type KnowledgeParts } from './knowledge.ts';
 import { type PortAction, type ProcedureNews, procedureActor } from './procedures.ts';
 import { readRequest } from './requests.ts';
@@ -41,6 +46,7 @@ export interface VmsParts
     Pick<PlacementParts, 'node' | 'random' | 'links' | 'router'>,
     Pick<FencingParts, 'warn'> {
   readonly fencing: StartNodeOptions['fencing'];
+  readonly shutdown: StartNodeOptions['shutdown'];
   readonly adoption: Adoption;
   readonly placement: SpawnedPlacement;
 }
@@ -51,6 +57,7 @@ const DONE: VmInput = { type: 'done' };
 export class SpawnedVms {
   readonly known: HostKnowledge;
   readonly domains: HostDomains;
+  readonly shutdown: ActorRef<ShutdownNews>;
   /** Serves the operators' requests that other agents pass on. An agent replaces it. */
   serveAdmin: (request: unknown, done: Completion<unknown>) => void = (_, done) =>
     done(failed(noAgent(this.#parts.self)));
@@ -89,11 +96,12 @@ export class SpawnedVms {
       command = NO_FENCING.command,
       afterMs = NO_FENCING.afterMs,
       timeoutMs = NO_FENCING.timeoutMs,
+      shutdownMs = NO_FENCING.shutdownMs,
     } = parts.fencing ?? {};
     this.#fencing = host.spawn(
       fencingActor({
         known: this.known,
-        settings: { command, afterMs, timeoutMs },
+        settings: { command, afterMs, timeoutMs, shutdownMs },
         fence: ports.fence,
         priorityOf: (vm) => (placement.rules.get(vm) ?? NO_RULES).priority,
         failOver: (vm, done) => this.run(new Failover(vm, this.known), done),
@@ -102,10 +110,20 @@ export class SpawnedVms {
       }),
     );
     const { known, domains } = this;
+    parts.view.canFailOver = (vm) => {
+      const needs = known.needsOf(vm);
+      return command.length > 0 && needs.ok && needs.value.diskHost === null;
+    };
+    const settings = {
+      vms: parts.shutdown?.vms ?? DEFAULT_SHUTDOWN.vms,
+      timeoutMs: parts.shutdown?.timeoutMs ?? DEFAULT_SHUTDOWN.timeoutMs,
+    };
+    this.shutdown = host.spawn(shutdownActor({ ...parts, settings }));
     const run = (core: VmCore<void>, done: Completion<void>): void => this.run(core, done);
     if (parts.lost !== null) {
       const hasCaughtUp = (): boolean => ownership.hasCaughtUp?.() !== false;
-      host.spawn(autostartActor({ known, lost: parts.lost, hasCaughtUp, run, warn }));
+      const obstacles = parts.view.autostartObstacles;
+      host.spawn(autostartActor({ known, lost: parts.lost, obstacles, hasCaughtUp, run, warn }));
     }
     if (ports.domains === undefined) return;
     host.spawn(domainWatch({ libvirt: ports.domains, ownership, known, domains, run, warn }));
@@ -113,6 +131,12 @@ export class SpawnedVms {
 
   run<T>(core: VmCore<T>, done: Completion<T>): void {
     tell(this.#procedures, { type: 'run', core, done }, done);
+  }
+
+  shutdownWaitOf(host: string): Pick<GroupMember, 'shutdownWaitMs'> {
+    const limitMs = this.#parts.fencing?.shutdownMs ?? NO_FENCING.shutdownMs;
+    const leftMs = shutdownWaitMs(this.known.recordOf(host), limitMs);
+    return leftMs > 0 ? { shutdownWaitMs: leftMs } : {};
   }
 
   /** The definitions in this host's copy of the log. */
@@ -167,10 +191,16 @@ export class SpawnedVms {
       }
       case 'check': {
         const problem = this.#check(vm, action.spec);
-        return answer(problem === null ? succeeded(DONE) : failed(problem));
+        if (problem !== null) return answer(failed(problem));
+        return this.#ifMounted(vm, action.spec, answer, () => answer(succeeded(DONE)));
       }
       case 'boot':
-        return this.#boot(vm, action, done);
+        if (action.isChecked) return this.#boot(vm, action, done);
+        return this.#ifMounted(vm, action.spec, done, () => this.#boot(vm, action, done));
+      case 'expectDomain': {
+        const spec = this.#definitions.get(vm)?.spec;
+        return this.#ifMounted(vm, spec, answer, () => this.domains.perform(vm, action, answer));
+      }
       case 'dropCopies':
         return tell(node, { ...action, done }, done);
       case 'unregister':
@@ -185,6 +215,18 @@ export class SpawnedVms {
   #check(vm: string, spec: StoredSpec): DwcpError | null {
     if (spec.kind === 'libvirt') return this.domains.check(vm, spec);
     return this.#parts.ports.check(vm, spec);
+  }
+
+  #ifMounted(
+    vm: string,
+    spec: StoredSpec | undefined,
+    fail: Completion<never>,
+    next: () => void,
+  ): void {
+    const { checkMounts } = this.#parts.ports;
+    if (checkMounts === undefined || spec === undefined) return next();
+    const templates = this.#definitions.get(vm)?.templates ?? [];
+    checkMounts(vm, spec, templates, (checked) => (checked.ok ? next() : fail(checked)));
   }
 
   #put(vm: string, action: PortAction & { type: 'putDefinition' }, done: Completion<void>): void {
@@ -263,8 +305,4 @@ function noAgent(host: string): DwcpError {
 
 function answering<T>(answer: Completion<VmInput>, toInput: (value: T) => VmInput): Completion<T> {
   return (outcome) => answer(outcome.ok ? succeeded(toInput(outcome.value)) : outcome);
-}
-
-function tell<M>(actor: ActorRef<M>, message: M, done: Completion<never>): void {
-  if (actor.tell(message) !== 'accepted') done(failed(tooManyCalls()));
 }

@@ -1,10 +1,12 @@
-/** `dwcp host drain` and `dwcp host restore`: closing a host for maintenance, and opening it again. */
+/** `dwcp host drain`, `restore` and `prepare-shutdown`: taking a host out of service, and back. */
+
 import type { Command } from 'commander';
 import type { AdminClient } from '../../../agent/admin-client.ts';
 import type { GroupMember } from '../../../api.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import { withAgent } from '../../agent-connection.ts';
-import { printResult } from '../../output.ts';
+import { addConnectionOptions, withAgent } from '../../agent-connection.ts';
+import type { PrepareOptions } from '../../host-shutdown.ts';
+import { addCommand, printResult } from '../../output.ts';
 import { addGoalCommand, type GoalOptions, showAndRun } from './goals.ts';
 
 interface RestoreOptions extends GoalOptions {
@@ -51,6 +53,18 @@ export function addMaintenanceCommands(parent: Command): void {
     if (options.return) await showAndRun({ type: 'restore', subject: host }, options);
     if (!options.dryRun)
       printResult(options, { host, isDrained: false }, `${host} takes VMs again`);
+  });
+  const prepare = addCommand(
+    parent,
+    'prepare-shutdown',
+    "announce this host's shutdown, and shut down or migrate its VMs; systemd runs it for you",
+    'dwcp host prepare-shutdown --power-off',
+  )
+    .option('--power-off', 'the host will stay off, so failover need not wait for its return')
+    .option('--from-systemd', 'act only if systemd is shutting the host down');
+  addConnectionOptions(prepare).action(async (options: PrepareOptions) => {
+    const { prepareShutdown } = await import('../../host-shutdown.ts');
+    await prepareShutdown(options);
   });
 }
 

@@ -176,6 +176,10 @@ export class QemuGuest implements Guest {
     );
   }
 
+  unpause(done: Completion<void>): void {
+    this.#run(this.#unpause(), done);
+  }
+
   kill(done: Completion<void>): void {
     this.#runner.send({ type: 'killing' });
     this.process.kill(done);
@@ -202,6 +206,13 @@ export class QemuGuest implements Guest {
     const runs = running === true;
     this.#runner.send({ type: 'polled', runs, cause: runs ? 'own' : process.pauseCause() });
     return runs ? 'running' : 'paused';
+  }
+
+  /** Any other state, such as an I/O error or a finished migration, is not an operator's pause. */
+  *#unpause(): Steps<void> {
+    const { status } = yield* talk(this.process, ask<{ readonly status: unknown }>('query-status'));
+    if (status === 'paused') yield* talk(this.process, ask('cont'));
+    if (status === 'suspended') yield* talk(this.process, ask('system_wakeup'));
   }
 
   *#unfence(): Steps<void> {

@@ -4,7 +4,7 @@ import type { HookQuestion } from '../../../ports/domains.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { type HookFacts, hookVerdict, isPreparedHere } from '../../libvirt/hook.ts';
 import { refusalOfUnconfirmed } from '../../recovery/unconfirmed.ts';
-import { drained } from '../errors.ts';
+import { refusalOfHost } from '../boot.ts';
 import {
   type HostKnowledge,
   Procedure,
@@ -77,7 +77,8 @@ export class Admit extends Procedure<Phase, void> {
     if (verdict.type === 'refuse') return this.fail(verdict.error);
     const unconfirmed = refusalOfUnconfirmed(vm, log());
     if (unconfirmed !== null) return this.fail(unconfirmed);
-    if (this.known.isDrained(self)) return this.fail(drained(self));
+    const closed = refusalOfHost(this.known);
+    if (closed !== null) return this.fail(closed);
     if (mayWait && hasProcess(vm)) {
       return this.enter('awaitingExit', { type: 'watchLog', timeoutMs: EXIT_WITHIN_MS });
     }

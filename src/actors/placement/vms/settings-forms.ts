@@ -1,8 +1,10 @@
-/** Validates the fencing settings, for both the library's options and the configuration file. */
+/** Validates the settings of fencing and shutdown, for the library and the configuration file. */
+
+import type { ShutdownSettings } from '../../../ports/shutdown.ts';
 import type { Fencing } from '../../../ports/vms.ts';
 import type { Form } from '../../../util/input/form.ts';
 import { argument } from '../../../util/input/name.ts';
-import { whole } from '../../../util/input/number.ts';
+import { whole, word } from '../../../util/input/number.ts';
 
 /**
  * The fencing command must contain `@HOST@`. A command that does not name the dead host could
@@ -19,8 +21,14 @@ const command: Form<readonly string[]> = {
   },
 };
 
-export const FENCING: { readonly [K in keyof Fencing]: Form<Fencing[K]> } = {
+export const FENCING: { readonly [K in keyof Fencing]-?: Form<Required<Fencing>[K]> } = {
   command,
   afterMs: whole({ min: 0, max: 86_400_000 }),
   timeoutMs: whole({ min: 1, max: 3_600_000 }),
+  shutdownMs: whole({ min: 0, max: 86_400_000 }),
+};
+
+export const SHUTDOWN: { readonly [K in keyof ShutdownSettings]: Form<ShutdownSettings[K]> } = {
+  vms: word(['stop', 'migrate']),
+  timeoutMs: whole({ min: 1_000, max: 3_600_000 }),
 };

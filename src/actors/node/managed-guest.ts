@@ -1,0 +1,52 @@
+/** What the node keeps about one of its VMs, and what it shows of that. */
+import type { GuestStatus } from '../../api.ts';
+import type { Guest, WorkloadReport } from '../../ports/hypervisor.ts';
+import { askedId } from '../migration/new-id.ts';
+import type { GuestState } from './messages.ts';
+import type { NodeView } from './view.ts';
+
+export interface ManagedGuest {
+  readonly guest: Guest;
+  /** The VM's ownership epoch according to the replicated log. It rises with each new owner. */
+  epoch: number;
+  /** The ownership epoch in the VM's record on disk, which may lag behind `epoch`. */
+  recordedEpoch: number;
+  /** The VM's current outgoing migration, or null. */
+  migrationId: string | null;
+  isGone: boolean;
+  /** An operator asked to stop the VM, so its exit is not reported as a fault. */
+  isStopping?: true;
+  /** The guest is shutting down with this host. If it migrated now, it would stay off. */
+  isEndingWithHost?: true;
+  /**
+   * True if the log confirmed this host as owner while the VM was migrating. The VM could not be
+   * resumed then, so it may still have to be resumed if the migration fails.
+   */
+  needsResume: boolean;
+}
+
+export function statusOf(
+  managed: ManagedGuest,
+  state: GuestState,
+  workload: WorkloadReport | null,
+  view: NodeView,
+): GuestStatus {
+  const { guest, epoch } = managed;
+  const { name, kind, pid } = guest.reference;
+  const migrationId = managed.migrationId && askedId(managed.migrationId);
+  const migration = migrationId === null ? null : view.migrations.get(migrationId);
+  return {
+    name,
+    ...(kind === 'libvirt' ? { kind: 'qemu', isDomain: true } : { kind }),
+    pid,
+    state: migration?.phase === 'outcomeUnknown' ? 'outcomeUnknown' : state,
+    memoryBytes: guest.description.memoryBytes,
+    pageBytes: 'hostPageBytes' in guest ? guest.hostPageBytes : guest.description.pageBytes,
+    memory: guest.memory === undefined ? 'direct' : (guest.memory?.dataPath ?? null),
+    memoryReason: guest.memory?.reason ?? null,
+    consoles: [...(guest.consoles ?? [])],
+    migrationId,
+    epoch,
+    workload: workload ?? view.guests.get(name)?.workload ?? null,
+  };
+}

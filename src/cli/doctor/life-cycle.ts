@@ -1,0 +1,43 @@
+/** Checks that the host's VMs find their storage at boot, and are shut down before the host is. */
+import { VMS_UNIT } from '../../hypervisors/systemd-scope.ts';
+import { configuredMounts, mountedTypes } from '../../system/mount-table.ts';
+import { shellQuote } from '../../util/input/name.ts';
+import { type Finding, fine, warning } from './finding.ts';
+import type { DoctorHost } from './host.ts';
+
+const START = `systemctl start ${VMS_UNIT}`;
+const INSTALL = `dwcp service --write /etc/systemd/system && systemctl daemon-reload && ${START}`;
+
+/** Empty on a host whose agent is not a running systemd service. */
+export function probeLifeCycle(host: DoctorHost): readonly Finding[] {
+  if (propertyOf(host, 'dwcp.service', 'ActiveState') !== 'active') return [];
+  return [probeShutdown(host), probeMounts(host)];
+}
+
+function probeShutdown(host: DoctorHost): Finding {
+  const name = 'host shutdown';
+  const kills = (why: string, fix: string): Finding =>
+    warning(name, `would kill the VMs, because ${VMS_UNIT} is ${why}`, fix);
+  const loadState = propertyOf(host, VMS_UNIT, 'LoadState');
+  if (loadState === 'masked') return kills('masked', `systemctl unmask ${VMS_UNIT} && ${START}`);
+  if (loadState !== 'loaded') return kills('not installed', INSTALL);
+  if (propertyOf(host, VMS_UNIT, 'ActiveState') !== 'active') return kills('stopped', START);
+  return fine(name, 'VMs shut down or migrate first');
+}
+
+function probeMounts(host: DoctorHost): Finding {
+  const mounted = mountedTypes(host);
+  const down = configuredMounts(host).filter(
+    // Removable media are rarely mounted.
+    (point) =>
+      !mounted.has(point) && !point.startsWith('/media/') && !mounted.has(host.realPath(point)),
+  );
+  if (down.length === 0) return fine('mounts', 'all configured mounts are up');
+  const value = `not mounted, so no VM with files there can run here: ${down.join(', ')}`;
+  return warning('mounts', value, `systemctl start ${down.map(shellQuote).join(' ')}`);
+}
+
+function propertyOf(host: DoctorHost, unit: string, property: string): string {
+  const args = ['show', '--value', '--property', property, unit];
+  return host.run({ command: 'systemctl', args }).output.trim();
+}

@@ -1,0 +1,88 @@
+/** `dwcp host prepare-shutdown`: follows the agent until the host may go down. */
+import { type ChildProcess, execFileSync, spawn, spawnSync } from 'node:child_process';
+import { setTimeout as delay } from 'node:timers/promises';
+import type { ShutdownProgress } from '../ports/shutdown.ts';
+import { DwcpError } from '../util/errors.ts';
+import { type ConnectionOptions, withAgent } from './agent-connection.ts';
+import { configFileOf } from './config-file.ts';
+import { printResult } from './output.ts';
+import { report } from './setup/agent-start.ts';
+import { serviceFiles } from './systemd-unit.ts';
+
+export interface PrepareOptions extends ConnectionOptions {
+  readonly powerOff?: true;
+  readonly fromSystemd?: true;
+}
+
+const LOOK_EVERY_MS = 250;
+const AGENT_READY_WITHIN_MS = 90_000;
+
+export async function prepareShutdown(options: PrepareOptions): Promise<void> {
+  const progress = await (options.fromSystemd
+    ? followSystemd(options)
+    : follow(options, options.powerOff === true));
+  if (progress === null) return report('the host is not shutting down, so its VMs keep running');
+  const { remaining, killed } = progress;
+  if (remaining.length > 0) {
+    throw new DwcpError('ERR_DWCP_TIMEOUT', `could not shut down ${remaining.join(', ')}`, {
+      hint: 'Their processes hang, or their migrations are undecided. See: dwcp vm list',
+    });
+  }
+  const but = killed.length === 0 ? '' : `; had to kill ${killed.join(', ')}`;
+  printResult(options, progress, `no VM is left, and the host may go down${but}`);
+}
+
+/** Null if only the unit is being stopped, as by an upgrade of the package. */
+async function followSystemd(options: PrepareOptions): Promise<ShutdownProgress | null> {
+  const jobs = execFileSync('systemctl', ['list-jobs', '--no-legend'], { encoding: 'utf8' });
+  if (!/\sshutdown\.target\s+start\s/.test(jobs)) return null;
+  try {
+    return await follow(options, /\s(?:poweroff|halt)\.target\s+start\s/.test(jobs));
+  } catch (error) {
+    if (!isSilence(error)) throw error;
+    return followOwnAgent(options);
+  }
+}
+
+/** systemd restarts no service during a shutdown, so a dead or hung agent is replaced here. */
+async function followOwnAgent(options: PrepareOptions): Promise<ShutdownProgress> {
+  report('the agent does not answer; starting one to shut the VMs down');
+  spawnSync('systemctl', ['kill', '--kill-who=main', '--signal=KILL', 'dwcp.service']);
+  const { node, program, config } = serviceFiles(configFileOf(options.config));
+  const agent = spawn(node, [program, 'agent', '--config', config], { stdio: ['ignore', 2, 2] });
+  // systemd ends it with this unit.
+  agent.unref();
+  const untilMs = performance.now() + AGENT_READY_WITHIN_MS;
+  for (;;) {
+    try {
+      // This agent ends before libvirt's own domains do, so fencing must wait as for a reboot.
+      return await follow(options, false);
+    } catch (error) {
+      if (!isSilence(error) || hasEnded(agent) || performance.now() > untilMs) throw error;
+      await delay(LOOK_EVERY_MS);
+    }
+  }
+}
+
+function follow(options: PrepareOptions, isPowerOff: boolean): Promise<ShutdownProgress> {
+  return withAgent(options, async (client) => {
+    let shown = '';
+    for (;;) {
+      const progress = await client.prepareShutdown({ isPowerOff });
+      if (progress.isOver) return progress;
+      const remaining = progress.remaining.join(', ');
+      if (remaining !== shown && remaining !== '') report(`waiting for ${remaining}`);
+      shown = remaining;
+      await delay(LOOK_EVERY_MS);
+    }
+  });
+}
+
+function isSilence(error: unknown): boolean {
+  const codes = ['ERR_DWCP_PEER_UNREACHABLE', 'ERR_DWCP_TIMEOUT', 'ERR_DWCP_CLOSED'];
+  return error instanceof DwcpError && codes.includes(error.code);
+}
+
+function hasEnded({ exitCode, signalCode }: ChildProcess): boolean {
+  return (exitCode ?? signalCode) !== null;
+}

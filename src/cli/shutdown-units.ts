@@ -1,0 +1,48 @@
+/**
+ * The systemd units that clear a host of its VMs at shutdown. systemd stops units in the reverse of
+ * their start order: first dwcp-vms.service, then libvirt-guests.service with the domains that dwcp
+ * does not manage, then the agent, and last libvirt, storage and the network.
+ */
+import { VMS_UNIT } from '../hypervisors/systemd-scope.ts';
+
+const OUTLASTS_VMS = `# At shutdown, this unit stays until dwcp has shut down or migrated the host's VMs.
+[Unit]
+Before=${VMS_UNIT}
+`;
+
+const NEEDED_BY_VMS =
+  'network-online.target remote-fs.target dbus.service libvirtd.service virtqemud.service';
+
+/** The text of each file, by its path in a directory of units. */
+export function shutdownUnits(prepareCommand: string): Readonly<Record<string, string>> {
+  return {
+    [VMS_UNIT]: `[Unit]
+Description=Orderly shutdown of dwcp's VMs
+After=dwcp.service libvirt-guests.service virt-guest-shutdown.target
+After=${NEEDED_BY_VMS}
+# Any enabled service may provide storage or a network.
+After=multi-user.target
+IgnoreOnIsolate=yes
+
+[Service]
+Type=oneshot
+RemainAfterExit=yes
+# Does nothing unless the host is going down, and keeps to shutdown.timeoutMs.
+ExecStop=${prepareCommand} --from-systemd
+TimeoutStopSec=infinity
+SyslogIdentifier=dwcp
+`,
+    'dwcp.service.d/dwcp-shutdown.conf': `[Unit]
+After=${NEEDED_BY_VMS}
+# A host whose agent is gone gets fenced, so the agent outlasts all guests.
+Before=libvirt-guests.service
+
+[Service]
+# Not Wants=: that unit's order is for the shutdown, and must not delay its start.
+ExecStartPre=-systemctl start --no-block --job-mode=ignore-dependencies ${VMS_UNIT}
+`,
+    'dwcp-guest-.scope.d/dwcp-shutdown.conf': OUTLASTS_VMS,
+    // remote-fs.target does not order mounts with the option nofail or noauto.
+    'mount.d/dwcp-shutdown.conf': OUTLASTS_VMS,
+  };
+}

@@ -1,0 +1,164 @@
+/**
+ * Clears a host of its VMs before it shuts down. Each step compares what is still here with the
+ * time that has passed, so an action that failed is simply repeated. Stopping needs no quorum.
+ */
+import type { ShutdownProgress, ShutdownSettings } from '../../ports/shutdown.ts';
+import { Phases, type Transitions } from '../phases.ts';
+
+export interface LocalVm {
+  readonly name: string;
+  /** `other` while the VM is being started, does not answer, or is frozen for a switchover. */
+  readonly state: 'running' | 'paused' | 'other';
+}
+
+export interface OpenMigration {
+  readonly migrationId: string;
+  readonly vm: string;
+  /** It takes the VM away from this host, and waits for no cutover. */
+  readonly isLeaving: boolean;
+}
+
+export interface ShutdownInput {
+  readonly nowUs: number;
+  readonly vms: readonly LocalVm[];
+  readonly migrations: readonly OpenMigration[];
+  /** The VMs that the evacuation still means to migrate. */
+  readonly planned: readonly string[] | 'planning';
+}
+
+export type ShutdownEffect =
+  | { readonly type: 'evacuate' | 'endEvacuation' }
+  | { readonly type: 'cancel'; readonly migrationId: string }
+  /** `resume` must act only once a quorum has confirmed that this host still owns the VM. */
+  | { readonly type: 'resume' | 'pressButton' | 'kill'; readonly vm: string }
+  | { readonly type: 'log'; readonly vm: string; readonly message: string }
+  /** Gives the log a moment to record the stops. Answered by `settled`, with or without a quorum. */
+  | { readonly type: 'settle' };
+
+type Phase = 'announcing' | 'evacuating' | 'stopping' | 'settling' | 'over';
+
+/** A failover that had already claimed its VM may still start it, which leads back to `stopping`. */
+const TRANSITIONS: Transitions<Phase> = {
+  announcing: ['evacuating', 'stopping'],
+  evacuating: ['stopping'],
+  stopping: ['settling'],
+  settling: ['over'],
+  over: ['stopping'],
+};
+
+/** Hosts that shut down together must hear of each other before they choose destinations. */
+const ANNOUNCE_US = 2_000_000;
+/** A guest that is still booting misses its power button. */
+const REPEAT_US = 3_000_000;
+/**
+ * The wait for what may never happen: that a paused VM runs, that a stalled evacuation continues,
+ * that an operator's migration ends, or that a killed process exits.
+ */
+const GRACE_MAX_US = 30_000_000;
+
+interface Stopping {
+  readonly askedUs: number;
+  ranUs: number;
+}
+
+export class HostShutdown {
+  readonly #phases: Phases<Phase>;
+  readonly #beganUs: number;
+  readonly #timeoutUs: number;
+  readonly #graceUs: number;
+  readonly #stopping = new Map<string, Stopping>();
+  readonly #killed = new Set<string>();
+  /** When each action may be repeated. */
+  readonly #repeatUs = new Map<string, number>();
+  /** Outgoing migrations are cancelled after this. */
+  readonly #leaveUntilUs: number;
+  #lastLeavingUs: number;
+  #remaining: readonly string[] = [];
+
+  constructor({ vms, timeoutMs }: ShutdownSettings, nowUs: number) {
+    const migrates = vms === 'migrate';
+    this.#phases = new Phases('the shutdown', TRANSITIONS, migrates ? 'announcing' : 'stopping');
+    this.#beganUs = nowUs;
+    this.#lastLeavingUs = nowUs;
+    this.#timeoutUs = timeoutMs * 1000;
+    this.#graceUs = Math.min(GRACE_MAX_US, this.#timeoutUs);
+    this.#leaveUntilUs = nowUs + (migrates ? this.#timeoutUs : this.#graceUs);
+  }
+
+  get progress(): ShutdownProgress {
+    const isOver = this.#phases.is('over');
+    return { isOver, remaining: this.#remaining, killed: [...this.#killed] };
+  }
+
+  step(input: ShutdownInput | 'settled'): readonly ShutdownEffect[] {
+    if (input === 'settled') return this.#enter('over');
+    const { nowUs, vms, migrations } = input;
+    const names = [...vms.map(({ name }) => name), ...migrations.map(({ vm }) => vm)];
+    this.#remaining = [...new Set(names)];
+    const cancels = migrations
+      .filter(({ isLeaving }) => !isLeaving || nowUs >= this.#leaveUntilUs)
+      .flatMap(({ migrationId }) => this.#paced({ type: 'cancel', migrationId }, nowUs));
+    const stops = vms.filter((vm) => this.#stays(vm, input)).flatMap((vm) => this.#stop(vm, nowUs));
+    return [...this.#advance(input), ...cancels, ...stops];
+  }
+
+  #advance({ nowUs, migrations, planned }: ShutdownInput): readonly ShutdownEffect[] {
+    const isEmpty = this.#remaining.length === 0;
+    const isLate = nowUs >= this.#leaveUntilUs + this.#timeoutUs + this.#graceUs;
+    switch (this.#phases.current) {
+      case 'announcing':
+        if (isEmpty) return this.#enter('stopping');
+        if (nowUs < this.#beganUs + ANNOUNCE_US) return [];
+        return this.#enter('evacuating', { type: 'evacuate' });
+      case 'evacuating': {
+        const isBusy = planned === 'planning' || migrations.some(({ isLeaving }) => isLeaving);
+        if (isBusy) this.#lastLeavingUs = nowUs;
+        const untilUs = Math.min(this.#leaveUntilUs, this.#lastLeavingUs + this.#graceUs);
+        if (nowUs < untilUs && (planned === 'planning' || planned.length > 0)) return [];
+        return this.#enter('stopping', { type: 'endEvacuation' });
+      }
+      case 'stopping':
+        return isEmpty || isLate ? this.#enter('settling', { type: 'settle' }) : [];
+      case 'settling':
+        return [];
+      case 'over':
+        return isEmpty || isLate ? [] : this.#enter('stopping');
+    }
+  }
+
+  /** A frozen VM is never touched: only its migration's outcome says whether it may run. */
+  #stays({ name, state }: LocalVm, { migrations, planned }: ShutdownInput): boolean {
+    if (state === 'other') return false;
+    if (this.#phases.is('announcing') || migrations.some(({ vm }) => vm === name)) return false;
+    return !this.#phases.is('evacuating') || (planned !== 'planning' && !planned.includes(name));
+  }
+
+  #stop({ name: vm, state }: LocalVm, nowUs: number): readonly ShutdownEffect[] {
+    const stopping = this.#stopping.get(vm) ?? { askedUs: nowUs, ranUs: nowUs };
+    this.#stopping.set(vm, stopping);
+    if (state === 'running') stopping.ranUs = nowUs;
+    const isLate = nowUs >= stopping.askedUs + this.#timeoutUs;
+    if (!isLate && nowUs < stopping.ranUs + this.#graceUs) {
+      return this.#paced({ type: state === 'paused' ? 'resume' : 'pressButton', vm }, nowUs);
+    }
+    const kill = this.#paced({ type: 'kill', vm }, nowUs);
+    if (this.#killed.has(vm)) return kill;
+    this.#killed.add(vm);
+    const why = isLate
+      ? `did not shut down within ${this.#timeoutUs / 1e6} s (shutdown.timeoutMs)`
+      : 'is paused and could not be resumed to shut down';
+    return [{ type: 'log', vm, message: `"${vm}" ${why}, so it is killed` }, ...kill];
+  }
+
+  #paced(action: ShutdownEffect, nowUs: number): readonly ShutdownEffect[] {
+    const key = JSON.stringify(action);
+    if (nowUs < (this.#repeatUs.get(key) ?? nowUs)) return [];
+    this.#repeatUs.set(key, nowUs + REPEAT_US);
+    return [action];
+  }
+
+  #enter(phase: Phase, ...effects: readonly ShutdownEffect[]): readonly ShutdownEffect[] {
+    this.#phases.enter(phase);
+    return effects;
+  }
+}

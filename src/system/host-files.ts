@@ -1,0 +1,22 @@
+/** Reads the small files that describe a host, such as those in /etc and /proc. */
+import { readdirSync, readFileSync } from 'node:fs';
+
+export interface HostFiles {
+  /** Returns the file's trimmed text, or null if the file is missing or unreadable. */
+  readText(path: string): string | null;
+  /** The entries of a directory. Empty if the directory is missing. */
+  names(path: string): readonly string[];
+}
+
+export const HOST_FILES: HostFiles = {
+  readText: (path) => orNull(() => readFileSync(path, 'utf8').trim()),
+  names: (path) => orNull(() => readdirSync(path)) ?? [],
+};
+
+export function orNull<T>(work: () => T): T | null {
+  try {
+    return work();
+  } catch {
+    return null;
+  }
+}

@@ -1,0 +1,40 @@
+/** Which of this host's configured mounts are not up. */
+import { posix } from 'node:path';
+import type { HostFiles } from './host-files.ts';
+
+/** Units that packages ship are left out: most are conditional, like `var-lib-machines.mount`. */
+const UNIT_DIRECTORIES = [
+  '/etc/systemd/system',
+  '/run/systemd/system',
+  '/usr/local/lib/systemd/system',
+];
+
+/** The mount points of /etc/fstab and of the administrator's mount units. */
+export function configuredMounts(host: HostFiles): readonly string[] {
+  const inFstab = rowsOf(host.readText('/etc/fstab')).map(([, point = '']) => point);
+  const inUnits = UNIT_DIRECTORIES.flatMap((directory) =>
+    host
+      .names(directory)
+      .filter((name) => name.endsWith('.mount'))
+      .map((name) => /^\s*Where\s*=(.*)$/m.exec(host.readText(`${directory}/${name}`) ?? ''))
+      .map((where) => where?.[1]?.trim() ?? ''),
+  );
+  const points = [...inFstab, ...inUnits].filter((point) => point.startsWith('/'));
+  return [...new Set(points.map((point) => posix.resolve(point)))].filter((point) => point !== '/');
+}
+
+/** The type of the topmost file system at each mount point. An idle automount has `autofs`. */
+export function mountedTypes(host: HostFiles): ReadonlyMap<string, string> {
+  const rows = rowsOf(host.readText('/proc/self/mounts'));
+  return new Map(rows.map(([, point = '', type = '']) => [point, type]));
+}
+
+/** Both tables are in the format of fstab(5), which writes a blank as `\040`. */
+function rowsOf(table: string | null): readonly (readonly string[])[] {
+  const decoded = (field: string): string =>
+    field.replace(/\\([0-7]{3})/g, (_, octal) => String.fromCharCode(Number.parseInt(octal, 8)));
+  const lines = (table ?? '').split('\n').map((line) => line.trim());
+  return lines
+    .filter((line) => !line.startsWith('#'))
+    .map((line) => line.split(/\s+/).map(decoded));
+}

@@ -1,0 +1,178 @@
+/** Stock hosts boot, reboot and power off under their VMs. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { FENCING_COMMAND } from '../../../bench/libvirt/stock/fencing.ts';
+import { SHARED, type StockHost } from '../../../bench/libvirt/stock/host.ts';
+import { withStockLab } from '../../../bench/libvirt/stock/lab.ts';
+import {
+  keepsWriting,
+  makeImage,
+  readLedger,
+  virtInstall,
+} from '../../../bench/libvirt/stock/virt-install.ts';
+import type { DoctorReport } from '../../../src/cli/doctor/report.ts';
+import { until } from '../../util/until.ts';
+
+const SLOWLY = { everyMs: 500, withinMs: 120_000 };
+
+const imageOf = (vm: string): string => `${SHARED}/${vm}.qcow2`;
+const qemuArgs = (image: string): string =>
+  `-machine q35 -accel tcg -m 64M -nodefaults -display none -drive id=root,file=${image},format=qcow2,if=virtio`;
+
+async function startDefined(
+  host: StockHost,
+  vm: string,
+  flags = '',
+  image = imageOf(vm),
+): Promise<void> {
+  await makeImage(host, image);
+  await host.sh(`dwcp vm define ${vm} --shared-disk ${image} ${flags} -- ${qemuArgs(image)}`);
+  await host.run('dwcp', 'vm', 'start', vm, '--on', host.name);
+  await keepsWriting(host, image);
+}
+
+async function assertLedgers(
+  host: StockHost,
+  expected: Readonly<Record<string, readonly [boots: number, shutdowns: number]>>,
+): Promise<void> {
+  const found: Record<string, readonly number[]> = {};
+  for (const vm of Object.keys(expected)) {
+    const { boots, shutdowns } = await readLedger(host, imageOf(vm));
+    found[vm] = [boots, shutdowns];
+  }
+  assert.deepEqual(found, expected);
+}
+
+async function statusShows(host: StockHost, line: RegExp): Promise<void> {
+  await until(
+    async () => line.test(await host.run('dwcp', 'status')),
+    `status has ${line}`,
+    SLOWLY,
+  );
+}
+
+async function followDoctor(host: StockHost, name: string, complaint: RegExp): Promise<void> {
+  const look = async () => {
+    const { findings }: DoctorReport = JSON.parse(await host.sh('dwcp doctor --json || true'));
+    return findings.find((finding) => finding.name === name) ?? assert.fail(`no line "${name}"`);
+  };
+  const { value, fix } = await look();
+  assert.match(value, complaint);
+  await host.sh(fix ?? 'false');
+  assert.equal((await look()).status, 'ok');
+}
+
+test('every kind of VM shuts down cleanly before its host, and fencing waits', async () => {
+  const settings = { fencing: { command: FENCING_COMMAND, afterMs: 1_000 } };
+  await withStockLab({ settings }, async (lab) => {
+    const [a, b] = [lab.host('a'), lab.host('b')];
+    await startDefined(a, 'defined', '--autostart');
+    await virtInstall(a, 'paused', imageOf('paused'));
+    await virtInstall(a, 'unmanaged', imageOf('unmanaged'), { shutdownSec: 20 });
+    await makeImage(a, imageOf('adopted'));
+    await a.sh(
+      `systemd-run --unit own qemu-system-x86_64 ${qemuArgs(imageOf('adopted'))} -qmp unix:/run/own.qmp,server=on,wait=off`,
+    );
+    await keepsWriting(a, imageOf('adopted'));
+    await a.sh(`dwcp vm adopt adopted --qmp /run/own.qmp --shared-disk ${imageOf('adopted')}`);
+    await a.sh(`dwcp vm adopt --libvirt paused --shared-disk ${SHARED} && virsh suspend paused`);
+
+    await a.run('systemctl', 'restart', 'dwcp-vms');
+    await keepsWriting(a, imageOf('defined'));
+    await assertLedgers(b, { defined: [1, 0], adopted: [1, 0] });
+
+    await Promise.all([a.shutDown('reboot'), statusShows(b, /a is shutting down/)]);
+    await assertLedgers(b, { defined: [1, 1], paused: [1, 1], adopted: [1, 1], unmanaged: [1, 1] });
+    await statusShows(b, /a announced a reboot; it is not fenced for another 5[0-7]\d s/);
+    await a.powerOn();
+    await lab.settled();
+    await keepsWriting(a, imageOf('defined'));
+    assert.deepEqual(
+      (await lab.client('a').status()).guests.map(({ name }) => name),
+      ['defined'],
+    );
+    assert.doesNotMatch(await lab.dwcp('b', 'status'), /announced|shutting down/);
+    assert.doesNotMatch(await a.journal(), /ordering cycle/);
+
+    // A host that stays off loses its VMs to failover.
+    await a.shutDown('poweroff');
+    await keepsWriting(b, imageOf('defined'));
+    await assertLedgers(b, { defined: [3, 2] });
+  });
+});
+
+test('VMs migrate where that was chosen, and shut down without an agent or a quorum', async () => {
+  await withStockLab({ settings: { shutdown: { vms: 'migrate' } } }, async (lab) => {
+    const [a, b, c] = [lab.host('a'), lab.host('b'), lab.host('c')];
+    await startDefined(a, 'pinned');
+    await virtInstall(a, 'web', imageOf('web'));
+    await a.sh(
+      `dwcp vm adopt --libvirt web --shared-disk ${SHARED} && dwcp vm set pinned --pinned`,
+    );
+    await a.shutDown('reboot');
+    await assertLedgers(b, { web: [1, 0], pinned: [1, 1] });
+    await keepsWriting(b, imageOf('web'));
+
+    await lab.settled(['b', 'c']);
+    await lab.dwcp('b', 'vm', 'start', 'pinned', '--on', 'b');
+    await keepsWriting(b, imageOf('pinned'));
+    for (const host of [b, c]) {
+      await host.sh('echo ON_SHUTDOWN=suspend >> /etc/default/libvirt-guests; systemctl stop dwcp');
+    }
+    await b.shutDown('poweroff');
+    await c.shutDown('poweroff');
+    await a.powerOn();
+    await assertLedgers(a, { web: [1, 1], pinned: [2, 2] });
+  });
+});
+
+test('no VM starts or arrives below a mount that is down, and the fixes of doctor work', async () => {
+  await withStockLab({ hosts: ['a', 'b'] }, async (lab) => {
+    const [a, b] = [lab.host('a'), lab.host('b')];
+    const gate = `${SHARED}/storage-is-up`;
+    for (const [host, option] of [
+      [a, 'nofail'],
+      [b, 'x-systemd.automount'],
+    ] as const) {
+      host.write(
+        '/etc/systemd/system/storage.service',
+        `[Unit]\nStartLimitIntervalSec=0\n[Service]\nType=oneshot\nExecStart=test -e ${gate}\n`,
+      );
+      await host.sh(
+        `mkdir /srv/vms && echo ${SHARED} /srv/vms none bind,_netdev,${option},x-systemd.requires=storage.service >> /etc/fstab && systemctl daemon-reload`,
+      );
+      for (const vm of ['db', 'web']) await makeImage(host, `/srv/vms/${vm}.qcow2`);
+    }
+    await a.sh(`touch ${gate} && systemctl start /srv/vms && rm ${gate}`);
+    await startDefined(a, 'db', '--autostart', '/srv/vms/db.qcow2');
+    await virtInstall(a, 'web', '/srv/vms/web.qcow2');
+    await a.sh('dwcp vm adopt --libvirt web --shared-disk /srv/vms');
+    const refused = { stderr: /\/srv\/vms is not mounted/ };
+    await assert.rejects(lab.dwcp('a', 'migrate', 'web', '--to', 'b'), refused);
+    await b.run('systemctl', 'start', 'srv-vms.automount');
+    await assert.rejects(lab.dwcp('a', 'migrate', 'db', '--to', 'b'), refused);
+
+    await a.shutDown('reboot');
+    await a.powerOn();
+    await lab.settled();
+    await statusShows(a, /autostart of db is waiting.*\/srv\/vms is not mounted/);
+    await assert.rejects(a.virsh('start', 'web'), refused);
+    await assert.rejects(lab.dwcp('b', 'vm', 'start', 'web', '--on', 'a'), refused);
+    assert.equal((await readLedger(a, '/srv/vms/db.qcow2')).boots, 0);
+    await a.run('touch', gate);
+    await followDoctor(a, 'mounts', /\/srv\/vms/);
+    await keepsWriting(a, imageOf('db'));
+    await lab.dwcp('a', 'migrate', 'db', '--to', 'b');
+
+    await b.run('systemctl', 'stop', 'dwcp-vms');
+    await followDoctor(b, 'host shutdown', /stopped/);
+    await b.run('systemctl', 'mask', '--now', 'dwcp-vms');
+    await followDoctor(b, 'host shutdown', /masked/);
+    await b.sh(
+      'systemctl stop dwcp-vms && cd /lib/systemd/system && rm dwcp-vms.service */dwcp-shutdown.conf && systemctl daemon-reload',
+    );
+    await followDoctor(b, 'host shutdown', /not installed/);
+    await b.shutDown('poweroff');
+    await assertLedgers(a, { db: [2, 2] });
+  });
+});
