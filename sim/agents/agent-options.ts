@@ -50,6 +50,7 @@ export interface AgentOptions {
   readonly libvirt: (host: SimHost) => LibvirtMachine | null;
   /** Default: no fencing. */
   readonly fencing?: StartNodeOptions['fencing'];
+  readonly shutdown?: StartNodeOptions['shutdown'];
   /** Called before each record write or removal. Returning true makes it fail. */
   readonly failsRecord: (host: SimHost) => boolean;
   readonly onRecord: (host: SimHost, step: RecordStep) => void;

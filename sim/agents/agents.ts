@@ -181,6 +181,7 @@ export class SimAgents {
         resumeGraceMs: this.#resumeGraceMs,
         protocols: protocols(host),
         fencing: this.#options.fencing ?? {},
+        shutdown: this.#options.shutdown ?? {},
         labels: this.#options.labels(host),
         meshHostsMax: this.#options.meshHostsMax,
         group: strangers.includes(host.name)

@@ -33,6 +33,9 @@ const SHARES = {
   holds: 25,
   /** Hosts are drained and rebooted, and a VM has autostart. */
   maintenance: 20,
+  /** Hosts announce their shutdowns, and their mounts come up late. */
+  reboots: 25,
+  evacuatesAtShutdown: 40,
   /** The run ends with a lost quorum and a restored backup. */
   disaster: 30,
   /** The QEMU VMs are libvirt's domains. */

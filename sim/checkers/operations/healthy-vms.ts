@@ -2,9 +2,10 @@
  * Checks that no agent kills the process that holds a VM's current state, unless an operator asked
  * for it or a fault had already made the process unusable.
  */
+import { SimQemu } from '../../hypervisor/qemu/qemu.ts';
 import type { Command } from '../../operations/operator/commands.ts';
 import type { Copy } from '../../operations/site/copies.ts';
-import { SECOND_US, type Site } from '../../operations/site/site.ts';
+import { SECOND_US, SHUTDOWN_TIMEOUT_MS, type Site } from '../../operations/site/site.ts';
 import type { SimHost } from '../../world/host.ts';
 
 /** A stop whose answer was lost, or a guest that is slow to shut down, may take effect this much later. */
@@ -113,6 +114,15 @@ export class HealthyVms {
     );
   }
 
+  /** A guest with a power button must get all its time to shut down. */
+  #mayEndWithHost(host: SimHost, { process }: Copy): boolean {
+    const { shutdownSinceUs } = this.#site.machine(host);
+    if (shutdownSinceUs === null) return false;
+    if (!(process instanceof SimQemu) || process.hasShutDown) return true;
+    // Less 1% for clock drift.
+    return this.#site.world.nowUs - shutdownSinceUs >= SHUTDOWN_TIMEOUT_MS * 990;
+  }
+
   #mayEnd(host: SimHost, copy: Copy): boolean {
     const { process } = copy;
     const { nowUs } = this.#site.world;
@@ -121,6 +131,7 @@ export class HealthyVms {
     });
     if (
       isStopped ||
+      this.#mayEndWithHost(host, copy) ||
       process.missingPages.size > 0 ||
       this.#unrecorded.has(copy) ||
       this.#declaredFenced.has(host.name)

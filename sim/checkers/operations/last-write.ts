@@ -78,6 +78,11 @@ export class LastWrite {
       const isClaimed =
         this.#claimed.delete(start.instance) && !this.#knownOutdated.has(start.instance);
       if (this.#switching.delete(start.vm) || isClaimed) history.isPausedByOperator = false;
+      const { world } = this.#site;
+      if (this.#site.machine(world.hostNamed(start.host)).shutdownSinceUs !== null) {
+        world.sometimes('a paused VM was resumed to shut down', history.isPausedByOperator);
+        history.isPausedByOperator = false;
+      }
       if (history.isPausedByOperator) return `${start.vm} was paused, and runs on ${start.host}`;
       const flaw = flawOf(start);
       if (flaw === null) continue;

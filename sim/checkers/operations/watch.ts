@@ -2,6 +2,7 @@
  * Attaches every checker to a site. Most checkers subscribe to the site's journal and report
  * violations themselves.
  */
+
 import type { Site } from '../../operations/site/site.ts';
 import type { HeldCopies } from '../held-copies.ts';
 import { OneRunner } from '../one-runner.ts';
@@ -18,6 +19,7 @@ import { watchHolds } from './holds.ts';
 import { LastWrite } from './last-write.ts';
 import { watchPlans } from './plans.ts';
 import { watchStates } from './same-state.ts';
+import { watchShutdowns } from './shutdowns.ts';
 import { Unanswered } from './unanswered.ts';
 
 export interface SiteChecks {
@@ -40,6 +42,7 @@ export function watchSite(site: Site): SiteChecks {
     watchFreezes,
     watchLibvirtd,
     watchPlans,
+    watchShutdowns,
     watchStates,
   ])
     watch(site);

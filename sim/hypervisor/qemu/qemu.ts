@@ -39,6 +39,8 @@ export class SimQemu extends GuestProcess {
   /** True if `cont` arrived before the incoming migration's device state. */
   autostart = false;
   ignoresPowerButton = false;
+  /** The guest has powered itself off, as opposed to being killed. */
+  hasShutDown = false;
   /** A release before 9.1, which knows neither `exit-on-error` nor `blockdev-set-active`. */
   isOld = false;
   /** `-no-shutdown`: the process outlives its guest's shutdown. */
@@ -109,6 +111,7 @@ export class SimQemu extends GuestProcess {
   shutDown(): void {
     this.#isShuttingDown = !this.runs;
     if (!this.runs) return;
+    this.hasShutDown = true;
     this.emit('SHUTDOWN', { guest: true, reason: 'guest-shutdown' });
     if (this.outlivesShutdown) this.enter('shutdown');
     else this.kill();

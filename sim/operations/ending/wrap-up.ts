@@ -20,6 +20,7 @@ import { loseQuorum, restoreVm } from './disaster.ts';
 import { drill } from './drills.ts';
 import { rebootDrill, reopenHosts } from './maintenance.ts';
 import { mishap } from './mishaps.ts';
+import { shutdownDrill } from './reboots.ts';
 
 export interface FinalChecks {
   readonly custody: Custody;
@@ -60,6 +61,11 @@ export function* wrapUp(op: Operator, { custody, unanswered }: FinalChecks): Scr
       60,
       holds(op, () => libvirtLeftover(site)),
     );
+  if (site.features.has('reboots')) {
+    yield* shutdownDrill(op);
+    yield* demand(op, 'quorum-commits', 150, () => repairCluster(op));
+    yield* demand(op, 'way-out', 60, () => startAll(op, custody));
+  }
   if (site.features.has('maintenance')) yield* rebootDrill(op);
   else yield* mishap(op);
   for (const machine of site.machines) machine.hurry();

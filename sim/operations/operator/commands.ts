@@ -1,4 +1,5 @@
 /** The commands of the command line that change something, as data. */
+
 import type { MigrationIds } from '../../../src/actors/migration/new-id.ts';
 import type { SpawnedNode } from '../../../src/actors/node/spawn.ts';
 import type {
@@ -12,6 +13,7 @@ import type { DomainOptions } from '../../../src/ports/domains.ts';
 import type { MigrateOptions } from '../../../src/ports/move.ts';
 import type { Plan, PlanGoal, VmRules } from '../../../src/ports/placement.ts';
 import type { Backup, RecoveryReport, RestoreReport } from '../../../src/ports/recovery.ts';
+import type { ShutdownProgress } from '../../../src/ports/shutdown.ts';
 import type { VmPlace, VmSpec } from '../../../src/ports/vms.ts';
 import type { Completion } from '../../../src/util/errors.ts';
 import type { SimHost } from '../../world/host.ts';
@@ -24,6 +26,7 @@ export type Command =
       readonly autostart?: boolean;
     }
   | { readonly type: 'setDrained'; readonly host: string; readonly isDrained: boolean }
+  | { readonly type: 'prepareShutdown'; readonly isPowerOff: boolean }
   | { readonly type: 'adoptDomain'; readonly options: DomainOptions }
   | { readonly type: 'setRules'; readonly vm: string; readonly rules: VmRules }
   | { readonly type: 'start'; readonly vm: string; readonly host?: string }
@@ -51,6 +54,7 @@ interface Results {
   readonly recover: RecoveryReport;
   readonly backup: Backup;
   readonly restore: RestoreReport;
+  readonly prepareShutdown: ShutdownProgress;
   readonly start: VmPlace;
   readonly claim: ClaimReceipt;
   readonly migrate: MigrationReceipt;
@@ -77,6 +81,8 @@ export function send(node: SpawnedNode, command: Command, done: Completion<unkno
       return commands.define(command.vm, command.spec, done, command);
     case 'setDrained':
       return commands.setDrained(command.host, command.isDrained, done);
+    case 'prepareShutdown':
+      return commands.prepareShutdown(command, done);
     case 'adoptDomain':
       return commands.adoptDomain(command.options, done);
     case 'setRules':

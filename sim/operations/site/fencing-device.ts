@@ -4,7 +4,12 @@ import { type Completion, DwcpError, failed, succeeded } from '../../../src/util
 import type { SimHost } from '../../world/host.ts';
 import type { Site } from './site.ts';
 
-export const FENCING: Fencing = { command: ['off', '@HOST@'], afterMs: 3_000, timeoutMs: 4_000 };
+export const FENCING: Required<Fencing> = {
+  command: ['off', '@HOST@'],
+  afterMs: 3_000,
+  timeoutMs: 4_000,
+  shutdownMs: 25_000,
+};
 
 const MANNERS = ['quick', 'quick', 'slow', 'slow', 'failing', 'hanging'] as const;
 /**

@@ -5,7 +5,7 @@
 import { REJOIN_KEY } from '../../../src/actors/consensus/owner-records.ts';
 import type { StartNodeOptions } from '../../../src/api.ts';
 import { forgetCluster } from '../../../src/storage/forget-cluster.ts';
-import type { DwcpError } from '../../../src/util/errors.ts';
+import { DwcpError } from '../../../src/util/errors.ts';
 import { storageOf } from '../../hypervisor/disk/storage.ts';
 import type { SimHost } from '../../world/host.ts';
 import type { Site } from './site.ts';
@@ -21,6 +21,8 @@ export class Machine {
   powerLosses = 0;
   isPowered = true;
   isHung = false;
+  /** When its agent was first asked to prepare a shutdown. Null again after the next boot. */
+  shutdownSinceUs: number | null = null;
   /** The host is cut off from its storage, so its guests block permanently and can harm nothing. */
   isIsolated = false;
   readonly #site: Site;
@@ -29,6 +31,8 @@ export class Machine {
   #isUnplugged = false;
   #backAtUs = 0;
   #locks = 0;
+  #mountDelayUs = 0;
+  #mountedAtUs = 0;
 
   constructor(site: Site, host: SimHost, group: Machine['group']) {
     this.#site = site;
@@ -77,6 +81,19 @@ export class Machine {
     for (const copy of this.#site.copies.on(this.host)) this.#site.copies.kill(copy);
     this.isHung = false;
     this.isIsolated = false;
+  }
+
+  /** At the next boot, the storage is mounted this long after the agent starts. */
+  delayMounts(us: number): void {
+    this.#mountDelayUs = us;
+  }
+
+  get isMounted(): boolean {
+    return this.host.world.nowUs >= this.#mountedAtUs;
+  }
+
+  mountProblem(): DwcpError | null {
+    return this.isMounted ? null : new DwcpError('ERR_DWCP_NOT_MOUNTED', 'storage is not mounted');
   }
 
   /** The agent and the network are paused. The guests keep running. */
@@ -128,6 +145,11 @@ export class Machine {
     this.#isUnplugged = false;
     this.#isAgentHeld = false;
     this.isHung = false;
+    if (!this.isPowered) {
+      this.shutdownSinceUs = null;
+      this.#mountedAtUs = host.world.nowUs + this.#mountDelayUs;
+      this.#mountDelayUs = 0;
+    }
     this.isPowered = true;
     if (!mustBoot) return;
     host.restart();

@@ -6,7 +6,7 @@ import type { SpawnedNode } from '../../../src/actors/node/spawn.ts';
 import type { Guest } from '../../../src/ports/hypervisor.ts';
 import type { VmPorts, VmSpec } from '../../../src/ports/vms.ts';
 import { MEMBERS_MIN } from '../../../src/protocols/consensus/quorum.ts';
-import { type Completion, DwcpError, failed } from '../../../src/util/errors.ts';
+import { type Completion, DwcpError, failed, succeeded } from '../../../src/util/errors.ts';
 import { SimAgents } from '../../agents/agents.ts';
 import { bootGuest } from '../../agents/boot-guest.ts';
 import { SimImageRecords } from '../../hypervisor/disk/records.ts';
@@ -22,6 +22,7 @@ import { SiteLibvirt } from './libvirt.ts';
 import { Machine } from './machine.ts';
 
 export const SECOND_US = 1_000_000;
+export const SHUTDOWN_TIMEOUT_MS = 8_000;
 const SUPERVISOR_US = 2 * SECOND_US;
 /** Long time-outs mean few heartbeats, which would otherwise be most events of a run. */
 const ELECTION_MS = [400, 1_000, 1_000];
@@ -66,6 +67,10 @@ export class Site {
       group: (host) => this.machine(host).group,
       labels: (host) => ({ rack: rackOf(host) }),
       fencing: features.has('fencing') ? FENCING : {},
+      shutdown: {
+        vms: features.has('evacuatesAtShutdown') ? 'migrate' : 'stop',
+        timeoutMs: SHUTDOWN_TIMEOUT_MS,
+      },
       vms: (host) => this.#vmPorts(host),
       libvirt: (host) => this.libvirt?.on(host) ?? null,
       failsRecord: (host) => this.#failsRecord(host),
@@ -80,6 +85,10 @@ export class Site {
     this.journal.on('event', (host, { event }) => {
       if (event.type !== 'migration' || event.status.side !== 'destination') return;
       if (event.status.error?.message.includes('ENOSPC')) this.agents.hurt.add(host);
+    });
+    this.journal.on('asked', (host, { call }) => {
+      if (call.command.type === 'prepareShutdown')
+        this.machine(host).shutdownSinceUs ??= world.nowUs;
     });
     this.copies = new Copies(this.agents, this.journal);
     this.libvirt = features.has('domains') ? new SiteLibvirt(this) : null;
@@ -130,10 +139,19 @@ export class Site {
     return {
       bootId: this.features.has('maintenance') ? `${this.machine(host).powerLosses}` : undefined,
       check: () => null,
+      ...(this.features.has('reboots') && {
+        checkMounts: (_vm, _spec, _templates, done) => this.#checkMounts(host, done),
+      }),
       open: (vm, spec, done) => this.#boot(host, vm, spec, done),
       lastImageEpoch: (vm) => new SimImageRecords(host).of(vm)[0]?.epoch ?? 0,
       fence: (target, done) => runFencingCommand(this, host, this.world.hostNamed(target), done),
     };
+  }
+
+  #checkMounts(host: SimHost, done: Completion<void>): void {
+    const problem = this.machine(host).mountProblem();
+    this.world.sometimes('a start waited for a mount', problem !== null);
+    host.after(1_000, 'mounts', () => done(problem ? failed(problem) : succeeded(undefined)));
   }
 
   #boot(host: SimHost, vm: string, spec: VmSpec, done: Completion<Guest>): void {

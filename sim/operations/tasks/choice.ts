@@ -1,4 +1,5 @@
 /** Draws an operator's next task from the features of the seed. */
+
 import type { Feature } from '../features.ts';
 import type { Operator } from '../operator/operator.ts';
 import type { Script } from '../operator/script.ts';
@@ -19,6 +20,7 @@ import {
   shutDownSite,
 } from './outages.ts';
 import { anyPlan } from './plans.ts';
+import { rebootAllInOrder, rebootInOrder } from './reboots.ts';
 import { repairAnyHost } from './repair.ts';
 import { restartWithVirsh, useVirsh } from './virsh.ts';
 import { crash, patrol, redefine, restart, startTwice } from './vms.ts';
@@ -61,6 +63,8 @@ const TASKS: Readonly<Record<string, Task>> = {
   changeEngine: { needs: 'engineChanges', weight: 2, run: changeEngine },
   maintain: { needs: 'maintenance', weight: 6, run: (op, { name }) => maintainHost(op, name) },
   reboot: { needs: 'maintenance', weight: 2, run: (op) => rebootHost(op, 'web') },
+  rebootInOrder: { needs: 'reboots', weight: 8, run: rebootInOrder },
+  rebootAllInOrder: { needs: 'reboots', weight: 1, run: rebootAllInOrder },
   hold: { needs: 'holds', weight: 12, run: holdMigration },
   holdPlan: { needs: 'holds', weight: 3, run: (op, { name }) => holdEvacuation(op, name) },
   virsh: { needs: 'domains', weight: 5, run: useVirsh },

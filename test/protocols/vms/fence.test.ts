@@ -112,3 +112,17 @@ test("a host whose state differs from the quorum's fences nobody", () => {
 test('nothing is fenced without a command', () => {
   assert.match(new FenceScene([]).prove('v'), /is not set/);
 });
+
+test('an announced shutdown delays fencing up to its limit, unless the host will stay off', () => {
+  for (const [shutdown, ageMs, answer] of [
+    ['stoppingVms', 49, /announced a shutdown/],
+    ['rebooting', 49, /announced a shutdown/],
+    ['rebooting', 50, /runCommand/],
+    ['poweringOff', 0, /runCommand/],
+  ] as const) {
+    const scene = new FenceScene();
+    scene.nowUs = 10_000;
+    scene.records.set('b', { shutdown, ageMs });
+    assert.match(scene.prove('v'), answer);
+  }
+});

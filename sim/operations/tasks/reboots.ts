@@ -1,0 +1,51 @@
+/** Orderly shutdowns and reboots, as systemd runs them. */
+import type { ShutdownProgress } from '../../../src/ports/shutdown.ts';
+import type { SimHost } from '../../world/host.ts';
+import type { Operator } from '../operator/operator.ts';
+import { perform, type Script } from '../operator/script.ts';
+import type { CatalogVm } from '../site/catalog.ts';
+import { migrate } from './migrations.ts';
+import { pauseAWhile } from './monitor.ts';
+import { isWhole } from './outages.ts';
+
+/** One host goes down, often while the VM is paused or on its way from or to that host. */
+export function* rebootInOrder(op: Operator, vm: CatalogVm): Script {
+  const host = op.chance(70) ? op.hostOf(vm.name) : op.pick(op.agents);
+  if (host === undefined || !isWhole(op)) return;
+  const meanwhile = op.pick([migrate, pauseAWhile, null]);
+  if (meanwhile) perform(op.site.world, meanwhile(op, vm), () => {});
+  yield* op.sleep(0, 0.2);
+  yield* shutDownHost(op, host, op.chance(30), op.drawUs(0, 20));
+}
+
+export function* rebootAllInOrder(op: Operator): Script {
+  for (const host of op.agents) {
+    perform(op.site.world, shutDownHost(op, host, false, op.drawUs(0, 6)), () => {});
+  }
+  yield* op.sleep(8);
+}
+
+/** Null if a fault came in between. The host goes down either way, for `offUs`. */
+export function* shutDownHost(
+  op: Operator,
+  host: SimHost,
+  isPowerOff: boolean,
+  offUs: number,
+): Script<ShutdownProgress | null> {
+  const { site } = op;
+  const { isCalm } = site;
+  const machine = site.machine(host);
+  const { powerLosses } = machine;
+  try {
+    // An agent that dies is replaced, and begins again.
+    while (site.isCalm === isCalm && machine.powerLosses === powerLosses) {
+      const asked = yield* op.run(host, { type: 'prepareShutdown', isPowerOff });
+      yield* op.sleep(0.25);
+      if (asked.ok && asked.value.isOver) return asked.value;
+    }
+    return null;
+  } finally {
+    machine.powerOff(site.isCalm === isCalm ? offUs : 0, op.chance(50));
+    machine.delayMounts(op.drawUs(0, 4));
+  }
+}

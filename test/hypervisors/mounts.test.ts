@@ -1,0 +1,63 @@
+import assert from 'node:assert/strict';
+import { mkdtempSync, realpathSync, rmSync, symlinkSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { basename, dirname, join } from 'node:path';
+import { after, test } from 'node:test';
+import { requireMounts } from '../../src/hypervisors/mounts.ts';
+
+const root = realpathSync(mkdtempSync(join(tmpdir(), 'dwcp-mounts-')));
+after(() => rmSync(root, { recursive: true }));
+symlinkSync('vms', `${root}/link`);
+
+const IMAGE = `${root}/vms/a.qcow2`;
+const FSTAB = {
+  '/etc/fstab': `# x ${root} nfs\nnas:/vms\t${root}/vms/ nfs nofail 0 0\n/dev/x none swap`,
+};
+const REFUSED = { code: 'ERR_DWCP_NOT_MOUNTED', message: /vms is not mounted/ };
+
+function check(settings: unknown, files: Readonly<Record<string, string>>): Promise<void> {
+  return requireMounts('v', settings, {
+    readText: (path) => files[path] ?? null,
+    names: (at) =>
+      Object.keys(files).flatMap((path) => (dirname(path) === at ? basename(path) : [])),
+  });
+}
+
+test('a file below a mount that is down is refused, however the VM names it', async () => {
+  const pool = { '/etc/libvirt/storage/p.xml': `<pool><path>${root}/vms</path></pool>` };
+  for (const text of [
+    IMAGE,
+    `id=root,file=${IMAGE},if=virtio`,
+    `{"driver":"file","filename":"${IMAGE}"}`,
+    `${root}/link/a.qcow2`,
+    `${root}/other/..//vms/a.qcow2`,
+    `<domain><devices><disk><source file='${IMAGE}'/></disk></devices></domain>`,
+    `<domain><os><nvram>${IMAGE}</nvram></os></domain>`,
+    `<domain><devices><disk><source pool='p' volume='a'/></disk></devices></domain>`,
+  ]) {
+    await assert.rejects(check({ args: [text] }, { ...FSTAB, ...pool }), REFUSED, text);
+  }
+});
+
+test('a mount counts however it is configured', async () => {
+  const unit = { '/etc/systemd/system/x.mount': `[Mount]\nWhere=${root}/vms\n` };
+  await assert.rejects(check(IMAGE, unit), REFUSED);
+  await assert.rejects(check(IMAGE, { '/etc/fstab': `x ${root}/link nfs` }), REFUSED);
+  await assert.rejects(
+    check(`${root}/my vms/a`, { '/etc/fstab': `x ${root}/my\\040vms nfs` }),
+    REFUSED,
+  );
+});
+
+test('neither a mounted parent nor a failing automount stands in for the mount', async () => {
+  for (const mounted of [`x ${root} ext4`, `systemd-1 ${root}/vms autofs`]) {
+    await assert.rejects(check(IMAGE, { ...FSTAB, '/proc/self/mounts': mounted }), REFUSED);
+  }
+});
+
+test('a mount that is up, or that the VM does not need, is no obstacle', async () => {
+  const up = { '/proc/self/mounts': `systemd-1 ${root}/vms autofs\nnas:/vms ${root}/vms nfs4` };
+  await assert.doesNotReject(check(IMAGE, { ...FSTAB, ...up }));
+  await assert.doesNotReject(check(IMAGE, { '/etc/fstab': `x ${root}/link nfs`, ...up }));
+  await assert.doesNotReject(check([`${root}/vms2/a.qcow2`, `nfs://nas${IMAGE}`], FSTAB));
+});

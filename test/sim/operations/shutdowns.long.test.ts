@@ -1,0 +1,65 @@
+/** Orderly shutdowns and late mounts under seeds, and the bugs that their checkers must catch. */
+import assert from 'node:assert/strict';
+import { it } from 'node:test';
+import { calmPlan, simulate } from '../../../sim/index.ts';
+import type { Feature } from '../../../sim/operations/features.ts';
+import { Machine } from '../../../sim/operations/site/machine.ts';
+import { operationsScenario } from '../../../sim/scenarios/operations.ts';
+import type { SpawnedNode } from '../../../src/actors/node/spawn.ts';
+import { HostShutdown } from '../../../src/protocols/vms/host-shutdown.ts';
+
+const FEATURES: readonly Feature[] = ['reboots', 'maintenance', 'fencing'];
+const idle = { hosts: 3, plan: calmPlan, workload: { clients: 0 }, timing: { chaosUs: 1_000_000 } };
+
+function firstViolation(plant: (node: SpawnedNode) => void = () => {}): string {
+  const scenario = operationsScenario({
+    features: FEATURES,
+    onRun: ({ site }) => site.journal.on('agentStarted', (_, { node }) => plant(node)),
+  });
+  for (let seed = 1; seed <= 20; seed += 1) {
+    const { violation } = simulate(scenario, { seed, ...idle });
+    if (violation !== null) return violation.message;
+  }
+  return 'none';
+}
+
+it('hosts shut down in order under faults', () => {
+  for (const [seed, feature] of [
+    [1, 'domains'],
+    [2, 'evacuatesAtShutdown'],
+  ] as const) {
+    const scenario = operationsScenario({ features: [...FEATURES, feature] });
+    assert.equal(simulate(scenario, { seed, hosts: 3 }).violation, null, `seed ${seed}`);
+  }
+});
+
+it('fencing that ignores an announcement is found', () => {
+  const found = firstViolation(({ vms }) => Object.assign(vms.known, { recordOf: () => null }));
+  assert.match(found, /fenced during its announced reboot/);
+});
+
+it('a shutdown that takes its VMs out of failover is found', () => {
+  const found = firstViolation(({ view }) => Object.assign(view, { canFailOver: () => false }));
+  assert.match(found, /stays off after the shutdown/);
+});
+
+it('an autostart on a host that is shutting down is found', () => {
+  const found = firstViolation(({ vms }) =>
+    Object.assign(vms.known, { isShuttingDown: () => false }),
+  );
+  assert.match(found, /boots on .*, which is shutting down/);
+});
+
+it('a shutdown that does not wait for its guests is found', ({ mock }) => {
+  mock.getter(HostShutdown.prototype, 'progress', () => ({
+    isOver: true,
+    remaining: [],
+    killed: [],
+  }));
+  assert.match(firstViolation(), /still runs there/);
+});
+
+it('a start that does not wait for its mounts is found', ({ mock }) => {
+  mock.method(Machine.prototype, 'mountProblem', () => null);
+  assert.match(firstViolation(), /storage is not mounted/);
+});
