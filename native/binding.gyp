@@ -3,6 +3,7 @@
     'cflags_cc': ['-std=c++17', '-Wall', '-Wextra', '-Werror', '-O3', '-fno-strict-aliasing'],
     'cflags_cc!': ['-fno-rtti', '-std=gnu++17', '-std=gnu++20'],
     'include_dirs': ['.'],
+    'sources': ['compat/older_glibc.cc'],
     'defines': ['DWCP_BUILT_WITH="<(built_with)"'],
   },
   # A fingerprint, from setup.mjs, of inputs that make does not track. It is on every command line, so a change rebuilds everything.
