@@ -6,8 +6,11 @@
 #include <netinet/in.h>
 #include <sys/ioctl.h>
 #include <sys/socket.h>
+#include <sys/un.h>
+#include <unistd.h>
 
 #include <cerrno>
+#include <cstddef>
 #include <string>
 
 #include "binding/native_error.h"
@@ -25,6 +28,22 @@ Napi::Value SendDescriptor(const Napi::CallbackInfo& info) {
   const ssize_t sent =
       SendWithDescriptor(Descriptor(info[0]), {&byte, 1}, Descriptor(info[2]), MSG_DONTWAIT);
   return Napi::Boolean::New(info.Env(), sent == 1);
+}
+
+// sendDatagram(path, text): sends to a Unix datagram socket, which Node cannot. A path that begins
+// with a zero byte is abstract. Returns whether the text was sent.
+Napi::Value SendDatagram(const Napi::CallbackInfo& info) {
+  const std::string path = info[0].As<Napi::String>();
+  const std::string text = info[1].As<Napi::String>();
+  sockaddr_un to{AF_UNIX, {}};
+  if (path.size() > sizeof to.sun_path) return Napi::Boolean::New(info.Env(), false);
+  const socklen_t size = offsetof(sockaddr_un, sun_path) + path.copy(to.sun_path, path.size());
+  const int fd = socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC, 0);
+  if (fd < 0) return Napi::Boolean::New(info.Env(), false);
+  const ssize_t sent =
+      sendto(fd, text.data(), text.size(), 0, reinterpret_cast<sockaddr*>(&to), size);
+  close(fd);
+  return Napi::Boolean::New(info.Env(), sent >= 0);
 }
 
 // shutDownSocket(fd): ends the connection for every process that has it open.
@@ -60,6 +79,7 @@ Napi::Value AttachTap(const Napi::CallbackInfo& info) {
 
 void RegisterSockets(Napi::Env env, Napi::Object exports) {
   exports.Set("sendDescriptor", Napi::Function::New<SendDescriptor>(env));
+  exports.Set("sendDatagram", Napi::Function::New<SendDatagram>(env));
   exports.Set("shutDownSocket", Napi::Function::New<ShutDownSocket>(env));
   exports.Set("attachTap", Napi::Function::New<AttachTap>(env));
   exports.Set("socketCounters", Napi::Function::New<SocketCounters>(env));

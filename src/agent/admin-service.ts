@@ -11,6 +11,7 @@ import {
   type sendUnaryData,
   type UntypedServiceImplementation,
 } from '@grpc/grpc-js';
+import type { Logger } from 'pino';
 import type { dwcp } from '#wire';
 import type { DwcpNode, GuestHandle, GuestStatus, LinkMode } from '../api.ts';
 import { libvirtGuest } from '../hypervisors/libvirt-guest.ts';
@@ -31,6 +32,7 @@ import type { FollowedMigration } from './follow-cutover.ts';
 import { Migrations } from './forwarding.ts';
 import { healthOf } from './health.ts';
 import { clusterVms, collectReports } from './inventory.ts';
+import { type RequestLog, requestLog } from './log/requests.ts';
 import {
   forecastToWire,
   goalFromWire,
@@ -58,6 +60,7 @@ export interface AdminServiceOptions extends RecoveryService {
   /** Returns a web UI login link for this operator. Undefined if the agent serves no web UI. */
   readonly openPage?: (operator: string, isRevoked: () => boolean) => string;
   readonly migrations?: Migrations;
+  readonly logger?: Logger;
 }
 
 export interface AdminService {
@@ -104,7 +107,11 @@ function addHandlers(server: Server, options: AdminServiceOptions): void {
   const migrations = options.migrations ?? new Migrations(options.node);
   const operatorOf = (call: Call): string => authorize(certificateOf(call), options);
   const migrate = (call: MigrateCall): Promise<void> =>
-    stream(call, () => migrations.migrate(call.request, operatorOf(call)));
+    stream(
+      call,
+      () => migrations.migrate(call.request, operatorOf(call)),
+      requestLog(options.logger, 'migrate', call.request),
+    );
   const handlers: UntypedServiceImplementation = {
     migrate,
     migrateHeld: migrate,
@@ -113,13 +120,20 @@ function addHandlers(server: Server, options: AdminServiceOptions): void {
   };
   for (const [name, answer] of Object.entries(answersOf(options, migrations))) {
     handlers[name] = (call: ServerUnaryCall<object, object>, reply: sendUnaryData<object>) => {
+      const log = requestLog(options.logger, name, call.request);
       const answered = async () => {
         const certificate = certificateOf(call);
-        return answer(call.request as never, authorize(certificate, options), certificate);
+        const operator = authorize(certificate, options);
+        const value = await answer(call.request as never, operator, certificate);
+        log?.succeeded(operator);
+        return value;
       };
       answered().then(
         (value) => reply(null, value),
-        (error: unknown) => reply(toGrpcFailure(error)),
+        (error: unknown) => {
+          log?.failed(error);
+          reply(toGrpcFailure(error));
+        },
       );
     };
   }
@@ -312,11 +326,19 @@ function guestOf(node: DwcpNode, name: string): GuestStatus {
 async function stream(
   call: MigrateCall | CutoverCall,
   begin: () => FollowedMigration | Promise<FollowedMigration>,
+  log: RequestLog | null = null,
 ): Promise<void> {
+  let hasBegun = false;
+  const fail = (error: unknown): void => {
+    // A migration that has begun logs its own end.
+    if (!hasBegun) log?.failed(error);
+    call.emit('error', toGrpcFailure(error));
+  };
   try {
     const session = await begin();
     const progress = session.progress$.subscribe({
       next: (each) => {
+        hasBegun = true;
         // Drop progress samples while the client is slow. The receipt is always sent.
         if (!call.cancelled && !call.writableNeedDrain)
           call.write({ progress: progressToWire(each) });
@@ -333,10 +355,10 @@ async function stream(
       },
       (error: unknown) => {
         progress.unsubscribe();
-        call.emit('error', toGrpcFailure(error));
+        fail(error);
       },
     );
   } catch (error) {
-    call.emit('error', toGrpcFailure(error));
+    fail(error);
   }
 }

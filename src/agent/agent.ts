@@ -12,6 +12,7 @@ import { orderAdoptedUnits } from './adopted-units.ts';
 import type { AgentConfig } from './config.ts';
 import { Migrations } from './forwarding.ts';
 import { logQuorum } from './health.ts';
+import { logEvents } from './log/events.ts';
 import { type MetricsServer, startMetricsServer } from './metrics-server.ts';
 import { PageAccess } from './page/access.ts';
 import { followFlagsFile } from './rollout/flags-file.ts';
@@ -38,6 +39,7 @@ export async function runAgent(config: AgentConfig, parts: AgentParts): Promise<
   makeDataDirectory(config.dataDir);
   const node = await parts.startNode(nodeOptions(config, parts.logger));
   const halted = haltOf(node);
+  logEvents(node, parts.logger);
   let admin: AdminService | null = null;
   let metrics: MetricsServer | null = null;
   let leaveFlagsFile = () => {};
@@ -66,7 +68,7 @@ export async function runAgent(config: AgentConfig, parts: AgentParts): Promise<
     };
     const migrations = new Migrations(node);
     const asked = { operators, migrations, makeGuest, openPage, rejoin: parts.rejoin };
-    admin = await startAdminService({ node, listen, credentials, ...asked });
+    admin = await startAdminService({ node, listen, credentials, logger: parts.logger, ...asked });
     followIdentity(node, credentials, parts.logger);
     orderAdoptedUnits(node, parts.logger);
     metrics = await startMetricsServer(node, config.metrics.listen, {

@@ -20,6 +20,10 @@ export function serviceFiles(config: string): ServiceFiles {
 }
 
 export const AGENT_UNIT = 'dwcp.service';
+export const LOCAL_UNITS = '/etc/systemd/system';
+export const PACKAGED_UNITS = '/usr/lib/systemd/system';
+/** The agent's exit status under systemd when a restart cannot help: EX_CONFIG of sysexits.h. */
+export const EXIT_PERMANENT = 78;
 
 /**
  * Every unit and drop-in of a host, by its path in systemd's unit directory. The package installs
@@ -47,10 +51,17 @@ After=network-online.target remote-fs.target
 StartLimitIntervalSec=0
 
 [Service]
+Type=notify
 ExecStart=${execLine(files, 'agent', '--config', files.config)}
 ExecReload=/bin/kill -HUP $MAINPID
 Restart=always
 RestartSec=2
+RestartPreventExitStatus=${EXIT_PERMANENT}
+# The agent first finds its VMs again, which takes a while on a busy host.
+TimeoutStartSec=15min
+SyslogIdentifier=dwcp
+# The agent's own lines have priorities. Any other is the report of a crash.
+SyslogLevel=err
 # Guests belong to the host: only the agent ends with its service.
 KillMode=process
 OOMPolicy=continue

@@ -5,6 +5,8 @@ import { addon } from './addon.ts';
 export interface SocketAddon {
   /** Sends one byte over a Unix socket, with a copy of `fd` attached. False if that failed. */
   sendDescriptor(socket: number, byte: number, fd: number): boolean;
+  /** Sends to a Unix datagram socket, and returns whether that worked. */
+  sendDatagram(path: string, text: string): boolean;
   /** Ends the connection for every process that has it open. */
   shutDownSocket(fd: number): void;
   socketCounters(fd: number): DedicatedCounters;

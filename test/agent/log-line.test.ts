@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { pino } from 'pino';
-import { logLineForPeople } from '../../src/agent/log-line.ts';
+import { logLineForJournal, logLineForPeople } from '../../src/agent/log/line.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 
 function said(write: (logger: pino.Logger) => void): string {
@@ -41,4 +41,22 @@ test('names from elsewhere cannot steer the terminal, and other text passes as i
   );
   assert.equal(logLineForPeople('Segmentation fault: größer'), 'Segmentation fault: größer');
   assert.equal(logLineForPeople('{"half'), '{"half');
+});
+
+test('the journal gets a priority, and a sentence that begins with the VM or else the same JSON', () => {
+  const line = JSON.stringify({ level: 50, time: 1, node: 'a', vm: 'web', msg: 'failed' });
+  assert.equal(logLineForJournal(line, 'text'), '<3>VM "web": failed');
+  assert.equal(logLineForJournal(line, 'json'), `<3>${line}`);
+  assert.match(logLineForJournal('{"level":30,"code":"ERR_DWCP_IDENTITY"}', 'text'), /^<4>/);
+});
+
+test('no text can forge a line or a priority, not even where journald splits a long line', () => {
+  const record = { level: 30, vm: 'x\n<0>a\0<0>b\r', msg: '<0>€'.repeat(20_000) };
+  const text = logLineForJournal(JSON.stringify(record), 'text');
+  assert.match(text, /^<6>\P{Cc}+$/u);
+  assert.ok(Buffer.byteLength(text) < 48 * 1024);
+  const json = logLineForJournal(JSON.stringify(record), 'json');
+  assert.match(json, /^<6>[^<\p{Cc}]+$/u);
+  assert.deepEqual(JSON.parse(json.slice(3)), record);
+  assert.doesNotMatch(logLineForPeople(JSON.stringify(record)), /\n\S/);
 });

@@ -78,6 +78,7 @@ function fakeHost(differences: Differences = {}): DoctorHost {
     run: (program) => {
       programs?.(program);
       if (program.command === 'iperf3') return { ...TRIED_KVM, output: 'iperf 3.12\nLinux' };
+      if (program.command === 'systemctl') return { ...TRIED_KVM, output: 'ActiveState=active' };
       if (program.command === qemu?.binary) return kvm;
       return { succeeded: true, output: JSON.stringify(qemu), errors: '' };
     },

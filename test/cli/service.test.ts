@@ -4,7 +4,10 @@ import { chmodSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { systemdUnit } from '../../src/cli/systemd-unit.ts';
+import { dismissed } from '../../src/actors/consensus/owner-records.ts';
+import { ServiceManager } from '../../src/cli/service/service-manager.ts';
+import { EXIT_PERMANENT, systemdUnit } from '../../src/cli/systemd-unit.ts';
+import { DwcpError } from '../../src/util/errors.ts';
 
 const FILES = { node: process.execPath, program: '/opt/dwcp/bin/dwcp.js' };
 /** Run the analyzer as `nobody`, since checking a unit file needs no privileges. */
@@ -32,4 +35,17 @@ test('systemd finds nothing wrong with the unit', {
   } finally {
     rmSync(directory, { recursive: true });
   }
+});
+
+test('only a fault that no restart can fix keeps systemd from restarting the agent', () => {
+  process.env['NOTIFY_SOCKET'] = join(tmpdir(), `dwcp-no-socket-${process.pid}`);
+  const manager = ServiceManager.take() ?? assert.fail();
+  assert.equal(process.env['NOTIFY_SOCKET'], undefined);
+  const listen = (errno: string) => new DwcpError('ERR_DWCP_LISTEN', 'cannot listen', { errno });
+  assert.equal(manager.failed(listen('EADDRINUSE')), EXIT_PERMANENT);
+  assert.equal(manager.failed(listen('EADDRNOTAVAIL')), 1);
+  assert.equal(manager.failed(new TypeError('a bug')), 1);
+  manager.ready('');
+  assert.equal(manager.failed(new DwcpError('ERR_DWCP_STORAGE', 'the disk failed')), 1);
+  assert.equal(manager.failed(dismissed('a')), EXIT_PERMANENT);
 });

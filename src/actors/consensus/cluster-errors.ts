@@ -44,6 +44,9 @@ export class RestartNeeded extends DwcpError {
   }
 }
 
+/** Ends a node that would end the same way at every start, until its host rejoins the cluster. */
+export class RejoinNeeded extends DwcpError {}
+
 export function earlierCluster(peer: string): DwcpError {
   const what = `cannot start a VM: "${peer}" is in an earlier cluster, from before these hosts were bootstrapped again, and the VM may still be running in that cluster`;
   return new DwcpError('ERR_DWCP_IDENTITY', what, {
@@ -53,7 +56,7 @@ export function earlierCluster(peer: string): DwcpError {
 
 export function outdatedDirectory(host: string, dataDir: string, witness: Witness): DwcpError {
   const what = `the data directory ${dataDir} is a copy, or was emptied, so it is out of date: host "${witness.peer}" saw the agent of "${host}" start (start number ${witness.start.bootCount}), but this directory has no record of that start`;
-  return new DwcpError('ERR_DWCP_STORAGE', what, {
+  return new RejoinNeeded('ERR_DWCP_STORAGE', what, {
     hint: `Voting with it is unsafe: the host may have forgotten cluster changes that it confirmed. Use the data directory that ran last. If that is lost, as after a reinstallation, run on ${host}: dwcp host rejoin. Under PBFT, start it with an empty directory and run "dwcp group add ${host}". ${KEEP_OLD_DIRECTORY}`,
   });
 }

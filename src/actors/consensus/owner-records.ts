@@ -8,6 +8,7 @@ import type { Storage } from '../../ports/storage.ts';
 import { DIRECTORY_ID_BYTES, NONCE_BYTES, nonceOf } from '../../protocols/ownership/upgrade.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import { KEEP_OLD_DIRECTORY } from '../../util/hints.ts';
+import { RejoinNeeded } from './cluster-errors.ts';
 import {
   type ClusterMemory,
   keepDirectory,
@@ -222,7 +223,7 @@ function isNames(value: unknown): value is readonly string[] {
 }
 
 export function dismissed(host: string): DwcpError {
-  return new DwcpError(
+  return new RejoinNeeded(
     'ERR_DWCP_CONFIG',
     `"${host}" was removed from its group (the cluster of dwcp hosts), so its agent can no longer take part in it`,
     {

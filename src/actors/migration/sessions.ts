@@ -167,7 +167,7 @@ export class SessionTable {
         const now = this.#guests.get(guestName)?.guest ?? spec.guest;
         return now !== spec.guest || this.isReceiving(guestName);
       },
-      ...this.#parts(migrationId, context),
+      ...this.#parts(migrationId, guestName, context),
       publish: (status) => this.#publish(status, spec.to),
       finished: context.completion((outcome) => ({ type: 'sourceFinished', migrationId, outcome })),
     };
@@ -208,7 +208,7 @@ export class SessionTable {
       to: id,
       hypervisor,
       link: this.#links.get(from),
-      ...this.#parts(migrationId, context),
+      ...this.#parts(migrationId, guestName, context),
       publish: (status) => this.#publish(status, null),
       received: (guest, epoch, state) => received(succeeded({ guest, epoch, state })),
       finished: context.completion((outcome) => ({
@@ -297,13 +297,13 @@ export class SessionTable {
     return this.#options.view.bandwidth.get(peer) ?? 0;
   }
 
-  #parts(migrationId: string, { self }: NodeContext): SessionParts {
+  #parts(migrationId: string, vm: string, { self }: NodeContext): SessionParts {
     const { storage, ownership, log } = this.#options;
     return {
       storage,
       ownership,
       insist: (command) => void self.tell({ type: 'insist', command }),
-      log: (what, reason) => log({ migrationId, what }, reason),
+      log: (what, reason) => log({ vm, migrationId, what }, reason),
     };
   }
 }

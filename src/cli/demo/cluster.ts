@@ -10,7 +10,7 @@ import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
 import { stringify } from 'yaml';
 import { AdminClient } from '../../agent/admin-client.ts';
-import { logLineForPeople } from '../../agent/log-line.ts';
+import { logLineForPeople } from '../../agent/log/line.ts';
 import { type Authority, createAuthority, issueNode } from '../../identity/authority.ts';
 import { saveNode } from '../../identity/files.ts';
 import type { HostPort } from '../../ports/transport.ts';

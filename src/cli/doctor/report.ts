@@ -11,6 +11,7 @@ import { probeLifeCycle } from './life-cycle.ts';
 import { probeMachine } from './machine.ts';
 import { probeMemory } from './memory.ts';
 import { probeNetwork } from './network.ts';
+import { probeService } from './service.ts';
 
 const MARKS = { ok: 'ok  ', warn: 'warn', missing: 'miss' } as const;
 const NAME_WIDTH = 20;
@@ -34,6 +35,7 @@ export function examine(host: DoctorHost, options: ExamineOptions): DoctorReport
     ...probeLifeCycle(host),
     ...probeGuests(host),
     ...(host.readText(QEMU_CONF) === null ? [] : probeDomains(host, DEFAULT_LIBVIRT_SOCKET)),
+    ...probeService(host),
   ]);
 }
 

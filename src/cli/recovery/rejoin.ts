@@ -5,6 +5,7 @@ import { DwcpError } from '../../util/errors.ts';
 import { type ConnectionOptions, loadConfig, withAgent } from '../agent-connection.ts';
 import { configFileOf } from '../config-file.ts';
 import { printResult } from '../output.ts';
+import { restartFailedService } from '../setup/agent-start.ts';
 import { awaitAgent, canCommit, LOOK_EVERY_MS } from './await-agent.ts';
 
 const ATTEMPTS = 30;
@@ -13,8 +14,10 @@ const START_WITHIN_MS = 6_000;
 const JOIN_WITHIN_MS = 60_000;
 
 export async function rejoin(options: ConnectionOptions): Promise<void> {
-  const { id: host, dataDir } = await loadConfig(configFileOf(options.config));
+  const config = configFileOf(options.config);
+  const { id: host, dataDir } = await loadConfig(config);
   await prepare(options, dataDir);
+  restartFailedService(config);
   const isUp = await awaitAgent(options, START_WITHIN_MS, async (client) => {
     return (await client.status()).node === host;
   });

@@ -7,10 +7,14 @@ import type { AgentStatus } from '../../agent/admin-wire.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { loadConfig, withAgent } from '../agent-connection.ts';
 import { DEFAULT_CONFIG_FILE } from '../config-file.ts';
-import { AGENT_UNIT, serviceFiles, systemdFiles } from '../systemd-unit.ts';
+import {
+  AGENT_UNIT,
+  LOCAL_UNITS,
+  PACKAGED_UNITS,
+  serviceFiles,
+  systemdFiles,
+} from '../systemd-unit.ts';
 
-const LOCAL_UNITS = '/etc/systemd/system';
-const PACKAGED_UNITS = '/lib/systemd/system';
 const READY_WITHIN_MS = 60_000;
 const LOOK_EVERY_MS = 250;
 
@@ -61,12 +65,25 @@ function startService(config: string) {
   for (const args of [['daemon-reload'], ['enable', '--now', AGENT_UNIT]]) {
     const { status, stderr } = spawnSync('systemctl', args, { encoding: 'utf8' });
     if (status === 0) continue;
-    throw new DwcpError('ERR_DWCP_CONFIG', `"systemctl ${args.join(' ')}" failed: ${stderr}`, {
+    const cause =
+      (serviceProperty('Result') === 'exit-code' && serviceProperty('StatusText')) || stderr.trim();
+    throw new DwcpError('ERR_DWCP_CONFIG', `"systemctl ${args.join(' ')}" failed: ${cause}`, {
       hint: 'Fix that, then repeat this command.',
     });
   }
   report('started and enabled dwcp.service');
   return { log: '"journalctl -u dwcp"', hasEnded: (): boolean => false };
+}
+
+/** systemd has given up on an agent whose fault was permanent. Call this once that is fixed. */
+export function restartFailedService(config: string): void {
+  if (config !== DEFAULT_CONFIG_FILE || !hasSystemd()) return;
+  if (serviceProperty('ActiveState') === 'failed') spawnSync('systemctl', ['start', AGENT_UNIT]);
+}
+
+function serviceProperty(name: string): string {
+  const args = ['show', '--value', '--property', name, AGENT_UNIT];
+  return spawnSync('systemctl', args, { encoding: 'utf8' }).stdout.trim();
 }
 
 async function startDetached(config: string) {

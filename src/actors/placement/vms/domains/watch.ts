@@ -63,6 +63,8 @@ class Watch {
     this.stopServing = libvirt.hook.serve((question, done) => {
       run(new Admit(question, known), (verdict) => {
         if (verdict.ok) domains.allowed(question.name);
+        else
+          parts.warn({ vm: question.name }, `libvirt may not start it: ${verdict.error.message}`);
         done(verdict);
       });
     });

@@ -1,0 +1,94 @@
+/** Converts pino's JSON log lines to sentences, for a terminal, a file or the journal. */
+import { levels } from 'pino';
+
+/** Fields that are not listed in the parentheses after a sentence. */
+const UNLISTED: ReadonlySet<string> = new Set(['level', 'time', 'pid', 'hostname', 'node']);
+/** syslog's priority for each of pino's levels. */
+const PRIORITIES: Readonly<Record<string, number>> = { fatal: 2, error: 3, warn: 4, info: 6 };
+const DEBUG = 7;
+/** journald splits a line at 48 KiB, and would read a priority at the start of the rest. */
+const JOURNAL_LENGTH_MAX = 12_000;
+const WORDS: Readonly<Record<string, string>> = { warn: 'warning', fatal: 'FATAL', error: 'ERROR' };
+
+interface LoggedError {
+  readonly code?: unknown;
+  readonly message?: unknown;
+  readonly hint?: unknown;
+  readonly stack?: unknown;
+}
+
+/** A line that pino did not write, such as a crash message, only has its control characters escaped. */
+export function logLineForPeople(line: string): string {
+  const record = parse(line);
+  if (record === null) return printable(line);
+  const level = levelOf(record);
+  const words = [
+    new Date(Number(record['time'])).toTimeString().slice(0, 8),
+    ...(level === 'info' ? [] : [WORDS[level] ?? level]),
+    `${plain(record['node'])}:`,
+    sentenceOf(record),
+  ];
+  // Only the first line of a record starts at the margin, so that no text can pose as a record.
+  return printable(words.join(' ')).replace(/\n(?! )/g, '\n  ');
+}
+
+/** Exactly one line. journald takes off the priority at its start, and adds the time and the host. */
+export function logLineForJournal(line: string, format: 'text' | 'json'): string {
+  const record = parse(line) ?? { msg: line };
+  const level = levelOf(record);
+  // Refusals and faults that the node survives are logged at "info", with their error code.
+  const priority = PRIORITIES[level === 'info' && record['code'] ? 'warn' : level] ?? DEBUG;
+  if (format === 'json') {
+    return `<${priority}>${line.length > JOURNAL_LENGTH_MAX ? line.replaceAll('<', '\\u003c') : line}`;
+  }
+  const text = printable(sentenceOf(record)).replace(/\n\s*/g, ' | ');
+  return `<${priority}>${text.slice(0, JOURNAL_LENGTH_MAX)}`;
+}
+
+function levelOf(record: Record<string, unknown>): string {
+  return levels.labels[Number(record['level'])] ?? 'info';
+}
+
+function sentenceOf({ vm, msg, err, hint, ...rest }: Record<string, unknown>): string {
+  const facts = Object.entries(rest)
+    .filter(([name, value]) => !UNLISTED.has(name) && value !== null)
+    .map(([name, value]) => `${name} ${plain(value)}`);
+  return [
+    vm ? `VM "${plain(vm)}": ` : '',
+    plain(msg ?? ''),
+    facts.length === 0 ? '' : ` (${facts.join(', ')})`,
+    err ? describeError(err) : '',
+    hint ? `\n  ${plain(hint)}` : '',
+  ].join('');
+}
+
+function parse(line: string): Record<string, unknown> | null {
+  try {
+    const record = JSON.parse(line) as Record<string, unknown> | null;
+    return typeof record === 'object' && record !== null && 'level' in record ? record : null;
+  } catch {
+    return null;
+  }
+}
+
+/** A coded error is shown with its hint. Any other error is shown with its stack. */
+function describeError({ code, message, hint, stack }: LoggedError): string {
+  if (typeof code !== 'string') return `: ${plain(stack ?? message)}`;
+  return `: ${code}: ${plain(message)}${hint ? `\n  ${plain(hint)}` : ''}`;
+}
+
+function plain(value: unknown): string {
+  if (typeof value === 'string') return value;
+  if (Array.isArray(value)) return value.map(plain).join(' ');
+  return JSON.stringify(value) ?? '';
+}
+
+/**
+ * Escapes control characters. VM and peer names are untrusted, and must not inject terminal escape
+ * sequences.
+ */
+function printable(text: string): string {
+  return text.replace(/[^\P{Cc}\n\t]/gu, (character) => {
+    return `\\x${character.charCodeAt(0).toString(16).padStart(2, '0')}`;
+  });
+}
