@@ -31,7 +31,7 @@ type Property =
 function judge(unit: Partial<Record<Property, string>>, isPackaged: boolean): Finding {
   const problem = (what: string, ...steps: string[]): Finding =>
     warning(NAME, `${AGENT_UNIT} ${what}`, steps.join(' && '));
-  const write = `dwcp service > ${LOCAL_UNIT}`;
+  const write = `dwcp service --write ${LOCAL_UNITS}`;
   if (unit.LoadState === 'masked') return problem('is masked', 'systemctl unmask dwcp', ENABLE);
   if (unit.LoadState === 'not-found') return problem('is not installed', write, ENABLE);
   if (unit.Type !== 'notify' && unit.FragmentPath === LOCAL_UNIT) {

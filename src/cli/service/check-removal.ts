@@ -1,0 +1,74 @@
+/** The program that the package runs before its removal. It exits with 1 to refuse. */
+import { existsSync, readdirSync } from 'node:fs';
+import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import type { AdminClient } from '../../agent/admin-client.ts';
+import { hookFileOf } from '../../hypervisors/libvirt/real/hook.ts';
+import { uuidsIn } from '../../hypervisors/libvirt/real/hook-program.ts';
+import { textOf } from '../../hypervisors/qemu/find-process.ts';
+import { DEFAULT_LIBVIRT_SOCKET } from '../../ports/libvirt/daemon.ts';
+import { loadConfig, withAgent } from '../agent-connection.ts';
+import { DEFAULT_CONFIG_FILE } from '../config-file.ts';
+import { judgeRemoval, type RemovalFacts } from './removal.ts';
+
+/** libvirt's definitions and running domains. The files are there even if its daemon is stopped. */
+const DOMAIN_DIRECTORIES = ['/etc/libvirt/qemu', '/run/libvirt/qemu'];
+const DATA_DIRECTORIES = '/var/lib/dwcp';
+/** An agent that has just started keeps a released domain in its hook for a minute. */
+const HOOK_FOLLOWS_WITHIN_MS = 75_000;
+const LOOK_EVERY_MS = 250;
+
+const facts = await withAgent({ config: DEFAULT_CONFIG_FILE }, askAgent).catch(readFiles);
+const { isAllowed, lines } = judgeRemoval({ ...facts, localVms: [...new Set(facts.localVms)] });
+for (const line of lines) process.stderr.write(`${line}\n`);
+process.exitCode = isAllowed ? 0 : 1;
+
+async function askAgent(client: AdminClient): Promise<RemovalFacts> {
+  if ((await client.status()).group.leader !== null) await awaitHook(client);
+  const { node: self, guests, owners } = await client.status();
+  const vms = new Set([...owners, ...(await client.definedVms())].map(({ vm }) => vm));
+  return {
+    localVms: [...guests.map(({ name }) => name), ...guardedDomains()],
+    cluster: { self, members: await client.groupMembers(), vms: [...vms] },
+  };
+}
+
+/** A released domain that is still in the hook when the agent stops could never start again. */
+async function awaitHook(client: AdminClient): Promise<void> {
+  const isCurrent = async (): Promise<boolean> => {
+    const adopted = (await client.definedVms()).map(({ spec }) => 'uuid' in spec && spec.uuid);
+    return guardedUuids().every((uuid) => adopted.includes(uuid));
+  };
+  if (await isCurrent()) return;
+  process.stderr.write("Waiting up to a minute until libvirt's hook drops the released domains.\n");
+  const untilMs = performance.now() + HOOK_FOLLOWS_WITHIN_MS;
+  while (performance.now() < untilMs && !(await isCurrent())) await sleep(LOOK_EVERY_MS);
+}
+
+async function readFiles(): Promise<RemovalFacts> {
+  const dataDirs = await loadConfig(DEFAULT_CONFIG_FILE).then(
+    ({ dataDir }) => [dataDir],
+    () => namesIn(DATA_DIRECTORIES).map((name) => join(DATA_DIRECTORIES, name)),
+  );
+  const recorded = dataDirs.flatMap((dataDir) => namesIn(join(dataDir, 'guest')));
+  return { localVms: [...recorded, ...guardedDomains()], cluster: null };
+}
+
+function guardedUuids(): readonly string[] {
+  return uuidsIn(textOf(hookFileOf(DEFAULT_LIBVIRT_SOCKET)));
+}
+
+function guardedDomains(): readonly string[] {
+  const uuids = guardedUuids();
+  const isGuarded = (file: string): boolean =>
+    uuids.includes(/<uuid>(.*?)</.exec(textOf(file))?.[1] ?? '');
+  return DOMAIN_DIRECTORIES.flatMap((directory) =>
+    namesIn(directory)
+      .filter((name) => name.endsWith('.xml') && isGuarded(join(directory, name)))
+      .map((name) => name.replace(/\.xml$/, '')),
+  );
+}
+
+function namesIn(directory: string): readonly string[] {
+  return existsSync(directory) ? readdirSync(directory) : [];
+}

@@ -1,0 +1,162 @@
+/** The Debian package on stock hosts: an upgrade under running domains, and then its removal. */
+import assert from 'node:assert/strict';
+import { execFileSync, spawnSync } from 'node:child_process';
+import { existsSync } from 'node:fs';
+import { join } from 'node:path';
+import { test } from 'node:test';
+import { LOCAL_IMAGES, type StockHost } from '../../../bench/libvirt/stock/host.ts';
+import { type StockLab, withStockLab } from '../../../bench/libvirt/stock/lab.ts';
+import { debianPackage } from '../../../bench/libvirt/stock/software.ts';
+import { keepsWriting, virtInstall } from '../../../bench/libvirt/stock/virt-install.ts';
+import { releaseProgram } from '../../compat/release.ts';
+
+const HOOK = '/etc/libvirt/hooks/qemu.d/dwcp';
+const [WEB, DB] = [`${LOCAL_IMAGES}/web.qcow2`, `${LOCAL_IMAGES}/db.qcow2`];
+
+test('lintian reports no error and no warning', async () => {
+  const args = ['--fail-on', 'error,warning', await debianPackage()];
+  const { status, stdout, error } = spawnSync('lintian', args, { encoding: 'utf8' });
+  assert.equal(status, 0, error?.message ?? stdout);
+});
+
+test('the package of 5b17db69 is upgraded host by host under running domains', async (t) => {
+  const program = releaseProgram('5b17db69');
+  if (typeof program !== 'string') return t.skip(program.whyNot);
+  const script = join(program, '../../scripts/package.mjs');
+  const old = execFileSync(process.execPath, [script], { encoding: 'utf8' }).trim();
+  await withStockLab({ dwcp: 'none' }, async (lab) => {
+    const [a, b, c] = [lab.host('a'), lab.host('b'), lab.host('c')];
+    await Promise.all(lab.hosts.map((host) => host.install(old)));
+    await lab.formCluster();
+    await Promise.all([adopt(a, 'web', WEB), adopt(c, 'db', DB)]);
+    const migrate = async (from: string, to: string): Promise<void> => {
+      const said = await lab.dwcp(from, 'migrate', 'web', '--to', to, '--disks', 'auto', '--json');
+      assert.match(said, /"verified":true/);
+      t.diagnostic(
+        `web, ${from} to ${to}: ${said.match(/"(?:verified|memory)":[^,]+/g)?.slice(-2)}`,
+      );
+      await keepsWriting(lab.host(to), WEB);
+    };
+    t.diagnostic(await upgrade(lab, a));
+    await migrate('a', 'b');
+    await migrate('b', 'a');
+    await migrate('a', 'b');
+    t.diagnostic(await upgrade(lab, b));
+    t.diagnostic(await upgrade(lab, c));
+    await migrate('b', 'c');
+    for (const image of [WEB, DB]) assert.equal((await keepsWriting(c, image)).boots, 1);
+    assert.match(await c.journal('-t', 'dwcp', '-o', 'cat'), /^\{"level":30,.*"vm":"web".*\}$/m);
+    assert.match(await c.run('/usr/lib/dwcp/node', '--version'), /^v24\./);
+  });
+});
+
+test('no removal of the package strands a domain silently', (t) =>
+  withStockLab({}, async (lab) => {
+    const [a, b, c] = [lab.host('a'), lab.host('b'), lab.host('c')];
+    await Promise.all([adopt(a, 'web', WEB), adopt(b, 'db', DB)]);
+
+    await t.test('a refusal leaves the agent running', async () => {
+      const agent = await agentPid(a);
+      assert.match(await refusal(a), /dwcp vm release web/);
+      assert.equal(await agentPid(a), agent);
+    });
+
+    await t.test(
+      'a host without VMs keeps its hook, and returns when it is installed again',
+      async () => {
+        assert.match(await apt(c, 'remove'), /dwcp group remove c.*hook stays/s);
+        assert.equal(await agentPid(c), '0');
+        assert.ok(existsSync(c.file(HOOK)));
+        await c.install();
+        await lab.settled();
+      },
+    );
+
+    await t.test('a host that the quorum needs is refused', async () => {
+      await a.sh('systemctl stop dwcp');
+      await lab.settled(['b', 'c']);
+      assert.match(await refusal(c), /has no quorum/);
+    });
+
+    await t.test('with a stopped agent, the advice gives libvirt its domain back', async () => {
+      const qemu = a.qemuPid('web');
+      await follow(a, await refusal(a));
+      a.write('/var/lib/dwcp/a/disks/old/root.img', 'data');
+      assert.match(await apt(a, 'purge'), /moved the cluster's CA.*kept \/var\/lib\/dwcp/s);
+      assert.equal(a.qemuPid('web'), qemu);
+      assert.equal(await leftovers(a), `${HOOK}\n/var/lib/dwcp/a/disks/old/root.img`);
+      assert.match(await a.sh('tar -tf /var/backups/dwcp-ca-*.tar'), /ca\.key\.pem/);
+      assert.equal(await a.virsh('list', '--autostart', '--name'), 'web');
+      await a.sh('virsh destroy web; virsh start web');
+    });
+
+    await t.test(
+      'after a forced purge, a domain starts only once the advice was followed',
+      async () => {
+        await c.powerOff();
+        assert.match(await refusal(b), /DWCP_FORCE_REMOVE=1/);
+        const advice = await b.sh(
+          'DWCP_FORCE_REMOVE=1 apt-get -qq -o Dpkg::Use-Pty=0 purge dwcp 2>&1 >/dev/null',
+        );
+        await keepsWriting(b, DB);
+        await assert.rejects(b.sh('virsh destroy db; virsh start db'), /may be running on another/);
+        await follow(b, advice);
+        await b.virsh('start', 'db');
+        assert.equal(await b.virsh('list', '--autostart', '--name'), 'db');
+        assert.equal(await leftovers(b), '');
+      },
+    );
+
+    await t.test(
+      'a purged host can begin again, and its last release takes the hook away',
+      async () => {
+        await b.install();
+        await b.sh('dwcp init; dwcp vm adopt --libvirt db');
+        await follow(b, await refusal(b));
+        await apt(b, 'purge');
+        assert.equal(await leftovers(b), '');
+      },
+    );
+  }));
+
+async function adopt(host: StockHost, name: string, image: string): Promise<void> {
+  await virtInstall(host, name, image, { args: ['--autostart'] });
+  await host.run('dwcp', 'vm', 'adopt', '--libvirt', name);
+}
+
+/** Resolves with dpkg's line about the two versions. */
+async function upgrade(lab: StockLab, host: StockHost): Promise<string> {
+  const untouched = async () => [
+    host.pids(/ -name guest=/),
+    await host.sh('cat /etc/dwcp/agent.yaml'),
+  ];
+  const [before, agent] = [await untouched(), await agentPid(host)];
+  const said = await host.install();
+  await lab.settled();
+  assert.deepEqual(await untouched(), before);
+  assert.notEqual(await agentPid(host), agent);
+  await host.sh(`systemctl is-enabled dwcp
+    for unit in $(dpkg -L dwcp | grep -o '[^/]*\\.service$'); do systemctl is-active $unit; done`);
+  return `${host.name}: ${/Unpacking.*/.exec(said)}`;
+}
+
+function agentPid(host: StockHost): Promise<string> {
+  return host.sh('systemctl show --value -p MainPID dwcp');
+}
+
+function apt(host: StockHost, action: string): Promise<string> {
+  return host.sh(`apt-get -qq -o Dpkg::Use-Pty=0 ${action} dwcp 2>&1`);
+}
+
+function refusal(host: StockHost): Promise<string> {
+  return apt(host, 'purge').then(assert.fail, ({ stdout }) => stdout);
+}
+
+/** Runs the commands in a message, which are its indented lines. */
+async function follow(host: StockHost, advice: string): Promise<void> {
+  for (const command of new Set(advice.match(/^ {2}\w.*/gm))) await host.sh(command);
+}
+
+function leftovers(host: StockHost): Promise<string> {
+  return host.sh("find /etc /usr/lib /var/lib -path '*dwcp*' ! -type d");
+}
