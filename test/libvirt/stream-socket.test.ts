@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { mkdtempSync, rmSync } from 'node:fs';
+import { mkdirSync, mkdtempSync, readdirSync, rmSync, symlinkSync } from 'node:fs';
 import { test } from 'node:test';
 import { missingRule, newStreamSocket } from '../../src/hypervisors/libvirt/real/stream-socket.ts';
 
@@ -15,4 +15,13 @@ test("a stream's socket has a name that libvirt's AppArmor profile grants, and a
   }
   assert.ok(newStreamSocket(run, 'n'.repeat(240)).path.length < 100);
   assert.equal(missingRule('/run/libvirt', 'n'.repeat(64)), '/run/libvirt/qemu/dwcp/*/stream rw,');
+});
+
+test("a link in the place of the sockets' directory is not followed", (t) => {
+  const run = mkdtempSync('/tmp/d');
+  t.after(() => rmSync(run, { recursive: true }));
+  mkdirSync(`${run}/qemu/other/valuable`, { recursive: true });
+  symlinkSync('other', `${run}/qemu/dwcp`);
+  assert.throws(() => newStreamSocket(run, 'web'), /ENOTDIR|ELOOP/);
+  assert.deepEqual(readdirSync(`${run}/qemu/other`), ['valuable']);
 });

@@ -4,9 +4,19 @@
  * there, all of which contain the domain's name.
  */
 import { randomBytes } from 'node:crypto';
-import { chmodSync, mkdirSync, readdirSync, rmSync } from 'node:fs';
-import { join } from 'node:path';
+import {
+  chmodSync,
+  closeSync,
+  constants,
+  fstatSync,
+  mkdirSync,
+  openSync,
+  readdirSync,
+  rmSync,
+} from 'node:fs';
+import { basename, join } from 'node:path';
 import type { StreamSocket } from '../../../ports/libvirt/host.ts';
+import { DwcpError } from '../../../util/errors.ts';
 import { readStartTicks } from '../../process-fence.ts';
 
 /** The kernel allows 107, and the direct path appends two bytes for a second socket. */
@@ -21,15 +31,14 @@ const PID_DIGITS = 5;
  */
 export function newStreamSocket(runDirectory: string, domain: string): StreamSocket {
   const parent = parentIn(runDirectory);
-  mkdirSync(parent, { recursive: true });
-  chmodSync(parent, 0o711);
-  for (const name of readdirSync(parent)) {
-    const isLeftOver = readStartTicks(Number.parseInt(name, PID_RADIX)) === null;
-    if (isLeftOver) rmSync(join(parent, name), { recursive: true, force: true });
-  }
   const directory = unusedDirectory(parent);
-  mkdirSync(directory);
-  chmodSync(directory, 0o1733);
+  withOwnDirectory(parent, (opened) => {
+    chmodSync(opened, 0o711);
+    for (const name of readdirSync(opened).filter(isLeftOver))
+      rmSync(join(opened, name), { recursive: true, force: true });
+    mkdirSync(join(opened, basename(directory)));
+    chmodSync(join(opened, basename(directory)), 0o1733);
+  });
   const path = grantedPath(directory, domain) ?? join(directory, 'stream');
   return {
     path,
@@ -44,6 +53,25 @@ export function missingRule(runDirectory: string, domain: string): string | null
   return grantedPath(unusedDirectory(parent), domain) === undefined
     ? `${parent}/*/stream rw,`
     : null;
+}
+
+/** QEMU's user owns the directory above, and could put a link or a directory of its own here. */
+function withOwnDirectory(path: string, use: (opened: string) => void): void {
+  mkdirSync(path, { recursive: true });
+  const descriptor = openSync(path, constants.O_DIRECTORY | constants.O_NOFOLLOW);
+  try {
+    if (fstatSync(descriptor).uid !== process.geteuid?.()) {
+      const hint = 'Remove it, and migrate again.';
+      throw new DwcpError('ERR_DWCP_STORAGE', `${path} belongs to another user`, { hint });
+    }
+    use(`/proc/self/fd/${descriptor}`);
+  } finally {
+    closeSync(descriptor);
+  }
+}
+
+function isLeftOver(name: string): boolean {
+  return readStartTicks(Number.parseInt(name, PID_RADIX)) === null;
 }
 
 function parentIn(runDirectory: string): string {
