@@ -13,7 +13,7 @@ test('the hook guards every host that has libvirt', async (t) => {
     const [a, b, c] = [lab.host('a'), lab.host('b'), lab.host('c')];
     const [image, data, xml] = [
       `${lab.shared}/db.qcow2`,
-      `${lab.shared}/R&D`,
+      `${lab.shared}/my data`,
       `${lab.shared}/db.xml`,
     ];
     const adopt = (name: string) =>
