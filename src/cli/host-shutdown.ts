@@ -1,13 +1,15 @@
 /** `dwcp host prepare-shutdown`: follows the agent until the host may go down. */
+
 import { type ChildProcess, execFileSync, spawn, spawnSync } from 'node:child_process';
 import { setTimeout as delay } from 'node:timers/promises';
-import type { ShutdownProgress } from '../ports/shutdown.ts';
+import { pressPowerButtons } from '../hypervisors/qemu/real/power-buttons.ts';
+import { DEFAULT_SHUTDOWN, type ShutdownProgress } from '../ports/shutdown.ts';
 import { DwcpError } from '../util/errors.ts';
 import { type ConnectionOptions, withAgent } from './agent-connection.ts';
 import { configFileOf } from './config-file.ts';
 import { printResult } from './output.ts';
 import { report } from './setup/agent-start.ts';
-import { serviceFiles } from './systemd-unit.ts';
+import { AGENT_UNIT, serviceFiles } from './systemd-unit.ts';
 
 export interface PrepareOptions extends ConnectionOptions {
   readonly powerOff?: true;
@@ -36,18 +38,29 @@ export async function prepareShutdown(options: PrepareOptions): Promise<void> {
 async function followSystemd(options: PrepareOptions): Promise<ShutdownProgress | null> {
   const jobs = execFileSync('systemctl', ['list-jobs', '--no-legend'], { encoding: 'utf8' });
   if (!/\sshutdown\.target\s+start\s/.test(jobs)) return null;
+  const isPowerOff = /\s(?:poweroff|halt)\.target\s+start\s/.test(jobs);
   try {
-    return await follow(options, /\s(?:poweroff|halt)\.target\s+start\s/.test(jobs));
+    return await follow(options, isPowerOff).catch((error: unknown) => {
+      if (!isSilence(error)) throw error;
+      return followOwnAgent(options);
+    });
   } catch (error) {
-    if (!isSilence(error)) throw error;
-    return followOwnAgent(options);
+    report('no agent can be used; pressing the power buttons of the VMs directly');
+    killAgent();
+    await pressPowerButtons(DEFAULT_SHUTDOWN.timeoutMs);
+    throw error;
   }
+}
+
+/** Frees the data directory, and the QMP sockets, which take one client each. */
+function killAgent(): void {
+  spawnSync('systemctl', ['kill', '--kill-who=main', '--signal=KILL', AGENT_UNIT]);
 }
 
 /** systemd restarts no service during a shutdown, so a dead or hung agent is replaced here. */
 async function followOwnAgent(options: PrepareOptions): Promise<ShutdownProgress> {
   report('the agent does not answer; starting one to shut the VMs down');
-  spawnSync('systemctl', ['kill', '--kill-who=main', '--signal=KILL', 'dwcp.service']);
+  killAgent();
   const { node, program, config } = serviceFiles(configFileOf(options.config));
   const agent = spawn(node, [program, 'agent', '--config', config], { stdio: ['ignore', 2, 2] });
   // systemd ends it with this unit.
@@ -58,7 +71,10 @@ async function followOwnAgent(options: PrepareOptions): Promise<ShutdownProgress
       // This agent ends before libvirt's own domains do, so fencing must wait as for a reboot.
       return await follow(options, false);
     } catch (error) {
-      if (!isSilence(error) || hasEnded(agent) || performance.now() > untilMs) throw error;
+      if (!isSilence(error) || hasEnded(agent) || performance.now() > untilMs) {
+        agent.kill('SIGKILL');
+        throw error;
+      }
       await delay(LOOK_EVERY_MS);
     }
   }

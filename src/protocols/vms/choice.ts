@@ -9,7 +9,7 @@ import type { HostKnowledge } from './procedure.ts';
 
 export interface HostWish {
   readonly wanted?: string | undefined;
-  readonly avoided?: string | undefined;
+  readonly avoided?: readonly string[];
 }
 
 /**
@@ -42,7 +42,7 @@ export function chooseHost(
   { bootSpec }: Pick<HostKnowledge, 'bootSpec'>,
 ): Outcome<string> {
   const hosts = verdictsOnStart(vm, cluster).filter(
-    ({ host }) => host === (wanted ?? host) && host !== avoided,
+    ({ host }) => host === (wanted ?? host) && !avoided?.includes(host),
   );
   if (hosts.length === 0 && wanted !== undefined) return failed(absent(wanted));
   if (wanted !== undefined && cluster.drained?.includes(wanted)) return failed(drained(wanted));

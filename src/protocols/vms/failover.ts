@@ -23,16 +23,27 @@ const TRANSITIONS: ProcedureTransitions<Phase> = {
   surveying: ['makingRoom', 'vouching', 'takingOver', 'ended'],
   makingRoom: ['ended'],
   vouching: ['takingOver', 'ended'],
-  takingOver: ['ended'],
+  takingOver: ['vouching', 'takingOver', 'ended'],
   ended: [],
 };
 
 export class Failover extends Procedure<Phase, void> {
   /** The host that will restart the VM, chosen once the state of all hosts has been collected. */
   #target = '';
+  #cluster: Cluster | null = null;
+  /** The refusals of the targets that lack the VM's storage. */
+  readonly #unmounted = new Map<string, DwcpError>();
 
   constructor(vm: string, known: HostKnowledge) {
     super(vm, known, TRANSITIONS);
+  }
+
+  /** Without this, every attempt would choose the same host, whose mount may never come up. */
+  override step(input: VmInput): VmEffects<void> {
+    const isUnmounted = input.type === 'failed' && input.error.code === 'ERR_DWCP_NOT_MOUNTED';
+    if (!isUnmounted || this.#cluster === null) return super.step(input);
+    this.#unmounted.set(this.#target, input.error);
+    return this.#choose(this.#cluster);
   }
 
   protected advance(phase: Phase | 'new', input: VmInput): VmEffects<void> {
@@ -51,6 +62,7 @@ export class Failover extends Procedure<Phase, void> {
       }
       case 'surveying':
         assert(input.type === 'surveyed', 'a survey is answered with the cluster');
+        this.#cluster = input.cluster;
         return this.#choose(input.cluster);
       case 'makingRoom':
         return this.fail(roomMade(this.vm));
@@ -69,8 +81,10 @@ export class Failover extends Procedure<Phase, void> {
     if (refusal !== null) return this.fail(refusal);
     // Avoid the destination of an unfinished migration, which may still have a process under the
     // VM's name.
-    const avoided = known.log().get(vm)?.migration?.to;
+    const avoided = [known.log().get(vm)?.migration?.to ?? '', ...this.#unmounted.keys()];
     const chosen = chooseHost(needs.value.facts, cluster, { avoided }, known);
+    const unmounted = this.#unmounted.get(this.#target);
+    if (!chosen.ok && unmounted !== undefined) return this.fail(unmounted);
     if (!chosen.ok) return this.#makeRoom(cluster) ?? this.fail(chosen.error);
     this.#target = chosen.value;
     if (trustsPeers(known)) return this.#handOver();

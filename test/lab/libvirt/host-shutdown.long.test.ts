@@ -176,3 +176,32 @@ test('no VM starts or arrives below a mount that is down, and the fixes of docto
     await assertLedgers(a, { db: [2, 2] });
   });
 });
+
+test('all hosts of Debian 12 go down at once, amid a migration and a broken configuration', async () => {
+  await withStockLab(
+    { release: 12, settings: { shutdown: { timeoutMs: 20_000 } } },
+    async (lab) => {
+      const [a, b, c] = [lab.host('a'), lab.host('b'), lab.host('c')];
+      await startDefined(a, 'moving', '--autostart');
+      await startDefined(c, 'orphan');
+      // A VM without a disk never gets past its firmware, which ignores the power button.
+      await b.sh(
+        'dwcp vm define deaf -- -accel tcg -m 64M -nodefaults -display none && dwcp vm start deaf --on b',
+      );
+      await a.sh('systemd-run dwcp migrate moving --to b --max-bandwidth 8KiB/s');
+      await until(
+        async () => /moving/.test(await lab.dwcp('b', 'migrations')),
+        'it migrates',
+        SLOWLY,
+      );
+      await c.sh('echo "typo: 1" >> /etc/dwcp/agent.yaml');
+      await Promise.all(lab.hosts.map((host) => host.shutDown('reboot')));
+      await Promise.all([a.powerOn(), b.powerOn()]);
+      await keepsWriting(a, imageOf('moving'));
+      await assertLedgers(a, { moving: [2, 1], orphan: [1, 1] });
+      assert.match(await b.journal(), /"deaf" did not shut down within 20 s/);
+      assert.match(await a.journal(), /is shutting down/);
+      assert.doesNotMatch(await a.journal(), /ordering cycle/);
+    },
+  );
+});

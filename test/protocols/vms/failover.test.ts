@@ -117,3 +117,10 @@ describe('the leader', () => {
     assert.equal(due(), 'pokeLog');
   });
 });
+
+it('a failover passes over each host whose storage is not mounted', () => {
+  const unmounted: VmInput = { type: 'failed', error: new DwcpError('ERR_DWCP_NOT_MOUNTED', '') };
+  const failover = new Failover('v', new Scene().known);
+  const taken = steps(failover, BEGIN, surveyed({ a: [], c: [] }), unmounted, unmounted);
+  assert.deepEqual(taken, ['survey', 'inherit a', 'inherit c', 'ERR_DWCP_NOT_MOUNTED']);
+});
