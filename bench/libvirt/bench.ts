@@ -9,8 +9,14 @@ import type { Bench, BenchResult, BenchRunOptions } from '../document.ts';
 import { benchDocument, sideResult } from '../harness.ts';
 import { chosen } from '../settings.ts';
 import { atLeast, atMost, pairwise } from '../statistics.ts';
-import { type GuestPlan, VM } from './domain.ts';
-import { type LibvirtLab, type Move, type Way, withLibvirtLab } from './lab.ts';
+import {
+  type GuestPlan,
+  type Move,
+  type RelayLab,
+  VM,
+  type Way,
+  withRelayLab,
+} from './relay-lab.ts';
 
 /**
  * The `patience` setting is the number of seconds after which the busy VM's migration is aborted.
@@ -52,8 +58,7 @@ interface Turns {
 
 export const libvirtBench: Bench = {
   name: 'libvirt',
-  describe:
-    'virsh migrate of a VM with its disk, through two relays and without them (needs root and libvirt)',
+  describe: 'virsh migrate of a VM with its disk, through two relays and without them (needs root)',
   takesSettings: true,
   async run({ quick, settings, onProgress }) {
     const asked = chosen(quick ? QUICK : FULL, settings);
@@ -77,7 +82,7 @@ export const libvirtBench: Bench = {
         writesPerSec,
       };
       const name = `${link} memory=${asked.memory} disk=${asked.disk} used=${asked.used} writes=${writesPerSec}/s`;
-      const turns = await withLibvirtLab(link, guest, (lab) =>
+      const turns = await withRelayLab(link, guest, (lab) =>
         takeTurns(lab, runs, timeRatio === null ? timeoutMs : null, (line) =>
           onProgress(`${name}: ${line}`),
         ),
@@ -100,13 +105,13 @@ function caseOf(name: string): Case {
 }
 
 async function takeTurns(
-  lab: LibvirtLab,
+  lab: RelayLab,
   runs: number,
   timeoutMs: number | null,
   say: BenchRunOptions['onProgress'],
 ): Promise<Turns> {
-  const congestion = await lab.source.run('cat', '/proc/sys/net/ipv4/tcp_congestion_control');
-  const peer = `libvirt ${await lab.source.virsh('--version')} alone, ${congestion}`;
+  const congestion = await lab.source.host.run('cat', '/proc/sys/net/ipv4/tcp_congestion_control');
+  const peer = `libvirt ${await lab.source.host.virsh('--version')} alone, ${congestion}`;
   const turns: Turns = { peer, relay: [], direct: [] };
   for (let run = 1; run <= runs; run += 1) {
     await lab.startRelays();
@@ -123,13 +128,13 @@ async function takeTurns(
   return turns;
 }
 
-async function moveWithin(lab: LibvirtLab, way: Way, timeoutMs: number | null): Promise<Move> {
+async function moveWithin(lab: RelayLab, way: Way, timeoutMs: number | null): Promise<Move> {
   const { source } = lab;
   let isGivenUp = false;
   const giveUp = (): void => {
     isGivenUp = true;
     // Ignore failure: the migration may have just finished.
-    source.virsh('domjobabort', VM).catch(() => {});
+    source.host.virsh('domjobabort', VM).catch(() => {});
   };
   const timer = timeoutMs === null ? undefined : setTimeout(giveUp, timeoutMs);
   const move = await lab.move(way).finally(() => clearTimeout(timer));

@@ -8,10 +8,11 @@ import { benchDocument, sideResult } from '../harness.ts';
 import { chosen } from '../settings.ts';
 import { atMost, median, pairwise } from '../statistics.ts';
 import { until } from '../until.ts';
-import { type DomainPlan, imageOf, serialFile } from './cluster/domains.ts';
-import { type LabHost, QEMU_UID } from './cluster/host.ts';
-import { type LabOptions, type LibvirtCluster, withLibvirtCluster } from './cluster/lab.ts';
 import { badBlocks, type ImagePlan, writeImage } from './image.ts';
+import { type DomainPlan, imageOf, serialFile } from './stock/domains.ts';
+import type { StockHost } from './stock/host.ts';
+import { type LabOptions, type StockLab, withStockLab } from './stock/lab.ts';
+import { wanBytes } from './stock/network.ts';
 
 /** `memory` and `runs` belong to the loopback case, `used` and `wanRuns` to the WAN. */
 const FULL = { cases: 'loopback,wan', memory: '1GiB', runs: '6', used: '128MiB', wanRuns: '2' };
@@ -24,6 +25,7 @@ const QUICK = {
   wanRuns: '1',
 };
 
+const LAB: LabOptions = { hosts: ['a', 'b'], dwcp: 'checkout', onDisk: true };
 const VM = 'vm1';
 const MIB = 2 ** 20;
 const EXTRA_DOWNTIME_MS_MAX = 100;
@@ -50,13 +52,13 @@ type Turns = Readonly<Record<'dwcp' | 'virsh', Move[]>>;
 
 export const libvirtDomainsBench: Bench = {
   name: 'libvirt-domains',
-  describe: "dwcp's migration of a libvirt domain, beside virsh migrate (needs root and libvirt)",
+  describe: "dwcp's migration of a libvirt domain, beside virsh migrate (needs root)",
   takesSettings: true,
   async run({ quick, settings, onProgress }) {
     const asked = chosen(quick ? QUICK : FULL, settings);
     const results: BenchResult[] = [];
     for (const each of asked.cases.split(',').map((name) => caseOf(name, asked))) {
-      await withLibvirtCluster({ hosts: ['a', 'b'], ...each.lab }, async (lab) => {
+      await withStockLab({ ...LAB, ...each.lab }, async (lab) => {
         const turns = await takeTurns(lab, each, (line) => onProgress(`${each.name}: ${line}`));
         const peer = `virsh migrate --live, libvirt ${await lab.host('a').virsh('--version')}`;
         results.push(...compared(each, peer, turns));
@@ -86,7 +88,7 @@ function caseOf(name: string, asked: typeof FULL): Case {
     const image = { diskBytes: 2 * usedBytes, usedBytes, workBytes: MIB };
     return {
       name: `wan local disk used=${asked.used}`,
-      lab: { network: 'wan' },
+      lab: { network: 'wan', settings: { libvirt: { sharedRam: false } } },
       domain: { name: VM, system: 'linux', disk: { on: 'local', writesPerSec: 5 } },
       image,
       runs: wanRuns,
@@ -98,14 +100,10 @@ function caseOf(name: string, asked: typeof FULL): Case {
   });
 }
 
-async function takeTurns(
-  lab: LibvirtCluster,
-  each: Case,
-  say: (line: string) => void,
-): Promise<Turns> {
+async function takeTurns(lab: StockLab, each: Case, say: (line: string) => void): Promise<Turns> {
   const turns: Turns = { dwcp: [], virsh: [] };
   let [from, to] = [lab.host('a'), lab.host('b')];
-  const image = (host: LabHost): string => host.file(imageOf(lab.shared, each.domain));
+  const image = (host: StockHost): string => host.file(imageOf(each.domain));
   if (each.image !== null) writeImage(image(from), each.image);
   await lab.launch(from.name, each.domain);
   for (let run = 1; run <= each.runs; run += 1) {
@@ -115,7 +113,7 @@ async function takeTurns(
       : (['virsh', 'dwcp'] as const)) {
       // No copy of the disk is left at the destination, where it would save dwcp most of the work.
       rmSync(image(to), { force: true });
-      if (each.image !== null) await whilePaused(from, () => digHoles(from, lab, each));
+      if (each.image !== null) await whilePaused(from, () => digHoles(from, each));
       const move = await (side === 'dwcp' ? byDwcp : byVirsh)(lab, each, from, to);
       const { totalMs, downtimeMs, linkBytes } = move;
       say(
@@ -135,7 +133,7 @@ async function takeTurns(
 }
 
 /** The domain is managed only for this migration, because the hook refuses virsh's. */
-async function byDwcp(lab: LibvirtCluster, each: Case, from: LabHost, to: LabHost): Promise<Move> {
+async function byDwcp(lab: StockLab, each: Case, from: StockHost, to: StockHost): Promise<Move> {
   await lab.client(from.name).adoptDomain({ name: VM });
   const move = await timed(lab, from, to, async () => {
     const options = { to: to.name, disks: 'copy' } as const;
@@ -148,31 +146,25 @@ async function byDwcp(lab: LibvirtCluster, each: Case, from: LabHost, to: LabHos
   return move;
 }
 
-async function byVirsh(lab: LibvirtCluster, each: Case, from: LabHost, to: LabHost): Promise<Move> {
+async function byVirsh(lab: StockLab, each: Case, from: StockHost, to: StockHost): Promise<Move> {
   const flags = ['--live', '--persistent', '--undefinesource'];
   if (each.image !== null) {
-    const path = imageOf(lab.shared, each.domain);
+    const path = imageOf(each.domain);
     writeImage(to.file(path), { ...each.image, usedBytes: 0 });
-    await to.run('chown', `${QEMU_UID}:${QEMU_UID}`, path);
     flags.push('--copy-storage-all');
   }
+  const uri = await to.exposeDaemon();
   const addresses = ['--migrateuri', `tcp://${to.address}`, '--listen-address', to.address];
-  return await timed(lab, from, to, () =>
-    from.virsh('migrate', ...flags, ...addresses, VM, to.uri),
-  );
+  return await timed(lab, from, to, () => from.virsh('migrate', ...flags, ...addresses, VM, uri));
 }
 
 async function timed(
-  lab: LibvirtCluster,
-  from: LabHost,
-  to: LabHost,
+  lab: StockLab,
+  from: StockHost,
+  to: StockHost,
   migrate: () => Promise<unknown>,
 ): Promise<Move> {
-  const linkBytes = async (): Promise<number> => {
-    const stats = await lab.network.wan?.stats();
-    return stats === undefined ? 0 : stats.ab.bytes + stats.ba.bytes;
-  };
-  const serial = (host: LabHost) => statSync(serialFile(host, VM), { throwIfNoEntry: false });
+  const serial = (host: StockHost) => statSync(serialFile(host, VM), { throwIfNoEntry: false });
   await lab.countsOn(from.name, VM, 25);
   const sizeBefore = serial(to)?.size ?? 0;
   let heardMs = Number.NaN;
@@ -181,7 +173,7 @@ async function timed(
     if (size > sizeBefore && Number.isNaN(heardMs)) heardMs = mtimeMs;
   }, LISTEN_MS);
   try {
-    const [bytesBefore, beganMs] = [await linkBytes(), performance.now()];
+    const [bytesBefore, beganMs] = [await wanBytes(lab.network), performance.now()];
     await migrate();
     const totalMs = performance.now() - beganMs;
     await lab.countsOn(to.name, VM);
@@ -190,18 +182,18 @@ async function timed(
       'the source ends',
     );
     const downtimeMs = heardMs - (serial(from)?.mtimeMs ?? Number.NaN);
-    return { totalMs, downtimeMs, linkBytes: (await linkBytes()) - bytesBefore };
+    return { totalMs, downtimeMs, linkBytes: (await wanBytes(lab.network)) - bytesBefore };
   } finally {
     clearInterval(listening);
   }
 }
 
 /** A migration may fill the holes of an image, and the next would have to send them as zeros. */
-function digHoles(host: LabHost, lab: LibvirtCluster, each: Case): Promise<unknown> {
-  return host.run('fallocate', '--dig-holes', imageOf(lab.shared, each.domain));
+function digHoles(host: StockHost, each: Case): Promise<unknown> {
+  return host.run('fallocate', '--dig-holes', imageOf(each.domain));
 }
 
-async function whilePaused<T>(host: LabHost, work: () => Promise<T>): Promise<T> {
+async function whilePaused<T>(host: StockHost, work: () => Promise<T>): Promise<T> {
   await host.virsh('suspend', VM);
   const result = await work();
   await host.virsh('resume', VM);

@@ -5,7 +5,7 @@ import { connect, createServer, type Socket } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { TestContext } from 'node:test';
-import type { RelayLine } from '../../bench/libvirt/hosts.ts';
+import type { RelayLine } from '../../bench/libvirt/relay-host.ts';
 import type { AskAgent } from '../../src/actors/relay/gate.ts';
 import { type StartedRelay, startRelay } from '../../src/actors/relay/start.ts';
 import { createAuthority, issueNode } from '../../src/identity/authority.ts';

@@ -43,6 +43,9 @@ cover() {
 }
 # Autostart and the journal recognize a reboot by this id.
 cover proc/sys/kernel/random/boot_id "$(< /proc/sys/kernel/random/uuid)"
+# libvirt refuses to migrate between hosts with the same mainboard.
+mainboard=sys/devices/virtual/dmi/id/product_uuid
+[[ ! -e $mainboard ]] || cover $mainboard "$(< /proc/sys/kernel/random/uuid)"
 # Only if there is a controller does libvirt register domains with systemd-machined, which orders them at shutdown.
 [[ $(< sys/fs/cgroup/cgroup.controllers) ]] || cover sys/fs/cgroup/cgroup.controllers misc
 

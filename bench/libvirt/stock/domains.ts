@@ -2,10 +2,10 @@
  * The lab's guests. Both print `tick N` on their serial port, check their own memory and disk, and
  * print `BAD ...` for a fault. The firmware guest starts at once and costs almost nothing.
  */
-import { chownSync, copyFileSync, existsSync, readFileSync } from 'node:fs';
+import { copyFileSync, existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { runScript } from '../../../src/cli/demo/linux-guest.ts';
-import { LOCAL_IMAGES, QEMU_UID, SHARED, type StockHost } from './host.ts';
+import { LOCAL_IMAGES, SHARED, type StockHost } from './host.ts';
 
 const MIB = 2 ** 20;
 const PAGE_BYTES = 4096;
@@ -21,8 +21,6 @@ export interface DiskPlan {
   readonly workBytes?: number;
   /** Writes of 4 KiB by Linux. The firmware guest writes one sector per tick. */
   readonly writesPerSec?: number;
-  /** False adds `relabel='no'`. */
-  readonly relabel?: boolean;
 }
 
 export interface DomainPlan {
@@ -49,7 +47,7 @@ export function imageOf({ name, disk }: DomainPlan): string {
   return join(disk?.on === 'shared' ? SHARED : LOCAL_IMAGES, `${name}.${disk?.format ?? 'raw'}`);
 }
 
-const serialPath = (name: string): string => `/var/log/libvirt/qemu/${name}.serial`;
+export const serialPath = (name: string): string => `/var/log/libvirt/qemu/${name}.serial`;
 export const serialFile = (host: StockHost, name: string): string => host.file(serialPath(name));
 
 /** All that the guest has printed on this host. */
@@ -131,13 +129,12 @@ async function disk(
   plan: DiskPlan,
   isLinux: boolean,
 ): Promise<string> {
-  const { format = 'raw', sizeBytes = 16 * MIB, relabel = true } = plan;
-  const file = host.file(image);
-  if (!existsSync(file)) await host.run('qemu-img', 'create', '-f', format, image, `${sizeBytes}`);
-  if (!relabel) chownSync(file, QEMU_UID, QEMU_UID);
+  const { format = 'raw', sizeBytes = 16 * MIB } = plan;
+  if (!existsSync(host.file(image)))
+    await host.run('qemu-img', 'create', '-f', format, image, `${sizeBytes}`);
   return `<disk type='file' device='disk'>
       <driver name='qemu' type='${format}' discard='unmap'/>
-      <source file='${image}'>${relabel ? '' : `<seclabel model='dac' relabel='no'/>`}</source>
+      <source file='${image}'/>
       <target ${isLinux ? `dev='vda' bus='virtio'` : `dev='hda' bus='ide'`}/>
     </disk>`;
 }

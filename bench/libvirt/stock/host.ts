@@ -155,11 +155,17 @@ export class StockHost {
       systemctl daemon-reload`);
   }
 
+  killKeepers(): Promise<number> {
+    return this.kill(/^dwcp-keeper\b/);
+  }
+
   killDaemon(): Promise<void> {
     return this.killService('libvirtd', DAEMON_SOCKETS);
   }
 
   async startDaemon(): Promise<void> {
+    // This also resets systemd's limit on the rate of starts.
+    await this.run('systemctl', 'reset-failed', 'libvirtd*');
     await this.run('systemctl', 'start', ...DAEMON_SOCKETS, 'libvirtd');
     await this.virsh('version');
   }

@@ -42,6 +42,8 @@ export interface LabOptions {
   readonly onDisk?: boolean;
   /** Default: switch. */
   readonly network?: NetworkKind;
+  /** Makes `start` reject after its current step. */
+  readonly signal?: AbortSignal;
 }
 
 const TICK_BYTES = 'tick 00000000\n'.length;
@@ -66,6 +68,7 @@ export class StockLab {
   readonly #agents = new Map<string, AgentConnection>();
   readonly #cleanUps: (() => unknown)[] = [];
   #network: Network | null = null;
+  #stopping: Promise<void> | null = null;
 
   constructor(options: LabOptions = {}) {
     this.#options = options;
@@ -77,6 +80,7 @@ export class StockLab {
     const booting = this.#createHosts().then(() => all(this.hosts, (host) => host.powerOn()));
     const deb = dwcp === 'package' ? debianPackage() : null;
     await all([booting, deb], (step) => step);
+    this.#options.signal?.throwIfAborted();
     await all(this.hosts, async (host) => {
       await host.virsh(
         `pool-define-as shared dir --target ${SHARED}; pool-autostart shared; pool-start shared`,
@@ -90,8 +94,11 @@ export class StockLab {
     return this;
   }
 
-  async stop(): Promise<void> {
-    for (const cleanUp of this.#cleanUps.splice(0).reverse()) await cleanUp();
+  stop(): Promise<void> {
+    this.#stopping ??= (async () => {
+      for (const cleanUp of this.#cleanUps.reverse()) await cleanUp();
+    })();
+    return this.#stopping;
   }
 
   host(name: string): StockHost {
@@ -125,6 +132,7 @@ export class StockLab {
     const election = ['--election-ms', emulated.length > 0 ? '10000' : '3000'];
     const init = ['init', ...others, ...election, ...listen(this.host(first)), '--json'];
     for (const { host, token } of JSON.parse(await this.dwcp(first, ...init)).tokens) {
+      this.#options.signal?.throwIfAborted();
       await this.dwcp(host, 'join', token, ...listen(this.host(host)));
     }
     await this.settled(names);
@@ -155,6 +163,13 @@ export class StockLab {
     await until(isSettled, 'the cluster', { everyMs: 200, withinMs: 300_000 }).catch((cause) => {
       throw new Error(`the cluster did not settle: ${obstacle}`, { cause });
     });
+  }
+
+  /** What the agent and libvirtd have last logged on each host that is on, to explain a failure. */
+  async journals(): Promise<string> {
+    const on = this.hosts.filter(({ isOn }) => isOn);
+    const tails = await all(on, (host) => host.journal('-u', 'dwcp', '-u', 'libvirtd', '-n', '30'));
+    return tails.join('\n\n');
   }
 
   /** The agent stays dead until `startAgent`. */
@@ -245,7 +260,7 @@ export class StockLab {
       this.hosts.push(new StockHost(plan));
     }
     for (const host of this.hosts) {
-      provision(host, this.hosts, base);
+      provision(host, this.hosts);
       if (dwcp === 'checkout') linkCheckout(host);
       if (nfs) pretendNfs(host, SHARED);
       this.#cleanUps.push(() => host.powerOff());

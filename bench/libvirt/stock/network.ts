@@ -41,6 +41,12 @@ export async function startNetwork(kind: NetworkKind): Promise<Network> {
   return { wan: null, stop, ...(kind === 'switch' ? bySwitch(center) : byLoopback(center)) };
 }
 
+/** The IP packets that have crossed the WAN in both directions; 0 on another network. */
+export async function wanBytes({ wan }: Network): Promise<number> {
+  const stats = await wan?.stats();
+  return stats === undefined ? 0 : stats.ab.bytes + stats.ba.bytes;
+}
+
 type Wiring = Omit<Network, 'wan' | 'stop'>;
 
 function bySwitch(center: number): Wiring {

@@ -1,7 +1,7 @@
-/** Everything in which a host of the lab differs from Debian as it ships. qemu.conf is untouched. */
+/** Everything in which a host of the lab differs from Debian as it ships. */
 import { execFileSync } from 'node:child_process';
 import { randomUUID } from 'node:crypto';
-import { mkdirSync, readFileSync, symlinkSync } from 'node:fs';
+import { mkdirSync, symlinkSync } from 'node:fs';
 import { join } from 'node:path';
 import { checkout } from '../../harness.ts';
 import type { StockHost } from './host.ts';
@@ -16,15 +16,12 @@ const MASKED = [
 ];
 
 /** Gives the host its identity, before its first boot. */
-export function provision(host: StockHost, all: readonly StockHost[], base: string): void {
+export function provision(host: StockHost, all: readonly StockHost[]): void {
   host.write('/etc/hostname', `${host.name}\n`);
   // Debian's installer maps a host's own name to a loopback address.
   const names = all.map((each) => `${each === host ? '127.0.1.1' : each.address} ${each.name}\n`);
   host.write('/etc/hosts', `127.0.0.1 localhost\n${names.join('')}`);
   host.write('/etc/machine-id', `${randomUUID().replaceAll('-', '')}\n`);
-  // By default libvirt identifies a host by its mainboard, which these hosts share.
-  const daemon = '/etc/libvirt/libvirtd.conf';
-  host.write(daemon, `${readFileSync(join(base, daemon))}host_uuid_source = "machine-id"\n`);
   const units = host.file('/etc/systemd/system');
   mkdirSync(units, { recursive: true });
   for (const unit of MASKED) symlinkSync('/dev/null', join(units, unit));
@@ -32,7 +29,7 @@ export function provision(host: StockHost, all: readonly StockHost[], base: stri
 
 /** Makes libvirtd take `directory` for NFS, before the first boot. */
 export function pretendNfs(host: StockHost, directory: string): void {
-  const library = '/etc/libvirt/as-nfs.so';
+  const library = '/etc/as-nfs.so';
   execFileSync('g++', ['-shared', '-fPIC', '-o', host.file(library), join(SOURCES, 'as-nfs.cc')]);
   host.write(
     '/etc/systemd/system/libvirtd.service.d/lab.conf',

@@ -84,7 +84,7 @@ async function demoOver(
   options: JsonOption,
   say: (line: string) => void,
 ): Promise<void> {
-  let cluster: DemoCluster | null = null;
+  let cluster: Pick<DemoCluster, 'clients' | 'stop'> | null = null;
   let watch: TickWatch | null = null;
   const interruption = new AbortController();
   const { signal } = interruption;
@@ -123,6 +123,7 @@ async function demoOver(
       settings = { ...settings, qemu };
     }
     signal.throwIfAborted();
+    let local: DemoCluster | null = null;
     let libvirt: LibvirtDemo | null = null;
     if (guest === 'libvirt') {
       const { startLibvirtDemo } = await import('./libvirt-demo.ts');
@@ -133,24 +134,26 @@ async function demoOver(
       signal.throwIfAborted();
     } else {
       const liar = isTrusting ? {} : WITH_LIAR;
-      cluster = await startDemoCluster({ settings, signal, ...path.cluster, ...liar });
+      local = await startDemoCluster({ settings, signal, ...path.cluster, ...liar });
+      cluster = local;
+      if (choice?.system === 'firmware') {
+        qemuArguments = await firmwareGuest(join(local.directory, 'firmware.bin'), wanted);
+      }
+      if (guest === 'qemu') {
+        const disks = wanted.disk ? diskArguments(local.directory) : [];
+        guestOptions = { args: [...qemuArguments, ...disks] };
+        watch = new TickWatch(local.dataDirs);
+      }
     }
     say(`between the hosts: ${path.describe}`);
-    if (choice?.system === 'firmware') {
-      qemuArguments = await firmwareGuest(join(cluster.directory, 'firmware.bin'), wanted);
-    }
-    if (guest === 'qemu') {
-      const disks = wanted.disk ? diskArguments(cluster.directory) : [];
-      guestOptions = { args: [...qemuArguments, ...disks] };
-    }
-    if (guest === 'qemu') watch = new TickWatch(cluster.dataDirs);
     const scenario = { ...wanted, guestOptions, watch, say, onProgress: display.update };
     const moved = {
       ...(await runDemo(cluster, { ...scenario, start: libvirt?.start })),
       path: path.describe,
       ...(choice ?? NO_VM),
     };
-    const document = isTrusting ? moved : { ...moved, ...(await accusationIn(cluster)) };
+    const document =
+      isTrusting || local === null ? moved : { ...moved, ...(await accusationIn(local)) };
     display.stop();
     for (const line of (await libvirt?.askVirsh()) ?? []) say(line);
     printResult(options, document, describeDemo(document, choice));

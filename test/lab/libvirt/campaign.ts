@@ -5,9 +5,13 @@
  */
 import assert from 'node:assert/strict';
 import { setTimeout as delay } from 'node:timers/promises';
-import { SMALL_GUEST } from '../../../bench/libvirt/domain.ts';
-import type { LibvirtHost } from '../../../bench/libvirt/hosts.ts';
-import { type LibvirtLab, type Move, withLibvirtLab } from '../../../bench/libvirt/lab.ts';
+import type { RelayHost } from '../../../bench/libvirt/relay-host.ts';
+import {
+  type Move,
+  type RelayLab,
+  SMALL_GUEST,
+  withRelayLab,
+} from '../../../bench/libvirt/relay-lab.ts';
 import { randomOf } from '../../../bench/wan/guest-content.ts';
 
 /** Post-copy is left out, because by design it loses the guest if a relay dies. */
@@ -26,18 +30,18 @@ const FAULTS = [
   'destination',
 ] as const;
 
-async function cut({ wan }: LibvirtLab, forMs: number): Promise<void> {
-  await wan.set({ cut: true });
+async function cut({ stock }: RelayLab, forMs: number): Promise<void> {
+  await stock.cut('a');
   await delay(forMs);
-  await wan.set({ cut: false });
+  await stock.heal('a');
 }
 
-async function kill(lab: LibvirtLab, host: LibvirtHost): Promise<void> {
+async function kill(lab: RelayLab, host: RelayHost): Promise<void> {
   await host.killRelay();
   await lab.startRelay(host);
 }
 
-async function moveUnderFault(lab: LibvirtLab, seed: number, withinMs: number): Promise<Move> {
+async function moveUnderFault(lab: RelayLab, seed: number, withinMs: number): Promise<Move> {
   const random = randomOf(seed);
   const flags = MODES[random() % MODES.length] ?? [];
   const fault = FAULTS[random() % FAULTS.length] ?? 'cut';
@@ -56,7 +60,7 @@ async function moveUnderFault(lab: LibvirtLab, seed: number, withinMs: number): 
 
 const [first = 0, last = first] = (process.argv[2] ?? '1..100').split('..').map(Number);
 assert.ok(first <= last, 'seeds are written as FIRST..LAST');
-await withLibvirtLab('metro', SMALL_GUEST, async (lab) => {
+await withRelayLab('metro', SMALL_GUEST, async (lab) => {
   await lab.startRelays();
   // The third migration runs with a warm cache, like all later ones.
   await lab.move('sockets');

@@ -1,13 +1,14 @@
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
+import { join } from 'node:path';
 import { test } from 'node:test';
 import { promisify } from 'node:util';
-import { DWCP } from '../../../bench/libvirt/hosts.ts';
+import { checkout } from '../../../bench/harness.ts';
 import type { DemoDocument } from '../../../src/cli/demo/scenario.ts';
 
 test('the demo migrates a domain by the direct path, and virsh shows it only where it runs', async () => {
-  const [program = '', ...args] = [...DWCP, 'demo', '--guest', 'libvirt', '--json'];
-  const { stdout, stderr } = await promisify(execFile)(program, args);
+  const args = [join(checkout, 'bin/dwcp.js'), 'demo', '--guest', 'libvirt', '--json'];
+  const { stdout, stderr } = await promisify(execFile)(process.execPath, args);
   const { guest, memory, verified, owner, workload } = JSON.parse(stdout) as DemoDocument;
   assert.deepEqual(
     [guest, memory, verified, owner.after, workload.invariantHeld],

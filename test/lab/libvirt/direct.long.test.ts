@@ -1,23 +1,24 @@
 /** The direct path for libvirt's domains, on real libvirt. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { LabHost } from '../../../bench/libvirt/cluster/host.ts';
-import { withLibvirtCluster } from '../../../bench/libvirt/cluster/lab.ts';
+import type { StockHost } from '../../../bench/libvirt/stock/host.ts';
+import { withStockLab } from '../../../bench/libvirt/stock/lab.ts';
 import type { MigrateOptions } from '../../../src/ports/move.ts';
 import { until } from '../../util/until.ts';
 
+const RAM = '/var/lib/libvirt/qemu/ram';
 const VM = 'vm1';
-const qmp = (host: LabHost, command: object): Promise<string> =>
+const qmp = (host: StockHost, command: object): Promise<string> =>
   host.virsh('qemu-monitor-command', VM, JSON.stringify(command));
 
-async function leavesRamOut(host: LabHost): Promise<boolean> {
+async function leavesRamOut(host: StockHost): Promise<boolean> {
   const capabilities = await qmp(host, { execute: 'query-migrate-capabilities' });
   const all: { capability: string; state: boolean }[] = JSON.parse(capabilities).return;
   return all.some(({ capability, state }) => capability === 'x-ignore-shared' && state);
 }
 
 test('a domain gains shared RAM, migrates directly, and never keeps x-ignore-shared', async () => {
-  await withLibvirtCluster({ libvirtOn: ['a', 'b'] }, async (lab) => {
+  await withStockLab({}, async (lab) => {
     const [a, b] = [lab.host('a'), lab.host('b')];
     const migrate = (from: string, options: MigrateOptions) =>
       lab.client(from).migrate(VM, options, () => {});
@@ -81,16 +82,15 @@ test('a domain gains shared RAM, migrates directly, and never keeps x-ignore-sha
       .catch(() => {});
     await recovers();
 
-    await lab.ready();
+    await lab.settled();
     await b.virsh('suspend', VM);
     assert.equal((await migrate('b', { to: 'a' })).memory, 'direct');
     assert.equal(await a.virsh('domstate', VM), 'paused');
     await a.virsh('resume', VM);
     await checksAllOn('a');
 
-    await b.run('mount', '--bind', '/var/lib/libvirt/images', '/run/ram');
-    const onDisk = (await b.run('stat', '-f', '-c%T', '/run/ram')) !== 'tmpfs';
-    assert.equal((await migrate('a', { to: 'b' })).memory, onDisk ? 'stream' : 'direct');
+    await b.run('mount', '--bind', '/var/lib/libvirt/images', RAM);
+    assert.equal((await migrate('a', { to: 'b' })).memory, 'stream');
     await checksAllOn('b');
     assert.deepEqual(lab.repeatedTicks(VM), []);
   });

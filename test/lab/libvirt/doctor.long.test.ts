@@ -2,8 +2,7 @@
 import assert from 'node:assert/strict';
 import { chmodSync } from 'node:fs';
 import { test } from 'node:test';
-import { withLibvirtCluster } from '../../../bench/libvirt/cluster/lab.ts';
-import { DWCP } from '../../../bench/libvirt/hosts.ts';
+import { withStockLab } from '../../../bench/libvirt/stock/lab.ts';
 import type { DoctorReport } from '../../../src/cli/doctor/report.ts';
 
 /** libvirt adds paths, labels and controllers to the XML of these. */
@@ -14,7 +13,7 @@ const EVERYDAY_DEVICES = `<serial type='pty'/><console type='pty'><target type='
   <rng model='virtio'><backend model='random'>/dev/urandom</backend></rng><watchdog model='i6300esb'/>`;
 
 test('a destination accepts everyday devices but no foreign path, and the doctor finds each fault', async () => {
-  await withLibvirtCluster({ hosts: ['a', 'b'] }, async (lab) => {
+  await withStockLab({ hosts: ['a', 'b'] }, async (lab) => {
     const host = lab.host('a');
     const devices = `<serial type='file'><source path='/var/lib/libvirt/elsewhere'/></serial>`;
     await lab.launch('a', { name: 'vm1', devices, disk: { on: 'local' } });
@@ -33,14 +32,17 @@ test('a destination accepts everyday devices but no foreign path, and the doctor
 
     const statuses = async (): Promise<string> => {
       const json = await host
-        .run(...DWCP, 'doctor', '--libvirt', '--json')
+        .run('dwcp', 'doctor', '--libvirt', '--json')
         .catch(({ stdout }) => stdout);
       const { findings } = JSON.parse(json) as DoctorReport;
       return findings
         .flatMap(({ name, status }) => (name === 'version' ? [] : `${name} ${status}`))
         .join(', ');
     };
-    assert.equal(await statuses(), 'libvirt ok, socket ok, hook ok, image ownership warn');
+    assert.equal(
+      await statuses(),
+      'libvirt ok, socket ok, hook ok, image ownership ok, confinement ok, allow list ok',
+    );
     await lab.killAgent('a');
     assert.match(await statuses(), /hook warn/);
     chmodSync(host.file('/etc/libvirt/hooks/qemu.d/dwcp'), 0o644);

@@ -1,10 +1,7 @@
 /** The faults of `npm run kills:libvirt` that come closest to a second copy or a lost write. */
 import assert from 'node:assert/strict';
-import { statSync } from 'node:fs';
 import { test } from 'node:test';
-import { imageOf } from '../../../bench/libvirt/cluster/domains.ts';
-import { LOCAL_IMAGES } from '../../../bench/libvirt/cluster/host.ts';
-import { until } from '../../util/until.ts';
+import { LOCAL_IMAGES } from '../../../bench/libvirt/stock/host.ts';
 import { DOMAINS, withCampaign } from './kills/campaign.ts';
 import type { Fault } from './kills/faults.ts';
 
@@ -48,20 +45,6 @@ test('domains migrate with their disks under faults', async (t) => {
         );
         assert.deepEqual(files, [target]);
       }
-    });
-
-    await t.test('a shared image that libvirt would give to root does not migrate', async () => {
-      const plan = { name: 'relabelled', disk: { on: 'shared' } } as const;
-      await campaign.adopt(plan);
-      await assert.rejects(
-        lab.client('a').migrate(plan.name, { to: 'b' }, () => {}),
-        /to root/,
-      );
-      await lab.host('a').kill(/ -name guest=relabelled,/);
-      await until(
-        () => statSync(imageOf(lab.shared, plan)).uid === 0,
-        'libvirt does give it to root',
-      );
     });
   });
 });

@@ -2,15 +2,13 @@
 import assert from 'node:assert/strict';
 import { closeSync, openSync, writeSync } from 'node:fs';
 import { test } from 'node:test';
-import { SMALL_GUEST } from '../../../bench/libvirt/domain.ts';
-import { DWCP } from '../../../bench/libvirt/hosts.ts';
-import { imageOf, withLibvirtLab } from '../../../bench/libvirt/lab.ts';
+import { imageOf, SMALL_GUEST, withRelayLab } from '../../../bench/libvirt/relay-lab.ts';
 import { until } from '../../util/until.ts';
 
 const IN_THE_LAB = { withinMs: 300_000 };
 
 test('a VM of libvirt', (t) =>
-  withLibvirtLab('metro', SMALL_GUEST, async (lab) => {
+  withRelayLab('metro', SMALL_GUEST, async (lab) => {
     await lab.startRelays();
 
     await t.test('moves with its disk, whose writes are answered early', async () => {
@@ -63,6 +61,7 @@ test('a VM of libvirt', (t) =>
     await t.test('moves by qemu.conf alone, in parallel, and known pages stay behind', async () => {
       const { relayLog } = lab.source;
       const earlier = relayLog.length;
+      for (const host of [lab.source, lab.destination]) await host.relayByDefault();
       const { error } = await lab.move('configured', [
         '--parallel',
         '--copy-storage-synchronous-writes',
@@ -97,13 +96,13 @@ test('a VM of libvirt', (t) =>
       );
       const earlier = relayLog.length;
       const events = () => relayLog.slice(earlier).map(({ msg }) => msg);
-      await lab.wan.set({ cut: true });
+      await lab.stock.cut('a');
       await until(
         () => events().includes('a link is down'),
         'the relay has lost its link',
         IN_THE_LAB,
       );
-      await lab.wan.set({ cut: false });
+      await lab.stock.heal('a');
       assert.equal((await moving).error, null);
       const ended = () => events().filter((msg) => msg === 'a connection ended');
       await until(() => ended().length === 2, 'disk and memory have ended', IN_THE_LAB);
@@ -115,7 +114,7 @@ test('a VM of libvirt', (t) =>
     });
 
     await t.test('has a host whose relay the doctor finds', async () => {
-      const report = await lab.source.run(...DWCP, 'doctor', '--libvirt');
+      const report = await lab.source.host.run('dwcp', 'doctor', '--libvirt');
       t.diagnostic(report);
       assert.match(report, /ok +relay /);
       assert.match(report, /ok +migration address /);

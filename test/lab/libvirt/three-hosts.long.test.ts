@@ -1,28 +1,25 @@
 /** A cluster takes over the domains of three libvirt hosts, and keeps them through the loss of one. */
 import assert from 'node:assert/strict';
-import { writeFileSync } from 'node:fs';
 import { test } from 'node:test';
-import { type LibvirtCluster, withLibvirtCluster } from '../../../bench/libvirt/cluster/lab.ts';
+import { FENCING_COMMAND } from '../../../bench/libvirt/stock/fencing.ts';
+import { type StockLab, withStockLab } from '../../../bench/libvirt/stock/lab.ts';
 import { until } from '../../util/until.ts';
 
 const ADDRESSES = { full: '10.77.0.100', web: '10.77.0.101' };
 const BOOT = { withinMs: 300_000, everyMs: 500 };
-const disk = { on: 'shared', relabel: false } as const;
+const disk = { on: 'shared' } as const;
 
-async function hostsShowing(lab: LibvirtCluster, domain: string): Promise<string> {
+async function hostsShowing(lab: StockLab, domain: string): Promise<string> {
   const on = lab.hosts.filter(({ isOn }) => isOn);
   const lists = await Promise.all(on.map((host) => host.virsh('list', '--all', '--name')));
   return on.flatMap(({ name }, at) => (lists[at]?.split('\n').includes(domain) ? name : [])).join();
 }
 
 test('domains are adopted, evacuated, kept from a second start, and fail over', async () => {
-  let command: readonly string[] = [];
-  const settingsOf = () => ({ fencing: { command, afterMs: 3_000 } });
-  await withLibvirtCluster({ agents: false, settingsOf }, async (lab) => {
+  const settings = { fencing: { command: FENCING_COMMAND, afterMs: 10_000 } };
+  await withStockLab({ settings, nfs: true }, async (lab) => {
     const a = lab.host('a');
     const ping = (address: string) => a.run('ping', '-c1', '-W1', address).catch(() => null);
-    command = lab.fencingCommand;
-    await lab.startAgents();
     const linux = { system: 'linux', disk } as const;
     await lab.launch('a', {
       name: 'full',
@@ -43,7 +40,7 @@ test('domains are adopted, evacuated, kept from a second start, and fail over', 
     assert.equal(await lab.dwcp('c', ...adopt), 'web is now managed by dwcp (running)');
     assert.equal(await lab.dwcp('c', ...adopt), 'web is managed already');
     const oldCopy = `${lab.shared}/old.xml`;
-    writeFileSync(oldCopy, await a.virsh('dumpxml', '--inactive', 'full'));
+    a.write(oldCopy, await a.virsh('dumpxml', '--inactive', 'full'));
 
     await lab.dwcp('a', 'evacuate', 'a').catch(({ stdout }) => assert.fail(stdout));
     await until(async () => (await a.virsh('list', '--all', '--name')) === '', 'a shows nothing');
@@ -61,13 +58,13 @@ test('domains are adopted, evacuated, kept from a second start, and fail over', 
       return said.includes(`dwcp: "full" is owned by "${home}"`);
     }, 'the hook refuses virsh start');
 
-    await lab.powerOff('c');
+    await lab.host('c').powerOff();
     await until(() => ping(ADDRESSES.web), 'the restarted VM answers', BOOT);
     const target = await hostsShowing(lab, 'web');
     assert.match(target, /^[ab]$/);
     await lab.countsOn(target, 'web');
 
-    await lab.powerOn('c');
+    await lab.host('c').powerOn();
     await until(async () => (await hostsShowing(lab, 'web')) === target, 'c drops its copy');
   });
 });

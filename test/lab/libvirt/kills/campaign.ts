@@ -4,11 +4,11 @@
  */
 import assert from 'node:assert/strict';
 import { statSync } from 'node:fs';
-import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { type DomainPlan, imageOf } from '../../../../bench/libvirt/cluster/domains.ts';
-import { QEMU_UID } from '../../../../bench/libvirt/cluster/host.ts';
-import { type LibvirtCluster, withLibvirtCluster } from '../../../../bench/libvirt/cluster/lab.ts';
+import { type DomainPlan, imageOf } from '../../../../bench/libvirt/stock/domains.ts';
+import { QEMU_UID } from '../../../../bench/libvirt/stock/host.ts';
+import { type StockLab, withStockLab } from '../../../../bench/libvirt/stock/lab.ts';
+import { mountedPath } from '../../../../bench/libvirt/stock/software.ts';
 import type { MigrationReceipt } from '../../../../src/api.ts';
 import { armFailPoint, isArmed } from '../../../integration/faults/fail-point.ts';
 import { isFrozen } from '../../../integration/faults/processes.ts';
@@ -21,47 +21,52 @@ const HOSTS = ['a', 'b'] as const;
 const BLOCKS = 8;
 const SMALL = { fillPercent: 10, dirtyBytesPerSec: 1 } as const;
 const DISK = { sizeBytes: 2 ** 21, workBytes: BLOCKS * 4096 } as const;
-/** libvirt changes the owners of the local images. dwcp refuses to migrate a shared one of that kind. */
 export const DOMAINS: readonly [DomainPlan, DomainPlan, ...DomainPlan[]] = [
   { ...SMALL, name: 'stream-local', disk: { ...DISK, on: 'local', format: 'qcow2' } },
   { ...SMALL, name: 'direct-local', sharedRam: 'file', disk: { ...DISK, on: 'local' } },
-  { ...SMALL, name: 'stream-shared', disk: { ...DISK, on: 'shared', relabel: false } },
+  { ...SMALL, name: 'stream-shared', disk: { ...DISK, on: 'shared' } },
   {
     ...SMALL,
     name: 'direct-shared',
     sharedRam: 'file',
-    disk: { ...DISK, on: 'shared', relabel: false },
+    disk: { ...DISK, on: 'shared' },
   },
 ];
 
 const PATIENTLY = { everyMs: 50, withinMs: Number(process.env['DWCP_KILLS_WITHIN_MS'] ?? 120_000) };
 
+const FAIL_POINT = '/run/fail-point';
+const FAULTY_AGENT = new URL('../../../integration/faults/faulty-agent.js', import.meta.url);
+const FAULTY_SERVICE = `[Service]
+ExecStart=
+ExecStart=node ${mountedPath(fileURLToPath(FAULTY_AGENT))} agent --config /etc/dwcp/agent.yaml
+Environment=DWCP_FAIL_POINT=${FAIL_POINT}
+Restart=no
+`;
+
 export function withCampaign<T>(work: (campaign: Campaign) => Promise<T>): Promise<T> {
-  const options = {
-    libvirtOn: HOSTS,
-    settings: { log: { level: 'warn' } },
-    program: fileURLToPath(new URL('../../../integration/faults/faulty-agent.js', import.meta.url)),
-    environment: (directory: string, host: string) => ({
-      DWCP_FAIL_POINT: join(directory, `${host}.fail`),
-    }),
-  };
-  return withLibvirtCluster(options, (lab) => work(new Campaign(lab)));
+  return withStockLab({ dwcp: 'checkout', cluster: false, nfs: true }, async (lab) => {
+    for (const host of lab.hosts)
+      host.write('/etc/systemd/system/dwcp.service.d/faulty.conf', FAULTY_SERVICE);
+    await lab.formCluster();
+    return await work(new Campaign(lab));
+  });
 }
 
 export type Result = 'moved' | 'stayed' | 'claimed';
 
 export class Campaign {
-  readonly lab: LibvirtCluster;
+  readonly lab: StockLab;
   readonly #homes = new Map<string, string>();
 
-  constructor(lab: LibvirtCluster) {
+  constructor(lab: StockLab) {
     this.lab = lab;
   }
 
   async adopt(plan: DomainPlan): Promise<void> {
     const { lab } = this;
     await lab.launch('a', plan);
-    const sharedDisks = plan.disk?.on === 'shared' ? [imageOf(lab.shared, plan)] : [];
+    const sharedDisks = plan.disk?.on === 'shared' ? [imageOf(plan)] : [];
     await lab.client('a').adoptDomain({ name: plan.name, sharedDisks });
     this.#homes.set(plan.name, 'a');
   }
@@ -73,13 +78,12 @@ export class Campaign {
     const { victim, step, delayMs } = fault;
     const sides = this.#sides(plan);
     const witness = sides[fault.witness];
-    const path = join(lab.agents.directory, `${witness}.fail`);
+    const path = lab.host(witness).file(FAIL_POINT);
     const host = victim === 'link' ? null : lab.host(sides[victim.side]);
     const part = victim === 'link' ? null : victim.part;
     const killsItself = part === 'agent' && host?.name === witness;
     const action = host === null ? 'cutLink' : killsItself ? 'kill' : 'stop';
-    // This is nsenter, which stops with the agent, and wakes it.
-    const agent = lab.agents.pid(witness);
+    const agent = lab.host(witness).pids(/faulty-agent/)[0] ?? assert.fail('no agent runs');
     armFailPoint(path, { step, action, skip: 0, delayMs });
     const moving = this.#migrate(plan).catch((error: Error) => error);
     try {
@@ -127,7 +131,11 @@ export class Campaign {
     const { source, destination: to } = this.#sides(plan);
     return this.lab
       .client(source)
-      .migrate(plan.name, { to, disks: 'auto', maxDowntimeMs: 5_000 }, () => {});
+      .migrate(
+        plan.name,
+        { to, disks: 'auto', maxDowntimeMs: 5_000, sharedRam: plan.sharedRam !== undefined },
+        () => {},
+      );
   }
 
   async #settle(plan: DomainPlan, mayClaim: boolean): Promise<Result> {
@@ -195,7 +203,7 @@ export class Campaign {
         PATIENTLY,
       );
     }
-    const { uid } = statSync(lab.host(home).file(imageOf(lab.shared, plan)));
+    const { uid } = statSync(lab.host(home).file(imageOf(plan)));
     assert.equal(uid, QEMU_UID, 'the image changed its owner');
   }
 

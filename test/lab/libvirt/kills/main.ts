@@ -1,6 +1,6 @@
 /** `npm run kills:libvirt -- 1..100`: one migration with one fault per seed, all in the same lab. */
 import assert from 'node:assert/strict';
-import type { DomainPlan } from '../../../../bench/libvirt/cluster/domains.ts';
+import type { DomainPlan } from '../../../../bench/libvirt/stock/domains.ts';
 import { DOMAINS, withCampaign } from './campaign.ts';
 import { describeFault, faultOf } from './faults.ts';
 
@@ -10,12 +10,9 @@ await withCampaign(async (campaign) => {
   const counts = { moved: 0, stayed: 0, claimed: 0 };
   for (let seed = first; seed <= last; seed += 1) {
     const [plan, fault] = [DOMAINS[seed % DOMAINS.length] as DomainPlan, faultOf(seed)];
-    const { result, story } = await campaign.strike(plan, fault).catch((error: unknown) => {
+    const { result, story } = await campaign.strike(plan, fault).catch(async (error: unknown) => {
       console.error(`seed ${seed} failed: ${plan.name}, ${describeFault(fault)}`);
-      for (const { name, log } of campaign.lab.hosts)
-        console.error(
-          `libvirtd on ${name}: ${log.replaceAll(/.*virNetSocketReadWire.*\n/g, '').slice(-1500)}`,
-        );
+      console.error(await campaign.lab.journals());
       throw error;
     });
     counts[result] += 1;

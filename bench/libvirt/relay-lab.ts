@@ -3,18 +3,33 @@
  * migration is verified.
  */
 import assert from 'node:assert/strict';
-import { mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
-import { createAuthority, issueNode } from '../../src/identity/authority.ts';
-import { saveNode } from '../../src/identity/files.ts';
-import { cleanedUp } from '../interruption.ts';
+import { statSync } from 'node:fs';
+import { createAuthority } from '../../src/identity/authority.ts';
 import type { WanProfile } from '../lab/profiles.ts';
-import { type Wan, type WanSide, withWan } from '../lab/wan.ts';
-import { until } from '../until.ts';
-import { defineGuest, type GuestPlan, VM } from './domain.ts';
-import { LibvirtHost } from './hosts.ts';
-import { badBlocks, writeImage } from './image.ts';
+import { badBlocks, type ImagePlan, writeImage } from './image.ts';
+import { RelayHost } from './relay-host.ts';
+import { serialFile, serialPath } from './stock/domains.ts';
+import { LOCAL_IMAGES } from './stock/host.ts';
+import { type StockLab, withStockLab } from './stock/lab.ts';
+import { wanBytes } from './stock/network.ts';
+
+export interface GuestPlan extends ImagePlan {
+  /** Random bytes fill 40 % of the memory. */
+  readonly memoryBytes: number;
+  /** Writes of 4 KiB each, scattered over `workBytes` of the disk. */
+  readonly writesPerSec: number;
+}
+
+const MIB = 2 ** 20;
+export const VM = 'vm1';
+const IMAGE = `${LOCAL_IMAGES}/${VM}.raw`;
+export const SMALL_GUEST: GuestPlan = {
+  memoryBytes: 128 * MIB,
+  diskBytes: 64 * MIB,
+  usedBytes: 24 * MIB,
+  workBytes: 4 * MIB,
+  writesPerSec: 50,
+};
 
 /**
  * How virsh reaches the destination: by the relay's `sockets` or `ports` on the command line, as
@@ -39,49 +54,34 @@ export interface Move {
 const CHECKED_TICKS = 50;
 const LISTEN_MS = 5;
 
-export async function withLibvirtLab<T>(
+export async function withRelayLab<T>(
   link: WanProfile | 'loopback',
   guest: GuestPlan,
-  work: (lab: LibvirtLab) => Promise<T>,
+  work: (lab: RelayLab) => Promise<T>,
 ): Promise<T> {
-  const folder = mkdtempSync(join(tmpdir(), 'dwcp-libvirt-'));
-  const authority = await createAuthority();
-  const isLoopback = link === 'loopback';
-  const start = async (wan: Wan, side: WanSide, number: number): Promise<LibvirtHost> => {
-    const name = `dwcp-${side}`;
-    const host = new LibvirtHost({
-      name,
-      number,
-      folder: join(folder, side),
-      certFile: saveNode(join(folder, name), await issueNode(authority, name)).certFile,
-      address: isLoopback ? `127.0.3.${number}` : wan.addresses[side],
-      enterNetwork: wan.enter[isLoopback ? 'a' : side],
-    });
-    await host.ready();
-    return host;
-  };
-  const inWan = async (wan: Wan): Promise<T> => {
-    const [a, b] = await Promise.all([start(wan, 'a', 1), start(wan, 'b', 2)]);
+  const options = { hosts: ['a', 'b'], dwcp: 'checkout', cluster: false, onDisk: true } as const;
+  return await withStockLab({ ...options, network: link }, async (lab) => {
+    const [a, b] = [new RelayHost(lab.host('a')), new RelayHost(lab.host('b'))];
+    const authority = await createAuthority();
+    for (const each of [a, b]) await each.setUp(authority);
     writeImage(imageOf(a), guest);
-    await a.virsh('create', defineGuest(folder, guest));
-    await countsOn(a);
-    return await work(new LibvirtLab(wan, guest, a, b));
-  };
-  return await cleanedUp(
-    () => rmSync(folder, { recursive: true, maxRetries: 3 }),
-    () => withWan({ profile: isLoopback ? 'metro' : link }, inWan),
-  );
+    const { memoryBytes, workBytes, writesPerSec } = guest;
+    const disk = { on: 'local', workBytes, writesPerSec } as const;
+    await lab.launch('a', { name: VM, system: 'linux', fillPercent: 40, memoryBytes, disk });
+    await lab.countsOn('a', VM, CHECKED_TICKS);
+    return await work(new RelayLab(lab, guest, a, b));
+  });
 }
 
-export class LibvirtLab {
-  readonly wan: Wan;
+export class RelayLab {
+  readonly stock: StockLab;
   /** The VM's current host and its next host. */
-  source: LibvirtHost;
-  destination: LibvirtHost;
+  source: RelayHost;
+  destination: RelayHost;
   readonly #guest: GuestPlan;
 
-  constructor(wan: Wan, guest: GuestPlan, source: LibvirtHost, destination: LibvirtHost) {
-    this.wan = wan;
+  constructor(stock: StockLab, guest: GuestPlan, source: RelayHost, destination: RelayHost) {
+    this.stock = stock;
     this.#guest = guest;
     this.source = source;
     this.destination = destination;
@@ -92,16 +92,13 @@ export class LibvirtLab {
     const hosts = [this.source, this.destination];
     for (const host of hosts) {
       await host.killRelay();
-      rmSync(cacheOf(host), { recursive: true, force: true });
+      await host.emptyCache();
     }
     await Promise.all(hosts.map((host) => this.startRelay(host)));
   }
 
-  startRelay(host: LibvirtHost): Promise<void> {
-    return host.startRelay(host === this.source ? this.destination : this.source, [
-      '--cache',
-      cacheOf(host),
-    ]);
+  startRelay(host: RelayHost): Promise<void> {
+    return host.startRelay(host === this.source ? this.destination : this.source);
   }
 
   /**
@@ -111,7 +108,8 @@ export class LibvirtLab {
   async move(way: Way, flags: readonly string[] = []): Promise<Move> {
     const { source, destination } = this;
     writeImage(imageOf(destination), { ...this.#guest, usedBytes: 0 });
-    writeFileSync(serialOf(destination), '');
+    destination.host.write(serialPath(VM), '');
+    const uri = await destination.host.exposeDaemon();
     let heardMs = Number.NaN;
     const listening = setInterval(() => {
       const { size, mtimeMs } = statSync(serialOf(destination));
@@ -119,13 +117,15 @@ export class LibvirtLab {
     }, LISTEN_MS);
     try {
       const [bytesBefore, beganMs] = [await this.linkBytes(), performance.now()];
-      const error = await source
+      const error = await source.host
         .virsh(
           'migrate',
           '--live',
           '--copy-storage-all',
           ...flags,
           ...argumentsOf(way, destination),
+          VM,
+          uri,
         )
         .then(
           () => null,
@@ -149,9 +149,9 @@ export class LibvirtLab {
 
   /** Counts the bad blocks of the VM's disk, against the image that the last move left behind. */
   async badBlocks(): Promise<number> {
-    await this.source.virsh('suspend', VM);
+    await this.source.host.virsh('suspend', VM);
     const bad = badBlocks(imageOf(this.destination), imageOf(this.source), this.#guest);
-    await this.source.virsh('resume', VM);
+    await this.source.host.virsh('resume', VM);
     return bad;
   }
 
@@ -160,26 +160,30 @@ export class LibvirtLab {
    * them as zeros.
    */
   async restoreHoles(): Promise<void> {
-    await this.source.virsh('suspend', VM);
-    await this.source.run('fallocate', '--dig-holes', imageOf(this.source));
-    await this.source.virsh('resume', VM);
+    await this.source.host.virsh('suspend', VM);
+    await this.source.host.run('fallocate', '--dig-holes', IMAGE);
+    await this.source.host.virsh('resume', VM);
   }
 
-  async linkBytes(): Promise<number> {
-    const { ab, ba } = await this.wan.stats();
-    return ab.bytes + ba.bytes;
+  linkBytes(): Promise<number> {
+    return wanBytes(this.stock.network);
   }
 
   async #checkGuest(): Promise<void> {
-    assert.equal(await this.source.virsh('list', '--name', '--state-running'), VM);
-    assert.equal(await this.destination.virsh('list', '--name'), '', 'the VM is on both hosts');
-    await countsOn(this.source);
-    for (const host of [this.source, this.destination])
-      assert.equal(/BAD.*/.exec(serialOutputOf(host))?.[0], undefined);
+    assert.equal(await this.source.host.virsh('list', '--name', '--state-running'), VM);
+    assert.equal(
+      await this.destination.host.virsh('list', '--name'),
+      '',
+      'the VM is on both hosts',
+    );
+    await this.stock.countsOn(this.source.host.name, VM, CHECKED_TICKS);
   }
 }
 
-function argumentsOf(way: Way, { plan, sockets, loopback, firstPort }: LibvirtHost): string[] {
+function argumentsOf(
+  way: Way,
+  { host: { address }, sockets, loopback, firstPort }: RelayHost,
+): string[] {
   const uris = (memory: string, disks: string): string[] => [
     '--migrateuri',
     memory,
@@ -195,20 +199,10 @@ function argumentsOf(way: Way, { plan, sockets, loopback, firstPort }: LibvirtHo
     sockets: uris(`unix://${sockets.ram}`, `unix://${sockets.nbd}`),
     ports: ports(loopback, firstPort),
     configured: [],
-    direct: ports(plan.address, firstPort),
+    direct: ports(address, firstPort),
   };
-  return [...words[way], VM, `qemu+tcp://${plan.address}/system`];
+  return words[way];
 }
 
-async function countsOn(host: LibvirtHost): Promise<void> {
-  const ticks = (): number => serialOutputOf(host).split('tick ').length;
-  const wanted = ticks() + CHECKED_TICKS;
-  await until(() => ticks() >= wanted, `the guest counts on ${host.plan.name}`, {
-    withinMs: 300_000,
-  });
-}
-
-export const imageOf = ({ plan }: LibvirtHost): string => join(plan.folder, `lib/${VM}.raw`);
-const cacheOf = ({ plan }: LibvirtHost): string => join(plan.folder, 'pages');
-const serialOf = ({ plan }: LibvirtHost): string => join(plan.folder, `log/${VM}.serial`);
-const serialOutputOf = (host: LibvirtHost): string => readFileSync(serialOf(host), 'latin1');
+export const imageOf = ({ host }: RelayHost): string => host.file(IMAGE);
+const serialOf = ({ host }: RelayHost): string => serialFile(host, VM);

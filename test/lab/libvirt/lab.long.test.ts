@@ -2,12 +2,12 @@
 import assert from 'node:assert/strict';
 import { writeFileSync } from 'node:fs';
 import { test } from 'node:test';
-import { imageOf, serialOutput } from '../../../bench/libvirt/cluster/domains.ts';
-import { withLibvirtCluster } from '../../../bench/libvirt/cluster/lab.ts';
+import { imageOf, serialOutput } from '../../../bench/libvirt/stock/domains.ts';
+import { withStockLab } from '../../../bench/libvirt/stock/lab.ts';
 import { until } from '../../util/until.ts';
 
 test('the lab injects its faults, and its guest notices a second copy and a bad disk', async () => {
-  await withLibvirtCluster({ hosts: ['a', 'b'] }, async (lab) => {
+  await withStockLab({ hosts: ['a', 'b'] }, async (lab) => {
     const [a, b] = [lab.host('a'), lab.host('b')];
     const plan = { name: 'vm1', disk: { on: 'local', workBytes: 16 * 4096 } } as const;
     await lab.launch('a', plan);
@@ -28,12 +28,12 @@ test('the lab injects its faults, and its guest notices a second copy and a bad 
     await lab.launch('b', plan);
     await lab.countsOn('b', 'vm1');
     assert.notDeepEqual(lab.repeatedTicks('vm1'), []);
-    writeFileSync(a.file(imageOf(lab.shared, plan)), Buffer.alloc(16 * 4096), { flag: 'r+' });
+    writeFileSync(a.file(imageOf(plan)), Buffer.alloc(16 * 4096), { flag: 'r+' });
     await until(() => serialOutput(a, 'vm1').includes('BAD block'), 'the guest finds the damage');
 
-    await lab.powerOff('b');
-    await lab.powerOn('b');
+    await lab.host('b').powerOff();
+    await lab.host('b').powerOn();
     assert.equal(await b.virsh('domstate', 'vm1'), 'shut off');
-    await lab.ready();
+    await lab.settled();
   });
 });

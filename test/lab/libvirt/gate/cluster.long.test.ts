@@ -1,0 +1,43 @@
+/** What the gate checks on three stock hosts. The tests share one cluster, whose set-up is slow. */
+import { after, before, test } from 'node:test';
+import { StockLab } from '../../../../bench/libvirt/stock/lab.ts';
+import { migratesTwice } from './example.ts';
+import { followsVirsh } from './lifecycle.ts';
+import { survivesAbortAndPause } from './migrate.ts';
+
+const lab = new StockLab();
+before(() => lab.start());
+after(() => lab.stop());
+
+/** Runs a test on hosts without domains, and shows their journals if it fails. */
+function testOnLab(name: string, body: (lab: StockLab) => Promise<void>): void {
+  test(name, async () => {
+    await removeDomains();
+    await body(lab).catch(async (error: unknown) => {
+      console.error(await lab.journals());
+      throw error;
+    });
+  });
+}
+
+async function removeDomains(): Promise<void> {
+  for (const host of lab.hosts) {
+    for (const { name } of await lab.client(host.name).guests()) {
+      await lab.client(host.name).releaseGuest(name);
+      await host.virsh(`destroy ${name}; undefine ${name}`);
+    }
+  }
+  await lab.settled();
+}
+
+testOnLab(
+  'a stock domain migrates twice, the second time directly, with no file edited',
+  migratesTwice,
+);
+for (const dataPath of ['stream', 'direct'] as const) {
+  testOnLab(`on the ${dataPath} path, a domain survives an abort, and stays paused if it was`, () =>
+    survivesAbortAndPause(lab, dataPath),
+  );
+}
+// This comes last, because it leaves a host without power.
+testOnLab('the cluster follows virsh, and libvirt starts no second copy', followsVirsh);
