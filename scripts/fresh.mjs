@@ -1,33 +1,37 @@
-// Checks that nothing has to be installed by hand: builds a minimal Debian 12 chroot with only Node,
+// Checks that nothing has to be installed by hand: builds a minimal Debian root with only Node,
 // clones HEAD into it and runs .ci/run there. Needs root. Debian is downloaded once.
 //
 //   node scripts/fresh.mjs                       .ci/run, then the root is removed
 //   node scripts/fresh.mjs --keep COMMAND...     another command, and the root is kept (its path is printed)
 //   node scripts/fresh.mjs --in ROOT COMMAND...  another command in a root that was kept
+//
+// `--release 13` before these takes Debian 13 with its own Node. The default is Debian 12 with this Node.
 import { spawnSync } from 'node:child_process';
 import {
   cpSync,
   existsSync,
-  mkdirSync,
   mkdtempSync,
-  readFileSync,
+  readdirSync,
   realpathSync,
-  renameSync,
   rmSync,
   writeFileSync,
 } from 'node:fs';
-import { homedir, tmpdir } from 'node:os';
+import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
+import { debianRoot } from './debian-root.mjs';
+import { cache } from './qemu.mjs';
 
-const MIRROR = 'http://deb.debian.org/debian';
+const AUTHORITIES = '/etc/ssl/certs/ca-certificates.crt';
+/** Installing ca-certificates would overwrite a copy in the usual place. */
+const HOST_AUTHORITIES = '/etc/ssl/host-certificates.crt';
 const checkout = dirname(dirname(fileURLToPath(import.meta.url)));
-const cache = join(process.env.XDG_CACHE_HOME || join(homedir(), '.cache'), 'dwcp');
 const prefix = dirname(dirname(realpathSync(process.execPath)));
 const startedMs = Date.now();
 
 if (process.getuid?.() !== 0) fail('a root of its own needs root: run it with sudo');
 const argv = process.argv.slice(2);
+const release = argv[0] === '--release' ? argv.splice(0, 2)[1] : '12';
 const keep = argv[0] === '--keep' || argv[0] === '--in';
 const root = argv[0] === '--in' ? argv[1] : freshRoot();
 const command = argv.slice({ '--keep': 1, '--in': 2 }[argv[0]] ?? 0).join(' ') || '.ci/run';
@@ -41,13 +45,32 @@ const took = `${Math.round((Date.now() - startedMs) / 1000)} s`;
 say(`${status === 0 ? 'passed' : 'FAILED'} in ${took}: ${command}${keep ? ` in ${root}` : ''}`);
 process.exit(status);
 
-/**
- * Copies the minimal Debian, and adds this Node, this machine's network settings and a clone of
- * HEAD.
- */
+/** Copies the minimal Debian, and adds Node, this machine's network settings and a clone of HEAD. */
 function freshRoot() {
+  const hasOwnNode = release !== '12';
+  const base = debianRoot(release, hasOwnNode ? ['nodejs', 'npm'] : []);
   const folder = mkdtempSync(join(tmpdir(), 'dwcp-fresh-'));
-  must('cp', ['-a', `${bareDebian()}/.`, folder]);
+  must('cp', ['-a', `${base}/.`, folder]);
+  if (!hasOwnNode) copyNode(folder);
+  // The new root needs this machine's name resolution and trusted certificates.
+  for (const path of ['/etc/resolv.conf', '/etc/hosts']) {
+    if (existsSync(path)) cpSync(realpathSync(path), join(folder, path));
+  }
+  if (existsSync(AUTHORITIES)) cpSync(realpathSync(AUTHORITIES), join(folder, HOST_AUTHORITIES));
+  // The Node that the .deb bundles comes from neither apt nor npm, so an earlier download is reused.
+  for (const name of readdirSync(cache).filter((each) => each.startsWith('node-'))) {
+    cpSync(join(cache, name), join(folder, 'root/.cache/dwcp', name), {
+      recursive: true,
+      verbatimSymlinks: true,
+    });
+  }
+  const acquire = spawnSync('apt-config', ['dump', 'Acquire'], { encoding: 'utf8' }).stdout;
+  writeFileSync(join(folder, 'etc/apt/apt.conf.d/90host'), acquire);
+  must('git', ['clone', '-q', '--no-hardlinks', checkout, join(folder, 'root/dwcp')]);
+  return folder;
+}
+
+function copyNode(folder) {
   for (const part of ['bin/node', 'include/node', 'lib/node_modules/npm']) {
     cpSync(join(prefix, part), join(folder, prefix, part), { recursive: true });
   }
@@ -58,38 +81,10 @@ function freshRoot() {
       join(folder, prefix, 'bin', name),
     ]);
   }
-  // The new root needs this machine's name resolution and trusted certificates.
-  for (const path of ['/etc/resolv.conf', '/etc/hosts', '/etc/ssl/certs/ca-certificates.crt']) {
-    if (existsSync(path)) cpSync(realpathSync(path), join(folder, path));
-  }
-  const acquire = spawnSync('apt-config', ['dump', 'Acquire'], { encoding: 'utf8' }).stdout;
-  writeFileSync(join(folder, 'etc/apt/apt.conf.d/90host'), acquire);
-  must('git', ['clone', '-q', '--no-hardlinks', checkout, join(folder, 'root/dwcp')]);
-  return folder;
-}
-
-/** Returns a minimal Debian root, which is built once and then renamed into place atomically. */
-function bareDebian() {
-  const base = join(cache, 'bookworm');
-  if (existsSync(base)) return base;
-  if (spawnSync('debootstrap', ['--version']).status !== 0) {
-    fail('debootstrap is not installed. Run: apt-get install -y debootstrap');
-  }
-  say(`fetching a bare Debian 12 into ${base} (once)`);
-  const making = `${base}.${process.pid}`;
-  mkdirSync(making, { recursive: true });
-  must('debootstrap', ['--variant=minbase', 'bookworm', making, MIRROR]);
-  const security = `deb ${MIRROR}-security bookworm-security main\n`;
-  const updates = `deb ${MIRROR} bookworm-updates main\n`;
-  const list = join(making, 'etc/apt/sources.list');
-  writeFileSync(list, readFileSync(list, 'utf8') + updates + security);
-  renameSync(making, base);
-  return base;
 }
 
 /** Runs the command in new mount and pid namespaces, so that no mount or process outlives it. */
 function runIn(folder, line) {
-  mkdirSync(join(folder, 'etc/ssl/certs'), { recursive: true });
   const mounts = [
     // Make the root a mount point, as on a real machine, because tests create mount namespaces in
     // it.
@@ -99,11 +94,13 @@ function runIn(folder, line) {
     'mount --rbind /sys "$0/sys"',
     'mount --rbind /dev "$0/dev"',
     'mount -t tmpfs tmpfs "$0/run"',
-    'exec chroot "$0" sh -c "cd /root/dwcp && $1"',
+    // Unlike chroot, this also holds for a process that joins one of those namespaces.
+    'pivot_root . mnt',
+    'umount -l /mnt',
+    'exec sh -c "cd /root/dwcp && $1"',
   ];
   const kept = Object.keys(process.env).filter((name) => /_proxy$/i.test(name));
   const inherited = Object.fromEntries(kept.map((name) => [name, process.env[name]]));
-  const authorities = '/etc/ssl/certs/ca-certificates.crt';
   const run = spawnSync(
     'unshare',
     ['--mount', '--pid', '--fork', '--kill-child', 'sh', '-ec', mounts.join('\n'), folder, line],
@@ -113,8 +110,8 @@ function runIn(folder, line) {
         ...inherited,
         HOME: '/root',
         PATH: `${prefix}/bin:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin`,
-        ...(existsSync(authorities)
-          ? { NODE_EXTRA_CA_CERTS: authorities, NPM_CONFIG_CAFILE: authorities }
+        ...(existsSync(AUTHORITIES)
+          ? { NODE_EXTRA_CA_CERTS: HOST_AUTHORITIES, NPM_CONFIG_CAFILE: HOST_AUTHORITIES }
           : {}),
       },
     },

@@ -6,7 +6,7 @@
 //   node scripts/qemu.mjs --kernel   a Linux kernel for the Linux guest: JSON {kernel, version, modules}
 //
 // Without KVM a guest runs under TCG, and with QEMU 7.2 (Debian 12) most guests then do not survive a migration,
-// with or without dwcp. So QEMU 10 is unpacked from backports into dwcp's cache: private package lists, `apt-get -d`,
+// with or without dwcp. So QEMU 10 is unpacked into dwcp's cache: private package lists, `apt-get -d`,
 // `dpkg-deb -x`. Nothing of the system is changed and no root is needed.
 import { spawnSync } from 'node:child_process';
 import {
@@ -27,6 +27,10 @@ const MINIMUM_MAJOR = 9;
 const QEMU_HINT = `Install qemu-system-x86_64 ${MINIMUM_MAJOR} or newer, or name it in DWCP_QEMU.`;
 export const CODENAMES = { 12: 'bookworm', 13: 'trixie' };
 export const cache = join(process.env.XDG_CACHE_HOME || join(homedir(), '.cache'), 'dwcp');
+const OS_RELEASE = existsSync('/etc/os-release') ? readFileSync('/etc/os-release', 'utf8') : '';
+const CODENAME = /^VERSION_CODENAME=(\w+)/m.exec(OS_RELEASE)?.[1];
+/** Debian 12 has QEMU 10 and Linux 6.12 in this suite. Debian 13 has them itself. */
+const BACKPORTS = CODENAME === 'bookworm' ? 'bookworm-backports' : null;
 const apt = join(cache, 'apt');
 
 /**
@@ -36,7 +40,7 @@ const apt = join(cache, 'apt');
 export function findQemu() {
   const present = presentQemu();
   if (present !== null && (process.env.DWCP_QEMU || isRecent(present))) return present;
-  return fetchedQemu('qemu', 'bookworm-backports');
+  return fetchedQemu('qemu', BACKPORTS);
 }
 
 function fetchedQemu(name, suite) {
@@ -76,21 +80,25 @@ function unpackedQemu(tree) {
 }
 
 /**
- * Returns `{kernel, version, modules}` for Debian's stock 6.1 kernel; `modules` is a directory.
- * `isRecent` selects the backports kernel instead, which has the write tracking that the direct
+ * Returns `{kernel, version, modules}` for Debian's stock kernel; `modules` is a directory.
+ * `isRecent` selects a kernel that has the write tracking that the direct
  * path needs. `isUnpacked` extracts vmlinux from the compressed image, which needs xz or zstd.
  */
 export function findKernel({ isUnpacked = false, isRecent = false } = {}) {
-  const tree = isRecent
-    ? fetched('kernel-backports', 'linux-image-amd64', [], QEMU_HINT, 'bookworm-backports')
-    : fetched('kernel', 'linux-image-amd64', [], QEMU_HINT);
+  const tree =
+    isRecent && BACKPORTS !== null
+      ? fetched('kernel-backports', 'linux-image-amd64', [], QEMU_HINT, BACKPORTS)
+      : fetched('kernel', 'linux-image-amd64', [], QEMU_HINT);
   const boot = join(tree, 'boot');
   const name = readdirSync(boot).find((file) => file.startsWith('vmlinuz-'));
   if (name === undefined)
     throw new Error(`no kernel image in ${boot}; remove ${tree} and try again`);
   const version = name.slice('vmlinuz-'.length);
   const kernel = isUnpacked ? unpackedKernel(boot, version) : join(boot, name);
-  return { kernel, version, modules: join(tree, 'lib/modules', version) };
+  const modules = ['usr/lib', 'lib']
+    .map((lib) => join(tree, lib, 'modules', version))
+    .find(existsSync);
+  return { kernel, version, modules };
 }
 
 /** The boot protocol's header gives the offset and length of the compressed kernel. */
@@ -152,13 +160,18 @@ function madeOnce(name, wanted, needed, suite) {
     const archives = join(cache, `${name}-archives`);
     mkdirSync(join(archives, 'partial'), { recursive: true });
     const release = suite === null ? [] : ['-t', suite];
-    aptGet([
+    // A kernel's metapackage is empty, and apt would skip the image if this machine has it installed.
+    const images = runApt('apt-cache', [...release, 'depends', wanted]).match(
+      /(?<=: )linux-image-\d\S+/g,
+    );
+    runApt('apt-get', [
       ...['-o', `Dir::Cache::archives=${archives}/`, '-y', '-d', '--no-install-recommends'],
       ...[
         ...release,
         '--reinstall',
         'install',
         wanted,
+        ...(images ?? []),
         ...needed.filter((item) => item !== wanted),
       ],
     ]);
@@ -187,16 +200,19 @@ export function sourcesOf(release, others = []) {
 }
 
 function updateLists(wantedSuite) {
+  if (!Object.values(CODENAMES).includes(CODENAME)) {
+    throw new Error('it is not on this machine, and dwcp can download it only on Debian 12 and 13');
+  }
   mkdirSync(join(apt, 'lists/partial'), { recursive: true });
   mkdirSync(join(apt, 'cache'), { recursive: true });
-  const sources = sourcesOf(codename(), wantedSuite === null ? [] : [wantedSuite]);
+  const sources = sourcesOf(CODENAME, wantedSuite === null ? [] : [wantedSuite]);
   writeFileSync(join(apt, 'sources.list'), `${sources.join('\n')}\n`);
   // Without this option a failed download of a package list is only a warning, and QEMU would later
   // seem not to exist.
-  aptGet(['-o', 'APT::Update::Error-Mode=any', 'update']);
+  runApt('apt-get', ['-o', 'APT::Update::Error-Mode=any', 'update']);
 }
 
-function aptGet(args) {
+function runApt(program, args) {
   const settings = {
     'Dir::Etc::sourcelist': join(apt, 'sources.list'),
     'Dir::Etc::sourceparts': '-',
@@ -210,13 +226,7 @@ function aptGet(args) {
     'Acquire::http::Timeout': '30',
   };
   const options = Object.entries(settings).flatMap(([key, value]) => ['-o', `${key}=${value}`]);
-  run('apt-get', ['-q', ...options, ...args]);
-}
-
-function codename() {
-  const name = /^VERSION_CODENAME=(\w+)/m.exec(readFileSync('/etc/os-release', 'utf8'))?.[1];
-  if (Object.values(CODENAMES).includes(name)) return name;
-  throw new Error('it is not on this machine, and dwcp can download it only on Debian 12 and 13');
+  return run(program, ['-q', ...options, ...args]);
 }
 
 /**
@@ -256,7 +266,7 @@ function isHeld(lock) {
 
 function run(command, args) {
   const result = download(command, args, { timeout: 600_000 });
-  if (result.status === 0) return;
+  if (result.status === 0) return result.stdout;
   const said = `${result.error?.message ?? ''}${result.stderr ?? ''}`.trim().slice(-800);
   throw new Error(`${command} failed: ${said}`);
 }

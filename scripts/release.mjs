@@ -4,19 +4,19 @@
 //   node scripts/release.mjs 3fe6deb
 import { spawnSync } from 'node:child_process';
 import { existsSync, mkdirSync, renameSync, rmSync } from 'node:fs';
-import { homedir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
+import { cache, locked } from './qemu.mjs';
 
 const root = dirname(dirname(fileURLToPath(import.meta.url)));
-const cache = join(process.env.XDG_CACHE_HOME || join(homedir(), '.cache'), 'dwcp');
 /** The exit code when the clone's history lacks the commit. */
 const EXIT_UNKNOWN = 3;
 
 const [commit = ''] = process.argv.slice(2);
 if (!/^[0-9a-f]{7,40}$/.test(commit)) fail(2, 'usage: node scripts/release.mjs COMMIT');
 const release = join(cache, `release-${commit}`);
-if (!existsSync(release)) build();
+// Two test files that run at once may need the same release.
+locked(() => existsSync(release) || build(), `release-${commit}.lock`);
 console.log(release);
 
 function build() {

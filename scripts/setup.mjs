@@ -29,6 +29,11 @@ const BUILD_TOOLS = [
   { name: 'g++' },
   { name: 'make' },
   { name: 'python3' },
+  // Debian's own Node comes without its headers.
+  ...(String(process.config.variables.node_shared) === 'true' &&
+  process.execPath === '/usr/bin/node'
+    ? [{ name: 'libnode-dev', present: 'test -e /usr/include/node/node_api.h' }]
+    : []),
   { name: 'liblz4-dev', present: header('lz4.h') },
   { name: 'libzstd-dev', present: header('zdict.h') },
 ];
@@ -46,6 +51,7 @@ const TEST_TOOLS = [
   { name: 'openssl' },
   { name: 'ping', package: 'iputils-ping' },
   { name: 'patch' },
+  { name: 'xz', package: 'xz-utils' },
   { name: 'git' },
   { name: 'ip', package: 'iproute2' },
   { name: 'swtpm' },
@@ -56,7 +62,7 @@ const TEST_TOOLS = [
   { name: 'clang-format' },
   {
     name: 'clang',
-    package: 'clang libclang-rt-14-dev',
+    package: 'clang libclang-rt-dev',
     present: 'ls "$(clang -print-resource-dir)"/lib/*/libclang_rt.fuzzer*.a',
   },
   // The addon uses Node's OpenSSL, but standalone programs need one to link with.
@@ -83,14 +89,8 @@ const KVM_LAB_TOOLS = [
   { name: 'ip', package: 'iproute2' },
 ];
 
-/** Omits libvirt-daemon-system, which would start a system-wide service. */
-const LIBVIRT_TOOLS = [
-  { name: 'libvirtd', package: 'libvirt-daemon libvirt-daemon-driver-qemu' },
-  { name: 'virsh', package: 'libvirt-clients' },
-  { name: 'qemu-img', package: 'qemu-utils' },
-  { name: 'swtpm_setup', package: 'swtpm-tools' },
-  ...KVM_LAB_TOOLS,
-];
+/** libvirt itself is installed only on the lab's hosts. */
+const LIBVIRT_TOOLS = [{ name: 'mmdebstrap' }, ...KVM_LAB_TOOLS];
 
 const COMPILED = ['src', 'sim', 'bench', 'test', 'examples', 'tsconfig.json', 'proto'];
 const OUTPUTS = ['node_modules', 'build/wire/wire.d.ts', ADDON, 'dist/src'];
