@@ -7,10 +7,31 @@ stage_failures=0
 
 # stage NAME COMMAND...
 stage() {
-  local name=$1 began=$SECONDS status=0 verdict=passed
-  shift
-  echo "ci: $name: $*"
-  timeout --kill-after=10 "$stage_limit_seconds" "$@" || status=$?
+  local began=$SECONDS status=0
+  echo "ci: $1: ${*:2}"
+  timeout --kill-after=10 "$stage_limit_seconds" "${@:2}" || status=$?
+  record "$1" $status $((SECONDS - began))
+}
+
+# background_stage NAME COMMAND...: runs until await_background, on the processor time that other stages leave.
+background_stage() {
+  echo "ci: $1, in the background: ${*:2}"
+  timeout --kill-after=10 "$stage_limit_seconds" nice -n 19 "${@:2}" &
+  background_name=$1 background_pid=$!
+  trap 'kill $background_pid' EXIT
+}
+
+# The time that it reports is only this wait.
+await_background() {
+  local began=$SECONDS status=0
+  wait "$background_pid" || status=$?
+  trap - EXIT
+  record "$background_name" $status $((SECONDS - began))
+}
+
+# record NAME STATUS SECONDS
+record() {
+  local name=$1 status=$2 seconds=$3 verdict=passed
   if ((status != 0)); then
     stage_failures=$((stage_failures + 1))
     case $status in
@@ -19,7 +40,7 @@ stage() {
       *) verdict="FAILED with status $status" ;;
     esac
   fi
-  stage_results+=("$(printf '%5d s  %s: %s' $((SECONDS - began)) "$name" "$verdict")")
+  stage_results+=("$(printf '%5d s  %s: %s' "$seconds" "$name" "$verdict")")
 }
 
 # Reports every stage, and exits with 1 unless there were stages and all passed.

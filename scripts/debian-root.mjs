@@ -1,13 +1,14 @@
 // Builds a Debian root file system in dwcp's cache, once, and prints its path. Needs root.
 //
 //   node scripts/debian-root.mjs 12|13 [PACKAGE...]
-import { execFileSync, spawnSync } from 'node:child_process';
+import { execFileSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { existsSync, mkdirSync, renameSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
+import { cache, locked } from './cache.mjs';
+import { CODENAMES, fetched, sourcesOf } from './debian-packages.mjs';
 import { download } from './download.mjs';
-import { CODENAMES, cache, fetched, locked, sourcesOf } from './qemu.mjs';
 
 /** Returns the directory of a minimal Debian with these packages. Nothing may write to it. */
 export function debianRoot(release, packages = []) {
@@ -24,6 +25,7 @@ function build(suite, packages, root) {
   console.error(`dwcp: installing Debian ${suite} into ${root} (once, a few minutes)`);
   // A root file system has setuid programs that get no updates, so other users must not reach it.
   mkdirSync(join(cache, 'roots'), { recursive: true, mode: 0o700 });
+  const tools = fetched('mmdebstrap', 'mmdebstrap', [], 'Check the access to deb.debian.org.');
   const draft = `${root}.new`;
   // mmdebstrap does not read this machine's apt settings, such as a proxy.
   const settings = execFileSync('apt-config', ['dump', 'Acquire'], { encoding: 'utf8' })
@@ -33,7 +35,12 @@ function build(suite, packages, root) {
     // No mount or process outlives these namespaces, and each try begins with an empty directory.
     ...['--mount', '--pid', '--kill-child', '--mount-proc'],
     ...['sh', '-c', 'umask 022 && rm -rf --one-file-system "$0" && "$@"', draft],
-    ...[mmdebstrap(), '--mode=root', '--variant=minbase', '--dpkgopt=force-unsafe-io'],
+    ...[
+      join(tools, 'usr/bin/mmdebstrap'),
+      '--mode=root',
+      '--variant=minbase',
+      '--dpkgopt=force-unsafe-io',
+    ],
     ...[...settings, 'Acquire::Retries "3";'].map((setting) => `--aptopt=${setting}`),
     ...packages.map((name) => `--include=${name}`),
     ...[suite, draft, ...sourcesOf(suite)],
@@ -43,11 +50,6 @@ function build(suite, packages, root) {
     rmSync(join(draft, path), { force: true });
   }
   renameSync(draft, root);
-}
-
-function mmdebstrap() {
-  if (spawnSync('mmdebstrap', ['--version']).status === 0) return 'mmdebstrap';
-  return join(fetched('mmdebstrap', 'mmdebstrap', [], 'Install mmdebstrap.'), 'usr/bin/mmdebstrap');
 }
 
 if (process.argv[1] === fileURLToPath(import.meta.url)) {

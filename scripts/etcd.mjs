@@ -4,7 +4,7 @@
 import { spawnSync } from 'node:child_process';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { fetched } from './qemu.mjs';
+import { fetched } from './debian-packages.mjs';
 
 const HINT = 'Name an etcd 3.4 in DWCP_ETCD.';
 

@@ -19,8 +19,8 @@ import {
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
+import { cache } from './cache.mjs';
 import { debianRoot } from './debian-root.mjs';
-import { cache } from './qemu.mjs';
 
 const AUTHORITIES = '/etc/ssl/certs/ca-certificates.crt';
 /** Installing ca-certificates would overwrite a copy in the usual place. */

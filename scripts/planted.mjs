@@ -83,7 +83,7 @@ function copyCheckout(copy) {
     cpSync(join(root, name), join(copy, name), {
       recursive: true,
       preserveTimestamps: true,
-      filter: (path) => path !== join(root, 'build/sanitize'),
+      filter: (path) => !/\/build\/(sanitize|lab\/package)$/.test(path),
     });
   }
   const packages = join(root, 'node_modules');

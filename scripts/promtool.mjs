@@ -3,7 +3,7 @@
 //   node scripts/promtool.mjs test rules monitoring/alerts-test.yml
 import { spawnSync } from 'node:child_process';
 import { join } from 'node:path';
-import { fetched } from './qemu.mjs';
+import { fetched } from './debian-packages.mjs';
 
 const onPath = spawnSync('promtool', ['--version'], { stdio: 'ignore' }).status === 0;
 const HINT = 'Put promtool on the PATH.';

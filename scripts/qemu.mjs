@@ -6,32 +6,18 @@
 //   node scripts/qemu.mjs --kernel   a Linux kernel for the Linux guest: JSON {kernel, version, modules}
 //
 // Without KVM a guest runs under TCG, and with QEMU 7.2 (Debian 12) most guests then do not survive a migration,
-// with or without dwcp. So QEMU 10 is unpacked into dwcp's cache: private package lists, `apt-get -d`,
-// `dpkg-deb -x`. Nothing of the system is changed and no root is needed.
+// with or without dwcp. So QEMU 10 is unpacked into dwcp's cache.
 import { spawnSync } from 'node:child_process';
-import {
-  existsSync,
-  mkdirSync,
-  readdirSync,
-  readFileSync,
-  renameSync,
-  rmSync,
-  writeFileSync,
-} from 'node:fs';
-import { homedir } from 'node:os';
+import { existsSync, readdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { download } from './download.mjs';
+import { cache } from './cache.mjs';
+import { CODENAME, fetched } from './debian-packages.mjs';
 
 const MINIMUM_MAJOR = 9;
 const QEMU_HINT = `Install qemu-system-x86_64 ${MINIMUM_MAJOR} or newer, or name it in DWCP_QEMU.`;
-export const CODENAMES = { 12: 'bookworm', 13: 'trixie' };
-export const cache = join(process.env.XDG_CACHE_HOME || join(homedir(), '.cache'), 'dwcp');
-const OS_RELEASE = existsSync('/etc/os-release') ? readFileSync('/etc/os-release', 'utf8') : '';
-const CODENAME = /^VERSION_CODENAME=(\w+)/m.exec(OS_RELEASE)?.[1];
 /** Debian 12 has QEMU 10 and Linux 6.12 in this suite. Debian 13 has them itself. */
 const BACKPORTS = CODENAME === 'bookworm' ? 'bookworm-backports' : null;
-const apt = join(cache, 'apt');
 
 /**
  * Returns `{binary, version, env, args}`. `args` must come first on the command line. Errors
@@ -136,139 +122,6 @@ function described(binary, env, args) {
     throw new Error(`${binary} does not run: ${run.error?.message ?? run.stderr}`);
   }
   return { binary, version, env, args };
-}
-
-/**
- * Downloads a Debian package and the dependencies that this machine lacks, unpacks them into the
- * cache once, and returns that directory. Errors include `hint`.
- */
-export function fetched(name, wanted, needed, hint, suite = null) {
-  try {
-    return madeOnce(name, wanted, needed, suite);
-  } catch (error) {
-    throw new Error(`${error.message}\n${hint}`);
-  }
-}
-
-function madeOnce(name, wanted, needed, suite) {
-  const tree = join(cache, name);
-  if (existsSync(join(tree, 'complete'))) return tree;
-  return locked(() => {
-    if (existsSync(join(tree, 'complete'))) return tree;
-    console.error(`dwcp: fetching ${wanted} into ${cache} (once)`);
-    updateLists(suite);
-    const archives = join(cache, `${name}-archives`);
-    mkdirSync(join(archives, 'partial'), { recursive: true });
-    const release = suite === null ? [] : ['-t', suite];
-    // A kernel's metapackage is empty, and apt would skip the image if this machine has it installed.
-    const images = runApt('apt-cache', [...release, 'depends', wanted]).match(
-      /(?<=: )linux-image-\d\S+/g,
-    );
-    runApt('apt-get', [
-      ...['-o', `Dir::Cache::archives=${archives}/`, '-y', '-d', '--no-install-recommends'],
-      ...[
-        ...release,
-        '--reinstall',
-        'install',
-        wanted,
-        ...(images ?? []),
-        ...needed.filter((item) => item !== wanted),
-      ],
-    ]);
-    const unpacking = `${tree}.${process.pid}`;
-    mkdirSync(unpacking, { recursive: true });
-    for (const file of readdirSync(archives).filter((item) => item.endsWith('.deb'))) {
-      run('dpkg-deb', ['-x', join(archives, file), unpacking]);
-    }
-    writeFileSync(join(unpacking, 'complete'), '');
-    rmSync(tree, { recursive: true, force: true });
-    renameSync(unpacking, tree);
-    rmSync(archives, { recursive: true, force: true });
-    return tree;
-  });
-}
-
-/** The lines of sources.list for a release with its updates, and for further suites. */
-export function sourcesOf(release, others = []) {
-  const line = (archive, suite) =>
-    `deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] http://deb.debian.org/${archive} ${suite} main`;
-  const suites = [...new Set([release, `${release}-updates`, ...others])];
-  return [
-    ...suites.map((suite) => line('debian', suite)),
-    line('debian-security', `${release}-security`),
-  ];
-}
-
-function updateLists(wantedSuite) {
-  if (!Object.values(CODENAMES).includes(CODENAME)) {
-    throw new Error('it is not on this machine, and dwcp can download it only on Debian 12 and 13');
-  }
-  mkdirSync(join(apt, 'lists/partial'), { recursive: true });
-  mkdirSync(join(apt, 'cache'), { recursive: true });
-  const sources = sourcesOf(CODENAME, wantedSuite === null ? [] : [wantedSuite]);
-  writeFileSync(join(apt, 'sources.list'), `${sources.join('\n')}\n`);
-  // Without this option a failed download of a package list is only a warning, and QEMU would later
-  // seem not to exist.
-  runApt('apt-get', ['-o', 'APT::Update::Error-Mode=any', 'update']);
-}
-
-function runApt(program, args) {
-  const settings = {
-    'Dir::Etc::sourcelist': join(apt, 'sources.list'),
-    'Dir::Etc::sourceparts': '-',
-    'Dir::State::lists': join(apt, 'lists'),
-    'Dir::State::extended_states': join(apt, 'extended_states'),
-    'Dir::Cache': join(apt, 'cache'),
-    'Debug::NoLocking': '1',
-    'APT::Sandbox::User': '',
-    'Acquire::Languages': 'none',
-    'Acquire::Retries': '2',
-    'Acquire::http::Timeout': '30',
-  };
-  const options = Object.entries(settings).flatMap(([key, value]) => ['-o', `${key}=${value}`]);
-  return run(program, ['-q', ...options, ...args]);
-}
-
-/**
- * Runs `work` under a lock file shared by this user's processes. The file holds a pid, so that a
- * stale lock is detected.
- */
-export function locked(work, name = 'lock') {
-  mkdirSync(cache, { recursive: true });
-  const lock = join(cache, name);
-  const giveUpAtMs = Date.now() + 1_800_000;
-  for (;;) {
-    try {
-      writeFileSync(lock, `${process.pid}`, { flag: 'wx' });
-      break;
-    } catch (error) {
-      if (error.code !== 'EEXIST') throw error;
-      if (!isHeld(lock)) rmSync(lock, { force: true });
-      else if (Date.now() > giveUpAtMs) throw new Error(`${lock} is held by another process`);
-      else Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 200);
-    }
-  }
-  try {
-    return work();
-  } finally {
-    rmSync(lock, { force: true });
-  }
-}
-
-function isHeld(lock) {
-  try {
-    const holder = Number(readFileSync(lock, 'utf8'));
-    return holder === 0 || existsSync(`/proc/${holder}`);
-  } catch {
-    return false;
-  }
-}
-
-function run(command, args) {
-  const result = download(command, args, { timeout: 600_000 });
-  if (result.status === 0) return result.stdout;
-  const said = `${result.error?.message ?? ''}${result.stderr ?? ''}`.trim().slice(-800);
-  throw new Error(`${command} failed: ${said}`);
 }
 
 function foldersOf(path) {

@@ -6,7 +6,7 @@ import { spawnSync } from 'node:child_process';
 import { existsSync, mkdirSync, renameSync, rmSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { cache, locked } from './qemu.mjs';
+import { cache, locked } from './cache.mjs';
 
 const root = dirname(dirname(fileURLToPath(import.meta.url)));
 /** The exit code when the clone's history lacks the commit. */

@@ -89,8 +89,11 @@ const KVM_LAB_TOOLS = [
   { name: 'ip', package: 'iproute2' },
 ];
 
-/** libvirt itself is installed only on the lab's hosts. */
-const LIBVIRT_TOOLS = [{ name: 'mmdebstrap' }, ...KVM_LAB_TOOLS];
+/** libvirt itself is installed only on the lab's hosts, by mmdebstrap, which needs all of Perl. */
+const LIBVIRT_TOOLS = [{ name: 'perl', present: 'command -v prove' }, ...KVM_LAB_TOOLS];
+
+/** For the tests of the .deb. */
+const LINTIAN = [{ name: 'lintian' }];
 
 const COMPILED = ['src', 'sim', 'bench', 'test', 'examples', 'tsconfig.json', 'proto'];
 const OUTPUTS = ['node_modules', 'build/wire/wire.d.ts', ADDON, 'dist/src'];
@@ -130,6 +133,7 @@ export function setUp({
   tests = false,
   rdma = false,
   libvirt = false,
+  lintian = false,
   kvm = false,
   browser = false,
   clean = false,
@@ -139,7 +143,7 @@ export function setUp({
   ensureTools([
     ...[...BUILD_TOOLS, ...(tests ? TEST_TOOLS : [])],
     ...[...(rdma ? RDMA_TOOLS : []), ...(libvirt ? LIBVIRT_TOOLS : [])],
-    ...(kvm ? KVM_LAB_TOOLS : []),
+    ...[...(kvm ? KVM_LAB_TOOLS : []), ...(lintian ? LINTIAN : [])],
   ]);
   if (browser) ensureTools(BROWSER, { mayInstall: true, mayLack: true });
   // Try only on the first build, or a machine that cannot install the headers would retry at every
@@ -361,6 +365,7 @@ if (process.argv[1] === fileURLToPath(import.meta.url)) {
       rdma,
       libvirt,
       kvm,
+      lintian: has('--lintian'),
       browser: has('--browser'),
       clean: has('--clean'),
     });

@@ -1,13 +1,20 @@
 /** The lab of libvirt hosts does what the other tests rely on. */
 import assert from 'node:assert/strict';
-import { writeFileSync } from 'node:fs';
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { existsSync, writeFileSync } from 'node:fs';
 import { test } from 'node:test';
 import { imageOf, serialOutput } from '../../../bench/libvirt/stock/domains.ts';
 import { withStockLab } from '../../../bench/libvirt/stock/lab.ts';
+import {
+  keepsWriting,
+  readLedger,
+  virtInstall,
+} from '../../../bench/libvirt/stock/virt-install.ts';
 import { until } from '../../util/until.ts';
 
 test('the lab injects its faults, and its guest notices a second copy and a bad disk', async () => {
-  await withStockLab({ hosts: ['a', 'b'] }, async (lab) => {
+  await withStockLab({ hosts: ['a', 'b'], dwcp: 'checkout' }, async (lab) => {
     const [a, b] = [lab.host('a'), lab.host('b')];
     const plan = { name: 'vm1', disk: { on: 'local', workBytes: 16 * 4096 } } as const;
     await lab.launch('a', plan);
@@ -36,4 +43,35 @@ test('the lab injects its faults, and its guest notices a second copy and a bad 
     assert.equal(await b.virsh('domstate', 'vm1'), 'shut off');
     await lab.settled();
   });
+});
+
+test("virt-install's guest counts a clean shutdown, and notices a second copy", async () => {
+  await withStockLab({ hosts: ['a', 'b'], dwcp: 'none' }, async (lab) => {
+    const [a, b] = [lab.host('a'), lab.host('b')];
+    const image = `${lab.shared}/web.qcow2`;
+    await virtInstall(a, 'web', image, { args: ['--autostart'] });
+    await a.shutDown('reboot');
+    assert.equal((await readLedger(b, image)).shutdowns, 1);
+    await a.powerOn();
+    assert.equal((await keepsWriting(a, image)).boots, 2);
+
+    const drive = `file=${image},file.locking=off`;
+    b.spawn('qemu-system-x86_64', '-nodefaults', '-display', 'none', '-drive', drive);
+    await until(async () => (await readLedger(a, image)).mismatches > 0, 'a guest notices');
+    await assert.rejects(keepsWriting(a, image), /two writers/);
+  });
+});
+
+test('a lab whose program is killed leaves no process and no file', async () => {
+  const module = new URL('../../../bench/libvirt/stock/lab.js', import.meta.url);
+  const program = `
+    const { StockLab } = await import('${module}');
+    const [host] = (await new StockLab({ hosts: ['a'], dwcp: 'none' }).start()).hosts;
+    console.log(JSON.stringify([host.file('/etc'), host.file('/srv/shared')]));`;
+  const child = spawn(process.execPath, ['--input-type=module', '-e', program]);
+  const paths: string[] = JSON.parse(String(await once(child.stdout, 'data')));
+  const existed = paths.map(existsSync);
+  child.kill('SIGKILL');
+  assert.deepEqual(existed, [true, true]);
+  await until(() => !paths.some(existsSync), 'the host and its files are gone');
 });

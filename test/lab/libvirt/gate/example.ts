@@ -25,8 +25,7 @@ export async function migratesTwice(lab: StockLab): Promise<void> {
   }
 
   for (const host of lab.hosts) {
-    const packages = ['libvirt-daemon', 'libvirt-daemon-driver-qemu', 'libvirt-daemon-common'];
-    const edited = await host.run('dpkg', '--verify', ...packages);
+    const edited = await host.sh('dpkg --verify $(dpkg -S /etc/libvirt/*.conf | cut -d: -f1)');
     assert.equal(edited, '', `libvirt's files on ${host.name} are as Debian ships them`);
   }
 }
