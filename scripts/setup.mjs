@@ -90,7 +90,11 @@ const KVM_LAB_TOOLS = [
 ];
 
 /** libvirt itself is installed only on the lab's hosts, by mmdebstrap, which needs all of Perl. */
-const LIBVIRT_TOOLS = [{ name: 'perl', present: 'command -v prove' }, ...KVM_LAB_TOOLS];
+const LIBVIRT_TOOLS = [
+  { name: 'perl', present: 'command -v prove' },
+  { name: 'qemu-img', package: 'qemu-utils' },
+  ...KVM_LAB_TOOLS,
+];
 
 /** For the tests of the .deb. */
 const LINTIAN = [{ name: 'lintian' }];

@@ -8,11 +8,11 @@ import { benchDocument, sideResult } from '../harness.ts';
 import { chosen } from '../settings.ts';
 import { atMost, median, pairwise } from '../statistics.ts';
 import { until } from '../until.ts';
+import { type DomainPlan, imageOf, serialFile } from './cluster/domains.ts';
+import type { LabHost } from './cluster/host.ts';
+import { type LabOptions, type LibvirtCluster, withLibvirtCluster } from './cluster/lab.ts';
+import { wanBytes } from './cluster/network.ts';
 import { badBlocks, type ImagePlan, writeImage } from './image.ts';
-import { type DomainPlan, imageOf, serialFile } from './stock/domains.ts';
-import type { StockHost } from './stock/host.ts';
-import { type LabOptions, type StockLab, withStockLab } from './stock/lab.ts';
-import { wanBytes } from './stock/network.ts';
 
 /** `memory` and `runs` belong to the loopback case, `used` and `wanRuns` to the WAN. */
 const FULL = { cases: 'loopback,wan', memory: '1GiB', runs: '6', used: '128MiB', wanRuns: '2' };
@@ -58,7 +58,7 @@ export const libvirtDomainsBench: Bench = {
     const asked = chosen(quick ? QUICK : FULL, settings);
     const results: BenchResult[] = [];
     for (const each of asked.cases.split(',').map((name) => caseOf(name, asked))) {
-      await withStockLab({ ...LAB, ...each.lab }, async (lab) => {
+      await withLibvirtCluster({ ...LAB, ...each.lab }, async (lab) => {
         const turns = await takeTurns(lab, each, (line) => onProgress(`${each.name}: ${line}`));
         const peer = `virsh migrate --live, libvirt ${await lab.host('a').virsh('--version')}`;
         results.push(...compared(each, peer, turns));
@@ -100,10 +100,14 @@ function caseOf(name: string, asked: typeof FULL): Case {
   });
 }
 
-async function takeTurns(lab: StockLab, each: Case, say: (line: string) => void): Promise<Turns> {
+async function takeTurns(
+  lab: LibvirtCluster,
+  each: Case,
+  say: (line: string) => void,
+): Promise<Turns> {
   const turns: Turns = { dwcp: [], virsh: [] };
   let [from, to] = [lab.host('a'), lab.host('b')];
-  const image = (host: StockHost): string => host.file(imageOf(each.domain));
+  const image = (host: LabHost): string => host.file(imageOf(each.domain));
   if (each.image !== null) writeImage(image(from), each.image);
   await lab.launch(from.name, each.domain);
   for (let run = 1; run <= each.runs; run += 1) {
@@ -133,7 +137,7 @@ async function takeTurns(lab: StockLab, each: Case, say: (line: string) => void)
 }
 
 /** The domain is managed only for this migration, because the hook refuses virsh's. */
-async function byDwcp(lab: StockLab, each: Case, from: StockHost, to: StockHost): Promise<Move> {
+async function byDwcp(lab: LibvirtCluster, each: Case, from: LabHost, to: LabHost): Promise<Move> {
   await lab.client(from.name).adoptDomain({ name: VM });
   const move = await timed(lab, from, to, async () => {
     const options = { to: to.name, disks: 'copy' } as const;
@@ -146,25 +150,26 @@ async function byDwcp(lab: StockLab, each: Case, from: StockHost, to: StockHost)
   return move;
 }
 
-async function byVirsh(lab: StockLab, each: Case, from: StockHost, to: StockHost): Promise<Move> {
+async function byVirsh(lab: LibvirtCluster, each: Case, from: LabHost, to: LabHost): Promise<Move> {
   const flags = ['--live', '--persistent', '--undefinesource'];
   if (each.image !== null) {
     const path = imageOf(each.domain);
     writeImage(to.file(path), { ...each.image, usedBytes: 0 });
     flags.push('--copy-storage-all');
   }
-  const uri = await to.exposeDaemon();
   const addresses = ['--migrateuri', `tcp://${to.address}`, '--listen-address', to.address];
-  return await timed(lab, from, to, () => from.virsh('migrate', ...flags, ...addresses, VM, uri));
+  return await timed(lab, from, to, () =>
+    from.virsh('migrate', ...flags, ...addresses, VM, to.uri),
+  );
 }
 
 async function timed(
-  lab: StockLab,
-  from: StockHost,
-  to: StockHost,
+  lab: LibvirtCluster,
+  from: LabHost,
+  to: LabHost,
   migrate: () => Promise<unknown>,
 ): Promise<Move> {
-  const serial = (host: StockHost) => statSync(serialFile(host, VM), { throwIfNoEntry: false });
+  const serial = (host: LabHost) => statSync(serialFile(host, VM), { throwIfNoEntry: false });
   await lab.countsOn(from.name, VM, 25);
   const sizeBefore = serial(to)?.size ?? 0;
   let heardMs = Number.NaN;
@@ -189,11 +194,11 @@ async function timed(
 }
 
 /** A migration may fill the holes of an image, and the next would have to send them as zeros. */
-function digHoles(host: StockHost, each: Case): Promise<unknown> {
+function digHoles(host: LabHost, each: Case): Promise<unknown> {
   return host.run('fallocate', '--dig-holes', imageOf(each.domain));
 }
 
-async function whilePaused<T>(host: StockHost, work: () => Promise<T>): Promise<T> {
+async function whilePaused<T>(host: LabHost, work: () => Promise<T>): Promise<T> {
   await host.virsh('suspend', VM);
   const result = await work();
   await host.virsh('resume', VM);

@@ -1,12 +1,11 @@
 /** A stock host that runs `dwcp relay`, set up as docs/how-to/relay.md describes. */
 import type { ChildProcess } from 'node:child_process';
-import { appendFileSync } from 'node:fs';
 import { createInterface } from 'node:readline';
 import type { RelayCounters } from '../../src/actors/relay/relayed-connection.ts';
 import { type Authority, issueNode } from '../../src/identity/authority.ts';
 import { saveNode } from '../../src/identity/files.ts';
 import { until } from '../until.ts';
-import type { StockHost } from './stock/host.ts';
+import type { LabHost } from './cluster/host.ts';
 
 const RELAY_PORT = 7100;
 const PORTS_PER_HOST = 4;
@@ -20,7 +19,7 @@ export interface RelayLine extends Partial<RelayCounters> {
 }
 
 export class RelayHost {
-  readonly host: StockHost;
+  readonly host: LabHost;
   /** The endpoints of this host's QEMUs, which the peer's relay forwards: two unix sockets, and ports of `loopback`. */
   readonly sockets: { readonly ram: string; readonly nbd: string };
   readonly loopback: string;
@@ -30,7 +29,7 @@ export class RelayHost {
   relayLog: RelayLine[] = [];
   #relay: ChildProcess | null = null;
 
-  constructor(host: StockHost) {
+  constructor(host: LabHost) {
     this.host = host;
     this.sockets = { ram: `${SOCKETS}/${host.name}.ram`, nbd: `${SOCKETS}/${host.name}.nbd` };
     this.loopback = `127.0.1.${host.number}`;
@@ -46,14 +45,12 @@ export class RelayHost {
 
   /** Makes migrations to this host use the relay without any option of virsh. */
   async relayByDefault(): Promise<void> {
-    const settings = [
-      `migration_host = "${this.loopback}"`,
-      `migration_address = "${this.loopback}"`,
-      `migration_port_min = ${this.firstPort}`,
-      `migration_port_max = ${this.lastPort}`,
-    ];
-    appendFileSync(this.host.file('/etc/libvirt/qemu.conf'), `${settings.join('\n')}\n`);
-    await this.host.restartDaemon();
+    await this.host.configureQemu({
+      migration_host: this.loopback,
+      migration_address: this.loopback,
+      migration_port_min: this.firstPort,
+      migration_port_max: this.lastPort,
+    });
   }
 
   /** Resolves once the relay has a link to the peer's relay. */

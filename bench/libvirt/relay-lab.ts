@@ -6,12 +6,12 @@ import assert from 'node:assert/strict';
 import { statSync } from 'node:fs';
 import { createAuthority } from '../../src/identity/authority.ts';
 import type { WanProfile } from '../lab/profiles.ts';
+import { serialFile, serialPath } from './cluster/domains.ts';
+import { LOCAL_IMAGES } from './cluster/host.ts';
+import { type LibvirtCluster, withLibvirtCluster } from './cluster/lab.ts';
+import { wanBytes } from './cluster/network.ts';
 import { badBlocks, type ImagePlan, writeImage } from './image.ts';
 import { RelayHost } from './relay-host.ts';
-import { serialFile, serialPath } from './stock/domains.ts';
-import { LOCAL_IMAGES } from './stock/host.ts';
-import { type StockLab, withStockLab } from './stock/lab.ts';
-import { wanBytes } from './stock/network.ts';
 
 export interface GuestPlan extends ImagePlan {
   /** Random bytes fill 40 % of the memory. */
@@ -59,8 +59,8 @@ export async function withRelayLab<T>(
   guest: GuestPlan,
   work: (lab: RelayLab) => Promise<T>,
 ): Promise<T> {
-  const options = { hosts: ['a', 'b'], dwcp: 'checkout', cluster: false, onDisk: true } as const;
-  return await withStockLab({ ...options, network: link }, async (lab) => {
+  const options = { hosts: ['a', 'b'], dwcp: 'checkout', agents: false, onDisk: true } as const;
+  return await withLibvirtCluster({ ...options, network: link }, async (lab) => {
     const [a, b] = [new RelayHost(lab.host('a')), new RelayHost(lab.host('b'))];
     const authority = await createAuthority();
     for (const each of [a, b]) await each.setUp(authority);
@@ -74,13 +74,13 @@ export async function withRelayLab<T>(
 }
 
 export class RelayLab {
-  readonly stock: StockLab;
+  readonly stock: LibvirtCluster;
   /** The VM's current host and its next host. */
   source: RelayHost;
   destination: RelayHost;
   readonly #guest: GuestPlan;
 
-  constructor(stock: StockLab, guest: GuestPlan, source: RelayHost, destination: RelayHost) {
+  constructor(stock: LibvirtCluster, guest: GuestPlan, source: RelayHost, destination: RelayHost) {
     this.stock = stock;
     this.#guest = guest;
     this.source = source;
@@ -109,7 +109,6 @@ export class RelayLab {
     const { source, destination } = this;
     writeImage(imageOf(destination), { ...this.#guest, usedBytes: 0 });
     destination.host.write(serialPath(VM), '');
-    const uri = await destination.host.exposeDaemon();
     let heardMs = Number.NaN;
     const listening = setInterval(() => {
       const { size, mtimeMs } = statSync(serialOf(destination));
@@ -125,7 +124,7 @@ export class RelayLab {
           ...flags,
           ...argumentsOf(way, destination),
           VM,
-          uri,
+          destination.host.uri,
         )
         .then(
           () => null,

@@ -1,6 +1,6 @@
 /** The hosts of `dwcp demo --guest libvirt`: stock Debian hosts, in namespaces of their own. */
-import { type DomainPlan, serialFile } from '../../../bench/libvirt/stock/domains.ts';
-import { type LabOptions, StockLab } from '../../../bench/libvirt/stock/lab.ts';
+import { type DomainPlan, serialFile } from '../../../bench/libvirt/cluster/domains.ts';
+import { type LabOptions, LibvirtCluster } from '../../../bench/libvirt/cluster/lab.ts';
 import type { DemoCluster } from './cluster.ts';
 import { type DemoOptions, GUEST } from './scenario.ts';
 import { TickWatch } from './tick-watch.ts';
@@ -22,7 +22,7 @@ export async function startLibvirtDemo(
   }: Pick<DemoOptions, 'memoryBytes' | 'dirtyBytesPerSec' | 'disk'>,
   options: Pick<LabOptions, 'settings' | 'signal' | 'network'>,
 ): Promise<LibvirtDemo> {
-  const lab = new StockLab({ ...options, dwcp: 'checkout' });
+  const lab = new LibvirtCluster({ ...options, dwcp: 'checkout' });
   try {
     await lab.start();
   } catch (error) {

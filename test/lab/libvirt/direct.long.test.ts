@@ -1,24 +1,24 @@
 /** The direct path for libvirt's domains, on real libvirt. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { StockHost } from '../../../bench/libvirt/stock/host.ts';
-import { withStockLab } from '../../../bench/libvirt/stock/lab.ts';
+import type { LabHost } from '../../../bench/libvirt/cluster/host.ts';
+import { withLibvirtCluster } from '../../../bench/libvirt/cluster/lab.ts';
 import type { MigrateOptions } from '../../../src/ports/move.ts';
 import { until } from '../../util/until.ts';
 
 const RAM = '/var/lib/libvirt/qemu/ram';
 const VM = 'vm1';
-const qmp = (host: StockHost, command: object): Promise<string> =>
+const qmp = (host: LabHost, command: object): Promise<string> =>
   host.virsh('qemu-monitor-command', VM, JSON.stringify(command));
 
-async function leavesRamOut(host: StockHost): Promise<boolean> {
+async function leavesRamOut(host: LabHost): Promise<boolean> {
   const capabilities = await qmp(host, { execute: 'query-migrate-capabilities' });
   const all: { capability: string; state: boolean }[] = JSON.parse(capabilities).return;
   return all.some(({ capability, state }) => capability === 'x-ignore-shared' && state);
 }
 
 test('a domain gains shared RAM, migrates directly, and never keeps x-ignore-shared', async () => {
-  await withStockLab({}, async (lab) => {
+  await withLibvirtCluster({}, async (lab) => {
     const [a, b] = [lab.host('a'), lab.host('b')];
     const migrate = (from: string, options: MigrateOptions) =>
       lab.client(from).migrate(VM, options, () => {});
@@ -28,8 +28,8 @@ test('a domain gains shared RAM, migrates directly, and never keeps x-ignore-sha
     await lab.launch('a', { name: VM, dirtyBytesPerSec: 20 * 2 ** 20, devices });
     await lab.client('a').adoptDomain({ name: VM });
 
-    await assert.rejects(migrate('a', { to: 'b', hold: true }), /--shared-ram/);
-    const first = await migrate('a', { to: 'b', sharedRam: true });
+    await assert.rejects(migrate('a', { to: 'b', hold: true }), /its RAM is not shared/);
+    const first = await migrate('a', { to: 'b' });
     assert.equal(first.memory, 'stream');
     assert.doesNotMatch(await b.virsh('dumpxml', '--inactive', VM), /memoryBacking/);
 

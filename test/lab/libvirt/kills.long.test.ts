@@ -1,7 +1,7 @@
 /** The faults of `npm run kills:libvirt` that come closest to a second copy or a lost write. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { LOCAL_IMAGES } from '../../../bench/libvirt/stock/host.ts';
+import { LOCAL_IMAGES } from '../../../bench/libvirt/cluster/host.ts';
 import { DOMAINS, withCampaign } from './kills/campaign.ts';
 import type { Fault } from './kills/faults.ts';
 

@@ -4,17 +4,17 @@ import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync, writeFileSync } from 'node:fs';
 import { test } from 'node:test';
-import { imageOf, serialOutput } from '../../../bench/libvirt/stock/domains.ts';
-import { withStockLab } from '../../../bench/libvirt/stock/lab.ts';
+import { imageOf, serialOutput } from '../../../bench/libvirt/cluster/domains.ts';
+import { withLibvirtCluster } from '../../../bench/libvirt/cluster/lab.ts';
 import {
   keepsWriting,
   readLedger,
   virtInstall,
-} from '../../../bench/libvirt/stock/virt-install.ts';
+} from '../../../bench/libvirt/cluster/virt-install.ts';
 import { until } from '../../util/until.ts';
 
 test('the lab injects its faults, and its guest notices a second copy and a bad disk', async () => {
-  await withStockLab({ hosts: ['a', 'b'], dwcp: 'checkout' }, async (lab) => {
+  await withLibvirtCluster({ hosts: ['a', 'b'], dwcp: 'checkout' }, async (lab) => {
     const [a, b] = [lab.host('a'), lab.host('b')];
     const plan = { name: 'vm1', disk: { on: 'local', workBytes: 16 * 4096 } } as const;
     await lab.launch('a', plan);
@@ -46,7 +46,7 @@ test('the lab injects its faults, and its guest notices a second copy and a bad 
 });
 
 test("virt-install's guest counts a clean shutdown, and notices a second copy", async () => {
-  await withStockLab({ hosts: ['a', 'b'], dwcp: 'none' }, async (lab) => {
+  await withLibvirtCluster({ hosts: ['a', 'b'], dwcp: 'none' }, async (lab) => {
     const [a, b] = [lab.host('a'), lab.host('b')];
     const image = `${lab.shared}/web.qcow2`;
     await virtInstall(a, 'web', image, { args: ['--autostart'] });
@@ -63,11 +63,11 @@ test("virt-install's guest counts a clean shutdown, and notices a second copy", 
 });
 
 test('a lab whose program is killed leaves no process and no file', async () => {
-  const module = new URL('../../../bench/libvirt/stock/lab.js', import.meta.url);
+  const module = new URL('../../../bench/libvirt/cluster/lab.js', import.meta.url);
   const program = `
-    const { StockLab } = await import('${module}');
-    const [host] = (await new StockLab({ hosts: ['a'], dwcp: 'none' }).start()).hosts;
-    console.log(JSON.stringify([host.file('/etc'), host.file('/srv/shared')]));`;
+    const { LibvirtCluster } = await import('${module}');
+    const lab = await new LibvirtCluster({ hosts: ['a'], dwcp: 'none' }).start();
+    console.log(JSON.stringify([lab.host('a').file('/etc'), lab.shared]));`;
   const child = spawn(process.execPath, ['--input-type=module', '-e', program]);
   const paths: string[] = JSON.parse(String(await once(child.stdout, 'data')));
   const existed = paths.map(existsSync);

@@ -1,8 +1,8 @@
 /** The RPC client and the keeper, against a real libvirtd. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { SOCKET } from '../../../bench/libvirt/stock/host.ts';
-import { withStockLab } from '../../../bench/libvirt/stock/lab.ts';
+import { SOCKET } from '../../../bench/libvirt/cluster/host.ts';
+import { withLibvirtCluster } from '../../../bench/libvirt/cluster/lab.ts';
 import { libvirtDaemon } from '../../../src/hypervisors/libvirt/real/daemon.ts';
 import {
   type LibvirtConnection,
@@ -18,7 +18,7 @@ const ask = <T>(call: (done: Completion<T>) => void): Promise<T> =>
   );
 
 test('a domain is managed by RPC, and its job lasts as long as the keeper', async () => {
-  await withStockLab({ hosts: ['a'], dwcp: 'none', nfs: true }, async (lab) => {
+  await withLibvirtCluster({ hosts: ['a'], dwcp: 'none', nfs: true }, async (lab) => {
     const host = lab.host('a');
     await lab.define('a', { name: 'vm1', disk: { on: 'shared' } });
     const connect = () => ask<LibvirtConnection>(libvirtDaemon(host.file(SOCKET)).connect);

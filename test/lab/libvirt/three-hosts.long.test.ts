@@ -1,15 +1,15 @@
 /** A cluster takes over the domains of three libvirt hosts, and keeps them through the loss of one. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { FENCING_COMMAND } from '../../../bench/libvirt/stock/fencing.ts';
-import { type StockLab, withStockLab } from '../../../bench/libvirt/stock/lab.ts';
+import { FENCING_COMMAND } from '../../../bench/libvirt/cluster/fencing.ts';
+import { type LibvirtCluster, withLibvirtCluster } from '../../../bench/libvirt/cluster/lab.ts';
 import { until } from '../../util/until.ts';
 
 const ADDRESSES = { full: '10.77.0.100', web: '10.77.0.101' };
 const BOOT = { withinMs: 300_000, everyMs: 500 };
 const disk = { on: 'shared' } as const;
 
-async function hostsShowing(lab: StockLab, domain: string): Promise<string> {
+async function hostsShowing(lab: LibvirtCluster, domain: string): Promise<string> {
   const on = lab.hosts.filter(({ isOn }) => isOn);
   const lists = await Promise.all(on.map((host) => host.virsh('list', '--all', '--name')));
   return on.flatMap(({ name }, at) => (lists[at]?.split('\n').includes(domain) ? name : [])).join();
@@ -17,7 +17,7 @@ async function hostsShowing(lab: StockLab, domain: string): Promise<string> {
 
 test('domains are adopted, evacuated, kept from a second start, and fail over', async () => {
   const settings = { fencing: { command: FENCING_COMMAND, afterMs: 10_000 } };
-  await withStockLab({ settings, nfs: true }, async (lab) => {
+  await withLibvirtCluster({ settings, nfs: true }, async (lab) => {
     const a = lab.host('a');
     const ping = (address: string) => a.run('ping', '-c1', '-W1', address).catch(() => null);
     const linux = { system: 'linux', disk } as const;

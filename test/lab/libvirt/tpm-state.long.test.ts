@@ -5,18 +5,18 @@
 import assert from 'node:assert/strict';
 import { existsSync } from 'node:fs';
 import { test } from 'node:test';
-import type { StockHost } from '../../../bench/libvirt/stock/host.ts';
-import { withStockLab } from '../../../bench/libvirt/stock/lab.ts';
+import type { LabHost } from '../../../bench/libvirt/cluster/host.ts';
+import { withLibvirtCluster } from '../../../bench/libvirt/cluster/lab.ts';
 import { until } from '../../util/until.ts';
 
 test('no migration deletes a TPM state, however it ends', async () => {
-  await withStockLab({ hosts: ['a', 'b'] }, async (lab) => {
+  await withLibvirtCluster({ hosts: ['a', 'b'] }, async (lab) => {
     const [a, b] = [lab.host('a'), lab.host('b')];
     await lab.launch('a', { name: 'vm1', tpm: true });
     await lab.client('a').adoptDomain({ name: 'vm1', sharedDisks: [] });
     const mark = `/var/lib/libvirt/swtpm/${await a.virsh('domuuid', 'vm1')}/tpm2/mark`;
     const deletedBy = new Set<string>();
-    const watching = async (host: StockHost, what: string, work: () => Promise<void>) => {
+    const watching = async (host: LabHost, what: string, work: () => Promise<void>) => {
       await host.run('install', '-D', '/dev/null', mark);
       await work();
       const isGone = async () => (await host.virsh('list', '--all', '--name')) === '';
@@ -36,14 +36,14 @@ test('no migration deletes a TPM state, however it ends', async () => {
       await cancelled;
     });
     await watching(b, 'a refused virsh migrate', async () => {
-      await assert.rejects(a.virsh('migrate', '--live', 'vm1', await b.exposeDaemon()), /dwcp: /);
+      await assert.rejects(a.virsh('migrate', '--live', 'vm1', b.uri), /dwcp: /);
     });
     await watching(a, 'a completed migration', async () => {
       await lab.client('a').migrate('vm1', { to: 'b' }, () => {});
       await lab.countsOn('b', 'vm1');
     });
     await watching(a, 'a refused virsh migrate of a domain that has migrated', async () => {
-      await assert.rejects(b.virsh('migrate', '--live', 'vm1', await a.exposeDaemon()), /dwcp: /);
+      await assert.rejects(b.virsh('migrate', '--live', 'vm1', a.uri), /dwcp: /);
     });
     assert.deepEqual([...deletedBy], []);
 

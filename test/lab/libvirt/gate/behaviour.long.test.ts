@@ -4,9 +4,9 @@ import { chmodSync, mkdirSync } from 'node:fs';
 import { connect, createServer, type Socket } from 'node:net';
 import { after, before } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
-import { buildDomain } from '../../../../bench/libvirt/stock/domains.ts';
-import { SOCKET, type StockHost } from '../../../../bench/libvirt/stock/host.ts';
-import { StockLab } from '../../../../bench/libvirt/stock/lab.ts';
+import { buildDomain } from '../../../../bench/libvirt/cluster/domains.ts';
+import { type LabHost, SOCKET } from '../../../../bench/libvirt/cluster/host.ts';
+import { LibvirtCluster } from '../../../../bench/libvirt/cluster/lab.ts';
 import { libvirtDaemon } from '../../../../src/hypervisors/libvirt/real/daemon.ts';
 import type { Host, Stream } from '../../../libvirt-behaviour/fixture.ts';
 import { libvirtBehaviour } from '../../../libvirt-behaviour/suite.ts';
@@ -14,9 +14,11 @@ import { until } from '../../../util/until.ts';
 
 /** Some tests show that libvirtd does nothing, which no condition can await. */
 const SETTLE_MS = 700;
+/** The type of the last message on QEMU's return path. */
+const LOADED = 1;
 const STREAMS = '/run/streams';
 
-const lab = new StockLab({ hosts: ['a', 'b'], dwcp: 'none' });
+const lab = new LibvirtCluster({ hosts: ['a', 'b'], dwcp: 'none' });
 let streams = 0;
 before(() => lab.start());
 after(() => lab.stop());
@@ -24,13 +26,13 @@ after(() => lab.stop());
 libvirtBehaviour(() => ({
   source: hostOf(lab.host('a')),
   destination: hostOf(lab.host('b')),
-  xml: (name) => buildDomain(lab.host('a'), { name, fillPercent: 1 }),
+  xml: (name) => buildDomain(lab.host('a'), lab.shared, { name, fillPercent: 1 }),
   openStream: () => streamBetween(lab.host('a'), lab.host('b')),
   until: async (holds, complaint) => void (await until(holds, complaint)),
   settle: () => delay(SETTLE_MS),
 }));
 
-function hostOf(host: StockHost): Host {
+function hostOf(host: LabHost): Host {
   const daemon = libvirtDaemon(host.file(SOCKET));
   const keepers: number[] = [];
   return {
@@ -59,7 +61,7 @@ function hostOf(host: StockHost): Host {
   };
 }
 
-async function streamBetween(source: StockHost, destination: StockHost): Promise<Stream> {
+async function streamBetween(source: LabHost, destination: LabHost): Promise<Stream> {
   streams += 1;
   const path = `${STREAMS}/${streams}`;
   for (const host of [source, destination]) {
@@ -73,7 +75,10 @@ async function streamBetween(source: StockHost, destination: StockHost): Promise
     ends.push(near, far);
     for (const end of ends) end.on('error', () => {});
     near.pipe(far);
-    far.on('data', (bytes) => isAnswered && near.write(bytes));
+    far.on('data', (bytes) => {
+      // From QEMU 8.1 on, the source needs an earlier answer to reach the switchover.
+      if (isAnswered || bytes.readUInt16BE(0) !== LOADED) near.write(bytes);
+    });
   });
   await once(server.listen({ path: source.file(path), writableAll: true }), 'listening');
   return {

@@ -1,16 +1,16 @@
 /** What the gate checks on three stock hosts. The tests share one cluster, whose set-up is slow. */
 import { after, before, test } from 'node:test';
-import { StockLab } from '../../../../bench/libvirt/stock/lab.ts';
+import { LibvirtCluster } from '../../../../bench/libvirt/cluster/lab.ts';
 import { migratesTwice } from './example.ts';
 import { followsVirsh } from './lifecycle.ts';
 import { survivesAbortAndPause } from './migrate.ts';
 
-const lab = new StockLab();
+const lab = new LibvirtCluster();
 before(() => lab.start());
 after(() => lab.stop());
 
 /** Runs a test on hosts without domains, and shows their journals if it fails. */
-function testOnLab(name: string, body: (lab: StockLab) => Promise<void>): void {
+function testOnLab(name: string, body: (lab: LibvirtCluster) => Promise<void>): void {
   test(name, async () => {
     await removeDomains();
     await body(lab).catch(async (error: unknown) => {

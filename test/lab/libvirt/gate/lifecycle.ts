@@ -1,8 +1,8 @@
 /** Operators go on using virsh on an adopted domain, and the cluster follows. */
 import assert from 'node:assert/strict';
 import { existsSync } from 'node:fs';
-import { imageOf } from '../../../../bench/libvirt/stock/domains.ts';
-import type { StockLab } from '../../../../bench/libvirt/stock/lab.ts';
+import { imageOf } from '../../../../bench/libvirt/cluster/domains.ts';
+import type { LibvirtCluster } from '../../../../bench/libvirt/cluster/lab.ts';
 import { until } from '../../../util/until.ts';
 
 const SECRET = 'sesame42';
@@ -12,7 +12,7 @@ const PLAN = {
   devices: `<graphics type='vnc' passwd='${SECRET}'/>`,
 } as const;
 
-export async function followsVirsh(lab: StockLab): Promise<void> {
+export async function followsVirsh(lab: LibvirtCluster): Promise<void> {
   const [a, b, c] = [lab.host('a'), lab.host('b'), lab.host('c')];
   const cluster = lab.client('c');
   const ownerIs = (host: string | null) =>
@@ -58,9 +58,8 @@ export async function followsVirsh(lab: StockLab): Promise<void> {
   await until(async () => (await lab.client('a').guests()).length === 1, 'a manages it');
   // A VM is listed before its record is on disk, and autostart needs that record.
   await until(() => existsSync(a.file('/var/lib/dwcp/a/guest/vm1')), 'a has recorded it');
-  await a.powerOff();
-  await a.powerOn();
-  await lab.settled();
+  await lab.powerOff('a');
+  await lab.powerOn('a');
   await until(async () => (await lab.client('a').guests()).length === 1, 'autostart has run');
   await cluster.stopVm('vm1', true);
   assert.equal(await a.virsh('domstate', 'vm1'), 'shut off');
@@ -74,7 +73,7 @@ export async function followsVirsh(lab: StockLab): Promise<void> {
 
   await lab.killAgent('b');
   await b.virsh('snapshot-create-as', 'vm1', 'unseen', '--disk-only', '--no-metadata');
-  await b.powerOff();
+  await lab.powerOff('b');
   await lab.settled(['a', 'c']);
   await until(() => cluster.claim('vm1', {}).catch(() => null), 'c claims the VM');
   await assert.rejects(cluster.startVm('vm1', 'c'), /vm1\.unseen is a snapshot on top of/);

@@ -1,14 +1,14 @@
 /** A libvirt domain migrates on both data paths, and an abort leaves it as it was. */
 import assert from 'node:assert/strict';
 import { inspect } from 'node:util';
-import type { StockLab } from '../../../../bench/libvirt/stock/lab.ts';
+import type { LibvirtCluster } from '../../../../bench/libvirt/cluster/lab.ts';
 import type { MigrateOptions } from '../../../../src/api.ts';
 import { until } from '../../../util/until.ts';
 
 const MIB = 2 ** 20;
 
 export async function survivesAbortAndPause(
-  lab: StockLab,
+  lab: LibvirtCluster,
   name: 'stream' | 'direct',
 ): Promise<void> {
   const migrate = (from: string, vm: string, options: MigrateOptions) =>

@@ -5,10 +5,10 @@
 import assert from 'node:assert/strict';
 import { statSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
-import { type DomainPlan, imageOf } from '../../../../bench/libvirt/stock/domains.ts';
-import { QEMU_UID } from '../../../../bench/libvirt/stock/host.ts';
-import { type StockLab, withStockLab } from '../../../../bench/libvirt/stock/lab.ts';
-import { mountedPath } from '../../../../bench/libvirt/stock/software.ts';
+import { type DomainPlan, imageOf } from '../../../../bench/libvirt/cluster/domains.ts';
+import { QEMU_UID } from '../../../../bench/libvirt/cluster/host.ts';
+import { type LibvirtCluster, withLibvirtCluster } from '../../../../bench/libvirt/cluster/lab.ts';
+import { mountedPath } from '../../../../bench/libvirt/cluster/software.ts';
 import type { MigrationReceipt } from '../../../../src/api.ts';
 import { armFailPoint, isArmed } from '../../../integration/faults/fail-point.ts';
 import { isFrozen } from '../../../integration/faults/processes.ts';
@@ -45,10 +45,10 @@ Restart=no
 `;
 
 export function withCampaign<T>(work: (campaign: Campaign) => Promise<T>): Promise<T> {
-  return withStockLab({ dwcp: 'checkout', cluster: false, nfs: true }, async (lab) => {
+  return withLibvirtCluster({ dwcp: 'checkout', agents: false, nfs: true }, async (lab) => {
     for (const host of lab.hosts)
       host.write('/etc/systemd/system/dwcp.service.d/faulty.conf', FAULTY_SERVICE);
-    await lab.formCluster();
+    await lab.startAgents();
     return await work(new Campaign(lab));
   });
 }
@@ -56,10 +56,10 @@ export function withCampaign<T>(work: (campaign: Campaign) => Promise<T>): Promi
 export type Result = 'moved' | 'stayed' | 'claimed';
 
 export class Campaign {
-  readonly lab: StockLab;
+  readonly lab: LibvirtCluster;
   readonly #homes = new Map<string, string>();
 
-  constructor(lab: StockLab) {
+  constructor(lab: LibvirtCluster) {
     this.lab = lab;
   }
 

@@ -1,6 +1,6 @@
 /** `npm run kills:libvirt -- 1..100`: one migration with one fault per seed, all in the same lab. */
 import assert from 'node:assert/strict';
-import type { DomainPlan } from '../../../../bench/libvirt/stock/domains.ts';
+import type { DomainPlan } from '../../../../bench/libvirt/cluster/domains.ts';
 import { DOMAINS, withCampaign } from './campaign.ts';
 import { describeFault, faultOf } from './faults.ts';
 

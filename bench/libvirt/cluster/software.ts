@@ -15,7 +15,7 @@ export interface Mount {
   readonly mode: 'ro' | 'rw';
 }
 
-export const SOURCES: string = join(checkout, 'bench/libvirt/stock');
+export const SOURCES: string = join(checkout, 'bench/libvirt/cluster');
 
 /** A virtualization server with what its packages recommend. socat lets the lab reach its ports. */
 const PACKAGES = [

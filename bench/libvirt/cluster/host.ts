@@ -1,16 +1,26 @@
 /** A Debian host with systemd, and with libvirt and QEMU as the distribution configures them. */
 import { type ChildProcessWithoutNullStreams, execFile, spawn } from 'node:child_process';
-import { copyFileSync, existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import {
+  appendFileSync,
+  copyFileSync,
+  existsSync,
+  mkdirSync,
+  readFileSync,
+  writeFileSync,
+} from 'node:fs';
 import { dirname, join } from 'node:path';
 import { promisify } from 'node:util';
 import { until } from '../../until.ts';
 import { Container, type ContainerPlan } from './container.ts';
 import { debianPackage, SOURCES } from './software.ts';
+import { DIRECTORY } from './workspace.ts';
 
 /** Each host has its own directory at this path. */
 export const LOCAL_IMAGES = '/var/lib/libvirt/images';
-/** All hosts have the same directory at this path. */
-export const SHARED = '/srv/shared';
+/** All hosts and this process have the same directory at this path. */
+export const SHARED: string = join(DIRECTORY, 'shared');
+/** Likewise, for the lab's own files. */
+export const EXCHANGE: string = join(DIRECTORY, 'exchange');
 export const SOCKET = '/run/libvirt/libvirt-sock';
 /** The user and group `libvirt-qemu`. */
 export const QEMU_UID = 64_055;
@@ -19,10 +29,12 @@ const FIRST_TCP_PORT = 16_508;
 const OVER_SSH = ['bash', '-c', 'exec ssh emulated "$(printf "%q " "$@")"', 'bash'];
 const SLOWLY = { withinMs: 900_000, everyMs: 100 };
 
-export class StockHost {
+export class LabHost {
   readonly name: string;
   readonly number: number;
   readonly address: string;
+  /** How virsh on another host reaches this libvirtd. */
+  readonly uri: string;
   readonly #container: Container;
   #isEmulated = false;
 
@@ -30,6 +42,7 @@ export class StockHost {
     this.name = plan.name;
     this.number = plan.number;
     this.address = plan.network.address(plan.number);
+    this.uri = `qemu+tcp://${this.address}:${FIRST_TCP_PORT + plan.number}/system`;
     this.#container = new Container(plan);
   }
 
@@ -45,8 +58,18 @@ export class StockHost {
     await until(() => succeeds(this.#container.wrap(booted)), `${this.name} boots`, SLOWLY);
     if (!this.#isEmulated) return;
     const script = readFileSync(join(SOURCES, 'emulate.sh'), 'utf8');
-    await execute(this.#container.wrap(['bash', '-c', script, 'emulate.sh', this.address]));
-    await until(() => succeeds(this.wrap(booted)), `${this.name} boots in QEMU`, SLOWLY);
+    await execute(
+      this.#container.wrap([
+        'bash',
+        '-c',
+        script,
+        'emulate.sh',
+        this.address,
+        SHARED,
+        `${EXCHANGE}/${this.name}.raw`,
+      ]),
+    );
+    await until(() => succeeds([...this.prefix, ...booted]), `${this.name} boots in QEMU`, SLOWLY);
   }
 
   /** A power cut, except that no write in this machine's page cache is lost. */
@@ -71,15 +94,14 @@ export class StockHost {
     await this.powerOn();
   }
 
-  /** Wraps a command so that it runs on this host. */
-  wrap(command: readonly string[]): string[] {
-    const inner = this.#isEmulated ? [...OVER_SSH, ...command] : command;
-    return this.#container.wrap(inner);
+  /** Put before a command, to run it on this host. */
+  get prefix(): readonly string[] {
+    return this.#container.wrap(this.#isEmulated ? OVER_SSH : []);
   }
 
   /** Resolves with the trimmed output. Rejects with an error that has `code`, `stdout` and `stderr`. */
   async run(...command: readonly string[]): Promise<string> {
-    return await execute(this.wrap(command)).catch(({ code, stdout, stderr }) => {
+    return await execute([...this.prefix, ...command]).catch(({ code, stdout, stderr }) => {
       const message = `on ${this.name}, "${command.join(' ')}" failed: ${stderr}`;
       throw Object.assign(new Error(message), { code, stdout, stderr });
     });
@@ -90,7 +112,7 @@ export class StockHost {
   }
 
   spawn(...command: readonly string[]): ChildProcessWithoutNullStreams {
-    const [program = '', ...args] = this.wrap(command);
+    const [program = '', ...args] = [...this.prefix, ...command];
     return spawn(program, args, { detached: true });
   }
 
@@ -175,13 +197,13 @@ export class StockHost {
     await this.startDaemon();
   }
 
-  /** Lets virsh on other hosts reach this libvirtd until the next boot, and resolves with the URI. */
-  async exposeDaemon(): Promise<string> {
-    const address = `${this.address}:${FIRST_TCP_PORT + this.number}`;
-    await this.sh(`systemctl is-active lab-libvirt.socket || systemd-run --unit lab-libvirt \
-      --socket-property ListenStream=${address} --socket-property NoDelay=yes \
-      /lib/systemd/systemd-socket-proxyd ${SOCKET}`);
-    return `qemu+tcp://${address}/system`;
+  /** Appends settings to qemu.conf, and restarts libvirtd. */
+  async configureQemu(settings: Readonly<Record<string, unknown>>): Promise<void> {
+    const lines = Object.entries(settings).map(
+      ([key, value]) => `${key} = ${JSON.stringify(value)}\n`,
+    );
+    appendFileSync(this.file('/etc/libvirt/qemu.conf'), lines.join(''));
+    await this.run('systemctl', 'restart', 'libvirtd');
   }
 }
 

@@ -1,10 +1,9 @@
 #!/bin/bash
-# emulate.sh ADDRESS
-# Runs in a host's container, and boots a copy of it in QEMU, which takes over ADDRESS and mounts the shared storage.
+# emulate.sh ADDRESS SHARED DISK
+# Runs in a host's container, and boots a copy of it from DISK in QEMU, which takes over ADDRESS and mounts SHARED.
 # "ssh emulated" then runs a command there. The container ends with QEMU.
 set -eu
-address=$1
-disk=/srv/lab/$HOSTNAME.raw
+address=$1 shared=$2 disk=$3
 printf -v suffix %02x "${address##*.}"
 
 make_disk() {
@@ -19,7 +18,7 @@ make_disk() {
   printf '%s\n' '[Match]' Name=eth0 '[Network]' Bridge=br0 > eth0.network
   printf '%s\n' '[Match]' Name=eth1 '[Network]' Address=10.0.2.15/24 > eth1.network
   systemctl -q enable systemd-networkd
-  echo 'shared /srv/shared virtiofs defaults' > /etc/fstab
+  echo "shared $shared virtiofs defaults" > /etc/fstab
   # This bind mount shows the root file system without what is mounted on it.
   unshare --mount sh -c "mount --bind / /mnt && mkfs.ext4 -q -d /mnt $disk 8G"
   systemctl -q disable systemd-networkd
@@ -35,7 +34,7 @@ link set tap0 master br0 up
 END
 
 rm -f /run/shared.sock
-systemd-run -q /usr/lib/qemu/virtiofsd --socket-path=/run/shared.sock -o source=/srv/shared,cache=none,xattr,modcaps=+sys_admin
+systemd-run -q /usr/lib/qemu/virtiofsd --socket-path=/run/shared.sock -o source="$shared",cache=none,xattr,modcaps=+sys_admin
 timeout 60 sh -c 'until [ -S /run/shared.sock ]; do sleep 0.1; done'
 options=(root=/dev/vda rw console=ttyS0 quiet net.ifnames=0 no_timer_check tsc=reliable mitigations=off
   systemd.default_timeout_start_sec=900)

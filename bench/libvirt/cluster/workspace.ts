@@ -1,10 +1,16 @@
 /** The directories and the cgroup that hold all files and processes of one lab. */
 import { spawn } from 'node:child_process';
+import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import { mkdirSync, mkdtempSync, readFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
 import { basename, join } from 'node:path';
 import { DwcpError } from '../../../src/util/errors.ts';
+
+/**
+ * The hosts see parts of it at the same path, so it is where they may have a storage pool, and not in
+ * /tmp. A process has one lab at a time.
+ */
+export const DIRECTORY: string = `/srv/dwcp-lab-${randomBytes(4).toString('hex')}`;
 
 /** A shell script that kills the processes of the cgroup `$0`, and removes it. */
 export const REMOVE_CGROUP = `
@@ -14,7 +20,6 @@ while [ -d "$0" ]; do
 done`;
 
 export interface Workspace {
-  readonly directory: string;
   /** Deleting the thousands of files of an installation from a disk can take a minute. */
   readonly inMemory: string;
   readonly cgroup: string;
@@ -29,18 +34,17 @@ export function createWorkspace(): Workspace {
       hint: 'Run it as root, outside a container. It leaves the libvirt of this machine alone.',
     });
   }
-  const directory = mkdtempSync(join(tmpdir(), 'dwcp-lab-'));
+  mkdirSync(DIRECTORY, { mode: 0o700 });
   const inMemory = mkdtempSync('/dev/shm/dwcp-lab-');
-  const cgroup = join(hierarchy, basename(directory));
+  const cgroup = join(hierarchy, basename(DIRECTORY));
   const script = `read _ ${REMOVE_CGROUP}; rm -rf --one-file-system "$@"`;
-  const cleaner = spawn('sh', ['-c', script, cgroup, directory, inMemory], {
+  const cleaner = spawn('sh', ['-c', script, cgroup, DIRECTORY, inMemory], {
     stdio: ['pipe', 'ignore', 'ignore'],
     detached: true,
   });
   const ended = once(cleaner, 'exit');
   mkdirSync(cgroup);
   return {
-    directory,
     inMemory,
     cgroup,
     async remove() {

@@ -1,10 +1,7 @@
 /** The lab's power switch. A host asks for a power cut with a file, which goes once it is done. */
 import { existsSync, type FSWatcher, rmSync, watch } from 'node:fs';
 import { join } from 'node:path';
-import type { StockHost } from './host.ts';
-
-/** A directory of the lab that all hosts mount. */
-export const EXCHANGE = '/srv/lab';
+import { EXCHANGE, type LabHost } from './host.ts';
 
 /** For `fencing.command`. */
 export const FENCING_COMMAND: readonly string[] = [
@@ -12,10 +9,10 @@ export const FENCING_COMMAND: readonly string[] = [
   `${EXCHANGE}/fence-@HOST@`,
 ];
 
-export function serveFencing(exchange: string, hosts: readonly StockHost[]): FSWatcher {
-  return watch(exchange, async (event, file) => {
+export function serveFencing(hosts: readonly LabHost[]): FSWatcher {
+  return watch(EXCHANGE, async (event, file) => {
     const host = hosts.find(({ name }) => file === `fence-${name}`);
-    const request = join(exchange, file ?? '');
+    const request = join(EXCHANGE, file ?? '');
     if (event !== 'rename' || host === undefined || !existsSync(request)) return;
     await host.powerOff();
     rmSync(request, { force: true });

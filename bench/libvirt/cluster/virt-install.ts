@@ -2,7 +2,7 @@
 import { randomUUID } from 'node:crypto';
 import { runScript } from '../../../src/cli/demo/linux-guest.ts';
 import { until } from '../../until.ts';
-import { SHARED, type StockHost } from './host.ts';
+import { type LabHost, SHARED } from './host.ts';
 
 /** What the guest has counted on its disk. */
 export interface Ledger {
@@ -23,7 +23,7 @@ export interface InstallOptions {
 
 /** Makes the image and the domain, and resolves once the guest writes. */
 export async function virtInstall(
-  host: StockHost,
+  host: LabHost,
   name: string,
   image: string,
   { args = [], shutdownSec }: InstallOptions = {},
@@ -37,13 +37,13 @@ export async function virtInstall(
 }
 
 /** Makes a bootable qcow2 image of 16 MiB that belongs to root. */
-export async function makeImage(host: StockHost, image: string, shutdownSec = 1): Promise<void> {
+export async function makeImage(host: LabHost, image: string, shutdownSec = 1): Promise<void> {
   const raw = `${SHARED}/.${randomUUID()}`;
-  await runScript('guests/counter.mjs', host.file(raw), 'ledger', `SHUTDOWN_SEC=${shutdownSec}`);
+  await runScript('guests/counter.mjs', raw, 'ledger', `SHUTDOWN_SEC=${shutdownSec}`);
   await host.sh(`truncate -s 16M ${raw}; qemu-img convert -O qcow2 ${raw} '${image}'; rm ${raw}`);
 }
 
-export async function readLedger(host: StockHost, image: string): Promise<Ledger> {
+export async function readLedger(host: LabHost, image: string): Promise<Ledger> {
   const dump = await host.run('qemu-io', '-r', '-U', '-c', 'read -v 512 16', image);
   const bytes = Buffer.from(dump.split(/ +/).slice(1, 17).join(''), 'hex');
   const field = (index: number): number => bytes.readUInt32LE(4 * index);
@@ -51,7 +51,7 @@ export async function readLedger(host: StockHost, image: string): Promise<Ledger
 }
 
 /** Resolves once the guest has checked and rewritten its disk. Rejects if a check ever failed. */
-export async function keepsWriting(host: StockHost, image: string): Promise<Ledger> {
+export async function keepsWriting(host: LabHost, image: string): Promise<Ledger> {
   const { writes } = await readLedger(host, image);
   const look = async (): Promise<Ledger | false> => {
     const ledger = await readLedger(host, image);

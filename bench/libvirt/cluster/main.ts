@@ -2,8 +2,8 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { Command, Option } from 'commander';
-import { EXCHANGE } from './fencing.ts';
-import { type StockLab, withStockLab } from './lab.ts';
+import { EXCHANGE } from './host.ts';
+import { type LibvirtCluster, withLibvirtCluster } from './lab.ts';
 import { makeImage } from './virt-install.ts';
 
 const list = (text: string): string[] => text.split(',');
@@ -12,19 +12,19 @@ const command = new Command('npm run lab:hosts --')
   .option('--hosts <names>', 'separated by commas (default: a,b,c)', list)
   .option('--release <12|13>', 'the release of Debian (default: 13)', Number)
   .addOption(new Option('--dwcp <how>', 'what to install').choices(['package', 'checkout', 'none']))
-  .option('--no-cluster', 'run neither "dwcp init" nor "dwcp join"')
+  .option('--no-agents', 'run neither "dwcp init" nor "dwcp join"')
   .option('--emulated <names>', "the hosts that boot Debian's kernel, with AppArmor", list)
   .option('--nfs', 'libvirt takes the shared storage for NFS')
   .passThroughOptions()
   .parse();
 
 console.error('booting the hosts');
-process.exitCode = await withStockLab(command.opts(), runBeside);
+process.exitCode = await withLibvirtCluster(command.opts(), runBeside);
 
-async function runBeside(lab: StockLab): Promise<number> {
+async function runBeside(lab: LibvirtCluster): Promise<number> {
   const first = lab.host(lab.hosts[0]?.name ?? '');
   await makeImage(first, `${lab.shared}/guest.qcow2`);
-  const cases = lab.hosts.map((host) => `${host.name}) exec ${shellLine(host.wrap([]))} "$@" ;;`);
+  const cases = lab.hosts.map((host) => `${host.name}) exec ${shellLine(host.prefix)} "$@" ;;`);
   const script = `#!/bin/bash
     host=$1; shift; (($#)) || set -- bash -i
     case $host in ${cases.join('\n')} esac
@@ -34,7 +34,7 @@ async function runBeside(lab: StockLab): Promise<number> {
     `Try "on ${first.name} virsh list". ${lab.shared}/guest.qcow2 is a bootable image.`,
   );
   const [program = 'bash', ...args] = command.args;
-  const env = { ...process.env, PATH: `${first.file(EXCHANGE)}:${process.env['PATH']}` };
+  const env = { ...process.env, PATH: `${EXCHANGE}:${process.env['PATH']}` };
   const [status] = await once(spawn(program, args, { stdio: 'inherit', env }), 'exit');
   return status ?? 1;
 }

@@ -10,8 +10,8 @@ import { cleanedUp } from '../../interruption.ts';
 import { until } from '../../until.ts';
 import { type AgentConnection, configureAgent, connectAgent, type Settings } from './agent.ts';
 import { buildDomain, type DomainPlan, serialFile, serialOutput } from './domains.ts';
-import { EXCHANGE, serveFencing } from './fencing.ts';
-import { SHARED, StockHost } from './host.ts';
+import { FENCING_COMMAND, serveFencing } from './fencing.ts';
+import { EXCHANGE, LabHost, SHARED } from './host.ts';
 import { type Network, type NetworkKind, startNetwork } from './network.ts';
 import { linkCheckout, pretendNfs, provision } from './provision.ts';
 import {
@@ -21,7 +21,7 @@ import {
   type Release,
   rootFileSystem,
 } from './software.ts';
-import { createWorkspace } from './workspace.ts';
+import { createWorkspace, DIRECTORY } from './workspace.ts';
 
 export interface LabOptions {
   /** Default: a, b and c. */
@@ -30,10 +30,14 @@ export interface LabOptions {
   readonly release?: Release;
   /** Default: package, the checkout's .deb. `checkout` mounts this copy of dwcp instead. */
   readonly dwcp?: 'package' | 'checkout' | 'none';
-  /** False leaves it to `formCluster`. */
-  readonly cluster?: boolean;
+  /** False leaves it to `startAgents`. */
+  readonly agents?: boolean;
   /** Merged into each agent's configuration. */
   readonly settings?: Settings;
+  /** The same, where they differ between hosts. */
+  readonly settingsOf?: (name: string) => Settings;
+  /** Settings of qemu.conf, for a test of a host that is not stock. */
+  readonly qemuConf?: Settings;
   /** The hosts that boot Debian's kernel in QEMU, and so have AppArmor. They are slow. */
   readonly emulated?: readonly string[];
   /** Whether libvirt takes the shared storage for NFS. */
@@ -48,21 +52,22 @@ export interface LabOptions {
 
 const TICK_BYTES = 'tick 00000000\n'.length;
 
-export async function withStockLab<T>(
+export async function withLibvirtCluster<T>(
   options: LabOptions,
-  work: (lab: StockLab) => Promise<T>,
+  work: (lab: LibvirtCluster) => Promise<T>,
 ): Promise<T> {
-  const lab = new StockLab(options);
+  const lab = new LibvirtCluster(options);
   return await cleanedUp(
     () => lab.stop(),
     async () => work(await lab.start()),
   );
 }
 
-export class StockLab {
+export class LibvirtCluster {
   /** Shared storage, which is a libvirt storage pool on each host. */
   readonly shared: string = SHARED;
-  readonly hosts: StockHost[] = [];
+  readonly fencingCommand: readonly string[] = FENCING_COMMAND;
+  readonly hosts: LabHost[] = [];
   readonly #names: readonly string[];
   readonly #options: LabOptions;
   readonly #agents = new Map<string, AgentConnection>();
@@ -76,7 +81,7 @@ export class StockLab {
   }
 
   async start(): Promise<this> {
-    const { dwcp = 'package', cluster = true, emulated = [] } = this.#options;
+    const { dwcp = 'package', agents = true, qemuConf, emulated = [] } = this.#options;
     const booting = this.#createHosts().then(() => all(this.hosts, (host) => host.powerOn()));
     const deb = dwcp === 'package' ? debianPackage() : null;
     await all([booting, deb], (step) => step);
@@ -85,12 +90,13 @@ export class StockLab {
       await host.virsh(
         `pool-define-as shared dir --target ${SHARED}; pool-autostart shared; pool-start shared`,
       );
+      if (qemuConf !== undefined) await host.configureQemu(qemuConf);
       // libvirt probes QEMU at its first use, for seconds. A real host has done that long ago.
       await host.virsh('domcapabilities');
       if (deb !== null) await host.install(await deb);
       if (emulated.includes(host.name)) await host.emulate();
     });
-    if (cluster && dwcp !== 'none') await this.formCluster();
+    if (agents && dwcp !== 'none') await this.startAgents();
     return this;
   }
 
@@ -101,7 +107,7 @@ export class StockLab {
     return this.#stopping;
   }
 
-  host(name: string): StockHost {
+  host(name: string): LabHost {
     return present(
       this.hosts.find((host) => host.name === name),
       `host ${name}`,
@@ -122,11 +128,11 @@ export class StockLab {
   }
 
   /** Runs `dwcp init` on the first of these hosts and `dwcp join` on the others. */
-  async formCluster(names: readonly string[] = this.#names): Promise<void> {
-    const { network = 'switch', emulated = [], settings } = this.#options;
+  async startAgents(names: readonly string[] = this.#names): Promise<void> {
+    const { network = 'switch', emulated = [], settings, settingsOf } = this.#options;
     const [first = '', ...others] = names;
     // Only on a switch does each host have its ports to itself.
-    const listen = ({ address, number }: StockHost): string[] =>
+    const listen = ({ address, number }: LabHost): string[] =>
       network === 'switch' ? [] : ['--listen', `${address}:${7000 + 10 * number}`];
     // All hosts share a few cores, and a busy leader must not look dead.
     const election = ['--election-ms', emulated.length > 0 ? '10000' : '3000'];
@@ -136,7 +142,11 @@ export class StockLab {
       await this.dwcp(host, 'join', token, ...listen(this.host(host)));
     }
     await this.settled(names);
-    if (settings !== undefined) await this.configure(settings, names);
+    if (settings === undefined && settingsOf === undefined) return;
+    await all(names, (name) =>
+      configureAgent(this.host(name), { ...settings, ...settingsOf?.(name) }),
+    );
+    await this.settled(names);
   }
 
   /** Merges the settings into the configuration of these hosts, and restarts their agents. */
@@ -168,7 +178,9 @@ export class StockLab {
   /** What the agent and libvirtd have last logged on each host that is on, to explain a failure. */
   async journals(): Promise<string> {
     const on = this.hosts.filter(({ isOn }) => isOn);
-    const tails = await all(on, (host) => host.journal('-u', 'dwcp', '-u', 'libvirtd', '-n', '30'));
+    const tails = await all(on, (host) =>
+      host.sh('journalctl -u dwcp -u libvirtd | grep -v /dev/kvm | tail -n 25'),
+    );
     return tails.join('\n\n');
   }
 
@@ -184,6 +196,16 @@ export class StockLab {
     await until(answers, `agent ${name} answers`, { everyMs: 100 });
   }
 
+  powerOff(name: string): Promise<void> {
+    return this.host(name).powerOff();
+  }
+
+  /** Boots the host, and waits until all hosts that are on have settled. */
+  async powerOn(name: string): Promise<void> {
+    await this.host(name).powerOn();
+    await this.settled(this.#names.filter((each) => this.host(each).isOn));
+  }
+
   /** Cuts the link between two hosts, or without `other`, all links of `name`. */
   cut(name: string, other?: string): Promise<void> {
     return this.#setCut(name, other, true);
@@ -196,7 +218,7 @@ export class StockLab {
   /** Defines the domain with virsh, and returns the path of its XML on shared storage. */
   async define(name: string, plan: DomainPlan): Promise<string> {
     const [host, file] = [this.host(name), join(SHARED, `${plan.name}.xml`)];
-    host.write(file, await buildDomain(host, plan));
+    host.write(file, await buildDomain(host, SHARED, plan));
     await host.virsh('define', file);
     return file;
   }
@@ -246,18 +268,14 @@ export class StockLab {
     this.#network = network;
     this.#cleanUps.push(network.stop);
     const base = await rootFileSystem(release, emulated.length > 0);
-    const common = (to: string): Mount => {
-      const from = join(workspace.directory, to);
-      mkdirSync(from, { recursive: true });
-      return { from, to, mode: 'rw' };
-    };
-    const exchange = common(EXCHANGE);
-    const mounts = [common(SHARED), exchange, ...(dwcp === 'checkout' ? CHECKOUT_MOUNTS : [])];
-    const disks = onDisk ? workspace.directory : workspace.inMemory;
+    for (const path of [SHARED, EXCHANGE]) mkdirSync(path);
+    const common = [SHARED, EXCHANGE].map((to): Mount => ({ from: to, to, mode: 'rw' }));
+    const mounts = [...common, ...(dwcp === 'checkout' ? CHECKOUT_MOUNTS : [])];
+    const disks = onDisk ? DIRECTORY : workspace.inMemory;
     for (const [index, name] of this.#names.entries()) {
       const [directory, cgroup] = [join(disks, name), join(workspace.cgroup, name)];
       const plan = { name, number: index + 1, base, directory, cgroup, mounts, network };
-      this.hosts.push(new StockHost(plan));
+      this.hosts.push(new LabHost(plan));
     }
     for (const host of this.hosts) {
       provision(host, this.hosts);
@@ -265,7 +283,7 @@ export class StockLab {
       if (nfs) pretendNfs(host, SHARED);
       this.#cleanUps.push(() => host.powerOff());
     }
-    const fencing = serveFencing(exchange.from, this.hosts);
+    const fencing = serveFencing(this.hosts);
     this.#cleanUps.push(() => fencing.close());
   }
 

@@ -5,7 +5,7 @@ import { pipeline } from 'node:stream';
 import { parse, stringify } from 'yaml';
 import { AdminClient } from '../../../src/agent/admin-client.ts';
 import { DEFAULT_CONFIG_FILE } from '../../../src/cli/config-file.ts';
-import type { StockHost } from './host.ts';
+import type { LabHost } from './host.ts';
 
 export type Settings = Readonly<Record<string, unknown>>;
 
@@ -15,7 +15,7 @@ export interface AgentConnection {
 }
 
 /** The client outlasts restarts and reboots, and works whatever the state of the host's links. */
-export async function connectAgent(host: StockHost): Promise<AgentConnection> {
+export async function connectAgent(host: LabHost): Promise<AgentConnection> {
   const { id, admin, identity: files } = parse(await host.run('cat', DEFAULT_CONFIG_FILE));
   const identity = {
     nodeId: id,
@@ -41,7 +41,7 @@ export async function connectAgent(host: StockHost): Promise<AgentConnection> {
 }
 
 /** Merges the settings into the agent's configuration, and restarts it. */
-export async function configureAgent(host: StockHost, settings: Settings): Promise<void> {
+export async function configureAgent(host: LabHost, settings: Settings): Promise<void> {
   const text = stringify(merged(parse(await host.run('cat', DEFAULT_CONFIG_FILE)), settings));
   await host.run('sh', '-c', `printf %s "$0" > ${DEFAULT_CONFIG_FILE}`, text);
   await host.run('systemctl', 'restart', 'dwcp');

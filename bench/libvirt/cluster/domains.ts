@@ -5,7 +5,7 @@
 import { copyFileSync, existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { runScript } from '../../../src/cli/demo/linux-guest.ts';
-import { LOCAL_IMAGES, SHARED, type StockHost } from './host.ts';
+import { type LabHost, LOCAL_IMAGES, SHARED } from './host.ts';
 
 const MIB = 2 ** 20;
 const PAGE_BYTES = 4096;
@@ -48,20 +48,24 @@ export function imageOf({ name, disk }: DomainPlan): string {
 }
 
 export const serialPath = (name: string): string => `/var/log/libvirt/qemu/${name}.serial`;
-export const serialFile = (host: StockHost, name: string): string => host.file(serialPath(name));
+export const serialFile = (host: LabHost, name: string): string => host.file(serialPath(name));
 
 /** All that the guest has printed on this host. */
-export function serialOutput(host: StockHost, name: string): string {
+export function serialOutput(host: LabHost, name: string): string {
   const file = serialFile(host, name);
   return existsSync(file) ? readFileSync(file, 'latin1') : '';
 }
 
-/** Makes the files that the domain needs on `host` and on shared storage, and returns its XML. */
-export async function buildDomain(host: StockHost, plan: DomainPlan): Promise<string> {
+/** Makes the domain's disk, and its boot files in `shared`, and returns its XML. */
+export async function buildDomain(
+  host: LabHost,
+  shared: string,
+  plan: DomainPlan,
+): Promise<string> {
   const { name, system = 'firmware', sharedRam, address } = plan;
   const isLinux = system === 'linux';
   const { memoryBytes = (isLinux ? (plan.uefi ? 256 : 128) : 16) * MIB } = plan;
-  const boot = await (isLinux ? linux : firmware)(host, plan, memoryBytes);
+  const boot = await (isLinux ? linux : firmware)(shared, plan, memoryBytes);
   const backing = `<memoryBacking><source type='${sharedRam}'/><access mode='shared'/></memoryBacking>`;
   const card = `<interface type='bridge'><source bridge='br0'/><model type='virtio'/><driver name='qemu'/><rom enabled='no'/></interface>`;
   const tpm = `<tpm model='tpm-tis'><backend type='emulator' version='2.0'/></tpm>`;
@@ -82,7 +86,7 @@ export async function buildDomain(host: StockHost, plan: DomainPlan): Promise<st
 `;
 }
 
-async function firmware(host: StockHost, plan: DomainPlan, memoryBytes: number): Promise<string> {
+async function firmware(shared: string, plan: DomainPlan, memoryBytes: number): Promise<string> {
   const { fillPercent = 50, dirtyBytesPerSec = MIB, disk } = plan;
   const pages = Math.floor(Math.min((memoryBytes * fillPercent) / 100, 2000 * MIB) / PAGE_BYTES);
   const symbols = {
@@ -92,20 +96,20 @@ async function firmware(host: StockHost, plan: DomainPlan, memoryBytes: number):
     NO_KVMCLOCK: 1,
     ...(disk === undefined ? {} : { DISK_BLOCKS: (disk.workBytes ?? MIB) / PAGE_BYTES }),
   };
-  const image = join(SHARED, `${plan.name}.rom`);
+  const image = join(shared, `${plan.name}.rom`);
   const definitions = Object.entries(symbols).map(([key, value]) => `${key}=${value}`);
-  await runScript('guests/counter.mjs', host.file(image), 'rewriter', ...definitions);
+  await runScript('guests/counter.mjs', image, 'rewriter', ...definitions);
   return `<loader type='rom'>${image}</loader>`;
 }
 
-async function linux(host: StockHost, plan: DomainPlan): Promise<string> {
+async function linux(shared: string, plan: DomainPlan): Promise<string> {
   const { fillPercent = 20, dirtyBytesPerSec = 256 * 1024, disk, address, uefi } = plan;
   const built = JSON.parse(await runScript('guests/linux.mjs', 'domain'));
   const { kernel, initrd } = built as { readonly kernel: string; readonly initrd: string };
   // These are copies, because libvirt changes their owner.
   const copy = (path: string, ending: string): string => {
-    const target = join(SHARED, `${plan.name}.${ending}`);
-    copyFileSync(path, host.file(target));
+    const target = join(shared, `${plan.name}.${ending}`);
+    copyFileSync(path, target);
     return target;
   };
   const workload = [
@@ -124,7 +128,7 @@ async function linux(host: StockHost, plan: DomainPlan): Promise<string> {
 }
 
 async function disk(
-  host: StockHost,
+  host: LabHost,
   image: string,
   plan: DiskPlan,
   isLinux: boolean,
