@@ -93,6 +93,7 @@ const KVM_LAB_TOOLS = [
 const LIBVIRT_TOOLS = [
   { name: 'perl', present: 'command -v prove' },
   { name: 'qemu-img', package: 'qemu-utils' },
+  { name: 'curl' },
   ...KVM_LAB_TOOLS,
 ];
 

@@ -1,13 +1,13 @@
 /** Migrations between two emulated hosts, whose kernel enforces libvirt's AppArmor profiles. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { withStockLab } from '../../../bench/libvirt/stock/lab.ts';
-import { keepsWriting, virtInstall } from '../../../bench/libvirt/stock/virt-install.ts';
+import { withLibvirtCluster } from '../../../bench/libvirt/cluster/lab.ts';
+import { keepsWriting, virtInstall } from '../../../bench/libvirt/cluster/virt-install.ts';
 
 const IMAGE = '/var/lib/libvirt/images/web.qcow2';
 
 test('domains migrate under AppArmor, and stay confined', async (t) => {
-  await withStockLab({ hosts: ['a', 'b'], emulated: ['a', 'b'] }, async (lab) => {
+  await withLibvirtCluster({ hosts: ['a', 'b'], emulated: ['a', 'b'] }, async (lab) => {
     const a = lab.host('a');
     const data = `${lab.shared}/data.raw`;
     const migrate = async (name: string, from: string, to: string) => {

@@ -1,15 +1,15 @@
 /** What the hook does on stock hosts: for a stopped libvirt, a new host, and the owners of shared images. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { withStockLab } from '../../../bench/libvirt/stock/lab.ts';
-import { keepsWriting, virtInstall } from '../../../bench/libvirt/stock/virt-install.ts';
+import { withLibvirtCluster } from '../../../bench/libvirt/cluster/lab.ts';
+import { keepsWriting, virtInstall } from '../../../bench/libvirt/cluster/virt-install.ts';
 import type { DoctorReport } from '../../../src/cli/doctor/report.ts';
 import { anyError, until } from '../../util/until.ts';
 
 const HOOK = '/etc/libvirt/hooks/qemu.d/dwcp';
 
 test('the hook guards every host that has libvirt', async (t) => {
-  await withStockLab({ cluster: false }, async (lab) => {
+  await withLibvirtCluster({ agents: false }, async (lab) => {
     const [a, b, c] = [lab.host('a'), lab.host('b'), lab.host('c')];
     const [image, data, xml] = [
       `${lab.shared}/db.qcow2`,
@@ -29,7 +29,7 @@ test('the hook guards every host that has libvirt', async (t) => {
     const followDoctor = async (name: string) =>
       c.sh((await finding(name))?.fix ?? assert.fail(`the doctor has no fix for "${name}"`));
 
-    await lab.formCluster(['a', 'b']);
+    await lab.startAgents(['a', 'b']);
     await a.run('truncate', '-s', '1M', data);
     await virtInstall(a, 'db', image, { args: ['--disk', data] });
     await a.sh(`virsh dumpxml --inactive db > ${xml}`);

@@ -1,15 +1,15 @@
 /** Stock hosts boot, reboot and power off under their VMs. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { FENCING_COMMAND } from '../../../bench/libvirt/stock/fencing.ts';
-import { SHARED, type StockHost } from '../../../bench/libvirt/stock/host.ts';
-import { withStockLab } from '../../../bench/libvirt/stock/lab.ts';
+import { FENCING_COMMAND } from '../../../bench/libvirt/cluster/fencing.ts';
+import { type LabHost, SHARED } from '../../../bench/libvirt/cluster/host.ts';
+import { withLibvirtCluster } from '../../../bench/libvirt/cluster/lab.ts';
 import {
   keepsWriting,
   makeImage,
   readLedger,
   virtInstall,
-} from '../../../bench/libvirt/stock/virt-install.ts';
+} from '../../../bench/libvirt/cluster/virt-install.ts';
 import type { DoctorReport } from '../../../src/cli/doctor/report.ts';
 import { until } from '../../util/until.ts';
 
@@ -20,7 +20,7 @@ const qemuArgs = (image: string): string =>
   `-machine q35 -accel tcg -m 64M -nodefaults -display none -drive id=root,file=${image},format=qcow2,if=virtio`;
 
 async function startDefined(
-  host: StockHost,
+  host: LabHost,
   vm: string,
   flags = '',
   image = imageOf(vm),
@@ -32,7 +32,7 @@ async function startDefined(
 }
 
 async function assertLedgers(
-  host: StockHost,
+  host: LabHost,
   expected: Readonly<Record<string, readonly [boots: number, shutdowns: number]>>,
 ): Promise<void> {
   const found: Record<string, readonly number[]> = {};
@@ -43,7 +43,7 @@ async function assertLedgers(
   assert.deepEqual(found, expected);
 }
 
-async function statusShows(host: StockHost, line: RegExp): Promise<void> {
+async function statusShows(host: LabHost, line: RegExp): Promise<void> {
   await until(
     async () => line.test(await host.run('dwcp', 'status')),
     `status has ${line}`,
@@ -51,7 +51,7 @@ async function statusShows(host: StockHost, line: RegExp): Promise<void> {
   );
 }
 
-async function followDoctor(host: StockHost, name: string, complaint: RegExp): Promise<void> {
+async function followDoctor(host: LabHost, name: string, complaint: RegExp): Promise<void> {
   const look = async () => {
     const { findings }: DoctorReport = JSON.parse(await host.sh('dwcp doctor --json || true'));
     return findings.find((finding) => finding.name === name) ?? assert.fail(`no line "${name}"`);
@@ -64,7 +64,7 @@ async function followDoctor(host: StockHost, name: string, complaint: RegExp): P
 
 test('every kind of VM shuts down cleanly before its host, and fencing waits', async () => {
   const settings = { fencing: { command: FENCING_COMMAND, afterMs: 1_000 } };
-  await withStockLab({ settings }, async (lab) => {
+  await withLibvirtCluster({ settings }, async (lab) => {
     const [a, b] = [lab.host('a'), lab.host('b')];
     await startDefined(a, 'defined', '--autostart');
     await virtInstall(a, 'paused', imageOf('paused'));
@@ -102,7 +102,7 @@ test('every kind of VM shuts down cleanly before its host, and fencing waits', a
 });
 
 test('VMs migrate where that was chosen, and shut down without an agent or a quorum', async () => {
-  await withStockLab({ settings: { shutdown: { vms: 'migrate' } } }, async (lab) => {
+  await withLibvirtCluster({ settings: { shutdown: { vms: 'migrate' } } }, async (lab) => {
     const [a, b, c] = [lab.host('a'), lab.host('b'), lab.host('c')];
     await startDefined(a, 'pinned');
     await virtInstall(a, 'web', imageOf('web'));
@@ -127,7 +127,7 @@ test('VMs migrate where that was chosen, and shut down without an agent or a quo
 });
 
 test('no VM starts or arrives below a mount that is down, and the fixes of doctor work', async () => {
-  await withStockLab({ hosts: ['a', 'b'] }, async (lab) => {
+  await withLibvirtCluster({ hosts: ['a', 'b'] }, async (lab) => {
     const [a, b] = [lab.host('a'), lab.host('b')];
     const gate = `${SHARED}/storage-is-up`;
     for (const [host, option] of [
@@ -178,7 +178,7 @@ test('no VM starts or arrives below a mount that is down, and the fixes of docto
 });
 
 test('all hosts of Debian 12 go down at once, amid a migration and a broken configuration', async () => {
-  await withStockLab(
+  await withLibvirtCluster(
     { release: 12, settings: { shutdown: { timeoutMs: 20_000 } } },
     async (lab) => {
       const [a, b, c] = [lab.host('a'), lab.host('b'), lab.host('c')];

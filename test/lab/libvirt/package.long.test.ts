@@ -4,10 +4,10 @@ import { execFileSync, spawnSync } from 'node:child_process';
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { LOCAL_IMAGES, type StockHost } from '../../../bench/libvirt/stock/host.ts';
-import { type StockLab, withStockLab } from '../../../bench/libvirt/stock/lab.ts';
-import { debianPackage } from '../../../bench/libvirt/stock/software.ts';
-import { keepsWriting, virtInstall } from '../../../bench/libvirt/stock/virt-install.ts';
+import { type LabHost, LOCAL_IMAGES } from '../../../bench/libvirt/cluster/host.ts';
+import { type LibvirtCluster, withLibvirtCluster } from '../../../bench/libvirt/cluster/lab.ts';
+import { debianPackage } from '../../../bench/libvirt/cluster/software.ts';
+import { keepsWriting, virtInstall } from '../../../bench/libvirt/cluster/virt-install.ts';
 import { releaseProgram } from '../../compat/release.ts';
 
 const HOOK = '/etc/libvirt/hooks/qemu.d/dwcp';
@@ -24,10 +24,10 @@ test('the package of 5b17db69 is upgraded host by host under running domains', a
   if (typeof program !== 'string') return t.skip(program.whyNot);
   const script = join(program, '../../scripts/package.mjs');
   const old = execFileSync(process.execPath, [script], { encoding: 'utf8' }).trim();
-  await withStockLab({ dwcp: 'none' }, async (lab) => {
+  await withLibvirtCluster({ dwcp: 'none' }, async (lab) => {
     const [a, b, c] = [lab.host('a'), lab.host('b'), lab.host('c')];
     await Promise.all(lab.hosts.map((host) => host.install(old)));
-    await lab.formCluster();
+    await lab.startAgents();
     await Promise.all([adopt(a, 'web', WEB), adopt(c, 'db', DB)]);
     const migrate = async (from: string, to: string): Promise<void> => {
       const said = await lab.dwcp(from, 'migrate', 'web', '--to', to, '--disks', 'auto', '--json');
@@ -51,7 +51,7 @@ test('the package of 5b17db69 is upgraded host by host under running domains', a
 });
 
 test('no removal of the package strands a domain silently', (t) =>
-  withStockLab({}, async (lab) => {
+  withLibvirtCluster({}, async (lab) => {
     const [a, b, c] = [lab.host('a'), lab.host('b'), lab.host('c')];
     await Promise.all([adopt(a, 'web', WEB), adopt(b, 'db', DB)]);
 
@@ -119,13 +119,13 @@ test('no removal of the package strands a domain silently', (t) =>
     );
   }));
 
-async function adopt(host: StockHost, name: string, image: string): Promise<void> {
+async function adopt(host: LabHost, name: string, image: string): Promise<void> {
   await virtInstall(host, name, image, { args: ['--autostart'] });
   await host.run('dwcp', 'vm', 'adopt', '--libvirt', name);
 }
 
 /** Resolves with dpkg's line about the two versions. */
-async function upgrade(lab: StockLab, host: StockHost): Promise<string> {
+async function upgrade(lab: LibvirtCluster, host: LabHost): Promise<string> {
   const untouched = async () => [
     host.pids(/ -name guest=/),
     await host.sh('cat /etc/dwcp/agent.yaml'),
@@ -140,23 +140,23 @@ async function upgrade(lab: StockLab, host: StockHost): Promise<string> {
   return `${host.name}: ${/Unpacking.*/.exec(said)}`;
 }
 
-function agentPid(host: StockHost): Promise<string> {
+function agentPid(host: LabHost): Promise<string> {
   return host.sh('systemctl show --value -p MainPID dwcp');
 }
 
-function apt(host: StockHost, action: string): Promise<string> {
+function apt(host: LabHost, action: string): Promise<string> {
   return host.sh(`apt-get -qq -o Dpkg::Use-Pty=0 ${action} dwcp 2>&1`);
 }
 
-function refusal(host: StockHost): Promise<string> {
+function refusal(host: LabHost): Promise<string> {
   return apt(host, 'purge').then(assert.fail, ({ stdout }) => stdout);
 }
 
 /** Runs the commands in a message, which are its indented lines. */
-async function follow(host: StockHost, advice: string): Promise<void> {
+async function follow(host: LabHost, advice: string): Promise<void> {
   for (const command of new Set(advice.match(/^ {2}\w.*/gm))) await host.sh(command);
 }
 
-function leftovers(host: StockHost): Promise<string> {
+function leftovers(host: LabHost): Promise<string> {
   return host.sh("find /etc /usr/lib /var/lib -path '*dwcp*' ! -type d");
 }

@@ -1,9 +1,9 @@
 /** The packaged agent under the systemd of each supported Debian release. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { LOCAL_IMAGES, type StockHost } from '../../../bench/libvirt/stock/host.ts';
-import { withStockLab } from '../../../bench/libvirt/stock/lab.ts';
-import { virtInstall } from '../../../bench/libvirt/stock/virt-install.ts';
+import { type LabHost, LOCAL_IMAGES } from '../../../bench/libvirt/cluster/host.ts';
+import { withLibvirtCluster } from '../../../bench/libvirt/cluster/lab.ts';
+import { virtInstall } from '../../../bench/libvirt/cluster/virt-install.ts';
 import type { Finding } from '../../../src/cli/doctor/finding.ts';
 import { until } from '../../util/until.ts';
 
@@ -12,7 +12,7 @@ const MISTYPE = `echo 'fencng: {}' >> ${CONFIG}`;
 const RESTORE = 'cp -a /root/dwcp /etc';
 const REINSTALL = 'dpkg -i /root/dwcp.deb 2>&1';
 
-const CHECKS: Readonly<Record<string, (host: StockHost) => Promise<void>>> = {
+const CHECKS: Readonly<Record<string, (host: LabHost) => Promise<void>>> = {
   async 'a permanent fault fails the start once, with its cause as an error'(host) {
     const faults = [
       [MISTYPE, /fencng/],
@@ -91,7 +91,7 @@ const CHECKS: Readonly<Record<string, (host: StockHost) => Promise<void>>> = {
 
 for (const release of [13, 12] as const) {
   test(`the service on Debian ${release}`, (t) =>
-    withStockLab({ hosts: ['a'], release }, async (lab) => {
+    withLibvirtCluster({ hosts: ['a'], release }, async (lab) => {
       await lab.host('a').sh('cp -a /etc/dwcp /root');
       for (const [name, check] of Object.entries(CHECKS)) {
         await t.test(name, () => check(lab.host('a')));
@@ -99,11 +99,11 @@ for (const release of [13, 12] as const) {
     }));
 }
 
-function property(host: StockHost, name: string): Promise<string> {
+function property(host: LabHost, name: string): Promise<string> {
   return host.run('systemctl', 'show', '--value', '-p', name, 'dwcp');
 }
 
-async function logs(host: StockHost, priority: string, pattern: RegExp): Promise<void> {
+async function logs(host: LabHost, priority: string, pattern: RegExp): Promise<void> {
   const seen = () => host.journal('-t', 'dwcp', '-p', priority, '-o', 'cat');
   await until(async () => pattern.test(await seen()), `${pattern} is logged`, {
     seen,
@@ -111,7 +111,7 @@ async function logs(host: StockHost, priority: string, pattern: RegExp): Promise
   });
 }
 
-async function doctor(host: StockHost): Promise<Finding> {
+async function doctor(host: LabHost): Promise<Finding> {
   const { findings } = JSON.parse(await host.sh('dwcp doctor --json || true'));
   return findings.find(({ name }: Finding) => name === 'service');
 }
