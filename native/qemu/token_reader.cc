@@ -33,7 +33,9 @@ void TokenReader::Feed(const uint8_t* bytes, size_t count) {
     }
     const size_t before = held_.size();
     const size_t added = std::min(count, kTokenBytesMax - before);
-    held_.insert(held_.end(), bytes, bytes + added);
+    // Not insert(), in which g++ 14 sees an overflow that cannot happen.
+    held_.resize(before + added);
+    std::copy_n(bytes, added, held_.data() + before);
     const size_t used = Read(held_.data(), held_.size());
     if (used == 0 && !opaque_) {
       if (held_.size() < kTokenBytesMax) return;
