@@ -87,7 +87,9 @@ export class Container {
     return [
       ...inCgroup(join(this.#plan.cgroup, 'init.scope')),
       ...['nsenter', `--target=${this.#pid}`, '--mount', '--uts', '--ipc', '--net', '--pid'],
-      ...['--cgroup', '--root', '--wd', ...AS_HOST_ROOT, ...command],
+      ...['--cgroup', '--root', '--wd', '--no-fork'],
+      // At shutdown systemd stops all processes for a moment. nsenter would stop with its child, for good.
+      ...['sh', '-c', '"$@"; exit', 'sh', ...AS_HOST_ROOT, ...command],
     ];
   }
 

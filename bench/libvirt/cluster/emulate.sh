@@ -38,8 +38,9 @@ systemd-run -q /usr/lib/qemu/virtiofsd --socket-path=/run/shared.sock -o source=
 timeout 60 sh -c 'until [ -S /run/shared.sock ]; do sleep 0.1; done'
 options=(root=/dev/vda rw console=ttyS0 quiet net.ifnames=0 no_timer_check tsc=reliable mitigations=off
   systemd.default_timeout_start_sec=900)
+# One processor, because with two QEMU 10 sometimes aborts in the firmware.
 systemd-run -q -p SuccessAction=exit-force -p FailureAction=exit-force \
-  qemu-system-x86_64 -nodefaults -display none -no-reboot -accel tcg -cpu Westmere -smp 2 \
+  qemu-system-x86_64 -nodefaults -display none -no-reboot -accel tcg -cpu Westmere -smp 1 \
   -machine q35,memory-backend=ram -object memory-backend-memfd,id=ram,size=2G,share=on \
   -kernel /vmlinuz -initrd /initrd.img -append "${options[*]}" -serial file:/var/log/console \
   -drive "file=$disk,format=raw,if=virtio,cache=unsafe" -device virtio-rng-pci \
