@@ -1,4 +1,5 @@
 /** Decodes a configuration file that an editor saved as UTF-8 or UTF-16. */
+import { parseDocument, YAMLMap } from 'yaml';
 import { DwcpError } from '../util/errors.ts';
 
 /** Throws `ERR_DWCP_CONFIG`, naming the line, for bytes that are neither UTF-8 nor UTF-16. */
@@ -42,4 +43,27 @@ export function withoutEmpty(document: Record<string, unknown>): Record<string, 
 
 function isMap(value: unknown): value is Record<string, unknown> {
   return typeof value === 'object' && value !== null && !Array.isArray(value);
+}
+
+/** `dwcp init` writes these sections, and scripts that are older than that append their own. */
+const REPEATABLE = ['log', 'libvirt'];
+
+/** Parses YAML, in which a later section of a repeatable name overrides single keys of the first. */
+export function parseConfigYaml(text: string): unknown {
+  const document = parseDocument(text, {
+    uniqueKeys: (one, other) => `${one}` === `${other}` && !REPEATABLE.includes(`${one}`),
+  });
+  if (document.errors.length > 0) throw document.errors[0];
+  if (document.contents instanceof YAMLMap) mergeRepeated(document.contents);
+  return document.toJS();
+}
+
+function mergeRepeated(map: YAMLMap): void {
+  for (const pair of map.items.splice(0)) {
+    const earlier = map.get(pair.key);
+    if (earlier instanceof YAMLMap && pair.value instanceof YAMLMap) {
+      earlier.items.push(...pair.value.items);
+      mergeRepeated(earlier);
+    } else map.add(pair, true);
+  }
 }

@@ -4,12 +4,11 @@
  */
 import { readFileSync } from 'node:fs';
 import { dirname, resolve } from 'node:path';
-import { parse as parseYaml } from 'yaml';
 import { z } from 'zod';
 import { DwcpError } from '../util/errors.ts';
 import { explainIssue, unwrap } from './config-issue.ts';
 import { type AgentConfig, agentConfigSchema } from './config-schema.ts';
-import { decodeConfigText, withoutEmpty } from './config-text.ts';
+import { decodeConfigText, parseConfigYaml, withoutEmpty } from './config-text.ts';
 
 export type { AgentConfig } from './config-schema.ts';
 
@@ -80,7 +79,7 @@ function readConfigFile(file: string): string {
 
 function readYaml(text: string, source: string): unknown {
   try {
-    return parseYaml(text);
+    return parseConfigYaml(text);
   } catch (cause) {
     const [reason] = (cause as Error).message.split('\n');
     throw new DwcpError('ERR_DWCP_CONFIG', `${source}: not YAML: ${reason}`, {
