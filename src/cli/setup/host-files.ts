@@ -7,13 +7,15 @@ import { networkInterfaces } from 'node:os';
 import { dirname, join, resolve } from 'node:path';
 import { stringify } from 'yaml';
 import { isAnyAddress } from '../../actors/membership/peers.ts';
+import { isInstalled } from '../../hypervisors/libvirt/real/installation.ts';
 import { type IdentityFiles, identityFiles, replaceFile } from '../../identity/files.ts';
-import type { LibvirtSettings } from '../../ports/libvirt/daemon.ts';
+import { DEFAULT_LIBVIRT_SOCKET, type LibvirtSettings } from '../../ports/libvirt/daemon.ts';
 import { directoriesFor, isBelow } from '../../protocols/libvirt/allow/check.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { KEEP_OLD_DIRECTORY } from '../../util/hints.ts';
 import { type Address, address, formatAddress, host } from '../../util/input/address.ts';
 import { accept } from '../../util/input/form.ts';
+import { path } from '../../util/input/name.ts';
 import { configPath } from '../config-file.ts';
 import { thisHost } from '../doctor/host.ts';
 import type { JsonOption } from '../output.ts';
@@ -24,6 +26,7 @@ export interface SetupOptions extends JsonOption {
   readonly config?: string;
   readonly listen?: string;
   readonly dataDir?: string;
+  readonly allow?: readonly string[];
 }
 
 export interface HostFiles extends IdentityFiles {
@@ -31,6 +34,8 @@ export interface HostFiles extends IdentityFiles {
   readonly configFile: string;
   readonly crlFile: string;
   readonly dataDir: string;
+  /** What the operator allows besides the storage pools. */
+  readonly allowedPaths: readonly string[];
 }
 
 const DEFAULT_PORT = 7000;
@@ -40,7 +45,8 @@ export function hostFiles(id: string, options: SetupOptions): HostFiles {
   const directory = dirname(configFile);
   const dataDir = resolve(options.dataDir ?? join('/var/lib/dwcp', id));
   const crlFile = join(directory, 'crl.pem');
-  return { id, configFile, dataDir, ...identityFiles(directory, id), crlFile };
+  const allowedPaths = (options.allow ?? []).map((each) => resolve(accept(path, '--allow', each)));
+  return { id, configFile, dataDir, ...identityFiles(directory, id), crlFile, allowedPaths };
 }
 
 /** Refuses a host that is or was in a cluster, so that nothing of it is overwritten. */
@@ -89,14 +95,16 @@ export function writeHost(files: HostFiles, enrolment: Enrolment): void {
     dataDir,
     group: enrolment.group,
     identity: { certFile, keyFile, caFile, crlFile, renew: true },
-    ...allowedPools(files),
+    ...allowList(files),
     log: { format: 'text' },
   };
   replaceFile(configFile, stringify(config));
 }
 
 /** The section that lets domains arrive on this host's storage pools. Says what it allows. */
-function allowedPools({ configFile, dataDir }: HostFiles): { readonly libvirt?: LibvirtSettings } {
+function allowList({ configFile, dataDir, allowedPaths }: HostFiles): {
+  readonly libvirt?: LibvirtSettings;
+} {
   const pools = storagePools(thisHost(), [dirname(configFile), dataDir]);
   for (const { name, paths, servers, objection } of pools) {
     const pool = `the storage pool "${name}" (${[...paths, ...servers].join(', ')})`;
@@ -106,10 +114,16 @@ function allowedPools({ configFile, dataDir }: HostFiles): { readonly libvirt?: 
         : `left ${pool} out of the allow list: ${objection}`,
     );
   }
+  for (const each of allowedPaths) report(`domains from other hosts may use ${each}`);
   const allowed = pools.filter(({ objection }) => objection === null);
-  const paths = directoriesToAdd(allowed.flatMap((pool) => pool.paths));
+  const paths = directoriesToAdd([...allowed.flatMap((pool) => pool.paths), ...allowedPaths]);
   const servers = [...new Set(allowed.flatMap((pool) => pool.servers))];
-  return paths.length + servers.length === 0 ? {} : { libvirt: { allow: { paths, servers } } };
+  if (paths.length + servers.length > 0) return { libvirt: { allow: { paths, servers } } };
+  if (isInstalled(DEFAULT_LIBVIRT_SOCKET))
+    report(
+      "domains from other hosts may use only libvirt's own directories; see libvirt.allow.paths",
+    );
+  return {};
 }
 
 /** Without libvirt's own directories, which need no entry. */

@@ -52,5 +52,10 @@ function addSetupOptions(command: Command): Command {
       "this host's IP or IP:PORT; the next three ports are used too (default: detected, port 7000)",
     )
     .option('--data-dir <directory>', "the agent's data directory (default: /var/lib/dwcp/NAME)")
+    .option(
+      '--allow <path>',
+      "let domains from other hosts use this directory or device, besides libvirt's storage pools; repeatable",
+      (path, earlier: readonly string[] = []) => [...earlier, path],
+    )
     .option('--config <file>', `the configuration to write (${CONFIG_DEFAULTS})`);
 }
