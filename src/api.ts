@@ -99,6 +99,8 @@ export interface DwcpNode extends AsyncDisposable {
   joinGroup(address: HostPort): Promise<readonly GroupMember[]>;
   /** Warnings for the operator: certificates and revocation lists that expire within 30 days. */
   warnings(): readonly string[];
+  /** What this host lacks for running its VMs: libvirt's hook, or a mount that an autostart waits for. */
+  hostProblems?(): readonly string[];
   /** When this host's certificate, the CA's certificate and the CRL expire. */
   expiries(): readonly Expiry[];
   /** The content cache's counters. Null without a cache. */

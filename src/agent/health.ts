@@ -5,7 +5,7 @@ import type { DwcpNode, GroupMember } from '../api.ts';
 export interface Health {
   /** Without a quorum no VM starts, stops or migrates. Running VMs keep running. */
   readonly hasQuorum: boolean;
-  /** This host has a quorum, takes part in decisions about VMs, and is not shutting down. */
+  /** This host has a quorum, its mounts and its hook, takes part in decisions, and is not shutting down. */
   readonly isReady: boolean;
   /** What is broken now. Each sentence names the next step. */
   readonly problems: readonly string[];
@@ -21,13 +21,15 @@ export function healthOf(node: DwcpNode): Health {
   const members = node.groupMembers();
   const refusal = cluster?.problem ?? null;
   const isShuttingDown = members.some(({ host, record }) => host === node.id && record?.shutdown);
+  const hostProblems = node.hostProblems?.() ?? [];
   const undecided = node.guests().filter(({ state }) => state === 'outcomeUnknown');
   return {
     hasQuorum: leader !== null,
-    isReady: leader !== null && refusal === null && !isShuttingDown,
+    isReady: leader !== null && refusal === null && !isShuttingDown && hostProblems.length === 0,
     problems: [
       ...(leader === null ? [noQuorum(problem)] : []),
       ...(refusal === null ? [] : [refusal]),
+      ...hostProblems,
       ...members.flatMap(problemOf),
       ...undecided.map(
         ({ name }) => `${name} is frozen until its migration is decided; see: dwcp migrations`,

@@ -208,6 +208,14 @@ export class RunningNode implements DwcpNode {
     return [...this.#parts.identity.warnings(), ...waiting];
   }
 
+  hostProblems(): readonly string[] {
+    const unmounted = [...this.#node.view.autostartObstacles.values()].filter(
+      ({ code }) => code === 'ERR_DWCP_NOT_MOUNTED',
+    );
+    const problems = [this.#node.commands.hookProblem() ?? [], unmounted].flat();
+    return problems.map(({ message, hint }) => `${message}. ${hint}`);
+  }
+
   expiries(): readonly Expiry[] {
     return this.#parts.identity.expiries();
   }

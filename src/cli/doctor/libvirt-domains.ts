@@ -1,11 +1,12 @@
 /** Checks what an agent needs in order to manage this host's libvirt domains. */
 
 import { dirname } from 'node:path';
-import { hookFileOf } from '../../hypervisors/libvirt/real/hook.ts';
+import { guardedFileOf, hookFileOf } from '../../hypervisors/libvirt/real/hook.ts';
 import { QUESTIONS, uuidsIn } from '../../hypervisors/libvirt/real/hook-program.ts';
 import { socketsFor } from '../../hypervisors/libvirt/real/installation.ts';
 import { missingRule } from '../../hypervisors/libvirt/real/stream-socket.ts';
 import { shellQuote } from '../../util/input/name.ts';
+import { agentConfigOf } from './agent-config.ts';
 import { probeAllowList } from './allow-list.ts';
 import { type Finding, fine, missing, warning } from './finding.ts';
 import type { DoctorHost, ProgramEnd } from './host.ts';
@@ -69,6 +70,12 @@ function probeVersion(major: number, minor: number): Finding {
 
 function probeHook(host: DoctorHost, file: string): Finding {
   const program = host.readText(file);
+  const dataDir = agentConfigOf(host)?.dataDir;
+  const wanted = dataDir === undefined ? [] : uuidsIn(host.readText(guardedFileOf(dataDir)) ?? '');
+  if (wanted.some((uuid) => !program?.includes(uuid))) {
+    const what = `${file} is missing or outdated, so libvirt can start a second copy of a VM; the agent must be able to write it`;
+    return missing('hook', what, 'systemctl restart dwcp', true);
+  }
   if (program === null) {
     return host.isRoot
       ? fine('hook', 'none yet: the agent installs it when the cluster adopts a domain')

@@ -14,7 +14,7 @@ import { baseMemoryBytes, readLaunch } from '../../protocols/libvirt/launch.ts';
 import { findAll, parseXml, textAt, type XmlElement } from '../../protocols/libvirt/xml.ts';
 import { protocolViolation } from '../../protocols/migration/errors.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
-import { call, runSteps, type Steps } from '../steps.ts';
+import { attempt, call, runSteps, type Steps } from '../steps.ts';
 import { RamArrivals } from './direct/incoming.ts';
 import { type ArrivingDisks, checkDisks, receiveDisks } from './disks/destination.ts';
 import { Domain, referenceOf } from './domain.ts';
@@ -54,6 +54,8 @@ export class LibvirtHypervisor implements Hypervisor {
   adopt(reference: GuestReference, done: Completion<Guest>): void {
     const domain = new Domain(this.#host, reference as DomainReference);
     const exit = domain.exitError();
+    // Writing the note tells the hook of the shared disks, which an older agent has not done.
+    if (exit === null && domain.note.sharedDisks?.length) attempt(() => domain.changeNote({}));
     this.#host.later(() => done(exit === null ? succeeded(new DomainGuest(domain)) : failed(exit)));
   }
 

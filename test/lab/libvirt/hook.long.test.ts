@@ -45,14 +45,17 @@ test('the hook guards every host that has libvirt', async (t) => {
 
     await t.test('a libvirt that was stopped during an adoption starts no copy', async () => {
       await adopt('db');
-      await b.sh('systemctl start libvirtd && virsh destroy web');
+      await b.sh(
+        'systemctl start libvirtd && virsh destroy web || { journalctl -n 40; tail -5 /var/log/libvirt/qemu/web.log; exit 1; } >&2',
+      );
       await assert.rejects(b.virsh('create', xml), /is owned by "a"/);
     });
 
     await t.test('a host is guarded when its join returns', async () => {
       const { tokens } = JSON.parse(await lab.dwcp('a', 'token', 'c', '--json'));
-      const joinAndStart = `dwcp join ${tokens[0].token} && virsh create ${xml}`;
+      const joinAndStart = `dwcp join ${tokens[0].token} --allow /srv/more && virsh create ${xml}`;
       await assert.rejects(c.sh(joinAndStart), /is owned by "a"/);
+      assert.match(await c.run('cat', '/etc/dwcp/agent.yaml'), /- \/srv\/more$/m);
       await lab.settled();
     });
 
@@ -75,6 +78,20 @@ test('the hook guards every host that has libvirt', async (t) => {
       await keepsWriting(a, image);
     });
 
+    await t.test(
+      'a host that cannot write its hook is not ready, and takes no domain',
+      async () => {
+        await c.sh('mount -t tmpfs -o ro none /etc/libvirt/hooks');
+        await until(async () => (await lab.client('c').status()).health?.isReady === false);
+        await assert.rejects(
+          lab.dwcp('a', 'migrate', 'db', '--to', 'c'),
+          /cannot install libvirt's hook/,
+        );
+        await c.sh('umount /etc/libvirt/hooks');
+        await lab.settled();
+      },
+    );
+
     await t.test("virtqemud's socket needs no setting", async () => {
       await c.sh('virsh list && mv /run/libvirt/libvirt-sock /run/libvirt/virtqemud-sock');
       await lab.dwcp('a', 'migrate', 'db', '--to', 'c');
@@ -85,7 +102,7 @@ test('the hook guards every host that has libvirt', async (t) => {
       const faults = {
         socket: 'systemctl stop "libvirtd*"',
         'image ownership': 'echo "dynamic_ownership = 0" >> /etc/libvirt/qemu.conf',
-        hook: 'systemctl stop dwcp',
+        hook: `systemctl stop dwcp && rm ${HOOK}`,
       };
       for (const [name, fault] of Object.entries(faults)) {
         await c.sh(fault);

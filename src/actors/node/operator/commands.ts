@@ -97,6 +97,10 @@ export class NodeCommands {
     return this.#parts.vms.domains.objectionTo(vm);
   }
 
+  hookProblem(): DwcpError | null {
+    return this.#parts.vms.domains.hookProblem;
+  }
+
   domains(): readonly DefinedDomain[] {
     return this.#parts.vms.domains.list();
   }

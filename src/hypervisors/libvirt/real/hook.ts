@@ -18,12 +18,15 @@ import { daemonPids, isInstalled, rootOf } from './installation.ts';
 type Answer = (question: HookQuestion, done: Completion<void>) => void;
 
 const { O_RDWR, O_WRONLY, O_NONBLOCK, S_IXUSR } = fs.constants;
-/** A copy of the hook's list, from which a deleted hook is restored without a quorum. */
-const GUARDED = 'guarded';
 const DAEMON_ANSWERS_WITHIN_MS = 10_000;
 
 export function hookFileOf(socket: string): string {
   return `${rootOf(socket)}/etc/libvirt/hooks/qemu.d/dwcp`;
+}
+
+/** The UUIDs that the hook should have. A deleted hook is restored from them, without a quorum. */
+export function guardedFileOf(dataDir: string): string {
+  return resolve(dataDir, 'hook', 'guarded');
 }
 
 export class RealHook implements DomainHook, HookState {
@@ -32,6 +35,7 @@ export class RealHook implements DomainHook, HookState {
   readonly #daemon: LibvirtDaemon;
   readonly #file: string;
   readonly #pipes: string;
+  readonly #guardedFile: string;
   #answer: Answer | null = null;
   #questions: Socket | null = null;
   #reloading: Promise<void> | null = null;
@@ -41,10 +45,11 @@ export class RealHook implements DomainHook, HookState {
     this.#daemon = daemon;
     this.#file = hookFileOf(socket);
     this.#pipes = resolve(dataDir, 'hook');
+    this.#guardedFile = guardedFileOf(dataDir);
   }
 
   guarded(): readonly string[] {
-    return uuidsIn(textOf(this.#isOurs() ? this.#file : join(this.#pipes, GUARDED)));
+    return uuidsIn(textOf(this.#isOurs() ? this.#file : this.#guardedFile));
   }
 
   guard(uuids: readonly string[], done: Completion<void>): void {
@@ -96,8 +101,8 @@ export class RealHook implements DomainHook, HookState {
     const reloaded = join(this.#pipes, 'reloaded');
     if (before === '') fs.rmSync(reloaded, { force: true });
     if (before !== program) {
+      fs.writeFileSync(this.#guardedFile, uuids.join('\n'));
       this.#write(program);
-      fs.writeFileSync(join(this.#pipes, GUARDED), uuids.join('\n'));
       for (const released of uuidsIn(before).filter((uuid) => !uuids.includes(uuid)))
         fs.rmSync(join(this.#pipes, SHARED_PLACES, released), { force: true });
     }

@@ -83,10 +83,14 @@ export class HostDomains {
     this.#withLibvirt(done, (libvirt) => libvirt.names(done));
   }
 
+  get hookProblem(): DwcpError | null {
+    return this.#parts.ports.domains?.hook.problem ?? null;
+  }
+
   check(vm: string, spec: DomainSpec): DwcpError | null {
     const { self, ports } = this.#parts;
     if (!ports.domains?.isPresent()) return noLibvirt(self);
-    if (ports.domains.hook.problem) return ports.domains.hook.problem;
+    if (this.hookProblem !== null) return this.hookProblem;
     return this.homeOf(vm, spec) === self ? null : ports.domains.check(vm, spec);
   }
 
