@@ -4,7 +4,7 @@
  */
 import type { Logger } from 'pino';
 import type { DwcpNode, GuestStatus } from '../api.ts';
-import { groupOf } from '../hypervisors/control-group.ts';
+import { groupOf, isInGuestScope } from '../hypervisors/control-group.ts';
 import { outlastVms } from '../hypervisors/systemd-scope.ts';
 
 /** Has the unit of each adopted QEMU wait for its guest, if this agent is the host's service. */
@@ -15,7 +15,7 @@ export function orderAdoptedUnits(node: DwcpNode, logger: Pick<Logger, 'warn'>):
     if (isDomain || pids.get(name) === pid) return;
     pids.set(name, pid);
     const unit = unitOf(pid);
-    if (unit === null || unit === 'init.scope' || unit.startsWith('dwcp-guest-')) return;
+    if (unit === null || unit === 'init.scope' || isInGuestScope(pid)) return;
     outlastVms(unit, (refusal) => {
       if (refusal === null) return;
       logger.warn({ vm: name }, `a host shutdown may kill "${name}" with ${unit}: ${refusal}`);

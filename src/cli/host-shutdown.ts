@@ -2,6 +2,8 @@
 
 import { type ChildProcess, execFileSync, spawn, spawnSync } from 'node:child_process';
 import { setTimeout as delay } from 'node:timers/promises';
+import { isInGuestScope } from '../hypervisors/control-group.ts';
+import { allPids, linkOf } from '../hypervisors/qemu/find-process.ts';
 import { pressPowerButtons } from '../hypervisors/qemu/real/power-buttons.ts';
 import { DEFAULT_SHUTDOWN, type ShutdownProgress } from '../ports/shutdown.ts';
 import { DwcpError } from '../util/errors.ts';
@@ -42,7 +44,8 @@ async function followSystemd(options: PrepareOptions): Promise<ShutdownProgress 
   try {
     return await follow(options, isPowerOff).catch((error: unknown) => {
       if (!isSilence(error)) throw error;
-      return followOwnAgent(options);
+      // The agent may have been stopped on purpose, so it is started only where a guest needs it.
+      return hasVmProcess() ? followOwnAgent(options) : { isOver: true, remaining: [], killed: [] };
     });
   } catch (error) {
     report('no agent can be used; pressing the power buttons of the VMs directly');
@@ -50,6 +53,12 @@ async function followSystemd(options: PrepareOptions): Promise<ShutdownProgress 
     await pressPowerButtons(DEFAULT_SHUTDOWN.timeoutMs);
     throw error;
   }
+}
+
+function hasVmProcess(): boolean {
+  return allPids().some(
+    (pid) => isInGuestScope(pid) || /\/qemu-(?:system|kvm)[^/]*$/.test(linkOf(`/proc/${pid}/exe`)),
+  );
 }
 
 /** Frees the data directory, and the QMP sockets, which take one client each. */

@@ -75,6 +75,10 @@ export function groupOf(pid: number | 'self'): string | null {
   return /^0::(.*)$/m.exec(groupsOf(pid) ?? '')?.[1] ?? null;
 }
 
+export function isInGuestScope(pid: number): boolean {
+  return groupsOf(pid)?.includes(':/machine.slice/dwcp-guest-') === true;
+}
+
 function groupsOf(pid: number | 'self'): string | null {
   try {
     return readFileSync(`/proc/${pid}/cgroup`, 'utf8');

@@ -3,7 +3,7 @@
  * configuration. It only presses power buttons, and so resumes and kills nothing.
  */
 import { setTimeout as delay } from 'node:timers/promises';
-import { groupOf } from '../../control-group.ts';
+import { isInGuestScope } from '../../control-group.ts';
 import { allPids, commandLine } from '../find-process.ts';
 import { openQmp } from '../launch.ts';
 
@@ -22,7 +22,7 @@ export async function pressPowerButtons(timeoutMs: number): Promise<void> {
 
 function qmpPaths(): readonly string[] {
   return allPids()
-    .filter((pid) => groupOf(pid)?.startsWith('/machine.slice/dwcp-guest-'))
+    .filter(isInGuestScope)
     .flatMap(commandLine)
     .flatMap((arg) => /^unix:(\/.*\/qmp),server=on,wait=off$/.exec(arg)?.[1] ?? []);
 }
