@@ -130,17 +130,19 @@ test('no VM starts or arrives below a mount that is down, and the fixes of docto
   await withLibvirtCluster({ hosts: ['a', 'b'] }, async (lab) => {
     const [a, b] = [lab.host('a'), lab.host('b')];
     const gate = `${SHARED}/storage-is-up`;
-    for (const [host, option] of [
-      [a, 'nofail'],
-      [b, 'x-systemd.automount'],
-    ] as const) {
-      host.write(
-        '/etc/systemd/system/storage.service',
-        `[Unit]\nStartLimitIntervalSec=0\n[Service]\nType=oneshot\nExecStart=test -e ${gate}\n`,
-      );
-      await host.sh(
-        `mkdir /srv/vms && echo ${SHARED} /srv/vms none bind,_netdev,${option},x-systemd.requires=storage.service >> /etc/fstab && systemctl daemon-reload`,
-      );
+    a.write(
+      '/etc/systemd/system/storage.service',
+      `[Service]\nType=oneshot\nExecStart=test -e ${gate}\n`,
+    );
+    await a.sh(
+      `echo ${SHARED} /srv/vms none bind,_netdev,nofail,x-systemd.requires=storage.service >> /etc/fstab`,
+    );
+    b.write(
+      '/etc/systemd/system/srv-vms.mount',
+      `[Mount]\nWhat=${SHARED}\nWhere=/srv/vms\nOptions=bind\n`,
+    );
+    for (const host of [a, b]) {
+      await host.sh('mkdir /srv/vms && systemctl daemon-reload');
       for (const vm of ['db', 'web']) await makeImage(host, `/srv/vms/${vm}.qcow2`);
     }
     await a.sh(`touch ${gate} && systemctl start /srv/vms && rm ${gate}`);
@@ -149,7 +151,6 @@ test('no VM starts or arrives below a mount that is down, and the fixes of docto
     await a.sh('dwcp vm adopt --libvirt web --shared-disk /srv/vms');
     const refused = { stderr: /\/srv\/vms is not mounted/ };
     await assert.rejects(lab.dwcp('a', 'migrate', 'web', '--to', 'b'), refused);
-    await b.run('systemctl', 'start', 'srv-vms.automount');
     await assert.rejects(lab.dwcp('a', 'migrate', 'db', '--to', 'b'), refused);
 
     await a.shutDown('reboot');
@@ -162,6 +163,7 @@ test('no VM starts or arrives below a mount that is down, and the fixes of docto
     await a.run('touch', gate);
     await followDoctor(a, 'mounts', /\/srv\/vms/);
     await keepsWriting(a, imageOf('db'));
+    await followDoctor(b, 'mounts', /\/srv\/vms/);
     await lab.dwcp('a', 'migrate', 'db', '--to', 'b');
 
     await b.run('systemctl', 'stop', 'dwcp-vms');
