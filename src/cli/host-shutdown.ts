@@ -6,6 +6,7 @@ import { isInGuestScope } from '../hypervisors/control-group.ts';
 import { allPids, linkOf } from '../hypervisors/qemu/find-process.ts';
 import { pressPowerButtons } from '../hypervisors/qemu/real/power-buttons.ts';
 import { DEFAULT_SHUTDOWN, type ShutdownProgress } from '../ports/shutdown.ts';
+import { HOST_FILES } from '../system/host-files.ts';
 import { DwcpError } from '../util/errors.ts';
 import { type ConnectionOptions, withAgent } from './agent-connection.ts';
 import { configFileOf } from './config-file.ts';
@@ -19,7 +20,7 @@ export interface PrepareOptions extends ConnectionOptions {
 }
 
 const LOOK_EVERY_MS = 250;
-const AGENT_READY_WITHIN_MS = 90_000;
+const READY_WITHIN_MS = 90_000;
 
 export async function prepareShutdown(options: PrepareOptions): Promise<void> {
   const progress = await (options.fromSystemd
@@ -40,6 +41,7 @@ export async function prepareShutdown(options: PrepareOptions): Promise<void> {
 async function followSystemd(options: PrepareOptions): Promise<ShutdownProgress | null> {
   const jobs = execFileSync('systemctl', ['list-jobs', '--no-legend'], { encoding: 'utf8' });
   if (!/\sshutdown\.target\s+start\s/.test(jobs)) return null;
+  startLibvirt();
   const isPowerOff = /\s(?:poweroff|halt)\.target\s+start\s/.test(jobs);
   try {
     return await follow(options, isPowerOff).catch((error: unknown) => {
@@ -61,6 +63,19 @@ function hasVmProcess(): boolean {
   );
 }
 
+/** A domain's power button needs libvirt's daemon, which its socket cannot start any more. */
+function startLibvirt(): void {
+  if (!HOST_FILES.names('/run/libvirt/qemu').some((name) => name.endsWith('.xml'))) return;
+  const succeeds = (...args: readonly string[]): boolean =>
+    spawnSync('systemctl', args, { timeout: READY_WITHIN_MS }).status === 0;
+  if (succeeds('is-active', 'libvirtd', 'virtqemud')) return;
+  const daemon = succeeds('is-enabled', 'virtqemud.socket') ? 'virtqemud' : 'libvirtd';
+  const isStarted = succeeds('start', '--job-mode=ignore-dependencies', daemon);
+  report(
+    `${isStarted ? 'started' : 'cannot start'} ${daemon}, which the domains need to shut down`,
+  );
+}
+
 /** Frees the data directory, and the QMP sockets, which take one client each. */
 function killAgent(): void {
   spawnSync('systemctl', ['kill', '--kill-who=main', '--signal=KILL', AGENT_UNIT]);
@@ -74,7 +89,7 @@ async function followOwnAgent(options: PrepareOptions): Promise<ShutdownProgress
   const agent = spawn(node, [program, 'agent', '--config', config], { stdio: ['ignore', 2, 2] });
   // systemd ends it with this unit.
   agent.unref();
-  const untilMs = performance.now() + AGENT_READY_WITHIN_MS;
+  const untilMs = performance.now() + READY_WITHIN_MS;
   for (;;) {
     try {
       // This agent ends before libvirt's own domains do, so fencing must wait as for a reboot.

@@ -42,6 +42,8 @@ Before=libvirt-guests.service
 ExecStartPre=-systemctl start --no-block --job-mode=ignore-dependencies ${VMS_UNIT}
 `,
     'dwcp-guest-.scope.d/dwcp-shutdown.conf': OUTLASTS_VMS,
+    // libvirt orders its domains only while libvirt-guests.service is enabled.
+    'machine-.scope.d/dwcp-shutdown.conf': OUTLASTS_VMS,
     // remote-fs.target does not order mounts with the option nofail or noauto.
     'mount.d/dwcp-shutdown.conf': OUTLASTS_VMS,
   };

@@ -2,9 +2,10 @@
  * Keeps a VM from opening files below a mount point that is not up. The directory underneath may
  * hold outdated images, and whatever is written there disappears once the mount covers it.
  */
+
 import { execFile } from 'node:child_process';
 import { readlink } from 'node:fs/promises';
-import { dirname, join } from 'node:path';
+import { basename, dirname, join, resolve } from 'node:path';
 import type { GuestDescription, Hypervisor } from '../ports/hypervisor.ts';
 import { parseXml, type XmlElement } from '../protocols/libvirt/xml.ts';
 import { HOST_FILES, type HostFiles } from '../system/host-files.ts';
@@ -12,6 +13,8 @@ import { configuredMounts, mountedTypes } from '../system/mount-table.ts';
 import { type Completion, DwcpError } from '../util/errors.ts';
 import { shellQuote } from '../util/input/name.ts';
 import { complete } from '../util/promised.ts';
+import { descriptorLinks } from './qemu/find-process.ts';
+import { UsedMounts } from './used-mounts.ts';
 
 const AUTOMOUNT_WITHIN_MS = 5_000;
 /** The kernel's limit. */
@@ -22,27 +25,35 @@ const POOLS = '/etc/libvirt/storage';
 export async function requireMounts(
   vm: string,
   settings: unknown,
+  used: UsedMounts,
   host: HostFiles = HOST_FILES,
 ): Promise<void> {
-  const down = await downMounts(host);
+  const down = await downMounts(expectedMounts(used, host), host);
   if (down.size === 0) return;
   for (const path of new Set(pathsIn(settings, host))) {
     const point = await follow(
       path,
       async (place) => down.has(place) && !(await comesUp(place, host)),
     );
-    if (down.has(point) && !isUp(mountedTypes(host).get(point))) throw notMounted(vm, path, point);
+    if (down.has(point) && !isUp(mountedTypes(host).get(point)))
+      throw notMounted(vm, path, point, down.get(point) ?? '');
   }
 }
 
-/** The same check for VMs that migrate here. `disksDirectory` receives copied disks by default. */
-export function requiringMounts(hypervisor: Hypervisor, disksDirectory: string): Hypervisor {
+/** Adds that check for VMs that migrate here, and remembers the mounts of every managed VM. */
+export function requiringMounts(hypervisor: Hypervisor, dataDir: string): Hypervisor {
+  const used = new UsedMounts(dataDir);
+  const disksDirectory = resolve(dataDir, 'disks');
   const check = ({ name, launch, disks = [] }: GuestDescription, done: Completion<void>): void =>
-    complete(() => requireMounts(name, [launch, disks.length > 0 && disksDirectory]), done);
+    complete(() => requireMounts(name, [launch, disks.length > 0 && disksDirectory], used), done);
   return {
     kind: hypervisor.kind,
     adopt: (reference, done) => hypervisor.adopt(reference, done),
-    protect: (reference) => hypervisor.protect?.(reference),
+    protect: (reference) => {
+      hypervisor.protect?.(reference);
+      // A full disk must not stop the VM. The next agent or VM tries again.
+      used.remember(descriptorLinks(reference.pid)).catch(() => {});
+    },
     removeOrphans: (keep, done) => hypervisor.removeOrphans(keep, done),
     prepareIncoming: (options, done) =>
       check(options.description, (up) =>
@@ -55,14 +66,50 @@ export function requiringMounts(hypervisor: Hypervisor, disksDirectory: string):
   };
 }
 
-/** The kernel lists a mount point by its real path, which /etc/fstab need not use. */
-async function downMounts(host: HostFiles): Promise<ReadonlySet<string>> {
+/** Each mount point that should be up, with what to do if it is not. */
+type Remedies = ReadonlyMap<string, string>;
+
+function expectedMounts(used: UsedMounts, host: HostFiles): Remedies {
+  const remedies = new Map<string, string>();
+  for (const point of used.list()) {
+    remedies.set(
+      point,
+      `VMs have used that mount before. Mount it on that host or, if the current files are no longer on a mount: rm ${shellQuote(used.fileOf(point))}`,
+    );
+  }
+  for (const file of host.names(POOLS).filter((name) => name.endsWith('.xml'))) {
+    const name = basename(file, '.xml');
+    const { path, isMount } = poolOf(name, host);
+    if (isMount)
+      remedies.set(path, `Start its pool on that host: virsh pool-start ${shellQuote(name)}`);
+  }
+  for (const point of configuredMounts(host)) {
+    remedies.set(
+      point,
+      `Mount it on that host: systemctl start ${shellQuote(point)}. If it is obsolete, remove it from /etc/fstab or delete its mount unit.`,
+    );
+  }
+  return remedies;
+}
+
+function poolOf(name: string, host: HostFiles): { path: string; isMount: boolean } {
+  const xml = host.readText(`${POOLS}/${basename(name)}.xml`) ?? '';
+  const path = /<path>(.*)<\/path>/.exec(xml)?.[1] ?? '';
+  return { path, isMount: /<pool type=['"](?:net)?fs['"]/.test(xml) };
+}
+
+/** The kernel lists a mount point by its real path, which a configuration need not use. */
+async function downMounts(expected: Remedies, host: HostFiles): Promise<Remedies> {
   const types = mountedTypes(host);
-  const isDown = (point: string): boolean => !isUp(types.get(point));
   const isAutomount = async (place: string): Promise<boolean> => types.get(place) === 'autofs';
-  const points = configuredMounts(host).filter(isDown);
-  const real = await Promise.all(points.map((point) => follow(point, isAutomount)));
-  return new Set(real.filter(isDown));
+  const down = new Map<string, string>();
+  for (const [point, remedy] of expected) {
+    if (isUp(types.get(point))) continue;
+    const real = await follow(point, isAutomount);
+    // What is mounted below an automount, as in /net, comes up on its use or not at all.
+    if (!isUp(types.get(real)) && !resolve(point).startsWith(`${real}/`)) down.set(real, remedy);
+  }
+  return down;
 }
 
 function isUp(type: string | undefined): boolean {
@@ -110,20 +157,14 @@ function pathsInXml(
   host: HostFiles,
 ): readonly string[] {
   const { pool } = attributes;
-  const poolXml = pool && !pool.includes('/') ? host.readText(`${POOLS}/${pool}.xml`) : null;
-  const poolPath = /<path>(.*)<\/path>/.exec(poolXml ?? '')?.[1] ?? '';
+  const poolPath = pool === undefined ? '' : poolOf(pool, host).path;
   return [
     ...[...Object.values(attributes), text.trim(), poolPath].filter((each) => each.startsWith('/')),
     ...children.flatMap((child) => pathsInXml(child, host)),
   ];
 }
 
-function notMounted(vm: string, path: string, point: string): DwcpError {
-  return new DwcpError(
-    'ERR_DWCP_NOT_MOUNTED',
-    `"${vm}" needs ${path}, but ${point} is not mounted`,
-    {
-      hint: `Mount it on that host: systemctl start ${shellQuote(point)}. If it is obsolete, remove it from /etc/fstab or delete its mount unit.`,
-    },
-  );
+function notMounted(vm: string, path: string, point: string, hint: string): DwcpError {
+  const what = `"${vm}" needs ${path}, but ${point} is not mounted`;
+  return new DwcpError('ERR_DWCP_NOT_MOUNTED', what, { hint });
 }

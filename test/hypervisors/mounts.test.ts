@@ -4,11 +4,13 @@ import { tmpdir } from 'node:os';
 import { basename, dirname, join } from 'node:path';
 import { after, test } from 'node:test';
 import { requireMounts } from '../../src/hypervisors/mounts.ts';
+import { UsedMounts } from '../../src/hypervisors/used-mounts.ts';
 
 const root = realpathSync(mkdtempSync(join(tmpdir(), 'dwcp-mounts-')));
 after(() => rmSync(root, { recursive: true }));
 symlinkSync('vms', `${root}/link`);
 
+const used = new UsedMounts(`${root}/data`);
 const IMAGE = `${root}/vms/a.qcow2`;
 const FSTAB = {
   '/etc/fstab': `# x ${root} nfs\nnas:/vms\t${root}/vms/ nfs nofail 0 0\n/dev/x none swap`,
@@ -16,7 +18,7 @@ const FSTAB = {
 const REFUSED = { code: 'ERR_DWCP_NOT_MOUNTED', message: /vms is not mounted/ };
 
 function check(settings: unknown, files: Readonly<Record<string, string>>): Promise<void> {
-  return requireMounts('v', settings, {
+  return requireMounts('v', settings, used, {
     readText: (path) => files[path] ?? null,
     names: (at) =>
       Object.keys(files).flatMap((path) => (dirname(path) === at ? basename(path) : [])),
@@ -42,6 +44,10 @@ test('a file below a mount that is down is refused, however the VM names it', as
 test('a mount counts however it is configured', async () => {
   const unit = { '/etc/systemd/system/x.mount': `[Mount]\nWhere=${root}/vms\n` };
   await assert.rejects(check(IMAGE, unit), REFUSED);
+  const pool = {
+    '/etc/libvirt/storage/p.xml': `<pool type='netfs'><path>${root}/vms</path></pool>`,
+  };
+  await assert.rejects(check(IMAGE, pool), { hint: /virsh pool-start p$/ });
   await assert.rejects(check(IMAGE, { '/etc/fstab': `x ${root}/link nfs` }), REFUSED);
   await assert.rejects(
     check(`${root}/my vms/a`, { '/etc/fstab': `x ${root}/my\\040vms nfs` }),
@@ -60,4 +66,13 @@ test('a mount that is up, or that the VM does not need, is no obstacle', async (
   await assert.doesNotReject(check(IMAGE, { ...FSTAB, ...up }));
   await assert.doesNotReject(check(IMAGE, { '/etc/fstab': `x ${root}/link nfs`, ...up }));
   await assert.doesNotReject(check([`${root}/vms2/a.qcow2`, `nfs://nas${IMAGE}`], FSTAB));
+});
+
+test('a mount that no table lists counts once a VM has used it, until it is forgotten', async () => {
+  const table = `x / ext4\nx ${root} ext4\nx ${root}/vms zfs\nx ${root}/idle zfs\nx /dev devtmpfs`;
+  await used.remember([IMAGE, '/dev/null'], { readText: () => table, names: () => [] });
+  assert.deepEqual(used.list(), [`${root}/vms`]);
+  await assert.rejects(check(IMAGE, {}), { ...REFUSED, hint: /rm .*data\/mounts\/%2F/ });
+  rmSync(used.fileOf(`${root}/vms`));
+  await assert.doesNotReject(check(IMAGE, {}));
 });

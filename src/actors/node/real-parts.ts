@@ -2,7 +2,6 @@
  * The production implementations of a node's I/O interfaces: files, TLS, native streams and VMs.
  */
 
-import { resolve } from 'node:path';
 import type { StartNodeOptions } from '../../api.ts';
 import { sharedGroup } from '../../hypervisors/control-group.ts';
 import { capacityBytes } from '../../hypervisors/free-memory.ts';
@@ -48,7 +47,6 @@ export function realParts(options: StartNodeOptions): NodeParts {
   const libvirt = new LibvirtHypervisor(domainHost);
   const runsDomains = (): boolean =>
     hasLibvirt(options.libvirt) && domainHost.hook.problem === null;
-  const disks = resolve(dataDir, 'disks');
   return {
     clock: systemClock(),
     random: systemRandom(),
@@ -57,8 +55,8 @@ export function realParts(options: StartNodeOptions): NodeParts {
     ),
     hypervisors: new Map<GuestKind, Hypervisor>([
       ['memory', memoryHypervisor({ dataDir })],
-      ['qemu', requiringMounts(qemuHypervisor(options), disks)],
-      ['libvirt', requiringMounts(libvirt, disks)],
+      ['qemu', requiringMounts(qemuHypervisor(options), dataDir)],
+      ['libvirt', requiringMounts(libvirt, dataDir)],
     ]),
     makeVmPorts: (accepted) => ({
       ...realVmPorts(accepted),

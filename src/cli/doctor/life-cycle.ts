@@ -1,10 +1,14 @@
 /** Checks that the host's VMs find their storage at boot, and are shut down before the host is. */
+
 import { VMS_UNIT } from '../../hypervisors/systemd-scope.ts';
+import { DEFAULT_SHUTDOWN } from '../../ports/shutdown.ts';
 import { configuredMounts, mountedTypes } from '../../system/mount-table.ts';
 import { shellQuote } from '../../util/input/name.ts';
+import { DEFAULT_CONFIG_FILE } from '../config-file.ts';
 import { type Finding, fine, warning } from './finding.ts';
 import type { DoctorHost } from './host.ts';
 
+const LIBVIRT_GUESTS = '/etc/default/libvirt-guests';
 const START = `systemctl start ${VMS_UNIT}`;
 const INSTALL = `dwcp service --write /etc/systemd/system && systemctl daemon-reload && ${START}`;
 
@@ -22,7 +26,26 @@ function probeShutdown(host: DoctorHost): Finding {
   if (loadState === 'masked') return kills('masked', `systemctl unmask ${VMS_UNIT} && ${START}`);
   if (loadState !== 'loaded') return kills('not installed', INSTALL);
   if (propertyOf(host, VMS_UNIT, 'ActiveState') !== 'active') return kills('stopped', START);
-  return fine(name, 'VMs shut down or migrate first');
+  return probeLibvirtGuests(host, name) ?? fine(name, 'VMs shut down or migrate first');
+}
+
+/** Warns of settings that adopted domains no longer follow, until the agent has its own. */
+function probeLibvirtGuests(host: DoctorHost, name: string): Finding | null {
+  if (/^shutdown:/m.test(host.readText(DEFAULT_CONFIG_FILE) ?? 'shutdown:')) return null;
+  const text = (host.readText(LIBVIRT_GUESTS) ?? '').replace(/["']/g, '');
+  const seconds = Number(/^SHUTDOWN_TIMEOUT=(\d+)/m.exec(text)?.[1] ?? 0);
+  const timeoutMs = Math.min(3_600_000, Math.max(DEFAULT_SHUTDOWN.timeoutMs, seconds * 1000));
+  const ignored = [
+    ...(text.match(/^(?:ON_SHUTDOWN=suspend|ON_BOOT=start)/gm) ?? []),
+    ...(timeoutMs > DEFAULT_SHUTDOWN.timeoutMs ? [`SHUTDOWN_TIMEOUT=${seconds}`] : []),
+  ];
+  if (ignored.length === 0) return null;
+  const vms = ignored.includes('ON_SHUTDOWN=suspend') ? 'migrate' : 'stop';
+  return warning(
+    name,
+    `adopted domains follow dwcp's shutdown settings and autostart, not ${ignored.join(', ')} in ${LIBVIRT_GUESTS}`,
+    `echo 'shutdown: { vms: ${vms}, timeoutMs: ${timeoutMs} }' >> ${DEFAULT_CONFIG_FILE} && systemctl restart dwcp`,
+  );
 }
 
 function probeMounts(host: DoctorHost): Finding {

@@ -166,6 +166,12 @@ test('no VM starts or arrives below a mount that is down, and the fixes of docto
     await followDoctor(b, 'mounts', /\/srv\/vms/);
     await lab.dwcp('a', 'migrate', 'db', '--to', 'b');
 
+    await a.sh(`umount /srv/vms && sed -i '/srv.vms/d' /etc/fstab && systemctl daemon-reload`);
+    await assert.rejects(a.virsh('start', 'web'), refused);
+    await a.run('mount', '--bind', SHARED, '/srv/vms');
+    await a.sh('systemctl stop libvirt-guests virt-guest-shutdown.target && virsh start web');
+    await keepsWriting(a, imageOf('web'));
+
     await b.run('systemctl', 'stop', 'dwcp-vms');
     await followDoctor(b, 'host shutdown', /stopped/);
     await b.run('systemctl', 'mask', '--now', 'dwcp-vms');
@@ -174,8 +180,16 @@ test('no VM starts or arrives below a mount that is down, and the fixes of docto
       'systemctl stop dwcp-vms && cd /lib/systemd/system && rm dwcp-vms.service */dwcp-shutdown.conf && systemctl daemon-reload',
     );
     await followDoctor(b, 'host shutdown', /not installed/);
+    await b.sh('echo SHUTDOWN_TIMEOUT=600 >> /etc/default/libvirt-guests');
+    await followDoctor(b, 'host shutdown', /SHUTDOWN_TIMEOUT=600/);
+
+    // The guests shut down even with a broken configuration, or with all of libvirt stopped.
+    await b.sh('echo "typo: 1" >> /etc/dwcp/agent.yaml');
     await b.shutDown('poweroff');
     await assertLedgers(a, { db: [2, 2] });
+    await a.run('systemctl', 'stop', 'libvirtd*');
+    await Promise.all([a.shutDown('poweroff'), b.powerOn()]);
+    await assertLedgers(b, { web: [2, 2] });
   });
 });
 

@@ -9,6 +9,7 @@ import { requireMounts } from '../../../hypervisors/mounts.ts';
 import { ImageRecords } from '../../../hypervisors/qemu/disks/images/records.ts';
 import { readTemplates, refuseOtherTemplates } from '../../../hypervisors/qemu/disks/templates.ts';
 import { DEFAULT_QEMU, qemuGuest } from '../../../hypervisors/qemu-guest.ts';
+import { UsedMounts } from '../../../hypervisors/used-mounts.ts';
 import type { GuestHandle } from '../../../ports/hypervisor.ts';
 import type { NetworkSettings, QemuBinary } from '../../../ports/qemu/host.ts';
 import type { VmPorts, VmSpec } from '../../../ports/vms.ts';
@@ -28,7 +29,7 @@ export function realVmPorts(options: StartNodeOptions): VmPorts {
       return checked.ok ? null : checked.error;
     },
     checkMounts: (vm, spec, templates, done) =>
-      complete(() => requireMounts(vm, [spec, templates]), done),
+      complete(() => requireMounts(vm, [spec, templates], new UsedMounts(dataDir)), done),
     open: (vm, spec, done, templates = []) =>
       complete(async () => {
         if (spec.kind === 'qemu') await refuseOtherTemplates(vm, spec.args, templates);
