@@ -26,6 +26,7 @@ const MAINTAINER = 'The dwcp authors <maintainers@dwcp.example>';
 const HOME = '/usr/lib/dwcp';
 const DOCS = '/usr/share/doc/dwcp';
 const PROGRAMS = 'native/build/Release';
+const NODE_SHEBANG = /^#!.*node(?=\n)/;
 /** What no host needs: source maps, types, the addon's sources, and builds for another C library. */
 const UNNEEDED = /\.map$|\.d\.[cm]?ts$|^native$|-musl$/;
 /** What dependencies ship for their own development. */
@@ -88,22 +89,27 @@ function copyProgram() {
     });
   }
   write(`${HOME}/package.json`, `${JSON.stringify({ ...manifest, version }, null, 2)}\n`);
-  copyNode(join(stage, RUNTIME));
+  try {
+    copyNode(join(stage, RUNTIME));
+  } catch (error) {
+    fail(error.message);
+  }
   symlinkSync(relative(HOME, `${RUNTIME}/bin/node`), join(stage, files.node));
 }
 
-/** Strips and checks the ELF files, gives scripts the bundled Node, and leaves only programs executable. */
+/** Strips and checks the ELF files, and leaves only programs executable. */
 function finishProgram() {
   const binaries = [];
   for (const path of output('find', join(stage, HOME), '-type', 'f').split('\n')) {
     const content = readFileSync(path);
     const start = content.toString('latin1', 0, 4);
     const isBinary = start === '\x7fELF';
+    // A host has no "node" on its path.
+    const isNodeScript = start.startsWith('#!') && NODE_SHEBANG.test(String(content));
     const isProgram = isBinary ? !/\.node$|\.so\.\d+$/.test(path) : start.startsWith('#!');
-    chmodSync(path, isProgram ? 0o755 : 0o644);
+    chmodSync(path, isProgram && !isNodeScript ? 0o755 : 0o644);
     if (isBinary) binaries.push(path);
-    else if (isProgram)
-      writeFileSync(path, String(content).replace(/^#!.*node\n/, `#!${RUNTIME}/bin/node\n`));
+    if (isNodeScript) writeFileSync(path, String(content).replace(NODE_SHEBANG, ''));
   }
   output('strip', '--strip-unneeded', ...binaries.filter((path) => !path.includes(RUNTIME)));
   const unmet = unmetNeeds(binaries);

@@ -25,12 +25,14 @@ const cache = join(process.env.XDG_CACHE_HOME || join(homedir(), '.cache'), 'dwc
 const cached = join(cache, `node-${pin.version}-${sha256(pinText).slice(0, 8)}`);
 
 export function copyNode(target) {
+  if (process.env.DWCP_BUNDLE_THIS_NODE === '1') {
+    return copyInstallation(dirname(dirname(realpathSync(process.execPath))), target);
+  }
   if (!existsSync(cached) && process.arch === 'x64') fillCache();
   if (existsSync(cached)) return cpSync(cached, target, { recursive: true });
-  console.error(
-    `dwcp package: WARNING: cannot get Node ${pin.version}, so the package gets this machine's ${process.version}. Check that it is still supported.`,
+  throw new Error(
+    `cannot download Node ${pin.version} for ${process.arch}. To bundle this machine's ${process.version} instead, set DWCP_BUNDLE_THIS_NODE=1.`,
   );
-  copyInstallation(dirname(dirname(realpathSync(process.execPath))), target);
 }
 
 function fillCache() {

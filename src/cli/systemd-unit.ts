@@ -6,10 +6,12 @@ import { mountScript, RAM_UNIT, ramUnits } from './ram-unit.ts';
 import { shutdownUnits } from './shutdown-units.ts';
 
 export interface ServiceFiles {
-  /** All three paths are absolute. */
+  /** All paths are absolute. */
   readonly node: string;
   readonly program: string;
   readonly config: string;
+  /** The agent waits for its mount. By default, the parent of the usual data directories. */
+  readonly dataDir?: string;
 }
 
 /** The files of the dwcp that is running now. */
@@ -48,6 +50,7 @@ export function systemdUnit(files: ServiceFiles): string {
 Description=dwcp host agent
 Wants=network-online.target ${RAM_UNIT}
 After=network-online.target remote-fs.target
+RequiresMountsFor=${arg(files.dataDir ?? '/var/lib/dwcp')}
 StartLimitIntervalSec=0
 
 [Service]

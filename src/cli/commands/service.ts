@@ -6,7 +6,7 @@ import { loadConfig } from '../agent-connection.ts';
 import { CONFIG_DEFAULTS, configFileOf } from '../config-file.ts';
 import { writeText } from '../files.ts';
 import { addCommand, type JsonOption, printResult } from '../output.ts';
-import { serviceFiles, systemdFiles, systemdUnit } from '../systemd-unit.ts';
+import { type ServiceFiles, serviceFiles, systemdFiles, systemdUnit } from '../systemd-unit.ts';
 
 interface ServiceOptions extends JsonOption {
   readonly config?: string;
@@ -24,18 +24,18 @@ export function addServiceCommand(program: Command): void {
     .option('--write <directory>', 'write it there, with the units for shutdown and shared RAM')
     .action(async (options: ServiceOptions) => {
       const config = resolve(configFileOf(options.config));
-      await loadConfig(config);
+      const service = { ...serviceFiles(config), dataDir: (await loadConfig(config)).dataDir };
       if (options.write !== undefined) {
-        const files = writeUnits(options.write, config);
+        const files = writeUnits(options.write, service);
         return printResult(options, { files }, files.map((file) => `wrote ${file}`).join('\n'));
       }
-      const unit = systemdUnit(serviceFiles(config));
+      const unit = systemdUnit(service);
       printResult(options, { unit }, unit.trimEnd());
     });
 }
 
-function writeUnits(directory: string, config: string): readonly string[] {
-  return Object.entries(systemdFiles(serviceFiles(config))).map(([name, text]) => {
+function writeUnits(directory: string, service: ServiceFiles): readonly string[] {
+  return Object.entries(systemdFiles(service)).map(([name, text]) => {
     const path = join(directory, name);
     if (name.includes('/')) mkdirSync(dirname(path), { recursive: true });
     writeText(path, text);

@@ -136,7 +136,8 @@ async function upgrade(lab: LibvirtCluster, host: LabHost): Promise<string> {
   assert.deepEqual(await untouched(), before);
   assert.notEqual(await agentPid(host), agent);
   await host.sh(`systemctl is-enabled dwcp
-    for unit in $(dpkg -L dwcp | grep -o '[^/]*\\.service$'); do systemctl is-active $unit; done`);
+    systemctl is-active dwcp-vms
+    mountpoint /var/lib/libvirt/qemu/ram`);
   return `${host.name}: ${/Unpacking.*/.exec(said)}`;
 }
 
