@@ -45,10 +45,13 @@ Restart=no
 `;
 
 export function withCampaign<T>(work: (campaign: Campaign) => Promise<T>): Promise<T> {
-  return withLibvirtCluster({ dwcp: 'checkout', agents: false, nfs: true }, async (lab) => {
-    for (const host of lab.hosts)
+  return withLibvirtCluster({ dwcp: 'checkout', nfs: true }, async (lab) => {
+    // The faulty agent cannot issue certificates, so the real one has formed the cluster.
+    for (const host of lab.hosts) {
       host.write('/etc/systemd/system/dwcp.service.d/faulty.conf', FAULTY_SERVICE);
-    await lab.startAgents();
+      await host.run('systemctl', 'daemon-reload');
+    }
+    await lab.configure({ identity: { renew: false } });
     return await work(new Campaign(lab));
   });
 }
