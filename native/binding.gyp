@@ -144,7 +144,9 @@
       'defines': ['NAPI_VERSION=8'],
       # Linked in, so that a host needs neither library; hidden, since Node brings a zstd of its own.
       'libraries': ['-l:liblz4.a', '-l:libzstd.a', '-ldl'],
-      'ldflags': ['-pthread', '-static-libstdc++', '-static-libgcc', '-Wl,--exclude-libs,ALL'],
+      # -Bsymbolic: a shared library of Node, such as ICU, must not replace our instances of templates like
+      # std::call_once, because its own use the state of another libstdc++.
+      'ldflags': ['-pthread', '-static-libstdc++', '-static-libgcc', '-Wl,--exclude-libs,ALL', '-Wl,-Bsymbolic'],
     },
     {
       'target_name': 'dwcp-inject',
