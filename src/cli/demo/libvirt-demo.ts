@@ -1,7 +1,12 @@
 /** The hosts of `dwcp demo --guest libvirt`: stock Debian hosts, in namespaces of their own. */
+
+import { existsSync } from 'node:fs';
+import { join } from 'node:path';
+import { checkout } from '../../../bench/harness.ts';
 import { type DomainPlan, serialFile } from '../../../bench/libvirt/cluster/domains.ts';
 import { type LabOptions, LibvirtCluster } from '../../../bench/libvirt/cluster/lab.ts';
 import type { DemoCluster } from './cluster.ts';
+import { runScript } from './linux-guest.ts';
 import { type DemoOptions, GUEST } from './scenario.ts';
 import { TickWatch } from './tick-watch.ts';
 
@@ -22,6 +27,14 @@ export async function startLibvirtDemo(
   }: Pick<DemoOptions, 'memoryBytes' | 'dirtyBytesPerSec' | 'disk'>,
   options: Pick<LabOptions, 'settings' | 'signal' | 'network'>,
 ): Promise<LibvirtDemo> {
+  // A checkout installs what it needs, as it does for a build.
+  if (
+    existsSync(join(checkout, '.git')) &&
+    !process.env['DWCP_NO_SETUP'] &&
+    process.getuid?.() === 0
+  ) {
+    await runScript('setup.mjs', '--libvirt');
+  }
   const lab = new LibvirtCluster({ ...options, dwcp: 'checkout' });
   try {
     await lab.start();

@@ -103,10 +103,13 @@ sys.stdin.read()
 `;
 const AGENT = `
 import { otherWriter } from '${new URL('../../../src/hypervisors/qemu/direct/other-writers.js', import.meta.url)}';
-process.setgid(${NOBODY});
-process.setuid(${NOBODY});
 const [pid, file] = JSON.parse(process.argv[1]);
 console.log(await otherWriter({ ask: async () => [] }, pid, [file]));`;
+/** Debian's Node has no `process.setuid`. The capability lets it load a checkout in root's home. */
+const AS_NOBODY = [
+  ...[`--reuid=${NOBODY}`, `--regid=${NOBODY}`, '--clear-groups'],
+  ...['--inh-caps=+dac_read_search', '--ambient-caps=+dac_read_search', process.execPath],
+];
 const skip = process.getuid?.() === 0 ? false : 'changing the user needs root';
 
 test("an agent without root does not overlook root's processes", { skip }, async (t) => {
@@ -120,8 +123,8 @@ test("an agent without root does not overlook root's processes", { skip }, async
   chmodSync(folder, 0o777);
   const pid = await map(join(folder, 'ram'), NOBODY);
   const file = { ...(sharedFiles(pid)[0] ?? assert.fail()), id: 'ram', address: 0 };
-  const args = ['--input-type=module', '-e', AGENT, JSON.stringify([pid, file])];
-  const verdict = async () => (await promisify(execFile)(process.execPath, args)).stdout.trim();
+  const args = [...AS_NOBODY, '--input-type=module', '-e', AGENT, JSON.stringify([pid, file])];
+  const verdict = async () => (await promisify(execFile)('setpriv', args)).stdout.trim();
 
   assert.match(await verdict(), /could map the file of its RAM "ram".*directory as mem-path/);
   rmSync(join(folder, 'ram'));
