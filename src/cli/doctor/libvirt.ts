@@ -4,7 +4,7 @@ import { DEFAULT_CONFIG_FILE } from '../config-file.ts';
 import { type Finding, fine, missing, warning } from './finding.ts';
 import type { DoctorHost } from './host.ts';
 import { daemonUnit, probeDomains, QEMU_CONF } from './libvirt-domains.ts';
-import { probeSharedRam } from './shared-ram.ts';
+import { probeKernel, probeSharedRam } from './shared-ram.ts';
 
 const DAEMON_CONF = '/etc/libvirt/libvirtd.conf';
 /** libvirt's own defaults. */
@@ -19,7 +19,7 @@ export function probeLibvirt(host: DoctorHost, socket: string): readonly Finding
   const relayArguments = relayCommandLines(host);
   const found = [probeDaemon(host), ...probeDomains(host, socket)];
   const isOnlyRelay = relayArguments.length > 0 && host.readText(DEFAULT_CONFIG_FILE) === null;
-  if (!isOnlyRelay) found.push(...probeSharedRam(host));
+  if (!isOnlyRelay) found.push(...probeSharedRam(host), probeKernel(host));
   // Only `virsh migrate` needs a relay, so a host without one lacks nothing.
   if (relayArguments.length === 0) return found;
   found.push(probeRelay(relayArguments));

@@ -12,6 +12,7 @@ import { probeMachine } from './machine.ts';
 import { probeMemory } from './memory.ts';
 import { probeNetwork } from './network.ts';
 import { probeService } from './service.ts';
+import { probeSharedRam } from './shared-ram.ts';
 
 const MARKS = { ok: 'ok  ', warn: 'warn', missing: 'miss' } as const;
 const NAME_WIDTH = 20;
@@ -34,7 +35,9 @@ export function examine(host: DoctorHost, options: ExamineOptions): DoctorReport
     ...probeNetwork(host),
     ...probeLifeCycle(host),
     ...probeGuests(host),
-    ...(host.readText(QEMU_CONF) === null ? [] : probeDomains(host, DEFAULT_LIBVIRT_SOCKET)),
+    ...(host.readText(QEMU_CONF) === null
+      ? []
+      : [...probeDomains(host, DEFAULT_LIBVIRT_SOCKET), ...probeSharedRam(host)]),
     ...probeService(host),
   ]);
 }

@@ -13,7 +13,7 @@ import type { DoctorHost } from './host.ts';
 const AMPLE_SHARE = 0.9;
 
 export function probeSharedRam(host: DoctorHost): readonly Finding[] {
-  return [...probeTmpfs(host), probeKsm(host), probeKernel(host)];
+  return [...probeTmpfs(host), probeKsm(host)];
 }
 
 function probeTmpfs(host: DoctorHost): readonly Finding[] {
@@ -72,7 +72,8 @@ function probeKsm(host: DoctorHost): Finding {
   );
 }
 
-function probeKernel(host: DoctorHost): Finding {
+/** The general report has its own line on this. */
+export function probeKernel(host: DoctorHost): Finding {
   const problem = trackingProblem(host);
   if (problem !== null) return warning('direct path', problem.reason, problem.fix);
   return fine('direct path', `Linux ${host.kernelRelease} tracks QEMU's writes`);
