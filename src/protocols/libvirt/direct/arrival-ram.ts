@@ -4,7 +4,7 @@
  */
 import type { RamOffer } from '../../../ports/libvirt/memory.ts';
 import { formatBytes } from '../../../util/units.ts';
-import type { XmlElement } from '../xml.ts';
+import { attributeAt, type XmlElement } from '../xml.ts';
 import {
   checkRoom,
   choosesBacking,
@@ -98,9 +98,10 @@ function shortage(domain: XmlElement, freeBytes: number, place: string): string 
 }
 
 /** The line for the result and for a dry run. Null if there is nothing new to say. */
-export function arrivalNote({ change, reason }: ArrivalRam, source: RamTerms): string | null {
+export function arrivalNote({ live, change, reason }: ArrivalRam, source: RamTerms): string | null {
   if (change === 'gains') return 'the VM gets shared RAM at the destination, for the direct path';
   // A domain on shared huge pages has no use for dwcp's shared RAM.
   if (reason === null || (change === 'none' && source.ramLayout !== null)) return null;
-  return `the VM gets no shared RAM at the destination: ${reason}`;
+  const isShared = attributeAt(live, 'memoryBacking/access', 'mode') === 'shared';
+  return `the VM ${isShared ? 'has its own kind of' : 'gets no'} shared RAM at the destination: ${reason}`;
 }
