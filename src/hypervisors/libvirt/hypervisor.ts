@@ -15,7 +15,7 @@ import { findAll, parseXml, textAt, type XmlElement } from '../../protocols/libv
 import { protocolViolation } from '../../protocols/migration/errors.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
 import { attempt, call, runSteps, type Steps } from '../steps.ts';
-import { RamArrivals } from './direct/incoming.ts';
+import { RamArrivals, restrictRestoredRam } from './direct/incoming.ts';
 import { type ArrivingDisks, checkDisks, receiveDisks } from './disks/destination.ts';
 import { Domain, referenceOf } from './domain.ts';
 import { DomainGuest } from './guest.ts';
@@ -82,6 +82,7 @@ export class LibvirtHypervisor implements Hypervisor {
         throw new DwcpError('ERR_DWCP_GUEST_UNKNOWN', what, { hint: 'See: virsh list --all' });
       }
       const xml = parseXml(yield* call<string>((done) => libvirt.xml(id, 0, done)));
+      yield* restrictRestoredRam(host.ram, libvirt, { id, pid: qemu.pid, live: xml });
       // A note of this very QEMU tells of a migration that must still be completed or undone.
       if (host.notes.read(name)?.pid !== qemu.pid) {
         yield* endJob(host, name, null);

@@ -1,8 +1,8 @@
 /** The tmpfs for shared RAM through a stock host's life, and the doctor's fixes for it. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { withStockLab } from '../../../bench/libvirt/stock/lab.ts';
-import { keepsWriting, virtInstall } from '../../../bench/libvirt/stock/virt-install.ts';
+import { withLibvirtCluster } from '../../../bench/libvirt/cluster/lab.ts';
+import { keepsWriting, virtInstall } from '../../../bench/libvirt/cluster/virt-install.ts';
 import type { DoctorReport } from '../../../src/cli/doctor/report.ts';
 import { until } from '../../util/until.ts';
 
@@ -11,7 +11,7 @@ const IMAGE = '/var/lib/libvirt/images/web.qcow2';
 const IN_FILE = ['--memorybacking', 'source.type=file,access.mode=shared', '--autostart'];
 
 test('the package keeps a tmpfs at the directory of RAM files', async (t) => {
-  await withStockLab({ hosts: ['a'] }, async (lab) => {
+  await withLibvirtCluster({ hosts: ['a'] }, async (lab) => {
     const host = lab.host('a');
     const mounts = (path = RAM): Promise<string> =>
       host.sh(`findmnt -no FSTYPE -M ${path} || true`);

@@ -1,8 +1,8 @@
 /** The shared RAM that stock domains get by default: its space, its permissions and its removal. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { withStockLab } from '../../../bench/libvirt/stock/lab.ts';
-import { keepsWriting, virtInstall } from '../../../bench/libvirt/stock/virt-install.ts';
+import { withLibvirtCluster } from '../../../bench/libvirt/cluster/lab.ts';
+import { keepsWriting, virtInstall } from '../../../bench/libvirt/cluster/virt-install.ts';
 import type { MigrateOptions, MigrationReceipt } from '../../../src/api.ts';
 import { until } from '../../util/until.ts';
 
@@ -10,7 +10,7 @@ const RAM = '/var/lib/libvirt/qemu/ram';
 const VMS = ['one', 'two'];
 
 test('stock domains arrive with shared RAM', async (t) => {
-  await withStockLab({ hosts: ['a', 'b'] }, async (lab) => {
+  await withLibvirtCluster({ hosts: ['a', 'b'] }, async (lab) => {
     const [a, b] = [lab.host('a'), lab.host('b')];
     const image = (vm: string): string => `${lab.shared}/${vm}.qcow2`;
     const files = (host: string): Promise<string> =>
@@ -66,6 +66,14 @@ test('stock domains arrive with shared RAM', async (t) => {
       const result = await lab.dwcp('b', 'migrate', 'two', '--to', 'a', '--no-shared-ram');
       assert.match(result, /gets no shared RAM.*--no-shared-ram/);
       assert.equal(await files('a'), 'root 600');
+    });
+
+    await t.test('which only root can read after a restore too', async () => {
+      await a.virsh('managedsave', 'one');
+      await emptied('a');
+      await a.virsh('start', 'one');
+      await until(async () => (await files('a')) === 'root 600', 'the new file is restricted');
+      await keepsWriting(a, image('one'));
     });
 
     await t.test('which goes with a QEMU that is killed, even while libvirtd is down', async () => {

@@ -1,5 +1,7 @@
 /** The destination side of a domain's migration on the direct path, and gaining shared RAM. */
+
 import type { GuestDescription, IncomingOptions } from '../../../ports/hypervisor.ts';
+import { type DomainId, type LibvirtConnection, XML_FLAGS } from '../../../ports/libvirt/daemon.ts';
 import type { DomainHost } from '../../../ports/libvirt/host.ts';
 import type { DomainRam, RamOffer } from '../../../ports/libvirt/memory.ts';
 import type { Remarks } from '../../../ports/remarks.ts';
@@ -15,9 +17,9 @@ import {
   usesBackingDirectory,
 } from '../../../protocols/libvirt/direct/backing.ts';
 import { readRamTerms } from '../../../protocols/libvirt/direct/terms.ts';
-import type { XmlElement } from '../../../protocols/libvirt/xml.ts';
+import { parseXml, type XmlElement } from '../../../protocols/libvirt/xml.ts';
 import { ArrivingMemory } from '../../qemu/direct/arriving.ts';
-import type { Steps } from '../../steps.ts';
+import { attempt, call, type Steps } from '../../steps.ts';
 
 type Host = Pick<DomainHost, 'findQemu'> & { readonly ram: Pick<DomainRam, 'find' | 'offer'> };
 type Admitted = Pick<ArrivalFacts, 'live' | 'definition'>;
@@ -85,6 +87,18 @@ export class RamArrivals {
       directory: { path, freeBytes: freeBytes === null ? null : unreserved(freeBytes) },
     };
   }
+}
+
+/** A domain that is restored from saved memory has the shared RAM that it had gained, in new files. */
+export function* restrictRestoredRam(
+  ram: DomainRam,
+  libvirt: LibvirtConnection,
+  { id, pid, live }: { readonly id: DomainId; readonly pid: number; readonly live: XmlElement },
+): Steps<void> {
+  if (!usesBackingDirectory(live)) return;
+  const definition = yield* call<string>((done) => libvirt.xml(id, XML_FLAGS.inactive, done));
+  // The domain already runs, and must be managed even if this fails.
+  if (!usesBackingDirectory(parseXml(definition))) attempt(() => ram.restrict(pid));
 }
 
 /**
