@@ -8,7 +8,6 @@
 # and prints "kvmclock" once KVM has filled them in. NO_KVMCLOCK leaves that out, for TCG.
 # With DISK_BLOCKS, on the machine "pc", each tick also checks and stamps one of that many 4 KiB blocks of the first
 # IDE disk, and prints "BAD block" for a stale one.
-# With NESTS, on AMD, it goes on as its own nested guest once the word at NEST_REQUEST is set, and prints "nested".
     .set FIRST_PAGE, 0x100000
     .set END, FIRST_PAGE + PAGES * 4096
     .set STAMP_STEP, 0x9e3779b1
@@ -26,13 +25,6 @@
     .set TICKS, 0x1000
     .set WALL_CLOCK, 0x2000
     .set SYSTEM_TIME, 0x3000
-    .set NEST_REQUEST, 0x8000
-    .set VMCB, 0x4000
-    .set HOST_SAVE_AREA, 0x5000
-    .set PAGE_DIRECTORY, 0x6000
-    .set MSR_EFER, 0xc0000080
-    .set MSR_HOST_SAVE_AREA, 0xc0010117
-    .set EFER_SVM, 0x1000
 
     .macro say text
     mov $\text, %si
@@ -143,48 +135,6 @@ count:
     sti
     hlt
     cli
-    .ifdef NESTS
-    cmpl $0, NEST_REQUEST
-    je tick
-    movl $0, NEST_REQUEST
-    # KVM allows VMRUN only with paging, so map the first 4 MiB as one page.
-    movl $0x83, PAGE_DIRECTORY
-    mov $PAGE_DIRECTORY, %eax
-    mov %eax, %cr3
-    mov $0x10, %eax
-    mov %eax, %cr4
-    mov $0x80000011, %eax
-    mov %eax, %cr0
-    xor %edx, %edx
-    mov $MSR_EFER, %ecx
-    mov $EFER_SVM, %eax
-    wrmsr
-    mov $MSR_HOST_SAVE_AREA, %ecx
-    mov $HOST_SAVE_AREA, %eax
-    wrmsr
-    # The nested guest is in unreal mode again, and never exits.
-    movl $1, VMCB + 0x10              # the one mandatory intercept
-    movl $1, VMCB + 0x58              # ASID
-    movl $0x009bf000, VMCB + 0x410    # CS: attributes and selector, limit, base
-    movl $0xffff, VMCB + 0x414
-    movl $0xf0000, VMCB + 0x418
-    movl $0x00930000, VMCB + 0x420    # SS
-    movl $0xffff, VMCB + 0x424
-    movl $0x08930000, VMCB + 0x430    # DS
-    movl $0xffffffff, VMCB + 0x434
-    movl $0xffff, VMCB + 0x484        # the limit of the interrupt table
-    movl $EFER_SVM, VMCB + 0x4d0
-    movl $0x10, VMCB + 0x558          # CR0
-    movl $2, VMCB + 0x570             # flags
-    movl $nested, VMCB + 0x578        # IP
-    mov %sp, VMCB + 0x5d8
-    mov $VMCB, %eax
-    vmrun
-    hlt
-nested_text: .asciz "nested\n"
-nested:
-    say nested_text
-    .endif
     jmp tick
 
 timer:

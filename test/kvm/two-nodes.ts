@@ -74,10 +74,6 @@ export class TwoNodes {
     return new TwoNodes(options, a, b);
   }
 
-  get owner(): DwcpNode {
-    return this.#nodes[0];
-  }
-
   /** The pid of the QEMU that currently runs the VM. */
   get pid(): number {
     return this.#nodes[0].guests()[0]?.pid ?? 0;
