@@ -45,9 +45,7 @@ test('the hook guards every host that has libvirt', async (t) => {
 
     await t.test('a libvirt that was stopped during an adoption starts no copy', async () => {
       await adopt('db');
-      await b.sh(
-        'systemctl start libvirtd && virsh destroy web || { journalctl -n 40; tail -5 /var/log/libvirt/qemu/web.log; exit 1; } >&2',
-      );
+      await b.sh('systemctl start libvirtd');
       await assert.rejects(b.virsh('create', xml), /is owned by "a"/);
     });
 
