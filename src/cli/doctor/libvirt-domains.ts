@@ -135,5 +135,5 @@ function probeConfinement(host: DoctorHost, virsh: Virsh, runDirectory: string):
       `mkdir -p ${dirname(rules)} && echo ${shellQuote(rule)} >> ${rules}`,
     );
   }
-  return fine(name, "AppArmor; libvirt's own profile allows all that a migration needs");
+  return fine(name, "AppArmor; libvirt's own profile allows a migration's socket");
 }
