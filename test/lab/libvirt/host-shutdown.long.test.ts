@@ -216,7 +216,7 @@ test('all hosts of Debian 12 go down at once, amid a migration and a broken conf
       await keepsWriting(a, imageOf('moving'));
       await assertLedgers(a, { moving: [2, 1], orphan: [1, 1] });
       assert.match(await b.journal(), /"deaf" did not shut down within 20 s/);
-      assert.match(await a.journal(), /is shutting down/);
+      assert.match(await a.journal(), /cancelled at the destination/);
       assert.doesNotMatch(await a.journal(), /ordering cycle/);
     },
   );
