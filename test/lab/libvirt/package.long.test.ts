@@ -31,10 +31,9 @@ test('the package of 5b17db69 is upgraded host by host under running domains', a
     await Promise.all([adopt(a, 'web', WEB), adopt(c, 'db', DB)]);
     const migrate = async (from: string, to: string): Promise<void> => {
       const said = await lab.dwcp(from, 'migrate', 'web', '--to', to, '--disks', 'auto', '--json');
-      assert.match(said, /"verified":true/);
-      t.diagnostic(
-        `web, ${from} to ${to}: ${said.match(/"(?:verified|memory)":[^,]+/g)?.slice(-2)}`,
-      );
+      const { receipt } = JSON.parse(said.slice(said.lastIndexOf('\n') + 1));
+      assert.equal(receipt.verified, true, receipt.unverifiedReason);
+      t.diagnostic(`web, ${from} to ${to}: verified, ${receipt.memory}`);
       await keepsWriting(lab.host(to), WEB);
     };
     t.diagnostic(await upgrade(lab, a));
