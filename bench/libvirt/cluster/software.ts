@@ -30,7 +30,9 @@ const IS_DEBIAN_NODE = String(Reflect.get(process.config.variables, 'node_shared
 export function rootFileSystem(release: Release, isEmulated: boolean): Promise<string> {
   const packages = [
     ...PACKAGES,
-    ...(release === 13 ? ['qemu-system-modules-spice'] : []),
+    ...(release === 13
+      ? ['qemu-system-modules-spice', 'libvirt-daemon-lock', 'libvirt-daemon-plugin-lockd']
+      : []),
     ...(IS_DEBIAN_NODE ? ['nodejs'] : []),
     ...(isEmulated ? ['linux-image-cloud-amd64', 'zstd', 'e2fsprogs', 'openssh-server'] : []),
     ...(isEmulated && release === 13 ? ['virtiofsd'] : []),
