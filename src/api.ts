@@ -44,9 +44,9 @@ export type { GuestHandle } from './ports/hypervisor.ts';
 export type { LinkMode } from './ports/link-mode.ts';
 export type { MigrateOptions, MoveCheck } from './ports/move.ts';
 export type * from './ports/placement.ts';
-export type { QemuBinary } from './ports/qemu/host.ts';
 export type * from './ports/recovery.ts';
 export type * from './ports/shutdown.ts';
+export type { QemuBinary } from './ports/vmm/host.ts';
 export type * from './ports/vms.ts';
 export type { CallOptions } from './util/open-calls.ts';
 

@@ -86,7 +86,6 @@ export type {
   VmRules,
   VmTie,
 } from './ports/placement.ts';
-export type { NetworkSettings, QemuAllowed, QemuBinary } from './ports/qemu/host.ts';
 export type { BulkRdmaCounters } from './ports/rdma.ts';
 export type {
   Backup,
@@ -117,6 +116,7 @@ export type {
 } from './ports/shutdown.ts';
 export type { TransferProfile } from './ports/transfer-profile.ts';
 export type { CongestionControl, HostPort, PageClasses } from './ports/transport.ts';
+export type { NetworkSettings, QemuAllowed, QemuBinary } from './ports/vmm/host.ts';
 export type {
   DefinedVm,
   DefineOptions,

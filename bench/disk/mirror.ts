@@ -5,7 +5,7 @@
 import { statSync, truncateSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import type { Qmp } from '../../src/hypervisors/qemu/qmp.ts';
+import type { Qmp } from '../../src/hypervisors/vmm/qmp.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 import { killVm, launchVm, migrated, type VmHandle } from '../migration/qemu-vm.ts';
 import { queryMigration } from '../migration/query-migration.ts';

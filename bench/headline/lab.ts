@@ -4,7 +4,7 @@ import { mkdirSync } from 'node:fs';
 import { freemem } from 'node:os';
 import { join } from 'node:path';
 import { type DemoCluster, startDemoCluster } from '../../src/cli/demo/cluster.ts';
-import type { QemuBinary } from '../../src/ports/qemu/host.ts';
+import type { QemuBinary } from '../../src/ports/vmm/host.ts';
 import { assert } from '../../src/util/assert.ts';
 import { formatBytes } from '../../src/util/units.ts';
 import { linked, onTwoHosts } from '../cluster.ts';

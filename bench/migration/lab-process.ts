@@ -5,7 +5,7 @@
 import { spawn } from 'node:child_process';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { stderrTail } from '../../src/hypervisors/qemu/launch.ts';
+import { stderrTail } from '../../src/hypervisors/vmm/launch.ts';
 import { assert } from '../../src/util/assert.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 import { cleanedUp } from '../interruption.ts';

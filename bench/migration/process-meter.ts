@@ -1,5 +1,5 @@
 /** The processor time and private memory of the processes that take part in one migration. */
-import { textOf } from '../../src/hypervisors/qemu/find-process.ts';
+import { textOf } from '../../src/hypervisors/vmm/find-process.ts';
 import { anonymousBytes } from '../endurance/growth.ts';
 
 const ROLES = ['sourceAgent', 'destinationAgent', 'sourceQemu', 'destinationQemu'] as const;

@@ -2,7 +2,7 @@
 import { randomBytes } from 'node:crypto';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import type { Qmp } from '../../src/hypervisors/qemu/qmp.ts';
+import type { Qmp } from '../../src/hypervisors/vmm/qmp.ts';
 
 export interface QemuTuning {
   /** The capabilities to enable besides `return-path`. */

@@ -7,17 +7,17 @@ import { type LinuxGuestOptions, linuxGuest } from '../../src/cli/demo/linux-gue
 import { TickWatch } from '../../src/cli/demo/tick-watch.ts';
 import { kill, readStartTicks } from '../../src/hypervisors/process-fence.ts';
 import { OwnRam, type OwnRamUse } from '../../src/hypervisors/qemu/direct/own-ram.ts';
-import { allPids, commandLine } from '../../src/hypervisors/qemu/find-process.ts';
+import { allPids, commandLine } from '../../src/hypervisors/vmm/find-process.ts';
 import {
   launchQemu,
   openQmp,
   qmpArgument,
   type RunningQemu,
-} from '../../src/hypervisors/qemu/launch.ts';
-import type { Qmp } from '../../src/hypervisors/qemu/qmp.ts';
+} from '../../src/hypervisors/vmm/launch.ts';
+import type { Qmp } from '../../src/hypervisors/vmm/qmp.ts';
 import type { MemoryPath } from '../../src/ports/hypervisor.ts';
-import type { QemuBinary } from '../../src/ports/qemu/host.ts';
-import { isOver } from '../../src/protocols/qemu/status.ts';
+import type { QemuBinary } from '../../src/ports/vmm/host.ts';
+import { isOver } from '../../src/protocols/vmm/status.ts';
 import { assert } from '../../src/util/assert.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 import { promised } from '../../src/util/promised.ts';

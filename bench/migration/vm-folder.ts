@@ -2,7 +2,7 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { allPids, commandLine } from '../../src/hypervisors/qemu/find-process.ts';
+import { allPids, commandLine } from '../../src/hypervisors/vmm/find-process.ts';
 import { killIfAlive } from '../cluster.ts';
 import { cleanedUp } from '../interruption.ts';
 

@@ -1,6 +1,6 @@
 /** Starts a new VM's process on a simulated host, and hands it to the shipped driver. */
 import type { Guest } from '../../src/ports/hypervisor.ts';
-import { refuseStale } from '../../src/protocols/qemu/disks/records.ts';
+import { refuseStale } from '../../src/protocols/vmm/disks/records.ts';
 import { type Completion, outcomeOf } from '../../src/util/errors.ts';
 import { SimImageRecords } from '../hypervisor/disk/records.ts';
 import { storageOf } from '../hypervisor/disk/storage.ts';

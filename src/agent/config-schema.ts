@@ -9,15 +9,15 @@ import type { ContentCacheOptions } from '../ports/content-cache.ts';
 import { type Cipher, DEFAULT_CIPHER } from '../ports/encryption.ts';
 import { DEFAULT_LIBVIRT_SOCKET, type LibvirtSettings } from '../ports/libvirt/daemon.ts';
 import type { LinkMode } from '../ports/link-mode.ts';
+import { DEFAULT_SHUTDOWN, type ShutdownSettings } from '../ports/shutdown.ts';
+import type { CongestionControl, HostPort } from '../ports/transport.ts';
 import {
   ALLOWED_DIRECTORIES,
   DEFAULT_NETWORK,
   DIRECT_UNDER_KVM,
   type NetworkSettings,
   type QemuBinary,
-} from '../ports/qemu/host.ts';
-import { DEFAULT_SHUTDOWN, type ShutdownSettings } from '../ports/shutdown.ts';
-import type { CongestionControl, HostPort } from '../ports/transport.ts';
+} from '../ports/vmm/host.ts';
 import { type Fencing, NO_FENCING } from '../ports/vms.ts';
 import { address } from '../util/input/address.ts';
 import type { Form } from '../util/input/form.ts';

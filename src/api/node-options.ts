@@ -6,9 +6,9 @@ import type { Cipher } from '../ports/encryption.ts';
 import type { LibvirtSettings } from '../ports/libvirt/daemon.ts';
 import type { LinkMode } from '../ports/link-mode.ts';
 import type { HostLimits } from '../ports/placement.ts';
-import type { NetworkSettings, QemuBinary } from '../ports/qemu/host.ts';
 import type { ShutdownSettings } from '../ports/shutdown.ts';
 import type { CongestionControl, HostPort } from '../ports/transport.ts';
+import type { NetworkSettings, QemuBinary } from '../ports/vmm/host.ts';
 import type { Fencing } from '../ports/vms.ts';
 import type { ActorDefinition } from './actors.ts';
 

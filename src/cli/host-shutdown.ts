@@ -3,8 +3,8 @@
 import { type ChildProcess, execFileSync, spawn, spawnSync } from 'node:child_process';
 import { setTimeout as delay } from 'node:timers/promises';
 import { isInGuestScope } from '../hypervisors/control-group.ts';
-import { allPids, linkOf } from '../hypervisors/qemu/find-process.ts';
 import { pressPowerButtons } from '../hypervisors/qemu/real/power-buttons.ts';
+import { allPids, linkOf } from '../hypervisors/vmm/find-process.ts';
 import { DEFAULT_SHUTDOWN, type ShutdownProgress } from '../ports/shutdown.ts';
 import { HOST_FILES } from '../system/host-files.ts';
 import { DwcpError } from '../util/errors.ts';

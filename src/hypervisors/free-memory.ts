@@ -6,7 +6,7 @@
 import { DwcpError } from '../util/errors.ts';
 import { formatBytes } from '../util/units.ts';
 import { availableBytes, hugePages, ownBytes, untouchedBytes } from './host-memory.ts';
-import type { RamPart } from './qemu/ram-arguments.ts';
+import type { RamPart } from './vmm/ram-arguments.ts';
 
 let reservedBytes = 0;
 

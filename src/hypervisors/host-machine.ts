@@ -5,7 +5,7 @@
 import { execFile } from 'node:child_process';
 import { cpus } from 'node:os';
 import { setTimeout as delay } from 'node:timers/promises';
-import type { QemuBinary, QemuOffer, QemuProbe } from '../ports/qemu/host.ts';
+import type { QemuBinary, QemuOffer, QemuProbe } from '../ports/vmm/host.ts';
 import { complete } from '../util/promised.ts';
 import { hostCpuFeatures } from './qemu/cpu/host-cpu.ts';
 

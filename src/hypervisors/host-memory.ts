@@ -5,9 +5,9 @@
  */
 import { readdirSync } from 'node:fs';
 import { basename, join } from 'node:path';
-import { textOf } from './qemu/find-process.ts';
-import { filledBytes } from './qemu/memory.ts';
-import { ramParts } from './qemu/ram-arguments.ts';
+import { textOf } from './vmm/find-process.ts';
+import { filledBytes } from './vmm/memory.ts';
+import { ramParts } from './vmm/ram-arguments.ts';
 
 export interface HugePages {
   readonly pageBytes: number;

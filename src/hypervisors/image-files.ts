@@ -13,7 +13,7 @@ import {
 } from 'node:fs';
 import { open } from 'node:fs/promises';
 import { inspectFile } from '../native.ts';
-import type { FoundImage } from '../ports/qemu/disk-images.ts';
+import type { FoundImage } from '../ports/vmm/disk-images.ts';
 
 const QCOW2 = { magic: 0x514649fb, sizeAt: 24, snapshotsAt: 60, headerBytes: 64 };
 const STAT_BLOCK_BYTES = 512;

@@ -13,8 +13,8 @@ import { configuredMounts, mountedTypes } from '../system/mount-table.ts';
 import { type Completion, DwcpError } from '../util/errors.ts';
 import { shellQuote } from '../util/input/name.ts';
 import { complete } from '../util/promised.ts';
-import { descriptorLinks } from './qemu/find-process.ts';
 import { UsedMounts } from './used-mounts.ts';
+import { descriptorLinks } from './vmm/find-process.ts';
 
 const AUTOMOUNT_WITHIN_MS = 5_000;
 /** The kernel's limit. */

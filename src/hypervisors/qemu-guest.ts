@@ -1,8 +1,8 @@
 /** QEMU VMs, either started by dwcp or adopted through their QMP socket. */
 import type { Guest, GuestHandle, GuestHost, Hypervisor } from '../ports/hypervisor.ts';
-import type { Target } from '../ports/qemu/disk-images.ts';
-import type { NetworkSettings, QemuBinary } from '../ports/qemu/host.ts';
-import { DIRECT_UNDER_KVM } from '../ports/qemu/host.ts';
+import type { Target } from '../ports/vmm/disk-images.ts';
+import type { NetworkSettings, QemuBinary } from '../ports/vmm/host.ts';
+import { DIRECT_UNDER_KVM } from '../ports/vmm/host.ts';
 import { systemClock } from '../system/clock.ts';
 import { DwcpError } from '../util/errors.ts';
 import { accept, listOf } from '../util/input/form.ts';
@@ -10,34 +10,25 @@ import { argument, path } from '../util/input/name.ts';
 import { complete } from '../util/promised.ts';
 import { refuseLibvirtQemu } from './libvirt-guest.ts';
 import { readStartTicks } from './process-fence.ts';
-import { readCommandLine } from './qemu/command-line.ts';
 import { withConfigFiles } from './qemu/config-files.ts';
 import { admitAccount } from './qemu/confinement/admission.ts';
 import { confinementIn, withoutConfinement } from './qemu/confinement/confinement.ts';
 import { withConsoles } from './qemu/consoles/placement.ts';
 import { OwnRam } from './qemu/direct/own-ram.ts';
 import { checkOwners } from './qemu/disks/confined-images.ts';
-import { HASH_WITHIN_MS, requireSameFiles } from './qemu/disks/contents/same-files.ts';
-import { realDiskHost } from './qemu/disks/images/host.ts';
 import { refuseStaleArguments, refuseStaleProcess } from './qemu/disks/images/stale.ts';
-import { commandLine, folderOf, socketOwner } from './qemu/find-process.ts';
 import { continued } from './qemu/host-files/created-files.ts';
 import { QemuHypervisor } from './qemu/incoming/hypervisor.ts';
-import { DEFAULT_QEMU, launchQemu, type RunningQemu } from './qemu/launch.ts';
 import { portableArguments } from './qemu/launch-arguments.ts';
 import { readMonitors } from './qemu/monitors.ts';
 import { Chores } from './qemu/network/chores.ts';
 import { definedTaps } from './qemu/network/defined-taps.ts';
 import { type Inheritance, VmNetworks } from './qemu/network/vm-networks.ts';
-import { withExplicitHugePages } from './qemu/ram-arguments.ts';
-import { awaitStarted } from './qemu/ready.ts';
 import {
   findRecord,
   findReleased,
   forgetRecords,
-  makeRunDirectory,
   records,
-  removeRunDirectory,
   writeRecord,
 } from './qemu/run-directory.ts';
 import { checkDestination } from './qemu/startup/dry-run.ts';
@@ -46,6 +37,14 @@ import { RealLauncher } from './qemu/startup/launcher.ts';
 import { killAll, type Managed, manage } from './qemu/startup/managed.ts';
 import { checkTpmBoot, withBootTpm } from './qemu/tpm/boot.ts';
 import { attempt } from './steps.ts';
+import { readCommandLine } from './vmm/command-line.ts';
+import { HASH_WITHIN_MS, requireSameFiles } from './vmm/disks/contents/same-files.ts';
+import { realDiskHost } from './vmm/disks/images/host.ts';
+import { commandLine, folderOf, socketOwner } from './vmm/find-process.ts';
+import { DEFAULT_QEMU, launchQemu, type RunningQemu } from './vmm/launch.ts';
+import { withExplicitHugePages } from './vmm/ram-arguments.ts';
+import { awaitStarted } from './vmm/ready.ts';
+import { makeRunDirectory, removeRunDirectory } from './vmm/run-directory.ts';
 
 export { DEFAULT_QEMU };
 

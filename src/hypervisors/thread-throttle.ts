@@ -1,7 +1,7 @@
 /** Slows the vCPU threads of one process, by running `dwcp-throttle` (`native/throttle/main.cc`). */
 import { type ChildProcessWithoutNullStreams, spawn } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
-import { THROTTLE_LEASE_MS, type Throttle } from '../ports/qemu/process.ts';
+import { THROTTLE_LEASE_MS, type Throttle } from '../ports/vmm/process.ts';
 import { type Completion, DwcpError } from '../util/errors.ts';
 import { complete } from '../util/promised.ts';
 

@@ -1,7 +1,7 @@
 /**
  * The interface to a hypervisor: running VMs, and the source and destination of a migration. Every
  * kind of VM migrates by the calls below (`*` means repeated), and decides itself how to find dirty
- * pages and transfer its state. Optional members may be left out. `ports/qemu/` has QEMU's extras.
+ * pages and transfer its state. Optional members may be left out. `ports/vmm/` has QEMU's extras.
  *
  *   source       preflight -> openOutgoing -> round* -> stopAndCopy -> fence (freezes the VM)
  *                -> (the freeze is recorded, and the destination told) -> digests -> destroySource
@@ -22,17 +22,17 @@ import type {
 } from './guest-description.ts';
 import type { GuestKind, ProcessKind } from './guest-kinds.ts';
 import type { DigestKey } from './memory.ts';
-import type { QemuSettings } from './qemu/host.ts';
+import type { Remarks } from './remarks.ts';
+import type { TransferProfile } from './transfer-profile.ts';
+import type { BulkLink, PageClasses, TransferName } from './transport.ts';
+import type { QemuSettings } from './vmm/host.ts';
 import type {
   PostcopyGuest,
   PostcopySource,
   ReturnPathSource,
   StreamDestinationOptions,
   StreamSourceOptions,
-} from './qemu/stream.ts';
-import type { Remarks } from './remarks.ts';
-import type { TransferProfile } from './transfer-profile.ts';
-import type { BulkLink, PageClasses, TransferName } from './transport.ts';
+} from './vmm/stream.ts';
 
 export interface Hypervisor {
   readonly kind: GuestKind;

@@ -10,11 +10,11 @@ import { afterEach, beforeEach, type TestContext, test } from 'node:test';
 import {
   OutgoingWithDisks,
   type OutgoingWithDisksParts,
-} from '../../src/hypervisors/qemu/disks/outgoing.ts';
-import { launchQemu, openQmp, type RunningQemu } from '../../src/hypervisors/qemu/launch.ts';
-import type { Qmp } from '../../src/hypervisors/qemu/qmp.ts';
+} from '../../src/hypervisors/vmm/disks/outgoing.ts';
+import { launchQemu, openQmp, type RunningQemu } from '../../src/hypervisors/vmm/launch.ts';
+import type { Qmp } from '../../src/hypervisors/vmm/qmp.ts';
 import type { RoundReport } from '../../src/ports/hypervisor.ts';
-import type { CopiedDisk } from '../../src/ports/qemu/disk-terms.ts';
+import type { CopiedDisk } from '../../src/ports/vmm/disk-terms.ts';
 import type { Completion } from '../../src/util/errors.ts';
 import { complete, promised } from '../../src/util/promised.ts';
 import { kill } from '../hypervisors/kill.ts';

@@ -3,12 +3,12 @@ import fs from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
-import { compareContent, readContent } from '../../src/hypervisors/qemu/disks/contents/content.ts';
+import { compareContent, readContent } from '../../src/hypervisors/vmm/disks/contents/content.ts';
 import {
   describeImage,
   imageFile,
   withImageFile,
-} from '../../src/protocols/qemu/disks/image-names.ts';
+} from '../../src/protocols/vmm/disks/image-names.ts';
 import { MIB } from './images.ts';
 
 const folder = fs.mkdtempSync(join(tmpdir(), 'dwcp-contents-'));

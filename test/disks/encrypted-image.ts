@@ -1,7 +1,7 @@
 /** Creates LUKS images with QEMU itself, because qemu-img may be missing. */
 import { mkdtempSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
-import { launchQemu, openQmp } from '../../src/hypervisors/qemu/launch.ts';
+import { launchQemu, openQmp } from '../../src/hypervisors/vmm/launch.ts';
 import { until } from '../util/until.ts';
 import { MIB, testQemu } from './images.ts';
 

@@ -2,10 +2,10 @@
 import { execFileSync, spawnSync } from 'node:child_process';
 import { openSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname } from 'node:path';
-import { Qcow2Server } from '../../src/hypervisors/qemu/disks/images/qcow2-server.ts';
-import type { Qmp } from '../../src/hypervisors/qemu/qmp.ts';
-import type { CopiedDisk } from '../../src/ports/qemu/disk-terms.ts';
-import type { QemuBinary } from '../../src/ports/qemu/host.ts';
+import { Qcow2Server } from '../../src/hypervisors/vmm/disks/images/qcow2-server.ts';
+import type { Qmp } from '../../src/hypervisors/vmm/qmp.ts';
+import type { CopiedDisk } from '../../src/ports/vmm/disk-terms.ts';
+import type { QemuBinary } from '../../src/ports/vmm/host.ts';
 import { until } from '../util/until.ts';
 
 export const MIB: number = 2 ** 20;

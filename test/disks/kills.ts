@@ -10,7 +10,7 @@ import { fileURLToPath } from 'node:url';
 import type { MigrationReceipt } from '../../src/api.ts';
 import { linuxMachine } from '../../src/cli/demo/linux-guest.ts';
 import { TickWatch } from '../../src/cli/demo/tick-watch.ts';
-import { ImageRecords } from '../../src/hypervisors/qemu/disks/images/records.ts';
+import { ImageRecords } from '../../src/hypervisors/vmm/disks/images/records.ts';
 import { LINK_MODES, type LinkMode } from '../../src/ports/link-mode.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 import { Draw } from '../integration/faults/draw.ts';

@@ -1,16 +1,16 @@
 /** Checks the order of the disk state machines' effects, step by step. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { forAllSettled } from '../../src/hypervisors/qemu/disks/fan-out.ts';
-import { nodesIn } from '../../src/protocols/qemu/disks/block-nodes.ts';
-import { DiskCopy } from '../../src/protocols/qemu/disks/copy.ts';
+import { forAllSettled } from '../../src/hypervisors/vmm/disks/fan-out.ts';
+import { nodesIn } from '../../src/protocols/vmm/disks/block-nodes.ts';
+import { DiskCopy } from '../../src/protocols/vmm/disks/copy.ts';
 import {
   IncomingDisks,
   type IncomingInput,
   type IncomingTask,
-} from '../../src/protocols/qemu/disks/incoming.ts';
-import { OutgoingDisks, type OutgoingTag } from '../../src/protocols/qemu/disks/outgoing.ts';
-import { DiskPreparation } from '../../src/protocols/qemu/disks/preparation.ts';
+} from '../../src/protocols/vmm/disks/incoming.ts';
+import { OutgoingDisks, type OutgoingTag } from '../../src/protocols/vmm/disks/outgoing.ts';
+import { DiskPreparation } from '../../src/protocols/vmm/disks/preparation.ts';
 import {
   type Completion,
   DwcpError,

@@ -5,11 +5,11 @@ import { mkdtempSync, readFileSync, rmSync, statSync, truncateSync, writeFileSyn
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
-import { launchQemu, openQmp, type RunningQemu } from '../../src/hypervisors/qemu/launch.ts';
-import type { Qmp } from '../../src/hypervisors/qemu/qmp.ts';
+import { launchQemu, openQmp, type RunningQemu } from '../../src/hypervisors/vmm/launch.ts';
+import type { Qmp } from '../../src/hypervisors/vmm/qmp.ts';
 import { createPageSet, createRegion } from '../../src/native.ts';
-import type { Holding } from '../../src/ports/qemu/disk-terms.ts';
-import { proveShared } from '../../src/protocols/qemu/disks/targets.ts';
+import type { Holding } from '../../src/ports/vmm/disk-terms.ts';
+import { proveShared } from '../../src/protocols/vmm/disks/targets.ts';
 import { promised } from '../../src/util/promised.ts';
 import { kill } from '../hypervisors/kill.ts';
 import { type Pair, pairUp } from '../transports/bulk-pair.ts';

@@ -1,8 +1,8 @@
 /** How image records change when a migration ends. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { ImageView } from '../../src/ports/qemu/disk-images.ts';
-import { settle } from '../../src/protocols/qemu/disks/records.ts';
+import type { ImageView } from '../../src/ports/vmm/disk-images.ts';
+import { settle } from '../../src/protocols/vmm/disks/records.ts';
 
 test('an image that its VM runs with is current, after an arrival as after an aborted departure', () => {
   const stored = ['arriving', 'left', 'here'].map((state) => ({ file: `/${state}`, state }));

@@ -6,7 +6,7 @@ import { SimImageRecords } from '../../sim/hypervisor/disk/records.ts';
 import { SimDiskWriter } from '../../sim/hypervisor/disk/writer.ts';
 import { simulate } from '../../sim/index.ts';
 import { migrationScenario } from '../../sim/scenarios/migration.ts';
-import { DiskSender } from '../../src/hypervisors/qemu/disks/disk-sender.ts';
+import { DiskSender } from '../../src/hypervisors/vmm/disks/disk-sender.ts';
 import { assertFound, planted } from '../sim/planted.ts';
 
 const small = { timing: { chaosUs: 4_000_000 }, workload: { operations: 100 } };

@@ -10,9 +10,9 @@ import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
 import { freeze } from '../../src/hypervisors/process-fence.ts';
-import { launchQemu, openQmp } from '../../src/hypervisors/qemu/launch.ts';
+import { launchQemu, openQmp } from '../../src/hypervisors/vmm/launch.ts';
 import { DiskImage } from '../../src/native.ts';
-import type { QemuBinary } from '../../src/ports/qemu/host.ts';
+import type { QemuBinary } from '../../src/ports/vmm/host.ts';
 import { promised } from '../../src/util/promised.ts';
 import { kill } from '../hypervisors/kill.ts';
 

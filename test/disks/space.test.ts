@@ -4,13 +4,13 @@ import { appendFileSync, existsSync, mkdtempSync, rmSync, utimesSync } from 'nod
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, test } from 'node:test';
-import { applyChanges } from '../../src/hypervisors/qemu/disks/image-changes.ts';
-import { IMAGE_FILES } from '../../src/hypervisors/qemu/disks/images/files.ts';
-import { ImageRecords } from '../../src/hypervisors/qemu/disks/images/records.ts';
-import type { ImageStore, Target } from '../../src/ports/qemu/disk-images.ts';
-import { claim, dropImage, keepForRetry } from '../../src/protocols/qemu/disks/records.ts';
-import { isCrowding, makeRoom, refuseStarving } from '../../src/protocols/qemu/disks/space.ts';
-import { chooseTargets } from '../../src/protocols/qemu/disks/targets.ts';
+import { applyChanges } from '../../src/hypervisors/vmm/disks/image-changes.ts';
+import { IMAGE_FILES } from '../../src/hypervisors/vmm/disks/images/files.ts';
+import { ImageRecords } from '../../src/hypervisors/vmm/disks/images/records.ts';
+import type { ImageStore, Target } from '../../src/ports/vmm/disk-images.ts';
+import { claim, dropImage, keepForRetry } from '../../src/protocols/vmm/disks/records.ts';
+import { isCrowding, makeRoom, refuseStarving } from '../../src/protocols/vmm/disks/space.ts';
+import { chooseTargets } from '../../src/protocols/vmm/disks/targets.ts';
 import { copiedDisk, MIB } from './images.ts';
 
 const NO_ROOM = { code: 'ERR_DWCP_NO_ROOM' };

@@ -14,17 +14,17 @@ import { tmpdir } from 'node:os';
 import { join, relative } from 'node:path';
 import { afterEach, beforeEach, describe, it } from 'node:test';
 import { diskOptions } from '../../src/cli/disk-options.ts';
-import { readCommandLine, writeCommandLine } from '../../src/hypervisors/qemu/command-line.ts';
-import { withoutSizeLimit } from '../../src/hypervisors/qemu/definition.ts';
-import { readDiskTerms, readOffers } from '../../src/hypervisors/qemu/disk-terms.ts';
-import { applyChanges } from '../../src/hypervisors/qemu/disks/image-changes.ts';
-import { IMAGE_FILES as files } from '../../src/hypervisors/qemu/disks/images/files.ts';
-import { ImageRecords } from '../../src/hypervisors/qemu/disks/images/records.ts';
 import { refuseStaleArguments } from '../../src/hypervisors/qemu/disks/images/stale.ts';
 import { withImages } from '../../src/hypervisors/qemu/disks/placed-images.ts';
 import { droppingCache } from '../../src/hypervisors/qemu/launch/page-cache.ts';
-import type { ImageFingerprints, ImageStore, Target } from '../../src/ports/qemu/disk-images.ts';
-import type { CopiedDisk } from '../../src/ports/qemu/disk-terms.ts';
+import { readCommandLine, writeCommandLine } from '../../src/hypervisors/vmm/command-line.ts';
+import { withoutSizeLimit } from '../../src/hypervisors/vmm/definition.ts';
+import { readDiskTerms, readOffers } from '../../src/hypervisors/vmm/disk-terms.ts';
+import { applyChanges } from '../../src/hypervisors/vmm/disks/image-changes.ts';
+import { IMAGE_FILES as files } from '../../src/hypervisors/vmm/disks/images/files.ts';
+import { ImageRecords } from '../../src/hypervisors/vmm/disks/images/records.ts';
+import type { ImageFingerprints, ImageStore, Target } from '../../src/ports/vmm/disk-images.ts';
+import type { CopiedDisk } from '../../src/ports/vmm/disk-terms.ts';
 import {
   claim,
   depart,
@@ -32,8 +32,8 @@ import {
   keepForRetry,
   settle,
   unclaim,
-} from '../../src/protocols/qemu/disks/records.ts';
-import { chooseTargets, lookFor, offerOf } from '../../src/protocols/qemu/disks/targets.ts';
+} from '../../src/protocols/vmm/disks/records.ts';
+import { chooseTargets, lookFor, offerOf } from '../../src/protocols/vmm/disks/targets.ts';
 import { promised } from '../../src/util/promised.ts';
 import { copiedDisk, MIB } from './images.ts';
 

@@ -13,8 +13,8 @@ import {
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
-import { launchQemu, openQmp, type RunningQemu } from '../../src/hypervisors/qemu/launch.ts';
-import type { QemuBinary } from '../../src/ports/qemu/host.ts';
+import { launchQemu, openQmp, type RunningQemu } from '../../src/hypervisors/vmm/launch.ts';
+import type { QemuBinary } from '../../src/ports/vmm/host.ts';
 import { until } from '../util/until.ts';
 import { kill } from './kill.ts';
 

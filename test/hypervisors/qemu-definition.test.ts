@@ -1,17 +1,17 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { withDrives } from '../../src/hypervisors/qemu/launch/drives.ts';
 import {
   readCommandLine,
   Settings,
   writeCommandLine,
-} from '../../src/hypervisors/qemu/command-line.ts';
+} from '../../src/hypervisors/vmm/command-line.ts';
 import {
   asDefinition,
   differenceBetween,
   type MediumDefinition,
   type VmDefinition,
-} from '../../src/hypervisors/qemu/definition.ts';
-import { withDrives } from '../../src/hypervisors/qemu/launch/drives.ts';
+} from '../../src/hypervisors/vmm/definition.ts';
 
 const medium = (file: string, more: Partial<MediumDefinition> = {}): MediumDefinition => ({
   file,

@@ -16,11 +16,11 @@ import {
   refuseOtherCpu,
 } from '../../src/hypervisors/qemu/cpu/same-cpu.ts';
 import { readDestinationTerms } from '../../src/hypervisors/qemu/launch/destination-terms.ts';
-import { launchQemu, openQmp } from '../../src/hypervisors/qemu/launch.ts';
-import type { Qmp } from '../../src/hypervisors/qemu/qmp.ts';
-import { runDialogue } from '../../src/hypervisors/qemu/run-dialogue.ts';
-import type { Dialogue } from '../../src/protocols/qemu/dialogue.ts';
-import { applySettings, readSettings } from '../../src/protocols/qemu/settings.ts';
+import { launchQemu, openQmp } from '../../src/hypervisors/vmm/launch.ts';
+import type { Qmp } from '../../src/hypervisors/vmm/qmp.ts';
+import { runDialogue } from '../../src/hypervisors/vmm/run-dialogue.ts';
+import type { Dialogue } from '../../src/protocols/vmm/dialogue.ts';
+import { applySettings, readSettings } from '../../src/protocols/vmm/settings.ts';
 import { promised } from '../../src/util/promised.ts';
 import { testQemu } from '../disks/images.ts';
 

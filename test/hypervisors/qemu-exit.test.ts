@@ -7,8 +7,8 @@ import { join } from 'node:path';
 import { after, test } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
 import { readStartTicks } from '../../src/hypervisors/process-fence.ts';
-import { openQmp } from '../../src/hypervisors/qemu/launch.ts';
 import { RealQemuGuest } from '../../src/hypervisors/qemu/real/guest.ts';
+import { openQmp } from '../../src/hypervisors/vmm/launch.ts';
 import { promised } from '../../src/util/promised.ts';
 import { until } from '../util/until.ts';
 

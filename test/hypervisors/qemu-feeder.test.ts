@@ -5,9 +5,9 @@ import { connect, createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { QemuFeeder } from '../../src/hypervisors/qemu/stream/feeder.ts';
+import { QemuFeeder } from '../../src/hypervisors/vmm/stream/feeder.ts';
 import type { IncomingOptions } from '../../src/ports/hypervisor.ts';
-import { ReturnFrames } from '../../src/protocols/qemu/return-frames.ts';
+import { ReturnFrames } from '../../src/protocols/vmm/return-frames.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 
 test('a link that is gone when the destination QEMU is ready leaves no thread and no socket behind', async (t) => {

@@ -5,7 +5,6 @@ import { type AddressInfo, createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
-import { readCommandLine } from '../../src/hypervisors/qemu/command-line.ts';
 import { configOptions, withConfigFiles } from '../../src/hypervisors/qemu/config-files.ts';
 import { type Named, withNames } from '../../src/hypervisors/qemu/confinement/account.ts';
 import { admitAccount } from '../../src/hypervisors/qemu/confinement/admission.ts';
@@ -17,10 +16,11 @@ import {
 } from '../../src/hypervisors/qemu/host-files/directories.ts';
 import { writePidFile } from '../../src/hypervisors/qemu/host-files/pid-file.ts';
 import { canBeTried, trialArguments } from '../../src/hypervisors/qemu/host-files/trial-options.ts';
-import { launchQemu } from '../../src/hypervisors/qemu/launch.ts';
 import { readMonitors } from '../../src/hypervisors/qemu/monitors.ts';
 import { dropArguments } from '../../src/hypervisors/qemu/startup/confined-start.ts';
 import { killAll } from '../../src/hypervisors/qemu/startup/managed.ts';
+import { readCommandLine } from '../../src/hypervisors/vmm/command-line.ts';
+import { launchQemu } from '../../src/hypervisors/vmm/launch.ts';
 import { testQemu } from '../disks/images.ts';
 
 const BARE = ['-machine', 'pc', '-m', '16M', '-nodefaults', '-display', 'none', '-S'];

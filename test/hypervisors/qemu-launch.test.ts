@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
 import { rootOfGroups } from '../../src/hypervisors/control-group.ts';
-import { launchQemu } from '../../src/hypervisors/qemu/launch.ts';
+import { launchQemu } from '../../src/hypervisors/vmm/launch.ts';
 
 const folder = mkdtempSync(join(tmpdir(), 'dwcp-launch-'));
 after(() => rmSync(folder, { recursive: true, force: true }));

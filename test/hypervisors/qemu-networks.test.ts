@@ -1,11 +1,11 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { readCommandLine, writeCommandLine } from '../../src/hypervisors/qemu/command-line.ts';
 import { readDestinationTerms } from '../../src/hypervisors/qemu/launch/destination-terms.ts';
 import { networkOption, readNetworks } from '../../src/hypervisors/qemu/launch/networks.ts';
 import { asMonitors, monitorArguments, readMonitors } from '../../src/hypervisors/qemu/monitors.ts';
 import { plainTaps } from '../../src/hypervisors/qemu/network/tap-options.ts';
-import type { Qmp } from '../../src/hypervisors/qemu/qmp.ts';
+import { readCommandLine, writeCommandLine } from '../../src/hypervisors/vmm/command-line.ts';
+import type { Qmp } from '../../src/hypervisors/vmm/qmp.ts';
 
 /** Output in the format of QEMU 10. */
 const INFO = `hub 0

@@ -6,11 +6,11 @@ import { mkdtempSync, renameSync, rmSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { freeze } from '../../src/hypervisors/process-fence.ts';
-import { directObstacle } from '../../src/hypervisors/qemu/direct/obstacle.ts';
-import { findRam } from '../../src/hypervisors/qemu/direct/ram-files.ts';
-import { launchQemu, openQmp } from '../../src/hypervisors/qemu/launch.ts';
-import type { Qmp } from '../../src/hypervisors/qemu/qmp.ts';
-import type { QemuBinary } from '../../src/ports/qemu/host.ts';
+import { directObstacle } from '../../src/hypervisors/vmm/direct/obstacle.ts';
+import { findRam } from '../../src/hypervisors/vmm/direct/ram-files.ts';
+import { launchQemu, openQmp } from '../../src/hypervisors/vmm/launch.ts';
+import type { Qmp } from '../../src/hypervisors/vmm/qmp.ts';
+import type { QemuBinary } from '../../src/ports/vmm/host.ts';
 import { promised } from '../../src/util/promised.ts';
 import { kill } from './kill.ts';
 

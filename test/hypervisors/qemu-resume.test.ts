@@ -7,7 +7,7 @@ import { test } from 'node:test';
 import { SimRamFile } from '../../sim/hypervisor/direct/ram-file.ts';
 import { SimRegion } from '../../sim/hypervisor/memory.ts';
 import { resumeLeft } from '../../src/actors/migration/guest-operations.ts';
-import { ArrivingMemory } from '../../src/hypervisors/qemu/direct/arriving.ts';
+import { ArrivingMemory } from '../../src/hypervisors/vmm/direct/arriving.ts';
 import type { Guest } from '../../src/ports/hypervisor.ts';
 import { DwcpError, failed, succeeded } from '../../src/util/errors.ts';
 import { promised } from '../../src/util/promised.ts';

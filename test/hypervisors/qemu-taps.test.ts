@@ -1,7 +1,6 @@
 /** The decisions about a VM's taps, on interfaces as `ip -j -d link` prints them. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { readCommandLine } from '../../src/hypervisors/qemu/command-line.ts';
 import {
   type Attachment,
   attachmentsIn,
@@ -17,6 +16,7 @@ import { checkOtherBackends } from '../../src/hypervisors/qemu/network/other-bac
 import { planTap, type TapPlan } from '../../src/hypervisors/qemu/network/plan.ts';
 import { remarkOnTaps } from '../../src/hypervisors/qemu/network/source-remarks.ts';
 import { tapOptions } from '../../src/hypervisors/qemu/network/tap-options.ts';
+import { readCommandLine } from '../../src/hypervisors/vmm/command-line.ts';
 import { RemarkList, readRemarks, refusalOf } from '../../src/protocols/migration/remarks.ts';
 
 const MAC = '52:54:00:00:00:01';

@@ -20,7 +20,7 @@ import { after, test } from 'node:test';
 import type { MigrationReceipt } from '../../src/api.ts';
 import type { DemoClient, DemoCluster } from '../../src/cli/demo/cluster.ts';
 import type { ContentCacheCounters } from '../../src/ports/content-cache.ts';
-import type { QemuBinary } from '../../src/ports/qemu/host.ts';
+import type { QemuBinary } from '../../src/ports/vmm/host.ts';
 import { ready, startCluster } from '../util/cluster.ts';
 import { until } from '../util/until.ts';
 

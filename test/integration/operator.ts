@@ -3,7 +3,7 @@
  */
 import { existsSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
-import { openQmp } from '../../src/hypervisors/qemu/launch.ts';
+import { openQmp } from '../../src/hypervisors/vmm/launch.ts';
 
 /**
  * QEMU arguments that give a VM a monitor for its operator. The monitor follows the VM when it

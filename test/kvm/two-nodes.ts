@@ -15,7 +15,7 @@ import {
   type StartNodeOptions,
   startNode,
 } from '../../src/index.ts';
-import type { QemuBinary } from '../../src/ports/qemu/host.ts';
+import type { QemuBinary } from '../../src/ports/vmm/host.ts';
 import { until } from '../util/until.ts';
 
 const POLL_MS = 10;

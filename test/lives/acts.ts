@@ -2,7 +2,7 @@
  * An operator's action on a VM, with the VM's expected state afterwards. Null means that it does
  * not apply to a VM in that state.
  */
-import type { Qmp } from '../../src/hypervisors/qemu/qmp.ts';
+import type { Qmp } from '../../src/hypervisors/vmm/qmp.ts';
 import type { VmModel } from './model.ts';
 
 export interface Act {

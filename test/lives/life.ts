@@ -5,8 +5,8 @@
  */
 import { closeSync, existsSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
-import { textOf } from '../../src/hypervisors/qemu/find-process.ts';
-import type { Qmp } from '../../src/hypervisors/qemu/qmp.ts';
+import { textOf } from '../../src/hypervisors/vmm/find-process.ts';
+import type { Qmp } from '../../src/hypervisors/vmm/qmp.ts';
 import { testQemu } from '../disks/images.ts';
 import { Draw } from '../integration/faults/draw.ts';
 import { assertNoDifference } from '../util/no-difference.ts';

@@ -4,9 +4,9 @@
  */
 import { existsSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
-import { processesWith } from '../../src/hypervisors/qemu/find-process.ts';
-import { openQmp } from '../../src/hypervisors/qemu/launch.ts';
-import type { Qmp } from '../../src/hypervisors/qemu/qmp.ts';
+import { processesWith } from '../../src/hypervisors/vmm/find-process.ts';
+import { openQmp } from '../../src/hypervisors/vmm/launch.ts';
+import type { Qmp } from '../../src/hypervisors/vmm/qmp.ts';
 import type { Status, VmModel } from './model.ts';
 
 interface Block {

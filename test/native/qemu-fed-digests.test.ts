@@ -12,11 +12,11 @@ import { join } from 'node:path';
 import { buffer } from 'node:stream/consumers';
 import { type TestContext, test } from 'node:test';
 import fc from 'fast-check';
-import { QemuFeeder } from '../../src/hypervisors/qemu/stream/feeder.ts';
+import { QemuFeeder } from '../../src/hypervisors/vmm/stream/feeder.ts';
 import { createPageSet, createRegion, digestPages } from '../../src/native.ts';
 import type { IncomingOptions } from '../../src/ports/hypervisor.ts';
 import type { BulkLink } from '../../src/ports/transport.ts';
-import { pagesTransferId, stagingBytes } from '../../src/protocols/qemu/staging.ts';
+import { pagesTransferId, stagingBytes } from '../../src/protocols/vmm/staging.ts';
 import { DIGEST_KEY, pairUp } from '../transports/bulk-pair.ts';
 import { changed, hiddenChanges, PAGE_BYTES } from '../util/same-crc.ts';
 

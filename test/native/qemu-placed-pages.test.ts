@@ -10,7 +10,7 @@ import { createServer, Socket } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
-import { QemuFeeder } from '../../src/hypervisors/qemu/stream/feeder.ts';
+import { QemuFeeder } from '../../src/hypervisors/vmm/stream/feeder.ts';
 import { createRegion, digestPages, socketPair } from '../../src/native.ts';
 import type { IncomingOptions } from '../../src/ports/hypervisor.ts';
 import { dedicatedSocket } from '../../src/transports/dedicated-socket.ts';

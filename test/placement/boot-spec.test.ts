@@ -4,7 +4,7 @@ import { test } from 'node:test';
 import { bootSpec, definitionOf, diskHost } from '../../src/actors/placement/vms/boot-spec.ts';
 import type { Definition } from '../../src/actors/placement/vms/definition.ts';
 import type { VmSpec } from '../../src/ports/vms.ts';
-import { openImages } from '../../src/protocols/qemu/open-images.ts';
+import { openImages } from '../../src/protocols/vmm/open-images.ts';
 import { image, LoggedVm, VM } from '../protocols/ownership/logged-vm.ts';
 
 type QemuSpec = Extract<VmSpec, { kind: 'qemu' }>;

@@ -1,6 +1,6 @@
 /** A test's view of one QEMU: the port, with promises and a record of the events. */
 import assert from 'node:assert/strict';
-import type { QemuProcess, QmpArguments } from '../../src/ports/qemu/process.ts';
+import type { QemuProcess, QmpArguments } from '../../src/ports/vmm/process.ts';
 import type { Completion, DwcpError, Outcome } from '../../src/util/errors.ts';
 import type { Fixture, LaunchOptions } from './fixture.ts';
 

@@ -1,6 +1,6 @@
 /** What the suite needs from a QEMU, real or modelled. Each test gets a fixture of its own. */
 import type { TestContext } from 'node:test';
-import type { QemuProcess } from '../../src/ports/qemu/process.ts';
+import type { QemuProcess } from '../../src/ports/vmm/process.ts';
 
 /** Every QEMU starts with `-S`. Its guest keeps writing to its RAM. */
 export interface LaunchOptions {

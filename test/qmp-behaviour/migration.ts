@@ -1,6 +1,6 @@
 /** Two QEMUs with a relay between them, which withholds the destination's final SHUT as dwcp does. */
-import type { QmpArguments } from '../../src/ports/qemu/process.ts';
-import { ReturnPath, type ReturnPathStep } from '../../src/protocols/qemu/return-path.ts';
+import type { QmpArguments } from '../../src/ports/vmm/process.ts';
+import { ReturnPath, type ReturnPathStep } from '../../src/protocols/vmm/return-path.ts';
 import { boot, type Client, launch } from './client.ts';
 import type { Fixture, LaunchOptions, Socket } from './fixture.ts';
 

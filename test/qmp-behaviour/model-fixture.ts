@@ -11,7 +11,7 @@ import { Channel } from '../../sim/hypervisor/qemu/stream.ts';
 import { type LocalEnd, LocalSockets } from '../../sim/transport/bulk/local-socket.ts';
 import { calmPlan } from '../../sim/world/fault-plan.ts';
 import { World } from '../../sim/world/world.ts';
-import type { QemuProcess } from '../../src/ports/qemu/process.ts';
+import type { QemuProcess } from '../../src/ports/vmm/process.ts';
 import type { Fixture, LaunchOptions, Socket } from './fixture.ts';
 
 const PAGES = 64;

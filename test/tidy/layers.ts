@@ -54,6 +54,14 @@ const REAL_STORAGE: ReadonlySet<string> = new Set([
 const ABOVE_ENGINES = /^src\/(?:actors\/consensus|protocols\/(?:consensus|ownership))\//;
 const OF_AN_ENGINE = /\b(?:raft|pbft)\b/;
 
+/** The two drivers, and `vmm`, the layer that they share. */
+const DRIVER = /^src\/(?:hypervisors|protocols|ports)\/(qemu|libvirt|vmm)\//;
+
+function crossesDrivers(path: string, target: string | null): boolean {
+  const [from, to] = [path, target ?? ''].map((each) => DRIVER.exec(each)?.[1]);
+  return from !== undefined && to !== undefined && to !== from && to !== 'vmm';
+}
+
 export function layerProblems(file: SourceFile): string[] {
   const from = layerOf(file.path);
   const allowed = ARROWS.get(from);
@@ -75,6 +83,9 @@ export function layerProblems(file: SourceFile): string[] {
     if (!known && !wildcard) problems.push(`${file.path}: ${from} may not import ${specifier}`);
     if (ABOVE_ENGINES.test(file.path) && OF_AN_ENGINE.test(target ?? '')) {
       problems.push(`${file.path}: what both engines share may not import ${specifier}`);
+    }
+    if (crossesDrivers(file.path, target)) {
+      problems.push(`${file.path}: what both drivers need belongs in vmm/: ${specifier}`);
     }
     if (!typeOnly && from === 'src/ports') {
       problems.push(`${file.path}: ports may import only types: ${specifier}`);

@@ -96,8 +96,20 @@ describe('layers', () => {
     assert.deepEqual(importCycles(cycle('import type')), []);
   });
 
-  it('have no cycle in the QEMU driver, not even of types or between folders', () =>
-    assert.deepEqual(cyclesBelow('src/hypervisors/qemu', typescript), []));
+  it('have no cycle in the QEMU driver or the shared layer, not even of types or between folders', () => {
+    assert.deepEqual(cyclesBelow('src/hypervisors/qemu', typescript), []);
+    assert.deepEqual(cyclesBelow('src/hypervisors/vmm', typescript), []);
+  });
+
+  it('would refuse an import of a driver by the other driver or by the shared layer', () => {
+    const problems = (from: string, to: string) =>
+      layerProblems(
+        sourceFile(`src/hypervisors/${from}/a.ts`, `import { b } from '../${to}/b.ts';`),
+      );
+    assert.equal(problems('libvirt', 'qemu').length, 1);
+    assert.equal(problems('vmm', 'libvirt').length, 1);
+    assert.deepEqual(problems('libvirt', 'vmm'), []);
+  });
 
   it('would refuse a cycle of types, and one between folders', () => {
     const a = sourceFile('src/q/a.ts', "import type { B } from './x/b.ts';");

@@ -1,5 +1,5 @@
 /** The QMP commands of the block layer. A command that QEMU would refuse throws `ERR_DWCP_QMP`. */
-import type { QmpArguments } from '../../../src/ports/qemu/process.ts';
+import type { QmpArguments } from '../../../src/ports/vmm/process.ts';
 import type { BlockLayer } from './block-layer.ts';
 import { refusal, type SimBitmap } from './block-node.ts';
 

@@ -2,18 +2,19 @@
  * Describes the drives of a simulated QEMU: queries the QEMU model, and lets the production code
  * select the disks.
  */
+
+import { call, type Steps } from '../../../src/hypervisors/steps.ts';
 import {
   asDefinition,
   differenceBetween,
   type VmDefinition,
-} from '../../../src/hypervisors/qemu/definition.ts';
-import { toldDisk } from '../../../src/hypervisors/qemu/disk-terms.ts';
-import { findDisks } from '../../../src/hypervisors/qemu/disks/find-disks.ts';
-import { drivesIn } from '../../../src/hypervisors/qemu/inventory.ts';
-import { call, type Steps } from '../../../src/hypervisors/steps.ts';
+} from '../../../src/hypervisors/vmm/definition.ts';
+import { toldDisk } from '../../../src/hypervisors/vmm/disk-terms.ts';
+import { findDisks } from '../../../src/hypervisors/vmm/disks/find-disks.ts';
+import { drivesIn } from '../../../src/hypervisors/vmm/inventory.ts';
 import type { DiskCopyOptions, GuestDescription } from '../../../src/ports/hypervisor.ts';
-import type { DescribedLaunch } from '../../../src/ports/qemu/guest.ts';
-import type { QemuProcess } from '../../../src/ports/qemu/process.ts';
+import type { QemuProcess } from '../../../src/ports/vmm/process.ts';
+import type { DescribedLaunch } from '../../../src/ports/vmm/source-disks.ts';
 import { DwcpError } from '../../../src/util/errors.ts';
 import type { HostGuests } from '../host-guests.ts';
 import { simImageFiles } from './files.ts';

@@ -1,5 +1,5 @@
 /** The `ImageFiles` port on a simulated host. There are no devices and no links, and space never runs out. */
-import type { ImageFiles } from '../../../src/ports/qemu/disk-images.ts';
+import type { ImageFiles } from '../../../src/ports/vmm/disk-images.ts';
 import { DwcpError, succeeded } from '../../../src/util/errors.ts';
 import type { HostGuests } from '../host-guests.ts';
 import { PAGE_BYTES } from '../memory.ts';

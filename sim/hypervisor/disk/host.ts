@@ -1,8 +1,8 @@
 /** The disk ports of a simulated host. */
 import { attempt } from '../../../src/hypervisors/steps.ts';
-import type { DiskHost, ProcessDisks } from '../../../src/ports/qemu/disk-host.ts';
-import type { Target } from '../../../src/ports/qemu/disk-images.ts';
-import { pagesOf } from '../../../src/protocols/qemu/disks/terms.ts';
+import type { DiskHost, ProcessDisks } from '../../../src/ports/vmm/disk-host.ts';
+import type { Target } from '../../../src/ports/vmm/disk-images.ts';
+import { pagesOf } from '../../../src/protocols/vmm/disks/terms.ts';
 import { succeeded } from '../../../src/util/errors.ts';
 import type { GuestProcess } from '../guest-process.ts';
 import type { HostGuests } from '../host-guests.ts';

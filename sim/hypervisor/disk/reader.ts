@@ -3,15 +3,10 @@
  * mix old and new blocks.
  */
 import { PAGE_HASH_BYTES } from '../../../src/ports/memory.ts';
-import type {
-  Closable,
-  DiskReader,
-  Lane,
-  WantedBlocks,
-} from '../../../src/ports/qemu/disk-host.ts';
-import type { OutgoingDisk } from '../../../src/ports/qemu/disk-terms.ts';
 import type { PageSendCounters, PageSender } from '../../../src/ports/transport.ts';
-import { pagesOf } from '../../../src/protocols/qemu/disks/terms.ts';
+import type { Closable, DiskReader, Lane, WantedBlocks } from '../../../src/ports/vmm/disk-host.ts';
+import type { OutgoingDisk } from '../../../src/ports/vmm/disk-terms.ts';
+import { pagesOf } from '../../../src/protocols/vmm/disks/terms.ts';
 import {
   type Completion,
   DwcpError,

@@ -3,7 +3,7 @@ import type {
   ImageRecord,
   ImageRecordStore,
   StoredRecord,
-} from '../../../src/ports/qemu/disk-images.ts';
+} from '../../../src/ports/vmm/disk-images.ts';
 import type { SimHost } from '../../world/host.ts';
 import { type HostStorage, storageOf } from './storage.ts';
 

@@ -3,7 +3,7 @@
  * it is ready for surveys) over a simulated link. One page is enough, because simulated disks are
  * small.
  */
-import type { Closable, Lane } from '../../../src/ports/qemu/disk-host.ts';
+import type { Closable, Lane } from '../../../src/ports/vmm/disk-host.ts';
 import { type Completion, failed, succeeded } from '../../../src/util/errors.ts';
 import type { HostGuests } from '../host-guests.ts';
 import { SimMemory, SimPageSet, SimRegion } from '../memory.ts';

@@ -3,7 +3,7 @@
 import { attempt } from '../../../src/hypervisors/steps.ts';
 import { DISK_SECRET_BYTES } from '../../../src/native.ts';
 import { type DigestKey, PAGE_DIGEST_BYTES } from '../../../src/ports/memory.ts';
-import type { Closable, DiskWriter, Lane } from '../../../src/ports/qemu/disk-host.ts';
+import type { Closable, DiskWriter, Lane } from '../../../src/ports/vmm/disk-host.ts';
 import {
   type Completion,
   type DwcpError,

@@ -2,8 +2,9 @@
  * The `Feeder` port for the QEMU model's migration stream; see `native/qemu/target.h`. If staging
  * is allowed, the RAM records can be replayed into a replacement QEMU.
  */
-import type { Feeder, FeederOptions } from '../../../src/ports/qemu/launch.ts';
+
 import type { ByteReceiver, DedicatedConnection } from '../../../src/ports/transport.ts';
+import type { Feeder, FeederOptions } from '../../../src/ports/vmm/feeder.ts';
 import { DwcpError } from '../../../src/util/errors.ts';
 import { descriptorPath } from '../../transport/bulk/dedicated.ts';
 import type { LocalEnd } from '../../transport/bulk/local-socket.ts';

@@ -6,14 +6,13 @@ import { attempt } from '../../../src/hypervisors/steps.ts';
 import type { IncomingOptions } from '../../../src/ports/hypervisor.ts';
 import type { DigestKey } from '../../../src/ports/memory.ts';
 import type {
-  DestinationRam,
   DestinationSlot,
-  Feeder,
-  FeederOptions,
   KeptDisksOffer,
   LaunchedQemu,
 } from '../../../src/ports/qemu/launch.ts';
-import type { MigrationSettings } from '../../../src/protocols/qemu/settings.ts';
+import type { Feeder, FeederOptions } from '../../../src/ports/vmm/feeder.ts';
+import type { DestinationRam } from '../../../src/ports/vmm/ram.ts';
+import type { MigrationSettings } from '../../../src/protocols/vmm/settings.ts';
 import { assert } from '../../../src/util/assert.ts';
 import { type Completion, DwcpError, succeeded } from '../../../src/util/errors.ts';
 import { SimRamFile } from '../direct/ram-file.ts';

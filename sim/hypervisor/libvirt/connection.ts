@@ -8,7 +8,7 @@ import {
   type ProcessId,
   XML_FLAGS,
 } from '../../../src/ports/libvirt/daemon.ts';
-import type { QmpArguments } from '../../../src/ports/qemu/process.ts';
+import type { QmpArguments } from '../../../src/ports/vmm/process.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../../src/util/errors.ts';
 import { isIncoming, notRunning, refusal, type SimDomain } from './domain.ts';
 import type { Keepers } from './keepers.ts';

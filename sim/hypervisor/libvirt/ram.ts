@@ -1,7 +1,7 @@
 /** The `DomainRam` port: the direct path's access to the RAM files of modelled domains. */
-import { passThrough } from '../../../src/hypervisors/qemu/carrier.ts';
+import { passThrough } from '../../../src/hypervisors/vmm/carrier.ts';
 import type { DeviceCarrier, DomainRam } from '../../../src/ports/libvirt/memory.ts';
-import type { CarrierOptions } from '../../../src/ports/qemu/carrier.ts';
+import type { CarrierOptions } from '../../../src/ports/vmm/carrier.ts';
 import { assert } from '../../../src/util/assert.ts';
 import { succeeded } from '../../../src/util/errors.ts';
 import type { LocalEnd } from '../../transport/bulk/local-socket.ts';

@@ -1,5 +1,5 @@
 /** A QMP command of the model. It returns its result, or throws a `refusal`. */
-import type { QmpArguments } from '../../../src/ports/qemu/process.ts';
+import type { QmpArguments } from '../../../src/ports/vmm/process.ts';
 import { refusal } from '../disk/block-node.ts';
 
 export type Command = (args: QmpArguments) => unknown;

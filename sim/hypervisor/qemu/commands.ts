@@ -1,6 +1,6 @@
 /** The QMP commands of the model, apart from the block layer's. */
 
-import type { QmpArguments } from '../../../src/ports/qemu/process.ts';
+import type { QmpArguments } from '../../../src/ports/vmm/process.ts';
 import { descriptorPath } from '../../transport/bulk/dedicated.ts';
 import { refusal } from '../disk/block-node.ts';
 import { PAGE_BYTES } from '../memory.ts';

@@ -1,5 +1,5 @@
 /** The agent's QMP socket of one QEMU. It serves one client at a time, and runs commands in the order of their arrival. */
-import type { QmpEvent } from '../../../src/ports/qemu/process.ts';
+import type { QmpEvent } from '../../../src/ports/vmm/process.ts';
 import type { SimQemu } from './qemu.ts';
 
 export interface MonitorClient {

@@ -2,14 +2,14 @@
  * The `QemuProcess` port for the QEMU model. An instance does not survive a restart of its agent.
  */
 import type { GuestReference } from '../../../src/ports/hypervisor.ts';
+import type { DedicatedConnection } from '../../../src/ports/transport.ts';
 import type {
   PauseCause,
   QemuProcess,
   QmpArguments,
   QmpEvent,
   Throttle,
-} from '../../../src/ports/qemu/process.ts';
-import type { DedicatedConnection } from '../../../src/ports/transport.ts';
+} from '../../../src/ports/vmm/process.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../../src/util/errors.ts';
 import type { HostGuests } from '../host-guests.ts';
 import type { SimQemu } from './qemu.ts';

@@ -2,7 +2,7 @@
  * The model of a QEMU 10 process: its run state and its parts. `test/qmp-behaviour/` compares it
  * with a real QEMU.
  */
-import type { QmpArguments, QmpEvent } from '../../../src/ports/qemu/process.ts';
+import type { QmpArguments, QmpEvent } from '../../../src/ports/vmm/process.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../../src/util/errors.ts';
 import type { LocalSockets } from '../../transport/bulk/local-socket.ts';
 import { BLOCK_COMMANDS } from '../disk/block-commands.ts';

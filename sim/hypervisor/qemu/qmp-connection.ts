@@ -1,6 +1,6 @@
 /** One agent's QMP connection to a modelled QEMU: latency in both directions, order, and time-outs. */
 import type { Timer } from '../../../src/ports/clock.ts';
-import type { QmpArguments, QmpEvent } from '../../../src/ports/qemu/process.ts';
+import type { QmpArguments, QmpEvent } from '../../../src/ports/vmm/process.ts';
 import { type Completion, DwcpError, failed, type Outcome } from '../../../src/util/errors.ts';
 import type { HostGuests } from '../host-guests.ts';
 import type { MonitorClient } from './monitor.ts';

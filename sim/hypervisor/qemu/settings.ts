@@ -1,5 +1,5 @@
 /** The migration capabilities and parameters of a QEMU: those that dwcp uses, and a few that only an operator sets. */
-import type { QmpArguments } from '../../../src/ports/qemu/process.ts';
+import type { QmpArguments } from '../../../src/ports/vmm/process.ts';
 import { refusal } from '../disk/block-node.ts';
 
 const CAPABILITIES = [

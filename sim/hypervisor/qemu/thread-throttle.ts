@@ -1,5 +1,5 @@
 /** The model of `dwcp-throttle`, which slows the vCPUs until its lease expires or its agent dies. */
-import { THROTTLE_LEASE_MS } from '../../../src/ports/qemu/process.ts';
+import { THROTTLE_LEASE_MS } from '../../../src/ports/vmm/process.ts';
 import type { GuestProcess } from '../guest-process.ts';
 
 export class SimThreadThrottle {

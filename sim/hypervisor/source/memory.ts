@@ -1,8 +1,10 @@
 /** The `SourceMemory` port over the QEMU model. */
-import { passThrough } from '../../../src/hypervisors/qemu/carrier.ts';
+
 import { attempt } from '../../../src/hypervisors/steps.ts';
-import type { Carrier, CarrierOptions } from '../../../src/ports/qemu/carrier.ts';
-import type { SourceMemory, TrackedRam } from '../../../src/ports/qemu/guest.ts';
+import { passThrough } from '../../../src/hypervisors/vmm/carrier.ts';
+import type { SourceMemory } from '../../../src/ports/qemu/guest.ts';
+import type { Carrier, CarrierOptions } from '../../../src/ports/vmm/carrier.ts';
+import type { TrackedRam } from '../../../src/ports/vmm/ram.ts';
 import { assert } from '../../../src/util/assert.ts';
 import { succeeded } from '../../../src/util/errors.ts';
 import { type HostGuests, living } from '../host-guests.ts';

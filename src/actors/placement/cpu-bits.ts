@@ -3,7 +3,7 @@
  * every host four times a second, and the names would take 2 KiB per VM.
  */
 import type { CpuNeeds } from '../../ports/hypervisor.ts';
-import type { QemuOffer } from '../../ports/qemu/host.ts';
+import type { QemuOffer } from '../../ports/vmm/host.ts';
 
 export interface WireCpu {
   readonly cpuKind: string;

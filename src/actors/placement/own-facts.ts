@@ -2,7 +2,7 @@
 import type { GuestStatus } from '../../api.ts';
 import type { GuestNeeds } from '../../ports/hypervisor.ts';
 import type { HostLimits } from '../../ports/placement.ts';
-import type { QemuOffer, QemuProbe } from '../../ports/qemu/host.ts';
+import type { QemuOffer, QemuProbe } from '../../ports/vmm/host.ts';
 import { NEEDS_LIBVIRT } from '../../protocols/libvirt/definition.ts';
 import type { HostFacts, VmFacts } from '../../protocols/placement/cluster.ts';
 import type { PlanTable } from '../../protocols/placement/plans/plan-table.ts';

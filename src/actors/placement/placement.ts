@@ -4,9 +4,9 @@
  */
 
 import type { Plan, PlanGoal } from '../../ports/placement.ts';
-import type { QemuProbe } from '../../ports/qemu/host.ts';
 import type { Solution, Solver } from '../../ports/solver.ts';
 import type { Storage, StoredRecord } from '../../ports/storage.ts';
+import type { QemuProbe } from '../../ports/vmm/host.ts';
 import type { Cluster, HostFacts } from '../../protocols/placement/cluster.ts';
 import { exactTask } from '../../protocols/placement/exact/exact-task.ts';
 import type { PlannedSteps } from '../../protocols/placement/planning.ts';

@@ -1,6 +1,6 @@
 /** Checks QEMU and KVM, to find out which VMs this host can run and migrate. */
 import { fileURLToPath } from 'node:url';
-import type { QemuBinary } from '../../ports/qemu/host.ts';
+import type { QemuBinary } from '../../ports/vmm/host.ts';
 import { type Finding, fine, missing, warning } from './finding.ts';
 import type { DoctorHost } from './host.ts';
 

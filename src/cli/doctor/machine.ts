@@ -1,5 +1,5 @@
 /** Checks the kernel, CPU, cipher, clock source, process limits and cgroup freezer. */
-import { isKernelTooOld } from '../../hypervisors/qemu/direct/host-tracking.ts';
+import { isKernelTooOld } from '../../hypervisors/vmm/direct/host-tracking.ts';
 import { type Finding, fine, missing, warning } from './finding.ts';
 import type { DoctorHost } from './host.ts';
 

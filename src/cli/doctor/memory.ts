@@ -3,9 +3,9 @@
  * kernel version does not prove that it works.
  */
 
-import { trackingFix, trackingProblem } from '../../hypervisors/qemu/direct/host-tracking.ts';
 import { chosenIn, SHMEM_SETTING } from '../../hypervisors/qemu/direct/huge-pages.ts';
-import { SHARED_RAM } from '../../hypervisors/qemu/ram-arguments.ts';
+import { trackingFix, trackingProblem } from '../../hypervisors/vmm/direct/host-tracking.ts';
+import { SHARED_RAM } from '../../hypervisors/vmm/ram-arguments.ts';
 import type { KernelTracking } from '../../ports/memory.ts';
 import { formatBytes } from '../../util/units.ts';
 import { type Finding, fine, warning } from './finding.ts';

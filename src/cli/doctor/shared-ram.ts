@@ -1,6 +1,6 @@
 /** Checks what domains need in order to get shared RAM on this host, and to leave it directly. */
 import { backingPath } from '../../hypervisors/libvirt/real/backing-directory.ts';
-import { trackingProblem } from '../../hypervisors/qemu/direct/host-tracking.ts';
+import { trackingProblem } from '../../hypervisors/vmm/direct/host-tracking.ts';
 import { shellQuote } from '../../util/input/name.ts';
 import { formatBytes } from '../../util/units.ts';
 import { DEFAULT_CONFIG_FILE } from '../config-file.ts';

@@ -5,7 +5,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { AdminClient } from '../../agent/admin-client.ts';
 import { hookFileOf } from '../../hypervisors/libvirt/real/hook.ts';
 import { uuidsIn } from '../../hypervisors/libvirt/real/hook-program.ts';
-import { textOf } from '../../hypervisors/qemu/find-process.ts';
+import { textOf } from '../../hypervisors/vmm/find-process.ts';
 import { DEFAULT_LIBVIRT_SOCKET } from '../../ports/libvirt/daemon.ts';
 import { loadConfig, withAgent } from '../agent-connection.ts';
 import { DEFAULT_CONFIG_FILE } from '../config-file.ts';

@@ -5,7 +5,7 @@ import type { GroupMember } from '../../api.ts';
 import { hookFileOf } from '../../hypervisors/libvirt/real/hook.ts';
 import { uuidsIn } from '../../hypervisors/libvirt/real/hook-program.ts';
 import { isInstalled } from '../../hypervisors/libvirt/real/installation.ts';
-import { textOf } from '../../hypervisors/qemu/find-process.ts';
+import { textOf } from '../../hypervisors/vmm/find-process.ts';
 import { replaceFile } from '../../identity/files.ts';
 import { ask } from '../../identity/online/exchange.ts';
 import { decodeToken, type JoinToken, sha256 } from '../../identity/online/token.ts';

@@ -7,7 +7,7 @@ import type {
   DomainReference,
   HostProcess,
 } from '../../ports/libvirt/host.ts';
-import type { QmpArguments, Throttle } from '../../ports/qemu/process.ts';
+import type { QmpArguments, Throttle } from '../../ports/vmm/process.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import { call, runSteps, type Steps, sleep } from '../steps.ts';
 import { changeNote, type Job } from './job.ts';

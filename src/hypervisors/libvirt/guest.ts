@@ -17,9 +17,9 @@ import { cookieText, type DomainLaunch } from '../../protocols/libvirt/launch.ts
 import { parseXml } from '../../protocols/libvirt/xml.ts';
 import type { OpenImage } from '../../protocols/ownership/history/types.ts';
 import { type Completion, DwcpError, succeeded } from '../../util/errors.ts';
-import { measureDirtyRate } from '../qemu/guest/dirty-rate.ts';
-import { PAGE_BYTES } from '../qemu/memory.ts';
 import { attempt, call, outcomeOf, type Steps } from '../steps.ts';
+import { measureDirtyRate } from '../vmm/dirty-rate.ts';
+import { PAGE_BYTES } from '../vmm/memory.ts';
 import { DomainMemory } from './direct/memory.ts';
 import type { OpenDevices } from './direct/outgoing.ts';
 import { DomainDisks, imagesOf, sharedImagesOf } from './disks/source.ts';

@@ -18,9 +18,9 @@ import {
   MIGRATE_FLAGS,
 } from '../../ports/libvirt/daemon.ts';
 import type { DomainHost, StreamSocket } from '../../ports/libvirt/host.ts';
-import type { Feeder } from '../../ports/qemu/launch.ts';
 import type { Remarks } from '../../ports/remarks.ts';
 import type { ByteReceiveEvent } from '../../ports/transport.ts';
+import type { Feeder } from '../../ports/vmm/feeder.ts';
 import { emulatedTpms, keepingTpm } from '../../protocols/libvirt/definition.ts';
 import { withMigrationId } from '../../protocols/libvirt/hook.ts';
 import {
@@ -30,13 +30,13 @@ import {
   readLaunch,
 } from '../../protocols/libvirt/launch.ts';
 import { formatXml, type XmlElement } from '../../protocols/libvirt/xml.ts';
-import { writeEndpoint } from '../../protocols/qemu/endpoint.ts';
-import { ReturnPath } from '../../protocols/qemu/return-path.ts';
-import { stagingBytes } from '../../protocols/qemu/staging.ts';
+import { writeEndpoint } from '../../protocols/vmm/endpoint.ts';
+import { ReturnPath } from '../../protocols/vmm/return-path.ts';
+import { stagingBytes } from '../../protocols/vmm/staging.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
-import type { ArrivingMemory } from '../qemu/direct/arriving.ts';
-import { DevicePipe } from '../qemu/incoming/device-pipe.ts';
 import { attempt, call, outcomeOf, type Steps } from '../steps.ts';
+import type { ArrivingMemory } from '../vmm/direct/arriving.ts';
+import { DevicePipe } from '../vmm/direct/device-pipe.ts';
 import { type ChosenRam, receiveDirectly } from './direct/incoming.ts';
 import { sharedImagesOf } from './disks/source.ts';
 import { Domain, referenceOf } from './domain.ts';

@@ -1,4 +1,5 @@
 /** The source side of a domain's migration. Connects `DomainSource` to libvirtd and to a `Carrier`. */
+
 import type {
   MemoryPath,
   OutgoingMigration,
@@ -8,8 +9,8 @@ import type {
 } from '../../ports/hypervisor.ts';
 import type { Begun } from '../../ports/libvirt/daemon.ts';
 import type { StreamSocket } from '../../ports/libvirt/host.ts';
-import type { Carrier, CarrierOptions } from '../../ports/qemu/carrier.ts';
-import type { MemoryDigests } from '../../ports/qemu/guest.ts';
+import type { Carrier, CarrierOptions } from '../../ports/vmm/carrier.ts';
+import type { MemoryDigests } from '../../ports/vmm/ram.ts';
 import { cookieOf, isSameDomain, readLaunch } from '../../protocols/libvirt/launch.ts';
 import {
   DomainSource,
@@ -17,16 +18,17 @@ import {
   type DomainSourceInput,
   type DomainSourceTag,
 } from '../../protocols/libvirt/source.ts';
-import { fieldsOf, numberOf } from '../../protocols/qemu/answers.ts';
-import { readEndpoint } from '../../protocols/qemu/endpoint.ts';
-import type { Request } from '../../protocols/qemu/source/requests.ts';
-import { stagingBytes } from '../../protocols/qemu/staging.ts';
+import { fieldsOf, numberOf } from '../../protocols/vmm/answers.ts';
+import { readEndpoint } from '../../protocols/vmm/endpoint.ts';
+import type { Request } from '../../protocols/vmm/source/requests.ts';
+import { stagingBytes } from '../../protocols/vmm/staging.ts';
 import { assert } from '../../util/assert.ts';
-import { type Completion, DwcpError, failed, type Outcome } from '../../util/errors.ts';
-import { passThrough } from '../qemu/carrier.ts';
-import { MachineRunner } from '../qemu/machine-runner.ts';
-import { PAGE_BYTES } from '../qemu/memory.ts';
+import { type Completion, DwcpError, type Outcome } from '../../util/errors.ts';
 import { attempt, call, type Steps } from '../steps.ts';
+import { passThrough } from '../vmm/carrier.ts';
+import { MachineRunner } from '../vmm/machine-runner.ts';
+import { PAGE_BYTES } from '../vmm/memory.ts';
+import { PendingRequests } from '../vmm/pending-requests.ts';
 import type { Domain } from './domain.ts';
 import { Job } from './job.ts';
 import { SOURCE_FLAGS } from './removal.ts';
@@ -60,7 +62,7 @@ export class DomainOutgoing implements OutgoingMigration {
   readonly #carrier: Carrier;
   readonly #machine: DomainSource;
   readonly #runner: MachineRunner<DomainSourceTag, DomainSourceInput, DomainSourceEffect>;
-  readonly #pending = new Map<Request, Completion<never>>();
+  readonly #pending = new PendingRequests();
   #isClosed = false;
 
   /**
@@ -190,7 +192,7 @@ export class DomainOutgoing implements OutgoingMigration {
     this.#carrier.close();
     this.#opened.digests?.close();
     this.#opened.socket.remove();
-    for (const request of this.#pending.keys()) this.#answer(request, failed(this.#ended()));
+    this.#cancelPending();
   }
 
   writeReturn(bytes: Uint8Array): void {
@@ -198,20 +200,19 @@ export class DomainOutgoing implements OutgoingMigration {
   }
 
   #request<T>(input: DomainSourceInput & { readonly type: Request }, done: Completion<T>): void {
-    this.#pending.set(input.type, done);
-    if (this.#isClosed) this.#answer(input.type, failed(this.#ended()));
+    this.#pending.add(input.type, done);
+    if (this.#isClosed) this.#cancelPending();
     else this.#runner.send(input);
   }
 
   #answer(request: Request, outcome: Outcome<unknown>): void {
-    const done = this.#pending.get(request) as Completion<unknown> | undefined;
-    this.#pending.delete(request);
+    const done = this.#pending.take(request);
     this.#vm.domain.host.later(() => done?.(outcome));
   }
 
-  #ended(): DwcpError {
-    const what = `the migration of "${this.#vm.domain.id.name}" has ended`;
-    return new DwcpError('ERR_DWCP_CANCELLED', what);
+  #cancelPending(): void {
+    const { id, host } = this.#vm.domain;
+    this.#pending.cancel(id.name, host);
   }
 
   #perform(effect: DomainSourceEffect): void {

@@ -4,11 +4,11 @@ import type { IncomingNote, OutgoingNote } from '../../ports/libvirt/host.ts';
 import { DomainArrival } from '../../protocols/libvirt/arrival.ts';
 import { Reclaim } from '../../protocols/libvirt/reclaim.ts';
 import type { Sequence } from '../../protocols/libvirt/sequence.ts';
-import { askAll, command } from '../../protocols/qemu/dialogue.ts';
-import { setCapabilities } from '../../protocols/qemu/settings.ts';
+import { askAll, command } from '../../protocols/vmm/dialogue.ts';
+import { setCapabilities } from '../../protocols/vmm/settings.ts';
 import { type Completion, DwcpError, type Outcome, succeeded } from '../../util/errors.ts';
-import { talk } from '../qemu/run-dialogue.ts';
 import { attempt, call, outcomeOf, type Steps } from '../steps.ts';
+import { talk } from '../vmm/run-dialogue.ts';
 import type { Domain } from './domain.ts';
 import { endJob } from './job.ts';
 

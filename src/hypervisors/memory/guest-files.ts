@@ -14,8 +14,8 @@ import {
 import { dirname, join } from 'node:path';
 import { z } from 'zod';
 import { readStartTicks } from '../process-fence.ts';
-import { allPids, commandLine } from '../qemu/find-process.ts';
 import { shortPath } from '../short-path.ts';
+import { allPids, commandLine } from '../vmm/find-process.ts';
 import { descriptionSchema, type GuestProcess } from './control.ts';
 
 export interface GuestFile {

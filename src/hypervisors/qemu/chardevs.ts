@@ -1,5 +1,5 @@
 /** Reads and rewrites character devices, both as `-chardev` and in short forms such as `-serial file:PATH`. */
-import { type CommandOption, Settings } from './command-line.ts';
+import { type CommandOption, Settings } from '../vmm/command-line.ts';
 
 const SHORT_FORMS: ReadonlySet<string> = new Set(['serial', 'parallel', 'debugcon']);
 /** The prefix of a short form that shares its device with a monitor. */

@@ -5,7 +5,7 @@
 import { readFileSync, statSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { DwcpError } from '../../util/errors.ts';
-import { type CommandOption, readCommandLine, writeCommandLine } from './command-line.ts';
+import { type CommandOption, readCommandLine, writeCommandLine } from '../vmm/command-line.ts';
 
 const FILE_BYTES_MAX = 256 * 1024;
 

@@ -14,9 +14,9 @@ import {
   inspectFile,
 } from '../../native.ts';
 import type { IncomingOptions, OutgoingOptions } from '../../ports/hypervisor.ts';
-import { asDefinition } from './definition.ts';
-import { readDiskTerms, secretSchema } from './disk-terms.ts';
-import { PAGE_BYTES } from './memory.ts';
+import { asDefinition } from '../vmm/definition.ts';
+import { readDiskTerms, secretSchema } from '../vmm/disk-terms.ts';
+import { PAGE_BYTES } from '../vmm/memory.ts';
 
 const FILES_MAX = 16;
 /** Only the first 64 GiB of a disk file are searched for blocks that equal memory pages. */

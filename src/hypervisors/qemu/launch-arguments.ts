@@ -2,11 +2,15 @@
  * The portable form of a QEMU command line. Options tied to one process or host are removed. So are options that would
  * let a source run programs or read files of its choice on the destination.
  */
-import { DwcpError } from '../../util/errors.ts';
-import { type CommandOption, readCommandLine, Settings, writeCommandLine } from './command-line.ts';
 
-/** A placeholder for the VM's run directory, so that two QEMUs on one host never share a path. */
-export const RUN_DIRECTORY = '@RUN@';
+import { DwcpError } from '../../util/errors.ts';
+import {
+  type CommandOption,
+  readCommandLine,
+  Settings,
+  writeCommandLine,
+} from '../vmm/command-line.ts';
+import { RUN_DIRECTORY } from '../vmm/run-directory.ts';
 
 const ARGUMENTS_MAX = 512;
 const ARGUMENT_BYTES_MAX = 4096;

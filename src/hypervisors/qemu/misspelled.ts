@@ -3,7 +3,7 @@
  * option that resembles none of QEMU 10 passes, because a later QEMU may have it.
  */
 import { DwcpError } from '../../util/errors.ts';
-import { readCommandLine } from './command-line.ts';
+import { readCommandLine } from '../vmm/command-line.ts';
 
 /** Shorter names are left out, because many of them are a single letter apart. */
 const OPTIONS: readonly string[] = `

@@ -7,10 +7,11 @@ import { existsSync, renameSync, rmSync, statSync, symlinkSync } from 'node:fs';
 import { join } from 'node:path';
 import { z } from 'zod';
 import { longPath } from '../short-path.ts';
+import { type CommandOption, Settings } from '../vmm/command-line.ts';
+import { placed } from '../vmm/inventory.ts';
+import { RUN_DIRECTORY } from '../vmm/run-directory.ts';
 import { listeningPath } from './chardevs.ts';
-import { type CommandOption, Settings } from './command-line.ts';
-import { placed } from './inventory.ts';
-import { chardevMonitorOf, RUN_DIRECTORY } from './launch-arguments.ts';
+import { chardevMonitorOf } from './launch-arguments.ts';
 
 export interface Monitor {
   /**

@@ -7,9 +7,9 @@ import { once } from 'node:events';
 import { renameSync, rmSync } from 'node:fs';
 import { connect, createServer, type Server, type Socket } from 'node:net';
 import { join } from 'node:path';
-import type { QmpArguments } from '../../ports/qemu/process.ts';
+import type { QmpArguments } from '../../ports/vmm/process.ts';
 import { descriptorOf } from '../../util/socket-descriptor.ts';
-import type { Qmp } from './qmp.ts';
+import type { Qmp } from '../vmm/qmp.ts';
 
 /** Descriptors of one name replace each other, so QEMU keeps at most one that it did not use. */
 const NAME = 'dwcp-passed';

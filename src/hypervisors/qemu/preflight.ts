@@ -1,8 +1,8 @@
 /** The checks that a running QEMU must pass before a migration. */
 import { existsSync } from 'node:fs';
-import { imageFile } from '../../protocols/qemu/disks/image-names.ts';
+import { imageFile } from '../../protocols/vmm/disks/image-names.ts';
 import { DwcpError } from '../../util/errors.ts';
-import type { Qmp } from './qmp.ts';
+import type { Qmp } from '../vmm/qmp.ts';
 
 /**
  * Refuses relative disk paths that no longer resolve. QEMU reopens its disks by name at the

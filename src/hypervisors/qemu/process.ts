@@ -5,22 +5,22 @@
 import { readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { GuestReference } from '../../ports/hypervisor.ts';
+import type { DedicatedConnection } from '../../ports/transport.ts';
 import type {
   PauseCause,
   QemuProcess,
   QmpArguments,
   QmpEvent,
   Throttle,
-} from '../../ports/qemu/process.ts';
-import type { DedicatedConnection } from '../../ports/transport.ts';
+} from '../../ports/vmm/process.ts';
 import { type Completion, DwcpError, failed } from '../../util/errors.ts';
 import { complete, guestError, promised } from '../../util/promised.ts';
 import * as fence from '../process-fence.ts';
 import { ThreadThrottle } from '../thread-throttle.ts';
-import { asSaid, openQmp, stderrTail } from './launch.ts';
+import { asSaid, openQmp, stderrTail } from '../vmm/launch.ts';
+import type { Qmp, QmpListener } from '../vmm/qmp.ts';
+import { removeRunDirectory } from '../vmm/run-directory.ts';
 import { PassedSockets } from './passed-sockets.ts';
-import type { Qmp, QmpListener } from './qmp.ts';
-import { removeRunDirectory } from './run-directory.ts';
 
 /**
  * How long to wait for QEMU to exit after its QMP socket closes. If it is still alive after that,

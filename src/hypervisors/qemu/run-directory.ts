@@ -1,21 +1,9 @@
-/**
- * Each QEMU has a run directory under the data directory. It holds the QMP socket, the log, and the
- * record that a restarted agent needs.
- */
-import { randomBytes } from 'node:crypto';
-import {
-  existsSync,
-  mkdirSync,
-  readdirSync,
-  readFileSync,
-  renameSync,
-  rmSync,
-  writeFileSync,
-} from 'node:fs';
-import { dirname, join } from 'node:path';
+/** The record in a VM's run directory, which a restarted agent needs. */
+
+import { existsSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { z } from 'zod';
-import { DwcpError } from '../../util/errors.ts';
-import { longPath, shortPath } from '../short-path.ts';
+import { removeRunDirectory, runDirectories } from '../vmm/run-directory.ts';
 import { type Monitor, monitorsSchema } from './monitors.ts';
 
 /** What a restarted agent must know about a VM, and could not ask a frozen QEMU. */
@@ -52,34 +40,6 @@ const recordSchema: z.ZodType<QemuRecord> = z.object({
 const RECORD = 'guest.json';
 const RELEASED = 'released.json';
 const PROTECTED = 'protected';
-
-export function makeRunDirectory(dataDir: string): string {
-  const path = join(guestsDirectory(dataDir), randomBytes(4).toString('hex'));
-  try {
-    mkdirSync(path, { recursive: true, mode: 0o700 });
-  } catch (cause) {
-    const errno = (cause as NodeJS.ErrnoException).code ?? 'error';
-    throw new DwcpError('ERR_DWCP_STORAGE', `cannot create ${path}: ${errno}`, {
-      hint: 'Check the free space and permissions of the data directory.',
-      errno,
-      cause,
-    });
-  }
-  return path;
-}
-
-export function runDirectories(dataDir: string): readonly string[] {
-  const folder = guestsDirectory(dataDir);
-  try {
-    return readdirSync(folder).map((name) => join(folder, name));
-  } catch {
-    return []; // No QEMU guest was ever here.
-  }
-}
-
-export function removeRunDirectory(path: string): void {
-  rmSync(path, { recursive: true, force: true });
-}
 
 export function writeRecord(runDirectory: string, record: QemuRecord): void {
   const path = join(runDirectory, RECORD);
@@ -143,13 +103,4 @@ export function isProtected(runDirectory: string): boolean {
 export function findReleased(dataDir: string, qmpPath: string): QemuRecord | null {
   const all = runDirectories(dataDir).map((path) => readRecord(path, RELEASED));
   return all.find((record) => record?.qmpPath === qmpPath) ?? null;
-}
-
-/** The data directory that contains `runDirectory`. */
-export function dataDirectoryOf(runDirectory: string): string {
-  return longPath(dirname(dirname(runDirectory)));
-}
-
-function guestsDirectory(dataDir: string): string {
-  return join(shortPath(dataDir, 'qemu-guests/01234567/out-0123456789.c'), 'qemu-guests');
 }

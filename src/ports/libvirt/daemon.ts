@@ -3,7 +3,7 @@
  * model. `host.ts` has everything else that the libvirt driver needs of its host.
  */
 import type { Completion, DwcpError } from '../../util/errors.ts';
-import type { QmpArguments } from '../qemu/process.ts';
+import type { QmpArguments } from '../vmm/process.ts';
 
 export const DEFAULT_LIBVIRT_SOCKET = '/run/libvirt/libvirt-sock';
 

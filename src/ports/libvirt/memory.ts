@@ -1,10 +1,9 @@
 /** A host's access to the shared RAM of its domains, for the direct path. */
 import type { Completion } from '../../util/errors.ts';
 import type { PageHost } from '../memory-process.ts';
-import type { Carrier, CarrierOptions } from '../qemu/carrier.ts';
-import type { TrackedRam } from '../qemu/guest.ts';
-import type { DestinationRam } from '../qemu/launch.ts';
-import type { QemuProcess } from '../qemu/process.ts';
+import type { Carrier, CarrierOptions } from '../vmm/carrier.ts';
+import type { QemuProcess } from '../vmm/process.ts';
+import type { DestinationRam, TrackedRam } from '../vmm/ram.ts';
 
 export interface SharedRam {
   /** Names the RAM's files and their sizes. Hosts copy RAM directly only if their layouts are equal. */

@@ -2,22 +2,22 @@
  * The interfaces through which the QEMU driver reaches a managed VM's files, configuration, memory
  * and disks. `process.ts` has the interface to its process.
  */
-import type { ImagePlaces } from '../../protocols/qemu/open-images.ts';
-import type { MigrationSettings } from '../../protocols/qemu/settings.ts';
+
+import type { ImagePlaces } from '../../protocols/vmm/open-images.ts';
+import type { MigrationSettings } from '../../protocols/vmm/settings.ts';
 import type { Completion } from '../../util/errors.ts';
 import type {
-  DiskDescription,
   GuestDescription,
   GuestNeeds,
   MigrationRequestOptions,
-  OutgoingMigration,
   OutgoingOptions,
   PreflightOptions,
 } from '../hypervisor.ts';
-import type { DigestKey, DirtyTracker, PageSet } from '../memory.ts';
+import type { DigestKey } from '../memory.ts';
 import type { PageHost } from '../memory-process.ts';
-import type { Carrier, CarrierOptions } from './carrier.ts';
-import type { RamRegion } from './launch.ts';
+import type { Carrier, CarrierOptions } from '../vmm/carrier.ts';
+import type { MemoryDigests, TrackedRam } from '../vmm/ram.ts';
+import type { DescribedLaunch } from '../vmm/source-disks.ts';
 
 /**
  * QEMU's migration settings from before dwcp changed them, kept so that they can be restored.
@@ -64,16 +64,6 @@ export interface RamProbe {
   readonly sharedBytes: number;
 }
 
-export interface DescribedLaunch {
-  /**
-   * The data from which the destination starts its QEMU. The fields `memory` and `settings` are
-   * added later.
-   */
-  readonly launch: GuestDescription['launch'];
-  /** The disks to copy. */
-  readonly disks: readonly DiskDescription[];
-}
-
 /** The ways in which the agent reads the memory of a VM that migrates. */
 export interface SourceMemory {
   readonly host: PageHost;
@@ -104,50 +94,4 @@ export interface SourceMemory {
    * function that stops this.
    */
   shareKeptDisks(options: OutgoingOptions, done: Completion<() => void>): void;
-}
-
-export interface TrackedRam {
-  readonly region: RamRegion;
-  readonly tracker: DirtyTracker;
-  /** Lists the pages that have never been touched. */
-  readonly holes: () => PageSet;
-  /**
-   * Checks that QEMU's running migration leaves this RAM out of its stream, since dwcp sends it.
-   */
-  readonly checkLeftOut: (done: Completion<void>) => void;
-}
-
-export interface MemoryDigests {
-  /**
-   * A message that says which guest memory these digests do not cover, or null if they cover all.
-   */
-  readonly uncompared: string | null;
-  read(firstPage: number, pageCount: number, done: Completion<Uint8Array>): void;
-  close(): void;
-}
-
-export interface SourceDisks {
-  /**
-   * Opens a migration that copies `options.disks` as well as the VM's memory. `openMemory` opens
-   * the part that copies the memory.
-   */
-  openOutgoing(
-    options: OutgoingOptions,
-    openMemory: (done: Completion<OutgoingMigration>) => void,
-    done: Completion<OutgoingMigration>,
-  ): void;
-  /** Stops the NBD server that dwcp started in QEMU, if any, and removes its dirty bitmaps. */
-  stopServer(done: Completion<void>): void;
-  /**
-   * Starts and stops the NBD server as a test. QEMU has only one, and there is no other way to
-   * learn whether another program uses it.
-   */
-  tryServer(done: Completion<void>): void;
-  /** Removes the NBD server and dirty bitmaps that an agent left in QEMU by dying mid-migration. */
-  removeLeftovers(done: Completion<void>): void;
-  /**
-   * Records that the disk images which the VM has open hold its current data. Throws if the record
-   * cannot be written.
-   */
-  settle(): void;
 }

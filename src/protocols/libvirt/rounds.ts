@@ -3,8 +3,8 @@
  * sample in which QEMU has begun another pass over the RAM.
  */
 import type { RoundReport } from '../../ports/hypervisor.ts';
-import { fieldsOf, numberOf } from '../qemu/answers.ts';
-import { type MigrationInfo, migrationInfo } from '../qemu/status.ts';
+import { fieldsOf, numberOf } from '../vmm/answers.ts';
+import { type MigrationInfo, migrationInfo } from '../vmm/status.ts';
 
 const PAGE_BYTES = 4096;
 

@@ -12,12 +12,12 @@ import type { DomainState } from '../../ports/libvirt/daemon.ts';
 import { unreachable } from '../../util/assert.ts';
 import type { DwcpError, Outcome } from '../../util/errors.ts';
 import { Phases, type Transitions } from '../phases.ts';
-import { execute, type ProcessEffect, type ProcessInput } from '../qemu/machine.ts';
-import { STREAM_LIMIT_MS } from '../qemu/source/prepare.ts';
-import { granted, refused, type SourceReport, stillRuns } from '../qemu/source/requests.ts';
-import { UNLIMITED_DOWNTIME_MS } from '../qemu/source/stream-switchover.ts';
-import { type ThrottleEffect, type ThrottleTag, VcpuThrottle } from '../qemu/source/throttle.ts';
-import type { MigrationInfo } from '../qemu/status.ts';
+import { execute, type ProcessEffect, type ProcessInput } from '../vmm/machine.ts';
+import { UNLIMITED_DOWNTIME_MS } from '../vmm/settings.ts';
+import { STREAM_LIMIT_MS } from '../vmm/source/prepare.ts';
+import { granted, refused, type SourceReport, stillRuns } from '../vmm/source/requests.ts';
+import { type ThrottleEffect, type ThrottleTag, VcpuThrottle } from '../vmm/source/throttle.ts';
+import type { MigrationInfo } from '../vmm/status.ts';
 import { DomainRounds, type Drained, type RoundsEffect } from './rounds.ts';
 
 /** How often libvirtd is asked whether QEMU has paused the VM. That does not disturb QEMU. */

@@ -7,7 +7,7 @@ import {
   NO_LIMITS,
   type VmRules,
 } from '../../ports/placement.ts';
-import type { QemuOffer } from '../../ports/qemu/host.ts';
+import type { QemuOffer } from '../../ports/vmm/host.ts';
 import type { GuestProfile } from '../forecast/migration-meter.ts';
 
 export interface HostFacts extends HostLimits {

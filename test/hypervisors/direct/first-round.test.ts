@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import { FirstRound } from '../../../src/hypervisors/first-round.ts';
-import { holesOf, trackRam } from '../../../src/hypervisors/qemu/direct/ram-files.ts';
+import { holesOf, trackRam } from '../../../src/hypervisors/vmm/direct/ram-files.ts';
 import { createPageSet } from '../../../src/native.ts';
 import { startRamHolder } from './ram-holder.ts';
 

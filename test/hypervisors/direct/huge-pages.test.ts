@@ -9,8 +9,8 @@ import {
   HUGE_PAGE_BYTES,
   hugeTmpfsProblem,
 } from '../../../src/hypervisors/qemu/direct/huge-pages.ts';
-import { sharedFiles } from '../../../src/hypervisors/qemu/memory.ts';
 import { qemuGuest } from '../../../src/hypervisors/qemu-guest.ts';
+import { sharedFiles } from '../../../src/hypervisors/vmm/memory.ts';
 import type { Guest } from '../../../src/ports/hypervisor.ts';
 import { promised } from '../../../src/util/promised.ts';
 import { testQemu } from '../../disks/images.ts';

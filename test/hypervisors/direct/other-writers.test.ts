@@ -10,11 +10,11 @@ import { createServer } from 'node:net';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { promisify } from 'node:util';
-import { acceleratorOf } from '../../../src/hypervisors/qemu/accelerator.ts';
-import { otherWriter } from '../../../src/hypervisors/qemu/direct/other-writers.ts';
-import { launchQemu, openQmp } from '../../../src/hypervisors/qemu/launch.ts';
-import { sharedFiles } from '../../../src/hypervisors/qemu/memory.ts';
-import type { QemuBinary } from '../../../src/ports/qemu/host.ts';
+import { acceleratorOf } from '../../../src/hypervisors/vmm/accelerator.ts';
+import { otherWriter } from '../../../src/hypervisors/vmm/direct/other-writers.ts';
+import { launchQemu, openQmp } from '../../../src/hypervisors/vmm/launch.ts';
+import { sharedFiles } from '../../../src/hypervisors/vmm/memory.ts';
+import type { QemuBinary } from '../../../src/ports/vmm/host.ts';
 import { DwcpError } from '../../../src/util/errors.ts';
 import { kill } from '../kill.ts';
 

@@ -4,7 +4,7 @@ import { execFileSync } from 'node:child_process';
 import { closeSync, openSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { type TestContext, test } from 'node:test';
 import { hugeTmpfsProblem } from '../../../src/hypervisors/qemu/direct/huge-pages.ts';
-import { holesOf, trackRam } from '../../../src/hypervisors/qemu/direct/ram-files.ts';
+import { holesOf, trackRam } from '../../../src/hypervisors/vmm/direct/ram-files.ts';
 import { createPageSet, digestPages, joinRegions, trackOutside } from '../../../src/native.ts';
 import { type PageKind, startRamHolder } from './ram-holder.ts';
 

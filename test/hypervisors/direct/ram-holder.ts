@@ -5,8 +5,8 @@ import { createInterface } from 'node:readline';
 import type { Readable, Writable } from 'node:stream';
 import type { TestContext } from 'node:test';
 import { createRamFile } from '../../../src/hypervisors/qemu/direct/huge-pages.ts';
-import type { RamFile } from '../../../src/hypervisors/qemu/direct/ram-files.ts';
-import { sharedFiles } from '../../../src/hypervisors/qemu/memory.ts';
+import type { RamFile } from '../../../src/hypervisors/vmm/direct/ram-files.ts';
+import { sharedFiles } from '../../../src/hypervisors/vmm/memory.ts';
 
 /**
  * Page numbers run on across all files. `remove` and `drop` are the two calls that QEMU's balloon

@@ -4,8 +4,8 @@ import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
-import { trackRam } from '../../../src/hypervisors/qemu/direct/ram-files.ts';
-import { descriptorLinks } from '../../../src/hypervisors/qemu/find-process.ts';
+import { trackRam } from '../../../src/hypervisors/vmm/direct/ram-files.ts';
+import { descriptorLinks } from '../../../src/hypervisors/vmm/find-process.ts';
 import { startRamHolder } from './ram-holder.ts';
 
 const KILLS = 4;

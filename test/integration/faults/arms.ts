@@ -5,7 +5,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { DemoCluster } from '../../../src/cli/demo/cluster.ts';
-import type { QemuBinary } from '../../../src/ports/qemu/host.ts';
+import type { QemuBinary } from '../../../src/ports/vmm/host.ts';
 import type { Census } from './census.ts';
 import { MemoryCensus } from './memory-census.ts';
 import { QemuCensus } from './qemu-census.ts';

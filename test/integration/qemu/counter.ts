@@ -6,7 +6,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { TickWatch } from '../../../src/cli/demo/tick-watch.ts';
-import type { QemuBinary } from '../../../src/ports/qemu/host.ts';
+import type { QemuBinary } from '../../../src/ports/vmm/host.ts';
 import { until } from '../../util/until.ts';
 
 const found = execFileSync('node', ['scripts/qemu.mjs'], { encoding: 'utf8', timeout: 300_000 });

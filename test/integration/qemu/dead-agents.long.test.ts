@@ -4,7 +4,7 @@ import { existsSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import type { MigrationProgress } from '../../../src/api.ts';
-import { filledBytes, sharedFiles } from '../../../src/hypervisors/qemu/memory.ts';
+import { filledBytes, sharedFiles } from '../../../src/hypervisors/vmm/memory.ts';
 import { makeQcow2 } from '../../disks/images.ts';
 import { ready } from '../../util/cluster.ts';
 import { until, untilEqual } from '../../util/until.ts';

@@ -12,7 +12,7 @@ import { test } from 'node:test';
 import { promisify } from 'node:util';
 import fc from 'fast-check';
 import type { MigrateOptions } from '../../../src/api.ts';
-import { sharedFiles } from '../../../src/hypervisors/qemu/memory.ts';
+import { sharedFiles } from '../../../src/hypervisors/vmm/memory.ts';
 import { changeInFile, hiddenChanges, PAGE_BYTES } from '../../util/same-crc.ts';
 import { until } from '../../util/until.ts';
 import { countsOn, type Hosts, LOUD, PAGES, processesOf, start, WAYS, withHosts } from './hosts.ts';

@@ -4,7 +4,7 @@ import { readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { TickWatch } from '../../../src/cli/demo/tick-watch.ts';
-import { linkOf } from '../../../src/hypervisors/qemu/find-process.ts';
+import { linkOf } from '../../../src/hypervisors/vmm/find-process.ts';
 import { startSeparateCluster } from '../../util/separate-hosts.ts';
 import { until } from '../../util/until.ts';
 import { countsOn, folder, GUEST, qemu, states } from './hosts.ts';

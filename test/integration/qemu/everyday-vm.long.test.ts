@@ -8,7 +8,7 @@ import { copyFileSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
 import { idsOf } from '../../../src/hypervisors/qemu/confinement/account.ts';
-import { linkOf, processesWith, textOf } from '../../../src/hypervisors/qemu/find-process.ts';
+import { linkOf, processesWith, textOf } from '../../../src/hypervisors/vmm/find-process.ts';
 import { MIB, makeQcow2 } from '../../disks/images.ts';
 import { clientOf, ready, settled } from '../../util/cluster.ts';
 import { startSeparateCluster } from '../../util/separate-hosts.ts';

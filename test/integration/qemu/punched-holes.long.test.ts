@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
-import { sharedFiles } from '../../../src/hypervisors/qemu/memory.ts';
+import { sharedFiles } from '../../../src/hypervisors/vmm/memory.ts';
 import { until } from '../../util/until.ts';
 import { endlessMove, LOUD, PAGES, processesOf, start, withHosts } from './hosts.ts';
 

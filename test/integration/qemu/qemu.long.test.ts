@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { filledBytes } from '../../../src/hypervisors/qemu/memory.ts';
+import { filledBytes } from '../../../src/hypervisors/vmm/memory.ts';
 import { kill } from '../../hypervisors/kill.ts';
 import {
   COUNTER,

@@ -9,8 +9,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { hugePages } from '../../../src/hypervisors/host-memory.ts';
-import { filledBytes, sharedFiles } from '../../../src/hypervisors/qemu/memory.ts';
-import { HUGETLBFS } from '../../../src/hypervisors/qemu/ram-arguments.ts';
+import { filledBytes, sharedFiles } from '../../../src/hypervisors/vmm/memory.ts';
+import { HUGETLBFS } from '../../../src/hypervisors/vmm/ram-arguments.ts';
 import { until } from '../../util/until.ts';
 import {
   countsOn,

@@ -10,12 +10,7 @@ import {
 } from 'node:fs';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
-import {
-  allPids,
-  commandLine,
-  linkOf,
-  textOf,
-} from '../../../src/hypervisors/qemu/find-process.ts';
+import { allPids, commandLine, linkOf, textOf } from '../../../src/hypervisors/vmm/find-process.ts';
 import { clientOf, ready, settled } from '../../util/cluster.ts';
 import { startSeparateCluster } from '../../util/separate-hosts.ts';
 import { until } from '../../util/until.ts';

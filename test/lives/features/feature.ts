@@ -1,5 +1,5 @@
 /** Something that an everyday VM has, and that it must still have after every step of its life. */
-import type { Qmp } from '../../../src/hypervisors/qemu/qmp.ts';
+import type { Qmp } from '../../../src/hypervisors/vmm/qmp.ts';
 import type { Host, Hosts } from '../hosts.ts';
 
 export interface Vm {

@@ -1,5 +1,5 @@
 /** The features of one VM, from its start to its end. */
-import type { Qmp } from '../../../src/hypervisors/qemu/qmp.ts';
+import type { Qmp } from '../../../src/hypervisors/vmm/qmp.ts';
 import { untilEqual } from '../../util/until.ts';
 import type { Host } from '../hosts.ts';
 import { processesOf } from '../vm.ts';

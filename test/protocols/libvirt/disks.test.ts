@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import type { DiskTerms } from '../../../src/ports/qemu/disk-terms.ts';
+import type { DiskTerms } from '../../../src/ports/vmm/disk-terms.ts';
 import {
   refuseCheckpoints,
   refuseLeftBehind,
@@ -9,7 +9,7 @@ import {
 import { diskFilesOf, disksOf } from '../../../src/protocols/libvirt/disks/domain-disks.ts';
 import { withImages } from '../../../src/protocols/libvirt/disks/placement.ts';
 import { parseXml, type XmlElement } from '../../../src/protocols/libvirt/xml.ts';
-import { OutgoingDisks, type OutgoingTag } from '../../../src/protocols/qemu/disks/outgoing.ts';
+import { OutgoingDisks, type OutgoingTag } from '../../../src/protocols/vmm/disks/outgoing.ts';
 import { succeeded } from '../../../src/util/errors.ts';
 import { copiedDisk } from '../../disks/images.ts';
 

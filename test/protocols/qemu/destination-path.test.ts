@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { chooseDestinationPath } from '../../../src/protocols/qemu/destination/data-path.ts';
 import { isOrphan } from '../../../src/protocols/qemu/destination/orphans.ts';
-import { readEndpoint, writeEndpoint } from '../../../src/protocols/qemu/endpoint.ts';
+import { readEndpoint, writeEndpoint } from '../../../src/protocols/vmm/endpoint.ts';
 
 test('the destination takes the fastest path that both sides can use', () => {
   const choose = (changes: object): string => {

@@ -3,7 +3,7 @@ import { test } from 'node:test';
 import fc from 'fast-check';
 import { SimPageSet } from '../../../sim/hypervisor/memory.ts';
 import type { PageSet } from '../../../src/ports/memory.ts';
-import { Feeding, type PagesToFeed } from '../../../src/protocols/qemu/feeding.ts';
+import { Feeding, type PagesToFeed } from '../../../src/protocols/vmm/feeding.ts';
 
 const PAGES = 6;
 

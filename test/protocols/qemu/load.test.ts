@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { Load } from '../../../src/protocols/qemu/load.ts';
+import { Load } from '../../../src/protocols/vmm/load.ts';
 
 test('the guest is not stopped while the waiting QEMU needs longer than the budget', () => {
   const load = new Load();

@@ -5,7 +5,7 @@ import {
   encodeReturn,
   type ReturnFrame,
   ReturnFrames,
-} from '../../../src/protocols/qemu/return-frames.ts';
+} from '../../../src/protocols/vmm/return-frames.ts';
 
 const REPORT = { round: 3, unfedPages: 70_000, loadBytesPerSec: 512 * 2 ** 20 };
 

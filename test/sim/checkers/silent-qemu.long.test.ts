@@ -8,9 +8,9 @@ import { SimQemuProcess } from '../../../sim/hypervisor/qemu/process.ts';
 import { simulate } from '../../../sim/index.ts';
 import { migrationScenario } from '../../../sim/scenarios/migration.ts';
 import { QemuGuest } from '../../../src/hypervisors/qemu/guest/guest.ts';
-import { execute } from '../../../src/protocols/qemu/machine.ts';
 import { RunState } from '../../../src/protocols/qemu/source/run-state.ts';
 import { StreamSource } from '../../../src/protocols/qemu/source/stream.ts';
+import { execute } from '../../../src/protocols/vmm/machine.ts';
 import { DwcpError, failed } from '../../../src/util/errors.ts';
 import { assertFound, planted } from '../planted.ts';
 

@@ -6,8 +6,8 @@ import { chmodSync, mkdirSync, mkdtempSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
-import { launchQemu } from '../../../src/hypervisors/qemu/launch.ts';
-import type { QemuBinary } from '../../../src/ports/qemu/host.ts';
+import { launchQemu } from '../../../src/hypervisors/vmm/launch.ts';
+import type { QemuBinary } from '../../../src/ports/vmm/host.ts';
 import { ip, NAMESPACE_SCRIPT, SWITCH, UNSHARE } from './switch.ts';
 
 export interface HostOptions {

@@ -9,8 +9,8 @@ import {
   type FollowedDisk,
 } from '../../../protocols/ownership/history/current-disks.ts';
 import type { OwnershipMachine } from '../../../protocols/ownership/machine.ts';
-import { TPM_DRIVE } from '../../../protocols/qemu/open-images.ts';
 import { refusalOfUnconfirmed } from '../../../protocols/recovery/unconfirmed.ts';
+import { TPM_DRIVE } from '../../../protocols/vmm/open-images.ts';
 import { boundHost, refusalToBoot } from '../../../protocols/vms/domains/boot.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { shellQuote } from '../../../util/input/name.ts';

@@ -1,26 +1,26 @@
 /** A VM's definition: its schema, its validation, and what it requires of a host. */
 
 import { z } from 'zod';
-import {
-  type CommandOption,
-  readCommandLine,
-  Settings,
-} from '../../../hypervisors/qemu/command-line.ts';
 import { withoutConfinement } from '../../../hypervisors/qemu/confinement/confinement.ts';
-import { contentSchema } from '../../../hypervisors/qemu/disks/contents/content.ts';
 import { TEMPLATES_MAX } from '../../../hypervisors/qemu/disks/templates.ts';
 import { driveSettings } from '../../../hypervisors/qemu/launch/drive-names.ts';
 import { backingFilesIn } from '../../../hypervisors/qemu/launch/replace-image.ts';
 import { checkPeerArguments } from '../../../hypervisors/qemu/launch-arguments.ts';
 import { definedTaps } from '../../../hypervisors/qemu/network/defined-taps.ts';
-import { ramParts } from '../../../hypervisors/qemu/ram-arguments.ts';
+import {
+  type CommandOption,
+  readCommandLine,
+  Settings,
+} from '../../../hypervisors/vmm/command-line.ts';
+import { contentSchema } from '../../../hypervisors/vmm/disks/contents/content.ts';
+import { ramParts } from '../../../hypervisors/vmm/ram-arguments.ts';
 import type { DomainSpec } from '../../../ports/domains.ts';
 import type { StoredSpec, Template, VmSpec } from '../../../ports/vms.ts';
 import { domainFacts } from '../../../protocols/libvirt/definition.ts';
 import { DEFINITION_PREFIX } from '../../../protocols/ownership/types.ts';
 import { EMPTY_VM, type VmFacts } from '../../../protocols/placement/cluster.ts';
-import { imageFile } from '../../../protocols/qemu/disks/image-names.ts';
 import type { Doubt } from '../../../protocols/recovery/unconfirmed.ts';
+import { imageFile } from '../../../protocols/vmm/disks/image-names.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { shellQuote } from '../../../util/input/name.ts';
 import type { DocumentKind } from '../../consensus/shelf.ts';

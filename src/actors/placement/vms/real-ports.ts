@@ -6,12 +6,12 @@
 import type { StartNodeOptions } from '../../../api.ts';
 import { memoryGuest } from '../../../hypervisors/memory-guest.ts';
 import { requireMounts } from '../../../hypervisors/mounts.ts';
-import { ImageRecords } from '../../../hypervisors/qemu/disks/images/records.ts';
 import { readTemplates, refuseOtherTemplates } from '../../../hypervisors/qemu/disks/templates.ts';
 import { DEFAULT_QEMU, qemuGuest } from '../../../hypervisors/qemu-guest.ts';
 import { UsedMounts } from '../../../hypervisors/used-mounts.ts';
+import { ImageRecords } from '../../../hypervisors/vmm/disks/images/records.ts';
 import type { GuestHandle } from '../../../ports/hypervisor.ts';
-import type { NetworkSettings, QemuBinary } from '../../../ports/qemu/host.ts';
+import type { NetworkSettings, QemuBinary } from '../../../ports/vmm/host.ts';
 import type { VmPorts, VmSpec } from '../../../ports/vms.ts';
 import { kernelBootId } from '../../../system/boot-id.ts';
 import { runFencingCommand } from '../../../system/fencing-command.ts';

@@ -10,10 +10,10 @@ import { checkMayGain, deviceObstacle } from '../../../protocols/libvirt/direct/
 import type { RamTerms } from '../../../protocols/libvirt/direct/terms.ts';
 import type { XmlElement } from '../../../protocols/libvirt/xml.ts';
 import { unholdable } from '../../../protocols/migration/unholdable.ts';
-import { chooseDataPath } from '../../../protocols/qemu/source/data-path.ts';
-import { checkNestingAtStart, nestingObstacle } from '../../../protocols/qemu/source/nesting.ts';
-import { talk } from '../../qemu/run-dialogue.ts';
+import { chooseDataPath } from '../../../protocols/vmm/source/data-path.ts';
+import { checkNestingAtStart, nestingObstacle } from '../../../protocols/vmm/source/nesting.ts';
 import { call, type Steps } from '../../steps.ts';
+import { talk } from '../../vmm/run-dialogue.ts';
 import { DirectDomainOutgoing, type DirectParts, type OpenDevices } from './outgoing.ts';
 
 export interface DescribedRam {

@@ -2,6 +2,7 @@
  * The source side of a domain's migration on the direct path. Sends the RAM in rounds, and leaves
  * the device state, the freeze and the outcome to the migration that drives libvirt.
  */
+
 import type { Clock } from '../../../ports/clock.ts';
 import type {
   MemoryPath,
@@ -12,22 +13,23 @@ import type {
 } from '../../../ports/hypervisor.ts';
 import type { DomainQemu } from '../../../ports/libvirt/host.ts';
 import type { DeviceCarrier, DomainRam } from '../../../ports/libvirt/memory.ts';
-import type { Carrier, CarrierOptions } from '../../../ports/qemu/carrier.ts';
-import type { RamRegion } from '../../../ports/qemu/launch.ts';
+import type { Carrier, CarrierOptions } from '../../../ports/vmm/carrier.ts';
+import type { RamRegion } from '../../../ports/vmm/ram.ts';
 import {
   DirectDomainSource,
   type DirectEffect,
   type DirectInput,
   type DirectTag,
 } from '../../../protocols/libvirt/direct/source.ts';
-import { readEndpoint } from '../../../protocols/qemu/endpoint.ts';
-import type { Request } from '../../../protocols/qemu/source/requests.ts';
-import { pagesTransferId } from '../../../protocols/qemu/staging.ts';
+import { readEndpoint } from '../../../protocols/vmm/endpoint.ts';
+import type { Request } from '../../../protocols/vmm/source/requests.ts';
+import { pagesTransferId } from '../../../protocols/vmm/staging.ts';
 import { assert } from '../../../util/assert.ts';
-import { type Completion, failed, succeeded } from '../../../util/errors.ts';
+import { type Completion, succeeded } from '../../../util/errors.ts';
 import { PageRounds } from '../../page-rounds.ts';
-import { MachineRunner } from '../../qemu/machine-runner.ts';
-import { unlessLost } from '../../qemu/source/direct.ts';
+import { unlessLost } from '../../vmm/direct/lost-ram.ts';
+import { MachineRunner } from '../../vmm/machine-runner.ts';
+import { PendingRequests } from '../../vmm/pending-requests.ts';
 
 export interface DirectParts {
   readonly ram: DomainRam;
@@ -48,7 +50,7 @@ export class DirectDomainOutgoing implements OutgoingMigration {
   readonly #region: RamRegion;
   readonly #rounds: PageRounds;
   readonly #runner: MachineRunner<DirectTag, DirectInput, DirectEffect>;
-  readonly #pending = new Map<Request, Completion<never>>();
+  readonly #pending = new PendingRequests();
   #opened: OutgoingMigration | null = null;
   #carrier: DeviceCarrier | null = null;
   #onDrained: (() => void) | null = null;
@@ -150,8 +152,7 @@ export class DirectDomainOutgoing implements OutgoingMigration {
   }
 
   #request<T>(input: DirectInput & { readonly type: Request }, done: Completion<T>): void {
-    assert(!this.#pending.has(input.type), `one ${input.type} at a time`);
-    this.#pending.set(input.type, done);
+    this.#pending.add(input.type, done);
     if (this.#rounds.isClosed) this.#close();
     else this.#runner.send(input);
   }
@@ -159,10 +160,7 @@ export class DirectDomainOutgoing implements OutgoingMigration {
   #close(): void {
     this.#runner.send({ type: 'close' });
     this.#rounds.close();
-    for (const done of this.#pending.values()) {
-      this.#parts.ram.host.later(() => done(failed(this.#rounds.aborted())));
-    }
-    this.#pending.clear();
+    this.#pending.cancel(this.#parts.process.reference.name, this.#parts.ram.host);
   }
 
   #perform(effect: DirectEffect): void {
@@ -184,11 +182,8 @@ export class DirectDomainOutgoing implements OutgoingMigration {
         return this.#parts.process.liftThrottle();
       case 'fail':
         return this.#options.onFailure(effect.error);
-      case 'done': {
-        const done = this.#pending.get(effect.request) as Completion<unknown> | undefined;
-        this.#pending.delete(effect.request);
-        return done?.(effect.outcome);
-      }
+      case 'done':
+        return this.#pending.take(effect.request)?.(effect.outcome);
     }
   }
 

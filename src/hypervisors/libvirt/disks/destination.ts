@@ -6,18 +6,18 @@ import type {
   IncomingOptions,
 } from '../../../ports/hypervisor.ts';
 import type { DomainDiskHost } from '../../../ports/libvirt/disks.ts';
-import type { RecordedImages } from '../../../ports/qemu/disk-images.ts';
-import type { DiskTerms } from '../../../ports/qemu/disk-terms.ts';
 import type { DiskSpace } from '../../../ports/remarks.ts';
+import type { RecordedImages } from '../../../ports/vmm/disk-images.ts';
+import type { DiskTerms } from '../../../ports/vmm/disk-terms.ts';
 import { refuseUnnamed } from '../../../protocols/libvirt/disks/checks.ts';
 import { diskFilesOf } from '../../../protocols/libvirt/disks/domain-disks.ts';
 import { withImages } from '../../../protocols/libvirt/disks/placement.ts';
 import type { XmlElement } from '../../../protocols/libvirt/xml.ts';
-import { refuseStale } from '../../../protocols/qemu/disks/records.ts';
+import { refuseStale } from '../../../protocols/vmm/disks/records.ts';
 import type { Completion } from '../../../util/errors.ts';
-import { concernsDestination, readDiskTerms } from '../../qemu/disk-terms.ts';
-import { type PreparationParts, prepareWithDisks } from '../../qemu/disks/prepare-incoming.ts';
 import { call, runSteps, type Steps } from '../../steps.ts';
+import { concernsDestination, readDiskTerms } from '../../vmm/disk-terms.ts';
+import { type PreparationParts, prepareWithDisks } from '../../vmm/disks/prepare-incoming.ts';
 
 export interface ArrivingDisks {
   readonly host: DomainDiskHost;

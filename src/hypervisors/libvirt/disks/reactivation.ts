@@ -2,8 +2,8 @@
  * libvirt lets QEMU switch over whenever its memory has converged, also in the middle of a pass over a
  * disk. QEMU then inactivates its disks, and from 10.0 on refuses to list their dirty blocks.
  */
-import type { DiskHost, DiskReader } from '../../../ports/qemu/disk-host.ts';
-import type { QemuProcess } from '../../../ports/qemu/process.ts';
+import type { DiskHost, DiskReader } from '../../../ports/vmm/disk-host.ts';
+import type { QemuProcess } from '../../../ports/vmm/process.ts';
 
 type Monitor = Pick<QemuProcess, 'execute'>;
 

@@ -1,18 +1,18 @@
 /** The real implementation of `DomainDiskHost`. */
 import { dirname } from 'node:path';
 import type { DiskContents, DomainDiskHost } from '../../../ports/libvirt/disks.ts';
-import type { Target } from '../../../ports/qemu/disk-images.ts';
+import type { Target } from '../../../ports/vmm/disk-images.ts';
 import { RemarkList } from '../../../protocols/migration/remarks.ts';
 import { complete } from '../../../util/promised.ts';
-import { checkTargets } from '../../qemu/disks/check-targets.ts';
-import { filesOf, findLost, refuseLost } from '../../qemu/disks/contents/lost-files.ts';
-import { describeFiles } from '../../qemu/disks/contents/named-files.ts';
-import { HASH_WITHIN_MS, requireSameFiles } from '../../qemu/disks/contents/same-files.ts';
-import { realDiskHost, realProcessDisks } from '../../qemu/disks/images/host.ts';
-import type { ImageHost } from '../../qemu/disks/images/qcow2-server.ts';
-import { commandLine } from '../../qemu/find-process.ts';
-import { drivesIn } from '../../qemu/inventory.ts';
 import { attempt } from '../../steps.ts';
+import { checkTargets } from '../../vmm/disks/check-targets.ts';
+import { filesOf, findLost, refuseLost } from '../../vmm/disks/contents/lost-files.ts';
+import { describeFiles } from '../../vmm/disks/contents/named-files.ts';
+import { HASH_WITHIN_MS, requireSameFiles } from '../../vmm/disks/contents/same-files.ts';
+import { realDiskHost, realProcessDisks } from '../../vmm/disks/images/host.ts';
+import type { ImageHost } from '../../vmm/disks/images/qcow2-server.ts';
+import { commandLine } from '../../vmm/find-process.ts';
+import { drivesIn } from '../../vmm/inventory.ts';
 
 export function realDomainDiskHost(
   host: ImageHost,

@@ -10,9 +10,9 @@ import type {
   OutgoingOptions,
 } from '../../../ports/hypervisor.ts';
 import type { DomainDiskHost } from '../../../ports/libvirt/disks.ts';
-import type { DiskTerms } from '../../../ports/qemu/disk-terms.ts';
-import type { DescribedLaunch } from '../../../ports/qemu/guest.ts';
-import type { QemuProcess } from '../../../ports/qemu/process.ts';
+import type { DiskTerms } from '../../../ports/vmm/disk-terms.ts';
+import type { QemuProcess } from '../../../ports/vmm/process.ts';
+import type { DescribedLaunch } from '../../../ports/vmm/source-disks.ts';
 import { isDeclaredShared } from '../../../protocols/libvirt/definition.ts';
 import { refuseCheckpoints, refuseLeftBehind } from '../../../protocols/libvirt/disks/checks.ts';
 import {
@@ -23,17 +23,17 @@ import {
 } from '../../../protocols/libvirt/disks/domain-disks.ts';
 import type { XmlElement } from '../../../protocols/libvirt/xml.ts';
 import type { OpenImage } from '../../../protocols/ownership/history/types.ts';
-import { ask } from '../../../protocols/qemu/dialogue.ts';
-import { nodesIn } from '../../../protocols/qemu/disks/block-nodes.ts';
-import { imageFile } from '../../../protocols/qemu/disks/image-names.ts';
+import { ask } from '../../../protocols/vmm/dialogue.ts';
+import { nodesIn } from '../../../protocols/vmm/disks/block-nodes.ts';
+import { imageFile } from '../../../protocols/vmm/disks/image-names.ts';
 import type { Completion } from '../../../util/errors.ts';
-import type { DriveDefinition } from '../../qemu/definition.ts';
-import { NO_DISKS, readDiskTerms, toldDisk } from '../../qemu/disk-terms.ts';
-import { findDisks } from '../../qemu/disks/find-disks.ts';
-import { GuestDisks } from '../../qemu/disks/guest-disks.ts';
-import { drivesIn } from '../../qemu/inventory.ts';
-import { talk } from '../../qemu/run-dialogue.ts';
 import { call, type Steps } from '../../steps.ts';
+import type { DriveDefinition } from '../../vmm/definition.ts';
+import { NO_DISKS, readDiskTerms, toldDisk } from '../../vmm/disk-terms.ts';
+import { findDisks } from '../../vmm/disks/find-disks.ts';
+import { GuestDisks } from '../../vmm/disks/guest-disks.ts';
+import { drivesIn } from '../../vmm/inventory.ts';
+import { talk } from '../../vmm/run-dialogue.ts';
 import { reactivating } from './reactivation.ts';
 
 export interface DomainDisksParts {

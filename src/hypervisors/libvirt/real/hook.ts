@@ -10,7 +10,7 @@ import type { LibvirtConnection, LibvirtDaemon } from '../../../ports/libvirt/da
 import type { HookState } from '../../../ports/libvirt/host.ts';
 import { type Completion, DwcpError, type Outcome } from '../../../util/errors.ts';
 import { complete, promised } from '../../../util/promised.ts';
-import { textOf } from '../../qemu/find-process.ts';
+import { textOf } from '../../vmm/find-process.ts';
 import { SHARED_PLACES } from './hook-owners.ts';
 import { ALLOW, hookProgram, QUESTIONS, uuidsIn } from './hook-program.ts';
 import { daemonPids, isInstalled, rootOf } from './installation.ts';

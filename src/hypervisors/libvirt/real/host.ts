@@ -12,7 +12,7 @@ import type {
   DomainNotes,
   HostProcess,
 } from '../../../ports/libvirt/host.ts';
-import { DIRECT_UNDER_KVM, type QemuSettings } from '../../../ports/qemu/host.ts';
+import { DIRECT_UNDER_KVM, type QemuSettings } from '../../../ports/vmm/host.ts';
 import { systemClock } from '../../../system/clock.ts';
 import {
   allThreadsStopped,
@@ -22,10 +22,10 @@ import {
   readStartTicks,
   thaw,
 } from '../../process-fence.ts';
-import { textOf } from '../../qemu/find-process.ts';
 import { DEFAULT_QEMU } from '../../qemu-guest.ts';
 import { attempt } from '../../steps.ts';
 import { ThreadThrottle } from '../../thread-throttle.ts';
+import { textOf } from '../../vmm/find-process.ts';
 import { realDomainDiskHost } from '../disks/real-host.ts';
 import { libvirtDaemon } from './daemon.ts';
 import { RealHook } from './hook.ts';

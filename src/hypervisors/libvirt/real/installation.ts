@@ -2,7 +2,7 @@
 import { existsSync } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
 import { DEFAULT_LIBVIRT_SOCKET } from '../../../ports/libvirt/daemon.ts';
-import { textOf } from '../../qemu/find-process.ts';
+import { textOf } from '../../vmm/find-process.ts';
 
 /** The monolithic daemon, and the modular one that runs QEMU. */
 const DAEMONS = ['libvirtd', 'virtqemud'];

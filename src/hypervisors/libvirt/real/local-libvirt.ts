@@ -5,7 +5,7 @@ import { DEFAULT_LIBVIRT_SOCKET, type LibvirtSettings } from '../../../ports/lib
 import { writtenFiles } from '../../../protocols/libvirt/definition.ts';
 import { parseXml } from '../../../protocols/libvirt/xml.ts';
 import { complete } from '../../../util/promised.ts';
-import { ImageRecords } from '../../qemu/disks/images/records.ts';
+import { ImageRecords } from '../../vmm/disks/images/records.ts';
 import { refuseStaleDisks } from '../disks/destination.ts';
 import { HostLibvirt, type LocalLibvirtParts } from '../local-libvirt.ts';
 import { hasSocket, rootOf } from './installation.ts';

@@ -9,7 +9,7 @@ import {
   type DomainId,
   type LibvirtSettings,
 } from '../../../ports/libvirt/daemon.ts';
-import { DEFAULT_NETWORK, type QemuSettings } from '../../../ports/qemu/host.ts';
+import { DEFAULT_NETWORK, type QemuSettings } from '../../../ports/vmm/host.ts';
 import {
   checkDomainXml,
   directoriesFor,
@@ -30,7 +30,7 @@ import {
   type XmlElement,
 } from '../../../protocols/libvirt/xml.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import { textOf } from '../../qemu/find-process.ts';
+import { textOf } from '../../vmm/find-process.ts';
 import { rootOf } from './installation.ts';
 
 /** libvirt's own limit. */

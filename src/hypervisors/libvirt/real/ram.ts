@@ -4,14 +4,15 @@ import { chmodSync, chownSync, statfsSync } from 'node:fs';
 import { basename } from 'node:path';
 import { openDeviceGate } from '../../../native.ts';
 import type { DeviceCarrier, DomainRam, RamOffer } from '../../../ports/libvirt/memory.ts';
-import type { CarrierOptions } from '../../../ports/qemu/carrier.ts';
+import type { CarrierOptions } from '../../../ports/vmm/carrier.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { complete, promised } from '../../../util/promised.ts';
 import { freeMemoryBytes } from '../../free-memory.ts';
 import { nativePageHost } from '../../memory/page-host.ts';
-import { passThrough } from '../../qemu/carrier.ts';
-import { thisTrackingHost, trackingProblem } from '../../qemu/direct/host-tracking.ts';
-import { directObstacle } from '../../qemu/direct/obstacle.ts';
+import { attempt } from '../../steps.ts';
+import { passThrough } from '../../vmm/carrier.ts';
+import { thisTrackingHost, trackingProblem } from '../../vmm/direct/host-tracking.ts';
+import { directObstacle } from '../../vmm/direct/obstacle.ts';
 import {
   byId,
   destinationRam,
@@ -19,13 +20,12 @@ import {
   type RamFile,
   sizeOfAll,
   trackRam,
-} from '../../qemu/direct/ram-files.ts';
-import { isTouchedBy } from '../../qemu/direct/touched-pages.ts';
-import { linkOf, textOf } from '../../qemu/find-process.ts';
-import { sharedFiles } from '../../qemu/memory.ts';
-import type { Qmp } from '../../qemu/qmp.ts';
-import { HUGETLBFS } from '../../qemu/ram-arguments.ts';
-import { attempt } from '../../steps.ts';
+} from '../../vmm/direct/ram-files.ts';
+import { isTouchedBy } from '../../vmm/direct/touched-pages.ts';
+import { linkOf, textOf } from '../../vmm/find-process.ts';
+import { sharedFiles } from '../../vmm/memory.ts';
+import type { Qmp } from '../../vmm/qmp.ts';
+import { HUGETLBFS } from '../../vmm/ram-arguments.ts';
 import { backingDirectory, backingPath, TMPFS } from './backing-directory.ts';
 
 const MEMFD = 'memory-backend-memfd';

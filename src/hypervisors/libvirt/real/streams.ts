@@ -2,11 +2,11 @@
 import type { DomainStreams, StreamedVm } from '../../../ports/libvirt/host.ts';
 import { complete, promised } from '../../../util/promised.ts';
 import { freeMemoryBytes } from '../../free-memory.ts';
-import { openRamDigests } from '../../qemu/digests/ram-digests.ts';
-import type { Qmp } from '../../qemu/qmp.ts';
-import { QemuFeeder } from '../../qemu/stream/feeder.ts';
-import { PageCarrier, SHORT_QUEUE } from '../../qemu/stream/page-carrier.ts';
-import { SourceDigests } from '../../qemu/stream/source-digests.ts';
+import { openRamDigests } from '../../vmm/digests/ram-digests.ts';
+import type { Qmp } from '../../vmm/qmp.ts';
+import { QemuFeeder } from '../../vmm/stream/feeder.ts';
+import { PageCarrier, SHORT_QUEUE } from '../../vmm/stream/page-carrier.ts';
+import { SourceDigests } from '../../vmm/stream/source-digests.ts';
 import { newStreamSocket } from './stream-socket.ts';
 
 export function realStreams(runDirectory: string): DomainStreams {

@@ -1,9 +1,9 @@
 /** The check that the destination will have every disk that a VM writes to. */
-import { imageFile } from '../../../protocols/qemu/disks/image-names.ts';
+import { imageFile } from '../../../protocols/vmm/disks/image-names.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import { type DriveDefinition, idOf } from '../definition.ts';
-import { filesOf, findLost, refuseLost } from '../disks/contents/lost-files.ts';
-import { folderOf } from '../find-process.ts';
+import { type DriveDefinition, idOf } from '../../vmm/definition.ts';
+import { filesOf, findLost, refuseLost } from '../../vmm/disks/contents/lost-files.ts';
+import { folderOf } from '../../vmm/find-process.ts';
 
 /**
  * Refuses the migration if the VM has a writable disk that is not declared as shared between hosts,

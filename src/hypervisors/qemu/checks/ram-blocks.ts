@@ -5,7 +5,7 @@
  */
 import { z } from 'zod';
 import { DwcpError } from '../../../util/errors.ts';
-import type { Qmp } from '../qmp.ts';
+import type { Qmp } from '../../vmm/qmp.ts';
 
 /** The size in bytes of each of QEMU's RAM blocks, by name. */
 export type RamBlocks = Readonly<Record<string, number>>;

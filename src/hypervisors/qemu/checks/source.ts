@@ -6,18 +6,18 @@ import type {
   GuestReference,
   PreflightOptions,
 } from '../../../ports/hypervisor.ts';
-import { refuseOtherMigration } from '../../../protocols/qemu/source/prepare.ts';
-import { type MigrationInfo, migrationInfo } from '../../../protocols/qemu/status.ts';
+import { refuseOtherMigration } from '../../../protocols/vmm/source/prepare.ts';
+import { type MigrationInfo, migrationInfo } from '../../../protocols/vmm/status.ts';
 import { DwcpError } from '../../../util/errors.ts';
+import { openRamDigests } from '../../vmm/digests/ram-digests.ts';
+import { readDiskTerms } from '../../vmm/disk-terms.ts';
+import { lostFilesIn } from '../../vmm/disks/contents/lost-files.ts';
+import { folderOf } from '../../vmm/find-process.ts';
+import { readDrives } from '../../vmm/inventory.ts';
+import type { Qmp } from '../../vmm/qmp.ts';
 import { isChrooted } from '../confinement/confinement.ts';
-import { openRamDigests } from '../digests/ram-digests.ts';
-import { readDiskTerms } from '../disk-terms.ts';
-import { lostFilesIn } from '../disks/contents/lost-files.ts';
-import { folderOf } from '../find-process.ts';
-import { readDrives } from '../inventory.ts';
 import { checkTaps } from '../network/changes.ts';
 import { checkJobs, checkNames } from '../preflight.ts';
-import type { Qmp } from '../qmp.ts';
 import { checkDisks } from './disks.ts';
 
 export interface CheckedSource {

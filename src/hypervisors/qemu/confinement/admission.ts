@@ -1,5 +1,5 @@
 /** Decides which account a VM from another host gets on this one. */
-import type { QemuAllowed } from '../../../ports/qemu/host.ts';
+import type { QemuAllowed } from '../../../ports/vmm/host.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { shellQuote } from '../../../util/input/name.ts';
 import {

@@ -2,8 +2,8 @@
 import { z } from 'zod';
 import type { RemarkList } from '../../../protocols/migration/remarks.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import { readCommandLine, Settings, writeCommandLine } from '../command-line.ts';
-import { commandLine, linkOf } from '../find-process.ts';
+import { readCommandLine, Settings, writeCommandLine } from '../../vmm/command-line.ts';
+import { commandLine, linkOf } from '../../vmm/find-process.ts';
 import { type Account, accountNamed, accountOf, accountSchema, idsOf, nameOf } from './account.ts';
 
 export interface Confinement {

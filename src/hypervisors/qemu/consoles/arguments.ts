@@ -1,5 +1,5 @@
 /** The TCP ports on which a QEMU command line offers VNC and SPICE. */
-import { type CommandOption, Settings } from '../command-line.ts';
+import { type CommandOption, Settings } from '../../vmm/command-line.ts';
 
 export const VNC_BASE_PORT = 5900;
 

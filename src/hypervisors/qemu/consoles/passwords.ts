@@ -1,5 +1,5 @@
 /** Names what happens to a console's password in a migration, because QEMU does not reveal it. */
-import { readCommandLine } from '../command-line.ts';
+import { readCommandLine } from '../../vmm/command-line.ts';
 import { type ConsoleOption, consoleOf } from './arguments.ts';
 
 export function passwordWarnings(args: readonly string[]): readonly string[] {

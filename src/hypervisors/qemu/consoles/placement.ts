@@ -1,7 +1,7 @@
 /** Moves a VM's consoles to addresses of this host, and to ports that are free here. */
 import type { RemarkList } from '../../../protocols/migration/remarks.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import { type CommandOption, readCommandLine, writeCommandLine } from '../command-line.ts';
+import { type CommandOption, readCommandLine, writeCommandLine } from '../../vmm/command-line.ts';
 import { isLoopback, isTaken, ownAddress } from './addresses.ts';
 import { consoleOf, type Endpoint, formatEndpoint, VNC_BASE_PORT } from './arguments.ts';
 

@@ -3,7 +3,7 @@
  * with only a warning, and `host` and `max` differ from host to host.
  */
 import { z } from 'zod';
-import type { Qmp } from '../qmp.ts';
+import type { Qmp } from '../../vmm/qmp.ts';
 
 export interface GuestCpu {
   /** The CPU model's name as QEMU's `-cpu` option takes it, such as `host`. */

@@ -1,8 +1,8 @@
 /** The CPU features that this host can give a guest, and those that a guest needs, in the terms that placement compares. */
 import { execFile } from 'node:child_process';
 import type { CpuNeeds } from '../../../ports/hypervisor.ts';
-import type { QemuBinary } from '../../../ports/qemu/host.ts';
-import { textOf } from '../find-process.ts';
+import type { QemuBinary } from '../../../ports/vmm/host.ts';
+import { textOf } from '../../vmm/find-process.ts';
 import { type CpuProperties, featuresIn, type GuestCpu } from './guest-cpu.ts';
 
 const PROBE_WITHIN_MS = 30_000;

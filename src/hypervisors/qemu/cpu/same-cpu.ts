@@ -5,7 +5,7 @@
  */
 import { DwcpError } from '../../../util/errors.ts';
 import { shellQuote } from '../../../util/input/name.ts';
-import { readCommandLine, Settings, writeCommandLine } from '../command-line.ts';
+import { readCommandLine, Settings, writeCommandLine } from '../../vmm/command-line.ts';
 import type { GuestCpu } from './guest-cpu.ts';
 
 /** Throws `ERR_DWCP_INCOMPATIBLE` when the destination's CPU, `found`, lacks anything of the source's. */

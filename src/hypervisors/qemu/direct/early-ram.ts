@@ -5,8 +5,8 @@
 import { statSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';
 import { DwcpError } from '../../../util/errors.ts';
+import { type RamFile, type RamPath, sizeOfAll } from '../../vmm/direct/ram-files.ts';
 import type { DestinationTerms } from '../launch/destination-terms.ts';
-import { type RamFile, type RamPath, sizeOfAll } from './ram-files.ts';
 
 /** A refusal then comes after pages were sent and tracked, which a small VM's copy does not repay. */
 const EARLY_BYTES_MIN = 512 * 2 ** 20;

@@ -2,9 +2,9 @@
 import { fstatSync, readlinkSync, statfsSync, statSync } from 'node:fs';
 import { createRegion, createTransparentRegion, type NativeRegion } from '../../../native.ts';
 import { attempt } from '../../steps.ts';
-import { commandLine, textOf } from '../find-process.ts';
-import { type MappedFile, PAGE_BYTES, sharedFiles } from '../memory.ts';
-import { HUGETLBFS, type RamPart, ramParts } from '../ram-arguments.ts';
+import { commandLine, textOf } from '../../vmm/find-process.ts';
+import { type MappedFile, PAGE_BYTES, sharedFiles } from '../../vmm/memory.ts';
+import { HUGETLBFS, type RamPart, ramParts } from '../../vmm/ram-arguments.ts';
 
 export const HUGE_PAGE_BYTES: number = 2 ** 21;
 export const SHMEM_SETTING = '/sys/kernel/mm/transparent_hugepage/shmem_enabled';

@@ -5,17 +5,24 @@
  */
 import { closeSync, openSync } from 'node:fs';
 import { mapRegion, type NativeRegion } from '../../../native.ts';
-import { DIRECT_UNDER_KVM } from '../../../ports/qemu/host.ts';
+import { DIRECT_UNDER_KVM } from '../../../ports/vmm/host.ts';
 import { isAlive, type ProcessIdentity } from '../../process-fence.ts';
 import {
   type CommandOption,
   readCommandLine,
   Settings,
   writeCommandLine,
-} from '../command-line.ts';
-import { DESCRIPTORS, isBackend, memdevs, partOf, type RamPart, sizeOf } from '../ram-arguments.ts';
+} from '../../vmm/command-line.ts';
+import { byId, type RamPath } from '../../vmm/direct/ram-files.ts';
+import {
+  DESCRIPTORS,
+  isBackend,
+  memdevs,
+  partOf,
+  type RamPart,
+  sizeOf,
+} from '../../vmm/ram-arguments.ts';
 import { createRamFile, HUGE_PAGE_BYTES, suitsHugePages } from './huge-pages.ts';
-import { byId, type RamPath } from './ram-files.ts';
 
 /** The first inherited descriptor follows stdin, stdout and stderr. */
 const INHERITED_FD = 3;

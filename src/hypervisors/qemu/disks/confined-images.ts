@@ -4,7 +4,7 @@
  */
 import { lchownSync, lstatSync, statSync } from 'node:fs';
 import { dirname } from 'node:path';
-import { imageFile } from '../../../protocols/qemu/disks/image-names.ts';
+import { imageFile } from '../../../protocols/vmm/disks/image-names.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { shellQuote } from '../../../util/input/name.ts';
 import { filesOpenIn } from '../../image-files.ts';
@@ -13,16 +13,16 @@ import {
   readCommandLine,
   Settings,
   writeCommandLine,
-} from '../command-line.ts';
+} from '../../vmm/command-line.ts';
+import type { DriveDefinition } from '../../vmm/definition.ts';
+import { ImageRecords } from '../../vmm/disks/images/records.ts';
+import { commandLine, folderOf } from '../../vmm/find-process.ts';
+import { readDrives } from '../../vmm/inventory.ts';
+import type { Qmp } from '../../vmm/qmp.ts';
 import { type Account, deniedTo, idsOf, nameOf } from '../confinement/account.ts';
 import { isChrooted, isShutOut } from '../confinement/confinement.ts';
-import type { DriveDefinition } from '../definition.ts';
-import { commandLine, folderOf } from '../find-process.ts';
 import { makeSearchable } from '../host-files/directories.ts';
-import { readDrives } from '../inventory.ts';
 import { driveSettings } from '../launch/drive-names.ts';
-import type { Qmp } from '../qmp.ts';
-import { ImageRecords } from './images/records.ts';
 
 const AUTO = 'auto-read-only';
 const OF_OTHERS = 0o077;

@@ -4,21 +4,21 @@
  */
 
 import type { GuestDescription } from '../../../ports/hypervisor.ts';
-import type { PlacedImage } from '../../../ports/qemu/disk-images.ts';
+import type { PlacedImage } from '../../../ports/vmm/disk-images.ts';
 import { protocolViolation } from '../../../protocols/migration/errors.ts';
 import {
   FILE_DRIVERS,
   imageFile,
   withImageFile,
-} from '../../../protocols/qemu/disks/image-names.ts';
+} from '../../../protocols/vmm/disks/image-names.ts';
 import {
   type CommandOption,
   readCommandLine,
   type Settings,
   writeCommandLine,
-} from '../command-line.ts';
-import { asDefinition, type DriveDefinition } from '../definition.ts';
-import { placed } from '../inventory.ts';
+} from '../../vmm/command-line.ts';
+import { asDefinition, type DriveDefinition } from '../../vmm/definition.ts';
+import { placed } from '../../vmm/inventory.ts';
 import { nodeSettings, typedNodes, withoutUnusedNodes } from '../launch/block-nodes.ts';
 import { driveSettings } from '../launch/drive-names.ts';
 import { DROP_CACHE } from '../launch/page-cache.ts';

@@ -5,16 +5,16 @@
 import { open } from 'node:fs/promises';
 import { dirname } from 'node:path';
 import type { Template } from '../../../ports/vms.ts';
-import { imageFile } from '../../../protocols/qemu/disks/image-names.ts';
+import { imageFile } from '../../../protocols/vmm/disks/image-names.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { shellQuote } from '../../../util/input/name.ts';
 import { identityOf } from '../../image-files.ts';
-import { readCommandLine } from '../command-line.ts';
-import { placed } from '../inventory.ts';
+import { readCommandLine } from '../../vmm/command-line.ts';
+import { compareContent, readContent } from '../../vmm/disks/contents/content.ts';
+import { placed } from '../../vmm/inventory.ts';
 import { nodeSettings } from '../launch/block-nodes.ts';
 import { driveSettings } from '../launch/drive-names.ts';
 import { backingFilesIn } from '../launch/replace-image.ts';
-import { compareContent, readContent } from './contents/content.ts';
 
 export const TEMPLATES_MAX = 16;
 /** A definition waits this long for hashes. A larger template is known by its samples. */

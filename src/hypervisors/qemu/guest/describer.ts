@@ -8,15 +8,16 @@ import type {
   MemoryPath,
   MigrationRequestOptions,
 } from '../../../ports/hypervisor.ts';
-import type { DescribedLaunch, RamProbe } from '../../../ports/qemu/guest.ts';
+import type { RamProbe } from '../../../ports/qemu/guest.ts';
+import type { DescribedLaunch } from '../../../ports/vmm/source-disks.ts';
 import { unholdable } from '../../../protocols/migration/unholdable.ts';
 import { launchMemory } from '../../../protocols/qemu/launch-memory.ts';
-import type { MigrationSettings } from '../../../protocols/qemu/settings.ts';
-import { chooseDataPath } from '../../../protocols/qemu/source/data-path.ts';
-import { nestingObstacle } from '../../../protocols/qemu/source/nesting.ts';
+import type { MigrationSettings } from '../../../protocols/vmm/settings.ts';
+import { chooseDataPath } from '../../../protocols/vmm/source/data-path.ts';
+import { nestingObstacle } from '../../../protocols/vmm/source/nesting.ts';
 import type { Completion } from '../../../util/errors.ts';
 import { call, type Steps } from '../../steps.ts';
-import { talk } from '../run-dialogue.ts';
+import { talk } from '../../vmm/run-dialogue.ts';
 import type { FoundDataPath } from '../source/open.ts';
 import type { QemuGuestParts } from './parts.ts';
 import type { Restorer } from './restorer.ts';

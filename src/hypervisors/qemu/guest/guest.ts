@@ -15,26 +15,26 @@ import type {
   PreflightOptions,
   WorkloadReport,
 } from '../../../ports/hypervisor.ts';
-import type { QemuProcess } from '../../../ports/qemu/process.ts';
+import type { QemuProcess } from '../../../ports/vmm/process.ts';
 import type { OpenImage } from '../../../protocols/ownership/history/types.ts';
-import { ask } from '../../../protocols/qemu/dialogue.ts';
 import { readLaunchMemory } from '../../../protocols/qemu/launch-memory.ts';
-import { isDisconnection } from '../../../protocols/qemu/machine.ts';
-import { openImages } from '../../../protocols/qemu/open-images.ts';
 import {
   RunState,
   type RunStateEffect,
   type RunStateInput,
   type RunStateTag,
 } from '../../../protocols/qemu/source/run-state.ts';
-import { migrationInfo } from '../../../protocols/qemu/status.ts';
+import { ask } from '../../../protocols/vmm/dialogue.ts';
+import { isDisconnection } from '../../../protocols/vmm/machine.ts';
+import { openImages } from '../../../protocols/vmm/open-images.ts';
+import { migrationInfo } from '../../../protocols/vmm/status.ts';
 import { type Completion, DwcpError, succeeded } from '../../../util/errors.ts';
 import { attempt, call, outcomeOf, runSteps, type Steps } from '../../steps.ts';
-import { MachineRunner } from '../machine-runner.ts';
-import { talk } from '../run-dialogue.ts';
+import { measureDirtyRate } from '../../vmm/dirty-rate.ts';
+import { MachineRunner } from '../../vmm/machine-runner.ts';
+import { talk } from '../../vmm/run-dialogue.ts';
 import { openOutgoing } from '../source/open.ts';
 import { Describer } from './describer.ts';
-import { measureDirtyRate } from './dirty-rate.ts';
 import type { QemuGuestParts } from './parts.ts';
 import { Restorer } from './restorer.ts';
 

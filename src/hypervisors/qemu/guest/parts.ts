@@ -1,13 +1,9 @@
 /** The dependencies of a `QemuGuest`. Production and the simulator each supply their own. */
 import type { Clock } from '../../../ports/clock.ts';
 import type { GuestDescription } from '../../../ports/hypervisor.ts';
-import type {
-  GuestFiles,
-  QemuInspector,
-  SourceDisks,
-  SourceMemory,
-} from '../../../ports/qemu/guest.ts';
-import type { QemuProcess } from '../../../ports/qemu/process.ts';
+import type { GuestFiles, QemuInspector, SourceMemory } from '../../../ports/qemu/guest.ts';
+import type { QemuProcess } from '../../../ports/vmm/process.ts';
+import type { SourceDisks } from '../../../ports/vmm/source-disks.ts';
 
 export interface QemuGuestParts {
   readonly process: QemuProcess;

@@ -3,17 +3,17 @@
  * directory before the first change, so that a restarted agent can restore them too.
  */
 import { Phases, type Transitions } from '../../../protocols/phases.ts';
-import { ask } from '../../../protocols/qemu/dialogue.ts';
-import { type MigrationSettings, readSettings } from '../../../protocols/qemu/settings.ts';
 import {
   originalSettings,
   restoreSettings,
   settingsToSave,
 } from '../../../protocols/qemu/source/saved-settings.ts';
-import { isOver, migrationInfo } from '../../../protocols/qemu/status.ts';
+import { ask } from '../../../protocols/vmm/dialogue.ts';
+import { type MigrationSettings, readSettings } from '../../../protocols/vmm/settings.ts';
+import { isOver, migrationInfo } from '../../../protocols/vmm/status.ts';
 import type { Completion } from '../../../util/errors.ts';
 import { call, outcomeOf, runSteps, type Steps } from '../../steps.ts';
-import { talk } from '../run-dialogue.ts';
+import { talk } from '../../vmm/run-dialogue.ts';
 import type { QemuGuestParts } from './parts.ts';
 
 /** `due`: dwcp's migration has ended, but QEMU's settings are not restored yet. */

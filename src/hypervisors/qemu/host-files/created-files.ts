@@ -1,14 +1,14 @@
 /** The sockets, logs and recordings that QEMU creates as it starts. */
 import { statSync } from 'node:fs';
 import { resolve } from 'node:path';
-import { chardevOf, listeningPath, withChardevs } from '../chardevs.ts';
 import {
   type CommandOption,
   readCommandLine,
   Settings,
   writeCommandLine,
-} from '../command-line.ts';
-import { RUN_DIRECTORY } from '../launch-arguments.ts';
+} from '../../vmm/command-line.ts';
+import { RUN_DIRECTORY } from '../../vmm/run-directory.ts';
+import { chardevOf, listeningPath, withChardevs } from '../chardevs.ts';
 
 /** A file that QEMU always writes from its start, because its format has a header. */
 interface Recording {

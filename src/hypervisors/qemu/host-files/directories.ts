@@ -16,7 +16,7 @@ import {
 } from 'node:fs';
 import { dirname, join, relative, resolve } from 'node:path';
 import { z } from 'zod';
-import { ALLOWED_DIRECTORIES, type QemuAllowed } from '../../../ports/qemu/host.ts';
+import { ALLOWED_DIRECTORIES, type QemuAllowed } from '../../../ports/vmm/host.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { shellQuote } from '../../../util/input/name.ts';
 import type { Account } from '../confinement/account.ts';

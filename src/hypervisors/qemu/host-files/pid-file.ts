@@ -4,8 +4,8 @@
  */
 import { lstatSync, rmSync, writeFileSync } from 'node:fs';
 import { basename, resolve } from 'node:path';
-import { readCommandLine } from '../command-line.ts';
-import { commandLine, folderOf, textOf } from '../find-process.ts';
+import { readCommandLine } from '../../vmm/command-line.ts';
+import { commandLine, folderOf, textOf } from '../../vmm/find-process.ts';
 
 const BYTES_MAX = 16;
 

@@ -6,14 +6,14 @@
 import { existsSync } from 'node:fs';
 import { dirname, resolve } from 'node:path';
 import { DwcpError } from '../../../util/errors.ts';
-import { withChardevs } from '../chardevs.ts';
 import {
   type CommandOption,
   readCommandLine,
   Settings,
   writeCommandLine,
-} from '../command-line.ts';
-import { RUN_DIRECTORY } from '../launch-arguments.ts';
+} from '../../vmm/command-line.ts';
+import { RUN_DIRECTORY } from '../../vmm/run-directory.ts';
+import { withChardevs } from '../chardevs.ts';
 import { recordingOf } from './created-files.ts';
 import { isPortTaken } from './tcp-ports.ts';
 

@@ -8,16 +8,16 @@ import type {
   IncomingGuest,
   IncomingOptions,
 } from '../../../ports/hypervisor.ts';
-import type { DiskHost } from '../../../ports/qemu/disk-host.ts';
-import type { PlacedImage, Target } from '../../../ports/qemu/disk-images.ts';
 import type { IncomingQemu, QemuLauncher } from '../../../ports/qemu/launch.ts';
+import type { DiskHost } from '../../../ports/vmm/disk-host.ts';
+import type { PlacedImage, Target } from '../../../ports/vmm/disk-images.ts';
 import { receivesEarly } from '../../../protocols/qemu/destination/data-path.ts';
 import { isOrphan } from '../../../protocols/qemu/destination/orphans.ts';
 import { type Completion, succeeded } from '../../../util/errors.ts';
 import { attempt } from '../../steps.ts';
-import { concernsDestination, readDiskTerms } from '../disk-terms.ts';
+import { concernsDestination, readDiskTerms } from '../../vmm/disk-terms.ts';
+import { prepareWithDisks } from '../../vmm/disks/prepare-incoming.ts';
 import { withImages } from '../disks/placed-images.ts';
-import { prepareWithDisks } from '../disks/prepare-incoming.ts';
 import { type IncomingParts, QemuIncoming } from './incoming.ts';
 import { startDestination } from './start.ts';
 

@@ -10,9 +10,9 @@ import type {
   IncomingOptions,
 } from '../../../ports/hypervisor.ts';
 import type { DestinationSlot, IncomingQemu, QemuLauncher } from '../../../ports/qemu/launch.ts';
-import type { QemuProcess } from '../../../ports/qemu/process.ts';
 import type { Remarks } from '../../../ports/remarks.ts';
 import type { ByteReceiveEvent } from '../../../ports/transport.ts';
+import type { QemuProcess } from '../../../ports/vmm/process.ts';
 import { Arrival } from '../../../protocols/qemu/destination/arrival.ts';
 import type {
   ArrivalEffect,
@@ -34,7 +34,7 @@ import {
   succeeded,
 } from '../../../util/errors.ts';
 import { attempt } from '../../steps.ts';
-import { MachineRunner } from '../machine-runner.ts';
+import { MachineRunner } from '../../vmm/machine-runner.ts';
 import { startDestination, type WaitingQemu } from './start.ts';
 import { IncomingTransfers } from './transfers.ts';
 

@@ -10,10 +10,10 @@ import {
   type StartupEffect,
   type StartupInput,
 } from '../../../protocols/qemu/destination/startup.ts';
-import { prepareMigration } from '../../../protocols/qemu/settings.ts';
+import { prepareMigration } from '../../../protocols/vmm/settings.ts';
 import { assert } from '../../../util/assert.ts';
 import { type Completion, failed, succeeded } from '../../../util/errors.ts';
-import { runDialogue } from '../run-dialogue.ts';
+import { runDialogue } from '../../vmm/run-dialogue.ts';
 
 export interface StartRequest {
   readonly slot: DestinationSlot;

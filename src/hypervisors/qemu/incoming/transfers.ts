@@ -4,25 +4,21 @@
  */
 
 import type { IncomingEndpoint, IncomingOptions } from '../../../ports/hypervisor.ts';
-import type {
-  DestinationSlot,
-  Feeder,
-  FeederOptions,
-  KeptDisksOffer,
-} from '../../../ports/qemu/launch.ts';
+import type { DestinationSlot, KeptDisksOffer } from '../../../ports/qemu/launch.ts';
 import type { ExpectedConnection } from '../../../ports/transport.ts';
+import type { Feeder, FeederOptions } from '../../../ports/vmm/feeder.ts';
 import { protocolViolation } from '../../../protocols/migration/errors.ts';
 import {
   type DataPathOptions,
   type DestinationPath,
   takesConnection,
 } from '../../../protocols/qemu/destination/data-path.ts';
-import { type QemuEndpoint, writeEndpoint } from '../../../protocols/qemu/endpoint.ts';
-import { stagingBytes } from '../../../protocols/qemu/staging.ts';
+import { type QemuEndpoint, writeEndpoint } from '../../../protocols/vmm/endpoint.ts';
+import { stagingBytes } from '../../../protocols/vmm/staging.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import type { LandedDigests } from '../digests/landed-digests.ts';
-import { ArrivingMemory } from '../direct/arriving.ts';
-import { DevicePipe } from './device-pipe.ts';
+import type { LandedDigests } from '../../vmm/digests/landed-digests.ts';
+import { ArrivingMemory } from '../../vmm/direct/arriving.ts';
+import { DevicePipe } from '../../vmm/direct/device-pipe.ts';
 
 export interface TransferParts extends Omit<FeederOptions, 'mayStage' | 'qemuPath'> {
   /** Null while QEMU is starting, which only the direct path allows. */

@@ -1,10 +1,10 @@
 /** The `-blockdev` options for the nodes that a VM uses now. Nodes orphaned by a snapshot or an unplug are dropped. */
 
-import { imageFile } from '../../../protocols/qemu/disks/image-names.ts';
+import { imageFile } from '../../../protocols/vmm/disks/image-names.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { isDevice } from '../../image-files.ts';
-import { type CommandOption, Settings } from '../command-line.ts';
-import type { MediumDefinition } from '../definition.ts';
+import { type CommandOption, Settings } from '../../vmm/command-line.ts';
+import type { MediumDefinition } from '../../vmm/definition.ts';
 
 /**
  * Returns the options with exactly the `-blockdev` nodes that the VM's devices use now. `media`

@@ -2,8 +2,8 @@
  * QEMU adds a CD-ROM drive and a NIC unless the command line has one of its own. So the options of
  * hot-plugged and unplugged devices would change which default devices the destination gets.
  */
-import { type CommandOption, Settings } from '../command-line.ts';
-import type { VmDefinition } from '../definition.ts';
+import { type CommandOption, Settings } from '../../vmm/command-line.ts';
+import type { VmDefinition } from '../../vmm/definition.ts';
 import { DEFAULT_NETWORK } from '../runtime/port-forwards.ts';
 import { DriveNames, driveSettings, placeOf } from './drive-names.ts';
 

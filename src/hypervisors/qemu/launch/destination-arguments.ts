@@ -9,9 +9,9 @@ import {
   readCommandLine,
   Settings,
   writeCommandLine,
-} from '../command-line.ts';
-import type { DeviceDefinition, MediumDefinition, VmDefinition } from '../definition.ts';
-import type { Qmp } from '../qmp.ts';
+} from '../../vmm/command-line.ts';
+import type { DeviceDefinition, MediumDefinition, VmDefinition } from '../../vmm/definition.ts';
+import type { Qmp } from '../../vmm/qmp.ts';
 import { withRunTimeOptions } from '../runtime/run-time.ts';
 import { isMentioned, runningVm } from '../runtime/running-vm.ts';
 import { withNodes } from './block-nodes.ts';

@@ -2,12 +2,12 @@
 import type { GuestDescription } from '../../../ports/hypervisor.ts';
 import { readLaunchMemory } from '../../../protocols/qemu/launch-memory.ts';
 import { DwcpError } from '../../../util/errors.ts';
+import { readCommandLine, writeCommandLine } from '../../vmm/command-line.ts';
+import { asDefinition, differenceBetween, type VmDefinition } from '../../vmm/definition.ts';
+import { NAMED_FILES } from '../../vmm/disks/contents/named-files.ts';
 import { asRamBlocks, type RamBlocks } from '../checks/ram-blocks.ts';
-import { readCommandLine, writeCommandLine } from '../command-line.ts';
 import { asConfinement, type Confinement } from '../confinement/confinement.ts';
 import { asGuestCpu, type GuestCpu } from '../cpu/guest-cpu.ts';
-import { asDefinition, differenceBetween, type VmDefinition } from '../definition.ts';
-import { NAMED_FILES } from '../disks/contents/named-files.ts';
 import { asPermissions, type SourcePermissions } from '../host-files/directories.ts';
 import { checkArguments, checkPeerArguments } from '../launch-arguments.ts';
 import { asMonitors, type Monitor } from '../monitors.ts';

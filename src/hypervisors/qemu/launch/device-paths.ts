@@ -1,6 +1,6 @@
 /** The paths of command-line devices in QEMU's object tree: by id, or else numbered in order of creation. */
-import { type CommandOption, Settings } from '../command-line.ts';
-import type { VmDefinition } from '../definition.ts';
+import { type CommandOption, Settings } from '../../vmm/command-line.ts';
+import type { VmDefinition } from '../../vmm/definition.ts';
 import { driveSettings } from './drive-names.ts';
 
 /**

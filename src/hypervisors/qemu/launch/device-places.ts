@@ -3,9 +3,9 @@
  * free one, so after an unplug the remaining devices would shift on the destination and no longer
  * match the guest's state.
  */
-import { type CommandOption, Settings } from '../command-line.ts';
-import { idOf, type VmDefinition } from '../definition.ts';
-import type { Qmp } from '../qmp.ts';
+import { type CommandOption, Settings } from '../../vmm/command-line.ts';
+import { idOf, type VmDefinition } from '../../vmm/definition.ts';
+import type { Qmp } from '../../vmm/qmp.ts';
 import { devicePaths } from './device-paths.ts';
 import { readPlugged } from './plugged-devices.ts';
 

@@ -1,5 +1,5 @@
 /** QEMU's default names for drives without an id, derived from interface, bus and unit. */
-import { type CommandOption, Settings } from '../command-line.ts';
+import { type CommandOption, Settings } from '../../vmm/command-line.ts';
 
 /** Shorthand drive options and their `-drive` equivalents. */
 const SHORT_FORMS: ReadonlyMap<string, Readonly<Record<string, string>>> = new Map([

@@ -1,8 +1,8 @@
 /** The drive options of a command line, updated to the current media: a snapshot's overlay, another disc, or none. */
-import { imageFile } from '../../../protocols/qemu/disks/image-names.ts';
-import { type CommandOption, Settings } from '../command-line.ts';
-import type { DriveDefinition, MediumDefinition, VmDefinition } from '../definition.ts';
-import { placed } from '../inventory.ts';
+import { imageFile } from '../../../protocols/vmm/disks/image-names.ts';
+import { type CommandOption, Settings } from '../../vmm/command-line.ts';
+import type { DriveDefinition, MediumDefinition, VmDefinition } from '../../vmm/definition.ts';
+import { placed } from '../../vmm/inventory.ts';
 import { namesMedium } from './block-nodes.ts';
 import { DriveNames, driveSettings, placeOf } from './drive-names.ts';
 

@@ -2,9 +2,9 @@
  * Preserves the VM generation id. A `vmgenid` device generates a new id at each start, which would
  * tell the guest that it was cloned or restored.
  */
-import { type CommandOption, Settings } from '../command-line.ts';
-import type { VmDefinition } from '../definition.ts';
-import type { Qmp } from '../qmp.ts';
+import { type CommandOption, Settings } from '../../vmm/command-line.ts';
+import type { VmDefinition } from '../../vmm/definition.ts';
+import type { Qmp } from '../../vmm/qmp.ts';
 
 const DRIVER = 'vmgenid';
 

@@ -4,23 +4,23 @@
  */
 import { resolve } from 'node:path';
 import type { RemarkList } from '../../../protocols/migration/remarks.ts';
+import type { VmDefinition } from '../../vmm/definition.ts';
+import { folderOf } from '../../vmm/find-process.ts';
+import { placed, readDefinition } from '../../vmm/inventory.ts';
+import type { Qmp } from '../../vmm/qmp.ts';
 import { readRamBlocks } from '../checks/ram-blocks.ts';
 import { withConfigFiles } from '../config-files.ts';
 import { confinementOf, expectConfinement } from '../confinement/confinement.ts';
 import { withCurrentDisplays } from '../consoles/listening.ts';
 import { passwordWarnings } from '../consoles/passwords.ts';
-import type { VmDefinition } from '../definition.ts';
-import { folderOf } from '../find-process.ts';
 import { createdFiles } from '../host-files/created-files.ts';
 import { permissionsOf } from '../host-files/directories.ts';
 import { pidFileOf } from '../host-files/pid-file.ts';
-import { placed, readDefinition } from '../inventory.ts';
 import { portableArguments } from '../launch-arguments.ts';
 import { monitorPaths } from '../monitors.ts';
 import { tapLinkOf } from '../network/attachment.ts';
 import { readAttachments } from '../network/read-attachments.ts';
 import { remarkOnTaps } from '../network/source-remarks.ts';
-import type { Qmp } from '../qmp.ts';
 import type { QemuRecord } from '../run-directory.ts';
 import { destinationArguments } from './destination-arguments.ts';
 import { readNetworks, tapsInOrder } from './networks.ts';

@@ -1,9 +1,9 @@
 /** The host-side backends of a VM's NICs. */
 import { DwcpError } from '../../../util/errors.ts';
-import { type CommandOption, readCommandLine, Settings } from '../command-line.ts';
-import { descriptorLinks } from '../find-process.ts';
+import { type CommandOption, readCommandLine, Settings } from '../../vmm/command-line.ts';
+import { descriptorLinks } from '../../vmm/find-process.ts';
+import type { Qmp } from '../../vmm/qmp.ts';
 import { tapOptions } from '../network/tap-options.ts';
-import type { Qmp } from '../qmp.ts';
 
 export interface Network {
   /**

@@ -3,7 +3,7 @@
  * the source wrote to that disk. dwcp turns this off for a copied disk. The next destination must
  * not inherit that setting, because the disk may be shared by then.
  */
-import type { CommandOption } from '../command-line.ts';
+import type { CommandOption } from '../../vmm/command-line.ts';
 import { nodeSettings } from './block-nodes.ts';
 import { driveSettings } from './drive-names.ts';
 

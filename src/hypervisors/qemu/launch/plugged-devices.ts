@@ -1,8 +1,8 @@
 /** Command-line options for hot-plugged devices, rebuilt from their properties in QEMU. */
 import { DwcpError } from '../../../util/errors.ts';
-import type { CommandOption } from '../command-line.ts';
-import { type DeviceDefinition, idOf } from '../definition.ts';
-import type { Qmp } from '../qmp.ts';
+import type { CommandOption } from '../../vmm/command-line.ts';
+import { type DeviceDefinition, idOf } from '../../vmm/definition.ts';
+import type { Qmp } from '../../vmm/qmp.ts';
 import { backendOption } from './plugged-memory.ts';
 
 interface DeviceProperty {

@@ -1,6 +1,6 @@
 /** Command-line options for memory that was hot-plugged into a VM. */
-import { type CommandOption, Settings } from '../command-line.ts';
-import type { Qmp } from '../qmp.ts';
+import { type CommandOption, Settings } from '../../vmm/command-line.ts';
+import type { Qmp } from '../../vmm/qmp.ts';
 
 /**
  * The memory backend properties that are copied to the destination. `host-nodes` and `policy` are

@@ -4,7 +4,7 @@ import {
   readCommandLine,
   Settings,
   writeCommandLine,
-} from '../command-line.ts';
+} from '../../vmm/command-line.ts';
 import { nodeSettings, reachable, typedNodes } from './block-nodes.ts';
 import { driveSettings } from './drive-names.ts';
 import { OF_MEDIUM } from './drives.ts';

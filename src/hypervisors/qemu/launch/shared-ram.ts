@@ -8,8 +8,8 @@ import {
   readCommandLine,
   Settings,
   writeCommandLine,
-} from '../command-line.ts';
-import { isBackend, memdevs, partOf, type RamPart, ramParts } from '../ram-arguments.ts';
+} from '../../vmm/command-line.ts';
+import { isBackend, memdevs, partOf, type RamPart, ramParts } from '../../vmm/ram-arguments.ts';
 
 /** The settings that only a backend in a named file has. */
 const OF_FILES = /^(?:mem-path|align|offset|discard-data|pmem|readonly|rom)$/;

@@ -2,8 +2,8 @@
 import { basename } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import { DwcpError } from '../../../util/errors.ts';
-import { Settings } from '../command-line.ts';
-import { linkOf, textOf } from '../find-process.ts';
+import { Settings } from '../../vmm/command-line.ts';
+import { linkOf, textOf } from '../../vmm/find-process.ts';
 import { type Attachment, attachmentsIn } from './attachment.ts';
 import { readAttachments } from './read-attachments.ts';
 

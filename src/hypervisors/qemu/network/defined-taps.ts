@@ -8,7 +8,7 @@ import {
   readCommandLine,
   Settings,
   writeCommandLine,
-} from '../command-line.ts';
+} from '../../vmm/command-line.ts';
 import {
   type Attachment,
   attachmentSchema,

@@ -1,5 +1,5 @@
 /** Finds the state on a tap that dwcp cannot recreate on another host. */
-import { textOf } from '../find-process.ts';
+import { textOf } from '../../vmm/find-process.ts';
 import {
   EXTRAS_MAX,
   type Extra,

@@ -2,8 +2,8 @@
  * Completes the network of a destination QEMU that an earlier agent started. The VM may have
  * arrived meanwhile, or may be held for hours, during which its traffic must not be drawn here.
  */
-import type { QemuProcess } from '../../../ports/qemu/process.ts';
-import { ANNOUNCE } from '../../../protocols/qemu/settings.ts';
+import type { QemuProcess } from '../../../ports/vmm/process.ts';
+import { ANNOUNCE } from '../../../protocols/vmm/settings.ts';
 import type { Chores } from './chores.ts';
 
 export class InheritedArrival {

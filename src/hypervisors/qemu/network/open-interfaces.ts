@@ -1,6 +1,6 @@
 /** Finds the taps and macvtaps that a process has open. */
 import { readdirSync, statSync } from 'node:fs';
-import { allPids, linkOf, textOf } from '../find-process.ts';
+import { allPids, linkOf, textOf } from '../../vmm/find-process.ts';
 
 /** The interface behind each descriptor of the process. Empty if the process cannot be inspected. */
 export function openInterfaces(pid: number): ReadonlyMap<string, string> {

@@ -1,5 +1,5 @@
 /** Applies `network.allow` to the ways in which QEMU reaches an interface without a tap from the agent. */
-import { type CommandOption, Settings } from '../command-line.ts';
+import { type CommandOption, Settings } from '../../vmm/command-line.ts';
 import { checkAllowed, refusal } from './plan.ts';
 import { NETWORK_OPTIONS } from './tap-options.ts';
 

@@ -1,6 +1,6 @@
 /** Reads from the kernel how a running QEMU's taps are connected, whoever set them up. */
-import type { Settings } from '../command-line.ts';
-import { linkOf } from '../find-process.ts';
+import type { Settings } from '../../vmm/command-line.ts';
+import { linkOf } from '../../vmm/find-process.ts';
 import {
   type Attachment,
   type BridgePort,

@@ -1,5 +1,5 @@
 /** Validates the network settings, for both the library's options and the configuration file. */
-import type { NetworkSettings } from '../../../ports/qemu/host.ts';
+import type { NetworkSettings } from '../../../ports/vmm/host.ts';
 import { type Form, listOf } from '../../../util/input/form.ts';
 import { argument } from '../../../util/input/name.ts';
 

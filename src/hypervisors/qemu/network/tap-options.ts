@@ -1,5 +1,5 @@
 /** The tap backends on a QEMU command line, in all of their spellings. */
-import { type CommandOption, Settings } from '../command-line.ts';
+import { type CommandOption, Settings } from '../../vmm/command-line.ts';
 
 export interface TapOption {
   readonly option: CommandOption;

@@ -2,12 +2,12 @@
  * The taps of one QEMU that dwcp starts. The agent opens them and QEMU inherits their descriptors,
  * so QEMU needs no privilege and runs no script.
  */
-import { DEFAULT_NETWORK, type NetworkSettings } from '../../../ports/qemu/host.ts';
-import type { QemuProcess } from '../../../ports/qemu/process.ts';
-import { ANNOUNCE } from '../../../protocols/qemu/settings.ts';
+import { DEFAULT_NETWORK, type NetworkSettings } from '../../../ports/vmm/host.ts';
+import type { QemuProcess } from '../../../ports/vmm/process.ts';
+import { ANNOUNCE } from '../../../protocols/vmm/settings.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import type { ProcessIdentity } from '../../process-fence.ts';
-import { readCommandLine, type Settings, writeCommandLine } from '../command-line.ts';
+import { readCommandLine, type Settings, writeCommandLine } from '../../vmm/command-line.ts';
 import { type Attachment, bareAttachment, INTERFACE_NAME, QUEUES_MAX } from './attachment.ts';
 import { Chores } from './chores.ts';
 import { arrivalCommands, configure } from './configure.ts';

@@ -6,11 +6,12 @@ import { join } from 'node:path';
 import type { GuestReference } from '../../../ports/hypervisor.ts';
 import type { GuestFiles, SavedSettings } from '../../../ports/qemu/guest.ts';
 import { attempt } from '../../steps.ts';
+import { dataDirectoryOf } from '../../vmm/run-directory.ts';
 import { handOverImages } from '../disks/confined-images.ts';
 import { writePidFile } from '../host-files/pid-file.ts';
 import { settingsSchema } from '../launch/settings-schema.ts';
 import { placeMonitors } from '../monitors.ts';
-import { dataDirectoryOf, type QemuRecord, releaseRunDirectory } from '../run-directory.ts';
+import { type QemuRecord, releaseRunDirectory } from '../run-directory.ts';
 import { ownTpmState } from '../tpm/record.ts';
 
 const SETTINGS_FILE = 'settings.json';

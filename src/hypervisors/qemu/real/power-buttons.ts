@@ -4,8 +4,8 @@
  */
 import { setTimeout as delay } from 'node:timers/promises';
 import { isInGuestScope } from '../../control-group.ts';
-import { allPids, commandLine } from '../find-process.ts';
-import { openQmp } from '../launch.ts';
+import { allPids, commandLine } from '../../vmm/find-process.ts';
+import { openQmp } from '../../vmm/launch.ts';
 
 const PRESS_EVERY_MS = 2_000;
 

@@ -2,21 +2,22 @@
  * The real implementation of `SourceMemory`: reads a migrating VM's RAM with the native addon, and
  * finds its dirty pages with the kernel's write tracking.
  */
-import type { SourceMemory, TrackedRam } from '../../../ports/qemu/guest.ts';
-import { isCostlyToStage } from '../../../protocols/qemu/staging.ts';
-import { migrationInfo } from '../../../protocols/qemu/status.ts';
+import type { SourceMemory } from '../../../ports/qemu/guest.ts';
+import type { TrackedRam } from '../../../ports/vmm/ram.ts';
+import { isCostlyToStage } from '../../../protocols/vmm/staging.ts';
+import { migrationInfo } from '../../../protocols/vmm/status.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { complete } from '../../../util/promised.ts';
 import { freeMemoryBytes, reserveMemory } from '../../free-memory.ts';
 import { nativePageHost } from '../../memory/page-host.ts';
+import { findRam, holesOf, trackRam } from '../../vmm/direct/ram-files.ts';
+import { readDiskTerms, readOffers } from '../../vmm/disk-terms.ts';
+import type { Qmp } from '../../vmm/qmp.ts';
+import { PageCarrier } from '../../vmm/stream/page-carrier.ts';
+import { SourceDigests } from '../../vmm/stream/source-digests.ts';
 import { readRamBlocks } from '../checks/ram-blocks.ts';
-import { findRam, holesOf, trackRam } from '../direct/ram-files.ts';
-import { readDiskTerms, readOffers } from '../disk-terms.ts';
 import { KeptDisks } from '../kept-disks.ts';
 import type { RealQemuProcess } from '../process.ts';
-import type { Qmp } from '../qmp.ts';
-import { PageCarrier } from '../stream/page-carrier.ts';
-import { SourceDigests } from '../stream/source-digests.ts';
 
 export function sourceMemory(process: RealQemuProcess, memoryBytes: number): SourceMemory {
   const { name, pid } = process.reference;

@@ -2,13 +2,13 @@
  * Decides how each of a backup tool's dirty bitmaps arrives. QEMU stores a persistent one in its
  * image, where the destination finds it if the image is shared. The others go in QEMU's stream.
  */
-import type { CopiedDisk } from '../../../ports/qemu/disk-terms.ts';
+import type { CopiedDisk } from '../../../ports/vmm/disk-terms.ts';
 import type { RemarkList } from '../../../protocols/migration/remarks.ts';
-import { isOurs } from '../../../protocols/qemu/disks/bitmaps.ts';
 import type { CarriedBitmaps } from '../../../protocols/qemu/source/carried-bitmaps.ts';
+import { isOurs } from '../../../protocols/vmm/disks/bitmaps.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import type { CommandOption } from '../command-line.ts';
-import type { Qmp } from '../qmp.ts';
+import type { CommandOption } from '../../vmm/command-line.ts';
+import type { Qmp } from '../../vmm/qmp.ts';
 import { driveName, readBlocks, readNodes } from './blocks.ts';
 import { isMentioned } from './running-vm.ts';
 

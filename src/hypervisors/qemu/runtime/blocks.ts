@@ -1,6 +1,6 @@
 /** The parts of QEMU's answers about drives and block nodes that hold run-time state. */
-import { idOf } from '../definition.ts';
-import type { Qmp } from '../qmp.ts';
+import { idOf } from '../../vmm/definition.ts';
+import type { Qmp } from '../../vmm/qmp.ts';
 
 export interface Block {
   /** Empty for a drive that a device made for a `-blockdev` node. */

@@ -2,10 +2,10 @@
 import { realpathSync } from 'node:fs';
 import { DwcpError } from '../../../util/errors.ts';
 import { attempt } from '../../steps.ts';
-import { type CommandOption, Settings } from '../command-line.ts';
-import { descriptorLinks } from '../find-process.ts';
-import { childrenOf, placed } from '../inventory.ts';
-import type { Qmp } from '../qmp.ts';
+import { type CommandOption, Settings } from '../../vmm/command-line.ts';
+import { descriptorLinks } from '../../vmm/find-process.ts';
+import { childrenOf, placed } from '../../vmm/inventory.ts';
+import type { Qmp } from '../../vmm/qmp.ts';
 import { readObjects } from './objects.ts';
 import { isMentioned, type RunningVm } from './running-vm.ts';
 

@@ -3,8 +3,8 @@ import { isDeepStrictEqual } from 'node:util';
 import { z } from 'zod';
 import type { RemarkList } from '../../../protocols/migration/remarks.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import { readDevices } from '../inventory.ts';
-import type { Qmp } from '../qmp.ts';
+import { readDevices } from '../../vmm/inventory.ts';
+import type { Qmp } from '../../vmm/qmp.ts';
 import { readBlocks, readNodes } from './blocks.ts';
 import { readObjects } from './objects.ts';
 import {

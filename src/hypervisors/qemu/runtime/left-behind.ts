@@ -1,8 +1,8 @@
 /** Names what a source QEMU has and no destination can be given: a refusal, or else a warning. */
-import { isOurs } from '../../../protocols/qemu/disks/bitmaps.ts';
+import { isOurs } from '../../../protocols/vmm/disks/bitmaps.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import { type CommandOption, Settings } from '../command-line.ts';
-import { type DeviceDefinition, idOf } from '../definition.ts';
+import { type CommandOption, Settings } from '../../vmm/command-line.ts';
+import { type DeviceDefinition, idOf } from '../../vmm/definition.ts';
 import { chardevMonitorOf } from '../launch-arguments.ts';
 import { readBlocks, readNodes } from './blocks.ts';
 import { readObjects } from './objects.ts';

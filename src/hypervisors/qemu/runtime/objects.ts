@@ -1,8 +1,8 @@
 /** The `-object` options of a command line, updated for `object-add` and `object-del`. */
 import { DwcpError } from '../../../util/errors.ts';
-import { type CommandOption, Settings } from '../command-line.ts';
-import { childrenOf } from '../inventory.ts';
-import type { Qmp } from '../qmp.ts';
+import { type CommandOption, Settings } from '../../vmm/command-line.ts';
+import { childrenOf } from '../../vmm/inventory.ts';
+import type { Qmp } from '../../vmm/qmp.ts';
 import { isMentioned, type RunningVm } from './running-vm.ts';
 
 export interface QemuObject {

@@ -1,6 +1,6 @@
 /** The port forwards of user networks, updated for `hostfwd_add` and `hostfwd_remove`. */
-import { type CommandOption, Settings } from '../command-line.ts';
-import type { Qmp } from '../qmp.ts';
+import { type CommandOption, Settings } from '../../vmm/command-line.ts';
+import type { Qmp } from '../../vmm/qmp.ts';
 
 export interface UserNetwork {
   /** Null if QEMU generated the name. */

@@ -2,12 +2,12 @@
  * Everything that was changed through a monitor since the VM started. What an option can express
  * goes onto the destination's command line. The rest is set there by QMP, or named.
  */
-import type { CopiedDisk } from '../../../ports/qemu/disk-terms.ts';
+import type { CopiedDisk } from '../../../ports/vmm/disk-terms.ts';
 import type { RemarkList } from '../../../protocols/migration/remarks.ts';
 import { bitmapsIn } from '../../../protocols/qemu/source/carried-bitmaps.ts';
-import { type CommandOption, readCommandLine } from '../command-line.ts';
-import type { VmDefinition } from '../definition.ts';
-import type { Qmp } from '../qmp.ts';
+import { type CommandOption, readCommandLine } from '../../vmm/command-line.ts';
+import type { VmDefinition } from '../../vmm/definition.ts';
+import type { Qmp } from '../../vmm/qmp.ts';
 import { checkBitmapDisks, chooseBitmaps } from './bitmaps.ts';
 import { readBlocks } from './blocks.ts';
 import { withChardevs } from './chardevs.ts';

@@ -1,8 +1,8 @@
 /** What the inspections of a source QEMU's run-time state have in common. */
 import type { RemarkList } from '../../../protocols/migration/remarks.ts';
-import { type CommandOption, readCommandLine } from '../command-line.ts';
-import { commandLine, folderOf } from '../find-process.ts';
-import type { Qmp } from '../qmp.ts';
+import { type CommandOption, readCommandLine } from '../../vmm/command-line.ts';
+import { commandLine, folderOf } from '../../vmm/find-process.ts';
+import type { Qmp } from '../../vmm/qmp.ts';
 
 export interface RunningVm {
   readonly qmp: Qmp;

@@ -2,9 +2,9 @@
  * The settings that a monitor can change and QEMU's migration does not carry. Both hosts read them
  * in the same way. A source sends only names and values, and the destination chooses the commands.
  */
-import { command, type QmpCommand } from '../../../protocols/qemu/dialogue.ts';
-import { type DeviceDefinition, idOf } from '../definition.ts';
-import type { Qmp } from '../qmp.ts';
+import { command, type QmpCommand } from '../../../protocols/vmm/dialogue.ts';
+import { type DeviceDefinition, idOf } from '../../vmm/definition.ts';
+import type { Qmp } from '../../vmm/qmp.ts';
 import { type Block, driveName, type Node } from './blocks.ts';
 import type { QemuObject } from './objects.ts';
 

@@ -4,9 +4,9 @@
  * them together.
  */
 import { isDeepStrictEqual } from 'node:util';
-import { isOurs } from '../../../protocols/qemu/disks/bitmaps.ts';
-import { childrenOf } from '../inventory.ts';
-import type { Qmp } from '../qmp.ts';
+import { isOurs } from '../../../protocols/vmm/disks/bitmaps.ts';
+import { childrenOf } from '../../vmm/inventory.ts';
+import type { Qmp } from '../../vmm/qmp.ts';
 import { type Block, driveName, readBlocks } from './blocks.ts';
 import { isSet } from './compare.ts';
 import { readObjects } from './objects.ts';

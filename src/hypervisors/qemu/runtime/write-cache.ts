@@ -1,5 +1,5 @@
 /** Keeps a drive that `drive_add` made in write-through mode, on which its guest may rely. */
-import { type CommandOption, Settings } from '../command-line.ts';
+import { type CommandOption, Settings } from '../../vmm/command-line.ts';
 import type { Block } from './blocks.ts';
 import { isMentioned } from './running-vm.ts';
 

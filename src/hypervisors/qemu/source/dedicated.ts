@@ -1,8 +1,8 @@
 /** Gives the source QEMU a dedicated connection to the destination's agent. */
 import type { OutgoingOptions } from '../../../ports/hypervisor.ts';
-import type { QemuProcess } from '../../../ports/qemu/process.ts';
 import type { DedicatedConnection, DedicatedConnections } from '../../../ports/transport.ts';
-import { DESCRIPTOR_NAME, type LinkState } from '../../../protocols/qemu/source/dedicated.ts';
+import type { QemuProcess } from '../../../ports/vmm/process.ts';
+import { DESCRIPTOR_NAME, type LinkState } from '../../../protocols/vmm/source/dedicated.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../../util/errors.ts';
 import { call, type Steps } from '../../steps.ts';
 

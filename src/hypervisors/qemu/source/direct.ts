@@ -2,13 +2,14 @@
  * The source side of a migration in which dwcp copies QEMU's shared RAM itself. Connects the
  * `DirectSource` state machine to the pre-copy rounds and to QEMU's stream of device state.
  */
+
 import type {
   OutgoingMigration,
   RoundReport,
   TransferProgress,
 } from '../../../ports/hypervisor.ts';
-import type { Carrier } from '../../../ports/qemu/carrier.ts';
-import type { TrackedRam } from '../../../ports/qemu/guest.ts';
+import type { Carrier } from '../../../ports/vmm/carrier.ts';
+import type { TrackedRam } from '../../../ports/vmm/ram.ts';
 import {
   type DirectEffect,
   type DirectInput,
@@ -16,10 +17,11 @@ import {
   DirectSource,
   type DirectTag,
 } from '../../../protocols/qemu/source/direct.ts';
-import { pagesTransferId } from '../../../protocols/qemu/staging.ts';
-import { type Completion, DwcpError, failed, succeeded } from '../../../util/errors.ts';
+import { pagesTransferId } from '../../../protocols/vmm/staging.ts';
+import { type Completion, DwcpError, succeeded } from '../../../util/errors.ts';
 import { PageRounds } from '../../page-rounds.ts';
-import { passThrough } from '../carrier.ts';
+import { passThrough } from '../../vmm/carrier.ts';
+import { unlessLost } from '../../vmm/direct/lost-ram.ts';
 import { type SourceParts, SourceRunner } from './runner.ts';
 
 export class DirectOutgoing implements OutgoingMigration {
@@ -149,19 +151,4 @@ export class DirectOutgoing implements OutgoingMigration {
   #unlessLost(done: Completion<RoundReport>): Completion<RoundReport> {
     return unlessLost(this.#ram.region, this.#parts.vm.description.name, done);
   }
-}
-
-/** Fails a round if a RAM file was truncated, because zeros were then sent instead of the VM's memory. */
-export function unlessLost(
-  region: TrackedRam['region'],
-  vm: string,
-  done: Completion<RoundReport>,
-): Completion<RoundReport> {
-  return (outcome) => {
-    if (!region.isLost) return done(outcome);
-    const what = `a RAM file of "${vm}" was truncated, or its file system is full`;
-    const hint =
-      "Check the size of the file that backs the VM's RAM (mem-path of QEMU's memory-backend-file), and the free space there with df.";
-    done(failed(new DwcpError('ERR_DWCP_GUEST_STATE', what, { hint })));
-  };
 }

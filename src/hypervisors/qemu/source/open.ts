@@ -4,34 +4,34 @@
  */
 
 import type { OutgoingMigration, OutgoingOptions } from '../../../ports/hypervisor.ts';
-import type { MemoryDigests, TrackedRam } from '../../../ports/qemu/guest.ts';
 import type { DedicatedConnection } from '../../../ports/transport.ts';
-import { ask } from '../../../protocols/qemu/dialogue.ts';
-import { readEndpoint } from '../../../protocols/qemu/endpoint.ts';
-import { asksToWait } from '../../../protocols/qemu/settings.ts';
+import type { MemoryDigests, TrackedRam } from '../../../ports/vmm/ram.ts';
 import {
   bitmapsIn,
   type CarriedBitmaps,
   carryBitmaps,
 } from '../../../protocols/qemu/source/carried-bitmaps.ts';
+import { ask } from '../../../protocols/vmm/dialogue.ts';
+import { readEndpoint } from '../../../protocols/vmm/endpoint.ts';
+import { asksToWait } from '../../../protocols/vmm/settings.ts';
 import {
   awaitsSwitchover,
   chooseDataPath,
   type DataPath,
   type DataPathFacts,
   mayStartOver,
-} from '../../../protocols/qemu/source/data-path.ts';
-import { checkNestingAtStart } from '../../../protocols/qemu/source/nesting.ts';
+} from '../../../protocols/vmm/source/data-path.ts';
+import { checkNestingAtStart } from '../../../protocols/vmm/source/nesting.ts';
 import {
   prepareDirect,
   prepareStream,
   surveySource,
-} from '../../../protocols/qemu/source/prepare.ts';
-import { causeWhileMigrating } from '../../../protocols/qemu/source/requests.ts';
-import { isLive, statusOf } from '../../../protocols/qemu/status.ts';
+} from '../../../protocols/vmm/source/prepare.ts';
+import { causeWhileMigrating } from '../../../protocols/vmm/source/requests.ts';
+import { isLive, statusOf } from '../../../protocols/vmm/status.ts';
 import type { Completion } from '../../../util/errors.ts';
 import { call, runSteps, type Steps } from '../../steps.ts';
-import { talk } from '../run-dialogue.ts';
+import { talk } from '../../vmm/run-dialogue.ts';
 import { connectQemu, linkState } from './dedicated.ts';
 import { DirectOutgoing } from './direct.ts';
 import type { SourceParts, SourceVm } from './runner.ts';

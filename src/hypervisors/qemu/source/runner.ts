@@ -2,21 +2,18 @@
  * Runs the state machine of an outgoing QEMU migration, whether dwcp copies the RAM itself or QEMU
  * streams it, and passes the results to the callers' callbacks.
  */
+
 import type { Clock } from '../../../ports/clock.ts';
-import type { GuestDescription, OutgoingOptions, RoundReport } from '../../../ports/hypervisor.ts';
-import type {
-  GuestFiles,
-  QemuInspector,
-  SourceDisks,
-  SourceMemory,
-} from '../../../ports/qemu/guest.ts';
-import type { QemuProcess } from '../../../ports/qemu/process.ts';
-import type { Machine, ProcessEffect, ProcessInput } from '../../../protocols/qemu/machine.ts';
-import type { Request, SourceEffect } from '../../../protocols/qemu/source/requests.ts';
-import { assert } from '../../../util/assert.ts';
-import { type Completion, DwcpError, failed, type Outcome } from '../../../util/errors.ts';
+import type { GuestDescription, OutgoingOptions } from '../../../ports/hypervisor.ts';
+import type { GuestFiles, QemuInspector, SourceMemory } from '../../../ports/qemu/guest.ts';
+import type { QemuProcess } from '../../../ports/vmm/process.ts';
+import type { SourceDisks } from '../../../ports/vmm/source-disks.ts';
+import type { Machine, ProcessEffect, ProcessInput } from '../../../protocols/vmm/machine.ts';
+import type { Request, SourceEffect } from '../../../protocols/vmm/source/requests.ts';
+import { type Completion } from '../../../util/errors.ts';
 import { attempt } from '../../steps.ts';
-import { MachineRunner } from '../machine-runner.ts';
+import { MachineRunner } from '../../vmm/machine-runner.ts';
+import { PendingRequests } from '../../vmm/pending-requests.ts';
 
 /** The information about a VM, and the operations on it, that an outgoing migration needs. */
 export interface SourceVm {
@@ -49,7 +46,6 @@ export interface SourceParts {
 }
 
 type Close = { readonly type: 'close' };
-type Answer = Outcome<RoundReport | undefined>;
 
 const COMMON_EFFECTS: ReadonlySet<string> = new Set<SourceEffect<never>['type']>([
   ...(['done', 'fail', 'note', 'checkUnchanged'] as const),
@@ -58,7 +54,7 @@ const COMMON_EFFECTS: ReadonlySet<string> = new Set<SourceEffect<never>['type']>
 export class SourceRunner<Tag, Input, Effect extends { readonly type: string }> {
   readonly #parts: SourceParts;
   readonly #runner: MachineRunner<Tag, Input | Close, Effect | SourceEffect<Tag>>;
-  readonly #pending = new Map<Request, (answer: Answer) => void>();
+  readonly #pending = new PendingRequests();
   #isClosed = false;
 
   constructor(
@@ -90,8 +86,7 @@ export class SourceRunner<Tag, Input, Effect extends { readonly type: string }> 
    * each type may be pending.
    */
   request<T>(input: Input & { readonly type: Request }, done: Completion<T>): void {
-    assert(!this.#pending.has(input.type), `one ${input.type} at a time`);
-    this.#pending.set(input.type, done as Completion<unknown>);
+    this.#pending.add(input.type, done);
     if (this.#isClosed) this.#cancelPending();
     else this.#runner.send(input);
   }
@@ -114,29 +109,14 @@ export class SourceRunner<Tag, Input, Effect extends { readonly type: string }> 
 
   #cancelPending(): void {
     const { memory, description } = this.#parts.vm;
-    const what = `the migration of "${description.name}" was aborted`;
-    for (const done of this.#pending.values()) {
-      memory.host.later(() =>
-        done(
-          failed(
-            new DwcpError('ERR_DWCP_CANCELLED', what, {
-              hint: 'See why the migration ended with: dwcp migrations',
-            }),
-          ),
-        ),
-      );
-    }
-    this.#pending.clear();
+    this.#pending.cancel(description.name, memory.host);
   }
 
   #perform(effect: SourceEffect<Tag>): void {
     const { vm, options } = this.#parts;
     switch (effect.type) {
-      case 'done': {
-        const done = this.#pending.get(effect.request);
-        this.#pending.delete(effect.request);
-        return done?.(effect.outcome);
-      }
+      case 'done':
+        return this.#pending.take(effect.request)?.(effect.outcome);
       case 'fail':
         return options.onFailure(effect.error);
       case 'note':

@@ -8,20 +8,20 @@ import type {
   RoundReport,
   TransferProgress,
 } from '../../../ports/hypervisor.ts';
-import type { Carrier } from '../../../ports/qemu/carrier.ts';
-import type { MemoryDigests } from '../../../ports/qemu/guest.ts';
 import type { DedicatedConnection } from '../../../ports/transport.ts';
-import { throttleMigration } from '../../../protocols/qemu/settings.ts';
-import type { DataPath, StreamRoute } from '../../../protocols/qemu/source/data-path.ts';
+import type { Carrier } from '../../../ports/vmm/carrier.ts';
+import type { MemoryDigests } from '../../../ports/vmm/ram.ts';
 import {
   type StreamInput,
   StreamSource,
   type StreamTag,
 } from '../../../protocols/qemu/source/stream.ts';
 import type { CarrierEffect } from '../../../protocols/qemu/source/stream-rounds.ts';
+import { throttleMigration } from '../../../protocols/vmm/settings.ts';
+import type { DataPath, StreamRoute } from '../../../protocols/vmm/source/data-path.ts';
 import { type Completion, DwcpError, failed } from '../../../util/errors.ts';
-import { overConnection, POSTCOPY_WINDOW_BYTES, passThrough } from '../carrier.ts';
-import { runDialogue } from '../run-dialogue.ts';
+import { overConnection, POSTCOPY_WINDOW_BYTES, passThrough } from '../../vmm/carrier.ts';
+import { runDialogue } from '../../vmm/run-dialogue.ts';
 import { linkState } from './dedicated.ts';
 import { type SourceParts, SourceRunner } from './runner.ts';
 

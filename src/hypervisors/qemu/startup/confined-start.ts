@@ -3,13 +3,13 @@
  * agent's rights, which taps and `/dev/kvm` need, and drops them before it answers any command.
  */
 import { execFile } from 'node:child_process';
-import type { QemuBinary } from '../../../ports/qemu/host.ts';
+import type { QemuBinary } from '../../../ports/vmm/host.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import { Settings } from '../command-line.ts';
+import { Settings } from '../../vmm/command-line.ts';
+import { launchQemu, type RunningQemu } from '../../vmm/launch.ts';
 import { ACCOUNT_PROGRAM, type Account, idsOf, nameOf } from '../confinement/account.ts';
 import type { Confinement } from '../confinement/confinement.ts';
 import { openedOnce } from '../disks/confined-images.ts';
-import { launchQemu, type RunningQemu } from '../launch.ts';
 
 export interface ConfinedStart {
   readonly qemu: QemuBinary;

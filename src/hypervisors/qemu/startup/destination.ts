@@ -3,25 +3,25 @@
  * VM.
  */
 import type { GuestDescription } from '../../../ports/hypervisor.ts';
-import type { QemuBinary, QemuSettings } from '../../../ports/qemu/host.ts';
+import type { QemuBinary, QemuSettings } from '../../../ports/vmm/host.ts';
 import type { RemarkList } from '../../../protocols/migration/remarks.ts';
+import { warnOfOtherFirmware } from '../../vmm/disks/contents/same-files.ts';
+import { folderOf } from '../../vmm/find-process.ts';
+import { readDefinition } from '../../vmm/inventory.ts';
+import type { RunningQemu } from '../../vmm/launch.ts';
 import { checkRamBlocks, readRamBlocks } from '../checks/ram-blocks.ts';
 import { admitAccount } from '../confinement/admission.ts';
 import { withConsoles } from '../consoles/placement.ts';
 import { maskingArguments, refuseLesserCpu, refuseOtherCpu } from '../cpu/same-cpu.ts';
 import type { OwnRam } from '../direct/own-ram.ts';
 import { writtenImages } from '../disks/confined-images.ts';
-import { warnOfOtherFirmware } from '../disks/contents/same-files.ts';
 import { refuseStaleDestination } from '../disks/images/stale.ts';
-import { folderOf } from '../find-process.ts';
 import { continued } from '../host-files/created-files.ts';
-import { readDefinition } from '../inventory.ts';
 import {
   checkDefinition,
   checkMachine,
   type DestinationTerms,
 } from '../launch/destination-terms.ts';
-import type { RunningQemu } from '../launch.ts';
 import { monitorArguments } from '../monitors.ts';
 import type { Inheritance } from '../network/vm-networks.ts';
 import { VmNetworks } from '../network/vm-networks.ts';

@@ -1,16 +1,16 @@
 /** The destination's part of a dry run. Only QEMU knows which files and devices a VM needs, so one is started and killed. */
 import type { GuestDescription } from '../../../ports/hypervisor.ts';
-import type { Target } from '../../../ports/qemu/disk-images.ts';
 import type { Remarks } from '../../../ports/remarks.ts';
+import type { Target } from '../../../ports/vmm/disk-images.ts';
 import { readRemarks } from '../../../protocols/migration/remarks.ts';
 import { promised } from '../../../util/promised.ts';
 import { lacksMemory } from '../../free-memory.ts';
-import { checkTargets } from '../disks/check-targets.ts';
+import { checkTargets } from '../../vmm/disks/check-targets.ts';
+import { ramParts } from '../../vmm/ram-arguments.ts';
+import { makeRunDirectory, removeRunDirectory } from '../../vmm/run-directory.ts';
 import { canBeTried } from '../host-files/trial-options.ts';
 import { startDestination, type WaitingQemu } from '../incoming/start.ts';
 import { readDestinationTerms } from '../launch/destination-terms.ts';
-import { ramParts } from '../ram-arguments.ts';
-import { makeRunDirectory, removeRunDirectory } from '../run-directory.ts';
 import type { QemuHost } from './destination.ts';
 import { killAll } from './managed.ts';
 import { RealSlot } from './slot.ts';

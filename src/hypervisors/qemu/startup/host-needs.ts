@@ -4,8 +4,10 @@
  */
 import { existsSync, statSync } from 'node:fs';
 import { dirname, isAbsolute, resolve } from 'node:path';
-import type { QemuAllowed } from '../../../ports/qemu/host.ts';
+import type { QemuAllowed } from '../../../ports/vmm/host.ts';
 import type { RemarkList } from '../../../protocols/migration/remarks.ts';
+import type { RunningQemu } from '../../vmm/launch.ts';
+import { dataDirectoryOf } from '../../vmm/run-directory.ts';
 import { type Account, nameOf } from '../confinement/account.ts';
 import { admitAccount } from '../confinement/admission.ts';
 import type { Confinement } from '../confinement/confinement.ts';
@@ -21,9 +23,7 @@ import {
 } from '../host-files/directories.ts';
 import { trialArguments } from '../host-files/trial-options.ts';
 import type { DestinationTerms } from '../launch/destination-terms.ts';
-import type { RunningQemu } from '../launch.ts';
 import { monitorPaths, monitorSockets } from '../monitors.ts';
-import { dataDirectoryOf } from '../run-directory.ts';
 import { type ConfinedStart, launchConfined } from './confined-start.ts';
 
 export interface NeedyStart extends ConfinedStart {

@@ -10,18 +10,16 @@ import { complete } from '../../../util/promised.ts';
 import { lacksMemory } from '../../free-memory.ts';
 import { readStartTicks } from '../../process-fence.ts';
 import { attempt } from '../../steps.ts';
+import { ramParts } from '../../vmm/ram-arguments.ts';
+import { makeRunDirectory, removeRunDirectory, runDirectories } from '../../vmm/run-directory.ts';
 import { readDestinationTerms } from '../launch/destination-terms.ts';
-import { ramParts } from '../ram-arguments.ts';
 import { markUnrestored } from '../real/files.ts';
 import { RealQemuGuest } from '../real/guest.ts';
 import {
   findRecord,
   isProtected,
-  makeRunDirectory,
   protectRunDirectory,
   readRecord,
-  removeRunDirectory,
-  runDirectories,
   writeRecord,
 } from '../run-directory.ts';
 import type { QemuHost } from './destination.ts';

@@ -4,12 +4,12 @@
  */
 
 import type { GuestReference } from '../../../ports/hypervisor.ts';
-import type { QemuBinary } from '../../../ports/qemu/host.ts';
+import type { QemuBinary } from '../../../ports/vmm/host.ts';
 import { promised } from '../../../util/promised.ts';
 import { kill, type ProcessIdentity, readStartTicks } from '../../process-fence.ts';
 import { longPath } from '../../short-path.ts';
-import { processesWith } from '../find-process.ts';
-import { endedBy, openQmp, qmpArgument } from '../launch.ts';
+import { processesWith } from '../../vmm/find-process.ts';
+import { endedBy, openQmp, qmpArgument } from '../../vmm/launch.ts';
 import type { Monitor } from '../monitors.ts';
 import { describeMachine } from '../preflight.ts';
 import { notePauseCause } from '../process.ts';

@@ -9,31 +9,26 @@ import type {
   IncomingOptions,
 } from '../../../ports/hypervisor.ts';
 import type { DigestKey } from '../../../ports/memory.ts';
-import type {
-  DestinationRam,
-  DestinationSlot,
-  Feeder,
-  FeederOptions,
-  KeptDisksOffer,
-  LaunchedQemu,
-} from '../../../ports/qemu/launch.ts';
+import type { DestinationSlot, KeptDisksOffer, LaunchedQemu } from '../../../ports/qemu/launch.ts';
 import type { Remarks } from '../../../ports/remarks.ts';
+import type { Feeder, FeederOptions } from '../../../ports/vmm/feeder.ts';
+import type { DestinationRam } from '../../../ports/vmm/ram.ts';
 import { RemarkList } from '../../../protocols/migration/remarks.ts';
 import { assert } from '../../../util/assert.ts';
 import type { Completion } from '../../../util/errors.ts';
 import { complete, promised } from '../../../util/promised.ts';
 import { freeMemoryBytes, reserveMemory, smallPagesBytes } from '../../free-memory.ts';
-import { openRamDigests, type RamDigests } from '../digests/ram-digests.ts';
+import { openRamDigests, type RamDigests } from '../../vmm/digests/ram-digests.ts';
+import { destinationRam, findRam, type RamFile } from '../../vmm/direct/ram-files.ts';
+import { isTouchedBy } from '../../vmm/direct/touched-pages.ts';
+import { ramParts } from '../../vmm/ram-arguments.ts';
+import { removeRunDirectory } from '../../vmm/run-directory.ts';
+import { QemuFeeder } from '../../vmm/stream/feeder.ts';
 import { checkLeftAlone, mayFillEarly } from '../direct/early-ram.ts';
 import { OwnRam } from '../direct/own-ram.ts';
-import { destinationRam, findRam, type RamFile } from '../direct/ram-files.ts';
-import { isTouchedBy } from '../direct/touched-pages.ts';
 import { trialArguments } from '../host-files/trial-options.ts';
 import { KeptDisks } from '../kept-disks.ts';
 import { type DestinationTerms, HONOURED_TERMS } from '../launch/destination-terms.ts';
-import { ramParts } from '../ram-arguments.ts';
-import { removeRunDirectory } from '../run-directory.ts';
-import { QemuFeeder } from '../stream/feeder.ts';
 import { DestinationQemu, type QemuHost } from './destination.ts';
 import { admit, placeableFiles } from './host-needs.ts';
 import { killAll } from './managed.ts';

@@ -6,9 +6,9 @@
 import { truncateSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { GuestDescription } from '../../../ports/hypervisor.ts';
-import type { PlacedImage } from '../../../ports/qemu/disk-images.ts';
-import { readDiskTerms } from '../disk-terms.ts';
-import { type ImageHost, Qcow2Server } from '../disks/images/qcow2-server.ts';
+import type { PlacedImage } from '../../../ports/vmm/disk-images.ts';
+import { readDiskTerms } from '../../vmm/disk-terms.ts';
+import { type ImageHost, Qcow2Server } from '../../vmm/disks/images/qcow2-server.ts';
 import { withImages } from '../disks/placed-images.ts';
 
 /**

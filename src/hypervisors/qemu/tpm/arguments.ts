@@ -6,7 +6,7 @@ import {
   readCommandLine,
   Settings,
   writeCommandLine,
-} from '../command-line.ts';
+} from '../../vmm/command-line.ts';
 
 /** The Unix socket at which QEMU expects its TPM emulator. Null without one. */
 export function tpmSocketOf(args: readonly string[]): string | null {

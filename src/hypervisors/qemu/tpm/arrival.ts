@@ -1,11 +1,11 @@
 /** Gives a destination QEMU its swtpm: one that the operator has waiting, or else a new one. */
 import { accessSync, constants, existsSync, statSync } from 'node:fs';
 import { dirname, resolve } from 'node:path';
-import type { QemuAllowed } from '../../../ports/qemu/host.ts';
+import type { QemuAllowed } from '../../../ports/vmm/host.ts';
 import type { RemarkList } from '../../../protocols/migration/remarks.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { attempt } from '../../steps.ts';
-import { isListening } from '../find-process.ts';
+import { isListening } from '../../vmm/find-process.ts';
 import { checkDirectory, provideDirectory } from '../host-files/directories.ts';
 import { refusePassthroughTpm, tpmSocketOf } from './arguments.ts';
 import { allSwtpms, type Swtpm, swtpmsAt } from './find-swtpm.ts';

@@ -2,7 +2,7 @@
 import { constants, copyFileSync, existsSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import { DwcpError } from '../../../util/errors.ts';
-import { isListening } from '../find-process.ts';
+import { isListening } from '../../vmm/find-process.ts';
 import { tpmSocketOf } from './arguments.ts';
 import { allSwtpms, swtpmsAt } from './find-swtpm.ts';
 import { stateOf } from './record.ts';

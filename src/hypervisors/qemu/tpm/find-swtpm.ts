@@ -7,8 +7,8 @@ import { basename, resolve } from 'node:path';
 import { parseArgs } from 'node:util';
 import { type ProcessIdentity, readStartTicks } from '../../process-fence.ts';
 import { attempt } from '../../steps.ts';
-import { Settings } from '../command-line.ts';
-import { allPids, commandLine, descriptorLinks, linkOf, textOf } from '../find-process.ts';
+import { Settings } from '../../vmm/command-line.ts';
+import { allPids, commandLine, descriptorLinks, linkOf, textOf } from '../../vmm/find-process.ts';
 import type { TpmVersion } from './state.ts';
 
 /** The options with which swtpm encrypts its state: on disk, and for a migration. */

@@ -5,7 +5,7 @@ import { z } from 'zod';
 import { readJson } from '../../../util/input/json.ts';
 import { kill, type ProcessIdentity } from '../../process-fence.ts';
 import { attempt } from '../../steps.ts';
-import { commandLine, folderOf, textOf } from '../find-process.ts';
+import { commandLine, folderOf, textOf } from '../../vmm/find-process.ts';
 import { tpmSocketOf } from './arguments.ts';
 import { KEY_OPTIONS, type SwtpmSettings, swtpmsAt } from './find-swtpm.ts';
 import { TPM_VERSIONS, TpmState } from './state.ts';

@@ -26,7 +26,7 @@ import {
   writeFileSync,
 } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
-import { linkOf, textOf } from '../find-process.ts';
+import { linkOf, textOf } from '../../vmm/find-process.ts';
 
 export const TPM_VERSIONS = ['2.0', '1.2'] as const;
 export type TpmVersion = (typeof TPM_VERSIONS)[number];

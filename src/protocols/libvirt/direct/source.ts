@@ -13,11 +13,11 @@ import type { RoundReport } from '../../../ports/hypervisor.ts';
 import { unreachable } from '../../../util/assert.ts';
 import { DwcpError, type Outcome } from '../../../util/errors.ts';
 import { Phases, type Transitions } from '../../phases.ts';
-import { execute, type ProcessEffect, type ProcessInput } from '../../qemu/machine.ts';
-import { setCapabilities } from '../../qemu/settings.ts';
-import { nestingError, QUERY_NESTING } from '../../qemu/source/nesting.ts';
-import { granted, refused, type SourceEffect } from '../../qemu/source/requests.ts';
-import { type ThrottleEffect, type ThrottleTag, VcpuThrottle } from '../../qemu/source/throttle.ts';
+import { execute, type ProcessEffect, type ProcessInput } from '../../vmm/machine.ts';
+import { setCapabilities } from '../../vmm/settings.ts';
+import { nestingError, QUERY_NESTING } from '../../vmm/source/nesting.ts';
+import { granted, refused, type SourceEffect } from '../../vmm/source/requests.ts';
+import { type ThrottleEffect, type ThrottleTag, VcpuThrottle } from '../../vmm/source/throttle.ts';
 
 /** Set as late as possible, because `virsh managedsave` would leave the RAM out too. */
 const LEAVE_RAM_OUT = setCapabilities({ 'x-ignore-shared': true });

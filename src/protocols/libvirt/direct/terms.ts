@@ -1,6 +1,6 @@
 /** What the source tells the destination about a domain's RAM, in `GuestDescription.launch`. */
 import type { GuestDescription, IncomingEndpoint } from '../../../ports/hypervisor.ts';
-import { readEndpoint } from '../../qemu/endpoint.ts';
+import { readEndpoint } from '../../vmm/endpoint.ts';
 
 export interface RamTerms {
   /** The layout of the shared RAM that the source offers to copy directly. Null for QEMU's stream. */

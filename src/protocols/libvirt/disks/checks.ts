@@ -1,10 +1,10 @@
 /** The reasons why a domain's disks cannot migrate. */
-import type { DiskTerms } from '../../../ports/qemu/disk-terms.ts';
+import type { DiskTerms } from '../../../ports/vmm/disk-terms.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { protocolViolation } from '../../migration/errors.ts';
-import { isOurs } from '../../qemu/disks/bitmaps.ts';
-import type { BlockNode } from '../../qemu/disks/block-nodes.ts';
-import { notCopied } from '../../qemu/disks/selection.ts';
+import { isOurs } from '../../vmm/disks/bitmaps.ts';
+import type { BlockNode } from '../../vmm/disks/block-nodes.ts';
+import { notCopied } from '../../vmm/disks/selection.ts';
 import type { XmlElement } from '../xml.ts';
 import { diskFilesOf, disksOf } from './domain-disks.ts';
 

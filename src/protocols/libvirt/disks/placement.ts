@@ -1,5 +1,5 @@
 /** Rewrites a domain's XML, so that it names the images into which its disks were copied. */
-import type { PlacedImage } from '../../../ports/qemu/disk-images.ts';
+import type { PlacedImage } from '../../../ports/vmm/disk-images.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { element, find, update, withAttributes, withChild, type XmlElement } from '../xml.ts';
 import { diskOf } from './domain-disks.ts';

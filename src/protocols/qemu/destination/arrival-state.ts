@@ -3,7 +3,7 @@
  * its pending requests and the effects of the current step.
  */
 import { Phases } from '../../phases.ts';
-import { ReturnPath } from '../return-path.ts';
+import { ReturnPath } from '../../vmm/return-path.ts';
 import {
   type AnyArrivalEffect,
   ARRIVAL_TRANSITIONS,

@@ -2,7 +2,7 @@
 import type { ByteReceiveEvent } from '../../../ports/transport.ts';
 import type { DwcpError, Outcome } from '../../../util/errors.ts';
 import type { Transitions } from '../../phases.ts';
-import type { ProcessEffect, ProcessInput } from '../machine.ts';
+import type { ProcessEffect, ProcessInput } from '../../vmm/machine.ts';
 
 export type ArrivalPhase =
   /** Pages arrive in the RAM while the first QEMU is being started. */

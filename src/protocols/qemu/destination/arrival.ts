@@ -3,10 +3,10 @@
  * there or is discarded. QEMU's final "loaded" message on the return path is withheld from the
  * source QEMU, because only the commit may end the source's migration.
  */
-import type { QmpEvent } from '../../../ports/qemu/process.ts';
+import type { QmpEvent } from '../../../ports/vmm/process.ts';
 import { DwcpError, type Outcome } from '../../../util/errors.ts';
-import { execute, type Machine } from '../machine.ts';
-import type { ReturnPathStep } from '../return-path.ts';
+import { execute, type Machine } from '../../vmm/machine.ts';
+import type { ReturnPathStep } from '../../vmm/return-path.ts';
 import { ArrivalState, GONE } from './arrival-state.ts';
 import type {
   AnyArrivalEffect,

@@ -3,7 +3,7 @@
  * is told to run the VM as soon as it has the device state. From then on the VM may start at any
  * moment, so resuming is reported as failed only once the VM can no longer start.
  */
-import { execute } from '../machine.ts';
+import { execute } from '../../vmm/machine.ts';
 import type { ArrivalState } from './arrival-state.ts';
 import type { Failure } from './arrival-types.ts';
 

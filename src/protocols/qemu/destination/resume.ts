@@ -4,8 +4,8 @@
  * to resume the VM on the source as well.
  */
 import type { Outcome } from '../../../util/errors.ts';
-import { execute, isRefusal } from '../machine.ts';
-import { ANNOUNCE } from '../settings.ts';
+import { execute, isRefusal } from '../../vmm/machine.ts';
+import { ANNOUNCE } from '../../vmm/settings.ts';
 import { type ArrivalState, GONE } from './arrival-state.ts';
 import { earlyContAnswered, passLoaded, runsEarly } from './postcopy.ts';
 

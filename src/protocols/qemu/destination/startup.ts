@@ -1,11 +1,11 @@
 /** Starts a destination QEMU and makes it wait for its migration. One request is open at a time. */
 import type { LaunchedQemu } from '../../../ports/qemu/launch.ts';
-import type { QmpArguments } from '../../../ports/qemu/process.ts';
+import type { QmpArguments } from '../../../ports/vmm/process.ts';
 import { assert } from '../../../util/assert.ts';
 import { DwcpError, type Outcome } from '../../../util/errors.ts';
 import { Phases, type Transitions } from '../../phases.ts';
-import type { Machine } from '../machine.ts';
-import type { MigrationFeatures } from '../settings.ts';
+import type { Machine } from '../../vmm/machine.ts';
+import type { MigrationFeatures } from '../../vmm/settings.ts';
 import {
   chooseDestinationPath,
   type DataPathOptions,

@@ -1,8 +1,7 @@
 /** Has QEMU's stream carry a backup tool's dirty bitmaps, and none of dwcp's own. */
-import { askAll, command, type Dialogue } from '../dialogue.ts';
-import { setCapabilities } from '../settings.ts';
-import { STREAM_LIMIT_MS } from './prepare.ts';
-import { UNLIMITED_DOWNTIME_MS } from './stream-switchover.ts';
+import { askAll, command, type Dialogue } from '../../vmm/dialogue.ts';
+import { setCapabilities, UNLIMITED_DOWNTIME_MS } from '../../vmm/settings.ts';
+import { STREAM_LIMIT_MS } from '../../vmm/source/prepare.ts';
 
 /** The bitmaps of one block node. */
 export interface CarriedBitmaps {

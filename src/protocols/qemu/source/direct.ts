@@ -10,14 +10,13 @@
  */
 
 import type { RoundReport } from '../../../ports/hypervisor.ts';
-import type { QmpArguments, QmpEvent } from '../../../ports/qemu/process.ts';
+import type { QmpArguments, QmpEvent } from '../../../ports/vmm/process.ts';
 import { unreachable } from '../../../util/assert.ts';
 import { type DwcpError, type Outcome, succeeded } from '../../../util/errors.ts';
 import { Phases, type Transitions } from '../../phases.ts';
-import { execute, type ProcessEffect, type ProcessInput } from '../machine.ts';
-import { setCapabilities } from '../settings.ts';
-import { isLive, isPausedByMigration, mayBeRunning, statusOf } from '../status.ts';
-import { nestingError, QUERY_NESTING } from './nesting.ts';
+import { execute, type ProcessEffect, type ProcessInput } from '../../vmm/machine.ts';
+import { setCapabilities } from '../../vmm/settings.ts';
+import { nestingError, QUERY_NESTING } from '../../vmm/source/nesting.ts';
 import {
   causeWhileMigrating,
   endedEarly,
@@ -26,8 +25,9 @@ import {
   refused,
   type SourceEffect,
   stillRuns,
-} from './requests.ts';
-import { type ThrottleEffect, type ThrottleTag, VcpuThrottle } from './throttle.ts';
+} from '../../vmm/source/requests.ts';
+import { type ThrottleEffect, type ThrottleTag, VcpuThrottle } from '../../vmm/source/throttle.ts';
+import { isLive, isPausedByMigration, mayBeRunning, statusOf } from '../../vmm/status.ts';
 
 const WATCH_EVERY_MS = 5_000;
 /**

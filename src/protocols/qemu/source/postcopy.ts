@@ -1,9 +1,9 @@
 /** Post-copy at the source, after the commit. Once it has started, QEMU itself refuses to run the VM here. */
 import { DwcpError, type Outcome } from '../../../util/errors.ts';
 import { Phases, type Transitions } from '../../phases.ts';
-import { execute, isRefusal, type ProcessEffect } from '../machine.ts';
-import { migrationInfo } from '../status.ts';
-import { granted, refused, type SourceEffect } from './requests.ts';
+import { execute, isRefusal, type ProcessEffect } from '../../vmm/machine.ts';
+import { granted, refused, type SourceEffect } from '../../vmm/source/requests.ts';
+import { migrationInfo } from '../../vmm/status.ts';
 
 const RETRY_MS = 1_000;
 

@@ -3,12 +3,12 @@
  * migration paused, however long QEMU takes to answer, but never one that its operator or its guest
  * paused.
  */
-import type { PauseCause } from '../../../ports/qemu/process.ts';
+import type { PauseCause } from '../../../ports/vmm/process.ts';
 import { unreachable } from '../../../util/assert.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../../util/errors.ts';
 import { Phases, type Transitions } from '../../phases.ts';
-import { execute, isRefusal, type ProcessEffect, type ProcessInput } from '../machine.ts';
-import { isOver, isPausedByUs, migrationInfo, statusOf } from '../status.ts';
+import { execute, isRefusal, type ProcessEffect, type ProcessInput } from '../../vmm/machine.ts';
+import { isOver, isPausedByUs, migrationInfo, statusOf } from '../../vmm/status.ts';
 
 const POLL_MS = 10;
 /** A migration that has not ended after this many polls is cancelled again. */

@@ -1,6 +1,6 @@
 /** Which of QEMU's migration settings are saved before a migration, and put back after it. */
 import type { SavedSettings } from '../../../ports/qemu/guest.ts';
-import { command, type Dialogue } from '../dialogue.ts';
+import { command, type Dialogue } from '../../vmm/dialogue.ts';
 import {
   ANNOUNCE,
   applySettings,
@@ -9,7 +9,7 @@ import {
   OWN_CAPABILITIES,
   OWN_PARAMETERS,
   readSettings,
-} from '../settings.ts';
+} from '../../vmm/settings.ts';
 
 /**
  * Returns QEMU's migration settings as they were before dwcp changed them, from the current

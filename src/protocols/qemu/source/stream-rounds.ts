@@ -5,11 +5,11 @@
 import type { RoundReport } from '../../../ports/hypervisor.ts';
 import type { DwcpError, Outcome } from '../../../util/errors.ts';
 import { Phases, type Transitions } from '../../phases.ts';
-import { execute, type ProcessEffect } from '../machine.ts';
-import { type MigrationInfo, migrationInfo } from '../status.ts';
-import type { StreamRoute } from './data-path.ts';
-import { DESCRIPTOR_NAME } from './dedicated.ts';
-import { granted, refused, type SourceEffect } from './requests.ts';
+import { execute, type ProcessEffect } from '../../vmm/machine.ts';
+import type { StreamRoute } from '../../vmm/source/data-path.ts';
+import { DESCRIPTOR_NAME } from '../../vmm/source/dedicated.ts';
+import { granted, refused, type SourceEffect } from '../../vmm/source/requests.ts';
+import { type MigrationInfo, migrationInfo } from '../../vmm/status.ts';
 
 const PAGE_BYTES = 4096;
 /**

@@ -3,18 +3,26 @@
  * before the destination may commit. For post-copy the VM is only paused, because QEMU must serve
  * its pages.
  */
-import type { QmpArguments } from '../../../ports/qemu/process.ts';
+
+import type { QmpArguments } from '../../../ports/vmm/process.ts';
 import { DwcpError, type Outcome } from '../../../util/errors.ts';
 import { Phases, type Transitions } from '../../phases.ts';
-import { execute, type ProcessEffect } from '../machine.ts';
-import { isLive, isPausedByMigration, isPausedByUs, mayBeRunning, statusOf } from '../status.ts';
-import { causeWhileMigrating, granted, refused, type SourceEffect, stillRuns } from './requests.ts';
-
-/**
- * The largest `downtime-limit` that QEMU accepts. It is set once the VM is paused, so that QEMU
- * sends all remaining pages at once.
- */
-export const UNLIMITED_DOWNTIME_MS = 2_000_000;
+import { execute, type ProcessEffect } from '../../vmm/machine.ts';
+import { UNLIMITED_DOWNTIME_MS } from '../../vmm/settings.ts';
+import {
+  causeWhileMigrating,
+  granted,
+  refused,
+  type SourceEffect,
+  stillRuns,
+} from '../../vmm/source/requests.ts';
+import {
+  isLive,
+  isPausedByMigration,
+  isPausedByUs,
+  mayBeRunning,
+  statusOf,
+} from '../../vmm/status.ts';
 
 /**
  * The phases of the switchover. A request that is made in a phase is tagged with the phase's name,

@@ -3,17 +3,29 @@
  * dirty pages and writes them to the agent's socket. The state machine watches QEMU, and passes
  * each input to the code for pre-copy rounds, switchover or post-copy.
  */
-import type { QmpEvent } from '../../../ports/qemu/process.ts';
+
 import type { DedicatedCounters } from '../../../ports/transport.ts';
+import type { QmpEvent } from '../../../ports/vmm/process.ts';
 import { assert, unreachable } from '../../../util/assert.ts';
 import type { DwcpError, Outcome } from '../../../util/errors.ts';
 import { StartOver } from '../../migration/errors.ts';
-import { execute, type ProcessEffect, type ProcessInput } from '../machine.ts';
-import { isPausedByMigration, type MigrationInfo, migrationInfo, statusOf } from '../status.ts';
-import { mayStartOver, type StreamRoute } from './data-path.ts';
-import { type LinkState, needsEngine, needsPages } from './dedicated.ts';
+import { execute, type ProcessEffect, type ProcessInput } from '../../vmm/machine.ts';
+import { mayStartOver, type StreamRoute } from '../../vmm/source/data-path.ts';
+import { type LinkState, needsEngine, needsPages } from '../../vmm/source/dedicated.ts';
+import {
+  endedEarly,
+  granted,
+  migrationStatus,
+  refused,
+  type SourceEffect,
+} from '../../vmm/source/requests.ts';
+import {
+  isPausedByMigration,
+  type MigrationInfo,
+  migrationInfo,
+  statusOf,
+} from '../../vmm/status.ts';
 import { type PostcopyTag, SourcePostcopy } from './postcopy.ts';
-import { endedEarly, granted, migrationStatus, refused, type SourceEffect } from './requests.ts';
 import {
   type CarrierEffect,
   type Measurement,

@@ -1,6 +1,6 @@
 /** Drives one of the source's state machines by hand, and records its effects. */
 import assert from 'node:assert/strict';
-import type { Machine, ProcessInput } from '../../../../src/protocols/qemu/machine.ts';
+import type { Machine, ProcessInput } from '../../../../src/protocols/vmm/machine.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../../../src/util/errors.ts';
 
 export const TIMEOUT: DwcpError = new DwcpError('ERR_DWCP_TIMEOUT', 'no answer');

@@ -6,8 +6,8 @@ import {
   type DataPath,
   type DataPathFacts,
   type PreparedFacts,
-} from '../../../../src/protocols/qemu/source/data-path.ts';
-import { stagingBytes } from '../../../../src/protocols/qemu/staging.ts';
+} from '../../../../src/protocols/vmm/source/data-path.ts';
+import { stagingBytes } from '../../../../src/protocols/vmm/staging.ts';
 
 const MEMORY_BYTES = 2 ** 30;
 const PLAIN: DataPathFacts = {

@@ -1,11 +1,11 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { Dialogue } from '../../../../src/protocols/qemu/dialogue.ts';
+import type { Dialogue } from '../../../../src/protocols/vmm/dialogue.ts';
 import {
   checkNestingAtStart,
   nestingError,
   nestingObstacle,
-} from '../../../../src/protocols/qemu/source/nesting.ts';
+} from '../../../../src/protocols/vmm/source/nesting.ts';
 import { DwcpError, failed, succeeded } from '../../../../src/util/errors.ts';
 import { REFUSAL, TIMEOUT } from './bench.ts';
 

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { PauseCause } from '../../../../src/ports/qemu/process.ts';
+import type { PauseCause } from '../../../../src/ports/vmm/process.ts';
 import {
   RunState,
   type RunStateInput,

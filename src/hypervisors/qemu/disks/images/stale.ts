@@ -3,12 +3,12 @@
  * arrived only partly, lacks writes.
  */
 import { resolve } from 'node:path';
-import { refuseStale } from '../../../../protocols/qemu/disks/records.ts';
+import { refuseStale } from '../../../../protocols/vmm/disks/records.ts';
 import { filesOpenIn } from '../../../image-files.ts';
-import { readCommandLine } from '../../command-line.ts';
+import { readCommandLine } from '../../../vmm/command-line.ts';
+import { ImageRecords } from '../../../vmm/disks/images/records.ts';
 import { nodeSettings } from '../../launch/block-nodes.ts';
 import { driveSettings } from '../../launch/drive-names.ts';
-import { ImageRecords } from './records.ts';
 
 /**
  * Throws if QEMU's arguments name an out-of-date disk image. Call it before QEMU starts, so that

@@ -1,0 +1,70 @@
+/**
+ * A carrier transports QEMU's migration stream to the destination. This file has the carriers that
+ * leave the stream unparsed, and the stream's flow control windows.
+ */
+
+import type { ByteSendEvent, DedicatedConnection } from '../../ports/transport.ts';
+import type { Carrier, CarrierOptions } from '../../ports/vmm/carrier.ts';
+
+/**
+ * The most unacknowledged bytes of QEMU's migration stream. QEMU counts them as already delivered,
+ * so a larger value would make it underestimate the downtime.
+ */
+export const WINDOW_BYTES: number = 8 * 2 ** 20;
+
+/** The window is smaller in post-copy, because a page that the guest requests queues behind the bytes in flight. */
+export const POSTCOPY_WINDOW_BYTES: number = 2 * 2 ** 20;
+
+/**
+ * Creates a carrier that sends QEMU's migration stream as it is. `later` must run its argument
+ * asynchronously.
+ */
+export function passThrough(carried: CarrierOptions, later: (run: () => void) => void): Carrier {
+  const { link, transferId, epoch, listenPath, windowBytes = WINDOW_BYTES, onFailure } = carried;
+  const onEvent = (event: ByteSendEvent): void => {
+    if (event.type === 'failed') onFailure(event.error);
+  };
+  const sender = link.sendBytes({ transferId, epoch, listenPath, windowBytes }, onEvent);
+  return {
+    ...unbuffered(later),
+    counters: () => {
+      const { wireBytes, ackedBytes } = sender.counters();
+      return { pages: null, wireBytes, ackedBytes, waitingBytes: 0 };
+    },
+    writeReturn: (bytes) => sender.writeReturn(bytes),
+    close: () => sender.close(),
+  };
+}
+
+/** Creates a carrier for a stream that QEMU writes to `connection` by itself. */
+export function overConnection(
+  connection: DedicatedConnection,
+  later: (run: () => void) => void,
+): Carrier {
+  return {
+    ...unbuffered(later),
+    counters: () => {
+      const { ackedBytes } = connection.counters();
+      return { pages: null, wireBytes: ackedBytes, ackedBytes, waitingBytes: 0 };
+    },
+    // Without post-copy, the source QEMU needs no reply.
+    writeReturn: () => {},
+    close: () => connection.close(),
+  };
+}
+
+/**
+ * The stream is not buffered, so there is never a backlog to wait for: when the flow control window
+ * is full, QEMU's writes block.
+ */
+function unbuffered(
+  later: (run: () => void) => void,
+): Omit<Carrier, 'counters' | 'writeReturn' | 'close'> {
+  return {
+    roundEnded: () => {},
+    setReading: () => {},
+    whenCarried: later,
+    loadMs: () => 0,
+    whenLoadIsKnown: later,
+  };
+}

@@ -1,0 +1,145 @@
+/**
+ * A VM's current configuration, as QEMU reports it. The command line is not enough: disks are plugged, discs ejected
+ * and snapshots taken at run time. The destination QEMU is built from this definition and then checked against it.
+ */
+import { z } from 'zod';
+import { describeImage } from '../../protocols/vmm/disks/image-names.ts';
+
+export interface VmDefinition {
+  /** The machine type by its versioned name, such as `pc-q35-10.0`. */
+  readonly machine: string;
+  readonly cpuModel: string;
+  readonly cpuCount: number;
+  /** Base memory, excluding memory modules. */
+  readonly memoryBytes: number;
+  readonly devices: readonly DeviceDefinition[];
+  readonly drives: readonly DriveDefinition[];
+}
+
+export interface DeviceDefinition {
+  /** The path in QEMU's object tree. The last segment is the device's id, if the device has an id. */
+  readonly path: string;
+  readonly type: string;
+}
+
+export interface DriveDefinition {
+  /** QEMU's name for the drive or, if it has none, the path of the device that uses it. */
+  readonly name: string;
+  /** The path of the device that uses the drive. Null for an unattached drive. */
+  readonly device: string | null;
+  readonly isRemovable: boolean;
+  /** Null when nothing is inserted. */
+  readonly medium: MediumDefinition | null;
+}
+
+export interface MediumDefinition {
+  /** An absolute path, or an address such as `nbd://...` or `json:{...}`. */
+  readonly file: string;
+  readonly format: string;
+  readonly isReadOnly: boolean;
+  /** The virtual size, which the guest sees. */
+  readonly sizeBytes: number;
+  /** The backing chain, nearest first. */
+  readonly backingFiles: readonly string[];
+  /** The name of the top block node. Names that QEMU generates begin with `#`. */
+  readonly nodeName: string;
+  /** I/O bypasses the host's page cache (`cache.direct`). */
+  readonly isDirect: boolean;
+}
+
+/** The first difference between the source's VM and the destination's, as a phrase for an error. Null when equal. */
+export function differenceBetween(wanted: VmDefinition, found: VmDefinition): string | null {
+  const [theirs, ours] = [factsOf(wanted), factsOf(found)];
+  for (const [name, value] of theirs) {
+    const here = ours.get(name);
+    if (here === undefined) return `${name} (${value}) is missing at the destination`;
+    if (here !== value) return `${name} is ${value} at the source and ${here} at the destination`;
+  }
+  for (const [name, value] of ours) {
+    if (!theirs.has(name))
+      return `${name} (${value}) exists at the destination but not at the source`;
+  }
+  return null;
+}
+
+/**
+ * Flattens a VM's definition into named values for comparison. The names appear in error messages,
+ * so they use the operator's terms.
+ */
+function factsOf(vm: VmDefinition): ReadonlyMap<string, string> {
+  return new Map([
+    ['the machine type', vm.machine],
+    ['the CPU model', vm.cpuModel],
+    ['the number of CPUs', String(vm.cpuCount)],
+    ['the memory', `${vm.memoryBytes} bytes`],
+    ...vm.devices.map(({ path, type }) => [`device ${idOf(path)}`, type] as const),
+    // Unattached drives are ignored, because QEMU's default drives vary by version.
+    ...vm.drives
+      .filter(({ device }) => device !== null)
+      .map(({ name, medium }) => [`drive ${idOf(name)}`, textOf(medium)] as const),
+  ]);
+}
+
+function textOf(medium: MediumDefinition | null): string {
+  if (medium === null) return 'empty';
+  const { file, format, isReadOnly, sizeBytes, backingFiles } = medium;
+  const access = isReadOnly ? 'read-only' : 'writable';
+  const chain = [file, ...backingFiles].map(describeImage).join(' over ');
+  return `${chain}, ${format}, ${sizeBytes} bytes, ${access}`;
+}
+
+/** The device id in a path: `disk1` for `/machine/peripheral/disk1/virtio-backend`. Other paths stay unchanged. */
+export function idOf(path: string): string {
+  return /^\/machine\/peripheral\/([^/]+)/.exec(path)?.[1] ?? path;
+}
+
+const schema: z.ZodType<VmDefinition> = z.object({
+  machine: z.string(),
+  cpuModel: z.string(),
+  cpuCount: z.number(),
+  memoryBytes: z.number(),
+  devices: z.array(z.object({ path: z.string(), type: z.string() })),
+  drives: z.array(
+    z.object({
+      name: z.string(),
+      device: z.string().nullable(),
+      isRemovable: z.boolean(),
+      medium: z
+        .object({
+          file: z.string(),
+          format: z.string(),
+          isReadOnly: z.boolean(),
+          sizeBytes: z.number(),
+          backingFiles: z.array(z.string()),
+          nodeName: z.string(),
+          isDirect: z.boolean(),
+        })
+        .nullable(),
+    }),
+  ),
+});
+
+/** Validates a definition from a peer. Null when the value is malformed. */
+export function asDefinition(value: unknown): VmDefinition | null {
+  const checked = schema.safeParse(value);
+  return checked.success ? checked.data : null;
+}
+
+const limitedDevice = z.strictObject({
+  driver: z.literal('raw'),
+  size: z.union([z.string(), z.number()]),
+  file: z.strictObject({ driver: z.literal('host_device'), filename: z.string() }),
+});
+
+/**
+ * Recovers a block device's path from the `json:{...}` file name that QEMU reports when the drive
+ * has a `size=` limit. Any other name is returned unchanged.
+ */
+export function withoutSizeLimit(name: string): string {
+  if (!name.startsWith('json:')) return name;
+  try {
+    return limitedDevice.parse(JSON.parse(name.slice('json:'.length))).file.filename;
+  } catch {
+    return name;
+  }
+}

@@ -1,0 +1,61 @@
+/**
+ * Delivers the incoming migration stream to the destination QEMU when dwcp copies the RAM
+ * separately. The stream then holds only the device state, and is piped straight into QEMU.
+ */
+import type { IncomingOptions } from '../../../ports/hypervisor.ts';
+import type { ByteReceiver } from '../../../ports/transport.ts';
+import type { Feeder, FeederOptions } from '../../../ports/vmm/feeder.ts';
+import { WINDOW_BYTES } from '../carrier.ts';
+
+export class DevicePipe implements Feeder {
+  readonly #incoming: IncomingOptions;
+  readonly #onEvent: FeederOptions['onEvent'];
+  #receiver: ByteReceiver | null;
+
+  /** `qemuPath` is null while QEMU is starting. `replace` then opens the pipe. */
+  constructor(
+    { incoming, onEvent }: Pick<FeederOptions, 'incoming' | 'onEvent'>,
+    qemuPath: string | null,
+  ) {
+    this.#incoming = incoming;
+    this.#onEvent = onEvent;
+    this.#receiver = qemuPath === null ? null : this.#receive(qemuPath);
+  }
+
+  /**
+   * Whether a replacement QEMU could still receive the whole stream. No bytes are kept for replay,
+   * so this is true only until the first byte arrives.
+   */
+  get isRepeatable(): boolean {
+    return (this.#receiver?.counters().wireBytes ?? 0) === 0;
+  }
+
+  say(bytes: Uint8Array): void {
+    this.#incoming.onReturn(bytes);
+  }
+
+  replace(qemuPath: string): void {
+    this.close();
+    this.#receiver = this.#receive(qemuPath);
+  }
+
+  fedDigests(): null {
+    return null;
+  }
+
+  close(): void {
+    this.#receiver?.close();
+  }
+
+  #receive(connectPath: string): ByteReceiver {
+    const { link, transferId, epoch } = this.#incoming;
+    const receiver: ByteReceiver = link.receiveBytes(
+      { transferId, epoch, connectPath, windowBytes: WINDOW_BYTES },
+      (event) => {
+        // Events from the receiver of a replaced QEMU are stale.
+        if (this.#receiver === receiver) this.#onEvent(event);
+      },
+    );
+    return receiver;
+  }
+}

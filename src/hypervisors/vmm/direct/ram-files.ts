@@ -1,0 +1,184 @@
+/**
+ * The shared files that hold a QEMU VM's RAM: usually one, more with NUMA nodes or memory modules.
+ */
+import { closeSync, constants, openSync, statfsSync, statSync } from 'node:fs';
+import { resolve } from 'node:path';
+import {
+  addHoles,
+  createPageSet,
+  joinRegions,
+  type NativeRegion,
+  trackOutside,
+} from '../../../native.ts';
+import type { DirtyTracker, PageSet } from '../../../ports/memory.ts';
+import type { DestinationRam } from '../../../ports/vmm/ram.ts';
+import { nativePageHost } from '../../memory/page-host.ts';
+import { descriptorLinks, folderOf } from '../find-process.ts';
+import { deviceName, type MappedFile, PAGE_BYTES, sharedFiles } from '../memory.ts';
+import type { Qmp } from '../qmp.ts';
+import { HUGETLBFS } from '../ram-arguments.ts';
+
+export interface RamFile extends MappedFile {
+  /** The id of QEMU's backend object. The destination uses the same id. */
+  readonly id: string;
+}
+
+/** What is needed to open and map a RAM file. */
+export type RamPath = Pick<RamFile, 'id' | 'path' | 'sizeBytes'>;
+
+export type FoundRam =
+  /** The files are sorted by id, so that source and destination agree on the order. */
+  { readonly files: readonly RamFile[] } | { readonly reason: string };
+
+interface Backend {
+  readonly id: string;
+  readonly type: string;
+  readonly isShared: boolean;
+  readonly path: string;
+  readonly sizeBytes: number;
+}
+
+/**
+ * Finds the shared files that hold the VM's RAM, or says why there are none. Only
+ * `memory-backend-file` with `share=on` qualifies, because some QEMU releases send other backends
+ * in the migration stream even when they are shared.
+ */
+export async function findRam(qmp: Qmp, pid: number): Promise<FoundRam> {
+  const listed = await qmp.ask<readonly { readonly id?: string }[]>('query-memdev');
+  const mapped = sharedFiles(pid);
+  const addresses = await blockAddresses(qmp);
+  const files: RamFile[] = [];
+  for (const { id = '' } of listed) {
+    // A backend that QEMU cannot describe counts as not shared.
+    const backend = await readBackend(qmp, id).catch(() => null);
+    const file = backend === null ? null : fileOf(backend, pid, mapped, addresses.get(id));
+    if (file === null) return { reason: `its RAM "${id}" is not in a shared file` };
+    files.push({ ...file, id });
+  }
+  if (files.length === 0) return { reason: 'its RAM is not in a shared file' };
+  return { files: files.sort(byId) };
+}
+
+export function byId(one: RamPath, other: RamPath): number {
+  return one.id < other.id ? -1 : 1;
+}
+
+export function sizeOfAll(files: readonly Pick<RamPath, 'sizeBytes'>[]): number {
+  return files.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);
+}
+
+async function readBackend(qmp: Qmp, id: string): Promise<Backend | null> {
+  const path = `/objects/${id}`;
+  const get = <T>(property: string): Promise<T> => qmp.ask<T>('qom-get', { path, property });
+  const type = await get<string>('type');
+  if (type !== 'memory-backend-file') return null;
+  return {
+    id,
+    type,
+    isShared: await get<boolean>('share'),
+    path: await get<string>('mem-path'),
+    sizeBytes: await get<number>('size'),
+  };
+}
+
+/** The address in QEMU of each backend's memory, by id. Empty where QEMU is too old to print addresses. */
+async function blockAddresses(qmp: Qmp): Promise<ReadonlyMap<string, bigint>> {
+  const command = { 'command-line': 'info ramblock' };
+  const table = await qmp.ask<string>('human-monitor-command', command).catch(() => '');
+  // The columns are name, page size, offset, used, total and address.
+  const rows = table.matchAll(/^ *(?:\/objects\/)?(\S+) +\d+ \w+(?: +0x\w+){3} +(0x\w+)/gm);
+  return new Map([...rows].map(([, id = '', address = '']) => [id, BigInt(address)]));
+}
+
+/**
+ * Matches a backend to a mapping by address, because its path may be a directory or name another
+ * file by now. If QEMU gives no address, match by the path's inode or, for an unlinked file, by a
+ * unique size.
+ */
+function fileOf(
+  { isShared, path, sizeBytes }: Backend,
+  pid: number,
+  mapped: readonly MappedFile[],
+  address: bigint | undefined,
+): MappedFile | null {
+  if (!isShared) return null;
+  if (address !== undefined) {
+    return mapped.find((file) => file.address === address && file.sizeBytes === sizeBytes) ?? null;
+  }
+  const named = identityOf(path, pid);
+  const same = mapped.filter((file) => `${file.device} ${file.inode}` === named);
+  const found = same.length > 0 ? same : mapped.filter((file) => file.sizeBytes === sizeBytes);
+  const [file] = found;
+  return found.length === 1 && file?.sizeBytes === sizeBytes ? file : null;
+}
+
+function identityOf(path: string, pid: number): string | null {
+  const own = path.replace(/^\/proc\/self\//, `/proc/${pid}/`);
+  try {
+    const { dev, ino } = statSync(resolve(folderOf(pid), own));
+    return `${deviceName(dev)} ${ino}`;
+  } catch {
+    return null;
+  }
+}
+
+/** Maps all RAM files as one contiguous region. */
+function mapRam(files: readonly RamPath[]): NativeRegion {
+  const isCoarse = files.some(({ path }) => statfsSync(path).type === HUGETLBFS);
+  return withOpen(files, (parts) => joinRegions(parts, { isCoarse }));
+}
+
+/** The untouched pages, numbered as in the region of `mapRam`. */
+export function holesOf(files: readonly RamPath[]): PageSet {
+  return withOpen(files, (parts) => {
+    const holes = createPageSet(sizeOfAll(files) / PAGE_BYTES);
+    let firstPage = 0;
+    for (const { fd, sizeBytes } of parts) {
+      addHoles(fd, firstPage, sizeBytes / PAGE_BYTES, holes);
+      firstPage += sizeBytes / PAGE_BYTES;
+    }
+    return holes;
+  });
+}
+
+/**
+ * Maps a destination QEMU's RAM. `files` is a function because the files' `/proc/PID` paths change
+ * when a crashed QEMU is replaced by a new process.
+ */
+export function destinationRam(files: () => readonly RamPath[]): DestinationRam {
+  return { host: nativePageHost, holes: () => holesOf(files()), region: mapRam(files()) };
+}
+
+type Open<File> = File & { readonly fd: number };
+
+function withOpen<File extends RamPath, T>(
+  files: readonly File[],
+  use: (parts: readonly Open<File>[]) => T,
+): T {
+  const parts: Open<File>[] = [];
+  try {
+    for (const file of files) {
+      parts.push({ ...file, fd: openSync(file.path, constants.O_RDWR) });
+    }
+    return use(parts);
+  } finally {
+    for (const { fd } of parts) closeSync(fd);
+  }
+}
+
+export interface TrackedRam {
+  readonly region: NativeRegion;
+  readonly tracker: DirtyTracker;
+}
+
+export function trackRam(pid: number, files: readonly RamFile[]): TrackedRam {
+  const hasOwnTables = descriptorLinks(pid).includes('/dev/kvm');
+  const region = mapRam(files);
+  try {
+    const tracker = withOpen(files, (ranges) => trackOutside({ pid, ranges, hasOwnTables }));
+    return { region, tracker };
+  } catch (error) {
+    region.close();
+    throw error;
+  }
+}

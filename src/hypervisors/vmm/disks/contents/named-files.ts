@@ -1,0 +1,193 @@
+/**
+ * The source's list of the files that the destination opens under the same name, and that the VM
+ * only reads: backing files, read-only media, firmware and kernels.
+ */
+import { lstatSync, readFileSync, statSync } from 'node:fs';
+import { open } from 'node:fs/promises';
+import { uptime } from 'node:os';
+import { z } from 'zod';
+import type { Content } from '../../../../ports/file-content.ts';
+import type { DiskTerms } from '../../../../ports/vmm/disk-terms.ts';
+import type { RemarkList } from '../../../../protocols/migration/remarks.ts';
+import { imageFile } from '../../../../protocols/vmm/disks/image-names.ts';
+import { DwcpError } from '../../../../util/errors.ts';
+import { identityOf, isDevice, isOnNetworkStorage } from '../../../image-files.ts';
+import { readStartTicks } from '../../../process-fence.ts';
+import { readCommandLine, Settings } from '../../command-line.ts';
+import { type DriveDefinition, idOf } from '../../definition.ts';
+import { placed } from '../../inventory.ts';
+import { contentSchema, readContent } from './content.ts';
+import { filesOf, isFirmware, LOST_FILES, type LostFiles } from './lost-files.ts';
+
+/**
+ * What a difference means. `firmware` migrates in the VM's memory, so it is only worth a warning.
+ * `copied` belongs to a read-only medium, which is then copied. The others are refusals.
+ */
+const USES = ['backing', 'medium', 'boot', 'firmware', 'copied'] as const;
+
+export interface NamedFile {
+  readonly file: string;
+  readonly use: (typeof USES)[number];
+  /** The disk's name, or the QEMU option that names the file. */
+  readonly user: string;
+  readonly content: Content;
+  /** The operator says that all hosts share the file, so equal samples are enough. */
+  readonly isDeclared: boolean;
+  /** Where the source can still read a file that was removed or replaced under QEMU. */
+  readonly openAs: string | null;
+}
+
+export interface NamedFileParts {
+  readonly drives: readonly DriveDefinition[];
+  readonly args: readonly string[];
+  readonly folder: string;
+  readonly pid: number;
+  readonly sharedDisks: readonly string[];
+  readonly disks: DiskTerms;
+  readonly lost: LostFiles;
+}
+
+/** The key in the launch data, and the term by which a destination confirms that it compared. */
+export const NAMED_FILES = 'namedFiles';
+const FILES_MAX = 256;
+const TICK_MS = 10;
+/** QEMU has read its kernel this long after it started. */
+const READ_WITHIN_MS = 500;
+const BOOT_OPTIONS = ['kernel', 'initrd', 'dtb', 'shim'];
+
+const path = z.string().startsWith('/').max(4096);
+const schema: z.ZodType<readonly NamedFile[]> = z
+  .array(
+    z.object({
+      file: path,
+      use: z.enum(USES),
+      user: z.string().max(256),
+      content: contentSchema,
+      isDeclared: z.boolean(),
+      openAs: path.nullable(),
+    }),
+  )
+  .max(FILES_MAX);
+
+/** Empty if the source runs an older release. */
+export function namedFilesIn(launch: Readonly<Record<string, unknown>>): readonly NamedFile[] {
+  const { data } = schema.safeParse(launch[NAMED_FILES] ?? []);
+  if (data !== undefined) return data;
+  const what = `the source sent an invalid list of the VM's read-only files, or more than ${FILES_MAX}`;
+  throw new DwcpError('ERR_DWCP_PROTOCOL', what, {
+    hint: 'Run the same release of dwcp on both hosts, and shorten long backing chains.',
+  });
+}
+
+/** Returns the keys to add to the launch data. */
+export async function describeFiles(
+  parts: NamedFileParts,
+  remarks: RemarkList,
+): Promise<Readonly<Record<string, unknown>>> {
+  const { sharedDisks, disks, lost } = parts;
+  const asserted = disks.shared.flatMap(({ file, inode }) => (inode === null ? file : []));
+  const declared = [...sharedDisks.map(imageFile), ...asserted];
+  const named: NamedFile[] = [];
+  for (const { file, use, user } of [...diskFiles(parts), ...bootFiles(parts, remarks)]) {
+    const openAs = lost.get(file) ?? null;
+    const isDeclared = declared.includes(file) && openAs === null;
+    // Another host may be writing to a shared device, and it has no stamp that would prove anything.
+    if (!file.startsWith('/') || lost.get(file) === null || (isDeclared && isDevice(file)))
+      continue;
+    const isShared = openAs === null && (isDeclared || (await seemsShared(file, declared)));
+    const content = await readContent(openAs ?? file, isShared);
+    if (content !== null) named.push({ file, use, user, content, isDeclared, openAs });
+    else remarks.warn(`${file} is not compared with the destination's: the agent cannot read it`);
+  }
+  expectComparison(named, parts, remarks);
+  return { [NAMED_FILES]: named, [LOST_FILES]: [...lost.keys()] };
+}
+
+/** An older destination compares nothing, and cannot put a filter on a copied disk. */
+function expectComparison(
+  named: readonly NamedFile[],
+  { drives, disks }: NamedFileParts,
+  remarks: RemarkList,
+): void {
+  const vital = named.filter(({ use }) => use !== 'firmware' && use !== 'copied');
+  const kept = vital.find(({ openAs }) => openAs !== null);
+  const filtered = disks.copied.find(({ file, format }) =>
+    drives.every(({ medium }) => medium?.file !== file || medium.format !== format),
+  );
+  if (kept !== undefined) remarks.expect(NAMED_FILES, `its replaced file ${kept.file}`, 'refuse');
+  else if (filtered !== undefined) remarks.expect(NAMED_FILES, `disk "${filtered.name}"`, 'refuse');
+  else if (vital.length > 0)
+    remarks.expect(NAMED_FILES, 'the check that its read-only files are the same there', 'warn');
+}
+
+type Use = Pick<NamedFile, 'file' | 'use' | 'user'>;
+
+function diskFiles({ drives, folder, disks }: NamedFileParts): readonly Use[] {
+  return drives.flatMap((drive): readonly Use[] => {
+    if (drive.medium === null) return [];
+    const { isReadOnly, nodeName } = drive.medium;
+    const files = filesOf(drive.medium, folder);
+    const copy = disks.copied.find(({ file }) => file === files[0]);
+    // A writable copy is compared block by block, with whatever backing file it gets.
+    if (copy !== undefined) {
+      const mayBeReused = isReadOnly && copy.target === null;
+      return mayBeReused ? files.map((file) => ({ file, use: 'copied', user: copy.name })) : [];
+    }
+    const user = idOf(drive.name).startsWith('/') ? nodeName : idOf(drive.name);
+    const own = isFirmware(drive) ? 'firmware' : 'medium';
+    return files
+      .map((file, depth): Use => ({ file, user, use: depth === 0 ? own : 'backing' }))
+      .slice(isReadOnly ? 0 : 1);
+  });
+}
+
+/** QEMU reads these files at its start, and boots from them again whenever the guest reboots. */
+function bootFiles({ args, folder, pid }: NamedFileParts, remarks: RemarkList): readonly Use[] {
+  const uses = readCommandLine(args).flatMap(({ name, value }): readonly Use[] => {
+    const settings = Settings.read(value ?? '', name === 'fw_cfg' ? 'name' : 'type');
+    const inMachine = (key: string): string | null =>
+      name === 'machine' || name === 'M' ? settings.get(key) : null;
+    const as = (use: Use['use'], user: string, file: string | null): readonly Use[] =>
+      file ? [{ file: placed(file, folder), use, user }] : [];
+    return [
+      ...BOOT_OPTIONS.flatMap((key) =>
+        as('boot', `-${key}`, name === key ? value : inMachine(key)),
+      ),
+      ...as('boot', '-fw_cfg', name === 'fw_cfg' ? settings.get('file') : null),
+      ...as('firmware', '-bios', name === 'bios' ? value : inMachine('firmware')),
+    ];
+  });
+  const readMs = Date.now() - uptime() * 1000 + (readStartTicks(pid) ?? 0) * TICK_MS;
+  return uses.filter(({ file, use, user }) => {
+    const changedMs =
+      identityOf(file) === null
+        ? Number.POSITIVE_INFINITY
+        : Math.max(statSync(file).ctimeMs, lstatSync(file).ctimeMs);
+    if (changedMs <= readMs + READ_WITHIN_MS) return true;
+    if (use === 'boot')
+      remarks.warn(
+        `${file} (${user}) has changed since the VM started; after a reboot the guest gets the destination's file`,
+      );
+    return false;
+  });
+}
+
+/** A file on network storage, or on the same mount as a shared disk, should need no hash. */
+async function seemsShared(file: string, declared: readonly string[]): Promise<boolean> {
+  if (identityOf(file) === null || isDevice(file)) return false;
+  if (isOnNetworkStorage(file)) return true;
+  const own = await mountOf(file);
+  const files = declared.filter((each) => identityOf(each) !== null && !isDevice(each));
+  return own !== null && (await Promise.all(files.map(mountOf))).includes(own);
+}
+
+async function mountOf(file: string): Promise<string | null> {
+  const handle = await open(file, 'r').catch(() => null);
+  if (handle === null) return null;
+  try {
+    const info = readFileSync(`/proc/self/fdinfo/${handle.fd}`, 'utf8');
+    return /^mnt_id:\s*(\d+)/m.exec(info)?.[1] ?? null;
+  } finally {
+    await handle.close();
+  }
+}

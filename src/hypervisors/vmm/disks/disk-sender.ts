@@ -1,0 +1,86 @@
+/**
+ * Copies one disk to the destination: runs the `DiskCopy` state machine against the source QEMU and
+ * the reader of the disk's blocks.
+ */
+import type { Clock } from '../../../ports/clock.ts';
+import type { DiskReader, Lane } from '../../../ports/vmm/disk-host.ts';
+import type { CopiedDisk, DiskOffer, OutgoingDisk } from '../../../ports/vmm/disk-terms.ts';
+import type { QemuProcess } from '../../../ports/vmm/process.ts';
+import {
+  type CopyEffect,
+  type CopyInput,
+  type CopyTag,
+  type CopyTask,
+  DiskCopy,
+} from '../../../protocols/vmm/disks/copy.ts';
+import { BLOCK_BYTES } from '../../../protocols/vmm/disks/terms.ts';
+import type { Completion } from '../../../util/errors.ts';
+import { MachineRunner } from '../machine-runner.ts';
+
+export interface DiskSenderParts extends OutgoingDisk {
+  readonly monitor: Pick<QemuProcess, 'execute'>;
+  readonly clock: Clock;
+  readonly lane: Lane;
+  readonly reader: DiskReader;
+}
+
+export class DiskSender {
+  readonly disk: CopiedDisk;
+  readonly offer: DiskOffer;
+  readonly reader: DiskReader;
+  readonly #machine: DiskCopy;
+  readonly #runner: MachineRunner<CopyTag, CopyInput, CopyEffect>;
+  #done: Completion<void> = () => {};
+
+  constructor({ disk, offer, reader, lane, monitor, clock }: DiskSenderParts) {
+    this.disk = disk;
+    this.offer = offer;
+    this.reader = reader;
+    const namesPages = (): boolean => lane.link.codecPolicy().kind !== 'raw';
+    this.#machine = new DiskCopy({ disk, offer, epoch: lane.epoch, namesPages });
+    const perform = (effect: CopyEffect): void => this.#perform(effect);
+    this.#runner = new MachineRunner({
+      machine: this.#machine,
+      process: null,
+      monitor,
+      clock,
+      perform,
+    });
+  }
+
+  /** An estimate of the bytes still to be read or acknowledged. */
+  get remainingBytes(): number {
+    const unreadBytes = Math.max(0, this.#machine.unreadBytes - this.reader.seenBytes);
+    return unreadBytes + this.reader.counters().pendingPages * BLOCK_BYTES;
+  }
+
+  /**
+   * Starts a step of the disk copy, such as one pass over the dirty blocks. The previous step must
+   * have finished.
+   */
+  run(task: CopyTask, done: Completion<void>): void {
+    this.#done = done;
+    this.#runner.send({ type: 'begin', task });
+  }
+
+  /** Cancels the disk copy. It sends no command to QEMU, because QEMU may be frozen or gone. */
+  close(): void {
+    this.#runner.send({ type: 'close' });
+    this.reader.close();
+  }
+
+  #perform(effect: CopyEffect): void {
+    const answer: Completion<void> = (outcome) =>
+      this.#runner.send({ type: 'answer', tag: 'copy', outcome });
+    switch (effect.type) {
+      case 'awaitSurvey':
+        return this.reader.awaitSurvey(answer);
+      case 'read':
+        return this.reader.read(effect.exportName, effect.wanted, answer);
+      case 'awaitLanded':
+        return this.reader.awaitLanded(answer);
+      case 'finish':
+        return this.#done(effect.outcome);
+    }
+  }
+}

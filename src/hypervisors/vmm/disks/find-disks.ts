@@ -1,0 +1,75 @@
+/**
+ * Determines which of a VM's disks are copied and which are shared: gathers the input of
+ * `selectDisks`, and describes the disks that it selects.
+ */
+import { resolve } from 'node:path';
+import type { DiskCopyOptions } from '../../../ports/hypervisor.ts';
+import type { ImageFiles, ImageFingerprints } from '../../../ports/vmm/disk-images.ts';
+import type { DiskTerms } from '../../../ports/vmm/disk-terms.ts';
+import type { QemuProcess } from '../../../ports/vmm/process.ts';
+import { nodesIn } from '../../../protocols/vmm/disks/block-nodes.ts';
+import { imageFile } from '../../../protocols/vmm/disks/image-names.ts';
+import {
+  describeDisk,
+  filesToSample,
+  type Medium,
+  selectDisks,
+} from '../../../protocols/vmm/disks/selection.ts';
+import { type SourceFiles, storedImage } from '../../../protocols/vmm/disks/stored-image.ts';
+import { call, type Steps } from '../../steps.ts';
+import { type DriveDefinition, idOf, type MediumDefinition } from '../definition.ts';
+import { placed } from '../inventory.ts';
+
+export interface SourceDrives {
+  readonly process: Pick<QemuProcess, 'execute'>;
+  readonly files: ImageFiles;
+  readonly drives: readonly DriveDefinition[];
+  /** The disk files that the operator declared to be on storage that all hosts share. */
+  readonly declared: ReadonlySet<string>;
+  /** The directory against which relative paths resolve. */
+  readonly folder?: string;
+  readonly lost?: SourceFiles['lost'];
+}
+
+export function* findDisks(
+  { process, files, drives, declared, folder = '/', lost = new Map() }: SourceDrives,
+  wishes: DiskCopyOptions,
+): Steps<DiskTerms> {
+  const nodes = nodesIn(
+    yield* call((done) => process.execute('query-named-block-nodes', {}, done)),
+  );
+  const paths = { resolve: (file: string) => placed(file, folder), lost };
+  const media = new Map<string, Medium>();
+  for (const [name, medium] of mediaOf(drives)) media.set(name, storedImage(medium, nodes, paths));
+  const source = { media, nodes, declared: new Set([...declared].map(imageFile)), files };
+  const { copied, shared } = selectDisks(source, withPlainPaths(wishes));
+  const likenesses = yield* call<ImageFingerprints>((done) =>
+    files.sample(copied.flatMap(filesToSample), done),
+  );
+  return { copied: copied.map((disk) => describeDisk(disk, likenesses, files)), shared };
+}
+
+function withPlainPaths({ diskChoices = {}, ...wishes }: DiskCopyOptions): DiskCopyOptions {
+  const choices = Object.entries(diskChoices).map(([name, choice]) => {
+    return [name, choice === 'copy' || choice === 'shared' ? choice : resolve(choice)];
+  });
+  return { ...wishes, diskChoices: Object.fromEntries(choices) };
+}
+
+/** The media keyed by disk name. Names are sanitised because they become file names. */
+function mediaOf(drives: readonly DriveDefinition[]): ReadonlyMap<string, MediumDefinition> {
+  const media = new Map<string, MediumDefinition>();
+  for (const { name, medium } of drives) {
+    if (medium === null) continue;
+    // A device without an id is named after its block node.
+    const id = idOf(name).startsWith('/') ? medium.nodeName : idOf(name);
+    let letters =
+      id
+        .replace(/[^\w.-]/g, '_')
+        .replace(/^[._-]+/, '')
+        .slice(0, 48) || 'disk';
+    while (media.has(letters)) letters += '_';
+    media.set(letters, medium);
+  }
+  return media;
+}

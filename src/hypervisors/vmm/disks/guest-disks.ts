@@ -1,0 +1,99 @@
+/**
+ * Manages the disks of one QEMU VM on this host: the records of which images are current, the NBD
+ * server from which they are read, and their outgoing migration.
+ */
+import type { Clock } from '../../../ports/clock.ts';
+import type {
+  GuestDescription,
+  OutgoingMigration,
+  OutgoingOptions,
+} from '../../../ports/hypervisor.ts';
+import type { DiskHost, ProcessDisks } from '../../../ports/vmm/disk-host.ts';
+import type { QemuProcess } from '../../../ports/vmm/process.ts';
+import type { SourceDisks } from '../../../ports/vmm/source-disks.ts';
+import { settle } from '../../../protocols/vmm/disks/records.ts';
+import { removeLeftovers, startServer, stopServer } from '../../../protocols/vmm/disks/server.ts';
+import { laneOf } from '../../../protocols/vmm/disks/terms.ts';
+import type { Completion } from '../../../util/errors.ts';
+import { call, outcomeOf, runSteps, type Steps } from '../../steps.ts';
+import { readOutgoingDisks } from '../disk-terms.ts';
+import { runDialogue } from '../run-dialogue.ts';
+import { DiskSender } from './disk-sender.ts';
+import { applyChanges } from './image-changes.ts';
+import { OutgoingWithDisks } from './outgoing.ts';
+
+export interface GuestDisksParts {
+  readonly monitor: Pick<QemuProcess, 'execute'>;
+  /** Null if libvirt controls QEMU's switchover. */
+  readonly process: QemuProcess | null;
+  readonly clock: Clock;
+  readonly host: DiskHost;
+  readonly kernel: ProcessDisks;
+  readonly description: GuestDescription;
+}
+
+export class GuestDisks implements SourceDisks {
+  readonly #parts: GuestDisksParts;
+
+  constructor(parts: GuestDisksParts) {
+    this.#parts = parts;
+  }
+
+  settle(): void {
+    const { host, kernel, description } = this.#parts;
+    applyChanges(host, settle(description.name, kernel.openFiles(), host));
+  }
+
+  /**
+   * Starts QEMU's NBD server so that dwcp can read the disks. Fails while another program uses that
+   * server.
+   */
+  startServer(done: Completion<void>): void {
+    const { monitor, kernel } = this.#parts;
+    runDialogue(monitor, startServer(kernel.socketPath, kernel.hasSocket()), done);
+  }
+
+  tryServer(done: Completion<void>): void {
+    this.startServer((started) => (started.ok ? this.stopServer(done) : done(started)));
+  }
+
+  stopServer(done: Completion<void>): void {
+    runDialogue(this.#parts.monitor, stopServer(this.#parts.kernel.hasSocket()), done);
+  }
+
+  removeLeftovers(done: Completion<void>): void {
+    runDialogue(this.#parts.monitor, removeLeftovers(this.#parts.kernel.hasSocket()), done);
+  }
+
+  openOutgoing(
+    options: OutgoingOptions,
+    openMemory: (done: Completion<OutgoingMigration>) => void,
+    done: Completion<OutgoingMigration>,
+  ): void {
+    runSteps(this.#parts.clock, this.#open(options, openMemory), done);
+  }
+
+  *#open(
+    options: OutgoingOptions,
+    openMemory: (done: Completion<OutgoingMigration>) => void,
+  ): Steps<OutgoingMigration> {
+    const { monitor, clock, host, kernel } = this.#parts;
+    const disks = readOutgoingDisks(options);
+    const stopServer = (done: Completion<void>): void => this.stopServer(done);
+    const senders: DiskSender[] = [];
+    yield* call<void>((done) => this.startServer(done));
+    try {
+      for (const [index, outgoing] of disks.entries()) {
+        const lane = laneOf(options, index);
+        const reader = host.openReader(outgoing, lane, kernel.socketPath);
+        senders.push(new DiskSender({ ...outgoing, lane, reader, monitor, clock }));
+      }
+      const memory = yield* call(openMemory);
+      return new OutgoingWithDisks({ ...this.#parts, memory, senders, options, stopServer });
+    } catch (error) {
+      for (const sender of senders) sender.close();
+      yield* outcomeOf(stopServer);
+      throw error;
+    }
+  }
+}

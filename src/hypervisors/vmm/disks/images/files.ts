@@ -1,0 +1,89 @@
+/**
+ * The real implementation of `ImageFiles`: inspects, creates and removes disk images on this host.
+ */
+import {
+  appendFileSync,
+  existsSync,
+  lstatSync,
+  realpathSync,
+  rmSync,
+  statfsSync,
+  statSync,
+  truncateSync,
+} from 'node:fs';
+import { basename, dirname, join } from 'node:path';
+import type {
+  FreeSpace,
+  ImageFiles,
+  ImageFingerprints,
+} from '../../../../ports/vmm/disk-images.ts';
+import { imageFile } from '../../../../protocols/vmm/disks/image-names.ts';
+import { complete } from '../../../../util/promised.ts';
+import {
+  fingerprintOfImage,
+  identityOf,
+  inspectImage,
+  isDevice,
+  isOnNetworkStorage,
+  syncPath,
+} from '../../../image-files.ts';
+
+export const IMAGE_FILES: ImageFiles = {
+  inspect: inspectImage,
+  identityOf,
+  placeOf,
+  isDevice: (file) => isDevice(imageFile(file)),
+  writtenMs: (file) => statSync(file).mtimeMs,
+  inodeOf,
+  isOnNetworkStorage,
+  whyNoPlace,
+  freeSpaceFor,
+  sample: (files, done) => complete(() => sample(files), done),
+  create: (file) => {
+    appendFileSync(file, '', { mode: 0o600 });
+    syncPath(dirname(file));
+  },
+  resize: (file, sizeBytes) => truncateSync(file, sizeBytes),
+  remove: (file) => rmSync(file, { force: true }),
+};
+
+function placeOf(file: string): string {
+  const directory = dirname(file);
+  return (
+    identityOf(file) ??
+    join(existsSync(directory) ? realpathSync(directory) : directory, basename(file))
+  );
+}
+
+function inodeOf(file: string): string | null {
+  if (!file.startsWith('/')) return null;
+  const stat = statSync(file, { bigint: true, throwIfNoEntry: false });
+  return stat?.isFile() ? String(stat.ino) : null;
+}
+
+function whyNoPlace(file: string, isOperatorsPath: boolean): string | null {
+  if (isOperatorsPath && !statSync(dirname(file), { throwIfNoEntry: false })?.isDirectory()) {
+    return 'there is no such directory';
+  }
+  if (lstatSync(file, { throwIfNoEntry: false })) return 'it is neither a file nor a block device';
+  // Never create a file under /dev: a mistyped volume name would end up in RAM and vanish at the
+  // next reboot.
+  return /^\/dev\/(?!shm\/)/.test(placeOf(file)) ? 'there is no such device' : null;
+}
+
+function freeSpaceFor(file: string): FreeSpace {
+  let directory = dirname(file);
+  while (!existsSync(directory)) directory = dirname(directory);
+  const { bavail, blocks, bsize } = statfsSync(directory);
+  const fileSystem = statSync(directory).dev;
+  return { fileSystem, directory, freeBytes: bavail * bsize, sizeBytes: blocks * bsize };
+}
+
+async function sample(files: readonly string[]): Promise<ImageFingerprints> {
+  const likenesses = new Map<string, string>();
+  for (const file of new Set(files)) {
+    const likeness = await fingerprintOfImage(file);
+    if (likeness !== null) likenesses.set(file, likeness);
+  }
+  return likenesses;
+}

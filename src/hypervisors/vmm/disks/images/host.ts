@@ -1,0 +1,73 @@
+/**
+ * The real implementation of `DiskHost`: reads and writes the disk images of migrations on this
+ * host.
+ */
+import { existsSync } from 'node:fs';
+import { join } from 'node:path';
+import type { DiskHost, ProcessDisks, SourceImage } from '../../../../ports/vmm/disk-host.ts';
+import { succeeded } from '../../../../util/errors.ts';
+import { complete } from '../../../../util/promised.ts';
+import { filesOpenIn } from '../../../image-files.ts';
+import { IMAGE_FILES } from './files.ts';
+import { type OpenImage, openTarget, openToRead } from './open-image.ts';
+import type { ImageHost } from './qcow2-server.ts';
+import { NbdReader } from './reader.ts';
+import { ImageRecords } from './records.ts';
+import { SurveyReceiver, SurveySender } from './survey.ts';
+import { ImageWriter } from './writer.ts';
+
+export function realDiskHost(host: ImageHost): DiskHost {
+  return {
+    files: IMAGE_FILES,
+    records: new ImageRecords(host.dataDir),
+    openReader: (disk, lane, socketPath) => new NbdReader(disk, lane, socketPath),
+    openSourceImage: (disk, digestKey) => sourceImage(openToRead({ ...host, digestKey }, disk)),
+    openWriter: (target, digestKey, done) =>
+      complete(async () => {
+        return new ImageWriter(await openTarget({ ...host, digestKey }, target), target.disk);
+      }, done),
+    sendCue: (lane, done) => {
+      const cue = new SurveySender(lane, 0);
+      complete(() => cue.end(), done);
+      return cue;
+    },
+    awaitCue: (lane, done) => {
+      const cue = new SurveyReceiver(lane, 0);
+      complete(async () => void (await cue.whole()), done);
+      return cue;
+    },
+  };
+}
+
+/**
+ * The disk-related resources of a real QEMU process. Its NBD socket is placed in the VM's run
+ * directory, which only the agent's user may enter.
+ */
+export function realProcessDisks(pid: number, runDirectory: string): ProcessDisks {
+  const socketPath = join(runDirectory, 'nbd');
+  return {
+    socketPath,
+    hasSocket: () => existsSync(socketPath),
+    openFiles: () => filesOpenIn(pid) ?? [],
+  };
+}
+
+function sourceImage(opening: Promise<OpenImage>): SourceImage {
+  return {
+    digests: (firstPage, pageCount, done) =>
+      complete(async () => {
+        const { image } = await opening;
+        await image.scan(firstPage, pageCount);
+        return image.digests(firstPage, pageCount);
+      }, done),
+    close: (done) =>
+      complete(
+        async () => {
+          const { image, close } = await opening;
+          await close();
+          image.forgetDigests();
+        },
+        () => done(succeeded(undefined)),
+      ),
+  };
+}

@@ -1,0 +1,92 @@
+/** Opens a raw or qcow2 image for use by the native threads. */
+import { closeSync, openSync, truncateSync } from 'node:fs';
+import { DiskImage } from '../../../../native.ts';
+import type { DigestKey } from '../../../../ports/memory.ts';
+import type { Target } from '../../../../ports/vmm/disk-images.ts';
+import type { CopiedDisk, Layer } from '../../../../ports/vmm/disk-terms.ts';
+import { DwcpError } from '../../../../util/errors.ts';
+import { isDevice } from '../../../image-files.ts';
+import { type ImageHost, Qcow2Server } from './qcow2-server.ts';
+
+/** The host that opens an image, and the key for the migration's page digests. */
+export interface ImageUse extends ImageHost {
+  readonly digestKey: DigestKey;
+}
+
+export interface OpenImage {
+  readonly image: DiskImage;
+  readonly backingFiles: readonly string[];
+  /**
+   * Closes the image, after which dwcp cannot write to it. Resolves only if all writes are durable.
+   */
+  close(): Promise<void>;
+}
+
+export function openToRead(host: ImageUse, disk: CopiedDisk): Promise<OpenImage> {
+  return open(host, disk, disk.layers?.[0]?.file ?? disk.file, false, disk.layers?.slice(1));
+}
+
+/**
+ * Opens the image that receives a migrated disk, and formats it first if it is a new qcow2 image.
+ * The caller must already have reserved the image for this migration (see `claim`).
+ */
+export async function openTarget(host: ImageUse, target: Target): Promise<OpenImage> {
+  const { disk, file, holds, base } = target;
+  if (holds !== 'zeros' || disk.format === 'raw') return open(host, disk, file, holds !== 'medium');
+  try {
+    return await open(host, disk, file, true, undefined, (server) =>
+      server.create(file, disk, base),
+    );
+  } catch (error) {
+    if (base === null || !(error instanceof DwcpError && error.code === 'ERR_DWCP_QMP'))
+      throw error;
+    // QEMU could not use the backing image: a writer has locked it, or its own backing file is
+    // missing. Create a standalone image instead, into which the whole disk is copied.
+    if (!isDevice(file)) truncateSync(file, 0);
+    return openTarget(host, { ...target, base: null });
+  }
+}
+
+async function open(
+  host: ImageUse,
+  { format, sizeBytes }: CopiedDisk,
+  file: string,
+  isWritten: boolean,
+  backing?: readonly Layer[],
+  prepare?: (server: Qcow2Server) => Promise<void>,
+): Promise<OpenImage> {
+  if (format === 'raw') return openRaw(file, sizeBytes, isWritten, host.digestKey);
+  const server = await Qcow2Server.start(host);
+  try {
+    await prepare?.(server);
+    const { place, backingFiles } = await server.serve(file, isWritten, backing);
+    const image = new DiskImage(sizeBytes, host.digestKey, ...place);
+    return { image, backingFiles, close: () => closeServed(image, server, isWritten) };
+  } catch (error) {
+    await server.end();
+    throw error;
+  }
+}
+
+function openRaw(file: string, sizeBytes: number, isWritten: boolean, key: DigestKey): OpenImage {
+  const fd = openSync(file, isWritten ? 'r+' : 'r');
+  try {
+    const image = new DiskImage(sizeBytes, key, fd);
+    return { image, backingFiles: [], close: () => image.close({ flushes: isWritten }) };
+  } finally {
+    closeSync(fd);
+  }
+}
+
+async function closeServed(image: DiskImage, server: Qcow2Server, flushes: boolean): Promise<void> {
+  try {
+    await image.close({ flushes });
+    await server.letGo();
+  } catch (error) {
+    await server.end();
+    throw error;
+  }
+  // Do not wait for the helper QEMU to exit: it has closed the image, and waiting would add
+  // downtime.
+  server.end().catch(() => {});
+}

@@ -1,0 +1,157 @@
+/**
+ * A helper QEMU without a machine that creates one qcow2 image and serves it over NBD. That leaves
+ * the format to QEMU and needs no further program on the host. It is separate from the destination
+ * QEMU, so that the latter can die and be replaced.
+ */
+import { join } from 'node:path';
+import { setTimeout as delay } from 'node:timers/promises';
+import type { ImagePlace } from '../../../../native.ts';
+import type { Base, CopiedDisk, Layer } from '../../../../ports/vmm/disk-terms.ts';
+import type { QemuBinary } from '../../../../ports/vmm/host.ts';
+import { nodeIn } from '../../../../protocols/vmm/disks/block-nodes.ts';
+import { DwcpError } from '../../../../util/errors.ts';
+import { promised } from '../../../../util/promised.ts';
+import { isDevice } from '../../../image-files.ts';
+import { kill, type ProcessIdentity } from '../../../process-fence.ts';
+import { placed } from '../../inventory.ts';
+import { launchQemu, openQmp } from '../../launch.ts';
+import type { Qmp } from '../../qmp.ts';
+import { makeRunDirectory, removeRunDirectory } from '../../run-directory.ts';
+
+export interface ImageHost {
+  readonly dataDir: string;
+  readonly qemu: QemuBinary;
+}
+
+const ARGUMENTS = [
+  ...['-machine', 'none', '-nodefaults', '-display', 'none', '-name', 'dwcp-image'],
+  ...['-sandbox', 'on,obsolete=deny,elevateprivileges=deny,spawn=deny'],
+];
+const NODE = 'image';
+const CREATE_WITHIN_MS = 30_000;
+const POLL_MS = 5;
+
+export class Qcow2Server {
+  readonly #qmp: Qmp;
+  readonly #process: ProcessIdentity;
+  /**
+   * This helper QEMU's directory. It is laid out like a VM's run directory, so that a restarted
+   * agent finds the leftover process and kills it.
+   */
+  readonly #folder: string;
+
+  static async start({ dataDir, qemu }: ImageHost): Promise<Qcow2Server> {
+    const folder = makeRunDirectory(dataDir);
+    let started: ProcessIdentity | null = null;
+    try {
+      const { process, qmpPath } = await launchQemu(qemu, ARGUMENTS, folder);
+      started = process;
+      const qmp = await openQmp({ path: qmpPath, onEvent: () => {}, onClose: () => {} });
+      return new Qcow2Server(qmp, process, folder);
+    } catch (error) {
+      await remove(started, folder);
+      throw error;
+    }
+  }
+
+  private constructor(qmp: Qmp, process: ProcessIdentity, folder: string) {
+    this.#qmp = qmp;
+    this.#process = process;
+    this.#folder = folder;
+  }
+
+  /**
+   * Formats `filename` as qcow2, with `base` as its backing file. It must be an existing empty
+   * file, or a device.
+   */
+  async create(filename: string, disk: CopiedDisk, base: Base | null): Promise<void> {
+    const options = {
+      driver: 'qcow2',
+      file: fileNode(filename),
+      size: disk.sizeBytes,
+      ...(disk.clusterBytes === null ? {} : { 'cluster-size': disk.clusterBytes }),
+      ...(base === null ? {} : { 'backing-file': base.file, 'backing-fmt': base.format }),
+    };
+    await this.#qmp.ask('blockdev-create', { 'job-id': 'create', options });
+    const error = await this.#jobError();
+    if (error !== null)
+      throw new DwcpError('ERR_DWCP_STORAGE', `cannot create the image ${filename}: ${error}`, {
+        hint: 'Check the free space and permissions on the destination, or choose another path with --disk NAME=PATH.',
+      });
+  }
+
+  /**
+   * Exports the image over NBD. A read-only export ignores locks, because a frozen QEMU may still
+   * hold them. `backing` overrides the backing files that the image's header names.
+   */
+  async serve(
+    filename: string,
+    writable: boolean,
+    backing?: readonly Layer[],
+  ): Promise<{ readonly place: ImagePlace; readonly backingFiles: readonly string[] }> {
+    const qmp = this.#qmp;
+    const path = join(this.#folder, 'nbd');
+    const file = fileNode(filename);
+    const access = writable ? { discard: 'unmap' } : { 'read-only': true, 'force-share': true };
+    const below = backing === undefined ? {} : { backing: backingNode(backing) };
+    await qmp.ask('blockdev-add', {
+      driver: 'qcow2',
+      'node-name': NODE,
+      file,
+      ...access,
+      ...below,
+    });
+    await qmp.ask('nbd-server-start', { addr: { type: 'unix', data: { path } } });
+    await qmp.ask('block-export-add', { type: 'nbd', id: NODE, 'node-name': NODE, writable });
+    const node = nodeIn(await qmp.ask('query-named-block-nodes'), NODE);
+    // A former copy's dirty bitmaps are outdated, and would clash with those that the VM brings.
+    for (const { name } of writable ? (node?.bitmaps ?? []) : [])
+      await qmp.ask('block-dirty-bitmap-remove', { node: NODE, name });
+    const behind = node?.chain.slice(1) ?? [];
+    return {
+      place: [path, NODE],
+      backingFiles: behind.map((image) => placed(image.file, '.')),
+    };
+  }
+
+  /**
+   * Closes the image cleanly and releases its locks, which is faster than waiting for the process
+   * to exit.
+   */
+  async letGo(): Promise<void> {
+    await this.#qmp.ask('nbd-server-stop');
+    await this.#qmp.ask('blockdev-del', { 'node-name': NODE });
+  }
+
+  end(): Promise<void> {
+    this.#qmp.close();
+    return remove(this.#process, this.#folder);
+  }
+
+  async #jobError(): Promise<string | null> {
+    const deadlineMs = performance.now() + CREATE_WITHIN_MS;
+    while (performance.now() < deadlineMs) {
+      const [job] =
+        await this.#qmp.ask<readonly { status: string; error?: string }[]>('query-jobs');
+      if (job?.status === 'concluded') return job.error ?? null;
+      await delay(POLL_MS);
+    }
+    return `QEMU did not finish within ${CREATE_WITHIN_MS} ms`;
+  }
+}
+
+function fileNode(filename: string): object {
+  return { driver: isDevice(filename) ? 'host_device' : 'file', filename };
+}
+
+function backingNode([layer, ...below]: readonly Layer[]): object | null {
+  if (layer === undefined) return null;
+  const node = { driver: layer.format, file: fileNode(layer.file) };
+  const mayHaveBacking = layer.format === 'qcow2' || below.length > 0;
+  return mayHaveBacking ? { ...node, backing: backingNode(below) } : node;
+}
+
+async function remove(process: ProcessIdentity | null, folder: string): Promise<void> {
+  if (process !== null) await promised<void>((done) => kill(process, done));
+  removeRunDirectory(folder);
+}

@@ -1,0 +1,131 @@
+/** Reads the blocks of one disk from QEMU's NBD export, on native threads, and sends them in batches. */
+import {
+  type DiskContents,
+  type DiskSurvey,
+  dropPages,
+  indexDisk,
+  type NativeDiskReader,
+  type NativePageSet,
+  openDiskReader,
+} from '../../../../native.ts';
+import type { PageSendCounters } from '../../../../ports/transport.ts';
+import type { DiskReader, Lane, WantedBlocks } from '../../../../ports/vmm/disk-host.ts';
+import type { OutgoingDisk } from '../../../../ports/vmm/disk-terms.ts';
+import { pagesOf } from '../../../../protocols/vmm/disks/terms.ts';
+import { type Completion, DwcpError } from '../../../../util/errors.ts';
+import { complete } from '../../../../util/promised.ts';
+import { PageBatches } from './page-batches.ts';
+import { SurveyReceiver } from './survey.ts';
+
+/**
+ * The bytes read per batch. Each batch needs a bitmap with one bit per page of the whole disk, so a
+ * larger disk gets larger batches to offset that cost.
+ */
+const BATCH_BYTES = { min: 8 * 2 ** 20, max: 64 * 2 ** 20, perDiskByte: 1 / 4096 };
+
+export class NbdReader implements DiskReader {
+  sentPages = 0;
+  seenBytes = 0;
+  readonly #outgoing: OutgoingDisk;
+  readonly #lane: Lane;
+  readonly #socketPath: string;
+  readonly #secret: Uint8Array;
+  readonly #batches: PageBatches;
+  readonly #surveyReceiver: SurveyReceiver | null;
+  readonly #contents: DiskContents;
+  #survey: DiskSurvey | null = null;
+  #reader: NativeDiskReader | null = null;
+
+  constructor(outgoing: OutgoingDisk, lane: Lane, socketPath: string) {
+    const { disk, offer } = outgoing;
+    this.#outgoing = outgoing;
+    this.#lane = lane;
+    this.#socketPath = socketPath;
+    this.#secret = Buffer.from(offer.secret, 'hex');
+    this.#contents = indexDisk(this.#secret, pagesOf(disk));
+    this.#batches = new PageBatches(lane, pagesOf(disk));
+    try {
+      this.#surveyReceiver = offer.isSurveyed ? new SurveyReceiver(lane, pagesOf(disk)) : null;
+    } catch (error) {
+      this.#batches.close();
+      throw error;
+    }
+  }
+
+  awaitSurvey(done: Completion<void>): void {
+    complete(async () => {
+      const hashes = await this.#surveyReceiver?.whole();
+      if (hashes !== undefined) this.#survey = { secret: this.#secret, hashes };
+    }, done);
+  }
+
+  read(exportName: string, wanted: WantedBlocks, done: Completion<void>): void {
+    complete(() => this.#read(exportName, wanted), done);
+  }
+
+  awaitLanded(done: Completion<void>): void {
+    complete(() => this.#batches.landed(), done);
+  }
+
+  counters(): PageSendCounters {
+    const counters = this.#batches.counters();
+    const surveyBytes = this.#surveyReceiver?.receivedBytes ?? 0;
+    return { ...counters, wireBytes: counters.wireBytes + surveyBytes };
+  }
+
+  startNaming(): void {
+    this.#lane.link.shareDisk?.(this.#contents);
+  }
+
+  stopNaming(): void {
+    this.#contents.close();
+  }
+
+  close(): void {
+    this.#reader?.close();
+    this.#surveyReceiver?.close();
+    this.#contents.close();
+    this.#batches.close();
+  }
+
+  async #read(exportName: string, wanted: WantedBlocks): Promise<void> {
+    this.#batches.check();
+    const { region } = this.#batches;
+    const { min, max, perDiskByte } = BATCH_BYTES;
+    const { sizeBytes } = this.#outgoing.disk;
+    const batchBytes = Math.min(max, Math.max(min, Math.floor(sizeBytes * perDiskByte)));
+    const survey = wanted.kind === 'different' && this.#survey ? { survey: this.#survey } : {};
+    const pages =
+      wanted.kind === 'dirty' ? { bitmap: wanted.bitmap } : { contents: this.#contents, ...survey };
+    const reader = openDiskReader({ region, socketPath: this.#socketPath, exportName, ...pages });
+    this.#reader = reader;
+    try {
+      for (let seenBytes = batchBytes; seenBytes >= batchBytes; ) {
+        const batch = await this.#batches.begin();
+        seenBytes = await reader.next(batch, batchBytes);
+        this.seenBytes += seenBytes;
+        if (wanted.kind === 'index') dropPages(region, batch);
+        else this.#send(batch);
+      }
+    } finally {
+      this.seenBytes = 0;
+      reader.close();
+    }
+    if (wanted.kind === 'different') this.#surveyReceiver?.drop();
+  }
+
+  #send(batch: NativePageSet): void {
+    const { disk, offer } = this.#outgoing;
+    if (offer.holds === 'medium' && batch.size() > 0) {
+      throw new DwcpError(
+        'ERR_DWCP_LOCAL_DISK',
+        `the read-only image ${disk.file} differs between the two hosts, so the VM cannot use the destination's file`,
+        {
+          hint: `Replace the file on the destination, or copy the source's image to another path: --disk ${disk.name}=PATH.`,
+        },
+      );
+    }
+    this.sentPages += batch.size();
+    this.#batches.send(batch);
+  }
+}

@@ -1,0 +1,129 @@
+/**
+ * A survey sends the source a keyed hash of each page in an existing target image, so that equal
+ * pages are not copied. It reads the image itself, so it is correct even after a failed migration,
+ * an agent crash or a power loss.
+ *
+ * 1. The source opens its receivers and sends the cue, a start signal. The cue is needed because a
+ * transfer fails if its receiver is not open yet.
+ * 2. The destination reads the target, sends the hashes, and then an end mark.
+ * 3. The source sees the end mark and reads its own disk.
+ */
+import { setTimeout as delay } from 'node:timers/promises';
+import {
+  createPageSet,
+  createSparseRegion,
+  type DiskImage,
+  type DiskSurvey,
+  dropPages,
+  type NativePageSet,
+  type NativeRegion,
+} from '../../../../native.ts';
+import { PAGE_HASH_BYTES } from '../../../../ports/memory.ts';
+import type { PageReceiver } from '../../../../ports/transport.ts';
+import type { Lane } from '../../../../ports/vmm/disk-host.ts';
+import { DwcpError } from '../../../../util/errors.ts';
+import { PAGE_BYTES } from '../../memory.ts';
+import { PageBatches } from './page-batches.ts';
+
+const HASHES_PER_PAGE = PAGE_BYTES / PAGE_HASH_BYTES;
+/**
+ * How many disk pages are hashed per step. Their hashes fill whole pages, so that no page of hashes
+ * has to be sent twice.
+ */
+const SCAN_PAGES = 64 * HASHES_PER_PAGE;
+const POLL_MS = 5;
+
+/**
+ * The number of pages needed to send a disk's page hashes: the pages that hold the hashes, plus one
+ * as an end mark. The source's start signal uses the same format, for a disk of zero pages.
+ */
+function surveyPagesOf(diskPages: number): number {
+  return Math.ceil(diskPages / HASHES_PER_PAGE) + 1;
+}
+
+export class SurveySender {
+  readonly #batches: PageBatches;
+  readonly #diskPages: number;
+
+  constructor(lane: Lane, diskPages: number) {
+    this.#batches = new PageBatches(lane, surveyPagesOf(diskPages));
+    this.#diskPages = diskPages;
+  }
+
+  /**
+   * Reads the destination's existing image and sends the source a hash of each page, keyed with
+   * `secret`. If `secret` is null, it only computes the digests with which the copy is later
+   * verified.
+   */
+  async scan(image: DiskImage, secret: Uint8Array | null): Promise<void> {
+    const hashes = this.#batches.region;
+    for (let first = 0; first < this.#diskPages; first += SCAN_PAGES) {
+      const count = Math.min(SCAN_PAGES, this.#diskPages - first);
+      const filled = await this.#batches.begin();
+      await image.scan(first, count, secret === null ? null : { secret, hashes, filled });
+      this.#batches.send(filled);
+    }
+  }
+
+  async end(): Promise<void> {
+    await this.#batches.landed();
+    const mark = await this.#batches.begin();
+    mark.add(mark.pageCount - 1);
+    this.#batches.send(mark);
+    await this.#batches.landed();
+  }
+
+  close(): void {
+    this.#batches.close();
+  }
+}
+
+export class SurveyReceiver {
+  readonly #hashes: NativeRegion;
+  readonly #landed: NativePageSet;
+  readonly #receiver: PageReceiver;
+  #error: DwcpError | null = null;
+
+  constructor({ link, transferId, epoch, digestKey }: Lane, diskPages: number) {
+    this.#hashes = createSparseRegion(surveyPagesOf(diskPages));
+    this.#landed = createPageSet(surveyPagesOf(diskPages));
+    this.#receiver = link.receivePages(
+      { transferId, epoch, digestKey, region: this.#hashes },
+      ({ error }) => {
+        this.#error ??= error;
+      },
+    );
+  }
+
+  /** The bytes of hashes received, excluding framing. */
+  get receivedBytes(): number {
+    return this.#receiver.counters().landedBytes;
+  }
+
+  async whole(): Promise<DiskSurvey['hashes']> {
+    while (this.#error === null) {
+      this.#receiver.takeLanded(this.#landed);
+      if (this.#landed.has(this.#landed.pageCount - 1)) return this.#hashes;
+      await delay(POLL_MS);
+    }
+    throw this.#error;
+  }
+
+  /**
+   * Frees the memory of the hashes. The transfer stays open, because its last acknowledgement may
+   * have to be repeated.
+   */
+  drop(): void {
+    if (this.#error === null) dropPages(this.#hashes, this.#landed);
+  }
+
+  close(): void {
+    this.#error ??= new DwcpError(
+      'ERR_DWCP_CANCELLED',
+      'the disk copy was cancelled because its migration has ended',
+      { hint: 'See why the migration ended with: dwcp migrations' },
+    );
+    this.#hashes.close();
+    this.#receiver.close();
+  }
+}

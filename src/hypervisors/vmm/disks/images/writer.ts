@@ -1,0 +1,79 @@
+/** Writes the incoming blocks of one disk to its image, on native threads. */
+import { randomBytes } from 'node:crypto';
+import { DISK_SECRET_BYTES, type DiskContents } from '../../../../native.ts';
+import type { PageReceiver } from '../../../../ports/transport.ts';
+import type { DiskWriter, Lane } from '../../../../ports/vmm/disk-host.ts';
+import type { CopiedDisk } from '../../../../ports/vmm/disk-terms.ts';
+import { pagesOf } from '../../../../protocols/vmm/disks/terms.ts';
+import type { Completion, DwcpError } from '../../../../util/errors.ts';
+import { complete } from '../../../../util/promised.ts';
+import type { OpenImage } from './open-image.ts';
+import { SurveySender } from './survey.ts';
+
+export class ImageWriter implements DiskWriter {
+  readonly backingFiles: readonly string[];
+  readonly secret: string;
+  readonly #secret = randomBytes(DISK_SECRET_BYTES);
+  readonly #opened: OpenImage;
+  readonly #pageCount: number;
+  #lane: Lane | null = null;
+  #receiver: PageReceiver | null = null;
+  #contents: DiskContents | null = null;
+  #survey: SurveySender | null = null;
+  #flushedPages = 0;
+  #closing: Promise<void> | null = null;
+
+  constructor(opened: OpenImage, disk: CopiedDisk) {
+    this.backingFiles = opened.backingFiles;
+    this.secret = this.#secret.toString('hex');
+    this.#opened = opened;
+    this.#pageCount = pagesOf(disk);
+  }
+
+  receive(lane: Lane, onFailure: (error: DwcpError) => void): void {
+    const { link, transferId, epoch, digestKey } = lane;
+    const { image } = this.#opened;
+    const transfer = { transferId, epoch, digestKey, region: image.landing() };
+    this.#lane = lane;
+    this.#receiver = link.receivePages(transfer, ({ error }) => onFailure(error));
+    this.#contents = image.contents(this.#secret);
+    link.shareDisk?.(this.#contents);
+  }
+
+  survey(hasHashes: boolean, done: Completion<void>): void {
+    complete(async () => {
+      this.#survey = new SurveySender(this.#lane as Lane, this.#pageCount);
+      await this.#survey.scan(this.#opened.image, hasHashes ? this.#secret : null);
+      await this.#survey.end();
+    }, done);
+  }
+
+  flush(done: Completion<void>): void {
+    complete(async () => {
+      const landedPages = this.#receiver?.counters().landedPages ?? 0;
+      if (landedPages === this.#flushedPages) return;
+      this.#flushedPages = landedPages;
+      await this.#opened.image.flush();
+    }, done);
+  }
+
+  close(done: Completion<void>): void {
+    complete(() => (this.#closing ??= this.#close()), done);
+  }
+
+  digests(firstPage: number, pageCount: number, done: Completion<Uint8Array>): void {
+    complete(async () => {
+      const { image } = this.#opened;
+      const digests = image.digests(firstPage, pageCount);
+      if (firstPage + pageCount === this.#pageCount) image.forgetDigests();
+      return digests;
+    }, done);
+  }
+
+  async #close(): Promise<void> {
+    this.#survey?.close();
+    this.#contents?.close();
+    this.#receiver?.close();
+    await this.#opened.close();
+  }
+}

@@ -1,0 +1,233 @@
+/**
+ * The source side of a migration with disks. It wraps the object that sends the VM's RAM, and adds
+ * the disks by running the `OutgoingDisks` state machine.
+ */
+import type { Clock } from '../../../ports/clock.ts';
+import type {
+  GuestDescription,
+  MemoryPath,
+  OutgoingMigration,
+  OutgoingOptions,
+  RoundReport,
+  TransferProgress,
+} from '../../../ports/hypervisor.ts';
+import type { Closable, DiskHost, SourceImage } from '../../../ports/vmm/disk-host.ts';
+import type { QemuProcess } from '../../../ports/vmm/process.ts';
+import { type Stretch, stretchAt, stretchesOf } from '../../../protocols/migration/page-space.ts';
+import {
+  OutgoingDisks,
+  type OutgoingEffect,
+  type OutgoingInput,
+  type OutgoingTag,
+} from '../../../protocols/vmm/disks/outgoing.ts';
+import { depart, settle } from '../../../protocols/vmm/disks/records.ts';
+import { laneOf } from '../../../protocols/vmm/disks/terms.ts';
+import { type Completion, type Outcome, succeeded } from '../../../util/errors.ts';
+import { attempt } from '../../steps.ts';
+import { MachineRunner } from '../machine-runner.ts';
+import type { DiskSender } from './disk-sender.ts';
+import { forAll } from './fan-out.ts';
+import { applyChanges } from './image-changes.ts';
+
+export interface OutgoingWithDisksParts {
+  readonly memory: OutgoingMigration;
+  readonly senders: readonly DiskSender[];
+  readonly description: GuestDescription;
+  readonly options: OutgoingOptions;
+  /** Null if libvirt controls QEMU's switchover. */
+  readonly process: QemuProcess | null;
+  readonly clock: Clock;
+  readonly host: DiskHost;
+  readonly stopServer: (done: Completion<void>) => void;
+}
+
+export class OutgoingWithDisks implements OutgoingMigration {
+  readonly memory: MemoryPath;
+  readonly comparesBefore: boolean;
+  readonly uncompared: string | null;
+  readonly holdKey?: Uint8Array;
+  readonly compareReceived?: NonNullable<OutgoingMigration['compareReceived']>;
+  readonly #parts: OutgoingWithDisksParts;
+  /** On the direct path this includes memory modules, which the description leaves out. */
+  readonly #memoryBytes: number;
+  readonly #stretches: readonly Stretch[];
+  readonly #machine: OutgoingDisks;
+  readonly #runner: MachineRunner<OutgoingTag, OutgoingInput, OutgoingEffect>;
+  readonly #images = new Map<DiskSender, SourceImage>();
+  readonly #aborts: Completion<void>[] = [];
+  #reported: Completion<RoundReport> = () => {};
+  #fenced: Completion<void> = () => {};
+  #cue: Closable | null = null;
+
+  constructor(parts: OutgoingWithDisksParts) {
+    const { memory, senders, description, options, process, clock } = parts;
+    this.#parts = parts;
+    this.memory = memory.memory ?? { dataPath: 'direct', reason: null };
+    this.comparesBefore = memory.comparesBefore ?? false;
+    this.uncompared = memory.uncompared ?? null;
+    if (memory.holdKey) this.holdKey = memory.holdKey;
+    if (memory.compareReceived) this.compareReceived = memory.compareReceived.bind(memory);
+    this.#memoryBytes = options.memoryBytes ?? description.memoryBytes;
+    const disks = senders.map(({ disk }) => disk);
+    this.#stretches = stretchesOf({ ...description, memoryBytes: this.#memoryBytes, disks });
+    const isSurveyed = senders.some(({ offer }) => offer.isSurveyed);
+    this.#machine = new OutgoingDisks(isSurveyed, process !== null);
+    const perform = (effect: OutgoingEffect): void => this.#perform(effect);
+    this.#runner = new MachineRunner({ machine: this.#machine, process, clock, perform });
+    if (process !== null) this.#runner.listen();
+  }
+
+  round(done: Completion<RoundReport>): void {
+    this.#reported = this.#withDisks(done);
+    this.#runner.send({ type: 'round' });
+  }
+
+  throttle(percent: number, done: Completion<void>): void {
+    this.#parts.memory.throttle(percent, done);
+  }
+
+  progress(): TransferProgress {
+    const { senders, memory } = this.#parts;
+    const disks = senders.map(({ offer, reader }) => {
+      return { file: offer.file, wireBytes: reader.counters().wireBytes };
+    });
+    // Memory is sent only after the first pass over the disks, so until then all of it remains.
+    const waiting = this.#machine.areDisksWhole ? {} : { remainingBytes: this.#memoryBytes };
+    return senders.reduce(withDisk, { ...memory.progress(), ...waiting, disks });
+  }
+
+  stopAndCopy(done: Completion<RoundReport>): void {
+    this.#reported = this.#withDisks(done);
+    this.#runner.send({ type: 'stopAndCopy' });
+  }
+
+  fence(done: Completion<void>): void {
+    this.#fenced = done;
+    this.#runner.send({ type: 'fence' });
+  }
+
+  digests(firstPage: number, pageCount: number, done: Completion<Uint8Array>): void {
+    const { senders, memory, host, options } = this.#parts;
+    const index = stretchAt(this.#stretches, firstPage);
+    const sender = senders[index - 1];
+    if (sender === undefined) return memory.digests(firstPage, pageCount, done);
+    const image = this.#images.get(sender) ?? host.openSourceImage(sender.disk, options.digestKey);
+    this.#images.set(sender, image);
+    image.digests(firstPage - (this.#stretches[index]?.firstPage ?? 0), pageCount, done);
+  }
+
+  abort(done: Completion<void>): void {
+    this.#aborts.push(done);
+    this.#runner.send({ type: 'abort' });
+  }
+
+  destroySource(done: Completion<void>): void {
+    this.#runner.send({ type: 'close' });
+    this.#closeImages(() => this.#parts.memory.destroySource(done));
+  }
+
+  detach(): void {
+    this.#runner.send({ type: 'close' });
+    this.#closeImages(() => {});
+    this.#parts.memory.detach?.();
+  }
+
+  writeReturn(bytes: Uint8Array): void {
+    this.#parts.memory.writeReturn?.(bytes);
+  }
+
+  #perform(effect: OutgoingEffect): void {
+    const { memory, senders, host, options, description, stopServer } = this.#parts;
+    const answer = (outcome: Outcome<unknown>): void => {
+      if ('tag' in effect) this.#runner.send({ type: 'answer', tag: effect.tag, outcome });
+    };
+    const disks = senders.map(({ disk }) => disk);
+    const migration = {
+      vm: description.name,
+      migrationId: options.migrationId,
+      epoch: options.epoch,
+    };
+    switch (effect.type) {
+      case 'memory':
+        return memory[effect.request](answer);
+      case 'disks':
+        return forAll(senders, (sender, done) => sender.run(effect.task, done), answer);
+      case 'sendCue':
+        return this.#sendCue(answer);
+      case 'noteDeparture':
+        return answer(attempt(() => applyChanges(host, depart(disks, migration, host.files))));
+      case 'revokeDeparture': {
+        const files = disks.map(({ file }) => file);
+        return answer(attempt(() => applyChanges(host, settle(migration.vm, files, host))));
+      }
+      case 'cleanUp':
+        return this.#closeImages(() => stopServer(answer));
+      case 'startNaming':
+      case 'stopNaming':
+        for (const { reader } of senders) reader[effect.type]();
+        return;
+      case 'closeTransfers':
+        this.#runner.stopListening();
+        this.#cue?.close();
+        for (const sender of senders) sender.close();
+        return;
+      case 'report':
+        return this.#reported(effect.outcome);
+      case 'fenced':
+        return this.#fenced(effect.outcome);
+      case 'aborted':
+        for (const done of this.#aborts.splice(0)) done(effect.outcome);
+    }
+  }
+
+  #sendCue(done: Completion<void>): void {
+    const { host, options, senders } = this.#parts;
+    const cue = attempt(() => host.sendCue(laneOf(options, senders.length), done));
+    if (cue.ok) this.#cue = cue.value;
+    else done(cue);
+  }
+
+  /** Wraps `done` to add the disk pages sent from now on to the memory round's report. */
+  #withDisks(done: Completion<RoundReport>): Completion<RoundReport> {
+    const { senders, clock } = this.#parts;
+    const sentPages = (): number => senders.reduce((sum, { reader }) => sum + reader.sentPages, 0);
+    const startedUs = clock.nowUs();
+    const pagesBefore = sentPages();
+    return (outcome) => {
+      if (!outcome.ok) return done(outcome);
+      const memory = outcome.value;
+      const report = {
+        ...memory,
+        sentPages: memory.sentPages + sentPages() - pagesBefore,
+        remainingBytes: senders.reduce(
+          (sum, disk) => sum + disk.remainingBytes,
+          memory.remainingBytes,
+        ),
+        elapsedUs: Math.max(1, clock.nowUs() - startedUs),
+      };
+      done(succeeded(report));
+    };
+  }
+
+  #closeImages(done: Completion<void>): void {
+    const images = [...this.#images.values()];
+    this.#images.clear();
+    forAll(images, (image, closed) => image.close(closed), done);
+  }
+}
+
+function withDisk(sum: TransferProgress, sender: DiskSender): TransferProgress {
+  const disk = sender.reader.counters();
+  return {
+    ...sum,
+    zeroPages: sum.zeroPages + disk.zeroPages,
+    duplicatePages: sum.duplicatePages + disk.duplicatePages,
+    deltaPages: sum.deltaPages + disk.deltaPages,
+    compressedPages: sum.compressedPages + disk.compressedPages,
+    rawPages: sum.rawPages + disk.rawPages,
+    rawBytes: sum.rawBytes + disk.rawBytes,
+    wireBytes: sum.wireBytes + disk.wireBytes,
+    ackedBytes: sum.ackedBytes + disk.ackedBytes,
+    remainingBytes: sum.remainingBytes + sender.remainingBytes,
+  };
+}

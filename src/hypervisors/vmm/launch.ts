@@ -1,0 +1,176 @@
+/** Starts QEMU in its own session, so that the agent's exit sends it neither SIGHUP nor SIGCONT. */
+import { spawn } from 'node:child_process';
+import { closeSync, existsSync, mkdirSync, openSync, readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import type { QemuBinary } from '../../ports/vmm/host.ts';
+import { DwcpError } from '../../util/errors.ts';
+import { promised } from '../../util/promised.ts';
+import { leaveOurGroup } from '../control-group.ts';
+import { isAlive, type ProcessIdentity, pollUntil, readStartTicks } from '../process-fence.ts';
+import { Qmp, type QmpOptions } from './qmp.ts';
+import { listenForReady } from './ready.ts';
+import { RUN_DIRECTORY } from './run-directory.ts';
+
+export interface RunningQemu {
+  readonly process: ProcessIdentity;
+  readonly qmpPath: string;
+}
+
+/** The QEMU on the PATH. */
+export const DEFAULT_QEMU: QemuBinary = { binary: 'qemu-system-x86_64', args: [], env: {} };
+
+const START_WITHIN_MS = 20_000;
+/** The time that QEMU gets to exit after closing its socket. */
+const END_WITHIN_MS = 2_000;
+const LOG_BYTES_SHOWN = 800;
+/**
+ * A shell that waits for a line on stdin and then execs QEMU. A page is charged to the cgroup that
+ * allocates it, so a QEMU that preallocates must wait until it is in its own cgroup.
+ */
+const GATE = ['/bin/sh', '-c', 'read -r _ && exec "$@" </dev/null', 'sh'];
+/** The exit statuses of a shell whose program is not executable, or missing. */
+const CANNOT_RUN = [126, 127];
+
+/**
+ * Resolves once it is safe to connect to QEMU. `@RUN@` in `args` stands for `runDirectory`.
+ * `folder` becomes the working directory if it exists on this host. The `inherited` descriptors are
+ * numbered from 3. Rejects with `ERR_DWCP_QEMU_MISSING`, or with `ERR_DWCP_GUEST_FAILED` and the
+ * tail of QEMU's log.
+ */
+export async function launchQemu(
+  qemu: QemuBinary,
+  args: readonly string[],
+  runDirectory: string,
+  folder: string = '',
+  inherited: readonly number[] = [],
+): Promise<RunningQemu> {
+  mkdirSync(runDirectory, { recursive: true, mode: 0o700 });
+  const qmpPath = join(runDirectory, 'qmp');
+  const placed = args.map((arg) => arg.replaceAll(RUN_DIRECTORY, runDirectory));
+  const ready = await listenForReady(qmpPath).catch((cause: unknown) => {
+    const what = `QEMU did not start: cannot create a socket in ${runDirectory}: ${cause}`;
+    throw new DwcpError('ERR_DWCP_GUEST_FAILED', what, {
+      hint: 'Check the free space and permissions of the data directory.',
+      cause,
+    });
+  });
+  const qmp = ['-qmp', qmpArgument(runDirectory), ...ready.args];
+  const command = [qemu.binary, ...qemu.args, ...placed, ...qmp];
+  const start = { command, env: qemu.env, runDirectory, folder, inherited };
+  const pid = await spawnUntil(ready.answered, start).finally(ready.close);
+  const startTicks = readStartTicks(pid);
+  if (startTicks === null) {
+    throw new DwcpError(
+      'ERR_DWCP_GUEST_FAILED',
+      `QEMU did not start: ${stderrTail(runDirectory)}`,
+      {
+        hint: 'This host may lack a device, a file or a permission that the VM needs.',
+      },
+    );
+  }
+  return { process: { pid, startTicks }, qmpPath };
+}
+
+interface Start {
+  readonly command: readonly string[];
+  readonly env: QemuBinary['env'];
+  readonly runDirectory: string;
+  readonly folder: string;
+  readonly inherited: readonly number[];
+}
+
+/**
+ * Starts QEMU and resolves with its pid once `isReady` has resolved. If the start fails, the
+ * process is killed.
+ */
+async function spawnUntil(isReady: Promise<void>, start: Start): Promise<number> {
+  const { command, env, runDirectory, folder, inherited } = start;
+  const log = openSync(join(runDirectory, 'log'), 'w', 0o600);
+  const isGated = command.some((arg) => arg.includes('prealloc'));
+  const [program = '', ...args] = isGated ? [...GATE, ...command] : command;
+  const child = spawn(program, args, {
+    detached: true,
+    ...(existsSync(folder) ? { cwd: folder } : {}),
+    stdio: [isGated ? 'pipe' : 'ignore', log, log, ...inherited],
+    env: { ...process.env, ...env },
+  });
+  closeSync(log);
+  child.unref();
+  let timer: NodeJS.Timeout | undefined;
+  const failure = new Promise<DwcpError>((resolve) => {
+    const missing = (cause: Error): void => resolve(notFound(command[0] ?? '', cause));
+    timer = setTimeout(() => resolve(notStarted(runDirectory)), START_WITHIN_MS);
+    child.on('error', missing);
+    child.on('exit', (status) => {
+      if (isGated && CANNOT_RUN.includes(status ?? 0)) missing(new Error(stderrTail(runDirectory)));
+      else resolve(notStarted(runDirectory));
+    });
+  });
+  const { pid } = child;
+  if (pid !== undefined) await new Promise<void>((resolve) => leaveOurGroup(pid, resolve));
+  // Ignore write errors: if the waiting shell died, its exit reports that.
+  child.stdin?.on('error', () => {}).end('\n');
+  const error = await Promise.race([isReady, failure]);
+  clearTimeout(timer);
+  if (error === undefined) return pid ?? 0;
+  child.kill('SIGKILL');
+  throw error;
+}
+
+function notStarted(runDirectory: string): DwcpError {
+  const why = stderrTail(runDirectory) || 'it never answered, and its log is empty';
+  return new DwcpError('ERR_DWCP_GUEST_FAILED', `QEMU did not start: ${why}`, {
+    hint: 'This host may lack a device, a file or a permission that the VM needs.',
+  });
+}
+
+/** The error for a QEMU that exited before we could connect. Null if it is still alive. */
+export async function endedBy(
+  process: ProcessIdentity,
+  runDirectory: string,
+): Promise<DwcpError | null> {
+  const condition = { holds: () => !isAlive(process), isPossible: () => true };
+  const limits = { timeoutMs: END_WITHIN_MS, complaint: 'it lives' };
+  const hasEnded = await promised<void>((done) => pollUntil(condition, limits, done)).then(
+    () => true,
+    () => false,
+  );
+  if (!hasEnded) return null;
+  return new DwcpError('ERR_DWCP_GUEST_FAILED', `QEMU did not start${asSaid(runDirectory)}`, {
+    hint: 'This host may lack a device, a file or a permission that the VM needs.',
+  });
+}
+
+/** The tail of QEMU's log as a suffix for an error message. Empty when the log is empty. */
+export function asSaid(runDirectory: string): string {
+  const said = stderrTail(runDirectory);
+  return said === '' ? '' : `: ${said}`;
+}
+
+/**
+ * The `-qmp` value. It is unique per run directory, so it identifies the process before the socket
+ * exists.
+ */
+export function qmpArgument(runDirectory: string): string {
+  return `unix:${join(runDirectory, 'qmp')},server=on,wait=off`;
+}
+
+/** The tail of QEMU's log. Empty when the log is empty or missing. */
+export function stderrTail(runDirectory: string): string {
+  try {
+    return readFileSync(join(runDirectory, 'log'), 'utf8').trim().slice(-LOG_BYTES_SHOWN);
+  } catch {
+    return '';
+  }
+}
+
+export function openQmp(options: QmpOptions): Promise<Qmp> {
+  return promised((done) => Qmp.open(options, done));
+}
+
+function notFound(binary: string, cause: NodeJS.ErrnoException): DwcpError {
+  return new DwcpError('ERR_DWCP_QEMU_MISSING', `cannot run ${binary}: ${cause.message}`, {
+    hint: 'Install qemu-system-x86 (on Debian 12 from bookworm-backports), or name it as qemu.binary in the configuration; "dwcp doctor" shows how to fetch one.',
+    cause,
+  });
+}

@@ -1,0 +1,249 @@
+/**
+ * A client for the QEMU Machine Protocol (QMP): JSON lines over a Unix socket. Each reply carries
+ * its command's id, and events arrive in between. All buffers are bounded, in case QEMU is broken
+ * or hostile.
+ */
+import { connect, type Socket } from 'node:net';
+import { sockets } from '../../native.ts';
+import type { DedicatedConnection } from '../../ports/transport.ts';
+import type { QmpEvent } from '../../ports/vmm/process.ts';
+import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
+import { promised } from '../../util/promised.ts';
+import { descriptorOf } from '../../util/socket-descriptor.ts';
+
+export interface QmpListener {
+  readonly onEvent: (event: QmpEvent) => void;
+  /** Called once, when an established connection is lost. */
+  readonly onClose: (error: DwcpError) => void;
+}
+
+export interface QmpOptions extends QmpListener {
+  readonly path: string;
+}
+
+/** Far above the largest reply: even `query-qmp-schema` is only about 250 KiB. */
+const MAX_LINE_BYTES = 4 * 1024 * 1024;
+const MAX_PENDING = 64;
+const TIMEOUT_MS = 10_000;
+const SPACE = 0x20;
+
+interface Pending {
+  readonly command: string;
+  readonly done: Completion<unknown>;
+  readonly timer: NodeJS.Timeout;
+}
+
+export class Qmp {
+  private readonly socket: Socket;
+  private readonly path: string;
+  private listener: QmpListener;
+  private readonly pending = new Map<number, Pending>();
+  private nextId = 1;
+  private text = '';
+  private closedBy: DwcpError | null = null;
+  private opening: Completion<Qmp> | null;
+  private readonly openTimer: NodeJS.Timeout;
+
+  /** Connects, reads the greeting and leaves negotiation mode. */
+  static open(options: QmpOptions, done: Completion<Qmp>): void {
+    new Qmp(options, done);
+  }
+
+  private constructor(options: QmpOptions, done: Completion<Qmp>) {
+    this.path = options.path;
+    this.listener = options;
+    this.opening = done;
+    this.openTimer = setTimeout(
+      () => this.fail(timedOut('the greeting', options.path)),
+      TIMEOUT_MS,
+    );
+    this.socket = connect(options.path);
+    this.socket.setEncoding('utf8');
+    this.socket.on('data', (text: string) => this.receive(text));
+    this.socket.on('error', (cause) => this.fail(lost(options.path, cause)));
+    this.socket.on('close', () => this.fail(lost(options.path, undefined)));
+  }
+
+  /**
+   * Hands the open connection to a new listener. Closing and reconnecting instead could fail,
+   * because QEMU accepts only one client and may not have noticed the close yet.
+   */
+  subscribe(listener: QmpListener): void {
+    this.listener = listener;
+  }
+
+  execute(
+    command: string,
+    options: Readonly<Record<string, unknown>>,
+    done: Completion<unknown>,
+  ): void {
+    const refused = this.closedBy ?? (this.pending.size >= MAX_PENDING ? tooMany() : null);
+    if (refused !== null) {
+      setImmediate(done, failed(refused));
+      return;
+    }
+    const id = this.nextId;
+    this.nextId += 1;
+    const timer = setTimeout(() => {
+      this.pending.delete(id);
+      done(failed(timedOut(command, this.path)));
+    }, TIMEOUT_MS);
+    this.pending.set(id, { command, done, timer });
+    this.socket.write(`${JSON.stringify({ execute: command, arguments: options, id })}\r\n`);
+  }
+
+  /** The promise form of `execute`. Rejects with a `DwcpError`. */
+  ask<T>(command: string, options: Readonly<Record<string, unknown>> = {}): Promise<T> {
+    return promised<unknown>((done) => this.execute(command, options, done)) as Promise<T>;
+  }
+
+  /**
+   * Gives QEMU a copy of the connection's socket. The descriptor travels with a space between two
+   * commands, and QEMU keeps it for the `getfd` that follows.
+   */
+  giveConnection(fdname: string, connection: Pick<DedicatedConnection, 'fd'>): Promise<unknown> {
+    const { socket } = this;
+    const isSent =
+      socket.writableLength === 0 &&
+      sockets.sendDescriptor(descriptorOf(socket), SPACE, connection.fd());
+    return isSent ? this.ask('getfd', { fdname }) : Promise.reject(notGiven(this.path));
+  }
+
+  /** Closes the connection without calling `onClose`. QEMU keeps running. Idempotent. */
+  close(): void {
+    this.end(
+      new DwcpError(
+        'ERR_DWCP_CLOSED',
+        `a command to QEMU got no answer because the agent closed the QMP connection ${this.path}`,
+        {
+          hint: 'The agent is shutting down, or this VM was removed from its list of VMs. See: dwcp vm list',
+        },
+      ),
+    );
+  }
+
+  private receive(text: string): void {
+    this.text += text;
+    for (let end = this.text.indexOf('\n'); end >= 0; end = this.text.indexOf('\n')) {
+      const line = this.text.slice(0, end).trim();
+      this.text = this.text.slice(end + 1);
+      if (line !== '' && this.closedBy === null) this.readLine(line);
+    }
+    if (this.text.length > MAX_LINE_BYTES) this.fail(malformed('a line is too long'));
+  }
+
+  private readLine(line: string): void {
+    const message = parseObject(line);
+    if (message === null) this.fail(malformed(`not a JSON object: ${line.slice(0, 80)}`));
+    else if ('QMP' in message) this.greet();
+    else if (typeof message['event'] === 'string') {
+      const data = message['data'];
+      this.listener.onEvent({ name: message['event'], data: isObject(data) ? data : {} });
+    } else this.answer(message);
+  }
+
+  private answer(message: Readonly<Record<string, unknown>>): void {
+    const id = message['id'];
+    const pending = typeof id === 'number' ? this.pending.get(id) : undefined;
+    // Ignore a late reply to a command that has already timed out.
+    if (pending === undefined || typeof id !== 'number') return;
+    this.pending.delete(id);
+    clearTimeout(pending.timer);
+    if ('return' in message) pending.done(succeeded(message['return']));
+    else pending.done(failed(refusal(pending.command, message['error'])));
+  }
+
+  private greet(): void {
+    this.execute('qmp_capabilities', {}, (outcome) => {
+      if (!outcome.ok) return this.fail(outcome.error);
+      clearTimeout(this.openTimer);
+      const opening = this.opening;
+      this.opening = null;
+      opening?.(succeeded(this));
+    });
+  }
+
+  private fail(error: DwcpError): void {
+    if (this.closedBy !== null) return;
+    const opening = this.opening;
+    this.opening = null;
+    this.end(error);
+    if (opening === null) this.listener.onClose(error);
+    else opening(failed(error));
+  }
+
+  private end(error: DwcpError): void {
+    if (this.closedBy !== null) return;
+    this.closedBy = error;
+    clearTimeout(this.openTimer);
+    this.socket.destroy();
+    for (const { done, timer } of this.pending.values()) {
+      clearTimeout(timer);
+      setImmediate(done, failed(error));
+    }
+    this.pending.clear();
+  }
+}
+
+function isObject(value: unknown): value is Readonly<Record<string, unknown>> {
+  return typeof value === 'object' && value !== null && !Array.isArray(value);
+}
+
+function parseObject(line: string): Readonly<Record<string, unknown>> | null {
+  try {
+    const value: unknown = JSON.parse(line);
+    return isObject(value) ? value : null;
+  } catch {
+    return null;
+  }
+}
+
+function refusal(command: string, error: unknown): DwcpError {
+  const why = isObject(error) ? `${error['class']}: ${error['desc']}` : 'no reason given';
+  return new DwcpError('ERR_DWCP_QMP', `QEMU refused ${command}: ${why}`, {
+    hint: 'Fix the cause that QEMU names, then try again.',
+  });
+}
+
+function timedOut(what: string, path: string): DwcpError {
+  return new DwcpError(
+    'ERR_DWCP_TIMEOUT',
+    `QEMU gave no answer to ${what} on its QMP socket ${path} in ${TIMEOUT_MS} ms`,
+    {
+      hint: 'QEMU allows one QMP client at a time, and a stopped process does not answer. Disconnect other clients, and check the process with ps.',
+    },
+  );
+}
+
+function lost(path: string, cause: unknown): DwcpError {
+  return new DwcpError('ERR_DWCP_GUEST_FAILED', `the QMP connection ${path} was lost`, {
+    ...(cause === undefined ? {} : { cause }),
+    hint: 'Check that the QEMU process is still running and that this is its -qmp socket.',
+  });
+}
+
+function malformed(what: string): DwcpError {
+  return new DwcpError(
+    'ERR_DWCP_PROTOCOL',
+    `unexpected data on QEMU's monitor socket, which must speak QMP: ${what}`,
+    {
+      hint: 'Check that the socket is a QMP monitor (-qmp), not a human monitor or a console.',
+    },
+  );
+}
+
+function notGiven(path: string): DwcpError {
+  return new DwcpError('ERR_DWCP_GUEST_FAILED', `cannot pass a socket to QEMU through ${path}`, {
+    hint: 'Check that the QEMU process is still running.',
+  });
+}
+
+function tooMany(): DwcpError {
+  return new DwcpError(
+    'ERR_DWCP_LIMIT',
+    `cannot send another command to QEMU: ${MAX_PENDING} QMP commands are already waiting for its answer`,
+    {
+      hint: 'QEMU is slow to answer. Check its process, and try again.',
+    },
+  );
+}

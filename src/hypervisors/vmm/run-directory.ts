@@ -1,0 +1,47 @@
+/** Each QEMU that dwcp starts has a run directory under the data directory, for its sockets and its log. */
+
+import { randomBytes } from 'node:crypto';
+import { mkdirSync, readdirSync, rmSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { DwcpError } from '../../util/errors.ts';
+import { longPath, shortPath } from '../short-path.ts';
+
+/** A placeholder for the VM's run directory, so that two QEMUs on one host never share a path. */
+export const RUN_DIRECTORY = '@RUN@';
+
+export function makeRunDirectory(dataDir: string): string {
+  const path = join(guestsDirectory(dataDir), randomBytes(4).toString('hex'));
+  try {
+    mkdirSync(path, { recursive: true, mode: 0o700 });
+  } catch (cause) {
+    const errno = (cause as NodeJS.ErrnoException).code ?? 'error';
+    throw new DwcpError('ERR_DWCP_STORAGE', `cannot create ${path}: ${errno}`, {
+      hint: 'Check the free space and permissions of the data directory.',
+      errno,
+      cause,
+    });
+  }
+  return path;
+}
+
+export function runDirectories(dataDir: string): readonly string[] {
+  const folder = guestsDirectory(dataDir);
+  try {
+    return readdirSync(folder).map((name) => join(folder, name));
+  } catch {
+    return []; // No QEMU guest was ever here.
+  }
+}
+
+export function removeRunDirectory(path: string): void {
+  rmSync(path, { recursive: true, force: true });
+}
+
+/** The data directory that contains `runDirectory`. */
+export function dataDirectoryOf(runDirectory: string): string {
+  return longPath(dirname(dirname(runDirectory)));
+}
+
+function guestsDirectory(dataDir: string): string {
+  return join(shortPath(dataDir, 'qemu-guests/01234567/out-0123456789.c'), 'qemu-guests');
+}

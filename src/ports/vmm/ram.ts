@@ -1,0 +1,46 @@
+/** The RAM of a QEMU process, as the two sides of a migration reach it. */
+
+import type { Completion } from '../../util/errors.ts';
+import type { DirtyTracker, PageSet, Region } from '../memory.ts';
+import type { PageHost } from '../memory-process.ts';
+
+export interface RamRegion extends Region {
+  /**
+   * True if a file that backs the RAM was truncated or its file system is full, so that pages read
+   * as zeros.
+   */
+  readonly isLost: boolean;
+}
+
+/** The RAM of a destination QEMU, mapped into the agent. */
+export interface DestinationRam {
+  readonly host: PageHost;
+  /** Lists the pages that have never been touched. */
+  readonly holes: () => PageSet;
+  /**
+   * Whether QEMU itself has read or written the page, as it may while it loads the device state.
+   * Absent if loading the device state never writes to RAM.
+   */
+  readonly isTouchedByQemu?: (page: number) => boolean;
+  readonly region: RamRegion;
+}
+
+export interface TrackedRam {
+  readonly region: RamRegion;
+  readonly tracker: DirtyTracker;
+  /** Lists the pages that have never been touched. */
+  readonly holes: () => PageSet;
+  /**
+   * Checks that QEMU's running migration leaves this RAM out of its stream, since dwcp sends it.
+   */
+  readonly checkLeftOut: (done: Completion<void>) => void;
+}
+
+export interface MemoryDigests {
+  /**
+   * A message that says which guest memory these digests do not cover, or null if they cover all.
+   */
+  readonly uncompared: string | null;
+  read(firstPage: number, pageCount: number, done: Completion<Uint8Array>): void;
+  close(): void;
+}

@@ -1,0 +1,318 @@
+/**
+ * Copies one disk of a running QEMU. Dirty bitmaps list the changed blocks, which are read from a
+ * read-only NBD export without blocking the guest. A write during a pass goes into the next pass's
+ * bitmap, so only the pass after the VM is paused is exact.
+ */
+import type { WantedBlocks } from '../../../ports/vmm/disk-host.ts';
+import type { OutgoingDisk } from '../../../ports/vmm/disk-terms.ts';
+import type { QmpArguments } from '../../../ports/vmm/process.ts';
+import { assert } from '../../../util/assert.ts';
+import { DwcpError, failed, type Outcome, succeeded } from '../../../util/errors.ts';
+import { Phases, type Transitions } from '../../phases.ts';
+import { execute, type Machine, type ProcessEffect, type ProcessInput } from '../machine.ts';
+import { exportName, homeBitmap, newBitmap, passBitmap } from './bitmaps.ts';
+import { type BlockNode, exportsIn, nodeIn, removedNode } from './block-nodes.ts';
+import { notCopied, whatCopyLoses } from './selection.ts';
+
+export type CopyTask =
+  /** Sends every block that the destination's image lacks, and waits for the acknowledgement. */
+  | 'firstPass'
+  /** Sends the blocks dirtied since the previous pass began, and waits for the acknowledgement. */
+  | 'pass'
+  /** Reads the last dirty blocks of a paused VM, and checks that the disk can still be copied. */
+  | 'lastPass'
+  | 'land'
+  /** Brings `unreadBytes` up to date. */
+  | 'measure'
+  /** Fails if the disk was written after the last pass, because the migration would lose that write. */
+  | 'checkAllSent';
+
+type Phase =
+  | 'idle'
+  | 'awaitingSurvey'
+  | 'addingBitmap'
+  | 'mergingHomeBitmap'
+  | 'measuring'
+  | 'rotatingBitmaps'
+  | 'exporting'
+  | 'reading'
+  | 'deletingExport'
+  | 'awaitingDeletion'
+  | 'removingBitmap'
+  | 'checking'
+  | 'landing'
+  | 'ended';
+
+const TRANSITIONS: Transitions<Phase> = {
+  idle: ['exporting', 'awaitingSurvey', 'addingBitmap', 'measuring', 'landing', 'ended'],
+  awaitingSurvey: ['addingBitmap', 'ended'],
+  addingBitmap: ['mergingHomeBitmap', 'exporting', 'ended'],
+  mergingHomeBitmap: ['measuring', 'ended'],
+  measuring: ['rotatingBitmaps', 'checking', 'landing', 'idle', 'ended'],
+  rotatingBitmaps: ['exporting', 'ended'],
+  exporting: ['reading', 'ended'],
+  reading: ['deletingExport', 'ended'],
+  deletingExport: ['awaitingDeletion', 'ended'],
+  awaitingDeletion: ['awaitingDeletion', 'awaitingSurvey', 'removingBitmap', 'landing', 'ended'],
+  removingBitmap: ['checking', 'landing', 'ended'],
+  checking: ['idle', 'ended'],
+  landing: ['idle', 'ended'],
+  ended: [],
+};
+
+/**
+ * The tag that matches an answer to its request. One is enough, because a disk copy has at most one
+ * request pending.
+ */
+export type CopyTag = 'copy';
+export type CopyInput =
+  | { readonly type: 'begin'; readonly task: CopyTask }
+  | { readonly type: 'close' };
+/**
+ * The actions that a disk copy requests. The result of each, except `finish`, comes back as an
+ * input with the tag `copy`.
+ */
+export type CopyEffect =
+  | { readonly type: 'awaitSurvey' | 'awaitLanded' }
+  | { readonly type: 'read'; readonly exportName: string; readonly wanted: WantedBlocks }
+  | { readonly type: 'finish'; readonly outcome: Outcome<void> };
+
+type Effects = readonly (CopyEffect | ProcessEffect<CopyTag>)[];
+
+export interface CopyOptions extends OutgoingDisk {
+  /** The epoch under which the VM will run at the destination. */
+  readonly epoch: number;
+  /** Whether the link can send a memory page as a reference to an equal disk block. */
+  readonly namesPages: () => boolean;
+}
+
+/**
+ * How often to ask QEMU whether an NBD export has been removed before giving up. There is no delay
+ * between polls, because QEMU's main loop makes progress during each query.
+ */
+const DELETION_POLLS_MAX = 1_000;
+const AGAIN = { hint: 'Migrate the VM again.' };
+
+export class DiskCopy implements Machine<CopyInput | ProcessInput<CopyTag>, Effects[number]> {
+  /** An estimate of the bytes that the current or next pass reads. */
+  unreadBytes: number;
+  readonly #options: CopyOptions;
+  readonly #phases = new Phases<Phase>('the copy of a disk', TRANSITIONS, 'idle');
+  #task: CopyTask | null = null;
+  /**
+   * The number of the dirty bitmap that is recording writes now. Each copy pass starts a new one.
+   */
+  #pass = 0;
+  #wanted: WantedBlocks = { kind: 'different' };
+  #deletionPolls = 0;
+
+  constructor(options: CopyOptions) {
+    this.#options = options;
+    this.unreadBytes = options.disk.usedBytes;
+  }
+
+  step(input: CopyInput | ProcessInput<CopyTag>): Effects {
+    if (input.type === 'begin') return this.#begin(input.task);
+    if (this.#phases.is('ended')) return [];
+    if (input.type === 'close') return this.#fail(migrationEnded());
+    if (input.type !== 'answer') return [];
+    return input.outcome.ok ? this.#advance(input.outcome.value) : this.#fail(input.outcome.error);
+  }
+
+  #begin(task: CopyTask): Effects {
+    if (this.#phases.is('ended')) return [{ type: 'finish', outcome: failed(migrationEnded()) }];
+    assert(this.#phases.is('idle'), 'a disk has one task at a time');
+    this.#task = task;
+    if (task === 'land') return this.#land();
+    if (task !== 'firstPass') return this.#measure();
+    const { offer, namesPages } = this.#options;
+    if (!offer.isSurveyed) return this.#addBitmap();
+    // While the destination hashes its existing image, there is time to index this host's disk, so
+    // that memory pages can later be sent as references to equal disk blocks.
+    const mayIndex = offer.holds === 'departure' && namesPages();
+    return mayIndex ? this.#export({ kind: 'index' }) : this.#awaitSurvey();
+  }
+
+  /** Continues after the request of the current phase has succeeded. */
+  #advance(answer: unknown): Effects {
+    const { disk, offer } = this.#options;
+    const id = exportName(disk.name);
+    switch (this.#phases.current) {
+      case 'awaitingSurvey':
+        return this.#addBitmap();
+      case 'addingBitmap':
+        return offer.holds === 'departure'
+          ? this.#mergeHomeBitmap()
+          : this.#export({ kind: 'different' });
+      case 'mergingHomeBitmap':
+        return this.#measure();
+      case 'measuring':
+        return this.#withNode(answer, (node) => this.#measured(node));
+      case 'rotatingBitmaps':
+        return this.#export({ kind: 'dirty', bitmap: passBitmap(this.#pass - 1) });
+      case 'exporting':
+        this.#phases.enter('reading');
+        return [{ type: 'read', exportName: id, wanted: this.#wanted }];
+      case 'reading':
+        this.unreadBytes = 0;
+        this.#deletionPolls = 0;
+        return this.#ask('deletingExport', 'block-export-del', { id, mode: 'hard' });
+      case 'deletingExport':
+        return this.#pollDeletion();
+      case 'awaitingDeletion':
+        return exportsIn(answer).includes(id) ? this.#pollDeletion() : this.#exportEnded();
+      case 'removingBitmap':
+        return this.#passEnded();
+      case 'checking':
+        return this.#withNode(answer, (node) => this.#checked(node));
+      default:
+        return this.#succeed();
+    }
+  }
+
+  #awaitSurvey(): Effects {
+    this.#phases.enter('awaitingSurvey');
+    return [{ type: 'awaitSurvey' }];
+  }
+
+  /**
+   * Adds the dirty bitmap for the first pass. It must record before any block is read, or a write
+   * during the pass could be missed.
+   */
+  #addBitmap(): Effects {
+    const bitmap = newBitmap(this.#options.disk, passBitmap(this.#pass));
+    return this.#ask('addingBitmap', 'block-dirty-bitmap-add', bitmap);
+  }
+
+  /**
+   * For a migration back to the VM's previous host: marks as dirty every block written since the VM
+   * arrived here, as recorded in the home bitmap. The image left on that host lacks exactly those
+   * writes.
+   */
+  #mergeHomeBitmap(): Effects {
+    const { disk, epoch } = this.#options;
+    return this.#ask('mergingHomeBitmap', 'block-dirty-bitmap-merge', {
+      node: disk.nodeName,
+      target: passBitmap(this.#pass),
+      bitmaps: [homeBitmap(disk.name, epoch - 1)],
+    });
+  }
+
+  #measure(): Effects {
+    return this.#ask('measuring', 'query-named-block-nodes');
+  }
+
+  #measured({ bitmaps }: BlockNode): Effects {
+    const { name } = this.#options.disk;
+    const bitmap = bitmaps.find((each) => each.name === passBitmap(this.#pass));
+    if (bitmap?.isRecording !== true) {
+      const what = `another program disabled or removed the dirty bitmap of disk "${name}", which the migration needs to find the changed blocks`;
+      return this.#fail(new DwcpError('ERR_DWCP_GUEST_STATE', what, AGAIN));
+    }
+    this.unreadBytes = bitmap.dirtyBytes;
+    const isClean = bitmap.dirtyBytes === 0;
+    if (this.#task === 'checkAllSent' && !isClean) {
+      const what = `disk "${name}" was written to after the VM was paused for switchover, so its copy at the destination is out of date`;
+      return this.#fail(new DwcpError('ERR_DWCP_GUEST_STATE', what, AGAIN));
+    }
+    if (this.#task === 'checkAllSent' || this.#task === 'measure') return this.#succeed();
+    return isClean ? this.#passEnded() : this.#rotateBitmaps();
+  }
+
+  /**
+   * Starts a new dirty bitmap and stops the current one, whose blocks are copied next. Both happen
+   * in one transaction, so that no write falls between the two bitmaps.
+   */
+  #rotateBitmaps(): Effects {
+    const { disk } = this.#options;
+    const full = { node: disk.nodeName, name: passBitmap(this.#pass) };
+    this.#pass += 1;
+    const actions = [
+      { type: 'block-dirty-bitmap-add', data: newBitmap(disk, passBitmap(this.#pass)) },
+      { type: 'block-dirty-bitmap-disable', data: full },
+    ];
+    return this.#ask('rotatingBitmaps', 'transaction', { actions });
+  }
+
+  /** Exports the disk over NBD. After a failure, stopping the server removes the export. */
+  #export(wanted: WantedBlocks): Effects {
+    const { name, nodeName } = this.#options.disk;
+    const id = exportName(name);
+    const bitmaps = wanted.kind === 'dirty' ? [wanted.bitmap] : [];
+    this.#wanted = wanted;
+    const args = { type: 'nbd', id, 'node-name': nodeName, name: id, bitmaps };
+    return this.#ask('exporting', 'block-export-add', args);
+  }
+
+  /**
+   * Polls until QEMU has removed the NBD export, because the dirty bitmap that it uses cannot be
+   * removed before that.
+   */
+  #pollDeletion(): Effects {
+    this.#deletionPolls += 1;
+    if (this.#deletionPolls <= DELETION_POLLS_MAX) {
+      return this.#ask('awaitingDeletion', 'query-block-exports');
+    }
+    const what = `timed out waiting for QEMU to remove the temporary NBD export through which the migration reads disk "${this.#options.disk.name}"`;
+    return this.#fail(new DwcpError('ERR_DWCP_TIMEOUT', what, AGAIN));
+  }
+
+  #exportEnded(): Effects {
+    const wanted = this.#wanted;
+    if (wanted.kind === 'index') return this.#awaitSurvey();
+    if (wanted.kind === 'different') return this.#passEnded();
+    const bitmap = { node: this.#options.disk.nodeName, name: wanted.bitmap };
+    return this.#ask('removingBitmap', 'block-dirty-bitmap-remove', bitmap);
+  }
+
+  /**
+   * Ends a pass over the disk by waiting for the destination's acknowledgement. The last pass skips
+   * that wait, so that its blocks travel while QEMU writes the device state.
+   */
+  #passEnded(): Effects {
+    return this.#task === 'lastPass'
+      ? this.#ask('checking', 'query-named-block-nodes')
+      : this.#land();
+  }
+
+  #checked(node: BlockNode): Effects {
+    const loss = whatCopyLoses(node);
+    return loss === null ? this.#succeed() : this.#fail(notCopied(this.#options.disk.name, loss));
+  }
+
+  #land(): Effects {
+    this.#phases.enter('landing');
+    return [{ type: 'awaitLanded' }];
+  }
+
+  #withNode(answer: unknown, use: (node: BlockNode) => Effects): Effects {
+    const { nodeName } = this.#options.disk;
+    const node = nodeIn(answer, nodeName);
+    return node === null ? this.#fail(removedNode(nodeName)) : use(node);
+  }
+
+  #ask(phase: Phase, command: string, args: QmpArguments = {}): Effects {
+    this.#phases.enter(phase);
+    return [execute<CopyTag>('copy', command, args)];
+  }
+
+  #succeed(): Effects {
+    this.#phases.enter('idle');
+    this.#task = null;
+    return [{ type: 'finish', outcome: succeeded(undefined) }];
+  }
+
+  /** Ends the copy. It sends no more commands, so a later clean-up cannot race with it. */
+  #fail(error: DwcpError): Effects {
+    this.#phases.enter('ended');
+    return this.#task === null ? [] : [{ type: 'finish', outcome: failed(error) }];
+  }
+}
+
+export function migrationEnded(): DwcpError {
+  return new DwcpError(
+    'ERR_DWCP_CANCELLED',
+    'copying the disks of the VM was cancelled: the migration has ended, so the copy is no longer needed',
+    { hint: 'See why the migration ended with: dwcp migrations' },
+  );
+}

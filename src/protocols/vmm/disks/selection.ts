@@ -1,0 +1,212 @@
+/**
+ * Selects the disks of a VM to copy, according to the operator's options. The error for a disk that
+ * cannot be copied names that disk.
+ */
+import type { DiskCopyOptions } from '../../../ports/hypervisor.ts';
+import type { ImageFacts, ImageFingerprints } from '../../../ports/vmm/disk-images.ts';
+import type { CopiedDisk, Layer, SharedDisk } from '../../../ports/vmm/disk-terms.ts';
+import { DwcpError } from '../../../util/errors.ts';
+import { formatBytes } from '../../../util/units.ts';
+import { DISKS_MAX } from '../../migration/page-space.ts';
+import { recordedEpochOf } from './bitmaps.ts';
+import { type BlockNode, type NodeImage, removedNode } from './block-nodes.ts';
+import { formatNodes } from './image-names.ts';
+import { BASES_MAX, COPIED_FORMATS, DISK_BYTES_MAX } from './terms.ts';
+
+export interface Medium
+  extends Pick<CopiedDisk, 'file' | 'format' | 'sizeBytes' | 'nodeName' | 'layers'> {
+  readonly isReadOnly: boolean;
+  readonly backingFiles: readonly string[];
+  /** Why the image cannot be copied, although its file could be. */
+  readonly obstacle?: string;
+}
+
+export interface SourceMedia {
+  /** Keyed by disk name. */
+  readonly media: ReadonlyMap<string, Medium>;
+  readonly nodes: readonly BlockNode[];
+  /** The files that were declared shared for the VM. */
+  readonly declared: ReadonlySet<string>;
+  readonly files: ImageFacts;
+}
+
+export interface SelectedDisk extends Pick<CopiedDisk, 'name' | 'target' | 'mayOverwrite'> {
+  readonly medium: Medium;
+  readonly node: BlockNode;
+}
+
+export interface Selection {
+  readonly copied: readonly SelectedDisk[];
+  readonly shared: readonly SharedDisk[];
+}
+
+export function selectDisks(
+  { media, nodes, declared, files }: SourceMedia,
+  { disks: policy = 'shared', diskChoices = {}, overwriteDisks = false }: DiskCopyOptions,
+): Selection {
+  const choices = new Map(Object.entries(diskChoices));
+  for (const name of choices.keys()) if (!media.has(name)) throw unknownDisk(name, media);
+  const copied: SelectedDisk[] = [];
+  const shared: SharedDisk[] = [];
+  for (const [name, medium] of media) {
+    const { file } = medium;
+    const choice = choices.get(name) ?? null;
+    // A medium that was removed or replaced is no longer on shared storage.
+    const isThere = readPathOf(medium) === file;
+    if (choice === null && (policy === 'shared' || (isThere && declared.has(file)))) continue;
+    const mayBeShared = choice === null && policy === 'auto' && isThere;
+    const inode = mayBeShared ? networkInodeOf(file, files) : null;
+    if (choice === 'shared' || inode !== null) {
+      shared.push({ file, inode });
+      continue;
+    }
+    if (declared.has(file) && !medium.isReadOnly) throw declaredShared(name, file);
+    const node = nodes.find((each) => each.name === medium.nodeName);
+    if (node === undefined) throw removedNode(medium.nodeName);
+    const whyNot = whyNotCopied(medium, node, files) ?? whyNotBeside(copied, medium, files);
+    // Skip a read-only medium that cannot be copied: the destination may have it under the same
+    // path.
+    if (whyNot !== null && medium.isReadOnly && choice === null) continue;
+    if (whyNot !== null) throw notCopied(name, whyNot);
+    const target = choice === 'copy' ? null : choice;
+    copied.push({ name, medium, node, target, mayOverwrite: overwriteDisks && target !== null });
+  }
+  return { copied, shared };
+}
+
+/**
+ * The files to fingerprint because the destination may already have them: a read-only image itself,
+ * and the disk's backing files.
+ */
+export function filesToSample(selected: SelectedDisk): readonly string[] {
+  const { medium } = selected;
+  const bases = basesOf(selected).map(({ readPath }) => readPath);
+  return medium.isReadOnly ? [readPathOf(medium), ...bases] : bases;
+}
+
+export function describeDisk(
+  selected: SelectedDisk,
+  likenesses: ImageFingerprints,
+  files: ImageFacts,
+): CopiedDisk {
+  const { medium, node, ...wishes } = selected;
+  const { file, format, sizeBytes, nodeName, layers } = medium;
+  const usedOf = (images: readonly NodeImage[]): number => {
+    // A block device does not report how much of it is used, so count its full size.
+    const each = images.map(
+      (image) => image[files.isDevice(image.file) ? 'sizeBytes' : 'usedBytes'],
+    );
+    return Math.min(
+      sizeBytes,
+      each.reduce((sum, bytes) => sum + bytes, 0),
+    );
+  };
+  return {
+    ...wishes,
+    format,
+    sizeBytes,
+    file,
+    nodeName,
+    bases: basesOf(selected).flatMap(({ readPath, ...base }) => {
+      const likeness = likenesses.get(readPath);
+      return likeness === undefined ? [] : [{ ...base, likeness }];
+    }),
+    usedBytes: usedOf(node.chain),
+    topBytes: usedOf(node.chain.slice(0, 1)),
+    clusterBytes: format === 'qcow2' ? (node.chain[0]?.clusterBytes ?? null) : null,
+    likeness: medium.isReadOnly ? (likenesses.get(readPathOf(medium)) ?? '') : null,
+    recordedEpoch: recordedEpochOf(node, selected.name),
+    ...(layers !== undefined && { layers }),
+  };
+}
+
+/**
+ * Says what a block-level copy of the node would lose, or null. Checked again at the switchover,
+ * because a snapshot may be taken at any time.
+ */
+export function whatCopyLoses({ chain }: BlockNode): string | null {
+  if (chain.some(isEncrypted)) return 'its copy would not be encrypted';
+  if (chain[0]?.hasDataFile === true) return 'it has an external data file';
+  const snapshots = (chain[0]?.snapshots ?? []).map((name) => `"${name}"`).join(', ');
+  if (snapshots === '') return null;
+  return `its internal snapshots would be lost (${snapshots}); delvm deletes them`;
+}
+
+function isEncrypted(image: NodeImage): boolean {
+  return image.isEncrypted || formatNodes(image.file).some(({ driver }) => driver === 'luks');
+}
+
+export function notCopied(name: string, why: string): DwcpError {
+  return new DwcpError('ERR_DWCP_LOCAL_DISK', `disk "${name}" cannot be copied: ${why}`, {
+    hint: `If both hosts can access this disk, pass --disk ${name}=shared.`,
+  });
+}
+
+/**
+ * The inode of a file on network storage. The source only suggests that it is shared; the
+ * destination verifies that by the inode.
+ */
+function networkInodeOf(file: string, files: ImageFacts): string | null {
+  const inode = files.inodeOf(file);
+  return inode !== null && files.isOnNetworkStorage(file) ? inode : null;
+}
+
+/** The path that leads to the file which QEMU has open. */
+function readPathOf({ file, layers }: Medium): string {
+  return layers?.[0]?.file ?? file;
+}
+
+function basesOf({ medium, node }: SelectedDisk): readonly (Layer & { readPath: string })[] {
+  const { backingFiles, layers = [] } = medium;
+  // A chain with filters has fewer layers than names.
+  const paths = layers.length === backingFiles.length + 1 ? layers.slice(1) : [];
+  return backingFiles
+    .slice(0, BASES_MAX)
+    .map((file, at) => {
+      return { file, format: node.chain[at + 1]?.format ?? '', readPath: paths[at]?.file ?? file };
+    })
+    .filter(({ file, format }) => file.startsWith('/') && isCopiedFormat(format));
+}
+
+function isCopiedFormat(format: string): boolean {
+  return COPIED_FORMATS.some((each) => each === format);
+}
+
+function whyNotCopied(medium: Medium, node: BlockNode, files: ImageFacts): string | null {
+  const { format, file, sizeBytes, obstacle = null } = medium;
+  const loss = whatCopyLoses(node) ?? obstacle;
+  if (loss !== null) return loss;
+  if (!isCopiedFormat(format)) return `its format is ${format}, and only raw and qcow2 are copied`;
+  if (files.identityOf(readPathOf(medium)) === null)
+    return `${file} is not a file or device on the source`;
+  if (sizeBytes === 0) return 'its size is 0';
+  return sizeBytes > DISK_BYTES_MAX ? `its size is above ${formatBytes(DISK_BYTES_MAX)}` : null;
+}
+
+function whyNotBeside(
+  copied: readonly SelectedDisk[],
+  medium: Medium,
+  files: ImageFacts,
+): string | null {
+  if (copied.length === DISKS_MAX) return `a migration copies at most ${DISKS_MAX} disks`;
+  const identity = files.identityOf(readPathOf(medium));
+  const same = copied.find((other) => files.identityOf(readPathOf(other.medium)) === identity);
+  return same === undefined ? null : `disk "${same.name}" has the same file`;
+}
+
+/**
+ * A disk declared as shared must not be copied: other hosts would keep using the shared file, which
+ * would lack the writes to the copy.
+ */
+function declaredShared(name: string, file: string): DwcpError {
+  const what = `disk "${name}" cannot be copied: ${file} is declared shared between the hosts (--shared-disk), and other hosts would keep using the outdated original`;
+  return new DwcpError('ERR_DWCP_LOCAL_DISK', what, {
+    hint: 'Migrate without copying this disk. If it is not really shared, repeat "dwcp vm adopt" without that --shared-disk, and also "dwcp vm define" if the VM was defined with it.',
+  });
+}
+
+function unknownDisk(name: string, media: ReadonlyMap<string, unknown>): DwcpError {
+  return new DwcpError('ERR_DWCP_USAGE', `the VM has no disk "${name}"`, {
+    hint: `Its disks: ${[...media.keys()].join(', ') || 'none'}.`,
+  });
+}

@@ -1,0 +1,90 @@
+/**
+ * Finds what to copy for a drive: the image below its filters. The destination puts the same filters
+ * on the copy.
+ */
+import type { Layer } from '../../../ports/vmm/disk-terms.ts';
+import type { BlockNode, NodeImage } from './block-nodes.ts';
+import { FILE_DRIVERS, FILTERS, formatNodes, imageFile } from './image-names.ts';
+import type { Medium } from './selection.ts';
+
+export interface SourceFiles {
+  /** Makes the path of an image absolute. */
+  readonly resolve: (file: string) => string;
+  /** For each open file that was removed or replaced, a path that still leads to it, or null. */
+  readonly lost: ReadonlyMap<string, string | null>;
+}
+
+/** The medium by its file, with the node that holds the image, or the reason why none can be copied. */
+export function storedImage(
+  medium: Medium,
+  nodes: readonly BlockNode[],
+  files: SourceFiles,
+): Medium {
+  const file = files.resolve(imageFile(medium.file));
+  const top = nodes.find(({ name }) => name === medium.nodeName);
+  const isPlain = file === medium.file && !FILE_DRIVERS.has(medium.format);
+  const node = isPlain || top === undefined ? top : nodeToCopy(top, nodes);
+  if (node === undefined) {
+    const obstacle = `QEMU reads ${file} in a way that a copy would not keep`;
+    return { ...medium, file, ...(top !== undefined && { obstacle }) };
+  }
+  const [image, ...backing] = node.chain;
+  const stored =
+    isPlain || image === undefined
+      ? medium
+      : {
+          ...medium,
+          file,
+          format: formatOf(image),
+          sizeBytes: image.sizeBytes,
+          nodeName: node.name,
+          backingFiles: backing.map((each) => files.resolve(each.file)),
+        };
+  return { ...stored, ...reopening(node.chain, files) };
+}
+
+function nodeToCopy(top: BlockNode, nodes: readonly BlockNode[]): BlockNode | undefined {
+  const image = top.chain.find(({ format }) => !FILTERS.has(format));
+  if (image === undefined || image.isEncrypted || formatNodes(image.file).length > 1) return;
+  // A raw node may show only a part of its file. The whole file is copied, so the offset stays right.
+  const isRaw = formatOf(image) === 'raw';
+  if (!isRaw && image === top.chain[0]) return top;
+  const found = nodes.filter(({ chain: [own] }) =>
+    isRaw
+      ? FILE_DRIVERS.has(own?.format) && own?.file === imageFile(image.file)
+      : own?.format === image.format && own.file === image.file,
+  );
+  // Of two nodes on one file, only one would see the guest's writes.
+  return found.length === 1 ? found[0] : undefined;
+}
+
+/**
+ * The copy is verified by opening the source's image again. This says how, if the image's name and
+ * header no longer lead to the files that QEMU has open.
+ */
+function reopening(
+  chain: readonly NodeImage[],
+  { resolve, lost }: SourceFiles,
+): Pick<Medium, 'layers' | 'obstacle'> {
+  const images = chain.filter(({ format }) => !FILTERS.has(format));
+  const paths = images.map((image) => resolve(imageFile(image.file)));
+  const namesBacking = images.some((image) => 'backing' in (formatNodes(image.file)[0] ?? {}));
+  if (!namesBacking && !paths.some((path) => lost.has(path))) return {};
+  const gone = paths.find((path) => lost.get(path) === null);
+  if (gone !== undefined) return { obstacle: `${gone} was renamed or replaced while the VM ran` };
+  if (!images.slice(1).every(isWhole)) return { obstacle: 'it uses only a part of a backing file' };
+  const layers = images.map((image, at): Layer => {
+    const path = paths[at] as string;
+    return { file: lost.get(path) ?? path, format: formatOf(image) };
+  });
+  return { layers };
+}
+
+function isWhole({ file }: NodeImage): boolean {
+  const nodes = formatNodes(file);
+  return nodes.length <= 1 && nodes.every((node) => !('offset' in node || 'size' in node));
+}
+
+function formatOf({ format }: NodeImage): string {
+  return FILE_DRIVERS.has(format) ? 'raw' : format;
+}

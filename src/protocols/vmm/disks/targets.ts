@@ -1,0 +1,219 @@
+/**
+ * Chooses the images on this host (targets) that will receive an incoming VM's disks. All refusals
+ * happen here, before anything is changed.
+ */
+import type {
+  FoundImage,
+  ImageFacts,
+  ImageFingerprints,
+  RecordedImages,
+  StoredRecord,
+  Target,
+} from '../../../ports/vmm/disk-images.ts';
+import type {
+  CopiedDisk,
+  DiskOffer,
+  Holding,
+  IncomingDisk,
+  SharedDisk,
+} from '../../../ports/vmm/disk-terms.ts';
+import { DwcpError } from '../../../util/errors.ts';
+import type { MigrationName } from './records.ts';
+import { makeRoom, type SpaceView } from './space.ts';
+import { isReadOnly } from './terms.ts';
+
+/**
+ * For estimating qcow2 metadata. A cluster's table entries take 10 bytes; the other 6 and the spare
+ * clusters cover the top-level tables and the header.
+ */
+const QCOW2 = { clusterBytes: 65_536, tableBytesPerCluster: 16, spareClusters: 8 };
+
+export interface Arrival extends SpaceView, Pick<MigrationName, 'epoch'> {
+  /** The id of this migration, if the destination QEMU of its earlier attempt is still to be killed. */
+  readonly resumes?: string | null;
+  /** Whether a disk keeps its path by default, instead of going to the data directory. */
+  readonly keepsPaths?: boolean;
+}
+
+/**
+ * Verifies that this host sees the same file as the source. A replica may have the same inode, but
+ * not the lock that the source QEMU holds.
+ */
+export function proveShared({ file, inode }: SharedDisk, files: ImageFacts): void {
+  if (inode === null) return;
+  if (files.inodeOf(file) === inode && files.inspect(file)?.isBusy === true) return;
+  const what = `cannot treat the disk as shared storage: ${file} is on a network file system, but the destination does not see the file that the VM has open (there, that path is missing, is another file, or does not show the source QEMU's file lock)`;
+  throw new DwcpError('ERR_DWCP_LOCAL_DISK', what, {
+    hint: 'Mount the file system on the destination at the same path, with file locking enabled (on NFS, without nolock). Or choose explicitly: --disk NAME=copy or --disk NAME=shared.',
+  });
+}
+
+/**
+ * The paths to check on this host for identical files that need not be copied: the source's path of
+ * a read-only image, and those of the disk's backing files.
+ */
+export function filesToLookFor(disk: CopiedDisk): readonly string[] {
+  const medium = isReadOnly(disk) && disk.target === null ? [disk.file] : [];
+  return [...medium, ...disk.bases.map(({ file }) => file)];
+}
+
+export function lookFor(
+  disk: CopiedDisk,
+  found: ImageFingerprints,
+  records: RecordedImages,
+): IncomingDisk {
+  // A local file can be reused if its fingerprint matches and dwcp has no record of it. An image
+  // with a record came from a migration, and a later migration may overwrite it.
+  const isHere = ({ file, likeness }: Pick<CopiedDisk, 'file' | 'likeness'>): boolean =>
+    found.get(file) === likeness && records.about([file]).length === 0;
+  const hasMedium = disk.target === null && isHere(disk);
+  return { disk, base: disk.bases.find(isHere) ?? null, hasMedium };
+}
+
+/**
+ * Chooses the image that will receive each disk. Throws `ERR_DWCP_LOCAL_DISK` if a path is
+ * unsuitable, or `ERR_DWCP_NO_ROOM` if space is short.
+ */
+export function chooseTargets(disks: readonly IncomingDisk[], arrival: Arrival): readonly Target[] {
+  const { files } = arrival;
+  const targets = disks.map((incoming) => chooseTarget(incoming, arrival));
+  const taken = new Set(disks.flatMap(({ base }) => (base ? files.placeOf(base.file) : [])));
+  for (const { disk, file } of targets.filter(({ hasMedium }) => !hasMedium)) {
+    const place = files.placeOf(file);
+    if (taken.has(place)) throw unfit(disk, file, 'another image of this VM uses that path');
+    taken.add(place);
+  }
+  makeRoom(targets, arrival);
+  return targets;
+}
+
+/**
+ * Describes an opened destination image to the source: its path, what it already contains, and
+ * whether this host will read it in full before the copy.
+ */
+export function offerOf(
+  target: Target,
+  image: { readonly backingFiles: readonly string[]; readonly secret: string },
+  isCompared: boolean,
+): DiskOffer {
+  // Treat the contents of an image with a backing file as unknown, because no record says whether
+  // that backing file has changed.
+  const isOverlay = image.backingFiles.length > 0;
+  const holds = isOverlay && target.holds !== 'medium' ? 'unknown' : target.holds;
+  // Decide whether to read the whole image before the copy. Unknown contents must be hashed, so
+  // that equal blocks can be skipped. An unchanged image from the VM's earlier stay on this host is
+  // read only if the copy will be verified, which also needs the digests of the blocks that are not
+  // sent.
+  const isSurveyed = holds === 'departure' ? isCompared : holds !== 'zeros';
+  return { file: target.file, holds, isSurveyed, secret: image.secret };
+}
+
+function chooseTarget(incoming: IncomingDisk, arrival: Arrival): Target {
+  const { files, records } = arrival;
+  const { disk, hasMedium } = incoming;
+  const usual = arrival.keepsPaths || hasMedium ? disk.file : null;
+  const file = disk.target ?? usual ?? usualFile(disk, arrival);
+  const deviceBytes = files.isDevice(file) ? (files.inspect(file)?.fileBytes ?? 0) : 0;
+  const isOversized = disk.format === 'raw' && deviceBytes > disk.sizeBytes;
+  const place = { ...incoming, file, isOversized };
+  if (hasMedium) return { ...place, holds: 'medium', record: null };
+  const [record = null] = records.about([file]);
+  return { ...place, record, holds: holdingOf(disk, file, record, arrival) };
+}
+
+function usualFile({ name, format }: CopiedDisk, { files, records, vm }: Arrival): string {
+  const directory = records.directoryOf(vm);
+  const last = records.of(vm).find(({ file, ...record }) => {
+    // Do not reuse the path of a read-only image that the operator chose, outside dwcp's directory.
+    // The drive may hold another disc by now, which would overwrite that file.
+    if (record.isReadOnly && file.slice(0, file.lastIndexOf('/')) !== directory) return false;
+    return record.disk === name && record.format === format && files.identityOf(file) !== null;
+  });
+  return last?.file ?? `${directory}/${name}.${format}`;
+}
+
+function holdingOf(
+  disk: CopiedDisk,
+  file: string,
+  record: StoredRecord | null,
+  { files, vm, epoch, resumes, keepsPaths = false }: Arrival,
+): Holding {
+  const found = files.inspect(file);
+  if (found === null) {
+    const whyNot = files.whyNoPlace(file, keepsPaths || disk.target !== null);
+    if (whyNot !== null) throw unfit(disk, file, whyNot);
+    return 'zeros';
+  }
+  // The earlier attempt's QEMU has the image open, but never ran and so never wrote to it.
+  const isResumed = record?.state === 'arriving' && record.migrationId === resumes;
+  if (found.isBusy && !isResumed) throw unfit(disk, file, 'a process uses it, or it is mounted');
+  if (record !== null && (record.vm !== vm || record.disk !== disk.name)) {
+    const hint = `Name another target. If that disk is no longer needed, remove ${record.path}.`;
+    throw unfit(disk, file, `it is disk "${record.disk}" of "${record.vm}"`, hint);
+  }
+  if (found.fileBytes === 0 && !found.isDevice) return 'zeros';
+  const whyForeign = whyNotOurs(found, record);
+  if (whyForeign !== null) {
+    const misfit = mismatchOf(disk, found);
+    if (misfit !== null) throw unfit(disk, file, misfit);
+    // Never trust an existing qcow2 header on a device: a guest may have written it, and it can
+    // name any file of this host.
+    if (disk.mayOverwrite) return found.isDevice && disk.format === 'qcow2' ? 'zeros' : 'unknown';
+    const hint = `Name another target. To overwrite its contents: --disk ${disk.name}=${file} --overwrite.`;
+    throw unfit(disk, file, whyForeign, hint);
+  }
+  if (record?.format !== disk.format || sizeOf(disk, found) !== disk.sizeBytes) return 'zeros';
+  const isLast = record.state === 'left' && record.epoch === epoch - 1;
+  return isLast && disk.recordedEpoch === record.epoch ? 'departure' : 'unknown';
+}
+
+function whyNotOurs(
+  { isDevice, writtenMs }: FoundImage,
+  record: StoredRecord | null,
+): string | null {
+  if (isDevice) return 'it is a block device, so dwcp cannot tell whose data it holds';
+  if (record === null) return 'the file exists and is not an earlier copy of this disk';
+  if (record.state === 'here' && record.isReadOnly !== true) {
+    return 'the VM ran with it and never migrated away, so it may hold the only copy of some writes';
+  }
+  const isUntouched = record.writtenMs === 0 || record.writtenMs === writtenMs;
+  return isUntouched ? null : 'it was modified after the VM left';
+}
+
+function mismatchOf(disk: CopiedDisk, found: FoundImage): string | null {
+  if (found.isDevice) {
+    const neededBytes = deviceBytesFor(disk);
+    if (found.fileBytes >= neededBytes) return null;
+    return `it is too small, with ${found.fileBytes} bytes where the full disk takes ${neededBytes} as ${disk.format}`;
+  }
+  const format = found.qcow2 === null ? 'raw' : 'qcow2';
+  if (format !== disk.format) return `its format is ${format}, but the disk is ${disk.format}`;
+  if (format === 'qcow2' && found.qcow2?.snapshots !== 0) return 'it has internal snapshots';
+  const sizeBytes = sizeOf(disk, found);
+  if (sizeBytes === disk.sizeBytes) return null;
+  const how = sizeBytes < disk.sizeBytes ? 'small' : 'large';
+  return `it is too ${how}, with ${sizeBytes} bytes for a disk of ${disk.sizeBytes}`;
+}
+
+function sizeOf({ format }: CopiedDisk, { fileBytes, qcow2 }: FoundImage): number {
+  return format === 'raw' ? fileBytes : (qcow2?.sizeBytes ?? 0);
+}
+
+/** The size of a device that still holds the disk after the guest has written every block. */
+function deviceBytesFor(disk: CopiedDisk): number {
+  if (disk.format === 'raw') return disk.sizeBytes;
+  const clusterBytes = disk.clusterBytes ?? QCOW2.clusterBytes;
+  const data = Math.ceil(disk.sizeBytes / clusterBytes);
+  const tables = Math.ceil((data * QCOW2.tableBytesPerCluster) / clusterBytes);
+  return (data + tables + QCOW2.spareClusters) * clusterBytes;
+}
+
+function unfit(
+  { name }: CopiedDisk,
+  file: string,
+  why: string,
+  hint = `Name another target: --disk ${name}=PATH.`,
+): DwcpError {
+  const what = `disk "${name}" cannot be written to ${file}: ${why}`;
+  return new DwcpError('ERR_DWCP_LOCAL_DISK', what, { hint });
+}

@@ -1,0 +1,176 @@
+/** QEMU's migration capabilities and parameters. They outlast a migration, and `savevm` and `loadvm` obey them too. */
+import type { QmpArguments } from '../../ports/vmm/process.ts';
+import { ask, askAll, command, type Dialogue, offer, type QmpCommand } from './dialogue.ts';
+
+/**
+ * The largest `downtime-limit` that QEMU accepts. It is set once the VM is paused, so that QEMU
+ * sends all remaining pages at once.
+ */
+export const UNLIMITED_DOWNTIME_MS = 2_000_000;
+
+type Parameter = string | number | boolean;
+
+export interface MigrationSettings {
+  readonly capabilities: Readonly<Record<string, boolean>>;
+  /** Only numbers, switches and texts. QEMU cannot unset a parameter that is a list. */
+  readonly parameters: Readonly<Record<string, Parameter>>;
+}
+
+/** The arguments of `announce-self`: five announcements, with growing pauses in milliseconds. */
+export const ANNOUNCE: QmpArguments = { initial: 50, max: 550, rounds: 5, step: 100 };
+
+/** The capabilities that a dwcp migration may turn on. */
+export const OWN_CAPABILITIES = [
+  'return-path',
+  'events',
+  'late-block-activate',
+  'pause-before-switchover',
+  'x-ignore-shared',
+  'postcopy-ram',
+  'auto-converge',
+  'switchover-ack',
+] as const;
+
+/**
+ * Parameters that dwcp resets, because an operator's values would change the stream or the time of
+ * the switchover.
+ */
+const NEUTRAL_PARAMETERS = { 'tls-creds': '', mode: 'normal', 'avail-switchover-bandwidth': 0 };
+
+/** Every parameter that a migration by dwcp may set. Only these are restored. */
+export const OWN_PARAMETERS: ReadonlySet<string> = new Set([
+  ...Object.keys(NEUTRAL_PARAMETERS),
+  ...['max-bandwidth', 'max-postcopy-bandwidth', 'downtime-limit', 'throttle-trigger-threshold'],
+  ...['cpu-throttle-initial', 'cpu-throttle-increment', 'max-cpu-throttle'],
+]);
+
+/**
+ * The options that decide which QEMU migration capabilities are turned on. Each is false by
+ * default.
+ */
+export interface MigrationFeatures {
+  /** dwcp takes the RAM pages out of QEMU's migration stream and sends them separately. */
+  readonly byPages?: boolean;
+  /** dwcp may give this stream up and begin another, so QEMU must not finish it unasked. */
+  readonly mayStartOver?: boolean;
+  /** QEMU may throttle the vCPUs when we ask for it. */
+  readonly mayThrottle?: boolean;
+  /**
+   * Disks are being copied, so QEMU must wait in its `pre-switchover` state before it releases the
+   * disks.
+   */
+  readonly hasDisks?: boolean;
+  /**
+   * dwcp copies the shared RAM itself, so QEMU must leave it out of its stream (`x-ignore-shared`).
+   * A source sets that capability later, at its switchover.
+   */
+  readonly isDirect?: boolean;
+  /**
+   * Prepares QEMU for post-copy. That changes the migration stream's format from the first byte, so
+   * dwcp cannot parse the stream.
+   */
+  readonly mayPostcopy?: boolean;
+}
+
+export function* readSettings(): Dialogue<MigrationSettings> {
+  const [capabilities, parameters] = (yield* askAll(
+    command('query-migrate-capabilities'),
+    command('query-migrate-parameters'),
+  )) as [readonly { capability: string; state: boolean }[], Record<string, Parameter>];
+  return {
+    capabilities: Object.fromEntries(capabilities.map((each) => [each.capability, each.state])),
+    parameters: filtered(parameters, (_, value) => typeof value !== 'object'),
+  };
+}
+
+export function setCapabilities(wanted: MigrationSettings['capabilities']): QmpCommand {
+  const capabilities = Object.entries(wanted).map(([capability, state]) => ({ capability, state }));
+  return command('migrate-set-capabilities', { capabilities });
+}
+
+/**
+ * QEMU 8.1 and later do not pause the VM until the destination acknowledges the switchover. dwcp's
+ * destination never does, and the source ends the wait by pausing the VM itself. The direct path
+ * needs no such wait, because it starts QEMU's migration only to pause the VM.
+ */
+export function asksToWait(features: MigrationFeatures): boolean {
+  const { byPages = false, mayStartOver = false, hasDisks = false, isDirect = false } = features;
+  return !isDirect && (byPages || mayStartOver || hasDisks);
+}
+
+/**
+ * Configures QEMU for a migration. Every capability is set explicitly, because the operator may
+ * have turned on any of them. Save the operator's values first, with `Restorer`.
+ */
+export function* prepareMigration(
+  side: 'source' | 'destination',
+  features: MigrationFeatures = {},
+): Dialogue<void> {
+  const { hasDisks = false, isDirect = false } = features;
+  const wanted: Record<(typeof OWN_CAPABILITIES)[number], boolean | undefined> = {
+    'return-path': true,
+    events: true,
+    // The destination locks its disks only when the VM runs, so after an abort the source can still
+    // use them.
+    'late-block-activate': side === 'destination',
+    'pause-before-switchover': hasDisks,
+    'x-ignore-shared': isDirect && side === 'destination',
+    'postcopy-ram': features.mayPostcopy,
+    'auto-converge': features.mayThrottle,
+    'switchover-ack': asksToWait(features),
+  };
+  const found = yield* readSettings();
+  const states: Readonly<Record<string, boolean | undefined>> = {
+    ...wanted,
+    // dwcp's own bitmaps of copied disks must not migrate. `carryBitmaps` selects the operator's.
+    'dirty-bitmaps': !hasDisks && found.capabilities['dirty-bitmaps'],
+  };
+  const names = Object.keys(found.capabilities);
+  yield* askAll(
+    setCapabilities(Object.fromEntries(names.map((name) => [name, states[name] ?? false]))),
+  );
+  const isOther = (name: string, value: unknown) => (found.parameters[name] ?? value) !== value;
+  const neutral = filtered<unknown>(NEUTRAL_PARAMETERS, isOther);
+  if (Object.keys(neutral).length > 0) yield* ask('migrate-set-parameters', neutral);
+}
+
+/**
+ * Tunes QEMU's auto-converge to throttle by `percent`. For 0 the trigger is set to its maximum and the throttle to its
+ * minimum of 1%. QEMU lifts the throttle when the migration ends.
+ */
+export function* throttleMigration(percent: number): Dialogue<void> {
+  yield* ask('migrate-set-parameters', {
+    'throttle-trigger-threshold': percent === 0 ? 100 : 1,
+    'cpu-throttle-initial': Math.max(1, percent),
+    'cpu-throttle-increment': Math.max(1, percent),
+    'max-cpu-throttle': Math.max(1, percent),
+  });
+}
+
+/**
+ * Applies every setting that this QEMU accepts. Settings from another host may need a feature that
+ * this QEMU lacks, and one refused setting must not leave dwcp's own values in place.
+ */
+export function* applySettings({ capabilities, parameters }: MigrationSettings): Dialogue<void> {
+  const [hasCapabilities, hasParameters] = yield* offer(
+    setCapabilities(capabilities),
+    command('migrate-set-parameters', parameters),
+  );
+  for (const [name, value] of hasParameters ? [] : Object.entries(parameters)) {
+    yield* offer(command('migrate-set-parameters', { [name]: value }));
+  }
+  if (hasCapabilities) return;
+  const names = Object.keys(capabilities);
+  yield* askAll(setCapabilities(Object.fromEntries(names.map((name) => [name, false]))));
+  // QEMU lists a capability before those that depend on it.
+  for (const name of names.filter((each) => capabilities[each])) {
+    yield* offer(setCapabilities({ [name]: true }));
+  }
+}
+
+export function filtered<T>(
+  values: Readonly<Record<string, T>>,
+  isKept: (name: string, value: T) => boolean,
+): Record<string, T> {
+  return Object.fromEntries(Object.entries(values).filter(([name, value]) => isKept(name, value)));
+}

@@ -1,0 +1,95 @@
+/**
+ * Slows a VM on the direct path. QEMU's auto-converge cannot, because it reacts only to pages that
+ * QEMU sends itself. The throttle is a lease that must be renewed, so it does not outlast an agent
+ * that hangs.
+ */
+import { THROTTLE_LEASE_MS, type Throttle } from '../../../ports/vmm/process.ts';
+import { DwcpError, type Outcome } from '../../../util/errors.ts';
+import { Phases, type Transitions } from '../../phases.ts';
+import { listOf, numberOf } from '../answers.ts';
+import { execute, type ProcessEffect } from '../machine.ts';
+import { granted, refused, type SourceReport } from './requests.ts';
+
+type Phase = 'off' | 'findingVcpus' | 'applying' | 'on' | 'lifted';
+
+const TRANSITIONS: Transitions<Phase> = {
+  off: ['findingVcpus', 'lifted'],
+  findingVcpus: ['applying', 'off', 'lifted'],
+  applying: ['on', 'off', 'lifted'],
+  on: ['applying', 'lifted'],
+  lifted: [],
+};
+
+/** `renewal` tags the timer, and the answer that nobody waits for: the next renewal tries again. */
+export type ThrottleTag = 'throttle' | 'renewal';
+
+export type ThrottleEffect =
+  | ({ readonly type: 'throttle'; readonly tag: ThrottleTag } & Throttle)
+  | { readonly type: 'liftThrottle' };
+
+type Effects = readonly (ThrottleEffect | ProcessEffect<ThrottleTag> | SourceReport)[];
+
+const RENEW = { type: 'setTimer', tag: 'renewal', afterMs: THROTTLE_LEASE_MS / 5 } as const;
+const LIFT: Effects = [{ type: 'cancelTimer', tag: 'renewal' }, { type: 'liftThrottle' }];
+
+export class VcpuThrottle {
+  readonly #phases = new Phases<Phase>('the throttle', TRANSITIONS, 'off');
+  #threads: readonly number[] = [];
+  #percent = 0;
+
+  set(percent: number): Effects {
+    this.#percent = percent;
+    if (this.#phases.is('on')) return this.#apply();
+    this.#phases.enter('findingVcpus');
+    return [execute('throttle', 'query-cpus-fast')];
+  }
+
+  answered(outcome: Outcome<unknown>): Effects {
+    if (this.#phases.is('lifted')) return [];
+    if (!outcome.ok) return this.#fail(outcome.error);
+    if (this.#phases.is('applying')) {
+      this.#phases.enter('on');
+      return [RENEW, granted('throttle')];
+    }
+    // Without KVM, several vCPUs may share a thread.
+    const threads = listOf(outcome.value).flatMap((cpu) => numberOf(cpu['thread-id']) ?? []);
+    this.#threads = [...new Set(threads)];
+    return threads.length > 0 ? this.#apply() : this.#fail(noThreads());
+  }
+
+  renew(): Effects {
+    return this.#phases.is('on') ? [RENEW, this.#throttle('renewal')] : [];
+  }
+
+  /** Lets the VM run at full speed for the rest of this migration. Idempotent. */
+  lift(): Effects {
+    if (this.#phases.is('lifted')) return [];
+    const wasOff = this.#phases.is('off');
+    this.#phases.enter('lifted');
+    return wasOff ? [] : LIFT;
+  }
+
+  #apply(): Effects {
+    this.#phases.enter('applying');
+    return [this.#throttle('throttle')];
+  }
+
+  #throttle(tag: ThrottleTag): ThrottleEffect {
+    return { type: 'throttle', tag, threads: this.#threads, percent: this.#percent };
+  }
+
+  #fail(error: DwcpError): Effects {
+    this.#phases.enter('off');
+    return [...LIFT, refused('throttle', error)];
+  }
+}
+
+function noThreads(): DwcpError {
+  return new DwcpError(
+    'ERR_DWCP_UNSUPPORTED',
+    'cannot throttle the VM: QEMU lists no vCPU thread',
+    {
+      hint: 'Please report this with the QEMU version.',
+    },
+  );
+}

@@ -1,0 +1,84 @@
+/** Parses QEMU's replies to `query-status` and `query-migrate`. Malformed fields read as absent. */
+import type { PauseCause } from '../../ports/vmm/process.ts';
+import { fieldsOf } from './answers.ts';
+
+export interface MigrationInfo {
+  /** `none` before the first migration. */
+  readonly status: string;
+  readonly errorText: string | null;
+  /** Why QEMU would refuse any migration, in one line. Present before the first migration too. */
+  readonly blocker: string | null;
+  readonly normalPages: number;
+  readonly zeroPages: number;
+  readonly remainingBytes: number;
+  /** Excludes the RAM blocks that `x-ignore-shared` skips. */
+  readonly totalBytes: number;
+  readonly dirtyPagesPerSec: number;
+}
+
+const BLOCKER_LENGTH_MAX = 1_000;
+const OVER: ReadonlySet<string> = new Set(['none', 'completed', 'failed', 'cancelled']);
+/** The run states of a VM that QEMU's migration paused. */
+const BY_MIGRATION: ReadonlySet<string> = new Set(['finish-migrate', 'postmigrate']);
+/** The run states after a `stop` from any client. `prelaunch` means that a reset followed. */
+const BY_COMMAND: ReadonlySet<string> = new Set(['paused', 'prelaunch']);
+/** A suspended VM counts as live, because `cont` leaves it asleep. */
+const LIVE: ReadonlySet<string> = new Set(['running', 'suspended']);
+
+export function migrationInfo(answer: unknown): MigrationInfo {
+  const ram = field(answer, 'ram');
+  const reasons = field(answer, 'blocked-reasons');
+  const blocker = Array.isArray(reasons) ? reasons.join('; ').slice(0, BLOCKER_LENGTH_MAX) : '';
+  return {
+    status: text(answer, 'status') ?? 'none',
+    errorText: text(answer, 'error-desc'),
+    blocker: blocker === '' ? null : blocker,
+    normalPages: count(ram, 'normal'),
+    zeroPages: count(ram, 'duplicate'),
+    remainingBytes: count(ram, 'remaining'),
+    totalBytes: count(ram, 'total'),
+    dirtyPagesPerSec: count(ram, 'dirty-pages-rate'),
+  };
+}
+
+export function isOver({ status = 'none' }: { readonly status?: string }): boolean {
+  return OVER.has(status);
+}
+
+/** The run state in an answer to `query-status`. */
+export function statusOf(answer: unknown): string {
+  return text(answer, 'status') ?? 'unknown';
+}
+
+/** True unless the answer to `query-status` says that the VM does not run. */
+export function mayBeRunning(answer: unknown): boolean {
+  return field(answer, 'running') !== false;
+}
+
+export function isLive(status: string): boolean {
+  return LIVE.has(status);
+}
+
+export function isPausedByMigration(status: string): boolean {
+  return BY_MIGRATION.has(status);
+}
+
+/** Whether a migration caused this run state, so that dwcp may undo it. */
+export function isPausedByUs(status: string, cause: PauseCause): boolean {
+  if (cause === 'own') return false;
+  return BY_MIGRATION.has(status) || (cause === 'stopped' && BY_COMMAND.has(status));
+}
+
+function field(value: unknown, name: string): unknown {
+  return fieldsOf(value)[name];
+}
+
+function text(value: unknown, name: string): string | null {
+  const found = field(value, name);
+  return typeof found === 'string' ? found : null;
+}
+
+function count(value: unknown, name: string): number {
+  const found = field(value, name);
+  return typeof found === 'number' && found > 0 ? found : 0;
+}
