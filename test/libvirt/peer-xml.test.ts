@@ -6,8 +6,8 @@ import { after, test } from 'node:test';
 import fc from 'fast-check';
 import { peerXmlCheck } from '../../src/hypervisors/libvirt/real/peer-xml.ts';
 import type { LibvirtAllowed } from '../../src/ports/libvirt/daemon.ts';
-import { readQcow2Links } from '../../src/protocols/libvirt/allow/qcow2.ts';
 import { parseXml } from '../../src/protocols/libvirt/xml.ts';
+import { readQcow2Links } from '../../src/protocols/vmm/disks/qcow2-links.ts';
 
 const ID = { name: 'vm1', uuid: '11111111-2222-4333-8444-555555555555' };
 const images = mkdtempSync(join(tmpdir(), 'dwcp-images-'));

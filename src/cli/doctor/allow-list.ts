@@ -1,6 +1,7 @@
 /** Checks that domains can arrive on this host's storage pools, such as one defined after `dwcp init`. */
 import { dirname } from 'node:path';
-import { directoriesFor, isBelow } from '../../protocols/libvirt/allow/check.ts';
+import { directoriesFor } from '../../protocols/libvirt/allow/check.ts';
+import { isBelow } from '../../protocols/vmm/allow-list.ts';
 import { storagePools } from '../setup/storage-pools.ts';
 import { agentConfigOf } from './agent-config.ts';
 import { type Finding, fine, warning } from './finding.ts';

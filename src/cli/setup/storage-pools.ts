@@ -4,8 +4,8 @@
  * So a pool is left out if it holds files of the system or of a user.
  */
 import { posix } from 'node:path';
-import { isBelow } from '../../protocols/libvirt/allow/check.ts';
 import { findAll, parseXml, textAt, type XmlElement } from '../../protocols/libvirt/xml.ts';
+import { isBelow } from '../../protocols/vmm/allow-list.ts';
 import { outcomeOf } from '../../util/errors.ts';
 import type { DoctorHost } from '../doctor/host.ts';
 

@@ -2,8 +2,10 @@
  * Checks XML from another host. Whoever writes a domain's XML is root on the host that starts it:
  * it can name programs to run, and files to hand to the guest.
  */
+
 import type { DomainId, LibvirtAllowed } from '../../../ports/libvirt/daemon.ts';
 import { DwcpError } from '../../../util/errors.ts';
+import { isBelow, refusal } from '../../vmm/allow-list.ts';
 import { descendants, findAll, type XmlElement } from '../xml.ts';
 import {
   DEVICES,
@@ -167,21 +169,6 @@ export function directoriesFor(use: PathUse, { paths = [] }: LibvirtAllowed): re
   return [...BUILT_IN[use], ...paths];
 }
 
-export function isBelow(path: string, directories: readonly string[]): boolean {
-  if (path.split('/').includes('..')) return false;
-  return directories.some((directory) => `${path}/`.startsWith(directory.replace(/\/*$/, '/')));
-}
-
 export function pathRefusal(vm: string, path: string, how = ''): DwcpError {
   return refusal(vm, `the path ${path}${how}`, 'add it or its directory to libvirt.allow.paths');
-}
-
-export function refusal(vm: string, what: string, remedy: string): DwcpError {
-  return new DwcpError(
-    'ERR_DWCP_UNSUPPORTED',
-    `"${vm}" has ${what.slice(0, 300)}, which this host does not accept from another host`,
-    {
-      hint: `If you trust it, ${remedy} in the agent.yaml of every host that may run the VM, and restart those agents.`,
-    },
-  );
 }

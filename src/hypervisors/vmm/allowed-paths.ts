@@ -1,0 +1,82 @@
+/**
+ * Checks where the paths that another host names lead on this one. On shared storage the other host
+ * also writes the links and the headers of images.
+ */
+
+import { closeSync, lstatSync, openSync, readSync, realpathSync, statSync } from 'node:fs';
+import { basename, dirname, join } from 'node:path';
+import { isBelow, refusal } from '../../protocols/vmm/allow-list.ts';
+import { QCOW2_HEAD_BYTES, readQcow2Links } from '../../protocols/vmm/disks/qcow2-links.ts';
+import { DwcpError } from '../../util/errors.ts';
+
+/** libvirt's own limit. */
+const CHAIN_LENGTH_MAX = 200;
+
+export interface PathPolicy {
+  readonly vm: string;
+  /** The setting that lists the directories. */
+  readonly key: string;
+  /** Where images and their backing files may lie. */
+  readonly directories: readonly string[];
+  /** How to allow a file that cannot be checked. */
+  readonly override: string;
+}
+
+export function checkPath(path: string, { vm, key, directories, override }: PathPolicy): void {
+  const outside = (what: string): DwcpError =>
+    refusal(vm, `the path ${what}`, `add it or its directory to ${key}`);
+  if (!isBelow(path, directories)) throw outside(path);
+  // Only this host's root writes to these, and their links lead anywhere.
+  if (isBelow(path, ['/dev', '/usr']) && !isBelow(path, ['/dev/shm'])) return;
+  const target = resolved(path);
+  if (!isBelow(target, directories.map(resolved))) throw outside(`${target}, by the link ${path}`);
+  const found = statSync(target, { throwIfNoEntry: false });
+  const isSpecial = found?.isBlockDevice() || found?.isCharacterDevice() || found?.isFIFO();
+  if (isSpecial && !isBelow(target, ['/dev']))
+    throw refusal(vm, `the special file ${path}`, override);
+}
+
+/** Checks the header of an image that is not raw, and with `follows` its backing files too. */
+export function checkImage(path: string, policy: PathPolicy, follows: boolean, depth = 0): void {
+  const links = readQcow2Links(headOf(path));
+  if (links === null) return;
+  const problem = depth > CHAIN_LENGTH_MAX ? 'an endless backing chain' : links.problem;
+  if (problem !== null)
+    throw refusal(policy.vm, `the image ${path} with ${problem}`, policy.override);
+  if (!follows || links.backingFile === null) return;
+  const { backingFile, isBackingRaw } = links;
+  const named = backingFile.startsWith('/') ? backingFile : `${dirname(path)}/${backingFile}`;
+  const backing = named.split('/').includes('..') ? resolved(named) : named;
+  checkPath(backing, policy);
+  if (!isBackingRaw) checkImage(backing, policy, true, depth + 1);
+}
+
+/** Runs checks, and turns a file that cannot be read into a refusal. */
+export function checkFiles(vm: string, checks: () => void): void {
+  try {
+    checks();
+  } catch (cause) {
+    if (cause instanceof DwcpError) throw cause;
+    const what = `cannot check the files of "${vm}": ${(cause as Error).message}`;
+    throw new DwcpError('ERR_DWCP_STORAGE', what, { cause });
+  }
+}
+
+/** Follows all links. The end of the path need not exist yet, but a dangling link throws. */
+function resolved(path: string): string {
+  const exists = lstatSync(path, { throwIfNoEntry: false }) !== undefined;
+  return exists ? realpathSync.native(path) : join(resolved(dirname(path)), basename(path));
+}
+
+/** Empty for a disk that a migration has yet to create. */
+export function headOf(path: string): Uint8Array {
+  const found = statSync(path, { throwIfNoEntry: false });
+  if (!found?.isFile() && !found?.isBlockDevice()) return new Uint8Array();
+  const head = Buffer.allocUnsafe(QCOW2_HEAD_BYTES);
+  const fd = openSync(path, 'r');
+  try {
+    return head.subarray(0, readSync(fd, head));
+  } finally {
+    closeSync(fd);
+  }
+}
