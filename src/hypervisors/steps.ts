@@ -39,7 +39,7 @@ export function runSteps<T>(clock: Clock, steps: Steps<T>, done: Completion<T>):
     const next = attempt(() => steps.next(outcome));
     if (!next.ok) finish(next);
     else if (next.value.done) finish(succeeded(next.value.value));
-    else next.value.value(resume);
+    else contain(next.value.value, resume);
   };
   resume(succeeded(undefined));
   isStarting = false;
@@ -55,5 +55,24 @@ export function attempt<T>(run: () => T): Outcome<T> {
   } catch (error) {
     if (error instanceof AssertionError) throw error;
     return failed(guestError(error));
+  }
+}
+
+/**
+ * Makes a callback-style call. If it throws before it has answered, that error is its answer:
+ * callbacks have no caller to catch it, so it would end the agent.
+ */
+export function contain<T>(ask: (done: Completion<T>) => void, done: Completion<T>): void {
+  let isAnswered = false;
+  let hasThrown = false;
+  try {
+    ask((outcome) => {
+      isAnswered = true;
+      if (!hasThrown) done(outcome);
+    });
+  } catch (error) {
+    if (isAnswered || error instanceof AssertionError) throw error;
+    hasThrown = true;
+    done(failed(guestError(error)));
   }
 }

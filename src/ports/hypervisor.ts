@@ -116,10 +116,7 @@ export interface Guest extends Partial<PostcopyGuest> {
   /** Whether a VM that arrived by post-copy has all its memory. Absent without post-copy support. */
   hasAllMemory?(done: Completion<boolean>): void;
   openOutgoing(options: OutgoingOptions, done: Completion<OutgoingMigration>): void;
-  /**
-   * Continues a partly received migration over a new link. Absent when the process cannot survive
-   * an agent restart.
-   */
+  /** Continues a partly received migration. Absent if the process cannot outlive its agent. */
   resumeIncoming?(options: IncomingOptions, done: Completion<IncomingGuest>): void;
   /** Presses the VM's power button, if it has one. The guest may react slowly or not at all. */
   powerOff?(done: Completion<void>): void;
@@ -366,6 +363,8 @@ export interface IncomingGuest {
   readonly keepsPages?: boolean;
   /** The current process. See {@link IncomingOptions.onStarted} and {@link IncomingOptions.onReplaced}. */
   readonly reference: GuestReference;
+  /** Repeats the admission check for a cutover. Absent if the VM needs nothing but its memory. */
+  recheck?(done: Completion<void>): void;
   /**
    * Called once the source reports that everything is sent. Completes when the guest could run. In post-copy `resume`
    * comes first, and this call completes when all memory has arrived.

@@ -10,7 +10,8 @@ export function promised<T>(ask: (done: Completion<T>) => void): Promise<T> {
 
 /** Completes with the result of `work`. An error without a code becomes `ERR_DWCP_GUEST_FAILED`. */
 export function complete<T>(work: () => Promise<T>, done: Completion<T>): void {
-  work().then(
+  // Also catches what `work` throws before it has made its promise.
+  new Promise<T>((resolve, reject) => void work().then(resolve, reject)).then(
     (value) => done(succeeded(value)),
     (error: unknown) => done(failed(guestError(error))),
   );

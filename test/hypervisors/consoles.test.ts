@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { counterpartOf } from '../../src/hypervisors/qemu/consoles/addresses.ts';
 import { consoleOf } from '../../src/hypervisors/qemu/consoles/arguments.ts';
 import { passwordWarnings } from '../../src/hypervisors/qemu/consoles/passwords.ts';
+import { counterpartOf } from '../../src/hypervisors/vmm/host/addresses.ts';
 
 test('a console that moves up by one port keeps its other settings', () => {
   for (const [name, value, moved] of [

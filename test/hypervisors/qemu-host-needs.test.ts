@@ -6,7 +6,6 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { configOptions, withConfigFiles } from '../../src/hypervisors/qemu/config-files.ts';
-import { type Named, withNames } from '../../src/hypervisors/qemu/confinement/account.ts';
 import { admitAccount } from '../../src/hypervisors/qemu/confinement/admission.ts';
 import { asConfinement, UNCONFINED } from '../../src/hypervisors/qemu/confinement/confinement.ts';
 import { continued, createdFiles } from '../../src/hypervisors/qemu/host-files/created-files.ts';
@@ -20,6 +19,7 @@ import { readMonitors } from '../../src/hypervisors/qemu/monitors.ts';
 import { dropArguments } from '../../src/hypervisors/qemu/startup/confined-start.ts';
 import { killAll } from '../../src/hypervisors/qemu/startup/managed.ts';
 import { readCommandLine } from '../../src/hypervisors/vmm/command-line.ts';
+import { type Named, withNames } from '../../src/hypervisors/vmm/host/account.ts';
 import { launchQemu } from '../../src/hypervisors/vmm/launch.ts';
 import { testQemu } from '../disks/images.ts';
 

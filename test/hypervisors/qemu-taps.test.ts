@@ -11,12 +11,12 @@ import {
 import { vlanChanges } from '../../src/hypervisors/qemu/network/configure.ts';
 import { definedTaps } from '../../src/hypervisors/qemu/network/defined-taps.ts';
 import { interfacesIn } from '../../src/hypervisors/qemu/network/extras.ts';
-import { type Link, vlansOf } from '../../src/hypervisors/qemu/network/iproute.ts';
 import { checkOtherBackends } from '../../src/hypervisors/qemu/network/other-backends.ts';
 import { planTap, type TapPlan } from '../../src/hypervisors/qemu/network/plan.ts';
 import { remarkOnTaps } from '../../src/hypervisors/qemu/network/source-remarks.ts';
 import { tapOptions } from '../../src/hypervisors/qemu/network/tap-options.ts';
 import { readCommandLine } from '../../src/hypervisors/vmm/command-line.ts';
+import { type Link, vlansOf } from '../../src/hypervisors/vmm/host/iproute.ts';
 import { RemarkList, readRemarks, refusalOf } from '../../src/protocols/migration/remarks.ts';
 
 const MAC = '52:54:00:00:00:01';

@@ -26,7 +26,7 @@ import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../
 import type { ActorContext } from '../host/system.ts';
 import type { DestinationSessionOptions } from './destination-options.ts';
 import { DestinationReport } from './destination-report.ts';
-import { resumeLeft } from './guest-operations.ts';
+import { recheck, resumeLeft } from './guest-operations.ts';
 import { OpenEnd } from './open-end.ts';
 import { notReattachable, replacementLost, returnPathStalled } from './session-errors.ts';
 import { type LinkNews, MigrationShell, type SessionCommand, tooLate } from './shell.ts';
@@ -216,6 +216,12 @@ export class DestinationSession {
         return context.effect(() =>
           prepared(incoming).hashReceived?.(firstPage, pageCount, key, done),
         );
+      }
+      case 'recheck': {
+        const done = context.completion<void>((outcome) =>
+          toInput({ ...effect, type: 'rechecked', outcome }),
+        );
+        return context.effect(() => recheck(prepared(incoming), done));
       }
       case 'load': {
         const done = context.completion<void>((outcome) => toInput({ type: 'loaded', outcome }));

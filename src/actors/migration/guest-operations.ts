@@ -1,5 +1,5 @@
 /** Migration steps that take more than one call, or that not every kind of VM supports. */
-import type { Guest, OutgoingMigration } from '../../ports/hypervisor.ts';
+import type { Guest, IncomingGuest, OutgoingMigration } from '../../ports/hypervisor.ts';
 import type { LadderHelp } from '../../protocols/migration/ladder.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
 import type { ActorContext } from '../host/system.ts';
@@ -15,6 +15,11 @@ export function preflight(
   const { verify, disks = [], launchJson, allowPostcopy } = terms;
   if (guest === null) return done(failed(sourceGone(terms.guestName)));
   guest.preflight({ verify, disks, launchJson, allowPostcopy, isRepeat }, done);
+}
+
+export function recheck(incoming: IncomingGuest, done: Completion<void>): void {
+  if (incoming.recheck === undefined) done(succeeded(undefined));
+  else incoming.recheck(done);
 }
 
 /** Takes a measure to make pre-copy converge. */

@@ -5,6 +5,7 @@
 
 import type { dwcp } from '#wire';
 import type { Remarks } from '../../ports/remarks.ts';
+import { notAdmitted } from '../../protocols/migration/errors.ts';
 import type { MigrationMessage, MigrationTerms } from '../../protocols/migration/types.ts';
 import { assert } from '../../util/assert.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
@@ -111,7 +112,9 @@ export class NodeInbox {
       type: 'incomingChecked',
       peer,
       id,
-      outcome,
+      outcome: outcome.ok
+        ? outcome
+        : failed(notAdmitted(outcome.error, guestName, peer, this.#options.id)),
     }));
     const { allowPostcopy } = terms.value;
     context.effect(() =>

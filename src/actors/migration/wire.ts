@@ -63,16 +63,17 @@ function payload(migrationId: string, message: MigrationMessage): dwcp.IEnvelope
       return { prepareRequest: encodeTerms(message.terms) };
     }
     case 'prepareReply': {
-      const { outcome, usesDigestKey = false } = message;
-      if (outcome.ok) {
-        const endpointJson = JSON.stringify(outcome.value);
-        return { prepareReply: { migrationId, endpointJson, usesDigestKey } };
-      }
-      const { code, message: text, hint } = outcome.error;
-      return {
-        prepareReply: { migrationId, errorCode: code, errorMessage: text, errorHint: hint ?? '' },
-      };
+      const { outcome, usesDigestKey = false, canRecheck = null } = message;
+      if (!outcome.ok) return { prepareReply: { migrationId, ...errorFields(outcome) } };
+      const endpointJson = JSON.stringify(outcome.value);
+      return { prepareReply: { migrationId, endpointJson, usesDigestKey, canRecheck } };
     }
+    case 'recheck':
+      return { recheck: { migrationId, serial: message.serial } };
+    case 'rechecked':
+      return {
+        rechecked: { migrationId, serial: message.serial, ...errorFields(message.outcome) },
+      };
     case 'roundDone':
       return {
         roundDone: {
@@ -139,6 +140,12 @@ function payload(migrationId: string, message: MigrationMessage): dwcp.IEnvelope
   }
 }
 
+function errorFields(outcome: Outcome<unknown>): Readonly<Record<string, string>> {
+  if (outcome.ok) return {};
+  const { code, message, hint } = outcome.error;
+  return { errorCode: code, errorMessage: message, errorHint: hint ?? '' };
+}
+
 export function encodeTerms(terms: MigrationTerms): dwcp.IPrepareRequest {
   const { verify, machine, disks = [], ...plain } = terms;
   const rest = { machine: { ...machine }, disks: [...disks], verify: VERIFY_TO_WIRE[verify] };
@@ -176,6 +183,8 @@ function decode(migrationId: string, envelope: dwcp.IEnvelope): MigrationMessage
       ...(heldDowntimeMs === null ? {} : { heldDowntimeMs: integer(heldDowntimeMs, 'downtime') }),
     };
   }
+  if (envelope.recheck) return { type: 'recheck', serial: envelope.recheck.serial ?? 0 };
+  if (envelope.rechecked) return decodeRechecked(envelope.rechecked);
   if (envelope.copied) return { type: 'copied' };
   if (envelope.started) return { type: 'started' };
   if (envelope.reattach) return { type: 'reattach' };
@@ -215,6 +224,12 @@ function decode(migrationId: string, envelope: dwcp.IEnvelope): MigrationMessage
     return { type: 'migrationFailed', error: peerError(errorCode, message, hint) };
   }
   return null;
+}
+
+function decodeRechecked(wire: dwcp.IRechecked): MigrationMessage {
+  const { serial, errorCode: code, errorMessage, errorHint } = wire;
+  const outcome = code ? failed(peerError(code, errorMessage, errorHint)) : succeeded(undefined);
+  return { type: 'rechecked', serial: serial ?? 0, outcome };
 }
 
 function decodeHeldRequest({ firstPage, pageCount, key }: dwcp.IHeldRequest): MigrationMessage {
@@ -305,7 +320,8 @@ function decodeReply(reply: dwcp.IPrepareReply): MigrationMessage {
   }
   const endpoint = json(reply.endpointJson ?? '{}') as IncomingEndpoint;
   const keyed = reply.usesDigestKey ? ({ usesDigestKey: true } as const) : {};
-  return { type: 'prepareReply', outcome: succeeded(endpoint), ...keyed };
+  const held = reply.canRecheck ? ({ canRecheck: true } as const) : {};
+  return { type: 'prepareReply', outcome: succeeded(endpoint), ...keyed, ...held };
 }
 
 function decodeDigestBlock(block: dwcp.IDigestBlock): MigrationMessage {

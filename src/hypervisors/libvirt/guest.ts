@@ -1,4 +1,5 @@
 /** A libvirt domain that an agent manages. Its QEMU outlives the agent, and libvirtd too. */
+
 import type {
   Guest,
   GuestDescription,
@@ -16,10 +17,12 @@ import { isDirect } from '../../protocols/libvirt/direct/terms.ts';
 import { cookieText, type DomainLaunch } from '../../protocols/libvirt/launch.ts';
 import { parseXml } from '../../protocols/libvirt/xml.ts';
 import type { OpenImage } from '../../protocols/ownership/history/types.ts';
+import { checkRunState } from '../../protocols/vmm/source/prepare.ts';
 import { type Completion, DwcpError, succeeded } from '../../util/errors.ts';
 import { attempt, call, outcomeOf, type Steps } from '../steps.ts';
 import { measureDirtyRate } from '../vmm/dirty-rate.ts';
 import { PAGE_BYTES } from '../vmm/memory.ts';
+import { talk } from '../vmm/run-dialogue.ts';
 import { DomainMemory } from './direct/memory.ts';
 import type { OpenDevices } from './direct/outgoing.ts';
 import { DomainDisks, imagesOf, sharedImagesOf } from './disks/source.ts';
@@ -91,9 +94,7 @@ export class DomainGuest implements Guest {
 
   /** Begin has checked the domain in `describe`, and its job blocks changes during a hold. */
   preflight(_: PreflightOptions, done: Completion<void>): void {
-    this.#domain.run(readState(this.#domain), (state) =>
-      done(state.ok ? succeeded(undefined) : state),
-    );
+    this.#domain.run(talk(this.#domain, checkRunState(this.reference.name)), done);
   }
 
   unfence(done: Completion<void>): void {

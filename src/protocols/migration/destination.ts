@@ -11,7 +11,16 @@
 
 import { assert } from '../../util/assert.ts';
 import { DwcpError, type Outcome } from '../../util/errors.ts';
-import { load, loaded, prepare, prepared, replaced, started } from './destination/arrival.ts';
+import {
+  load,
+  loaded,
+  prepare,
+  prepared,
+  recheck,
+  rechecked,
+  replaced,
+  started,
+} from './destination/arrival.ts';
 import {
   answerQuery,
   arrivalStored,
@@ -127,6 +136,8 @@ function take(state: DestinationState, input: DestinationInput): void {
       return prepared(state, input.outcome);
     case 'hashReceived':
       return receivedHashed(state, input.firstPage, input.outcome);
+    case 'rechecked':
+      return rechecked(state, input.serial, input.outcome);
     case 'loaded':
       return loaded(state, input.outcome);
     case 'resumed':
@@ -176,6 +187,8 @@ function linkUp(state: DestinationState, peerRestarted: boolean): void {
 
 function receive(state: DestinationState, message: MigrationMessage): void {
   switch (message.type) {
+    case 'recheck':
+      return recheck(state, message.serial);
     case 'copied':
       return load(state);
     case 'reattach':

@@ -18,3 +18,12 @@ export class StartOver extends DwcpError {
     super('ERR_DWCP_PEER_UNREACHABLE', reason, { hint: 'Start the migration again.' });
   }
 }
+
+/** Adds both hosts to a destination's refusal, because its hypervisor knows neither name. */
+export function notAdmitted(cause: DwcpError, vm: string, from: string, to: string): DwcpError {
+  const { code, message, hint } = cause;
+  return new DwcpError(code, `${to} cannot take "${vm}" from ${from}: ${message}`, {
+    cause,
+    ...(hint !== null && { hint }),
+  });
+}

@@ -20,11 +20,13 @@ import { askPeer, unconfirmed } from './source/confirmation.ts';
 import { peerStarted } from './source/early-start.ts';
 import { fenceStored, guestFenced } from './source/fence.ts';
 import {
+  abandonRecheck,
   appliedWhileHeld,
   clockRead,
   cutover,
   cutoverConfirmed,
   holdConfirmed,
+  peerRechecked,
   rechecked,
   wake,
 } from './source/hold.ts';
@@ -250,6 +252,8 @@ function receive(state: SourceState, message: MigrationMessage): void {
       return prepared(state, message);
     case 'started':
       return peerStarted(state);
+    case 'rechecked':
+      return peerRechecked(state, message.serial, message.outcome);
     case 'heldPages':
       return receivedPages(state, message);
     case 'loaded':
@@ -336,6 +340,7 @@ function linkDown(state: SourceState, error: DwcpError, isRefusal: boolean): voi
   if (state.phase === 'fenced') return doubt(state, error);
   if (state.phase === 'committed') return unconfirmed(state, error.message);
   if (state.phase === 'verifying') return verificationFailed(state, error);
+  abandonRecheck(state, error);
   interrupted(state, error, isRefusal);
 }
 
@@ -350,6 +355,8 @@ function timer(state: SourceState, id: string): void {
   if (id === 'loaded' && state.phase === 'awaitLoaded') {
     return fail(state, timedOut(`${to} did not load "${state.options.terms.guestName}" in time`));
   }
+  if (id === 'recheck')
+    return abandonRecheck(state, timedOut(`${to} did not repeat its check in time`));
   if (id === 'pace') return wake(state);
   if (id === 'grace') return graceOver(state);
   if (id === 'propose') return proposePrepare(state);

@@ -90,6 +90,8 @@ export type MigrationMessage =
        * key.
        */
       readonly usesDigestKey?: true;
+      /** The destination of a held migration answers `recheck`. An older release does not. */
+      readonly canRecheck?: true;
     }
   | {
       readonly type: 'roundDone';
@@ -99,6 +101,9 @@ export type MigrationMessage =
       /** The predicted downtime of a cutover. Present only while a held copy is current. */
       readonly heldDowntimeMs?: number;
     }
+  /** Asks the destination to repeat its admission check, before the cutover of a held migration. */
+  | { readonly type: 'recheck'; readonly serial: number }
+  | { readonly type: 'rechecked'; readonly serial: number; readonly outcome: Outcome<void> }
   | { readonly type: 'copied' }
   /**
    * Sent by the source after a broken link is back: the migration continues, and the destination

@@ -1,5 +1,7 @@
 /** Parses QEMU's replies to `query-status` and `query-migrate`. Malformed fields read as absent. */
+
 import type { PauseCause } from '../../ports/vmm/process.ts';
+import { DwcpError } from '../../util/errors.ts';
 import { fieldsOf } from './answers.ts';
 
 export interface MigrationInfo {
@@ -24,6 +26,13 @@ const BY_MIGRATION: ReadonlySet<string> = new Set(['finish-migrate', 'postmigrat
 const BY_COMMAND: ReadonlySet<string> = new Set(['paused', 'prelaunch']);
 /** A suspended VM counts as live, because `cont` leaves it asleep. */
 const LIVE: ReadonlySet<string> = new Set(['running', 'suspended']);
+/** The run states that QEMU can leave for a switchover, and enter on arrival. In others it may abort. */
+const MIGRATABLE: ReadonlySet<string> = new Set([
+  ...LIVE,
+  ...BY_COMMAND,
+  ...BY_MIGRATION,
+  ...['shutdown', 'io-error', 'watchdog', 'guest-panicked'],
+]);
 
 export function migrationInfo(answer: unknown): MigrationInfo {
   const ram = field(answer, 'ram');
@@ -57,6 +66,17 @@ export function mayBeRunning(answer: unknown): boolean {
 
 export function isLive(status: string): boolean {
   return LIVE.has(status);
+}
+
+/** Null if a VM in this run state is known to survive a migration. */
+export function refusalOfRunState(vm: string, status: string): DwcpError | null {
+  if (MIGRATABLE.has(status)) return null;
+  const what = `"${vm}" is paused in QEMU's run state "${status}", in which it cannot migrate safely`;
+  const hint =
+    status === 'restore-vm'
+      ? 'Loading a snapshot failed. Load one again, or resume the VM if QEMU had not yet reverted a disk.'
+      : 'Find out what paused it, and resume or reset it first.';
+  return new DwcpError('ERR_DWCP_GUEST_STATE', what, { hint });
 }
 
 export function isPausedByMigration(status: string): boolean {

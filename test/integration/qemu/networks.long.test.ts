@@ -5,7 +5,7 @@ import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import type { MigrationReceipt } from '../../../src/api.ts';
-import type { Link } from '../../../src/hypervisors/qemu/network/iproute.ts';
+import type { Link } from '../../../src/hypervisors/vmm/host/iproute.ts';
 import { openQmp } from '../../../src/hypervisors/vmm/launch.ts';
 import { clientOf, heldCopyIsCurrent, ready, settled } from '../../util/cluster.ts';
 import { type SeparateCluster, startSeparateCluster } from '../../util/separate-hosts.ts';

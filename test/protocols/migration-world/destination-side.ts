@@ -165,6 +165,8 @@ export class DestinationSide {
       case 'finished':
         this.machine = null;
         return;
+      case 'recheck':
+        throw new Error('this world holds no migration');
       default:
         return this.#world.perform('destination', effect, step);
     }

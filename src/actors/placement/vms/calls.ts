@@ -2,7 +2,9 @@
  * The actor that sends requests about VMs to other hosts. Every call completes: with an answer, a
  * lost link or a timeout.
  */
+
 import { dwcp } from '#wire';
+import { contain } from '../../../hypervisors/steps.ts';
 import {
   type Completion,
   DwcpError,
@@ -112,7 +114,9 @@ class Calls {
         peer,
         outcome,
       }));
-      context.effect(() => this.#parts.serve(readJson(requestJson), done));
+      context.effect(() =>
+        contain((answer) => this.#parts.serve(readJson(requestJson), answer), done),
+      );
     }
   }
 

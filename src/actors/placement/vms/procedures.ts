@@ -2,6 +2,7 @@
  * The actor that runs the VM operations of `protocols/vms/` (define, start, stop, failover). It
  * steps each operation's state machine and passes the actions that it requests to `perform`.
  */
+import { contain } from '../../../hypervisors/steps.ts';
 import type { VmAction, VmCore, VmInput } from '../../../protocols/vms/procedure.ts';
 import { assert } from '../../../util/assert.ts';
 import { type Completion, failed } from '../../../util/errors.ts';
@@ -112,6 +113,6 @@ class Procedures {
       const input: VmInput = outcome.ok ? outcome.value : { type: 'failed', error: outcome.error };
       return { type: 'input', id, input };
     });
-    context.effect(() => this.#parts.perform(vm, action, done));
+    context.effect(() => contain((answer) => this.#parts.perform(vm, action, answer), done));
   }
 }

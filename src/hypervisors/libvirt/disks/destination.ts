@@ -1,4 +1,5 @@
 /** Receives the disks of a domain. Unless the operator names another path, each keeps its own. */
+
 import type { Clock } from '../../../ports/clock.ts';
 import type {
   GuestDescription,
@@ -14,6 +15,7 @@ import { diskFilesOf } from '../../../protocols/libvirt/disks/domain-disks.ts';
 import { withImages } from '../../../protocols/libvirt/disks/placement.ts';
 import type { XmlElement } from '../../../protocols/libvirt/xml.ts';
 import { refuseStale } from '../../../protocols/vmm/disks/records.ts';
+import { isOversized } from '../../../protocols/vmm/disks/targets.ts';
 import type { Completion } from '../../../util/errors.ts';
 import { call, runSteps, type Steps } from '../../steps.ts';
 import { concernsDestination, readDiskTerms } from '../../vmm/disk-terms.ts';
@@ -75,12 +77,14 @@ export function refuseStaleDisks(records: RecordedImages, domain: XmlElement): v
 
 function checkTerms({ host, domain, allow }: ArrivingDisks, terms: DiskTerms): void {
   refuseUnnamed(domain, terms);
-  const chosen = terms.copied.flatMap(({ file: sourceFile, target: file, format }) => {
-    if (file === null) return [];
+  const images = terms.copied.map(({ file: sourceFile, target, format, sizeBytes }) => {
+    const file = target ?? sourceFile;
+    const limitBytes = isOversized(file, { format, sizeBytes }, host.files) ? sizeBytes : null;
     const isDevice = host.files.isDevice(file);
-    return { sourceFile, file, format, isDevice, limitBytes: null, backingFiles: [] };
+    return { sourceFile, file, format, isDevice, limitBytes, backingFiles: [] };
   });
-  if (chosen.length > 0) allow(withImages(domain, chosen));
+  const placed = withImages(domain, images);
+  if (terms.copied.some(({ target }) => target !== null)) allow(placed);
   // The backing files of a copied disk are used only if they have no record.
   const copied = terms.copied.map(({ file }) => file);
   refuseStale(host.records, diskFilesOf(domain, copied));

@@ -10,7 +10,7 @@ import {
   type Named,
   nameOf,
   withNames,
-} from './account.ts';
+} from '../../vmm/host/account.ts';
 import type { Confinement } from './confinement.ts';
 
 /**

@@ -4,7 +4,14 @@ import type { RemarkList } from '../../../protocols/migration/remarks.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { readCommandLine, Settings, writeCommandLine } from '../../vmm/command-line.ts';
 import { commandLine, linkOf } from '../../vmm/find-process.ts';
-import { type Account, accountNamed, accountOf, accountSchema, idsOf, nameOf } from './account.ts';
+import {
+  type Account,
+  accountNamed,
+  accountOf,
+  accountSchema,
+  idsOf,
+  nameOf,
+} from '../../vmm/host/account.ts';
 
 export interface Confinement {
   /** Null for root, and if the source is of a release that does not tell. */

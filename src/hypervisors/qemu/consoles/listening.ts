@@ -1,7 +1,7 @@
 /** Where the consoles of a running QEMU listen, which `to=` and the monitor can change. */
 import { type CommandOption, readCommandLine, writeCommandLine } from '../../vmm/command-line.ts';
+import { isLoopback, isWildcard } from '../../vmm/host/addresses.ts';
 import type { Qmp } from '../../vmm/qmp.ts';
-import { isLoopback, isWildcard } from './addresses.ts';
 import { consoleOf, type Endpoint, formatEndpoint } from './arguments.ts';
 
 interface VncListener {

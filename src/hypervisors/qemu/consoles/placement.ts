@@ -2,7 +2,7 @@
 import type { RemarkList } from '../../../protocols/migration/remarks.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { type CommandOption, readCommandLine, writeCommandLine } from '../../vmm/command-line.ts';
-import { isLoopback, isTaken, ownAddress } from './addresses.ts';
+import { isLoopback, isTaken, ownAddress } from '../../vmm/host/addresses.ts';
 import { consoleOf, type Endpoint, formatEndpoint, VNC_BASE_PORT } from './arguments.ts';
 
 const PORTS_TRIED = 1000;

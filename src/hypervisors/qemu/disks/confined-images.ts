@@ -17,9 +17,9 @@ import {
 import type { DriveDefinition } from '../../vmm/definition.ts';
 import { ImageRecords } from '../../vmm/disks/images/records.ts';
 import { commandLine, folderOf } from '../../vmm/find-process.ts';
+import { type Account, deniedTo, idsOf, nameOf } from '../../vmm/host/account.ts';
 import { readDrives } from '../../vmm/inventory.ts';
 import type { Qmp } from '../../vmm/qmp.ts';
-import { type Account, deniedTo, idsOf, nameOf } from '../confinement/account.ts';
 import { isChrooted, isShutOut } from '../confinement/confinement.ts';
 import { makeSearchable } from '../host-files/directories.ts';
 import { driveSettings } from '../launch/drive-names.ts';

@@ -2,6 +2,7 @@
  * A QEMU VM that an agent manages. Runs the `RunState` state machine against the process, which
  * outlives the agent.
  */
+
 import type {
   Guest,
   GuestDescription,
@@ -27,6 +28,7 @@ import {
 import { ask } from '../../../protocols/vmm/dialogue.ts';
 import { isDisconnection } from '../../../protocols/vmm/machine.ts';
 import { openImages } from '../../../protocols/vmm/open-images.ts';
+import { checkRunState } from '../../../protocols/vmm/source/prepare.ts';
 import { migrationInfo } from '../../../protocols/vmm/status.ts';
 import { type Completion, DwcpError, succeeded } from '../../../util/errors.ts';
 import { attempt, call, outcomeOf, runSteps, type Steps } from '../../steps.ts';
@@ -114,15 +116,7 @@ export class QemuGuest implements Guest {
   }
 
   preflight(options: PreflightOptions, done: Completion<void>): void {
-    const { inspector, disks } = this.#parts;
-    const isDirect = options.allowPostcopy !== true && this.#offersDirect(options.launchJson);
-    inspector.checkSource(options, isDirect, (checked) => {
-      if (checked.ok && options.isRepeat) {
-        return inspector.checkUnchanged(JSON.parse(options.launchJson ?? '{}'), done);
-      }
-      if (!checked.ok || (options.disks ?? []).length === 0) return done(checked);
-      this.settings.whileIdle((tried) => disks.tryServer(tried), done);
-    });
+    this.#run(this.#preflight(options), done);
   }
 
   unfence(done: Completion<void>): void {
@@ -213,6 +207,18 @@ export class QemuGuest implements Guest {
     const { status } = yield* talk(this.process, ask<{ readonly status: unknown }>('query-status'));
     if (status === 'paused') yield* talk(this.process, ask('cont'));
     if (status === 'suspended') yield* talk(this.process, ask('system_wakeup'));
+  }
+
+  *#preflight(options: PreflightOptions): Steps<void> {
+    const { inspector, disks } = this.#parts;
+    const { allowPostcopy, launchJson, isRepeat } = options;
+    const isDirect = allowPostcopy !== true && this.#offersDirect(launchJson);
+    yield* call<void>((done) => inspector.checkSource(options, isDirect, done));
+    yield* talk(this.process, checkRunState(this.reference.name));
+    if (isRepeat)
+      yield* call<void>((done) => inspector.checkUnchanged(JSON.parse(launchJson ?? '{}'), done));
+    else if (options.disks?.length)
+      yield* call<void>((done) => this.settings.whileIdle((tried) => disks.tryServer(tried), done));
   }
 
   *#unfence(): Steps<void> {

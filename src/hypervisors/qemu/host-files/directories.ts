@@ -19,7 +19,7 @@ import { z } from 'zod';
 import { ALLOWED_DIRECTORIES, type QemuAllowed } from '../../../ports/vmm/host.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { shellQuote } from '../../../util/input/name.ts';
-import type { Account } from '../confinement/account.ts';
+import type { Account } from '../../vmm/host/account.ts';
 
 export interface Permissions {
   readonly uid: number;

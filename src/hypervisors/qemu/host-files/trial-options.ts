@@ -12,10 +12,10 @@ import {
   Settings,
   writeCommandLine,
 } from '../../vmm/command-line.ts';
+import { isPortTaken } from '../../vmm/host/tcp-ports.ts';
 import { RUN_DIRECTORY } from '../../vmm/run-directory.ts';
 import { withChardevs } from '../chardevs.ts';
 import { recordingOf } from './created-files.ts';
-import { isPortTaken } from './tcp-ports.ts';
 
 interface Trial {
   /** An unused path in the run directory, which is removed afterwards. */

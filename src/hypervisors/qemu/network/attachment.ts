@@ -1,6 +1,8 @@
 /** How a VM's tap is connected to its host's network. A source reads this from its kernel, and a definition states it. */
+
 import { z } from 'zod';
 import { DwcpError } from '../../../util/errors.ts';
+import type { VlanRange } from '../../vmm/host/iproute.ts';
 
 /** Where a setting is null, the host that creates the tap keeps its own default. */
 export interface Attachment {
@@ -35,13 +37,6 @@ export interface BridgePort {
   readonly settings: Readonly<Record<string, boolean | number>>;
   readonly vlans: readonly VlanRange[] | null;
   readonly staticEntries: readonly StaticEntry[];
-}
-
-export interface VlanRange {
-  readonly first: number;
-  readonly last: number;
-  readonly isPvid: boolean;
-  readonly isUntagged: boolean;
 }
 
 /** An entry of the bridge's forwarding database. A locked port passes no frame without one. */

@@ -8,7 +8,7 @@ import { join, resolve } from 'node:path';
 import { z } from 'zod';
 import { isAlive, type ProcessIdentity } from '../../process-fence.ts';
 import { attempt } from '../../steps.ts';
-import { type Command, run } from './iproute.ts';
+import { type Command, run } from '../../vmm/host/iproute.ts';
 
 export interface ChoreList {
   /** Null while QEMU starts. */

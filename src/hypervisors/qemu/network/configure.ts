@@ -1,6 +1,5 @@
 /** Gives an interface the settings of its attachment. Only the interface is changed, never its bridge. */
 import { writeFileSync } from 'node:fs';
-import type { Attachment, BridgePort, LinkFlag, VlanRange } from './attachment.ts';
 import {
   type Command,
   detailOf,
@@ -8,8 +7,10 @@ import {
   type Link,
   type PortVlans,
   query,
+  type VlanRange,
   vlansOf,
-} from './iproute.ts';
+} from '../../vmm/host/iproute.ts';
+import type { Attachment, BridgePort, LinkFlag } from './attachment.ts';
 import { refusal } from './plan.ts';
 import { portSettingsOf } from './read-attachments.ts';
 

@@ -2,6 +2,7 @@
  * The networks of a defined VM. Besides QEMU's `br=`, a tap or bridge backend takes settings of
  * dwcp's own, which say what a script would otherwise do. QEMU never sees them.
  */
+
 import { DwcpError } from '../../../util/errors.ts';
 import {
   type CommandOption,
@@ -9,6 +10,7 @@ import {
   Settings,
   writeCommandLine,
 } from '../../vmm/command-line.ts';
+import type { VlanRange } from '../../vmm/host/iproute.ts';
 import {
   type Attachment,
   attachmentSchema,
@@ -17,7 +19,6 @@ import {
   barePort,
   HOOK_ALIAS,
   PORT_FLAGS,
-  type VlanRange,
 } from './attachment.ts';
 import { plainTaps, rewriteTaps, type TapOption, tapOptions } from './tap-options.ts';
 

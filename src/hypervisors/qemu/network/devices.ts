@@ -2,7 +2,7 @@
 import { randomBytes } from 'node:crypto';
 import { closeSync, openSync, rmSync } from 'node:fs';
 import { sockets } from '../../../native/sockets.ts';
-import { type Link, query, run } from './iproute.ts';
+import { type Link, query, run } from '../../vmm/host/iproute.ts';
 import { deviceAt, deviceOfMacvtap } from './open-interfaces.ts';
 
 export interface TapRequest {

@@ -1,5 +1,6 @@
 /** Finds the state on a tap that dwcp cannot recreate on another host. */
 import { textOf } from '../../vmm/find-process.ts';
+import { detailOf, kindOf, type Link, named, query, run } from '../../vmm/host/iproute.ts';
 import {
   EXTRAS_MAX,
   type Extra,
@@ -8,7 +9,6 @@ import {
   PORT_FLAGS,
   TEXT_MAX,
 } from './attachment.ts';
-import { detailOf, kindOf, type Link, named, query, run } from './iproute.ts';
 
 const FIREWALLS: readonly (readonly string[])[] = [
   ['nft', 'list', 'ruleset'],

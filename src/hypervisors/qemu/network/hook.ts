@@ -1,7 +1,8 @@
 /** The operator's network hook, which connects what dwcp cannot. A peer chooses neither the program nor its arguments. */
+
+import { type Command, type Link, run } from '../../vmm/host/iproute.ts';
 import { type Attachment, type Extra, extraText } from './attachment.ts';
 import { readExtras } from './extras.ts';
-import { type Command, type Link, run } from './iproute.ts';
 import { refusal } from './plan.ts';
 
 export type HookAction = 'check' | 'up' | 'arrived' | 'down';

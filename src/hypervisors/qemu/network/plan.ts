@@ -1,6 +1,5 @@
 /** Decides how this host gives a VM a tap, or why it cannot. Changes nothing. */
 import { DwcpError } from '../../../util/errors.ts';
-import type { Attachment, BridgePort, Macvtap } from './attachment.ts';
 import {
   detailOf,
   filteringOf,
@@ -10,7 +9,8 @@ import {
   named,
   type PortVlans,
   vlansOf,
-} from './iproute.ts';
+} from '../../vmm/host/iproute.ts';
+import type { Attachment, BridgePort, Macvtap } from './attachment.ts';
 
 export interface HostNetwork {
   readonly links: readonly Link[];

@@ -2,16 +2,6 @@
 import type { Settings } from '../../vmm/command-line.ts';
 import { linkOf } from '../../vmm/find-process.ts';
 import {
-  type Attachment,
-  type BridgePort,
-  bareAttachment,
-  barePort,
-  LINK_FLAGS,
-  PORT_FLAGS,
-  PORT_NUMBERS,
-} from './attachment.ts';
-import { macvtapOf, readExtras } from './extras.ts';
-import {
   detailOf,
   filteringOf,
   isBridge,
@@ -22,7 +12,17 @@ import {
   readLinks,
   readVlans,
   vlansOf,
-} from './iproute.ts';
+} from '../../vmm/host/iproute.ts';
+import {
+  type Attachment,
+  type BridgePort,
+  bareAttachment,
+  barePort,
+  LINK_FLAGS,
+  PORT_FLAGS,
+  PORT_NUMBERS,
+} from './attachment.ts';
+import { macvtapOf, readExtras } from './extras.ts';
 import { openInterfaces } from './open-interfaces.ts';
 
 export interface TapBackend {

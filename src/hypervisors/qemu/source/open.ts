@@ -28,7 +28,7 @@ import {
   surveySource,
 } from '../../../protocols/vmm/source/prepare.ts';
 import { causeWhileMigrating } from '../../../protocols/vmm/source/requests.ts';
-import { isLive, statusOf } from '../../../protocols/vmm/status.ts';
+import { isLive, refusalOfRunState, statusOf } from '../../../protocols/vmm/status.ts';
 import type { Completion } from '../../../util/errors.ts';
 import { call, runSteps, type Steps } from '../../steps.ts';
 import { talk } from '../../vmm/run-dialogue.ts';
@@ -171,6 +171,8 @@ function* openDirect(opening: Opening, isPeerEmpty: boolean): Steps<DirectOutgoi
 function* takeControl(opening: Opening, isWaiting: boolean): Steps<SourceParts> {
   const { process, files } = opening.vm;
   const status = statusOf(yield* talk(process, ask('query-status')));
+  const refusal = refusalOfRunState(opening.vm.description.name, status);
+  if (refusal !== null) throw refusal;
   const isPausedByOperator = !isLive(status);
   process.notePauseCause(causeWhileMigrating(isPausedByOperator));
   const socketPath = files.streamSocket(opening.options.transferId);

@@ -6,8 +6,8 @@ import { execFile } from 'node:child_process';
 import type { QemuBinary } from '../../../ports/vmm/host.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { Settings } from '../../vmm/command-line.ts';
+import { ACCOUNT_PROGRAM, type Account, idsOf, nameOf } from '../../vmm/host/account.ts';
 import { launchQemu, type RunningQemu } from '../../vmm/launch.ts';
-import { ACCOUNT_PROGRAM, type Account, idsOf, nameOf } from '../confinement/account.ts';
 import type { Confinement } from '../confinement/confinement.ts';
 import { openedOnce } from '../disks/confined-images.ts';
 

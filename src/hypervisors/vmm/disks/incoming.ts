@@ -25,6 +25,7 @@ import {
   type IncomingTask,
   type Takeover,
 } from '../../../protocols/vmm/disks/incoming.ts';
+import { watchTarget } from '../../../protocols/vmm/disks/intact.ts';
 import {
   dropImage,
   keepForRetry,
@@ -39,7 +40,13 @@ import {
 } from '../../../protocols/vmm/disks/space.ts';
 import { laneOf } from '../../../protocols/vmm/disks/terms.ts';
 import { assert } from '../../../util/assert.ts';
-import { type Completion, type DwcpError, failed, succeeded } from '../../../util/errors.ts';
+import {
+  type Completion,
+  type DwcpError,
+  failed,
+  type Outcome,
+  succeeded,
+} from '../../../util/errors.ts';
 import { attempt } from '../../steps.ts';
 import { MachineRunner } from '../machine-runner.ts';
 import { runDialogue } from '../run-dialogue.ts';
@@ -87,6 +94,7 @@ export class IncomingWithDisks implements IncomingGuest {
   readonly #space: SpaceView;
   /** The space that each image took when it was opened. */
   readonly #usedBytes: readonly number[];
+  readonly #targetChecks: readonly (() => void)[];
   /** The source has sent everything, so the images could become the only current ones. */
   #mayBeWhole = false;
   #arrived: Completion<Guest> = () => {};
@@ -105,6 +113,7 @@ export class IncomingWithDisks implements IncomingGuest {
     if (memory.suspend) this.suspend = (done) => this.#suspend(done);
     this.#space = { files: host.files, records: host.records, vm: parts.migration.vm };
     this.#usedBytes = disks.map(({ target }) => usedBytesOf([target], host.files));
+    this.#targetChecks = disks.map(({ target }) => watchTarget(target, host.files));
     this.#stretches = stretchesOf(options.description);
     const perform = (effect: IncomingEffect): void => this.#perform(effect);
     const machine = new IncomingDisks();
@@ -127,6 +136,19 @@ export class IncomingWithDisks implements IncomingGuest {
 
   get reference(): GuestReference {
     return this.#parts.memory.reference;
+  }
+
+  recheck(done: Completion<void>): void {
+    const { memory, clock } = this.#parts;
+    const intact = this.#checkTargets();
+    if (intact.ok && memory.recheck) memory.recheck(done);
+    else clock.setTimer(clock.nowUs(), () => done(intact));
+  }
+
+  #checkTargets(): Outcome<void> {
+    return attempt(() => {
+      for (const check of this.#targetChecks) check();
+    });
   }
 
   loaded(done: Completion<void>): void {
@@ -244,7 +266,7 @@ export class IncomingWithDisks implements IncomingGuest {
         for (const target of targets) reserved.delete(target);
         return forAllSettled(disks, ({ writer }, closed) => writer.close(closed), done);
       case 'loadMemory':
-        return memory.loaded(done);
+        return memory.loaded((loaded) => done(loaded.ok ? this.#checkTargets() : loaded));
       case 'addHomeBitmaps':
         if (memory.process === undefined) return done(succeeded(undefined));
         return runDialogue(memory.process, addHomeBitmaps(targets, migration.epoch), done);

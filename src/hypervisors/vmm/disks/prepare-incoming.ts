@@ -38,7 +38,7 @@ import {
   type Outcome,
   succeeded,
 } from '../../../util/errors.ts';
-import { attempt } from '../../steps.ts';
+import { attempt, contain } from '../../steps.ts';
 import { forAllSettled } from './fan-out.ts';
 import { applyChanges } from './image-changes.ts';
 import { type IncomingMemory, IncomingWithDisks, type OpenTarget } from './incoming.ts';
@@ -183,8 +183,12 @@ class Preparation {
   }
 
   #launch(): void {
-    const images = this.#opened.map((opened) => this.#placed(opened));
-    this.#parts.prepareMemory(images, (memory) => {
+    const launch = (done: Completion<IncomingMemory>): void =>
+      this.#parts.prepareMemory(
+        this.#opened.map((opened) => this.#placed(opened)),
+        done,
+      );
+    contain(launch, (memory) => {
       if (memory.ok) this.#memory = memory.value;
       this.step(memory);
     });

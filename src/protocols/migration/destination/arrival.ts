@@ -2,8 +2,10 @@
  * The destination's steps from the source's first request until the VM is ready to run: reserve
  * memory, receive the pages, and load the VM's state.
  */
+
 import type { GuestReference } from '../../../ports/hypervisor.ts';
-import { type Outcome, succeeded } from '../../../util/errors.ts';
+import { failed, type Outcome, succeeded } from '../../../util/errors.ts';
+import { notAdmitted } from '../errors.ts';
 import { termsOfAttempt } from '../page-space.ts';
 import { isReattachable, type MigrationTerms, olderPeer, outlivesAgents } from '../types.ts';
 import { arrive } from './commit.ts';
@@ -32,7 +34,7 @@ export function prepared(state: DestinationState, outcome: Outcome<PreparedGuest
   }
   if (!outcome.ok) {
     if (!state.wantDiscard) {
-      state.send({ type: 'prepareReply', outcome: { ok: false, error: outcome.error } });
+      state.send({ type: 'prepareReply', outcome: withHosts(state, outcome) });
     }
     return finish(state, { type: 'refused', error: state.failure ?? outcome.error });
   }
@@ -51,7 +53,8 @@ export function prepared(state: DestinationState, outcome: Outcome<PreparedGuest
   const keyed = terms?.digestKey === undefined ? {} : ({ usesDigestKey: true } as const);
   const { attempt } = state;
   const reply = succeeded(attempt === 0 ? endpoint : { ...endpoint, attempt });
-  state.send({ type: 'prepareReply', outcome: reply, ...keyed });
+  const held = terms?.isHeld && ({ canRecheck: true } as const);
+  state.send({ type: 'prepareReply', outcome: reply, ...keyed, ...held });
 }
 
 /** The process that was still starting at `prepared` now waits for the VM's state. */
@@ -69,6 +72,22 @@ export function replaced(state: DestinationState, reference: GuestReference, rea
   state.note('incoming replaced', reason);
   if (!state.wantDiscard)
     state.enter(state.phase, `the destination process was restarted: ${reason}`);
+}
+
+/** In any other phase the migration is failing or starting over, which the source hears anyway. */
+export function recheck(state: DestinationState, serial: number): void {
+  if (state.phase === 'receiving') state.emit({ type: 'recheck', serial });
+}
+
+export function rechecked(state: DestinationState, serial: number, outcome: Outcome<void>): void {
+  if (state.phase === 'receiving')
+    state.send({ type: 'rechecked', serial, outcome: withHosts(state, outcome) });
+}
+
+function withHosts<T>({ guestName, options }: DestinationState, outcome: Outcome<T>): Outcome<T> {
+  return outcome.ok
+    ? outcome
+    : failed(notAdmitted(outcome.error, guestName, options.from, options.self));
 }
 
 /** Handles `copied`: the source has sent all pages and the device state. */

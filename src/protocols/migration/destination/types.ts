@@ -41,6 +41,7 @@ export type DestinationInput =
       readonly firstPage: number;
       readonly outcome: Outcome<Uint8Array>;
     }
+  | { readonly type: 'rechecked'; readonly serial: number; readonly outcome: Outcome<void> }
   | { readonly type: 'loaded'; readonly outcome: Outcome<void> }
   | { readonly type: 'resumed'; readonly outcome: Outcome<GuestReference> }
   | { readonly type: 'discarded'; readonly outcome: Outcome<void> }
@@ -65,6 +66,8 @@ export type DestinationEffect =
       readonly pageCount: number;
       readonly key: Uint8Array;
     }
+  /** Repeats the admission check for a cutover. Answered with `rechecked`. */
+  | { readonly type: 'recheck'; readonly serial: number }
   | { readonly type: 'load' }
   /** Emitted only after the commit is applied. Answered with `resumed`. */
   | { readonly type: 'resume' }

@@ -7,6 +7,8 @@ export type HoldPhase =
   | 'holding'
   /** A cutover was requested. The VM's preflight check is being repeated. */
   | 'preflight'
+  /** The destination is repeating its admission check. */
+  | 'admitting'
   /** The replicated log is confirming the migration, which also proves that there is a quorum. */
   | 'confirming'
   /** The migration converges and switches over like any other. */
@@ -14,7 +16,8 @@ export type HoldPhase =
 
 const TRANSITIONS: Transitions<HoldPhase> = {
   holding: ['preflight', 'cuttingOver'],
-  preflight: ['confirming', 'holding'],
+  preflight: ['admitting', 'confirming', 'holding'],
+  admitting: ['confirming', 'holding'],
   confirming: ['cuttingOver', 'holding'],
   cuttingOver: ['holding'],
 };
@@ -36,6 +39,9 @@ export class HoldState {
   throttleSteps = 0;
   /** The replicated log is being asked whether the migration is still valid. */
   isAskingLog = false;
+  canPeerRecheck = false;
+  /** How often the destination was asked to repeat its check. */
+  rechecks = 0;
 
   /** A throttle lasts until the migration ends, so a throttled VM is never held again. */
   get isThrottled(): boolean {

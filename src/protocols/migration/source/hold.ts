@@ -2,7 +2,7 @@
  * Holds a migration in pre-copy until its cutover. Rounds run in series: each series ends once the
  * rest would fit into the downtime limit or stops shrinking, and a pause follows.
  *
- * A cutover repeats the preflight check and has the log confirm the migration. If either fails, or
+ * A cutover repeats both hosts' checks and has the log confirm the migration. If one fails, or
  * if the link breaks or the rounds do not converge before the VM is paused, the migration is held
  * again, because its copy may have taken hours.
  */
@@ -18,6 +18,7 @@ import { type SourceState, unreachablePeer } from './state.ts';
 import type { SourcePhase } from './types.ts';
 
 const CONFIRM_TIMEOUT_MS = 5_000;
+const RECHECK_TIMEOUT_US = 15_000_000;
 /** An allowance for what no round measures: pausing the VM, its device state, and the commit. */
 const SWITCHOVER_MS = 20;
 const RETRY_US = 10_000_000;
@@ -102,6 +103,29 @@ export function rechecked(state: SourceState, outcome: Outcome<void>): void {
   const { hold } = state;
   if (hold === null || state.wantAbort !== null) return;
   if (!outcome.ok) return refuse(state, hold, outcome.error);
+  // A destination that is still preparing is making the same check now.
+  if (!hold.canPeerRecheck || state.phase !== 'precopy') return confirm(state, hold);
+  if (!state.linkIsUp) return refuse(state, hold, unreachablePeer(state.options.to));
+  hold.phases.enter('admitting');
+  hold.rechecks += 1;
+  state.send({ type: 'recheck', serial: hold.rechecks });
+  state.setTimer('recheck', RECHECK_TIMEOUT_US);
+}
+
+export function peerRechecked(state: SourceState, serial: number, outcome: Outcome<void>): void {
+  const { hold } = state;
+  if (!hold?.phases.is('admitting') || serial !== hold.rechecks || state.wantAbort !== null) return;
+  state.cancelTimer('recheck');
+  if (outcome.ok) confirm(state, hold);
+  else refuse(state, hold, outcome.error);
+}
+
+/** Stops waiting for the destination's check, if a cutover does. */
+export function abandonRecheck(state: SourceState, cause: DwcpError): void {
+  peerRechecked(state, state.hold?.rechecks ?? 0, failed(cause));
+}
+
+function confirm(state: SourceState, hold: HoldState): void {
   hold.phases.enter('confirming');
   const command = prepareCommand(state);
   state.emit({ type: 'propose', token: 'cutover', command, timeoutMs: CONFIRM_TIMEOUT_MS });
@@ -139,7 +163,7 @@ export function holdAgain(state: SourceState, cause: DwcpError): boolean {
 
 function stayHeld(state: SourceState, hold: HoldState, cause: DwcpError): DwcpError {
   const { guestName, migrationId } = state.options.terms;
-  const where = `"${guestName}" keeps running at the source, and migration ${migrationId} is still held.`;
+  const where = `"${guestName}" stays at the source, and migration ${migrationId} is still held.`;
   const hint = cause.hint === null ? where : `${where} ${cause.hint}`;
   hold.phases.enter('holding');
   hold.problem = new DwcpError(cause.code, `no cutover: ${cause.message}`, { hint, cause });

@@ -77,7 +77,7 @@ function prepare(state: SourceState): void {
 
 export function prepared(
   state: SourceState,
-  { outcome, usesDigestKey }: MigrationMessage & { type: 'prepareReply' },
+  { outcome, usesDigestKey, canRecheck }: MigrationMessage & { type: 'prepareReply' },
 ): void {
   const isExpected = state.phase === 'preparing' || state.phase === 'reattaching';
   if (!isExpected || state.isOpen || state.busy !== null) return;
@@ -85,6 +85,7 @@ export function prepared(
   if (!outcome.ok) return abort(state, outcome.error, state.isReattaching);
   if (!state.isReattaching) state.enter('opening', 'the destination is ready');
   state.isPeerHolding = isReattachable(state.options.terms) || outcome.value['holdsPages'] === true;
+  if (state.hold !== null) state.hold.canPeerRecheck = canRecheck === true;
   state.isPeerStarting = outcome.value['isStarting'] === true;
   state.digestKey = usesDigestKey ? (state.options.terms.digestKey ?? null) : null;
   if (state.digestKey === null) state.note('unkeyed', olderPeer(state.options.to));

@@ -27,7 +27,13 @@ import {
   stillRuns,
 } from '../../vmm/source/requests.ts';
 import { type ThrottleEffect, type ThrottleTag, VcpuThrottle } from '../../vmm/source/throttle.ts';
-import { isLive, isPausedByMigration, mayBeRunning, statusOf } from '../../vmm/status.ts';
+import {
+  isLive,
+  isPausedByMigration,
+  mayBeRunning,
+  refusalOfRunState,
+  statusOf,
+} from '../../vmm/status.ts';
 
 const WATCH_EVERY_MS = 5_000;
 /**
@@ -188,7 +194,9 @@ export class DirectSource {
 
   #advance(answer: unknown): Effects {
     switch (this.#phases.current) {
-      case 'checking':
+      case 'checking': {
+        const refusal = refusalOfRunState(this.#vm, statusOf(answer));
+        if (refusal !== null) return this.#fail(refusal);
         if (isPausedByMigration(statusOf(answer))) return this.#afterSideCheck();
         this.#isPausedByOperator = !isLive(statusOf(answer));
         this.#phases.enter('notingCause');
@@ -199,6 +207,7 @@ export class DirectSource {
             cause: causeWhileMigrating(this.#isPausedByOperator),
           },
         ];
+      }
       case 'leavingRamOut':
         this.#phases.enter('pausing');
         return [execute('migrate', 'migrate', { uri: `unix:${this.#options.socketPath}` })];

@@ -21,6 +21,7 @@ import {
   isPausedByMigration,
   isPausedByUs,
   mayBeRunning,
+  refusalOfRunState,
   statusOf,
 } from '../../vmm/status.ts';
 
@@ -108,6 +109,8 @@ export class StreamSwitchover {
    * that dwcp does not undo it.
    */
   observe(status: string, tag: SwitchoverTag = 'cause'): Effects {
+    const error = refusalOfRunState(this.#vm, status);
+    if (error !== null) return [{ type: 'fail', error }];
     this.#isPausedByOperator = !isLive(status);
     return [{ type: 'note', tag, cause: causeWhileMigrating(this.#isPausedByOperator) }];
   }
@@ -190,6 +193,8 @@ export class StreamSwitchover {
   }
 
   #leavePaused(status: string): Effects {
+    const refusal = refusalOfRunState(this.#vm, status);
+    if (refusal !== null) return this.#fail(refusal);
     this.#phases.enter('notingOwn');
     return this.observe(status, 'notingOwn');
   }

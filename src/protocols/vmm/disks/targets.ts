@@ -113,12 +113,20 @@ function chooseTarget(incoming: IncomingDisk, arrival: Arrival): Target {
   const { disk, hasMedium } = incoming;
   const usual = arrival.keepsPaths || hasMedium ? disk.file : null;
   const file = disk.target ?? usual ?? usualFile(disk, arrival);
-  const deviceBytes = files.isDevice(file) ? (files.inspect(file)?.fileBytes ?? 0) : 0;
-  const isOversized = disk.format === 'raw' && deviceBytes > disk.sizeBytes;
-  const place = { ...incoming, file, isOversized };
+  const place = { ...incoming, file, isOversized: isOversized(file, disk, files) };
   if (hasMedium) return { ...place, holds: 'medium', record: null };
   const [record = null] = records.about([file]);
   return { ...place, record, holds: holdingOf(disk, file, record, arrival) };
+}
+
+/** Whether the guest would see its disk grow if it got the whole of `file`. */
+export function isOversized(
+  file: string,
+  disk: Pick<CopiedDisk, 'format' | 'sizeBytes'>,
+  files: ImageFacts,
+): boolean {
+  const deviceBytes = files.isDevice(file) ? (files.inspect(file)?.fileBytes ?? 0) : 0;
+  return disk.format === 'raw' && deviceBytes > disk.sizeBytes;
 }
 
 function usualFile({ name, format }: CopiedDisk, { files, records, vm }: Arrival): string {

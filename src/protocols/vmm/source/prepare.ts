@@ -5,7 +5,13 @@
 import { DwcpError } from '../../../util/errors.ts';
 import { ask, type Dialogue } from '../dialogue.ts';
 import { type MigrationFeatures, prepareMigration, throttleMigration } from '../settings.ts';
-import { isOver, type MigrationInfo, migrationInfo } from '../status.ts';
+import {
+  isOver,
+  type MigrationInfo,
+  migrationInfo,
+  refusalOfRunState,
+  statusOf,
+} from '../status.ts';
 
 /**
  * The `downtime-limit` given to QEMU. QEMU pauses the VM as soon as the remaining memory fits its
@@ -25,6 +31,11 @@ export function refuseOtherMigration(vm: string, info: MigrationInfo): void {
   throw new DwcpError('ERR_DWCP_GUEST_STATE', what, {
     hint: 'Cancel it with QMP migrate_cancel first.',
   });
+}
+
+export function* checkRunState(vm: string): Dialogue<void> {
+  const refusal = refusalOfRunState(vm, statusOf(yield* ask('query-status')));
+  if (refusal !== null) throw refusal;
 }
 
 /** Returns the names of QEMU's migration capabilities. */

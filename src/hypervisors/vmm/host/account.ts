@@ -4,7 +4,7 @@ import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { z } from 'zod';
 import { DwcpError } from '../../../util/errors.ts';
-import { textOf } from '../../vmm/find-process.ts';
+import { textOf } from '../find-process.ts';
 
 /** A user or a group. `name` is null for a number that the host's database lacks. */
 export interface Named {

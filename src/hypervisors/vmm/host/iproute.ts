@@ -1,7 +1,6 @@
 /** Reads and changes network interfaces through iproute2, which speaks netlink and prints JSON. */
 import { execFile } from 'node:child_process';
 import { DwcpError } from '../../../util/errors.ts';
-import type { VlanRange } from './attachment.ts';
 
 /** One interface, as `ip -j -d link` prints it. */
 export interface Link {
@@ -22,6 +21,13 @@ export interface Link {
     readonly info_slave_kind?: string;
     readonly info_slave_data?: Readonly<Record<string, unknown>>;
   };
+}
+
+export interface VlanRange {
+  readonly first: number;
+  readonly last: number;
+  readonly isPvid: boolean;
+  readonly isUntagged: boolean;
 }
 
 export interface Command {
