@@ -24,7 +24,7 @@ import { prepareCommand, refusedPrepare } from './log.ts';
 import { beginPostcopy } from './postcopy.ts';
 import { askReceived, beginAgain, resumeApplied } from './reattach.ts';
 import { nextRound } from './rounds.ts';
-import { PREPARE_TIMEOUT_US, type SourceState, unreachablePeer } from './state.ts';
+import { prepareTimeoutUs, type SourceState, unreachablePeer } from './state.ts';
 import type { SourceInput } from './types.ts';
 import { mayCompareBefore, startStrictVerification } from './verification.ts';
 
@@ -72,7 +72,7 @@ function prepare(state: SourceState): void {
   if (!state.linkIsUp) return abort(state, unreachablePeer(to), false);
   state.enter('preparing', 'waiting for the destination to prepare');
   state.send({ type: 'prepareRequest', terms });
-  state.setTimer('prepare', PREPARE_TIMEOUT_US);
+  state.setTimer('prepare', prepareTimeoutUs(terms));
 }
 
 export function prepared(

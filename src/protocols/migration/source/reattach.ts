@@ -26,7 +26,7 @@ import {
 import { abort, fail } from './abort.ts';
 import { prepareCommand, refusedPrepare } from './log.ts';
 import { nextRound } from './rounds.ts';
-import { PREPARE_TIMEOUT_US, type SourceState } from './state.ts';
+import { PREPARE_TIMEOUT_US, prepareTimeoutUs, type SourceState } from './state.ts';
 
 /**
  * Continues a pre-copy that the previous agent process had started. It first repeats the `prepare`
@@ -110,7 +110,7 @@ function askToReattach(state: SourceState): void {
   state.receivedBlocks = [];
   const { terms } = state.options;
   state.send(isReattachable(terms) ? { type: 'regain' } : { type: 'prepareRequest', terms });
-  state.setTimer('prepare', PREPARE_TIMEOUT_US);
+  state.setTimer('prepare', prepareTimeoutUs(terms));
 }
 
 /**

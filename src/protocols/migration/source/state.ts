@@ -31,6 +31,15 @@ export const OUTCOME_TIMEOUT_US = 10_000_000;
  * How long the destination may take to reserve memory, or to hash the pages that it already has.
  */
 export const PREPARE_TIMEOUT_US = 60_000_000;
+/**
+ * The same for a domain. libvirt may first have to start and probe its QEMU. It then runs the
+ * operator's hooks, and compiles the domain's AppArmor profile once more for each file.
+ */
+const PREPARE_DOMAIN_TIMEOUT_US = 300_000_000;
+
+export function prepareTimeoutUs({ guestKind }: SourceOptions['terms']): number {
+  return guestKind === 'libvirt' ? PREPARE_DOMAIN_TIMEOUT_US : PREPARE_TIMEOUT_US;
+}
 
 export class SourceState {
   readonly options: SourceOptions;
