@@ -19,6 +19,8 @@ export interface RevocationList {
 
 /** The maximum number of revoked certificates, which is more than any cluster issues. */
 export const REVOKED_MAX = 100_000;
+/** The parser's own limit of ASN.1 nodes is reached at 2,500 entries. One with a reason has eight. */
+const NODES_MAX = 10 * REVOKED_MAX;
 const FILE_BYTES_MAX = 16 * 2 ** 20;
 /** The label of a CRL's PEM block. OpenSSL accepts no other. */
 export const PEM_TAG = 'X509 CRL';
@@ -82,7 +84,7 @@ export interface SignedList {
 
 function parse(path: string, text: string): SignedList {
   try {
-    const crl = new (loadX509().X509Crl)(onlyBlock(text));
+    const crl = new (loadX509().X509Crl)(onlyBlock(text), { berOptions: { maxNodes: NODES_MAX } });
     // Reading `entries` parses the whole list now, so that no error surfaces later.
     if (crl.entries.length > REVOKED_MAX) throw new Error(`more than ${REVOKED_MAX} entries`);
     return { crl, number: numberOf(crl) };

@@ -16,6 +16,8 @@ import { loadX509 } from './x509.ts';
 
 const x509 = loadX509();
 const DAY_MS = 86_400_000;
+/** Allows for hosts whose clocks run behind. */
+const KEEP_EXPIRED_DAYS = 30;
 
 export interface ListReceipt {
   readonly crlFile: string;
@@ -42,12 +44,30 @@ export function recordIssued(directory: string, certificatePem: string): void {
 
 /** The serial numbers of a node's unexpired certificates. */
 export function issuedTo(directory: string, nodeId: string): readonly string[] {
+  return readIssued(directory)
+    .filter(({ node, untilMs }) => node === nodeId && untilMs > Date.now())
+    .map(({ serial }) => serial);
+}
+
+/** The serial numbers that need no entry any more, because every host takes them for expired. */
+function longExpired(directory: string, signedMs: number): ReadonlySet<string> {
+  // The last CRL must agree on the date, so that one run with a wrong clock readmits nobody.
+  const beforeMs = Math.min(Date.now(), signedMs) - KEEP_EXPIRED_DAYS * DAY_MS;
+  return new Set(
+    readIssued(directory).flatMap(({ serial, untilMs }) => (untilMs < beforeMs ? serial : [])),
+  );
+}
+
+function readIssued(
+  directory: string,
+): readonly { serial: string; node: string; untilMs: number }[] {
   if (!existsSync(bookOf(directory))) return [];
-  const lines = readFileSync(bookOf(directory), 'utf8').split('\n');
-  return lines
-    .map((line) => line.split(' '))
-    .filter(([, node, until]) => node === nodeId && Date.parse(until ?? '') > Date.now())
-    .map(([serial]) => serial ?? '');
+  return readFileSync(bookOf(directory), 'utf8')
+    .split('\n')
+    .map((line) => {
+      const [serial = '', node = '', until = ''] = line.split(' ');
+      return { serial, node, untilMs: Date.parse(until) };
+    });
 }
 
 /** Signs the next CRL, which adds the serial numbers `added` and is valid for `days` from now. Its number exceeds `after`. */
@@ -60,9 +80,14 @@ export async function signList(
   const authority = loadAuthority(directory);
   const crlFile = crlFileOf(directory);
   const before = existsSync(crlFile) ? readSigned(crlFile, authority.certificatePem) : null;
-  const known = before?.crl.entries ?? [];
+  const expired = longExpired(directory, before?.crl.thisUpdate.getTime() ?? 0);
+  const known = (before?.crl.entries ?? []).filter(
+    ({ serialNumber }) => !expired.has(serialOf(serialNumber)),
+  );
   const listed = new Set(known.map(({ serialNumber }) => serialOf(serialNumber)));
-  const news = [...new Set(added.map(serialOf))].filter((serial) => !listed.has(serial));
+  const news = [...new Set(added.map(serialOf))].filter(
+    (serial) => !listed.has(serial) && !expired.has(serial),
+  );
   const nowMs = Date.now();
   const nextUpdate = new Date(nowMs + days * DAY_MS);
   const number = (before !== null && before.number > after ? before.number : after) + 1n;

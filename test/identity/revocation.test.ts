@@ -209,3 +209,17 @@ test('an authority that may not sign lists is told so, here and at the node', as
   writeFileSync(crlFileOf(own), await listWith({ signer }));
   assert.throws(() => readRevocationList(crlFileOf(own), signer.certificatePem), told);
 });
+
+test('a long CRL can be read, and drops the certificates that expired over a month ago', async () => {
+  const own = authorityDirectory();
+  const serials = Array.from({ length: 2600 }, (_, at) => serialOf((0x1000 + at).toString(16)));
+  const listed = () => readRevocationList(crlFileOf(own), authority.certificatePem).serials;
+  await signList(own, serials);
+  const [unknown, valid, recent, ...old] = serials;
+  const line = (serial = '', days = 0) =>
+    `${serial} a ${new Date(Date.now() + days * DAY_MS).toISOString()}\n`;
+  const lines = [line(valid, 1), line(recent, -2), ...old.map((serial) => line(serial, -40))];
+  writeFileSync(join(own, 'issued'), lines.join(''));
+  await signList(own, []);
+  assert.deepEqual([...listed()], [unknown, valid, recent]);
+});
