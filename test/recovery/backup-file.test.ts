@@ -1,8 +1,12 @@
 /** The backup file is read whole and unchanged, or not at all. */
 import assert from 'node:assert/strict';
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import { it } from 'node:test';
 import fc from 'fast-check';
 import { decodeBackup, encodeBackup, portable } from '../../src/actors/recovery/backup-file.ts';
+import { readText } from '../../src/cli/files.ts';
 import { NO_RULES } from '../../src/ports/placement.ts';
 import { OwnershipMachine } from '../../src/protocols/ownership/machine.ts';
 import { sha256Hex } from '../../src/system/sha256.ts';
@@ -43,4 +47,15 @@ it('names the disk that a VM has moved to, and its host', () => {
   const saved = portable('vm1', defined, { self: 'c', machine, lastImageEpoch: () => 0 });
   assert.deepEqual(saved.images, { host: 'b', epoch: 2 });
   assert.match(saved.spec.kind === 'qemu' ? saved.spec.args.join() : '', /file=\/new\.raw/);
+});
+
+it('reads a backup as Windows saves it', (t) => {
+  const directory = mkdtempSync(join(tmpdir(), 'dwcp-backup-'));
+  t.after(() => rmSync(directory, { recursive: true }));
+  const [file, text] = [join(directory, 'backup.json'), `\uFEFF${TEXT.replaceAll('\n', '\r\n')}`];
+  assert.deepEqual(decodeBackup(text, sha256Hex), SAVED);
+  for (const encoding of ['utf8', 'utf16le'] as const) {
+    writeFileSync(file, text, encoding);
+    assert.deepEqual(decodeBackup(readText(file), sha256Hex), SAVED);
+  }
 });

@@ -55,13 +55,15 @@ export function encodeBackup(content: Saved, digest: SnapshotDigest): string {
 
 /** Throws a `DwcpError` unless the whole file is sound. */
 export function decodeBackup(text: string, digest: SnapshotDigest): Saved {
-  const file = fileSchema.safeParse(readJson(text)).data;
+  const file = fileSchema.safeParse(readJson(text.replace(/^\uFEFF/, ''))).data;
   if (file === undefined) throw unusable('it is truncated, or is no backup of dwcp');
   if (file.format !== FORMAT && file.format !== FORMAT_WITH_DOCUMENTS) {
     throw unusable('another release of dwcp wrote it');
   }
   if (!hasChecksum(file.content ?? null, file.sha256, digest)) {
-    throw unusable('its checksum does not match, so it was damaged or edited');
+    throw unusable(
+      'its checksum does not match, so it was damaged or edited, or a program such as "jq -S" reordered its keys',
+    );
   }
   const saved = savedSchema.safeParse(file.content);
   if (saved.success) return saved.data;
