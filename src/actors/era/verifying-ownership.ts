@@ -3,6 +3,7 @@
  * the same under Raft and PBFT. The source logs that its VM is frozen (`fence`), the destination's
  * commit waits for that entry, and no VM may migrate to a quarantined host.
  */
+
 import type { HostRepute } from '../../ports/group/group.ts';
 import type { GroupView, Ownership, RunAttestations } from '../../ports/group/ownership.ts';
 import type { VmHistory } from '../../protocols/ownership/history/types.ts';
@@ -12,6 +13,7 @@ import type {
   VmOwnership,
 } from '../../protocols/ownership/types.ts';
 import { type Completion, DwcpError, failed } from '../../util/errors.ts';
+import { shellQuote } from '../../util/input/name.ts';
 import type { AppliedLog, OwnershipListener } from '../consensus/applied-log.ts';
 import { describeMotion } from './motions.ts';
 
@@ -151,7 +153,7 @@ export class VerifyingOwnership implements Ownership {
       'ERR_DWCP_CONSENT',
       `under consensus "pbft", other voters must confirm that the host that owns "${vm}" is powered off before another host may take the VM over`,
       {
-        hint: `On ${missing} more of the voters run: dwcp group vouch ${vm} --for ${this.#self} --host-is-fenced. Then claim it again.`,
+        hint: `On ${missing} more of the voters run: dwcp group vouch ${shellQuote(vm)} --for ${this.#self} --host-is-fenced. Then claim it again.`,
       },
     );
   }

@@ -3,9 +3,11 @@
  * networks would arrive, so each source runs its migration as a dry run. A refused destination is
  * ruled out for that VM, and the plan is made again until every migration in it has passed.
  */
+
 import type { PlacementProblem, PlanGoal, StayingVm } from '../../../ports/placement.ts';
 import type { DiskSpace } from '../../../ports/remarks.ts';
 import { assert } from '../../../util/assert.ts';
+import { shellQuote } from '../../../util/input/name.ts';
 import { formatBytes } from '../../../util/units.ts';
 import { Phases, type Transitions } from '../../phases.ts';
 import { type Cluster, hostOf, type Way } from '../cluster.ts';
@@ -172,7 +174,7 @@ export class PlanChecks {
       return report.warnings?.length ? { warnings: report.warnings } : {};
     if (!canCheck(this.#cluster, way)) return {};
     const { code = 'ERR_DWCP_TIMEOUT', message = 'there was no time' } = report?.problem ?? {};
-    const hint = `Check it with: dwcp migrate ${way.vm} --to ${way.to} --check`;
+    const hint = `Check it with: dwcp migrate ${shellQuote(way.vm)} --to ${way.to} --check`;
     return { problem: { code, message: `the migration could not be checked: ${message}`, hint } };
   }
 }
