@@ -155,7 +155,16 @@ export function awaitsSwitchover(
   machine: string,
   args: readonly string[],
 ): boolean {
-  if (!capabilities.includes('switchover-ack')) return false;
+  return capabilities.includes('switchover-ack') && machineAwaits(machine, args);
+}
+
+/** The warning for private RAM that only its machine type keeps from being compressed, or null. */
+export function uncompressedWarning(machine: string, args: readonly string[]): string | null {
+  if (machineAwaits(machine, args)) return null;
+  return `with the machine type ${machine}, private RAM is sent uncompressed; start the VM with shared RAM, or with -global ${AS_BEFORE}`;
+}
+
+function machineAwaits(machine: string, args: readonly string[]): boolean {
   const [, major = 0, minor = 0] = /-(\d+)\.(\d+)(?:-machine)?$/.exec(machine)?.map(Number) ?? [];
   const isNew =
     major > NEW_SWITCHOVER[0] || (major === NEW_SWITCHOVER[0] && minor >= NEW_SWITCHOVER[1]);

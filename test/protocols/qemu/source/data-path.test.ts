@@ -6,6 +6,7 @@ import {
   type DataPath,
   type DataPathFacts,
   type PreparedFacts,
+  uncompressedWarning,
 } from '../../../../src/protocols/vmm/source/data-path.ts';
 import { stagingBytes } from '../../../../src/protocols/vmm/staging.ts';
 
@@ -114,4 +115,11 @@ test('QEMU leaves the switchover to us from 8.1 on, until machine version 11.1',
   assert.equal(awaitsSwitchover(modern, 'pc-q35-11.1-machine', []), false, 'as QMP names it');
   const args = ['-global', 'migration.switchover-ack-legacy=on'];
   assert.equal(awaitsSwitchover(modern, 'pc-q35-11.1', args), true);
+});
+
+test('warns of uncompressed RAM from machine type 11.1 on, unless the legacy property is set', () => {
+  const legacy = ['-global', 'migration.switchover-ack-legacy=on'];
+  assert.ok(uncompressedWarning('pc-q35-11.1', [])?.endsWith(legacy.join(' ')));
+  assert.equal(uncompressedWarning('pc-q35-11.1', legacy), null);
+  assert.equal(uncompressedWarning('pc-q35-11.0', []), null);
 });
