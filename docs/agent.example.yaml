@@ -100,6 +100,7 @@ qemu:
     users: null
     groups: null
     directories: [/run, /var/log, /var/tmp, /tmp]
+    paths: null
 
 libvirt:
   socket: /run/libvirt/libvirt-sock

@@ -285,6 +285,11 @@ export const agentConfigSchema: z.ZodType<AgentConfig> = z.strictObject({
             .array(z.string().regex(/^\//, 'an absolute path'))
             .max(100)
             .default([...ALLOWED_DIRECTORIES]),
+          paths: z
+            .array(z.string().regex(/^\//, 'an absolute path'))
+            .max(1000)
+            .nullable()
+            .default(null),
         })
         .prefault({}),
     })

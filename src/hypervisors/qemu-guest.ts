@@ -1,4 +1,5 @@
 /** QEMU VMs, either started by dwcp or adopted through their QMP socket. */
+
 import type { Guest, GuestHandle, GuestHost, Hypervisor } from '../ports/hypervisor.ts';
 import type { Target } from '../ports/vmm/disk-images.ts';
 import type { NetworkSettings, QemuBinary } from '../ports/vmm/host.ts';
@@ -31,6 +32,7 @@ import {
   records,
   writeRecord,
 } from './qemu/run-directory.ts';
+import { checkArrivingFiles, checkDefinedFiles } from './qemu/startup/allowed-files.ts';
 import { checkDestination } from './qemu/startup/dry-run.ts';
 import { launchWithNeeds, type NeedyStart } from './qemu/startup/host-needs.ts';
 import { RealLauncher } from './qemu/startup/launcher.ts';
@@ -97,6 +99,7 @@ export function qemuGuest(options: QemuGuestOptions): GuestHandle {
       const { qemu = DEFAULT_QEMU, network, isForeign = false, mayCreateTpm = false } = options;
       const inlined = withConfigFiles(options.args, '');
       const { args, attachments = [] } = network ? definedTaps(inlined) : { args: inlined };
+      if (isForeign) checkDefinedFiles({ dataDir, qemu }, name, args);
       refuseStaleArguments(dataDir, args);
       const ram = new OwnRam(args, { directUnderKvm });
       const networks = network && new VmNetworks({ dataDir, network, vm: name, attachments });
@@ -176,7 +179,10 @@ export function qemuHypervisor(
     disks: realDiskHost(host),
     reserved,
     compareFiles: (description, done) =>
-      complete(() => requireSameFiles(description, HASH_WITHIN_MS.migration), done),
+      complete(async () => {
+        checkArrivingFiles(host, description);
+        return requireSameFiles(description, HASH_WITHIN_MS.migration);
+      }, done),
     checkIncoming: (description, done, mayPostcopy = false) =>
       complete(() => checkDestination(host, description, mayPostcopy, [...reserved]), done),
   });

@@ -1,6 +1,6 @@
 /**
  * The portable form of a QEMU command line. Options tied to one process or host are removed. So are options that would
- * let a source run programs or read files of its choice on the destination.
+ * let a source run programs on the destination. `startup/allowed-files.ts` checks the paths.
  */
 
 import { DwcpError } from '../../util/errors.ts';

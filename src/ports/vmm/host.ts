@@ -19,6 +19,8 @@ export interface QemuAllowed {
   readonly groups?: readonly string[] | null;
   /** Where missing directories and pid files are created; default /run, /var/log, /var/tmp, /tmp. */
   readonly directories?: readonly string[];
+  /** The only files and directories that a VM may name, besides firmware. Default: all. */
+  readonly paths?: readonly string[] | null | undefined;
 }
 
 /** The default of `qemu.allow.directories`. */

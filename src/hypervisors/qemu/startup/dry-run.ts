@@ -1,4 +1,5 @@
 /** The destination's part of a dry run. Only QEMU knows which files and devices a VM needs, so one is started and killed. */
+
 import type { GuestDescription } from '../../../ports/hypervisor.ts';
 import type { Remarks } from '../../../ports/remarks.ts';
 import type { Target } from '../../../ports/vmm/disk-images.ts';
@@ -11,6 +12,7 @@ import { makeRunDirectory, removeRunDirectory } from '../../vmm/run-directory.ts
 import { canBeTried } from '../host-files/trial-options.ts';
 import { startDestination, type WaitingQemu } from '../incoming/start.ts';
 import { readDestinationTerms } from '../launch/destination-terms.ts';
+import { checkArrivingFiles } from './allowed-files.ts';
 import type { QemuHost } from './destination.ts';
 import { killAll } from './managed.ts';
 import { RealSlot } from './slot.ts';
@@ -26,6 +28,7 @@ export async function checkDestination(
   mayPostcopy: boolean,
   reserved: readonly Target[] = [],
 ): Promise<Remarks | null> {
+  checkArrivingFiles(host, description);
   const { args } = readDestinationTerms(description.launch);
   const refusal = lacksMemory(description.name, ramParts(args, null));
   if (refusal !== null) throw refusal;

@@ -1,0 +1,78 @@
+/**
+ * The paths on a QEMU command line. QEMU has too many options to list, so every value that could be
+ * a path counts as one, unless it is known to be text.
+ */
+import { statSync } from 'node:fs';
+import { type CommandOption, readCommandLine, Settings } from '../../vmm/command-line.ts';
+import { createdFiles } from './created-files.ts';
+
+export interface NamedPath {
+  /** As the arguments spell it. An image's name may start with a protocol, such as `nbd:`. */
+  readonly name: string;
+  readonly use: 'image' | 'ram' | 'other';
+  readonly isReadOnly: boolean;
+  /** The formats and block drivers that the option names. */
+  readonly drivers: readonly string[];
+}
+
+/** The whole value of these options is a file name, commas included. */
+const IMAGE_OPTION = /^(?:hd[a-d]|fd[ab]|cdrom|pflash|sd|mtdblock)$/;
+const FIRMWARE_OPTION = /^(?:bios|kernel|initrd|dtb|shim)$/;
+const BLOCK_OPTION = /^(?:drive|blockdev|set)$/;
+
+/** These match `OPTION KEY`. */
+const TEXT =
+  /^(?:(?:append|name) .*|smbios (?!file$|path$).*|fw_cfg (?:name|string)|object data|\S+ (?:.*\.)?(?:id|serial|net|ipv6-net|bootfile|export|url))$/s;
+const READ_ONLY = /^(?:(?:option-rom|acpitable|smbios|fw_cfg) .*|\S+ (?:.*\.)?(?:romfile|conf))$/;
+const ALWAYS_PATH = /[ .-](?:path|filename|dir|tftp|smb|rootdir)$|^(?:drive |set .*\.)file$/;
+/** A character device or a console in its short form. */
+const BACKEND = /^(?:mon:)?(?:file|pipe|unix|pty):/;
+
+export function namedPaths(args: readonly string[], directory: string): readonly NamedPath[] {
+  return [
+    ...readCommandLine(args).flatMap((option) => pathsOf(option, directory)),
+    ...createdFiles(args).map(plainPath),
+  ];
+}
+
+export function plainPath(name: string): NamedPath {
+  return { name, use: 'other', isReadOnly: false, drivers: [] };
+}
+
+function pathsOf({ name: option, value }: CommandOption, directory: string): readonly NamedPath[] {
+  if (value === null) return [];
+  const whole = plainPath(value);
+  if (IMAGE_OPTION.test(option))
+    return [{ ...whole, use: 'image', isReadOnly: option === 'cdrom' }];
+  if (option === 'mem-path') return [{ ...whole, use: 'ram' }];
+  if (FIRMWARE_OPTION.test(option)) {
+    // A multiboot kernel takes a list of modules.
+    const names = option === 'initrd' ? [value, ...value.split(',')] : [value];
+    return names
+      .filter((name) => couldBePath(name, directory))
+      .map((name) => ({ ...plainPath(name), isReadOnly: true }));
+  }
+  const settings = Settings.read(value, '').flat();
+  const pairs = settings.entries();
+  const isBlock = BLOCK_OPTION.test(option);
+  const drivers = pairs.flatMap(([key, text]) =>
+    /(?:^|\.)(?:driver|format)$/.test(key) ? text : [],
+  );
+  const isProtected =
+    isBlock &&
+    (settings.isOn('readonly') || settings.isOn('read-only') || settings.get('media') === 'cdrom');
+  return pairs.flatMap(([key, text]): NamedPath[] => {
+    const place = `${option} ${key}`;
+    if (text === '' || TEXT.test(place)) return [];
+    const name = text.replace(BACKEND, '');
+    if (name === text && !ALWAYS_PATH.test(place) && !couldBePath(name, directory)) return [];
+    const use = key === 'mem-path' ? 'ram' : isBlock ? 'image' : 'other';
+    return [{ name, use, drivers, isReadOnly: isProtected || READ_ONLY.test(place) }];
+  });
+}
+
+/** QEMU looks for a bare name in its working directory. */
+function couldBePath(text: string, directory: string): boolean {
+  if (text.includes('/')) return true;
+  return statSync(`${directory}/${text}`, { throwIfNoEntry: false })?.isFile() === true;
+}

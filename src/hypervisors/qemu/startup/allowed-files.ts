@@ -1,0 +1,119 @@
+/** Holds a VM from another host to `qemu.allow.paths`, before anything opens or creates its files. */
+import { existsSync } from 'node:fs';
+import type { GuestDescription } from '../../../ports/hypervisor.ts';
+import { refusal } from '../../../protocols/vmm/allow-list.ts';
+import {
+  checkFiles,
+  checkImage,
+  checkPath,
+  headOf,
+  type PathPolicy,
+} from '../../vmm/allowed-paths.ts';
+import { readCommandLine } from '../../vmm/command-line.ts';
+import { readDiskTerms } from '../../vmm/disk-terms.ts';
+import { namedFilesIn } from '../../vmm/disks/contents/named-files.ts';
+import { ImageRecords } from '../../vmm/disks/images/records.ts';
+import { RUN_DIRECTORY } from '../../vmm/run-directory.ts';
+import { withImages } from '../disks/placed-images.ts';
+import { type NamedPath, namedPaths, plainPath } from '../host-files/named-paths.ts';
+import { readDestinationTerms } from '../launch/destination-terms.ts';
+import { monitorPaths } from '../monitors.ts';
+import type { QemuHost } from './destination.ts';
+
+type Host = Pick<QemuHost, 'dataDir' | 'qemu'>;
+
+const KEY = 'qemu.allow.paths';
+const HARMLESS = ['/dev/null', '/dev/zero', '/dev/random', '/dev/urandom', RUN_DIRECTORY];
+const FIRMWARE = ['/usr/share', '/usr/lib/ipxe'];
+/** In a directory QEMU creates a file of its own. A file below one could be another VM's RAM. */
+const RAM_DIRECTORY = /^\/dev\/(?:shm|hugepages)\/?$/;
+const NETWORK_IMAGE = /^(?:(?:nbd|iscsi|nfs|gluster|https?):\/\/|nbd:(?!unix:)|rbd:)/;
+/** Formats that can name other files in a header that dwcp does not read, and how QEMU detects them. */
+const LINKING_FORMAT = /^(?:vmdk|qed|qcow)$/;
+const LINKING_HEADER = /^(?:KDMV|COWD|QED\0|(?:[# ].*\r?\n)*version=)/;
+
+export function checkDefinedFiles(host: Host, vm: string, args: readonly string[]): void {
+  if (!host.qemu.allow?.paths) return;
+  const directory = process.cwd();
+  checkFiles(vm, () => checkAll(host, vm, directory, namedPaths(args, directory)));
+}
+
+export function checkArrivingFiles(host: Host, description: GuestDescription): void {
+  if (!host.qemu.allow?.paths) return;
+  const { name: vm, launch } = description;
+  const { copied, shared } = readDiskTerms(description);
+  // A copied disk is used at its target. dwcp chooses the default one, so that needs no permission.
+  const images = copied.map(({ file, format, target }) => ({
+    sourceFile: file,
+    file: target ?? `${RUN_DIRECTORY}/image`,
+    format,
+    isDevice: false,
+    limitBytes: null,
+    backingFiles: [],
+  }));
+  const terms = readDestinationTerms(images.length === 0 ? launch : withImages(launch, images));
+  const directory = existsSync(terms.folder) ? terms.folder : process.cwd();
+  const written = [
+    ...[...images, ...shared].map(({ file }) => file),
+    ...monitorPaths(terms.monitors),
+    ...[terms.pidFile, terms.tpm?.statePath, terms.confinement.root].flatMap((path) => path ?? []),
+  ];
+  // These are compared with the source's, and used in place of a copy.
+  const read = [
+    ...namedFilesIn(launch),
+    ...copied.flatMap(({ bases }) => bases),
+    ...copied.filter(({ likeness }) => likeness !== null),
+  ].filter(({ file }) => existsSync(file));
+  checkFiles(vm, () =>
+    checkAll(host, vm, directory, [
+      ...namedPaths(terms.args, directory),
+      ...written.map(plainPath),
+      ...read.map(({ file }) => ({ ...plainPath(file), isReadOnly: true })),
+    ]),
+  );
+}
+
+function checkAll(
+  { dataDir, qemu }: Host,
+  vm: string,
+  directory: string,
+  paths: readonly NamedPath[],
+): void {
+  const writable = [
+    ...(qemu.allow?.paths ?? []),
+    ...HARMLESS,
+    new ImageRecords(dataDir).directoryOf(vm),
+  ];
+  const ownFirmware = readCommandLine(qemu.args).flatMap(
+    ({ name, value }) => (name === 'L' && value) || [],
+  );
+  const readable = [...writable, ...FIRMWARE, ...ownFirmware];
+  for (const path of paths) {
+    const directories = path.isReadOnly ? readable : writable;
+    checkOne(path, directory, { vm, key: KEY, directories, override: `remove ${KEY}` });
+  }
+}
+
+function checkOne({ name, use, drivers }: NamedPath, directory: string, policy: PathPolicy): void {
+  const absolute = (path: string): string =>
+    path.startsWith('/') || path.startsWith(RUN_DIRECTORY)
+      ? path
+      : `${directory.replace(/\/$/, '')}/${path}`;
+  const uncheckable = (): Error =>
+    refusal(policy.vm, `the image ${name} of a kind that can lead to other files`, policy.override);
+  if (use === 'ram' && RAM_DIRECTORY.test(name)) return;
+  if (use !== 'image') return checkPath(absolute(name), policy);
+  if (NETWORK_IMAGE.test(name)) {
+    const files = name.matchAll(/:(?:conf|\w*(?:file|keyring|socket|dir))=([^:]+)/g);
+    for (const [, file = ''] of files) checkPath(absolute(file), policy);
+    return;
+  }
+  if (/^[^/]*:/.test(name) || drivers.some((each) => LINKING_FORMAT.test(each)))
+    throw uncheckable();
+  const path = absolute(name);
+  checkPath(path, policy);
+  // A raw image starts with whatever its guest wrote there.
+  if (drivers.includes('raw') && !drivers.includes('qcow2')) return;
+  if (LINKING_HEADER.test(Buffer.from(headOf(path)).toString('latin1'))) throw uncheckable();
+  checkImage(path, policy, true);
+}

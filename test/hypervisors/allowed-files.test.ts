@@ -1,0 +1,90 @@
+/** What `qemu.allow.paths` lets a VM from another host name. */
+import assert from 'node:assert/strict';
+import { mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { after, test } from 'node:test';
+import {
+  checkArrivingFiles,
+  checkDefinedFiles,
+} from '../../src/hypervisors/qemu/startup/allowed-files.ts';
+import { DEFAULT_QEMU } from '../../src/hypervisors/qemu-guest.ts';
+
+const root = mkdtempSync(join(tmpdir(), 'dwcp-allowed-'));
+after(() => rmSync(root, { recursive: true }));
+const [vms, secret] = [join(root, 'vms'), join(root, 'secret')];
+const host = { dataDir: join(root, 'data'), qemu: { ...DEFAULT_QEMU, allow: { paths: [vms] } } };
+const REFUSED = { code: 'ERR_DWCP_UNSUPPORTED', hint: /qemu\.allow\.paths/ };
+
+function overlayOf(backing: string): Buffer {
+  const head = Buffer.alloc(512);
+  head.write('514649fb00000002', 'hex');
+  head.writeBigUInt64BE(128n, 8);
+  head.writeUInt32BE(head.write(backing, 128), 16);
+  head.write('e2792aca00000003', 72, 'hex');
+  head.write('raw', 80);
+  return head;
+}
+
+mkdirSync(vms);
+writeFileSync(secret, '');
+symlinkSync(secret, join(vms, 'link'));
+writeFileSync(join(vms, 'leaks.qcow2'), overlayOf(secret));
+writeFileSync(join(vms, 'web.qcow2'), overlayOf('base.raw'));
+writeFileSync(join(vms, 'web.vmdk'), '# Disk DescriptorFile\nversion=1\n');
+
+test('an ordinary VM passes with only its directory listed', () => {
+  const args = [
+    `-drive id=root,file=${vms}/web.qcow2,format=qcow2 -drive file=${vms}/leaks.qcow2,format=raw`,
+    '-drive if=pflash,format=raw,readonly=on,file=/usr/share/OVMF/OVMF_CODE.fd -bios bios.bin',
+    '-drive file=rbd:pool/web:id=admin -drive file=iscsi://san/iqn.2026-01.example:web/1',
+    '-object memory-backend-file,id=ram0,size=1G,mem-path=/dev/shm -append root=/dev/vda',
+    '-object rng-random,id=rng,filename=/dev/urandom -netdev user,id=n,net=10.0.2.0/24',
+    `-fw_cfg name=opt/config,file=${vms}/config -serial file:@RUN@/serial -vnc unix:${vms}/vnc`,
+  ].flatMap((line) => line.split(' '));
+  assert.doesNotThrow(() => checkDefinedFiles(host, 'web', args));
+});
+
+test('a file outside the list is refused in every spelling, but only if there is a list', () => {
+  for (const line of [
+    secret,
+    `-drive file=${secret}`,
+    `-drive file=${vms}/../secret`,
+    `-drive file=${vms}/link`,
+    `-drive file=${vms}/leaks.qcow2`,
+    `-drive file=${vms}/web.vmdk`,
+    `-drive file=${vms}/web.qcow2,backing.file.filename=${secret}`,
+    '-drive file=/usr/share/OVMF/OVMF_VARS.fd,if=pflash',
+    '-drive file=fat:rw:etc',
+    `-drive file=rbd:pool/web:conf=${secret}`,
+    `-blockdev {"driver":"raw","file":{"driver":"file","filename":"${secret}"}}`,
+    `-cdrom ${vms}/a,/../../secret`,
+    `-serial file:${secret}`,
+    '-serial file:@RUN@/../../log',
+    '-chardev null,id=c,logfile=new',
+    `-smbios file=${secret}`,
+    `-global e1000.romfile=${secret}`,
+    '-virtfs local,path=etc,mount_tag=t',
+    '-object memory-backend-file,id=m,mem-path=/dev/shm/other',
+  ]) {
+    assert.throws(() => checkDefinedFiles(host, 'web', line.split(' ')), REFUSED, line);
+    checkDefinedFiles({ ...host, qemu: DEFAULT_QEMU }, 'web', line.split(' '));
+  }
+});
+
+test('the list also covers the TPM state, pid file and working directory of an arriving VM', () => {
+  const arrive = (launch: object) => () =>
+    checkArrivingFiles(host, {
+      kind: 'qemu',
+      name: 'web',
+      memoryBytes: 2 ** 20,
+      pageBytes: 4096,
+      machine: {},
+      launch: { args: [], ...launch },
+    });
+  const tpm = { version: '2.0', identity: null, keys: [], handsOverLock: true, permissions: {} };
+  assert.doesNotThrow(arrive({ tpm: { ...tpm, statePath: `${vms}/tpm` }, pidFile: `${vms}/pid` }));
+  assert.throws(arrive({ tpm: { ...tpm, statePath: secret } }), REFUSED);
+  assert.throws(arrive({ pidFile: secret }), REFUSED);
+  assert.throws(arrive({ folder: root, args: ['-kernel', 'secret'] }), REFUSED);
+});
