@@ -65,7 +65,9 @@ if (isListing) {
 const folder = mkdtempSync(join(tmpdir(), 'dwcp-test-costs-'));
 const costs = join(folder, 'costs');
 const skips = join(folder, 'skips');
-const limitMs = files.some((path) => path.startsWith('dist/test/lab/kvm/')) ? 3_600_000 : 1_200_000;
+const limitMs = files.some((path) => /^dist\/test\/lab\/(?:kvm\/|libvirt\/apparmor)/.test(path))
+  ? 3_600_000
+  : 1_200_000;
 const result = spawnSync(
   process.execPath,
   // The timeout ends a failed test file that left sockets open, which would otherwise hang CI.

@@ -10,8 +10,11 @@ const OUTLASTS_VMS = `# At shutdown, this unit stays until dwcp has shut down or
 Before=${VMS_UNIT}
 `;
 
-const NEEDED_BY_VMS =
-  'network-online.target remote-fs.target dbus.service libvirtd.service virtqemud.service';
+const NEEDED_BY_VMS = [
+  'network-online.target remote-fs.target dbus.service libvirtd.service virtqemud.service',
+  // A libvirtd that starts during the shutdown kills the domains if one of these has gone.
+  'systemd-machined.service virtlogd.service virtlockd.service',
+].join(' ');
 
 /** The text of each file, by its path in a directory of units. */
 export function shutdownUnits(prepareCommand: string): Readonly<Record<string, string>> {
