@@ -110,6 +110,8 @@ libvirt:
   allow:
     paths: []
     servers: []
+    trustedFiles: []
+    features: []
     unchecked: []
 
 network:

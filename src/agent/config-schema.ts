@@ -7,7 +7,11 @@ import { type HostLimits, type IdentityFiles, type LinkModeRules, NODE_DEFAULTS 
 import { NETWORK } from '../hypervisors/qemu/network/settings-forms.ts';
 import type { ContentCacheOptions } from '../ports/content-cache.ts';
 import { type Cipher, DEFAULT_CIPHER } from '../ports/encryption.ts';
-import { DEFAULT_LIBVIRT_SOCKET, type LibvirtSettings } from '../ports/libvirt/daemon.ts';
+import {
+  DEFAULT_LIBVIRT_SOCKET,
+  LIBVIRT_FEATURES,
+  type LibvirtSettings,
+} from '../ports/libvirt/daemon.ts';
 import type { LinkMode } from '../ports/link-mode.ts';
 import { DEFAULT_SHUTDOWN, type ShutdownSettings } from '../ports/shutdown.ts';
 import type { CongestionControl, HostPort } from '../ports/transport.ts';
@@ -304,6 +308,8 @@ export const agentConfigSchema: z.ZodType<AgentConfig> = z.strictObject({
         .strictObject({
           paths: z.array(z.string().regex(/^\//, 'an absolute path')).max(1000).default([]),
           servers: z.array(z.string().min(1)).max(100).default([]),
+          trustedFiles: z.array(z.string().regex(/^\//, 'an absolute path')).max(100).default([]),
+          features: z.array(z.enum(LIBVIRT_FEATURES)).max(100).default([]),
           unchecked: z.array(z.string().min(1)).max(100).default([]),
         })
         .prefault({}),

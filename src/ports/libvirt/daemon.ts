@@ -22,9 +22,25 @@ export interface LibvirtAllowed {
   readonly paths?: readonly string[] | undefined;
   /** The servers of network disks. A final `*` matches any ending. */
   readonly servers?: readonly string[] | undefined;
+  /** Emulators, interface scripts and Ceph configuration files. No other host may be able to write them. */
+  readonly trustedFiles?: readonly string[] | undefined;
+  /** Kinds of devices that reach beyond the VM. */
+  readonly features?: readonly LibvirtFeature[] | undefined;
   /** Elements accepted as they are, such as `devices/filesystem`. Other hosts are then root here. */
   readonly unchecked?: readonly string[] | undefined;
 }
+
+export const LIBVIRT_FEATURES = [
+  'scsi-passthrough',
+  'raw-scsi',
+  'usb-passthrough',
+  'sockets',
+  'existing-taps',
+  'unconfined',
+] as const;
+
+/** A value of `libvirt.allow.features`. */
+export type LibvirtFeature = (typeof LIBVIRT_FEATURES)[number];
 
 export interface LibvirtDaemon {
   /** Fails with `ERR_DWCP_CLOSED` if libvirtd is not running, and says so if it is not installed. */

@@ -3,10 +3,15 @@
  * it can name programs to run, and files to hand to the guest.
  */
 
-import type { DomainId, LibvirtAllowed } from '../../../ports/libvirt/daemon.ts';
+import {
+  type DomainId,
+  LIBVIRT_FEATURES,
+  type LibvirtAllowed,
+} from '../../../ports/libvirt/daemon.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { isBelow, refusal } from '../../vmm/allow-list.ts';
-import { descendants, findAll, type XmlElement } from '../xml.ts';
+import { attributeAt, descendants, find, findAll, type XmlElement } from '../xml.ts';
+import { FEATURES, liftsProfile } from './features.ts';
 import {
   DEVICES,
   DOMAIN_TYPE,
@@ -26,6 +31,7 @@ export interface NamedPath {
   readonly use: PathUse;
 }
 
+const CEPH_CONFIGURATION = '/etc/ceph/ceph.conf';
 const IMAGES = ['/var/lib/libvirt/images', '/var/lib/libvirt/boot'];
 const BUILT_IN: Readonly<Record<PathUse, readonly string[]>> = {
   image: IMAGES,
@@ -61,8 +67,11 @@ export function checkDomainXml(
       throw refusal(id.name, what, `add "${place}" to libvirt.allow.unchecked`);
     };
     const section = Object.hasOwn(known, root.name) ? known[root.name] : undefined;
-    const values = valuesOf(root, section ?? refuse(`<${root.name}>`), refuse);
+    const values = section
+      ? valuesOf(root, section, refuse)
+      : (firmwareFiles(root) ?? refuse(`<${root.name}>`));
     for (const value of values) paths.push(...checkValue(value, id.name, policy, refuse));
+    checkFeatures(root, id.name, policy);
   };
   for (const [key, value] of Object.entries(domain.attributes)) {
     if (key === 'type' ? DOMAIN_TYPE.test(value) : /^(?:id$|xmlns:)/.test(key)) continue;
@@ -97,8 +106,9 @@ function valuesOf(root: XmlElement, { elements, rules }: Section, refuse: Refuse
     // libvirt ignores prefixes in places, and joins the pieces of a text.
     const isPlain = !name.includes(':') && !tail && !(text !== '' && one.children.length > 0);
     if (!isKnown || !isPlain) refuse(`<${name}> in <${root.name}>`);
-    const odd = oddity(one, root);
+    const odd = oddity(one);
     if (odd !== null) refuse(odd);
+    values.push(...impliedServers(one, refuse));
     const pairs = [...Object.entries(attributes), ...(text === '' ? [] : [['', text] as const])];
     for (const [attribute, value] of pairs) {
       const key = attribute === '' ? name : `${name}@${attribute}`;
@@ -128,19 +138,55 @@ function ruleOf(
   const isWritableFlash =
     key === 'loader' && attributes['type'] === 'pflash' && attributes['readonly'] !== 'yes';
   if (isWritableFlash) return 'image';
+  // For Ceph, a colon would add options.
+  if (key === 'source@name' && attributes['protocol'] === 'rbd') return /^[^:\\]+$/;
   return Object.hasOwn(rules, key) ? rules[key] : undefined;
 }
 
 /** What is dangerous by an attribute that is missing, or by a combination of them. */
-function oddity({ name, attributes, children }: XmlElement, root: XmlElement): string | null {
-  const { type, model, mode, protocol } = attributes;
-  if (name === 'seclabel' && type === 'none' && model !== 'none')
+function oddity(part: XmlElement): string | null {
+  const { type, model } = part.attributes;
+  if (part.name === 'seclabel' && type === 'none' && model !== 'none' && !liftsProfile(part))
     return 'a <seclabel> that turns confinement off';
-  if (name !== 'source') return null;
-  const isSocket = ['unix', 'tcp'].includes(root.attributes['type'] ?? '');
-  if (isSocket && mode === undefined) return `a <${root.name}> that connects to a socket`;
-  const hasServer = children.some((child) => child.name === 'host');
-  return protocol !== undefined && !hasServer ? 'a network disk that names no server' : null;
+  // There they would configure the host's end of a tap.
+  if (part.name === 'source' && find(part, 'ip') !== undefined) return '<ip> in <source>';
+  return part.name === 'hostdev' && type !== 'usb' ? '<hostdev>' : null;
+}
+
+/** A Ceph disk without a server uses those of a configuration file, which then stands for them. */
+function impliedServers(layer: XmlElement, refuse: Refuse): Value[] {
+  const isLayer = layer.name === 'disk' || layer.name === 'backingStore';
+  if (!isLayer || layer.attributes['type'] !== 'network') return [];
+  return findAll(layer, 'source').flatMap((source) => {
+    if (find(source, 'host') !== undefined) return [];
+    if (source.attributes['protocol'] !== 'rbd') refuse('a network disk that names no server');
+    const value = attributeAt(source, 'config', 'file') ?? CEPH_CONFIGURATION;
+    return { shown: `a Ceph disk on the servers of ${value}`, value, rule: 'server' };
+  });
+}
+
+/** The files of a `<qemu:commandline>` that only has `-fw_cfg`, as for Ignition. Null for all else. */
+function firmwareFiles({ name, children }: XmlElement): Value[] | null {
+  const isPlain = (arg: XmlElement): boolean =>
+    arg.name === 'qemu:arg' && Object.keys(arg.attributes).join() === 'value';
+  if (name !== 'qemu:commandline' || !children.every(isPlain)) return null;
+  const args = children.map(({ attributes }) => attributes['value']);
+  const files: Value[] = [];
+  for (let at = 0; at < args.length; at += 2) {
+    const value = /^(?:name=)?opt\/[\w./-]+,file=([^,]+)$/.exec(args[at + 1] ?? '')?.[1];
+    if (args[at] !== '-fw_cfg' || value === undefined) return null;
+    files.push({ shown: value, value, rule: 'image' });
+  }
+  return files;
+}
+
+function checkFeatures(section: XmlElement, vm: string, { features = [] }: LibvirtAllowed): void {
+  const parts = descendants(section);
+  for (const feature of LIBVIRT_FEATURES.filter((each) => !features.includes(each))) {
+    const { what, isUsedBy } = FEATURES[feature];
+    if (parts.some((part) => isUsedBy(part, section)))
+      throw refusal(vm, what, `add "${feature}" to libvirt.allow.features`);
+  }
 }
 
 function checkValue(
@@ -150,19 +196,38 @@ function checkValue(
   refuse: Refuse,
 ): NamedPath[] {
   if (rule instanceof RegExp) return rule.test(value) ? [] : refuse(shown);
-  if (rule === 'network' || rule === 'server') {
-    const [allowed = [], key] =
-      rule === 'network'
-        ? [policy.networks, 'network.allow']
-        : [policy.servers, 'libvirt.allow.servers'];
-    const matches = (one: string): boolean =>
-      one.endsWith('*') ? value.startsWith(one.slice(0, -1)) : one === value;
-    if (!allowed.some(matches)) throw refusal(vm, shown, `add it to ${key}`);
-    return [];
+  if (typeof rule === 'object') {
+    if (!rule.trusted.test(value) && !policy.trustedFiles?.includes(value))
+      throw refusal(
+        vm,
+        shown,
+        'and no other host can write to that file, add it to libvirt.allow.trustedFiles',
+      );
+  } else if (rule === 'network') {
+    if (!isListed(value, policy.networks)) throw refusal(vm, shown, 'add it to network.allow');
+  } else if (rule === 'server') {
+    checkServer(vm, value, policy, shown);
+  } else {
+    if (!isBelow(value, directoriesFor(rule, policy))) throw pathRefusal(vm, value);
+    return [{ path: value, use: rule }];
   }
-  const named = { path: value, use: rule };
-  if (!isBelow(value, directoriesFor(rule, policy))) throw pathRefusal(vm, value);
-  return [named];
+  return [];
+}
+
+export function checkServer(
+  vm: string,
+  server: string,
+  { servers = [] }: LibvirtAllowed,
+  shown: string = `a disk on ${server}`,
+): void {
+  if (!isListed(server, servers))
+    throw refusal(vm, shown, `add "${server.slice(0, 255)}" to libvirt.allow.servers`);
+}
+
+function isListed(value: string, patterns: readonly string[]): boolean {
+  return patterns.some((one) =>
+    one.endsWith('*') ? value.startsWith(one.slice(0, -1)) : one === value,
+  );
 }
 
 export function directoriesFor(use: PathUse, { paths = [] }: LibvirtAllowed): readonly string[] {

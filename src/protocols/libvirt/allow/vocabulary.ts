@@ -1,6 +1,6 @@
 /**
  * What another host's XML may contain. A section is a child of `<domain>` or of `<devices>`, and
- * `check.ts` refuses every section that is not listed here.
+ * `check.ts` refuses every section that is not listed here. `features.ts` restricts some further.
  */
 
 /**
@@ -10,7 +10,12 @@
 export type PathUse = 'image' | 'nvram' | 'firmware' | 'output';
 
 /** A value must match a pattern, or be a path, a network or a storage server that this host allows. */
-export type Rule = RegExp | PathUse | 'network' | 'server';
+export type Rule = RegExp | PathUse | 'network' | 'server' | TrustedFile;
+
+/** A file that decides which code runs. The host must list it, unless it matches `trusted`. */
+interface TrustedFile {
+  readonly trusted: RegExp;
+}
 
 export interface Section {
   /** The names of the elements inside it, at any depth. `any`: they only describe virtual hardware. */
@@ -34,6 +39,7 @@ const each = (names: string, one: Section): Record<string, Section> =>
 
 /** A file may be exempt from relabelling. A label of its own could give it to any user. */
 const NO_RELABEL = { 'seclabel@relabel': /^no$/ };
+const CHARACTER_DEVICES = 'serial parallel console channel redirdev smartcard';
 const PTY = /^\/dev\/pts\/\d+$/;
 const IMAGE_TYPE = oneOf('file block volume network');
 /** Other formats name further files in ways that we do not read. */
@@ -43,17 +49,24 @@ export const DOMAIN_TYPE: RegExp = oneOf('kvm qemu');
 
 export const SETTINGS: Readonly<Record<string, Section>> = {
   ...each(
-    `name uuid genid maxMemory memory currentMemory memoryBacking memtune numatune vcpu vcpus iothreads
+    `name uuid hwuuid genid maxMemory memory currentMemory memoryBacking memtune numatune vcpu vcpus iothreads
      iothreadids defaultiothread cputune cpu features clock pm perf keywrap on_poweroff on_reboot on_crash
-     on_lockfailure`,
+     on_lockfailure throttlegroups`,
     { elements: 'any', rules: { 'clock@timezone': /^[\w/+-]+$/ } },
   ),
   ...each('title description', section('', { title: TEXT, description: TEXT })),
-  blkiotune: section('weight'),
-  resource: section('partition', { partition: /^\/machine(?:\/\w[\w.-]*)*$/ }),
-  sysinfo: section('bios system baseBoard chassis oemStrings entry', { entry: TEXT }),
+  blkiotune: section(
+    'weight device path read_bytes_sec write_bytes_sec read_iops_sec write_iops_sec',
+    { path: /^\/dev\// },
+  ),
+  resource: section('partition fibrechannel', { partition: /^\/machine(?:\/\w[\w.-]*)*$/ }),
+  sysinfo: section('bios system baseBoard chassis oemStrings entry', {
+    entry: TEXT,
+    'entry@name': TEXT,
+    'entry@file': 'image',
+  }),
   os: section(
-    'type boot bootmenu smbios bios firmware feature loader nvram source seclabel kernel initrd dtb cmdline',
+    'type boot bootmenu smbios bios firmware feature loader nvram source seclabel kernel initrd dtb shim cmdline acpi table',
     {
       ...NO_RELABEL,
       loader: 'firmware',
@@ -64,6 +77,8 @@ export const SETTINGS: Readonly<Record<string, Section>> = {
       kernel: 'image',
       initrd: 'image',
       dtb: 'image',
+      shim: 'image',
+      table: 'image',
       cmdline: TEXT,
     },
   ),
@@ -73,60 +88,75 @@ export const SETTINGS: Readonly<Record<string, Section>> = {
 
 export const DEVICES: Readonly<Record<string, Section>> = {
   emulator: section('', {
-    emulator: /^\/usr\/(?:local\/)?(?:bin|libexec)\/(?:qemu-system-\w+|qemu-kvm|kvm)$/,
+    emulator: {
+      trusted: /^\/usr\/(?:local\/)?(?:bin|libexec)\/(?:qemu-system-\w+|qemu-kvm|kvm)(?:-spice)?$/,
+    },
   }),
   disk: device(
     `source seclabel host auth secret encryption backingStore format readonly shareable serial wwn vendor product
      geometry blockio metadata_cache max_size iothreads iothread queue iotune group_name size_iops_sec
+     config snapshot initiator iqn reservations reconnect timeout readahead ssl cookies cookie slices slice
+     cipher ivgen throttlefilters throttlefilter
      ${words('total read write').flatMap(throttleElements).join(' ')}`,
     {
       ...NO_RELABEL,
       'disk@type': IMAGE_TYPE,
-      'disk@device': oneOf('disk cdrom floppy'),
-      'disk@rawio': /^no$/,
-      'disk@sgio': /^filtered$/,
+      'disk@device': oneOf('disk cdrom floppy lun'),
+      'reservations@managed': /^yes$/,
       'backingStore@type': IMAGE_TYPE,
       'driver@type': IMAGE_FORMAT,
       'format@type': IMAGE_FORMAT,
       'source@file': 'image',
       'source@dev': 'image',
-      'source@protocol': oneOf('rbd iscsi nbd gluster'),
-      // For Ceph, a colon would add options.
-      'source@name': /^(?:iqn\.[\w.:-]+\/\d+|[\w./-]+)$/,
+      'source@protocol': oneOf('rbd iscsi nbd gluster http https ftp ftps'),
+      'source@name': TEXT,
+      'source@query': TEXT,
+      'config@file': { trusted: /^\/etc\/ceph\/[\w.-]+\.conf$/ },
       'host@name': 'server',
-      'host@transport': /^tcp$/,
+      'host@transport': oneOf('tcp unix'),
+      'host@socket': 'output',
       'target@dev': /^\w+$/,
       'secret@usage': TEXT,
       serial: TEXT,
+      vendor: TEXT,
+      product: TEXT,
+      cookie: TEXT,
     },
   ),
+  lease: section('lockspace key target', { 'target@path': 'image' }),
+  hostdev: device('source vendor product', { 'hostdev@mode': /^subsystem$/ }),
   interface: device(
-    'mac source link mtu rom vlan tag virtualport parameters bandwidth inbound outbound filterref parameter port tune sndbuf coalesce rx frames host guest',
+    `mac source link mtu rom vlan tag virtualport parameters bandwidth inbound outbound filterref parameter port
+     tune sndbuf coalesce rx frames host guest script downscript ip backend portForward range local reconnect teaming`,
     {
-      'interface@type': oneOf('network bridge direct ethernet user'),
+      'interface@type': oneOf(
+        'network bridge direct ethernet user null vhostuser client server mcast udp',
+      ),
+      'script@path': { trusted: /^$/ },
+      'downscript@path': { trusted: /^$/ },
+      'backend@logFile': 'output',
+      'portForward@dev': 'network',
+      'source@path': 'output',
       'source@bridge': 'network',
       'source@dev': 'network',
       'target@dev': /^[\w.-]+$/,
-      // An unmanaged tap is one that already exists, and may be another VM's.
-      'target@managed': /^yes$/,
       'guest@dev': /^[\w.-]+$/,
       'rom@file': 'firmware',
     },
   ),
   ...each(
-    'serial parallel console channel redirdev',
-    device('source seclabel log protocol', {
+    CHARACTER_DEVICES,
+    device('source seclabel log protocol reconnect clipboard mouse', {
       ...NO_RELABEL,
       ...Object.fromEntries(
-        words('serial parallel console channel redirdev').map((name) => [
+        words(CHARACTER_DEVICES).map((name) => [
           `${name}@type`,
-          oneOf('pty null vc file unix tcp spicevmc spiceport qemu-vdagent'),
+          oneOf('pty null vc file dev unix tcp udp spicevmc spiceport qemu-vdagent'),
         ]),
       ),
       'console@tty': PTY,
       'source@path': 'output',
-      // A VM may listen, but not connect to this host's services.
-      'source@mode': /^bind$/,
+      'smartcard@mode': /^passthrough$/,
       'log@file': 'output',
     }),
   ),
@@ -135,6 +165,7 @@ export const DEVICES: Readonly<Record<string, Section>> = {
     {
       'graphics@type': oneOf('vnc spice'),
       'graphics@passwd': TEXT,
+      'graphics@websocket': /^-?\d+$/,
       'graphics@socket': 'output',
       'listen@socket': 'output',
     },
@@ -147,17 +178,20 @@ export const DEVICES: Readonly<Record<string, Section>> = {
     'backend@model': oneOf('random builtin'),
     backend: /^\/dev\/(?:u?random|hwrng)$/,
   }),
-  memory: device('size node block requested current', { 'memory@model': oneOf('dimm virtio-mem') }),
+  memory: device('size node block requested current source nodemask pagesize', {
+    'memory@model': oneOf('dimm virtio-mem'),
+  }),
   audio: section('input output settings', { 'audio@type': oneOf('none spice') }),
   input: device('', { 'input@type': oneOf('mouse tablet keyboard') }),
   video: device('acceleration resolution', {
     'driver@name': /^qemu$/,
     'acceleration@rendernode': NEVER,
   }),
+  crypto: device('backend', { 'backend@model': /^builtin$/ }),
   redirfilter: section('usbdev'),
   ...each(
     'controller memballoon sound watchdog panic hub iommu vsock',
-    device('master node pcihole64 stats codec audio cid'),
+    device('master node pcihole64 stats codec audio cid iothreads iothread queue'),
   ),
 };
 

@@ -1,0 +1,47 @@
+/** What reaches beyond the VM, and so needs an entry in `libvirt.allow.features`. */
+import type { LibvirtFeature } from '../../../ports/libvirt/daemon.ts';
+import type { XmlElement } from '../xml.ts';
+
+interface Feature {
+  /** Completes "the VM has". */
+  readonly what: string;
+  /** `section` is the child of `<domain>` or `<devices>` that is, or contains, `part`. */
+  readonly isUsedBy: (part: XmlElement, section: XmlElement) => boolean;
+}
+
+const SOCKET_CARDS = ['vhostuser', 'client', 'server', 'mcast', 'udp'];
+const SOCKET_PORTS = ['unix', 'tcp', 'udp'];
+
+export const FEATURES: Readonly<Record<LibvirtFeature, Feature>> = {
+  'scsi-passthrough': {
+    what: "a disk that passes the guest's SCSI commands to the storage",
+    isUsedBy: ({ name, attributes }) => name === 'disk' && attributes['device'] === 'lun',
+  },
+  'raw-scsi': {
+    what: "a disk whose SCSI commands bypass the kernel's filter",
+    isUsedBy: ({ attributes: { rawio = 'no', sgio = 'filtered' } }) =>
+      rawio !== 'no' || sgio !== 'filtered',
+  },
+  'usb-passthrough': {
+    what: 'a USB device of the host',
+    isUsedBy: ({ name, attributes }) => name === 'hostdev' && attributes['type'] === 'usb',
+  },
+  sockets: { what: 'a device that connects to a socket', isUsedBy: connects },
+  'existing-taps': {
+    what: "a network card on an existing tap, which may be another VM's",
+    isUsedBy: ({ name, attributes: { managed = 'yes' } }) => name === 'target' && managed !== 'yes',
+  },
+  unconfined: { what: 'a <seclabel> that turns AppArmor or SELinux off', isUsedBy: liftsProfile },
+};
+
+export function liftsProfile({ name, attributes: { type, model } }: XmlElement): boolean {
+  return name === 'seclabel' && type === 'none' && (model === 'apparmor' || model === 'selinux');
+}
+
+/** A VM may always listen, but not connect to this host's services. */
+function connects({ name, attributes }: XmlElement, section: XmlElement): boolean {
+  const { type = '' } = section.attributes;
+  if (name === 'interface') return SOCKET_CARDS.includes(type);
+  if (name === 'host') return attributes['transport'] === 'unix';
+  return name === 'source' && SOCKET_PORTS.includes(type) && attributes['mode'] !== 'bind';
+}
