@@ -152,6 +152,11 @@ export class AdminClient {
     return (await this.#call(adminMethods.listLocalDomains, {})).names;
   }
 
+  /** Always empty from an older agent. */
+  async unmanagedDomains(): Promise<readonly string[]> {
+    return (await this.#call(adminMethods.listLocalDomains, {})).unmanaged;
+  }
+
   /** Resolves with warnings for the operator. */
   async adoptDomain(options: DomainOptions): Promise<readonly string[]> {
     const { name, sharedDisks = [], disksAreCurrent = false, autostart } = options;

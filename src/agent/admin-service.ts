@@ -242,7 +242,10 @@ function answersOf(options: AdminServiceOptions, migrations: Migrations): Answer
     listDefinedVms: async () => ({
       json: JSON.stringify([...(await node.vms.list()), ...(await node.domains.list())]),
     }),
-    listLocalDomains: async () => ({ names: [...(await node.domains.local())] }),
+    listLocalDomains: async () => ({
+      names: [...(await node.domains.local())],
+      unmanaged: [...(await node.domains.local('unmanaged'))],
+    }),
     adoptDomain: async ({ name, sharedDisks, disksAreCurrent, autostart, noAutostart }) => {
       const changes = {
         ...(sharedDisks.length > 0 && { sharedDisks }),

@@ -62,7 +62,7 @@ export function addAdoptCommand(vm: Command): void {
 async function adoptDomains(name: string | undefined, options: AdoptOptions): Promise<void> {
   const results: Adopted[] = [];
   await withAgent(options, async (client) => {
-    const managed = name === undefined ? await domainsOf(client) : [];
+    const managed = name === undefined ? await managedDomains(client) : [];
     for (const vm of name === undefined ? await client.localDomains() : [name]) {
       const known = managed.find((domain) => domain.vm === vm);
       const result: Adopted = known
@@ -101,6 +101,12 @@ async function adoptDomain(
   throw new DwcpError('ERR_DWCP_GUEST_STATE', `"${vm}" was released right after its adoption`, {
     hint: 'Adopt it again.',
   });
+}
+
+/** Leaves out a VM whose name this host's libvirt has given to another domain. */
+async function managedDomains(client: AdminClient): Promise<readonly DefinedDomain[]> {
+  const unmanaged = await client.unmanagedDomains();
+  return (await domainsOf(client)).filter(({ vm }) => !unmanaged.includes(vm));
 }
 
 async function domainsOf(client: AdminClient): Promise<readonly DefinedDomain[]> {

@@ -5,7 +5,7 @@
 
 import { execFile } from 'node:child_process';
 import { readlink } from 'node:fs/promises';
-import { basename, dirname, join, resolve } from 'node:path';
+import { dirname, join, resolve } from 'node:path';
 import type { GuestDescription, Hypervisor } from '../ports/hypervisor.ts';
 import { parseXml, type XmlElement } from '../protocols/libvirt/xml.ts';
 import { HOST_FILES, type HostFiles } from '../system/host-files.ts';
@@ -13,13 +13,13 @@ import { configuredMounts, mountedTypes } from '../system/mount-table.ts';
 import { type Completion, DwcpError } from '../util/errors.ts';
 import { shellQuote } from '../util/input/name.ts';
 import { complete } from '../util/promised.ts';
+import { readPools } from './libvirt-pools.ts';
 import { UsedMounts } from './used-mounts.ts';
 import { descriptorLinks } from './vmm/find-process.ts';
 
 const AUTOMOUNT_WITHIN_MS = 5_000;
 /** The kernel's limit. */
 const LINKS_MAX = 40;
-const POOLS = '/etc/libvirt/storage';
 
 /** Rejects if a path in `settings`, a VM's definition or launch data, needs a mount that is down. */
 export async function requireMounts(
@@ -77,10 +77,8 @@ function expectedMounts(used: UsedMounts, host: HostFiles): Remedies {
       `VMs have used that mount before. Mount it on that host or, if the current files are no longer on a mount: rm ${shellQuote(used.fileOf(point))}`,
     );
   }
-  for (const file of host.names(POOLS).filter((name) => name.endsWith('.xml'))) {
-    const name = basename(file, '.xml');
-    const { path, isMount } = poolOf(name, host);
-    if (isMount)
+  for (const { name, type, path } of readPools(host)) {
+    if (type === 'fs' || type === 'netfs')
       remedies.set(path, `Start its pool on that host: virsh pool-start ${shellQuote(name)}`);
   }
   for (const point of configuredMounts(host)) {
@@ -90,12 +88,6 @@ function expectedMounts(used: UsedMounts, host: HostFiles): Remedies {
     );
   }
   return remedies;
-}
-
-function poolOf(name: string, host: HostFiles): { path: string; isMount: boolean } {
-  const xml = host.readText(`${POOLS}/${basename(name)}.xml`) ?? '';
-  const path = /<path>(.*)<\/path>/.exec(xml)?.[1] ?? '';
-  return { path, isMount: /<pool type=['"](?:net)?fs['"]/.test(xml) };
 }
 
 /** The kernel lists a mount point by its real path, which a configuration need not use. */
@@ -157,7 +149,7 @@ function pathsInXml(
   host: HostFiles,
 ): readonly string[] {
   const { pool } = attributes;
-  const poolPath = pool === undefined ? '' : poolOf(pool, host).path;
+  const poolPath = (pool && readPools(host).find(({ name }) => name === pool)?.path) ?? '';
   return [
     ...[...Object.values(attributes), text.trim(), poolPath].filter((each) => each.startsWith('/')),
     ...children.flatMap((child) => pathsInXml(child, host)),

@@ -1,11 +1,17 @@
 /** libvirt's domains as VMs of the cluster: what the log keeps of one, and what a host must do for it. */
+
+import type { WrittenDisk } from '../protocols/vmm/disks/written-disks.ts';
 import type { Completion, DwcpError } from '../util/errors.ts';
 import type { Guest } from './hypervisor.ts';
+import type { DomainId } from './libvirt/daemon.ts';
 
 /** Lists libvirt's domains. It is `node.domains`. */
 export interface Domains {
-  /** The names of all domains in this host's libvirt, running or not, managed or not. */
-  local(): Promise<readonly string[]>;
+  /**
+   * The names of all domains in this host's libvirt, running or not. `unmanaged` leaves out those
+   * that the cluster knows by both name and UUID.
+   */
+  local(which?: 'all' | 'unmanaged'): Promise<readonly string[]>;
   /** The managed domains in this host's copy of the log, by name. */
   list(): Promise<readonly DefinedDomain[]>;
   /** Why a host with this one's allow list would refuse the managed domain, or null. */
@@ -61,12 +67,28 @@ export interface DomainSpec {
   readonly isSaved: boolean;
   /** The revision of the VM's history at which an operator declared the disks in `xml` current. */
   readonly currentAt?: number | undefined;
+  /** That host's libvirt has given the name to a domain with another UUID. */
+  readonly isReplaced?: boolean | undefined;
+  /** Overlays that the VM was seen to run without, such as those of finished backups. */
+  readonly unusedOverlays?: readonly Overlay[] | undefined;
+}
+
+/** A qcow2 image on top of one of a domain's disks, and the time of its last write. */
+export interface Overlay {
+  readonly file: string;
+  readonly modifiedMs: number;
+}
+
+export interface ActiveDomain extends DomainId {
+  readonly disks: readonly WrittenDisk[];
 }
 
 /** A domain as this host's libvirt has it. */
 export interface LocalDomain extends Pick<DomainSpec, 'uuid' | 'xml' | 'isSaved'> {
   /** It has a QEMU, or is getting one. */
   readonly isActive: boolean;
+  /** The overlays of an active domain's disks, as found before `xml` was read. Absent if unknown. */
+  readonly overlays?: readonly Overlay[] | undefined;
   readonly autostart: boolean;
 }
 
@@ -93,7 +115,12 @@ export interface DomainHook {
 export interface LocalLibvirt {
   readonly hook: DomainHook;
   isPresent(): boolean;
-  names(done: Completion<readonly string[]>): void;
+  list(done: Completion<readonly DomainId[]>): void;
+  /**
+   * The domains that have a QEMU. A disk to which one of `paths` leads is named by that path. It does
+   * not call libvirt's daemon, which may be stopped or waiting for the hook.
+   */
+  activeDomains(paths: readonly string[], done: Completion<readonly ActiveDomain[]>): void;
   /** Null if libvirt has no such domain, or is stopped and has neither its QEMU nor its saved memory. */
   read(name: string, done: Completion<LocalDomain | null>): void;
   define(xml: string, done: Completion<void>): void;

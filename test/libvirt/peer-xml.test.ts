@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { mkdtempSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
+import { mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
@@ -21,7 +21,10 @@ after(() => {
 function check(body: string, allow: LibvirtAllowed = {}): void {
   const xml = `<domain type='kvm' id='3'><name>vm1</name><uuid>${ID.uuid}</uuid>${body}</domain>`;
   const settings = {
-    libvirt: { allow: { paths: [images], ...allow } },
+    libvirt: {
+      socket: `${outside}/run/libvirt/libvirt-sock`,
+      allow: { paths: [images], ...allow },
+    },
     network: { allow: ['br*'] },
   };
   peerXmlCheck(settings)(parseXml(xml), ID);
@@ -156,4 +159,76 @@ test('a damaged header names a plain path, or none', () => {
     }),
     { numRuns: 2000 },
   );
+});
+
+const network = (source: string): string => `<disk type='network'>${source}</disk>`;
+const commandLine = (...args: string[]): string =>
+  `<qemu:commandline>${args.map((arg) => `<qemu:arg value='${arg}'/>`).join('')}</qemu:commandline>`;
+
+test('ordinary devices need no setting', () => {
+  check(`<sysinfo type='fwcfg'><entry name='opt/com.coreos/config' file='${images}/a'/></sysinfo>`);
+  check(
+    devices(`<emulator>/usr/bin/kvm-spice</emulator><graphics type='vnc' websocket='-1'/>
+      <lease><lockspace>vms</lockspace><key>a</key><target path='${images}/leases'/></lease>
+      <channel type='qemu-vdagent'><source><clipboard copypaste='yes'/></source></channel>
+      <smartcard mode='passthrough' type='spicevmc'/>`),
+  );
+});
+
+test('a risky device needs its own setting, and no other', () => {
+  const iscsi = `<source protocol='iscsi' name='eui.02004567a425678d/1'><host name='san'/><initiator><iqn name='iqn.2020-01.a:b'/></initiator></source>`;
+  const cases: readonly [string, LibvirtAllowed][] = [
+    [network(iscsi), { servers: ['san'] }],
+    [network(`<source protocol='rbd' name='a/b'/>`), { servers: ['/etc/ceph/ceph.conf'] }],
+    [
+      `<disk><source><config file='${images}/c'/></source></disk>`,
+      { trustedFiles: [`${images}/c`] },
+    ],
+    ['<emulator>/opt/qemu</emulator>', { trustedFiles: ['/opt/qemu'] }],
+    [`<interface><script path='/etc/up'/></interface>`, { trustedFiles: ['/etc/up'] }],
+    [`<disk device='lun'/>`, { features: ['scsi-passthrough'] }],
+    [`<disk rawio='yes'/>`, { features: ['raw-scsi'] }],
+    [`<hostdev mode='subsystem' type='usb'/>`, { features: ['usb-passthrough'] }],
+    [`<serial type='tcp'><source mode='connect'/></serial>`, { features: ['sockets'] }],
+    [`<interface type='vhostuser'/>`, { features: ['sockets'] }],
+    [`<interface><target dev='t' managed='no'/></interface>`, { features: ['existing-taps'] }],
+  ];
+  for (const [xml, allow] of cases) {
+    const hint = new RegExp(`libvirt.allow.${Object.keys(allow)}`);
+    assert.throws(() => check(devices(xml)), { hint }, xml);
+    check(devices(xml), allow);
+  }
+});
+
+test("QEMU's command line may only pass allowed files to the firmware", () => {
+  const ignition = `name=opt/com.coreos/config,file=${images}/a`;
+  check(commandLine('-fw_cfg', ignition));
+  assert.throws(() => check(commandLine('-fw_cfg', `name=opt/a,file=${SECRET}`)), /the path/);
+  for (const args of [
+    ['-fw_cfg', ignition, '-S'],
+    ['-drive', ignition],
+    ['-fw_cfg', `${ignition},file=${SECRET}`],
+  ])
+    assert.throws(() => check(commandLine(...args)), { hint: /unchecked/ });
+});
+
+test("a volume is judged by this host's pool, whatever path the other host adds", () => {
+  const pools = `${outside}/etc/libvirt/storage`;
+  mkdirSync(pools, { recursive: true });
+  for (const [name, path] of Object.entries({ images, outside }))
+    writeFileSync(
+      `${pools}/${name}.xml`,
+      `<pool type='dir'><target><path>${path}</path></target></pool>`,
+    );
+  writeFileSync(
+    `${pools}/san.xml`,
+    `<pool type='iscsi-direct'><source><host name='san'/></source></pool>`,
+  );
+  const volume = (pool: string, more = ''): string =>
+    devices(`<disk type='volume'><source pool='${pool}' volume='a' ${more}/></disk>`);
+  check(volume('images', `file='${images}/a'`));
+  assert.throws(() => check(volume('outside')), /the path/);
+  assert.throws(() => check(volume('outside', `file='${images}/a'`)), /but the VM uses/);
+  assert.throws(() => check(volume('san')), { hint: /"san" to libvirt.allow.servers/ });
+  check(volume('san', `protocol='iscsi' name='iqn.a/1'`), { servers: ['san'] });
 });

@@ -1,8 +1,11 @@
 /** Builds the shipped libvirt driver for a starting agent. */
+
 import { LibvirtHypervisor } from '../../../src/hypervisors/libvirt/hypervisor.ts';
 import { HostLibvirt } from '../../../src/hypervisors/libvirt/local-libvirt.ts';
-import type { LocalLibvirt } from '../../../src/ports/domains.ts';
+import type { ActiveDomain, LocalLibvirt } from '../../../src/ports/domains.ts';
 import type { Hypervisor } from '../../../src/ports/hypervisor.ts';
+import { writtenDisks } from '../../../src/protocols/libvirt/definition.ts';
+import { parseXml } from '../../../src/protocols/libvirt/xml.ts';
 import { succeeded } from '../../../src/util/errors.ts';
 import { checkResumes } from '../launcher/true-resumes.ts';
 import type { LibvirtMachine } from './host.ts';
@@ -24,9 +27,15 @@ export function startLibvirtDriver(machine: LibvirtMachine): LibvirtDriver {
     isPresent: () => true,
     isSaved: () => false,
     wasActive: (name) => host.findQemu(name) !== null,
+    activeDomains: (_paths, done) => guests.answer(done, () => succeeded(activeDomains(machine))),
     attach: (name, sharedDisks, done) => hypervisor.attach({ name, sharedDisks }, done),
     checkXml: host.checkXml,
     checkFiles: (_name, _spec, done) => guests.answer(done, () => succeeded(undefined)),
   });
   return { hypervisor: checkResumes(guests, hypervisor), domains };
+}
+
+function activeDomains({ daemon }: LibvirtMachine): readonly ActiveDomain[] {
+  const active = daemon.domains.filter(({ qemu }) => qemu?.isAlive);
+  return active.map(({ id, liveXml }) => ({ ...id, disks: writtenDisks(parseXml(liveXml)) }));
 }

@@ -71,9 +71,9 @@ export class LibvirtMachine {
       ram: simDomainRam(this),
       disks: this.#disks(),
       checkXml: () => {},
-      findQemu: (name) => {
+      findQemu: (name, uuid) => {
         const qemu = daemon.domain(name)?.qemu ?? null;
-        if (qemu === null) return null;
+        if (qemu === null || (uuid && uuid !== daemon.domain(name)?.id.uuid)) return null;
         this.#qemus.set(qemu.pid, qemu);
         return { pid: qemu.pid, startTicks: qemu.instance };
       },

@@ -3,10 +3,9 @@
  * file to a guest, and virt-install makes a pool of every directory that it is given a disc from.
  * So a pool is left out if it holds files of the system or of a user.
  */
-import { posix } from 'node:path';
-import { findAll, parseXml, textAt, type XmlElement } from '../../protocols/libvirt/xml.ts';
+import { readPools } from '../../hypervisors/libvirt-pools.ts';
+import type { Pool } from '../../protocols/libvirt/disks/pool-volumes.ts';
 import { isBelow } from '../../protocols/vmm/allow-list.ts';
-import { outcomeOf } from '../../util/errors.ts';
 import type { DoctorHost } from '../doctor/host.ts';
 
 export type PoolHost = Pick<DoctorHost, 'names' | 'readText' | 'realPath'>;
@@ -20,8 +19,6 @@ export interface StoragePool {
   readonly objection: string | null;
 }
 
-/** The defined pools and the active ones. The files are there whether or not libvirt runs. */
-const POOL_DIRECTORIES = ['/etc/libvirt/storage', '/run/libvirt/storage'];
 const SERVED_TYPES = ['rbd', 'gluster', 'iscsi-direct'];
 const below = (parent: string, names: string): string[] =>
   names.split(' ').map((name) => `${parent}/${name}`);
@@ -36,31 +33,14 @@ const USER_IDS = { first: 1000, last: 59_999 };
 
 /** `own` are the directories of dwcp's keys and data. */
 export function storagePools(host: PoolHost, own: readonly string[]): readonly StoragePool[] {
-  const pools = new Map<string, StoragePool>();
-  for (const directory of POOL_DIRECTORIES) {
-    for (const file of host.names(directory).filter((each) => each.endsWith('.xml'))) {
-      const name = posix.basename(file, '.xml');
-      const parsed = outcomeOf(() => parseXml(host.readText(`${directory}/${file}`) ?? ''));
-      const pool = parsed.ok
-        ? poolOf(findAll(parsed.value, 'pool')[0] ?? parsed.value, host, own)
-        : { paths: [], servers: [], objection: 'its definition cannot be read' };
-      if (!pools.has(name)) pools.set(name, { name, ...pool });
-    }
-  }
-  return [...pools.values()];
+  return readPools(host).map((pool) => ({ name: pool.name, ...judge(pool, host, own) }));
 }
 
-function poolOf(
-  pool: XmlElement,
-  host: PoolHost,
-  own: readonly string[],
-): Omit<StoragePool, 'name'> {
-  const { type = '' } = pool.attributes;
-  if (SERVED_TYPES.includes(type)) {
-    const servers = findAll(pool, 'source/host').flatMap((each) => each.attributes['name'] || []);
-    return { paths: [], servers, objection: null };
-  }
-  const path = posix.resolve('/', textAt(pool, 'target/path') ?? '');
+function judge(pool: Pool, host: PoolHost, own: readonly string[]): Omit<StoragePool, 'name'> {
+  const { type, servers } = pool;
+  if (type === null) return { paths: [], servers: [], objection: 'its definition cannot be read' };
+  if (SERVED_TYPES.includes(type)) return { paths: [], servers, objection: null };
+  const path = pool.path || '/';
   const objection = isBelow(path, ['/dev'])
     ? objectionToDevices(path, type, host)
     : objectionToDirectory(path, host, own);

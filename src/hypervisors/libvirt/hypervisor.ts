@@ -76,7 +76,7 @@ export class LibvirtHypervisor implements Hypervisor {
     const libvirt = yield* call<LibvirtConnection>((done) => host.daemon.connect(done));
     try {
       const id = yield* call<DomainId | null>((done) => libvirt.lookup(name, done));
-      const qemu = host.findQemu(name);
+      const qemu = id && host.findQemu(name, id.uuid);
       if (id === null || qemu === null) {
         const what = `libvirt has no active domain named "${name}" on this host`;
         throw new DwcpError('ERR_DWCP_GUEST_UNKNOWN', what, { hint: 'See: virsh list --all' });
@@ -137,7 +137,7 @@ export class LibvirtHypervisor implements Hypervisor {
     const host = this.#host;
     const removed: string[] = [];
     for (const note of host.notes.all()) {
-      const qemu = host.findQemu(note.name);
+      const qemu = host.findQemu(note.name, note.uuid);
       if (qemu === null) {
         // Only the log can tell whether the domain has left. If not, it may have saved memory here.
         yield* endJob(host, note.name, null);

@@ -93,7 +93,7 @@ export function* prepareDomain(
     const parameters = { destination_xml, migrate_uri: socket.uri };
     const phase = { parameters, cookie, flags: MIGRATE_FLAGS.live };
     const answer = yield* call<Uint8Array>((done) => job.connection.prepare(phase, done));
-    const qemu = host.findQemu(name);
+    const qemu = host.findQemu(name, uuid);
     if (qemu === null || job.loss !== null) throw jobLost(name);
     const domain = new Domain(host, referenceOf(id, qemu, baseMemoryBytes(live)));
     domain.job = job;

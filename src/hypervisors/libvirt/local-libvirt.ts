@@ -1,6 +1,14 @@
 /** Reads, defines and starts the domains of this host's libvirt, for adoption, starts and failover. */
+
 import type { Clock } from '../../ports/clock.ts';
-import type { DomainHook, DomainSpec, LocalDomain, LocalLibvirt } from '../../ports/domains.ts';
+import type {
+  ActiveDomain,
+  DomainHook,
+  DomainSpec,
+  LocalDomain,
+  LocalLibvirt,
+  Overlay,
+} from '../../ports/domains.ts';
 import type { Guest } from '../../ports/hypervisor.ts';
 import {
   type DomainId,
@@ -9,11 +17,20 @@ import {
   type LibvirtDaemon,
   XML_FLAGS,
 } from '../../ports/libvirt/daemon.ts';
+import { writtenFiles } from '../../protocols/libvirt/definition.ts';
 import { formatXml, parseXml, type XmlElement } from '../../protocols/libvirt/xml.ts';
 import { type Completion, DwcpError, succeeded } from '../../util/errors.ts';
 import { attempt, call, outcomeOf, runSteps, type Steps, sleep } from '../steps.ts';
 
-export interface LocalLibvirtParts extends Pick<LocalLibvirt, 'declareShared'> {
+/** Searches in the background, because storage may be slow or away. */
+export interface OverlaySearch {
+  /** What the last finished search found on top of the domain's disks. */
+  found(name: string): readonly Overlay[] | undefined;
+  /** Searches again. Without disks, it forgets the domain. */
+  search(name: string, disks: readonly string[]): void;
+}
+
+export interface LocalLibvirtParts extends Pick<LocalLibvirt, 'declareShared' | 'activeDomains'> {
   readonly clock: Clock;
   readonly daemon: LibvirtDaemon;
   readonly hook: DomainHook;
@@ -22,6 +39,8 @@ export interface LocalLibvirtParts extends Pick<LocalLibvirt, 'declareShared'> {
   readonly isSaved: (name: string) => boolean;
   /** Whether the domain had a QEMU when libvirt's daemon stopped. */
   readonly wasActive: (name: string) => boolean;
+  /** Absent if the host has no real files. */
+  readonly overlays?: OverlaySearch;
   readonly attach: (name: string, sharedDisks: readonly string[], done: Completion<Guest>) => void;
   /** Throws unless this host allows what a definition from another host asks for. */
   readonly checkXml: (xml: XmlElement, domain: DomainId) => void;
@@ -47,19 +66,26 @@ export class HostLibvirt implements LocalLibvirt {
     this.isPresent = parts.isPresent;
   }
 
-  names(done: Completion<readonly string[]>): void {
-    this.#run(done, function* (libvirt) {
-      const domains = yield* call<readonly DomainId[]>((next) => libvirt.list(next));
-      return domains.map(({ name }) => name).sort();
-    });
+  list(done: Completion<readonly DomainId[]>): void {
+    this.#run(done, (libvirt) => call<readonly DomainId[]>((next) => libvirt.list(next)));
+  }
+
+  activeDomains(paths: readonly string[], done: Completion<readonly ActiveDomain[]>): void {
+    this.#parts.activeDomains(paths, done);
   }
 
   read(name: string, done: Completion<LocalDomain | null>): void {
-    const { isSaved, wasActive, clock } = this.#parts;
+    const { isSaved, wasActive, clock, overlays } = this.#parts;
     // A domain outlives a stopped daemon. With one, the attempt to connect says what is wrong.
     if (!this.isPresent() && !wasActive(name) && !isSaved(name))
       return void clock.setTimer(clock.nowUs(), () => done(succeeded(null)));
-    this.#run(done, function* (libvirt) {
+    const found = overlays?.found(name);
+    const read: typeof done = (outcome) => {
+      const domain = outcome.ok ? outcome.value : null;
+      attempt(() => overlays?.search(name, domain?.isActive ? writtenFiles(domain) : []));
+      done(domain?.isActive ? succeeded({ ...domain, overlays: found }) : outcome);
+    };
+    this.#run(read, function* (libvirt) {
       const domain = yield* lookup(libvirt, name);
       if (domain === null) return null;
       const xml = yield* call<string>((next) => libvirt.xml(domain, DEFINITION, next));

@@ -29,8 +29,11 @@ export interface DomainHost {
   readonly disks: DomainDiskHost;
   /** Throws unless this host allows everything in a peer's XML. */
   checkXml(domain: XmlElement): void;
-  /** The QEMU that libvirt runs for the domain, found without asking libvirtd. Null if none. */
-  findQemu(name: string): ProcessId | null;
+  /**
+   * The QEMU that libvirt runs for the domain, found without asking libvirtd. Null if none. Without
+   * `uuid`, any domain of that name counts.
+   */
+  findQemu(name: string, uuid?: string): ProcessId | null;
   process(id: ProcessId): HostProcess;
   /** Runs `work` after the current call. Unlike a timer, it adds nothing to the downtime. */
   later(work: () => void): void;

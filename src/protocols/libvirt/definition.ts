@@ -1,6 +1,14 @@
 /** What a domain's XML says about its size and the files that it writes to. */
+
 import type { DomainSpec } from '../../ports/domains.ts';
 import { EMPTY_VM, type VmFacts } from '../placement/cluster.ts';
+import {
+  type DiskPlace,
+  networkPlace,
+  placeOf,
+  type WrittenDisk,
+} from '../vmm/disks/written-disks.ts';
+import { disksOf } from './disks/domain-disks.ts';
 import {
   attributeAt,
   find,
@@ -38,8 +46,30 @@ export function writtenFiles({ xml, uuid }: Pick<DomainSpec, 'xml' | 'uuid'>): r
   return [...disks.map(sourceOf), ...nvram, ...tpm].flatMap((file) => file || []);
 }
 
+export function writtenDisks(
+  domain: XmlElement,
+  sharedDisks: readonly string[] = [],
+): readonly WrittenDisk[] {
+  return disksOf(domain).flatMap(({ file, isReadOnly, isShareable, element }) => {
+    if (isReadOnly || find(element, 'transient') !== undefined) return [];
+    const place =
+      file === null ? networkPlaceOf(element) : placeOf(file, isDeclaredShared(file, sharedDisks));
+    return place === null ? [] : { ...place, isShareable };
+  });
+}
+
+function networkPlaceOf(disk: XmlElement): DiskPlace | null {
+  const { protocol, name = '' } = find(disk, 'source')?.attributes ?? {};
+  const servers = findAll(disk, 'source/host').map(({ attributes }) => {
+    const { name: server = 'localhost', socket, port = socket } = attributes;
+    return port === undefined ? server : `${server}:${port}`;
+  });
+  return protocol === undefined ? null : networkPlace(protocol, name, servers);
+}
+
 function sourceOf(device: XmlElement): string | undefined {
-  const { file, dev, dir, pool, volume } = find(device, 'source')?.attributes ?? {};
+  const { file, dev, dir, pool, volume, protocol } = find(device, 'source')?.attributes ?? {};
+  if (protocol !== undefined) return undefined;
   return file ?? dev ?? dir ?? (pool && `${pool}/${volume}`);
 }
 

@@ -55,9 +55,7 @@ export function formatXml(root: XmlElement): string {
 }
 
 function format({ name, attributes, children, text }: XmlElement, newline: string): string {
-  const pairs = Object.entries(attributes).map(
-    ([key, value]) => ` ${key}='${value.replace(/[&<>'"\t\n\r]/g, escaped)}'`,
-  );
+  const pairs = Object.entries(attributes).map(([key, value]) => ` ${key}='${escapeXml(value)}'`);
   const start = `<${name}${pairs.join('')}`;
   if (children.length === 0 && text === '') return `${start}/>`;
   const content = (part = ''): string => part.replace(/[&<>\r]/g, escaped);
@@ -65,6 +63,10 @@ function format({ name, attributes, children, text }: XmlElement, newline: strin
   const [inner, last] = hasText || newline === '' ? ['', ''] : [`${newline}  `, newline];
   const body = children.map((one) => `${inner}${format(one, inner)}${content(one.tail)}`);
   return `${start}>${content(text)}${body.join('')}${last}</${name}>`;
+}
+
+export function escapeXml(value: string): string {
+  return value.replace(/[&<>'"\t\n\r]/g, escaped);
 }
 
 const ENTITIES: Readonly<Record<string, string>> = {

@@ -3,9 +3,11 @@
  * registering the VM, and meanwhile the VM may run elsewhere, write to other files and stop again.
  * Once the registration is applied, no other host can run the VM.
  */
+
 import type { StoredSpec } from '../../ports/vms.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { shellQuote } from '../../util/input/name.ts';
+import { refusalOfLoggedWriter } from './disk-writers.ts';
 import { drained, shuttingDown } from './errors.ts';
 import type { BootAction, HostKnowledge } from './procedure.ts';
 
@@ -41,7 +43,7 @@ export function isAutostartWanted(vm: string, known: HostKnowledge): boolean {
  */
 export function refusalToOpen(
   vm: string,
-  { version, isAutostart }: BootAction,
+  { spec, version, isAutostart }: BootAction,
   known: HostKnowledge,
 ): DwcpError | null {
   // A failover that has claimed its VM goes on, because nobody would start that VM otherwise.
@@ -49,7 +51,7 @@ export function refusalToOpen(
   const closed = refusalOfHost(known);
   if (closed !== null && !isClaimed) return closed;
   if (isAutostart && !isAutostartWanted(vm, known)) return overtaken(vm);
-  if (known.bootVersion(vm) === version) return null;
+  if (known.bootVersion(vm) === version) return refusalOfLoggedWriter(vm, spec, known);
   const what = `the definition or the disks of "${vm}" changed while "${known.self}" was starting it`;
   return new DwcpError('ERR_DWCP_GUEST_STATE', what, {
     hint: `Nothing was started. Try again: dwcp vm start ${shellQuote(vm)}`,

@@ -3,15 +3,23 @@
  * start. It waits for one effect at a time, and ends with `finish`. No procedure grants the right
  * to run a VM: only the log does, when the starting host registers the VM.
  */
+
 import type { HostRecord } from '../../ports/group/host-record.ts';
 import type { GroupView } from '../../ports/group/ownership.ts';
 import type { StoredSpec, VmSpec } from '../../ports/vms.ts';
 import { assert } from '../../util/assert.ts';
-import { type DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
+import {
+  type DwcpError,
+  type ErrorCode,
+  failed,
+  type Outcome,
+  succeeded,
+} from '../../util/errors.ts';
 import type { OwnershipMachine } from '../ownership/machine.ts';
 import type { OwnershipCommand } from '../ownership/types.ts';
 import { Phases, type Transitions } from '../phases.ts';
 import type { Cluster, VmFacts } from '../placement/cluster.ts';
+import type { WrittenDisk } from '../vmm/disks/written-disks.ts';
 import type { DomainAction, DomainKnowledge, DomainRead } from './domains/knowledge.ts';
 
 /**
@@ -41,6 +49,9 @@ export interface HostKnowledge {
   readonly hasProcess: (vm: string) => boolean;
   /** Whether the VM has a definition, even one that this release cannot read. */
   readonly isDefined: (vm: string) => boolean;
+  /** Null if the VM has no definition that this release can read. */
+  readonly specOf: (vm: string) => StoredSpec | null;
+  readonly disksOf: (spec: StoredSpec) => readonly WrittenDisk[];
   /** What the VM requires of a host, according to its definition. Fails if it has none. */
   readonly needsOf: (vm: string) => Outcome<VmNeeds>;
   /** Whether the VM may boot on `host`, and from which files. */
@@ -80,6 +91,13 @@ export type VmRequest =
   | { readonly type: 'start'; readonly vm: string }
   /** Asks the receiver's libvirt hook to guard a domain that `adopter` is about to adopt. */
   | { readonly type: 'guard'; readonly vm: string; readonly uuid: string; readonly adopter: string }
+  /** Fails if a domain of the receiver writes to one of the disks that `starter` is about to open. */
+  | {
+      readonly type: 'findWriters';
+      readonly vm: string;
+      readonly starter: string;
+      readonly disks: readonly WrittenDisk[];
+    }
   /** Asks a domain's home to bring its definition in the log up to date. */
   | { readonly type: 'follow'; readonly vm: string }
   /** Asks the receiver to take over a dead host's VM and restart it (failover). */
@@ -137,6 +155,9 @@ export type VmAction =
       readonly hosts: readonly string[];
       readonly request: VmRequest;
       readonly isStrict?: true;
+      /** Failures with this code are never ignored. */
+      readonly failsWith?: ErrorCode;
+      readonly timeoutMs?: number;
     }
   /**
    * Watches the VM's entry in the replicated log. Each change yields the input `logChanged`, until

@@ -1,7 +1,9 @@
 /** This host's part in starting or stopping a VM, whichever agent received the command. */
+
 import { DwcpError } from '../../util/errors.ts';
 import { shellQuote } from '../../util/input/name.ts';
 import { bootAction, isAutostartWanted } from './boot.ts';
+import { FindWriters } from './disk-writers.ts';
 import { GuardDomain } from './domains/adopt.ts';
 import { Reconcile } from './domains/reconcile.ts';
 import {
@@ -37,6 +39,8 @@ export function procedureFor(request: VmRequest, known: HostKnowledge): VmCore<v
       return new Boot(request.vm, known);
     case 'guard':
       return new GuardDomain(request.vm, request.uuid, request.adopter, known);
+    case 'findWriters':
+      return new FindWriters(request, known);
     case 'follow':
       return new Reconcile(request.vm, known);
     case 'inherit':

@@ -34,6 +34,17 @@ describe("a domain's disks", () => {
     );
   });
 
+  it('may be an empty drive', () => {
+    refuseLeftBehind(domain(`<disk type='file' device='floppy'/>`), copying());
+  });
+
+  it('are not copied if other VMs share them', () => {
+    assert.throws(
+      () => refuseLeftBehind(domain(disk('vda', '<shareable/>')), copying()),
+      /is shareable/,
+    );
+  });
+
   it('are not copied with a checkpoint', () => {
     const node = (name: string) => ({
       name: 'node',

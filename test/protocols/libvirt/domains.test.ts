@@ -204,3 +204,17 @@ test('a shared directory covers only what is below it, and TPM state is made to 
   assert.match(withLastingTpm(xmlOf(TPM)), /persistent_state='yes'/);
   assert.equal(withLastingTpm(xml), xml);
 });
+
+test('a domain that was created again keeps the old one from booting, until it is gone', () => {
+  const scene = sceneOf('a');
+  const follow = (local: VmInput): string | undefined => {
+    const core = new Reconcile('d', scene.known);
+    steps(core, BEGIN, local, DONE);
+    const [put] = core.step(local);
+    assert.ok(put?.type === 'putDomain');
+    scene.domains.set('d', put.domain);
+    return refusalToBoot('d', put.domain.spec, 'b', null)?.message;
+  };
+  assert.match(follow(read({ uuid: 'another' })) ?? '', /was replaced on "a"/);
+  assert.equal(follow({ type: 'domainRead', domain: null }), undefined);
+});

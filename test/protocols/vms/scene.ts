@@ -1,5 +1,7 @@
 /** What host a knows, for tests of the cores: b owns the defined VMs v and w. */
+
 import assert from 'node:assert/strict';
+import { definedDisks } from '../../../src/actors/placement/vms/defined-disks.ts';
 import type { GroupView } from '../../../src/ports/group/ownership.ts';
 import type { VmSpec } from '../../../src/ports/vms.ts';
 import { OwnershipMachine } from '../../../src/protocols/ownership/machine.ts';
@@ -39,6 +41,7 @@ export class Scene {
   readonly known: HostKnowledge = {
     self: 'a',
     domains: {
+      hasLibvirt: () => true,
       get: (vm) => this.domains.get(vm) ?? null,
       vmOf: (uuid) => [...this.domains].find(([, { spec }]) => spec.uuid === uuid)?.[0] ?? null,
       adopterOf: () => this.adopter,
@@ -64,6 +67,8 @@ export class Scene {
     lostEpoch: () => this.lostEpoch,
     hasProcess: (vm) => this.processes.includes(vm),
     isDefined: () => true,
+    specOf: (vm) => this.domains.get(vm)?.spec ?? null,
+    disksOf: definedDisks,
     needsOf: (name) => succeeded({ facts: { ...EMPTY_VM, name }, diskHost: this.diskHost }),
     bootVersion: () => '',
     bootSpec: (_, host) =>

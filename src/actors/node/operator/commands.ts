@@ -89,8 +89,8 @@ export class NodeCommands {
     }, done);
   }
 
-  localDomains(done: Completion<readonly string[]>): void {
-    this.#parts.vms.domains.names(done);
+  localDomains(which: 'all' | 'unmanaged', done: Completion<readonly string[]>): void {
+    this.#parts.vms.domains.names(which, done);
   }
 
   objectionToDomain(vm: string): DwcpError | null {

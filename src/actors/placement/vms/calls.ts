@@ -23,6 +23,7 @@ interface Call {
   readonly id: string;
   readonly peer: string;
   readonly request: unknown;
+  readonly timeoutMs?: number | undefined;
   readonly done: Completion<unknown>;
 }
 
@@ -49,7 +50,7 @@ type Context = ActorContext<CallNews>;
  * How long to wait for a peer's answer. It is long enough for the peer to start a QEMU, and shorter
  * than the command line's timeout of 30 s.
  */
-const ANSWER_WITHIN_US = 25_000_000;
+const ANSWER_WITHIN_MS = 25_000;
 const OPEN_MAX = 1_024;
 
 export function callActor(parts: CallParts): SpawnOptions<Calls, CallNews> {
@@ -92,10 +93,10 @@ class Calls {
   }
 
   #call(call: Call, context: Context): void {
-    const { id, peer, request } = call;
+    const { id, peer, request, timeoutMs = ANSWER_WITHIN_MS } = call;
     if (this.#open.size >= OPEN_MAX) return this.#end(call, failed(tooManyCalls()), context);
     this.#open.set(id, call);
-    context.setTimer(id, context.nowUs() + ANSWER_WITHIN_US, { type: 'late', id });
+    context.setTimer(id, context.nowUs() + timeoutMs * 1000, { type: 'late', id });
     this.#send(peer, { id, requestJson: JSON.stringify(request) }, context);
   }
 

@@ -76,6 +76,8 @@ const domainSchema: z.ZodType<DomainSpec> = z.object({
   epoch: amount,
   isSaved: z.boolean(),
   currentAt: amount.optional(),
+  isReplaced: z.boolean().optional(),
+  unusedOverlays: z.array(z.object({ file: name, modifiedMs: z.number() })).optional(),
 });
 
 export function acceptDomainSpec(vm: string, spec: DomainSpec): DomainSpec {

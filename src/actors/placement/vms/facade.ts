@@ -13,7 +13,7 @@ import type { NodeCommands } from '../../node/operator/commands.ts';
 
 export function domainsFacade(commands: NodeCommands, calls: OpenCalls): Domains {
   return {
-    local: () => calls.begin((done) => commands.localDomains(done)),
+    local: (which = 'all') => calls.begin((done) => commands.localDomains(which, done)),
     list: (): Promise<readonly DefinedDomain[]> => Promise.resolve(commands.domains()),
     objectionTo: (vm) => commands.objectionToDomain(vm),
   };

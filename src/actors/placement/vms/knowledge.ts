@@ -15,6 +15,7 @@ import type { Shelf, ShelfParts } from '../../consensus/shelf.ts';
 import type { LostVms } from '../../node/custody/lost-vms.ts';
 import type { NodeView } from '../../node/view.ts';
 import { bootSpec, type DiskFacts, diskHost } from './boot-spec.ts';
+import { definedDisks } from './defined-disks.ts';
 import { type Definition, factsOf } from './definition.ts';
 
 export interface KnowledgeParts extends Pick<ShelfParts, 'self' | 'applied'> {
@@ -64,6 +65,8 @@ export function hostKnowledge(
     lostEpoch: (vm) => parts.lost?.epochOf(vm) ?? null,
     hasProcess: (vm) => view.guests.has(vm) || view.silent.has(vm),
     isDefined: (vm) => definitions.document(vm) !== undefined,
+    specOf: (vm) => definitions.get(vm)?.spec ?? null,
+    disksOf: definedDisks,
     needsOf: (vm) =>
       read(vm, (definition) => ({
         facts: factsOf(vm, definition.spec),

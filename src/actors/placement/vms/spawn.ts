@@ -11,6 +11,7 @@ import { DEFAULT_SHUTDOWN } from '../../../ports/shutdown.ts';
 import { type DefinedVm, NO_FENCING, type StoredSpec, type Template } from '../../../ports/vms.ts';
 import type { Cluster } from '../../../protocols/placement/cluster.ts';
 import { refusalToOpen } from '../../../protocols/vms/boot.ts';
+import { CheckWriters, refusalOfLoggedWriter } from '../../../protocols/vms/disk-writers.ts';
 import { Failover } from '../../../protocols/vms/failover.ts';
 import { shutdownWaitMs } from '../../../protocols/vms/fence.ts';
 import type {
@@ -74,6 +75,7 @@ export class SpawnedVms {
     this.domains = new HostDomains({
       ...parts,
       definitions: this.#definitions,
+      refusalOfWriter: (vm, spec) => refusalOfLoggedWriter(vm, spec, this.known),
       releaseGuest: (guestName, done) =>
         tell(parts.node, { type: 'release', guestName, done }, done),
     });
@@ -224,9 +226,13 @@ export class SpawnedVms {
     next: () => void,
   ): void {
     const { checkMounts } = this.#parts.ports;
-    if (checkMounts === undefined || spec === undefined) return next();
+    if (spec === undefined) return next();
     const templates = this.#definitions.get(vm)?.templates ?? [];
-    checkMounts(vm, spec, templates, (checked) => (checked.ok ? next() : fail(checked)));
+    this.run(new CheckWriters(vm, spec, this.known), (alone) => {
+      if (!alone.ok) fail(alone);
+      else if (checkMounts === undefined) next();
+      else checkMounts(vm, spec, templates, (checked) => (checked.ok ? next() : fail(checked)));
+    });
   }
 
   #put(vm: string, action: PortAction & { type: 'putDefinition' }, done: Completion<void>): void {
@@ -264,32 +270,39 @@ export class SpawnedVms {
     adoption.adopt({ name: vm, open, isDomain: spec.kind === 'libvirt' }, done);
   }
 
-  #ask(peer: string, request: VmRequest, done: Completion<unknown>): void {
+  #ask(peer: string, request: VmRequest, done: Completion<unknown>, timeoutMs?: number): void {
     if (peer === this.#parts.self) this.run(procedureFor(request, this.known), done);
-    else this.call(peer, request, done);
+    else this.call(peer, request, done, timeoutMs);
   }
 
   call(
     peer: string,
     request: VmRequest | { readonly admin: unknown },
     done: Completion<unknown>,
+    timeoutMs?: number,
   ): void {
     const { view, random } = this.#parts;
     if (!view.links.has(peer)) return done(failed(unanswered(peer)));
-    tell(this.#calls, { type: 'call', id: randomHex(random, 8), peer, request, done }, done);
+    tell(
+      this.#calls,
+      { type: 'call', id: randomHex(random, 8), peer, request, timeoutMs, done },
+      done,
+    );
   }
 
   #askAll(action: PortAction & { type: 'askAll' }, done: Completion<void>): void {
-    const { hosts, request, isStrict } = action;
+    const { hosts, request, isStrict, failsWith, timeoutMs } = action;
     let outcome = succeeded<void>(undefined);
     let left = hosts.length;
     if (left === 0) return done(succeeded(undefined));
     for (const host of hosts) {
-      this.#ask(host, request, (answer) => {
+      const answered: Completion<unknown> = (answer) => {
+        if (!answer.ok && answer.error.code === failsWith) outcome = answer;
         if (isStrict && !answer.ok) outcome = failed(onHost(host, answer.error));
         left -= 1;
         if (left === 0) done(outcome);
-      });
+      };
+      this.#ask(host, request, answered, timeoutMs);
     }
   }
 }

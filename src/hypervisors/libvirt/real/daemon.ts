@@ -1,4 +1,5 @@
 /** The real libvirtd, by its RPC on a unix socket. The numbers are those of remote_protocol.x. */
+
 import { existsSync } from 'node:fs';
 import { connect, type Socket } from 'node:net';
 import type {
@@ -9,9 +10,13 @@ import type {
   LifecycleEvent,
   Phase,
 } from '../../../ports/libvirt/daemon.ts';
+import { HOST_FILES } from '../../../system/host-files.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../../util/errors.ts';
-import { socketsFor } from './installation.ts';
+import { promised } from '../../../util/promised.ts';
+import { readPools } from '../../libvirt-pools.ts';
+import { rootOf, socketsFor } from './installation.ts';
 import { startKeeper } from './keeper.ts';
+import { type PoolAccess, withPoolVolumes } from './pool-volumes.ts';
 import { type Call, RpcChannel } from './rpc.ts';
 import {
   bytes,
@@ -39,6 +44,10 @@ const PROCEDURES = {
   setAutostart: 29,
   shutdown: 33,
   authList: 66,
+  refreshPool: 83,
+  lookupPool: 84,
+  lookupVolume: 95,
+  volumePath: 100,
   isPersistent: 151,
   version: 157,
   jobInfo: 163,
@@ -95,7 +104,8 @@ function connectToFirst(
     const channel = new RpcChannel(socket);
     open(channel, (opened) => {
       if (!opened.ok) channel.close();
-      done(opened.ok ? succeeded(connectionOn(channel, socket)) : opened);
+      const libvirt = withPoolVolumes(connectionOn(channel, socket), poolsOn(channel, path));
+      done(opened.ok ? succeeded(libvirt) : opened);
     });
   });
 }
@@ -187,6 +197,22 @@ function connectionOn(channel: RpcChannel, socket: Socket): LibvirtConnection {
     onClose: (listener) => channel.onClose(listener),
     // libvirtd logs an error for a connection that ends without Close. A kept one must stay open.
     close: () => channel.close(isKept ? undefined : request('close', [], nothing)),
+  };
+}
+
+function poolsOn(channel: RpcChannel, socket: string): PoolAccess {
+  const ask = <T>(...call: Parameters<typeof request<T>>): Promise<T> =>
+    promised((done) => channel.call(request(...call), done));
+  // A pool is a name and a UUID, and a volume three texts. Both are passed back as they came.
+  const handle = (reply: XdrReader): Buffer => reply.rest();
+  const lookup = (pool: string): Promise<Buffer> => ask('lookupPool', [text(pool)], handle);
+  return {
+    pools: () => readPools(HOST_FILES, rootOf(socket)),
+    async pathOf({ pool, name }) {
+      const volume = await ask('lookupVolume', [await lookup(pool), text(name)], handle);
+      return await ask('volumePath', [volume], (reply) => reply.text());
+    },
+    refresh: async (pool) => await ask('refreshPool', [await lookup(pool), NO_FLAGS], nothing),
   };
 }
 

@@ -17,8 +17,19 @@ written_files() {
     s/^    <nvram[^>]*>(.+)<\/nvram>/\1/p
     /^    <(disk|nvram)[ >]|^      <(readonly|shareable)\/>/ { z; h; }
     /^      <source file='/ { s/^[^']*'([^']*)'.*/\1/; h; }
+    /^      <source pool='/ { s/.* volume='([^']*)'.*/\1/; h; }
     /^    <\/(disk|nvram)>/ { g; /./p; }" |
     sed "s/&lt;/</g; s/&gt;/>/g; s/&quot;/\"/g; s/&apos;/'/g; s/&amp;/\&/g"
+}
+
+# The XML has only the name of a pool's volume. A migration has listed its path.
+with_volume_paths() {
+  while IFS= read -r file; do
+    case $file in /*) printf '%s\n' "$file"; continue ;; esac
+    while IFS= read -r place; do
+      case $place in */"$file"/) dirname "$place." ;; esac
+    done < "$pipes/${SHARED_PLACES}/$uuid"
+  done
 }
 
 is_shared() {
@@ -30,7 +41,7 @@ is_shared() {
 
 protect_owners() {
   [ -s "$pipes/${SHARED_PLACES}/$uuid" ] || return
-  written_files | while IFS= read -r file; do
+  written_files | with_volume_paths | while IFS= read -r file; do
     is_shared "$file" && [ -f "$file" ] && [ -w "$file" ] || continue
     # libvirt counts the users of an image, and will miss this one's end. This makes it count afresh.
     for driver in dac selinux; do

@@ -1,4 +1,5 @@
 /** The real implementation of `DomainHost`. */
+
 import { mkdirSync, readdirSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import {
@@ -14,14 +15,7 @@ import type {
 } from '../../../ports/libvirt/host.ts';
 import { DIRECT_UNDER_KVM, type QemuSettings } from '../../../ports/vmm/host.ts';
 import { systemClock } from '../../../system/clock.ts';
-import {
-  allThreadsStopped,
-  freeze,
-  isAlive,
-  kill,
-  readStartTicks,
-  thaw,
-} from '../../process-fence.ts';
+import { allThreadsStopped, freeze, isAlive, kill, thaw } from '../../process-fence.ts';
 import { DEFAULT_QEMU } from '../../qemu-guest.ts';
 import { attempt } from '../../steps.ts';
 import { ThreadThrottle } from '../../thread-throttle.ts';
@@ -31,8 +25,11 @@ import { libvirtDaemon } from './daemon.ts';
 import { RealHook } from './hook.ts';
 import { peerXmlCheck } from './peer-xml.ts';
 import { realDomainRam } from './ram.ts';
+import { findQemu } from './running-domains.ts';
 import { realStreams } from './streams.ts';
 
+/** Leaves room for the endings of a note's file. */
+const FILE_NAME_MAX = 246;
 const SIGTERM_BIT = 1n << 14n;
 
 export interface RealHostOptions extends QemuSettings {
@@ -54,18 +51,10 @@ export function realDomainHost(options: RealHostOptions): DomainHost & { readonl
     ram: realDomainRam({ isEnabled: libvirt?.sharedRam ?? true, directUnderKvm }),
     disks: realDomainDiskHost({ dataDir, qemu }),
     checkXml: peerXmlCheck(options),
-    findQemu: (name) => findQemu(join(runDirectory, 'qemu', `${name}.pid`), name),
+    findQemu: (name, uuid) => findQemu(socket, name, uuid),
     process: hostProcess,
     later: (work) => void setImmediate(work),
   };
-}
-
-/** A pid file outlives a QEMU that died while libvirtd was down, and its pid may be reused. */
-function findQemu(pidFile: string, name: string): ProcessId | null {
-  const pid = Number(textOf(pidFile));
-  const startTicks = pid > 0 ? readStartTicks(pid) : null;
-  if (startTicks === null) return null;
-  return textOf(`/proc/${pid}/cmdline`).includes(`guest=${name},`) ? { pid, startTicks } : null;
 }
 
 function hostProcess({ pid, startTicks }: ProcessId): HostProcess {
@@ -88,7 +77,7 @@ function hostProcess({ pid, startTicks }: ProcessId): HostProcess {
 
 /** No `fsync`: a note only has to outlive the agent, and QEMU does not outlive the host. */
 function notesIn(directory: string): DomainNotes {
-  const pathOf = (name: string): string => join(directory, `${encodeURIComponent(name)}.json`);
+  const pathOf = (name: string): string => join(directory, `${fileNameOf(name)}.json`);
   const read = (path: string): DomainNote | null => {
     const note = attempt(() => JSON.parse(textOf(path) || 'null') as DomainNote | null);
     return note.ok ? note.value : null;
@@ -109,4 +98,10 @@ function notesIn(directory: string): DomainNotes {
     },
     remove: (name) => rmSync(pathOf(name), { force: true }),
   };
+}
+
+/** Encoding makes a name in another script up to three times as long. */
+function fileNameOf(name: string): string {
+  const encoded = encodeURIComponent(name);
+  return encoded.length <= FILE_NAME_MAX ? encoded : `=${name}`;
 }

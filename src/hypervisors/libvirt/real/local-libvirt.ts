@@ -1,4 +1,5 @@
 /** The production implementation of `LocalLibvirt`. */
+
 import { existsSync } from 'node:fs';
 import type { LocalLibvirt } from '../../../ports/domains.ts';
 import { DEFAULT_LIBVIRT_SOCKET, type LibvirtSettings } from '../../../ports/libvirt/daemon.ts';
@@ -9,7 +10,8 @@ import { ImageRecords } from '../../vmm/disks/images/records.ts';
 import { refuseStaleDisks } from '../disks/destination.ts';
 import { HostLibvirt, type LocalLibvirtParts } from '../local-libvirt.ts';
 import { hasSocket, rootOf } from './installation.ts';
-import { refuseUnknownOverlays } from './overlays.ts';
+import { RealOverlaySearch, refuseUnknownOverlays } from './overlays.ts';
+import { activeDomains } from './running-domains.ts';
 
 export function hasLibvirt(settings: LibvirtSettings | undefined): boolean {
   return hasSocket(settings?.socket ?? DEFAULT_LIBVIRT_SOCKET);
@@ -20,7 +22,10 @@ export function realLocalLibvirt(
     dataDir,
     libvirt,
   }: { readonly dataDir: string; readonly libvirt?: LibvirtSettings | undefined },
-  driver: Omit<LocalLibvirtParts, 'isPresent' | 'isSaved' | 'wasActive' | 'checkFiles'>,
+  driver: Omit<
+    LocalLibvirtParts,
+    'isPresent' | 'isSaved' | 'wasActive' | 'checkFiles' | 'activeDomains'
+  >,
 ): LocalLibvirt {
   const socket = libvirt?.socket ?? DEFAULT_LIBVIRT_SOCKET;
   return new HostLibvirt({
@@ -28,10 +33,12 @@ export function realLocalLibvirt(
     isPresent: () => hasLibvirt(libvirt),
     isSaved: (name) => existsSync(`${rootOf(socket)}/var/lib/libvirt/qemu/save/${name}.save`),
     wasActive: (name) => existsSync(`${rootOf(socket)}/run/libvirt/qemu/${name}.xml`),
+    activeDomains: (paths, done) => complete(() => activeDomains(socket, paths), done),
+    overlays: new RealOverlaySearch(),
     checkFiles: (name, spec, done) =>
       complete(async () => {
         refuseStaleDisks(new ImageRecords(dataDir), parseXml(spec.xml));
-        await refuseUnknownOverlays(name, writtenFiles(spec));
+        await refuseUnknownOverlays(name, writtenFiles(spec), spec.unusedOverlays);
       }, done),
   });
 }

@@ -2,24 +2,35 @@
  * Finds an external snapshot that the log does not know, because it was taken while the agent was
  * down. Its overlay has the VM's last writes. libvirt puts an overlay beside its disk by default.
  */
+
 import { open, readdir, stat } from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';
+import type { Overlay } from '../../../ports/domains.ts';
 import { staleDomain } from '../../../protocols/vms/domains/boot.ts';
+import type { OverlaySearch } from '../local-libvirt.ts';
 
 const QCOW2_MAGIC = 0x514649fb;
 const BACKING_NAME_BYTES_MAX = 1023;
 /** QEMU flushes a disk once more after libvirt has created the overlay. */
 const SLACK_MS = 60_000;
+/** Bounds a definition in the log. The newest are kept. */
+const OVERLAYS_MAX = 64;
+/** A directory's time does not change when a header in it is written. */
+const LISTING_VALID_MS = 60_000;
+const CREATION_MS = 3_000;
 
-export async function refuseUnknownOverlays(vm: string, disks: readonly string[]): Promise<void> {
+/** Each qcow2 image in a directory that has a backing file, with that file. */
+type Listing = ReadonlyMap<string, string>;
+
+export async function refuseUnknownOverlays(
+  vm: string,
+  disks: readonly string[],
+  unused: readonly Overlay[] = [],
+): Promise<void> {
   for (const disk of disks) {
-    const base = await stat(disk).catch(() => null);
-    if (!base?.isFile()) continue;
-    for (const entry of await readdir(dirname(disk), { withFileTypes: true })) {
-      const file = join(dirname(disk), entry.name);
-      if (!entry.isFile()) continue;
-      const backing = await backingFileOf(file, base.mtimeMs - SLACK_MS).catch(() => null);
-      if (backing !== resolve(disk)) continue;
+    for (const { file, modifiedMs } of await overlaysOn(disk, listImages)) {
+      // A backup tool may use one name every night, so the name alone proves nothing.
+      if (unused.some((known) => known.file === file && known.modifiedMs === modifiedMs)) continue;
       throw staleDomain(
         vm,
         `${file} is a snapshot on top of ${disk}, and may have the last writes of "${vm}"`,
@@ -28,11 +39,84 @@ export async function refuseUnknownOverlays(vm: string, disks: readonly string[]
   }
 }
 
-/** Null unless `file` is a qcow2 image with a backing file, and was written after `sinceMs`. */
-async function backingFileOf(file: string, sinceMs: number): Promise<string | null> {
+/** Runs one search at a time, so that storage that hangs blocks only one of Node's threads. */
+export class RealOverlaySearch implements OverlaySearch {
+  readonly #found = new Map<string, readonly Overlay[]>();
+  readonly #waiting = new Map<string, readonly string[]>();
+  readonly #listings = new Map<string, { readonly modifiedMs: number; readonly images: Listing }>();
+  #listedAtMs = 0;
+  #isSearching = false;
+
+  found(name: string): readonly Overlay[] | undefined {
+    return this.#found.get(name);
+  }
+
+  search(name: string, disks: readonly string[]): void {
+    this.#waiting.set(name, disks);
+    if (!this.#isSearching) void this.#searchAll();
+  }
+
+  async #searchAll(): Promise<void> {
+    this.#isSearching = true;
+    for (const [name, disks] of this.#waiting) {
+      this.#waiting.delete(name);
+      const found = disks.length > 0 && (await this.#overlaysOn(disks).catch(() => null));
+      if (found) this.#found.set(name, found);
+      else this.#found.delete(name);
+    }
+    this.#isSearching = false;
+  }
+
+  async #overlaysOn(disks: readonly string[]): Promise<readonly Overlay[]> {
+    const found: Overlay[] = [];
+    for (const disk of disks) found.push(...(await overlaysOn(disk, (path) => this.#list(path))));
+    return found.sort((a, b) => b.modifiedMs - a.modifiedMs).slice(0, OVERLAYS_MAX);
+  }
+
+  async #list(directory: string): Promise<Listing> {
+    if (performance.now() - this.#listedAtMs > LISTING_VALID_MS) {
+      this.#listings.clear();
+      this.#listedAtMs = performance.now();
+    }
+    const { mtimeMs: modifiedMs } = await stat(directory);
+    const known = this.#listings.get(directory);
+    if (known?.modifiedMs === modifiedMs) return known.images;
+    // An image that was just created may have no header yet.
+    const isSettled = Math.abs(Date.now() - modifiedMs) > CREATION_MS;
+    const images = await listImages(directory);
+    if (isSettled) this.#listings.set(directory, { modifiedMs, images });
+    return images;
+  }
+}
+
+/** Leaves out the overlays that are clearly older than the disk's last write. */
+async function overlaysOn(disk: string, list: typeof listImages): Promise<readonly Overlay[]> {
+  const overlays: Overlay[] = [];
+  const base = await stat(disk).catch(() => null);
+  if (!base?.isFile()) return overlays;
+  for (const [file, backing] of await list(dirname(disk))) {
+    if (backing !== resolve(disk)) continue;
+    const top = await stat(file).catch(() => null);
+    if (top && top.mtimeMs >= base.mtimeMs - SLACK_MS)
+      overlays.push({ file, modifiedMs: top.mtimeMs });
+  }
+  return overlays;
+}
+
+async function listImages(directory: string): Promise<Listing> {
+  const images = new Map<string, string>();
+  for (const entry of await readdir(directory, { withFileTypes: true })) {
+    const file = join(directory, entry.name);
+    const backing = entry.isFile() && (await backingFileOf(file).catch(() => null));
+    if (backing) images.set(file, backing);
+  }
+  return images;
+}
+
+/** Null unless `file` is a qcow2 image with a backing file. */
+async function backingFileOf(file: string): Promise<string | null> {
   const image = await open(file);
   try {
-    if ((await image.stat()).mtimeMs < sinceMs) return null;
     const { buffer: header } = await image.read(Buffer.alloc(20), 0, 20, 0);
     const length = Math.min(header.readUInt32BE(16), BACKING_NAME_BYTES_MAX);
     if (header.readUInt32BE(0) !== QCOW2_MAGIC || length === 0) return null;

@@ -6,21 +6,31 @@ import {
   type LibvirtSettings,
 } from '../../../ports/libvirt/daemon.ts';
 import { DEFAULT_NETWORK, type QemuSettings } from '../../../ports/vmm/host.ts';
-import { checkDomainXml, directoriesFor } from '../../../protocols/libvirt/allow/check.ts';
+import {
+  checkDomainXml,
+  checkServer,
+  directoriesFor,
+} from '../../../protocols/libvirt/allow/check.ts';
 import type { PathUse } from '../../../protocols/libvirt/allow/vocabulary.ts';
 import { fileOf } from '../../../protocols/libvirt/disks/domain-disks.ts';
+import {
+  type PoolVolume,
+  placeInPool,
+  refuseOtherPath,
+  volumeOf,
+} from '../../../protocols/libvirt/disks/pool-volumes.ts';
 import {
   attributeAt,
   descendants,
   find,
   findAll,
-  parseXml,
   textAt,
   type XmlElement,
 } from '../../../protocols/libvirt/xml.ts';
-import { refusal } from '../../../protocols/vmm/allow-list.ts';
+import { HOST_FILES } from '../../../system/host-files.ts';
+import { DwcpError } from '../../../util/errors.ts';
+import { readPools } from '../../libvirt-pools.ts';
 import { checkFiles, checkImage, checkPath, type PathPolicy } from '../../vmm/allowed-paths.ts';
-import { textOf } from '../../vmm/find-process.ts';
 import { rootOf } from './installation.ts';
 
 const UNCHECK_DISKS = 'add "devices/disk" to libvirt.allow.unchecked';
@@ -44,8 +54,24 @@ export function peerXmlCheck({
     override: UNCHECK_DISKS,
   });
 
+  /** Returns the volume's path on this host, or null for a network disk. */
+  const checkVolume = (vm: string, volume: PoolVolume): string | null => {
+    const pool = readPools(HOST_FILES, root).find(({ name }) => name === volume.pool);
+    if (!pool?.type) throw unknownPool(vm, volume);
+    const place = placeInPool(volume, [pool]);
+    // The connection to libvirt confirms the path of a LUN.
+    if (place === null) return volume.file ?? `${pool.path}/${volume.name}`;
+    if ('file' in place) {
+      refuseOtherPath(volume, place.file);
+      return place.file;
+    }
+    for (const server of pool.servers) checkServer(vm, server, policy);
+    return null;
+  };
+
   const checkLayer = (vm: string, layer: XmlElement): void => {
-    const path = layer.attributes['type'] === 'volume' ? volumeOf(vm, layer, root) : fileOf(layer);
+    const volume = volumeOf(layer);
+    const path = volume === null ? fileOf(layer) : checkVolume(vm, volume);
     if (path === null) return;
     checkPath(path, pathsFor(vm));
     // A raw image starts with whatever its guest wrote there.
@@ -79,15 +105,9 @@ function idOf(domain: XmlElement): DomainId {
   return { name: textAt(domain, 'name') ?? '', uuid: textAt(domain, 'uuid') ?? '' };
 }
 
-function volumeOf(vm: string, layer: XmlElement, root: string): string | null {
-  const { pool, volume } = find(layer, 'source')?.attributes ?? {};
-  if (pool === undefined || volume === undefined) return null;
-  const definition = textOf(`${root}/etc/libvirt/storage/${pool}.xml`);
-  const directory = definition === '' ? undefined : textAt(parseXml(definition), 'target/path');
-  if (directory !== undefined) return `${directory}/${volume}`;
-  throw refusal(
-    vm,
-    `a volume of the pool "${pool}", whose directory is unknown here`,
-    UNCHECK_DISKS,
-  );
+function unknownPool(vm: string, { pool, name }: PoolVolume): DwcpError {
+  const what = `"${vm}" needs volume "${name}" of the pool "${pool}", but this host has no such pool`;
+  return new DwcpError('ERR_DWCP_UNSUPPORTED', what, {
+    hint: 'Define the pool there as on the host that has the VM, with "virsh pool-define", and start it.',
+  });
 }

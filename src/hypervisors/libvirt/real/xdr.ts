@@ -77,6 +77,10 @@ export class XdrReader {
     return { name, uuid: hex.replace(/^(.{8})(.{4})(.{4})(.{4})/, '$1-$2-$3-$4-') };
   }
 
+  rest(): Buffer {
+    return this.#take(this.#data.length - this.#at);
+  }
+
   /** Each item takes some bytes, so a false count ends with the message. */
   list<T>(item: () => T): T[] {
     const items: T[] = [];

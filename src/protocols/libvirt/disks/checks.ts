@@ -11,18 +11,27 @@ import { diskFilesOf, disksOf } from './domain-disks.ts';
 /** Throws for a writable disk that is neither copied nor known to be shared. */
 export function refuseLeftBehind(domain: XmlElement, { copied, shared }: DiskTerms): void {
   const settled = new Set([...copied, ...shared].map(({ file }) => file));
-  for (const { name, file, isReadOnly, isNetwork } of disksOf(domain)) {
-    if (isReadOnly || isNetwork || (file !== null && settled.has(file))) continue;
+  for (const { name, file, isReadOnly, isNetwork, isEmpty, isShareable } of disksOf(domain)) {
+    if (isReadOnly || isNetwork || isEmpty) continue;
     if (file === null) {
       throw new DwcpError('ERR_DWCP_LOCAL_DISK', `disk "${name}" is not named by a path`, {
-        hint: `Change it to type='file' or type='block' with "virsh edit", and restart the VM.`,
+        hint: `If it is a volume, start its pool. Otherwise change it to type='file' or type='block' with "virsh edit", and restart the VM.`,
       });
     }
+    if (isShareable && !shared.some((disk) => disk.file === file)) throw forked(name, file);
+    if (settled.has(file)) continue;
     const what = `cannot migrate the VM: disk "${name}" writes to ${file}, which is not declared shared between the hosts and is not set to be copied to the destination`;
     throw new DwcpError('ERR_DWCP_LOCAL_DISK', what, {
       hint: 'Copy it with --disks auto, or put it on storage that both hosts can access and declare it shared with --shared-disk.',
     });
   }
+}
+
+function forked(name: string, file: string): DwcpError {
+  const what = `disk "${name}" is shareable, so ${file} cannot be copied: the VMs that share it would each write to their own copy`;
+  return new DwcpError('ERR_DWCP_LOCAL_DISK', what, {
+    hint: 'Put it on storage that both hosts can access, and declare it shared with --shared-disk.',
+  });
 }
 
 /** Throws for a copied disk with the dirty bitmap of a checkpoint, which its copy would lack. */

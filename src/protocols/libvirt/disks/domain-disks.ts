@@ -5,11 +5,15 @@ export interface DomainDisk {
   /** libvirt's name for the disk, such as `vda`. */
   readonly name: string;
   readonly format: string;
-  /** The image or block device. Null for an empty drive, a volume of a pool, and a network disk. */
+  /** The image or block device. Null for an empty drive and a network disk. */
   readonly file: string | null;
   /** The backing files that the XML names, nearest first. */
   readonly backingFiles: readonly string[];
   readonly isReadOnly: boolean;
+  /** Other VMs may write to it too. */
+  readonly isShareable: boolean;
+  /** A floppy or disc drive without a medium. */
+  readonly isEmpty: boolean;
   /** QEMU itself connects to the storage, as with Ceph or iSCSI, so every host sees the same data. */
   readonly isNetwork: boolean;
   readonly element: XmlElement;
@@ -20,13 +24,18 @@ export function disksOf(domain: XmlElement): readonly DomainDisk[] {
 }
 
 export function diskOf(disk: XmlElement): DomainDisk {
+  const source = find(disk, 'source')?.attributes ?? {};
+  const isRemovable = ['floppy', 'cdrom'].includes(disk.attributes['device'] ?? '');
   return {
     name: attributeAt(disk, 'target', 'dev') ?? '',
     format: attributeAt(disk, 'driver', 'type') ?? 'raw',
     file: fileOf(disk),
     backingFiles: backingFilesOf(disk),
     isReadOnly: find(disk, 'readonly') !== undefined || disk.attributes['device'] === 'cdrom',
-    isNetwork: disk.attributes['type'] === 'network',
+    isShareable: find(disk, 'shareable') !== undefined,
+    isEmpty:
+      isRemovable && !['file', 'dev', 'dir', 'volume', 'protocol'].some((key) => source[key]),
+    isNetwork: disk.attributes['type'] === 'network' || 'protocol' in source,
     element: disk,
   };
 }

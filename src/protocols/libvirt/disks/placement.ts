@@ -1,8 +1,12 @@
 /** Rewrites a domain's XML, so that it names the images into which its disks were copied. */
+
 import type { PlacedImage } from '../../../ports/vmm/disk-images.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { element, find, update, withAttributes, withChild, type XmlElement } from '../xml.ts';
 import { diskOf } from './domain-disks.ts';
+import { volumeOf } from './pool-volumes.ts';
+
+const NO_VOLUME = { pool: null, volume: null, mode: null };
 
 /**
  * Serves the running domain and its definition alike. The definition may call a disk by another name,
@@ -23,7 +27,8 @@ export function withImages(domain: XmlElement, images: readonly PlacedImage[]): 
 }
 
 function withSource(disk: XmlElement, { file, isDevice }: PlacedImage): XmlElement {
-  const path = { file: isDevice ? null : file, dev: isDevice ? file : null };
+  if (volumeOf(disk)?.file === file) return disk;
+  const path = { ...NO_VOLUME, file: isDevice ? null : file, dev: isDevice ? file : null };
   const source = withAttributes(find(disk, 'source') ?? element('source'), path);
   return withChild(withAttributes(disk, { type: isDevice ? 'block' : 'file' }), source);
 }

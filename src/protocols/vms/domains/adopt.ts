@@ -108,7 +108,7 @@ export class AdoptDomain extends Procedure<Phase, void> {
     const holder =
       known.isDefined(vm) && logged?.uuid !== uuid ? vm : this.known.domains.vmOf(uuid);
     if (holder !== null && logged?.uuid !== uuid) {
-      const what = `cannot adopt "${vm}": the cluster's VM "${holder}" has the same ${holder === vm ? 'name' : 'UUID'}`;
+      const what = `cannot adopt "${vm}": the cluster's VM "${holder}" has the same ${holder === vm ? 'name, but not the same UUID' : 'UUID'}`;
       const hint = `Change it in libvirt, or remove that VM: dwcp vm undefine ${shellQuote(holder)}`;
       return new DwcpError('ERR_DWCP_GUEST_STATE', what, { hint });
     }

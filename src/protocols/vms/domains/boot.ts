@@ -20,6 +20,7 @@ export function refusalToBoot(
   history: VmHistory | null,
 ): DwcpError | null {
   const home = homeOf(spec, history);
+  if (spec.isReplaced) return replacedDomain(vm, home ?? spec.host);
   const [local] = spec.isSaved ? ['its saved memory'] : localFiles(spec);
   if (local !== undefined && home !== host) {
     const place = home === null ? 'the host where it last ran' : `"${home}"`;
@@ -36,6 +37,14 @@ export function refusalToBoot(
     return staleDomain(vm, `"${vm}" last wrote to ${file}, but its definition names ${outdated}`);
   }
   return null;
+}
+
+export function replacedDomain(vm: string, host: string): DwcpError {
+  const what = `"${vm}" was replaced on "${host}" by a domain with the same name and another UUID, which dwcp does not manage`;
+  const name = shellQuote(vm);
+  return new DwcpError('ERR_DWCP_GUEST_STATE', what, {
+    hint: `To keep the old domain, rename the new one. To manage the new one instead, run on ${host}: dwcp vm undefine ${name} && dwcp vm adopt --libvirt ${name}`,
+  });
 }
 
 export function staleDomain(vm: string, what: string): DwcpError {

@@ -1,5 +1,5 @@
 /** What the procedures for libvirt's domains know and do besides what every VM procedure does. */
-import type { DomainSpec, LocalDomain } from '../../../ports/domains.ts';
+import type { ActiveDomain, DomainSpec, LocalDomain } from '../../../ports/domains.ts';
 import type { VmHistory } from '../../ownership/history/types.ts';
 
 export interface LoggedDomain {
@@ -8,6 +8,7 @@ export interface LoggedDomain {
 }
 
 export interface DomainKnowledge {
+  readonly hasLibvirt: () => boolean;
   readonly get: (vm: string) => LoggedDomain | null;
   /** The VM that has this UUID, or null. */
   readonly vmOf: (uuid: string) => string | null;
@@ -22,6 +23,8 @@ export interface DomainKnowledge {
 export type DomainAction =
   /** Reads the domain from this host's libvirt. Answered by `domainRead`. */
   | { readonly type: 'readDomain' }
+  /** As `LocalLibvirt.activeDomains`. Answered by `activeDomainsRead`. */
+  | { readonly type: 'readActiveDomains'; readonly paths: readonly string[] }
   | { readonly type: 'defineDomain'; readonly xml: string }
   | { readonly type: 'undefineDomain' }
   | { readonly type: 'setAutostart'; readonly autostart: boolean }
@@ -35,10 +38,9 @@ export type DomainAction =
   | { readonly type: 'expectDomain'; readonly sharedDisks: readonly string[] }
   | { readonly type: 'releaseGuest' };
 
-export interface DomainRead {
-  readonly type: 'domainRead';
-  readonly domain: LocalDomain | null;
-}
+export type DomainRead =
+  | { readonly type: 'domainRead'; readonly domain: LocalDomain | null }
+  | { readonly type: 'activeDomainsRead'; readonly domains: readonly ActiveDomain[] };
 
 /**
  * A domain's home is the host where it last ran. That host's libvirt has the current definition,

@@ -3,11 +3,12 @@
  * the domain's home, and every other host drops what an earlier run left there.
  */
 
-import type { LocalDomain } from '../../../ports/domains.ts';
+import type { LocalDomain, Overlay } from '../../../ports/domains.ts';
 import { assert } from '../../../util/assert.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { shellQuote } from '../../../util/input/name.ts';
 import { withLastingTpm } from '../../libvirt/definition.ts';
+import type { VmHistory } from '../../ownership/history/types.ts';
 import { refusalOfUnconfirmed } from '../../recovery/unconfirmed.ts';
 import {
   type HostKnowledge,
@@ -17,6 +18,7 @@ import {
   type VmEffects,
   type VmInput,
 } from '../procedure.ts';
+import { replacedDomain } from './boot.ts';
 import { type DomainAction, homeOf } from './knowledge.ts';
 
 type Phase = 'reading' | 'catchingUp' | 'fixing';
@@ -44,7 +46,7 @@ export class Reconcile extends Procedure<Phase, void> {
     if (this.#isMigrating() || this.#fixes === FIXES_MAX) return this.succeed();
     if (phase !== 'reading') return this.enter('reading', { type: 'readDomain' });
     assert(input.type === 'domainRead', 'a read is answered with the domain');
-    const fix = input.domain && this.#fixFor(input.domain);
+    const fix = this.#replacementFix(input.domain) ?? (input.domain && this.#fixFor(input.domain));
     if (fix === null) return this.succeed();
     if (!this.#hasCaughtUp) {
       this.#hasCaughtUp = true;
@@ -59,6 +61,18 @@ export class Reconcile extends Procedure<Phase, void> {
     return (
       this.known.domains.isMigrating(this.vm) || Boolean(this.known.log().get(this.vm)?.migration)
     );
+  }
+
+  /** A domain that was deleted and created again usually has the old one's disks and addresses. */
+  #replacementFix(local: LocalDomain | null): DomainAction | DwcpError | null {
+    const { vm, known } = this;
+    const logged = known.domains.get(vm);
+    if (logged === null || homeOf(logged.spec, known.log().histories.get(vm)) !== known.self)
+      return null;
+    const isReplaced = local !== null && local.uuid !== logged.spec.uuid;
+    const isLogged = isReplaced === (logged.spec.isReplaced ?? false);
+    if (isLogged || !trustsPeers(known)) return isReplaced ? replacedDomain(vm, known.self) : null;
+    return { type: 'putDomain', domain: { ...logged, spec: { ...logged.spec, isReplaced } } };
   }
 
   #fixFor(local: LocalDomain): DomainAction | DwcpError | null {
@@ -89,13 +103,25 @@ export class Reconcile extends Procedure<Phase, void> {
     const isPlaced = spec.host === self && (history?.ranEpoch ?? 0) <= spec.epoch;
     const isSame = xml === spec.xml && isSaved === spec.isSaved && autostart === logged.autostart;
     if (!isSame && !trustsPeers(known)) return notFollowed(vm);
-    if (!(isPlaced && isSame) && trustsPeers(known)) {
-      const current = { ...spec, xml, isSaved, host: self, epoch: history?.lastEpoch ?? 0 };
+    const unusedOverlays = unusedOverlaysOf(local, history) ?? spec.unusedOverlays ?? [];
+    const hasSameOverlays =
+      JSON.stringify(unusedOverlays) === JSON.stringify(spec.unusedOverlays ?? []);
+    if (!(isPlaced && isSame && hasSameOverlays) && trustsPeers(known)) {
+      const epoch = history?.lastEpoch ?? 0;
+      const current = { ...spec, xml, isSaved, unusedOverlays, host: self, epoch };
       return { type: 'putDomain', domain: { spec: current, autostart } };
     }
     // libvirt would try it at boot, before any agent can answer the hook.
     return local.autostart ? { type: 'setAutostart', autostart: false } : null;
   }
+}
+
+/** An operator may have defined the domain with other disks than those that it runs on. */
+function unusedOverlaysOf(
+  { overlays }: LocalDomain,
+  history: VmHistory | null,
+): readonly Overlay[] | undefined {
+  return overlays?.filter(({ file }) => !history?.images.some((image) => image.file === file));
 }
 
 function strayCopy(vm: string, self: string, host: string | null): DwcpError {

@@ -1,7 +1,9 @@
 /** Performs what the procedures of `protocols/vms/domains/` ask of this host's libvirt. */
+
 import { attempt } from '../../../../hypervisors/steps.ts';
 import type { DefinedDomain, DomainSpec, LocalLibvirt } from '../../../../ports/domains.ts';
 import type { Guest } from '../../../../ports/hypervisor.ts';
+import type { DomainId } from '../../../../ports/libvirt/daemon.ts';
 import { domainFacts, localFiles } from '../../../../protocols/libvirt/definition.ts';
 import {
   type DomainAction,
@@ -27,6 +29,7 @@ import { HookList } from './hook-list.ts';
 export interface DomainParts extends KnowledgeParts {
   readonly adoption: Adoption;
   readonly definitions: Shelf<Definition>;
+  readonly refusalOfWriter: (vm: string, spec: DomainSpec) => DwcpError | null;
   readonly releaseGuest: (vm: string, done: Completion<void>) => void;
   readonly warn: (fields: Readonly<Record<string, unknown>>, message: string) => void;
 }
@@ -45,6 +48,7 @@ export class HostDomains {
     this.#parts = parts;
     this.hookList = new HookList(parts.ports.domains?.hook);
     this.known = {
+      hasLibvirt: () => parts.ports.domains?.isPresent() === true,
       get: (vm) => loggedDomain(parts.definitions.get(vm)),
       vmOf: (uuid) => this.all().find(([, { spec }]) => spec.uuid === uuid)?.[0] ?? null,
       adopterOf: (uuid) => this.hookList.adopterOf(uuid),
@@ -79,8 +83,15 @@ export class HostDomains {
     return homeOf(spec, this.#parts.ownership.history(vm));
   }
 
-  names(done: Completion<readonly string[]>): void {
-    this.#withLibvirt(done, (libvirt) => libvirt.names(done));
+  names(which: 'all' | 'unmanaged', done: Completion<readonly string[]>): void {
+    const isWanted = ({ name, uuid }: DomainId): boolean =>
+      which !== 'unmanaged' || this.known.get(name)?.spec.uuid !== uuid;
+    const listed: Completion<readonly DomainId[]> = (all) => {
+      if (!all.ok) return done(all);
+      const names = all.value.filter(isWanted).map(({ name }) => name);
+      done(succeeded(names.sort()));
+    };
+    this.#withLibvirt(done, (libvirt) => libvirt.list(listed));
   }
 
   get hookProblem(): DwcpError | null {
@@ -118,6 +129,8 @@ export class HostDomains {
     switch (action.type) {
       case 'readDomain':
         return this.#read(vm, answer);
+      case 'readActiveDomains':
+        return this.#readActive(action.paths, answer);
       case 'defineDomain':
         return this.#withLibvirt(done, (libvirt) => libvirt.define(action.xml, done));
       case 'undefineDomain':
@@ -148,6 +161,14 @@ export class HostDomains {
     if (libvirt === undefined) return answer(succeeded({ type: 'domainRead', domain: null }));
     libvirt.read(vm, (read) => {
       answer(read.ok ? succeeded({ type: 'domainRead', domain: read.value }) : read);
+    });
+  }
+
+  #readActive(paths: readonly string[], answer: Completion<VmInput>): void {
+    const { self, ports } = this.#parts;
+    if (ports.domains === undefined) return answer(failed(noLibvirt(self)));
+    ports.domains.activeDomains(paths, (read) => {
+      answer(read.ok ? succeeded({ type: 'activeDomainsRead', domains: read.value }) : read);
     });
   }
 
@@ -182,6 +203,8 @@ export class HostDomains {
       // The VM may have run elsewhere between the hook's question and the registration.
       const spec = this.known.get(vm)?.spec;
       if (spec === undefined || this.homeOf(vm, spec) !== self) return opened(failed(moved(vm)));
+      const refusal = this.#parts.refusalOfWriter(vm, spec);
+      if (refusal !== null) return opened(failed(refusal));
       isAllowed = true;
       registered(succeeded(undefined));
       libvirt.attach(vm, sharedDisks, this.#while(libvirt, vm, spec, opened));

@@ -1,0 +1,101 @@
+/** Finds the running domains in libvirt's run directory, which works while its daemon cannot answer. */
+import { readFile, stat } from 'node:fs/promises';
+import { dirname, join } from 'node:path';
+import { setTimeout as delay } from 'node:timers/promises';
+import type { ActiveDomain } from '../../../ports/domains.ts';
+import type { ProcessId } from '../../../ports/libvirt/daemon.ts';
+import { writtenDisks } from '../../../protocols/libvirt/definition.ts';
+import { placeInPool, withVolumePlaces } from '../../../protocols/libvirt/disks/pool-volumes.ts';
+import { escapeXml, find, parseXml, textAt } from '../../../protocols/libvirt/xml.ts';
+import type { WrittenDisk } from '../../../protocols/vmm/disks/written-disks.ts';
+import { HOST_FILES } from '../../../system/host-files.ts';
+import { readPools } from '../../libvirt-pools.ts';
+import { readStartTicks } from '../../process-fence.ts';
+import { textOf } from '../../vmm/find-process.ts';
+import { rootOf } from './installation.ts';
+
+/** If some storage hangs, disks are compared by their paths alone. */
+const ALIASES_WITHIN_MS = 2_000;
+
+/** One look at the disks at a time, so that storage that hangs blocks only one of Node's threads. */
+let looking: Promise<unknown> | null = null;
+
+/** A pid file outlives a QEMU that died while libvirtd was down, and its pid may be reused. */
+export function findQemu(socket: string, name: string, uuid?: string): ProcessId | null {
+  // libvirt escapes the name of this file as if it were XML.
+  const pid = Number(textOf(join(stateDirectory(socket), `${escapeXml(name)}.pid`)));
+  const startTicks = pid > 0 ? readStartTicks(pid) : null;
+  if (startTicks === null) return null;
+  const args = textOf(`/proc/${pid}/cmdline`);
+  if (!args.includes(`guest=${name.replaceAll(',', ',,')},`)) return null;
+  const isMeant =
+    uuid === undefined ||
+    args.includes(`\0-uuid\0${uuid}\0`) ||
+    // With <hwuuid>, QEMU is given another UUID than the domain's.
+    textOf(join(stateDirectory(socket), `${name}.xml`)).includes(`<uuid>${uuid}</uuid>`);
+  return isMeant ? { pid, startTicks } : null;
+}
+
+/** Implements `LocalLibvirt.activeDomains`. */
+export async function activeDomains(
+  socket: string,
+  paths: readonly string[],
+): Promise<readonly ActiveDomain[]> {
+  const domains = await readDomains(socket);
+  if (domains.length === 0) return domains;
+  const late = delay(ALIASES_WITHIN_MS, domains, { ref: false });
+  while (looking !== null) {
+    if ((await Promise.race([looking, late])) === domains) return domains;
+  }
+  const named = namedBy(paths, domains).finally(() => {
+    looking = null;
+  });
+  looking = named;
+  return await Promise.race([named, late]);
+}
+
+async function readDomains(socket: string): Promise<readonly ActiveDomain[]> {
+  const directory = stateDirectory(socket);
+  const pools = readPools(HOST_FILES, rootOf(socket));
+  const domains: ActiveDomain[] = [];
+  for (const file of HOST_FILES.names(directory).filter((name) => name.endsWith('.xml'))) {
+    const status = await readFile(join(directory, file), 'utf8')
+      .then(parseXml)
+      .catch(() => null);
+    const domain = status && find(status, 'domain');
+    if (!domain) continue;
+    const [name = '', uuid = ''] = [textAt(domain, 'name'), textAt(domain, 'uuid')];
+    if (findQemu(socket, name) === null) continue;
+    const located = withVolumePlaces(domain, (volume) => placeInPool(volume, pools));
+    domains.push({ name, uuid, disks: writtenDisks(located) });
+  }
+  return domains;
+}
+
+async function namedBy(
+  paths: readonly string[],
+  domains: readonly ActiveDomain[],
+): Promise<readonly ActiveDomain[]> {
+  const byNode = new Map<string, string>();
+  for (const path of paths) byNode.set(await nodeOf(path), path);
+  const renamed: ActiveDomain[] = [];
+  for (const domain of domains) {
+    const disks: WrittenDisk[] = [];
+    for (const disk of domain.disks)
+      disks.push({ ...disk, location: byNode.get(await nodeOf(disk.location)) ?? disk.location });
+    renamed.push({ ...domain, disks });
+  }
+  return renamed;
+}
+
+/** The same for every name of a file or device. */
+async function nodeOf(location: string): Promise<string> {
+  if (!location.startsWith('/')) return location;
+  const found = await stat(location, { bigint: true }).catch(() => null);
+  if (found === null) return location;
+  return found.isBlockDevice() ? `${found.rdev}` : `${found.dev} ${found.ino}`;
+}
+
+function stateDirectory(socket: string): string {
+  return join(dirname(socket), 'qemu');
+}

@@ -1,0 +1,60 @@
+/** The disks that a VM writes to, in a form that can be compared between VMs of any kind. */
+
+export interface WrittenDisk {
+  /** A path, or `PROTOCOL:NAME` for a network disk. */
+  readonly location: string;
+  /** The servers of a network disk. Empty if a configuration file names them. */
+  readonly servers: readonly string[];
+  /** The location means the same disk on every host. */
+  readonly isShared: boolean;
+  /** The VM expects other writers, as a node of a guest cluster does. */
+  readonly isShareable: boolean;
+}
+
+export type DiskPlace = Omit<WrittenDisk, 'isShareable'>;
+
+const LOOPBACK = /^(?:localhost|127\.|\[?::1\b)/;
+const USUAL_PORT = /:(?:3260|3300|6789|10809|24007)$/;
+
+export function networkPlace(
+  protocol: string,
+  name: string,
+  servers: readonly string[],
+): DiskPlace {
+  return {
+    location: `${protocol}:${name}`,
+    servers: servers.map((server) => server.replace(USUAL_PORT, '')),
+    isShared: !servers.some((server) => LOOPBACK.test(server)),
+  };
+}
+
+/** Reads QEMU's name for an image. Null if it does not tell where the data is. */
+export function placeOf(file: string, isShared: boolean): DiskPlace | null {
+  if (/^\/(?!dev\/(?:null$|zero$|fdset\/))/.test(file))
+    return { location: file.replace(/\/(?:\.?\/)+/g, '/'), servers: [], isShared };
+  const image = /^rbd:([^:]+)/.exec(file)?.[1];
+  if (image !== undefined) return networkPlace('rbd', image, []);
+  const [, protocol, server, name = ''] =
+    /^(\w+):\/\/(?:[^@/]*@)?([^/]+)\/?([^?]*)/.exec(file) ?? [];
+  return protocol && server ? networkPlace(protocol, name, [server]) : null;
+}
+
+/** The first of `own` that must not be opened while another VM writes to `others`. */
+export function contestedDisk(
+  own: readonly WrittenDisk[],
+  others: readonly WrittenDisk[],
+  isSameHost: boolean,
+): WrittenDisk | undefined {
+  return own.find((disk) =>
+    others.some(
+      (other) => isSameDisk(disk, other, isSameHost) && !(disk.isShareable && other.isShareable),
+    ),
+  );
+}
+
+function isSameDisk(one: DiskPlace, other: DiskPlace, isSameHost: boolean): boolean {
+  if (one.location !== other.location || !(isSameHost || one.isShared || other.isShared))
+    return false;
+  if (one.servers.length === 0 || other.servers.length === 0) return true;
+  return one.servers.some((server) => other.servers.includes(server));
+}

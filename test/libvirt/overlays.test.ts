@@ -1,0 +1,30 @@
+import assert from 'node:assert/strict';
+import { mkdtempSync, rmSync, utimesSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { test } from 'node:test';
+import {
+  RealOverlaySearch,
+  refuseUnknownOverlays,
+} from '../../src/hypervisors/libvirt/real/overlays.ts';
+import { until } from '../util/until.ts';
+
+test("a backup's overlay prevents no start, unless it is written again", async (t) => {
+  const directory = mkdtempSync(join(tmpdir(), 'dwcp-overlays-'));
+  t.after(() => rmSync(directory, { recursive: true }));
+  const [disk, overlay] = [join(directory, 'disk'), join(directory, 'backup')];
+  writeFileSync(disk, '');
+  // The magic, the version, and the offset and length of the backing file's name.
+  const header = ['514649fb', '00000003', '0000000000000014', '00000004'].join('');
+  writeFileSync(overlay, Buffer.concat([Buffer.from(header, 'hex'), Buffer.from('disk')]));
+  await assert.rejects(refuseUnknownOverlays('vm', [disk]), /backup is a snapshot/);
+
+  const overlays = new RealOverlaySearch();
+  overlays.search('vm', [disk]);
+  await until(() => overlays.found('vm'), 'the search ends');
+  await refuseUnknownOverlays('vm', [disk], overlays.found('vm'));
+
+  const later = new Date(Date.now() + 5000);
+  utimesSync(overlay, later, later);
+  await assert.rejects(refuseUnknownOverlays('vm', [disk], overlays.found('vm')), /is a snapshot/);
+});

@@ -1,0 +1,76 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import type { DomainSpec } from '../../../src/ports/domains.ts';
+import type { StoredSpec } from '../../../src/ports/vms.ts';
+import { bootAction, refusalToOpen } from '../../../src/protocols/vms/boot.ts';
+import { CheckWriters, FindWriters } from '../../../src/protocols/vms/disk-writers.ts';
+import { BEGIN, Scene, steps } from './scene.ts';
+
+const LUN = '/dev/san/1';
+const block = (more = ''): string => `<disk type='block'><source dev='${LUN}'/>${more}</disk>`;
+const ceph = (server: string): string =>
+  `<disk type='network'><source protocol='rbd' name='vms/a'><host name='${server}'/></source></disk>`;
+
+function domain(disk: string, sharedDisks = ['/dev/san']): DomainSpec {
+  const xml = `<domain><devices>${disk}</devices></domain>`;
+  return { kind: 'libvirt', uuid: 'own', xml, sharedDisks, host: 'b', epoch: 0, isSaved: false };
+}
+
+function qemu(file: string, ...more: string[]): StoredSpec {
+  return {
+    kind: 'qemu',
+    args: ['-drive', `file=${file}`, ...more],
+    sharedDisks: [file],
+    localDisks: [],
+  };
+}
+
+/** Whether host a refuses to start a VM while `running` runs on b. */
+function isRefused(starting: StoredSpec, running: DomainSpec): boolean {
+  const scene = new Scene();
+  scene.domains.set('v', { spec: running, autostart: false });
+  const [first] = steps(new CheckWriters('new', starting, scene.known), BEGIN);
+  const last = refusalToOpen('new', bootAction('new', starting, scene.known), scene.known);
+  assert.equal(first === 'ERR_DWCP_GUEST_STATE', last !== null);
+  return last !== null;
+}
+
+test('no kind of VM starts on a disk that another VM of the cluster writes to', () => {
+  assert.ok(isRefused(domain(block()), domain(block())));
+  assert.ok(isRefused(qemu(LUN), domain(block())));
+  assert.ok(isRefused(domain(ceph('mon')), domain(ceph('mon'))));
+  assert.ok(isRefused(qemu('rbd:vms/a:id=vms'), domain(ceph('mon'))));
+});
+
+test('a disk may have two writers only if both expect that', () => {
+  const shareable = domain(block('<shareable/>'));
+  assert.ok(!isRefused(shareable, shareable));
+  assert.ok(!isRefused(qemu(LUN, '-device', 'scsi-hd,share-rw=on'), shareable));
+  assert.ok(isRefused(shareable, domain(block())));
+  assert.ok(isRefused(domain(block()), shareable));
+});
+
+test('readers, and disks that only have the same name, prevent no start', () => {
+  assert.ok(!isRefused(domain(block()), domain(block('<readonly/>'))));
+  assert.ok(!isRefused(qemu(`${LUN},snapshot=on`), domain(block())));
+  assert.ok(!isRefused(domain(block(), []), domain(block(), [])));
+  assert.ok(!isRefused(domain(ceph('mon')), domain(ceph('other'))));
+});
+
+test('a host reports a domain that writes to the disk, and tells it from the VM by its UUID', () => {
+  const scene = new Scene();
+  const spec = domain(block());
+  scene.domains.set('d', { spec, autostart: false });
+  const disks = scene.known.disksOf(spec);
+  const answer = (uuid: string): string | undefined => {
+    const core = new FindWriters(
+      { type: 'findWriters', vm: 'd', starter: 'b', disks },
+      scene.known,
+    );
+    return steps(core, BEGIN, {
+      type: 'activeDomainsRead',
+      domains: [{ name: 'd', uuid, disks }],
+    })[1];
+  };
+  assert.deepEqual([answer('own'), answer('clone')], ['ok', 'ERR_DWCP_GUEST_STATE']);
+});
