@@ -6,6 +6,7 @@ import {
   type LibvirtConnection,
   type Phase,
   type ProcessId,
+  type Snapshot,
   XML_FLAGS,
 } from '../../../src/ports/libvirt/daemon.ts';
 import type { QmpArguments } from '../../../src/ports/vmm/process.ts';
@@ -122,6 +123,26 @@ export class SimConnection implements LibvirtConnection {
     this.#modify('setAutostart', id, done, (domain, reply) => {
       if (domain.definition === null) return reply(refusal('the domain is transient'));
       domain.autostart = isOn;
+      reply(DONE);
+    });
+  }
+
+  snapshots(id: DomainId, done: Completion<readonly Snapshot[]>): void {
+    this.#about('snapshots', id, done, ({ snapshots }, reply) => reply(succeeded(snapshots)));
+  }
+
+  defineSnapshot(id: DomainId, snapshot: Snapshot, done: Completion<void>): void {
+    this.#modify('defineSnapshot', id, done, (domain, reply) => {
+      domain.snapshots = [...domain.snapshots, snapshot];
+      reply(DONE);
+    });
+  }
+
+  forgetSnapshot(id: DomainId, { kind, name }: Snapshot, done: Completion<void>): void {
+    this.#modify('forgetSnapshot', id, done, (domain, reply) => {
+      domain.snapshots = domain.snapshots.filter(
+        (each) => each.kind !== kind || each.name !== name,
+      );
       reply(DONE);
     });
   }

@@ -1,5 +1,5 @@
 /** What a modelled libvirtd knows about one domain, and how calls take turns on it. */
-import type { DomainId, DomainState } from '../../../src/ports/libvirt/daemon.ts';
+import type { DomainId, DomainState, Snapshot } from '../../../src/ports/libvirt/daemon.ts';
 import { type Completion, DwcpError, failed } from '../../../src/util/errors.ts';
 import type { SimQemu } from '../qemu/qemu.ts';
 import type { Client, SimLibvirtd } from './libvirtd.ts';
@@ -21,6 +21,7 @@ export class SimDomain {
   definition: string | null = null;
   liveXml = '';
   autostart = false;
+  snapshots: readonly Snapshot[] = [];
   qemu: SimQemu | null = null;
   job: Job | null = null;
   /** The VM was running when its last migration began to copy. */

@@ -1,4 +1,5 @@
 /** The libvirt driver's ports on a simulated host, and the state behind them that outlives an agent. */
+import type { Snapshot } from '../../../src/ports/libvirt/daemon.ts';
 import type { DomainDiskHost } from '../../../src/ports/libvirt/disks.ts';
 import type {
   DomainHost,
@@ -6,6 +7,7 @@ import type {
   DomainNotes,
   DomainStreams,
   HostProcess,
+  SnapshotStore,
 } from '../../../src/ports/libvirt/host.ts';
 import { assert } from '../../../src/util/assert.ts';
 import { failed, succeeded } from '../../../src/util/errors.ts';
@@ -30,6 +32,7 @@ export class LibvirtMachine {
   readonly notes: Map<string, string> = new Map();
   /** Every QEMU that libvirt has started here, by pid. */
   readonly #qemus = new Map<number, SimQemu>();
+  readonly #storedSnapshots = new Map<string, readonly Snapshot[]>();
   #sockets = 0;
 
   constructor(guests: HostGuests) {
@@ -67,6 +70,7 @@ export class LibvirtMachine {
       },
       hook: { keepOwners: () => {} },
       notes: this.#notes(),
+      snapshots: this.#snapshots(),
       streams: this.#streams(),
       ram: simDomainRam(this),
       disks: this.#disks(),
@@ -79,6 +83,18 @@ export class LibvirtMachine {
       },
       process: ({ pid }) => this.#process(pid),
       later: (work) => guests.later(TURN_US, work),
+    };
+  }
+
+  #snapshots(): SnapshotStore {
+    const { guests } = this;
+    const stored = this.#storedSnapshots;
+    return {
+      has: (uuid) => stored.has(uuid),
+      read: (uuid, done) => guests.answer(done, () => succeeded(stored.get(uuid) ?? [])),
+      write: (uuid, snapshots, done) =>
+        guests.answer(done, () => succeeded(void stored.set(uuid, snapshots))),
+      remove: (uuid) => void stored.delete(uuid),
     };
   }
 

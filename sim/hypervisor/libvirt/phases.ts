@@ -23,6 +23,8 @@ export class Phases {
   begin(domain: SimDomain, flags: number, done: Completion<Begun>): void {
     domain.takeTurn(true, done, () => {
       if (domain.qemu === null) return done(notRunning());
+      if (domain.snapshots.some(({ kind }) => kind === 'snapshot'))
+        return done(refusal('cannot migrate domain with snapshots'));
       if (flags & MIGRATE_FLAGS.changeProtection) this.#take(domain, 'begun');
       done(succeeded({ xml: domain.liveXml, cookie: COOKIE }));
     });

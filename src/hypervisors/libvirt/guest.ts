@@ -11,7 +11,7 @@ import type {
   PreflightOptions,
   WorkloadReport,
 } from '../../ports/hypervisor.ts';
-import { type Begun, MIGRATE_FLAGS, XML_FLAGS } from '../../ports/libvirt/daemon.ts';
+import { type Begun, MIGRATE_FLAGS, type Snapshot, XML_FLAGS } from '../../ports/libvirt/daemon.ts';
 import type { DomainReference, OutgoingNote } from '../../ports/libvirt/host.ts';
 import { isDirect } from '../../protocols/libvirt/direct/terms.ts';
 import { cookieText, type DomainLaunch } from '../../protocols/libvirt/launch.ts';
@@ -28,9 +28,11 @@ import type { OpenDevices } from './direct/outgoing.ts';
 import { DomainDisks, imagesOf, sharedImagesOf } from './disks/source.ts';
 import type { Domain } from './domain.ts';
 import { endJob } from './job.ts';
+import { describeMetadata } from './metadata.ts';
 import { DomainOutgoing, type SourceDomain } from './outgoing.ts';
 import { remove, SOURCE_FLAGS } from './removal.ts';
 import { arrive, readState, reclaim, settleArrival, unpause } from './run-state.ts';
+import { readSnapshots, restoreSnapshots, setSnapshotsAside } from './snapshots.ts';
 
 const DEFINITION_FLAGS = XML_FLAGS.secrets | XML_FLAGS.inactive | XML_FLAGS.migratable;
 const NOT_OFFERED = 'the destination offers no direct path for this domain';
@@ -150,6 +152,7 @@ export class DomainGuest implements Guest {
     const isIdle = !this.#isMigrating && !this.#isKilled && this.#queue.length === 0;
     if (isIdle && isLeft) this.#inTurn(this.#takeOver(false), () => {});
     else if (isIdle && runs && this.memory === null) this.#inTurn(this.#findDataPath(), () => {});
+    if (isIdle) this.#restoreSnapshotsSoon();
     return runs ? 'running' : 'paused';
   }
 
@@ -183,6 +186,7 @@ export class DomainGuest implements Guest {
     const exit = domain.exitError();
     if (exit !== null && incoming === undefined) throw exit;
     // The VM has arrived or resumed whatever becomes of these.
+    this.#restoreSnapshotsSoon();
     if ((incoming ?? outgoing) !== undefined) attempt(() => this.#disks.settle());
     if (outgoing !== undefined) yield* outcomeOf<void>((done) => this.#disks.removeLeftovers(done));
   }
@@ -191,11 +195,37 @@ export class DomainGuest implements Guest {
     try {
       yield* reclaim(this.#domain, note);
     } finally {
-      if (!this.#isKilled && !this.#domain.process.isAlive()) this.#domain.detach();
+      if (!this.#isKilled && !this.#domain.process.isAlive())
+        this.#domain.run(restoreSnapshots(this.#domain), () => this.#domain.detach());
     }
   }
 
-  /** Begin without a job checks that libvirt can migrate the domain, and leaves nothing behind. */
+  /** In a turn of its own, so that it does not count as downtime. The next `state` tries again. */
+  #restoreSnapshotsSoon(): void {
+    const { host, id } = this.#domain;
+    if (host.snapshots.has(id.uuid)) this.#inTurn(this.#restoreSnapshots(), () => {});
+  }
+
+  *#restoreSnapshots(): Steps<void> {
+    const { incoming, outgoing } = this.#domain.note;
+    if ((incoming ?? outgoing) === undefined) yield* restoreSnapshots(this.#domain);
+  }
+
+  /** Checks that libvirt can migrate the domain, and leaves nothing behind. */
+  *#beginWithoutJob(snapshots: readonly Snapshot[]): Steps<Begun> {
+    const domain = this.#domain;
+    const flags = SOURCE_FLAGS & ~MIGRATE_FLAGS.changeProtection;
+    const obstacles = snapshots.filter(({ kind }) => kind === 'snapshot');
+    try {
+      yield* setSnapshotsAside(domain, obstacles);
+      return yield* call<Begun>((done) =>
+        domain.ask((libvirt, next) => libvirt.begin(domain.id, flags, next), done),
+      );
+    } finally {
+      yield* restoreSnapshots(domain);
+    }
+  }
+
   *#describe(wishes: MigrationRequestOptions): Steps<GuestDescription> {
     const domain = this.#domain;
     const { id } = domain;
@@ -203,20 +233,20 @@ export class DomainGuest implements Guest {
     if (this.#isMigrating || domain.isFrozen()) throw this.#busy();
     // Without the hook, libvirt could take the shared images away from the destination.
     if (domain.host.hook.problem) throw domain.host.hook.problem;
-    const flags = SOURCE_FLAGS & ~MIGRATE_FLAGS.changeProtection;
-    const { xml, cookie } = yield* call<Begun>((done) =>
-      domain.ask((libvirt, next) => libvirt.begin(id, flags, next), done),
-    );
+    const snapshots = yield* readSnapshots(domain);
+    const { xml, cookie } = yield* this.#beginWithoutJob(snapshots);
     const definition = yield* this.#xml(DEFINITION_FLAGS);
     const declaredShared = domain.note.sharedDisks ?? [];
     const own = { uuid: id.uuid, xml, definition, cookie: cookieText(cookie), declaredShared };
     const live = parseXml(xml);
     const ram = yield* this.#memory.describe(live, wishes);
     const { launch, disks } = yield* this.#disks.describe(live, declaredShared, wishes);
+    const copied = disks.map(({ name }) => name);
+    const metadata = yield* describeMetadata(domain, snapshots, copied);
     return {
       ...this.description,
       memoryBytes: ram.memoryBytes ?? domain.memoryBytes,
-      launch: { ...launch, ...ram.launch, ...(own satisfies DomainLaunch) },
+      launch: { ...launch, ...ram.launch, ...metadata, ...(own satisfies DomainLaunch) },
       ...(disks.length === 0 ? {} : { disks }),
     };
   }
@@ -251,6 +281,7 @@ export class DomainGuest implements Guest {
 
   *#release(): Steps<void> {
     yield* this.#takeOver(false);
+    yield* restoreSnapshots(this.#domain);
     this.#domain.host.notes.remove(this.reference.name);
     this.#domain.detach();
   }

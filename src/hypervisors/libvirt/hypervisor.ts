@@ -1,4 +1,5 @@
 /** Implements the `Hypervisor` interface for libvirt's domains, on a real or a simulated host. */
+
 import type {
   Guest,
   GuestDescription,
@@ -21,7 +22,9 @@ import { Domain, referenceOf } from './domain.ts';
 import { DomainGuest } from './guest.ts';
 import { type AdmittedDomain, prepareDomain, refuseRunning } from './incoming.ts';
 import { changeNote, endJob } from './job.ts';
+import { confirmingMetadata } from './metadata.ts';
 import { remove } from './removal.ts';
+import { acceptSnapshots } from './snapshots.ts';
 
 export interface AttachOptions {
   readonly name: string;
@@ -97,16 +100,19 @@ export class LibvirtHypervisor implements Hypervisor {
 
   *#prepare(options: IncomingOptions): Steps<IncomingGuest> {
     const { live, definition } = this.#admit(options.description);
+    const snapshots = yield* acceptSnapshots(this.#host, options.description);
     return yield* receiveDisks(this.#disksOf(live), options, (place) =>
       this.#ram.reserving({ live: place(live), definition }, options.description, (ram) =>
-        prepareDomain(this.#host, options, place(definition), ram),
+        prepareDomain(this.#host, options, { definition: place(definition), snapshots }, ram),
       ),
     );
   }
 
   *#check(description: GuestDescription): Steps<Remarks | null> {
     const { live, definition } = this.#admit(description);
-    const { remarks } = this.#ram.choose({ live, definition }, description);
+    yield* acceptSnapshots(this.#host, description);
+    const ram = this.#ram.choose({ live, definition }, description);
+    const remarks = confirmingMetadata(ram.remarks, description);
     (yield* call<LibvirtConnection>((done) => this.#host.daemon.connect(done))).close();
     const diskSpace = yield* checkDisks(this.#disksOf(live), description);
     return diskSpace === null ? remarks : { ...remarks, diskSpace };

@@ -16,6 +16,7 @@ import {
   type DomainState,
   type LibvirtConnection,
   MIGRATE_FLAGS,
+  type Snapshot,
 } from '../../ports/libvirt/daemon.ts';
 import type { DomainHost, StreamSocket } from '../../ports/libvirt/host.ts';
 import type { Remarks } from '../../ports/remarks.ts';
@@ -42,6 +43,7 @@ import { sharedImagesOf } from './disks/source.ts';
 import { Domain, referenceOf } from './domain.ts';
 import { DomainGuest } from './guest.ts';
 import { endJob, Job } from './job.ts';
+import { confirmingMetadata, receiveMetadata } from './metadata.ts';
 import { jobLost } from './run-state.ts';
 
 const WATCH_EVERY_US = 200_000;
@@ -63,7 +65,10 @@ interface Prepared {
 export function* prepareDomain(
   host: DomainHost,
   options: IncomingOptions,
-  definition: XmlElement,
+  {
+    definition,
+    snapshots,
+  }: { readonly definition: XmlElement; readonly snapshots: readonly Snapshot[] },
   { live, change, remarks }: ChosenRam,
 ): Steps<DomainIncoming> {
   const { name, launch } = options.description;
@@ -93,6 +98,7 @@ export function* prepareDomain(
     const parameters = { destination_xml, migrate_uri: socket.uri };
     const phase = { parameters, cookie, flags: MIGRATE_FLAGS.live };
     const answer = yield* call<Uint8Array>((done) => job.connection.prepare(phase, done));
+    yield* receiveMetadata(host, options.description, snapshots);
     const qemu = host.findQemu(name, uuid);
     if (qemu === null || job.loss !== null) throw jobLost(name);
     const domain = new Domain(host, referenceOf(id, qemu, baseMemoryBytes(live)));
@@ -104,7 +110,7 @@ export function* prepareDomain(
       socket,
       memory,
       cookie: cookieText(answer),
-      remarks,
+      remarks: confirmingMetadata(remarks, options.description),
     });
   } catch (error) {
     memory?.close();
@@ -112,6 +118,7 @@ export function* prepareDomain(
     yield* outcomeOf<void>((done) => job.connection.finish(name, MIGRATE_FLAGS.live, true, done));
     yield* endJob(host, name, job);
     host.notes.remove(name);
+    host.snapshots.remove(uuid);
     throw error;
   }
 }

@@ -11,20 +11,25 @@ import type { Begun } from '../../ports/libvirt/daemon.ts';
 import type { StreamSocket } from '../../ports/libvirt/host.ts';
 import type { Carrier, CarrierOptions } from '../../ports/vmm/carrier.ts';
 import type { MemoryDigests } from '../../ports/vmm/ram.ts';
-import { cookieOf, isSameDomain, readLaunch } from '../../protocols/libvirt/launch.ts';
+import {
+  cookieOf,
+  isSameDomain,
+  readLaunch,
+  redirectsViewers,
+} from '../../protocols/libvirt/launch.ts';
 import {
   DomainSource,
   type DomainSourceEffect,
   type DomainSourceInput,
   type DomainSourceTag,
 } from '../../protocols/libvirt/source.ts';
-import { fieldsOf, numberOf } from '../../protocols/vmm/answers.ts';
+import { fieldsOf, listOf, numberOf } from '../../protocols/vmm/answers.ts';
 import { readEndpoint } from '../../protocols/vmm/endpoint.ts';
 import type { Request } from '../../protocols/vmm/source/requests.ts';
 import { stagingBytes } from '../../protocols/vmm/staging.ts';
 import { assert } from '../../util/assert.ts';
 import { type Completion, DwcpError, type Outcome } from '../../util/errors.ts';
-import { attempt, call, type Steps } from '../steps.ts';
+import { attempt, call, outcomeOf, type Steps, sleep } from '../steps.ts';
 import { passThrough } from '../vmm/carrier.ts';
 import { MachineRunner } from '../vmm/machine-runner.ts';
 import { PAGE_BYTES } from '../vmm/memory.ts';
@@ -32,8 +37,12 @@ import { PendingRequests } from '../vmm/pending-requests.ts';
 import type { Domain } from './domain.ts';
 import { Job } from './job.ts';
 import { SOURCE_FLAGS } from './removal.ts';
+import { areDescribed, readSnapshots, setSnapshotsAside } from './snapshots.ts';
 
 const QEMU_DOWNTIME_LIMIT_MS = 300;
+/** How much downtime SPICE viewers may add. A slower one has to connect again. */
+const VIEWERS_WITHIN_US = 500_000;
+const VIEWERS_POLL_MS = 5;
 
 export interface SourceDomain {
   readonly domain: Domain;
@@ -234,7 +243,11 @@ export class DomainOutgoing implements OutgoingMigration {
       case 'perform': {
         const parameters = { migrate_uri: socket.uri };
         const phase = { parameters, cookie, flags: SOURCE_FLAGS };
-        return job.connection.perform(domain.id, phase, answer(effect.tag));
+        return job.connection.perform(domain.id, phase, (performed) => {
+          if (performed.ok && redirectsViewers(cookie))
+            domain.run(awaitViewers(domain), answer(effect.tag));
+          else answer(effect.tag)(performed);
+        });
       }
       case 'performed':
         return this.#options.onWritten();
@@ -264,12 +277,29 @@ function* begin(domain: Domain, options: OutgoingOptions): Steps<Job> {
   const settings = yield* call((done) => domain.execute('query-migrate-parameters', {}, done));
   const downtimeLimitMs = numberOf(fieldsOf(settings)['downtime-limit']) ?? QEMU_DOWNTIME_LIMIT_MS;
   const outgoing = { wasRunning: false, downtimeLimitMs };
+  const snapshots = yield* readSnapshots(domain);
+  if (!areDescribed(snapshots, options.launch ?? {})) throw changed(id.name);
   const job = yield* Job.open(host, id, { outgoing });
   domain.job = job;
+  yield* setSnapshotsAside(domain, snapshots);
   const { xml } = yield* call<Begun>((done) => job.connection.begin(id, SOURCE_FLAGS, done));
   if (isSameDomain(xml, readLaunch(options.launch).xml)) return job;
-  const what = `the domain "${id.name}" was changed after its migration began`;
-  throw new DwcpError('ERR_DWCP_GUEST_STATE', what, { hint: 'Migrate it again.' });
+  throw changed(id.name);
+}
+
+function changed(name: string): DwcpError {
+  const what = `the domain "${name}" was changed after its migration began`;
+  return new DwcpError('ERR_DWCP_GUEST_STATE', what, { hint: 'Migrate it again.' });
+}
+
+/** A viewer takes its session from the source QEMU, which cannot send it once it is frozen. */
+function* awaitViewers(domain: Domain): Steps<void> {
+  const { clock } = domain.host;
+  const endUs = clock.nowUs() + VIEWERS_WITHIN_US;
+  for (; clock.nowUs() < endUs; yield* sleep(clock, VIEWERS_POLL_MS)) {
+    const spice = yield* outcomeOf((done) => domain.execute('query-spice', {}, done));
+    if (!spice.ok || listOf(fieldsOf(spice.value)['channels']).length === 0) return;
+  }
 }
 
 function noteRunning(domain: Domain, wasRunning: boolean): void {

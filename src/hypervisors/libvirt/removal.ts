@@ -33,9 +33,12 @@ export function* remove(domain: Domain): Steps<void> {
   const { host, id } = domain;
   const { incoming, outgoing } = domain.note;
   const isArriving = incoming !== undefined && incoming.hasArrived !== true;
+  // The other host has the snapshots then.
+  const isCopy = isArriving || domain.isFrozen();
   if (domain.process.isAlive()) yield* endQemu(domain, isArriving);
   // The name may belong to a newer QEMU by now.
   if (host.findQemu(id.name) === null) {
+    if (isCopy) host.snapshots.remove(id.uuid);
     yield* endJob(host, id.name, domain.job);
     if (isArriving || outgoing === undefined || (yield* undefine(domain)))
       host.notes.remove(id.name);

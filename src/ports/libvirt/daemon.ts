@@ -116,6 +116,14 @@ export interface LibvirtConnection {
   hasJob(domain: DomainId, done: Completion<boolean>): void;
   abortJob(domain: DomainId, done: Completion<void>): void;
 
+  /** The domain's snapshots and checkpoints, each after its parent. */
+  snapshots(domain: DomainId, done: Completion<readonly Snapshot[]>): void;
+  /** Adds only the metadata. Waits for a job of the domain. */
+  defineSnapshot(domain: DomainId, snapshot: Snapshot, done: Completion<void>): void;
+  /** Deletes only the metadata. Waits for a job of the domain. */
+  forgetSnapshot(domain: DomainId, snapshot: Snapshot, done: Completion<void>): void;
+
+  /** Refuses a domain that has snapshots. */
   begin(domain: DomainId, flags: number, done: Completion<Begun>): void;
   /** Starts the destination QEMU, and completes with the cookie for `perform`. */
   prepare(phase: Phase, done: Completion<Uint8Array>): void;
@@ -136,6 +144,15 @@ export interface LibvirtConnection {
   onClose(listener: (error: DwcpError) => void): void;
   /** Closes the agent's descriptor, and leaves a keeper's open. Pending calls fail. Idempotent. */
   close(): void;
+}
+
+/** libvirt's metadata of a snapshot, or of the checkpoint of an incremental backup. */
+export interface Snapshot {
+  readonly kind: 'snapshot' | 'checkpoint';
+  readonly name: string;
+  readonly xml: string;
+  /** The next snapshot will be its child. libvirt works that out itself for checkpoints. */
+  readonly isCurrent: boolean;
 }
 
 export interface Begun {

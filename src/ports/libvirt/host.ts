@@ -1,4 +1,5 @@
 /** What the libvirt driver needs of its host: libvirtd, processes, notes and QEMU's stream. */
+
 import type { XmlElement } from '../../protocols/libvirt/xml.ts';
 import type { Completion } from '../../util/errors.ts';
 import type { Clock } from '../clock.ts';
@@ -9,7 +10,7 @@ import type { Carrier, CarrierOptions } from '../vmm/carrier.ts';
 import type { Feeder, FeederOptions } from '../vmm/feeder.ts';
 import type { QemuProcess, Throttle } from '../vmm/process.ts';
 import type { MemoryDigests } from '../vmm/ram.ts';
-import type { DomainId, LibvirtDaemon, ProcessId } from './daemon.ts';
+import type { DomainId, LibvirtDaemon, ProcessId, Snapshot } from './daemon.ts';
 import type { DomainDiskHost } from './disks.ts';
 import type { DomainRam } from './memory.ts';
 
@@ -24,6 +25,9 @@ export interface DomainHost {
   readonly daemon: LibvirtDaemon;
   readonly hook: HookState;
   readonly notes: DomainNotes;
+  readonly snapshots: SnapshotStore;
+  /** Absent in simulations. */
+  readonly switchPorts?: SwitchPorts;
   readonly streams: DomainStreams;
   readonly ram: DomainRam;
   readonly disks: DomainDiskHost;
@@ -106,6 +110,22 @@ export interface DomainNotes {
   /** Throws when the disk is full. */
   write(note: DomainNote): void;
   remove(name: string): void;
+}
+
+/** The metadata that libvirt lacks during a migration, by the domain's UUID. It outlives the host. */
+export interface SnapshotStore {
+  has(uuid: string): boolean;
+  read(uuid: string, done: Completion<readonly Snapshot[]>): void;
+  write(uuid: string, snapshots: readonly Snapshot[], done: Completion<void>): void;
+  remove(uuid: string): void;
+}
+
+/** What a controller has stored with each Open vSwitch port of a domain, by MAC address. */
+export type PortData = Readonly<Record<string, string>>;
+
+export interface SwitchPorts {
+  read(uuid: string, done: Completion<PortData>): void;
+  write(uuid: string, data: PortData, done: Completion<void>): void;
 }
 
 export interface StreamSocket {

@@ -1,6 +1,9 @@
 /** What the two hosts of a domain's migration tell each other. All of it is a peer's until checked. */
+
 import type { GuestDescription, IncomingEndpoint } from '../../ports/hypervisor.ts';
+import type { PortData } from '../../ports/libvirt/host.ts';
 import { protocolViolation } from '../migration/errors.ts';
+import { fieldsOf } from '../vmm/answers.ts';
 import { findAll, formatXml, parseXml, update, type XmlElement } from './xml.ts';
 
 export interface DomainLaunch {
@@ -34,6 +37,13 @@ export function readLaunch(launch: GuestDescription['launch'] = {}): DomainLaunc
   throw protocolViolation('the source sent an invalid description of the libvirt domain');
 }
 
+export function readPortData({ portData }: GuestDescription['launch']): PortData | null {
+  if (portData === undefined) return null;
+  const ports = fieldsOf(portData);
+  if (Object.values(ports).every((data) => typeof data === 'string')) return ports as PortData;
+  throw protocolViolation('the source sent invalid Open vSwitch port data');
+}
+
 export function cookieOf(endpoint: IncomingEndpoint): Uint8Array {
   const { cookie } = endpoint;
   if (typeof cookie === 'string') return allowedCookie(cookie);
@@ -48,8 +58,23 @@ export function cookieText(cookie: Uint8Array): string {
 export function allowedCookie(text: string): Uint8Array {
   if (text === '') return new Uint8Array(0);
   const root = parseXml(text, "the peer's migration cookie");
-  const children = root.children.filter(({ name }) => COOKIE_ELEMENTS.has(name));
+  const children = root.children.filter(
+    (part) => COOKIE_ELEMENTS.has(part.name) || isSpiceAddress(part),
+  );
   return new TextEncoder().encode(`${formatXml({ ...root, children })}\0`);
+}
+
+/** Whether libvirt will send SPICE viewers on to the destination. Takes an allowed cookie. */
+export function redirectsViewers(cookie: Uint8Array): boolean {
+  return cookieText(cookie).includes('<graphics ');
+}
+
+/** Only viewers connect to it, and the host that names it is about to serve their console anyway. */
+function isSpiceAddress({ name, attributes }: XmlElement): boolean {
+  const { type, listen = '', port = '', tlsPort = '' } = attributes;
+  const isAddress =
+    /^[\w.:%-]{1,255}$/.test(listen) && [port, tlsPort].every((each) => /^-?\d{1,5}$/.test(each));
+  return name === 'graphics' && type === 'spice' && isAddress && Math.max(+port, +tlsPort) > 0;
 }
 
 /** The RAM without memory modules. libvirtd prints every size in KiB. */

@@ -1,7 +1,12 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { DomainArrival } from '../../../src/protocols/libvirt/arrival.ts';
-import { allowedCookie, cookieText, readLaunch } from '../../../src/protocols/libvirt/launch.ts';
+import {
+  allowedCookie,
+  cookieText,
+  readLaunch,
+  redirectsViewers,
+} from '../../../src/protocols/libvirt/launch.ts';
 import { Reclaim } from '../../../src/protocols/libvirt/reclaim.ts';
 import type { Sequence } from '../../../src/protocols/libvirt/sequence.ts';
 import { DomainSource, type DomainSourceTag } from '../../../src/protocols/libvirt/source.ts';
@@ -112,4 +117,17 @@ test("a peer's cookie loses its domain and its addresses", () => {
   assert.match(allowed, /<name>web/);
   assert.doesNotMatch(allowed, /domain|graphics/);
   assert.throws(() => readLaunch({ uuid: '../x' }), /invalid description/);
+});
+
+test('a cookie keeps a valid address for SPICE viewers', () => {
+  const redirects = (listen: string, port: number): boolean =>
+    redirectsViewers(
+      allowedCookie(
+        `<c><graphics type='spice' port='${port}' listen='${listen}' tlsPort='-1'/></c>`,
+      ),
+    );
+  assert.deepEqual(
+    [redirects('::', 5900), redirects('/a', 5900), redirects('b', 0)],
+    [true, false, false],
+  );
 });

@@ -18,6 +18,7 @@ import { virshResume, virshStart } from '../../../sim/operations/tasks/virsh.ts'
 import { operationsScenario } from '../../../sim/scenarios/operations.ts';
 import type { SimHost } from '../../../sim/world/host.ts';
 import { Domain } from '../../../src/hypervisors/libvirt/domain.ts';
+import { element, formatXml } from '../../../src/protocols/libvirt/xml.ts';
 import { Admit } from '../../../src/protocols/vms/domains/admit.ts';
 import { succeeded } from '../../../src/util/errors.ts';
 import { withNestedGuests } from '../nested-guests.ts';
@@ -113,6 +114,25 @@ describe('a domain in the scenario operations', () => {
         return start.call(this, { ...client, holders: new Set<number | 'agent'>() });
       };
     proves(story, /^libvirtd-answers: /, [Keepers.prototype, 'start', holdsNothing]);
+  });
+
+  it('has its snapshots wherever it runs, after either agent died in a migration', () => {
+    const xml = formatXml(element('domainsnapshot', {}, [element('name', {}, 'monday')]));
+    const snapshots = [{ kind: 'snapshot', name: 'monday', xml, isCurrent: true }] as const;
+    const dying = (victim: 'owner' | 'other', call: string): Story =>
+      function* (scene) {
+        const { site, op, vm } = scene;
+        const domain = () =>
+          site.libvirt?.on(op.hostOf(vm.name) ?? assert.fail()).daemon.domain(vm.name) ??
+          assert.fail();
+        domain().snapshots = snapshots;
+        yield* migration(call, () => site.machine(scene[victim]).stopAgent(500_000))(scene);
+        yield* op.sleep(10);
+        assert.deepEqual(domain().snapshots, snapshots, `${victim} died at ${call}`);
+      };
+    assert.equal(finding(dying('owner', 'begin')), PASSED);
+    assert.equal(finding(dying('owner', 'perform')), PASSED);
+    assert.equal(finding(dying('other', 'finish')), PASSED);
   });
 
   it('has x-ignore-shared off again after its agent died in a migration', () => {

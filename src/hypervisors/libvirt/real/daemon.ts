@@ -18,6 +18,7 @@ import { rootOf, socketsFor } from './installation.ts';
 import { startKeeper } from './keeper.ts';
 import { type PoolAccess, withPoolVolumes } from './pool-volumes.ts';
 import { type Call, RpcChannel } from './rpc.ts';
+import { snapshotCalls } from './snapshots.ts';
 import {
   bytes,
   domain,
@@ -136,6 +137,7 @@ function connectionOn(channel: RpcChannel, socket: Socket): LibvirtConnection {
     int(phase.flags),
   ];
   return {
+    ...snapshotCalls(channel, PROGRAM),
     version: (done) => ask(done, 'version', [], (reply) => reply.long()),
     list: (done) =>
       ask(done, 'list', [int(1), NO_FLAGS], (reply) => reply.list(() => reply.domain())),

@@ -23,10 +23,13 @@ import { textOf } from '../../vmm/find-process.ts';
 import { realDomainDiskHost } from '../disks/real-host.ts';
 import { libvirtDaemon } from './daemon.ts';
 import { RealHook } from './hook.ts';
+import { rootOf } from './installation.ts';
 import { peerXmlCheck } from './peer-xml.ts';
 import { realDomainRam } from './ram.ts';
 import { findQemu } from './running-domains.ts';
+import { snapshotsIn } from './snapshots.ts';
 import { realStreams } from './streams.ts';
+import { realSwitchPorts } from './switch-ports.ts';
 
 /** Leaves room for the endings of a note's file. */
 const FILE_NAME_MAX = 246;
@@ -47,6 +50,8 @@ export function realDomainHost(options: RealHostOptions): DomainHost & { readonl
     daemon,
     hook: new RealHook(socket, dataDir, daemon),
     notes: notesIn(join(dataDir, 'domains')),
+    snapshots: snapshotsIn(join(dataDir, 'domains')),
+    switchPorts: realSwitchPorts(rootOf(socket)),
     streams: realStreams(runDirectory),
     ram: realDomainRam({ isEnabled: libvirt?.sharedRam ?? true, directUnderKvm }),
     disks: realDomainDiskHost({ dataDir, qemu }),

@@ -187,7 +187,6 @@ export const DEVICES: Readonly<Record<string, Section>> = {
     'driver@name': /^qemu$/,
     'acceleration@rendernode': NEVER,
   }),
-  crypto: device('backend', { 'backend@model': /^builtin$/ }),
   redirfilter: section('usbdev'),
   ...each(
     'controller memballoon sound watchdog panic hub iommu vsock',

@@ -1,0 +1,70 @@
+/** What travels with a domain besides its XML: snapshots, checkpoints and Open vSwitch port data. */
+import type { GuestDescription } from '../../ports/hypervisor.ts';
+import type { Snapshot } from '../../ports/libvirt/daemon.ts';
+import type { DomainHost, PortData } from '../../ports/libvirt/host.ts';
+import type { Remarks } from '../../ports/remarks.ts';
+import { isDeclaredShared } from '../../protocols/libvirt/definition.ts';
+import { readLaunch, readPortData } from '../../protocols/libvirt/launch.ts';
+import { memoryFileOf, refuseLostSnapshot } from '../../protocols/libvirt/snapshots.ts';
+import { RemarkList } from '../../protocols/migration/remarks.ts';
+import { call, outcomeOf, type Steps } from '../steps.ts';
+import type { Domain } from './domain.ts';
+import { packSnapshots } from './snapshots.ts';
+
+const TERMS = ['snapshots', 'checkpoints', 'portData'];
+
+/** Returns the keys to add to the launch data. `copied` are the names of the disks that are copied. */
+export function* describeMetadata(
+  { host, id, note }: Domain,
+  snapshots: readonly Snapshot[],
+  copied: readonly string[],
+): Steps<GuestDescription['launch']> {
+  const remarks = new RemarkList();
+  for (const snapshot of snapshots) {
+    refuseLostSnapshot(snapshot, copied);
+    const file = memoryFileOf(snapshot);
+    if (file !== undefined && !isDeclaredShared(file, note.sharedDisks ?? []))
+      remarks.warn(
+        `snapshot "${snapshot.name}" needs ${file}, which is neither copied nor declared shared`,
+      );
+  }
+  const kinds = new Set(snapshots.map(({ kind }) => kind));
+  if (kinds.has('snapshot')) remarks.expect('snapshots', 'its snapshots', 'refuse');
+  if (kinds.has('checkpoint')) remarks.expect('checkpoints', 'its checkpoints', 'warn');
+  const portData = yield* portDataOf(host, id.uuid, remarks);
+  return { snapshots: packSnapshots(snapshots), portData, ...remarks.forLaunch };
+}
+
+function* portDataOf(
+  { switchPorts }: DomainHost,
+  uuid: string,
+  remarks: RemarkList,
+): Steps<PortData | undefined> {
+  if (switchPorts === undefined) return undefined;
+  const read = yield* outcomeOf<PortData>((done) => switchPorts.read(uuid, done));
+  if (!read.ok) remarks.warn(`any Open vSwitch port data stays behind: ${read.error.message}`);
+  if (!read.ok || Object.keys(read.value).length === 0) return undefined;
+  remarks.expect('portData', 'its Open vSwitch port data', 'warn');
+  return read.value;
+}
+
+/** Call it after Prepare, which creates the ports. */
+export function* receiveMetadata(
+  host: DomainHost,
+  description: GuestDescription,
+  snapshots: readonly Snapshot[],
+): Steps<void> {
+  const { uuid } = readLaunch(description.launch);
+  if (snapshots.length === 0) host.snapshots.remove(uuid);
+  else yield* call<void>((done) => host.snapshots.write(uuid, snapshots, done));
+  const { switchPorts } = host;
+  const data = readPortData(description.launch);
+  if (switchPorts && data) yield* call<void>((done) => switchPorts.write(uuid, data, done));
+}
+
+/** Tells the source that this release takes the metadata. */
+export function confirmingMetadata(remarks: Remarks, { launch }: GuestDescription): Remarks {
+  const own = new RemarkList();
+  own.honour(launch, TERMS);
+  return { ...remarks, honoured: [...remarks.honoured, ...(own.forReply?.honoured ?? [])] };
+}

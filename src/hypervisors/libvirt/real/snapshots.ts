@@ -1,0 +1,80 @@
+/** Snapshots and checkpoints on a real host: libvirt's calls about them, and dwcp's own files. */
+import { existsSync, rmSync } from 'node:fs';
+import { mkdir, open, readFile, rename, writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import type { DomainId, LibvirtConnection, Snapshot } from '../../../ports/libvirt/daemon.ts';
+import type { SnapshotStore } from '../../../ports/libvirt/host.ts';
+import { complete, promised } from '../../../util/promised.ts';
+import type { RpcChannel } from './rpc.ts';
+import { domain, int, text, type XdrReader } from './xdr.ts';
+
+/** The procedures of remote_protocol.x, and the flag that lists parents before their children. */
+const KINDS = {
+  snapshot: { list: 274, xml: 186, create: 185, remove: 193, topological: 1 << 10 },
+  checkpoint: { list: 413, xml: 412, create: 411, remove: 417, topological: 1 << 1 },
+} as const;
+const IS_CURRENT_SNAPSHOT = 271;
+const FLAGS = { secrets: 1, redefine: 1, current: 2, metadataOnly: 2 } as const;
+
+type SnapshotCalls = Pick<LibvirtConnection, 'snapshots' | 'defineSnapshot' | 'forgetSnapshot'>;
+
+export function snapshotCalls(channel: RpcChannel, program: number): SnapshotCalls {
+  const ask = <T>(
+    procedure: number,
+    args: readonly Buffer[],
+    read: (reply: XdrReader) => T,
+  ): Promise<T> => promised((done) => channel.call({ program, procedure, args, read }, done));
+  const readAll = async (id: DomainId): Promise<readonly Snapshot[]> => {
+    const snapshots: Snapshot[] = [];
+    for (const kind of ['snapshot', 'checkpoint'] as const) {
+      const calls = KINDS[kind];
+      for (const name of await ask(
+        calls.list,
+        [domain(id), int(1), int(calls.topological)],
+        readNames,
+      )) {
+        const handle = [text(name), domain(id)];
+        const xml = await ask(calls.xml, [...handle, int(FLAGS.secrets)], (reply) => reply.text());
+        const isCurrent =
+          kind === 'snapshot' &&
+          (await ask(IS_CURRENT_SNAPSHOT, [...handle, int(0)], (reply) => reply.int() !== 0));
+        snapshots.push({ kind, name, xml, isCurrent });
+      }
+    }
+    return snapshots;
+  };
+  return {
+    snapshots: (id, done) => complete(() => readAll(id), done),
+    defineSnapshot(id, { kind, xml, isCurrent }, done) {
+      const args = [domain(id), text(xml), int(FLAGS.redefine | (isCurrent ? FLAGS.current : 0))];
+      complete(() => ask(KINDS[kind].create, args, () => {}), done);
+    },
+    forgetSnapshot(id, { kind, name }, done) {
+      const args = [text(name), domain(id), int(FLAGS.metadataOnly)];
+      complete(() => ask(KINDS[kind].remove, args, () => {}), done);
+    },
+  };
+}
+
+function readNames(reply: XdrReader): readonly string[] {
+  return reply.list(() => ({ name: reply.text(), of: reply.domain() })).map(({ name }) => name);
+}
+
+export function snapshotsIn(directory: string): SnapshotStore {
+  const pathOf = (uuid: string): string => join(directory, `${uuid}.snapshots`);
+  const write = async (path: string, json: string): Promise<void> => {
+    await mkdir(directory, { recursive: true, mode: 0o700 });
+    // A snapshot holds the passwords of the domain's consoles.
+    await writeFile(`${path}.new`, json, { mode: 0o600, flush: true });
+    await rename(`${path}.new`, path);
+    const parent = await open(directory);
+    await parent.sync().finally(() => parent.close());
+  };
+  return {
+    has: (uuid) => existsSync(pathOf(uuid)),
+    read: (uuid, done) => complete(() => readFile(pathOf(uuid), 'utf8').then(JSON.parse), done),
+    write: (uuid, snapshots, done) =>
+      complete(() => write(pathOf(uuid), JSON.stringify(snapshots)), done),
+    remove: (uuid) => rmSync(pathOf(uuid), { force: true }),
+  };
+}

@@ -1,0 +1,114 @@
+/**
+ * Carries the metadata of snapshots and checkpoints. libvirt migrates no domain that has snapshots,
+ * so both hosts keep the metadata in a file of their own, and the one that runs the domain afterwards
+ * gives it back to libvirt.
+ */
+import { brotliCompressSync, brotliDecompressSync, constants } from 'node:zlib';
+import type { GuestDescription } from '../../ports/hypervisor.ts';
+import type { DomainId, Snapshot } from '../../ports/libvirt/daemon.ts';
+import type { DomainHost } from '../../ports/libvirt/host.ts';
+import { readLaunch } from '../../protocols/libvirt/launch.ts';
+import {
+  acceptSnapshot,
+  forDestination,
+  invalidSnapshots,
+} from '../../protocols/libvirt/snapshots.ts';
+import { DwcpError } from '../../util/errors.ts';
+import { readJson } from '../../util/input/json.ts';
+import { attempt, call, outcomeOf, type Steps, sleep } from '../steps.ts';
+import type { Domain } from './domain.ts';
+
+type Launch = GuestDescription['launch'];
+
+const UNPACKED_BYTES_MAX = 8 << 20;
+/** Half of what launch data may have. Snapshots repeat the domain's XML, so hundreds fit. */
+const PACKED_LENGTH_MAX = 32 << 10;
+const QUICKLY = { params: { [constants.BROTLI_PARAM_QUALITY]: 5 } };
+
+/** The domain must not be migrating. */
+export function* readSnapshots(domain: Domain): Steps<readonly Snapshot[]> {
+  yield* restoreSnapshots(domain);
+  return yield* listed(domain);
+}
+
+export function* setSnapshotsAside(domain: Domain, snapshots: readonly Snapshot[]): Steps<void> {
+  const { host, id } = domain;
+  if (snapshots.length === 0) return;
+  yield* call<void>((done) => host.snapshots.write(id.uuid, snapshots, done));
+  // Children go first, so that libvirt gives none a new parent.
+  for (const snapshot of [...snapshots].reverse())
+    yield* call<void>((done) =>
+      domain.ask((libvirt, next) => libvirt.forgetSnapshot(id, snapshot, next), done),
+    );
+}
+
+/** Gives libvirt what was set aside or has arrived. After a failure it may be called again. */
+export function* restoreSnapshots(domain: Domain): Steps<void> {
+  const { host, id } = domain;
+  if (!host.snapshots.has(id.uuid)) return;
+  const stored = yield* call<readonly Snapshot[]>((done) => host.snapshots.read(id.uuid, done));
+  const known = yield* listed(domain);
+  for (const snapshot of stored) {
+    if (known.some(({ kind, name }) => kind === snapshot.kind && name === snapshot.name)) continue;
+    const defined = yield* outcomeOf<void>((done) =>
+      domain.ask((libvirt, next) => libvirt.defineSnapshot(id, snapshot, next), done),
+    );
+    if (!defined.ok) throw notRestored(id, snapshot, defined.error);
+  }
+  host.snapshots.remove(id.uuid);
+}
+
+function listed(domain: Domain): Steps<readonly Snapshot[]> {
+  return call((done) => domain.ask((libvirt, next) => libvirt.snapshots(domain.id, next), done));
+}
+
+/** The value of `snapshots` in the launch data. */
+export function packSnapshots(snapshots: readonly Snapshot[]): string | undefined {
+  if (snapshots.length === 0) return undefined;
+  const json = Buffer.from(JSON.stringify(snapshots.map(forDestination)));
+  const packed =
+    json.length <= UNPACKED_BYTES_MAX && brotliCompressSync(json, QUICKLY).toString('base64');
+  if (packed && packed.length <= PACKED_LENGTH_MAX) return packed;
+  const what = `the metadata of the VM's ${snapshots.length} snapshots and checkpoints is too large to migrate`;
+  throw new DwcpError('ERR_DWCP_LIMIT', what, { hint: 'Delete those that you no longer need.' });
+}
+
+/** Compares only names: libvirt may reorder and reformat what it is given back. */
+export function areDescribed(snapshots: readonly Snapshot[], launch: Launch): boolean {
+  const namesOf = (all: readonly Snapshot[]): string =>
+    all
+      .map(({ kind, name }) => `${kind} ${name}`)
+      .sort()
+      .join('/');
+  return namesOf(snapshots) === namesOf(unpack(launch) as readonly Snapshot[]);
+}
+
+/** The destination's check. It pauses after each snapshot, whose files are checked synchronously. */
+export function* acceptSnapshots(
+  host: DomainHost,
+  { name, launch }: GuestDescription,
+): Steps<readonly Snapshot[]> {
+  const id = { name, uuid: readLaunch(launch).uuid };
+  const accepted: Snapshot[] = [];
+  for (const told of unpack(launch)) {
+    accepted.push(acceptSnapshot(told, id, (domain) => host.checkXml(domain)));
+    yield* sleep(host.clock, 0);
+  }
+  return accepted;
+}
+
+function unpack({ snapshots }: Launch): readonly unknown[] {
+  if (snapshots === undefined) return [];
+  const limit = { maxOutputLength: UNPACKED_BYTES_MAX };
+  const json = attempt(() => brotliDecompressSync(Buffer.from(String(snapshots), 'base64'), limit));
+  const told = json.ok && readJson(json.value.toString());
+  if (Array.isArray(told)) return told;
+  throw invalidSnapshots();
+}
+
+function notRestored(id: DomainId, { kind, name }: Snapshot, cause: DwcpError): DwcpError {
+  const what = `cannot give the ${kind} "${name}" of "${id.name}" back to libvirt: ${cause.message}`;
+  return new DwcpError(cause.code, what, {
+    hint: `The agent keeps trying. The metadata is in its data directory, in domains/${id.uuid}.snapshots.`,
+  });
+}

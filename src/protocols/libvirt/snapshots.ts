@@ -1,0 +1,97 @@
+/** What the metadata of snapshots and checkpoints says, and what a host accepts of it. */
+import type { DomainId, Snapshot } from '../../ports/libvirt/daemon.ts';
+import { DwcpError, outcomeOf } from '../../util/errors.ts';
+import { protocolViolation } from '../migration/errors.ts';
+import { fieldsOf } from '../vmm/answers.ts';
+import {
+  attributeAt,
+  element,
+  find,
+  findAll,
+  formatXml,
+  parseXml,
+  textAt,
+  update,
+  type XmlElement,
+} from './xml.ts';
+
+const ROOTS = { snapshot: 'domainsnapshot', checkpoint: 'domaincheckpoint' } as const;
+const PARTS =
+  /^(?:name|description|state|parent|creationTime|memory|disks|revertDisks|domain|inactiveDomain|cookie)$/;
+/** libvirt makes a file of that name. */
+const NAME = /^[^./][^/]*$/;
+
+/** A checkpoint works without its copy of the domain, which may name discs that are long gone. */
+export function forDestination(snapshot: Snapshot): Snapshot {
+  if (snapshot.kind === 'snapshot') return snapshot;
+  return { ...snapshot, xml: formatXml(update(parseXml(snapshot.xml), 'domain', () => null)) };
+}
+
+/** A copy has only a disk's present contents. */
+export function refuseLostSnapshot({ kind, name, xml }: Snapshot, copied: readonly string[]): void {
+  if (kind !== 'snapshot' || copied.length === 0) return;
+  for (const { attributes } of findAll(parseXml(xml), 'disks/disk')) {
+    const { name: disk = '', snapshot } = attributes;
+    if (snapshot === 'no' || !copied.includes(disk)) continue;
+    throw new DwcpError(
+      'ERR_DWCP_LOCAL_DISK',
+      `disk "${disk}" cannot be copied: its snapshot "${name}" would be lost`,
+      {
+        hint: 'Put the disk on shared storage. Or, if you no longer need the snapshot, delete it with "virsh snapshot-delete".',
+      },
+    );
+  }
+}
+
+export function memoryFileOf({ xml }: Snapshot): string | undefined {
+  return attributeAt(parseXml(xml), 'memory', 'file');
+}
+
+/**
+ * Checks a peer's snapshot. Reverting to it starts the domain inside it, and deleting it deletes
+ * its files, so `allow` must accept both.
+ */
+export function acceptSnapshot(
+  told: unknown,
+  id: DomainId,
+  allow: (domain: XmlElement) => void,
+): Snapshot {
+  const { kind, xml, isCurrent } = fieldsOf(told);
+  if ((kind !== 'snapshot' && kind !== 'checkpoint') || typeof xml !== 'string')
+    throw invalidSnapshots();
+  const root = parseXml(xml, `the source's ${kind}`);
+  const title = find(root, 'name');
+  const isPlain = root.name === ROOTS[kind] && root.children.every(({ name }) => PARTS.test(name));
+  if (!isPlain || title?.children.length !== 0 || !NAME.test(title.text)) throw invalidSnapshots();
+  const domains = [
+    ...findAll(root, 'domain'),
+    ...findAll(root, 'inactiveDomain'),
+    withFilesOf(root, id),
+  ];
+  for (const domain of domains) {
+    if (textAt(domain, 'uuid') !== id.uuid) throw invalidSnapshots();
+    const allowed = outcomeOf(() => allow({ ...domain, name: 'domain' }));
+    if (allowed.ok) continue;
+    const { code, message, hint } = allowed.error;
+    throw new DwcpError(
+      code,
+      `in its ${kind} "${title.text}", ${message}`,
+      hint === null ? {} : { hint },
+    );
+  }
+  return { kind, name: title.text, xml: formatXml(root), isCurrent: isCurrent === true };
+}
+
+/** A domain whose disks are the overlays and the saved memory of the snapshot. */
+function withFilesOf(snapshot: XmlElement, { name, uuid }: DomainId): XmlElement {
+  const overlays = [...findAll(snapshot, 'disks/*'), ...findAll(snapshot, 'revertDisks/*')];
+  const memory = findAll(snapshot, 'memory').map(({ attributes }) =>
+    element('disk', {}, [element('source', attributes)]),
+  );
+  const devices = element('devices', {}, [...overlays, ...memory]);
+  return element('domain', {}, [element('name', {}, name), element('uuid', {}, uuid), devices]);
+}
+
+export function invalidSnapshots(): DwcpError {
+  return protocolViolation("the source sent invalid metadata of the domain's snapshots");
+}
