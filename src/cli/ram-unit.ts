@@ -1,8 +1,8 @@
 /** The systemd unit that mounts the tmpfs for domains' shared RAM. The agent itself mounts nothing. */
+import { DAEMONS } from '../hypervisors/libvirt/real/installation.ts';
 import { dirname, join } from 'node:path';
 
 export const RAM_UNIT = 'dwcp-ram.service';
-const DAEMONS = ['libvirtd', 'virtqemud'];
 
 /** The script that mounts the tmpfs, which is beside `bin/dwcp.js`. */
 export function mountScript(program: string): string {

@@ -101,11 +101,13 @@ export class RealHook implements DomainHook, HookState {
     const reloaded = join(this.#pipes, 'reloaded');
     if (before === '') fs.rmSync(reloaded, { force: true });
     if (before !== program) {
-      fs.writeFileSync(this.#guardedFile, uuids.join('\n'));
       this.#write(program);
       for (const released of uuidsIn(before).filter((uuid) => !uuids.includes(uuid)))
         fs.rmSync(join(this.#pipes, SHARED_PLACES, released), { force: true });
     }
+    // After the hook, which must guard its domains even if the data directory is full.
+    const list = uuids.join('\n');
+    if (textOf(this.#guardedFile) !== list) fs.writeFileSync(this.#guardedFile, list);
     // The file makes up for a crash between the first installation and the reload.
     if (fs.existsSync(reloaded)) return;
     if (daemonPids(this.#socket).length > 0) await Promise.race([this.#reload(), unanswered()]);

@@ -5,7 +5,7 @@ import { DEFAULT_LIBVIRT_SOCKET } from '../../../ports/libvirt/daemon.ts';
 import { textOf } from '../../vmm/find-process.ts';
 
 /** The monolithic daemon, and the modular one that runs QEMU. */
-const DAEMONS = ['libvirtd', 'virtqemud'];
+export const DAEMONS: readonly string[] = ['libvirtd', 'virtqemud'];
 
 /**
  * The root directory of the libvirt that listens on `socket`: empty, unless it lives in a container
