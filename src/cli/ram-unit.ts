@@ -1,6 +1,7 @@
 /** The systemd unit that mounts the tmpfs for domains' shared RAM. The agent itself mounts nothing. */
-import { DAEMONS } from '../hypervisors/libvirt/real/installation.ts';
+
 import { dirname, join } from 'node:path';
+import { DAEMONS } from '../hypervisors/libvirt/real/installation.ts';
 
 export const RAM_UNIT = 'dwcp-ram.service';
 

@@ -40,7 +40,10 @@ export interface LabOptions {
   readonly qemuConf?: Settings;
   /** The hosts that boot Debian's kernel in QEMU, and so have AppArmor. They are slow. */
   readonly emulated?: readonly string[];
-  /** Whether libvirt takes the shared storage for NFS. */
+  /**
+   * Whether libvirt takes the shared storage for NFS; default true. Otherwise it also takes an image
+   * back after a migration, and `virsh migrate` calls the storage unsafe.
+   */
   readonly nfs?: boolean;
   /** Keeps the hosts' own files on disk and not in memory, as a benchmark must. */
   readonly onDisk?: boolean;
@@ -261,7 +264,7 @@ export class LibvirtCluster {
   }
 
   async #createHosts(): Promise<void> {
-    const { release = 13, emulated = [], dwcp, nfs, onDisk } = this.#options;
+    const { release = 13, emulated = [], dwcp, nfs = true, onDisk } = this.#options;
     const workspace = createWorkspace();
     this.#cleanUps.push(workspace.remove);
     const network = await startNetwork(this.#options.network ?? 'switch');

@@ -14,7 +14,7 @@ const command = new Command('npm run lab:hosts --')
   .addOption(new Option('--dwcp <how>', 'what to install').choices(['package', 'checkout', 'none']))
   .option('--no-agents', 'run neither "dwcp init" nor "dwcp join"')
   .option('--emulated <names>', "the hosts that boot Debian's kernel, with AppArmor", list)
-  .option('--nfs', 'libvirt takes the shared storage for NFS')
+  .option('--no-nfs', 'libvirt does not recognise the shared storage as such')
   .passThroughOptions()
   .parse();
 

@@ -9,7 +9,7 @@ import { anyError, until } from '../../util/until.ts';
 const HOOK = '/etc/libvirt/hooks/qemu.d/dwcp';
 
 test('the hook guards every host that has libvirt', async (t) => {
-  await withLibvirtCluster({ agents: false }, async (lab) => {
+  await withLibvirtCluster({ agents: false, nfs: false }, async (lab) => {
     const [a, b, c] = [lab.host('a'), lab.host('b'), lab.host('c')];
     const [image, data, xml] = [
       `${lab.shared}/db.qcow2`,

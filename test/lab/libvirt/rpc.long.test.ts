@@ -18,7 +18,7 @@ const ask = <T>(call: (done: Completion<T>) => void): Promise<T> =>
   );
 
 test('a domain is managed by RPC, and its job lasts as long as the keeper', async () => {
-  await withLibvirtCluster({ hosts: ['a'], dwcp: 'none', nfs: true }, async (lab) => {
+  await withLibvirtCluster({ hosts: ['a'], dwcp: 'none' }, async (lab) => {
     const host = lab.host('a');
     await lab.define('a', { name: 'vm1', disk: { on: 'shared' } });
     const connect = () => ask<LibvirtConnection>(libvirtDaemon(host.file(SOCKET)).connect);

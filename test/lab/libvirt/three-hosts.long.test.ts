@@ -17,7 +17,7 @@ async function hostsShowing(lab: LibvirtCluster, domain: string): Promise<string
 
 test('domains are adopted, evacuated, kept from a second start, and fail over', async () => {
   const settings = { fencing: { command: FENCING_COMMAND, afterMs: 10_000 } };
-  await withLibvirtCluster({ settings, nfs: true }, async (lab) => {
+  await withLibvirtCluster({ settings }, async (lab) => {
     const a = lab.host('a');
     const ping = (address: string) => a.run('ping', '-c1', '-W1', address).catch(() => null);
     const linux = { system: 'linux', disk } as const;

@@ -18,7 +18,7 @@ const SETTLE_MS = 700;
 const LOADED = 1;
 const STREAMS = '/run/streams';
 
-const lab = new LibvirtCluster({ hosts: ['a', 'b'], dwcp: 'none' });
+const lab = new LibvirtCluster({ hosts: ['a', 'b'], dwcp: 'none', nfs: false });
 let streams = 0;
 before(() => lab.start());
 after(() => lab.stop());

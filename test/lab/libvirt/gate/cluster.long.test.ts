@@ -5,7 +5,7 @@ import { migratesTwice } from './example.ts';
 import { followsVirsh } from './lifecycle.ts';
 import { survivesAbortAndPause } from './migrate.ts';
 
-const lab = new LibvirtCluster();
+const lab = new LibvirtCluster({ nfs: false });
 before(() => lab.start());
 after(() => lab.stop());
 

@@ -45,7 +45,7 @@ Restart=no
 `;
 
 export function withCampaign<T>(work: (campaign: Campaign) => Promise<T>): Promise<T> {
-  return withLibvirtCluster({ dwcp: 'checkout', nfs: true }, async (lab) => {
+  return withLibvirtCluster({ dwcp: 'checkout' }, async (lab) => {
     // The faulty agent cannot issue certificates, so the real one has formed the cluster.
     for (const host of lab.hosts) {
       host.write('/etc/systemd/system/dwcp.service.d/faulty.conf', FAULTY_SERVICE);
