@@ -48,6 +48,8 @@ export type GuestSpec = Pick<
   QemuOptions;
 
 export class HostGuests {
+  /** Whether the host has the bridge that all VMs use. */
+  hasBridge = true;
   readonly host: SimHost;
   readonly world: GuestWorld;
   readonly sockets: LocalSockets;

@@ -37,12 +37,14 @@ import { checkDestination } from './qemu/startup/dry-run.ts';
 import { launchWithNeeds, type NeedyStart } from './qemu/startup/host-needs.ts';
 import { RealLauncher } from './qemu/startup/launcher.ts';
 import { killAll, type Managed, manage } from './qemu/startup/managed.ts';
+import { filesToArrive } from './qemu/startup/needed-files.ts';
 import { checkTpmBoot, withBootTpm } from './qemu/tpm/boot.ts';
 import { attempt } from './steps.ts';
 import { readCommandLine } from './vmm/command-line.ts';
 import { HASH_WITHIN_MS, requireSameFiles } from './vmm/disks/contents/same-files.ts';
 import { realDiskHost } from './vmm/disks/images/host.ts';
 import { commandLine, folderOf, socketOwner } from './vmm/find-process.ts';
+import { requireNeeds } from './vmm/host/needs.ts';
 import { DEFAULT_QEMU, launchQemu, type RunningQemu } from './vmm/launch.ts';
 import { withExplicitHugePages } from './vmm/ram-arguments.ts';
 import { awaitStarted } from './vmm/ready.ts';
@@ -180,7 +182,8 @@ export function qemuHypervisor(
     reserved,
     compareFiles: (description, done) =>
       complete(async () => {
-        checkArrivingFiles(host, description);
+        checkArrivingFiles(host, description)
+        await requireNeeds(filesToArrive(description), 'migration')
         return requireSameFiles(description, HASH_WITHIN_MS.migration);
       }, done),
     checkIncoming: (description, done, mayPostcopy = false) =>

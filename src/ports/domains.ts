@@ -131,6 +131,8 @@ export interface LocalLibvirt {
   readonly declareShared?: ((name: string, sharedDisks: readonly string[]) => void) | undefined;
   /** Why this host would not start a domain from the log's definition, or null. */
   check(name: string, spec: DomainSpec): DwcpError | null;
+  /** Fails if this host lacks what `start` would need. Completes with what it may lack. */
+  admit(name: string, spec: DomainSpec, isHome: boolean, done: Completion<readonly string[]>): void;
   /**
    * Starts the domain: from libvirt's own definition if `isHome`, else from the log's. Fails as
    * `attach` does.

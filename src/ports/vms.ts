@@ -136,6 +136,13 @@ export interface VmPorts {
     templates: readonly Template[],
     done: Completion<void>,
   ) => void;
+  /** Fails if this host lacks a file, a network, the user or the CPU of the VM. Starts nothing. */
+  readonly admit?: (
+    vm: string,
+    spec: VmSpec,
+    templates: readonly Template[],
+    done: Completion<void>,
+  ) => void;
   /**
    * Starts the VM's process, after the VM was registered in the log. A failure leaves no process
    * behind. Fails if one of the `templates` has other content here.

@@ -1,7 +1,7 @@
 /**
  * Checks that plans report correctly: a VM reported as moved has left its host, an evacuation lists
  * every VM that it leaves behind, and a stopped plan starts no migration. Neither a plan nor a
- * start may break a VM's placement rules.
+ * start may break a VM's placement rules, and no VM boots on a host that lacks its bridge.
  */
 import type { GuestStatus } from '../../../src/api.ts';
 import type { Plan } from '../../../src/ports/placement.ts';
@@ -44,6 +44,10 @@ export function watchPlans(site: Site): void {
     if (lie) world.violate('plans', `the plan to ${plan.goal.type} ${plan.goal.subject} ${lie}`);
   });
   watchRules(site);
+  journal.on('booting', (host, { vm }) => {
+    if (!agents.guests(host).hasBridge)
+      world.violate('plans', `${vm} boots on ${host.name}, which lacks its bridge`);
+  });
 }
 
 /**

@@ -1,10 +1,12 @@
 /** The XML of a modelled domain, and the QEMU that it describes. */
+
 import type { DomainId } from '../../../src/ports/libvirt/daemon.ts';
 import { disksOf } from '../../../src/protocols/libvirt/disks/domain-disks.ts';
 import { attributeAt, formatXml, parseXml, textAt } from '../../../src/protocols/libvirt/xml.ts';
 import { SimRamFile } from '../direct/ram-file.ts';
 import type { GuestSpec } from '../host-guests.ts';
 import { PAGE_BYTES } from '../memory.ts';
+import { BRIDGE } from '../needs.ts';
 
 export interface DomainShape extends DomainId {
   readonly pageCount: number;
@@ -20,7 +22,9 @@ export function domainXml({ name, uuid, pageCount, hasSharedRam, disk }: DomainS
   const xml = `<domain type='qemu'><name>${name}</name><uuid>${uuid}</uuid>
     <memory unit='KiB'>${(pageCount * PAGE_BYTES) / 1024}</memory>${hasSharedRam ? backing : ''}
     <vcpu placement='static'>1</vcpu><os><type arch='x86_64' machine='pc'>hvm</type></os>
-    <devices>${disk === undefined ? '' : drive}<memballoon model='none'/></devices></domain>`;
+    <devices>${disk === undefined ? '' : drive}
+    <interface type='bridge'><source bridge='${BRIDGE.name}'/></interface>
+    <memballoon model='none'/></devices></domain>`;
   return formatXml(parseXml(xml));
 }
 

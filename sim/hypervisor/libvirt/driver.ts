@@ -29,6 +29,7 @@ export function startLibvirtDriver(machine: LibvirtMachine): LibvirtDriver {
     wasActive: (name) => host.findQemu(name) !== null,
     activeDomains: (_paths, done) => guests.answer(done, () => succeeded(activeDomains(machine))),
     attach: (name, sharedDisks, done) => hypervisor.attach({ name, sharedDisks }, done),
+    findUnmet: host.findUnmet,
     checkXml: host.checkXml,
     checkFiles: (_name, _spec, done) => guests.answer(done, () => succeeded(undefined)),
   });

@@ -1,5 +1,6 @@
 /** The libvirt driver's ports on a simulated host, and the state behind them that outlives an agent. */
 import type { Snapshot } from '../../../src/ports/libvirt/daemon.ts';
+
 import type { DomainDiskHost } from '../../../src/ports/libvirt/disks.ts';
 import type {
   DomainHost,
@@ -14,6 +15,7 @@ import { failed, succeeded } from '../../../src/util/errors.ts';
 import { simDiskHost, simProcessDisks } from '../disk/host.ts';
 import { type HostGuests, living } from '../host-guests.ts';
 import { SimFeeder } from '../launcher/feeder.ts';
+import { unmetOn } from '../needs.ts';
 import { SimQemuProcess } from '../qemu/process.ts';
 import { SimQemu } from '../qemu/qemu.ts';
 import { pageCarrier, simSourceMemory } from '../source/memory.ts';
@@ -74,6 +76,7 @@ export class LibvirtMachine {
       streams: this.#streams(),
       ram: simDomainRam(this),
       disks: this.#disks(),
+      findUnmet: (needs, done) => guests.answer(done, () => succeeded(unmetOn(guests, needs))),
       checkXml: () => {},
       findQemu: (name, uuid) => {
         const qemu = daemon.domain(name)?.qemu ?? null;

@@ -2,14 +2,23 @@
  * The hosts and agents of one simulated world, configured by the seed's features. The simulation
  * never cleans up on an agent's behalf.
  */
+
 import type { SpawnedNode } from '../../../src/actors/node/spawn.ts';
 import type { Guest } from '../../../src/ports/hypervisor.ts';
 import type { VmPorts, VmSpec } from '../../../src/ports/vms.ts';
 import { MEMBERS_MIN } from '../../../src/protocols/consensus/quorum.ts';
-import { type Completion, DwcpError, failed, succeeded } from '../../../src/util/errors.ts';
+import { judgeNeeds } from '../../../src/protocols/vmm/admission.ts';
+import {
+  type Completion,
+  DwcpError,
+  failed,
+  outcomeOf,
+  succeeded,
+} from '../../../src/util/errors.ts';
 import { SimAgents } from '../../agents/agents.ts';
 import { bootGuest } from '../../agents/boot-guest.ts';
 import { SimImageRecords } from '../../hypervisor/disk/records.ts';
+import { BRIDGE, unmetOn } from '../../hypervisor/needs.ts';
 import type { SimHost } from '../../world/host.ts';
 import type { World } from '../../world/world.ts';
 import type { Feature } from '../features.ts';
@@ -142,6 +151,12 @@ export class Site {
       ...(this.features.has('reboots') && {
         checkMounts: (_vm, _spec, _templates, done) => this.#checkMounts(host, done),
       }),
+      admit: (_vm, _spec, _templates, done) => {
+        const guests = this.agents.guests(host);
+        guests.answer(done, () =>
+          outcomeOf(() => void judgeNeeds(unmetOn(guests, [BRIDGE]), 'start')),
+        );
+      },
       open: (vm, spec, done) => this.#boot(host, vm, spec, done),
       lastImageEpoch: (vm) => new SimImageRecords(host).of(vm)[0]?.epoch ?? 0,
       fence: (target, done) => runFencingCommand(this, host, this.world.hostNamed(target), done),

@@ -16,6 +16,7 @@ import { findAll, parseXml, textAt, type XmlElement } from '../../protocols/libv
 import { protocolViolation } from '../../protocols/migration/errors.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
 import { attempt, call, runSteps, type Steps } from '../steps.ts';
+import { admitArrival } from './admission.ts';
 import { RamArrivals, restrictRestoredRam } from './direct/incoming.ts';
 import { type ArrivingDisks, checkDisks, receiveDisks } from './disks/destination.ts';
 import { Domain, referenceOf } from './domain.ts';
@@ -101,6 +102,7 @@ export class LibvirtHypervisor implements Hypervisor {
   *#prepare(options: IncomingOptions): Steps<IncomingGuest> {
     const { live, definition } = this.#admit(options.description);
     const snapshots = yield* acceptSnapshots(this.#host, options.description);
+    yield* admitArrival(this.#host, live, options.description, 'migration');
     return yield* receiveDisks(this.#disksOf(live), options, (place) =>
       this.#ram.reserving({ live: place(live), definition }, options.description, (ram) =>
         prepareDomain(this.#host, options, { definition: place(definition), snapshots }, ram),
@@ -113,9 +115,13 @@ export class LibvirtHypervisor implements Hypervisor {
     yield* acceptSnapshots(this.#host, description);
     const ram = this.#ram.choose({ live, definition }, description);
     const remarks = confirmingMetadata(ram.remarks, description);
-    (yield* call<LibvirtConnection>((done) => this.#host.daemon.connect(done))).close();
+    const doubts = yield* admitArrival(this.#host, live, description, 'check');
     const diskSpace = yield* checkDisks(this.#disksOf(live), description);
-    return diskSpace === null ? remarks : { ...remarks, diskSpace };
+    return {
+      ...remarks,
+      warnings: [...remarks.warnings, ...doubts],
+      ...(diskSpace && { diskSpace }),
+    };
   }
 
   #disksOf(domain: XmlElement): ArrivingDisks {

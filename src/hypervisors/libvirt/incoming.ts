@@ -38,6 +38,7 @@ import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../
 import { attempt, call, outcomeOf, type Steps } from '../steps.ts';
 import type { ArrivingMemory } from '../vmm/direct/arriving.ts';
 import { DevicePipe } from '../vmm/direct/device-pipe.ts';
+import { admitCutover } from './admission.ts';
 import { type ChosenRam, receiveDirectly } from './direct/incoming.ts';
 import { sharedImagesOf } from './disks/source.ts';
 import { Domain, referenceOf } from './domain.ts';
@@ -192,6 +193,10 @@ export class DomainIncoming implements IncomingGuest {
     this.endpoint = { ...writeEndpoint({ memory: offer, keptDisks: {} }), cookie };
     if (domain.job !== null) domain.job.onLost = () => this.#fail(jobLost(domain.id.name));
     this.#watchQemu();
+  }
+
+  recheck(done: Completion<void>): void {
+    this.#domain.run(admitCutover(this.#domain), done);
   }
 
   /** The source says "copied" only after Perform has returned, so there is nothing to wait for. */

@@ -18,9 +18,11 @@ import {
   XML_FLAGS,
 } from '../../ports/libvirt/daemon.ts';
 import { writtenFiles } from '../../protocols/libvirt/definition.ts';
+import type { FindUnmet } from '../../ports/vmm/needs.ts';
 import { formatXml, parseXml, type XmlElement } from '../../protocols/libvirt/xml.ts';
 import { type Completion, DwcpError, succeeded } from '../../util/errors.ts';
 import { attempt, call, outcomeOf, runSteps, type Steps, sleep } from '../steps.ts';
+import { admitStart } from './admission.ts';
 
 /** Searches in the background, because storage may be slow or away. */
 export interface OverlaySearch {
@@ -34,6 +36,7 @@ export interface LocalLibvirtParts extends Pick<LocalLibvirt, 'declareShared' | 
   readonly clock: Clock;
   readonly daemon: LibvirtDaemon;
   readonly hook: DomainHook;
+  readonly findUnmet: FindUnmet;
   readonly isPresent: () => boolean;
   /** Whether the domain has a managed save image. */
   readonly isSaved: (name: string) => boolean;
@@ -119,6 +122,24 @@ export class HostLibvirt implements LocalLibvirt {
   check(name: string, { xml, uuid }: DomainSpec): DwcpError | null {
     const checked = attempt(() => this.#parts.checkXml(parseXml(xml), { name, uuid }));
     return checked.ok ? null : checked.error;
+  }
+
+  admit(
+    name: string,
+    spec: DomainSpec,
+    isHome: boolean,
+    done: Completion<readonly string[]>,
+  ): void {
+    const parts = this.#parts;
+    this.#run(done, function* (libvirt) {
+      const local = yield* lookup(libvirt, name);
+      if (local !== null && local.uuid !== spec.uuid) throw namesake(name);
+      const xml =
+        local !== null && isHome
+          ? yield* call<string>((next) => libvirt.xml(local, DEFINITION, next))
+          : spec.xml;
+      return yield* admitStart(parts, parseXml(xml));
+    });
   }
 
   start(name: string, spec: DomainSpec, isHome: boolean, done: Completion<Guest>): void {

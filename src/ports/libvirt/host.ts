@@ -8,6 +8,7 @@ import type { GuestReference, IncomingOptions } from '../hypervisor.ts';
 import type { DigestKey } from '../memory.ts';
 import type { Carrier, CarrierOptions } from '../vmm/carrier.ts';
 import type { Feeder, FeederOptions } from '../vmm/feeder.ts';
+import type { FindUnmet } from '../vmm/needs.ts';
 import type { QemuProcess, Throttle } from '../vmm/process.ts';
 import type { MemoryDigests } from '../vmm/ram.ts';
 import type { DomainId, LibvirtDaemon, ProcessId, Snapshot } from './daemon.ts';
@@ -31,6 +32,7 @@ export interface DomainHost {
   readonly streams: DomainStreams;
   readonly ram: DomainRam;
   readonly disks: DomainDiskHost;
+  readonly findUnmet: FindUnmet;
   /** Throws unless this host allows everything in a peer's XML. */
   checkXml(domain: XmlElement): void;
   /**

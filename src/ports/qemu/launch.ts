@@ -116,6 +116,8 @@ export interface LaunchedQemu {
   connectNetworks(done: Completion<void>): void;
   /** After the load, waits until the operator's network hook has ended. May call `done` at once. */
   awaitNetworkHook?(done: () => void): void;
+  /** Fails if QEMU has lost a file or a network while it waited. */
+  readonly recheck?: (done: Completion<void>) => void;
 }
 
 export interface ArrivingGuest extends Guest {

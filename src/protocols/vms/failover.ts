@@ -3,10 +3,12 @@
  * picks another host, which then takes the VM over and restarts it. The dead host remains the owner
  * until then, so a new leader can simply start again.
  */
+
 import { assert } from '../../util/assert.ts';
-import { DwcpError } from '../../util/errors.ts';
+import { DwcpError, type Outcome } from '../../util/errors.ts';
 import type { Cluster } from '../placement/cluster.ts';
-import { chooseHost, secondCopy } from './choice.ts';
+import { type Candidate, HostSearch } from './admission.ts';
+import { secondCopy } from './choice.ts';
 import {
   type HostKnowledge,
   Procedure,
@@ -16,34 +18,32 @@ import {
   type VmInput,
 } from './procedure.ts';
 
-type Phase = 'surveying' | 'makingRoom' | 'vouching' | 'takingOver';
+type Phase = 'surveying' | 'admitting' | 'makingRoom' | 'vouching' | 'takingOver';
 
+const NEXT_CANDIDATE = ['admitting', 'makingRoom', 'vouching', 'takingOver', 'ended'] as const;
 const TRANSITIONS: ProcedureTransitions<Phase> = {
   new: ['surveying', 'ended'],
-  surveying: ['makingRoom', 'vouching', 'takingOver', 'ended'],
+  surveying: ['admitting', 'makingRoom', 'ended'],
+  admitting: NEXT_CANDIDATE,
   makingRoom: ['ended'],
   vouching: ['takingOver', 'ended'],
-  takingOver: ['vouching', 'takingOver', 'ended'],
+  takingOver: NEXT_CANDIDATE,
   ended: [],
 };
 
 export class Failover extends Procedure<Phase, void> {
-  /** The host that will restart the VM, chosen once the state of all hosts has been collected. */
+  #search: HostSearch | null = null;
+  /** The host that is being asked, and then restarts the VM. */
   #target = '';
-  #cluster: Cluster | null = null;
-  /** The refusals of the targets that lack the VM's storage. */
-  readonly #unmounted = new Map<string, DwcpError>();
 
   constructor(vm: string, known: HostKnowledge) {
     super(vm, known, TRANSITIONS);
   }
 
-  /** Without this, every attempt would choose the same host, whose mount may never come up. */
+  /** A host of an older release reports a missing mount only when it is told to take over. */
   override step(input: VmInput): VmEffects<void> {
     const isUnmounted = input.type === 'failed' && input.error.code === 'ERR_DWCP_NOT_MOUNTED';
-    if (!isUnmounted || this.#cluster === null) return super.step(input);
-    this.#unmounted.set(this.#target, input.error);
-    return this.#choose(this.#cluster);
+    return isUnmounted ? this.#answered({ ...input, type: 'refused' }) : super.step(input);
   }
 
   protected advance(phase: Phase | 'new', input: VmInput): VmEffects<void> {
@@ -62,8 +62,9 @@ export class Failover extends Procedure<Phase, void> {
       }
       case 'surveying':
         assert(input.type === 'surveyed', 'a survey is answered with the cluster');
-        this.#cluster = input.cluster;
         return this.#choose(input.cluster);
+      case 'admitting':
+        return this.#answered(input);
       case 'makingRoom':
         return this.fail(roomMade(this.vm));
       case 'vouching':
@@ -81,12 +82,22 @@ export class Failover extends Procedure<Phase, void> {
     if (refusal !== null) return this.fail(refusal);
     // Avoid the destination of an unfinished migration, which may still have a process under the
     // VM's name.
-    const avoided = [known.log().get(vm)?.migration?.to ?? '', ...this.#unmounted.keys()];
-    const chosen = chooseHost(needs.value.facts, cluster, { avoided }, known);
-    const unmounted = this.#unmounted.get(this.#target);
-    if (!chosen.ok && unmounted !== undefined) return this.fail(unmounted);
-    if (!chosen.ok) return this.#makeRoom(cluster) ?? this.fail(chosen.error);
-    this.#target = chosen.value;
+    const avoided = [known.log().get(vm)?.migration?.to ?? ''];
+    this.#search = new HostSearch(needs.value.facts, cluster, { avoided }, known);
+    return this.#approach(this.#search.next(), cluster);
+  }
+
+  #answered(answer: VmInput): VmEffects<void> {
+    assert(this.#search !== null, 'the search has begun');
+    return this.#approach(this.#search.answered(this.#target, answer), this.#search.cluster);
+  }
+
+  #approach(candidate: Outcome<Candidate>, cluster: Cluster): VmEffects<void> {
+    if (!candidate.ok) return this.#makeRoom(cluster) ?? this.fail(candidate.error);
+    const { vm, known } = this;
+    const { host, isChosen } = candidate.value;
+    this.#target = host;
+    if (!isChosen) return this.enter('admitting', { type: 'admit', host });
     if (trustsPeers(known)) return this.#handOver();
     const hosts = known.group().voters.filter((voter) => voter !== this.#target);
     const request = { type: 'vouch', vm, heir: this.#target } as const;

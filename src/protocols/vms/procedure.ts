@@ -89,6 +89,8 @@ export type VmRequest =
    */
   | ({ readonly type: 'alreadyOff'; readonly vm: string } & MeantEpoch)
   | { readonly type: 'start'; readonly vm: string }
+  /** Asks whether the receiver could boot the VM. It answers false if that is uncertain. */
+  | { readonly type: 'admit'; readonly vm: string }
   /** Asks the receiver's libvirt hook to guard a domain that `adopter` is about to adopt. */
   | { readonly type: 'guard'; readonly vm: string; readonly uuid: string; readonly adopter: string }
   /** Fails if a domain of the receiver writes to one of the disks that `starter` is about to open. */
@@ -178,7 +180,9 @@ export type VmAction =
    * proof.
    */
   | { readonly type: 'fenceOwner' }
-  /** Checks that this host could start a VM from `spec`, without starting anything. */
+  /** Sends the request `admit`. Answered by `admitted` or `refused`. */
+  | { readonly type: 'admit'; readonly host: string }
+  /** Checks that this host could start a VM from `spec`. Answered by `admitted`. */
   | { readonly type: 'check'; readonly spec: StoredSpec }
   /**
    * Registers this host as the VM's owner in the replicated log, and then starts the VM's process,
@@ -200,6 +204,8 @@ export type VmInput =
   | { readonly type: 'begin' | 'done' | 'logChanged' | 'timeout' }
   | { readonly type: 'surveyed'; readonly cluster: Cluster }
   | { readonly type: 'fenced'; readonly proof: FenceProof }
+  | { readonly type: 'admitted'; readonly isCertain: boolean }
+  | { readonly type: 'refused'; readonly error: DwcpError }
   | { readonly type: 'failed'; readonly error: DwcpError };
 
 export type VmEffects<Result> = readonly VmEffect<Result>[];

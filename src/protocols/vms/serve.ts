@@ -2,6 +2,7 @@
 
 import { DwcpError } from '../../util/errors.ts';
 import { shellQuote } from '../../util/input/name.ts';
+import { CheckBoot } from './admission.ts';
 import { bootAction, isAutostartWanted } from './boot.ts';
 import { FindWriters } from './disk-writers.ts';
 import { GuardDomain } from './domains/adopt.ts';
@@ -22,7 +23,8 @@ import { DropCopies, Takeover, Vouch } from './takeover.ts';
  * request may be served.
  */
 export function refusalOfPeer({ type, vm }: VmRequest, known: HostKnowledge): DwcpError | null {
-  const isProvenHere = type === 'inherit' || type === 'vouch' || type === 'dropCopies';
+  const isProvenHere =
+    type === 'admit' || type === 'inherit' || type === 'vouch' || type === 'dropCopies';
   if (isProvenHere || trustsPeers(known)) return null;
   const what = `"${known.self}" accepts no requests from other hosts while the cluster runs pbft (Byzantine fault tolerance), so that one compromised host cannot start or stop VMs on another`;
   // A start that needs the name back cannot simply run here, because the disks may be elsewhere.
@@ -33,8 +35,10 @@ export function refusalOfPeer({ type, vm }: VmRequest, known: HostKnowledge): Dw
   return new DwcpError('ERR_DWCP_UNSUPPORTED', what, { hint });
 }
 
-export function procedureFor(request: VmRequest, known: HostKnowledge): VmCore<void> {
+export function procedureFor(request: VmRequest, known: HostKnowledge): VmCore<unknown> {
   switch (request.type) {
+    case 'admit':
+      return new CheckBoot(request.vm, known);
     case 'start':
       return new Boot(request.vm, known);
     case 'guard':

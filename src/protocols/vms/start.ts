@@ -1,8 +1,11 @@
 /** `dwcp vm start` at the agent that took the command: it chooses a host, and asks that host to boot the VM. */
+
 import type { VmPlace } from '../../ports/vms.ts';
 import { assert } from '../../util/assert.ts';
+import type { Outcome } from '../../util/errors.ts';
 import { type Cluster, hostOf } from '../placement/cluster.ts';
-import { chooseHost, secondCopy } from './choice.ts';
+import { type Candidate, HostSearch } from './admission.ts';
+import { secondCopy } from './choice.ts';
 import { APPLIED_WITHIN_MS, notApplied } from './errors.ts';
 import {
   type HostKnowledge,
@@ -13,13 +16,21 @@ import {
   type VmInput,
 } from './procedure.ts';
 
-type Phase = 'catchingUp' | 'surveying' | 'following' | 'freeingName' | 'booting' | 'awaitingLog';
+type Phase =
+  | 'catchingUp'
+  | 'surveying'
+  | 'following'
+  | 'admitting'
+  | 'freeingName'
+  | 'booting'
+  | 'awaitingLog';
 
 const TRANSITIONS: ProcedureTransitions<Phase> = {
   new: ['catchingUp'],
   catchingUp: ['surveying', 'ended'],
-  surveying: ['following', 'freeingName', 'booting', 'ended'],
+  surveying: ['following', 'admitting', 'ended'],
   following: ['catchingUp', 'ended'],
+  admitting: ['admitting', 'freeingName', 'booting', 'ended'],
   freeingName: ['booting', 'ended'],
   booting: ['awaitingLog', 'ended'],
   awaitingLog: ['ended'],
@@ -28,7 +39,10 @@ const TRANSITIONS: ProcedureTransitions<Phase> = {
 
 export class Start extends Procedure<Phase, VmPlace> {
   readonly #wanted: string | undefined;
-  /** The host that will boot the VM, chosen once the state of all hosts has been collected. */
+  #search: HostSearch | null = null;
+  /** The VM's owner when no host had a process of it. */
+  #owner: string | null = null;
+  /** The host that is being asked, and then boots the VM. */
   #host = '';
   #hasFollowed = false;
 
@@ -51,6 +65,9 @@ export class Start extends Procedure<Phase, VmPlace> {
       case 'surveying':
         assert(input.type === 'surveyed', 'a survey is answered with the cluster');
         return this.#choose(input.cluster);
+      case 'admitting':
+        assert(this.#search !== null, 'the search has begun');
+        return this.#approach(this.#search.answered(host, input));
       case 'freeingName':
         return this.#boot();
       case 'booting':
@@ -77,9 +94,17 @@ export class Start extends Procedure<Phase, VmPlace> {
       return this.enter('following', { type: 'askAll', hosts: [home], request });
     }
     const wanted = this.#wanted ?? (trustsPeers(known) ? (diskHost ?? undefined) : known.self);
-    const chosen = chooseHost(facts, cluster, { wanted }, known);
-    if (!chosen.ok) return this.fail(chosen.error);
-    this.#host = chosen.value;
+    this.#owner = owner;
+    this.#search = new HostSearch(facts, cluster, { wanted }, known);
+    return this.#approach(this.#search.next());
+  }
+
+  #approach(candidate: Outcome<Candidate>): VmEffects<VmPlace> {
+    if (!candidate.ok) return this.fail(candidate.error);
+    const { host, isChosen } = candidate.value;
+    this.#host = host;
+    if (!isChosen) return this.enter('admitting', { type: 'admit', host });
+    const [vm, owner] = [this.vm, this.#owner];
     if (owner === null || owner === this.#host) return this.#boot();
     return this.enter('freeingName', { type: 'ask', host: owner, request: { type: 'giveUp', vm } });
   }

@@ -6,7 +6,7 @@ import { FailoverQueue } from '../../../src/protocols/vms/failover-queue.ts';
 import type { VmInput } from '../../../src/protocols/vms/procedure.ts';
 import { Takeover, Vouch } from '../../../src/protocols/vms/takeover.ts';
 import { DwcpError, failed } from '../../../src/util/errors.ts';
-import { BEGIN, DONE, Scene, shown, steps, surveyed } from './scene.ts';
+import { ADMITTED, BEGIN, DONE, Scene, shown, steps, surveyed } from './scene.ts';
 
 const FENCED: VmInput = { type: 'fenced', proof: { owner: 'b', epoch: 1, bootCount: undefined } };
 const ERROR = new DwcpError('ERR_DWCP_NOT_OWNER', 'no route');
@@ -77,10 +77,10 @@ describe('the leader', () => {
 
   it('avoids the destination of a broken migration, and hosts with old disks', () => {
     const scene = new Scene();
-    assert.equal(choice(scene), 'inherit a');
-    assert.equal(choice(Object.assign(new Scene(), { stale: ['a'] })), 'inherit c');
+    assert.equal(choice(scene), 'admit a');
+    assert.equal(choice(Object.assign(new Scene(), { stale: ['a'] })), 'admit c');
     scene.log.apply({ type: 'prepare', vm: 'v', epoch: 1, migrationId: 'm', from: 'b', to: 'a' });
-    assert.equal(choice(scene), 'inherit c');
+    assert.equal(choice(scene), 'admit c');
   });
 
   it('leaves a VM that has a frozen copy or local disks', () => {
@@ -91,8 +91,8 @@ describe('the leader', () => {
 
   it('asks the other voters to vouch first under PBFT', () => {
     const { known } = Object.assign(new Scene(), { engine: 'pbft' });
-    const asked = steps(new Failover('v', known), BEGIN, surveyed({ a: [] }), DONE);
-    assert.deepEqual(asked, ['survey', 'vouch b,c,d', 'inherit a']);
+    const asked = steps(new Failover('v', known), BEGIN, surveyed({ a: [] }), ADMITTED, DONE);
+    assert.deepEqual(asked, ['survey', 'admit a', 'vouch b,c,d', 'inherit a']);
   });
 
   it('tries urgent VMs first, one at a time, warns once, and stops when it no longer leads', () => {
@@ -121,6 +121,21 @@ describe('the leader', () => {
 it('a failover passes over each host whose storage is not mounted', () => {
   const unmounted: VmInput = { type: 'failed', error: new DwcpError('ERR_DWCP_NOT_MOUNTED', '') };
   const failover = new Failover('v', new Scene().known);
-  const taken = steps(failover, BEGIN, surveyed({ a: [], c: [] }), unmounted, unmounted);
-  assert.deepEqual(taken, ['survey', 'inherit a', 'inherit c', 'ERR_DWCP_NOT_MOUNTED']);
+  const taken = steps(
+    failover,
+    BEGIN,
+    surveyed({ a: [], c: [] }),
+    ADMITTED,
+    unmounted,
+    ADMITTED,
+    unmounted,
+  );
+  assert.deepEqual(taken, [
+    'survey',
+    'admit a',
+    'inherit a',
+    'admit c',
+    'inherit c',
+    'ERR_DWCP_NOT_MOUNTED',
+  ]);
 });

@@ -18,6 +18,7 @@ import { DwcpError, failed, succeeded } from '../../../src/util/errors.ts';
 export const SPEC: VmSpec = { kind: 'memory', memoryBytes: 2 ** 20, dirtyBytesPerSec: 0 };
 export const BEGIN: VmInput = { type: 'begin' };
 export const DONE: VmInput = { type: 'done' };
+export const ADMITTED: VmInput = { type: 'admitted', isCertain: true };
 
 export class Scene {
   readonly log: OwnershipMachine = new OwnershipMachine();
@@ -100,6 +101,7 @@ export function surveyed(running: Readonly<Record<string, readonly string[]>>): 
 export function shown(effects: VmEffects<unknown>): string {
   const texts = effects.map((effect) => {
     if (effect.type === 'finish') return effect.outcome.ok ? 'ok' : effect.outcome.error.code;
+    if (effect.type === 'admit') return `admit ${effect.host}`;
     if (effect.type === 'ask') return `${effect.request.type} ${effect.host}`;
     if (effect.type === 'askAll') return `${effect.request.type} ${effect.hosts}`;
     return effect.type === 'propose' ? effect.command.type : effect.type;

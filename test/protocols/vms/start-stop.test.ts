@@ -4,7 +4,7 @@ import type { VmInput, VmRequest } from '../../../src/protocols/vms/procedure.ts
 import { procedureFor, refusalOfPeer } from '../../../src/protocols/vms/serve.ts';
 import { Start } from '../../../src/protocols/vms/start.ts';
 import { Stop } from '../../../src/protocols/vms/stop.ts';
-import { BEGIN, DONE, Scene, shown, steps, surveyed } from './scene.ts';
+import { ADMITTED, BEGIN, DONE, Scene, shown, steps, surveyed } from './scene.ts';
 
 const CHANGED: VmInput = { type: 'logChanged' };
 const ALL_IDLE = surveyed({ a: [], b: [], c: [] });
@@ -25,17 +25,25 @@ describe('a start', () => {
   });
 
   it('goes to the host of the local disks, and never to one with old disks', () => {
-    assert.equal(choice(Object.assign(new Scene(), { diskHost: 'c' }), 'new', ALL_IDLE), 'start c');
+    assert.equal(choice(Object.assign(new Scene(), { diskHost: 'c' }), 'new', ALL_IDLE), 'admit c');
     const scene = Object.assign(new Scene(), { stale: ['a'] });
-    assert.equal(choice(scene, 'new', ALL_IDLE), 'start b');
+    assert.equal(choice(scene, 'new', ALL_IDLE), 'admit b');
     assert.equal(choice(scene, 'v', ALL_IDLE, 'a'), 'ERR_DWCP_LOCAL_DISK');
   });
 
   it('has an idle owner give the name up, and ends once the log shows the new owner', () => {
     const scene = new Scene();
     const start = new Start('v', 'c', scene.known);
-    const asked = steps(start, BEGIN, DONE, ALL_IDLE, DONE, DONE, CHANGED);
-    assert.deepEqual(asked, ['catchUp', 'survey', 'giveUp b', 'start c', 'watchLog', '']);
+    const asked = steps(start, BEGIN, DONE, ALL_IDLE, ADMITTED, DONE, DONE, CHANGED);
+    assert.deepEqual(asked, [
+      'catchUp',
+      'survey',
+      'admit c',
+      'giveUp b',
+      'start c',
+      'watchLog',
+      '',
+    ]);
     scene.log.apply({ type: 'unregister', vm: 'v', host: 'b', epoch: 1 });
     scene.log.apply({ type: 'register', vm: 'v', host: 'c' });
     assert.equal(shown(start.step(CHANGED)), 'ok');

@@ -7,6 +7,7 @@ import type { StartNodeOptions } from '../../../api.ts';
 import { memoryGuest } from '../../../hypervisors/memory-guest.ts';
 import { requireMounts } from '../../../hypervisors/mounts.ts';
 import { readTemplates, refuseOtherTemplates } from '../../../hypervisors/qemu/disks/templates.ts';
+import { checkBoot } from '../../../hypervisors/qemu/startup/boot-check.ts';
 import { DEFAULT_QEMU, qemuGuest } from '../../../hypervisors/qemu-guest.ts';
 import { UsedMounts } from '../../../hypervisors/used-mounts.ts';
 import { ImageRecords } from '../../../hypervisors/vmm/disks/images/records.ts';
@@ -30,6 +31,12 @@ export function realVmPorts(options: StartNodeOptions): VmPorts {
     },
     checkMounts: (vm, spec, templates, done) =>
       complete(() => requireMounts(vm, [spec, templates], new UsedMounts(dataDir)), done),
+    admit: (vm, spec, templates, done) =>
+      complete(async () => {
+        if (spec.kind !== 'qemu') return;
+        await checkBoot({ dataDir, qemu: qemu ?? DEFAULT_QEMU, network }, vm, spec.args);
+        await refuseOtherTemplates(vm, spec.args, templates);
+      }, done),
     open: (vm, spec, done, templates = []) =>
       complete(async () => {
         if (spec.kind === 'qemu') await refuseOtherTemplates(vm, spec.args, templates);

@@ -191,10 +191,18 @@ export class SpawnedVms {
         const asker = answering<FenceProof>(answer, (proof) => ({ type: 'fenced', proof }));
         return tell(this.#fencing, { type: 'prove', vm, asker }, answer);
       }
+      case 'admit':
+        return this.#ask(action.host, { type: 'admit', vm }, (said) =>
+          answer(
+            succeeded(
+              said.ok ? admitted(said.value === true) : { type: 'refused', error: said.error },
+            ),
+          ),
+        );
       case 'check': {
         const problem = this.#check(vm, action.spec);
         if (problem !== null) return answer(failed(problem));
-        return this.#ifMounted(vm, action.spec, answer, () => answer(succeeded(DONE)));
+        return this.#ifMounted(vm, action.spec, answer, () => this.#admit(vm, action.spec, answer));
       }
       case 'boot':
         if (action.isChecked) return this.#boot(vm, action, done);
@@ -212,6 +220,25 @@ export class SpawnedVms {
       default:
         return this.domains.perform(vm, action, answer);
     }
+  }
+
+  #admit(vm: string, spec: StoredSpec, answer: Completion<VmInput>): void {
+    const { admit } = this.#parts.ports;
+    const templates = this.#definitions.get(vm)?.templates ?? [];
+    if (spec.kind === 'libvirt')
+      this.domains.admit(
+        vm,
+        spec,
+        answering(answer, (doubts) => admitted(doubts.length === 0)),
+      );
+    else if (admit === undefined) answer(succeeded(admitted(true)));
+    else
+      admit(
+        vm,
+        spec,
+        templates,
+        answering(answer, () => admitted(true)),
+      );
   }
 
   #check(vm: string, spec: StoredSpec): DwcpError | null {
@@ -305,6 +332,10 @@ export class SpawnedVms {
       this.#ask(host, request, answered, timeoutMs);
     }
   }
+}
+
+function admitted(isCertain: boolean): VmInput {
+  return { type: 'admitted', isCertain };
 }
 
 function onHost(host: string, { code, message, hint }: DwcpError): DwcpError {

@@ -30,7 +30,7 @@ import {
   type XdrReader,
 } from './xdr.ts';
 
-const PROGRAM = 0x20008086;
+export const PROGRAM = 0x20008086;
 const QEMU_PROGRAM = 0x20008087;
 const QEMU_MONITOR_COMMAND = 1;
 const PROCEDURES = {
@@ -83,30 +83,36 @@ const PAUSED_BY: Readonly<Record<number, DomainState['pausedBy']>> = {
 };
 
 export function libvirtDaemon(path: string): LibvirtDaemon {
-  return {
-    connect: (done) => connectToFirst(socketsFor(path).filter(existsSync), path, done),
-  };
+  const wrap: Wrap<LibvirtConnection> = (channel, socket) => withPoolVolumes(connectionOn(channel, socket), poolsOn(channel, path));
+  return { connect: (done) => openChannel(path, wrap, done) };
 }
 
+/** Connects to libvirtd, and completes with what `wrap` makes of the channel. */
+export function openChannel<T>(path: string, wrap: Wrap<T>, done: Completion<T>): void {
+  connectToFirst(socketsFor(path).filter(existsSync), path, wrap, done);
+}
+
+type Wrap<T> = (channel: RpcChannel, socket: Socket) => T;
+
 /** A daemon that no longer runs may have left its socket behind. */
-function connectToFirst(
+function connectToFirst<T>(
   paths: readonly string[],
   configured: string,
-  done: Completion<LibvirtConnection>,
+  wrap: Wrap<T>,
+  done: Completion<T>,
 ): void {
   const [path = configured, ...others] = paths;
   const socket = connect(path);
   const refuse = (error: Error): void =>
     others.length > 0
-      ? connectToFirst(others, configured, done)
+      ? connectToFirst(others, configured, wrap, done)
       : done(failed(unreachable(path, error)));
   socket.once('error', refuse).once('connect', () => {
     socket.off('error', refuse);
     const channel = new RpcChannel(socket);
     open(channel, (opened) => {
       if (!opened.ok) channel.close();
-      const libvirt = withPoolVolumes(connectionOn(channel, socket), poolsOn(channel, path));
-      done(opened.ok ? succeeded(libvirt) : opened);
+      done(opened.ok ? succeeded(wrap(channel, socket)) : opened);
     });
   });
 }

@@ -24,6 +24,7 @@ import { realDomainDiskHost } from '../disks/real-host.ts';
 import { libvirtDaemon } from './daemon.ts';
 import { RealHook } from './hook.ts';
 import { rootOf } from './installation.ts';
+import { realFindUnmet } from './needs.ts';
 import { peerXmlCheck } from './peer-xml.ts';
 import { realDomainRam } from './ram.ts';
 import { findQemu } from './running-domains.ts';
@@ -55,6 +56,7 @@ export function realDomainHost(options: RealHostOptions): DomainHost & { readonl
     streams: realStreams(runDirectory),
     ram: realDomainRam({ isEnabled: libvirt?.sharedRam ?? true, directUnderKvm }),
     disks: realDomainDiskHost({ dataDir, qemu }),
+    findUnmet: realFindUnmet(socket),
     checkXml: peerXmlCheck(options),
     findQemu: (name, uuid) => findQemu(socket, name, uuid),
     process: hostProcess,

@@ -25,10 +25,14 @@ export function optional(value: Buffer | null): Buffer {
   return value === null ? int(0) : Buffer.concat([int(1), value]);
 }
 
-export function domain({ name, uuid }: DomainId): Buffer {
+export function rawUuid(uuid: string): Buffer {
   const raw = Buffer.alloc(UUID_BYTES);
   raw.write(uuid.replaceAll('-', ''), 'hex');
-  return Buffer.concat([text(name), raw, int(NO_ID)]);
+  return raw;
+}
+
+export function domain({ name, uuid }: DomainId): Buffer {
+  return Buffer.concat([text(name), rawUuid(uuid), int(NO_ID)]);
 }
 
 export function parameters(values: Readonly<Record<string, string>>): Buffer {
@@ -77,6 +81,7 @@ export class XdrReader {
     return { name, uuid: hex.replace(/^(.{8})(.{4})(.{4})(.{4})/, '$1-$2-$3-$4-') };
   }
 
+  /** The unread bytes, such as an object's handle for a later call. */
   rest(): Buffer {
     return this.#take(this.#data.length - this.#at);
   }

@@ -130,6 +130,11 @@ export class QemuIncoming implements IncomingQemu {
     return this.#qemu.guest.reference;
   }
 
+  recheck(done: Completion<void>): void {
+    if (this.#current?.recheck) this.#current.recheck(done);
+    else this.#answer(done, succeeded(undefined));
+  }
+
   loaded(done: Completion<void>): void {
     this.#onLoaded = done;
     this.#runner.send({ type: 'load' });

@@ -2,7 +2,9 @@
  * The taps of one QEMU that dwcp starts. The agent opens them and QEMU inherits their descriptors,
  * so QEMU needs no privilege and runs no script.
  */
+
 import { DEFAULT_NETWORK, type NetworkSettings } from '../../../ports/vmm/host.ts';
+import type { InterfaceNeed } from '../../../ports/vmm/needs.ts';
 import type { QemuProcess } from '../../../ports/vmm/process.ts';
 import { ANNOUNCE } from '../../../protocols/vmm/settings.ts';
 import { DwcpError } from '../../../util/errors.ts';
@@ -18,7 +20,7 @@ import { onceLoaded } from './inherited-arrival.ts';
 import { deviceOfMacvtap, isOpenInQemu } from './open-interfaces.ts';
 import { checkOtherBackends } from './other-backends.ts';
 import { type HostNetwork, planTap, refusal, type TapPlan } from './plan.ts';
-import { rewriteTaps, type TapOption, tapOptions, withDescriptors } from './tap-options.ts';
+import { rewriteTaps, tapOptions, withDescriptors } from './tap-options.ts';
 
 export interface NetworkParts {
   readonly dataDir: string;
@@ -73,11 +75,8 @@ export class VmNetworks {
     given: Inheritance,
     start: (inheritance: Inheritance) => Promise<T>,
   ): Promise<T> {
-    const options = readCommandLine(given.args);
-    checkOtherBackends(options, this.#settings.allow);
-    const taps = tapOptions(options);
-    if (taps.length === 0) return start(given);
-    const planned = await this.#plan(taps);
+    const planned = await this.#plan(given.args);
+    if (planned.length === 0) return start(given);
     const devices = new Devices();
     this.#taps = [];
     try {
@@ -90,6 +89,19 @@ export class VmNetworks {
     } finally {
       devices.close();
     }
+  }
+
+  /** Rejects as `launch` would, and opens nothing. */
+  async check(args: readonly string[]): Promise<void> {
+    await this.#plan(args);
+  }
+
+  /** What the connected taps depend on. */
+  get needs(): readonly InterfaceNeed[] {
+    return this.#taps.flatMap(({ name: tap, attachment: { bridge, macvtap } }): InterfaceNeed[] => {
+      if (bridge !== null) return [{ kind: 'bridge', name: bridge.name, tap }];
+      return [{ kind: 'interface', name: macvtap?.parent ?? tap, tap }];
+    });
   }
 
   /** As `launch`, for a VM that boots here. Its guest speaks at once, so the taps are connected first. */
@@ -147,9 +159,13 @@ export class VmNetworks {
     return this.#arrival;
   }
 
-  async #plan(taps: readonly TapOption[]): Promise<readonly PlannedTap[]> {
+  async #plan(args: readonly string[]): Promise<readonly PlannedTap[]> {
     const { vm, attachments } = this.#parts;
     const { allow, hook } = this.#settings;
+    const options = readCommandLine(args);
+    checkOtherBackends(options, allow);
+    const taps = tapOptions(options);
+    if (taps.length === 0) return [];
     await this.#chores.sweep();
     const links = await readLinks();
     const host: HostNetwork = {

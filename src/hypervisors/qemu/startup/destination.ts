@@ -2,12 +2,14 @@
  * Starts the destination QEMU of a migration or a dry run, and checks that it matches the source's
  * VM.
  */
+
 import type { GuestDescription } from '../../../ports/hypervisor.ts';
 import type { QemuBinary, QemuSettings } from '../../../ports/vmm/host.ts';
 import type { RemarkList } from '../../../protocols/migration/remarks.ts';
 import { warnOfOtherFirmware } from '../../vmm/disks/contents/same-files.ts';
 import { folderOf } from '../../vmm/find-process.ts';
-import { readDefinition } from '../../vmm/inventory.ts';
+import { requireNeeds } from '../../vmm/host/needs.ts';
+import { readDefinition, readDrives } from '../../vmm/inventory.ts';
 import type { RunningQemu } from '../../vmm/launch.ts';
 import { checkRamBlocks, readRamBlocks } from '../checks/ram-blocks.ts';
 import { admitAccount } from '../confinement/admission.ts';
@@ -30,6 +32,7 @@ import { adoptRunTime } from '../runtime/run-time.ts';
 import { withArrivingTpm } from '../tpm/arrival.ts';
 import { asTrial, handOverMonitors, launchWithNeeds, type PlaceableFiles } from './host-needs.ts';
 import { killAll, manage } from './managed.ts';
+import { filesAtCutover } from './needed-files.ts';
 
 export interface QemuHost {
   readonly dataDir: string;
@@ -99,6 +102,16 @@ export class DestinationQemu {
   /** Connects the taps of the QEMU that `start` returned. */
   async connectNetworks(): Promise<void> {
     await this.#networks?.connect();
+  }
+
+  /** Rejects if the waiting QEMU has lost a file or a network since `start`. */
+  async recheck(guest: RealQemuGuest): Promise<void> {
+    const { pid } = guest.reference;
+    const drives = await readDrives(await guest.qmp(), folderOf(pid));
+    await requireNeeds(
+      [...filesAtCutover(drives, pid), ...(this.#networks?.needs ?? [])],
+      'cutover',
+    );
   }
 
   awaitNetworkHook(guest: RealQemuGuest, done: () => void): void {

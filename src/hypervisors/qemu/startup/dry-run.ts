@@ -7,6 +7,7 @@ import { readRemarks } from '../../../protocols/migration/remarks.ts';
 import { promised } from '../../../util/promised.ts';
 import { lacksMemory } from '../../free-memory.ts';
 import { checkTargets } from '../../vmm/disks/check-targets.ts';
+import { requireNeeds } from '../../vmm/host/needs.ts';
 import { ramParts } from '../../vmm/ram-arguments.ts';
 import { makeRunDirectory, removeRunDirectory } from '../../vmm/run-directory.ts';
 import { canBeTried } from '../host-files/trial-options.ts';
@@ -15,6 +16,7 @@ import { readDestinationTerms } from '../launch/destination-terms.ts';
 import { checkArrivingFiles } from './allowed-files.ts';
 import type { QemuHost } from './destination.ts';
 import { killAll } from './managed.ts';
+import { filesToArrive } from './needed-files.ts';
 import { RealSlot } from './slot.ts';
 import { withTrialImages } from './trial-images.ts';
 
@@ -32,6 +34,7 @@ export async function checkDestination(
   const { args } = readDestinationTerms(description.launch);
   const refusal = lacksMemory(description.name, ramParts(args, null));
   if (refusal !== null) throw refusal;
+  await requireNeeds(filesToArrive(description), 'check');
   const diskSpace = await checkTargets(host.dataDir, description, reserved);
   const runDirectory = makeRunDirectory(host.dataDir);
   let opened: RealSlot | null = null;

@@ -130,7 +130,7 @@ export function asTrial(start: NeedyStart): NeedyStart {
   };
 }
 
-function checkDirectories(
+export function checkDirectories(
   vm: string,
   { args, confinement }: Pick<ConfinedStart, 'args' | 'confinement'>,
   allowed: QemuAllowed | undefined,

@@ -106,6 +106,7 @@ export class RealSlot implements DestinationSlot {
         hasRoomToStage: freeMemoryBytes() > description.memoryBytes,
         connectNetworks: (connected) =>
           complete(() => this.#destination.connectNetworks(), connected),
+        recheck: (checked) => complete(() => this.#destination.recheck(guest), checked),
         awaitNetworkHook: (ended) => this.#destination.awaitNetworkHook(guest, ended),
       };
     }, done);

@@ -6,6 +6,7 @@ import { DwcpError } from '../../../util/errors.ts';
 export interface Link {
   readonly ifindex: number;
   readonly ifname: string;
+  readonly altnames?: readonly string[];
   readonly flags: readonly string[];
   readonly mtu: number;
   readonly address?: string;

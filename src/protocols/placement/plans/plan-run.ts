@@ -80,8 +80,12 @@ export const PASSING: ReadonlySet<string> = new Set([
   'ERR_DWCP_TIMEOUT',
   'ERR_DWCP_MIGRATION_UNKNOWN', // the destination restarted before it had noted the move
 ]);
+/** The codes with which a destination fails its admission check. Another host may pass it. */
+const UNFIT: ReadonlySet<string> = new Set(['ERR_DWCP_INCOMPATIBLE', 'ERR_DWCP_NOT_MOUNTED']);
 
 export class PlanRun {
+  /** For each VM, the hosts that have refused it since the plan began. */
+  readonly #unfit = new Map<string, readonly string[]>();
   #plan: Plan;
   #nowUs = 0;
   readonly #silentSinceUs = new Map<string, number>();
@@ -223,6 +227,15 @@ export class PlanRun {
       return false;
     }
     const check = new StepCheck(this.#plan, cluster);
+    const unfit = this.#unfit.get(vm) ?? [];
+    if (unfit.includes(to)) {
+      const next = check.alternative(vm, unfit);
+      this.#change(
+        vm,
+        next === undefined ? { state: 'failed' } : { to: next, estimate: undefined },
+      );
+      return false;
+    }
     const refusal = check.refusal(vm, to);
     if (refusal === null) {
       this.#activeUs = this.#nowUs;
@@ -233,7 +246,7 @@ export class PlanRun {
     if (!isStuck && !this.#isLost(to)) return false;
     const message = `"${vm}" can no longer migrate to "${to}": ${refusal}`;
     // Only an evacuation may switch to another destination. Other plans chose `to` on purpose.
-    const instead = this.#plan.goal.type === 'evacuate' ? check.alternative(vm) : undefined;
+    const instead = this.#plan.goal.type === 'evacuate' ? check.alternative(vm, unfit) : undefined;
     if (instead !== undefined) {
       this.#activeUs = this.#nowUs;
       const problem = { code: 'ERR_DWCP_PLACEMENT', message, hint: null };
@@ -263,6 +276,10 @@ export class PlanRun {
     const retries = (move.retries ?? 0) + 1;
     if (isUnholdable(problem)) {
       return this.#change(vm, { state: 'waiting', problem: deferred(problem.message), retries });
+    }
+    if (UNFIT.has(problem.code) && this.#plan.goal.type === 'evacuate') {
+      this.#unfit.set(vm, [...(this.#unfit.get(vm) ?? []), move.to]);
+      return this.#change(vm, { state: 'waiting', problem, retries });
     }
     const mayPass = PASSING.has(problem.code) && retries <= RETRIES_MAX;
     this.#retryAtUs.set(vm, this.#nowUs + retries * SETTLE_US);

@@ -32,10 +32,12 @@ export class StepCheck {
   }
 
   /** The best host that may take `vm` now. */
-  alternative(vm: string): string | undefined {
+  alternative(vm: string, avoided: readonly string[]): string | undefined {
     const index = this.#with.vm(vm);
     const hosts = index === undefined ? [] : verdicts(index, this.#with, this.#cluster);
-    return hosts.find(({ host, isThere }) => !isThere && this.refusal(vm, host) === null)?.host;
+    return hosts.find(
+      ({ host, isThere }) => !isThere && !avoided.includes(host) && this.refusal(vm, host) === null,
+    )?.host;
   }
 
   #refusalBy(judge: Judge, vm: string, to: string): string | null {

@@ -110,3 +110,12 @@ test('no device is sent after an abort', () => {
   const bench = inLastRound().answer('checkRamLeftOut').send({ type: 'close' });
   assert.deepEqual(bench.answer('lastRound').pending, []);
 });
+
+test('QEMU is not told to migrate in a run state that is not known to be safe', () => {
+  for (const status of ['restore-vm', 'save-vm', 'debug', 'of-a-later-qemu']) {
+    const options = { socketPath: '/out', hasDisks: false, mayNest: false };
+    const bench: Direct = new Bench(new DirectSource('vm', false, options));
+    bench.send({ type: 'stopAndCopy' }).status(status).answer('checkUnchanged');
+    assert.deepEqual([bench.pending, bench.results], [[], ['stopAndCopy ERR_DWCP_GUEST_STATE']]);
+  }
+});

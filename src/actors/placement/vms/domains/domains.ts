@@ -105,6 +105,11 @@ export class HostDomains {
     return this.homeOf(vm, spec) === self ? null : ports.domains.check(vm, spec);
   }
 
+  admit(vm: string, spec: DomainSpec, done: Completion<readonly string[]>): void {
+    const isHome = this.homeOf(vm, spec) === this.#parts.self;
+    this.#withLibvirt(done, (libvirt) => libvirt.admit(vm, spec, isHome, done));
+  }
+
   /** What this host's allow list has against the domain's definition, or null. */
   objectionTo(vm: string): DwcpError | null {
     const spec = this.known.get(vm)?.spec;

@@ -129,7 +129,7 @@ function linkOf(path: string): string {
 }
 
 /** The same for every path to a file, and for every device node of a device. */
-function inodeOf(path: string): string | null {
+export function inodeOf(path: string): string | null {
   const stat = attempt(() => statSync(path, { bigint: true }));
   if (!stat.ok) return null;
   const { rdev, dev, ino } = stat.value;

@@ -1,0 +1,74 @@
+/** Looks for what a domain needs of this host and of its libvirt. */
+import { access, constants, readdir } from 'node:fs/promises';
+import { dirname, join } from 'node:path';
+import type {
+  FindUnmet,
+  HostNeed,
+  LibvirtNeed,
+  Need,
+  UnmetNeed,
+} from '../../../ports/vmm/needs.ts';
+import { QEMU_USER } from '../../../protocols/libvirt/needs.ts';
+import { complete, promised } from '../../../util/promised.ts';
+import { textOf } from '../../vmm/find-process.ts';
+import { isHostNeed, unmetAmong, unmetByHost } from '../../vmm/host/needs.ts';
+import { openChannel } from './daemon.ts';
+import { hookFileOf } from './hook.ts';
+import { rootOf } from './installation.ts';
+import { LibvirtResources } from './resources.ts';
+
+export function realFindUnmet(socket: string): FindUnmet {
+  return (needs, done) =>
+    complete(async () => {
+      const libvirt = await promised<LibvirtResources>((opened) =>
+        openChannel(socket, (channel) => new LibvirtResources(channel), opened),
+      );
+      return findUnmet(needs, libvirt, socket).finally(() => libvirt.close());
+    }, done);
+}
+
+async function findUnmet(
+  needs: readonly Need[],
+  libvirt: LibvirtResources,
+  socket: string,
+): Promise<readonly UnmetNeed[]> {
+  const ofLibvirt = needs.filter((need): need is LibvirtNeed => !isHostNeed(need));
+  const unmet = await unmetAmong(ofLibvirt, (need) => libvirt.find(need));
+  // A libvirt in a container has other files and interfaces than the agent.
+  if (rootOf(socket) !== '') return unmet;
+  const ofHost = await unmetByHost([
+    ...(await withQemuUser(needs.filter(isHostNeed), libvirt)),
+    ...libvirt.bridges,
+  ]);
+  const isUncertain = ofHost.length > 0 && (await hasSiteHook(socket));
+  return [...unmet, ...ofHost.map((each) => ({ ...each, isUncertain }))];
+}
+
+async function withQemuUser(
+  needs: readonly HostNeed[],
+  libvirt: LibvirtResources,
+): Promise<readonly HostNeed[]> {
+  const isWritten = (need: HostNeed): boolean => need.kind === 'file' && need.writer === QEMU_USER;
+  // By default libvirt itself gives the images to that user.
+  const keepsOwners = /^\s*dynamic_ownership\s*=\s*0/m.test(textOf('/etc/libvirt/qemu.conf'));
+  const writer = keepsOwners && needs.some(isWritten) ? await libvirt.qemuIds() : undefined;
+  return needs.map((need) => (isWritten(need) ? { ...need, writer } : need));
+}
+
+/** Sites use hooks to activate volumes and to create bridges just before QEMU starts. */
+async function hasSiteHook(socket: string): Promise<boolean> {
+  const own = hookFileOf(socket);
+  const directory = dirname(own);
+  for (const name of ['../qemu', ...(await readdir(directory).catch(() => []))]) {
+    const file = join(directory, name);
+    if (
+      file !== own &&
+      (await access(file, constants.X_OK).then(
+        () => true,
+        () => false,
+      ))
+    )
+      return true;
+  }
+  return false;
+}

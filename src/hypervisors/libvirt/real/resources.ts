@@ -1,0 +1,171 @@
+/** Asks libvirtd for the networks, pools, secrets and CPU that a domain needs. Changes nothing. */
+import type { HostNeed, LibvirtNeed, Platform } from '../../../ports/vmm/needs.ts';
+import {
+  attributeAt,
+  findAll,
+  parseXml,
+  textAt,
+  type XmlElement,
+} from '../../../protocols/libvirt/xml.ts';
+import { DwcpError } from '../../../util/errors.ts';
+import { shellQuote } from '../../../util/input/name.ts';
+import { promised } from '../../../util/promised.ts';
+import type { Finding } from '../../vmm/host/needs.ts';
+import { PROGRAM } from './daemon.ts';
+import type { RpcChannel } from './rpc.ts';
+import { int, optional, rawUuid, text, XdrReader } from './xdr.ts';
+
+/** The numbers of remote_protocol.x and virterror.h. */
+const PROCEDURES = {
+  close: 2,
+  capabilities: 7,
+  networkXml: 43,
+  network: 46,
+  pool: 84,
+  secretByUuid: 141,
+  secretValue: 145,
+  secretByUsage: 147,
+  networkIsActive: 152,
+  poolIsActive: 154,
+  filter: 175,
+  domainCapabilities: 342,
+  compareCpu: 393,
+} as const;
+const ERRORS = { noSupport: 3, privateSecret: 65, unsupportedOperation: 84 } as const;
+const SECRET_USAGES: Readonly<Record<string, number>> = { passphrase: 1, ceph: 2, iscsi: 3 };
+const NO_FLAGS = int(0);
+const FAIL_IF_INCOMPATIBLE = int(1);
+
+export class LibvirtResources {
+  /** The bridges of the networks that were found. libvirt calls a network active without its bridge. */
+  readonly bridges: HostNeed[] = [];
+  readonly #channel: RpcChannel;
+
+  constructor(channel: RpcChannel) {
+    this.#channel = channel;
+  }
+
+  /** Rejects if libvirtd gives no answer, which proves nothing about the need. */
+  async find(need: LibvirtNeed): Promise<Finding> {
+    const why = await this.#whyNot(need).catch((error: unknown) => {
+      if (error instanceof DwcpError && error.code === 'ERR_DWCP_GUEST_STATE')
+        return `is not available (${error.message})`;
+      throw error;
+    });
+    if (why === null) return null;
+    const [what, hint] = describe(need);
+    return { problem: `the ${what} ${why}`, hint };
+  }
+
+  /** The ids with which libvirt runs QEMU, as `UID:GID`. */
+  async qemuIds(): Promise<string | undefined> {
+    const model = await this.#securityModel('dac');
+    return model && textAt(model, 'baselabel')?.replaceAll('+', '');
+  }
+
+  close(): void {
+    this.#channel.close({
+      program: PROGRAM,
+      procedure: PROCEDURES.close,
+      args: [],
+      read: () => {},
+    });
+  }
+
+  async #whyNot(need: LibvirtNeed): Promise<string | null> {
+    switch (need.kind) {
+      case 'network':
+      case 'pool': {
+        const handle = await this.#ask(need.kind, [text(need.name)]);
+        if (new XdrReader(await this.#ask(`${need.kind}IsActive`, [handle])).int() === 0)
+          return 'is not active';
+        if (need.kind === 'pool') return null;
+        const name = attributeAt(
+          await this.#xml('networkXml', [handle, NO_FLAGS]),
+          'bridge',
+          'name',
+        );
+        if (name !== undefined) this.bridges.push({ kind: 'bridge', name });
+        return null;
+      }
+      case 'filter':
+        await this.#ask('filter', [text(need.name)]);
+        return null;
+      case 'secret': {
+        const { name, usage } = need;
+        const handle = await (usage === null
+          ? this.#ask('secretByUuid', [rawUuid(name)])
+          : this.#ask('secretByUsage', [int(SECRET_USAGES[usage] ?? 0), text(name)]));
+        // Only reading a secret tells whether it has a value.
+        (await this.#ask('secretValue', [handle, NO_FLAGS], [ERRORS.privateSecret])).fill(0);
+        return null;
+      }
+      case 'securityModel':
+        return (await this.#securityModel(need.name)) ? null : 'is not enabled';
+      case 'machine':
+        await this.#ask('domainCapabilities', [...encode(need.platform), NO_FLAGS]);
+        return null;
+      case 'cpu': {
+        const args = [...encode(need.platform), text(need.xml), FAIL_IF_INCOMPATIBLE];
+        await this.#ask('compareCpu', args, [ERRORS.noSupport, ERRORS.unsupportedOperation]);
+        return null;
+      }
+    }
+  }
+
+  async #securityModel(name: string): Promise<XmlElement | undefined> {
+    const models = findAll(await this.#xml('capabilities', []), 'host/secmodel');
+    return models.find((model) => textAt(model, 'model') === name);
+  }
+
+  async #xml(name: keyof typeof PROCEDURES, args: readonly Buffer[]): Promise<XmlElement> {
+    return parseXml(new XdrReader(await this.#ask(name, args)).text());
+  }
+
+  #ask(
+    name: keyof typeof PROCEDURES,
+    args: readonly Buffer[],
+    harmless: readonly number[] = [],
+  ): Promise<Buffer> {
+    const meanings = Object.fromEntries(harmless.map((error) => [error, Buffer.alloc(0)]));
+    const call = { program: PROGRAM, procedure: PROCEDURES[name], args, meanings };
+    return promised((done) =>
+      this.#channel.call<Buffer>({ ...call, read: (reply) => reply.rest() }, done),
+    );
+  }
+}
+
+function encode(platform: Platform): readonly Buffer[] {
+  return platform.map((part) => optional(part === null ? null : text(part)));
+}
+
+function describe(need: LibvirtNeed): readonly [what: string, hint: string] {
+  switch (need.kind) {
+    case 'network':
+      return [
+        `network ${need.name}`,
+        `Define it on that host, and run "virsh net-start ${shellQuote(need.name)}".`,
+      ];
+    case 'pool':
+      return [
+        `storage pool ${need.name}`,
+        `Define it on that host, and run "virsh pool-start ${shellQuote(need.name)}".`,
+      ];
+    case 'filter':
+      return [`network filter ${need.name}`, 'Add it on that host with "virsh nwfilter-define".'];
+    case 'secret':
+      return [
+        `secret ${need.name}`,
+        'Add it on that host with "virsh secret-define" and "virsh secret-set-value".',
+      ];
+    case 'securityModel':
+      return [
+        `security model ${need.name}`,
+        'Use the same security_driver in qemu.conf on all hosts.',
+      ];
+    case 'machine':
+      return ["VM's emulator or machine type", 'Compare "virsh capabilities" on the hosts.'];
+    case 'cpu':
+      return ["VM's CPU", 'Find a model for all hosts with "virsh hypervisor-cpu-baseline".'];
+  }
+}

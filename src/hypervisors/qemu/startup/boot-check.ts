@@ -1,0 +1,103 @@
+/**
+ * The admission check for a defined VM that would boot here. Unlike a migration's dry run it gives
+ * no QEMU the disks, because the VM's old host may not be fenced yet.
+ */
+import { checkDefinedFiles } from './allowed-files.ts';
+import { execFile } from 'node:child_process';
+import type { QemuBinary } from '../../../ports/vmm/host.ts';
+import { DwcpError } from '../../../util/errors.ts';
+import { readCommandLine, Settings, writeCommandLine } from '../../vmm/command-line.ts';
+import { requireNeeds } from '../../vmm/host/needs.ts';
+import { admitAccount } from '../confinement/admission.ts';
+import { confinementIn } from '../confinement/confinement.ts';
+import { checkOwners } from '../disks/confined-images.ts';
+import { refuseStaleArguments } from '../disks/images/stale.ts';
+import { trialArguments } from '../host-files/trial-options.ts';
+import { definedTaps } from '../network/defined-taps.ts';
+import { VmNetworks } from '../network/vm-networks.ts';
+import type { QemuHost } from './destination.ts';
+import { checkDirectories } from './host-needs.ts';
+import { filesToBoot } from './needed-files.ts';
+
+const TRIAL_WITHIN_MS = 10_000;
+const COMPLAINT_MAX = 500;
+const QUIT = '{"execute":"qmp_capabilities"}{"execute":"quit"}';
+
+/** Throws what a start would fail with. Changes nothing. */
+export async function checkBoot(
+  host: Omit<QemuHost, 'directUnderKvm'>,
+  vm: string,
+  defined: readonly string[],
+): Promise<void> {
+  const { dataDir, qemu } = host;
+  const { args, attachments } = definedTaps(defined);
+  checkDefinedFiles(host, vm, args);
+  await requireNeeds(filesToBoot(args), 'start');
+  refuseStaleArguments(dataDir, args);
+  const confinement = await confinementIn(vm, args);
+  await admitAccount(vm, confinement, qemu.allow);
+  if (confinement.account !== null) await checkOwners(vm, confinement.account, args);
+  checkDirectories(vm, { args, confinement }, qemu.allow);
+  await new VmNetworks({ ...host, vm, attachments }).check(args);
+  checkPortsAndSockets(vm, args);
+  await tryProcessor(qemu, args);
+}
+
+/** The TPM's socket is left out, because the start itself launches swtpm. */
+function checkPortsAndSockets(vm: string, args: readonly string[]): void {
+  const tpms = settingsOf(args, ['tpmdev'], 'chardev');
+  const others = readCommandLine(args).filter(
+    ({ name, value }) =>
+      name !== 'chardev' || !tpms.includes(Settings.read(value ?? '', 'backend').get('id') ?? ''),
+  );
+  trialArguments(vm, writeCommandLine(others), '');
+}
+
+/** Starts a paused QEMU with only the VM's accelerator and CPU. No answer in time proves nothing. */
+async function tryProcessor(qemu: QemuBinary, args: readonly string[]): Promise<void> {
+  const options = readCommandLine(args);
+  const accelerators = [
+    ...settingsOf(args, ['accel'], 'accel', 'accel'),
+    ...settingsOf(args, ['machine', 'M'], 'accel').flatMap((list) => list.split(':')),
+    ...(options.some(({ name }) => name === 'enable-kvm') ? ['kvm'] : []),
+  ];
+  const cpu = writeCommandLine(options.filter(({ name }) => name === 'cpu'));
+  if (cpu.length === 0 && accelerators.every((name) => name === 'tcg')) return;
+  const trial = [
+    ...qemu.args,
+    ...cpu,
+    ...settingsOf(args, ['machine', 'M'], 'type').flatMap((type) => [
+      '-machine',
+      type.replaceAll(',', ',,'),
+    ]),
+    ...accelerators.flatMap((name) => ['-accel', name.replaceAll(',', ',,')]),
+    ...['-S', '-nodefaults', '-display', 'none', '-qmp', 'stdio'],
+  ];
+  const limits = { env: { ...process.env, ...qemu.env }, timeout: TRIAL_WITHIN_MS };
+  const complaint = await new Promise<string>((resolve) => {
+    const child = execFile(qemu.binary, trial, limits, (error, _, stderr) =>
+      resolve(error?.code === 1 ? stderr.trim() : ''),
+    );
+    child.stdin?.on('error', () => {}).write(QUIT);
+  });
+  // Other complaints, such as one about firmware, may be due to the options that were left out.
+  if (!/cpu|kvm|accel|features/i.test(complaint.split('\n').at(-1)?.replace(/^\S+/, '') ?? ''))
+    return;
+  throw new DwcpError(
+    'ERR_DWCP_INCOMPATIBLE',
+    `the VM's CPU is not available (${complaint.slice(-COMPLAINT_MAX)})`,
+    {
+      hint: 'Choose an accelerator and a CPU model that this host has. See: dwcp doctor',
+    },
+  );
+}
+
+function settingsOf(
+  args: readonly string[],
+  names: readonly string[],
+  key: string,
+  implied = 'type',
+): readonly string[] {
+  const options = readCommandLine(args).filter(({ name }) => names.includes(name));
+  return options.flatMap(({ value }) => Settings.read(value ?? '', implied).get(key) ?? []);
+}

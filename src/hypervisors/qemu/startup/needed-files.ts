@@ -1,0 +1,65 @@
+/** The files that a plain QEMU VM needs of the host that runs it. */
+import type { GuestDescription } from '../../../ports/hypervisor.ts';
+import type { FileNeed } from '../../../ports/vmm/needs.ts';
+import { imageFile } from '../../../protocols/vmm/disks/image-names.ts';
+import { type CommandOption, readCommandLine, Settings } from '../../vmm/command-line.ts';
+import { asDefinition, type DriveDefinition } from '../../vmm/definition.ts';
+import { readDiskTerms } from '../../vmm/disk-terms.ts';
+import { filesOf, isFirmware, lostFilesIn } from '../../vmm/disks/contents/lost-files.ts';
+import { folderOf } from '../../vmm/find-process.ts';
+import { nodeSettings } from '../launch/block-nodes.ts';
+import { driveSettings } from '../launch/drive-names.ts';
+
+const BOOT_OPTIONS = ['kernel', 'initrd', 'dtb', 'bios'];
+
+export function filesToBoot(args: readonly string[]): readonly FileNeed[] {
+  return readCommandLine(args).flatMap(filesIn);
+}
+
+/** Leaves out what is copied, and what the source has lost, for which there is better advice. */
+export function filesToArrive(description: GuestDescription): readonly FileNeed[] {
+  const { launch } = description;
+  const copied = readDiskTerms(description).copied.map(({ file }) => imageFile(file));
+  const others = [...copied, ...lostFilesIn(launch)];
+  const drives = asDefinition(launch['vm'])?.drives ?? [];
+  return drives
+    .flatMap((drive) => need(useOf(drive), drive.medium && imageFile(drive.medium.file)))
+    .filter(({ path }) => !others.includes(path));
+}
+
+/** `drives` are those of the destination QEMU, which opens them again by name at the switchover. */
+export function filesAtCutover(
+  drives: readonly DriveDefinition[],
+  pid: number,
+): readonly FileNeed[] {
+  const needs = drives.flatMap((drive) => {
+    if (drive.medium === null || isFirmware(drive)) return [];
+    return filesOf(drive.medium, folderOf(pid)).flatMap((file) => need(useOf(drive), file));
+  });
+  return needs.map((each) => ({ ...each, openIn: pid }));
+}
+
+function useOf(drive: DriveDefinition): FileNeed['use'] {
+  if (isFirmware(drive)) return 'file';
+  return drive.medium?.isReadOnly ? 'disc' : 'disk';
+}
+
+function filesIn(option: CommandOption): readonly FileNeed[] {
+  const { name, value } = option;
+  // A multiboot kernel's -initrd lists modules with their arguments.
+  if (BOOT_OPTIONS.includes(name)) return /[ ,]/.test(value ?? '') ? [] : need('file', value);
+  if (name === 'object') {
+    const object = Settings.read(value ?? '', 'qom-type');
+    const isSecret = object.get('qom-type') === 'secret';
+    return isSecret ? need('file', object.get('file')) : need('directory', object.get('dir'));
+  }
+  const drive = (driveSettings(option) ?? nodeSettings(option))?.flat();
+  const use = drive?.get('media') === 'cdrom' ? 'disc' : 'disk';
+  return (drive?.entries() ?? []).flatMap(([key, file]) =>
+    /^file$|(?:^|\.)filename$/.test(key) ? need(use, imageFile(file)) : [],
+  );
+}
+
+function need(use: FileNeed['use'], path: string | null): readonly FileNeed[] {
+  return path !== null && /^\/(?!dev\/fdset\/)/.test(path) ? [{ kind: 'file', use, path }] : [];
+}

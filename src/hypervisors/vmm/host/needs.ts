@@ -1,0 +1,135 @@
+/** Looks for what a VM needs of this host's operating system. Changes nothing. */
+import { stat } from 'node:fs/promises';
+import type {
+  AddressNeed,
+  FileNeed,
+  HostNeed,
+  InterfaceNeed,
+  Need,
+  Occasion,
+  UnmetNeed,
+} from '../../../ports/vmm/needs.ts';
+import { judgeNeeds } from '../../../protocols/vmm/admission.ts';
+import { DwcpError } from '../../../util/errors.ts';
+import { filesOpenIn } from '../../image-files.ts';
+import { inodeOf } from '../disks/contents/lost-files.ts';
+import { accountNamed, deniedTo, nameOf } from './account.ts';
+import { ownAddress } from './addresses.ts';
+import { type Link, named, readLinks } from './iproute.ts';
+import { isPortTaken } from './tcp-ports.ts';
+
+/** Null if the need is met. */
+export type Finding = Pick<UnmetNeed, 'problem' | 'hint'> | null;
+
+const NEEDS_MAX = 1_024;
+const KINDS: ReadonlySet<string> = new Set<HostNeed['kind']>([
+  'file',
+  'bridge',
+  'interface',
+  'address',
+  'user',
+]);
+const FILE_HINTS: Readonly<Record<FileNeed['use'], string>> = {
+  disk: 'Mount or activate its storage on that host.',
+  disc: 'Put the disc on that host, or eject it.',
+  file: 'Put the file on that host.',
+  directory: 'Create the directory on that host.',
+};
+
+export function isHostNeed(need: Need): need is HostNeed {
+  return KINDS.has(need.kind);
+}
+
+export async function requireNeeds(needs: readonly HostNeed[], occasion: Occasion): Promise<void> {
+  judgeNeeds(await unmetByHost(needs), occasion);
+}
+
+export async function unmetByHost(needs: readonly HostNeed[]): Promise<readonly UnmetNeed[]> {
+  const hasLinks = needs.some(({ kind }) => kind === 'bridge' || kind === 'interface');
+  const links = hasLinks ? await readLinks() : [];
+  return unmetAmong(needs, async (need) => {
+    if (need.kind === 'file') return findFile(need);
+    if (need.kind === 'address') return findAddress(need);
+    return need.kind === 'user' ? findUser(need.name) : findInterface(need, links);
+  });
+}
+
+/** Looks for one at a time, so that hung storage blocks only one of Node's threads. */
+export async function unmetAmong<N extends Need>(
+  needs: readonly N[],
+  find: (need: N) => Promise<Finding>,
+): Promise<readonly UnmetNeed[]> {
+  if (needs.length > NEEDS_MAX) {
+    throw new DwcpError(
+      'ERR_DWCP_UNSUPPORTED',
+      `the VM names more than ${NEEDS_MAX} files and networks`,
+      { hint: 'Shorten its backing chains.' },
+    );
+  }
+  const unmet: UnmetNeed[] = [];
+  for (const need of needs) {
+    const finding = await find(need);
+    if (finding !== null) unmet.push({ need, ...finding });
+  }
+  return unmet;
+}
+
+async function findFile({ path, use, writer, openIn }: FileNeed): Promise<Finding> {
+  const found = (state: string, hint = FILE_HINTS[use]): Finding => ({
+    problem: `the ${use} ${path} ${state}`,
+    hint,
+  });
+  const errno = await stat(path).then(
+    () => null,
+    ({ code }: NodeJS.ErrnoException) => code,
+  );
+  // On NFS with root_squash, QEMU's user may see what the agent may not.
+  if (errno === 'EACCES') return null;
+  if (errno !== null) return found(errno === 'ENOENT' ? 'is missing' : `is unusable (${errno})`);
+  const open = openIn === undefined ? null : filesOpenIn(openIn);
+  if (open !== null && !open.map(inodeOf).includes(inodeOf(path)))
+    return found('was replaced after QEMU opened it');
+  const account = writer && process.geteuid?.() === 0 ? await accountNamed(writer) : null;
+  if (account === null) return null;
+  const { user, group } = account;
+  const { groups } = (user.name && (await accountNamed(user.name))) || account;
+  const ids = { uid: user.id, gid: group.id, groups: groups.map(({ id }) => id) };
+  if ((await deniedTo(ids, '/', [path])).length === 0) return null;
+  return found(
+    `is not writable for QEMU's user ${nameOf(user)}`,
+    'Give that user the same number on all hosts, and access to the file.',
+  );
+}
+
+function findInterface({ kind, name, tap }: InterfaceNeed, links: readonly Link[]): Finding {
+  const hint = `Create ${name} on that host.`;
+  if (!links.some(({ ifname, altnames }) => ifname === name || altnames?.includes(name)))
+    return { problem: `the ${kind} ${name} is missing`, hint };
+  if (tap === undefined) return null;
+  const link = named(links, tap);
+  const isConnected = kind === 'bridge' ? link?.master !== undefined : link !== undefined;
+  return isConnected ? null : { problem: `the VM's tap ${tap} is no longer on ${name}`, hint };
+}
+
+async function findAddress({ host, ports }: AddressNeed): Promise<Finding> {
+  if ((await ownAddress(host)) !== host) {
+    return {
+      problem: `the address ${host}, on which the VM listens, is missing`,
+      hint: 'Let the VM listen on an address that every host has, such as 127.0.0.1.',
+    };
+  }
+  const taken = ports.find((port) => isPortTaken(host, port));
+  if (taken === undefined) return null;
+  return {
+    problem: `the TCP port ${taken} is in use`,
+    hint: 'Free it, or give the VM another port.',
+  };
+}
+
+async function findUser(name: string): Promise<Finding> {
+  if ((await accountNamed(name)) !== null) return null;
+  return {
+    problem: `the user ${name} is missing`,
+    hint: 'Create it with the same number on all hosts.',
+  };
+}

@@ -1,0 +1,158 @@
+/** What a domain's XML needs of the host that runs it. */
+import type { FileNeed, InterfaceNeed, Need, Platform } from '../../ports/vmm/needs.ts';
+import { type DomainDisk, disksOf } from './disks/domain-disks.ts';
+import {
+  attributeAt,
+  descendants,
+  find,
+  findAll,
+  formatXml,
+  textAt,
+  update,
+  type XmlElement,
+} from './xml.ts';
+
+export interface Arriving {
+  /** The files of the disks that come along. */
+  readonly copied: readonly string[];
+  /** The CPU that the guest really has, from the migration's cookie. */
+  readonly cpu: XmlElement | undefined;
+}
+
+/** Stands for the user that libvirt runs QEMU as, who differs by host. */
+export const QEMU_USER = '@QEMU@';
+/** libvirt creates these for each domain. */
+const LIBVIRT_DIRECTORY = /^(?:\/var\/lib|(?:\/var)?\/run)\/libvirt\/qemu\//;
+/** QEMU derives these features from the guest's topology, so no host lists them. */
+const OF_TOPOLOGY = /^(?:ht|cmp_legacy|topoext)$/;
+
+/** `arriving` is null for a domain that boots. */
+export function needsOf(domain: XmlElement, arriving: Arriving | null): readonly Need[] {
+  const disks = disksOf(domain).filter(({ element }) => {
+    const policy = attributeAt(element, 'source', 'startupPolicy');
+    return policy !== 'optional' && (policy !== 'requisite' || arriving === null);
+  });
+  const staying = disks.filter(({ file }) => !arriving?.copied.includes(file ?? ''));
+  const bootFiles = ['loader', 'kernel', 'initrd', 'dtb'].flatMap(
+    (name) => textAt(domain, `os/${name}`) || [],
+  );
+  return [
+    ...disks.flatMap(({ element }) => byName('pool', attributeAt(element, 'source', 'pool'))),
+    ...staying.flatMap((disk) => diskNeeds(disk, domain)),
+    ...bootFiles.map((path): Need => ({ kind: 'file', use: 'file', path })),
+    ...findAll(domain, 'devices/interface').flatMap(networkNeeds),
+    ...secretNeeds(domain),
+    ...findAll(domain, 'devices/graphics').flatMap(consoleNeeds),
+    ...findAll(domain, 'devices/*').flatMap(characterNeeds),
+    ...findAll(domain, 'seclabel').flatMap(labelNeeds),
+    ...processorNeeds(domain, arriving?.cpu),
+  ];
+}
+
+/** What must still hold for the QEMU that waits for a cutover. `live` is the destination's own XML. */
+export function needsAtCutover(live: XmlElement, pid: number): readonly Need[] {
+  const files = disksOf(live).flatMap((disk) => diskNeeds(disk, live));
+  const taps = findAll(live, 'devices/interface').flatMap((card) =>
+    linkNeeds(card).map((need) => ({ ...need, tap: attributeAt(card, 'target', 'dev') })),
+  );
+  return [...files.map((need) => ({ ...need, openIn: pid })), ...taps];
+}
+
+function diskNeeds(
+  { file, backingFiles, isReadOnly }: DomainDisk,
+  domain: XmlElement,
+): readonly FileNeed[] {
+  const below = backingFiles.map((path): FileNeed => ({ kind: 'file', use: 'file', path }));
+  if (file === null) return below;
+  const hasOwnUser = findAll(domain, 'seclabel').some((label) => userIn(label) !== undefined);
+  const writer = isReadOnly || hasOwnUser ? undefined : QEMU_USER;
+  return [{ kind: 'file', use: isReadOnly ? 'disc' : 'disk', path: file, writer }, ...below];
+}
+
+function networkNeeds(card: XmlElement): readonly Need[] {
+  const network = attributeAt(card, 'source', 'network');
+  return [
+    // Each host's network chooses its own bridge.
+    ...(card.attributes['type'] === 'network' ? [] : linkNeeds(card)),
+    ...byName('network', network),
+    ...byName('filter', attributeAt(card, 'filterref', 'filter')),
+  ];
+}
+
+function linkNeeds(card: XmlElement): readonly InterfaceNeed[] {
+  const { bridge, dev } = find(card, 'source')?.attributes ?? {};
+  return card.attributes['type'] === 'direct' ? byName('interface', dev) : byName('bridge', bridge);
+}
+
+function secretNeeds(domain: XmlElement): readonly Need[] {
+  return findAll(domain, 'devices')
+    .flatMap(descendants)
+    .flatMap(({ name, attributes }): Need[] => {
+      const { type = '', uuid, usage, secret } = attributes;
+      if (name === 'encryption' && secret) return [{ kind: 'secret', name: secret, usage: null }];
+      if (name !== 'secret') return [];
+      if (uuid) return [{ kind: 'secret', name: uuid, usage: null }];
+      return usage ? [{ kind: 'secret', name: usage, usage: type }] : [];
+    });
+}
+
+function consoleNeeds(graphics: XmlElement): readonly Need[] {
+  const { autoport, port, tlsPort, listen = '127.0.0.1' } = graphics.attributes;
+  const {
+    type = 'address',
+    address = listen,
+    network,
+  } = find(graphics, 'listen')?.attributes ?? {};
+  if (type !== 'address') return byName('network', network);
+  const ports = autoport === 'yes' ? [] : [port, tlsPort].map(Number).filter((each) => each > 0);
+  return [{ kind: 'address', host: address, ports }];
+}
+
+function characterNeeds(device: XmlElement): readonly Need[] {
+  const { type } = device.attributes;
+  const { mode, host = '', service, path } = find(device, 'source')?.attributes ?? {};
+  const isCreated = type === 'file' || (type === 'unix' && mode === 'bind');
+  const needs = [isCreated && path, attributeAt(device, 'log', 'file')].flatMap((file): Need[] => {
+    if (!file || LIBVIRT_DIRECTORY.test(file)) return [];
+    return [{ kind: 'file', use: 'directory', path: file.replace(/[^/]*$/, '') || '/' }];
+  });
+  if (type === 'tcp' && mode === 'bind')
+    needs.push({ kind: 'address', host, ports: [Number(service)] });
+  return needs;
+}
+
+function labelNeeds(label: XmlElement): readonly Need[] {
+  const { type, model } = label.attributes;
+  if (type === 'none' || model === 'none') return [];
+  const user = userIn(label);
+  return [
+    ...byName('securityModel', model),
+    ...(/^\+?\d+$/.test(user ?? '') ? [] : byName('user', user)),
+  ];
+}
+
+function userIn(label: XmlElement): string | undefined {
+  const { type, model } = label.attributes;
+  return type === 'static' && model === 'dac' ? textAt(label, 'label')?.split(':')[0] : undefined;
+}
+
+function processorNeeds(domain: XmlElement, cpu = find(domain, 'cpu')): readonly Need[] {
+  const { arch, machine } = find(domain, 'os/type')?.attributes ?? {};
+  const parts = [textAt(domain, 'devices/emulator'), arch, machine, domain.attributes['type']];
+  const platform: Platform = parts.map((part) => part ?? null);
+  const needs: Need[] = [{ kind: 'machine', platform }];
+  if (cpu === undefined || !textAt(cpu, 'model') || cpu.attributes['check'] === 'none')
+    return needs;
+  const compared = update(cpu, '*', (child) => {
+    const isFeature = child.name === 'feature' && !OF_TOPOLOGY.test(child.attributes['name'] ?? '');
+    return isFeature || child.name === 'model' ? child : null;
+  });
+  return [...needs, { kind: 'cpu', platform, xml: formatXml(compared) }];
+}
+
+function byName<Kind extends Need['kind']>(
+  kind: Kind,
+  name: string | undefined,
+): readonly { kind: Kind; name: string }[] {
+  return name ? [{ kind, name }] : [];
+}

@@ -1,0 +1,71 @@
+/** The admission check on real files, ports and QEMU, and errors that must not end an agent. */
+import assert from 'node:assert/strict';
+import * as fs from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { after, test } from 'node:test';
+import { checkBoot } from '../../src/hypervisors/qemu/startup/boot-check.ts';
+import { call, runSteps, type Steps, sleep } from '../../src/hypervisors/steps.ts';
+import { IMAGE_FILES } from '../../src/hypervisors/vmm/disks/images/files.ts';
+import { requireNeeds } from '../../src/hypervisors/vmm/host/needs.ts';
+import type { Target } from '../../src/ports/vmm/disk-images.ts';
+import { watchTarget } from '../../src/protocols/vmm/disks/intact.ts';
+import { systemClock } from '../../src/system/clock.ts';
+import { promised } from '../../src/util/promised.ts';
+import { testQemu } from '../disks/images.ts';
+
+const dataDir = fs.mkdtempSync(join(tmpdir(), 'dwcp-admission-'));
+const [file, absent] = [join(dataDir, 'disk'), join(dataDir, 'absent')];
+after(() => fs.rmSync(dataDir, { recursive: true, force: true }));
+
+test('a host refuses to boot a VM for which it lacks something, and names that', async () => {
+  const check = (args: string) => checkBoot({ dataDir, qemu: testQemu() }, 'vm', args.split(' '));
+  fs.writeFileSync(file, 'data');
+  await check(`-drive file=${file},format=raw -cpu qemu64,+avx512f`);
+  for (const [args, message] of [
+    [`-cdrom ${absent}`, /the disc \S+absent is missing/],
+    [
+      `-blockdev {"driver":"raw","file":{"driver":"file","filename":"${absent}"}}`,
+      /the disk \S+absent/,
+    ],
+    [`-object secret,id=s,file=${absent}`, /the file \S+absent/],
+    [`-chardev socket,id=c,path=${absent}`, /absent, which this host lacks/],
+    ['-netdev bridge,id=n,br=br-absent', /br-absent/],
+    ['-runas dwcp-absent', /no such user/],
+    ['-accel tcg -cpu qemu64,+avx512f,enforce', /CPU is not available.*avx512f/s],
+  ] as const)
+    await assert.rejects(check(args), message, args);
+});
+
+test('only a migration offers to copy a missing disc', async () => {
+  const needs = [{ kind: 'file', use: 'disc', path: absent }] as const;
+  await assert.rejects(requireNeeds(needs, 'check'), { hint: /--disks auto/ });
+  await assert.rejects(requireNeeds(needs, 'start'), { hint: /eject it\.$/ });
+});
+
+test('a target may grow, but not be removed, replaced or truncated', () => {
+  const replace = (): void => {
+    fs.copyFileSync(file, absent);
+    fs.renameSync(absent, file);
+  };
+  for (const damage of [fs.rmSync, fs.truncateSync, replace]) {
+    fs.writeFileSync(file, 'data');
+    const check = watchTarget({ file, disk: { name: 'vda' } } as Target, IMAGE_FILES);
+    fs.appendFileSync(file, 'more');
+    check();
+    damage(file);
+    assert.throws(check, /copy of disk "vda", was (removed|truncated)/);
+  }
+});
+
+test('a call that throws in a later step fails only its own operation', async () => {
+  const clock = systemClock();
+  function* steps(): Steps<void> {
+    yield* sleep(clock, 0);
+    yield* call(() => fs.statSync(absent));
+  }
+  await assert.rejects(
+    promised((done) => runSteps(clock, steps(), done)),
+    { code: 'ERR_DWCP_GUEST_FAILED' },
+  );
+});

@@ -1,0 +1,45 @@
+/** Which host a start or a failover chooses, given the hosts' answers. */
+import assert from 'node:assert/strict';
+import { it } from 'node:test';
+import { Failover } from '../../../src/protocols/vms/failover.ts';
+import type { VmInput } from '../../../src/protocols/vms/procedure.ts';
+import { Start } from '../../../src/protocols/vms/start.ts';
+import { DwcpError } from '../../../src/util/errors.ts';
+import { ADMITTED, BEGIN, DONE, Scene, steps, surveyed } from './scene.ts';
+
+const UNFIT: VmInput = { type: 'refused', error: new DwcpError('ERR_DWCP_INCOMPATIBLE', 'no br7') };
+const OLDER: VmInput = { type: 'refused', error: new DwcpError('ERR_DWCP_USAGE', 'invalid') };
+const UNCERTAIN: VmInput = { type: 'admitted', isCertain: false };
+const SURVEY = surveyed({ a: [], c: [] });
+
+for (const [name, answers, host] of [
+  ['pass over a host that refuses', [UNFIT, ADMITTED], 'c'],
+  ['prefer a host that is certain', [UNCERTAIN, ADMITTED], 'c'],
+  ['fall back on a host whose hook may help', [UNCERTAIN, UNFIT], 'a'],
+  ['use the best host of an older release', [OLDER, OLDER], 'a'],
+] as const) {
+  it(`a start and a failover ${name}`, () => {
+    const { known } = new Scene();
+    assert.equal(
+      steps(new Start('new', undefined, known), BEGIN, DONE, SURVEY, ...answers).at(-1),
+      `start ${host}`,
+    );
+    assert.equal(
+      steps(new Failover('v', known), BEGIN, SURVEY, ...answers).at(-1),
+      `inherit ${host}`,
+    );
+  });
+}
+
+it('a start that all hosts refuse names each with its reason', () => {
+  const start = new Start('new', undefined, new Scene().known);
+  steps(start, BEGIN, DONE, SURVEY, UNFIT);
+  const [end] = start.step(UNFIT);
+  assert.ok(end?.type === 'finish' && !end.outcome.ok);
+  assert.equal(end.outcome.error.message, '"new" cannot start on a: no br7; nor on c: no br7');
+});
+
+it('a start on a named host that refuses tries no other', () => {
+  const asked = steps(new Start('new', 'c', new Scene().known), BEGIN, DONE, SURVEY, UNFIT);
+  assert.deepEqual(asked.slice(2), ['admit c', 'ERR_DWCP_INCOMPATIBLE']);
+});
