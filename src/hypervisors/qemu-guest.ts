@@ -182,8 +182,8 @@ export function qemuHypervisor(
     reserved,
     compareFiles: (description, done) =>
       complete(async () => {
-        checkArrivingFiles(host, description)
-        await requireNeeds(filesToArrive(description), 'migration')
+        checkArrivingFiles(host, description);
+        await requireNeeds(filesToArrive(description), 'migration');
         return requireSameFiles(description, HASH_WITHIN_MS.migration);
       }, done),
     checkIncoming: (description, done, mayPostcopy = false) =>

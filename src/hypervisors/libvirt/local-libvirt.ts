@@ -17,8 +17,8 @@ import {
   type LibvirtDaemon,
   XML_FLAGS,
 } from '../../ports/libvirt/daemon.ts';
-import { writtenFiles } from '../../protocols/libvirt/definition.ts';
 import type { FindUnmet } from '../../ports/vmm/needs.ts';
+import { writtenFiles } from '../../protocols/libvirt/definition.ts';
 import { formatXml, parseXml, type XmlElement } from '../../protocols/libvirt/xml.ts';
 import { type Completion, DwcpError, succeeded } from '../../util/errors.ts';
 import { attempt, call, outcomeOf, runSteps, type Steps, sleep } from '../steps.ts';

@@ -80,3 +80,19 @@ it('a cutover is refused while the destination is unfit, and the copy is kept', 
   };
   assert.deepEqual(findings(story), [FIT, FIT]);
 });
+
+it('a definition that cannot be read fails its own operation, and the agent serves the next', () => {
+  const story: Story = function* (op, owner, unfit) {
+    yield* op.run(owner, { type: 'stop', vm: 'cache', force: true });
+    const domain = op.site.libvirt?.on(owner).daemon.domain('cache') ?? assert.fail();
+    const deep = `<metadata>${'<a>'.repeat(100)}${'</a>'.repeat(100)}</metadata>`;
+    domain.definition = String(domain.definition).replace('<devices>', `${deep}$&`);
+    const host = op.agents.find((each) => each !== owner && each !== unfit)?.name ?? assert.fail();
+    assert.match(
+      printed(yield* op.run(owner, { type: 'start', vm: 'cache', host: owner.name })),
+      /nested deeper/,
+    );
+    yield* op.run(owner, { type: 'start', vm: 'cache', host });
+  };
+  assert.deepEqual(findings(story), [FIT, FIT]);
+});

@@ -2,7 +2,7 @@
  * The actor that runs the VM operations of `protocols/vms/` (define, start, stop, failover). It
  * steps each operation's state machine and passes the actions that it requests to `perform`.
  */
-import { contain } from '../../../hypervisors/steps.ts';
+import { attempt, contain } from '../../../hypervisors/steps.ts';
 import type { VmAction, VmCore, VmInput } from '../../../protocols/vms/procedure.ts';
 import { assert } from '../../../util/assert.ts';
 import { type Completion, failed } from '../../../util/errors.ts';
@@ -86,7 +86,10 @@ class Procedures {
     const run = this.#running.get(id);
     assert(run !== undefined, 'only a running procedure gets input');
     const { vm } = run.core;
-    for (const effect of run.core.step(input)) {
+    // A core throws for a definition that it cannot read. That must not end the other VMs' work.
+    const stepped = attempt(() => run.core.step(input));
+    const effects = stepped.ok ? stepped.value : [{ type: 'finish', outcome: stepped } as const];
+    for (const effect of effects) {
       switch (effect.type) {
         case 'finish':
           this.#running.delete(id);

@@ -83,7 +83,8 @@ const PAUSED_BY: Readonly<Record<number, DomainState['pausedBy']>> = {
 };
 
 export function libvirtDaemon(path: string): LibvirtDaemon {
-  const wrap: Wrap<LibvirtConnection> = (channel, socket) => withPoolVolumes(connectionOn(channel, socket), poolsOn(channel, path));
+  const wrap: Wrap<LibvirtConnection> = (channel, socket) =>
+    withPoolVolumes(connectionOn(channel, socket), poolsOn(channel, path));
   return { connect: (done) => openChannel(path, wrap, done) };
 }
 

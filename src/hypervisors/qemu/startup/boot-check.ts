@@ -2,7 +2,7 @@
  * The admission check for a defined VM that would boot here. Unlike a migration's dry run it gives
  * no QEMU the disks, because the VM's old host may not be fenced yet.
  */
-import { checkDefinedFiles } from './allowed-files.ts';
+
 import { execFile } from 'node:child_process';
 import type { QemuBinary } from '../../../ports/vmm/host.ts';
 import { DwcpError } from '../../../util/errors.ts';
@@ -15,6 +15,7 @@ import { refuseStaleArguments } from '../disks/images/stale.ts';
 import { trialArguments } from '../host-files/trial-options.ts';
 import { definedTaps } from '../network/defined-taps.ts';
 import { VmNetworks } from '../network/vm-networks.ts';
+import { checkDefinedFiles } from './allowed-files.ts';
 import type { QemuHost } from './destination.ts';
 import { checkDirectories } from './host-needs.ts';
 import { filesToBoot } from './needed-files.ts';
