@@ -162,6 +162,12 @@
       'ldflags': ['-static-libstdc++', '-static-libgcc'],
     },
     {
+      'target_name': 'dwcp-release',
+      'type': 'executable',
+      'sources': ['release/main.cc'],
+      'ldflags': ['-static-libstdc++', '-static-libgcc'],
+    },
+    {
       'target_name': 'dwcp-throttle',
       'type': 'executable',
       'sources': ['throttle/main.cc'],

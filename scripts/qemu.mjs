@@ -14,6 +14,8 @@ import { fileURLToPath } from 'node:url';
 import { cache } from './cache.mjs';
 import { CODENAME, fetched } from './debian-packages.mjs';
 
+export { fetched };
+
 const MINIMUM_MAJOR = 9;
 const QEMU_HINT = `Install qemu-system-x86_64 ${MINIMUM_MAJOR} or newer, or name it in DWCP_QEMU.`;
 /** Debian 12 has QEMU 10 and Linux 6.12 in this suite. Debian 13 has them itself. */

@@ -57,6 +57,8 @@ export class GuestProcess implements GuestInstance {
   isProtected = false;
   /** The guest runs a guest of its own, whose virtual APIC is the last page. */
   isNesting = false;
+  /** Since when its storage client has been frozen or dead. */
+  silentSinceUs: number | null = null;
   readonly #host: SimHost;
   readonly #log: GuestLog;
   /** The percentage of the guest's CPU time that throttling takes away. */
@@ -81,7 +83,7 @@ export class GuestProcess implements GuestInstance {
     this.operationUs = options.operationUs;
     this.ram = options.ram ?? null;
     this.memory = this.ram ?? new SimMemory(options.pageCount);
-    this.block = new BlockLayer(options.host, options.vm, options.diskFiles ?? []);
+    this.block = new BlockLayer(this, options.diskFiles ?? []);
   }
 
   get host(): string {
@@ -148,12 +150,14 @@ export class GuestProcess implements GuestInstance {
   setBlocked(isBlocked: boolean): void {
     this.#change(() => {
       this.#isBlocked = isBlocked;
+      if (isBlocked) this.block.forgetCache();
     });
   }
 
   freeze(): void {
     this.#change(() => {
       this.#isFrozen = true;
+      this.silentSinceUs ??= this.#host.world.nowUs;
     });
   }
 
@@ -161,6 +165,7 @@ export class GuestProcess implements GuestInstance {
     if (!this.#isFrozen) return;
     this.#change(() => {
       this.#isFrozen = false;
+      if (this.#isAlive) this.silentSinceUs = null;
     });
     this.thawed();
   }
@@ -169,6 +174,7 @@ export class GuestProcess implements GuestInstance {
     if (!this.#isAlive) return;
     this.#change(() => {
       this.#isAlive = false;
+      this.silentSinceUs ??= this.#host.world.nowUs;
     });
     this.block.close();
     this.died();

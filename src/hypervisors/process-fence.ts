@@ -14,6 +14,8 @@ export interface ProcessIdentity {
 const STOP_TIMEOUT_MS = 5_000;
 const EXIT_TIMEOUT_MS = 10_000;
 const POLL_INTERVAL_MS = 1;
+const CEPH_THREAD =
+  /^(msgr-worker-\d+|ms_\w+|io_context_pool|(safe|ceph)_timer|(fn|tp|taskfin)[_-].+|flusher|log|service)$/;
 
 /**
  * The start time of a process, or null if the process is gone or a zombie. A process counts as
@@ -42,16 +44,41 @@ export function isAlive(identity: ProcessIdentity): boolean {
   return readStartTicks(identity.pid) === identity.startTicks;
 }
 
-/** True when the process lives and each of its threads is stopped (state `T`), or has ended. */
+/**
+ * True when the process lives and each of its threads is stopped (state `T`), or has ended. Ceph's
+ * threads do not count: `dwcp-release` lets them run, and they cannot run the VM.
+ */
 export function allThreadsStopped(identity: ProcessIdentity): boolean {
-  if (!isAlive(identity)) return false;
+  const threads = threadsOf(identity);
+  const isHarmless = ({ stat, isCeph }: Thread): boolean =>
+    isCeph || (stat !== null && (stat.state === 'T' || hasEnded(stat)));
+  return threads.length > 0 && threads.every(isHarmless);
+}
+
+/** The ids of the threads that Ceph's client libraries have started in a process. */
+export function cephThreads(identity: ProcessIdentity): readonly string[] {
+  return threadsOf(identity).flatMap(({ id, isCeph }) => (isCeph ? id : []));
+}
+
+interface Thread {
+  readonly id: string;
+  readonly stat: ProcessStat | null;
+  readonly isCeph: boolean;
+}
+
+/** Empty if the process is gone. */
+function threadsOf(identity: ProcessIdentity): readonly Thread[] {
+  const main = readStat(`/proc/${identity.pid}/stat`);
+  if (main === null || !isAlive(identity)) return [];
   try {
-    return readdirSync(`/proc/${identity.pid}/task`).every((task) => {
-      const stat = readStat(`/proc/${identity.pid}/task/${task}/stat`);
-      return stat !== null && (stat.state === 'T' || hasEnded(stat));
+    return readdirSync(`/proc/${identity.pid}/task`).map((id) => {
+      const stat = readStat(`/proc/${identity.pid}/task/${id}/stat`);
+      // QEMU's unnamed threads inherit the name of the process, which its operator chooses.
+      const isCeph = stat !== null && stat.name !== main.name && CEPH_THREAD.test(stat.name);
+      return { id, stat, isCeph };
     });
   } catch {
-    return false;
+    return [];
   }
 }
 
@@ -142,6 +169,7 @@ export function pollUntil(
 }
 
 interface ProcessStat {
+  readonly name: string;
   readonly state: string;
   readonly startTicks: number;
 }
@@ -155,7 +183,11 @@ function readStat(path: string): ProcessStat | null {
   }
   // The command name in parentheses may itself contain spaces and parentheses, so look for the last
   // `)`.
-  const fields = text.slice(text.lastIndexOf(')') + 2).split(' ');
+  const nameEnd = text.lastIndexOf(')');
+  const name = text.slice(text.indexOf('(') + 1, nameEnd);
+  const fields = text.slice(nameEnd + 2).split(' ');
   const [state, startTicks] = [fields[0], Number(fields[19])];
-  return state === undefined || !Number.isSafeInteger(startTicks) ? null : { state, startTicks };
+  return state === undefined || !Number.isSafeInteger(startTicks)
+    ? null
+    : { name, state, startTicks };
 }

@@ -13,6 +13,7 @@
  *   source       openOutgoing -> compareReceived* -> round* ...
  *   destination  adopt or suspend -> resumeIncoming -> hashReceived* ...
  */
+
 import type { OpenImage } from '../protocols/ownership/history/types.ts';
 import type { Completion, DwcpError } from '../util/errors.ts';
 import type {
@@ -21,6 +22,7 @@ import type {
   MigrationRequestOptions,
 } from './guest-description.ts';
 import type { GuestKind, ProcessKind } from './guest-kinds.ts';
+import type { StorageHandover } from './handover.ts';
 import type { DigestKey } from './memory.ts';
 import type { Remarks } from './remarks.ts';
 import type { TransferProfile } from './transfer-profile.ts';
@@ -88,11 +90,10 @@ export interface Guest extends Partial<PostcopyGuest> {
   readonly hostPageBytes?: number | null;
   /** Where its consoles listen, as URLs. Absent for kinds of VM without a screen. */
   readonly consoles?: readonly string[];
-  /**
-   * What the VM requires of a host, as of the last call of `state`. Absent for kinds of VM that any
-   * host can run.
-   */
+  /** What the VM requires of a host, as of the last `state`. Absent if any host can run it. */
   readonly needs?: GuestNeeds;
+  /** Absent for kinds of VM without disks. */
+  readonly handover?: StorageHandover;
   /** The guest's current description, with the disks to copy. Absent when `description` cannot change. */
   describe?(wishes: MigrationRequestOptions, done: Completion<GuestDescription>): void;
   /** Called once when the process is gone. */

@@ -41,7 +41,7 @@ test('the package has the addon, all that it is built from, and no test', () => 
   );
   assert.deepEqual(
     packed.filter((path) => /(?:^|\/)test\/|\.map$|^native\/(?:build|node_modules)\//.test(path)),
-    ['dwcp-account', 'dwcp-guest', 'dwcp-inject', 'dwcp-throttle', 'dwcp.node'].map(
+    ['dwcp-account', 'dwcp-guest', 'dwcp-inject', 'dwcp-release', 'dwcp-throttle', 'dwcp.node'].map(
       (name) => `native/build/Release/${name}`,
     ),
   );
@@ -63,7 +63,14 @@ test('the declarations of every entry point pass a strict type check', () => {
 });
 
 test('what is built runs on a host that has nothing but its C library', () => {
-  for (const name of ['dwcp.node', 'dwcp-account', 'dwcp-guest', 'dwcp-inject', 'dwcp-throttle']) {
+  for (const name of [
+    'dwcp.node',
+    'dwcp-account',
+    'dwcp-guest',
+    'dwcp-inject',
+    'dwcp-release',
+    'dwcp-throttle',
+  ]) {
     const path = join(installed, 'native/build/Release', name);
     const needed = execFileSync('readelf', ['--dynamic', path], { encoding: 'utf8' });
     const libraries = [...needed.matchAll(/\(NEEDED\).*\[(.+)\]/g)].map((match) => match[1] ?? '');

@@ -14,7 +14,21 @@ const QUERIES: Readonly<Record<string, BlockCommand>> = {
       locked: false,
       inserted: node.describe(),
     })),
-  'query-named-block-nodes': ({ nodes }) => nodes.map((node) => node.describe()),
+  'query-named-block-nodes': ({ nodes }) =>
+    nodes.flatMap((node) => [node.describe(), ...node.describeStorage()]),
+  'query-blockstats': ({ drives, process }) =>
+    [...drives].map(([device, node]) => {
+      node.wantsLock &&= !node.access.requestLock(process);
+      const stats = { wr_operations: Number(node.access.holder === process) };
+      return { device, 'node-name': node.name, stats, parent: { 'node-name': node.storageName } };
+    }),
+  'human-monitor-command': (block, args) => {
+    const drive = /^qemu-io (\w+) "aio_write -q 0 0"$/.exec(String(args['command-line']))?.[1];
+    if (drive === undefined) throw refusal('The model knows only the empty write');
+    const node = block.node(drive);
+    node.wantsLock = !node.access.requestLock(block.process);
+    return '';
+  },
   // QEMU ends an export some time after it has answered the deletion, so the first query still lists it.
   'query-block-exports': ({ exports }) =>
     [...exports].map(([id, { node, isClosing }]) => {

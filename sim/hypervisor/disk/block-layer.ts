@@ -1,9 +1,11 @@
 /** The drives of one simulated guest process. The guest writes to the top image of each. */
+
 import { DwcpError } from '../../../src/util/errors.ts';
-import type { SimHost } from '../../world/host.ts';
+import type { GuestProcess } from '../guest-process.ts';
 import { BlockNode, refusal, type SimBitmap } from './block-node.ts';
 import type { SimImage } from './image.ts';
 import { type HostStorage, storageOf } from './storage.ts';
+import { accessOf } from './volume-access.ts';
 
 export interface BlockExport {
   readonly node: BlockNode;
@@ -19,13 +21,17 @@ export class BlockLayer {
   readonly exports: Map<string, BlockExport> = new Map();
   /** Where the NBD server listens. Null without a server. */
   serverPath: string | null = null;
+  /** The agent could not let the frozen process's Ceph client run. */
+  isUntraceable = false;
+  readonly process: GuestProcess;
   readonly #vm: string;
   readonly #storage: HostStorage;
 
   /** Throws `ERR_DWCP_GUEST_FAILED` when the host lacks one of the files, as QEMU would exit. */
-  constructor(host: SimHost, vm: string, files: readonly string[]) {
-    this.#vm = vm;
-    this.#storage = storageOf(host);
+  constructor(process: GuestProcess, files: readonly string[]) {
+    this.process = process;
+    this.#vm = process.vm;
+    this.#storage = storageOf(process.simHost);
     const images = files.map((file) => this.#storage.find(file) ?? missing(file));
     for (const [index, image] of images.entries()) {
       this.#attach(`vd${String.fromCharCode(0x61 + index)}`, image);
@@ -43,6 +49,7 @@ export class BlockLayer {
       const page = block % node.image.pageCount;
       this.#storage.lastWrites.write(this.#vm, drive, node.image, page, word);
       node.markDirty(page);
+      node.access.written(this.process, page);
     }
   }
 
@@ -54,6 +61,10 @@ export class BlockLayer {
     for (const [drive, { image }] of this.drives) {
       const block = this.#storage.lastWrites.firstStaleBlock(this.#vm, drive, image);
       if (block !== null) return `lost a write to block ${block} (${image.path})`;
+      for (const each of image.chain) {
+        const staleness = accessOf(each, this.process.simHost.world).staleness(this.process.host);
+        if (staleness !== null) return `${staleness} (${each.path})`;
+      }
       const { unflushedBlocks, writer } = image;
       if (writer !== null) return 'still has a writer beside the guest';
       if (unflushedBlocks > 0) return `has ${unflushedBlocks} blocks that are not flushed`;
@@ -78,15 +89,25 @@ export class BlockLayer {
     return node;
   }
 
+  /** Closing a volume flushes it. What a crash loses of an unsafe cache is not dwcp's fault. */
+  forgetCache(): void {
+    for (const { access } of this.nodes) access.flush(this.process.host);
+  }
+
   /** Releases the images and the NBD server when the process exits. */
   close(): void {
+    this.forgetCache();
     this.serverPath = null;
     this.exports.clear();
     for (const image of this.images.flatMap(({ chain }) => chain)) image.users.delete(this);
   }
 
   #attach(drive: string, image: SimImage): void {
-    const node = new BlockNode(`#block${100 + this.nodes.length}`, image);
+    const node = new BlockNode(
+      `#block${100 + this.nodes.length}`,
+      image,
+      accessOf(image, this.process.simHost.world),
+    );
     this.nodes.push(node);
     this.drives.set(drive, node);
     for (const each of image.chain) each.users.add(this);

@@ -1,7 +1,9 @@
 /** An image that a simulated QEMU has open, with its dirty bitmaps. */
+
 import { DwcpError } from '../../../src/util/errors.ts';
 import { PAGE_BYTES } from '../memory.ts';
 import type { SimImage } from './image.ts';
+import type { VolumeAccess } from './volume-access.ts';
 
 export interface SimBitmap {
   readonly blocks: Set<number>;
@@ -15,11 +17,15 @@ export function refusal(what: string): DwcpError {
 export class BlockNode {
   readonly name: string;
   readonly image: SimImage;
+  readonly access: VolumeAccess;
   readonly bitmaps: Map<string, SimBitmap> = new Map();
   /** True once a snapshot has turned the node into a backing file. */
   isReadOnly = false;
+  /** The monitor has started an empty write. */
+  wantsLock = false;
 
-  constructor(name: string, image: SimImage) {
+  constructor(name: string, image: SimImage, access: VolumeAccess) {
+    this.access = access;
     this.name = name;
     this.image = image;
   }
@@ -39,6 +45,20 @@ export class BlockNode {
     for (const { blocks, isRecording } of this.bitmaps.values()) if (isRecording) blocks.add(block);
   }
 
+  get storageName(): string {
+    return `${this.name}-storage`;
+  }
+
+  /** The node below this one, which the model has only where it matters. */
+  describeStorage(): readonly Record<string, unknown>[] {
+    const { kind } = this.access;
+    if (kind === 'direct') return [];
+    const { file, ro, detect_zeroes } = this.describe();
+    const cache = { direct: kind !== 'cached', 'no-flush': kind === 'cached' };
+    const drv = kind === 'ceph' ? 'rbd' : 'host_device';
+    return [{ 'node-name': this.storageName, drv, file, ro, detect_zeroes, cache }];
+  }
+
   /** QEMU's `BlockDeviceInfo`. */
   describe(): Record<string, unknown> {
     const { path, format, backing, chain } = this.image;
@@ -53,6 +73,7 @@ export class BlockNode {
       ...(backing === null ? {} : { backing_file: backing.path }),
       backing_file_depth: chain.length - 1,
       cache: { direct: true },
+      detect_zeroes: 'off',
       image: describeImage(this.image),
       ...(bitmaps.length === 0 ? {} : { 'dirty-bitmaps': bitmaps }),
     };

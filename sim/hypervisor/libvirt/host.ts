@@ -1,4 +1,5 @@
 /** The libvirt driver's ports on a simulated host, and the state behind them that outlives an agent. */
+
 import type { Snapshot } from '../../../src/ports/libvirt/daemon.ts';
 
 import type { DomainDiskHost } from '../../../src/ports/libvirt/disks.ts';
@@ -13,6 +14,7 @@ import type {
 import { assert } from '../../../src/util/assert.ts';
 import { failed, succeeded } from '../../../src/util/errors.ts';
 import { simDiskHost, simProcessDisks } from '../disk/host.ts';
+import { simProcessStorage } from '../disk/volume-access.ts';
 import { type HostGuests, living } from '../host-guests.ts';
 import { SimFeeder } from '../launcher/feeder.ts';
 import { unmetOn } from '../needs.ts';
@@ -114,6 +116,7 @@ export class LibvirtMachine {
     const qemu = this.#qemus.get(pid);
     const port = (): SimQemuProcess => new SimQemuProcess(guests, this.qemu(pid));
     return {
+      storage: simProcessStorage(guests, () => this.qemu(pid)),
       isAlive: () => qemu?.isAlive ?? keepers.living.has(pid),
       isFrozen: () => qemu?.isAlive === true && qemu.isFrozen,
       isAskedToEnd: () => daemon.domains.some((each) => each.qemu === qemu && each.isAskedToEnd),

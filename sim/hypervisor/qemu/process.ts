@@ -1,6 +1,7 @@
 /**
  * The `QemuProcess` port for the QEMU model. An instance does not survive a restart of its agent.
  */
+import type { ProcessStorage } from '../../../src/ports/handover.ts';
 import type { GuestReference } from '../../../src/ports/hypervisor.ts';
 import type { DedicatedConnection } from '../../../src/ports/transport.ts';
 import type {
@@ -11,6 +12,7 @@ import type {
   Throttle,
 } from '../../../src/ports/vmm/process.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../../src/util/errors.ts';
+import { simProcessStorage } from '../disk/volume-access.ts';
 import type { HostGuests } from '../host-guests.ts';
 import type { SimQemu } from './qemu.ts';
 import { QmpConnection } from './qmp-connection.ts';
@@ -22,6 +24,7 @@ export const PAUSE_CAUSE_NOTE = 'standing';
 export class SimQemuProcess implements QemuProcess {
   readonly reference: GuestReference;
   readonly qemu: SimQemu;
+  readonly storage: ProcessStorage;
   readonly #guests: HostGuests;
   readonly #eventListeners = new Set<(event: QmpEvent) => void>();
   readonly #exitListeners = new Set<(error: DwcpError) => void>();
@@ -33,6 +36,7 @@ export class SimQemuProcess implements QemuProcess {
   constructor(guests: HostGuests, qemu: SimQemu) {
     this.#guests = guests;
     this.qemu = qemu;
+    this.storage = simProcessStorage(guests, () => qemu);
     this.reference = qemu.reference;
   }
 

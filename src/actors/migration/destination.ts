@@ -27,6 +27,7 @@ import type { ActorContext } from '../host/system.ts';
 import type { DestinationSessionOptions } from './destination-options.ts';
 import { DestinationReport } from './destination-report.ts';
 import { recheck, resumeLeft } from './guest-operations.ts';
+import { onceWritable } from './handover.ts';
 import { OpenEnd } from './open-end.ts';
 import { notReattachable, replacementLost, returnPathStalled } from './session-errors.ts';
 import { type LinkNews, MigrationShell, type SessionCommand, tooLate } from './shell.ts';
@@ -61,6 +62,7 @@ export class DestinationSession {
    */
   #returns = new ReturnLog();
   readonly #report: DestinationReport;
+  #received: Guest | null = null;
   #isFinished = false;
 
   constructor(options: DestinationSessionOptions, context: Context) {
@@ -183,6 +185,7 @@ export class DestinationSession {
 
   #running({ outcome, state }: Arrived, context: Context): void {
     const { epoch } = this.#machine;
+    if (outcome.ok) this.#received = outcome.value;
     if (outcome.ok) context.effect(() => this.#options.received(outcome.value, epoch, state));
     const reference: Outcome<GuestReference> = outcome.ok
       ? succeeded(outcome.value.reference)
@@ -321,11 +324,7 @@ export class DestinationSession {
 
   /** Resumes the received VM. The log must already have committed the migration. */
   #resume(context: Context): void {
-    const done = context.completion<Guest>((outcome) => ({
-      type: 'running',
-      outcome,
-      state: 'running',
-    }));
+    const done = this.#arrival('running', context);
     const left = this.#left;
     context.effect(() => (left ? resumeLeft(left, done) : prepared(this.#incoming).resume(done)));
   }
@@ -337,12 +336,13 @@ export class DestinationSession {
   #arriveHeld(context: Context): void {
     const arrived = this.#left ?? prepared(this.#incoming);
     if (arrived.arrivePaused === undefined) return this.#resume(context);
-    const done = context.completion<Guest>((outcome) => ({
-      type: 'running',
-      outcome,
-      state: 'paused',
-    }));
+    const done = this.#arrival('paused', context);
     context.effect(() => arrived.arrivePaused?.(done));
+  }
+
+  #arrival(state: GuestState, context: Context): Completion<Guest> {
+    const done = context.completion<Guest>((outcome) => ({ type: 'running', outcome, state }));
+    return onceWritable((text) => this.#options.log('warning', text), done);
   }
 
   #digests(firstPage: number, pageCount: number, done: Completion<Uint8Array>): void {
@@ -360,6 +360,7 @@ export class DestinationSession {
 
   #finish(result: DestinationResult, context: Context): void {
     this.#isFinished = true;
+    context.effect(() => this.#received?.handover?.ended());
     this.#publish(result, context);
     context.effect(() => this.#options.finished(succeeded(result)));
     context.stop(context.self);

@@ -2,6 +2,7 @@
  * The source side of `migrate --check`. The VM and the destination run the checks of a real
  * migration, but nothing is proposed to the log and no memory is sent.
  */
+
 import { z } from 'zod';
 import type { dwcp } from '#wire';
 import type { MigrateOptions } from '../../api.ts';
@@ -14,6 +15,7 @@ import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../
 import type { NodeContext } from '../node/messages.ts';
 import type { NodeActorOptions } from '../node/options.ts';
 import { noMajority } from './admission.ts';
+import { checkSource } from './handover.ts';
 import { HeardRemarks } from './heard-remarks.ts';
 import type { InboxParts } from './inbox.ts';
 import { bytesOf, describeFor, termsOf } from './terms.ts';
@@ -100,7 +102,7 @@ export class DryRuns {
     const diskSpace = spaceSchema.safeParse(outcome.value['diskSpace']).data;
     const told = {
       wouldWait,
-      warnings,
+      warnings: [...warnings, ...(run.guest.handover?.warnings ?? [])],
       ...(diskSpace && { diskSpace }),
       ...(notes.length > 0 && { notes }),
     };
@@ -215,7 +217,7 @@ function examine(
       host,
     );
     if (!terms.ok) return done(terms);
-    guest.preflight(terms.value, (checked) => {
+    checkSource(guest, terms.value, (checked) => {
       if (!checked.ok) return done(checked);
       dirtyRateOf(guest, (dirtyBytesPerSec) =>
         done(succeeded({ terms: terms.value, dirtyBytesPerSec })),

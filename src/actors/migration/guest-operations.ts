@@ -3,6 +3,7 @@ import type { Guest, IncomingGuest, OutgoingMigration } from '../../ports/hyperv
 import type { LadderHelp } from '../../protocols/migration/ladder.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
 import type { ActorContext } from '../host/system.ts';
+import { checkSource } from './handover.ts';
 import { fixedProfile, linkDown, postcopyInterrupted, sourceGone } from './session-errors.ts';
 import type { SourceSessionOptions } from './source-options.ts';
 
@@ -14,7 +15,7 @@ export function preflight(
 ): void {
   const { verify, disks = [], launchJson, allowPostcopy } = terms;
   if (guest === null) return done(failed(sourceGone(terms.guestName)));
-  guest.preflight({ verify, disks, launchJson, allowPostcopy, isRepeat }, done);
+  checkSource(guest, { verify, disks, launchJson, allowPostcopy, isRepeat }, done);
 }
 
 export function recheck(incoming: IncomingGuest, done: Completion<void>): void {

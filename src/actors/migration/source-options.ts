@@ -1,8 +1,11 @@
 /** What the node passes to the session of an outgoing migration. */
+
 import type { MigrationReceipt } from '../../api.ts';
-import type { Guest } from '../../ports/hypervisor.ts';
+import type { Guest, GuestDescription, OutgoingOptions } from '../../ports/hypervisor.ts';
 import type { SourceMove } from '../../protocols/migration/source/types.ts';
+import { mayCompareBefore } from '../../protocols/migration/source/verification.ts';
 import type { SourceResult } from '../../protocols/migration/source.ts';
+import type { MigrationTerms } from '../../protocols/migration/types.ts';
 import type { Completion } from '../../util/errors.ts';
 import type { SessionLink, SessionParts, SessionStatus } from './shell.ts';
 
@@ -37,4 +40,27 @@ export interface SourceSessionResult {
   readonly receipt: MigrationReceipt | null;
   /** The destination was busy, so the VM stayed and the migration will be retried. */
   readonly isPeerFull: boolean;
+}
+
+/** The hypervisor's options that follow from the request and from this attempt's `terms`. */
+export function outgoingSettings(
+  options: SourceSessionOptions,
+  terms: MigrationTerms,
+): Omit<OutgoingOptions, 'link' | 'endpoint' | 'digestKey' | 'onWritten' | 'onFailure'> {
+  const { asked, maxBandwidth } = options;
+  const { transferId, epoch, migrationId, maxDowntimeMs, memoryBytes, disks = [] } = terms;
+  return {
+    transferId,
+    epoch,
+    migrationId,
+    maxDowntimeMs,
+    maxBandwidth,
+    memoryBytes,
+    disks,
+    mayThrottle: (asked?.throttlePercentMax ?? 0) > 0,
+    mayPostcopy: terms.allowPostcopy,
+    comparesAfter: terms.verify === 'after' && !mayCompareBefore(options),
+    profile: asked?.profile ?? 'v3',
+    launch: JSON.parse(terms.launchJson) as GuestDescription['launch'],
+  };
 }

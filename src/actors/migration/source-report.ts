@@ -115,7 +115,7 @@ export class SourceReport {
       disks: movedDisks(terms, verification, this.#transfer),
       memory: this.#outgoing === null ? null : (this.#outgoing.memory?.dataPath ?? 'direct'),
       memoryReason: this.#outgoing?.memory?.reason ?? null,
-      warnings: this.remarks.warnings,
+      warnings: [...this.remarks.warnings, ...(this.#options.guest?.handover?.warnings ?? [])],
       notes: this.remarks.notes,
       ...comparisonOf(terms, verification, this.#machine.isPostcopy),
     };

@@ -4,11 +4,10 @@
  */
 
 import type { dwcp } from '#wire';
-import type { GuestDescription, OutgoingMigration, RoundReport } from '../../ports/hypervisor.ts';
+import type { OutgoingMigration, RoundReport } from '../../ports/hypervisor.ts';
 import { attemptIn, termsOfAttempt } from '../../protocols/migration/page-space.ts';
 import { ReturnReader } from '../../protocols/migration/return-log.ts';
 import type { PlainOperation } from '../../protocols/migration/source/types.ts';
-import { mayCompareBefore } from '../../protocols/migration/source/verification.ts';
 import {
   type SourceEffect,
   type SourceInput,
@@ -35,11 +34,12 @@ import {
   stopForPostcopy,
   unfence,
 } from './guest-operations.ts';
+import { openSource } from './handover.ts';
 import { type HoldStage, holdStageOf, PendingCutovers } from './hold.ts';
 import { OpenEnd } from './open-end.ts';
 import { linkDown, returnPathGap } from './session-errors.ts';
 import { type LinkNews, MigrationShell, type SessionCommand, tooLate } from './shell.ts';
-import type { SourceSessionOptions } from './source-options.ts';
+import { outgoingSettings, type SourceSessionOptions } from './source-options.ts';
 import { SourceReport } from './source-report.ts';
 import { encodeMessage, sessionPath } from './wire.ts';
 
@@ -206,7 +206,10 @@ export class SourceSession {
       this.#outgoing = outcome.value;
       this.#returns = new ReturnReader();
     }
-    this.#step({ type: 'opened', outcome }, context);
+    this.#step(
+      { type: 'opened', outcome, handover: this.#options.guest?.handover?.steps },
+      context,
+    );
   }
 
   #step(input: SourceInput, context: Context): void {
@@ -267,6 +270,12 @@ export class SourceSession {
         );
         return context.effect(() => opened(outgoing).stopAndCopy(copied));
       }
+      case 'flushStorage': {
+        const flushed = done('flushStorage');
+        return context.effect(() => this.#options.guest?.handover?.flush(flushed));
+      }
+      case 'storage':
+        return context.effect(() => this.#options.guest?.handover?.[effect.step]());
       case 'fence': {
         const fenced = done('fence');
         return context.effect(() => opened(outgoing).fence(fenced));
@@ -310,7 +319,7 @@ export class SourceSession {
   }
 
   #open({ type: _, ...agreed }: SourceEffect & { type: 'openOutgoing' }, context: Context): void {
-    const { guest, asked } = this.#options;
+    const { guest } = this.#options;
     const terms = termsOfAttempt(this.#options.terms, attemptIn(agreed.endpoint));
     const link = this.#shell.link;
     const opening = context.completion<OutgoingMigration>((outcome) => ({
@@ -326,32 +335,20 @@ export class SourceSession {
     }
     const { refusal, honoured } = this.#report.remarks;
     if (refusal !== null) return context.effect(() => opening(failed(refusal)));
-    const { transferId, epoch, migrationId, maxDowntimeMs, disks = [] } = terms;
-    const mayThrottle = (asked?.throttlePercentMax ?? 0) > 0;
-    const limits = { maxDowntimeMs, mayThrottle, mayPostcopy: terms.allowPostcopy };
-    const launch = JSON.parse(terms.launchJson) as GuestDescription['launch'];
     const options = {
-      transferId,
-      epoch,
-      migrationId,
-      ...limits,
-      comparesAfter: terms.verify === 'after' && !mayCompareBefore(this.#options),
-      profile: asked?.profile ?? 'v3',
+      ...outgoingSettings(this.#options, terms),
       ...agreed,
-      maxBandwidth: this.#options.maxBandwidth,
-      memoryBytes: terms.memoryBytes,
-      disks,
-      launch,
       honoured,
       link: link.bulk,
       onWritten: () => void onWritten(),
       onFailure: (error: DwcpError) => void onFailure(error),
     };
-    context.effect(() => guest.openOutgoing(options, this.#end.opening(opening)));
+    context.effect(() => openSource(guest, terms, options, this.#end.opening(opening)));
   }
 
   #finish(result: SourceResult, context: Context): void {
     this.#isFinished = true;
+    if (this.#outgoing !== null) context.effect(() => this.#options.guest?.handover?.ended());
     if (result.type !== 'moved') this.#cutovers.answer(failed(result.error), context);
     const nowUs = context.nowUs();
     this.#report.sample(nowUs);

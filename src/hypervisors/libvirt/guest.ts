@@ -21,6 +21,7 @@ import { checkRunState } from '../../protocols/vmm/source/prepare.ts';
 import { type Completion, DwcpError, succeeded } from '../../util/errors.ts';
 import { attempt, call, outcomeOf, type Steps } from '../steps.ts';
 import { measureDirtyRate } from '../vmm/dirty-rate.ts';
+import { QemuHandover } from '../vmm/handover/handover.ts';
 import { PAGE_BYTES } from '../vmm/memory.ts';
 import { talk } from '../vmm/run-dialogue.ts';
 import { DomainMemory } from './direct/memory.ts';
@@ -40,6 +41,7 @@ const NOT_OFFERED = 'the destination offers no direct path for this domain';
 export class DomainGuest implements Guest {
   readonly reference: DomainReference;
   readonly description: GuestDescription;
+  readonly handover: QemuHandover;
   readonly #domain: Domain;
   readonly #memory: DomainMemory;
   readonly #disks: DomainDisks;
@@ -56,6 +58,8 @@ export class DomainGuest implements Guest {
     this.description = { kind: 'libvirt', name, ...sizes, machine: {}, launch: {} };
     const { host, pid } = domain;
     const { clock } = host;
+    const { storage } = domain.process;
+    this.handover = new QemuHandover({ vm: name, monitor: domain, storage, clock });
     this.#memory = new DomainMemory({ ram: host.ram, clock, process: domain }, arrivesDirectly);
     const { description } = this;
     this.#disks = new DomainDisks({ host: host.disks, clock, monitor: domain, pid, description });

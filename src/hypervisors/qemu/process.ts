@@ -4,6 +4,7 @@
 
 import { readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import type { ProcessStorage } from '../../ports/handover.ts';
 import type { GuestReference } from '../../ports/hypervisor.ts';
 import type { DedicatedConnection } from '../../ports/transport.ts';
 import type {
@@ -17,6 +18,7 @@ import { type Completion, DwcpError, failed } from '../../util/errors.ts';
 import { complete, guestError, promised } from '../../util/promised.ts';
 import * as fence from '../process-fence.ts';
 import { ThreadThrottle } from '../thread-throttle.ts';
+import { processStorage } from '../vmm/handover/process-storage.ts';
 import { asSaid, openQmp, stderrTail } from '../vmm/launch.ts';
 import type { Qmp, QmpListener } from '../vmm/qmp.ts';
 import { removeRunDirectory } from '../vmm/run-directory.ts';
@@ -37,6 +39,7 @@ export function notePauseCause(runDirectory: string, cause: PauseCause): void {
 
 export class RealQemuProcess implements QemuProcess {
   readonly reference: GuestReference;
+  readonly storage: ProcessStorage;
   readonly runDirectory: string;
   readonly #eventListeners = new Set<(event: QmpEvent) => void>();
   readonly #exitListeners = new Set<(error: DwcpError) => void>();
@@ -56,6 +59,7 @@ export class RealQemuProcess implements QemuProcess {
   /** `qmp` is null if no connection is open yet. A QEMU that is shut out cannot enter its run directory. */
   constructor(reference: GuestReference, runDirectory: string, qmp: Qmp | null, isShutOut = false) {
     this.reference = reference;
+    this.storage = processStorage(reference);
     this.runDirectory = runDirectory;
     this.#throttle = new ThreadThrottle(reference.pid);
     this.#passed = isShutOut ? new PassedSockets(runDirectory) : null;

@@ -4,6 +4,7 @@ import type { XmlElement } from '../../protocols/libvirt/xml.ts';
 import type { Completion } from '../../util/errors.ts';
 import type { Clock } from '../clock.ts';
 import type { DomainHook } from '../domains.ts';
+import type { ProcessStorage } from '../handover.ts';
 import type { GuestReference, IncomingOptions } from '../hypervisor.ts';
 import type { DigestKey } from '../memory.ts';
 import type { Carrier, CarrierOptions } from '../vmm/carrier.ts';
@@ -18,7 +19,7 @@ import type { DomainRam } from './memory.ts';
 /** A domain's QEMU, as far as libvirtd lets the agent reach it. */
 export type DomainQemu = Omit<
   QemuProcess,
-  'giveConnection' | 'lastOutput' | 'pauseCause' | 'notePauseCause'
+  'storage' | 'giveConnection' | 'lastOutput' | 'pauseCause' | 'notePauseCause'
 >;
 
 export interface DomainHost {
@@ -55,6 +56,7 @@ export interface HookState extends Pick<DomainHook, 'problem'> {
 
 /** A QEMU or a keeper. Neither is a child that the agent could wait for. */
 export interface HostProcess {
+  readonly storage: ProcessStorage;
   isAlive(): boolean;
   isFrozen(): boolean;
   /** A SIGTERM waits for the frozen process. */

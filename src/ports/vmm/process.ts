@@ -2,7 +2,9 @@
  * The interface to one QEMU process, for the QEMU driver's state machines. Production implements it
  * with a QMP socket and signals, and the simulator with a model of QEMU.
  */
+
 import type { Completion, DwcpError } from '../../util/errors.ts';
+import type { ProcessStorage } from '../handover.ts';
 import type { GuestReference } from '../hypervisor.ts';
 import type { DedicatedConnection } from '../transport.ts';
 
@@ -36,6 +38,7 @@ export interface Throttle {
 
 export interface QemuProcess {
   readonly reference: GuestReference;
+  readonly storage: ProcessStorage;
   /**
    * Sends a QMP command, and connects first if needed. Commands run in the order of the calls. `ERR_DWCP_QMP` means that
    * QEMU refused the command. After any other error the command may still run.

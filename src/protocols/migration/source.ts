@@ -18,7 +18,7 @@ import { cancel, fail, peerGaveUp } from './source/abort.ts';
 import { needsChoice, provesNeverRan } from './source/claimed-copy.ts';
 import { askPeer, unconfirmed } from './source/confirmation.ts';
 import { peerStarted } from './source/early-start.ts';
-import { fenceStored, guestFenced } from './source/fence.ts';
+import { fenceStored, guestFenced, storageFlushed } from './source/fence.ts';
 import {
   abandonRecheck,
   appliedWhileHeld,
@@ -64,7 +64,8 @@ import {
   written,
 } from './source/precopy.ts';
 import { receivedCompared, receivedPages, resume } from './source/reattach.ts';
-import { fenceForgotten, guestSettled } from './source/settlement.ts';
+import { storageReady } from './source/rounds.ts';
+import { fenceForgotten, guestSettled, lingered } from './source/settlement.ts';
 import { SourceState, timedOut, unreachablePeer } from './source/state.ts';
 import type {
   PlainOperation,
@@ -192,6 +193,7 @@ function take(state: SourceState, input: SourceInput): void {
     case 'stored':
       return stored(state, input.token, input.outcome);
     case 'opened':
+      state.handover = input.handover ?? state.handover;
       return opened(state, input.outcome);
     case 'roundDone':
       return roundDone(state, input);
@@ -311,6 +313,7 @@ function peerFailed(state: SourceState, error: DwcpError): void {
 function done(state: SourceState, operation: PlainOperation, outcome: Outcome<void>): void {
   if (operation !== state.busy) return;
   state.busy = null;
+  if (operation === 'flushStorage') return storageFlushed(state, outcome);
   if (operation === 'fence') return guestFenced(state, outcome);
   if (operation === 'postcopy') return postcopyDone(state, outcome);
   guestSettled(state, operation, outcome);
@@ -357,6 +360,14 @@ function timer(state: SourceState, id: string): void {
   }
   if (id === 'recheck')
     return abandonRecheck(state, timedOut(`${to} did not repeat its check in time`));
+  if (id === 'flush' && state.busy === 'flushStorage') {
+    return fail(
+      state,
+      timedOut("the source's storage did not take the VM's cached writes in time"),
+    );
+  }
+  if (id === 'storage') return storageReady(state);
+  if (id === 'linger') return lingered(state);
   if (id === 'pace') return wake(state);
   if (id === 'grace') return graceOver(state);
   if (id === 'propose') return proposePrepare(state);

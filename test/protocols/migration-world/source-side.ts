@@ -217,6 +217,9 @@ export class SourceSide {
       case 'recheck':
       case 'cutoverAnswered':
         throw new Error('this world holds no migration');
+      case 'flushStorage':
+      case 'storage':
+        throw new Error('this world has no shared storage');
       default:
         return this.#world.perform('source', effect, (input) => this.step(input));
     }

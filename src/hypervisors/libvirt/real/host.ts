@@ -20,6 +20,7 @@ import { DEFAULT_QEMU } from '../../qemu-guest.ts';
 import { attempt } from '../../steps.ts';
 import { ThreadThrottle } from '../../thread-throttle.ts';
 import { textOf } from '../../vmm/find-process.ts';
+import { processStorage } from '../../vmm/handover/process-storage.ts';
 import { realDomainDiskHost } from '../disks/real-host.ts';
 import { libvirtDaemon } from './daemon.ts';
 import { RealHook } from './hook.ts';
@@ -68,6 +69,7 @@ function hostProcess({ pid, startTicks }: ProcessId): HostProcess {
   const id = { pid, startTicks };
   const throttle = new ThreadThrottle(pid);
   return {
+    storage: processStorage(id),
     isAlive: () => isAlive(id),
     isFrozen: () => allThreadsStopped(id),
     isAskedToEnd: () => {

@@ -33,6 +33,7 @@ import { migrationInfo } from '../../../protocols/vmm/status.ts';
 import { type Completion, DwcpError, succeeded } from '../../../util/errors.ts';
 import { attempt, call, outcomeOf, runSteps, type Steps } from '../../steps.ts';
 import { measureDirtyRate } from '../../vmm/dirty-rate.ts';
+import { QemuHandover } from '../../vmm/handover/handover.ts';
 import { MachineRunner } from '../../vmm/machine-runner.ts';
 import { talk } from '../../vmm/run-dialogue.ts';
 import { openOutgoing } from '../source/open.ts';
@@ -45,6 +46,7 @@ export class QemuGuest implements Guest {
   readonly description: GuestDescription;
   readonly process: QemuProcess;
   readonly settings: Restorer;
+  readonly handover: QemuHandover;
   needs: GuestNeeds = { cpu: null, blocker: null };
   readonly #parts: QemuGuestParts;
   readonly #describer: Describer;
@@ -60,6 +62,8 @@ export class QemuGuest implements Guest {
     this.description = parts.description;
     this.process = process;
     this.settings = new Restorer(parts);
+    const { storage, reference } = process;
+    this.handover = new QemuHandover({ vm: reference.name, monitor: process, storage, clock });
     this.#parts = parts;
     this.#describer = new Describer(parts, this.settings);
     this.#runState = new RunState(this.reference.name, process.pauseCause());

@@ -12,7 +12,8 @@ export const DROP_CACHE = 'drop-cache';
 
 export function droppingCache(option: CommandOption): CommandOption {
   const settings = driveSettings(option) ?? nodeSettings(option);
-  const keys = [DROP_CACHE, `file.${DROP_CACHE}`];
-  if (settings === null || keys.every((key) => settings.get(key) === null)) return option;
-  return { ...option, value: String(settings.without((key) => keys.includes(key))) };
+  if (settings === null || !option.value?.includes(DROP_CACHE)) return option;
+  // The file may be any number of nodes down, as below a filter or as a backing file.
+  const value = String(settings.without((key) => key.split('.').at(-1) === DROP_CACHE));
+  return { ...option, value };
 }

@@ -3,9 +3,11 @@
 import type { GuestDescription } from '../../../ports/hypervisor.ts';
 import type { Remarks } from '../../../ports/remarks.ts';
 import type { Target } from '../../../ports/vmm/disk-images.ts';
+import type { QemuProcess } from '../../../ports/vmm/process.ts';
 import { readRemarks } from '../../../protocols/migration/remarks.ts';
 import { promised } from '../../../util/promised.ts';
 import { lacksMemory } from '../../free-memory.ts';
+import { isAlive, pollUntil } from '../../process-fence.ts';
 import { checkTargets } from '../../vmm/disks/check-targets.ts';
 import { requireNeeds } from '../../vmm/host/needs.ts';
 import { ramParts } from '../../vmm/ram-arguments.ts';
@@ -19,6 +21,8 @@ import { killAll } from './managed.ts';
 import { filesToArrive } from './needed-files.ts';
 import { RealSlot } from './slot.ts';
 import { withTrialImages } from './trial-images.ts';
+
+const QUIT_TIMEOUT_MS = 3_000;
 
 /**
  * Throws the error that a real incoming migration of this VM would fail with. Leaves no process or
@@ -55,6 +59,7 @@ export async function checkDestination(
     const { guest } = await promised<WaitingQemu>((done) =>
       startDestination({ slot, wishes }, done),
     );
+    if (guest.process.storage.hasCephClient()) await quit(guest.process);
     guest.detach();
     return diskSpace === null ? slot.remarks : { ...readRemarks(slot.remarks), diskSpace };
   } finally {
@@ -62,4 +67,12 @@ export async function checkDestination(
     await killAll(runDirectory);
     removeRunDirectory(runDirectory);
   }
+}
+
+/** Ceph would wait for a killed client in the switchover of the migration that follows. */
+function quit(qemu: QemuProcess): Promise<unknown> {
+  qemu.execute('quit', {}, () => {});
+  const gone = { holds: () => !isAlive(qemu.reference), isPossible: () => true };
+  const limit = { timeoutMs: QUIT_TIMEOUT_MS, complaint: 'QEMU did not quit' };
+  return new Promise((resolve) => pollUntil(gone, limit, resolve));
 }

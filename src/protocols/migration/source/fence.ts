@@ -1,6 +1,7 @@
 /**
- * Freezes the source VM for the switchover: pauses it, records that on disk, and then tells the
- * destination (the `fenced` message). Sending that message is the point of no return.
+ * Freezes the paused source VM for the switchover: flushes its storage, freezes it, releases its
+ * storage, records the freeze on disk, and then tells the destination (the `fenced` message).
+ * Sending that message is the point of no return.
  */
 import { assert } from '../../../util/assert.ts';
 import type { Outcome } from '../../../util/errors.ts';
@@ -8,8 +9,24 @@ import { type FenceRecord, recordKey } from '../types.ts';
 import { abort, abortNow } from './abort.ts';
 import { OUTCOME_TIMEOUT_US, type SourceState } from './state.ts';
 
+const FLUSH_TIMEOUT_US = 30_000_000;
+
 export function fence(state: SourceState): void {
   state.cancelTimer('verify');
+  if (!state.handover.flushes) return freeze(state);
+  state.enter('fencing', 'flushing cached writes to shared storage');
+  state.busy = 'flushStorage';
+  state.setTimer('flush', FLUSH_TIMEOUT_US);
+  state.emit({ type: 'flushStorage' });
+}
+
+export function storageFlushed(state: SourceState, outcome: Outcome<void>): void {
+  state.cancelTimer('flush');
+  if (outcome.ok) freeze(state);
+  else abort(state, outcome.error, true);
+}
+
+function freeze(state: SourceState): void {
   state.enter('fencing', 'freezing the VM for switchover');
   state.busy = 'fence';
   state.emit({ type: 'fence' });
@@ -18,6 +35,9 @@ export function fence(state: SourceState): void {
 export function guestFenced(state: SourceState, outcome: Outcome<void>): void {
   if (state.wantAbort !== null) return abortNow(state);
   if (!outcome.ok) return abort(state, outcome.error, true);
+  // In post-copy QEMU is not frozen, and answers for its locks itself.
+  if (state.handover.releases && !state.isPostcopy)
+    state.emit({ type: 'storage', step: 'release' });
   persistFence(state);
 }
 

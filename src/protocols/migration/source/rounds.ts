@@ -1,9 +1,27 @@
 /** Starts the next pre-copy round if the link is up. */
 import type { SourceState } from './state.ts';
 
+/** A request for Ceph's lock waits this long for a client that was killed. */
+const SLOW_HANDOVER_MS = 5_000;
+
 /** Rounds pause while the link is down, because their pages could not be sent. */
 export function nextRound(state: SourceState): void {
   if (state.cut !== null) return;
+  // Even the first round must wait, because QEMU may end it with the switchover.
+  const waitUs = state.handover.slowUntilUs - state.nowUs;
+  if (waitUs > 0 && state.options.terms.maxDowntimeMs <= SLOW_HANDOVER_MS) {
+    state.busy = 'awaitStorage';
+    state.reason = `waiting ${Math.ceil(waitUs / 1e6)} s for Ceph to forget the VM's previous process, which would stall its disk for 5 s`;
+    return state.setTimer('storage', waitUs);
+  }
   state.busy = 'round';
+  if (state.handover.flushes) state.emit({ type: 'storage', step: 'writeBack' });
   state.emit({ type: 'round' });
+}
+
+export function storageReady(state: SourceState): void {
+  if (state.busy !== 'awaitStorage') return;
+  state.busy = null;
+  state.reason = 'sending all memory';
+  nextRound(state);
 }

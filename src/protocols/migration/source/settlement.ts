@@ -10,6 +10,9 @@ import { guestGoesOn } from './reattach.ts';
 import type { SourceState } from './state.ts';
 import type { PlainOperation, Verification } from './types.ts';
 
+/** Longer than the 5 s after which a guest's file system usually commits its journal. */
+const LINGER_US = 6_000_000;
+
 export function destroySource(state: SourceState): void {
   assert(
     state.isCommitted || state.isLost,
@@ -23,6 +26,17 @@ export function destroySource(state: SourceState): void {
 /** Destroys the source VM as soon as no digests are being read from its frozen memory. */
 export function destroySourceWhenIdle(state: SourceState): void {
   if (state.phase !== 'releasing' || state.busy !== null) return;
+  if (!state.handover.lingers || state.isLost) return kill(state);
+  state.reason = "waiting for the guest's next write to take over the storage's lock";
+  state.busy = 'linger';
+  state.setTimer('linger', LINGER_US);
+}
+
+export function lingered(state: SourceState): void {
+  if (state.busy === 'linger') kill(state);
+}
+
+function kill(state: SourceState): void {
   state.busy = 'destroySource';
   state.emit({ type: 'destroySource' });
 }
@@ -30,7 +44,7 @@ export function destroySourceWhenIdle(state: SourceState): void {
 /** Called when the source VM has been destroyed or resumed. */
 export function guestSettled(
   state: SourceState,
-  operation: Exclude<PlainOperation, 'fence' | 'postcopy'>,
+  operation: Exclude<PlainOperation, 'flushStorage' | 'fence' | 'postcopy'>,
   outcome: Outcome<void>,
 ): void {
   if (state.phase === 'reattaching') return guestGoesOn(state, outcome);

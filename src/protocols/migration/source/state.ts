@@ -3,6 +3,7 @@
  * machine share them.
  */
 
+import type { HandoverSteps } from '../../../ports/handover.ts';
 import type { DigestKey } from '../../../ports/memory.ts';
 import type { Interval } from '../../../ports/placement.ts';
 import { assert } from '../../../util/assert.ts';
@@ -13,6 +14,7 @@ import { pageCountOf, type Stretch, stretchesOf } from '../page-space.ts';
 import type { MigrationMessage, VerifyMode } from '../types.ts';
 import { HoldState } from './hold-state.ts';
 import {
+  NO_HANDOVER,
   PAST_NO_RETURN,
   type SourceEffect,
   type SourceOperation,
@@ -50,7 +52,8 @@ export class SourceState {
   nowUs = 0;
   linkIsUp: boolean;
   /** The operation in progress, if any. An abort waits for it if it could still affect the VM. */
-  busy: SourceOperation | 'persistFence' | null = null;
+  busy: SourceOperation | 'persistFence' | 'awaitStorage' | 'linger' | null = null;
+  handover: HandoverSteps = NO_HANDOVER;
   /**
    * The hypervisor has an open outgoing migration, which ends only by an abort or by destroying the
    * source VM.

@@ -1,4 +1,5 @@
 /** Inputs, effects and results of the source's half of a migration. */
+import type { HandoverSteps } from '../../../ports/handover.ts';
 import type {
   IncomingEndpoint,
   OutgoingMigration,
@@ -77,6 +78,7 @@ export const PAST_NO_RETURN: ReadonlySet<SourcePhase> = new Set([
 ]);
 
 export type SourceOperation =
+  | 'flushStorage'
   | 'openOutgoing'
   | 'compareReceived'
   | 'round'
@@ -89,13 +91,30 @@ export type SourceOperation =
   | 'postcopy'
   | 'destroySource';
 
+export const NO_HANDOVER: HandoverSteps = {
+  flushes: false,
+  releases: false,
+  lingers: false,
+  slowUntilUs: 0,
+};
+
 /** Operations that complete without a value. */
-export type PlainOperation = 'fence' | 'abortGuest' | 'unfence' | 'postcopy' | 'destroySource';
+export type PlainOperation =
+  | 'flushStorage'
+  | 'fence'
+  | 'abortGuest'
+  | 'unfence'
+  | 'postcopy'
+  | 'destroySource';
 
 export type SourceInput =
   | CommonInput
   | { readonly type: 'start' }
-  | { readonly type: 'opened'; readonly outcome: Outcome<OutgoingMigration | null> }
+  | {
+      readonly type: 'opened';
+      readonly outcome: Outcome<OutgoingMigration | null>;
+      readonly handover?: HandoverSteps | undefined;
+    }
   | {
       readonly type: 'roundDone';
       readonly outcome: Outcome<RoundReport>;
@@ -145,6 +164,9 @@ export type SourceInput =
 
 export type SourceEffect =
   | CommonEffect
+  | { readonly type: 'flushStorage' }
+  /** The steps of `StorageHandover` that get no answer. */
+  | { readonly type: 'storage'; readonly step: 'writeBack' | 'release' }
   | {
       readonly type: 'openOutgoing';
       readonly endpoint: IncomingEndpoint;

@@ -1,0 +1,129 @@
+/** Hands over the shared storage of a QEMU, whichever driver manages it. */
+import type { Clock } from '../../../ports/clock.ts';
+import type {
+  HandoverSteps,
+  HandoverTerms,
+  ProcessStorage,
+  StorageHandover,
+} from '../../../ports/handover.ts';
+import type { QemuProcess } from '../../../ports/vmm/process.ts';
+import { NO_HANDOVER } from '../../../protocols/migration/source/types.ts';
+import { type HandoverPlan, planHandover } from '../../../protocols/vmm/handover/plan.ts';
+import { requestLocks, stillAwaited } from '../../../protocols/vmm/handover/rbd.ts';
+import { type Completion, DwcpError } from '../../../util/errors.ts';
+import { outcomeOf, runSteps, type Steps, sleep } from '../../steps.ts';
+import { readDiskTerms } from '../disk-terms.ts';
+import { talk } from '../run-dialogue.ts';
+
+const POLL_MS = 5;
+/** Shorter than the source's wait for word that the VM runs. */
+const ACQUIRE_TIMEOUT_US = 8_000_000;
+
+export interface HandoverParts {
+  readonly vm: string;
+  readonly monitor: Pick<QemuProcess, 'execute'>;
+  readonly storage: ProcessStorage;
+  readonly clock: Clock;
+}
+
+export class QemuHandover implements StorageHandover {
+  steps: HandoverSteps = NO_HANDOVER;
+  warnings: readonly string[] = [];
+  readonly #parts: HandoverParts;
+  #files: readonly string[] = [];
+  #flushes = 0;
+  /** The kernel reports a failed write only once, so a later flush would seem to succeed. */
+  #flushError: DwcpError | null = null;
+  #slowUntilUs = 0;
+
+  constructor(parts: HandoverParts) {
+    this.#parts = parts;
+  }
+
+  get mustAcquire(): boolean {
+    return this.#parts.storage.hasCephClient();
+  }
+
+  check(terms: HandoverTerms, done: Completion<void>): void {
+    runSteps(this.#parts.clock, this.#check(terms), done);
+  }
+
+  prepare(terms: HandoverTerms, done: Completion<void>): void {
+    runSteps(this.#parts.clock, this.#prepare(terms), done);
+  }
+
+  writeBack(): void {
+    if (this.#flushes === 0) this.flush(() => {});
+  }
+
+  flush(done: Completion<void>): void {
+    runSteps(this.#parts.clock, this.#flush(), done);
+  }
+
+  release(): void {
+    this.#parts.storage.runCephClient((outcome) => {
+      if (outcome.ok) return;
+      const warning = `the source could not release its Ceph locks, so the guest's writes may wait for 30 s: ${outcome.error.message}`;
+      this.warnings = [...this.warnings, warning];
+    });
+  }
+
+  acquire(done: Completion<void>): void {
+    runSteps(this.#parts.clock, this.#acquire(), done);
+  }
+
+  ended(): void {
+    const { clock, storage } = this.#parts;
+    this.#slowUntilUs = clock.nowUs() + storage.cephForgetsAfterMs * 1000;
+  }
+
+  *#plan({ launchJson = '{}', disks = [], allowPostcopy }: HandoverTerms): Steps<HandoverPlan> {
+    const { vm, monitor, storage } = this.#parts;
+    const { copied } = readDiskTerms({ launch: JSON.parse(launchJson), disks });
+    const plan = planHandover({
+      vm,
+      copiedFiles: copied.map(({ file }) => file),
+      mayPostcopy: allowPostcopy === true,
+      resolve: (file) => storage.resolve(file),
+    });
+    return yield* talk(monitor, plan);
+  }
+
+  *#check(terms: HandoverTerms): Steps<void> {
+    this.warnings = (yield* this.#plan(terms)).warnings;
+  }
+
+  *#prepare(terms: HandoverTerms): Steps<void> {
+    const { files, warnings, ...steps } = yield* this.#plan(terms);
+    this.steps = { ...steps, slowUntilUs: steps.releases ? this.#slowUntilUs : 0 };
+    this.warnings = warnings;
+    this.#files = files;
+    this.#flushError = null;
+    if (steps.flushes) yield* this.#flush();
+  }
+
+  /** Also awaits earlier flushes, because one of them may be the one that gets an error. */
+  *#flush(): Steps<void> {
+    const { storage, clock } = this.#parts;
+    this.#flushes += 1;
+    const flushed = yield* outcomeOf<void>((done) => storage.flush(this.#files, done));
+    this.#flushes -= 1;
+    if (!flushed.ok) this.#flushError ??= flushed.error;
+    while (this.#flushes > 0) yield* sleep(clock, POLL_MS);
+    if (this.#flushError !== null) throw this.#flushError;
+  }
+
+  *#acquire(): Steps<void> {
+    const { vm, monitor, clock } = this.#parts;
+    const endUs = clock.nowUs() + ACQUIRE_TIMEOUT_US;
+    let awaited = yield* talk(monitor, requestLocks());
+    while (awaited.length > 0 && clock.nowUs() < endUs) {
+      yield* sleep(clock, POLL_MS);
+      awaited = yield* talk(monitor, stillAwaited(awaited));
+    }
+    this.ended();
+    if (awaited.length === 0) return;
+    const what = `"${vm}" cannot write to ${awaited.map(({ image }) => image).join(', ')} yet: the source has not released Ceph's lock, which expires after about 30 s`;
+    throw new DwcpError('ERR_DWCP_TIMEOUT', what);
+  }
+}

@@ -1,0 +1,92 @@
+/** The `ProcessStorage` port for a real process. */
+import { spawn } from 'node:child_process';
+import type { BigIntStats } from 'node:fs';
+import { open, readdir, stat } from 'node:fs/promises';
+import { fileURLToPath } from 'node:url';
+import type { ProcessStorage } from '../../../ports/handover.ts';
+import { DwcpError } from '../../../util/errors.ts';
+import { complete, guestError } from '../../../util/promised.ts';
+import { cephThreads, type ProcessIdentity } from '../../process-fence.ts';
+import { folderOf } from '../find-process.ts';
+import { placed } from '../inventory.ts';
+
+const PROGRAM = fileURLToPath(
+  new URL('../../../../../native/build/Release/dwcp-release', import.meta.url),
+);
+
+export function processStorage(identity: ProcessIdentity): ProcessStorage {
+  const { pid } = identity;
+  return {
+    resolve: (file) => placed(file, folderOf(pid)),
+    flush: (files, done) => complete(() => flush(pid, files), done),
+    // Ceph's default of 30 s, and the time for which a source may linger.
+    cephForgetsAfterMs: 38_000,
+    hasCephClient: () => cephThreads(identity).length > 0,
+    runCephClient: (done) => complete(() => runThreads(pid, cephThreads(identity)), done),
+  };
+}
+
+async function flush(pid: number, files: readonly string[]): Promise<void> {
+  try {
+    for (const descriptor of await descriptorsOf(pid, files)) {
+      const handle = await open(descriptor, 'r');
+      await handle
+        .datasync()
+        .catch(unlessUnsyncable)
+        .finally(() => handle.close());
+    }
+  } catch (error) {
+    const what = `cannot flush the source host's cache of ${files.join(', ')}: ${guestError(error).message}`;
+    const hint = 'Check that storage on the source. With cache=none, QEMU flushes it by itself.';
+    throw new DwcpError('ERR_DWCP_STORAGE', what, { hint });
+  }
+}
+
+/** A file system that cannot be written, such as a disc's, has nothing to flush. */
+function unlessUnsyncable(error: NodeJS.ErrnoException): void {
+  if (error.code !== 'EINVAL') throw error;
+}
+
+/**
+ * The process's descriptors for `files`. If a name leads to none, because the file was renamed or
+ * passed as a descriptor, these are all of its files.
+ */
+async function descriptorsOf(pid: number, files: readonly string[]): Promise<readonly string[]> {
+  const paths = (await readdir(`/proc/${pid}/fd`)).map((fd) => `/proc/${pid}/fd/${fd}`);
+  const byCache = new Map(
+    await Promise.all(paths.map(async (path) => [await cacheOf(path), path] as const)),
+  );
+  byCache.delete(null);
+  const wanted = await Promise.all(files.map(cacheOf));
+  const found = wanted.flatMap((cache) => byCache.get(cache) ?? []);
+  return found.length === files.length ? found : [...byCache.values()];
+}
+
+/** Identifies a file's page cache. All nodes of a block device have the same one. */
+async function cacheOf(path: string): Promise<string | null> {
+  const file: BigIntStats | null = await stat(path, { bigint: true }).catch((error) => {
+    if (error.code !== 'ENOENT') throw error;
+    return null;
+  });
+  if (file?.isBlockDevice()) return String(file.rdev);
+  return file?.isFile() ? `${file.dev}:${file.ino}` : null;
+}
+
+/** Starts `dwcp-release` (`native/release/main.cc`), which ends by itself. */
+function runThreads(pid: number, threads: readonly string[]): Promise<void> {
+  return new Promise((resolve, reject) => {
+    if (threads.length === 0) throw new Error('QEMU has no threads of a Ceph client');
+    const child = spawn(PROGRAM, [String(pid), ...threads], { detached: true, env: {} });
+    let said = '';
+    child.once('error', reject);
+    child.once('close', () => reject(new Error(said.trim() || 'dwcp-release ended')));
+    child.stderr.on('data', (text: Buffer) => {
+      said += text;
+    });
+    child.stdout.once('data', () => {
+      for (const pipe of child.stdio) pipe?.destroy();
+      child.unref();
+      resolve();
+    });
+  });
+}

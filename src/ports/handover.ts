@@ -1,0 +1,64 @@
+/**
+ * Hands a VM's shared storage from a migration's source to its destination. Hosts that share a
+ * volume share neither its caches nor its locks.
+ *
+ *   source       prepare -> writeBack* -> (pause) -> flush -> (freeze) -> release
+ *   destination  (commit, resume) -> acquire
+ *
+ * Nothing leaves the source before the commit, so an abort has nothing to take back.
+ */
+import type { Completion } from '../util/errors.ts';
+import type { DiskDescription } from './guest-description.ts';
+
+export interface HandoverTerms {
+  readonly launchJson?: string;
+  /** The disks that are copied, and so are not handed over. */
+  readonly disks?: readonly DiskDescription[];
+  readonly allowPostcopy?: boolean;
+}
+
+/** The steps that a VM's storage needs. Most VMs need none, and none then adds to their downtime. */
+export interface HandoverSteps {
+  readonly flushes: boolean;
+  readonly releases: boolean;
+  /** Only the guest's next write can acquire a lock, so the source must wait a while for that. */
+  readonly lingers: boolean;
+  /** Until this time, the storage would delay the handover by waiting for a killed process. */
+  readonly slowUntilUs: number;
+}
+
+export interface StorageHandover {
+  /** As of the last `prepare`. */
+  readonly steps: HandoverSteps;
+  /** Why the guest's disks may stall in the migration that was checked or prepared last. */
+  readonly warnings: readonly string[];
+  /** False if `acquire` has nothing to do. */
+  readonly mustAcquire: boolean;
+  /** Fails if the storage cannot be handed over without losing writes. Changes nothing. */
+  check(terms: HandoverTerms, done: Completion<void>): void;
+  /** Checks again, and does the slow work while the VM still runs. */
+  prepare(terms: HandoverTerms, done: Completion<void>): void;
+  /** Starts writing cached data out, to shorten `flush`, which reports any error. */
+  writeBack(): void;
+  /** Completes when every write so far has reached the storage. */
+  flush(done: Completion<void>): void;
+  /** Lets the frozen VM give up its locks on request, until it is thawed or killed. */
+  release(): void;
+  /** Completes when the VM, which this host must own, can write. After an error it may stall. */
+  acquire(done: Completion<void>): void;
+  /** A migration has ended, so the VM's process on the other host is being killed. */
+  ended(): void;
+}
+
+/** What a handover needs from the kernel that runs a QEMU. */
+export interface ProcessStorage {
+  /** Resolves one of QEMU's file names. */
+  resolve(file: string): string;
+  /** Writes the host's page cache of these open files to their storage. */
+  flush(files: readonly string[], done: Completion<void>): void;
+  hasCephClient(): boolean;
+  /** How long after a migration Ceph may still count the killed process among its clients. */
+  readonly cephForgetsAfterMs: number;
+  /** Lets the Ceph client of the frozen process run, and nothing else. That outlives the agent. */
+  runCephClient(done: Completion<void>): void;
+}

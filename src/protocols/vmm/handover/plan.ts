@@ -1,0 +1,69 @@
+/** Decides from QEMU's block nodes what it takes to hand their storage to another host. */
+
+import type { HandoverSteps } from '../../../ports/handover.ts';
+import { DwcpError } from '../../../util/errors.ts';
+import { type Fields, fieldsOf, textOf } from '../answers.ts';
+import type { Dialogue } from '../dialogue.ts';
+import { FILE_DRIVERS, imageFile } from '../disks/image-names.ts';
+import { TEMPORARY } from '../open-images.ts';
+import { findLocks, imageName, readNodes } from './rbd.ts';
+
+/** Network drivers that cache writes inside QEMU, where only QEMU could flush them. */
+const CACHING_CLIENTS: ReadonlySet<unknown> = new Set(['rbd', 'gluster']);
+
+export interface HandoverPlan extends Omit<HandoverSteps, 'slowUntilUs'> {
+  /** The files that QEMU never flushes. */
+  readonly files: readonly string[];
+  readonly warnings: readonly string[];
+}
+
+export interface HandoverFacts {
+  readonly vm: string;
+  readonly copiedFiles: readonly string[];
+  readonly mayPostcopy: boolean;
+  readonly resolve: (file: string) => string;
+}
+
+/** Throws if writes could be lost. */
+export function* planHandover(facts: HandoverFacts): Dialogue<HandoverPlan> {
+  const nodes = yield* readNodes();
+  const unflushed = nodes.filter(({ cache }) => fieldsOf(cache)['no-flush'] === true);
+  refuseClientCaches(facts.vm, unflushed);
+  // Read-only nodes count too: the guest wrote to a backing file until its snapshot.
+  const files = sharedFiles(unflushed, facts);
+  const [written] = sharedFiles(unflushed.filter(isWritable), facts);
+  if (facts.mayPostcopy && written !== undefined) {
+    const what = `"${facts.vm}" cannot migrate by post-copy: QEMU never flushes ${written} (cache=unsafe), and could still write to it after dwcp has done so`;
+    const hint = 'Migrate it without --allow-postcopy, or restart it with cache=none.';
+    throw new DwcpError('ERR_DWCP_UNSUPPORTED', what, { hint });
+  }
+  const locks = yield* findLocks(nodes);
+  const late = locks.filter(({ drive }) => drive === null);
+  const warnings = late.map(
+    ({ image }) =>
+      `the Ceph image ${image} is not raw, or has detect-zeroes, so its lock moves only when the guest writes: if the guest is idle just after the switchover, its next write may take up to 30 s`,
+  );
+  const steps = { flushes: files.length > 0, releases: locks.length > 0, lingers: late.length > 0 };
+  return { ...steps, files, warnings };
+}
+
+function sharedFiles(nodes: readonly Fields[], facts: HandoverFacts): readonly string[] {
+  return nodes
+    .filter(({ drv }) => FILE_DRIVERS.has(drv))
+    .map(({ file }) => facts.resolve(imageFile(textOf(file))))
+    .filter((file) => !facts.copiedFiles.includes(file) && !TEMPORARY.test(file));
+}
+
+function refuseClientCaches(vm: string, unflushed: readonly Fields[]): void {
+  const node = unflushed
+    .filter(isWritable)
+    .find(({ drv, cache }) => CACHING_CLIENTS.has(drv) && fieldsOf(cache)['direct'] !== true);
+  if (node === undefined) return;
+  const what = `cannot migrate "${vm}": QEMU caches its writes to ${imageName(node)} and never flushes them (cache=unsafe), so the destination would read stale data`;
+  const hint = 'Set cache=none or cache=writeback for that disk, and restart the VM.';
+  throw new DwcpError('ERR_DWCP_UNSUPPORTED', what, { hint });
+}
+
+function isWritable({ ro }: Fields): boolean {
+  return ro === false;
+}

@@ -1,0 +1,80 @@
+/**
+ * Acquires the exclusive locks of Ceph RBD images. A client asks the holder for the lock only when
+ * it first writes, and an idle guest may do so after the source is gone. So dwcp writes zero bytes.
+ */
+import { readJson } from '../../../util/input/json.ts';
+import { type Fields, fieldsOf, listOf, textOf } from '../answers.ts';
+import { ask, askAll, command, type Dialogue, offer } from '../dialogue.ts';
+
+/** Other drivers complete an empty write without telling the node below. So does detect-zeroes. */
+const TRANSPARENT: ReadonlySet<unknown> = new Set(['rbd', 'raw', 'throttle', 'copy-on-read']);
+/** A drive's name or a device's path, which becomes part of a monitor command. */
+const DRIVE = /^[\w/][\w/.[\]-]*$/;
+
+export interface RbdLock {
+  readonly image: string;
+  /** The drive through which an empty write reaches the image, as `qemu-io` names it. */
+  readonly drive: string | null;
+}
+
+export function* readNodes(): Dialogue<readonly Fields[]> {
+  return listOf(yield* ask('query-named-block-nodes', { flat: true }));
+}
+
+export function* findLocks(nodes: readonly Fields[]): Dialogue<readonly RbdLock[]> {
+  const images = nodes.filter(({ drv, ro }) => drv === 'rbd' && ro === false);
+  if (images.length === 0) return [];
+  const drives = listOf(yield* ask('query-blockstats'));
+  const reaches = (entry: Fields, image: Fields): boolean => {
+    const node = nodes.find((each) => each['node-name'] === entry['node-name']);
+    if (node === undefined || !passesEmptyWrites(node)) return false;
+    // QEMU's statistics call the node below the "parent".
+    return node === image || ('parent' in entry && reaches(fieldsOf(entry['parent']), image));
+  };
+  return images.map((image) => ({
+    image: imageName(image),
+    drive: driveOf(drives.find((drive) => reaches(drive, image)) ?? {}),
+  }));
+}
+
+/** Starts an empty write on each RBD drive, and returns their locks. This host must own the VM. */
+export function* requestLocks(): Dialogue<readonly RbdLock[]> {
+  const runs = fieldsOf(yield* ask('query-status'))['running'] === true;
+  // QEMU aborts on a write to an inactive node. Before version 10, only resuming activates them.
+  const [isActive] = runs ? [true] : yield* offer(command('blockdev-set-active', { active: true }));
+  if (!isActive) return [];
+  const locks = (yield* findLocks(yield* readNodes())).filter(({ drive }) => drive !== null);
+  // A synchronous write would stop the whole VM for as long as the source does not answer.
+  const writes = locks.map(({ drive }) =>
+    command('human-monitor-command', { 'command-line': `qemu-io ${drive} "aio_write -q 0 0"` }),
+  );
+  if (writes.length > 0) yield* askAll(...writes);
+  return locks;
+}
+
+/** The locks on whose drives no write has completed, neither dwcp's nor the guest's. */
+export function* stillAwaited(locks: readonly RbdLock[]): Dialogue<readonly RbdLock[]> {
+  const unwritten = listOf(yield* ask('query-blockstats'))
+    .filter(({ stats }) => fieldsOf(stats)['wr_operations'] === 0)
+    .map(driveOf);
+  return locks.filter(({ drive }) => unwritten.includes(drive));
+}
+
+/** A name for messages. QEMU's own name for an RBD image may contain a key. */
+export function imageName({ file, drv }: Fields): string {
+  const name = textOf(file);
+  if (drv !== 'rbd') return name;
+  if (!name.startsWith('json:')) return name.split(':')[1] ?? name;
+  const { pool, image } = fieldsOf(readJson(name.slice('json:'.length)));
+  return `${textOf(pool)}/${textOf(image)}`;
+}
+
+function passesEmptyWrites(node: Fields): boolean {
+  const isWritable = node['ro'] === false && node['active'] !== false;
+  return isWritable && TRANSPARENT.has(node['drv']) && node['detect_zeroes'] === 'off';
+}
+
+function driveOf({ device, qdev }: Fields): string | null {
+  if (DRIVE.test(textOf(device))) return textOf(device);
+  return DRIVE.test(textOf(qdev)) ? `-d ${textOf(qdev)}` : null;
+}

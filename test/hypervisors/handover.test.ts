@@ -1,0 +1,115 @@
+/** What a handover of storage decides, and `dwcp-release` against a process with a named thread. */
+import assert from 'node:assert/strict';
+import { spawn } from 'node:child_process';
+import { readFileSync } from 'node:fs';
+import { type TestContext, test } from 'node:test';
+import {
+  allThreadsStopped,
+  cephThreads,
+  freeze,
+  kill,
+  readStartTicks,
+  thaw,
+} from '../../src/hypervisors/process-fence.ts';
+import { processStorage } from '../../src/hypervisors/vmm/handover/process-storage.ts';
+import { runDialogue } from '../../src/hypervisors/vmm/run-dialogue.ts';
+import {
+  type HandoverFacts,
+  type HandoverPlan,
+  planHandover,
+} from '../../src/protocols/vmm/handover/plan.ts';
+import { type Completion, succeeded } from '../../src/util/errors.ts';
+import { promised } from '../../src/util/promised.ts';
+import { until } from '../util/until.ts';
+
+const UNSAFE = { cache: { direct: false, 'no-flush': true } };
+const RBD = { drv: 'rbd', file: 'rbd:vms/web:key=SECRET' };
+
+/** Plans for one drive with these nodes, top first. */
+function plan(chain: readonly object[], facts: Partial<HandoverFacts> = {}): Promise<HandoverPlan> {
+  const nodes = chain.map((node, at) => ({
+    'node-name': `n${at}`,
+    ro: false,
+    detect_zeroes: 'off',
+    ...node,
+  }));
+  const drive = nodes.reduceRight((parent, node) => ({ ...node, parent }), {});
+  const execute = (command: string, _: unknown, done: Completion<unknown>): void =>
+    done(succeeded(command === 'query-blockstats' ? [{ ...drive, device: 'root' }] : nodes));
+  const usual = { vm: 'web', copiedFiles: [], mayPostcopy: false, resolve: String };
+  return promised((done) => runDialogue({ execute }, planHandover({ ...usual, ...facts }), done));
+}
+
+test('every file that QEMU does not flush is flushed, unless it is copied or temporary', async () => {
+  const unsafe = (file: string, ro = false) => ({ drv: 'file', file, ro, ...UNSAFE });
+  const nodes = [unsafe('/top'), unsafe('/base', true), unsafe('/copy'), unsafe('/tmp/vl.AB12cd')];
+  const { files } = await plan([...nodes, { drv: 'file', file: '/safe' }], {
+    copiedFiles: ['/copy'],
+  });
+  assert.deepEqual(files, ['/top', '/base']);
+  await assert.rejects(plan(nodes, { mayPostcopy: true }), /post-copy: QEMU never flushes \/top/);
+});
+
+test("a cache inside QEMU that it never flushes is refused, without showing Ceph's key", async () => {
+  await assert.rejects(plan([{ ...RBD, ...UNSAFE }]), /writes to vms\/web and never flushes/);
+});
+
+test('the source lingers only where an empty write cannot take the lock', async () => {
+  const tops = [{ drv: 'raw' }, { drv: 'luks' }, { drv: 'raw', detect_zeroes: 'unmap' }];
+  for (const [at, top] of tops.entries()) {
+    const { releases, lingers, warnings } = await plan([top, RBD]);
+    assert.deepEqual([releases, lingers, warnings.length > 0], [true, at > 0, at > 0]);
+  }
+});
+
+const CLIENT = `const fs = require('fs');
+  fs.writeFileSync('/proc/thread-self/comm', 'msgr-worker-0');
+  for (const byte = Buffer.alloc(1); fs.readSync(0, byte); ) fs.writeSync(1, byte);`;
+
+/** A frozen process whose one Ceph thread has just answered. */
+async function released(t: TestContext) {
+  const child = spawn(process.execPath, [
+    '-e',
+    'new worker_threads.Worker(process.argv[1], { eval: true })',
+    CLIENT,
+  ]);
+  t.after(() => child.kill('SIGKILL'));
+  const echo = () =>
+    new Promise((heard) => child.stdin.write('x', () => child.stdout.once('data', heard)));
+  await echo();
+  const { pid = 0 } = child;
+  const id = { pid, startTicks: readStartTicks(pid) ?? 0 };
+  const status = (field: string, thread = cephThreads(id)[0]) =>
+    new RegExp(`^${field}:\\s+(\\S+)`, 'm').exec(
+      readFileSync(`/proc/${pid}/task/${thread}/status`, 'utf8'),
+    )?.[1];
+  await promised<void>((done) => freeze(id, done));
+  await promised<void>((done) => processStorage(id).runCephClient(done));
+  await echo();
+  assert.equal(status('State', String(pid)), 'T');
+  assert.ok(allThreadsStopped(id));
+  const tracer = Number(status('TracerPid'));
+  assert.ok(tracer > 0);
+  const ended = () => until(() => readStartTicks(tracer) === null, 'dwcp-release has ended');
+  return { id, echo, status, tracer, ended };
+}
+
+const asRoot = { skip: process.getuid?.() !== 0 && 'tracing another process needs root' };
+
+test('killing dwcp-release leaves every thread frozen', asRoot, async (t) => {
+  const { id, status, tracer } = await released(t);
+  process.kill(tracer, 'SIGKILL');
+  await until(() => status('State') === 'T', 'the Ceph thread is stopped again');
+  assert.ok(allThreadsStopped(id));
+});
+
+test('dwcp-release ends when the process is thawed or killed', asRoot, async (t) => {
+  const thawed = await released(t);
+  thaw(thawed.id);
+  await thawed.ended();
+  await thawed.echo();
+  assert.equal(allThreadsStopped(thawed.id), false);
+  const killed = await released(t);
+  await promised<void>((done) => kill(killed.id, done));
+  await killed.ended();
+});
