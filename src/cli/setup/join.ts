@@ -1,5 +1,6 @@
 /** Sets up a further host from a join token. Each step is skipped if an earlier run did it. */
 import { existsSync, readFileSync } from 'node:fs';
+import { setTimeout as sleep } from 'node:timers/promises';
 import type { AdminClient } from '../../agent/admin-client.ts';
 import type { GroupMember } from '../../api.ts';
 import { hookFileOf } from '../../hypervisors/libvirt/real/hook.ts';
@@ -15,7 +16,7 @@ import { DwcpError } from '../../util/errors.ts';
 import { loadConfig, withAgent } from '../agent-connection.ts';
 import { describe } from '../commands/group.ts';
 import { printResult } from '../output.ts';
-import { awaitAgent, canCommit } from '../recovery/await-agent.ts';
+import { awaitAgent, canCommit, LOOK_EVERY_MS } from '../recovery/await-agent.ts';
 import { report, startAgent } from './agent-start.ts';
 import * as host from './host-files.ts';
 
@@ -23,6 +24,7 @@ import * as host from './host-files.ts';
 const VOTERS_WANTED = 3;
 const JOIN_WITHIN_MS = 60_000;
 const HOOK_WITHIN_MS = 30_000;
+const TRANSIENT = ['ERR_DWCP_NO_QUORUM', 'ERR_DWCP_OUTCOME_UNKNOWN', 'ERR_DWCP_TIMEOUT'];
 
 export async function join(text: string, options: host.SetupOptions): Promise<void> {
   const token = decodeToken(text === '-' ? readFileSync(0, 'utf8') : text);
@@ -39,7 +41,7 @@ export async function join(text: string, options: host.SetupOptions): Promise<vo
   if (!existsSync(config)) await enrol(token, files, options);
   await startAgent(config, () => true);
   await enter(config, token);
-  const members = await withAgent({ config }, (client) => voteIfNeeded(client, token));
+  const members = await withAgent({ config }, (client) => voteIfNeeded(client, token.host));
   await awaitHook(config);
   printResult(options, members, describe(members));
 }
@@ -89,13 +91,23 @@ async function awaitHook(config: string): Promise<void> {
   });
 }
 
-async function voteIfNeeded(
-  client: AdminClient,
-  token: JoinToken,
+/** Outlasts an election, and a moment in which a busy host loses sight of the leader. */
+export async function voteIfNeeded(
+  client: Pick<AdminClient, 'groupMembers' | 'changeGroup'>,
+  name: string,
 ): Promise<readonly GroupMember[]> {
-  const members = await client.groupMembers();
-  const voters = members.filter(({ vote }) => vote !== 'no').map((member) => member.host);
-  const areEnough = voters.length >= VOTERS_WANTED && voters.length % 2 === 1;
-  if (areEnough && !voters.includes(token.host)) return members;
-  return client.changeGroup({ type: 'add', host: token.host });
+  const untilMs = performance.now() + JOIN_WITHIN_MS;
+  for (;;) {
+    const members = await client.groupMembers();
+    const voters = members.filter(({ vote }) => vote !== 'no').map((member) => member.host);
+    const areEnough = voters.length >= VOTERS_WANTED && voters.length % 2 === 1;
+    if (areEnough && !voters.includes(name)) return members;
+    try {
+      return await client.changeGroup({ type: 'add', host: name });
+    } catch (error) {
+      const mayPass = error instanceof DwcpError && TRANSIENT.includes(error.code);
+      if (!mayPass || performance.now() > untilMs) throw error;
+      await sleep(LOOK_EVERY_MS);
+    }
+  }
 }
