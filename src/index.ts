@@ -61,7 +61,7 @@ export type {
   TransferProgress,
   WorkloadReport,
 } from './ports/hypervisor.ts';
-export type { LibvirtAllowed, LibvirtSettings } from './ports/libvirt/daemon.ts';
+export type { LibvirtAllowed, LibvirtFeature, LibvirtSettings } from './ports/libvirt/daemon.ts';
 export type { LinkMode } from './ports/link-mode.ts';
 export type { MigrateOptions, MoveCheck } from './ports/move.ts';
 export type {

@@ -49,6 +49,8 @@ async function withSnapshots(lab: LibvirtCluster): Promise<void> {
   assert.match(await b.virsh('checkpoint-dumpxml vm1 monday --size'), /size='[1-9]/);
   await lab.client('b').migrate('vm1', { to: 'a' }, () => {});
   await isListedOn(a);
+  // QEMU reverts no disk that has a checkpoint.
+  await a.virsh('checkpoint-delete vm1 monday --children');
   await a.virsh('snapshot-revert vm1 y');
   await a.virsh('destroy vm1');
 }

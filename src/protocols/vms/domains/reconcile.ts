@@ -69,6 +69,8 @@ export class Reconcile extends Procedure<Phase, void> {
     const logged = known.domains.get(vm);
     if (logged === null || homeOf(logged.spec, known.log().histories.get(vm)) !== known.self)
       return null;
+    // A stopped libvirt lists no domains, which does not mean that they are gone.
+    if (!known.domains.hasLibvirt()) return null;
     const isReplaced = local !== null && local.uuid !== logged.spec.uuid;
     const isLogged = isReplaced === (logged.spec.isReplaced ?? false);
     if (isLogged || !trustsPeers(known)) return isReplaced ? replacedDomain(vm, known.self) : null;
