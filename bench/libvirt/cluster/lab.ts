@@ -30,6 +30,8 @@ export interface LabOptions {
   readonly release?: Release;
   /** Default: package, the checkout's .deb. `checkout` mounts this copy of dwcp instead. */
   readonly dwcp?: 'package' | 'checkout' | 'none';
+  /** Further Debian packages for every host. */
+  readonly packages?: readonly string[];
   /** False leaves it to `startAgents`. */
   readonly agents?: boolean;
   /** Merged into each agent's configuration. */
@@ -270,7 +272,7 @@ export class LibvirtCluster {
     const network = await startNetwork(this.#options.network ?? 'switch');
     this.#network = network;
     this.#cleanUps.push(network.stop);
-    const base = await rootFileSystem(release, emulated.length > 0);
+    const base = await rootFileSystem(release, emulated.length > 0, this.#options.packages);
     for (const path of [SHARED, EXCHANGE]) mkdirSync(path);
     const common = [SHARED, EXCHANGE].map((to): Mount => ({ from: to, to, mode: 'rw' }));
     const mounts = [...common, ...(dwcp === 'checkout' ? CHECKOUT_MOUNTS : [])];

@@ -27,7 +27,11 @@ const PACKAGES = [
 /** Debian's own Node is a stub for a shared library, so hosts need the package too. */
 const IS_DEBIAN_NODE = String(Reflect.get(process.config.variables, 'node_shared')) === 'true';
 
-export function rootFileSystem(release: Release, isEmulated: boolean): Promise<string> {
+export function rootFileSystem(
+  release: Release,
+  isEmulated: boolean,
+  more: readonly string[] = [],
+): Promise<string> {
   const packages = [
     ...PACKAGES,
     ...(release === 13
@@ -36,6 +40,7 @@ export function rootFileSystem(release: Release, isEmulated: boolean): Promise<s
     ...(IS_DEBIAN_NODE ? ['nodejs'] : []),
     ...(isEmulated ? ['linux-image-cloud-amd64', 'zstd', 'e2fsprogs', 'openssh-server'] : []),
     ...(isEmulated && release === 13 ? ['virtiofsd'] : []),
+    ...more,
   ];
   return build(`Debian ${release}`, [...script('debian-root.mjs'), `${release}`, ...packages]);
 }
