@@ -30,12 +30,22 @@ export function refusalOfLoggedWriter(
 ): DwcpError | null {
   const own = known.disksOf(spec);
   if (own.length === 0) return null;
+  const fenced = fencedFor(vm, known);
   for (const { vm: other, owner } of known.log().list()) {
-    const disk = other !== vm && contestedDisk(own, openDisks(other, known), owner === known.self);
+    if (other === vm || owner === fenced) continue;
+    const disk = contestedDisk(own, openDisks(other, known), owner === known.self);
     if (disk)
       return inUse(vm, disk, `"${other}" on "${owner}"`, `dwcp vm stop ${shellQuote(other)}`);
   }
   return null;
+}
+
+/** The host that a failover of this VM powers off before the boot. Its other VMs write no more. */
+function fencedFor(vm: string, known: HostKnowledge): string | null {
+  const entry = known.log().get(vm);
+  if (entry === null) return null;
+  if (entry.owner !== known.self) return entry.owner;
+  return entry.by.type === 'claimed' ? (known.log().histories.get(vm)?.claimedFrom ?? null) : null;
 }
 
 /** The owner's report knows of snapshots and hot-plugged disks, and the definition of the rest. */

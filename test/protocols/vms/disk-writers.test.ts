@@ -2,8 +2,13 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { DomainSpec } from '../../../src/ports/domains.ts';
 import type { StoredSpec } from '../../../src/ports/vms.ts';
+import { nonceOf } from '../../../src/protocols/ownership/upgrade.ts';
 import { bootAction, refusalToOpen } from '../../../src/protocols/vms/boot.ts';
-import { CheckWriters, FindWriters } from '../../../src/protocols/vms/disk-writers.ts';
+import {
+  CheckWriters,
+  FindWriters,
+  refusalOfLoggedWriter,
+} from '../../../src/protocols/vms/disk-writers.ts';
 import { BEGIN, Scene, steps } from './scene.ts';
 
 const LUN = '/dev/san/1';
@@ -52,7 +57,8 @@ test('a disk may have two writers only if both expect that', () => {
 
 test('readers, and disks that only have the same name, prevent no start', () => {
   assert.ok(!isRefused(domain(block()), domain(block('<readonly/>'))));
-  assert.ok(!isRefused(qemu(`${LUN},snapshot=on`), domain(block())));
+  for (const option of ['snapshot=on', 'snapshot=yes', 'readonly', 'readonly=yes'])
+    assert.ok(!isRefused(qemu(`${LUN},${option}`), domain(block())), option);
   assert.ok(!isRefused(domain(block(), []), domain(block(), [])));
   assert.ok(!isRefused(domain(ceph('mon')), domain(ceph('other'))));
 });
@@ -73,4 +79,18 @@ test('a host reports a domain that writes to the disk, and tells it from the VM 
     })[1];
   };
   assert.deepEqual([answer('own'), answer('clone')], ['ok', 'ERR_DWCP_GUEST_STATE']);
+});
+
+test('of two writers on a dead host one fails over, unless that host has come back', () => {
+  const scene = new Scene();
+  const spec = domain(block());
+  for (const vm of ['v', 'w']) scene.domains.set(vm, { spec, autostart: false });
+  assert.ok(scene.log.apply({ type: 'upgrade', host: 'a', identity: 'a'.repeat(32) }).ok);
+  const mayStart = (vm: string) => refusalOfLoggedWriter(vm, spec, scene.known) === null;
+  assert.ok(mayStart('v'));
+  const epoch = scene.log.get('v')?.epoch ?? 0;
+  assert.ok(scene.log.apply({ type: 'claim', vm: 'v', epoch, host: 'a', operator: 'fencing' }).ok);
+  assert.deepEqual([mayStart('v'), mayStart('w')], [true, false]);
+  scene.log.apply({ type: 'begin', host: 'b', bootCount: 1, nonce: nonceOf('0'.repeat(16), '1') });
+  assert.ok(!mayStart('v'));
 });

@@ -8,7 +8,7 @@ import { placeOf, type WrittenDisk } from '../../../protocols/vmm/disks/written-
 import { topFilesOf } from './definition.ts';
 
 const SHARING = /\bshare-rw"?[=:]\s*(?:on|true|yes)\b|\blocking"?[=:]\s*"?off\b/;
-const TEMPORARY = /(?:^|,)snapshot=on\b/;
+const TEMPORARY = /(?:^|,)snapshot=(?:on|true|yes)\b/;
 
 const cache = new WeakMap<StoredSpec, readonly WrittenDisk[]>();
 
@@ -22,7 +22,7 @@ export function definedDisks(spec: StoredSpec): readonly WrittenDisk[] {
 
 function readDisks(spec: StoredSpec): readonly WrittenDisk[] {
   if (spec.kind === 'libvirt') return writtenDisks(parseXml(spec.xml), spec.sharedDisks);
-  if (spec.kind === 'memory' || spec.args.includes('-snapshot')) return [];
+  if (spec.kind === 'memory' || spec.args.some((arg) => /^--?snapshot$/.test(arg))) return [];
   // A device has this option, and can reach its file through any graph of nodes. So it counts for all.
   const isShareable = spec.args.some((arg) => SHARING.test(arg));
   const shared = spec.sharedDisks.map(imageFile);

@@ -206,8 +206,7 @@ function writtenFiles(option: CommandOption): readonly string[] {
   const settings = drive ?? Settings.read(value, 'driver');
   const isReadOnly =
     settings.get('media') === 'cdrom' ||
-    ['readonly', 'read-only'].some((key) => settings.get(key) === 'on') ||
-    String(settings.without((key) => key !== 'read-only')) === '{"read-only":true}';
+    ['readonly', 'read-only'].some((key) => settings.isOn(key));
   if (isReadOnly) return [];
   const nested = [...value.matchAll(FILENAME)].map(
     ([, json, plain]) => json ?? plain?.replaceAll(',,', ','),
