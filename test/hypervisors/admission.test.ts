@@ -1,4 +1,5 @@
 /** The admission check on real files, ports and QEMU, and errors that must not end an agent. */
+
 import assert from 'node:assert/strict';
 import * as fs from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -9,6 +10,7 @@ import { call, runSteps, type Steps, sleep } from '../../src/hypervisors/steps.t
 import { IMAGE_FILES } from '../../src/hypervisors/vmm/disks/images/files.ts';
 import { requireNeeds } from '../../src/hypervisors/vmm/host/needs.ts';
 import type { Target } from '../../src/ports/vmm/disk-images.ts';
+import { judgeNeeds } from '../../src/protocols/vmm/admission.ts';
 import { watchTarget } from '../../src/protocols/vmm/disks/intact.ts';
 import { systemClock } from '../../src/system/clock.ts';
 import { promised } from '../../src/util/promised.ts';
@@ -68,4 +70,11 @@ test('a call that throws in a later step fails only its own operation', async ()
     promised((done) => runSteps(clock, steps(), done)),
     { code: 'ERR_DWCP_GUEST_FAILED' },
   );
+});
+
+test("a volume that a site's hook may activate is a warning, except at a cutover", () => {
+  const need = { kind: 'file', use: 'disk', path: absent } as const;
+  const unmet = [{ need, problem: 'it is missing', hint: '', isUncertain: true }];
+  assert.match(String(judgeNeeds(unmet, 'migration')), /it is missing/);
+  assert.throws(() => judgeNeeds(unmet, 'cutover'), /it is missing/);
 });
