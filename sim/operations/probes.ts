@@ -29,6 +29,8 @@ export const PROBES = [
   'a VM migrated by post-copy',
   'a VM was throttled on the direct path',
   'a paused VM migrated',
+  'a migration onto a clone was refused',
+  'a copy onto its source was refused',
   'a VM booted from a snapshot',
   'a VM booted from a disk that had migrated',
   'a migration was cancelled',

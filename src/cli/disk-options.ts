@@ -18,7 +18,7 @@ export interface DiskOptions {
 
 export function diskPolicyOption(): Option {
   const policy =
-    'for writable disks not declared shared: shared refuses to migrate, copy copies all, auto copies those not on network storage';
+    'for writable disks not declared shared: copy copies all; auto copies, and shared refuses, those not proven shared';
   return new Option('--disks <policy>', policy).choices([...DISK_POLICIES]).default('shared');
 }
 

@@ -122,7 +122,7 @@ function describe(adopted: Adopted): string {
   if (adopted.result === 'skipped') return `${vm} is managed already`;
   const { owner, autostart, spec, warnings } = adopted;
   const state = `${owner === null ? 'shut off' : 'running'}${autostart ? ', with autostart' : ''}`;
-  const local = `it cannot fail over, because these are not declared shared: ${spec.localDisks.join(', ')}`;
+  const local = `it cannot fail over until these are declared or proven shared: ${spec.localDisks.join(', ')}`;
   const remarks = spec.localDisks.length === 0 ? warnings : [local, ...warnings];
   return [`${vm} is now managed by dwcp (${state})`, ...remarks].join('\n  ');
 }

@@ -4,6 +4,8 @@ import {
   closeSync,
   constants,
   fsyncSync,
+  lchownSync,
+  lstatSync,
   openSync,
   readdirSync,
   readSync,
@@ -11,12 +13,13 @@ import {
   statfsSync,
   statSync,
 } from 'node:fs';
-import { open } from 'node:fs/promises';
+import { type FileHandle, open, readFile } from 'node:fs/promises';
 import { inspectFile } from '../native.ts';
 import type { FoundImage } from '../ports/vmm/disk-images.ts';
 
 const QCOW2 = { magic: 0x514649fb, sizeAt: 24, snapshotsAt: 60, headerBytes: 64 };
 const STAT_BLOCK_BYTES = 512;
+const OF_OTHERS = 0o077;
 const SAMPLES = 64;
 const SAMPLE_BYTES = 65_536;
 
@@ -123,6 +126,30 @@ export async function fingerprintOfImage(file: string): Promise<string | null> {
   } finally {
     await handle.close();
   }
+}
+
+/** The id of the mount that a file or directory is on. Null if it cannot be opened. */
+export function mountOf(path: string): Promise<string | null> {
+  return withFile(path, 'r', async ({ fd }) => {
+    const info = await readFile(`/proc/self/fdinfo/${fd}`, 'utf8');
+    return /^mnt_id:\s*(\d+)/m.exec(info)?.[1] ?? null;
+  }).catch(() => null);
+}
+
+export async function withFile<T>(
+  path: string,
+  flags: string | number,
+  work: (file: FileHandle) => Promise<T>,
+): Promise<T> {
+  const file = await open(path, flags);
+  return work(file).finally(() => file.close());
+}
+
+/** Gives QEMU's user an image that dwcp created. Any other owner or mode is an operator's choice. */
+export function giveImage(file: string, { uid, gid }: { uid: number; gid: number }): void {
+  const found = lstatSync(file);
+  if (found.isFile() && found.uid === 0 && (found.mode & OF_OTHERS) === 0)
+    lchownSync(file, uid, gid);
 }
 
 /** Calls fsync on a file or directory, so that its content survives a power loss. */

@@ -1,5 +1,7 @@
 /** What a migration's source tells its destination about a VM, and the options that shape it. */
+
 import type { GuestKind } from './guest-kinds.ts';
+import type { LoggedVolumes } from './volumes.ts';
 
 export interface GuestDescription {
   readonly kind: GuestKind;
@@ -18,6 +20,8 @@ export interface GuestDescription {
   readonly launch: Readonly<Record<string, unknown>>;
   /** The disks that are copied with the VM. Absent means none. */
   readonly disks?: readonly DiskDescription[];
+  /** Added by the destination itself, if disks are copied. */
+  readonly logged?: LoggedVolumes | undefined;
 }
 
 /** A disk that a migration copies. */
@@ -38,18 +42,20 @@ export type DiskPolicy = (typeof DISK_POLICIES)[number];
 /** Which disks a migration copies, and where to. */
 export interface DiskCopyOptions {
   /**
-   * The policy for disks not declared shared. `copy` copies them. `auto` copies them too, except disks on a network
-   * file system that the destination provably sees. `shared`, the default, refuses a guest with such a writable disk.
+   * The policy for disks not declared shared. `copy` copies them. `auto` copies those that the destination
+   * does not provably share. `shared`, the default, refuses a VM that writes to such a disk.
    */
   readonly disks?: DiskPolicy;
   /** Overrides of `disks`, keyed by disk name: `copy`, `shared`, or an absolute target path at the destination. */
   readonly diskChoices?: Readonly<Record<string, string>>;
-  /** Allows overwriting the files and devices that `diskChoices` names. Default false. */
+  /** Allows overwriting the files and devices that `diskChoices` names, unless they may be a VM's disk. Default false. */
   readonly overwriteDisks?: boolean;
 }
 
 /** The migration options that decide which disks are copied and which data path is used. */
 export interface MigrationRequestOptions extends DiskCopyOptions {
+  /** The images that nobody declared shared, but that the destination provably sees. */
+  readonly provenShared?: readonly string[];
   readonly mayPostcopy?: boolean;
   /** The migration is to be held, so a VM that cannot take the direct path is refused. */
   readonly hold?: boolean;

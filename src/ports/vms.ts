@@ -2,10 +2,12 @@
  * Defines, starts and stops VMs by name, anywhere in the cluster. If the cluster uses PBFT, an
  * agent starts and stops VMs on its own host only.
  */
+
 import type { Completion, DwcpError } from '../util/errors.ts';
 import type { DomainSpec, LocalLibvirt } from './domains.ts';
 import type { Content } from './file-content.ts';
 import type { Guest } from './hypervisor.ts';
+import type { VolumeHost } from './volumes.ts';
 
 /** VM definitions, from which any host can start a VM by name. It is `node.vms`. */
 export interface Vms {
@@ -125,6 +127,8 @@ export interface Template {
 export interface VmPorts {
   /** Differs after each boot of this host. Without it, no VM is started again by autostart. */
   readonly bootId?: string | undefined;
+  /** Absent if a path always means the same volume. */
+  readonly volumes?: VolumeHost;
   /** Absent if this host can never have libvirt. */
   readonly domains?: LocalLibvirt | undefined;
   /** Returns why this host could not start the VM, or null if it could. Starts nothing. */

@@ -1,4 +1,5 @@
 /** Creates disk images for tests, and reads their content through QEMU itself. */
+
 import { execFileSync, spawnSync } from 'node:child_process';
 import { openSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname } from 'node:path';
@@ -6,6 +7,7 @@ import { Qcow2Server } from '../../src/hypervisors/vmm/disks/images/qcow2-server
 import type { Qmp } from '../../src/hypervisors/vmm/qmp.ts';
 import type { CopiedDisk } from '../../src/ports/vmm/disk-terms.ts';
 import type { QemuBinary } from '../../src/ports/vmm/host.ts';
+import type { TargetEvidence } from '../../src/protocols/volumes/overwrite.ts';
 import { until } from '../util/until.ts';
 
 export const MIB: number = 2 ** 20;
@@ -36,6 +38,14 @@ export function copiedDisk(over: Partial<CopiedDisk> = {}): CopiedDisk {
     mayOverwrite: false,
     ...over,
   };
+}
+
+/** Evidence that none of the files is in use, as from a source that tells nothing of its volumes. */
+export function unused(files: readonly string[]): ReadonlyMap<string, TargetEvidence> {
+  const identity = { isDevice: false, issued: [], inode: null, probe: null };
+  const found = { identity, probes: [], localId: '', label: '' };
+  const evidence = { found, samples: null, sources: [], sourceEpoch: 2, usedAs: null };
+  return new Map(files.map((file) => [file, evidence]));
 }
 
 /** Creates a qcow2 image, either empty or as an overlay on a raw base. */

@@ -86,7 +86,7 @@ async function move(
   await calm();
   const { disks, verified, memory } = await at.client.migrate(
     VM,
-    { to, disks: 'auto', ...wishes },
+    { to, disks: 'copy', ...wishes },
     onProgress,
   );
   at = host(to);
@@ -121,16 +121,12 @@ async function basesOfTop(): Promise<readonly string[] | undefined> {
   return drives.find(({ medium }) => medium?.nodeName === 'top')?.medium?.backingFiles;
 }
 
-test('local disks stay unless they are asked for, and never land in a file that is in use', async () => {
-  await assert.rejects(move('b', { disks: 'shared' }), {
-    code: 'ERR_DWCP_LOCAL_DISK',
-    hint: /--disks auto/,
-  });
+test('a disk never lands in a file that is in use', async () => {
   const onItself = { diskChoices: { data: path('data.raw') }, overwriteDisks: true };
   await assert.rejects(move('b', onItself), /a process uses it/);
   await calm();
   await assert.rejects(
-    at.client.checkMove(VM, { to: 'b', disks: 'auto', ...onItself }),
+    at.client.checkMove(VM, { to: 'b', disks: 'copy', ...onItself }),
     /a process uses it/,
   );
   assert.deepEqual(new ImageRecords(host('b').dataDir).of(VM), []);
@@ -212,7 +208,7 @@ test('raw and qcow2 land on larger devices full of old data, and move on from th
   const [data, top] = ['lv-data', 'lv-top'].map((name) => loopDevice(path(name), old));
   const tight = loopDevice(path('lv-tight'), old.subarray(MIB));
   if (!data || !top || !tight) return t.skip('no loop devices');
-  await assert.rejects(move('c', { diskChoices: { top } }), { hint: /--overwrite/ });
+  await assert.rejects(move('c', { diskChoices: { top } }), /cannot tell whose data/);
   await assert.rejects(
     move('c', { diskChoices: { top: tight }, overwriteDisks: true }),
     /too small/,

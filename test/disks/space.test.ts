@@ -10,8 +10,8 @@ import { ImageRecords } from '../../src/hypervisors/vmm/disks/images/records.ts'
 import type { ImageStore, Target } from '../../src/ports/vmm/disk-images.ts';
 import { claim, dropImage, keepForRetry } from '../../src/protocols/vmm/disks/records.ts';
 import { isCrowding, makeRoom, refuseStarving } from '../../src/protocols/vmm/disks/space.ts';
-import { chooseTargets } from '../../src/protocols/vmm/disks/targets.ts';
-import { copiedDisk, MIB } from './images.ts';
+import { chooseTargets, targetFile } from '../../src/protocols/vmm/disks/targets.ts';
+import { copiedDisk, MIB, unused } from './images.ts';
 
 const NO_ROOM = { code: 'ERR_DWCP_NO_ROOM' };
 let folder: string;
@@ -33,7 +33,11 @@ afterEach(() => rmSync(folder, { recursive: true, force: true }));
 function choose(vm: string, mib: number, target: string | null = null): Target {
   const disk = copiedDisk({ usedBytes: mib * MIB, target });
   const arrival = { ...store, vm, epoch: 1 };
-  return chooseTargets([{ disk, base: null, hasMedium: false }], arrival)[0] as Target;
+  const coming = { disk, base: null, hasMedium: false };
+  return chooseTargets([coming], {
+    ...arrival,
+    evidence: unused([targetFile(coming, arrival)]),
+  })[0] as Target;
 }
 
 function copying(vm: string, mib: number): Target {

@@ -33,9 +33,14 @@ import {
   settle,
   unclaim,
 } from '../../src/protocols/vmm/disks/records.ts';
-import { chooseTargets, lookFor, offerOf } from '../../src/protocols/vmm/disks/targets.ts';
+import {
+  chooseTargets,
+  lookFor,
+  offerOf,
+  targetFile,
+} from '../../src/protocols/vmm/disks/targets.ts';
 import { promised } from '../../src/util/promised.ts';
-import { copiedDisk, MIB } from './images.ts';
+import { copiedDisk, MIB, unused } from './images.ts';
 
 const OLD = Buffer.alloc(3 * MIB, 5);
 let folder: string;
@@ -51,7 +56,8 @@ afterEach(() => rmSync(folder, { recursive: true, force: true }));
 
 function choose(...disks: readonly Partial<CopiedDisk>[]): Target {
   const coming = disks.map((disk) => ({ disk: copiedDisk(disk), base: null, hasMedium: false }));
-  return chooseTargets(coming, { ...store, ...MIGRATION })[0] as Target;
+  const evidence = unused(coming.map((each) => targetFile(each, { ...store, ...MIGRATION })));
+  return chooseTargets(coming, { ...store, ...MIGRATION, evidence })[0] as Target;
 }
 
 function image(name = 'own.raw', content: Buffer = OLD): string {
@@ -130,7 +136,7 @@ describe('a target', () => {
     const target = image();
     assert.throws(() => choose({ target }), {
       message: /not an earlier copy of this disk/,
-      hint: /--overwrite/,
+      hint: 'Name another target: --disk vda=PATH.',
     });
     assert.equal(choose({ target, mayOverwrite: true }).holds, 'unknown');
   });
@@ -178,10 +184,13 @@ describe('a target', () => {
     const large = { usedBytes: bavail * bsize * 0.7 };
     const reserved = [choose({ ...large, name: 'other' })];
     const coming = [{ disk: copiedDisk(large), base: null, hasMedium: false }];
-    assert.throws(() => chooseTargets(coming, { ...store, ...MIGRATION, reserved }), {
-      code: 'ERR_DWCP_NO_ROOM',
-      message: /other migrations need/,
-    });
+    assert.throws(
+      () => chooseTargets(coming, { ...store, ...MIGRATION, reserved, evidence: unused([]) }),
+      {
+        code: 'ERR_DWCP_NO_ROOM',
+        message: /other migrations need/,
+      },
+    );
   });
 
   it('lies over a base only if this host has that base, and no move may write it', async () => {

@@ -127,6 +127,11 @@ async function linux(shared: string, plan: DomainPlan): Promise<string> {
     <cmdline>console=ttyS0 panic=-1 quiet no_timer_check ${workload.filter(Boolean).join(' ')}</cmdline>`;
 }
 
+function hasDynamicOwnership(host: LabHost): boolean {
+  const settings = readFileSync(host.file('/etc/libvirt/qemu.conf'), 'utf8');
+  return !/^dynamic_ownership\s*=\s*0/m.test(settings);
+}
+
 async function disk(
   host: LabHost,
   image: string,
@@ -134,8 +139,11 @@ async function disk(
   isLinux: boolean,
 ): Promise<string> {
   const { format = 'raw', sizeBytes = 16 * MIB } = plan;
-  if (!existsSync(host.file(image)))
+  if (!existsSync(host.file(image))) {
     await host.run('qemu-img', 'create', '-f', format, image, `${sizeBytes}`);
+    // With dynamic_ownership = 0, libvirt does not give the image to QEMU's user.
+    if (!hasDynamicOwnership(host)) await host.run('chown', 'libvirt-qemu:', image);
+  }
   return `<disk type='file' device='disk'>
       <driver name='qemu' type='${format}' discard='unmap'/>
       <source file='${image}'/>

@@ -18,7 +18,7 @@ export function simImageFiles(guests: HostGuests): ImageFiles {
       const sizeBytes = image.pageCount * PAGE_BYTES;
       return {
         isDevice: false,
-        isBusy: image.users.size > 0,
+        isBusy: image.users.size > 0 && !storage.attached.has(file),
         fileBytes: sizeBytes,
         usedBytes: sizeBytes,
         writtenMs: image.version,

@@ -1,4 +1,5 @@
 /** The disk ports of a simulated host. */
+
 import { attempt } from '../../../src/hypervisors/steps.ts';
 import type { DiskHost, ProcessDisks } from '../../../src/ports/vmm/disk-host.ts';
 import type { Target } from '../../../src/ports/vmm/disk-images.ts';
@@ -12,12 +13,14 @@ import { SimDiskReader } from './reader.ts';
 import { SimImageRecords } from './records.ts';
 import { type HostStorage, storageOf } from './storage.ts';
 import { receiveSurvey, sendSurvey } from './surveys.ts';
+import { simVolumeHost } from './volumes.ts';
 import { SimDiskWriter } from './writer.ts';
 
 export function simDiskHost(guests: HostGuests): DiskHost {
   const storage = storageOf(guests.host);
   return {
     files: simImageFiles(guests),
+    volumes: simVolumeHost(guests.host),
     records: new SimImageRecords(guests.host, () => guests.faults?.beforeNote()),
     openReader: (disk, lane, socketPath) => new SimDiskReader(guests, disk, lane, socketPath),
     openSourceImage: ({ file }, digestKey) => ({
@@ -29,6 +32,7 @@ export function simDiskHost(guests: HostGuests): DiskHost {
     }),
     openWriter: (target, digestKey, done) =>
       guests.answer(done, () => {
+        checkUnused(guests, target);
         return attempt(() => new SimDiskWriter(guests, imageOf(target, storage), digestKey));
       }),
     sendCue: (lane, done) => sendSurvey(lane, new Uint8Array(0), done),
@@ -44,6 +48,19 @@ export function simProcessDisks({ block, reference }: GuestProcess): ProcessDisk
     hasSocket: () => block.serverPath === socketPath,
     openFiles: () => block.images.flatMap(({ chain }) => chain.map(({ path }) => path)),
   };
+}
+
+/** Follows the volume, under whichever path and on whichever host a VM has it. */
+function checkUnused({ host, world }: HostGuests, { file, hasMedium }: Target): void {
+  const volume = hasMedium ? null : storageOf(host).find(file);
+  for (const { vm, runner } of world.log.vms.values()) {
+    if (volume === null || !runner?.block.images.some(({ chain }) => chain.includes(volume)))
+      continue;
+    host.world.violate(
+      'last-write',
+      `a disk is copied onto ${file} of ${host.name}, where ${vm} has its data`,
+    );
+  }
 }
 
 function imageOf({ disk, file, holds, base }: Target, storage: HostStorage): SimImage {

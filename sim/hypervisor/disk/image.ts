@@ -2,6 +2,8 @@
 import { SimMemory } from '../memory.ts';
 
 export type ImageFormat = 'raw' | 'qcow2';
+/** How hosts can recognise a volume: by a probe beside it, by its WWID, or not at all. */
+export type VolumeKind = 'file' | 'lun' | 'nameless';
 
 export interface ImageSpec {
   readonly path: string;
@@ -14,8 +16,12 @@ export class SimImage extends SimMemory {
   readonly path: string;
   readonly format: ImageFormat;
   readonly backing: SimImage | null;
-  /** Models the inode: a file created later at the same path has a different identity. */
+  /** Unique in the world: a file created later at the same path has a different identity. */
   readonly identity: string;
+  kind: VolumeKind = 'file';
+  /** A clone of the file system keeps the inode, and the probes written so far. */
+  inode: string;
+  probes: string[] = [];
   /** The QEMU processes that have the file open. */
   readonly users: Set<object> = new Set();
   /** Stands in for the modification time: every write raises it. */
@@ -34,12 +40,21 @@ export class SimImage extends SimMemory {
     this.format = format;
     this.backing = backing;
     this.identity = identity;
+    this.inode = identity;
     if (backing !== null) this.bytes.set(backing.bytes);
   }
 
   /** This image and its backing files, nearest first. */
   get chain(): readonly SimImage[] {
     return [this, ...(this.backing?.chain ?? [])];
+  }
+
+  /** A snapshot by the storage, which keeps all but the identity. */
+  clone(): SimImage {
+    const { kind, inode, probes, identity, bytes } = this;
+    const clone = new SimImage(this, `clone of ${identity}`);
+    clone.bytes.set(bytes);
+    return Object.assign(clone, { kind, inode, probes: [...probes] });
   }
 
   get unflushedBlocks(): number {

@@ -38,6 +38,8 @@ export class HostStorage {
    * durable at once.
    */
   readonly records: Map<string, string> = new Map();
+  /** What this host alone sees under these paths, without the locks of other hosts. */
+  readonly attached: Map<string, SimImage> = new Map();
   readonly #host: string;
   readonly #world: WorldStorage;
   readonly #local = new Map<string, SimImage>();
@@ -61,7 +63,7 @@ export class HostStorage {
   }
 
   find(path: string): SimImage | null {
-    return this.#volumeOf(path).get(path) ?? null;
+    return this.attached.get(path) ?? this.#volumeOf(path).get(path) ?? null;
   }
 
   /** Replaces a file with that path. */

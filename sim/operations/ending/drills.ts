@@ -114,6 +114,6 @@ export function tolerated(op: Operator, host: SimHost): number {
   return isPbft(op, host) ? faultyMax(voters) : Math.floor((voters - 1) / 2);
 }
 
-function isPbft(op: Operator, host: SimHost): boolean {
+export function isPbft(op: Operator, host: SimHost): boolean {
   return op.status(host)?.consensus?.engine === 'pbft';
 }

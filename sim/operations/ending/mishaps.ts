@@ -3,6 +3,7 @@
  * disturb a long sequence. Each run has one such mishap, which may leave VMs stopped and hosts
  * powered off.
  */
+
 import type { SimHost } from '../../world/host.ts';
 import { printed, withConsent } from '../operator/hints.ts';
 import type { Operator } from '../operator/operator.ts';
@@ -13,6 +14,7 @@ import { changeGroup } from '../tasks/cluster.ts';
 import { bringUp } from '../tasks/recovery.ts';
 import { demand, holds } from './demand.ts';
 import { tolerated } from './drills.ts';
+import { overwriteSource, useStaleClone } from './volumes.ts';
 
 interface Mishap {
   readonly fits?: (op: Operator, vm: CatalogVm, host: SimHost) => boolean;
@@ -26,6 +28,8 @@ const MISHAPS: readonly Mishap[] = [
   { run: interruptPlan, fits: (op, _, host) => tolerated(op, host) > 0 },
   { run: nameWrongHost, fits: (op, _, host) => tolerated(op, host) > 0 },
   { run: removeLastDisks, fits: (op, { name }) => op.hasLocalDisk(name) },
+  { run: overwriteSource, fits: (op, { name }) => op.hasLocalDisk(name) },
+  { run: useStaleClone, fits: (op, { name }) => name === 'db' && !op.hasLocalDisk(name) },
   {
     run: loseDestination,
     fits: (op, { spec, rules }, host) =>

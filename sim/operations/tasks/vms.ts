@@ -1,6 +1,6 @@
 /** Defining, starting and stopping VMs. */
 import { NO_RULES } from '../../../src/ports/placement.ts';
-import { storageOf } from '../../hypervisor/disk/storage.ts';
+import { SHARED_VOLUME, storageOf } from '../../hypervisor/disk/storage.ts';
 import { withConsent } from '../operator/hints.ts';
 import type { Operator } from '../operator/operator.ts';
 import type { Script } from '../operator/script.ts';
@@ -13,7 +13,11 @@ export function* install(op: Operator, entry: CatalogVm): Script {
   const { name: vm, spec, rules, domain } = entry;
   const host = op.site.world.hostAt(0);
   const disks = spec.kind === 'qemu' ? [...spec.sharedDisks, ...spec.localDisks] : [];
-  for (const file of disks) storageOf(host).install(file, DISK_PAGES);
+  for (const file of disks) {
+    const image = storageOf(host).install(file, DISK_PAGES);
+    if (file.startsWith(SHARED_VOLUME))
+      image.kind = op.pick(['file', 'lun', 'nameless'] as const) ?? 'file';
+  }
   if (domain !== undefined) yield* adoptDomain(op, entry, host);
   else
     while (!(yield* withConsent(op, host, { type: 'define', vm, spec, ...autostartOf(op, vm) })).ok)

@@ -311,7 +311,7 @@ export class DestinationSession {
       verify,
       digestKey,
       link: link.bulk,
-      description: descriptionOf(terms),
+      description: descriptionOf(terms, this.#options),
       mayPostcopy: terms.allowPostcopy,
       onFailure: (error) => void onFailure(error),
       onStarted: (reference) => onProcess({ type: 'incomingStarted', reference }),

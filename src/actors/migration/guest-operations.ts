@@ -42,6 +42,15 @@ export function help(
   if (link?.link.tell(press) !== 'accepted') context.effect(() => done(failed(linkDown(to))));
 }
 
+/** Completes the freeze only once the destination has the VM's shared volumes, as far as it can tell. */
+export function checkingVolumes(
+  { volumes, to, terms }: SourceSessionOptions,
+  done: Completion<void>,
+): Completion<void> {
+  return (frozen) =>
+    frozen.ok && volumes ? volumes.checkFrozen(to, terms.launchJson, done) : done(frozen);
+}
+
 export function unfence({ guest, terms }: SourceSessionOptions, done: Completion<void>): void {
   if (guest !== null) return guest.unfence(done);
   done(failed(sourceGone(terms.guestName)));

@@ -118,7 +118,7 @@ export class NodeInbox {
     }));
     const { allowPostcopy } = terms.value;
     context.effect(() =>
-      hypervisor.checkIncoming?.(descriptionOf(terms.value), done, allowPostcopy),
+      hypervisor.checkIncoming?.(descriptionOf(terms.value, this.#options), done, allowPostcopy),
     );
   }
 

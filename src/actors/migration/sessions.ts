@@ -298,8 +298,9 @@ export class SessionTable {
   }
 
   #parts(migrationId: string, vm: string, { self }: NodeContext): SessionParts {
-    const { storage, ownership, log } = this.#options;
+    const { storage, ownership, volumes, log } = this.#options;
     return {
+      volumes,
       storage,
       ownership,
       insist: (command) => void self.tell({ type: 'insist', command }),

@@ -2,6 +2,7 @@
  * Performs the effects that the source's and the destination's state machines have in common:
  * storage, log proposals, timers and messages to the peer.
  */
+
 import type { dwcp } from '#wire';
 import type { MigrationStatus } from '../../api.ts';
 import type { Ownership } from '../../ports/group/ownership.ts';
@@ -18,6 +19,7 @@ import { assert, unreachable } from '../../util/assert.ts';
 import { type Completion, DwcpError, failed } from '../../util/errors.ts';
 import type { ActorContext, ActorRef } from '../host/system.ts';
 import type { LinkCommand } from '../link/reports.ts';
+import type { HostVolumes } from '../volumes/volumes.ts';
 import { encodeRecordValue } from './records.ts';
 import { addRemarks, decodeMessage, encodeMessage } from './wire.ts';
 
@@ -60,6 +62,7 @@ export type SessionLog = (what: string, reason: string) => void;
 export interface SessionParts {
   readonly storage: Storage;
   readonly ownership: Ownership;
+  readonly volumes?: HostVolumes | undefined;
   /**
    * Proposes the command to the replicated log, and retries until it is applied, even after the
    * session has ended.

@@ -26,6 +26,7 @@ import {
 } from '../../util/errors.ts';
 import type { ActorContext } from '../host/system.ts';
 import {
+  checkingVolumes,
   compareReceived,
   destroySource,
   help,
@@ -277,11 +278,11 @@ export class SourceSession {
       case 'storage':
         return context.effect(() => this.#options.guest?.handover?.[effect.step]());
       case 'fence': {
-        const fenced = done('fence');
+        const fenced = checkingVolumes(this.#options, done('fence'));
         return context.effect(() => opened(outgoing).fence(fenced));
       }
       case 'stopForPostcopy': {
-        const fenced = done('fence');
+        const fenced = checkingVolumes(this.#options, done('fence'));
         return context.effect(() => stopForPostcopy(opened(outgoing), fenced));
       }
       case 'postcopy': {

@@ -15,14 +15,16 @@ export const DEFAULT_MAX_DOWNTIME_MS = 300;
 export function describeFor(
   guest: Guest,
   options: MigrateOptions,
-  host: Pick<NodeActorOptions, 'allowPostcopy'>,
+  host: Pick<NodeActorOptions, 'allowPostcopy' | 'volumes'>,
   done: Completion<GuestDescription>,
   mayGoDirect = (): boolean => true,
 ): void {
   if (guest.describe === undefined) return done(succeeded(guest.description));
   const mayPostcopy =
     options.verify !== 'strict' && (options.allowPostcopy ?? host.allowPostcopy ?? false);
-  guest.describe({ ...options, mayPostcopy, mayGoDirect }, done);
+  const wishes = { ...options, mayPostcopy, mayGoDirect };
+  if (host.volumes && guest.images) host.volumes.describe(guest, wishes, done);
+  else guest.describe(wishes, done);
 }
 
 export function termsOf(
@@ -66,7 +68,10 @@ export function bytesOf({ memoryBytes, disks = [] }: MigrationTerms): number {
  * Rebuilds the VM's description on the destination, from the migration parameters that the source
  * sent.
  */
-export function descriptionOf(terms: MigrationTerms): GuestDescription {
+export function descriptionOf(
+  terms: MigrationTerms,
+  { volumes }: Pick<NodeActorOptions, 'volumes'>,
+): GuestDescription {
   return {
     kind: terms.guestKind,
     name: terms.guestName,
@@ -75,7 +80,10 @@ export function descriptionOf(terms: MigrationTerms): GuestDescription {
     machine: terms.machine,
     // `launchJson` was validated when the source's request was decoded.
     launch: JSON.parse(terms.launchJson) as GuestDescription['launch'],
-    ...(terms.disks === undefined ? {} : { disks: terms.disks }),
+    ...(terms.disks && {
+      disks: terms.disks,
+      logged: volumes?.registry.loggedFor(terms.guestName),
+    }),
   };
 }
 

@@ -40,7 +40,7 @@ export class GuestTable {
   constructor(options: NodeActorOptions, insist: Insist) {
     this.#options = options;
     this.#insist = insist;
-    this.#reports = new RunReports(options.id, options.ownership);
+    this.#reports = new RunReports(options.id, options.ownership, options.volumes?.registry);
   }
 
   get(name: string): ManagedGuest | undefined {

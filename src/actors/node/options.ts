@@ -1,8 +1,10 @@
 /** The dependencies of the node's actor, and the reporting of faults. */
+
 import type { Ownership } from '../../ports/group/ownership.ts';
 import type { Random } from '../../ports/random.ts';
 import type { Storage } from '../../ports/storage.ts';
 import type { DwcpError } from '../../util/errors.ts';
+import type { HostVolumes } from '../volumes/volumes.ts';
 import type { LostVms } from './custody/lost-vms.ts';
 import type { OffNotes } from './custody/off-notes.ts';
 import type { CpuBudget } from './governor.ts';
@@ -17,6 +19,7 @@ export interface NodeActorOptions {
   /** The time of day, in milliseconds since 1970. */
   readonly wallMs: () => number;
   readonly ownership: Ownership;
+  readonly volumes?: HostVolumes | undefined;
   readonly recovery: Recovery;
   readonly offNotes: OffNotes;
   readonly lost?: LostVms | null;

@@ -35,6 +35,7 @@ import { SpawnedVms } from '../placement/vms/spawn.ts';
 import { PROTOCOLS, type Protocol, type ProtocolParts } from '../protocols.ts';
 import { RecoveryCommands } from '../recovery/commands.ts';
 import { PeerLinks, Router } from '../router.ts';
+import { HostVolumes, VOLUMES } from '../volumes/volumes.ts';
 import { Adoption } from './adoption.ts';
 import { LostVms } from './custody/lost-vms.ts';
 import { OffNotes } from './custody/off-notes.ts';
@@ -43,6 +44,7 @@ import { linksOptions, linkTo } from './link-options.ts';
 import { withRecord } from './members.ts';
 import { type NodeMessage, nodeActor } from './node.ts';
 import { NodeCommands } from './operator/commands.ts';
+import type { NodeActorOptions } from './options.ts';
 import { type Hypervisors, type Recovery, recover } from './recovery.ts';
 import { upgrade } from './upgrade.ts';
 import { NodeView } from './view.ts';
@@ -176,15 +178,10 @@ function spawnActors(
   const joined = joinGroup(host, options, wired, opened.group, links);
   const { ownership, routes, steward, log, guard } = joined;
   const reach = new Reach(host, { self: options.id, log, peers, view, links, routes });
-  const { actor, adoption, lost, offNotes } = spawnActor(
-    host,
-    options,
-    parts,
-    view,
-    opened.recovery,
-    ownership,
-    reach,
-  );
+  const common = { self: options.id, links, ownership, applied: log, view, random: parts.random };
+  const volumes = parts.vms.volumes && new HostVolumes(host, parts.vms.volumes, common);
+  const state = { view, ownership, volumes, recovery: opened.recovery };
+  const { actor, adoption, lost, offNotes } = spawnActor(host, options, parts, state, reach);
   log.beforeLeaving = (done) => {
     if (actor.tell({ type: 'removed', done }) !== 'accepted') done();
   };
@@ -192,6 +189,7 @@ function spawnActors(
   const node = actor as ActorRef<LinkReport>;
   const report = new Router(node, links).register('migration', node, 'wait');
   for (const [prefix, ref] of Object.entries(reach.routes)) report.register(prefix, ref, 'lose');
+  if (volumes) report.register(VOLUMES, volumes.calls, 'lose');
   const { protocols = PROTOCOLS } = options;
   for (const { prefix, spawn } of protocols) {
     const send = (peer: string, body: Uint8Array): void =>
@@ -222,16 +220,7 @@ function spawnActors(
   }
   const { random, storage, capacity, solver, wallMs } = parts;
   const self = options.id;
-  const wiring = {
-    self,
-    links,
-    router: report,
-    node: actor,
-    ownership,
-    applied: log,
-    view,
-    random,
-  };
+  const wiring = { ...common, volumes, router: report, node: actor };
   const labels = options.labels ?? {};
   const planning = { ...wiring, peers, labels, options, capacity, storage, solver, wallMs };
   const placement = reach.serve(spawnPlacement(host, planning));
@@ -308,7 +297,7 @@ function spawnActors(
   };
   const transport = spawnLinks(host, {
     ...linksOptions(options, parts, peers),
-    features: protocols.flatMap(({ feature }) => feature ?? []),
+    features: [...protocols.flatMap(({ feature }) => feature ?? []), ...(volumes ? [VOLUMES] : [])],
     report,
     guard,
     onListening,
@@ -343,9 +332,12 @@ function spawnActor(
   host: ActorHost,
   options: SpawnNodeOptions,
   { hypervisors, storage, random, wallMs, cpuUsedUs, vms }: SpawnNodeParts,
-  view: NodeView,
-  recovery: Recovery,
-  ownership: Ownership,
+  {
+    view,
+    recovery,
+    ownership,
+    volumes,
+  }: Pick<NodeActorOptions, 'view' | 'recovery' | 'ownership' | 'volumes'>,
   reach: Reach,
 ): Pick<SpawnedNode, 'actor' | 'adoption'> & {
   readonly lost: LostVms | null;
@@ -365,6 +357,7 @@ function spawnActor(
       offNotes,
       lost,
       ownership,
+      volumes,
       maxConcurrentMigrations,
       view,
       log,

@@ -2,9 +2,11 @@
  * Disk block I/O: NBD, qcow2, transfers, and surveys (the destination's hashes of the blocks that
  * it already has). Native threads do it in production.
  */
+
 import type { Completion, DwcpError } from '../../util/errors.ts';
 import type { DigestKey } from '../memory.ts';
 import type { BulkLink, PageSendCounters, PageSendOptions } from '../transport.ts';
+import type { VolumeHost } from '../volumes.ts';
 import type { ImageStore, Target } from './disk-images.ts';
 import type { CopiedDisk, OutgoingDisk } from './disk-terms.ts';
 
@@ -27,6 +29,7 @@ export interface Closable {
  * link to the peer is closed.
  */
 export interface DiskHost extends ImageStore {
+  readonly volumes: VolumeHost;
   /** Opens a disk for sending. Its blocks are read from QEMU's NBD server at `socketPath`. */
   openReader(disk: OutgoingDisk, lane: Lane, socketPath: string): DiskReader;
   /**

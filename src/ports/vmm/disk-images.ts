@@ -79,6 +79,12 @@ export interface ImageRecord {
   readonly isReadOnly?: boolean | undefined;
   /** The migration failed before the image was complete, so it is worth nothing but a faster retry. */
   readonly isAbandoned?: boolean | undefined;
+  /** A device's `FoundVolume.label`. */
+  readonly label?: string | undefined;
+  /** The summary of a device's samples after the VM left it, which reveals later use. */
+  readonly samples?: string | undefined;
+  /** Its `FoundVolume.writes` at that time. */
+  readonly writes?: string | undefined;
 }
 
 export interface StoredRecord extends ImageRecord {
@@ -121,7 +127,7 @@ export interface ImageStore extends ImageView {
 }
 
 /** The image in which an incoming disk is written. */
-export interface Target extends IncomingDisk {
+export interface Target extends IncomingDisk, Pick<ImageRecord, 'label'> {
   readonly file: string;
   /** What the image contains before the disk is copied into it. `zeros`: it does not exist yet. */
   readonly holds: Holding;

@@ -57,7 +57,7 @@ export interface SharedDisk {
   readonly file: string;
   /**
    * The file's inode, with which the destination checks that it sees the same file. Null if the
-   * operator declared the disk shared.
+   * operator declared the disk shared, or its identity has proven that.
    */
   readonly inode: string | null;
 }

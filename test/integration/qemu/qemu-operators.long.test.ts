@@ -91,13 +91,13 @@ test('a disk that was forgotten is declared by adopting the VM again', async () 
   await startVm(join(folder, 'disk.raw'));
   const guest = { qmpPath: join(folder, 'agent.qmp') };
   await a.startGuest('qemu', 'vm', guest);
-  const move = () => a.migrate('vm', { to: 'b' }, () => {});
-  await assert.rejects(move(), { code: 'ERR_DWCP_LOCAL_DISK', message: /disk\.raw/ });
+  const options = { to: 'b', disks: 'copy' } as const;
+  assert.equal((await a.checkMove('vm', options)).disks.length, 1);
   const other = { qmpPath: join(folder, 'none.qmp') };
   await assert.rejects(a.startGuest('qemu', 'vm', other), { code: 'ERR_DWCP_GUEST_STATE' });
   const again = await a.startGuest('qemu', 'vm', { ...guest, sharedDisks: ['disk.raw'] });
   assert.equal(again.name, 'vm');
-  await move();
+  assert.deepEqual((await a.migrate('vm', options, () => {})).disks, []);
 });
 
 test('its monitors answer where they did, and what it does when it is shut off stays', async () => {

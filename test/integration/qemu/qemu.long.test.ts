@@ -116,10 +116,10 @@ test('over a slow link a round lasts until its pages are there, so that the move
     assert.deepEqual([await states(a), await states(b)], [[], ['running']]);
   }, 'internet'));
 
-test('what cannot be moved or checked is refused before the destination hears of it', () =>
-  withHosts(async ({ a, b, watch }) => {
-    const disk = join(folder, 'disk.raw');
-    execFileSync('truncate', ['-s', '1M', disk]);
+test('what cannot be moved or checked is refused before the destination starts a QEMU', () =>
+  withHosts(async ({ cluster, a, b, watch }) => {
+    const disk = join(cluster.local, 'disk.raw');
+    execFileSync('truncate', ['-s', '1M', cluster.host('a').file('disk.raw')]);
     const drive = ['-drive', `if=none,id=d0,format=raw,file=${disk}`];
     const device = ['-device', 'virtio-blk-pci,drive=d0'];
     const halves = ['n0', 'n1'].flatMap((id) => {

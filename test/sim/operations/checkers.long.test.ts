@@ -103,7 +103,7 @@ describe('the checkers of scenario operations', () => {
   it('find a boot from a disk that lacks a write', () => {
     const found = finding(({ site, db, owner }) => {
       site.copies.kill(db);
-      storageOf(owner).install('/shared/db.raw', 8);
+      storageOf(owner).find('/shared/db.raw')?.bytes.fill(0);
     });
     assert.match(found, /^last-write: db runs at .* on a disk that lost a write/);
   });

@@ -3,11 +3,13 @@
  * QEMU sends no event when a snapshot changes the images, so it is asked for them every second, and
  * also before the VM is stopped or released.
  */
+
 import type { Ownership } from '../../../ports/group/ownership.ts';
 import type { Guest } from '../../../ports/hypervisor.ts';
 import type { OpenImage } from '../../../protocols/ownership/history/types.ts';
 import { type Outcome, succeeded } from '../../../util/errors.ts';
 import type { ActorContext } from '../../host/system.ts';
+import type { VolumeRegistry } from '../../volumes/registry.ts';
 import type { NodeView } from '../view.ts';
 
 interface Run {
@@ -45,6 +47,8 @@ interface Reporting {
   nextCheckUs: number;
   /** The last report of the VM's disk images that the replicated log acknowledged. */
   answered: string | null;
+  /** The images that were last read. */
+  images: readonly OpenImage[];
 }
 
 const CHECK_EVERY_US = 1_000_000;
@@ -68,9 +72,11 @@ export function isReported(
 export class RunReports {
   readonly #host: string;
   readonly #ownership: Ownership;
+  readonly #volumes: VolumeRegistry | undefined;
   readonly #byGuest = new WeakMap<Guest, Reporting>();
 
-  constructor(host: string, ownership: Ownership) {
+  constructor(host: string, ownership: Ownership, volumes?: VolumeRegistry) {
+    this.#volumes = volumes;
     this.#host = host;
     this.#ownership = ownership;
   }
@@ -97,6 +103,7 @@ export class RunReports {
     const { run } = news;
     const reporting = this.#reporting(run);
     if (news.type === 'imagesRead' && news.outcome.ok) {
+      reporting.images = news.outcome.value;
       const text = JSON.stringify([run.epoch, news.outcome.value]);
       if (text !== reporting.answered) return this.#propose(run, news.outcome.value, text, context);
     }
@@ -107,6 +114,8 @@ export class RunReports {
       return;
     }
     reporting.served = null;
+    const { answered, images } = reporting;
+    if (answered !== null) context.effect(() => this.#volumes?.keepCurrent(run.guest, images));
     if (reporting.waiting.length > 0) this.#check(run, context);
   }
 
@@ -140,7 +149,7 @@ export class RunReports {
   }
 
   #reporting({ guest }: Run): Reporting {
-    const fresh = { served: null, waiting: [], nextCheckUs: 0, answered: null };
+    const fresh = { served: null, waiting: [], nextCheckUs: 0, answered: null, images: [] };
     if (!this.#byGuest.has(guest)) this.#byGuest.set(guest, fresh);
     return this.#byGuest.get(guest) ?? fresh;
   }

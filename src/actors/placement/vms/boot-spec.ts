@@ -14,6 +14,7 @@ import { TPM_DRIVE } from '../../../protocols/vmm/open-images.ts';
 import { boundHost, refusalToBoot } from '../../../protocols/vms/domains/boot.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { shellQuote } from '../../../util/input/name.ts';
+import type { VolumeRegistry } from '../../volumes/registry.ts';
 import { acceptSpec, checkImages, type Definition, topFilesOf } from './definition.ts';
 
 /** What a host knows about where the current disks of VMs are. */
@@ -21,6 +22,7 @@ export interface DiskFacts extends Pick<VmPorts, 'lastImageEpoch'> {
   /** This host's name. */
   readonly self: string;
   readonly machine: OwnershipMachine;
+  readonly volumes?: VolumeRegistry | undefined;
 }
 
 type QemuSpec = Extract<VmSpec, { readonly kind: 'qemu' }>;
@@ -41,7 +43,11 @@ export function definitionOf(vm: string, said: VmSpec, facts: DiskFacts): Defini
 /** The only host that has the VM's current disks; null when every host sees them. */
 export function diskHost(vm: string, definition: Definition, facts: DiskFacts): string | null {
   const { spec } = definition;
-  if (spec.kind === 'libvirt') return boundHost(spec, facts.machine.histories.get(vm));
+  if (spec.kind === 'libvirt')
+    return boundHost(
+      facts.volumes?.withProvenDisks(vm, spec) ?? spec,
+      facts.machine.histories.get(vm),
+    );
   const disks = disksOf(vm, definition, facts);
   if (disks.type === 'unreported') return disks.host;
   const followed = disks.type === 'known' ? disks.followed : [];
@@ -63,7 +69,8 @@ export function bootSpec(
   const unconfirmed = refusalOfUnconfirmed(vm, facts.machine);
   if (unconfirmed !== null) throw unconfirmed;
   if (definition.spec.kind === 'libvirt') {
-    const refusal = refusalToBoot(vm, definition.spec, host, facts.machine.histories.get(vm));
+    const proven = facts.volumes?.withProvenDisks(vm, definition.spec) ?? definition.spec;
+    const refusal = refusalToBoot(vm, proven, host, facts.machine.histories.get(vm));
     if (refusal !== null) throw refusal;
     return definition.spec;
   }

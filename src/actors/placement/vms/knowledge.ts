@@ -14,6 +14,7 @@ import { guestError } from '../../../util/promised.ts';
 import type { Shelf, ShelfParts } from '../../consensus/shelf.ts';
 import type { LostVms } from '../../node/custody/lost-vms.ts';
 import type { NodeView } from '../../node/view.ts';
+import type { HostVolumes } from '../../volumes/volumes.ts';
 import { bootSpec, type DiskFacts, diskHost } from './boot-spec.ts';
 import { definedDisks } from './defined-disks.ts';
 import { type Definition, factsOf } from './definition.ts';
@@ -22,11 +23,17 @@ export interface KnowledgeParts extends Pick<ShelfParts, 'self' | 'applied'> {
   readonly ownership: Ownership;
   readonly view: NodeView;
   readonly ports: VmPorts;
+  readonly volumes?: HostVolumes | undefined;
   readonly lost: LostVms | null;
 }
 
-export function diskFacts({ self, applied, ports }: KnowledgeParts): DiskFacts {
-  return { self, machine: applied.machine, lastImageEpoch: ports.lastImageEpoch };
+export function diskFacts({ self, applied, ports, volumes }: KnowledgeParts): DiskFacts {
+  return {
+    self,
+    machine: applied.machine,
+    lastImageEpoch: ports.lastImageEpoch,
+    volumes: volumes?.registry,
+  };
 }
 
 export function hostKnowledge(

@@ -11,6 +11,7 @@ import { checkBoot } from '../../../hypervisors/qemu/startup/boot-check.ts';
 import { DEFAULT_QEMU, qemuGuest } from '../../../hypervisors/qemu-guest.ts';
 import { UsedMounts } from '../../../hypervisors/used-mounts.ts';
 import { ImageRecords } from '../../../hypervisors/vmm/disks/images/records.ts';
+import { realVolumeHost } from '../../../hypervisors/vmm/volumes/host.ts';
 import type { GuestHandle } from '../../../ports/hypervisor.ts';
 import type { NetworkSettings, QemuBinary } from '../../../ports/vmm/host.ts';
 import type { VmPorts, VmSpec } from '../../../ports/vms.ts';
@@ -25,6 +26,7 @@ export function realVmPorts(options: StartNodeOptions): VmPorts {
     guestOf(vm, spec, qemu ?? DEFAULT_QEMU, network);
   return {
     bootId: kernelBootId(),
+    volumes: realVolumeHost(),
     check: (vm, spec) => {
       const checked = outcomeOf(() => handle(vm, spec).check?.());
       return checked.ok ? null : checked.error;

@@ -24,6 +24,7 @@ import type {
 } from '../../../protocols/vms/procedure.ts';
 import { procedureFor, refusalOfPeer } from '../../../protocols/vms/serve.ts';
 import { type Completion, DwcpError, failed, outcomeOf, succeeded } from '../../../util/errors.ts';
+import { inTurn } from '../../../util/in-turn.ts';
 import { notTaken } from '../../consensus/change-errors.ts';
 import { Shelf } from '../../consensus/shelf.ts';
 import type { ActorHost, ActorRef } from '../../host/system.ts';
@@ -180,7 +181,11 @@ export class SpawnedVms {
       case 'askAll':
         return this.#askAll(action, done);
       case 'putDefinition':
-        return this.#put(vm, action, done);
+        return this.#put(vm, action, (put) => {
+          const { volumes } = this.#parts;
+          if (put.ok && volumes) volumes.registry.redefined(vm, action.spec, done);
+          else done(put);
+        });
       case 'forgetLoss':
         return this.#parts.lost?.forget(vm, done);
       case 'propose':
@@ -252,14 +257,19 @@ export class SpawnedVms {
     fail: Completion<never>,
     next: () => void,
   ): void {
-    const { checkMounts } = this.#parts.ports;
+    const { ports, volumes } = this.#parts;
     if (spec === undefined) return next();
     const templates = this.#definitions.get(vm)?.templates ?? [];
-    this.run(new CheckWriters(vm, spec, this.known), (alone) => {
-      if (!alone.ok) fail(alone);
-      else if (checkMounts === undefined) next();
-      else checkMounts(vm, spec, templates, (checked) => (checked.ok ? next() : fail(checked)));
-    });
+    const checks = [
+      (done: Completion<void>) => this.run(new CheckWriters(vm, spec, this.known), done),
+      ports.checkMounts?.bind(ports, vm, spec, templates),
+      volumes?.checkBoot.bind(volumes, vm, spec),
+    ].filter((check) => check !== undefined);
+    inTurn(
+      checks,
+      (check, done: Completion<void>) => check(done),
+      (checked) => (checked.ok ? next() : fail(checked)),
+    );
   }
 
   #put(vm: string, action: PortAction & { type: 'putDefinition' }, done: Completion<void>): void {

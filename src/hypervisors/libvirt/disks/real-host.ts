@@ -1,9 +1,12 @@
 /** The real implementation of `DomainDiskHost`. */
+
+import { statSync } from 'node:fs';
 import { dirname } from 'node:path';
 import type { DiskContents, DomainDiskHost } from '../../../ports/libvirt/disks.ts';
 import type { Target } from '../../../ports/vmm/disk-images.ts';
 import { RemarkList } from '../../../protocols/migration/remarks.ts';
 import { complete } from '../../../util/promised.ts';
+import { giveImage } from '../../image-files.ts';
 import { attempt } from '../../steps.ts';
 import { checkTargets } from '../../vmm/disks/check-targets.ts';
 import { filesOf, findLost, refuseLost } from '../../vmm/disks/contents/lost-files.ts';
@@ -14,12 +17,23 @@ import type { ImageHost } from '../../vmm/disks/images/qcow2-server.ts';
 import { commandLine } from '../../vmm/find-process.ts';
 import { drivesIn } from '../../vmm/inventory.ts';
 
+/** libvirtd gives this directory to the user that it runs QEMU as. */
+const QEMU_HOME = '/var/lib/libvirt/qemu';
+
 export function realDomainDiskHost(
   host: ImageHost,
   reserved: Set<Target> = new Set(),
 ): DomainDiskHost {
+  const disks = realDiskHost(host);
   return {
-    ...realDiskHost(host),
+    ...disks,
+    openWriter: (target, digestKey, done) =>
+      disks.openWriter(target, digestKey, (opened) => {
+        // With dynamic_ownership = 0 libvirt does not do this. If it fails, QEMU names the file.
+        if (opened.ok && !target.hasMedium)
+          attempt(() => giveImage(target.file, statSync(QEMU_HOME)));
+        done(opened);
+      }),
     reserved,
     disksOf: (pid) => realProcessDisks(pid, privateDirectoryOf(pid)),
     contents: CONTENTS,
@@ -32,7 +46,7 @@ export function realDomainDiskHost(
 function privateDirectoryOf(pid: number): string {
   const args = attempt(() => commandLine(pid).join(' '));
   const key = /(\/[^\s"=,]*\/master-key\.aes)/.exec(args.ok ? args.value : '')?.[1];
-  return key === undefined ? '/var/lib/libvirt/qemu' : dirname(key);
+  return key === undefined ? QEMU_HOME : dirname(key);
 }
 
 const CONTENTS: DiskContents = {

@@ -2,12 +2,12 @@
  * Disk images of a QEMU that is not root. With `auto-read-only`, the default of `-drive`, QEMU opens
  * an image again by its name at the switchover, when it may have lost the right to.
  */
-import { lchownSync, lstatSync, statSync } from 'node:fs';
+import { lstatSync, statSync } from 'node:fs';
 import { dirname } from 'node:path';
 import { imageFile } from '../../../protocols/vmm/disks/image-names.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { shellQuote } from '../../../util/input/name.ts';
-import { filesOpenIn } from '../../image-files.ts';
+import { filesOpenIn, giveImage } from '../../image-files.ts';
 import {
   type CommandOption,
   readCommandLine,
@@ -25,7 +25,6 @@ import { makeSearchable } from '../host-files/directories.ts';
 import { driveSettings } from '../launch/drive-names.ts';
 
 const AUTO = 'auto-read-only';
-const OF_OTHERS = 0o077;
 
 export function writtenImages(drives: readonly DriveDefinition[]): readonly string[] {
   return drives.flatMap(({ medium }) =>
@@ -111,10 +110,8 @@ export function handOverImages(dataDir: string, vm: string, pid: number): void {
   const records = new ImageRecords(dataDir);
   const directory = records.directoryOf(vm);
   for (const { file, state } of records.about(filesOpenIn(pid) ?? [], vm)) {
-    const stat = lstatSync(file);
-    if (state !== 'here' || !stat.isFile()) continue;
-    // Any other owner or mode is an operator's choice.
-    if (stat.uid === 0 && (stat.mode & OF_OTHERS) === 0) lchownSync(file, ids.uid, ids.gid);
+    if (state !== 'here' || !lstatSync(file).isFile()) continue;
+    giveImage(file, ids);
     if (dirname(file) !== directory) continue;
     for (const above of [dataDir, dirname(directory), directory]) makeSearchable(above);
   }

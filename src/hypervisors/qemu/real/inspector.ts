@@ -3,7 +3,6 @@
  */
 
 import type {
-  DiskCopyOptions,
   GuestDescription,
   GuestNeeds,
   MigrationRequestOptions,
@@ -34,6 +33,7 @@ import { checkSource } from '../checks/source.ts';
 import { type GuestCpu, readGuestCpu } from '../cpu/guest-cpu.ts';
 import { cpuNeeds } from '../cpu/host-cpu.ts';
 import { checkReopening } from '../disks/confined-images.ts';
+import { refuseShareable } from '../disks/shareable.ts';
 import { describeLaunch, type LaunchTerms } from '../launch/launch-terms.ts';
 import { withSharedRam } from '../launch/shared-ram.ts';
 import { glanceAtTaps } from '../network/changes.ts';
@@ -97,6 +97,7 @@ export class RealInspector implements QemuInspector {
       const lost = findLost(launch.vm.drives, this.#pid, folderOf(this.#pid));
       const disks = await this.#findDisks(launch, lost, wishes);
       const { vm, sharedDisks } = launch;
+      await refuseShareable(qmp, vm.drives, disks.copied);
       const source = { ...vm, args: launch.args, sharedDisks, disks, lost, pid: this.#pid };
       const files = await describeFiles({ ...source, folder: folderOf(this.#pid) }, remarks);
       const running = runningVm(qmp, this.#pid, remarks);
@@ -181,7 +182,7 @@ export class RealInspector implements QemuInspector {
   async #findDisks(
     { vm: { drives }, sharedDisks }: LaunchTerms,
     lost: LostFiles,
-    wishes: DiskCopyOptions,
+    wishes: MigrationRequestOptions,
   ): Promise<DiskTerms> {
     // Skip the search for a VM without disks, unless the operator named a disk with `--disk`:
     // `findDisks` must then report that no such disk exists.

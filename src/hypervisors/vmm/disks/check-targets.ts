@@ -2,19 +2,22 @@
  * The dry run for disks: throws any error that a real migration would get for them, and changes
  * nothing.
  */
+
 import { accessSync, constants, existsSync } from 'node:fs';
 import { dirname } from 'node:path';
 import type { GuestDescription } from '../../../ports/hypervisor.ts';
 import type { DiskSpace } from '../../../ports/remarks.ts';
-import type { ImageFingerprints, Target } from '../../../ports/vmm/disk-images.ts';
+import type { Target } from '../../../ports/vmm/disk-images.ts';
 import { dataDirectorySpace } from '../../../protocols/vmm/disks/space.ts';
-import { filesToLookFor } from '../../../protocols/vmm/disks/targets.ts';
 import { guestError, promised } from '../../../util/promised.ts';
+import { runSteps } from '../../steps.ts';
 import { readDiskTerms } from '../disk-terms.ts';
+import { realVolumeHost } from '../volumes/host.ts';
 import { HASH_WITHIN_MS, requireSameFiles } from './contents/same-files.ts';
 import { IMAGE_FILES as files } from './images/files.ts';
 import { ImageRecords } from './images/records.ts';
 import { findTargets, targetError } from './prepare-incoming.ts';
+import { type Examined, examineTargets } from './target-evidence.ts';
 
 /** Returns what the disks would take of the data directory. Null if none is copied. */
 export async function checkTargets(
@@ -24,14 +27,16 @@ export async function checkTargets(
   keepsPaths = false,
 ): Promise<DiskSpace | null> {
   const terms = readDiskTerms(await requireSameFiles(description, HASH_WITHIN_MS.dryRun));
-  const wanted = terms.copied.flatMap(filesToLookFor);
-  const likenesses = await promised<ImageFingerprints>((done) => files.sample(wanted, done));
-  const view = { files, records: new ImageRecords(dataDir) };
+  const view = { files, records: new ImageRecords(dataDir), volumes: realVolumeHost() };
+  const examining = examineTargets(view, terms.copied, description, keepsPaths);
+  const examined = await promised<Examined>((done) =>
+    runSteps(view.volumes.clock, examining, done),
+  );
   // A dry run has no ownership epoch, so use 0. The epoch only affects which blocks would be sent,
   // not whether a destination image is usable.
   const migration = { vm: description.name, epoch: 0, reserved, keepsPaths };
   try {
-    const targets = findTargets(terms, likenesses, view, migration);
+    const targets = findTargets(terms, examined, view, migration);
     for (const { file, hasMedium } of targets) {
       let nearest = file;
       while (!existsSync(nearest)) nearest = dirname(nearest);

@@ -3,7 +3,7 @@
  * `selectDisks`, and describes the disks that it selects.
  */
 import { resolve } from 'node:path';
-import type { DiskCopyOptions } from '../../../ports/hypervisor.ts';
+import type { MigrationRequestOptions } from '../../../ports/hypervisor.ts';
 import type { ImageFiles, ImageFingerprints } from '../../../ports/vmm/disk-images.ts';
 import type { DiskTerms } from '../../../ports/vmm/disk-terms.ts';
 import type { QemuProcess } from '../../../ports/vmm/process.ts';
@@ -33,7 +33,7 @@ export interface SourceDrives {
 
 export function* findDisks(
   { process, files, drives, declared, folder = '/', lost = new Map() }: SourceDrives,
-  wishes: DiskCopyOptions,
+  wishes: MigrationRequestOptions,
 ): Steps<DiskTerms> {
   const nodes = nodesIn(
     yield* call((done) => process.execute('query-named-block-nodes', {}, done)),
@@ -49,7 +49,10 @@ export function* findDisks(
   return { copied: copied.map((disk) => describeDisk(disk, likenesses, files)), shared };
 }
 
-function withPlainPaths({ diskChoices = {}, ...wishes }: DiskCopyOptions): DiskCopyOptions {
+function withPlainPaths({
+  diskChoices = {},
+  ...wishes
+}: MigrationRequestOptions): MigrationRequestOptions {
   const choices = Object.entries(diskChoices).map(([name, choice]) => {
     return [name, choice === 'copy' || choice === 'shared' ? choice : resolve(choice)];
   });

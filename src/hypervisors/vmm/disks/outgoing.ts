@@ -2,6 +2,7 @@
  * The source side of a migration with disks. It wraps the object that sends the VM's RAM, and adds
  * the disks by running the `OutgoingDisks` state machine.
  */
+
 import type { Clock } from '../../../ports/clock.ts';
 import type {
   GuestDescription,
@@ -23,11 +24,12 @@ import {
 import { depart, settle } from '../../../protocols/vmm/disks/records.ts';
 import { laneOf } from '../../../protocols/vmm/disks/terms.ts';
 import { type Completion, type Outcome, succeeded } from '../../../util/errors.ts';
-import { attempt } from '../../steps.ts';
+import { attempt, runSteps } from '../../steps.ts';
 import { MachineRunner } from '../machine-runner.ts';
 import type { DiskSender } from './disk-sender.ts';
 import { forAll } from './fan-out.ts';
 import { applyChanges } from './image-changes.ts';
+import { noteLeftDevices } from './target-evidence.ts';
 
 export interface OutgoingWithDisksParts {
   readonly memory: OutgoingMigration;
@@ -123,7 +125,12 @@ export class OutgoingWithDisks implements OutgoingMigration {
 
   destroySource(done: Completion<void>): void {
     this.#runner.send({ type: 'close' });
-    this.#closeImages(() => this.#parts.memory.destroySource(done));
+    const { memory, senders, host, clock } = this.#parts;
+    const devices = senders.map(({ disk }) => disk.file).filter(host.files.isDevice);
+    // The devices come first, because a hook may deactivate them when QEMU ends.
+    this.#closeImages(() =>
+      runSteps(clock, noteLeftDevices(host, devices), () => memory.destroySource(done)),
+    );
   }
 
   detach(): void {

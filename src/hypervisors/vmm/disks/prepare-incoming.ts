@@ -2,15 +2,11 @@
  * Prepares the images that receive a VM's migrated disks, and starts the destination QEMU with
  * them.
  */
+
 import type { Clock } from '../../../ports/clock.ts';
 import type { IncomingGuest, IncomingOptions } from '../../../ports/hypervisor.ts';
 import type { DiskHost } from '../../../ports/vmm/disk-host.ts';
-import type {
-  ImageFingerprints,
-  ImageView,
-  PlacedImage,
-  Target,
-} from '../../../ports/vmm/disk-images.ts';
+import type { ImageView, PlacedImage, Target } from '../../../ports/vmm/disk-images.ts';
 import type { DiskTerms } from '../../../ports/vmm/disk-terms.ts';
 import {
   DiskPreparation,
@@ -26,7 +22,6 @@ import { makeRoom } from '../../../protocols/vmm/disks/space.ts';
 import {
   type Arrival,
   chooseTargets,
-  filesToLookFor,
   lookFor,
   offerOf,
   proveShared,
@@ -38,10 +33,12 @@ import {
   type Outcome,
   succeeded,
 } from '../../../util/errors.ts';
-import { attempt, contain } from '../../steps.ts';
+
+import { attempt, contain, runSteps } from '../../steps.ts';
 import { forAllSettled } from './fan-out.ts';
 import { applyChanges } from './image-changes.ts';
 import { type IncomingMemory, IncomingWithDisks, type OpenTarget } from './incoming.ts';
+import { type Examined, examineTargets } from './target-evidence.ts';
 
 export interface PreparationParts {
   readonly host: DiskHost;
@@ -69,13 +66,13 @@ export function prepareWithDisks(parts: PreparationParts, done: Completion<Incom
  */
 export function findTargets(
   { copied, shared }: DiskTerms,
-  likenesses: ImageFingerprints,
+  { likenesses, evidence }: Examined,
   { files, records }: ImageView,
-  migration: Omit<Arrival, keyof ImageView>,
+  migration: Omit<Arrival, keyof ImageView | 'evidence'>,
 ): readonly Target[] {
   for (const disk of shared) proveShared(disk, files);
   const incoming = copied.map((disk) => lookFor(disk, likenesses, records));
-  return chooseTargets(incoming, { ...migration, files, records });
+  return chooseTargets(incoming, { ...migration, files, records, evidence });
 }
 
 /**
@@ -103,7 +100,7 @@ class Preparation {
   readonly #migration: MigrationName;
   readonly #claimed: Target[] = [];
   readonly #opened: OpenTarget[] = [];
-  #likenesses: ImageFingerprints = new Map();
+  #examined: Examined = { likenesses: new Map(), evidence: new Map() };
   #memory: IncomingMemory | null = null;
   #incoming: IncomingGuest | null = null;
 
@@ -120,14 +117,11 @@ class Preparation {
   }
 
   #perform(effect: PreparationEffect): void {
-    const { host, terms, reserved } = this.#parts;
+    const { host, reserved } = this.#parts;
     const next = (outcome: Outcome<unknown>): void => this.step(outcome);
     switch (effect.type) {
       case 'sample':
-        return host.files.sample(terms.copied.flatMap(filesToLookFor), (sampled) => {
-          if (sampled.ok) this.#likenesses = sampled.value;
-          next(sampled);
-        });
+        return this.#examine();
       case 'claim':
         return next(attempt(() => this.#claim()));
       case 'open':
@@ -152,11 +146,20 @@ class Preparation {
     }
   }
 
+  #examine(): void {
+    const { host, clock, terms, options, keepsPaths = false } = this.#parts;
+    const examining = examineTargets(host, terms.copied, options.description, keepsPaths);
+    runSteps(clock, examining, (examined) => {
+      if (examined.ok) this.#examined = examined.value;
+      this.step(examined);
+    });
+  }
+
   #claim(): void {
     const { host, terms, options, reserved, keepsPaths = false } = this.#parts;
     const resumes = options.former === undefined ? null : options.migrationId;
     const arrival = { ...this.#migration, resumes, keepsPaths, reserved: [...reserved] };
-    const targets = findTargets(terms, this.#likenesses, host, arrival);
+    const targets = findTargets(terms, this.#examined, host, arrival);
     const { files, records } = host;
     for (const { file } of makeRoom(targets, { ...arrival, files, records }))
       applyChanges(host, dropImage(file));

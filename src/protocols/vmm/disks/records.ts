@@ -150,11 +150,11 @@ export function refuseStale(
 }
 
 function arriving(
-  { disk, file }: Target,
+  { disk, file, label }: Target,
   migration: MigrationName,
   writtenMs: number,
 ): Extract<ImageChange, { type: 'writeRecord' }> {
   const { name, format, sizeBytes } = disk;
-  const image = { disk: name, file, format, sizeBytes, isReadOnly: isReadOnly(disk) };
+  const image = { disk: name, file, format, sizeBytes, label, isReadOnly: isReadOnly(disk) };
   return { type: 'writeRecord', record: { ...migration, ...image, state: 'arriving', writtenMs } };
 }

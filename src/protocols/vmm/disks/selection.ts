@@ -2,7 +2,7 @@
  * Selects the disks of a VM to copy, according to the operator's options. The error for a disk that
  * cannot be copied names that disk.
  */
-import type { DiskCopyOptions } from '../../../ports/hypervisor.ts';
+import type { MigrationRequestOptions } from '../../../ports/hypervisor.ts';
 import type { ImageFacts, ImageFingerprints } from '../../../ports/vmm/disk-images.ts';
 import type { CopiedDisk, Layer, SharedDisk } from '../../../ports/vmm/disk-terms.ts';
 import { DwcpError } from '../../../util/errors.ts';
@@ -42,17 +42,19 @@ export interface Selection {
 
 export function selectDisks(
   { media, nodes, declared, files }: SourceMedia,
-  { disks: policy = 'shared', diskChoices = {}, overwriteDisks = false }: DiskCopyOptions,
+  wishes: MigrationRequestOptions,
 ): Selection {
+  const { disks: policy = 'shared', diskChoices = {}, overwriteDisks = false } = wishes;
   const choices = new Map(Object.entries(diskChoices));
   for (const name of choices.keys()) if (!media.has(name)) throw unknownDisk(name, media);
   const copied: SelectedDisk[] = [];
   const shared: SharedDisk[] = [];
   for (const [name, medium] of media) {
     const { file } = medium;
-    const choice = choices.get(name) ?? null;
     // A medium that was removed or replaced is no longer on shared storage.
     const isThere = readPathOf(medium) === file;
+    const isProven = isThere && wishes.provenShared?.includes(file);
+    const choice = choices.get(name) ?? (isProven ? 'shared' : null);
     if (choice === null && (policy === 'shared' || (isThere && declared.has(file)))) continue;
     const mayBeShared = choice === null && policy === 'auto' && isThere;
     const inode = mayBeShared ? networkInodeOf(file, files) : null;

@@ -2,6 +2,7 @@
  * Chooses the images on this host (targets) that will receive an incoming VM's disks. All refusals
  * happen here, before anything is changed.
  */
+
 import type {
   FoundImage,
   ImageFacts,
@@ -18,6 +19,15 @@ import type {
   SharedDisk,
 } from '../../../ports/vmm/disk-terms.ts';
 import { DwcpError } from '../../../util/errors.ts';
+import { shellQuote } from '../../../util/input/name.ts';
+import {
+  anotherTarget,
+  isLeftDevice,
+  isPartlyCopiedDevice,
+  objectionToOverwrite,
+  objectionToUse,
+  type TargetEvidence,
+} from '../../volumes/overwrite.ts';
 import type { MigrationName } from './records.ts';
 import { makeRoom, type SpaceView } from './space.ts';
 import { isReadOnly } from './terms.ts';
@@ -33,7 +43,13 @@ export interface Arrival extends SpaceView, Pick<MigrationName, 'epoch'> {
   readonly resumes?: string | null;
   /** Whether a disk keeps its path by default, instead of going to the data directory. */
   readonly keepsPaths?: boolean;
+  /** Absent in a dry run. */
+  readonly migrationId?: string;
+  /** For each target that exists, by its path. */
+  readonly evidence: ReadonlyMap<string, TargetEvidence>;
 }
+
+type Places = Pick<Arrival, 'files' | 'records' | 'vm' | 'keepsPaths'>;
 
 /**
  * Verifies that this host sees the same file as the source. A replica may have the same inode, but
@@ -108,12 +124,16 @@ export function offerOf(
   return { file: target.file, holds, isSurveyed, secret: image.secret };
 }
 
+export function targetFile({ disk, hasMedium }: IncomingDisk, places: Places): string {
+  return disk.target ?? (places.keepsPaths || hasMedium ? disk.file : usualFile(disk, places));
+}
+
 function chooseTarget(incoming: IncomingDisk, arrival: Arrival): Target {
   const { files, records } = arrival;
   const { disk, hasMedium } = incoming;
-  const usual = arrival.keepsPaths || hasMedium ? disk.file : null;
-  const file = disk.target ?? usual ?? usualFile(disk, arrival);
-  const place = { ...incoming, file, isOversized: isOversized(file, disk, files) };
+  const file = targetFile(incoming, arrival);
+  const label = arrival.evidence.get(file)?.found.label;
+  const place = { ...incoming, file, label, isOversized: isOversized(file, disk, files) };
   if (hasMedium) return { ...place, holds: 'medium', record: null };
   const [record = null] = records.about([file]);
   return { ...place, record, holds: holdingOf(disk, file, record, arrival) };
@@ -129,7 +149,7 @@ export function isOversized(
   return disk.format === 'raw' && deviceBytes > disk.sizeBytes;
 }
 
-function usualFile({ name, format }: CopiedDisk, { files, records, vm }: Arrival): string {
+function usualFile({ name, format }: CopiedDisk, { files, records, vm }: Places): string {
   const directory = records.directoryOf(vm);
   const last = records.of(vm).find(({ file, ...record }) => {
     // Do not reuse the path of a read-only image that the operator chose, outside dwcp's directory.
@@ -144,8 +164,9 @@ function holdingOf(
   disk: CopiedDisk,
   file: string,
   record: StoredRecord | null,
-  { files, vm, epoch, resumes, keepsPaths = false }: Arrival,
+  arrival: Arrival,
 ): Holding {
+  const { files, vm, epoch, resumes, keepsPaths = false } = arrival;
   const found = files.inspect(file);
   if (found === null) {
     const whyNot = files.whyNoPlace(file, keepsPaths || disk.target !== null);
@@ -155,6 +176,10 @@ function holdingOf(
   // The earlier attempt's QEMU has the image open, but never ran and so never wrote to it.
   const isResumed = record?.state === 'arriving' && record.migrationId === resumes;
   if (found.isBusy && !isResumed) throw unfit(disk, file, 'a process uses it, or it is mounted');
+  const evidence = arrival.evidence.get(file);
+  if (evidence === undefined) throw unfit(disk, file, 'it changed while it was being examined');
+  const inUse = objectionToUse(disk, evidence);
+  if (inUse !== null) throw unfit(disk, file, inUse.why, inUse.hint);
   if (record !== null && (record.vm !== vm || record.disk !== disk.name)) {
     const hint = `Name another target. If that disk is no longer needed, remove ${record.path}.`;
     throw unfit(disk, file, `it is disk "${record.disk}" of "${record.vm}"`, hint);
@@ -164,15 +189,36 @@ function holdingOf(
   if (whyForeign !== null) {
     const misfit = mismatchOf(disk, found);
     if (misfit !== null) throw unfit(disk, file, misfit);
+    const isOurDevice =
+      found.isDevice &&
+      record !== null &&
+      (record.migrationId === arrival.migrationId || isLeftDevice(disk, record, evidence));
+    if (!isOurDevice) checkOverwrite({ disk, file, record }, evidence, whyForeign);
     // Never trust an existing qcow2 header on a device: a guest may have written it, and it can
     // name any file of this host.
-    if (disk.mayOverwrite) return found.isDevice && disk.format === 'qcow2' ? 'zeros' : 'unknown';
-    const hint = `Name another target. To overwrite its contents: --disk ${disk.name}=${file} --overwrite.`;
-    throw unfit(disk, file, whyForeign, hint);
+    return found.isDevice && disk.format === 'qcow2' ? 'zeros' : 'unknown';
   }
   if (record?.format !== disk.format || sizeOf(disk, found) !== disk.sizeBytes) return 'zeros';
   const isLast = record.state === 'left' && record.epoch === epoch - 1;
   return isLast && disk.recordedEpoch === record.epoch ? 'departure' : 'unknown';
+}
+
+/** Throws unless the operator gives the target up, and it is proven not to be the source. */
+function checkOverwrite(
+  { disk, file, record }: Pick<Target, 'disk' | 'file' | 'record'>,
+  evidence: TargetEvidence,
+  whyForeign: string,
+): void {
+  const isRetry = record !== null && isPartlyCopiedDevice(record, evidence);
+  const doubt = isRetry ? null : objectionToOverwrite(disk, evidence);
+  if (doubt !== null && (disk.mayOverwrite || evidence.samples !== null))
+    throw unfit(disk, file, doubt.why, doubt.hint);
+  if (disk.mayOverwrite) return;
+  // Hints are followed unread, so they offer to overwrite only what holds nobody's data.
+  if (!isRetry && evidence.samples?.isBlank !== true) throw unfit(disk, file, whyForeign);
+  const state = isRetry ? 'An earlier copy of this disk to it failed' : 'It reads blank';
+  const choice = shellQuote(`${disk.name}=${file}`);
+  throw unfit(disk, file, whyForeign, `${state}. To use it: --disk ${choice} --overwrite`);
 }
 
 function whyNotOurs(
@@ -216,12 +262,7 @@ function deviceBytesFor(disk: CopiedDisk): number {
   return (data + tables + QCOW2.spareClusters) * clusterBytes;
 }
 
-function unfit(
-  { name }: CopiedDisk,
-  file: string,
-  why: string,
-  hint = `Name another target: --disk ${name}=PATH.`,
-): DwcpError {
-  const what = `disk "${name}" cannot be written to ${file}: ${why}`;
+function unfit(disk: CopiedDisk, file: string, why: string, hint = anotherTarget(disk)): DwcpError {
+  const what = `disk "${disk.name}" cannot be written to ${file}: ${why}`;
   return new DwcpError('ERR_DWCP_LOCAL_DISK', what, { hint });
 }

@@ -41,6 +41,8 @@ const TRANSITIONS: ProcedureTransitions<Phase> = {
 export class AdoptDomain extends Procedure<Phase, void> {
   readonly #options: DomainOptions;
   #local: LocalDomain | null = null;
+  /** Of the VM's history before the domain is attached, which the adoption may overrule. */
+  #revision = 0;
 
   constructor(options: DomainOptions, known: HostKnowledge) {
     super(options.name, known, TRANSITIONS);
@@ -79,6 +81,7 @@ export class AdoptDomain extends Procedure<Phase, void> {
     if (refusal !== null) return this.fail(refusal);
     const isSame = local.uuid === this.#local?.uuid;
     this.#local = local;
+    this.#revision = known.log().histories.get(vm)?.revision ?? 0;
     if (!(isGuarded && isSame) && this.known.domains.get(vm) === null) {
       return isGuarded
         ? this.fail(noDomain(vm, known.self))
@@ -132,9 +135,10 @@ export class AdoptDomain extends Procedure<Phase, void> {
     const { uuid, xml, isSaved, autostart } = this.#local;
     const options = this.#options;
     const before = this.known.domains.get(this.vm);
-    const { lastEpoch: epoch = 0, revision = 0 } = this.known.log().histories.get(this.vm) ?? {};
+    const { lastEpoch: epoch = 0 } = this.known.log().histories.get(this.vm) ?? {};
     const sharedDisks = options.sharedDisks ?? before?.spec.sharedDisks ?? [];
-    const currentAt = before === null || options.disksAreCurrent ? revision : before.spec.currentAt;
+    const currentAt =
+      before === null || options.disksAreCurrent ? this.#revision : before.spec.currentAt;
     const host = this.known.self;
     return {
       spec: { kind: 'libvirt', uuid, xml, sharedDisks, host, epoch, isSaved, currentAt },

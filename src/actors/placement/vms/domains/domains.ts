@@ -67,9 +67,10 @@ export class HostDomains {
   list(): readonly DefinedDomain[] {
     return this.all().flatMap(([vm, { spec, autostart }]) => {
       const { kind, uuid, sharedDisks, xml } = spec;
+      const proven = this.#parts.volumes?.registry.withProvenDisks(vm, spec) ?? spec;
       const listed = outcomeOf(() => ({
         vm,
-        spec: { kind, uuid, sharedDisks, localDisks: localFiles(spec) },
+        spec: { kind, uuid, sharedDisks, localDisks: localFiles(proven) },
         owner: this.#parts.ownership.get(vm)?.owner ?? null,
         memoryBytes: domainFacts(vm, xml).memoryBytes,
         autostart,

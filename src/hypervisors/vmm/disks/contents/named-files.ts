@@ -2,8 +2,7 @@
  * The source's list of the files that the destination opens under the same name, and that the VM
  * only reads: backing files, read-only media, firmware and kernels.
  */
-import { lstatSync, readFileSync, statSync } from 'node:fs';
-import { open } from 'node:fs/promises';
+import { lstatSync, statSync } from 'node:fs';
 import { uptime } from 'node:os';
 import { z } from 'zod';
 import type { Content } from '../../../../ports/file-content.ts';
@@ -11,7 +10,7 @@ import type { DiskTerms } from '../../../../ports/vmm/disk-terms.ts';
 import type { RemarkList } from '../../../../protocols/migration/remarks.ts';
 import { imageFile } from '../../../../protocols/vmm/disks/image-names.ts';
 import { DwcpError } from '../../../../util/errors.ts';
-import { identityOf, isDevice, isOnNetworkStorage } from '../../../image-files.ts';
+import { identityOf, isDevice, isOnNetworkStorage, mountOf } from '../../../image-files.ts';
 import { readStartTicks } from '../../../process-fence.ts';
 import { readCommandLine, Settings } from '../../command-line.ts';
 import { type DriveDefinition, idOf } from '../../definition.ts';
@@ -179,15 +178,4 @@ async function seemsShared(file: string, declared: readonly string[]): Promise<b
   const own = await mountOf(file);
   const files = declared.filter((each) => identityOf(each) !== null && !isDevice(each));
   return own !== null && (await Promise.all(files.map(mountOf))).includes(own);
-}
-
-async function mountOf(file: string): Promise<string | null> {
-  const handle = await open(file, 'r').catch(() => null);
-  if (handle === null) return null;
-  try {
-    const info = readFileSync(`/proc/self/fdinfo/${handle.fd}`, 'utf8');
-    return /^mnt_id:\s*(\d+)/m.exec(info)?.[1] ?? null;
-  } finally {
-    await handle.close();
-  }
 }

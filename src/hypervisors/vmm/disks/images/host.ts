@@ -2,12 +2,14 @@
  * The real implementation of `DiskHost`: reads and writes the disk images of migrations on this
  * host.
  */
+
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import type { DiskHost, ProcessDisks, SourceImage } from '../../../../ports/vmm/disk-host.ts';
 import { succeeded } from '../../../../util/errors.ts';
 import { complete } from '../../../../util/promised.ts';
 import { filesOpenIn } from '../../../image-files.ts';
+import { realVolumeHost } from '../../volumes/host.ts';
 import { IMAGE_FILES } from './files.ts';
 import { type OpenImage, openTarget, openToRead } from './open-image.ts';
 import type { ImageHost } from './qcow2-server.ts';
@@ -19,6 +21,7 @@ import { ImageWriter } from './writer.ts';
 export function realDiskHost(host: ImageHost): DiskHost {
   return {
     files: IMAGE_FILES,
+    volumes: realVolumeHost(),
     records: new ImageRecords(host.dataDir),
     openReader: (disk, lane, socketPath) => new NbdReader(disk, lane, socketPath),
     openSourceImage: (disk, digestKey) => sourceImage(openToRead({ ...host, digestKey }, disk)),

@@ -26,6 +26,9 @@ const schema = z.object({
   writtenMs: z.number(),
   isReadOnly: z.boolean().optional(),
   isAbandoned: z.boolean().optional(),
+  label: z.string().optional(),
+  samples: z.string().optional(),
+  writes: z.string().optional(),
   identity: z.string().nullish(),
 });
 

@@ -1,0 +1,55 @@
+/** The `VolumeHost` port on a simulated host. */
+import type { FoundVolume, Samples, VolumeHost } from '../../../src/ports/volumes.ts';
+import { type Completion, succeeded } from '../../../src/util/errors.ts';
+import type { SimHost } from '../../world/host.ts';
+import type { SimImage } from './image.ts';
+import { storageOf } from './storage.ts';
+
+const ANSWER_US = 200;
+
+export function simVolumeHost(host: SimHost): VolumeHost {
+  const answer = <T>(
+    file: string,
+    from: (image: SimImage) => T | null,
+    done: Completion<T | null>,
+  ): void => {
+    host.after(ANSWER_US, 'volume', () => {
+      const image = storageOf(host).find(file);
+      done(succeeded(image && from(image)));
+    });
+  };
+  return {
+    clock: host.clock,
+    machine: host.name,
+    find: (file, done) => answer(file, describe, done),
+    writeProbe: (file, _purpose, done) => answer(file, addProbe, done),
+    sample: (file, _depth, done) => answer(file, sample, done),
+  };
+}
+
+function describe({ kind, identity: localId, inode: number, probes }: SimImage): FoundVolume {
+  const isDevice = kind !== 'file';
+  const issued = kind === 'lun' ? [`wwid:${localId}`] : [];
+  const inode = isDevice ? null : { number, bornNs: null };
+  const identity = { isDevice, issued, inode, probe: null };
+  return { identity, localId, label: '', probes: isDevice ? null : [...probes] };
+}
+
+function addProbe({ kind, identity, probes }: SimImage): string | null {
+  if (kind !== 'file') return null;
+  const token = `${identity} probe ${probes.length}`;
+  probes.push(token);
+  return token;
+}
+
+function sample(image: SimImage): Samples {
+  const digests = Array.from({ length: image.pageCount }, (_, page) =>
+    Buffer.from(image.hashes(page, 1)).toString('hex'),
+  );
+  return {
+    isWhole: true,
+    digests,
+    summary: digests.join(),
+    isBlank: image.bytes.every((byte) => byte === 0),
+  };
+}

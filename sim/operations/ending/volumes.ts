@@ -1,0 +1,48 @@
+/** Mishaps in which a path means another volume than the operator believes. The checkers judge the data. */
+
+import { storageOf } from '../../hypervisor/disk/storage.ts';
+import type { SimHost } from '../../world/host.ts';
+import type { Operator } from '../operator/operator.ts';
+import type { Script } from '../operator/script.ts';
+import type { CatalogVm } from '../site/catalog.ts';
+import { isPbft } from './drills.ts';
+
+/** One host has a snapshot of the shared storage where the others have the storage itself. */
+export function* useStaleClone(op: Operator, { name: vm }: CatalogVm, host: SimHost): Script {
+  const to = op.pick(op.agents.filter((other) => other !== host));
+  const [image] = op.site.agents.log.vm(vm).runner?.block.images ?? [];
+  if (to === undefined || image === undefined) return;
+  storageOf(to).attached.set(image.path, image.clone());
+  yield* op.sleep(1);
+  const moved = yield* op.run(host, { type: 'migrate', vm, options: { to: to.name } });
+  op.site.world.sometimes('a migration onto a clone was refused', !moved.ok);
+  // A start has only the identity in the log to go by.
+  if (image.kind !== 'nameless' && !isPbft(op, host)) yield* startOnClone(op, vm, host, to);
+  storageOf(to).attached.clear();
+}
+
+/** The log's probe is as old as the VM's last run, so that run begins after the snapshot. */
+function* startOnClone(op: Operator, vm: string, host: SimHost, to: SimHost): Script {
+  const stop = { type: 'stop', vm, force: true } as const;
+  yield* op.run(host, stop);
+  if (!(yield* op.run(host, { type: 'start', vm, host: host.name })).ok) return;
+  yield* op.sleep(3);
+  yield* op.run(host, stop);
+  const started = yield* op.run(to, { type: 'start', vm, host: to.name });
+  op.site.world.sometimes('a start on a clone was refused', !started.ok);
+}
+
+/** A disk that passes for local is a SAN volume, which the operator names as its own target. */
+export function* overwriteSource(op: Operator, { name: vm }: CatalogVm, host: SimHost): Script {
+  const to = op.pick(op.agents.filter((other) => other !== host));
+  const [image] = op.site.agents.log.vm(vm).runner?.block.images ?? [];
+  if (to === undefined || image === undefined) return;
+  const vda = '/images/lun';
+  image.kind = op.chance(50) ? 'lun' : 'nameless';
+  storageOf(to).attached.set(vda, image);
+  const options = { to: to.name, diskChoices: { vda }, overwriteDisks: true };
+  const moved = yield* op.run(host, { type: 'migrate', vm, options });
+  op.site.world.sometimes('a copy onto its source was refused', !moved.ok);
+  storageOf(to).attached.clear();
+  image.kind = 'file';
+}

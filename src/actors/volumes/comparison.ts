@@ -1,0 +1,60 @@
+/** The question that a migration's source asks its destination: do these paths lead to my volumes? */
+import { z } from 'zod';
+import type { Steps } from '../../hypervisors/steps.ts';
+import { findVolume, samplesOf } from '../../hypervisors/vmm/volumes/inspect.ts';
+import { namedVolumeSchema, VOLUMES_MAX } from '../../hypervisors/vmm/volumes/schemas.ts';
+import type { NamedVolume, VolumeHost } from '../../ports/volumes.ts';
+import { protocolViolation } from '../../protocols/migration/errors.ts';
+import {
+  differingSamples,
+  recognise,
+  VERDICTS,
+  type Verdict,
+} from '../../protocols/volumes/identity.ts';
+
+export interface Question extends NamedVolume {
+  /** Of quick samples, which are compared if the identity decides nothing. */
+  readonly digests?: readonly string[] | undefined;
+}
+
+interface Answer {
+  readonly verdict: Verdict;
+  /** The positions of the digests that differ. */
+  readonly differing: readonly number[];
+  /** The answering host's `VolumeHost.machine`. */
+  readonly machine: string;
+}
+
+export type Compared = Question & Answer;
+
+const SAMPLES_MAX = 256;
+const digests = z.array(z.string().max(64)).max(SAMPLES_MAX).optional();
+const questionsSchema = z.array(namedVolumeSchema.and(z.object({ digests }))).max(VOLUMES_MAX);
+const answerSchema: z.ZodType<Answer> = z.object({
+  verdict: z.enum(VERDICTS),
+  differing: z.array(z.number()).max(SAMPLES_MAX),
+  machine: z.string(),
+});
+
+export function* answerPeer(host: VolumeHost, said: unknown): Steps<readonly Answer[]> {
+  const { data: questions } = questionsSchema.safeParse(said);
+  if (questions === undefined)
+    throw protocolViolation('the source sent an invalid list of volumes');
+  const answers: Answer[] = [];
+  for (const { file, identity, digests = [] } of questions) {
+    const verdict = recognise(identity, yield* findVolume(host, file));
+    const isSampled = verdict === 'unknown' && digests.length > 0;
+    const samples = isSampled ? yield* samplesOf(host, file, 'quick') : null;
+    const differing = samples === null ? [] : differingSamples(digests, samples);
+    answers.push({ verdict, differing, machine: host.machine });
+  }
+  return answers;
+}
+
+export function readAnswers(questions: readonly Question[], said: unknown): readonly Compared[] {
+  return questions.map((question, at) => {
+    const { data } = answerSchema.safeParse(Object(said)[at]);
+    if (data !== undefined) return { ...question, ...data };
+    throw protocolViolation(`the destination sent an invalid answer about ${question.file}`);
+  });
+}

@@ -1,0 +1,160 @@
+/** A source's checks of the volumes that its VM leaves in place, or copies. */
+import { call, outcomeOf, type Steps } from '../../hypervisors/steps.ts';
+import { readDiskTerms } from '../../hypervisors/vmm/disk-terms.ts';
+import { identify, samplesOf } from '../../hypervisors/vmm/volumes/inspect.ts';
+import { SOURCE_VOLUMES } from '../../hypervisors/vmm/volumes/schemas.ts';
+import type { Guest, GuestDescription, MigrationRequestOptions } from '../../ports/hypervisor.ts';
+import type { CopiedDisk } from '../../ports/vmm/disk-terms.ts';
+import type { NamedVolume, SourceVolume, VolumeHost } from '../../ports/volumes.ts';
+import { readRemarks } from '../../protocols/migration/remarks.ts';
+import type { OpenImage } from '../../protocols/ownership/history/types.ts';
+import { differingSamples } from '../../protocols/volumes/identity.ts';
+import { DwcpError } from '../../util/errors.ts';
+import type { Compared, Question } from './comparison.ts';
+
+/** The two hosts of a migration, as its source sees them. */
+export interface Route {
+  readonly host: VolumeHost;
+  readonly from: string;
+  readonly to: string;
+  /** The destination runs a release that knows no volumes. */
+  readonly isOlder: boolean;
+  readonly compare: (questions: readonly Question[]) => Steps<readonly Compared[]>;
+}
+
+/** The key in the launch data, which a restarted source has too. */
+const UNPROVEN = 'unprovenVolumes';
+
+/** Describes the VM for a migration. Throws if a shared path is another volume at the destination. */
+export function* describeWithVolumes(
+  route: Route,
+  guest: Guest,
+  wishes: MigrationRequestOptions,
+): Steps<GuestDescription> {
+  const read = yield* outcomeOf<readonly OpenImage[]>((done) => guest.images?.(done));
+  const images = read.ok ? read.value : [];
+  const undeclared = images.filter(({ isShared }) => !isShared).map(({ file }) => file);
+  const mayShare = !route.isOlder && wishes.disks !== 'copy';
+  const provenShared = mayShare ? yield* findShared(route, undeclared) : [];
+  const description = yield* call<GuestDescription>((done) =>
+    guest.describe?.({ ...wishes, provenShared }, done),
+  );
+  // Only now, because the hypervisor has the better words for a VM that cannot be asked.
+  if (!read.ok) throw read.error;
+  const { copied, shared } = readDiskTerms(description);
+  const claimed = images
+    .filter(({ file, isShared }) => isShared || shared.some((disk) => disk.file === file))
+    .map(({ file }) => file)
+    .filter((file) => !provenShared.includes(file) && !copied.some((disk) => disk.file === file));
+  const { unproven, warnings } = yield* checkClaimed(route, claimed);
+  const launch = {
+    ...description.launch,
+    ...(copied.length > 0 && { [SOURCE_VOLUMES]: yield* describeSources(route, copied, images) }),
+    ...(unproven.length > 0 && { [UNPROVEN]: unproven }),
+    ...(warnings.length > 0 && {
+      warnings: [...warnings, ...readRemarks(description.launch).warnings],
+    }),
+  };
+  return { ...description, launch };
+}
+
+export function unprovenIn(launchJson: string): readonly NamedVolume[] {
+  return JSON.parse(launchJson)[UNPROVEN] ?? [];
+}
+
+/**
+ * Compares the volumes that could not be proven shared at first. By now the VM has flushed its last
+ * write, and the destination's hooks have activated what was missing.
+ */
+export function* compareFlushed(route: Route, unproven: readonly NamedVolume[]): Steps<void> {
+  const questions: Question[] = [];
+  for (const volume of unproven) {
+    const samples = yield* samplesOf(route.host, volume.file, 'quick');
+    questions.push({ ...volume, digests: samples?.digests });
+  }
+  for (const { file, verdict, differing, digests = [] } of yield* route.compare(questions)) {
+    if (verdict === 'different') throw notShared(route, file, 'is another volume');
+    if (verdict === 'missing') throw notShared(route, file, 'is missing');
+    if (differing.length === 0) continue;
+    // Another VM may be writing to a shareable disk. Those blocks have then changed here too.
+    const again = yield* samplesOf(route.host, file, 'quick');
+    const rewritten = again === null ? [] : differingSamples(digests, again);
+    if (differing.some((at) => !rewritten.includes(at)))
+      throw notShared(route, file, 'holds other data');
+  }
+}
+
+/** Asks without a probe first, so that none is left beside a file that is plainly local. */
+export function* findShared(
+  { host, compare }: Route,
+  files: readonly string[],
+): Steps<readonly string[]> {
+  const candidates = (yield* compare(yield* identify(host, files)))
+    // A file is still local if another agent of the same machine sees it.
+    .filter(({ machine }) => machine !== host.machine)
+    .filter(({ verdict }) => verdict === 'same' || verdict === 'unknown')
+    .map(({ file }) => file);
+  const probed = yield* compare(yield* identify(host, candidates, 'migration'));
+  return probed.filter(({ verdict }) => verdict === 'same').map(({ file }) => file);
+}
+
+function* checkClaimed(
+  route: Route,
+  files: readonly string[],
+): Steps<{ readonly unproven: readonly NamedVolume[]; readonly warnings: readonly string[] }> {
+  const { host, from, to } = route;
+  const warn = (volumes: readonly NamedVolume[], why: string): readonly string[] =>
+    volumes.map(
+      ({ file }) => `${file} is not proven to be the same volume on ${from} and ${to}: ${why}`,
+    );
+  if (route.isOlder) {
+    const volumes = yield* identify(host, files);
+    return { unproven: [], warnings: warn(volumes, `${to} runs an older release of dwcp`) };
+  }
+  const compared = yield* route.compare(yield* identify(host, files, 'migration'));
+  const other = compared.find(({ verdict }) => verdict === 'different');
+  if (other !== undefined) throw notShared(route, other.file, 'is another volume');
+  const open = compared.filter(({ verdict }) => verdict !== 'same');
+  const nameless = open.filter(
+    ({ verdict, identity }) => verdict === 'unknown' || !(identity.probe ?? identity.issued[0]),
+  );
+  return {
+    unproven: open.map(({ file, identity }) => ({ file, identity })),
+    warnings: warn(nameless, 'it has no identity, so at most samples of it are compared'),
+  };
+}
+
+/** What the destination needs to tell its targets from the VM's own volumes. */
+function* describeSources(
+  route: Route,
+  copied: readonly CopiedDisk[],
+  images: readonly OpenImage[],
+): Steps<readonly SourceVolume[]> {
+  const tops = [...copied, ...images].map(({ file }) => file);
+  const files = [...tops, ...images.flatMap(({ backingFiles }) => backingFiles)];
+  const overwrites = copied.some(({ mayOverwrite }) => mayOverwrite);
+  const sources: SourceVolume[] = [];
+  for (const { file, identity } of yield* identify(route.host, files)) {
+    // An older destination knows a volume in use only by its lock, which a device does not show.
+    if (route.isOlder && overwrites && identity.isDevice) throw cannotTell(route, file);
+    const isWanted = tops.includes(file) && (overwrites || identity.isDevice);
+    const read = isWanted ? yield* samplesOf(route.host, file, 'thorough') : null;
+    const samples = read && { summary: read.summary, isBlank: read.isBlank };
+    sources.push({ file, identity, samples });
+  }
+  return sources;
+}
+
+function notShared({ from, to }: Route, file: string, how: string): DwcpError {
+  const what = `${file} is not shared between ${from} and ${to}: on ${to} that path ${how}`;
+  return new DwcpError('ERR_DWCP_LOCAL_DISK', what, {
+    hint: `The VM stays on ${from}. Mount or attach the same storage on ${to}. If the disk is local, stop declaring it shared, and copy it to a new file: --disk NAME=PATH.`,
+  });
+}
+
+function cannotTell({ from, to }: Route, file: string): DwcpError {
+  const what = `${to} runs an older release of dwcp, which cannot tell whether the target to overwrite is the volume that ${from} sees as ${file}`;
+  return new DwcpError('ERR_DWCP_FEATURE', what, {
+    hint: `Upgrade dwcp on ${to}, or copy the disk to a new file and overwrite nothing.`,
+  });
+}

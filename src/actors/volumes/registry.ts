@@ -1,0 +1,293 @@
+/**
+ * Keeps the identities of each VM's volumes in the replicated log. They are documents, which older
+ * releases store without reading them. Under PBFT one host cannot write a document, so the
+ * identities are neither renewed nor trusted for a start there.
+ */
+
+import { z } from 'zod';
+import { call, runSteps, type Steps } from '../../hypervisors/steps.ts';
+import { findVolume, identify } from '../../hypervisors/vmm/volumes/inspect.ts';
+import { namedVolumeSchema, VOLUMES_MAX } from '../../hypervisors/vmm/volumes/schemas.ts';
+import type { DomainSpec } from '../../ports/domains.ts';
+import type { Guest } from '../../ports/hypervisor.ts';
+import type { StoredSpec } from '../../ports/vms.ts';
+import type { LoggedVolumes, NamedVolume, UsedVolume, VolumeHost } from '../../ports/volumes.ts';
+import { isDeclaredShared, writtenFiles } from '../../protocols/libvirt/definition.ts';
+import { disksOf } from '../../protocols/libvirt/disks/domain-disks.ts';
+import { parseXml } from '../../protocols/libvirt/xml.ts';
+import type { OpenImage } from '../../protocols/ownership/history/types.ts';
+import { homeOf } from '../../protocols/vms/domains/knowledge.ts';
+import {
+  refusalOfVolume,
+  type VolumeRecord,
+  volumesToCheck,
+} from '../../protocols/volumes/boot.ts';
+import {
+  isIdentified,
+  needsRenewal,
+  overlaps,
+  recognise,
+} from '../../protocols/volumes/identity.ts';
+import { type Completion, DwcpError, outcomeOf, succeeded } from '../../util/errors.ts';
+import { type DocumentKind, Shelf, type ShelfParts } from '../consensus/shelf.ts';
+import { amount, name } from '../placement/schemas.ts';
+import { DEFINITIONS, type Definition } from '../placement/vms/definition.ts';
+
+const RECORDS: DocumentKind<VolumeRecord> = {
+  prefix: 'volumes/',
+  schema: z.object({
+    host: name,
+    revision: amount,
+    volumes: z.array(namedVolumeSchema).max(VOLUMES_MAX),
+    backing: z.array(namedVolumeSchema).max(VOLUMES_MAX),
+    provenShared: z.array(z.string()).max(VOLUMES_MAX),
+  }),
+};
+
+/** An identity can change under a running VM: `pvmove` does that, and so does deleting a probe. */
+const RENEW_EVERY_US = 60_000_000;
+const RETRY_AFTER_US = 2_000_000;
+/** More than each new record adds, so that those of vanished VMs cannot pile up. */
+const PRUNED_AT_ONCE = 4;
+
+/** The work of recording one revision of a VM's history. */
+interface Recording {
+  readonly revision: number;
+  dueUs: number;
+  /** Kept for the next try, because new probes would in time displace the one in the log. */
+  readonly identified: Map<string, NamedVolume>;
+  readonly provenShared: Set<string>;
+  /** The `FoundVolume.localId` that each path had while its probe was there. */
+  readonly localIds: Map<string, string>;
+}
+
+/** Returns those of the files that some other host provably sees. */
+type FindShared = (files: readonly string[]) => Steps<readonly string[]>;
+
+export class VolumeRegistry {
+  readonly #parts: ShelfParts;
+  readonly #host: VolumeHost;
+  readonly #findShared: FindShared;
+  readonly #records: Shelf<VolumeRecord>;
+  readonly #definitions: Shelf<Definition>;
+  readonly #recordings = new WeakMap<Guest, Recording>();
+
+  constructor(parts: ShelfParts, host: VolumeHost, findShared: FindShared) {
+    this.#findShared = findShared;
+    this.#parts = parts;
+    this.#host = host;
+    this.#records = new Shelf(parts, RECORDS);
+    this.#definitions = new Shelf(parts, DEFINITIONS);
+  }
+
+  /** Call it regularly for a VM that runs here, with the images that its history has accepted. */
+  keepCurrent(guest: Guest, images: readonly OpenImage[]): void {
+    const { clock } = this.#host;
+    const vm = guest.reference.name;
+    const revision = this.#ownRevision(vm);
+    const hasNothing = images.length === 0 && this.#records.get(vm) === null;
+    if (revision === null || hasNothing || this.#isPbft) return;
+    const last = this.#recordings.get(guest);
+    const recording = last?.revision === revision ? last : this.#begin(vm, revision);
+    if (clock.nowUs() < recording.dueUs) return;
+    this.#recordings.set(guest, recording);
+    recording.dueUs = Number.POSITIVE_INFINITY;
+    runSteps(clock, this.#record(guest, images, recording), ({ ok }) => {
+      recording.dueUs = clock.nowUs() + (ok ? RENEW_EVERY_US : RETRY_AFTER_US);
+    });
+  }
+
+  /** Call after a definition has changed. The disks of a running VM are current as they are logged. */
+  redefined(vm: string, spec: StoredSpec | null, done: Completion<void>): void {
+    const { machine } = this.#parts.applied;
+    const isRunning = machine.get(vm)?.epoch === (machine.histories.get(vm)?.ranEpoch ?? 0);
+    const isOverruled = spec?.kind === 'qemu' && spec.disksAreCurrent && !isRunning;
+    const isObsolete = this.#records.get(vm) !== null && (isOverruled || !this.#exists(vm));
+    if (isObsolete && !this.#isPbft) this.#records.put(vm, null, done);
+    else done(succeeded(undefined));
+  }
+
+  /** The domain as if its proven disks were declared shared. A proof lapses when the disks may have moved. */
+  withProvenDisks(vm: string, spec: DomainSpec): DomainSpec {
+    const record = this.#records.get(vm);
+    const revision = this.#parts.applied.machine.histories.get(vm)?.revision;
+    if (record === null || record.revision !== revision || this.#isPbft) return spec;
+    // An operator has since declared the files of one host current.
+    if ((spec.currentAt ?? -1) >= revision) return spec;
+    return { ...spec, sharedDisks: [...spec.sharedDisks, ...record.provenShared] };
+  }
+
+  /** Throws if a path of the VM leads to another volume here than the VM last wrote to. */
+  *checkBoot(vm: string, spec: StoredSpec): Steps<void> {
+    const record = this.#records.get(vm);
+    if (record === null || spec.kind === 'memory' || this.#isPbft) return;
+    const { self: host, applied } = this.#parts;
+    if (spec.kind === 'libvirt') this.#refuseOtherWriter(vm, spec, record);
+    // An adoption vouches only for the volumes of its own host.
+    const currentAt = spec.kind === 'libvirt' && spec.host === host ? spec.currentAt : undefined;
+    const isAtItsDisks =
+      spec.kind === 'qemu' || homeOf(spec, applied.machine.histories.get(vm)) === host;
+    const boot = { ...spec, vm, host, files: filesOf(spec), currentAt, isAtItsDisks };
+    for (const volume of volumesToCheck(boot, record)) {
+      const found = yield* findVolume(this.#host, volume.file);
+      const refusal = refusalOfVolume(boot, record, volume, found);
+      if (refusal !== null) throw refusal;
+    }
+  }
+
+  /** What a copy of the disks of `vm` to this host must respect. */
+  loggedFor(vm: string): LoggedVolumes {
+    const { machine } = this.#parts.applied;
+    const vms = new Set([
+      ...machine.list().map((each) => each.vm),
+      ...this.#definitions.all().keys(),
+    ]);
+    vms.delete(vm);
+    const sourceEpoch = machine.get(vm)?.epoch ?? Number.POSITIVE_INFINITY;
+    return { sourceEpoch, ofOtherVms: [...vms].flatMap((other) => this.#usedBy(other)) };
+  }
+
+  /** A VM that has not run under this release is known by its paths alone. */
+  #usedBy(vm: string): readonly UsedVolume[] {
+    const { self, applied } = this.#parts;
+    const { volumes = [], backing = [] } = this.#records.get(vm) ?? {};
+    const images = applied.machine.histories.get(vm)?.images ?? [];
+    const current = images.map(({ file, host }): UsedVolume => {
+      const identity = volumes.find((each) => each.file === file)?.identity ?? null;
+      const isKnownElsewhere =
+        (host ?? self) !== self && identity !== null && isIdentified(identity);
+      return { vm, file, identity, isNamedHere: !isKnownElsewhere };
+    });
+    const known = new Set(images.flatMap(({ file, formerFiles }) => [file, ...formerFiles]));
+    const definition = this.#definitions.get(vm);
+    const unopened = (definition ? filesOf(definition.spec) : []).filter(
+      (file) => !known.has(file),
+    );
+    return [
+      ...current,
+      ...backing.map((each) => ({ ...each, vm, isNamedHere: !isIdentified(each.identity) })),
+      ...unopened.map((file) => ({ vm, file, identity: null, isNamedHere: true })),
+    ];
+  }
+
+  /** A restarted agent carries on with the identities that it has logged. */
+  #begin(vm: string, revision: number): Recording {
+    const logged = this.#records.get(vm);
+    const { volumes = [], provenShared = [] } = logged?.revision === revision ? logged : {};
+    const identified = new Map(volumes.map((each) => [each.file, each]));
+    return {
+      revision,
+      dueUs: 0,
+      identified,
+      localIds: new Map(),
+      provenShared: new Set(provenShared),
+    };
+  }
+
+  *#record(
+    { reference: { name: vm, kind } }: Guest,
+    images: readonly OpenImage[],
+    recording: Recording,
+  ): Steps<void> {
+    const { revision, identified, provenShared, localIds } = recording;
+    // The definition of a plain QEMU VM says of each disk whether it is shared.
+    if (kind === 'libvirt') yield* this.#proveUndeclared(vm, images, recording);
+    const volumes: NamedVolume[] = [];
+    for (const file of new Set([...images.map((image) => image.file), ...provenShared])) {
+      const isShared = images.some((image) => image.file === file && image.isShared);
+      const found = yield* findVolume(this.#host, file);
+      const before = identified.get(file);
+      const [volume] =
+        before === undefined || needsRenewal(before.identity, found, localIds.get(file))
+          ? yield* identify(
+              this.#host,
+              [file],
+              isShared || provenShared.has(file) ? 'log' : undefined,
+            )
+          : [before];
+      if (volume === undefined) continue;
+      identified.set(file, volume);
+      volumes.push(volume);
+      if (found && (volume !== before || recognise(volume.identity, found) === 'same'))
+        localIds.set(file, found.localId);
+    }
+    const backing = yield* identify(
+      this.#host,
+      images.flatMap(({ backingFiles }) => backingFiles),
+    );
+    const record = RECORDS.schema.parse({
+      host: this.#parts.self,
+      revision,
+      volumes,
+      backing,
+      provenShared: volumes.map(({ file }) => file).filter((file) => provenShared.has(file)),
+    });
+    const logged = this.#records.get(vm);
+    if (this.#ownRevision(vm) !== revision) return;
+    if (JSON.stringify(record) === JSON.stringify(logged)) return;
+    if (logged === null) this.#prune();
+    yield* call<void>((done) => this.#records.put(vm, record, done));
+  }
+
+  /** An overlay counts as shared only together with its backing files. */
+  *#proveUndeclared(vm: string, images: readonly OpenImage[], recording: Recording): Steps<void> {
+    const { provenShared, identified } = recording;
+    const spec = this.#definitions.get(vm)?.spec;
+    const declared = spec?.kind === 'libvirt' ? spec.sharedDisks : [];
+    for (const { file, isShared, backingFiles } of images) {
+      if (isShared || provenShared.has(file)) continue;
+      const chain = [file, ...backingFiles.filter((each) => !isDeclaredShared(each, declared))];
+      if ((yield* this.#findShared(chain)).length < chain.length) continue;
+      for (const each of chain) provenShared.add(each);
+      identified.delete(file);
+    }
+  }
+
+  /** The search for other writers goes by declarations, so it would miss these disks. */
+  #refuseOtherWriter(vm: string, spec: DomainSpec, { volumes, provenShared }: VolumeRecord): void {
+    const { self, applied } = this.#parts;
+    const others = applied.machine.list().filter((each) => each.vm !== vm && each.owner !== self);
+    for (const { file, isReadOnly, isShareable } of disksOf(parseXml(spec.xml))) {
+      const own = volumes.find((each) => each.file === file && provenShared.includes(file));
+      if (own === undefined || isReadOnly || isShareable) continue;
+      const writer = others.find((other) =>
+        this.#records
+          .get(other.vm)
+          ?.volumes.some(({ identity }) => overlaps(identity, own.identity)),
+      );
+      if (writer === undefined) continue;
+      const what = `"${vm}" cannot start on ${self}: "${writer.vm}" on ${writer.owner} uses its disk ${file}`;
+      throw new DwcpError('ERR_DWCP_LOCAL_DISK', what, { hint: 'Give each VM a disk of its own.' });
+    }
+  }
+
+  #prune(): void {
+    const gone = [...this.#records.all().keys()].filter((vm) => !this.#exists(vm));
+    for (const vm of gone.slice(0, PRUNED_AT_ONCE)) this.#records.put(vm, null, () => {});
+  }
+
+  /** The revision of the VM's history. Null if another host has owned the VM since this one. */
+  #ownRevision(vm: string): number | null {
+    const history = this.#parts.applied.machine.histories.get(vm);
+    return history?.lastOwner === this.#parts.self ? history.revision : null;
+  }
+
+  #exists(vm: string): boolean {
+    return this.#parts.applied.machine.get(vm) !== null || this.#definitions.get(vm) !== null;
+  }
+
+  get #isPbft(): boolean {
+    return this.#parts.applied.machine.charter.era.engine === 'pbft';
+  }
+}
+
+/** A migration looks at every definition of the cluster, so a domain's XML is parsed only once. */
+const domainFiles = new WeakMap<StoredSpec, readonly string[]>();
+
+function filesOf(spec: StoredSpec): readonly string[] {
+  if (spec.kind === 'memory') return [];
+  if (spec.kind === 'qemu') return [...spec.sharedDisks, ...spec.localDisks];
+  const files = outcomeOf(() => domainFiles.get(spec) ?? writtenFiles(spec));
+  if (files.ok) domainFiles.set(spec, files.value);
+  return files.ok ? files.value : [];
+}

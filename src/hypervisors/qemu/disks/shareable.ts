@@ -1,0 +1,20 @@
+/** A disk with `share-rw=on` may have other writers, whom its copy would leave behind. */
+import type { CopiedDisk } from '../../../ports/vmm/disk-terms.ts';
+import { imageFile } from '../../../protocols/vmm/disks/image-names.ts';
+import { notCopied } from '../../../protocols/vmm/disks/selection.ts';
+import type { DriveDefinition } from '../../vmm/definition.ts';
+import type { Qmp } from '../../vmm/qmp.ts';
+
+export async function refuseShareable(
+  qmp: Qmp,
+  drives: readonly DriveDefinition[],
+  copied: readonly CopiedDisk[],
+): Promise<void> {
+  for (const { device: path, medium } of drives) {
+    if (path === null || medium === null || medium.isReadOnly) continue;
+    const disk = copied.find(({ file }) => file === imageFile(medium.file));
+    // Some devices, such as flash, lack the property.
+    if (disk && (await qmp.ask('qom-get', { path, property: 'share-rw' }).catch(() => false)))
+      throw notCopied(disk.name, 'it has share-rw=on, so other VMs may write to it too');
+  }
+}

@@ -1,0 +1,75 @@
+/** Reads what `chooseTargets` must know about the volumes that a migration would write to. */
+import type { GuestDescription } from '../../../ports/hypervisor.ts';
+import type { ImageFingerprints, ImageStore } from '../../../ports/vmm/disk-images.ts';
+import type { CopiedDisk } from '../../../ports/vmm/disk-terms.ts';
+import type { FoundVolume, UsedVolume, VolumeHost } from '../../../ports/volumes.ts';
+import { filesToLookFor, lookFor, targetFile } from '../../../protocols/vmm/disks/targets.ts';
+import { mayHold, overlaps } from '../../../protocols/volumes/identity.ts';
+import type { TargetEvidence } from '../../../protocols/volumes/overwrite.ts';
+import { call, type Steps } from '../../steps.ts';
+import { findVolume, samplesOf } from '../volumes/inspect.ts';
+import { sourceVolumesIn } from '../volumes/schemas.ts';
+
+type Host = ImageStore & { readonly volumes: VolumeHost };
+
+export interface Examined {
+  readonly likenesses: ImageFingerprints;
+  /** For each target that exists, by its path. */
+  readonly evidence: ReadonlyMap<string, TargetEvidence>;
+}
+
+export function* examineTargets(
+  { files, records, volumes }: Host,
+  copied: readonly CopiedDisk[],
+  description: GuestDescription,
+  keepsPaths: boolean,
+): Steps<Examined> {
+  const { sourceEpoch = Number.POSITIVE_INFINITY, ofOtherVms = [] } = description.logged ?? {};
+  const sources = sourceVolumesIn(description);
+  const wanted = copied.flatMap(filesToLookFor);
+  const likenesses = yield* call<ImageFingerprints>((done) => files.sample(wanted, done));
+  const evidence = new Map<string, TargetEvidence>();
+  for (const disk of copied) {
+    const incoming = lookFor(disk, likenesses, records);
+    const file = targetFile(incoming, { files, records, vm: description.name, keepsPaths });
+    const found = incoming.hasMedium ? null : yield* findVolume(volumes, file);
+    if (found === null) continue;
+    // A return to a file that dwcp has a record of should not wait for samples.
+    const isInDoubt =
+      found.identity.isDevice || disk.mayOverwrite || records.about([file]).length === 0;
+    const usedAs =
+      ofOtherVms.find(({ identity }) => identity !== null && mayHold(found, identity, isInDoubt)) ??
+      (isInDoubt ? yield* findByPath(volumes, ofOtherVms, found) : null);
+    const samples = isInDoubt ? yield* samplesOf(volumes, file, 'thorough') : null;
+    evidence.set(file, { found, samples, sources, sourceEpoch, usedAs });
+  }
+  return { likenesses, evidence };
+}
+
+/**
+ * Notes how the devices that a VM has left read now. They have no modification time that would
+ * show, when the VM returns, whether somebody else has used them.
+ */
+export function* noteLeftDevices(
+  { records, volumes }: Host,
+  devices: readonly string[],
+): Steps<void> {
+  for (const file of devices) {
+    const samples = (yield* samplesOf(volumes, file, 'thorough'))?.summary;
+    const { label, writes } = (yield* findVolume(volumes, file)) ?? {};
+    const [record] = records.about([file]);
+    if (record?.state === 'left') records.write({ ...record, label, samples, writes });
+  }
+}
+
+function* findByPath(
+  host: VolumeHost,
+  used: readonly UsedVolume[],
+  { localId, identity }: FoundVolume,
+): Steps<UsedVolume | null> {
+  for (const volume of used.filter(({ isNamedHere }) => isNamedHere)) {
+    const other = yield* findVolume(host, volume.file);
+    if (other && (other.localId === localId || overlaps(other.identity, identity))) return volume;
+  }
+  return null;
+}

@@ -1,0 +1,84 @@
+/** The real implementation of `VolumeHost`. */
+
+import { statSync } from 'node:fs';
+import { realpath, stat } from 'node:fs/promises';
+import type { FoundVolume, VolumeHost } from '../../../ports/volumes.ts';
+import { kernelBootId } from '../../../system/boot-id.ts';
+import { systemClock } from '../../../system/clock.ts';
+import type { Completion } from '../../../util/errors.ts';
+import { complete } from '../../../util/promised.ts';
+import { textOf } from '../find-process.ts';
+import { issuedNames, labelOf, loopFile, writesTo } from './devices.ts';
+import { OneAtATime } from './one-at-a-time.ts';
+import { inodeOf, readProbes, writeProbe } from './probes.ts';
+import { sampleVolume } from './samples.ts';
+
+interface Resolved {
+  readonly path: string;
+  readonly localId: string;
+  /** A block device's directory in sysfs. Null for a file. */
+  readonly node: string | null;
+}
+
+/** Storage that hangs blocks a thread for each call, and the log's fsync needs one of Node's four. */
+const perStorage = new OneAtATime();
+
+export function realVolumeHost(): VolumeHost {
+  const mounts = statSync('/proc/self/ns/mnt', { throwIfNoEntry: false })?.ino;
+  return {
+    clock: systemClock(),
+    machine: `${kernelBootId()} ${mounts}`,
+    find: (file, done) => onVolume(file, find, done),
+    writeProbe: (file, purpose, done) =>
+      onVolume(file, async ({ path, node }) => (node ? null : writeProbe(path, purpose)), done),
+    sample: (file, depth, done) => onVolume(file, ({ path }) => sampleVolume(path, depth), done),
+  };
+}
+
+function onVolume<T>(
+  file: string,
+  work: (volume: Resolved) => Promise<T | null>,
+  done: Completion<T | null>,
+): void {
+  const working = perStorage.run(storageOf(file), () =>
+    resolve(file).then((volume) => volume && work(volume)),
+  );
+  complete(() => working.catch(() => null), done);
+}
+
+/** The device, or the server or disk of the file's mount. It is found without touching that storage. */
+function storageOf(file: string): string {
+  if (file.startsWith('/dev/')) return file;
+  const mounts = textOf('/proc/self/mounts')
+    .split('\n')
+    .map((line) => line.split(' '));
+  return mounts.findLast(([, point]) => file.startsWith(`${point}/`))?.[0]?.split(':/')[0] ?? '/';
+}
+
+async function resolve(file: string): Promise<Resolved | null> {
+  if (!file.startsWith('/')) return null;
+  const found = await stat(file, { bigint: true });
+  const path = await realpath(file);
+  if (found.isFile()) return { path, localId: `${found.dev} ${found.ino}`, node: null };
+  if (!found.isBlockDevice()) return null;
+  const { rdev } = found;
+  const numbers = `${(rdev >> 8n) & 0xfffn}:${(rdev & 0xffn) | ((rdev >> 12n) & 0xfff00n)}`;
+  return { path, localId: numbers, node: `/sys/dev/block/${numbers}` };
+}
+
+async function find({ path, localId, node }: Resolved): Promise<FoundVolume> {
+  if (node === null) {
+    const identity = { isDevice: false, issued: [], inode: await inodeOf(path), probe: null };
+    return { identity, localId, probes: await readProbes(path), label: '' };
+  }
+  const file = await loopFile(node);
+  const inode = file === null ? null : await inodeOf(file);
+  const identity = { isDevice: true, issued: await issuedNames(node), inode, probe: null };
+  return {
+    identity,
+    localId,
+    probes: null,
+    label: await labelOf(node),
+    writes: await writesTo(node),
+  };
+}

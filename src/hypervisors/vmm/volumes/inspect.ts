@@ -1,0 +1,40 @@
+/** The calls of `VolumeHost` as steps. */
+import type {
+  FoundVolume,
+  NamedVolume,
+  ProbePurpose,
+  SampleDepth,
+  Samples,
+  VolumeHost,
+} from '../../../ports/volumes.ts';
+import { call, type Steps } from '../../steps.ts';
+
+export function findVolume(host: VolumeHost, file: string): Steps<FoundVolume | null> {
+  return call((done) => host.find(file, done));
+}
+
+export function samplesOf(
+  host: VolumeHost,
+  file: string,
+  depth: SampleDepth,
+): Steps<Samples | null> {
+  return call((done) => host.sample(file, depth, done));
+}
+
+/** Leaves out what is no volume of this host. With a `purpose`, each file gets a fresh probe. */
+export function* identify(
+  host: VolumeHost,
+  files: readonly string[],
+  purpose?: ProbePurpose,
+): Steps<readonly NamedVolume[]> {
+  const volumes: NamedVolume[] = [];
+  for (const file of new Set(files)) {
+    const found = yield* findVolume(host, file);
+    if (found === null) continue;
+    const probe = purpose
+      ? yield* call<string | null>((done) => host.writeProbe(file, purpose, done))
+      : null;
+    volumes.push({ file, identity: { ...found.identity, probe } });
+  }
+  return volumes;
+}

@@ -1,0 +1,88 @@
+/**
+ * The probe beside an image, `.NAME.dwcp`, holds the newest random tokens that hosts wrote there.
+ * Its first line is its own inode, so that a copy of the directory has no valid probe.
+ */
+
+import { randomBytes } from 'node:crypto';
+import { constants } from 'node:fs';
+import { type FileHandle, rename, rm, stat, statfs } from 'node:fs/promises';
+import { basename, dirname, join } from 'node:path';
+import type { ProbePurpose, VolumeIdentity } from '../../../ports/volumes.ts';
+import { mountOf, withFile } from '../../image-files.ts';
+import { OneAtATime } from './one-at-a-time.ts';
+
+/** Per purpose. Older tokens serve concurrent dry runs, and a log that lacks the newest. */
+const TOKENS_KEPT = 32;
+const BYTES_MAX = 4096;
+const NO_INODE = '-';
+/** The `statfs(2)` magic numbers of file systems that may number their inodes for each mount. */
+const UNSTABLE_INODES = {
+  cifs: 0xff534d42,
+  smb2: 0xfe534d42,
+  fuse: 0x65735546,
+  plan9: 0x1021997,
+  fat: 0x4d44,
+  exfat: 0x2011bab0,
+};
+
+const writes = new OneAtATime();
+
+export async function inodeOf(file: string): Promise<VolumeIdentity['inode']> {
+  if (!(await hasStableInodes(file))) return null;
+  const { ino, birthtimeNs } = await stat(file, { bigint: true });
+  return { number: String(ino), bornNs: birthtimeNs > 0n ? String(birthtimeNs) : null };
+}
+
+/** `image` is a regular file, named without links. See `FoundVolume.probes`. */
+export async function readProbes(image: string): Promise<readonly string[] | null> {
+  // A file that is mounted by itself has nothing to do with its neighbours. Opening the directory
+  // also makes an NFS client forget that the probe was absent.
+  const [directory, own] = [await mountOf(dirname(image)), await mountOf(image)];
+  if (directory !== null && own !== null && directory !== own) return null;
+  const flags = constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK;
+  return withFile(probeOf(image), flags, async (probe) => {
+    const { buffer, bytesRead } = await probe.read(Buffer.alloc(BYTES_MAX), 0, BYTES_MAX, 0);
+    const [written, ...tokens] = buffer.toString('latin1', 0, bytesRead).split('\n');
+    const actual = await inodeLine(probe, image);
+    return written === actual || [written, actual].includes(NO_INODE) ? tokens : [];
+  }).catch((error: NodeJS.ErrnoException) => (error.code === 'ENOENT' ? [] : null));
+}
+
+export function writeProbe(image: string, purpose: ProbePurpose): Promise<string | null> {
+  return writes.run(image, () => addToken(image, purpose));
+}
+
+async function addToken(image: string, purpose: ProbePurpose): Promise<string | null> {
+  const before = await readProbes(image);
+  if (before === null) return null;
+  const token = `${purpose}-${randomBytes(16).toString('hex')}`;
+  const displaced = before.filter((each) => each.startsWith(purpose)).slice(TOKENS_KEPT - 1);
+  const tokens = [token, ...before.filter((each) => !displaced.includes(each))];
+  const draft = join(dirname(image), `.dwcp-${token}`);
+  try {
+    await withFile(draft, 'wx', async (probe) => {
+      await probe.writeFile([await inodeLine(probe, image), ...tokens].join('\n'));
+      // Another host's agent may be another user. Some file systems have no modes to change.
+      await probe.chmod(0o644).catch(() => {});
+      await probe.sync();
+    });
+    await rename(draft, probeOf(image));
+  } finally {
+    await rm(draft, { force: true });
+  }
+  await withFile(dirname(image), 'r', (directory) => directory.sync());
+  return token;
+}
+
+function probeOf(image: string): string {
+  return join(dirname(image), `.${basename(image)}.dwcp`);
+}
+
+async function inodeLine(probe: FileHandle, image: string): Promise<string> {
+  const { ino } = await probe.stat({ bigint: true });
+  return (await hasStableInodes(image)) ? String(ino) : NO_INODE;
+}
+
+async function hasStableInodes(file: string): Promise<boolean> {
+  return !Object.values(UNSTABLE_INODES).includes((await statfs(file)).type);
+}

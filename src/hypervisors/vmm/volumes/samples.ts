@@ -1,0 +1,56 @@
+/** Samples a volume past the page cache, which knows nothing of what other hosts write. */
+import { createHash, webcrypto } from 'node:crypto';
+import { constants } from 'node:fs';
+import { inspectFile } from '../../../native.ts';
+import type { SampleDepth, Samples } from '../../../ports/volumes.ts';
+import { withFile } from '../../image-files.ts';
+
+declare const WebAssembly: {
+  readonly Memory: new (pages: { initial: number }) => { readonly buffer: ArrayBuffer };
+};
+
+const MIB = 2 ** 20;
+const WASM_PAGE_BYTES = 65_536;
+/** Hosts compare their samples, so every release must take the same ones. */
+const SAMPLE_BYTES = { quick: 32_768, thorough: MIB };
+const SPREAD_SAMPLES = 64;
+/** Partition tables, superblocks and qcow2's tables are here, so it is read in full. */
+const HEAD_BYTES = 2 * MIB;
+const READERS = 2;
+
+export function sampleVolume(file: string, depth: SampleDepth): Promise<Samples> {
+  return withFile(file, constants.O_RDONLY | constants.O_DIRECT, async (volume) => {
+    const { sizeBytes } = inspectFile(volume.fd);
+    const zeros = Buffer.alloc(SAMPLE_BYTES[depth]);
+    const unread = offsetsOf(sizeBytes, zeros.length).entries();
+    const digests: string[] = [];
+    let isBlank = true;
+    const readOn = async (): Promise<void> => {
+      const buffer = alignedBuffer(zeros.length);
+      for (const [at, offset] of unread) {
+        const { bytesRead } = await volume.read(buffer, 0, buffer.length, offset);
+        isBlank &&= buffer.fill(0, bytesRead).equals(zeros);
+        const digest = await webcrypto.subtle.digest('SHA-256', buffer);
+        digests[at] = Buffer.from(digest).toString('base64', 0, 15);
+      }
+    };
+    await Promise.all(Array.from({ length: READERS }, readOn));
+    const summary = createHash('sha256').update(`${sizeBytes} ${digests}`).digest('base64');
+    return { digests, summary, isBlank, isWhole: digests.length * zeros.length >= sizeBytes };
+  });
+}
+
+function offsetsOf(sizeBytes: number, sampleBytes: number): readonly number[] {
+  const last = Math.max(0, Math.ceil(sizeBytes / sampleBytes) - 1);
+  const head = Array.from({ length: HEAD_BYTES / sampleBytes }, (_, at) => Math.min(at, last));
+  const spread = Array.from({ length: SPREAD_SAMPLES }, (_, at) =>
+    Math.floor(((at + 1) * last) / SPREAD_SAMPLES),
+  );
+  return [...new Set([...head, ...spread])].map((index) => index * sampleBytes);
+}
+
+/** O_DIRECT needs memory that begins at a page, which in JavaScript only WebAssembly's does. */
+function alignedBuffer(sizeBytes: number): Buffer<ArrayBuffer> {
+  const { buffer } = new WebAssembly.Memory({ initial: Math.ceil(sizeBytes / WASM_PAGE_BYTES) });
+  return Buffer.from(buffer, 0, sizeBytes);
+}

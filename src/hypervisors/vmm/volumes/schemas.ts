@@ -1,0 +1,32 @@
+/** Validates what other hosts say about volumes. */
+import { z } from 'zod';
+import type { GuestDescription } from '../../../ports/hypervisor.ts';
+import type { NamedVolume, SourceVolume } from '../../../ports/volumes.ts';
+import { protocolViolation } from '../../../protocols/migration/errors.ts';
+
+export const VOLUMES_MAX = 512;
+export const NAMES_MAX = 32;
+/** The key in the launch data. */
+export const SOURCE_VOLUMES = 'sourceVolumes';
+
+const text = z.string().max(1024);
+
+export const namedVolumeSchema: z.ZodType<NamedVolume> = z.object({
+  file: z.string().startsWith('/').max(4096),
+  identity: z.object({
+    isDevice: z.boolean(),
+    issued: z.array(text).max(NAMES_MAX),
+    inode: z.object({ number: text, bornNs: text.nullable() }).nullable(),
+    probe: text.nullable(),
+  }),
+});
+
+const samples = z.object({ summary: text, isBlank: z.boolean() }).nullable();
+const sourcesSchema = z.array(namedVolumeSchema.and(z.object({ samples }))).max(VOLUMES_MAX);
+
+/** Empty if the source runs an older release. */
+export function sourceVolumesIn({ launch }: GuestDescription): readonly SourceVolume[] {
+  const { data } = sourcesSchema.safeParse(launch[SOURCE_VOLUMES] ?? []);
+  if (data !== undefined) return data;
+  throw protocolViolation("the source sent an invalid list of the VM's volumes");
+}

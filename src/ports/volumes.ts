@@ -1,0 +1,85 @@
+/** Tells which volume a path leads to. A volume is an image file or a block device. */
+import type { Completion } from '../util/errors.ts';
+import type { Clock } from './clock.ts';
+
+/** What other hosts can recognise a volume by. The field names are on the wire and in the log. */
+export interface VolumeIdentity {
+  readonly isDevice: boolean;
+  /**
+   * The names that the storage issued, one for each disk under the device. A part of a disk extends
+   * its name, as in `wwid:naa.6001405/part:2048/LVM-Xk3`.
+   */
+  readonly issued: readonly string[];
+  /**
+   * The inode of the file, or of a loop device's file. A clone of the file system keeps it, so it
+   * can only prove that two volumes differ. Null where each host numbers the inodes itself.
+   */
+  readonly inode: { readonly number: string; readonly bornNs: string | null } | null;
+  /** A random token that was written beside the file, and that no earlier copy can have. */
+  readonly probe: string | null;
+}
+
+export interface FoundVolume {
+  /** Its `probe` is null. */
+  readonly identity: VolumeIdentity;
+  /** The tokens beside the file. Null if the volume cannot have any, or they are unreadable. */
+  readonly probes: readonly string[] | null;
+  /** The same for every path to the volume, on this host and for now. */
+  readonly localId: string;
+  /** What this host's kernel calls a device. It survives a reboot, but a clone may have it too. */
+  readonly label: string;
+  /** Changes when this host writes to the device, attaches it again or reboots. Absent if unknown. */
+  readonly writes?: string | undefined;
+}
+
+/** Blocks from all over a volume, read past the page cache. A small volume is read in full. */
+export interface Samples {
+  readonly digests: readonly string[];
+  /** Stands for the size and all digests. */
+  readonly summary: string;
+  readonly isBlank: boolean;
+  readonly isWhole: boolean;
+}
+
+/** `quick` is for a VM's downtime. */
+export type SampleDepth = 'quick' | 'thorough';
+/** Tokens of one purpose never displace those of the other. */
+export type ProbePurpose = 'log' | 'migration';
+
+/** Each call completes with null where the volume is missing, or this agent cannot do that to it. */
+export interface VolumeHost {
+  readonly clock: Clock;
+  /** Equal for agents under one kernel and with one set of mounts, as in the demo. */
+  readonly machine: string;
+  find(file: string, done: Completion<FoundVolume | null>): void;
+  /** Durably adds a new token beside the file. The volume itself is never written. */
+  writeProbe(file: string, purpose: ProbePurpose, done: Completion<string | null>): void;
+  sample(file: string, depth: SampleDepth, done: Completion<Samples | null>): void;
+}
+
+export interface NamedVolume {
+  readonly file: string;
+  readonly identity: VolumeIdentity;
+}
+
+/** A volume of a migrating VM, as its source sees it. */
+export interface SourceVolume extends NamedVolume {
+  /** Null unless the destination may need them to judge a target. */
+  readonly samples: Pick<Samples, 'summary' | 'isBlank'> | null;
+}
+
+/** A volume that holds current data of a VM, which may be stopped. */
+export interface UsedVolume {
+  readonly vm: string;
+  readonly file: string;
+  readonly identity: VolumeIdentity | null;
+  /** Whether `file` on this host counts as that volume, whatever its identity. */
+  readonly isNamedHere: boolean;
+}
+
+/** What the destination's log knows when a VM's disks are to be copied there. */
+export interface LoggedVolumes {
+  /** The ownership epoch under which the VM runs at its source. */
+  readonly sourceEpoch: number;
+  readonly ofOtherVms: readonly UsedVolume[];
+}

@@ -1,0 +1,65 @@
+/** Decides whether the paths of a VM lead to the volumes that it last wrote to. */
+import type { FoundVolume, NamedVolume } from '../../ports/volumes.ts';
+import { DwcpError } from '../../util/errors.ts';
+import { shellQuote } from '../../util/input/name.ts';
+import { isDeclaredShared } from '../libvirt/definition.ts';
+import { hasSameInode, recognise } from './identity.ts';
+
+/** A VM's volumes in the log, as `host` saw them at this `revision` of the VM's history. */
+export interface VolumeRecord {
+  readonly host: string;
+  readonly revision: number;
+  readonly volumes: readonly NamedVolume[];
+  readonly backing: readonly NamedVolume[];
+  /** The disks of a domain that nobody declared shared, but that another host provably sees. */
+  readonly provenShared: readonly string[];
+}
+
+export interface Boot {
+  readonly vm: string;
+  readonly kind: 'qemu' | 'libvirt';
+  readonly host: string;
+  readonly files: readonly string[];
+  readonly sharedDisks: readonly string[];
+  /** Whether the VM could start here even if none of its disks were proven shared. */
+  readonly isAtItsDisks: boolean;
+  /** The revision of the VM's history at which an operator declared its disks current. */
+  readonly currentAt: number | undefined;
+}
+
+export function volumesToCheck(boot: Boot, record: VolumeRecord): readonly NamedVolume[] {
+  if ((boot.currentAt ?? -1) >= record.revision) return [];
+  const isHome = record.host === boot.host;
+  return record.volumes.filter(({ file, identity: { issued, probe } }) => {
+    if (needsProof(boot, record, file)) return true;
+    // At home a new inode alone is a restored image, but a device's name may go to another disk.
+    if (isHome && issued.length > 0) return boot.files.includes(file);
+    return isDeclaredShared(file, boot.sharedDisks) && (!isHome || probe !== null);
+  });
+}
+
+/** A declared volume that is missing is no reason to refuse, because a hook may yet activate it. */
+export function refusalOfVolume(
+  boot: Boot,
+  record: VolumeRecord,
+  { file, identity }: NamedVolume,
+  found: FoundVolume | null,
+): DwcpError | null {
+  const { vm, kind, host } = boot;
+  const verdict = recognise(identity, found);
+  if (needsProof(boot, record, file) ? verdict === 'same' : verdict !== 'different') return null;
+  const hasOnlyLostProbe = record.host === host && found && hasSameInode(identity, found.identity);
+  if (hasOnlyLostProbe) return null;
+  const what = `${file} on ${host} is not the volume that "${vm}" last wrote to on ${record.host}`;
+  const command = kind === 'libvirt' ? 'adopt --libvirt' : 'define';
+  return new DwcpError('ERR_DWCP_LOCAL_DISK', what, {
+    hint: `Mount or attach the right storage on ${host}, or start the VM on a host that has it. Only if you moved its latest data to this volume yourself, repeat "dwcp vm ${command} ${shellQuote(vm)}" with --disks-are-current.`,
+  });
+}
+
+/** No operator has vouched for this volume, so only its identity lets the VM start here. */
+function needsProof(boot: Boot, { provenShared }: VolumeRecord, file: string): boolean {
+  return (
+    !boot.isAtItsDisks && provenShared.includes(file) && !isDeclaredShared(file, boot.sharedDisks)
+  );
+}

@@ -1,0 +1,92 @@
+/**
+ * Compares volumes across hosts. Sharing a volume needs proof that it is the same, and overwriting
+ * one needs proof that it is not. Between the two, nothing is known.
+ */
+import type { FoundVolume, Samples, VolumeIdentity } from '../../ports/volumes.ts';
+
+export const VERDICTS = ['same', 'different', 'unknown', 'missing'] as const;
+export type Verdict = (typeof VERDICTS)[number];
+
+/** Whether this host's volume is the one that another host has identified. */
+export function recognise(theirs: VolumeIdentity, found: FoundVolume | null): Verdict {
+  if (found === null) return 'missing';
+  const { identity: ours, probes } = found;
+  if (theirs.probe !== null && probes !== null)
+    return probes.includes(theirs.probe) ? 'same' : 'different';
+  if (anyNames(theirs, ours, (a, b) => a === b)) return 'same';
+  // A gateway gives a volume another kind of name, such as a WWID for an image of Ceph.
+  if (anyNames(theirs, ours, (a, b) => schemeOf(a) === schemeOf(b))) return 'different';
+  if (hasSameInode(theirs, ours)) return 'unknown';
+  const hasOtherInode = theirs.inode !== null && ours.inode !== null;
+  return hasOtherInode || theirs.isDevice !== ours.isDevice ? 'different' : 'unknown';
+}
+
+/**
+ * Whether a volume that a running VM has open has lost its probe, or moved to other disks. Another
+ * file under its path, as after a lost mount, must not take its place in the log.
+ */
+export function needsRenewal(
+  known: VolumeIdentity,
+  found: FoundVolume | null,
+  localId?: string,
+): boolean {
+  if (found === null || recognise(known, found) !== 'different') return false;
+  if (!known.isDevice && found.localId === localId) return true;
+  const topOf = (name: string): string | undefined => /\/LVM-[^/]*$/.exec(name)?.[0];
+  const isSameTop = (a: string, b: string): boolean => (topOf(a) ?? a) === topOf(b);
+  return hasSameInode(known, found.identity) || anyNames(known, found.identity, isSameTop);
+}
+
+/** Whether the identities point at the same bytes, as those of a disk and its partition do. */
+export function overlaps(one: VolumeIdentity, other: VolumeIdentity): boolean {
+  const isWithin = (part: string, whole: string): boolean => `${part}/`.startsWith(`${whole}/`);
+  return (
+    hasSameInode(one, other) || anyNames(one, other, (a, b) => isWithin(a, b) || isWithin(b, a))
+  );
+}
+
+/**
+ * Whether a target may be the volume that the log knows as `used`. Unrelated file systems have equal
+ * inode numbers, so without birth times a probe decides, or else dwcp's own record of the target.
+ */
+export function mayHold(target: FoundVolume, used: VolumeIdentity, isForeign: boolean): boolean {
+  const { identity } = target;
+  const isOnlyNumber =
+    hasSameInode(used, identity) && !(used.inode?.bornNs && identity.inode?.bornNs);
+  if (!isOnlyNumber) return overlaps(used, identity);
+  const verdict = recognise(used, target);
+  return verdict === 'unknown' ? isForeign : verdict === 'same';
+}
+
+/** Two such volumes are distinct unless they overlap. A file or a Ceph image may be exported as a LUN. */
+export function areComparable(one: VolumeIdentity, other: VolumeIdentity): boolean {
+  const haveInodes = one.inode !== null && other.inode !== null;
+  return haveInodes || anyNames(one, other, (a, b) => schemeOf(a) === schemeOf(b));
+}
+
+export function isIdentified({ issued, inode }: VolumeIdentity): boolean {
+  return issued.length > 0 || inode !== null;
+}
+
+export function hasSameInode({ inode: a }: VolumeIdentity, { inode: b }: VolumeIdentity): boolean {
+  if (a === null || b === null || a.number !== b.number) return false;
+  // An NFS client may not learn the birth time that its server knows.
+  return a.bornNs === null || b.bornNs === null || a.bornNs === b.bornNs;
+}
+
+/** The positions of those `digests` that `samples` does not confirm. */
+export function differingSamples(digests: readonly string[], samples: Samples): readonly number[] {
+  return digests.flatMap((digest, at) => (samples.digests[at] === digest ? [] : at));
+}
+
+function anyNames(
+  one: VolumeIdentity,
+  other: VolumeIdentity,
+  match: (a: string, b: string) => boolean,
+): boolean {
+  return one.issued.some((a) => other.issued.some((b) => match(a, b)));
+}
+
+function schemeOf(name: string): string {
+  return name.slice(0, name.indexOf(':'));
+}

@@ -1,0 +1,103 @@
+/**
+ * Decides whether a migration may write to a target that exists already. Other contents do not
+ * prove it to be another volume, because a live volume reads differently from moment to moment.
+ */
+import type { ImageRecord } from '../../ports/vmm/disk-images.ts';
+import type { CopiedDisk } from '../../ports/vmm/disk-terms.ts';
+import type { FoundVolume, Samples, SourceVolume, UsedVolume } from '../../ports/volumes.ts';
+import { shellQuote } from '../../util/input/name.ts';
+import { areComparable, overlaps } from './identity.ts';
+
+export interface TargetEvidence {
+  readonly found: FoundVolume;
+  /** Null if the target was not read, or cannot be read past the page cache. */
+  readonly samples: Samples | null;
+  /** The migrating VM's volumes. Empty if its source runs an older release. */
+  readonly sources: readonly SourceVolume[];
+  readonly sourceEpoch: number;
+  /** The volume of another VM that the target is, or overlaps with. */
+  readonly usedAs: UsedVolume | null;
+}
+
+export interface Objection {
+  readonly why: string;
+  readonly hint: string;
+}
+
+/** The objection to a target that holds current data of a VM. No option overrides it. */
+export function objectionToUse(
+  disk: CopiedDisk,
+  { found, sources, usedAs }: TargetEvidence,
+): Objection | null {
+  const own = sources.find(({ identity }) => overlaps(identity, found.identity));
+  if (own !== undefined) {
+    const hint = own.file === disk.file ? shareOrCopy(disk) : anotherTarget(disk);
+    return { why: `it has the identity of ${own.file}, which the VM uses on the source`, hint };
+  }
+  if (usedAs === null) return null;
+  return { why: `"${usedAs.vm}" has its disk ${usedAs.file} there`, hint: anotherTarget(disk) };
+}
+
+/** The objection to a target that is not proven to be another volume than the source. */
+export function objectionToOverwrite(disk: CopiedDisk, evidence: TargetEvidence): Objection | null {
+  const { found, samples, sources } = evidence;
+  const source = sourceOf(disk, evidence);
+  if (areIdentified(disk, evidence)) return null;
+  // An older source tells nothing, and relies on QEMU's lock, which only a file shows to this host.
+  if (source === undefined && !found.identity.isDevice) return null;
+  const doubt = (what: string): Objection => ({
+    why: `${what}, and the storage gives no identity that tells it from a volume in use on another host`,
+    hint: shareOrCopy(disk),
+  });
+  if (samples === null) return doubt('it cannot be read past the page cache');
+  if (!samples.isBlank) return doubt('it holds data');
+  if (disk.mayOverwrite && source?.samples === null) return doubt('the source cannot be sampled');
+  const alike = sources.find(
+    (each) =>
+      each.samples?.isBlank && (each === source || each.samples.summary === samples.summary),
+  );
+  return alike === undefined ? null : doubt(`it is as blank as ${alike.file} on the source`);
+}
+
+/** Whether the target is the device that the disk migrated away from, and still as it was left. */
+export function isLeftDevice(
+  disk: CopiedDisk,
+  record: ImageRecord,
+  evidence: TargetEvidence,
+): boolean {
+  const { found, samples, sourceEpoch } = evidence;
+  if (record.state !== 'left' || record.label !== found.label) return false;
+  if (samples === null || record.samples !== samples.summary) return false;
+  // Samples miss most writes to a large device, so without the kernel's count the operator decides.
+  const isUnwritten =
+    samples.isWhole || (found.writes !== undefined && found.writes === record.writes);
+  if (!isUnwritten && !disk.mayOverwrite) return false;
+  if (record.epoch === sourceEpoch || areIdentified(disk, evidence)) return true;
+  // The disk may have returned to this volume through a third host. A volume that has not changed
+  // since it was left would then read the same on the source.
+  return (sourceOf(disk, evidence)?.samples ?? samples).summary !== samples.summary;
+}
+
+/** Whether the device passed these checks for an unfinished copy from the VM's present host. */
+export function isPartlyCopiedDevice(record: ImageRecord, evidence: TargetEvidence): boolean {
+  const { found, sourceEpoch } = evidence;
+  const isSameDevice = found.identity.isDevice && record.label === found.label;
+  return isSameDevice && record.state === 'arriving' && record.epoch > sourceEpoch;
+}
+
+export function anotherTarget({ name }: CopiedDisk): string {
+  return `Name another target: --disk ${name}=PATH.`;
+}
+
+function shareOrCopy({ name, file }: CopiedDisk): string {
+  return `If both hosts see one volume as ${file}, pass --disk ${name}=shared, or declare it with --shared-disk ${shellQuote(file)}. Otherwise name a new file, or a new and zeroed volume: --disk ${name}=PATH.`;
+}
+
+function areIdentified(disk: CopiedDisk, evidence: TargetEvidence): boolean {
+  const source = sourceOf(disk, evidence);
+  return source !== undefined && areComparable(source.identity, evidence.found.identity);
+}
+
+function sourceOf(disk: CopiedDisk, { sources }: TargetEvidence): SourceVolume | undefined {
+  return sources.find(({ file }) => file === disk.file);
+}

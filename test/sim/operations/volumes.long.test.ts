@@ -1,0 +1,42 @@
+/** Paths that lead to other volumes, under seeds. Without each check, a checker must see the damage. */
+import assert from 'node:assert/strict';
+import { it } from 'node:test';
+import { calmPlan, simulate } from '../../../sim/index.ts';
+import type { Feature } from '../../../sim/operations/features.ts';
+import { operationsScenario } from '../../../sim/scenarios/operations.ts';
+import { HostVolumes } from '../../../src/actors/volumes/volumes.ts';
+import { type Completion, succeeded } from '../../../src/util/errors.ts';
+
+const idle = { hosts: 3, plan: calmPlan, workload: { clients: 0 }, timing: { chaosUs: 1_000_000 } };
+const pass = (_: unknown, __: unknown, done: Completion<void>): void => done(succeeded(undefined));
+const askNobody: HostVolumes['describe'] = (guest, wishes, done) => guest.describe?.(wishes, done);
+
+const PLANTED = [
+  ['a migration onto a clone', 'sharedDisk', 'describe', askNobody, /lost a write/],
+  [
+    'a migration onto a clone without an identity',
+    'sharedDisk',
+    'checkFrozen',
+    pass,
+    /lost a write/,
+  ],
+  ['a start on a clone', 'sharedDisk', 'checkBoot', pass, /lost a write/],
+  ['a copy onto its own source', 'localDisk', 'describe', askNobody, /is copied onto/],
+] as const;
+
+function violationOf(feature: Feature, seed: number): string | undefined {
+  const scenario = operationsScenario({ features: [feature] });
+  return simulate(scenario, { seed, ...idle }).violation?.message;
+}
+
+for (const [name, feature, method, planted, damage] of PLANTED) {
+  it(`${name} is found`, ({ mock }) => {
+    mock.method(HostVolumes.prototype, method, planted);
+    let seed = 0;
+    let found: string | undefined;
+    while (found === undefined && seed < 200) found = violationOf(feature, ++seed);
+    assert.match(found ?? 'none', damage);
+    mock.restoreAll();
+    assert.equal(violationOf(feature, seed), undefined, `seed ${seed}, with the check`);
+  });
+}

@@ -1,0 +1,178 @@
+/** What tells volumes apart: probes beside real files, and names in a made-up sysfs. */
+
+import assert from 'node:assert/strict';
+import fs from 'node:fs';
+import { tmpdir } from 'node:os';
+import { dirname, join } from 'node:path';
+import { after, test } from 'node:test';
+import { runSteps, type Steps } from '../../src/hypervisors/steps.ts';
+import { issuedNames } from '../../src/hypervisors/vmm/volumes/devices.ts';
+import { realVolumeHost } from '../../src/hypervisors/vmm/volumes/host.ts';
+import { findVolume, identify } from '../../src/hypervisors/vmm/volumes/inspect.ts';
+import { OneAtATime } from '../../src/hypervisors/vmm/volumes/one-at-a-time.ts';
+import type { ImageRecord } from '../../src/ports/vmm/disk-images.ts';
+import type { FoundVolume, ProbePurpose, VolumeIdentity } from '../../src/ports/volumes.ts';
+import {
+  areComparable,
+  mayHold,
+  needsRenewal,
+  overlaps,
+  recognise,
+} from '../../src/protocols/volumes/identity.ts';
+import { isLeftDevice } from '../../src/protocols/volumes/overwrite.ts';
+import { promised } from '../../src/util/promised.ts';
+import { copiedDisk } from '../disks/images.ts';
+
+const root = fs.mkdtempSync(join(tmpdir(), 'dwcp-volumes-'));
+after(() => fs.rmSync(root, { recursive: true, force: true }));
+const host = realVolumeHost();
+const run = <T>(steps: Steps<T>): Promise<T> =>
+  promised((done) => runSteps(host.clock, steps, done));
+const find = (name: string) => run(findVolume(host, join(root, name)));
+
+function write(name: string, text = 'data'): string {
+  fs.mkdirSync(dirname(join(root, name)), { recursive: true });
+  fs.writeFileSync(join(root, name), text);
+  return name;
+}
+
+async function probe(name: string, purpose: ProbePurpose = 'log'): Promise<VolumeIdentity> {
+  return (await run(identify(host, [join(root, name)], purpose)))[0]?.identity ?? assert.fail();
+}
+
+test('a probe proves a file under any path, and no copy of its directory', async () => {
+  const identity = await probe(write('pool/a.raw'));
+  fs.symlinkSync('pool/a.raw', join(root, 'link'));
+  fs.cpSync(join(root, 'pool'), join(root, 'copy'), { recursive: true });
+  const found = await Promise.all(['link', 'copy/a.raw', write('pool/b.raw'), 'none'].map(find));
+  const verdicts = found.map((each) => recognise(identity, each));
+  assert.deepEqual(verdicts, ['same', 'different', 'different', 'missing']);
+  assert.equal(fs.readFileSync(join(root, 'link'), 'utf8'), 'data');
+});
+
+test('an equal inode proves nothing, and a snapshot lacks the fresh probe', async () => {
+  await probe(write('c.raw'));
+  const snapshot = await find('c.raw');
+  const identity = await probe('c.raw', 'migration');
+  assert.equal(recognise(identity, snapshot), 'different');
+  assert.equal(recognise({ ...identity, probe: null }, snapshot), 'unknown');
+});
+
+test("concurrent dry runs keep each other's probes, and never displace the log's", async () => {
+  const logged = await probe(write('d.raw'));
+  await Promise.all(Array.from({ length: 34 }, () => probe('d.raw', 'migration')));
+  const found = await find('d.raw');
+  assert.deepEqual([recognise(logged, found), found?.probes?.length], ['same', 33]);
+});
+
+test('a deleted probe is renewed, but not beside another file', async () => {
+  const identity = await probe(write('e.raw'));
+  assert.equal(needsRenewal(identity, await find('e.raw')), false);
+  fs.rmSync(join(root, '.e.raw.dwcp'));
+  assert.equal(needsRenewal(identity, await find('e.raw')), true);
+  assert.equal(needsRenewal(identity, await find(write('f.raw'))), false);
+});
+
+test('without inodes, a probe is renewed while the path leads to the same file', async () => {
+  const identity = { ...(await probe(write('g.raw'))), inode: null, probe: 'deleted' };
+  const found = await find('g.raw');
+  assert.deepEqual(
+    [found?.localId, 'other'].map((id) => needsRenewal(identity, found, id)),
+    [true, false],
+  );
+});
+
+test('an inode number alone yields to a probe', async () => {
+  const own = await probe(write('h.raw'));
+  const used = { ...own, inode: { number: own.inode?.number ?? '', bornNs: null } };
+  const found = (await find('h.raw')) ?? assert.fail();
+  const verdicts = [own.probe, 'other', null].map((probe) =>
+    mayHold(found, { ...used, probe }, true),
+  );
+  assert.deepEqual(verdicts, [true, false, true]);
+});
+
+test('a LUN may be a file or a Ceph image behind a gateway', async () => {
+  const { identity } = await device('sdx', lun(8));
+  const others = [await probe(write('i.raw')), { ...identity, issued: ['rbd:f'] }, identity];
+  assert.deepEqual(
+    others.map((other) => areComparable(identity, other)),
+    [false, false, true],
+  );
+});
+
+test('a large device that was written between its samples needs --overwrite', async () => {
+  const samples = { digests: [], summary: 's', isBlank: false, isWhole: false };
+  const found = { ...(await device('sdy', {})), writes: '2' };
+  const evidence = { found, samples, sources: [], sourceEpoch: 2, usedAs: null };
+  const isLeft = (writes: string, mayOverwrite: boolean): boolean => {
+    const record = { state: 'left', epoch: 2, label: '', samples: 's', writes } as ImageRecord;
+    return isLeftDevice(copiedDisk({ mayOverwrite }), record, evidence);
+  };
+  assert.deepEqual(
+    [isLeft('2', false), isLeft('1', false), isLeft('1', true)],
+    [true, false, true],
+  );
+});
+
+test('storage that hangs gets one call, and holds up no other storage', async () => {
+  const calls = new OneAtATime();
+  let begun = 0;
+  for (const _ of 'abcd') void calls.run('nfs', () => new Promise(() => void ++begun));
+  assert.equal(await calls.run('local', async () => begun), 1);
+});
+
+async function device(name: string, attributes: object, ...lower: string[]): Promise<FoundVolume> {
+  for (const [key, text] of Object.entries(attributes)) write(`${name}/${key}`, `${text}\n`);
+  fs.mkdirSync(join(root, name, 'slaves'), { recursive: true });
+  for (const [at, each] of lower.entries())
+    fs.symlinkSync(join(root, each), join(root, name, `slaves/${at}`));
+  const issued = await issuedNames(join(root, name), root);
+  const identity = { isDevice: true, issued, inode: null, probe: null };
+  return { identity, probes: null, localId: name, label: '' };
+}
+
+const lun = (number: number) => ({ 'device/wwid': `naa.6001405aabbccdd${number}` });
+const volume = (id: string) => ({ 'dm/uuid': `LVM-${'g'.repeat(32)}${id}` });
+
+test('a LUN is the same through multipath, and overlaps only with its own parts', async () => {
+  const { identity: disk } = await device('sda', lun(1));
+  await device('sdb', lun(1));
+  assert.equal(
+    recognise(disk, await device('dm-0', { 'dm/uuid': 'mpath-3' }, 'sda', 'sdb')),
+    'same',
+  );
+  assert.equal(recognise(disk, await device('sdc', lun(2))), 'different');
+  const { identity: first } = await device('sda/sda1', { start: 2048 });
+  const { identity: second } = await device('sda/sda2', { start: 20480 });
+  assert.deepEqual([overlaps(disk, first), overlaps(first, second)], [true, false]);
+});
+
+test('a logical volume stays itself under a snapshot, and is another on a cloned LUN', async () => {
+  await Promise.all([device('sdd', lun(3)), device('sde', lun(4))]);
+  const { identity } = await device('dm-1', volume('a'), 'sdd');
+  await device('dm-2', volume('a-real'), 'sdd');
+  assert.equal(recognise(identity, await device('dm-3', volume('a'), 'dm-2')), 'same');
+  assert.equal(recognise(identity, await device('dm-4', volume('a'), 'sde')), 'different');
+  assert.equal(overlaps(identity, (await device('dm-5', volume('b'), 'sdd')).identity), false);
+});
+
+test('a mapped image of Ceph is named by its cluster, pool and id', async () => {
+  await device('bus/rbd/devices/7', { cluster_fsid: 'f', pool_id: 2, image_id: 'i', snap_id: 9 });
+  assert.deepEqual((await device('rbd7', {})).identity.issued, ['rbd:f:2:i:9']);
+});
+
+test('names that unrelated disks have in common, and DRBD, give no identity', async () => {
+  await device('sdf', lun(5));
+  const nameless = [
+    await device('sdg', { 'device/wwid': 't10.ATA     QEMU HARDDISK QM00001' }),
+    await device('sdh', { 'device/wwid': 'naa.60000000000000000e00000000010001' }),
+    await device('nvme0n1', { wwid: 'eui.0000000000000000' }),
+    await device('dm-6', volume('c'), 'sdf', 'sdg'),
+    await device('drbd0', {}, 'sdf'),
+  ];
+  assert.deepEqual(
+    nameless.flatMap(({ identity }) => identity.issued),
+    [],
+  );
+});
