@@ -10,6 +10,14 @@ import { type Completion, succeeded } from '../../../src/util/errors.ts';
 const idle = { hosts: 3, plan: calmPlan, workload: { clients: 0 }, timing: { chaosUs: 1_000_000 } };
 const pass = (_: unknown, __: unknown, done: Completion<void>): void => done(succeeded(undefined));
 const askNobody: HostVolumes['describe'] = (guest, wishes, done) => guest.describe?.(wishes, done);
+/** Saying nothing would not do: the destination would then refuse a target that holds data. */
+const misname: HostVolumes['describe'] = (guest, wishes, done) =>
+  guest.describe?.(wishes, (described) => {
+    const identity = { isDevice: true, issued: ['wwid:another'], inode: null, probe: null };
+    const sourceVolumes = [{ file: '/images/files.raw', identity, samples: null }];
+    if (described.ok) Object.assign(described.value.launch, { sourceVolumes });
+    done(described);
+  });
 
 const PLANTED = [
   ['a migration onto a clone', 'sharedDisk', 'describe', askNobody, /lost a write/],
@@ -21,7 +29,7 @@ const PLANTED = [
     /lost a write/,
   ],
   ['a start on a clone', 'sharedDisk', 'checkBoot', pass, /lost a write/],
-  ['a copy onto its own source', 'localDisk', 'describe', askNobody, /is copied onto/],
+  ['a copy onto its own source', 'localDisk', 'describe', misname, /is copied onto/],
 ] as const;
 
 function violationOf(feature: Feature, seed: number): string | undefined {
