@@ -30,6 +30,7 @@ export type {
   DefinedDomain,
   DomainHandle,
   DomainOptions,
+  DomainOverlay,
   DomainSpec,
   Domains,
 } from './ports/domains.ts';

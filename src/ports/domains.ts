@@ -70,11 +70,11 @@ export interface DomainSpec {
   /** That host's libvirt has given the name to a domain with another UUID. */
   readonly isReplaced?: boolean | undefined;
   /** Overlays that the VM was seen to run without, such as those of finished backups. */
-  readonly unusedOverlays?: readonly Overlay[] | undefined;
+  readonly unusedOverlays?: readonly DomainOverlay[] | undefined;
 }
 
 /** A qcow2 image on top of one of a domain's disks, and the time of its last write. */
-export interface Overlay {
+export interface DomainOverlay {
   readonly file: string;
   readonly modifiedMs: number;
 }
@@ -88,7 +88,7 @@ export interface LocalDomain extends Pick<DomainSpec, 'uuid' | 'xml' | 'isSaved'
   /** It has a QEMU, or is getting one. */
   readonly isActive: boolean;
   /** The overlays of an active domain's disks, as found before `xml` was read. Absent if unknown. */
-  readonly overlays?: readonly Overlay[] | undefined;
+  readonly overlays?: readonly DomainOverlay[] | undefined;
   readonly autostart: boolean;
 }
 

@@ -4,10 +4,10 @@ import type { Clock } from '../../ports/clock.ts';
 import type {
   ActiveDomain,
   DomainHook,
+  DomainOverlay,
   DomainSpec,
   LocalDomain,
   LocalLibvirt,
-  Overlay,
 } from '../../ports/domains.ts';
 import type { Guest } from '../../ports/hypervisor.ts';
 import {
@@ -27,7 +27,7 @@ import { admitStart } from './admission.ts';
 /** Searches in the background, because storage may be slow or away. */
 export interface OverlaySearch {
   /** What the last finished search found on top of the domain's disks. */
-  found(name: string): readonly Overlay[] | undefined;
+  found(name: string): readonly DomainOverlay[] | undefined;
   /** Searches again. Without disks, it forgets the domain. */
   search(name: string, disks: readonly string[]): void;
 }

@@ -5,7 +5,7 @@
 
 import { open, readdir, stat } from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';
-import type { Overlay } from '../../../ports/domains.ts';
+import type { DomainOverlay } from '../../../ports/domains.ts';
 import { staleDomain } from '../../../protocols/vms/domains/boot.ts';
 import type { OverlaySearch } from '../local-libvirt.ts';
 
@@ -25,7 +25,7 @@ type Listing = ReadonlyMap<string, string>;
 export async function refuseUnknownOverlays(
   vm: string,
   disks: readonly string[],
-  unused: readonly Overlay[] = [],
+  unused: readonly DomainOverlay[] = [],
 ): Promise<void> {
   for (const disk of disks) {
     for (const { file, modifiedMs } of await overlaysOn(disk, listImages)) {
@@ -41,13 +41,13 @@ export async function refuseUnknownOverlays(
 
 /** Runs one search at a time, so that storage that hangs blocks only one of Node's threads. */
 export class RealOverlaySearch implements OverlaySearch {
-  readonly #found = new Map<string, readonly Overlay[]>();
+  readonly #found = new Map<string, readonly DomainOverlay[]>();
   readonly #waiting = new Map<string, readonly string[]>();
   readonly #listings = new Map<string, { readonly modifiedMs: number; readonly images: Listing }>();
   #listedAtMs = 0;
   #isSearching = false;
 
-  found(name: string): readonly Overlay[] | undefined {
+  found(name: string): readonly DomainOverlay[] | undefined {
     return this.#found.get(name);
   }
 
@@ -67,8 +67,8 @@ export class RealOverlaySearch implements OverlaySearch {
     this.#isSearching = false;
   }
 
-  async #overlaysOn(disks: readonly string[]): Promise<readonly Overlay[]> {
-    const found: Overlay[] = [];
+  async #overlaysOn(disks: readonly string[]): Promise<readonly DomainOverlay[]> {
+    const found: DomainOverlay[] = [];
     for (const disk of disks) found.push(...(await overlaysOn(disk, (path) => this.#list(path))));
     return found.sort((a, b) => b.modifiedMs - a.modifiedMs).slice(0, OVERLAYS_MAX);
   }
@@ -90,8 +90,11 @@ export class RealOverlaySearch implements OverlaySearch {
 }
 
 /** Leaves out the overlays that are clearly older than the disk's last write. */
-async function overlaysOn(disk: string, list: typeof listImages): Promise<readonly Overlay[]> {
-  const overlays: Overlay[] = [];
+async function overlaysOn(
+  disk: string,
+  list: typeof listImages,
+): Promise<readonly DomainOverlay[]> {
+  const overlays: DomainOverlay[] = [];
   const base = await stat(disk).catch(() => null);
   if (!base?.isFile()) return overlays;
   for (const [file, backing] of await list(dirname(disk))) {

@@ -3,7 +3,7 @@
  * the domain's home, and every other host drops what an earlier run left there.
  */
 
-import type { LocalDomain, Overlay } from '../../../ports/domains.ts';
+import type { DomainOverlay, LocalDomain } from '../../../ports/domains.ts';
 import { assert } from '../../../util/assert.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { shellQuote } from '../../../util/input/name.ts';
@@ -122,7 +122,7 @@ export class Reconcile extends Procedure<Phase, void> {
 function unusedOverlaysOf(
   { overlays }: LocalDomain,
   history: VmHistory | null,
-): readonly Overlay[] | undefined {
+): readonly DomainOverlay[] | undefined {
   return overlays?.filter(({ file }) => !history?.images.some((image) => image.file === file));
 }
 
