@@ -102,7 +102,7 @@ print(flush=True)
 sys.stdin.read()
 `;
 const AGENT = `
-import { otherWriter } from '${new URL('../../../src/hypervisors/qemu/direct/other-writers.js', import.meta.url)}';
+import { otherWriter } from '${new URL('../../../src/hypervisors/vmm/direct/other-writers.js', import.meta.url)}';
 const [pid, file] = JSON.parse(process.argv[1]);
 console.log(await otherWriter({ ask: async () => [] }, pid, [file]));`;
 /** Debian's Node has no `process.setuid`. The capability lets it load a checkout in root's home. */
