@@ -19,7 +19,7 @@ import { QemuGuest } from '../guest/guest.ts';
 import { Chores } from '../network/chores.ts';
 import { InheritedArrival } from '../network/inherited-arrival.ts';
 import type { RealQemuProcess } from '../process.ts';
-import { type QemuRecord } from '../run-directory.ts';
+import type { QemuRecord } from '../run-directory.ts';
 import { QemuWithSwtpm } from '../tpm/qemu-process.ts';
 import { guestFiles } from './files.ts';
 import { RealInspector } from './inspector.ts';

@@ -18,7 +18,7 @@ import {
   type DirectTag,
 } from '../../../protocols/qemu/source/direct.ts';
 import { pagesTransferId } from '../../../protocols/vmm/staging.ts';
-import { type Completion, DwcpError, succeeded } from '../../../util/errors.ts';
+import { type Completion, type DwcpError, succeeded } from '../../../util/errors.ts';
 import { PageRounds } from '../../page-rounds.ts';
 import { passThrough } from '../../vmm/carrier.ts';
 import { unlessLost } from '../../vmm/direct/lost-ram.ts';
