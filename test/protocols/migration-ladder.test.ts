@@ -61,6 +61,7 @@ function run(trace: Trace): Ending {
   let wire = trace.wireBytesPerSec;
   let speed = 1;
   let toSend = MEMORY;
+  let rate = 0;
   for (let round = 1; ; round += 1) {
     assert.ok(round <= ROUNDS_MAX + LADDER_LENGTH, 'it always ends');
     const elapsedUs = Math.max(1, Math.round((toSend / wire) * 1e6));
@@ -88,7 +89,8 @@ function run(trace: Trace): Ending {
       if (next === null) break;
       decision = next;
     }
-    const rate = (toSend / elapsedUs) * 1e6;
+    // On a real link a smaller round measures only latency, so the ladder must not go by it.
+    if (toSend >= 2 ** 20) rate = (toSend / elapsedUs) * 1e6;
     const neededMs = remainingBytes === 0 ? 0 : Math.ceil((remainingBytes / rate) * 1000);
     const ending = { decision, rounds: round, left, neededMs, ladder, helps };
     if (decision.action !== 'round' && decision.action !== 'help') return ending;
