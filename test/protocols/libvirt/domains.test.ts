@@ -218,3 +218,10 @@ test('a domain that was created again keeps the old one from booting, until it i
   assert.match(follow(read({ uuid: 'another' })) ?? '', /was replaced on "a"/);
   assert.equal(follow({ type: 'domainRead', domain: null }), undefined);
 });
+
+test('saved memory reaches the log although another write came first', () => {
+  const saved = read({ isSaved: true });
+  const lost: VmInput = { type: 'failed', error: new DwcpError('ERR_DWCP_USAGE', 'not saved') };
+  const all = steps(new Reconcile('d', sceneOf('a').known), BEGIN, saved, DONE, saved, lost, saved);
+  assert.deepEqual(all.slice(3), ['putDomain', 'readDomain', 'putDomain']);
+});

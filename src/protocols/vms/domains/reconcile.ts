@@ -37,9 +37,21 @@ const FIXES_MAX = 5;
 export class Reconcile extends Procedure<Phase, void> {
   #hasCaughtUp = false;
   #fixes = 0;
+  #isWriting = false;
 
   constructor(vm: string, known: HostKnowledge) {
     super(vm, known, TRANSITIONS);
+  }
+
+  /**
+   * A write loses to that of another run, which may have read the domain earlier. A start waits for
+   * this run to learn of saved memory or an edit, so it reads again.
+   */
+  override step(input: VmInput): VmEffects<void> {
+    const mayRepeat = this.#isWriting && this.#fixes < FIXES_MAX;
+    const isOvertaken = input.type === 'failed' && input.error.code === 'ERR_DWCP_USAGE';
+    this.#isWriting = false;
+    return super.step(mayRepeat && isOvertaken ? { type: 'done' } : input);
   }
 
   protected advance(phase: Phase | 'new', input: VmInput): VmEffects<void> {
@@ -54,6 +66,7 @@ export class Reconcile extends Procedure<Phase, void> {
     }
     if (fix instanceof DwcpError) return this.fail(fix);
     this.#fixes += 1;
+    this.#isWriting = fix.type === 'putDomain';
     return this.enter('fixing', fix);
   }
 

@@ -53,6 +53,7 @@ export async function followsVirsh(lab: LibvirtCluster): Promise<void> {
   await a.virsh('restore', saved);
   await a.virsh('managedsave', 'vm1');
   await ownerIs(null);
+  await lab.settled();
   await assert.rejects(cluster.startVm('vm1', 'b'), /has its saved memory on "a"/);
   await a.virsh('start', 'vm1');
   await until(async () => (await lab.client('a').guests()).length === 1, 'a manages it');
