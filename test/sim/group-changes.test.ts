@@ -21,6 +21,19 @@ describe('a group that changes while it runs', () => {
     );
   });
 
+  it('survives the loss of an old voter from the moment that it shows a third', () => {
+    const group = new Group(['a', 'b', 'c'], ['a', 'b']);
+    group.until(() => group.runs('a') && group.votes('a').endsWith('c no'), 'c joined');
+    group
+      .node('a')
+      .changes.tell({ type: 'change', change: { type: 'add', host: 'c' }, done: () => {} });
+    const showsThree = () => group.node('a').ownership.group().voters.length === 3;
+    group.world.run(group.world.nowUs + 30_000_000, showsThree);
+    assert.ok(showsThree());
+    group.host('b').crash();
+    group.adopts('a', 'vm1');
+  });
+
   it('replaces a dead voter, in one step, by a host that holds the log', () => {
     const group = new Group(['a', 'b', 'c', 'd'], ['a', 'b', 'c']);
     group.until(() => group.runs('a') && group.votes('a').endsWith('d no'), 'd joined');

@@ -260,7 +260,8 @@ class Changes {
     // that. Its removal counts as done once it is about to shut down.
     const isLeave = change.type === 'remove' && change.host === self;
     const isOwnEnd = log.isLeaving && change.type !== 'add' && change.host === self;
-    if (isOwnEnd || (!isLeave && isDone(change, log.group().voters, members))) {
+    const isComplete = !isLeave && log.status?.isReconfiguring !== true;
+    if (isOwnEnd || (isComplete && isDone(change, log.group().voters, members))) {
       return this.#end(succeeded(members), context);
     }
     const nowUs = context.nowUs();

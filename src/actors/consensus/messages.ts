@@ -79,7 +79,7 @@ export interface ReplicaStatus {
    * removed host. Absent for an engine that takes its voters only from the replicated host table.
    */
   readonly vote?: DepartureFacts['vote'];
-  /** `voters` is not committed yet, so the previous voters may still be needed. */
+  /** A change of voters is not complete, so hosts outside `voters` may be needed too. */
   readonly isReconfiguring?: boolean;
   /** Voters not heard from recently. Filled in only on the leader, or while there is no leader. */
   readonly missing: readonly string[];

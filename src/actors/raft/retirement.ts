@@ -4,7 +4,7 @@
  * `protocols/consensus/departure.ts`.
  */
 import type { dwcp } from '#wire';
-import { isVoter } from '../../protocols/raft/configuration/configuration.ts';
+import { isJoint, isVoter } from '../../protocols/raft/configuration/configuration.ts';
 import type { RaftStatus } from '../../protocols/raft/types.ts';
 import type { ReplicaStatus } from '../consensus/messages.ts';
 import type { ReplicaOptions } from './options.ts';
@@ -16,7 +16,7 @@ export class ReplicaRetirement {
   /** The voters of the last committed configuration that was seen here. */
   #voters: ReadonlySet<number>;
   #isReleased = false;
-  #isReconfiguring = false;
+  #isUncommitted = false;
 
   constructor(options: ReplicaOptions, status: () => RaftStatus) {
     this.#options = options;
@@ -26,8 +26,8 @@ export class ReplicaRetirement {
 
   /** The fields of the replica's status that concern its removal. */
   status(raft: RaftStatus): Pick<ReplicaStatus, 'vote' | 'isReconfiguring'> {
-    const isReconfiguring = raft.configurationIndex > raft.commitIndex;
-    this.#isReconfiguring = isReconfiguring;
+    this.#isUncommitted = raft.configurationIndex > raft.commitIndex;
+    const isReconfiguring = this.#isUncommitted || isJoint(raft.configuration);
     const vote = this.#isReleased ? 'released' : isOut(raft, raft.id) ? 'none' : 'needed';
     return { vote, isReconfiguring };
   }
@@ -37,7 +37,7 @@ export class ReplicaRetirement {
    * committed, so that this replica's status has changed.
    */
   applied(): boolean {
-    if (!this.#isReconfiguring) return false;
+    if (!this.#isUncommitted) return false;
     const raft = this.#status();
     if (raft.configurationIndex > raft.commitIndex) return false;
     const { voters, votersOutgoing } = raft.configuration;

@@ -1,4 +1,5 @@
 /** The status of a replica, with hosts by name. */
+import { isJoint } from '../../protocols/raft/configuration/configuration.ts';
 import type { RaftStatus } from '../../protocols/raft/types.ts';
 import { DwcpError } from '../../util/errors.ts';
 import type { ReplicaStatus } from '../consensus/messages.ts';
@@ -44,10 +45,14 @@ export class ReplicaView {
   ): ReplicaStatus {
     const { group, self } = this.#options;
     const { configuration, leader } = raft;
-    const ids = new Set([...configuration.voters, ...configuration.votersOutgoing]);
-    const voters = [...ids].map((id) => this.hostOf(id) ?? `replica ${id}`).sort();
+    const named = (ids: Iterable<number>): readonly string[] =>
+      [...new Set(ids)].map((id) => this.hostOf(id) ?? `replica ${id}`).sort();
+    const asked = named([...configuration.voters, ...configuration.votersOutgoing]);
+    // In joint consensus the old voters still need a majority of their own. A new voter cannot stand
+    // in for one of them yet, so it is not shown.
+    const voters = isJoint(configuration) ? named(configuration.votersOutgoing) : asked;
     const asks = phase === 'running' && (leader === null || raft.role === 'leader');
-    const missing = asks ? voters.filter((host) => this.#isMissing(host, nowUs)) : [];
+    const missing = asks ? asked.filter((host) => this.#isMissing(host, nowUs)) : [];
     return {
       group,
       self,
@@ -61,7 +66,7 @@ export class ReplicaView {
       appliedIndex: raft.appliedIndex,
       waitingProposals: waiting.count,
       waitingBytes: waiting.bytes,
-      problem: problemOf(phase, raft, voters.length, missing),
+      problem: problemOf(phase, raft, asked.length, missing),
     };
   }
 
