@@ -7,6 +7,7 @@ import { describe, it } from 'node:test';
 import fc from 'fast-check';
 import type { SourceEffect, SourceInput } from '../../src/protocols/migration/source.ts';
 import type { Timed } from '../../src/protocols/migration/types.ts';
+import { DwcpError, failed } from '../../src/util/errors.ts';
 import { check } from './migration-scenes.ts';
 import { GONE } from './migration-world/migration-script.ts';
 import {
@@ -82,6 +83,14 @@ describe('a guest that does not converge and may be moved by post-copy', () => {
     check(world);
     assert.equal(world.settledBy, 'moved');
     assert.equal(world.destination, null, 'its session is over as well');
+  });
+
+  it('is discarded at the destination if QEMU refuses to run it there', () => {
+    const world = newWorld();
+    while (world.destination?.phase !== 'resuming') assert.ok(world.advance(0));
+    const outcome = failed<never>(new DwcpError('ERR_DWCP_QMP', 'Failed to get "write" lock'));
+    const effects = world.destination.step({ type: 'resumed', outcome, nowUs: 0 });
+    assert.ok(effects.some(({ type }) => type === 'discard'));
   });
 
   it('is not, where nobody allowed it', () => {

@@ -164,8 +164,8 @@ function resume(state: DestinationState, vm: VmOwnership | null): void {
 
 export function resumed(state: DestinationState, outcome: Outcome<GuestReference>): void {
   if (state.phase !== 'resuming') return;
-  const hasNeverRun = state.options.begin.type !== 'arrived' && !state.isPostcopy;
-  if (!outcome.ok && hasNeverRun) return discardUnresumed(state, outcome.error);
+  if (!outcome.ok && hasNeverRun(state, outcome.error))
+    return discardUnresumed(state, outcome.error);
   if (!outcome.ok && retriesTakeover(state)) return;
   state.enter('committed', 'the VM runs here');
   if (!outcome.ok) {
@@ -184,6 +184,11 @@ export function resumed(state: DestinationState, outcome: Outcome<GuestReference
     record: { kind: 'guest', value: { reference: outcome.value, epoch } },
   });
   sayRuns(state);
+}
+
+/** In post-copy the VM may start at any moment, so only QEMU's refusal proves that it has not. */
+function hasNeverRun({ options, isPostcopy }: DestinationState, { code }: DwcpError): boolean {
+  return options.begin.type !== 'arrived' && (!isPostcopy || code === 'ERR_DWCP_QMP');
 }
 
 /**
@@ -211,6 +216,7 @@ export function takeOverAgain(state: DestinationState): void {
 function discardUnresumed(state: DestinationState, error: DwcpError): void {
   state.failure = error;
   state.resumeFailed = true;
+  state.awaitsMemory = false;
   beginDiscard(state, error.message);
 }
 
