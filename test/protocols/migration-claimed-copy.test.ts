@@ -74,6 +74,10 @@ test('a copy that awaits the operator goes on doing so, whatever failure is repo
   assert.equal(sourceAfter(COMMITTED, CLAIMED, failure('ERR_DWCP_QMP')).copy, 'undecided');
 });
 
+test('nobody is asked about a copy that the previous agent has resumed already', () => {
+  assert.equal(sourceAfter({ type: 'foundRunning' }, COMMITTED, CLAIMED).phase, 'unfencing');
+});
+
 test('nobody is asked about a copy that died with its host, so its migration ends with the claim', () => {
   const source = restoredSource(true);
   const gone = { type: 'done', operation: 'unfence', outcome: failed(GONE) } as const;

@@ -1,21 +1,58 @@
 /** Migration steps that take more than one call, or that not every kind of VM supports. */
 import type { Guest, IncomingGuest, OutgoingMigration } from '../../ports/hypervisor.ts';
 import type { LadderHelp } from '../../protocols/migration/ladder.ts';
-import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
+import type { SourceInput } from '../../protocols/migration/source.ts';
+import { type Completion, DwcpError, failed, outcomeOf, succeeded } from '../../util/errors.ts';
+import { inTurn } from '../../util/in-turn.ts';
 import type { ActorContext } from '../host/system.ts';
 import { checkSource } from './handover.ts';
+import { decodeFence } from './records.ts';
 import { fixedProfile, linkDown, postcopyInterrupted, sourceGone } from './session-errors.ts';
 import type { SourceSessionOptions } from './source-options.ts';
 
 /** With `isRepeat`, this is the check for the cutover of a held migration. */
 export function preflight(
-  { guest, terms }: SourceSessionOptions,
+  options: SourceSessionOptions,
   isRepeat: boolean,
   done: Completion<void>,
 ): void {
+  const { guest, terms } = options;
   const { verify, disks = [], launchJson, allowPostcopy } = terms;
   if (guest === null) return done(failed(sourceGone(terms.guestName)));
-  checkSource(guest, { verify, disks, launchJson, allowPostcopy, isRepeat }, done);
+  const check = (): void =>
+    checkSource(guest, { verify, disks, launchJson, allowPostcopy, isRepeat }, done);
+  if (isRepeat) check();
+  else forgetEarlierSwitchovers(options, (forgotten) => (forgotten.ok ? check() : done(forgotten)));
+}
+
+/**
+ * Deletes the switchover records that the VM's earlier migrations could not delete, as on a full
+ * disk. A restarted agent would learn from one that its migration was aborted, and resume the VM
+ * while this migration may still commit.
+ */
+function forgetEarlierSwitchovers(
+  { storage, terms }: SourceSessionOptions,
+  done: Completion<unknown>,
+): void {
+  storage.list('fence/', (listed) => {
+    if (!listed.ok) return done(listed);
+    const earlier = outcomeOf(() =>
+      listed.value.filter((record) => decodeFence(record).guestName === terms.guestName),
+    );
+    if (!earlier.ok) return done(earlier);
+    inTurn(earlier.value, ({ key }, one: Completion<void>) => storage.remove(key, one), done);
+  });
+}
+
+/** The previous agent may have resumed the VM, and then failed to delete the switchover's record. */
+export function lookForRun(
+  { guest }: SourceSessionOptions,
+  context: Pick<ActorContext<{ type: 'input'; input: SourceInput }>, 'effect' | 'listener'>,
+): void {
+  const found = context.listener<null>(() => ({ type: 'input', input: { type: 'foundRunning' } }));
+  context.effect(() =>
+    guest?.state((state) => state.ok && state.value === 'running' && found(null)),
+  );
 }
 
 export function recheck(incoming: IncomingGuest, done: Completion<void>): void {

@@ -30,6 +30,7 @@ import {
   compareReceived,
   destroySource,
   help,
+  lookForRun,
   preflight,
   runPostcopy,
   stopForPostcopy,
@@ -83,6 +84,7 @@ export class SourceSession {
     const facts = { linkIsUp: link !== null, history, isGone: options.guest === null };
     this.#machine = new SourceMachine({ ...options, self: from, ...facts });
     this.#report = new SourceReport(options, this.#machine, context.nowUs());
+    if (isRestored) lookForRun(options, context);
     if (isRestored || isResumed || options.guest === null) this.#step({ type: 'start' }, context);
     else this.#preflight(context);
     context.setTimer('sample', context.nowUs() + SAMPLE_INTERVAL_US, { type: 'sample' });

@@ -44,6 +44,7 @@ import {
   ask,
   claimed,
   doubt,
+  foundRunning,
   historyChanged,
   outcomeTimedOut,
   restore,
@@ -232,6 +233,8 @@ function take(state: SourceState, input: SourceInput): void {
     case 'claimed':
       state.mayResume ||= input.resumeCopy === true;
       return claimed(state, input.operator);
+    case 'foundRunning':
+      return foundRunning(state);
     case 'history':
       return historyChanged(state, input.history);
   }

@@ -34,6 +34,12 @@ export function restore(state: SourceState): void {
   doubt(state, new DwcpError('ERR_DWCP_PEER_UNREACHABLE', 'this agent restarted'));
 }
 
+/** The VM was resumed here before the agent restarted, so the operator has nothing left to choose. */
+export function foundRunning(state: SourceState): void {
+  state.mayResume = true;
+  if (state.isAwaitingChoice) ask(state);
+}
+
 /**
  * Handles a failure after the destination was told that the VM is frozen. The destination may have
  * committed, so the source must not resume the VM. It proposes an abort instead, and the log's
