@@ -14,7 +14,7 @@ export function* repairAnyHost(op: Operator): Script {
 }
 
 export function needsRepair(op: Operator, at: SimHost, host: SimHost): boolean {
-  return host !== at && (op.site.machine(host).hasLostRecords || !isMember(op, at, host));
+  return host !== at && (mustRejoin(op, at, host) || !isMember(op, at, host));
 }
 
 /** The cluster has just committed for `at`. Returns null once it commits for `host` too, and otherwise the obstacle. */
@@ -23,7 +23,7 @@ export function* repair(op: Operator, at: SimHost, host: SimHost): Script<string
   const engine = op.status(at)?.consensus?.engine ?? 'raft';
   if (isMember(op, at, host)) {
     if (machine.exit === null && (yield* isRepaired(op, host))) return null;
-    if (!machine.hasLostRecords) return `nothing is committed for ${host.name}`;
+    if (!mustRejoin(op, at, host)) return `nothing is committed for ${host.name}`;
     if (engine === 'raft') {
       const removed = yield* removeHost(op, at, host);
       if (!removed.ok) return printed(removed);
@@ -49,6 +49,14 @@ function* isRepaired(op: Operator, host: SimHost): Script<boolean> {
   if (!(yield* commits(op, host))) return false;
   op.site.machine(host).hasLostRecords = false;
   return true;
+}
+
+/** A voter trusts only the voters that it knows, so it cannot catch up once all of them are replaced. */
+function mustRejoin(op: Operator, at: SimHost, host: SimHost): boolean {
+  if (op.site.machine(host).hasLostRecords) return true;
+  const [own, current] = [op.status(host), op.status(at)];
+  if (own?.leader !== null || !own.voters.includes(host.name)) return false;
+  return current?.voters.filter((voter) => own.voters.includes(voter)).join() === host.name;
 }
 
 function isMember(op: Operator, at: SimHost, { name }: SimHost): boolean {
