@@ -36,6 +36,7 @@ const literally = (text) => text.replace(/[.*+?^${}()|[\]\\]/g, '\\$&');
 const ON_DEMAND = [
   ...['dist/test/rdma/', 'dist/test/rdma-devices/', 'dist/test/lab/rdma/'],
   'dist/test/lab/kvm/',
+  'dist/test/lab/nfs/',
   'dist/test/lab/libvirt/',
   'dist/test/qemu-matrix/',
 ];

@@ -4,7 +4,7 @@
 //   linux-init.cc   a counter on the serial port, which may also work on a disk
 //   kv-init.cc      a key-value server
 //   reader-init.cc  reads its disk past the page cache, and may also answer datagrams
-//   lab-init.cc     runs one command over the host's files, for the labs in test/lab/rdma and test/lab/kvm
+//   lab-init.cc     runs one command over the host's files, for the emulated labs in test/lab
 // The archive is written here, so no cpio and no busybox is needed. An up-to-date archive is not rebuilt.
 import { spawnSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
@@ -32,6 +32,7 @@ const built = join(here, '../../build/guests');
  */
 const SOFT_ROCE = ['crc32_generic', 'ib_uverbs', 'rdma_ucm', 'rdma_rxe', 'veth', 'sch_netem'];
 const KVM_HOST = ['kvm_amd', 'tun', 'vhost_net', 'bridge', 'veth'];
+const NFS_HOST = ['nfsd', 'nfsv4', 'bridge', 'veth'];
 const HOST_FILES = ['9p', '9pnet_virtio', 'overlay'];
 
 const GUESTS = {
@@ -54,6 +55,12 @@ const GUESTS = {
   'kvm-lab': {
     source: 'lab-init.cc',
     modules: ['virtio_pci', 'virtio_console', 'virtio_blk', ...HOST_FILES, ...KVM_HOST],
+    isUnpacked: true,
+    isRecent: true,
+  },
+  'nfs-lab': {
+    source: 'lab-init.cc',
+    modules: ['virtio_pci', 'virtio_console', ...HOST_FILES, ...NFS_HOST],
     isUnpacked: true,
     isRecent: true,
   },

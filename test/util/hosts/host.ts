@@ -45,7 +45,7 @@ export class Host {
 
   /** Put before a command, to run it on this host. */
   get prefix(): readonly string[] {
-    return ['nsenter', `--target=${this.pid}`, '--net', '--mount', '--wd', '--'];
+    return ['nsenter', `--target=${this.pid}`, '--net', '--mount', '--root', '--wd', '--'];
   }
 
   /** The path at which the test reaches a file of this host's local directory. */

@@ -1,0 +1,97 @@
+/**
+ * Real agents on Linux's own NFS. Each host is a client of its own, with its own page cache, locks
+ * and lease. The guest checks its disk. Run it with `npm run test:nfs`.
+ */
+import assert from 'node:assert/strict';
+import { execFileSync } from 'node:child_process';
+import fs from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { after, before, test } from 'node:test';
+import { testQemu } from '../../disks/images.ts';
+import { clientOf, settled } from '../../util/cluster.ts';
+import { SWITCH } from '../../util/hosts/switch.ts';
+import { type SeparateCluster, startSeparateCluster } from '../../util/separate-hosts.ts';
+import { until } from '../../util/until.ts';
+
+/** A dead host's lock lasts as long as its lease, so fencing has to wait longer. */
+const LEASE_SEC = 20;
+const DISK_BLOCKS = 8;
+const PATIENT = { withinMs: 600_000, everyMs: 1000 };
+const exported = join(tmpdir(), 'export');
+let cluster: SeparateCluster;
+
+const disk = (): string => join(cluster.local, 'nfs/web.raw');
+
+function serial(host: string): string {
+  const file = cluster.host(host).file('serial');
+  return fs.existsSync(file) ? fs.readFileSync(file, 'latin1') : '';
+}
+
+async function checksItsDiskOn(host: string): Promise<void> {
+  const ticks = (): number => serial(host).split('tick ').length;
+  const wanted = ticks() + 2 * DISK_BLOCKS;
+  await until(() => ticks() > wanted, `the guest runs on ${host}`, PATIENT);
+  assert.doesNotMatch(serial(host), /BAD/);
+}
+
+before(async () => {
+  execFileSync('sh', ['test/lab/nfs/serve.sh', exported, `${LEASE_SEC}`], { stdio: 'inherit' });
+  fs.writeFileSync(join(exported, 'web.raw'), Buffer.alloc(2 ** 20));
+  const { binary, args, env } = testQemu();
+  const isOff = ['test', '-e', join(tmpdir(), '@HOST@-is-off')];
+  const fencing = { command: isOff, afterMs: 2 * LEASE_SEC * 1000 };
+  const settings = { qemu: { binary, args, env }, group: { electionMs: 10_000 }, fencing };
+  cluster = await startSeparateCluster({ settings });
+  // The server tells its clients apart by their host names.
+  const mount = `hostname "$0" && mkdir "$1" && mount -i -t nfs4 -o vers=4.2,addr=$2,clientaddr=$3 $2:/ "$1"`;
+  for (const host of ['a', 'b', 'c'].map(cluster.host)) {
+    const values = [host.name, join(cluster.local, 'nfs'), SWITCH.address, host.address];
+    await host.run('unshare', '--uts', 'sh', '-c', mount, ...values);
+  }
+  assert.equal(fs.readdirSync('/proc/fs/nfsd/clients').length, 3);
+});
+after(() => cluster.stop());
+
+test('a VM on NFS migrates there and back, and its disk is proven to be the same', async (t) => {
+  const firmware = join(cluster.shared, 'guest.rom');
+  const symbols = ['PAGES=64', 'PAGES_PER_TICK=1', 'TICKS_PER_SEC=4', 'NO_KVMCLOCK=1'];
+  const assemble = ['scripts/guests/counter.mjs', firmware, 'rewriter', ...symbols];
+  execFileSync(process.execPath, [...assemble, `DISK_BLOCKS=${DISK_BLOCKS}`]);
+  const args = [
+    ...['-machine', 'pc', '-accel', 'tcg,tb-size=16', '-m', '4M', '-nodefaults'],
+    ...['-display', 'none', '-bios', firmware, '-serial', `file:${cluster.local}/serial`],
+    ...['-drive', `file=${disk()},format=raw,if=ide`],
+  ];
+  const a = clientOf(cluster, 'a');
+  await a.defineVm('web', { kind: 'qemu', args, sharedDisks: [disk()], localDisks: [] });
+  await a.startVm('web', 'a');
+  await checksItsDiskOn('a');
+  for (const [from = '', to = ''] of ['ab', 'ba']) {
+    await settled(cluster);
+    const options = { to, maxDowntimeMs: 20_000 };
+    const receipt = await clientOf(cluster, from).migrate('web', options, () => {});
+    const { memory, verified, disks, warnings } = receipt;
+    t.diagnostic(`${from} to ${to}: ${JSON.stringify({ memory, verified, warnings })}`);
+    assert.deepEqual({ verified, disks }, { verified: true, disks: [] });
+    assert.doesNotMatch(warnings.join(), /not proven/);
+    await checksItsDiskOn(to);
+  }
+});
+
+test('it fails over from a host that lost its network while it held the lock', async (t) => {
+  await settled(cluster);
+  // Its killed QEMU waits for the server, so the host never finishes its power cut.
+  void cluster.host('a').powerOff();
+  fs.writeFileSync(join(tmpdir(), 'a-is-off'), '');
+  let heirs: readonly string[] = [];
+  const hasHeir = async (): Promise<boolean> => {
+    const all = await Promise.all(['b', 'c'].map((host) => clientOf(cluster, host).status()));
+    heirs = all.filter(({ guests }) => guests.length > 0).map(({ node }) => node);
+    return heirs.length > 0;
+  };
+  await until(hasHeir, 'the failover', PATIENT);
+  t.diagnostic(`the VM runs on ${heirs}`);
+  assert.equal(heirs.length, 1);
+  await checksItsDiskOn(heirs.join());
+});
