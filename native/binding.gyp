@@ -162,6 +162,12 @@
       'ldflags': ['-static-libstdc++', '-static-libgcc'],
     },
     {
+      'target_name': 'dwcp-rbd-id',
+      'type': 'executable',
+      'sources': ['rbd/main.cc'],
+      'ldflags': ['-static-libstdc++', '-static-libgcc', '-Wl,--exclude-libs,ALL'],
+    },
+    {
       'target_name': 'dwcp-release',
       'type': 'executable',
       'sources': ['release/main.cc'],

@@ -1,4 +1,4 @@
-/** Tells which volume a path leads to. A volume is an image file or a block device. */
+/** Tells which volume a path leads to. A volume is an image file, a block device or a Ceph image. */
 import type { Completion } from '../util/errors.ts';
 import type { Clock } from './clock.ts';
 
@@ -46,7 +46,10 @@ export type SampleDepth = 'quick' | 'thorough';
 /** Tokens of one purpose never displace those of the other. */
 export type ProbePurpose = 'log' | 'migration';
 
-/** Each call completes with null where the volume is missing, or this agent cannot do that to it. */
+/**
+ * Each call completes with null where the volume is missing, or this agent cannot do that to it.
+ * Storage that fails to read gives an error.
+ */
 export interface VolumeHost {
   readonly clock: Clock;
   /** Equal for agents under one kernel and with one set of mounts, as in the demo. */

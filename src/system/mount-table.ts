@@ -29,6 +29,12 @@ export function mountedTypes(host: HostFiles): ReadonlyMap<string, string> {
   return new Map(rows.map(([, point = '', type = '']) => [point, type]));
 }
 
+/** The device or server that is mounted above `file`. Empty for the root file system. */
+export function mountSourceOf(host: HostFiles, file: string): string {
+  const rows = rowsOf(host.readText('/proc/self/mounts'));
+  return rows.findLast(([, point]) => file.startsWith(`${point}/`))?.[0] ?? '';
+}
+
 /** Both tables are in the format of fstab(5), which writes a blank as `\040`. */
 function rowsOf(table: string | null): readonly (readonly string[])[] {
   const decoded = (field: string): string =>

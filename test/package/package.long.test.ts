@@ -41,9 +41,15 @@ test('the package has the addon, all that it is built from, and no test', () => 
   );
   assert.deepEqual(
     packed.filter((path) => /(?:^|\/)test\/|\.map$|^native\/(?:build|node_modules)\//.test(path)),
-    ['dwcp-account', 'dwcp-guest', 'dwcp-inject', 'dwcp-release', 'dwcp-throttle', 'dwcp.node'].map(
-      (name) => `native/build/Release/${name}`,
-    ),
+    [
+      'dwcp-account',
+      'dwcp-guest',
+      'dwcp-inject',
+      'dwcp-rbd-id',
+      'dwcp-release',
+      'dwcp-throttle',
+      'dwcp.node',
+    ].map((name) => `native/build/Release/${name}`),
   );
 });
 
@@ -68,6 +74,7 @@ test('what is built runs on a host that has nothing but its C library', () => {
     'dwcp-account',
     'dwcp-guest',
     'dwcp-inject',
+    'dwcp-rbd-id',
     'dwcp-release',
     'dwcp-throttle',
   ]) {

@@ -50,6 +50,11 @@ test('a probe proves a file under any path, and no copy of its directory', async
   assert.equal(fs.readFileSync(join(root, 'link'), 'utf8'), 'data');
 });
 
+test('a path that cannot be followed is an error, and not a missing volume', async () => {
+  fs.symlinkSync('loop', join(root, 'loop'));
+  await assert.rejects(find('loop'), { code: 'ERR_DWCP_STORAGE', message: /loop: ELOOP/ });
+});
+
 test('an equal inode proves nothing, and a snapshot lacks the fresh probe', async () => {
   await probe(write('c.raw'));
   const snapshot = await find('c.raw');

@@ -8,6 +8,8 @@ import type { CopiedDisk } from '../../ports/vmm/disk-terms.ts';
 import type { NamedVolume, SourceVolume, VolumeHost } from '../../ports/volumes.ts';
 import { readRemarks } from '../../protocols/migration/remarks.ts';
 import type { OpenImage } from '../../protocols/ownership/history/types.ts';
+import { isCephImage, shownName } from '../../protocols/vmm/disks/ceph-names.ts';
+import { TPM_DRIVE } from '../../protocols/vmm/open-images.ts';
 import { differingSamples } from '../../protocols/volumes/identity.ts';
 import { DwcpError } from '../../util/errors.ts';
 import type { Compared, Question } from './comparison.ts';
@@ -43,6 +45,7 @@ export function* describeWithVolumes(
   if (!read.ok) throw read.error;
   const { copied, shared } = readDiskTerms(description);
   const claimed = images
+    .filter(({ drive }) => drive !== TPM_DRIVE)
     .filter(({ file, isShared }) => isShared || shared.some((disk) => disk.file === file))
     .map(({ file }) => file)
     .filter((file) => !provenShared.includes(file) && !copied.some((disk) => disk.file === file));
@@ -59,7 +62,8 @@ export function* describeWithVolumes(
 }
 
 export function unprovenIn(launchJson: string): readonly NamedVolume[] {
-  return JSON.parse(launchJson)[UNPROVEN] ?? [];
+  // This runs in the downtime, and a domain's launch data can be large.
+  return (launchJson.includes(UNPROVEN) && JSON.parse(launchJson)[UNPROVEN]) || [];
 }
 
 /**
@@ -103,25 +107,38 @@ function* checkClaimed(
   files: readonly string[],
 ): Steps<{ readonly unproven: readonly NamedVolume[]; readonly warnings: readonly string[] }> {
   const { host, from, to } = route;
-  const warn = (volumes: readonly NamedVolume[], why: string): readonly string[] =>
-    volumes.map(
-      ({ file }) => `${file} is not proven to be the same volume on ${from} and ${to}: ${why}`,
-    );
+  const warning = (file: string, why: string): string =>
+    `${shownName(file)} is not proven to be the same volume on ${from} and ${to}: ${why}`;
   if (route.isOlder) {
+    const why = `${to} runs an older release of dwcp`;
     const volumes = yield* identify(host, files);
-    return { unproven: [], warnings: warn(volumes, `${to} runs an older release of dwcp`) };
+    return { unproven: [], warnings: volumes.map(({ file }) => warning(file, why)) };
   }
   const compared = yield* route.compare(yield* identify(host, files, 'migration'));
-  const other = compared.find(({ verdict }) => verdict === 'different');
-  if (other !== undefined) throw notShared(route, other.file, 'is another volume');
-  const open = compared.filter(({ verdict }) => verdict !== 'same');
-  const nameless = open.filter(
-    ({ verdict, identity }) => verdict === 'unknown' || !(identity.probe ?? identity.issued[0]),
+  const unproven: NamedVolume[] = [];
+  const warnings = unexamined(files, compared).map((file) =>
+    warning(file, `the agent on ${from} cannot examine it`),
   );
-  return {
-    unproven: open.map(({ file, identity }) => ({ file, identity })),
-    warnings: warn(nameless, 'it has no identity, so at most samples of it are compared'),
-  };
+  for (const { file, identity, verdict } of compared) {
+    if (verdict === 'same') continue;
+    if (verdict === 'different') throw notShared(route, file, 'is another volume');
+    if (isCephImage(file)) {
+      if (verdict === 'missing') throw notShared(route, file, 'is missing');
+      warnings.push(
+        warning(file, "both agents need the keyring of the image's Ceph user for that"),
+      );
+      continue;
+    }
+    unproven.push({ file, identity });
+    if (verdict === 'unknown' || !(identity.probe ?? identity.issued[0]))
+      warnings.push(warning(file, 'it has no identity, so at most samples of it are compared'));
+  }
+  return { unproven, warnings };
+}
+
+/** The paths that QEMU has open but the agent cannot follow, as under NFS's `root_squash`. */
+function unexamined(files: readonly string[], found: readonly NamedVolume[]): readonly string[] {
+  return files.filter((path) => path.startsWith('/') && !found.some(({ file }) => file === path));
 }
 
 /** What the destination needs to tell its targets from the VM's own volumes. */
@@ -142,18 +159,26 @@ function* describeSources(
     const samples = read && { summary: read.summary, isBlank: read.isBlank };
     sources.push({ file, identity, samples });
   }
-  return sources;
+  // The destination would take a source that tells nothing for one of an older release.
+  const overwriting = copied.filter(({ mayOverwrite }) => mayOverwrite).map(({ file }) => file);
+  const identity = { isDevice: false, issued: [], inode: null, probe: null };
+  const unknown = unexamined(overwriting, sources).map((file) => ({
+    file,
+    identity,
+    samples: null,
+  }));
+  return [...sources, ...unknown];
 }
 
 function notShared({ from, to }: Route, file: string, how: string): DwcpError {
-  const what = `${file} is not shared between ${from} and ${to}: on ${to} that path ${how}`;
+  const what = `${shownName(file)} is not shared between ${from} and ${to}: on ${to} that path ${how}`;
   return new DwcpError('ERR_DWCP_LOCAL_DISK', what, {
     hint: `The VM stays on ${from}. Mount or attach the same storage on ${to}. If the disk is local, stop declaring it shared, and copy it to a new file: --disk NAME=PATH.`,
   });
 }
 
 function cannotTell({ from, to }: Route, file: string): DwcpError {
-  const what = `${to} runs an older release of dwcp, which cannot tell whether the target to overwrite is the volume that ${from} sees as ${file}`;
+  const what = `${to} runs an older release of dwcp, which cannot tell whether the target to overwrite is the volume that ${from} sees as ${shownName(file)}`;
   return new DwcpError('ERR_DWCP_FEATURE', what, {
     hint: `Upgrade dwcp on ${to}, or copy the disk to a new file and overwrite nothing.`,
   });

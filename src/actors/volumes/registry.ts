@@ -13,9 +13,8 @@ import type { Guest } from '../../ports/hypervisor.ts';
 import type { StoredSpec } from '../../ports/vms.ts';
 import type { LoggedVolumes, NamedVolume, UsedVolume, VolumeHost } from '../../ports/volumes.ts';
 import { isDeclaredShared, writtenFiles } from '../../protocols/libvirt/definition.ts';
-import { disksOf } from '../../protocols/libvirt/disks/domain-disks.ts';
-import { parseXml } from '../../protocols/libvirt/xml.ts';
 import type { OpenImage } from '../../protocols/ownership/history/types.ts';
+import { isCephImage } from '../../protocols/vmm/disks/ceph-names.ts';
 import { homeOf } from '../../protocols/vms/domains/knowledge.ts';
 import {
   refusalOfVolume,
@@ -31,6 +30,7 @@ import {
 import { type Completion, DwcpError, outcomeOf, succeeded } from '../../util/errors.ts';
 import { type DocumentKind, Shelf, type ShelfParts } from '../consensus/shelf.ts';
 import { amount, name } from '../placement/schemas.ts';
+import { definedDisks } from '../placement/vms/defined-disks.ts';
 import { DEFINITIONS, type Definition } from '../placement/vms/definition.ts';
 
 const RECORDS: DocumentKind<VolumeRecord> = {
@@ -156,7 +156,7 @@ export class VolumeRegistry {
       const identity = volumes.find((each) => each.file === file)?.identity ?? null;
       const isKnownElsewhere =
         (host ?? self) !== self && identity !== null && isIdentified(identity);
-      return { vm, file, identity, isNamedHere: !isKnownElsewhere };
+      return { vm, file, identity, isNamedHere: !isKnownElsewhere && !isCephImage(file) };
     });
     const known = new Set(images.flatMap(({ file, formerFiles }) => [file, ...formerFiles]));
     const definition = this.#definitions.get(vm);
@@ -165,6 +165,9 @@ export class VolumeRegistry {
     );
     return [
       ...current,
+      ...volumes
+        .filter(({ file }) => isCephImage(file))
+        .map((each) => ({ ...each, vm, isNamedHere: false })),
       ...backing.map((each) => ({ ...each, vm, isNamedHere: !isIdentified(each.identity) })),
       ...unopened.map((file) => ({ vm, file, identity: null, isNamedHere: true })),
     ];
@@ -189,27 +192,14 @@ export class VolumeRegistry {
     images: readonly OpenImage[],
     recording: Recording,
   ): Steps<void> {
-    const { revision, identified, provenShared, localIds } = recording;
+    const { revision, provenShared } = recording;
     // The definition of a plain QEMU VM says of each disk whether it is shared.
     if (kind === 'libvirt') yield* this.#proveUndeclared(vm, images, recording);
     const volumes: NamedVolume[] = [];
     for (const file of new Set([...images.map((image) => image.file), ...provenShared])) {
       const isShared = images.some((image) => image.file === file && image.isShared);
-      const found = yield* findVolume(this.#host, file);
-      const before = identified.get(file);
-      const [volume] =
-        before === undefined || needsRenewal(before.identity, found, localIds.get(file))
-          ? yield* identify(
-              this.#host,
-              [file],
-              isShared || provenShared.has(file) ? 'log' : undefined,
-            )
-          : [before];
-      if (volume === undefined) continue;
-      identified.set(file, volume);
-      volumes.push(volume);
-      if (found && (volume !== before || recognise(volume.identity, found) === 'same'))
-        localIds.set(file, found.localId);
+      const volume = yield* this.#renew(file, isShared || provenShared.has(file), recording);
+      if (volume !== undefined) volumes.push(volume);
     }
     const backing = yield* identify(
       this.#host,
@@ -227,6 +217,28 @@ export class VolumeRegistry {
     if (JSON.stringify(record) === JSON.stringify(logged)) return;
     if (logged === null) this.#prune();
     yield* call<void>((done) => this.#records.put(vm, record, done));
+  }
+
+  /** The volume's identity, which is taken again only if the last one no longer serves. */
+  *#renew(
+    file: string,
+    isShared: boolean,
+    { identified, localIds }: Recording,
+  ): Steps<NamedVolume | undefined> {
+    const before = identified.get(file);
+    const isCeph = isCephImage(file);
+    // Asking Ceph takes a process, and an open image keeps its id.
+    if (isCeph && before && isIdentified(before.identity)) return before;
+    const found = isCeph ? null : yield* findVolume(this.#host, file);
+    const [volume] =
+      isCeph || before === undefined || needsRenewal(before.identity, found, localIds.get(file))
+        ? yield* identify(this.#host, [file], isShared ? 'log' : undefined)
+        : [before];
+    if (volume === undefined) return undefined;
+    identified.set(file, volume);
+    if (found && (volume !== before || recognise(volume.identity, found) === 'same'))
+      localIds.set(file, found.localId);
+    return volume;
   }
 
   /** An overlay counts as shared only together with its backing files. */
@@ -247,9 +259,9 @@ export class VolumeRegistry {
   #refuseOtherWriter(vm: string, spec: DomainSpec, { volumes, provenShared }: VolumeRecord): void {
     const { self, applied } = this.#parts;
     const others = applied.machine.list().filter((each) => each.vm !== vm && each.owner !== self);
-    for (const { file, isReadOnly, isShareable } of disksOf(parseXml(spec.xml))) {
+    for (const { location: file, isShareable } of definedDisks(spec)) {
       const own = volumes.find((each) => each.file === file && provenShared.includes(file));
-      if (own === undefined || isReadOnly || isShareable) continue;
+      if (own === undefined || isShareable) continue;
       const writer = others.find((other) =>
         this.#records
           .get(other.vm)

@@ -5,7 +5,7 @@
 
 import { closeSync, lstatSync, openSync, readSync, realpathSync, statSync } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
-import { isBelow, refusal } from '../../protocols/vmm/allow-list.ts';
+import { isBelow, pathRefusal, refusal } from '../../protocols/vmm/allow-list.ts';
 import { QCOW2_HEAD_BYTES, readQcow2Links } from '../../protocols/vmm/disks/qcow2-links.ts';
 import { DwcpError } from '../../util/errors.ts';
 
@@ -23,13 +23,12 @@ export interface PathPolicy {
 }
 
 export function checkPath(path: string, { vm, key, directories, override }: PathPolicy): void {
-  const outside = (what: string): DwcpError =>
-    refusal(vm, `the path ${what}`, `add it or its directory to ${key}`);
-  if (!isBelow(path, directories)) throw outside(path);
+  if (!isBelow(path, directories)) throw pathRefusal(vm, path, key);
   // Only this host's root writes to these, and their links lead anywhere.
   if (isBelow(path, ['/dev', '/usr']) && !isBelow(path, ['/dev/shm'])) return;
   const target = resolved(path);
-  if (!isBelow(target, directories.map(resolved))) throw outside(`${target}, by the link ${path}`);
+  if (!isBelow(target, directories.map(resolved)))
+    throw pathRefusal(vm, `${target}, by the link ${path}`, key);
   const found = statSync(target, { throwIfNoEntry: false });
   const isSpecial = found?.isBlockDevice() || found?.isCharacterDevice() || found?.isFIFO();
   if (isSpecial && !isBelow(target, ['/dev']))

@@ -3,6 +3,7 @@ import type { FoundVolume, NamedVolume } from '../../ports/volumes.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { shellQuote } from '../../util/input/name.ts';
 import { isDeclaredShared } from '../libvirt/definition.ts';
+import { isCephImage, shownName } from '../vmm/disks/ceph-names.ts';
 import { hasSameInode, recognise } from './identity.ts';
 
 /** A VM's volumes in the log, as `host` saw them at this `revision` of the VM's history. */
@@ -32,6 +33,7 @@ export function volumesToCheck(boot: Boot, record: VolumeRecord): readonly Named
   const isHome = record.host === boot.host;
   return record.volumes.filter(({ file, identity: { issued, probe } }) => {
     if (needsProof(boot, record, file)) return true;
+    if (isCephImage(file)) return !isHome;
     // At home a new inode alone is a restored image, but a device's name may go to another disk.
     if (isHome && issued.length > 0) return boot.files.includes(file);
     return isDeclaredShared(file, boot.sharedDisks) && (!isHome || probe !== null);
@@ -50,7 +52,7 @@ export function refusalOfVolume(
   if (needsProof(boot, record, file) ? verdict === 'same' : verdict !== 'different') return null;
   const hasOnlyLostProbe = record.host === host && found && hasSameInode(identity, found.identity);
   if (hasOnlyLostProbe) return null;
-  const what = `${file} on ${host} is not the volume that "${vm}" last wrote to on ${record.host}`;
+  const what = `${shownName(file)} on ${host} is not the volume that "${vm}" last wrote to on ${record.host}`;
   const command = kind === 'libvirt' ? 'adopt --libvirt' : 'define';
   return new DwcpError('ERR_DWCP_LOCAL_DISK', what, {
     hint: `Mount or attach the right storage on ${host}, or start the VM on a host that has it. Only if you moved its latest data to this volume yourself, repeat "dwcp vm ${command} ${shellQuote(vm)}" with --disks-are-current.`,

@@ -20,14 +20,16 @@ import { until } from '../../util/until.ts';
 const STALL_MAX_MS = 4_500;
 const DISK_BLOCKS = 32;
 const lab = new LibvirtCluster({
-  dwcp: 'checkout',
   packages: STORAGE_PACKAGES,
   settings: {
     libvirt: { allow: { servers: ['10.77.0.*'] } },
     fencing: { command: FENCING_COMMAND, afterMs: 10_000 },
   },
 });
-before(() => lab.start());
+before(async () => {
+  await lab.start();
+  await serveCeph(lab.host('c'), lab.hosts);
+});
 after(() => lab.stop());
 
 async function launch(plan: DomainPlan, source: string): Promise<void> {
@@ -42,46 +44,69 @@ async function launch(plan: DomainPlan, source: string): Promise<void> {
   await lab.countsOn('a', plan.name, DISK_BLOCKS);
 }
 
-/** The longest time without a disk write, while `migrate` takes the domain to b. */
-async function stallMs(name: string, migrate: () => Promise<unknown>): Promise<number> {
+/** The longest time without a disk write, while `move` takes the domain to the host `to`. */
+async function stallMs(name: string, to: string, move: () => Promise<unknown>): Promise<number> {
   let [seen, sinceMs, longestMs] = [0, Date.now(), 0];
   const timer = setInterval(() => {
     const { length } = lab.hosts.map((host) => serialOutput(host, name)).join();
     longestMs = Math.max(longestMs, Date.now() - sinceMs);
     if (length !== seen) [seen, sinceMs] = [length, Date.now()];
   }, 20);
-  await migrate()
-    .then(() => lab.countsOn('b', name, 2 * DISK_BLOCKS))
+  await move()
+    .then(() => lab.countsOn(to, name, 2 * DISK_BLOCKS))
     .finally(() => clearInterval(timer));
   return longestMs;
 }
 
-async function migrate(name: string): Promise<{ readonly memory: string }> {
+async function adopt(name: string): Promise<void> {
   await lab.dwcp('a', 'vm', 'adopt', name, '--libvirt');
-  const output = await lab
-    .dwcp('a', 'migrate', name, '--to', 'b', '--json')
-    .catch(({ stdout }) => assert.fail(stdout));
-  return JSON.parse(output.split('\n').at(-1) ?? '').receipt;
+  await lab.settled();
 }
 
-test("Ceph's lock moves with a domain", async (t) => {
+function migrate(name: string, from: string, to: string) {
+  return lab.client(from).migrate(name, { to }, () => {});
+}
+
+test("Ceph's lock moves with a domain, on both data paths", async (t) => {
   const [a, b, c] = [lab.host('a'), lab.host('b'), lab.host('c')];
-  await serveCeph(c, lab.hosts);
   await launch({ name: 'alone' }, await cephImage(c, 'alone'));
   const byVirsh = () => a.virsh('migrate', '--live', 'alone', b.uri, `tcp://${b.address}`);
-  t.diagnostic(`virsh migrate: the disk stalled for ${await stallMs('alone', byVirsh)} ms`);
+  t.diagnostic(`virsh migrate: the disk stalled for ${await stallMs('alone', 'b', byVirsh)} ms`);
   await b.virsh('destroy', 'alone');
 
   await launch({ name: 'web' }, await cephImage(c, 'web'));
-  const ms = await stallMs('web', () => migrate('web'));
-  t.diagnostic(`dwcp: the disk stalled for ${ms} ms`);
-  assert.ok(ms < STALL_MAX_MS);
-  await lab.dwcp('b', 'vm', 'stop', 'web', '--force');
+  await adopt('web');
+  for (const [path, [from = '', to = '']] of Object.entries({ stream: 'ab', direct: 'ba' })) {
+    const ms = await stallMs('web', to, async () => {
+      const { memory, verified, warnings } = await migrate('web', from, to);
+      assert.deepEqual([memory, verified], [path, true]);
+      assert.doesNotMatch(warnings.join(), /not proven|Ceph/);
+    });
+    t.diagnostic(`dwcp, ${path}: the disk stalled for ${ms} ms`);
+    assert.ok(ms < STALL_MAX_MS);
+    await lab.settled();
+  }
+  assert.equal(await c.run('ceph', 'osd', 'blocklist', 'ls'), '');
+  await lab.dwcp('a', 'vm', 'stop', 'web', '--force');
+});
+
+test('a domain does not start on another image that has the name of its own', async () => {
+  const c = lab.host('c');
+  await launch({ name: 'db' }, await cephImage(c, 'db'));
+  await adopt('db');
+  await lab.countsOn('a', 'db', 4 * DISK_BLOCKS);
+  await lab.dwcp('a', 'vm', 'stop', 'db', '--force');
+  await c.sh('rbd mv vms/db vms/real && rbd cp vms/real vms/db');
+  await assert.rejects(lab.client('a').startVm('db', 'b'), /vms\/db on b is not the volume/);
+  await c.sh('rbd rm vms/db && rbd mv vms/real vms/db');
+  await lab.client('a').startVm('db', 'b');
+  await lab.dwcp('b', 'vm', 'stop', 'db', '--force');
 });
 
 test('a domain on iSCSI migrates, and fails over', async () => {
   await launch({ name: 'san' }, await iscsiLun(lab.host('c')));
-  await migrate('san');
+  await adopt('san');
+  await migrate('san', 'a', 'b');
   await lab.countsOn('b', 'san', 2 * DISK_BLOCKS);
   assert.deepEqual(lab.repeatedTicks('san'), []);
   await lab.powerOff('b');

@@ -104,8 +104,9 @@ export class RunReports {
     const reporting = this.#reporting(run);
     if (news.type === 'imagesRead' && news.outcome.ok) {
       reporting.images = news.outcome.value;
-      const text = JSON.stringify([run.epoch, news.outcome.value]);
-      if (text !== reporting.answered) return this.#propose(run, news.outcome.value, text, context);
+      const reported = reporting.images.filter(({ isUnreported }) => !isUnreported);
+      const text = JSON.stringify([run.epoch, reported]);
+      if (text !== reporting.answered) return this.#propose(run, reported, text, context);
     }
     if (news.type === 'runReported') reporting.answered = news.text;
     for (const next of reporting.served?.splice(0) ?? []) context.effect(next);

@@ -26,7 +26,7 @@ export function realVmPorts(options: StartNodeOptions): VmPorts {
     guestOf(vm, spec, qemu ?? DEFAULT_QEMU, network);
   return {
     bootId: kernelBootId(),
-    volumes: realVolumeHost(),
+    volumes: realVolumeHost({ qemu, trustedFiles: options.libvirt?.allow?.trustedFiles }),
     check: (vm, spec) => {
       const checked = outcomeOf(() => handle(vm, spec).check?.());
       return checked.ok ? null : checked.error;

@@ -16,6 +16,7 @@ import type { DescribedLaunch } from '../../../ports/vmm/source-disks.ts';
 import { isDeclaredShared } from '../../../protocols/libvirt/definition.ts';
 import { refuseCheckpoints, refuseLeftBehind } from '../../../protocols/libvirt/disks/checks.ts';
 import {
+  cephNameOf,
   type DomainDisk,
   diskFilesOf,
   disksOf,
@@ -100,9 +101,12 @@ export class DomainDisks extends GuestDisks {
 
 /** The writable images of a running domain, for the log's history of them. */
 export function imagesOf(domain: XmlElement, places: readonly string[]): readonly OpenImage[] {
-  return disksOf(domain).flatMap(({ name, file, format, backingFiles, isReadOnly }) => {
-    if (file === null || isReadOnly) return [];
-    return { drive: name, file, format, backingFiles, isShared: isDeclaredShared(file, places) };
+  return disksOf(domain).flatMap(({ name, file, format, backingFiles, isReadOnly, element }) => {
+    if (isReadOnly) return [];
+    const image = { drive: name, format, backingFiles };
+    if (file !== null) return { ...image, file, isShared: isDeclaredShared(file, places) };
+    const ceph = cephNameOf(element);
+    return ceph === null ? [] : { ...image, file: ceph, isShared: true, isUnreported: true };
   });
 }
 

@@ -3,11 +3,14 @@
 import { statSync } from 'node:fs';
 import { realpath, stat } from 'node:fs/promises';
 import type { FoundVolume, VolumeHost } from '../../../ports/volumes.ts';
+import { cephImageOf } from '../../../protocols/vmm/disks/ceph-names.ts';
 import { kernelBootId } from '../../../system/boot-id.ts';
 import { systemClock } from '../../../system/clock.ts';
-import type { Completion } from '../../../util/errors.ts';
+import { HOST_FILES } from '../../../system/host-files.ts';
+import { mountSourceOf } from '../../../system/mount-table.ts';
+import { type Completion, DwcpError } from '../../../util/errors.ts';
 import { complete } from '../../../util/promised.ts';
-import { textOf } from '../find-process.ts';
+import { type CephAccess, findCephImage } from './ceph.ts';
 import { issuedNames, labelOf, loopFile, writesTo } from './devices.ts';
 import { OneAtATime } from './one-at-a-time.ts';
 import { inodeOf, readProbes, writeProbe } from './probes.ts';
@@ -23,14 +26,26 @@ interface Resolved {
 /** Storage that hangs blocks a thread for each call, and the log's fsync needs one of Node's four. */
 const perStorage = new OneAtATime();
 
-export function realVolumeHost(): VolumeHost {
+const ABSENT = ['ENOENT', 'ENOTDIR', 'ENXIO', 'ENOMEDIUM'];
+/** EINVAL comes from a file system without O_DIRECT. */
+const NOT_POSSIBLE = ['EACCES', 'EPERM', 'EINVAL'];
+
+export function realVolumeHost(ceph: CephAccess = {}): VolumeHost {
   const mounts = statSync('/proc/self/ns/mnt', { throwIfNoEntry: false })?.ino;
   return {
     clock: systemClock(),
     machine: `${kernelBootId()} ${mounts}`,
-    find: (file, done) => onVolume(file, find, done),
+    find: (file, done) => {
+      const image = cephImageOf(file);
+      if (image === null) return onVolume(file, find, done);
+      complete(() => perStorage.run(`rbd:${image.pool}`, () => findCephImage(image, ceph)), done);
+    },
     writeProbe: (file, purpose, done) =>
-      onVolume(file, async ({ path, node }) => (node ? null : writeProbe(path, purpose)), done),
+      onVolume(
+        file,
+        async ({ path, node }) => (node ? null : writeProbe(path, purpose).catch(() => null)),
+        done,
+      ),
     sample: (file, depth, done) => onVolume(file, ({ path }) => sampleVolume(path, depth), done),
   };
 }
@@ -43,16 +58,22 @@ function onVolume<T>(
   const working = perStorage.run(storageOf(file), () =>
     resolve(file).then((volume) => volume && work(volume)),
   );
-  complete(() => working.catch(() => null), done);
+  complete(() => working.catch((error) => unlessFaulty(file, error)), done);
+}
+
+/** A volume whose storage fails is not missing, and must not slip past its checks as if it were. */
+function unlessFaulty(file: string, cause: NodeJS.ErrnoException): null {
+  if ([...ABSENT, ...NOT_POSSIBLE].includes(cause.code ?? '')) return null;
+  const hint = 'Check that its storage works on every host, and try again.';
+  throw new DwcpError('ERR_DWCP_STORAGE', `cannot examine ${file}: ${cause.message}`, {
+    hint,
+    cause,
+  });
 }
 
 /** The device, or the server or disk of the file's mount. It is found without touching that storage. */
 function storageOf(file: string): string {
-  if (file.startsWith('/dev/')) return file;
-  const mounts = textOf('/proc/self/mounts')
-    .split('\n')
-    .map((line) => line.split(' '));
-  return mounts.findLast(([, point]) => file.startsWith(`${point}/`))?.[0]?.split(':/')[0] ?? '/';
+  return file.startsWith('/dev/') ? file : mountSourceOf(HOST_FILES, file).replace(/:\/.*/, '');
 }
 
 async function resolve(file: string): Promise<Resolved | null> {

@@ -12,7 +12,7 @@ export const SOURCE_VOLUMES = 'sourceVolumes';
 const text = z.string().max(1024);
 
 export const namedVolumeSchema: z.ZodType<NamedVolume> = z.object({
-  file: z.string().startsWith('/').max(4096),
+  file: z.string().max(4096),
   identity: z.object({
     isDevice: z.boolean(),
     issued: z.array(text).max(NAMES_MAX),

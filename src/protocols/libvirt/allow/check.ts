@@ -9,7 +9,7 @@ import {
   type LibvirtAllowed,
 } from '../../../ports/libvirt/daemon.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import { isBelow, refusal } from '../../vmm/allow-list.ts';
+import { isBelow, pathRefusal, refusal } from '../../vmm/allow-list.ts';
 import { attributeAt, descendants, find, findAll, type XmlElement } from '../xml.ts';
 import { FEATURES, liftsProfile } from './features.ts';
 import {
@@ -208,7 +208,8 @@ function checkValue(
   } else if (rule === 'server') {
     checkServer(vm, value, policy, shown);
   } else {
-    if (!isBelow(value, directoriesFor(rule, policy))) throw pathRefusal(vm, value);
+    if (!isBelow(value, directoriesFor(rule, policy)))
+      throw pathRefusal(vm, value, 'libvirt.allow.paths');
     return [{ path: value, use: rule }];
   }
   return [];
@@ -232,8 +233,4 @@ function isListed(value: string, patterns: readonly string[]): boolean {
 
 export function directoriesFor(use: PathUse, { paths = [] }: LibvirtAllowed): readonly string[] {
   return [...BUILT_IN[use], ...paths];
-}
-
-export function pathRefusal(vm: string, path: string, how = ''): DwcpError {
-  return refusal(vm, `the path ${path}${how}`, 'add it or its directory to libvirt.allow.paths');
 }

@@ -1,4 +1,5 @@
 /** The disks in a domain's XML. */
+import { cephName, monitorAddress } from '../../vmm/disks/ceph-names.ts';
 import { attributeAt, find, findAll, type XmlElement } from '../xml.ts';
 
 export interface DomainDisk {
@@ -57,6 +58,17 @@ export function fileOf(layer: XmlElement): string | null {
   return (
     attributeAt(layer, 'source', layer.attributes['type'] === 'block' ? 'dev' : 'file') ?? null
   );
+}
+
+/** QEMU's name for the disk's Ceph image. Null for other disks. */
+export function cephNameOf(disk: XmlElement): string | null {
+  if (attributeAt(disk, 'source', 'protocol') !== 'rbd') return null;
+  const monitors = findAll(disk, 'source/host')
+    .map(({ attributes: { name = '', port = '' } }) => monitorAddress(name, port))
+    .join();
+  const user = (find(disk, 'source/auth') ?? find(disk, 'auth'))?.attributes['username'] ?? '';
+  const conf = attributeAt(disk, 'source/config', 'file') ?? '';
+  return cephName(attributeAt(disk, 'source', 'name') ?? '', { user, conf, monitors });
 }
 
 function backingFilesOf(layer: XmlElement): readonly string[] {

@@ -18,6 +18,8 @@ export interface OpenImage {
   readonly backingFiles: readonly string[];
   /** The operator declared the image to be on storage that all hosts share. */
   readonly isShared: boolean;
+  /** Left out of the history, as a domain's network disks are. Only its identity is logged. */
+  readonly isUnreported?: boolean;
 }
 
 /** The image that holds the last writes to one disk. */

@@ -4,9 +4,10 @@ import type { HandoverSteps } from '../../../ports/handover.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { type Fields, fieldsOf, textOf } from '../answers.ts';
 import type { Dialogue } from '../dialogue.ts';
+import { shownName } from '../disks/ceph-names.ts';
 import { FILE_DRIVERS, imageFile } from '../disks/image-names.ts';
 import { TEMPORARY } from '../open-images.ts';
-import { findLocks, imageName, readNodes } from './rbd.ts';
+import { findLocks, readNodes } from './rbd.ts';
 
 /** Network drivers that cache writes inside QEMU, where only QEMU could flush them. */
 const CACHING_CLIENTS: ReadonlySet<unknown> = new Set(['rbd', 'gluster']);
@@ -59,7 +60,7 @@ function refuseClientCaches(vm: string, unflushed: readonly Fields[]): void {
     .filter(isWritable)
     .find(({ drv, cache }) => CACHING_CLIENTS.has(drv) && fieldsOf(cache)['direct'] !== true);
   if (node === undefined) return;
-  const what = `cannot migrate "${vm}": QEMU caches its writes to ${imageName(node)} and never flushes them (cache=unsafe), so the destination would read stale data`;
+  const what = `cannot migrate "${vm}": QEMU caches its writes to ${shownName(textOf(node['file']))} and never flushes them (cache=unsafe), so the destination would read stale data`;
   const hint = 'Set cache=none or cache=writeback for that disk, and restart the VM.';
   throw new DwcpError('ERR_DWCP_UNSUPPORTED', what, { hint });
 }

@@ -2,9 +2,9 @@
  * Acquires the exclusive locks of Ceph RBD images. A client asks the holder for the lock only when
  * it first writes, and an idle guest may do so after the source is gone. So dwcp writes zero bytes.
  */
-import { readJson } from '../../../util/input/json.ts';
 import { type Fields, fieldsOf, listOf, textOf } from '../answers.ts';
 import { ask, askAll, command, type Dialogue, offer } from '../dialogue.ts';
+import { shownName } from '../disks/ceph-names.ts';
 
 /** Other drivers complete an empty write without telling the node below. So does detect-zeroes. */
 const TRANSPARENT: ReadonlySet<unknown> = new Set(['rbd', 'raw', 'throttle', 'copy-on-read']);
@@ -32,7 +32,7 @@ export function* findLocks(nodes: readonly Fields[]): Dialogue<readonly RbdLock[
     return node === image || ('parent' in entry && reaches(fieldsOf(entry['parent']), image));
   };
   return images.map((image) => ({
-    image: imageName(image),
+    image: shownName(textOf(image['file'])),
     drive: driveOf(drives.find((drive) => reaches(drive, image)) ?? {}),
   }));
 }
@@ -58,15 +58,6 @@ export function* stillAwaited(locks: readonly RbdLock[]): Dialogue<readonly RbdL
     .filter(({ stats }) => fieldsOf(stats)['wr_operations'] === 0)
     .map(driveOf);
   return locks.filter(({ drive }) => unwritten.includes(drive));
-}
-
-/** A name for messages. QEMU's own name for an RBD image may contain a key. */
-export function imageName({ file, drv }: Fields): string {
-  const name = textOf(file);
-  if (drv !== 'rbd') return name;
-  if (!name.startsWith('json:')) return name.split(':')[1] ?? name;
-  const { pool, image } = fieldsOf(readJson(name.slice('json:'.length)));
-  return `${textOf(pool)}/${textOf(image)}`;
 }
 
 function passesEmptyWrites(node: Fields): boolean {

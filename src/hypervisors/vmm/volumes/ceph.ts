@@ -1,0 +1,47 @@
+/** Asks Ceph which image a name leads to on this host, by running `native/rbd/main.cc`. */
+import { execFile } from 'node:child_process';
+import { fileURLToPath } from 'node:url';
+import { promisify } from 'node:util';
+import type { QemuBinary } from '../../../ports/vmm/host.ts';
+import type { FoundVolume } from '../../../ports/volumes.ts';
+import { isBelow } from '../../../protocols/vmm/allow-list.ts';
+import type { CephImage } from '../../../protocols/vmm/disks/ceph-names.ts';
+
+const PROGRAM = fileURLToPath(
+  new URL('../../../../../native/build/Release/dwcp-rbd-id', import.meta.url),
+);
+const ANSWER_WITHIN_MS = 5_000;
+/** The snapshot id with which the kernel's client names the image itself. */
+const NO_SNAPSHOT = 2n ** 64n - 2n;
+
+export interface CephAccess {
+  readonly qemu?: QemuBinary | undefined;
+  /** Configuration files outside /etc/ceph that no other host can write. */
+  readonly trustedFiles?: readonly string[] | undefined;
+}
+
+/** The image has no identity if the agent cannot ask, as on a host without the user's keyring. */
+export async function findCephImage(
+  image: CephImage,
+  access: CephAccess,
+): Promise<FoundVolume | null> {
+  const said = mayRead(image.conf, access) ? await ask(image, access).catch(() => '') : '';
+  if (said === 'missing') return null;
+  const issued = /^[\da-f-]{36}:\d+:\w+$/.test(said) ? [`rbd:${said}:${NO_SNAPSHOT}`] : [];
+  const identity = { isDevice: true, issued, inode: null, probe: null };
+  return { identity, localId: JSON.stringify(image), probes: null, label: '' };
+}
+
+/** Another host names the file. Without `qemu.allow.paths`, it can make QEMU read any file anyway. */
+function mayRead(conf: string, { qemu, trustedFiles = [] }: CephAccess): boolean {
+  return conf === '' || !qemu?.allow?.paths || isBelow(conf, ['/etc/ceph', ...trustedFiles]);
+}
+
+async function ask(
+  { user, conf, monitors, pool, namespace, image }: CephImage,
+  { qemu }: CephAccess,
+): Promise<string> {
+  const args = [user, conf, monitors, pool, namespace, image];
+  const options = { env: { ...process.env, ...qemu?.env }, timeout: ANSWER_WITHIN_MS };
+  return (await promisify(execFile)(PROGRAM, args, options)).stdout;
+}
