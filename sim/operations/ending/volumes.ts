@@ -34,6 +34,8 @@ function* startOnClone(op: Operator, vm: string, host: SimHost, to: SimHost): Sc
 
 /** A disk that passes for local is a SAN volume, which the operator names as its own target. */
 export function* overwriteSource(op: Operator, { name: vm }: CatalogVm, host: SimHost): Script {
+  // The disk is a SAN volume only for this migration, so the log must have its usual identity first.
+  yield* op.sleep(2);
   const to = op.pick(op.agents.filter((other) => other !== host));
   const [image] = op.site.agents.log.vm(vm).runner?.block.images ?? [];
   if (to === undefined || image === undefined) return;
