@@ -23,8 +23,8 @@ export interface HandoverSteps {
   readonly releases: boolean;
   /** Only the guest's next write can acquire a lock, so the source must wait a while for that. */
   readonly lingers: boolean;
-  /** Until this time, the storage would delay the handover by waiting for a killed process. */
-  readonly slowUntilUs: number;
+  /** For this long, the storage would delay the handover by waiting for a killed process. */
+  readonly slowForUs: number;
 }
 
 export interface StorageHandover {
@@ -38,6 +38,8 @@ export interface StorageHandover {
   check(terms: HandoverTerms, done: Completion<void>): void;
   /** Checks again, and does the slow work while the VM still runs. */
   prepare(terms: HandoverTerms, done: Completion<void>): void;
+  /** Gives up the image locks that a paused QEMU took back when its stream broke. Needs QEMU 10. */
+  unlock(): void;
   /** Starts writing cached data out, to shorten `flush`, which reports any error. */
   writeBack(): void;
   /** Completes when every write so far has reached the storage. */

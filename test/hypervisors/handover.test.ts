@@ -11,6 +11,7 @@ import {
   readStartTicks,
   thaw,
 } from '../../src/hypervisors/process-fence.ts';
+import { QemuHandover } from '../../src/hypervisors/vmm/handover/handover.ts';
 import { processStorage } from '../../src/hypervisors/vmm/handover/process-storage.ts';
 import { runDialogue } from '../../src/hypervisors/vmm/run-dialogue.ts';
 import {
@@ -18,6 +19,7 @@ import {
   type HandoverPlan,
   planHandover,
 } from '../../src/protocols/vmm/handover/plan.ts';
+import { systemClock } from '../../src/system/clock.ts';
 import { type Completion, succeeded } from '../../src/util/errors.ts';
 import { promised } from '../../src/util/promised.ts';
 import { until } from '../util/until.ts';
@@ -112,4 +114,25 @@ test('dwcp-release ends when the process is thawed or killed', asRoot, async (t)
   const killed = await released(t);
   await promised<void>((done) => kill(killed.id, done));
   await killed.ended();
+});
+
+test("the wait for Ceph to forget a process does not depend on the clock's origin", async () => {
+  let nowUs = 7e9;
+  const handover = new QemuHandover({
+    vm: 'web',
+    monitor: { execute: (_command, _args, done) => done(succeeded([{ ...RBD, ro: false }])) },
+    storage: processStorage({
+      pid: process.pid,
+      startTicks: readStartTicks(process.pid) ?? assert.fail(),
+    }),
+    clock: {
+      ...systemClock(),
+      nowUs: () => nowUs,
+      setTimer: (_, fire) => systemClock().setTimer(0, fire),
+    },
+  });
+  handover.ended();
+  nowUs += 8e6;
+  await promised<void>((done) => handover.prepare({}, done));
+  assert.equal(handover.steps.slowForUs, 30e6);
 });

@@ -170,6 +170,8 @@ export function runPostcopy(
 ): void {
   if (outgoing?.postcopy !== undefined) return outgoing.postcopy(done);
   if (guest?.hasLeft === undefined) return done(failed(sourceGone(terms.guestName)));
+  // The destination may have all of the VM, and lack only its disks.
+  guest.handover?.unlock();
   guest.hasLeft((left) => {
     if (!left.ok) return done(left);
     done(left.value ? succeeded(undefined) : failed(postcopyInterrupted(from)));

@@ -110,6 +110,16 @@ test('a QEMU that refuses an early resume keeps its stream', () => {
   assert.deepEqual(give(cont('ERR_DWCP_QMP')), ['answerResume failed', 'reportFailure']);
 });
 
+test('in post-copy, a QEMU waits a while for the image locks that its source took back', () => {
+  const give = arrival('stream', SHUT, COMPLETED, { type: 'resume' });
+  const outcome = failed(new DwcpError('ERR_DWCP_QMP', 'Failed to get "write" lock'));
+  const answers = Array.from(
+    { length: 31 },
+    () => give({ type: 'answer', tag: 'cont', outcome })[0],
+  );
+  assert.deepEqual(answers, [...Array(30).fill('setTimer'), 'answerResume failed']);
+});
+
 test('a dead QEMU is replaced 16 times on kept RAM, and fed again 3 times', () => {
   for (const [path, most] of [
     ['direct', 16],

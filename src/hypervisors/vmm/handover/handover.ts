@@ -68,6 +68,10 @@ export class QemuHandover implements StorageHandover {
     });
   }
 
+  unlock(): void {
+    this.#parts.monitor.execute('blockdev-set-active', { active: false }, () => {});
+  }
+
   acquire(done: Completion<void>): void {
     runSteps(this.#parts.clock, this.#acquire(), done);
   }
@@ -95,7 +99,11 @@ export class QemuHandover implements StorageHandover {
 
   *#prepare(terms: HandoverTerms): Steps<void> {
     const { files, warnings, ...steps } = yield* this.#plan(terms);
-    this.steps = { ...steps, slowUntilUs: steps.releases ? this.#slowUntilUs : 0 };
+    // A duration, because the migration's clock has another origin.
+    const slowForUs = steps.releases
+      ? Math.max(0, this.#slowUntilUs - this.#parts.clock.nowUs())
+      : 0;
+    this.steps = { ...steps, slowForUs };
     this.warnings = warnings;
     this.#files = files;
     this.#flushError = null;

@@ -8,7 +8,8 @@ const SLOW_HANDOVER_MS = 5_000;
 export function nextRound(state: SourceState): void {
   if (state.cut !== null) return;
   // Even the first round must wait, because QEMU may end it with the switchover.
-  const waitUs = state.handover.slowUntilUs - state.nowUs;
+  state.storageReadyAtUs ??= state.nowUs + state.handover.slowForUs;
+  const waitUs = state.storageReadyAtUs - state.nowUs;
   if (waitUs > 0 && state.options.terms.maxDowntimeMs <= SLOW_HANDOVER_MS) {
     state.busy = 'awaitStorage';
     state.reason = `waiting ${Math.ceil(waitUs / 1e6)} s for Ceph to forget the VM's previous process, which would stall its disk for 5 s`;

@@ -54,6 +54,7 @@ export class SourceState {
   /** The operation in progress, if any. An abort waits for it if it could still affect the VM. */
   busy: SourceOperation | 'persistFence' | 'awaitStorage' | 'linger' | null = null;
   handover: HandoverSteps = NO_HANDOVER;
+  storageReadyAtUs: number | null = null;
   /**
    * The hypervisor has an open outgoing migration, which ends only by an abort or by destroying the
    * source VM.

@@ -95,7 +95,7 @@ export const NO_HANDOVER: HandoverSteps = {
   flushes: false,
   releases: false,
   lingers: false,
-  slowUntilUs: 0,
+  slowForUs: 0,
 };
 
 /** Operations that complete without a value. */

@@ -31,6 +31,8 @@ export class ArrivalState {
    */
   load: 'unasked' | 'revoking' | 'waiting' | 'answered' = 'unasked';
   isResumeAsked = false;
+  /** How often `cont` may still be repeated for an image that is locked. */
+  lockRetries = 0;
   /** The migration has failed at some point, even if the phase has moved on since. */
   hasGivenUp = false;
   /**

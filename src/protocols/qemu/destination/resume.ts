@@ -3,16 +3,18 @@
  * resume is reported as failed only if QEMU refuses or dies. A false report could lead an operator
  * to resume the VM on the source as well.
  */
-import type { Outcome } from '../../../util/errors.ts';
+import type { DwcpError, Outcome } from '../../../util/errors.ts';
 import { execute, isRefusal } from '../../vmm/machine.ts';
 import { ANNOUNCE } from '../../vmm/settings.ts';
 import { type ArrivalState, GONE } from './arrival-state.ts';
 import { earlyContAnswered, passLoaded, runsEarly } from './postcopy.ts';
 
 const ASK_AGAIN_MS = 1_000;
+const LOCK_RETRIES_MAX = 30;
 
 export function resume(state: ArrivalState): void {
   state.isResumeAsked = true;
+  if (state.load === 'unasked') state.lockRetries = LOCK_RETRIES_MAX;
   if (state.hasGivenUp) {
     state.answerResume(GONE);
     return state.close();
@@ -32,13 +34,24 @@ export function resume(state: ArrivalState): void {
 export function contAnswered(state: ArrivalState, outcome: Outcome<unknown>): void {
   if (!state.phase.is('resuming', 'resumingEarly')) return;
   if (!outcome.ok) {
-    if (isRefusal(outcome.error)) return state.giveUp(outcome.error, !state.isWhole);
+    if (isRefusal(outcome.error) && !awaitsLock(state, outcome.error))
+      return state.giveUp(outcome.error, !state.isWhole);
     // A timeout is not a refusal: a QEMU with slow disks may not answer for minutes.
     const again = { type: 'setTimer', tag: 'cont', afterMs: ASK_AGAIN_MS } as const;
     return state.emit(again, { type: 'checkAlive' });
   }
   if (state.phase.is('resuming')) return runs(state);
   earlyContAnswered(state);
+}
+
+/**
+ * In post-copy the source QEMU is not frozen, so it takes its image locks back if its agent dies.
+ * The next agent gives them up again.
+ */
+function awaitsLock(state: ArrivalState, { message }: DwcpError): boolean {
+  if (state.lockRetries === 0 || !/Failed to get .*lock/.test(message)) return false;
+  state.lockRetries -= 1;
+  return true;
 }
 
 export function askAgain(state: ArrivalState): void {

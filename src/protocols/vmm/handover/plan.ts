@@ -12,7 +12,7 @@ import { findLocks, readNodes } from './rbd.ts';
 /** Network drivers that cache writes inside QEMU, where only QEMU could flush them. */
 const CACHING_CLIENTS: ReadonlySet<unknown> = new Set(['rbd', 'gluster']);
 
-export interface HandoverPlan extends Omit<HandoverSteps, 'slowUntilUs'> {
+export interface HandoverPlan extends Omit<HandoverSteps, 'slowForUs'> {
   /** The files that QEMU never flushes. */
   readonly files: readonly string[];
   readonly warnings: readonly string[];
