@@ -4,11 +4,13 @@
  * other domains.
  */
 
+import type { LocalDomain } from '../../ports/domains.ts';
 import type { StoredSpec } from '../../ports/vms.ts';
 import { assert } from '../../util/assert.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { shellQuote } from '../../util/input/name.ts';
 import { contestedDisk, placeOf, type WrittenDisk } from '../vmm/disks/written-disks.ts';
+import { homeOf } from './domains/knowledge.ts';
 import {
   type HostKnowledge,
   Procedure,
@@ -98,10 +100,17 @@ export class CheckWriters extends Procedure<'asking', void> {
 
 type FindRequest = Extract<VmRequest, { readonly type: 'findWriters' }>;
 
-const FIND: ProcedureTransitions<'reading'> = { new: ['reading'], reading: ['ended'], ended: [] };
+type FindPhase = 'reading' | 'readingOwn';
+
+const FIND: ProcedureTransitions<FindPhase> = {
+  new: ['reading'],
+  reading: ['readingOwn', 'ended'],
+  readingOwn: ['ended'],
+  ended: [],
+};
 
 /** Every host's part. */
-export class FindWriters extends Procedure<'reading', void> {
+export class FindWriters extends Procedure<FindPhase, void> {
   readonly #request: FindRequest;
 
   constructor(request: FindRequest, known: HostKnowledge) {
@@ -109,11 +118,12 @@ export class FindWriters extends Procedure<'reading', void> {
     this.#request = request;
   }
 
-  protected advance(phase: 'reading' | 'new', input: VmInput): VmEffects<void> {
+  protected advance(phase: FindPhase | 'new', input: VmInput): VmEffects<void> {
     const { vm, starter, disks } = this.#request;
     const { self, domains } = this.known;
     const paths = disks.map(({ location }) => location);
     if (phase === 'new') return this.enter('reading', { type: 'readActiveDomains', paths });
+    if (input.type === 'domainRead') return this.#unlessSaved(input.domain);
     assert(input.type === 'activeDomainsRead', 'a read is answered with the domains');
     for (const { name, uuid, disks: theirs } of input.domains) {
       const disk = contestedDisk(disks, theirs, starter === self);
@@ -121,7 +131,24 @@ export class FindWriters extends Procedure<'reading', void> {
       const writer = `the domain "${name}" (${uuid}) on "${self}"`;
       return this.fail(inUse(vm, disk, writer, `virsh shutdown ${uuid}`));
     }
-    return this.succeed();
+    const mayHaveSaved = starter !== self && this.#mayHaveRunLast();
+    return mayHaveSaved ? this.enter('readingOwn', { type: 'readDomain' }) : this.succeed();
+  }
+
+  #mayHaveRunLast(): boolean {
+    const { self, domains, log } = this.known;
+    const [spec, history] = [domains.get(this.vm)?.spec, log().histories.get(this.vm)];
+    if (spec === undefined) return false;
+    const hasOwnedSince = history?.lastOwner === self && history.lastEpoch > spec.epoch;
+    return hasOwnedSince || homeOf(spec, history) === self;
+  }
+
+  /** Saved memory holds writes that the disks lack, and the log may not have heard of it yet. */
+  #unlessSaved(local: LocalDomain | null): VmEffects<void> {
+    const { vm, known } = this;
+    if (!local?.isSaved || local.uuid !== known.domains.get(vm)?.spec.uuid) return this.succeed();
+    const what = `"${vm}" has its saved memory on "${known.self}"`;
+    return this.fail(new DwcpError(IN_USE, what, { hint: 'Start it there.' }));
   }
 }
 

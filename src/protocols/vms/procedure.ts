@@ -263,3 +263,8 @@ export type ProcedureTransitions<Phase extends string> = Transitions<Phase | 'ne
 export function trustsPeers({ group }: HostKnowledge): boolean {
   return group().consensus?.engine === 'raft';
 }
+
+/** Whether this answer to the write of a definition says that another write came first. */
+export function isOvertaken(input: VmInput): boolean {
+  return input.type === 'failed' && input.error.code === 'ERR_DWCP_USAGE';
+}

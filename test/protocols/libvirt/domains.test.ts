@@ -4,6 +4,7 @@ import type { DomainSpec, LocalDomain } from '../../../src/ports/domains.ts';
 import { localFiles, withLastingTpm } from '../../../src/protocols/libvirt/definition.ts';
 import type { VmHistory } from '../../../src/protocols/ownership/history/types.ts';
 import { Define } from '../../../src/protocols/vms/define.ts';
+import { FindWriters } from '../../../src/protocols/vms/disk-writers.ts';
 import { Admit } from '../../../src/protocols/vms/domains/admit.ts';
 import {
   AdoptDomain,
@@ -224,4 +225,23 @@ test('saved memory reaches the log although another write came first', () => {
   const lost: VmInput = { type: 'failed', error: new DwcpError('ERR_DWCP_USAGE', 'not saved') };
   const all = steps(new Reconcile('d', sceneOf('a').known), BEGIN, saved, DONE, saved, lost, saved);
   assert.deepEqual(all.slice(3), ['putDomain', 'readDomain', 'putDomain']);
+});
+
+test('saved memory that the log lacks prevents a start elsewhere, unless it is a leftover', () => {
+  const request = { type: 'findWriters', vm: 'd', starter: 'c', disks: [] } as const;
+  const asks = (home: string) => new FindWriters(request, sceneOf(home).known);
+  const idle: VmInput = { type: 'activeDomainsRead', domains: [] };
+  assert.equal(steps(asks('a'), BEGIN, idle, read({ isSaved: true }))[2], 'ERR_DWCP_GUEST_STATE');
+  assert.equal(steps(asks('a'), BEGIN, idle, read())[2], 'ok');
+  assert.equal(steps(asks('b'), BEGIN, idle)[1], 'ok');
+});
+
+test('virsh start goes on although another write of the definition came first', (t) => {
+  const scene = sceneOf('a');
+  t.mock.method(scene.log.histories, 'get', () => ({ ...HISTORY, lastOwner: 'a' }));
+  const admit = asked(scene);
+  assert.equal(steps(admit, BEGIN, DONE)[1], 'putDomain');
+  scene.domains.set('d', { spec: { ...SPEC, epoch: HISTORY.lastEpoch }, autostart: false });
+  const lost: VmInput = { type: 'failed', error: new DwcpError('ERR_DWCP_USAGE', 'not saved') };
+  assert.deepEqual(steps(admit, lost, DONE), ['expectDomain', 'ok']);
 });

@@ -7,6 +7,7 @@ import { refusalOfUnconfirmed } from '../../recovery/unconfirmed.ts';
 import { refusalOfHost } from '../boot.ts';
 import {
   type HostKnowledge,
+  isOvertaken,
   Procedure,
   type ProcedureTransitions,
   trustsPeers,
@@ -28,13 +29,22 @@ const TRANSITIONS: ProcedureTransitions<Phase> = {
 
 /** How long a start right after `virsh destroy` waits for this agent to notice the exit. */
 const EXIT_WITHIN_MS = 5_000;
+const PLACINGS_MAX = 3;
 
 export class Admit extends Procedure<Phase, void> {
   readonly #question: HookQuestion;
+  #isPlacing = false;
+  #placings = 0;
 
   constructor(question: HookQuestion, known: HostKnowledge) {
     super(question.name, known, TRANSITIONS);
     this.#question = question;
+  }
+
+  /** The periodic look at the domain may write the same definition first. */
+  override step(input: VmInput): VmEffects<void> {
+    const mayRepeat = this.#isPlacing && this.#placings < PLACINGS_MAX;
+    return super.step(mayRepeat && isOvertaken(input) ? { type: 'done' } : input);
   }
 
   protected advance(phase: Phase | 'new', input: VmInput): VmEffects<void> {
@@ -83,7 +93,9 @@ export class Admit extends Procedure<Phase, void> {
       return this.enter('awaitingExit', { type: 'watchLog', timeoutMs: EXIT_WITHIN_MS });
     }
     const epoch = log().histories.get(vm)?.lastEpoch ?? 0;
-    if (spec.epoch < epoch && trustsPeers(this.known)) {
+    this.#isPlacing = spec.epoch < epoch && trustsPeers(this.known);
+    if (this.#isPlacing) {
+      this.#placings += 1;
       // After a short run only the history names this home, and a registration overwrites that.
       const domain = {
         spec: { ...spec, host: self, epoch },

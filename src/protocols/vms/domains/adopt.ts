@@ -9,6 +9,7 @@ import { shellQuote } from '../../../util/input/name.ts';
 import { refusalOfUnconfirmed } from '../../recovery/unconfirmed.ts';
 import {
   type HostKnowledge,
+  isOvertaken,
   Procedure,
   type ProcedureTransitions,
   trustsPeers,
@@ -206,10 +207,9 @@ export class ReleaseDomain extends Procedure<ReleasePhase, void> {
 
   /** Right after a migration this host updates the definition, which may overtake one removal. */
   override step(input: VmInput): VmEffects<void> {
-    const isOvertaken =
-      this.#isRemoving && input.type === 'failed' && input.error.code === 'ERR_DWCP_USAGE';
+    const mustRepeat = this.#isRemoving && isOvertaken(input);
     this.#isRemoving = false;
-    if (isOvertaken && this.#removals === 1) return this.enter('catchingUp', { type: 'catchUp' });
+    if (mustRepeat && this.#removals === 1) return this.enter('catchingUp', { type: 'catchUp' });
     return super.step(input);
   }
 

@@ -12,6 +12,7 @@ import type { VmHistory } from '../../ownership/history/types.ts';
 import { refusalOfUnconfirmed } from '../../recovery/unconfirmed.ts';
 import {
   type HostKnowledge,
+  isOvertaken,
   Procedure,
   type ProcedureTransitions,
   trustsPeers,
@@ -49,9 +50,8 @@ export class Reconcile extends Procedure<Phase, void> {
    */
   override step(input: VmInput): VmEffects<void> {
     const mayRepeat = this.#isWriting && this.#fixes < FIXES_MAX;
-    const isOvertaken = input.type === 'failed' && input.error.code === 'ERR_DWCP_USAGE';
     this.#isWriting = false;
-    return super.step(mayRepeat && isOvertaken ? { type: 'done' } : input);
+    return super.step(mayRepeat && isOvertaken(input) ? { type: 'done' } : input);
   }
 
   protected advance(phase: Phase | 'new', input: VmInput): VmEffects<void> {
