@@ -280,10 +280,10 @@ class Changes {
       const hint = 'The agent keeps trying. Check the result with: dwcp group list';
       return this.#end(failed(new DwcpError('ERR_DWCP_TIMEOUT', what, { hint })), context);
     }
-    if (change.type === 'remove') {
-      const what = `the removal of "${change.host}" is recorded, but the remaining voters have not reached a quorum yet`;
+    if (change.type === 'remove' || this.#options.log.status?.isReconfiguring) {
+      const what = `the change for "${change.host}" is recorded, but the voters have not reached a quorum yet`;
       const hint =
-        'Bring the other voters online. The removal then completes: see "dwcp group list".';
+        'Bring the other voters online. The change then completes: see "dwcp group list".';
       return this.#end(failed(new DwcpError('ERR_DWCP_TIMEOUT', what, { hint })), context);
     }
     const host = newcomerOf(change);
