@@ -264,10 +264,13 @@ class RecoveryRun {
   }
 
   /**
-   * Whether the record of a VM frozen for switchover is obsolete because a newer process has the
-   * VM's name, which is possible only after that migration ended.
+   * Whether the record of a VM frozen for switchover outlived its migration, as on a full disk. That
+   * is certain once a newer process has the VM's name, or the same one was frozen in a later epoch.
    */
-  #isStale({ guestName, reference }: FenceRecord): boolean {
+  #isStale({ guestName, reference, epoch }: FenceRecord): boolean {
+    const isLater = (other: FenceRecord): boolean =>
+      other.epoch > epoch && isSameProcess(other.reference, reference);
+    if (this.#records.fences.some(isLater)) return true;
     const own = this.#records.guests.find((guest) => guest.reference.name === guestName);
     return own !== undefined && !isSameProcess(own.reference, reference);
   }
