@@ -72,6 +72,9 @@ std::string Identify(void* cluster, const char* pool_name, const char* space, co
   Call<void>("rados_ioctx_set_namespace", pool, space);
   const std::string object = std::string("rbd_id.") + image;
   char id[128] = {};
+  const std::string old_header = std::string(image) + ".rbd";
+  if (Call("rados_stat", pool, old_header.c_str(), nullptr, nullptr) == 0)
+    Fail(image, "format 1 has no id");
   // The id follows its length.
   LookUp("rados_read", pool, object.c_str(), id, sizeof id - 1, uint64_t{sizeof(uint32_t)});
   const auto pool_id = Call<int64_t>("rados_ioctx_get_id", pool);

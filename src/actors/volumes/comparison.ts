@@ -55,6 +55,6 @@ export function readAnswers(questions: readonly Question[], said: unknown): read
   return questions.map((question, at) => {
     const { data } = answerSchema.safeParse(Object(said)[at]);
     if (data !== undefined) return { ...question, ...data };
-    throw protocolViolation(`the destination sent an invalid answer about ${question.file}`);
+    throw protocolViolation('the destination sent an invalid answer about a volume');
   });
 }

@@ -6,6 +6,7 @@ import type { QemuBinary } from '../../../ports/vmm/host.ts';
 import type { FoundVolume } from '../../../ports/volumes.ts';
 import { isBelow } from '../../../protocols/vmm/allow-list.ts';
 import type { CephImage } from '../../../protocols/vmm/disks/ceph-names.ts';
+import { OneAtATime } from './one-at-a-time.ts';
 
 const PROGRAM = fileURLToPath(
   new URL('../../../../../native/build/Release/dwcp-rbd-id', import.meta.url),
@@ -13,6 +14,8 @@ const PROGRAM = fileURLToPath(
 const ANSWER_WITHIN_MS = 5_000;
 /** The snapshot id with which the kernel's client names the image itself. */
 const NO_SNAPSHOT = 2n ** 64n - 2n;
+
+const perCluster = new OneAtATime();
 
 export interface CephAccess {
   readonly qemu?: QemuBinary | undefined;
@@ -42,6 +45,11 @@ async function ask(
   { qemu }: CephAccess,
 ): Promise<string> {
   const args = [user, conf, monitors, pool, namespace, image];
-  const options = { env: { ...process.env, ...qemu?.env }, timeout: ANSWER_WITHIN_MS };
-  return (await promisify(execFile)(PROGRAM, args, options)).stdout;
+  // The time in the queue counts, so that a cluster that hangs delays each caller only once.
+  const signal = AbortSignal.timeout(ANSWER_WITHIN_MS);
+  return await perCluster.run(`${conf} ${monitors}`, async () => {
+    signal.throwIfAborted();
+    const env = { ...process.env, ...qemu?.env };
+    return (await promisify(execFile)(PROGRAM, args, { env, signal })).stdout;
+  });
 }

@@ -38,7 +38,7 @@ export function realVolumeHost(ceph: CephAccess = {}): VolumeHost {
     find: (file, done) => {
       const image = cephImageOf(file);
       if (image === null) return onVolume(file, find, done);
-      complete(() => perStorage.run(`rbd:${image.pool}`, () => findCephImage(image, ceph)), done);
+      complete(() => findCephImage(image, ceph), done);
     },
     writeProbe: (file, purpose, done) =>
       onVolume(

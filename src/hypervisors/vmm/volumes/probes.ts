@@ -45,7 +45,10 @@ export async function readProbes(image: string): Promise<readonly string[] | nul
     const [written, ...tokens] = buffer.toString('latin1', 0, bytesRead).split('\n');
     const actual = await inodeLine(probe, image);
     return written === actual || [written, actual].includes(NO_INODE) ? tokens : [];
-  }).catch((error: NodeJS.ErrnoException) => (error.code === 'ENOENT' ? [] : null));
+  }).catch((error: NodeJS.ErrnoException) => {
+    if (error.code === 'EIO') throw error;
+    return error.code === 'ENOENT' ? [] : null;
+  });
 }
 
 export function writeProbe(image: string, purpose: ProbePurpose): Promise<string | null> {
