@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { it } from 'node:test';
-import { clientOf, startCluster } from '../util/cluster.ts';
+import { clientOf, settled, startCluster } from '../util/cluster.ts';
 import { anyError, until } from '../util/until.ts';
 import { dwcp } from './command-line.ts';
 
@@ -27,6 +27,7 @@ it('goes on alone after losing two of three voters, and takes both back', async 
   const pids = new Map(
     [...(await a.guests()), ...(await b.guests())].map((vm) => [vm.name, vm.pid]),
   );
+  await settled(cluster);
   assert.match(
     await dwcp(cluster, 'a', 'group', 'recover', '--host-is-fenced'),
     /^1 .*has a quorum/s,
@@ -54,6 +55,7 @@ it('goes on alone after losing two of three voters, and takes both back', async 
   assert.match(await dwcp(cluster, 'c', 'host', 'rejoin'), /^0 c rejoins/);
   await cluster.restart('c');
   await until(async () => (await a.status()).group.voters.length === 3, 'all vote', PATIENT);
+  await settled(cluster);
   assert.ok(isAlive(pids.get('left')));
 
   await cluster.crash('b');

@@ -11,8 +11,12 @@ export async function survivesAbortAndPause(
   lab: LibvirtCluster,
   name: 'stream' | 'direct',
 ): Promise<void> {
-  const migrate = (from: string, vm: string, options: MigrateOptions) =>
-    lab.client(from).migrate(vm, { ...options, sharedRam: name === 'direct' }, () => {});
+  const migrate = async (from: string, vm: string, options: MigrateOptions) => {
+    await lab.settled();
+    return await lab
+      .client(from)
+      .migrate(vm, { ...options, sharedRam: name === 'direct' }, () => {});
+  };
   const listed = (host: string) => lab.host(host).virsh('list', '--all', '--name');
   const monitor = (vm: string, execute: string) =>
     lab.host('a').virsh('qemu-monitor-command', vm, JSON.stringify({ execute }));
@@ -45,7 +49,7 @@ export async function survivesAbortAndPause(
   const receipt = await migrate('a', name, { to: 'b' });
   assert.deepEqual([receipt.memory, receipt.verified], [name, true]);
   await lab.countsOn('b', name);
-  assert.doesNotMatch(await listed('a'), new RegExp(name));
+  await until(async () => !(await listed('a')).includes(name), 'a drops its copy');
   assert.match(await lab.host('b').virsh('dominfo', name), /Persistent: +yes/);
 
   await lab.host('b').virsh('suspend', name);
@@ -54,6 +58,8 @@ export async function survivesAbortAndPause(
   await lab.host('a').virsh('resume', name);
   await lab.countsOn('a', name);
   assert.deepEqual(lab.repeatedTicks(name), []);
+  await until(async () => (await listed('b')) === '', 'b drops its copy');
+  await lab.settled();
   await lab.dwcp('a', 'migrate', name, '--to', 'b', '--check');
   assert.equal(await listed('b'), '');
 }

@@ -1,0 +1,31 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { encodeRecordValue } from '../../../src/actors/migration/records.ts';
+import { type Recovery, recover } from '../../../src/actors/node/recovery.ts';
+import type { Storage } from '../../../src/ports/storage.ts';
+import { succeeded } from '../../../src/util/errors.ts';
+import { promised } from '../../../src/util/promised.ts';
+
+const reference = { kind: 'qemu', name: 'web', pid: 7, startTicks: 1, socketPath: '/qmp' } as const;
+
+function switchover(migrationId: string, epoch: number) {
+  const value = { migrationId, guestName: 'web', to: 'b', epoch, reference, postcopy: false };
+  return { key: `fence/${migrationId}`, value: encodeRecordValue({ kind: 'fence', value }) };
+}
+
+test('a restarted agent drops the switchover of a process that has migrated again since', async () => {
+  const records = [switchover('old', 2), switchover('new', 4)];
+  const removed: string[] = [];
+  const storage: Pick<Storage, 'list' | 'remove'> = {
+    list: (prefix, done) => done(succeeded(records.filter(({ key }) => key.startsWith(prefix)))),
+    remove: (key, done) => done(succeeded(void removed.push(key))),
+  };
+  const { fences } = await promised<Recovery>((done) =>
+    recover(storage as Storage, new Map(), done),
+  );
+  assert.deepEqual(
+    fences.map(({ record }) => record.migrationId),
+    ['new'],
+  );
+  assert.deepEqual(removed, ['fence/old']);
+});
