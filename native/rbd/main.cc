@@ -5,12 +5,14 @@
 // It reads the image's id object and never opens the image, so it takes no part in its locking.
 // librados is loaded at run time, because only hosts whose QEMU uses Ceph have it.
 #include <dlfcn.h>
+#include <unistd.h>
 
 #include <cerrno>
 #include <cinttypes>
 #include <cstdio>
 #include <cstdlib>
 #include <cstring>
+#include <ctime>
 #include <string>
 
 namespace dwcp {
@@ -64,21 +66,31 @@ void* Connect(const char* user, const char* conf, const char* monitors) {
   return cluster;
 }
 
+// librados can connect before it has the monitors' map, and until then reports an fsid of zeros.
+std::string Fsid(void* cluster) {
+  for (int tries = 0; tries < 300; ++tries, usleep(10'000)) {
+    char fsid[64] = {};
+    Require("rados_cluster_fsid", cluster, fsid, sizeof fsid);
+    if (std::strspn(fsid, "0-") < std::strlen(fsid)) return fsid;
+  }
+  Fail("rados_cluster_fsid", "the monitors sent no map");
+}
+
 std::string Identify(void* cluster, const char* pool_name, const char* space, const char* image) {
-  char fsid[64] = {};
-  Require("rados_cluster_fsid", cluster, fsid, sizeof fsid);
   void* pool = nullptr;
   LookUp("rados_ioctx_create", cluster, pool_name, &pool);
   Call<void>("rados_ioctx_set_namespace", pool, space);
   const std::string object = std::string("rbd_id.") + image;
   char id[128] = {};
+  uint64_t size = 0;
+  time_t changed = 0;
   const std::string old_header = std::string(image) + ".rbd";
-  if (Call("rados_stat", pool, old_header.c_str(), nullptr, nullptr) == 0)
+  if (Call("rados_stat", pool, old_header.c_str(), &size, &changed) == 0)
     Fail(image, "format 1 has no id");
   // The id follows its length.
   LookUp("rados_read", pool, object.c_str(), id, sizeof id - 1, uint64_t{sizeof(uint32_t)});
   const auto pool_id = Call<int64_t>("rados_ioctx_get_id", pool);
-  return std::string(fsid) + ":" + std::to_string(pool_id) + ":" + id;
+  return Fsid(cluster) + ":" + std::to_string(pool_id) + ":" + id;
 }
 
 }  // namespace

@@ -90,6 +90,15 @@ test("Ceph's lock moves with a domain, on both data paths", async (t) => {
   await lab.dwcp('a', 'vm', 'stop', 'web', '--force');
 });
 
+test("a Ceph image has the same identity every time, with its cluster's fsid", async () => {
+  const c = lab.host('c');
+  await cephImage(c, 'asked');
+  const ask = `$(dpkg -L dwcp | grep Release/dwcp-rbd-id) '' '' '' vms '' asked`;
+  const answers = await c.sh(`for _ in $(seq 60); do ${ask}; echo; done | sort -u`);
+  const { id } = JSON.parse(await c.run('rbd', 'info', '--format', 'json', 'vms/asked'));
+  assert.equal(answers, `${await c.run('ceph-conf', 'fsid')}:1:${id}`);
+});
+
 test('a domain does not start on another image that has the name of its own', async () => {
   const c = lab.host('c');
   await launch({ name: 'db' }, await cephImage(c, 'db'));
