@@ -42,6 +42,8 @@ export async function survivesAbortAndPause(
     await lab.countsOn('a', vm);
   };
 
+  // A busy machine's link looks slow, and a compressed migration could end before its abort.
+  await lab.client('a').setLinkMode('b', 'datacenter');
   await lab.launch('a', name === 'direct' ? { name, sharedRam: 'file' } : { name });
   await lab.client('a').adoptDomain({ name, sharedDisks: [] });
   await abort(name, { to: 'b', maxBandwidth: MIB / 16, hold: name === 'direct' });
