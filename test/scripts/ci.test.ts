@@ -70,7 +70,7 @@ test('a failing stage makes the gate red, runs once, and keeps no later stage fr
   assert.equal(said.match(/^ran scripts\/planted/gm)?.length, 1);
   assert.match(said, /planted faults: FAILED with status 3/);
   assert.match(said, /Linux under KVM: passed/);
-  assert.match(said, /1 of 16 stages failed/);
+  assert.match(said, /1 of 17 stages failed/);
 });
 
 test('a stage that fails in the background makes the gate red', () => {
