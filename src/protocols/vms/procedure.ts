@@ -223,6 +223,7 @@ export abstract class Procedure<Phase extends string, Result> implements VmCore<
   readonly vm: string;
   protected readonly known: HostKnowledge;
   readonly #phases: Phases<Phase | 'new' | 'ended'>;
+  #isWritingDefinition = false;
 
   constructor(vm: string, known: HostKnowledge, transitions: ProcedureTransitions<Phase>) {
     this.vm = vm;
@@ -233,13 +234,21 @@ export abstract class Procedure<Phase extends string, Result> implements VmCore<
   step(input: VmInput): VmEffects<Result> {
     const phase = this.#phases.current;
     assert(phase !== 'ended', 'a procedure that has ended gets no input');
-    return input.type === 'failed' ? this.fail(input.error) : this.advance(phase, input);
+    if (input.type !== 'failed') return this.advance(phase, input);
+    const isOvertaken = this.#isWritingDefinition && input.error.code === 'ERR_DWCP_USAGE';
+    return isOvertaken ? this.overtaken(input.error) : this.fail(input.error);
+  }
+
+  /** Another write of the VM's definition came first. A procedure may override this to try again. */
+  protected overtaken(error: DwcpError): VmEffects<Result> {
+    return this.fail(error);
   }
 
   protected abstract advance(phase: Phase | 'new', input: VmInput): VmEffects<Result>;
 
   protected enter(phase: Phase, action: VmAction): VmEffects<Result> {
     this.#phases.enter(phase);
+    this.#isWritingDefinition = action.type === 'putDomain' || action.type === 'putDefinition';
     return [action];
   }
 
@@ -262,9 +271,4 @@ export type ProcedureTransitions<Phase extends string> = Transitions<Phase | 'ne
  */
 export function trustsPeers({ group }: HostKnowledge): boolean {
   return group().consensus?.engine === 'raft';
-}
-
-/** Whether this answer to the write of a definition says that another write came first. */
-export function isOvertaken(input: VmInput): boolean {
-  return input.type === 'failed' && input.error.code === 'ERR_DWCP_USAGE';
 }

@@ -7,7 +7,6 @@ import { refusalOfUnconfirmed } from '../../recovery/unconfirmed.ts';
 import { refusalOfHost } from '../boot.ts';
 import {
   type HostKnowledge,
-  isOvertaken,
   Procedure,
   type ProcedureTransitions,
   trustsPeers,
@@ -33,7 +32,6 @@ const PLACINGS_MAX = 3;
 
 export class Admit extends Procedure<Phase, void> {
   readonly #question: HookQuestion;
-  #isPlacing = false;
   #placings = 0;
 
   constructor(question: HookQuestion, known: HostKnowledge) {
@@ -42,9 +40,8 @@ export class Admit extends Procedure<Phase, void> {
   }
 
   /** The periodic look at the domain may write the same definition first. */
-  override step(input: VmInput): VmEffects<void> {
-    const mayRepeat = this.#isPlacing && this.#placings < PLACINGS_MAX;
-    return super.step(mayRepeat && isOvertaken(input) ? { type: 'done' } : input);
+  protected override overtaken(error: DwcpError): VmEffects<void> {
+    return this.#placings < PLACINGS_MAX ? this.#decide(false) : this.fail(error);
   }
 
   protected advance(phase: Phase | 'new', input: VmInput): VmEffects<void> {
@@ -93,8 +90,7 @@ export class Admit extends Procedure<Phase, void> {
       return this.enter('awaitingExit', { type: 'watchLog', timeoutMs: EXIT_WITHIN_MS });
     }
     const epoch = log().histories.get(vm)?.lastEpoch ?? 0;
-    this.#isPlacing = spec.epoch < epoch && trustsPeers(this.known);
-    if (this.#isPlacing) {
+    if (spec.epoch < epoch && trustsPeers(this.known)) {
       this.#placings += 1;
       // After a short run only the history names this home, and a registration overwrites that.
       const domain = {

@@ -9,7 +9,6 @@ import { shellQuote } from '../../../util/input/name.ts';
 import { refusalOfUnconfirmed } from '../../recovery/unconfirmed.ts';
 import {
   type HostKnowledge,
-  isOvertaken,
   Procedure,
   type ProcedureTransitions,
   trustsPeers,
@@ -199,18 +198,14 @@ const RELEASE: ProcedureTransitions<ReleasePhase> = {
 export class ReleaseDomain extends Procedure<ReleasePhase, void> {
   #autostart = false;
   #removals = 0;
-  #isRemoving = false;
 
   constructor(vm: string, known: HostKnowledge) {
     super(vm, known, RELEASE);
   }
 
   /** Right after a migration this host updates the definition, which may overtake one removal. */
-  override step(input: VmInput): VmEffects<void> {
-    const mustRepeat = this.#isRemoving && isOvertaken(input);
-    this.#isRemoving = false;
-    if (mustRepeat && this.#removals === 1) return this.enter('catchingUp', { type: 'catchUp' });
-    return super.step(input);
+  protected override overtaken(error: DwcpError): VmEffects<void> {
+    return this.#removals === 1 ? this.enter('catchingUp', { type: 'catchUp' }) : this.fail(error);
   }
 
   protected advance(phase: ReleasePhase | 'new'): VmEffects<void> {
@@ -240,7 +235,6 @@ export class ReleaseDomain extends Procedure<ReleasePhase, void> {
     // libvirt would start it at the next boot, although nobody has confirmed its disks.
     this.#autostart = logged.autostart && refusalOfUnconfirmed(vm, known.log()) === null;
     this.#removals += 1;
-    this.#isRemoving = true;
     return this.enter('removing', { type: 'putDefinition', spec: null });
   }
 }

@@ -12,7 +12,6 @@ import type { VmHistory } from '../../ownership/history/types.ts';
 import { refusalOfUnconfirmed } from '../../recovery/unconfirmed.ts';
 import {
   type HostKnowledge,
-  isOvertaken,
   Procedure,
   type ProcedureTransitions,
   trustsPeers,
@@ -38,7 +37,6 @@ const FIXES_MAX = 5;
 export class Reconcile extends Procedure<Phase, void> {
   #hasCaughtUp = false;
   #fixes = 0;
-  #isWriting = false;
 
   constructor(vm: string, known: HostKnowledge) {
     super(vm, known, TRANSITIONS);
@@ -48,10 +46,8 @@ export class Reconcile extends Procedure<Phase, void> {
    * A write loses to that of another run, which may have read the domain earlier. A start waits for
    * this run to learn of saved memory or an edit, so it reads again.
    */
-  override step(input: VmInput): VmEffects<void> {
-    const mayRepeat = this.#isWriting && this.#fixes < FIXES_MAX;
-    this.#isWriting = false;
-    return super.step(mayRepeat && isOvertaken(input) ? { type: 'done' } : input);
+  protected override overtaken(error: DwcpError): VmEffects<void> {
+    return this.#fixes < FIXES_MAX ? this.advance('fixing', { type: 'done' }) : this.fail(error);
   }
 
   protected advance(phase: Phase | 'new', input: VmInput): VmEffects<void> {
@@ -66,7 +62,6 @@ export class Reconcile extends Procedure<Phase, void> {
     }
     if (fix instanceof DwcpError) return this.fail(fix);
     this.#fixes += 1;
-    this.#isWriting = fix.type === 'putDomain';
     return this.enter('fixing', fix);
   }
 
