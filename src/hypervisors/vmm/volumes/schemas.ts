@@ -3,6 +3,7 @@ import { z } from 'zod';
 import type { GuestDescription } from '../../../ports/hypervisor.ts';
 import type { NamedVolume, SourceVolume } from '../../../ports/volumes.ts';
 import { protocolViolation } from '../../../protocols/migration/errors.ts';
+import { isCephImage } from '../../../protocols/vmm/disks/ceph-names.ts';
 
 export const VOLUMES_MAX = 512;
 export const NAMES_MAX = 32;
@@ -12,7 +13,10 @@ export const SOURCE_VOLUMES = 'sourceVolumes';
 const text = z.string().max(1024);
 
 export const namedVolumeSchema: z.ZodType<NamedVolume> = z.object({
-  file: z.string().max(4096),
+  file: z
+    .string()
+    .max(4096)
+    .refine((name) => name.startsWith('/') || isCephImage(name)),
   identity: z.object({
     isDevice: z.boolean(),
     issued: z.array(text).max(NAMES_MAX),
