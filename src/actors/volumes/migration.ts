@@ -149,7 +149,8 @@ function* describeSources(
 ): Steps<readonly SourceVolume[]> {
   const tops = [...copied, ...images].map(({ file }) => file);
   const files = [...tops, ...images.flatMap(({ backingFiles }) => backingFiles)];
-  const overwrites = copied.some(({ mayOverwrite }) => mayOverwrite);
+  const overwriting = copied.filter(({ mayOverwrite }) => mayOverwrite).map(({ file }) => file);
+  const overwrites = overwriting.length > 0;
   const sources: SourceVolume[] = [];
   for (const { file, identity } of yield* identify(route.host, files)) {
     // An older destination knows a volume in use only by its lock, which a device does not show.
@@ -160,7 +161,6 @@ function* describeSources(
     sources.push({ file, identity, samples });
   }
   // The destination would take a source that tells nothing for one of an older release.
-  const overwriting = copied.filter(({ mayOverwrite }) => mayOverwrite).map(({ file }) => file);
   const identity = { isDevice: false, issued: [], inode: null, probe: null };
   const unknown = unexamined(overwriting, sources).map((file) => ({
     file,

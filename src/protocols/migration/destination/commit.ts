@@ -7,6 +7,7 @@
 import type { GuestReference } from '../../../ports/hypervisor.ts';
 import { DwcpError, type Outcome } from '../../../util/errors.ts';
 import type { OwnershipAnswer, OwnershipCommand, VmOwnership } from '../../ownership/types.ts';
+import { isRefusal } from '../../vmm/machine.ts';
 import { protocolViolation } from '../errors.ts';
 import { type ArrivalRecord, type MigrationMessage, recordKey } from '../types.ts';
 import { beginDiscard, fail } from './discard.ts';
@@ -187,8 +188,8 @@ export function resumed(state: DestinationState, outcome: Outcome<GuestReference
 }
 
 /** In post-copy the VM may start at any moment, so only QEMU's refusal proves that it has not. */
-function hasNeverRun({ options, isPostcopy }: DestinationState, { code }: DwcpError): boolean {
-  return options.begin.type !== 'arrived' && (!isPostcopy || code === 'ERR_DWCP_QMP');
+function hasNeverRun({ options, isPostcopy }: DestinationState, error: DwcpError): boolean {
+  return options.begin.type !== 'arrived' && (!isPostcopy || isRefusal(error));
 }
 
 /**
