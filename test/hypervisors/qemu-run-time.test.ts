@@ -18,6 +18,7 @@ import { launchQemu, openQmp } from '../../src/hypervisors/vmm/launch.ts';
 import type { Qmp } from '../../src/hypervisors/vmm/qmp.ts';
 import type { QemuBinary } from '../../src/ports/vmm/host.ts';
 import { RemarkList, warningsOf } from '../../src/protocols/migration/remarks.ts';
+import { promised } from '../../src/util/promised.ts';
 import { until } from '../util/until.ts';
 import { kill } from './kill.ts';
 
@@ -229,4 +230,11 @@ test('what cannot arrive is a warning or a refusal that names it', async () => {
   await assert.rejects(describe(source), /chardev log \(file\)/);
   await say(source, 'object_add cryptodev-backend-builtin,id=unknown');
   await assert.rejects(describe(source), /object unknown \(cryptodev-backend-builtin\)/);
+});
+
+test('many inspections at once are all answered, and leave room for a command that pauses the VM', async () => {
+  const { qmp } = await launch(MACHINE.split(' '));
+  const asked = Array.from({ length: 500 }, () => qmp.ask<{ running: boolean }>('query-status'));
+  await promised((done) => qmp.execute('stop', {}, done));
+  assert.ok((await Promise.all(asked)).every(({ running }) => running === false));
 });

@@ -24,6 +24,9 @@ export interface QmpOptions extends QmpListener {
 /** Far above the largest reply: even `query-qmp-schema` is only about 250 KiB. */
 const MAX_LINE_BYTES = 4 * 1024 * 1024;
 const MAX_PENDING = 64;
+/** The share of `ask` in the pending commands. The rest is kept for those that pause or resume a VM. */
+const ASKED_AT_ONCE = 32;
+const MAX_QUEUED = 4_096;
 const TIMEOUT_MS = 10_000;
 const SPACE = 0x20;
 
@@ -33,11 +36,17 @@ interface Pending {
   readonly timer: NodeJS.Timeout;
 }
 
+interface Queued extends Omit<Pending, 'timer'> {
+  readonly options: Readonly<Record<string, unknown>>;
+}
+
 export class Qmp {
   private readonly socket: Socket;
   private readonly path: string;
   private listener: QmpListener;
   private readonly pending = new Map<number, Pending>();
+  private readonly queued: Queued[] = [];
+  private asked = 0;
   private nextId = 1;
   private text = '';
   private closedBy: DwcpError | null = null;
@@ -77,7 +86,8 @@ export class Qmp {
     options: Readonly<Record<string, unknown>>,
     done: Completion<unknown>,
   ): void {
-    const refused = this.closedBy ?? (this.pending.size >= MAX_PENDING ? tooMany() : null);
+    const refused =
+      this.closedBy ?? (this.pending.size >= MAX_PENDING ? tooMany(MAX_PENDING) : null);
     if (refused !== null) {
       setImmediate(done, failed(refused));
       return;
@@ -92,9 +102,16 @@ export class Qmp {
     this.socket.write(`${JSON.stringify({ execute: command, arguments: options, id })}\r\n`);
   }
 
-  /** The promise form of `execute`. Rejects with a `DwcpError`. */
+  /**
+   * The promise form of `execute`. Rejects with a `DwcpError`. Several inspections of a VM may ask
+   * at once, so their commands wait in a queue instead of being refused.
+   */
   ask<T>(command: string, options: Readonly<Record<string, unknown>> = {}): Promise<T> {
-    return promised<unknown>((done) => this.execute(command, options, done)) as Promise<T>;
+    if (this.queued.length >= MAX_QUEUED) return Promise.reject(tooMany(MAX_QUEUED));
+    return promised<unknown>((done) => {
+      this.queued.push({ command, options, done });
+      this.sendQueued();
+    }) as Promise<T>;
   }
 
   /**
@@ -106,7 +123,8 @@ export class Qmp {
     const isSent =
       socket.writableLength === 0 &&
       sockets.sendDescriptor(descriptorOf(socket), SPACE, connection.fd());
-    return isSent ? this.ask('getfd', { fdname }) : Promise.reject(notGiven(this.path));
+    if (!isSent) return Promise.reject(notGiven(this.path));
+    return promised((done) => this.execute('getfd', { fdname }, done));
   }
 
   /** Closes the connection without calling `onClose`. QEMU keeps running. Idempotent. */
@@ -120,6 +138,20 @@ export class Qmp {
         },
       ),
     );
+  }
+
+  private sendQueued(): void {
+    const next = this.asked < ASKED_AT_ONCE ? this.queued.shift() : undefined;
+    if (next === undefined) return;
+    this.asked += 1;
+    this.execute(next.command, next.options, (outcome) => {
+      this.asked -= 1;
+      next.done(outcome);
+      if (outcome.ok || outcome.error.code !== 'ERR_DWCP_TIMEOUT') return this.sendQueued();
+      // QEMU answers in order, so each of these would only wait for a timeout of its own.
+      for (const { command, done } of this.queued.splice(0))
+        done(failed(timedOut(command, this.path)));
+    });
   }
 
   private receive(text: string): void {
@@ -238,10 +270,10 @@ function notGiven(path: string): DwcpError {
   });
 }
 
-function tooMany(): DwcpError {
+function tooMany(count: number): DwcpError {
   return new DwcpError(
     'ERR_DWCP_LIMIT',
-    `cannot send another command to QEMU: ${MAX_PENDING} QMP commands are already waiting for its answer`,
+    `cannot send another command to QEMU: ${count} QMP commands are already waiting for its answer`,
     {
       hint: 'QEMU is slow to answer. Check its process, and try again.',
     },

@@ -28,10 +28,6 @@ const DERIVED: ReadonlySet<string> = new Set([
 const TOPOLOGY = /^(?:socket|die|module|core|thread|node)-id$/;
 /** Devices that add guest RAM. Other devices with a memory backend share that memory outside the VM. */
 const MODULES: ReadonlySet<string> = new Set(['pc-dimm', 'virtio-mem-pci']);
-/**
- * How many device properties are queried at once. It stays below the limit on pending QMP commands.
- */
-const AT_ONCE = 32;
 const OBJECTS = '/objects/';
 
 export async function isPlugged(qmp: Qmp, { path }: DeviceDefinition): Promise<boolean> {
@@ -47,17 +43,14 @@ export async function readPlugged(qmp: Qmp, device: DeviceDefinition): Promise<P
   const properties = isProcessor(device) ? all.filter(({ name }) => TOPOLOGY.test(name)) : all;
   const settings: Record<string, unknown> = {};
   const objects: string[] = [];
-  for (let at = 0; at < properties.length; at += AT_ONCE) {
-    const some = properties.slice(at, at + AT_ONCE);
-    // An unreadable property is left unset.
-    const values = await Promise.all(some.map(({ name }) => get(name).catch(() => null)));
-    some.forEach((property, index) => {
-      const value = settingOf(property, values[index]);
-      if (value === undefined) return;
-      settings[property.name] = value;
-      if (property.type.startsWith('link<')) objects.push(String(value));
-    });
-  }
+  // An unreadable property is left unset.
+  const values = await Promise.all(properties.map(({ name }) => get(name).catch(() => null)));
+  properties.forEach((property, index) => {
+    const value = settingOf(property, values[index]);
+    if (value === undefined) return;
+    settings[property.name] = value;
+    if (property.type.startsWith('link<')) objects.push(String(value));
+  });
   const bus = (await get('parent_bus')) as string;
   return { device, bus: bus === '' ? null : bus, settings, objects };
 }

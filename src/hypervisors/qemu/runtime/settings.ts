@@ -114,9 +114,6 @@ interface Property {
   readonly traits: Partial<Setting>;
 }
 
-/** Stays well below the limit on pending QMP commands. */
-const AT_ONCE = 12;
-
 /** Skips the properties that an object does not have. */
 async function readProperties(qmp: Qmp, wanted: readonly Property[]): Promise<readonly Setting[]> {
   const read = async ({ path, owner, property, traits }: Property): Promise<Setting> => ({
@@ -125,9 +122,7 @@ async function readProperties(qmp: Qmp, wanted: readonly Property[]): Promise<re
     set: (value) => command('qom-set', { path, property, value }),
     ...traits,
   });
-  const settings: Setting[] = [];
-  for (let at = 0; at < wanted.length; at += AT_ONCE)
-    settings.push(...(await Promise.all(wanted.slice(at, at + AT_ONCE).map(read))));
+  const settings = await Promise.all(wanted.map(read));
   return settings.filter(({ value }) => value !== undefined);
 }
 
