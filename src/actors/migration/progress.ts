@@ -96,7 +96,7 @@ const SOURCE_PHASES: Readonly<Record<SourcePhase, MigrationPhase>> = {
   outcomeUnknown: 'outcomeUnknown',
   committed: 'committing',
   unconfirmed: 'outcomeUnknown',
-  switching: 'committing',
+  switching: 'postcopy',
   postcopy: 'postcopy',
   unfencing: 'failed',
   verifying: 'verifying',
