@@ -1,5 +1,5 @@
 // Builds the engine and its fuzzers with sanitizers and runs them for a bounded time each.
-// Usage: node scripts/sanitize.mjs [--seconds N] [NAME-PART...]
+// Usage: node scripts/sanitize.mjs [--seconds N] [--build-only | --no-build] [NAME-PART...]
 import { execFile } from 'node:child_process';
 import { mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
@@ -17,7 +17,11 @@ let idle = availableParallelism();
 const queue = [];
 /** The promise of each object file's path, by source file and sanitizer. */
 const objects = new Map();
-const options = process.argv.slice(2);
+const isBuildOnly = process.argv.includes('--build-only');
+const isBuilt = process.argv.includes('--no-build');
+const options = process.argv
+  .slice(2)
+  .filter((arg) => !['--build-only', '--no-build'].includes(arg));
 const secondsAt = options.indexOf('--seconds');
 const seconds = secondsAt < 0 ? null : Number(options.splice(secondsAt, 2)[1]);
 
@@ -172,7 +176,8 @@ await Promise.all(Array.from({ length: availableParallelism() }, worker));
 process.exit(failed === 0 ? 0 : 1);
 
 async function sanitize(run) {
-  const binary = await build(run);
+  const binary = isBuilt ? join(out, run.name) : await build(run);
+  if (isBuildOnly) return true;
   const time = seconds ?? run.seconds;
   let { status, output } = await start(binary, run.args(time), time);
   // This compiler's ThreadSanitizer fails with the high ASLR entropy of some kernels, so retry

@@ -12,6 +12,7 @@ import {
   AGENT_BACK_WITHIN_MS,
   countsOn,
   type DataPathName,
+  FAULTY_WAYS,
   type Hosts,
   LOUD,
   NOISY,
@@ -20,7 +21,6 @@ import {
   qemuFolders,
   start,
   states,
-  WAYS,
   withHosts,
 } from './hosts.ts';
 
@@ -146,7 +146,7 @@ async function destinationComesBack(hosts: Hosts, dataPath: DataPathName): Promi
   await untilEqual(() => qemuFolders(cluster, 1).length, 1, 'the orphan and its folder are gone');
 }
 
-for (const { dataPath, mode } of WAYS) {
+for (const { dataPath, mode } of FAULTY_WAYS) {
   const way = `${dataPath}, ${mode}`;
   test(`kill -9 of the destination in mid-stream (${way}): the guest goes on, the destination QEMU is removed, the next move succeeds`, () =>
     withHosts((hosts) => destinationDies(hosts, dataPath), mode));

@@ -15,7 +15,16 @@ import type { MigrateOptions } from '../../../src/api.ts';
 import { sharedFiles } from '../../../src/hypervisors/vmm/memory.ts';
 import { changeInFile, hiddenChanges, PAGE_BYTES } from '../../util/same-crc.ts';
 import { until } from '../../util/until.ts';
-import { countsOn, type Hosts, LOUD, PAGES, processesOf, start, WAYS, withHosts } from './hosts.ts';
+import {
+  countsOn,
+  FAULTY_WAYS,
+  type Hosts,
+  LOUD,
+  PAGES,
+  processesOf,
+  start,
+  withHosts,
+} from './hosts.ts';
 
 const MIB = 2 ** 20;
 /** The random filler data ("noise") begins here. The guest never touches it. */
@@ -68,7 +77,7 @@ function migration({ a }: Hosts, options: Partial<MigrateOptions>) {
   return () => a.migrate('vm', { to: 'b', maxDowntimeMs: 5_000, ...options }, () => {});
 }
 
-for (const { dataPath, mode } of WAYS) {
+for (const { dataPath, mode } of FAULTY_WAYS) {
   test(`a lost write is found before and after the switchover (${dataPath}, ${mode})`, () =>
     withHosts(async (hosts) => {
       await start(hosts, LOUD, dataPath);

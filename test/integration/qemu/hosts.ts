@@ -28,11 +28,13 @@ export interface Hosts {
 export type Mode = 'internet' | 'datacenter';
 export type DataPathName = 'direct' | 'stream';
 export const WAYS: readonly { readonly dataPath: DataPathName; readonly mode: Mode }[] = [
-  { dataPath: 'direct', mode: 'internet' },
   { dataPath: 'direct', mode: 'datacenter' },
   { dataPath: 'stream', mode: 'internet' },
+  { dataPath: 'direct', mode: 'internet' },
   { dataPath: 'stream', mode: 'datacenter' },
 ];
+/** Faults meet each data path and each mode in the gate, and every pair of them in the full run. */
+export const FAULTY_WAYS: typeof WAYS = process.env['DWCP_CI'] === 'gate' ? WAYS.slice(0, 2) : WAYS;
 /** Long enough even on a very busy machine. */
 export const AGENT_BACK_WITHIN_MS = 300_000;
 
