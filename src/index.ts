@@ -6,8 +6,8 @@
  *   const receipt = await node.migrate(name, { to: 'host-b' }).done;
  */
 
-import { realParts } from './actors/node/real-parts.ts';
-import { startNodeFrom } from './actors/node/start.ts';
+import { realParts } from './actors/assembly/real-parts.ts';
+import { startNodeFrom } from './actors/assembly/start.ts';
 import type { DwcpNode, StartNodeOptions } from './api.ts';
 
 export { defineActor } from './actors/embedder/actors/define.ts';

@@ -1,4 +1,4 @@
-import { type SpawnedNode, spawnNode } from '../../src/actors/node/spawn.ts';
+import { type SpawnedNode, spawnNode } from '../../src/actors/assembly/spawn.ts';
 import type { PeerAddress } from '../../src/api.ts';
 import type { Guest, GuestKind, Hypervisor } from '../../src/ports/hypervisor.ts';
 import { MODE_LIMITS } from '../../src/protocols/link/mode-governor.ts';

@@ -1,11 +1,11 @@
 /** One world of `simulateCluster`: a shipped node on every host, with the embedder's agent on top. */
 import { isGeneratorObject } from 'node:util/types';
 import { isObservable } from 'rxjs';
+import { NodeAssembly } from '../../src/actors/assembly/assembly.ts';
+import type { HostIdentity } from '../../src/actors/assembly/host-identity.ts';
+import type { RunningNode } from '../../src/actors/assembly/running-node.ts';
+import type { SpawnedNode } from '../../src/actors/assembly/spawn.ts';
 import { RestartNeeded } from '../../src/actors/consensus/cluster-errors.ts';
-import { NodeAssembly } from '../../src/actors/node/assembly.ts';
-import type { HostIdentity } from '../../src/actors/node/host-identity.ts';
-import type { RunningNode } from '../../src/actors/node/running-node.ts';
-import type { SpawnedNode } from '../../src/actors/node/spawn.ts';
 import type { Protocol } from '../../src/actors/protocols.ts';
 import { type DwcpNode, NODE_DEFAULTS, type StartNodeOptions } from '../../src/api.ts';
 import type { BulkTransport } from '../../src/ports/transport.ts';

@@ -1,5 +1,5 @@
 /** Starts the VMs of `simulateCluster`. Each is a small memory guest, whatever size was asked for. */
-import type { SpawnedNode } from '../../src/actors/node/spawn.ts';
+import type { SpawnedNode } from '../../src/actors/assembly/spawn.ts';
 import type { DomainHandle } from '../../src/ports/domains.ts';
 import type { Guest, GuestHandle } from '../../src/ports/hypervisor.ts';
 import type { VmPorts } from '../../src/ports/vms.ts';

@@ -2,8 +2,9 @@
  * Notes what the embedder's code asks of its nodes, because the checkers must tell a requested stop
  * or switchover from a wrong one. It changes no request and no answer.
  */
-import { askedId } from '../../src/actors/migration/new-id.ts';
-import type { SpawnedNode } from '../../src/actors/node/spawn.ts';
+
+import type { SpawnedNode } from '../../src/actors/assembly/spawn.ts';
+import { askedId } from '../../src/actors/ids.ts';
 import type { SimAgents } from '../agents/agents.ts';
 import { judgeReceipt } from '../agents/receipts.ts';
 import type { HeldCopies } from '../checkers/held-copies.ts';

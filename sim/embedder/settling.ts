@@ -3,8 +3,8 @@
  * the embedder's own condition holds.
  */
 import { inspect } from 'node:util';
-import { askedId } from '../../src/actors/migration/new-id.ts';
-import type { NodeView } from '../../src/actors/node/view.ts';
+import { askedId } from '../../src/actors/ids.ts';
+import type { NodeView } from '../../src/actors/view/view.ts';
 import type { DwcpNode } from '../../src/api.ts';
 import type { DwcpError } from '../../src/util/errors.ts';
 import type { SimAgents } from '../agents/agents.ts';

@@ -2,7 +2,7 @@
  * The events of a site. The checkers and the saboteur subscribe to them. Simulated operators cannot
  * see them.
  */
-import type { SpawnedNode } from '../../src/actors/node/spawn.ts';
+import type { SpawnedNode } from '../../src/actors/assembly/spawn.ts';
 import type { NodeEvent } from '../../src/api.ts';
 import type { Plan } from '../../src/ports/placement.ts';
 import type { VmSpec } from '../../src/ports/vms.ts';

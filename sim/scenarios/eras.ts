@@ -1,5 +1,5 @@
 /** The `migration` scenario in a cluster whose operators keep switching between Raft and PBFT. */
-import type { SpawnedNode } from '../../src/actors/node/spawn.ts';
+import type { SpawnedNode } from '../../src/actors/assembly/spawn.ts';
 import type { SimHost } from '../world/host.ts';
 import type { Scenario } from '../world/scenario.ts';
 import type { World } from '../world/world.ts';

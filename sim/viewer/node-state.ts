@@ -1,5 +1,5 @@
 /** The state of a whole agent, as the viewer shows it. */
-import type { SpawnedNode } from '../../src/actors/node/spawn.ts';
+import type { SpawnedNode } from '../../src/actors/assembly/spawn.ts';
 
 /** Null while the agent starts. */
 export function nodeState(node: SpawnedNode | null): object | null {

@@ -1,6 +1,6 @@
 /**
  * The protocols between hosts other than links, migrations and consensus. To add one, write a pure
- * core, an actor and a `.proto` file, and add a line to `PROTOCOLS`.
+ * core, an actor and a `.proto` file, and add a line to `PROTOCOLS` in `assembly/spawn.ts`.
  */
 import type { HostFigures } from '../ports/group/host-record.ts';
 import type { Notary } from '../ports/group/notary.ts';
@@ -9,10 +9,8 @@ import type { Random } from '../ports/random.ts';
 import type { Storage } from '../ports/storage.ts';
 import type { AppliedLog } from './consensus/applied-log.ts';
 import type { ActorHost, ActorRef } from './host/system.ts';
-import { membershipProtocol } from './membership/membership.ts';
-import type { NodeView } from './node/view.ts';
 import type { PeerNews } from './router.ts';
-import { recordsProtocol } from './sync/records.ts';
+import type { NodeView } from './view/view.ts';
 
 export interface Protocol {
   /**
@@ -70,5 +68,3 @@ export interface ProtocolGroup {
   /** Raises the local suspicion score of `host`, without reporting it to other hosts. */
   readonly suspect: (host: string, reason: string) => void;
 }
-
-export const PROTOCOLS: readonly Protocol[] = [membershipProtocol, recordsProtocol];

@@ -3,8 +3,8 @@
  * agent is running.
  */
 import { pino } from 'pino';
-import { acceptNodeOptions } from '../actors/node/limits.ts';
-import { refuseOtherNode } from '../actors/node/start.ts';
+import { refuseOtherNode } from '../actors/assembly/start.ts';
+import { acceptNodeOptions } from '../actors/options/accept.ts';
 import { acceptRules } from '../actors/rollout/forms.ts';
 import { Credentials } from '../identity/credentials.ts';
 import { expiringSoon } from '../identity/expiry.ts';

@@ -1,8 +1,8 @@
 /** The schema of an agent's configuration. Every validation error names the allowed values. */
 
 import { z } from 'zod';
-import { GROUP, HOST_LIMITS, MODE_RULES, NODE_FORMS } from '../actors/node/limits.ts';
-import { FENCING, SHUTDOWN } from '../actors/placement/vms/settings-forms.ts';
+import { GROUP, HOST_LIMITS, MODE_RULES, NODE_FORMS } from '../actors/options/accept.ts';
+import { FENCING, SHUTDOWN } from '../actors/options/vm-settings.ts';
 import { type HostLimits, type IdentityFiles, type LinkModeRules, NODE_DEFAULTS } from '../api.ts';
 import { NETWORK } from '../hypervisors/qemu/network/settings-forms.ts';
 import type { ContentCacheOptions } from '../ports/content-cache.ts';

@@ -16,8 +16,8 @@ import type { PageHost } from '../ports/memory-process.ts';
 import type { PageSender, SendEvent } from '../ports/transport.ts';
 import { assert } from '../util/assert.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../util/errors.ts';
+import { attempt } from '../util/steps.ts';
 import { FirstRound } from './first-round.ts';
-import { attempt } from './steps.ts';
 
 const PAGE_BYTES = 4096;
 /** One slice waits behind the one that is being sent, so that the link never idles. */

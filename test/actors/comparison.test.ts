@@ -2,9 +2,9 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { comparisonOf, differenceIn } from '../../src/actors/migration/comparison.ts';
-import { NodeView } from '../../src/actors/node/view.ts';
 import { MigrationHistory } from '../../src/actors/placement/migration-history.ts';
 import { type MigrationEnded, OrderedMoves } from '../../src/actors/placement/ordered-moves.ts';
+import { NodeView } from '../../src/actors/view/view.ts';
 import { receiptFromWire } from '../../src/agent/admin-wire.ts';
 import { runAndFollow } from '../../src/cli/follow-plan.ts';
 import { PlanRun } from '../../src/protocols/placement/plans/plan-run.ts';

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { withRecord } from '../../src/actors/node/members.ts';
+import { withRecord } from '../../src/actors/assembly/members.ts';
 import type { GroupMember } from '../../src/ports/group/group.ts';
 
 const SUSPECT = { host: 'b', health: 'suspect' } as GroupMember;

@@ -1,6 +1,5 @@
 /** The two ends of one disk's copy on a real QEMU and a real link, without agents. */
 import assert from 'node:assert/strict';
-import { runSteps } from '../../src/hypervisors/steps.ts';
 import { DiskSender } from '../../src/hypervisors/vmm/disks/disk-sender.ts';
 import { findDisks } from '../../src/hypervisors/vmm/disks/find-disks.ts';
 import { GuestDisks } from '../../src/hypervisors/vmm/disks/guest-disks.ts';
@@ -18,6 +17,7 @@ import { offerOf } from '../../src/protocols/vmm/disks/targets.ts';
 import { laneOf } from '../../src/protocols/vmm/disks/terms.ts';
 import { systemClock } from '../../src/system/clock.ts';
 import { promised } from '../../src/util/promised.ts';
+import { runSteps } from '../../src/util/steps.ts';
 import { DIGEST_KEY, type Pair } from '../transports/bulk-pair.ts';
 import { MIB, testQemu } from './images.ts';
 

@@ -8,7 +8,6 @@ import { syncBuiltinESMExports } from 'node:module';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, mock, test } from 'node:test';
-import { runSteps } from '../../src/hypervisors/steps.ts';
 import type { DriveDefinition } from '../../src/hypervisors/vmm/definition.ts';
 import { findDisks } from '../../src/hypervisors/vmm/disks/find-disks.ts';
 import { IMAGE_FILES } from '../../src/hypervisors/vmm/disks/images/files.ts';
@@ -17,6 +16,7 @@ import type { DiskTerms } from '../../src/ports/vmm/disk-terms.ts';
 import { systemClock } from '../../src/system/clock.ts';
 import { type Completion, succeeded } from '../../src/util/errors.ts';
 import { promised } from '../../src/util/promised.ts';
+import { runSteps } from '../../src/util/steps.ts';
 
 const NETWORK = {
   nfs: 0x6969,

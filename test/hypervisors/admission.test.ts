@@ -6,7 +6,6 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
 import { checkBoot } from '../../src/hypervisors/qemu/startup/boot-check.ts';
-import { call, runSteps, type Steps, sleep } from '../../src/hypervisors/steps.ts';
 import { IMAGE_FILES } from '../../src/hypervisors/vmm/disks/images/files.ts';
 import { requireNeeds } from '../../src/hypervisors/vmm/host/needs.ts';
 import type { Target } from '../../src/ports/vmm/disk-images.ts';
@@ -14,6 +13,7 @@ import { judgeNeeds } from '../../src/protocols/vmm/admission.ts';
 import { watchTarget } from '../../src/protocols/vmm/disks/intact.ts';
 import { systemClock } from '../../src/system/clock.ts';
 import { promised } from '../../src/util/promised.ts';
+import { call, runSteps, type Steps, sleep } from '../../src/util/steps.ts';
 import { testQemu } from '../disks/images.ts';
 
 const dataDir = fs.mkdtempSync(join(tmpdir(), 'dwcp-admission-'));

@@ -1,8 +1,8 @@
 /** A VM's definition tracks its disks through snapshots and migrations, using only the log. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { bootSpec, definitionOf, diskHost } from '../../src/actors/placement/vms/boot-spec.ts';
-import type { Definition } from '../../src/actors/placement/vms/definition.ts';
+import type { Definition } from '../../src/actors/definitions/definition.ts';
+import { bootSpec, definitionOf, diskHost } from '../../src/actors/vms/boot-spec.ts';
 import type { VmSpec } from '../../src/ports/vms.ts';
 import { openImages } from '../../src/protocols/vmm/open-images.ts';
 import { image, LoggedVm, VM } from '../protocols/ownership/logged-vm.ts';

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { acceptSpec, checkImages, factsOf } from '../../src/actors/placement/vms/definition.ts';
+import { acceptSpec, checkImages, factsOf } from '../../src/actors/definitions/definition.ts';
 import type { VmSpec } from '../../src/ports/vms.ts';
 
 function qemu(line: string, sharedDisks: readonly string[] = []): VmSpec {

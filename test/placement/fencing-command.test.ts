@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { FENCING } from '../../src/actors/placement/vms/settings-forms.ts';
+import { FENCING } from '../../src/actors/options/vm-settings.ts';
 import { runFencingCommand } from '../../src/system/fencing-command.ts';
 import { promised } from '../../src/util/promised.ts';
 

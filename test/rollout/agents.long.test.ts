@@ -6,7 +6,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { SimAgents } from '../../sim/agents/agents.ts';
 import { calmPlan, type SimHost, World } from '../../sim/index.ts';
-import { PROTOCOLS } from '../../src/actors/protocols.ts';
+import { PROTOCOLS } from '../../src/actors/assembly/spawn.ts';
 import { NodeFlags } from '../../src/actors/rollout/flags.ts';
 import type { FlagStatus, RolloutOrder } from '../../src/ports/rollout.ts';
 import type { Completion, Outcome } from '../../src/util/errors.ts';

@@ -8,7 +8,7 @@ import { EVERY_GUEST } from '../../sim/campaign/registry.ts';
 import { HostGuests } from '../../sim/hypervisor/host-guests.ts';
 import { checkDeterminism, simulate } from '../../sim/index.ts';
 import { migrationScenario } from '../../sim/scenarios/migration.ts';
-import type { SpawnedNode } from '../../src/actors/node/spawn.ts';
+import type { SpawnedNode } from '../../src/actors/assembly/spawn.ts';
 import { DwcpError, failed } from '../../src/util/errors.ts';
 import { planted } from './planted.ts';
 

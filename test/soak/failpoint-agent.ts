@@ -5,9 +5,9 @@
  * last octet of its address.
  */
 import { Command } from 'commander';
-import { realParts } from '../../src/actors/node/real-parts.ts';
-import type { NodeParts } from '../../src/actors/node/start.ts';
-import { startNodeFrom } from '../../src/actors/node/start.ts';
+import { realParts } from '../../src/actors/assembly/real-parts.ts';
+import type { NodeParts } from '../../src/actors/assembly/start.ts';
+import { startNodeFrom } from '../../src/actors/assembly/start.ts';
 import type { GuestHandle } from '../../src/api.ts';
 import { addAgentCommand } from '../../src/cli/commands/agent.ts';
 import { type Library, loadLibrary } from '../../src/cli/library.ts';

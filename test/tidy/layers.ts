@@ -116,12 +116,19 @@ export function importCycles(files: readonly SourceFile[]): string[] {
   return cyclesIn(graph);
 }
 
-/** Cycles between the files below `root`, and between their folders. Imports of types count too. */
-export function cyclesBelow(root: string, files: readonly SourceFile[]): string[] {
+/**
+ * Cycles between the files below `root` and between their folders, or between the groups of files
+ * that `groupings` make. Imports of types count too.
+ */
+export function cyclesBelow(
+  root: string,
+  files: readonly SourceFile[],
+  groupings: readonly ((path: string) => string)[] = [(path) => path, dirname],
+): string[] {
   const edges = files
     .flatMap(({ path, imports }) => imports.map(({ target }) => [path, target ?? ''] as const))
     .filter((edge) => edge.every((path) => path.startsWith(`${root}/`)));
-  return [(path: string) => path, dirname].flatMap((nodeOf) => {
+  return groupings.flatMap((nodeOf) => {
     const graph = new Map<string, Set<string>>();
     for (const [from, to] of edges.map((edge) => edge.map(nodeOf) as [string, string])) {
       if (from !== to) graph.set(from, (graph.get(from) ?? new Set<string>()).add(to));

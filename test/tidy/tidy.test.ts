@@ -101,6 +101,11 @@ describe('layers', () => {
     assert.deepEqual(cyclesBelow('src/hypervisors/vmm', typescript), []);
   });
 
+  it('go one way between the folders of the actors, types included', () => {
+    const topFolder = (path: string) => path.split('/').slice(0, 3).join('/');
+    assert.deepEqual(cyclesBelow('src/actors', typescript, [topFolder]), []);
+  });
+
   it('would refuse an import of a driver by the other driver or by the shared layer', () => {
     const problems = (from: string, to: string) =>
       layerProblems(

@@ -5,7 +5,6 @@ import fs from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { after, test } from 'node:test';
-import { runSteps, type Steps } from '../../src/hypervisors/steps.ts';
 import { issuedNames } from '../../src/hypervisors/vmm/volumes/devices.ts';
 import { realVolumeHost } from '../../src/hypervisors/vmm/volumes/host.ts';
 import { findVolume, identify } from '../../src/hypervisors/vmm/volumes/inspect.ts';
@@ -21,6 +20,7 @@ import {
 } from '../../src/protocols/volumes/identity.ts';
 import { isLeftDevice } from '../../src/protocols/volumes/overwrite.ts';
 import { promised } from '../../src/util/promised.ts';
+import { runSteps, type Steps } from '../../src/util/steps.ts';
 import { copiedDisk } from '../disks/images.ts';
 
 const root = fs.mkdtempSync(join(tmpdir(), 'dwcp-volumes-'));

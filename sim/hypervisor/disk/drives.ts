@@ -3,7 +3,6 @@
  * select the disks.
  */
 
-import { call, type Steps } from '../../../src/hypervisors/steps.ts';
 import {
   asDefinition,
   differenceBetween,
@@ -16,6 +15,7 @@ import type { DiskCopyOptions, GuestDescription } from '../../../src/ports/hyper
 import type { QemuProcess } from '../../../src/ports/vmm/process.ts';
 import type { DescribedLaunch } from '../../../src/ports/vmm/source-disks.ts';
 import { DwcpError } from '../../../src/util/errors.ts';
+import { call, type Steps } from '../../../src/util/steps.ts';
 import type { HostGuests } from '../host-guests.ts';
 import { simImageFiles } from './files.ts';
 import { SHARED_VOLUME } from './storage.ts';

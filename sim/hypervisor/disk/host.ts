@@ -1,10 +1,10 @@
 /** The disk ports of a simulated host. */
 
-import { attempt } from '../../../src/hypervisors/steps.ts';
 import type { DiskHost, ProcessDisks } from '../../../src/ports/vmm/disk-host.ts';
 import type { Target } from '../../../src/ports/vmm/disk-images.ts';
 import { pagesOf } from '../../../src/protocols/vmm/disks/terms.ts';
 import { succeeded } from '../../../src/util/errors.ts';
+import { attempt } from '../../../src/util/steps.ts';
 import type { GuestProcess } from '../guest-process.ts';
 import type { HostGuests } from '../host-guests.ts';
 import { existing, simImageFiles } from './files.ts';

@@ -1,6 +1,5 @@
 /** Writes the incoming blocks of one disk to a simulated image. */
 
-import { attempt } from '../../../src/hypervisors/steps.ts';
 import { DISK_SECRET_BYTES } from '../../../src/native.ts';
 import { type DigestKey, PAGE_DIGEST_BYTES } from '../../../src/ports/memory.ts';
 import type { Closable, DiskWriter, Lane } from '../../../src/ports/vmm/disk-host.ts';
@@ -10,6 +9,7 @@ import {
   type Outcome,
   succeeded,
 } from '../../../src/util/errors.ts';
+import { attempt } from '../../../src/util/steps.ts';
 import type { HostGuests } from '../host-guests.ts';
 import { SimRegion } from '../memory.ts';
 import type { SimImage } from './image.ts';

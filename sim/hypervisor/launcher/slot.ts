@@ -2,7 +2,6 @@
 
 import type { QemuGuest } from '../../../src/hypervisors/qemu/guest/guest.ts';
 import { readDestinationTerms } from '../../../src/hypervisors/qemu/launch/destination-terms.ts';
-import { attempt } from '../../../src/hypervisors/steps.ts';
 import type { IncomingOptions } from '../../../src/ports/hypervisor.ts';
 import type { DigestKey } from '../../../src/ports/memory.ts';
 import type {
@@ -15,6 +14,7 @@ import type { DestinationRam } from '../../../src/ports/vmm/ram.ts';
 import type { MigrationSettings } from '../../../src/protocols/vmm/settings.ts';
 import { assert } from '../../../src/util/assert.ts';
 import { type Completion, DwcpError, succeeded } from '../../../src/util/errors.ts';
+import { attempt } from '../../../src/util/steps.ts';
 import { SimRamFile } from '../direct/ram-file.ts';
 import type { HostGuests } from '../host-guests.ts';
 import { PAGE_BYTES, SimRegion } from '../memory.ts';

@@ -4,13 +4,13 @@
  */
 
 import { QemuGuest } from '../../../src/hypervisors/qemu/guest/guest.ts';
-import { attempt, runSteps } from '../../../src/hypervisors/steps.ts';
 import { GuestDisks } from '../../../src/hypervisors/vmm/disks/guest-disks.ts';
 import type { GuestDescription } from '../../../src/ports/hypervisor.ts';
 import type { GuestFiles, QemuInspector, SavedSettings } from '../../../src/ports/qemu/guest.ts';
 import { refuseOtherMigration } from '../../../src/protocols/vmm/source/prepare.ts';
 import { migrationInfo } from '../../../src/protocols/vmm/status.ts';
 import type { Completion } from '../../../src/util/errors.ts';
+import { attempt, runSteps } from '../../../src/util/steps.ts';
 import { checkDrivesUnchanged, describeDrives } from '../disk/drives.ts';
 import { simDiskHost, simProcessDisks } from '../disk/host.ts';
 import type { HostGuests } from '../host-guests.ts';

@@ -1,12 +1,12 @@
 /** The `SourceMemory` port over the QEMU model. */
 
-import { attempt } from '../../../src/hypervisors/steps.ts';
 import { passThrough } from '../../../src/hypervisors/vmm/carrier.ts';
 import type { SourceMemory } from '../../../src/ports/qemu/guest.ts';
 import type { Carrier, CarrierOptions } from '../../../src/ports/vmm/carrier.ts';
 import type { TrackedRam } from '../../../src/ports/vmm/ram.ts';
 import { assert } from '../../../src/util/assert.ts';
 import { succeeded } from '../../../src/util/errors.ts';
+import { attempt } from '../../../src/util/steps.ts';
 import { type HostGuests, living } from '../host-guests.ts';
 import { SimRegion } from '../memory.ts';
 import { simPageHost } from '../page-host.ts';

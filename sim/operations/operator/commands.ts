@@ -1,7 +1,7 @@
 /** The commands of the command line that change something, as data. */
 
-import type { MigrationIds } from '../../../src/actors/migration/new-id.ts';
-import type { SpawnedNode } from '../../../src/actors/node/spawn.ts';
+import type { SpawnedNode } from '../../../src/actors/assembly/spawn.ts';
+import type { MigrationIds } from '../../../src/actors/ids.ts';
 import type {
   ClaimReceipt,
   ClaimTerms,

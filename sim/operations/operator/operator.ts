@@ -1,5 +1,5 @@
 /** An operator at a terminal, who knows only what the commands print. */
-import type { SpawnedNode } from '../../../src/actors/node/spawn.ts';
+import type { SpawnedNode } from '../../../src/actors/assembly/spawn.ts';
 import type { GroupMember, GroupView, GuestStatus, MigrationStatus } from '../../../src/api.ts';
 import type { Plan } from '../../../src/ports/placement.ts';
 import { DwcpError, failed, type Outcome } from '../../../src/util/errors.ts';

@@ -3,7 +3,7 @@
  * never cleans up on an agent's behalf.
  */
 
-import type { SpawnedNode } from '../../../src/actors/node/spawn.ts';
+import type { SpawnedNode } from '../../../src/actors/assembly/spawn.ts';
 import type { Guest } from '../../../src/ports/hypervisor.ts';
 import type { VmPorts, VmSpec } from '../../../src/ports/vms.ts';
 import { MEMBERS_MIN } from '../../../src/protocols/consensus/quorum.ts';

@@ -18,7 +18,6 @@ import { hostsNeededBy } from '../../protocols/ownership/machine.ts';
 import type { HostCommand, OwnershipAnswer } from '../../protocols/ownership/types.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import { KEEP_OLD_DIRECTORY } from '../../util/hints.ts';
-import type { StewardMessage } from '../era/steward.ts';
 import type { ActorContext, ActorRef, SpawnOptions } from '../host/system.ts';
 import type { AppliedLog } from './applied-log.ts';
 import {
@@ -41,7 +40,11 @@ export interface ChangesOptions {
    * The actor that handles changes which need several hosts' consent or a new log: switching the
    * consensus engine, and every change under PBFT.
    */
-  readonly steward: ActorRef<StewardMessage>;
+  readonly steward: ActorRef<{
+    readonly type: 'change';
+    readonly change: GroupChange;
+    readonly done: Completion<void>;
+  }>;
   readonly isConnected: (host: string) => boolean;
   readonly healthOf: (host: string) => HostHealth;
   /** Connects to the host at `address` as a peer, and completes with its name. */

@@ -10,7 +10,7 @@ import type { SnapshotDigest } from '../../protocols/consensus/application.ts';
 import type { OwnershipMachine } from '../../protocols/ownership/machine.ts';
 import type { Completion, DwcpError } from '../../util/errors.ts';
 import type { ActorHost, ActorRef } from '../host/system.ts';
-import type { FlagChoices } from '../rollout/choices.ts';
+import type { FlagChoices } from '../view/flag-choices.ts';
 import type { AppliedLog } from './applied-log.ts';
 import type { ReplicaCommand } from './messages.ts';
 import type { OwnerSeat } from './owner-records.ts';

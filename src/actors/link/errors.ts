@@ -37,3 +37,9 @@ export function protocolViolation(what: string): DwcpError {
 export function unsupported(why: string): DwcpError {
   return new DwcpError('ERR_DWCP_UNSUPPORTED', why);
 }
+
+export function linkDown(to: string): DwcpError {
+  return new DwcpError('ERR_DWCP_CLOSED', `the link to ${to} is down`, {
+    hint: 'The link reconnects automatically. If it stays down, check the network and the agent on that host.',
+  });
+}

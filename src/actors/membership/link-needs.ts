@@ -6,7 +6,7 @@ import type { MigrationPhase } from '../../api.ts';
 import { feedersOf } from '../../protocols/membership/feeders.ts';
 import { logSources } from '../../protocols/membership/log-sources.ts';
 import type { AppliedLog } from '../consensus/applied-log.ts';
-import type { NodeView } from '../node/view.ts';
+import type { NodeView } from '../view/view.ts';
 import type { PeerBook } from './peers.ts';
 
 export interface LinkNeedsParts {

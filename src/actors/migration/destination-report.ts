@@ -7,8 +7,9 @@ import {
   termsOf,
 } from '../../protocols/migration/destination.ts';
 import type { MigrationMessage } from '../../protocols/migration/types.ts';
+import { faultOf } from '../view/view.ts';
 import type { DestinationSessionOptions } from './destination-options.ts';
-import { DESTINATION_PHASES, faultOf, finalPhase, NO_TRANSFER } from './progress.ts';
+import { DESTINATION_PHASES, finalPhase, NO_TRANSFER } from './progress.ts';
 import type { SessionStatus } from './shell.ts';
 
 type RoundDone = MigrationMessage & { type: 'roundDone' };

@@ -5,9 +5,10 @@ import type { SourceInput } from '../../protocols/migration/source.ts';
 import { type Completion, DwcpError, failed, outcomeOf, succeeded } from '../../util/errors.ts';
 import { inTurn } from '../../util/in-turn.ts';
 import type { ActorContext } from '../host/system.ts';
+import { linkDown } from '../link/errors.ts';
 import { checkSource } from './handover.ts';
 import { decodeFence } from './records.ts';
-import { fixedProfile, linkDown, postcopyInterrupted, sourceGone } from './session-errors.ts';
+import { fixedProfile, postcopyInterrupted, sourceGone } from './session-errors.ts';
 import type { SourceSessionOptions } from './source-options.ts';
 
 /** With `isRepeat`, this is the check for the cutover of a held migration. */

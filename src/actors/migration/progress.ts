@@ -1,5 +1,5 @@
 /** Computes the progress that users see from a transfer's counters. */
-import type { MigrationFault, MigrationPhase } from '../../api.ts';
+import type { MigrationPhase } from '../../api.ts';
 import type { TransferProgress } from '../../ports/hypervisor.ts';
 import type { DestinationPhase, DestinationResult } from '../../protocols/migration/destination.ts';
 import type { SourcePhase, SourceResult } from '../../protocols/migration/source.ts';
@@ -74,10 +74,6 @@ export class CodecGain {
     this.#wireBytes = wireBytes;
     return wire > 0 ? Math.max(1, memory / wire) : 1;
   }
-}
-
-export function faultOf(error: DwcpError | null): MigrationFault | null {
-  return error && { code: error.code, message: error.message, hint: error.hint };
 }
 
 const SOURCE_PHASES: Readonly<Record<SourcePhase, MigrationPhase>> = {

@@ -14,7 +14,7 @@ import type {
   OutgoingRecord,
 } from '../../protocols/migration/types.ts';
 import { DwcpError } from '../../util/errors.ts';
-import { acceptMigrateOptions } from '../node/limits.ts';
+import { acceptMigrateOptions } from '../options/accept.ts';
 import { decodeTerms, encodeTerms } from './wire.ts';
 
 /** A queued migration. */

@@ -32,12 +32,6 @@ export function returnPathGap(vm: string, to: string): DwcpError {
   return new DwcpError('ERR_DWCP_PROTOCOL', what, { hint: 'Start the migration again.' });
 }
 
-export function linkDown(to: string): DwcpError {
-  return new DwcpError('ERR_DWCP_CLOSED', `the link to ${to} is down`, {
-    hint: 'The link reconnects automatically. If it stays down, check the network and the agent on that host.',
-  });
-}
-
 export function sourceGone(vm: string): DwcpError {
   return new DwcpError(
     'ERR_DWCP_GUEST_FAILED',

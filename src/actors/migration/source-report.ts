@@ -8,12 +8,12 @@ import { timeLeftMs } from '../../protocols/forecast/duration.ts';
 import type { SourceMachine, SourcePhase, Verification } from '../../protocols/migration/source.ts';
 import type { MigrationTerms } from '../../protocols/migration/types.ts';
 import { transportOf } from '../link/rdma.ts';
+import { faultOf } from '../view/view.ts';
 import { comparisonOf, differenceIn } from './comparison.ts';
 import { HeardRemarks } from './heard-remarks.ts';
 import {
   added,
   CodecGain,
-  faultOf,
   finalPhase,
   GoodputMeter,
   NO_TRANSFER,

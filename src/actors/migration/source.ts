@@ -25,6 +25,7 @@ import {
   succeeded,
 } from '../../util/errors.ts';
 import type { ActorContext } from '../host/system.ts';
+import { linkDown } from '../link/errors.ts';
 import {
   checkingVolumes,
   compareReceived,
@@ -39,7 +40,7 @@ import {
 import { openSource } from './handover.ts';
 import { type HoldStage, holdStageOf, PendingCutovers } from './hold.ts';
 import { OpenEnd } from './open-end.ts';
-import { linkDown, returnPathGap } from './session-errors.ts';
+import { returnPathGap } from './session-errors.ts';
 import { type LinkNews, MigrationShell, type SessionCommand, tooLate } from './shell.ts';
 import { outgoingSettings, type SourceSessionOptions } from './source-options.ts';
 import { SourceReport } from './source-report.ts';

@@ -7,7 +7,15 @@ import { ABILITIES, type GuestKind } from '../../ports/guest-kinds.ts';
 import type { Guest, GuestDescription } from '../../ports/hypervisor.ts';
 import { type MigrationTerms, RESUME_GRACE_MS_MAX } from '../../protocols/migration/types.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
-import type { NodeActorOptions } from '../node/options.ts';
+import type { HostVolumes } from '../volumes/volumes.ts';
+
+export interface TermsHost {
+  readonly volumes?: HostVolumes | undefined;
+  /** How long an outgoing migration waits for a broken link while its VM runs. */
+  readonly resumeGraceMs: number;
+  /** The default for migrations that do not set `allowPostcopy`. */
+  readonly allowPostcopy?: boolean;
+}
 
 export const DEFAULT_MAX_DOWNTIME_MS = 300;
 
@@ -15,7 +23,7 @@ export const DEFAULT_MAX_DOWNTIME_MS = 300;
 export function describeFor(
   guest: Guest,
   options: MigrateOptions,
-  host: Pick<NodeActorOptions, 'allowPostcopy' | 'volumes'>,
+  host: Pick<TermsHost, 'allowPostcopy' | 'volumes'>,
   done: Completion<GuestDescription>,
   mayGoDirect = (): boolean => true,
 ): void {
@@ -31,7 +39,7 @@ export function termsOf(
   name: Pick<MigrationTerms, 'migrationId' | 'transferId' | 'epoch'>,
   description: GuestDescription,
   options: MigrateOptions,
-  host: Pick<NodeActorOptions, 'allowPostcopy' | 'resumeGraceMs'>,
+  host: Pick<TermsHost, 'allowPostcopy' | 'resumeGraceMs'>,
 ): Outcome<MigrationTerms> {
   const { kind, memoryBytes, pageBytes, machine, launch, disks = [] } = description;
   const unfit = unfitForPostcopy(kind, options, disks.length > 0);
@@ -70,7 +78,7 @@ export function bytesOf({ memoryBytes, disks = [] }: MigrationTerms): number {
  */
 export function descriptionOf(
   terms: MigrationTerms,
-  { volumes }: Pick<NodeActorOptions, 'volumes'>,
+  { volumes }: Pick<TermsHost, 'volumes'>,
 ): GuestDescription {
   return {
     kind: terms.guestKind,

@@ -3,8 +3,8 @@
  * bucket, so the lowest limit wins: the link's own, any migration's, or the CPU cap.
  */
 
+import type { NodeView } from '../view/view.ts';
 import type { LinkTable } from './links.ts';
-import type { NodeView } from './view.ts';
 
 interface MigrationLimit {
   readonly peer: string;

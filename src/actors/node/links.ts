@@ -4,7 +4,7 @@ import type { LinkMode } from '../../api.ts';
 import type { DwcpError } from '../../util/errors.ts';
 import type { LinkReport } from '../link/reports.ts';
 import type { SessionLink } from '../migration/shell.ts';
-import type { NodeView } from './view.ts';
+import type { NodeView } from '../view/view.ts';
 
 export class LinkTable {
   readonly #view: NodeView;

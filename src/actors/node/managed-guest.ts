@@ -1,9 +1,9 @@
 /** What the node keeps about one of its VMs, and what it shows of that. */
 import type { GuestStatus } from '../../api.ts';
 import type { Guest, WorkloadReport } from '../../ports/hypervisor.ts';
-import { askedId } from '../migration/new-id.ts';
+import { askedId } from '../ids.ts';
+import type { NodeView } from '../view/view.ts';
 import type { GuestState } from './messages.ts';
-import type { NodeView } from './view.ts';
 
 export interface ManagedGuest {
   readonly guest: Guest;

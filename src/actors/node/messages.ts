@@ -20,11 +20,11 @@ import type {
 import type { Completion, DwcpError, Outcome } from '../../util/errors.ts';
 import type { ActorContext } from '../host/system.ts';
 import type { LinkReport } from '../link/reports.ts';
-import type { DryRunMessage } from '../migration/dry-run.ts';
-import type { IncomingChecked } from '../migration/inbox.ts';
 import type { SourceSessionResult } from '../migration/source-options.ts';
+import type { ClaimNews } from './custody/claims.ts';
 import type { ReportNews } from './custody/run-reports.ts';
-import type { ClaimNews } from './operator/claims.ts';
+import type { DryRunMessage } from './migrations/dry-run.ts';
+import type { IncomingChecked } from './migrations/inbox.ts';
 import type { Searched, SilentGuest } from './search.ts';
 
 export interface MigrateCommand {

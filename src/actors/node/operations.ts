@@ -2,10 +2,7 @@
 import type { Guest, GuestDescription } from '../../ports/hypervisor.ts';
 import { refusalToHold } from '../../protocols/migration/unholdable.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
-import type { Admission } from '../migration/admission.ts';
-import { newDigestKey } from '../migration/new-id.ts';
-import type { MigrationQueue } from '../migration/queue.ts';
-import type { SessionTable } from '../migration/sessions.ts';
+import { newDigestKey } from '../ids.ts';
 import { tooLate } from '../migration/shell.ts';
 import { bytesOf, describeFor, termsOf } from '../migration/terms.ts';
 import type { BandwidthTable } from './bandwidth.ts';
@@ -13,6 +10,9 @@ import type { GuestTable } from './guests.ts';
 import type { LinkTable } from './links.ts';
 import type { ManagedGuest } from './managed-guest.ts';
 import type { DescribedMove, MigrateCommand, NodeContext, NodeMessage } from './messages.ts';
+import type { Admission } from './migrations/admission.ts';
+import type { MigrationQueue } from './migrations/queue.ts';
+import type { SessionTable } from './migrations/sessions.ts';
 import type { NodeActorOptions } from './options.ts';
 
 export interface OperationParts {

@@ -4,14 +4,14 @@ import type { Ownership } from '../../ports/group/ownership.ts';
 import type { Random } from '../../ports/random.ts';
 import type { Storage } from '../../ports/storage.ts';
 import type { DwcpError } from '../../util/errors.ts';
-import type { HostVolumes } from '../volumes/volumes.ts';
+import type { TermsHost } from '../migration/terms.ts';
+import type { NodeView } from '../view/view.ts';
 import type { LostVms } from './custody/lost-vms.ts';
 import type { OffNotes } from './custody/off-notes.ts';
 import type { CpuBudget } from './governor.ts';
 import type { Hypervisors, Recovery } from './recovery.ts';
-import type { NodeView } from './view.ts';
 
-export interface NodeActorOptions {
+export interface NodeActorOptions extends TermsHost {
   readonly id: string;
   readonly hypervisors: Hypervisors;
   readonly storage: Storage;
@@ -19,15 +19,10 @@ export interface NodeActorOptions {
   /** The time of day, in milliseconds since 1970. */
   readonly wallMs: () => number;
   readonly ownership: Ownership;
-  readonly volumes?: HostVolumes | undefined;
   readonly recovery: Recovery;
   readonly offNotes: OffNotes;
   readonly lost?: LostVms | null;
   readonly maxConcurrentMigrations: number;
-  /** How long an outgoing migration waits for a broken link while its VM runs. */
-  readonly resumeGraceMs: number;
-  /** The default for migrations that do not set `allowPostcopy`. */
-  readonly allowPostcopy?: boolean;
   /** The default limits of a link and of a migration, in bytes per second. */
   readonly maxBandwidth?: number;
   readonly migrationBandwidth?: number;

@@ -15,7 +15,6 @@ import type {
 } from '../../protocols/ownership/types.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { guestName } from '../../util/input/name.ts';
-import type { SessionTable } from '../migration/sessions.ts';
 import type { GuestTable } from './guests.ts';
 import type {
   Confirmed,
@@ -24,6 +23,7 @@ import type {
   NodeContext,
   OwnershipNews,
 } from './messages.ts';
+import type { SessionTable } from './migrations/sessions.ts';
 import { type NodeActorOptions, reportFault } from './options.ts';
 import { unloggedKey } from './upgrade.ts';
 

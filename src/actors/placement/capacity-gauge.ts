@@ -4,7 +4,7 @@
  * switchover.
  */
 import type { HostFacts } from '../../protocols/placement/cluster.ts';
-import type { NodeView } from '../node/view.ts';
+import type { NodeView } from '../view/view.ts';
 import type { HostCapacity } from './own-facts.ts';
 
 type Reading = Pick<HostFacts, 'memoryBytes' | 'machine'>;

@@ -14,8 +14,8 @@ import {
 } from '../../protocols/placement/plans/plan-checks.ts';
 import { failed, type Outcome } from '../../util/errors.ts';
 import type { ActorContext } from '../host/system.ts';
-import { tooManyDryRuns } from '../migration/dry-run.ts';
-import { newMigrationId, randomHex } from '../migration/new-id.ts';
+import { newMigrationId, randomHex } from '../ids.ts';
+import { tooManyDryRuns } from '../node/migrations/dry-run.ts';
 import type { OrderedMovesParts } from './ordered-moves.ts';
 import type { CheckOrder, PlacementMessage } from './wire.ts';
 

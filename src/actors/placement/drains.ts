@@ -4,7 +4,7 @@ import { OWNERSHIP_LIMITS, type OwnershipMachine } from '../../protocols/ownersh
 import { needsUpgrade } from '../../protocols/vms/errors.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import { type DocumentKind, Shelf, type ShelfParts } from '../consensus/shelf.ts';
-import { vmName } from './schemas.ts';
+import { vmName } from '../schemas.ts';
 
 interface Drain {
   readonly isDrained: boolean;

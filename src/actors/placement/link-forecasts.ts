@@ -10,7 +10,7 @@ import { PathMeter } from '../../protocols/link/mode-path.ts';
 import type { LinkSamples } from '../../system/link-samples.ts';
 import { nextBeatUs } from '../host/beat.ts';
 import type { ActorContext, SpawnOptions } from '../host/system.ts';
-import type { NodeView } from '../node/view.ts';
+import type { NodeView } from '../view/view.ts';
 
 const LOOK_US = 1_000_000;
 

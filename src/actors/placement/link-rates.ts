@@ -4,7 +4,7 @@
  */
 import type { PeerForecast } from '../../ports/placement.ts';
 import type { LinkRate } from '../../protocols/placement/cluster.ts';
-import type { NodeView } from '../node/view.ts';
+import type { NodeView } from '../view/view.ts';
 import type { MigrationHistory } from './migration-history.ts';
 
 const MOVES_CONSIDERED = 5;

@@ -14,11 +14,11 @@ import {
 import type { MoveReport } from '../../protocols/placement/plans/plan-run.ts';
 import { DwcpError, type ErrorCode, failed, succeeded } from '../../util/errors.ts';
 import type { ActorContext, ActorRef } from '../host/system.ts';
+import { newMigrationId } from '../ids.ts';
 import { differenceIn } from '../migration/comparison.ts';
-import { newMigrationId } from '../migration/new-id.ts';
-import { faultOf } from '../migration/progress.ts';
 import type { NodeMessage } from '../node/messages.ts';
-import type { NodeView } from '../node/view.ts';
+import type { NodeView } from '../view/view.ts';
+import { faultOf } from '../view/view.ts';
 import { lowestLimit } from './link-rates.ts';
 import type { MigrationHistory } from './migration-history.ts';
 

@@ -20,7 +20,7 @@ import {
 } from '../../protocols/placement/plans/plan-table.ts';
 import { type Completion, type Outcome, succeeded } from '../../util/errors.ts';
 import type { ActorContext, SpawnOptions } from '../host/system.ts';
-import { randomHex } from '../migration/new-id.ts';
+import { randomHex } from '../ids.ts';
 import type { PeerNews } from '../router.ts';
 import { CheckedPlans, type CheckNews } from './checked-plans.ts';
 import type { Drains } from './drains.ts';

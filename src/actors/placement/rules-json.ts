@@ -3,7 +3,7 @@ import { z } from 'zod';
 import type { VmRules } from '../../ports/placement.ts';
 import { readJson } from '../../util/input/json.ts';
 import type { DocumentKind } from '../consensus/shelf.ts';
-import { checked } from './schemas.ts';
+import { checked } from '../schemas.ts';
 
 const word = z.string().regex(/^[\w.-]{1,100}$/, 'letters, digits, ".", "_" and "-"');
 

@@ -1,4 +1,5 @@
 /** Schemas that validate placement data from peers, from disk and from callers. */
+
 import { z } from 'zod';
 import { DISK_POLICIES } from '../../ports/guest-description.ts';
 import {
@@ -11,16 +12,11 @@ import {
   RATE_BASES,
 } from '../../ports/placement.ts';
 import type { HostFacts, MigrationFacts } from '../../protocols/placement/cluster.ts';
-import { DwcpError } from '../../util/errors.ts';
-import { guestName } from '../../util/input/name.ts';
+import { amount, name, text } from '../schemas.ts';
 import { cpuFromWire } from './cpu-bits.ts';
 
 const LIST_MAX = 10_000;
 
-export const text: z.ZodString = z.string().max(4_000);
-export const name: z.ZodString = text.min(1);
-export const vmName: z.ZodString = name.refine((vm) => guestName.read(vm) !== null);
-export const amount: z.ZodNumber = z.number().min(0).max(Number.MAX_SAFE_INTEGER);
 /** Protobuf decodes a missing string as empty; convert that to null. */
 const textOrNull = text.nullish().transform((said) => said || null);
 const listOf = <T extends z.ZodType>(entry: T) => z.array(entry).max(LIST_MAX);
@@ -152,15 +148,3 @@ export const hostReplySchema: z.ZodType<Omit<HostFacts, 'name'>> = hostReply.tra
     ...cpuFromWire({ cpuKind, cpuFeatureBits }, host.cpuFeatures),
   })),
 }));
-
-/**
- * Validates `said` against the schema. Throws `ERR_DWCP_USAGE`, naming `what` and the first invalid
- * field.
- */
-export function checked<T>(schema: z.ZodType<T>, said: unknown, what: string, hint: string): T {
-  const result = schema.safeParse(said);
-  if (result.success) return result.data;
-  const issue = result.error.issues[0];
-  const words = [what, issue?.path.join('.'), issue?.message].filter(Boolean);
-  throw new DwcpError('ERR_DWCP_USAGE', words.join(': '), { hint });
-}

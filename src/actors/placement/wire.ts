@@ -8,8 +8,9 @@ import type { Attempt, OrderedMove } from '../../protocols/placement/plans/order
 import type { CheckReport } from '../../protocols/placement/plans/plan-checks.ts';
 import { HOLD_ORDERS } from '../../protocols/placement/plans/plan-holds.ts';
 import type { MoveReport } from '../../protocols/placement/plans/plan-run.ts';
+import { amount, name } from '../schemas.ts';
 import { cpuToWire } from './cpu-bits.ts';
-import { amount, hostReplySchema, name, problemSchema } from './schemas.ts';
+import { hostReplySchema, problemSchema } from './schemas.ts';
 
 export type PlacementMessage =
   | { readonly type: 'hostQuery' }

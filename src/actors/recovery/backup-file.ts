@@ -9,10 +9,10 @@ import type { SnapshotDigest } from '../../protocols/consensus/application.ts';
 import { homeOf } from '../../protocols/vms/domains/knowledge.ts';
 import { DwcpError, outcomeOf } from '../../util/errors.ts';
 import { readJson } from '../../util/input/json.ts';
+import { DEFINITIONS, type Definition } from '../definitions/definition.ts';
 import { RULES } from '../placement/rules-json.ts';
-import { vmName } from '../placement/schemas.ts';
-import { currentSpec, type DiskFacts, diskHost } from '../placement/vms/boot-spec.ts';
-import { DEFINITIONS, type Definition } from '../placement/vms/definition.ts';
+import { vmName } from '../schemas.ts';
+import { currentSpec, type DiskFacts, diskHost } from '../vms/boot-spec.ts';
 import { documentsSchema, type SavedDocument } from './saved-documents.ts';
 
 export interface SavedVm {

@@ -11,8 +11,8 @@ import { type Completion, DwcpError, failed, outcomeOf, succeeded } from '../../
 import { inTurn } from '../../util/in-turn.ts';
 import type { AppliedLog } from '../consensus/applied-log.ts';
 import { Shelf, type ShelfParts } from '../consensus/shelf.ts';
+import { DEFINITIONS, type Definition } from '../definitions/definition.ts';
 import { RULES } from '../placement/rules-json.ts';
-import { DEFINITIONS, type Definition } from '../placement/vms/definition.ts';
 import { decodeBackup, encodeBackup, portable, type Saved } from './backup-file.ts';
 import { createDocument, keyOf, type SavedDocument, savedDocuments } from './saved-documents.ts';
 

@@ -1,14 +1,14 @@
 /** Spawns the actors of recovery, and offers its commands in callback form and as promises. */
-import type { DwcpNode } from '../../api.ts';
+import type { DwcpNode, GroupChange } from '../../api.ts';
 import type { GroupMember } from '../../ports/group/group.ts';
 import type { ClusterRecovery, RecoveryReport } from '../../ports/recovery.ts';
 import { type Completion, failed, outcomeOf, succeeded } from '../../util/errors.ts';
 import { accept } from '../../util/input/form.ts';
 import { nodeId, operatorName } from '../../util/input/name.ts';
 import type { OpenCalls } from '../../util/open-calls.ts';
+import { notNow } from '../calls.ts';
 import type { OpenedGroup } from '../era/open.ts';
 import type { ActorHost, ActorRef } from '../host/system.ts';
-import { type NodeCommands, notNow } from '../node/operator/commands.ts';
 import type { Drains } from '../placement/drains.ts';
 import type { PeerLinks, Router } from '../router.ts';
 import { type BackupParts, Backups } from './backups.ts';
@@ -23,7 +23,9 @@ export interface RecoveryParts
   readonly links: PeerLinks;
   readonly router: Router;
   readonly drains: Drains;
-  readonly commands: NodeCommands;
+  readonly commands: {
+    changeGroup(change: GroupChange, done: Completion<readonly GroupMember[]>): void;
+  };
   readonly members: () => readonly GroupMember[];
 }
 

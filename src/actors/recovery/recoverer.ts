@@ -20,10 +20,10 @@ import type { AppliedLog } from '../consensus/applied-log.ts';
 import { encode } from '../consensus/record-fields.ts';
 import type { SpawnedGroup } from '../era/spawn.ts';
 import type { ActorContext, SpawnOptions } from '../host/system.ts';
-import { randomHex } from '../migration/new-id.ts';
+import { randomHex } from '../ids.ts';
 import type { OffNotes } from '../node/custody/off-notes.ts';
-import type { NodeView } from '../node/view.ts';
 import type { PeerNews } from '../router.ts';
+import type { NodeView } from '../view/view.ts';
 
 export interface RecovererParts extends Pick<SpawnedGroup, 'forceEra'> {
   readonly self: string;

@@ -15,7 +15,7 @@ import { REJOIN_KEY } from '../consensus/owner-records.ts';
 import type { SpawnedGroup } from '../era/spawn.ts';
 import type { ActorContext, ActorRef, SpawnOptions } from '../host/system.ts';
 import type { PeerBook } from '../membership/peers.ts';
-import type { NodeView } from '../node/view.ts';
+import type { NodeView } from '../view/view.ts';
 
 export interface RejoinerParts extends Pick<SpawnedGroup, 'log' | 'replica' | 'owner'> {
   readonly self: string;

@@ -6,7 +6,7 @@ import { RolloutCore } from '../../protocols/rollout/core.ts';
 import type { ActorContext, SpawnOptions } from '../host/system.ts';
 import type { ProtocolParts } from '../protocols.ts';
 import type { PeerNews } from '../router.ts';
-import type { Moved } from './choices.ts';
+import type { Moved } from '../view/flag-choices.ts';
 import type { Rollouts } from './rollouts.ts';
 
 /**

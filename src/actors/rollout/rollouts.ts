@@ -6,7 +6,7 @@
 import type { Flag } from '../../ports/rollout.ts';
 import { isOpen, type Rollout, withMoves } from '../../protocols/rollout/rollout.ts';
 import { Shelf, type ShelfParts } from '../consensus/shelf.ts';
-import type { Moved } from './choices.ts';
+import type { Moved } from '../view/flag-choices.ts';
 import { ROLLOUTS, readMove } from './forms.ts';
 
 export class Rollouts extends Shelf<Rollout> {

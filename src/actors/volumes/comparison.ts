@@ -1,6 +1,5 @@
 /** The question that a migration's source asks its destination: do these paths lead to my volumes? */
 import { z } from 'zod';
-import type { Steps } from '../../hypervisors/steps.ts';
 import { findVolume, samplesOf } from '../../hypervisors/vmm/volumes/inspect.ts';
 import { namedVolumeSchema, VOLUMES_MAX } from '../../hypervisors/vmm/volumes/schemas.ts';
 import type { NamedVolume, VolumeHost } from '../../ports/volumes.ts';
@@ -11,6 +10,7 @@ import {
   VERDICTS,
   type Verdict,
 } from '../../protocols/volumes/identity.ts';
+import type { Steps } from '../../util/steps.ts';
 
 export interface Question extends NamedVolume {
   /** Of quick samples, which are compared if the identity decides nothing. */

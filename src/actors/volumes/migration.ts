@@ -1,5 +1,5 @@
 /** A source's checks of the volumes that its VM leaves in place, or copies. */
-import { call, outcomeOf, type Steps } from '../../hypervisors/steps.ts';
+
 import { readDiskTerms } from '../../hypervisors/vmm/disk-terms.ts';
 import { identify, samplesOf } from '../../hypervisors/vmm/volumes/inspect.ts';
 import { SOURCE_VOLUMES } from '../../hypervisors/vmm/volumes/schemas.ts';
@@ -12,6 +12,7 @@ import { isCephImage, shownName } from '../../protocols/vmm/disks/ceph-names.ts'
 import { TPM_DRIVE } from '../../protocols/vmm/open-images.ts';
 import { differingSamples } from '../../protocols/volumes/identity.ts';
 import { DwcpError } from '../../util/errors.ts';
+import { call, type Steps, tryCall } from '../../util/steps.ts';
 import type { Compared, Question } from './comparison.ts';
 
 /** The two hosts of a migration, as its source sees them. */
@@ -33,7 +34,7 @@ export function* describeWithVolumes(
   guest: Guest,
   wishes: MigrationRequestOptions,
 ): Steps<GuestDescription> {
-  const read = yield* outcomeOf<readonly OpenImage[]>((done) => guest.images?.(done));
+  const read = yield* tryCall<readonly OpenImage[]>((done) => guest.images?.(done));
   const images = read.ok ? read.value : [];
   const undeclared = images.filter(({ isShared }) => !isShared).map(({ file }) => file);
   const mayShare = !route.isOlder && wishes.disks !== 'copy';

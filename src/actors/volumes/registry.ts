@@ -5,7 +5,6 @@
  */
 
 import { z } from 'zod';
-import { call, runSteps, type Steps } from '../../hypervisors/steps.ts';
 import { findVolume, identify } from '../../hypervisors/vmm/volumes/inspect.ts';
 import { namedVolumeSchema, VOLUMES_MAX } from '../../hypervisors/vmm/volumes/schemas.ts';
 import type { DomainSpec } from '../../ports/domains.ts';
@@ -28,10 +27,11 @@ import {
   recognise,
 } from '../../protocols/volumes/identity.ts';
 import { type Completion, DwcpError, outcomeOf, succeeded } from '../../util/errors.ts';
+import { call, runSteps, type Steps } from '../../util/steps.ts';
 import { type DocumentKind, Shelf, type ShelfParts } from '../consensus/shelf.ts';
-import { amount, name } from '../placement/schemas.ts';
-import { definedDisks } from '../placement/vms/defined-disks.ts';
-import { DEFINITIONS, type Definition } from '../placement/vms/definition.ts';
+import { definedDisks } from '../definitions/defined-disks.ts';
+import { DEFINITIONS, type Definition } from '../definitions/definition.ts';
+import { amount, name } from '../schemas.ts';
 
 const RECORDS: DocumentKind<VolumeRecord> = {
   prefix: 'volumes/',

@@ -1,18 +1,18 @@
 /** Everything that a node does with the identities of volumes, for every kind of VM. */
 
-import { call, outcomeOf, runSteps, type Steps } from '../../hypervisors/steps.ts';
 import type { Guest, GuestDescription, MigrationRequestOptions } from '../../ports/hypervisor.ts';
 import type { Random } from '../../ports/random.ts';
 import type { StoredSpec } from '../../ports/vms.ts';
 import type { VolumeHost } from '../../ports/volumes.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
+import { call, runSteps, type Steps, tryCall } from '../../util/steps.ts';
+import { type CallNews, callActor, tell } from '../calls.ts';
 import type { ShelfParts } from '../consensus/shelf.ts';
 import type { ActorHost, ActorRef } from '../host/system.ts';
-import { randomHex } from '../migration/new-id.ts';
-import { linkDown } from '../migration/session-errors.ts';
-import type { NodeView } from '../node/view.ts';
-import { type CallNews, callActor, tell } from '../placement/vms/calls.ts';
+import { randomHex } from '../ids.ts';
+import { linkDown } from '../link/errors.ts';
 import type { PeerLinks } from '../router.ts';
+import type { NodeView } from '../view/view.ts';
 import { answerPeer, type Compared, type Question, readAnswers } from './comparison.ts';
 import {
   compareFlushed,
@@ -90,7 +90,7 @@ export class HostVolumes {
     for (const route of routes.filter(({ isOlder }) => !isOlder).slice(0, PEERS_ASKED_MAX)) {
       const open = files.filter((file) => !proven.includes(file));
       if (open.length === 0) break;
-      const found = yield* outcomeOf<readonly string[]>((done) =>
+      const found = yield* tryCall<readonly string[]>((done) =>
         runSteps(this.#host.clock, findShared(route, open), done),
       );
       if (found.ok) proven.push(...found.value);

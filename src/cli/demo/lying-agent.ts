@@ -1,9 +1,9 @@
 /** A dishonest `dwcp agent`, which sends conflicting votes and claims other hosts' VMs. */
 import { Command } from 'commander';
+import { realParts } from '../../actors/assembly/real-parts.ts';
+import { startNodeFrom } from '../../actors/assembly/start.ts';
 import { groupOf } from '../../actors/consensus/engine.ts';
 import { votersOf } from '../../actors/consensus/voters.ts';
-import { realParts } from '../../actors/node/real-parts.ts';
-import { startNodeFrom } from '../../actors/node/start.ts';
 import { pbftParts } from '../../actors/pbft/open.ts';
 import type { Ownership } from '../../ports/group/ownership.ts';
 import { NodeDisk } from '../../storage/node-disk.ts';

@@ -1,7 +1,7 @@
 /** Sets up the first host of a cluster. A run that died half-way can be repeated. */
 import { existsSync, readFileSync, renameSync, rmSync } from 'node:fs';
 import { hostname } from 'node:os';
-import { GROUP } from '../../actors/node/limits.ts';
+import { GROUP } from '../../actors/options/accept.ts';
 import { createAuthority } from '../../identity/authority.ts';
 import { loadAuthority, saveAuthority } from '../../identity/files.ts';
 import * as grants from '../../identity/online/grants.ts';

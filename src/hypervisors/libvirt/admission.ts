@@ -6,7 +6,7 @@ import { readLaunch } from '../../protocols/libvirt/launch.ts';
 import { needsAtCutover, needsOf } from '../../protocols/libvirt/needs.ts';
 import { find, parseXml, type XmlElement } from '../../protocols/libvirt/xml.ts';
 import { judgeNeeds } from '../../protocols/vmm/admission.ts';
-import { call, type Steps } from '../steps.ts';
+import { call, type Steps } from '../../util/steps.ts';
 import { readDiskTerms } from '../vmm/disk-terms.ts';
 import type { Domain } from './domain.ts';
 

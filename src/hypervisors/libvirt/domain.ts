@@ -9,7 +9,7 @@ import type {
 } from '../../ports/libvirt/host.ts';
 import type { QmpArguments, Throttle } from '../../ports/vmm/process.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
-import { call, runSteps, type Steps, sleep } from '../steps.ts';
+import { call, runSteps, type Steps, sleep } from '../../util/steps.ts';
 import { changeNote, type Job } from './job.ts';
 
 const QUIET_TIMEOUT_MS = 5_000;

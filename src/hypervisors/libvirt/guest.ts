@@ -19,7 +19,7 @@ import { parseXml } from '../../protocols/libvirt/xml.ts';
 import type { OpenImage } from '../../protocols/ownership/history/types.ts';
 import { checkRunState } from '../../protocols/vmm/source/prepare.ts';
 import { type Completion, DwcpError, succeeded } from '../../util/errors.ts';
-import { attempt, call, outcomeOf, type Steps } from '../steps.ts';
+import { attempt, call, type Steps, tryCall } from '../../util/steps.ts';
 import { measureDirtyRate } from '../vmm/dirty-rate.ts';
 import { QemuHandover } from '../vmm/handover/handover.ts';
 import { PAGE_BYTES } from '../vmm/memory.ts';
@@ -183,7 +183,7 @@ export class DomainGuest implements Guest {
     const { incoming, outgoing } = domain.note;
     this.#isMigrating = false;
     if (incoming?.hasArrived)
-      yield* outcomeOf((done) => domain.run(settleArrival(domain, incoming), done));
+      yield* tryCall((done) => domain.run(settleArrival(domain, incoming), done));
     else if (incoming !== undefined) yield* arrive(domain, incoming, staysPaused);
     else if (outgoing !== undefined) yield* this.#reclaim(outgoing);
     else domain.thaw();
@@ -192,7 +192,7 @@ export class DomainGuest implements Guest {
     // The VM has arrived or resumed whatever becomes of these.
     this.#restoreSnapshotsSoon();
     if ((incoming ?? outgoing) !== undefined) attempt(() => this.#disks.settle());
-    if (outgoing !== undefined) yield* outcomeOf<void>((done) => this.#disks.removeLeftovers(done));
+    if (outgoing !== undefined) yield* tryCall<void>((done) => this.#disks.removeLeftovers(done));
   }
 
   *#reclaim(note: OutgoingNote): Steps<void> {
@@ -278,7 +278,7 @@ export class DomainGuest implements Guest {
         this.#disks.openOutgoing(options, (opened) => domain.run(memory, opened), done),
       );
     } catch (error) {
-      yield* outcomeOf((done) => domain.run(this.#takeOver(false), done));
+      yield* tryCall((done) => domain.run(this.#takeOver(false), done));
       throw error;
     }
   }

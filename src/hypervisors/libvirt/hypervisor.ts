@@ -15,7 +15,7 @@ import { baseMemoryBytes, readLaunch } from '../../protocols/libvirt/launch.ts';
 import { findAll, parseXml, textAt, type XmlElement } from '../../protocols/libvirt/xml.ts';
 import { protocolViolation } from '../../protocols/migration/errors.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
-import { attempt, call, runSteps, type Steps } from '../steps.ts';
+import { attempt, call, runSteps, type Steps } from '../../util/steps.ts';
 import { admitArrival } from './admission.ts';
 import { RamArrivals, restrictRestoredRam } from './direct/incoming.ts';
 import { type ArrivingDisks, checkDisks, receiveDisks } from './disks/destination.ts';

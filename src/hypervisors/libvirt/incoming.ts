@@ -35,7 +35,7 @@ import { writeEndpoint } from '../../protocols/vmm/endpoint.ts';
 import { ReturnPath } from '../../protocols/vmm/return-path.ts';
 import { stagingBytes } from '../../protocols/vmm/staging.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
-import { attempt, call, outcomeOf, type Steps } from '../steps.ts';
+import { attempt, call, type Steps, tryCall } from '../../util/steps.ts';
 import type { ArrivingMemory } from '../vmm/direct/arriving.ts';
 import { DevicePipe } from '../vmm/direct/device-pipe.ts';
 import { admitCutover } from './admission.ts';
@@ -116,7 +116,7 @@ export function* prepareDomain(
   } catch (error) {
     memory?.close();
     socket?.remove();
-    yield* outcomeOf<void>((done) => job.connection.finish(name, MIGRATE_FLAGS.live, true, done));
+    yield* tryCall<void>((done) => job.connection.finish(name, MIGRATE_FLAGS.live, true, done));
     yield* endJob(host, name, job);
     host.notes.remove(name);
     host.snapshots.remove(uuid);
@@ -132,7 +132,7 @@ function* dropLeftover(libvirt: LibvirtConnection, id: DomainId): Steps<void> {
   };
   if (!(yield* isKnown())) return;
   if ((yield* call<DomainState>((done) => libvirt.state(id, done))).state !== 'off') return;
-  const dropped = yield* outcomeOf<void>((done) => libvirt.undefine(id, done));
+  const dropped = yield* tryCall<void>((done) => libvirt.undefine(id, done));
   if (dropped.ok || !(yield* isKnown())) return;
   const what = `the destination cannot drop its old definition of "${id.name}": ${dropped.error.message}`;
   throw new DwcpError('ERR_DWCP_GUEST_STATE', what, {

@@ -2,7 +2,7 @@
 import type { DomainId, LibvirtConnection, ProcessId } from '../../ports/libvirt/daemon.ts';
 import type { DomainHost, DomainNote } from '../../ports/libvirt/host.ts';
 import type { DwcpError } from '../../util/errors.ts';
-import { attempt, call, type Steps } from '../steps.ts';
+import { attempt, call, type Steps } from '../../util/steps.ts';
 
 export class Job {
   readonly connection: LibvirtConnection;

@@ -21,7 +21,7 @@ import type { FindUnmet } from '../../ports/vmm/needs.ts';
 import { writtenFiles } from '../../protocols/libvirt/definition.ts';
 import { formatXml, parseXml, type XmlElement } from '../../protocols/libvirt/xml.ts';
 import { type Completion, DwcpError, succeeded } from '../../util/errors.ts';
-import { attempt, call, outcomeOf, runSteps, type Steps, sleep } from '../steps.ts';
+import { attempt, call, runSteps, type Steps, sleep, tryCall } from '../../util/steps.ts';
 import { admitStart } from './admission.ts';
 
 /** Searches in the background, because storage may be slow or away. */
@@ -177,7 +177,7 @@ export class HostLibvirt implements LocalLibvirt {
         yield* call<void>((next) => libvirt.undefine(local, next));
       yield* call<DomainId>((next) => libvirt.define(formatXml(parseXml(spec.xml)), next));
     }
-    const started = yield* outcomeOf<void>((next) => libvirt.start(domain, next));
+    const started = yield* tryCall<void>((next) => libvirt.start(domain, next));
     return started.ok ? null : started.error;
   }
 
@@ -186,13 +186,13 @@ export class HostLibvirt implements LocalLibvirt {
     const endUs = clock.nowUs() + STARTED_WITHIN_US;
     let problem = 'it is still starting, or in a migration';
     for (; clock.nowUs() < endUs; yield* sleep(clock, LOOK_EVERY_MS)) {
-      const seen = yield* outcomeOf<DomainState>((done) => {
+      const seen = yield* tryCall<DomainState>((done) => {
         this.#run(done, (libvirt) => stateOf(libvirt, name));
       });
       if (!seen.ok) problem = seen.error.message;
       else if (seen.value.state === 'off') throw ifOff;
       else if (seen.value.pausedBy !== 'migration') {
-        const guest = yield* outcomeOf<Guest>((done) => attach(name, sharedDisks, done));
+        const guest = yield* tryCall<Guest>((done) => attach(name, sharedDisks, done));
         if (guest.ok) return guest.value;
         // The next look tells whether it has just exited.
         if (problem === guest.error.message) break;

@@ -7,7 +7,7 @@ import { isDeclaredShared } from '../../protocols/libvirt/definition.ts';
 import { readLaunch, readPortData } from '../../protocols/libvirt/launch.ts';
 import { memoryFileOf, refuseLostSnapshot } from '../../protocols/libvirt/snapshots.ts';
 import { RemarkList } from '../../protocols/migration/remarks.ts';
-import { call, outcomeOf, type Steps } from '../steps.ts';
+import { call, type Steps, tryCall } from '../../util/steps.ts';
 import type { Domain } from './domain.ts';
 import { packSnapshots } from './snapshots.ts';
 
@@ -41,7 +41,7 @@ function* portDataOf(
   remarks: RemarkList,
 ): Steps<PortData | undefined> {
   if (switchPorts === undefined) return undefined;
-  const read = yield* outcomeOf<PortData>((done) => switchPorts.read(uuid, done));
+  const read = yield* tryCall<PortData>((done) => switchPorts.read(uuid, done));
   if (!read.ok) remarks.warn(`any Open vSwitch port data stays behind: ${read.error.message}`);
   if (!read.ok || Object.keys(read.value).length === 0) return undefined;
   remarks.expect('portData', 'its Open vSwitch port data', 'warn');

@@ -29,7 +29,7 @@ import type { Request } from '../../protocols/vmm/source/requests.ts';
 import { stagingBytes } from '../../protocols/vmm/staging.ts';
 import { assert } from '../../util/assert.ts';
 import { type Completion, DwcpError, type Outcome } from '../../util/errors.ts';
-import { attempt, call, outcomeOf, type Steps, sleep } from '../steps.ts';
+import { attempt, call, type Steps, sleep, tryCall } from '../../util/steps.ts';
 import { passThrough } from '../vmm/carrier.ts';
 import { MachineRunner } from '../vmm/machine-runner.ts';
 import { PAGE_BYTES } from '../vmm/memory.ts';
@@ -297,7 +297,7 @@ function* awaitViewers(domain: Domain): Steps<void> {
   const { clock } = domain.host;
   const endUs = clock.nowUs() + VIEWERS_WITHIN_US;
   for (; clock.nowUs() < endUs; yield* sleep(clock, VIEWERS_POLL_MS)) {
-    const spice = yield* outcomeOf((done) => domain.execute('query-spice', {}, done));
+    const spice = yield* tryCall((done) => domain.execute('query-spice', {}, done));
     if (!spice.ok || listOf(fieldsOf(spice.value)['channels']).length === 0) return;
   }
 }

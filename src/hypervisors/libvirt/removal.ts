@@ -4,7 +4,7 @@
  */
 import { type LibvirtConnection, MIGRATE_FLAGS } from '../../ports/libvirt/daemon.ts';
 import type { Completion } from '../../util/errors.ts';
-import { call, outcomeOf, type Steps, sleep } from '../steps.ts';
+import { call, type Steps, sleep, tryCall } from '../../util/steps.ts';
 import type { Domain } from './domain.ts';
 import { endJob } from './job.ts';
 
@@ -83,8 +83,8 @@ function* undefine(domain: Domain): Steps<boolean> {
     });
   for (let tries = 0; tries < UNDEFINE_TRIES && !domain.isDetached; tries++) {
     if (host.findQemu(id.name) !== null || domain.note.incoming?.isFinishing === false) break;
-    yield* outcomeOf<void>((done) => domain.ask(undefineIfOff, done));
-    const known = yield* outcomeOf((done) => domain.ask(isKnown, done));
+    yield* tryCall<void>((done) => domain.ask(undefineIfOff, done));
+    const known = yield* tryCall((done) => domain.ask(isKnown, done));
     if (known.ok && known.value === null) return true;
     yield* sleep(host.clock, UNDEFINE_AGAIN_MS);
   }

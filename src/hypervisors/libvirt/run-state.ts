@@ -7,7 +7,7 @@ import type { Sequence } from '../../protocols/libvirt/sequence.ts';
 import { askAll, command } from '../../protocols/vmm/dialogue.ts';
 import { setCapabilities } from '../../protocols/vmm/settings.ts';
 import { type Completion, DwcpError, type Outcome, succeeded } from '../../util/errors.ts';
-import { attempt, call, outcomeOf, type Steps } from '../steps.ts';
+import { attempt, call, type Steps, tryCall } from '../../util/steps.ts';
 import { talk } from '../vmm/run-dialogue.ts';
 import type { Domain } from './domain.ts';
 import { endJob } from './job.ts';
@@ -59,7 +59,7 @@ export function arrive(domain: Domain, note: IncomingNote, staysPaused: boolean)
 /** Makes an arrived domain persistent. After a failure it may be called again. */
 export function* settleArrival(domain: Domain, note: IncomingNote): Steps<void> {
   attempt(() => domain.changeNote({ incoming: { ...note, isFinishing: true, hasArrived: true } }));
-  const defined = yield* outcomeOf((done) =>
+  const defined = yield* tryCall((done) =>
     domain.ask((libvirt, next) => libvirt.define(note.definition, next), done),
   );
   yield* endJob(domain.host, domain.id.name, domain.job);
@@ -108,7 +108,7 @@ function* follow<Name extends string>(
   let outcome: Outcome<unknown> = succeeded(undefined);
   for (;;) {
     const next = machine.step(outcome);
-    if (next.type === 'do') outcome = yield* outcomeOf(operations[next.operation]);
+    if (next.type === 'do') outcome = yield* tryCall(operations[next.operation]);
     else if (next.outcome.ok) return;
     else throw next.outcome.error;
   }

@@ -15,7 +15,7 @@ import {
 } from '../../protocols/libvirt/snapshots.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { readJson } from '../../util/input/json.ts';
-import { attempt, call, outcomeOf, type Steps, sleep } from '../steps.ts';
+import { attempt, call, type Steps, sleep, tryCall } from '../../util/steps.ts';
 import type { Domain } from './domain.ts';
 
 type Launch = GuestDescription['launch'];
@@ -50,7 +50,7 @@ export function* restoreSnapshots(domain: Domain): Steps<void> {
   const known = yield* listed(domain);
   for (const snapshot of stored) {
     if (known.some(({ kind, name }) => kind === snapshot.kind && name === snapshot.name)) continue;
-    const defined = yield* outcomeOf<void>((done) =>
+    const defined = yield* tryCall<void>((done) =>
       domain.ask((libvirt, next) => libvirt.defineSnapshot(id, snapshot, next), done),
     );
     if (!defined.ok) throw notRestored(id, snapshot, defined.error);

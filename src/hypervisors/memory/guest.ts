@@ -16,7 +16,7 @@ import type {
 } from '../../ports/hypervisor.ts';
 import type { MemoryProcess } from '../../ports/memory-process.ts';
 import { type Completion, DwcpError, succeeded } from '../../util/errors.ts';
-import { attempt } from '../steps.ts';
+import { attempt } from '../../util/steps.ts';
 import { MemoryIncoming } from './incoming.ts';
 import { PAGE_BYTES } from './memory.ts';
 import { MemoryOutgoing } from './outgoing.ts';

@@ -14,7 +14,7 @@ import { type DigestKey, PAGE_DIGEST_BYTES, type Region } from '../../ports/memo
 import type { MemoryProcess, PageHost } from '../../ports/memory-process.ts';
 import type { PageReceiver } from '../../ports/transport.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
-import { attempt } from '../steps.ts';
+import { attempt } from '../../util/steps.ts';
 import type { MemoryGuest } from './guest.ts';
 import { PAGE_BYTES } from './memory.ts';
 

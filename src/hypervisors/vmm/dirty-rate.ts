@@ -3,7 +3,7 @@ import type { Clock } from '../../ports/clock.ts';
 import type { QemuProcess } from '../../ports/vmm/process.ts';
 import { ask } from '../../protocols/vmm/dialogue.ts';
 import { DwcpError } from '../../util/errors.ts';
-import { type Steps, sleep } from '../steps.ts';
+import { type Steps, sleep } from '../../util/steps.ts';
 import { talk } from './run-dialogue.ts';
 
 const POLL_MS = 100;

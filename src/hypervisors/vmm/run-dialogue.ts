@@ -2,7 +2,7 @@
 import type { QemuProcess } from '../../ports/vmm/process.ts';
 import type { Dialogue } from '../../protocols/vmm/dialogue.ts';
 import type { Completion, Outcome } from '../../util/errors.ts';
-import { attempt, call, type Steps } from '../steps.ts';
+import { attempt, call, type Steps } from '../../util/steps.ts';
 
 type Monitor = Pick<QemuProcess, 'execute'>;
 

@@ -1,9 +1,9 @@
 /** Reasons to refuse a migration that neither the source nor the destination QEMU would report. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { type DryRunMessage, DryRuns } from '../../../src/actors/migration/dry-run.ts';
 import { encodeMessage } from '../../../src/actors/migration/wire.ts';
-import { NodeView } from '../../../src/actors/node/view.ts';
+import { type DryRunMessage, DryRuns } from '../../../src/actors/node/migrations/dry-run.ts';
+import { NodeView } from '../../../src/actors/view/view.ts';
 import { type Completion, DwcpError, type Outcome, succeeded } from '../../../src/util/errors.ts';
 
 /** Checks a migration from a to b that the guest and the destination accept. Returns the error code, or `ok`. */

@@ -2,10 +2,10 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { votersOf } from '../../../src/actors/consensus/voters.ts';
 import type { ActorRef } from '../../../src/actors/host/system.ts';
-import { Adoption } from '../../../src/actors/node/adoption.ts';
 import { OffNotes } from '../../../src/actors/node/custody/off-notes.ts';
 import type { NodeMessage } from '../../../src/actors/node/messages.ts';
-import { NodeView } from '../../../src/actors/node/view.ts';
+import { NodeView } from '../../../src/actors/view/view.ts';
+import { Adoption } from '../../../src/actors/vms/adoption.ts';
 import type { Guest } from '../../../src/ports/hypervisor.ts';
 import {
   type Completion,

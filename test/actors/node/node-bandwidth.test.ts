@@ -6,7 +6,7 @@ import { BandwidthTable } from '../../../src/actors/node/bandwidth.ts';
 import { type CpuBudget, LinkGovernor } from '../../../src/actors/node/governor.ts';
 import { LinkTable } from '../../../src/actors/node/links.ts';
 import type { NodeContext } from '../../../src/actors/node/messages.ts';
-import { NodeView } from '../../../src/actors/node/view.ts';
+import { NodeView } from '../../../src/actors/view/view.ts';
 import type { BulkLink } from '../../../src/ports/transport.ts';
 
 interface Wire {

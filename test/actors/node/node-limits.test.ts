@@ -4,7 +4,7 @@ import {
   acceptBandwidth,
   acceptMigrateOptions,
   acceptNodeOptions,
-} from '../../../src/actors/node/limits.ts';
+} from '../../../src/actors/options/accept.ts';
 import type { StartNodeOptions } from '../../../src/api.ts';
 
 const MINIMAL: StartNodeOptions = {

@@ -7,7 +7,7 @@ import type { LinkCommand } from '../../../src/actors/link/reports.ts';
 import { OffNotes } from '../../../src/actors/node/custody/off-notes.ts';
 import { type NodeMessage, nodeActor } from '../../../src/actors/node/node.ts';
 import { type Recovery, recover } from '../../../src/actors/node/recovery.ts';
-import { NodeView } from '../../../src/actors/node/view.ts';
+import { NodeView } from '../../../src/actors/view/view.ts';
 import type { ClaimReceipt, MigrateOptions, MigrationReceipt } from '../../../src/api.ts';
 import { NO_RDMA_COUNTERS } from '../../../src/ports/rdma.ts';
 import type { Storage } from '../../../src/ports/storage.ts';

@@ -2,8 +2,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { AgentOptions } from '../../../sim/agents/agent-options.ts';
+import { PROTOCOLS } from '../../../src/actors/assembly/spawn.ts';
 import { EmbedderActors } from '../../../src/actors/embedder/actors/facade.ts';
-import { PROTOCOLS } from '../../../src/actors/protocols.ts';
 import type { ActorDefinition, DwcpNode } from '../../../src/api.ts';
 import { OpenCalls } from '../../../src/util/open-calls.ts';
 import { Group, refusal } from '../../sim/agent-group.ts';

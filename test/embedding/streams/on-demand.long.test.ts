@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
+import { PROTOCOLS } from '../../../src/actors/assembly/spawn.ts';
 import { EmbedderStreams } from '../../../src/actors/embedder/streams/facade.ts';
-import { PROTOCOLS } from '../../../src/actors/protocols.ts';
 import type { DwcpNode, Streams } from '../../../src/api.ts';
 import { OpenCalls } from '../../../src/util/open-calls.ts';
 import { Group, refusal } from '../../sim/agent-group.ts';

@@ -3,8 +3,8 @@
  * step.
  */
 import { Command } from 'commander';
-import { realParts } from '../../../src/actors/node/real-parts.ts';
-import { startNodeFrom } from '../../../src/actors/node/start.ts';
+import { realParts } from '../../../src/actors/assembly/real-parts.ts';
+import { startNodeFrom } from '../../../src/actors/assembly/start.ts';
 import type { GuestHandle } from '../../../src/api.ts';
 import { addAgentCommand } from '../../../src/cli/commands/agent.ts';
 import { type Library, loadLibrary } from '../../../src/cli/library.ts';

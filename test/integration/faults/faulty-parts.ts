@@ -1,6 +1,6 @@
 /** Wraps a node's real ports, so that every call is a step at which a fail point can trigger. */
 import { dwcp } from '#wire';
-import type { NodeParts } from '../../../src/actors/node/start.ts';
+import type { NodeParts } from '../../../src/actors/assembly/start.ts';
 import type { Guest, Hypervisor, IncomingGuest } from '../../../src/ports/hypervisor.ts';
 import type { BulkStream, BulkTransport, ControlChannel } from '../../../src/ports/transport.ts';
 import type { Outcome } from '../../../src/util/errors.ts';

@@ -1,7 +1,7 @@
 /** What host a knows, for tests of the cores: b owns the defined VMs v and w. */
 
 import assert from 'node:assert/strict';
-import { definedDisks } from '../../../src/actors/placement/vms/defined-disks.ts';
+import { definedDisks } from '../../../src/actors/definitions/defined-disks.ts';
 import type { GroupView } from '../../../src/ports/group/ownership.ts';
 import type { VmSpec } from '../../../src/ports/vms.ts';
 import { OwnershipMachine } from '../../../src/protocols/ownership/machine.ts';

@@ -1,7 +1,8 @@
 /** A simulated cluster whose data directories a test can replace, and whose applied logs it can reach. */
 import assert from 'node:assert/strict';
+import { PROTOCOLS } from '../../../src/actors/assembly/spawn.ts';
 import { AppliedLog } from '../../../src/actors/consensus/applied-log.ts';
-import { PROTOCOLS, type Protocol } from '../../../src/actors/protocols.ts';
+import { type Protocol } from '../../../src/actors/protocols.ts';
 import { nobody } from '../../../src/actors/router.ts';
 import type { ClusterView } from '../../../src/ports/group/ownership.ts';
 import type { EngineName, OwnershipAnswer } from '../../../src/protocols/ownership/types.ts';

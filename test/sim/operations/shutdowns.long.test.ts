@@ -5,7 +5,7 @@ import { calmPlan, simulate } from '../../../sim/index.ts';
 import type { Feature } from '../../../sim/operations/features.ts';
 import { Machine } from '../../../sim/operations/site/machine.ts';
 import { operationsScenario } from '../../../sim/scenarios/operations.ts';
-import type { SpawnedNode } from '../../../src/actors/node/spawn.ts';
+import type { SpawnedNode } from '../../../src/actors/assembly/spawn.ts';
 import { HostShutdown } from '../../../src/protocols/vms/host-shutdown.ts';
 
 const FEATURES: readonly Feature[] = ['reboots', 'maintenance', 'fencing'];

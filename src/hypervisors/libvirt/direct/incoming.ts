@@ -18,7 +18,7 @@ import {
 } from '../../../protocols/libvirt/direct/backing.ts';
 import { readRamTerms } from '../../../protocols/libvirt/direct/terms.ts';
 import { parseXml, type XmlElement } from '../../../protocols/libvirt/xml.ts';
-import { attempt, call, type Steps } from '../../steps.ts';
+import { attempt, call, type Steps } from '../../../util/steps.ts';
 import { ArrivingMemory } from '../../vmm/direct/arriving.ts';
 
 type Host = Pick<DomainHost, 'findQemu'> & { readonly ram: Pick<DomainRam, 'find' | 'offer'> };

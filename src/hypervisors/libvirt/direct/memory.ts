@@ -12,7 +12,7 @@ import type { XmlElement } from '../../../protocols/libvirt/xml.ts';
 import { unholdable } from '../../../protocols/migration/unholdable.ts';
 import { chooseDataPath } from '../../../protocols/vmm/source/data-path.ts';
 import { checkNestingAtStart, nestingObstacle } from '../../../protocols/vmm/source/nesting.ts';
-import { call, type Steps } from '../../steps.ts';
+import { call, type Steps } from '../../../util/steps.ts';
 import { talk } from '../../vmm/run-dialogue.ts';
 import { DirectDomainOutgoing, type DirectParts, type OpenDevices } from './outgoing.ts';
 

@@ -17,7 +17,7 @@ import type { XmlElement } from '../../../protocols/libvirt/xml.ts';
 import { refuseStale } from '../../../protocols/vmm/disks/records.ts';
 import { isOversized } from '../../../protocols/vmm/disks/targets.ts';
 import type { Completion } from '../../../util/errors.ts';
-import { call, runSteps, type Steps } from '../../steps.ts';
+import { call, runSteps, type Steps } from '../../../util/steps.ts';
 import { concernsDestination, readDiskTerms } from '../../vmm/disk-terms.ts';
 import { type PreparationParts, prepareWithDisks } from '../../vmm/disks/prepare-incoming.ts';
 

@@ -6,8 +6,8 @@ import type { DiskContents, DomainDiskHost } from '../../../ports/libvirt/disks.
 import type { Target } from '../../../ports/vmm/disk-images.ts';
 import { RemarkList } from '../../../protocols/migration/remarks.ts';
 import { complete } from '../../../util/promised.ts';
+import { attempt } from '../../../util/steps.ts';
 import { giveImage } from '../../image-files.ts';
-import { attempt } from '../../steps.ts';
 import { checkTargets } from '../../vmm/disks/check-targets.ts';
 import { filesOf, findLost, refuseLost } from '../../vmm/disks/contents/lost-files.ts';
 import { describeFiles } from '../../vmm/disks/contents/named-files.ts';

@@ -28,7 +28,7 @@ import { ask } from '../../../protocols/vmm/dialogue.ts';
 import { nodesIn } from '../../../protocols/vmm/disks/block-nodes.ts';
 import { imageFile } from '../../../protocols/vmm/disks/image-names.ts';
 import type { Completion } from '../../../util/errors.ts';
-import { call, type Steps } from '../../steps.ts';
+import { call, type Steps } from '../../../util/steps.ts';
 import type { DriveDefinition } from '../../vmm/definition.ts';
 import { NO_DISKS, readDiskTerms, toldDisk } from '../../vmm/disk-terms.ts';
 import { findDisks } from '../../vmm/disks/find-disks.ts';

@@ -2,7 +2,7 @@
 import { existsSync, lstatSync, readdirSync, statfsSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import type { BackingDirectory } from '../../../ports/libvirt/memory.ts';
-import { attempt } from '../../steps.ts';
+import { attempt } from '../../../util/steps.ts';
 
 export const TMPFS = 0x01021994;
 const BLOCK_BYTES = 512;

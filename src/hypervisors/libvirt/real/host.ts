@@ -15,9 +15,9 @@ import type {
 } from '../../../ports/libvirt/host.ts';
 import { DIRECT_UNDER_KVM, type QemuSettings } from '../../../ports/vmm/host.ts';
 import { systemClock } from '../../../system/clock.ts';
+import { attempt } from '../../../util/steps.ts';
 import { allThreadsStopped, freeze, isAlive, kill, thaw } from '../../process-fence.ts';
 import { DEFAULT_QEMU } from '../../qemu-guest.ts';
-import { attempt } from '../../steps.ts';
 import { ThreadThrottle } from '../../thread-throttle.ts';
 import { textOf } from '../../vmm/find-process.ts';
 import { processStorage } from '../../vmm/handover/process-storage.ts';

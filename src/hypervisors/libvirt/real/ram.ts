@@ -7,9 +7,9 @@ import type { DeviceCarrier, DomainRam, RamOffer } from '../../../ports/libvirt/
 import type { CarrierOptions } from '../../../ports/vmm/carrier.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { complete, promised } from '../../../util/promised.ts';
+import { attempt } from '../../../util/steps.ts';
 import { freeMemoryBytes } from '../../free-memory.ts';
 import { nativePageHost } from '../../memory/page-host.ts';
-import { attempt } from '../../steps.ts';
 import { passThrough } from '../../vmm/carrier.ts';
 import { thisTrackingHost, trackingProblem } from '../../vmm/direct/host-tracking.ts';
 import { directObstacle } from '../../vmm/direct/obstacle.ts';

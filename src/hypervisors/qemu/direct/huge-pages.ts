@@ -1,7 +1,7 @@
 /** Transparent huge pages for a VM's RAM: how dwcp gets them, and which page size a running VM has. */
 import { fstatSync, readlinkSync, statfsSync, statSync } from 'node:fs';
 import { createRegion, createTransparentRegion, type NativeRegion } from '../../../native.ts';
-import { attempt } from '../../steps.ts';
+import { attempt } from '../../../util/steps.ts';
 import { commandLine, textOf } from '../../vmm/find-process.ts';
 import { type MappedFile, PAGE_BYTES, sharedFiles } from '../../vmm/memory.ts';
 import { HUGETLBFS, type RamPart, ramParts } from '../../vmm/ram-arguments.ts';

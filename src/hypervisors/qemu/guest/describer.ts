@@ -16,7 +16,7 @@ import type { MigrationSettings } from '../../../protocols/vmm/settings.ts';
 import { chooseDataPath } from '../../../protocols/vmm/source/data-path.ts';
 import { nestingObstacle } from '../../../protocols/vmm/source/nesting.ts';
 import type { Completion } from '../../../util/errors.ts';
-import { call, type Steps } from '../../steps.ts';
+import { call, type Steps } from '../../../util/steps.ts';
 import { talk } from '../../vmm/run-dialogue.ts';
 import type { FoundDataPath } from '../source/open.ts';
 import type { QemuGuestParts } from './parts.ts';

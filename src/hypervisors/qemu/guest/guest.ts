@@ -31,7 +31,7 @@ import { openImages } from '../../../protocols/vmm/open-images.ts';
 import { checkRunState } from '../../../protocols/vmm/source/prepare.ts';
 import { migrationInfo } from '../../../protocols/vmm/status.ts';
 import { type Completion, DwcpError, succeeded } from '../../../util/errors.ts';
-import { attempt, call, outcomeOf, runSteps, type Steps } from '../../steps.ts';
+import { attempt, call, runSteps, type Steps, tryCall } from '../../../util/steps.ts';
 import { measureDirtyRate } from '../../vmm/dirty-rate.ts';
 import { QemuHandover } from '../../vmm/handover/handover.ts';
 import { MachineRunner } from '../../vmm/machine-runner.ts';
@@ -230,7 +230,7 @@ export class QemuGuest implements Guest {
     yield* this.#reclaim(() => this.settle());
     // Stop the NBD server that a disk migration may have left. A failure is harmless: the VM runs,
     // and the next migration cleans up.
-    yield* outcomeOf<void>((done) => this.#parts.disks.stopServer(done));
+    yield* tryCall<void>((done) => this.#parts.disks.stopServer(done));
   }
 
   /**
@@ -254,7 +254,7 @@ export class QemuGuest implements Guest {
   *#arrivePaused(): Steps<Guest> {
     // Removable media can be changed only while the block nodes are active. QEMU before 10 lacks
     // this command, and activates them on resume.
-    const activated = yield* outcomeOf((done) =>
+    const activated = yield* tryCall((done) =>
       this.process.execute('blockdev-set-active', { active: true }, done),
     );
     // Fail if QEMU has died. Reporting success would make the source destroy its copy of the VM,

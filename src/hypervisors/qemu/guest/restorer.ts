@@ -12,7 +12,7 @@ import { ask } from '../../../protocols/vmm/dialogue.ts';
 import { type MigrationSettings, readSettings } from '../../../protocols/vmm/settings.ts';
 import { isOver, migrationInfo } from '../../../protocols/vmm/status.ts';
 import type { Completion } from '../../../util/errors.ts';
-import { call, outcomeOf, runSteps, type Steps } from '../../steps.ts';
+import { call, runSteps, type Steps, tryCall } from '../../../util/steps.ts';
 import { talk } from '../../vmm/run-dialogue.ts';
 import type { QemuGuestParts } from './parts.ts';
 
@@ -79,7 +79,7 @@ export class Restorer {
    * Never fails: after an error, the next call tries again.
    */
   *restore(): Steps<void> {
-    if (this.isDue) yield* outcomeOf<void>((done) => this.#inTurn(this.#restore(), done));
+    if (this.isDue) yield* tryCall<void>((done) => this.#inTurn(this.#restore(), done));
   }
 
   /**

@@ -14,7 +14,7 @@ import type { PlacedImage, Target } from '../../../ports/vmm/disk-images.ts';
 import { receivesEarly } from '../../../protocols/qemu/destination/data-path.ts';
 import { isOrphan } from '../../../protocols/qemu/destination/orphans.ts';
 import { type Completion, succeeded } from '../../../util/errors.ts';
-import { attempt } from '../../steps.ts';
+import { attempt } from '../../../util/steps.ts';
 import { concernsDestination, readDiskTerms } from '../../vmm/disk-terms.ts';
 import { prepareWithDisks } from '../../vmm/disks/prepare-incoming.ts';
 import { withImages } from '../disks/placed-images.ts';

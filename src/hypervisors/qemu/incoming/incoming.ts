@@ -33,7 +33,7 @@ import {
   type Outcome,
   succeeded,
 } from '../../../util/errors.ts';
-import { attempt } from '../../steps.ts';
+import { attempt } from '../../../util/steps.ts';
 import { MachineRunner } from '../../vmm/machine-runner.ts';
 import { startDestination, type WaitingQemu } from './start.ts';
 import { IncomingTransfers } from './transfers.ts';

@@ -6,8 +6,8 @@ import { randomBytes } from 'node:crypto';
 import { mkdirSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { z } from 'zod';
+import { attempt } from '../../../util/steps.ts';
 import { isAlive, type ProcessIdentity } from '../../process-fence.ts';
-import { attempt } from '../../steps.ts';
 import { type Command, run } from '../../vmm/host/iproute.ts';
 
 export interface ChoreList {

@@ -5,7 +5,7 @@ import { existsSync, readFileSync, renameSync, rmSync, writeFileSync } from 'nod
 import { join } from 'node:path';
 import type { GuestReference } from '../../../ports/hypervisor.ts';
 import type { GuestFiles, SavedSettings } from '../../../ports/qemu/guest.ts';
-import { attempt } from '../../steps.ts';
+import { attempt } from '../../../util/steps.ts';
 import { dataDirectoryOf } from '../../vmm/run-directory.ts';
 import { handOverImages } from '../disks/confined-images.ts';
 import { writePidFile } from '../host-files/pid-file.ts';

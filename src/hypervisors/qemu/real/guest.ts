@@ -4,7 +4,7 @@ import { DIRECT_UNDER_KVM, type QemuBinary } from '../../../ports/vmm/host.ts';
 import { systemClock } from '../../../system/clock.ts';
 import type { Completion } from '../../../util/errors.ts';
 import { complete } from '../../../util/promised.ts';
-import { attempt } from '../../steps.ts';
+import { attempt } from '../../../util/steps.ts';
 import { GuestDisks } from '../../vmm/disks/guest-disks.ts';
 import { realDiskHost, realProcessDisks } from '../../vmm/disks/images/host.ts';
 import { DEFAULT_QEMU } from '../../vmm/launch.ts';

@@ -17,7 +17,7 @@ import { migrationInfo } from '../../../protocols/vmm/status.ts';
 import { systemClock } from '../../../system/clock.ts';
 import { type Completion, DwcpError } from '../../../util/errors.ts';
 import { complete, promised } from '../../../util/promised.ts';
-import { runSteps } from '../../steps.ts';
+import { runSteps } from '../../../util/steps.ts';
 import { acceleratorOf } from '../../vmm/accelerator.ts';
 import { asDefinition, differenceBetween } from '../../vmm/definition.ts';
 import { directObstacle } from '../../vmm/direct/obstacle.ts';

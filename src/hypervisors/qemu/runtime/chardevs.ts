@@ -1,7 +1,7 @@
 /** The character devices of a command line, updated for `chardev-add`, `-change` and `-remove`. */
 import { realpathSync } from 'node:fs';
 import { DwcpError } from '../../../util/errors.ts';
-import { attempt } from '../../steps.ts';
+import { attempt } from '../../../util/steps.ts';
 import { type CommandOption, Settings } from '../../vmm/command-line.ts';
 import { descriptorLinks } from '../../vmm/find-process.ts';
 import { childrenOf, placed } from '../../vmm/inventory.ts';

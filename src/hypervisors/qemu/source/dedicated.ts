@@ -4,7 +4,7 @@ import type { DedicatedConnection, DedicatedConnections } from '../../../ports/t
 import type { QemuProcess } from '../../../ports/vmm/process.ts';
 import { DESCRIPTOR_NAME, type LinkState } from '../../../protocols/vmm/source/dedicated.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../../util/errors.ts';
-import { call, type Steps } from '../../steps.ts';
+import { call, type Steps } from '../../../util/steps.ts';
 
 export function linkState({ link, maxBandwidth }: OutgoingOptions): LinkState {
   return { isRaw: link.codecPolicy().kind === 'raw', isLimited: (maxBandwidth?.() ?? 0) > 0 };

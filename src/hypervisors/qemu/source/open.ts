@@ -30,7 +30,7 @@ import {
 import { causeWhileMigrating } from '../../../protocols/vmm/source/requests.ts';
 import { isLive, refusalOfRunState, statusOf } from '../../../protocols/vmm/status.ts';
 import type { Completion } from '../../../util/errors.ts';
-import { call, runSteps, type Steps } from '../../steps.ts';
+import { call, runSteps, type Steps } from '../../../util/steps.ts';
 import { talk } from '../../vmm/run-dialogue.ts';
 import { connectQemu, linkState } from './dedicated.ts';
 import { DirectOutgoing } from './direct.ts';

@@ -11,7 +11,7 @@ import type { SourceDisks } from '../../../ports/vmm/source-disks.ts';
 import type { Machine, ProcessEffect, ProcessInput } from '../../../protocols/vmm/machine.ts';
 import type { Request, SourceEffect } from '../../../protocols/vmm/source/requests.ts';
 import type { Completion } from '../../../util/errors.ts';
-import { attempt } from '../../steps.ts';
+import { attempt } from '../../../util/steps.ts';
 import { MachineRunner } from '../../vmm/machine-runner.ts';
 import { PendingRequests } from '../../vmm/pending-requests.ts';
 

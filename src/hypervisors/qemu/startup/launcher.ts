@@ -7,9 +7,9 @@ import type { Guest, GuestReference, IncomingOptions } from '../../../ports/hype
 import type { DestinationSlot, QemuLauncher, RunDirectory } from '../../../ports/qemu/launch.ts';
 import { type Completion, DwcpError } from '../../../util/errors.ts';
 import { complete } from '../../../util/promised.ts';
+import { attempt } from '../../../util/steps.ts';
 import { lacksMemory } from '../../free-memory.ts';
 import { readStartTicks } from '../../process-fence.ts';
-import { attempt } from '../../steps.ts';
 import { ramParts } from '../../vmm/ram-arguments.ts';
 import { makeRunDirectory, removeRunDirectory, runDirectories } from '../../vmm/run-directory.ts';
 import { readDestinationTerms } from '../launch/destination-terms.ts';

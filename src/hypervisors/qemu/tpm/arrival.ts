@@ -4,7 +4,7 @@ import { dirname, resolve } from 'node:path';
 import type { QemuAllowed } from '../../../ports/vmm/host.ts';
 import type { RemarkList } from '../../../protocols/migration/remarks.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import { attempt } from '../../steps.ts';
+import { attempt } from '../../../util/steps.ts';
 import { isListening } from '../../vmm/find-process.ts';
 import { checkDirectory, provideDirectory } from '../host-files/directories.ts';
 import { refusePassthroughTpm, tpmSocketOf } from './arguments.ts';

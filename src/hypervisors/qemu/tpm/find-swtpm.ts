@@ -5,8 +5,8 @@
 import { realpathSync } from 'node:fs';
 import { basename, resolve } from 'node:path';
 import { parseArgs } from 'node:util';
+import { attempt } from '../../../util/steps.ts';
 import { type ProcessIdentity, readStartTicks } from '../../process-fence.ts';
-import { attempt } from '../../steps.ts';
 import { Settings } from '../../vmm/command-line.ts';
 import { allPids, commandLine, descriptorLinks, linkOf, textOf } from '../../vmm/find-process.ts';
 import type { TpmVersion } from './state.ts';

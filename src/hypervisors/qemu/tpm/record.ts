@@ -3,8 +3,8 @@ import { existsSync, renameSync, rmdirSync, rmSync, writeFileSync } from 'node:f
 import { join, resolve } from 'node:path';
 import { z } from 'zod';
 import { readJson } from '../../../util/input/json.ts';
+import { attempt } from '../../../util/steps.ts';
 import { kill, type ProcessIdentity } from '../../process-fence.ts';
-import { attempt } from '../../steps.ts';
 import { commandLine, folderOf, textOf } from '../../vmm/find-process.ts';
 import { tpmSocketOf } from './arguments.ts';
 import { KEY_OPTIONS, type SwtpmSettings, swtpmsAt } from './find-swtpm.ts';

@@ -8,7 +8,7 @@ import type { PageReceiver } from '../../../ports/transport.ts';
 import type { DestinationRam } from '../../../ports/vmm/ram.ts';
 import { pagesTransferId } from '../../../protocols/vmm/staging.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import { attempt } from '../../steps.ts';
+import { attempt } from '../../../util/steps.ts';
 import {
   digestOfZeros,
   digestsIn,

@@ -10,7 +10,7 @@ import type { DiskSpace } from '../../../ports/remarks.ts';
 import type { Target } from '../../../ports/vmm/disk-images.ts';
 import { dataDirectorySpace } from '../../../protocols/vmm/disks/space.ts';
 import { guestError, promised } from '../../../util/promised.ts';
-import { runSteps } from '../../steps.ts';
+import { runSteps } from '../../../util/steps.ts';
 import { readDiskTerms } from '../disk-terms.ts';
 import { realVolumeHost } from '../volumes/host.ts';
 import { HASH_WITHIN_MS, requireSameFiles } from './contents/same-files.ts';

@@ -16,7 +16,7 @@ import {
   selectDisks,
 } from '../../../protocols/vmm/disks/selection.ts';
 import { type SourceFiles, storedImage } from '../../../protocols/vmm/disks/stored-image.ts';
-import { call, type Steps } from '../../steps.ts';
+import { call, type Steps } from '../../../util/steps.ts';
 import { type DriveDefinition, idOf, type MediumDefinition } from '../definition.ts';
 import { placed } from '../inventory.ts';
 

@@ -15,7 +15,7 @@ import { settle } from '../../../protocols/vmm/disks/records.ts';
 import { removeLeftovers, startServer, stopServer } from '../../../protocols/vmm/disks/server.ts';
 import { laneOf } from '../../../protocols/vmm/disks/terms.ts';
 import type { Completion } from '../../../util/errors.ts';
-import { call, outcomeOf, runSteps, type Steps } from '../../steps.ts';
+import { call, runSteps, type Steps, tryCall } from '../../../util/steps.ts';
 import { readOutgoingDisks } from '../disk-terms.ts';
 import { runDialogue } from '../run-dialogue.ts';
 import { DiskSender } from './disk-sender.ts';
@@ -92,7 +92,7 @@ export class GuestDisks implements SourceDisks {
       return new OutgoingWithDisks({ ...this.#parts, memory, senders, options, stopServer });
     } catch (error) {
       for (const sender of senders) sender.close();
-      yield* outcomeOf(stopServer);
+      yield* tryCall(stopServer);
       throw error;
     }
   }

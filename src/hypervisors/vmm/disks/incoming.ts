@@ -47,7 +47,7 @@ import {
   type Outcome,
   succeeded,
 } from '../../../util/errors.ts';
-import { attempt } from '../../steps.ts';
+import { attempt } from '../../../util/steps.ts';
 import { MachineRunner } from '../machine-runner.ts';
 import { runDialogue } from '../run-dialogue.ts';
 import { forAll, forAllSettled } from './fan-out.ts';

@@ -24,7 +24,7 @@ import {
 import { depart, settle } from '../../../protocols/vmm/disks/records.ts';
 import { laneOf } from '../../../protocols/vmm/disks/terms.ts';
 import { type Completion, type Outcome, succeeded } from '../../../util/errors.ts';
-import { attempt, runSteps } from '../../steps.ts';
+import { attempt, runSteps } from '../../../util/steps.ts';
 import { MachineRunner } from '../machine-runner.ts';
 import type { DiskSender } from './disk-sender.ts';
 import { forAll } from './fan-out.ts';

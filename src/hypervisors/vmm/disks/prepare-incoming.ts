@@ -34,7 +34,7 @@ import {
   succeeded,
 } from '../../../util/errors.ts';
 
-import { attempt, contain, runSteps } from '../../steps.ts';
+import { attempt, contain, runSteps } from '../../../util/steps.ts';
 import { forAllSettled } from './fan-out.ts';
 import { applyChanges } from './image-changes.ts';
 import { type IncomingMemory, IncomingWithDisks, type OpenTarget } from './incoming.ts';

@@ -6,7 +6,7 @@ import type { FoundVolume, UsedVolume, VolumeHost } from '../../../ports/volumes
 import { filesToLookFor, lookFor, targetFile } from '../../../protocols/vmm/disks/targets.ts';
 import { mayHold, overlaps } from '../../../protocols/volumes/identity.ts';
 import type { TargetEvidence } from '../../../protocols/volumes/overwrite.ts';
-import { call, type Steps } from '../../steps.ts';
+import { call, type Steps } from '../../../util/steps.ts';
 import { findVolume, samplesOf } from '../volumes/inspect.ts';
 import { sourceVolumesIn } from '../volumes/schemas.ts';
 

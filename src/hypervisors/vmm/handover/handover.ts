@@ -11,7 +11,7 @@ import { NO_HANDOVER } from '../../../protocols/migration/source/types.ts';
 import { type HandoverPlan, planHandover } from '../../../protocols/vmm/handover/plan.ts';
 import { requestLocks, stillAwaited } from '../../../protocols/vmm/handover/rbd.ts';
 import { type Completion, DwcpError } from '../../../util/errors.ts';
-import { outcomeOf, runSteps, type Steps, sleep } from '../../steps.ts';
+import { runSteps, type Steps, sleep, tryCall } from '../../../util/steps.ts';
 import { readDiskTerms } from '../disk-terms.ts';
 import { talk } from '../run-dialogue.ts';
 
@@ -114,7 +114,7 @@ export class QemuHandover implements StorageHandover {
   *#flush(): Steps<void> {
     const { storage, clock } = this.#parts;
     this.#flushes += 1;
-    const flushed = yield* outcomeOf<void>((done) => storage.flush(this.#files, done));
+    const flushed = yield* tryCall<void>((done) => storage.flush(this.#files, done));
     this.#flushes -= 1;
     if (!flushed.ok) this.#flushError ??= flushed.error;
     while (this.#flushes > 0) yield* sleep(clock, POLL_MS);

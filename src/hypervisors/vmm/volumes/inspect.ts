@@ -7,7 +7,7 @@ import type {
   Samples,
   VolumeHost,
 } from '../../../ports/volumes.ts';
-import { call, type Steps } from '../../steps.ts';
+import { call, type Steps } from '../../../util/steps.ts';
 
 export function findVolume(host: VolumeHost, file: string): Steps<FoundVolume | null> {
   return call((done) => host.find(file, done));

@@ -1,0 +1,26 @@
+/**
+ * Carries an operator's requests from one agent to another over the hosts' own links, so that a
+ * command works through any agent. It is not part of the public API.
+ */
+import type { DwcpNode } from '../../api.ts';
+import type { OpenCalls } from '../../util/open-calls.ts';
+import { complete } from '../../util/promised.ts';
+import type { SpawnedVms } from '../vms/spawn.ts';
+
+export interface AdminChannel {
+  call(host: string, request: unknown): Promise<unknown>;
+  /** Sets the handler of other hosts' requests, which have not been validated. */
+  serve(handler: (request: unknown) => Promise<unknown>): void;
+}
+
+/** The channel of each running node. */
+export const adminChannels: WeakMap<DwcpNode, AdminChannel> = new WeakMap();
+
+export function offerAdminChannel(node: DwcpNode, vms: SpawnedVms, calls: OpenCalls): void {
+  adminChannels.set(node, {
+    call: (host, admin) => calls.begin((done) => vms.call(host, { admin }, done)),
+    serve: (handler) => {
+      vms.serveAdmin = (request, done) => complete(() => handler(request), done);
+    },
+  });
+}

@@ -1,0 +1,276 @@
+/**
+ * An operator's commands in callback form. Each validates its input and sends a message to an
+ * actor. The public API wraps them in promises, and the simulator calls them directly. Invalid
+ * input calls `done` synchronously.
+ */
+
+import type {
+  ClaimReceipt,
+  ClaimTerms,
+  GroupChange,
+  GroupMember,
+  MigrateOptions,
+  MigrationReceipt,
+} from '../../api.ts';
+import { refuseMisspelled } from '../../hypervisors/qemu/misspelled.ts';
+import type { DefinedDomain, DomainOptions } from '../../ports/domains.ts';
+import { NO_RULES, type Plan, type PlanGoal, type VmRules } from '../../ports/placement.ts';
+import type { Random } from '../../ports/random.ts';
+import type { ShutdownOptions, ShutdownProgress } from '../../ports/shutdown.ts';
+import type { HostPort } from '../../ports/transport.ts';
+import type { DefinedVm, DefineOptions, StopOptions, VmPlace, VmSpec } from '../../ports/vms.ts';
+import type { Cluster } from '../../protocols/placement/cluster.ts';
+import { Define } from '../../protocols/vms/define.ts';
+import { AdoptDomain, ReleaseDomain } from '../../protocols/vms/domains/adopt.ts';
+import type { VmCore } from '../../protocols/vms/procedure.ts';
+import { Start } from '../../protocols/vms/start.ts';
+import { Stop } from '../../protocols/vms/stop.ts';
+import { type Completion, DwcpError, failed, outcomeOf, succeeded } from '../../util/errors.ts';
+import { address as addressForm } from '../../util/input/address.ts';
+import { accept, listOf } from '../../util/input/form.ts';
+import { guestName, nodeId, operatorName, path } from '../../util/input/name.ts';
+import { notNow } from '../calls.ts';
+import type { ChangesMessage } from '../consensus/changes.ts';
+import { acceptSpec } from '../definitions/definition.ts';
+import { acceptChange } from '../era/motions.ts';
+import type { ActorRef } from '../host/system.ts';
+import { type MigrationIds, newMigrationId } from '../ids.ts';
+import { contradictoryChoice } from '../node/custody/claim-errors.ts';
+import type { NodeMessage } from '../node/messages.ts';
+import { acceptGuestName, acceptMigrateOptions } from '../options/accept.ts';
+import type { PlacementNews } from '../placement/placement.ts';
+import { parseRules } from '../placement/rules-json.ts';
+import { goalSchema } from '../placement/schemas.ts';
+import type { SpawnedPlacement } from '../placement/spawn.ts';
+import { checked } from '../schemas.ts';
+import type { ShutdownNews } from '../vms/host-shutdown.ts';
+import type { SpawnedVms } from '../vms/spawn.ts';
+
+export interface CommandParts {
+  readonly self: string;
+  readonly random: Random;
+  readonly actor: ActorRef<NodeMessage>;
+  readonly changes: ActorRef<ChangesMessage>;
+  readonly placement: SpawnedPlacement;
+  readonly vms: SpawnedVms;
+}
+
+export class NodeCommands {
+  readonly #parts: CommandParts;
+
+  constructor(parts: CommandParts) {
+    this.#parts = parts;
+  }
+
+  /** Stores the VM's definition in the cluster, or removes it if `spec` is null. */
+  define(
+    vm: string,
+    spec: VmSpec | null,
+    done: Completion<void>,
+    options: DefineOptions = {},
+  ): void {
+    const { known } = this.#parts.vms;
+    const autostart = spec !== null && options.autostart === true;
+    const accepted = (): VmSpec | null => {
+      const checked = spec === null ? null : acceptSpec(spec);
+      if (checked?.kind === 'qemu') refuseMisspelled(checked.args);
+      return checked;
+    };
+    this.#run(() => new Define(vmName(vm), accepted(), known, autostart), done);
+  }
+
+  definitions(): readonly DefinedVm[] {
+    return this.#parts.vms.list();
+  }
+
+  adoptDomain(options: DomainOptions, done: Completion<void>): void {
+    this.#run(() => {
+      vmName(options.name);
+      accept(listOf(path), 'sharedDisks', options.sharedDisks ?? []);
+      return new AdoptDomain(options, this.#parts.vms.known);
+    }, done);
+  }
+
+  localDomains(which: 'all' | 'unmanaged', done: Completion<readonly string[]>): void {
+    this.#parts.vms.domains.names(which, done);
+  }
+
+  objectionToDomain(vm: string): DwcpError | null {
+    return this.#parts.vms.domains.objectionTo(vm);
+  }
+
+  hookProblem(): DwcpError | null {
+    return this.#parts.vms.domains.hookProblem;
+  }
+
+  domains(): readonly DefinedDomain[] {
+    return this.#parts.vms.domains.list();
+  }
+
+  /** Stops managing a VM, which keeps running. A domain loses its definition in the log too. */
+  release(vm: string, done: Completion<void>): void {
+    const { actor, vms } = this.#parts;
+    if (vms.known.domains.get(vm) !== null) return vms.run(new ReleaseDomain(vm, vms.known), done);
+    this.#tell<NodeMessage>(actor, done, () => ({ type: 'release', guestName: vm, done }));
+  }
+
+  start(vm: string, options: { readonly host?: string }, done: Completion<VmPlace>): void {
+    this.#run(() => new Start(vmName(vm), options.host ?? undefined, this.#parts.vms.known), done);
+  }
+
+  stop(vm: string, options: StopOptions, done: Completion<VmPlace>): void {
+    const { force = false, alreadyOff = false } = options;
+    this.#run(() => new Stop(vmName(vm), { force, alreadyOff }, this.#parts.vms.known), done);
+  }
+
+  claim(vm: string, operator: string, terms: ClaimTerms, done: Completion<ClaimReceipt>): void {
+    const { from, discardCopy, resumeCopy } = terms;
+    if (discardCopy && resumeCopy) return done(failed(contradictoryChoice()));
+    this.#tell<NodeMessage>(this.#parts.actor, done, () => ({
+      type: 'claim',
+      done,
+      guestName: acceptGuestName(vm),
+      operator: accept(operatorName, 'the name of an operator', operator),
+      terms: {
+        from: from === undefined ? from : accept(nodeId, 'the host', from),
+        discardCopy,
+        resumeCopy,
+      },
+    }));
+  }
+
+  /** Sets the VM's placement rules, or clears them if `rules` is null. */
+  setRules(vm: string, rules: VmRules | null, done: Completion<void>): void {
+    const accepted = outcomeOf(() => {
+      return { name: vmName(vm), parsed: parseRules(JSON.stringify(rules ?? NO_RULES)) };
+    });
+    if (!accepted.ok) return done(accepted);
+    const { name, parsed } = accepted.value;
+    const isEmpty = JSON.stringify(parsed) === JSON.stringify(NO_RULES);
+    this.#parts.placement.rules.change(name, () => succeeded(isEmpty ? null : parsed), done);
+  }
+
+  /** Closes the host for maintenance, or opens it again. */
+  setDrained(host: string, isDrained: boolean, done: Completion<void>): void {
+    const name = outcomeOf(() => accept(nodeId, 'the host', host));
+    if (!name.ok) return done(name);
+    this.#parts.placement.drains[isDrained ? 'drain' : 'reopen'](name.value, done);
+  }
+
+  prepareShutdown(
+    { isPowerOff = false }: ShutdownOptions,
+    done: Completion<ShutdownProgress>,
+  ): void {
+    this.#tell<ShutdownNews>(this.#parts.vms.shutdown, done, () => ({
+      type: 'prepare',
+      isPowerOff,
+      done,
+    }));
+  }
+
+  /** Asks every host for its resources and its VMs. */
+  survey(done: Completion<Cluster>): void {
+    this.#tell<PlacementNews>(this.#parts.placement.actor, done, () => ({ type: 'survey', done }));
+  }
+
+  proposePlan(goal: PlanGoal, done: Completion<Plan>): void {
+    const hint = 'See the options of a plan with: dwcp evacuate --help';
+    this.#tell<PlacementNews>(this.#parts.placement.actor, done, () => {
+      return { type: 'propose', goal: checked(goalSchema, goal, 'the goal', hint), done };
+    });
+  }
+
+  runPlan(planId: string, operator: string, done: Completion<Plan>): void {
+    this.#tell<PlacementNews>(this.#parts.placement.actor, done, () => {
+      const name = accept(operatorName, 'the operator', operator);
+      return { type: 'run', planId, operator: name, done };
+    });
+  }
+
+  cutoverPlan(planId: string, done: Completion<Plan>): void {
+    this.#tell<PlacementNews>(this.#parts.placement.actor, done, () => ({
+      type: 'cutover',
+      planId,
+      done,
+    }));
+  }
+
+  stopPlan(planId: string, done: Completion<Plan>): void {
+    this.#tell<PlacementNews>(this.#parts.placement.actor, done, () => ({
+      type: 'stop',
+      planId,
+      done,
+    }));
+  }
+
+  plans(): readonly Plan[] {
+    return this.#parts.placement.plans.shown();
+  }
+
+  /**
+   * Requests a migration and returns its id. A caller that needs the id before this call can
+   * generate `ids` itself.
+   */
+  migrate(
+    vm: string,
+    options: MigrateOptions,
+    done: Completion<MigrationReceipt>,
+    ids: MigrationIds = newMigrationId(this.#parts.random),
+  ): string {
+    this.#tell<NodeMessage>(this.#parts.actor, done, () => ({
+      type: 'migrate',
+      ...ids,
+      mayWait: true,
+      done,
+      guestName: acceptGuestName(vm),
+      options: acceptMigrateOptions(options),
+    }));
+    return ids.migrationId;
+  }
+
+  cancel(migrationId: string, done: Completion<void>): void {
+    this.#tell<NodeMessage>(this.#parts.actor, done, () => ({ type: 'cancel', migrationId, done }));
+  }
+
+  cutover(migrationId: string, done: Completion<void>): void {
+    this.#tell<NodeMessage>(this.#parts.actor, done, () => ({
+      type: 'cutover',
+      migrationId,
+      done,
+    }));
+  }
+
+  /** Changes the cluster's membership. A host leaves the cluster by removing itself. */
+  changeGroup(change: GroupChange, done: Completion<readonly GroupMember[]>): void {
+    this.#tell<ChangesMessage>(this.#parts.changes, done, () => {
+      return { type: 'change', change: acceptChange(change), done };
+    });
+  }
+
+  joinGroup(address: HostPort, done: Completion<readonly GroupMember[]>): void {
+    this.#tell<ChangesMessage>(this.#parts.changes, done, () => {
+      return { type: 'join', address: accept(addressForm, 'the address', address), done };
+    });
+  }
+
+  /** Runs the VM operation that `core` creates. If `core` throws for bad input, `done` fails. */
+  #run<T>(core: () => VmCore<T>, done: Completion<T>): void {
+    const accepted = outcomeOf(core);
+    if (accepted.ok) this.#parts.vms.run(accepted.value, done);
+    else done(accepted);
+  }
+
+  /**
+   * Sends the actor the message that `message` builds. If `message` throws for bad input, or the
+   * actor refuses the message, `done` fails.
+   */
+  #tell<M>(actor: ActorRef<M>, done: Completion<never>, message: () => M): void {
+    const accepted = outcomeOf(message);
+    if (!accepted.ok) return done(accepted);
+    if (actor.tell(accepted.value) !== 'accepted') done(failed(notNow(this.#parts.self)));
+  }
+}
+
+function vmName(vm: string): string {
+  return accept(guestName, 'the name of a VM', vm);
+}

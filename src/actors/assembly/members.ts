@@ -1,0 +1,22 @@
+/** Adds to a member of the cluster what it has published, and whether its release is older. */
+import type { GroupMember } from '../../ports/group/group.ts';
+import type { NodeView } from '../view/view.ts';
+
+const VERSIONS = new Intl.Collator('en', { numeric: true });
+
+export function withRecord(
+  member: GroupMember,
+  view: Pick<NodeView, 'recordOf' | 'links'>,
+  self: string,
+  predatesFormat: boolean,
+): GroupMember {
+  const record = view.recordOf(member.host);
+  if (predatesFormat) {
+    // The first release answers no probes, so its link is the only sign of life.
+    const health = view.links.has(member.host) ? 'alive' : member.health;
+    return { ...member, record, health, isOlder: true };
+  }
+  const [theirs, ours] = [record, view.recordOf(self)].map((each) => each?.versions['dwcp']);
+  const isOlder = theirs !== undefined && ours !== undefined && VERSIONS.compare(theirs, ours) < 0;
+  return { ...member, record, ...(isOlder && { isOlder }) };
+}

@@ -1,0 +1,82 @@
+/** Starts a migration for the public API, and wraps it in a `MigrationSession`. */
+import type { Observable } from 'rxjs';
+import type {
+  MigrateOptions,
+  MigrationProgress,
+  MigrationReceipt,
+  MigrationSession,
+} from '../../api.ts';
+import type { Random } from '../../ports/random.ts';
+import { DwcpError } from '../../util/errors.ts';
+import {
+  type CallOptions,
+  checkSignal,
+  type OpenCalls,
+  whenGivenUp,
+} from '../../util/open-calls.ts';
+import { newMigrationId } from '../ids.ts';
+import type { SpawnedNode } from './spawn.ts';
+
+interface SessionParts {
+  readonly node: SpawnedNode;
+  readonly calls: OpenCalls;
+  readonly random: Random;
+}
+
+export function startMigration(
+  { node: { view, commands }, calls, random }: SessionParts,
+  guestName: string,
+  { signal, timeoutMs, ...options }: MigrateOptions & CallOptions,
+): MigrationSession {
+  const ids = newMigrationId(random);
+  const { migrationId } = ids;
+  const progress$: Observable<MigrationProgress> = view.progressOf(migrationId).asObservable();
+  const cancel = (): void => {
+    calls.begin<void>((answer) => commands.cancel(migrationId, answer)).catch(() => {});
+  };
+  const cutover = (): Promise<void> =>
+    calls.begin((answer) => commands.cutover(migrationId, answer));
+  const move = (): Promise<MigrationReceipt> =>
+    calls.begin((answer) => commands.migrate(guestName, options, answer, ids));
+  const done = cancelled(move, { signal, timeoutMs }, cancel);
+  // A refused migration never starts, so nothing else would complete `progress$`, and its
+  // subscribers would hang.
+  done.catch(() => view.complete(migrationId));
+  return { id: migrationId, progress$, done, held: whenHeld(progress$, done), cutover, cancel };
+}
+
+/**
+ * Runs a migration, and cancels it if the caller's signal aborts or its timeout expires. The
+ * migration's real outcome is still returned, because the cancellation may come too late.
+ */
+async function cancelled<T>(
+  move: () => Promise<T>,
+  options: CallOptions,
+  cancel: () => void,
+): Promise<T> {
+  checkSignal(options);
+  const moved = move();
+  let reason: DwcpError | null = null;
+  const stopWaiting = whenGivenUp(options, (error) => {
+    reason = error;
+    cancel();
+  });
+  try {
+    return await moved;
+  } catch (error) {
+    const isOurs = error instanceof DwcpError && error.code === 'ERR_DWCP_CANCELLED';
+    throw isOurs ? (reason ?? error) : error;
+  } finally {
+    stopWaiting();
+  }
+}
+
+function whenHeld(progress$: Observable<MigrationProgress>, done: Promise<unknown>): Promise<void> {
+  const held = new Promise<void>((resolve, reject) => {
+    progress$.subscribe(({ hold }) => hold?.isHolding && resolve());
+    done.then(() => resolve(), reject);
+  });
+  // Most callers never look at this promise, and get the same error from `done`.
+  held.catch(() => {});
+  return held;
+}

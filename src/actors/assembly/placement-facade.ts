@@ -1,0 +1,101 @@
+/** The placement API for embedders and the agent's admin service. */
+import type {
+  GroupMoves,
+  HostVerdict,
+  Maintenance,
+  PeerForecast,
+  Placement,
+  Plan,
+  PlanGoal,
+  VmRules,
+} from '../../ports/placement.ts';
+import type { Cluster } from '../../protocols/placement/cluster.ts';
+import { Judge } from '../../protocols/placement/judge.ts';
+import { verdicts } from '../../protocols/placement/verdicts.ts';
+import { unknownVm } from '../../protocols/vms/errors.ts';
+import { accept } from '../../util/input/form.ts';
+import { operatorName } from '../../util/input/name.ts';
+import type { OpenCalls } from '../../util/open-calls.ts';
+import type { LinkForecasts } from '../placement/link-forecasts.ts';
+import type { SpawnedPlacement } from '../placement/spawn.ts';
+import type { NodeCommands } from './commands.ts';
+import type { SpawnedNode } from './spawn.ts';
+
+export function maintenanceFacade(commands: NodeCommands, calls: OpenCalls): Maintenance {
+  return {
+    drain: (host) => calls.begin((done) => commands.setDrained(host, true, done)),
+    reopen: (host) => calls.begin((done) => commands.setDrained(host, false, done)),
+    prepareShutdown: (options = {}) =>
+      calls.begin((done) => commands.prepareShutdown(options, done)),
+  };
+}
+
+export class PlacementFacade implements Placement {
+  readonly #placement: SpawnedPlacement;
+  readonly #commands: NodeCommands;
+  readonly #calls: OpenCalls;
+  readonly #forecasts: LinkForecasts;
+
+  constructor({ placement, commands }: SpawnedNode, forecasts: LinkForecasts, calls: OpenCalls) {
+    this.#placement = placement;
+    this.#commands = commands;
+    this.#forecasts = forecasts;
+    this.#calls = calls;
+    placement.rates.forecasts = () => forecasts.list();
+  }
+
+  propose(goal: PlanGoal): Promise<Plan> {
+    return this.#calls.begin((done) => this.#commands.proposePlan(goal, done));
+  }
+
+  async explain(vm: string): Promise<readonly HostVerdict[]> {
+    const cluster = await this.#survey();
+    const judge = new Judge(cluster);
+    const index = judge.vm(vm);
+    if (index === undefined) throw unknownVm(vm, cluster.silent);
+    return verdicts(index, judge, cluster);
+  }
+
+  async moves(): Promise<GroupMoves> {
+    const { hosts, silent } = await this.#survey();
+    const moves = hosts.flatMap((host) => host.moves).map(({ profile: _, ...move }) => move);
+    return { moves: moves.sort((a, b) => b.ageMs - a.ageMs), silent };
+  }
+
+  attribute(migrationId: string, operator: string): void {
+    const name = accept(operatorName, 'the operator', operator);
+    this.#placement.history.attribute(migrationId, { operator: name, planId: null });
+  }
+
+  run(planId: string, operator: string): Promise<Plan> {
+    return this.#calls.begin((done) => this.#commands.runPlan(planId, operator, done));
+  }
+
+  cutover(planId: string): Promise<Plan> {
+    return this.#calls.begin((done) => this.#commands.cutoverPlan(planId, done));
+  }
+
+  stop(planId: string): Promise<Plan> {
+    return this.#calls.begin((done) => this.#commands.stopPlan(planId, done));
+  }
+
+  plans(): readonly Plan[] {
+    return this.#commands.plans();
+  }
+
+  setRules(vm: string, rules: VmRules | null): Promise<void> {
+    return this.#calls.begin((done) => this.#commands.setRules(vm, rules, done));
+  }
+
+  rules(): ReadonlyMap<string, VmRules> {
+    return this.#placement.rules.all();
+  }
+
+  forecasts(): readonly PeerForecast[] {
+    return this.#forecasts.list();
+  }
+
+  #survey(): Promise<Cluster> {
+    return this.#calls.begin((done) => this.#commands.survey(done));
+  }
+}

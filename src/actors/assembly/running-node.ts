@@ -1,0 +1,361 @@
+/**
+ * The implementation of `DwcpNode`. Each call is validated, and then sent to an actor or answered
+ * from the `NodeView`.
+ */
+
+import { first, interval, merge, type Observable, Subscription, startWith } from 'rxjs';
+import type {
+  ClaimReceipt,
+  ClaimTerms,
+  ContentCacheCounters,
+  DwcpNode,
+  GroupChange,
+  GroupMember,
+  GroupView,
+  GuestHandle,
+  GuestStatus,
+  Maintenance,
+  MigrateOptions,
+  MigrationSession,
+  MigrationStatus,
+  MoveCheck,
+  NodeEvent,
+  PeerAddress,
+  PeerStatus,
+  Placement,
+  StartNodeOptions,
+  VmOwner,
+  Vms,
+} from '../../api.ts';
+import { NODE_DEFAULTS } from '../../api.ts';
+import type { DomainHandle, Domains } from '../../ports/domains.ts';
+import type { Expiry } from '../../ports/expiry.ts';
+import type { SharedState } from '../../ports/group/shared-state.ts';
+import type { Guest } from '../../ports/hypervisor.ts';
+import type { Random } from '../../ports/random.ts';
+import type { ClusterRecovery } from '../../ports/recovery.ts';
+import type { Flags } from '../../ports/rollout.ts';
+import type { BulkTransport, HostPort } from '../../ports/transport.ts';
+import type { ModePolicy } from '../../protocols/link/mode-governor.ts';
+import type { VmOwnership } from '../../protocols/ownership/types.ts';
+import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
+import { accept } from '../../util/input/form.ts';
+import { type CallOptions, OpenCalls } from '../../util/open-calls.ts';
+import { complete } from '../../util/promised.ts';
+import { notNow } from '../calls.ts';
+import { guarded } from '../embedder/guarded.ts';
+import type { EmbedderServices } from '../embedder/services.ts';
+import { newMigrationId } from '../ids.ts';
+import type { ListeningPorts } from '../link/spawn.ts';
+import type { NodeMessage } from '../node/node.ts';
+import {
+  acceptBandwidth,
+  acceptGuestName,
+  acceptMigrateOptions,
+  linkMode,
+} from '../options/accept.ts';
+import type { LinkForecasts } from '../placement/link-forecasts.ts';
+import type { NodeFlags } from '../rollout/flags.ts';
+import type { StateFacade } from '../sync/state/facade.ts';
+import { peerStatus } from '../view/view.ts';
+import { offerAdminChannel } from './admin-channel.ts';
+import type { HostIdentity } from './host-identity.ts';
+import { startMigration } from './migration-session.ts';
+import { maintenanceFacade, PlacementFacade } from './placement-facade.ts';
+import type { SpawnedNode } from './spawn.ts';
+import { domainsFacade, VmsFacade } from './vms-facade.ts';
+
+/** How often `ready()` checks its conditions. It must poll, because not all of them emit events. */
+const READY_LOOK_MS = 100;
+
+export type RunningOptions = Pick<
+  StartNodeOptions,
+  'id' | 'peers' | 'dataDir' | 'qemu' | 'directUnderKvm' | 'linkMode' | 'logger'
+>;
+
+/** What differs between a real and a simulated node. */
+export interface RunningParts {
+  readonly random: Random;
+  readonly bulk: BulkTransport;
+  readonly identity: HostIdentity;
+  /** Called first when the node stops, before pending calls are rejected. */
+  readonly onStopping: () => void;
+  /** Stops the actors and closes their I/O. */
+  readonly close: () => Promise<void>;
+  /** Lets the simulator start a model in place of the process that `handle` describes. */
+  readonly substituteGuest?: (handle: GuestHandle | DomainHandle) => GuestHandle;
+  /** Sees each exception of the embedder's code that the node survives. */
+  readonly onException?: (error: DwcpError) => void;
+}
+
+interface Facades {
+  readonly state: StateFacade;
+  readonly flags: NodeFlags;
+  readonly forecasts: LinkForecasts;
+  readonly embedder: EmbedderServices;
+}
+
+export class RunningNode implements DwcpNode {
+  readonly id: string;
+  readonly address: ListeningPorts;
+  readonly placement: Placement;
+  readonly maintenance: Maintenance;
+  readonly flags: Flags;
+  readonly recovery: ClusterRecovery;
+  readonly vms: Vms;
+  readonly domains: Domains;
+  readonly state: SharedState;
+  readonly actor: DwcpNode['actor'];
+  readonly documents: DwcpNode['documents'];
+  readonly streams: DwcpNode['streams'];
+  readonly events$: Observable<NodeEvent>;
+  readonly #options: RunningOptions;
+  readonly #node: SpawnedNode;
+  readonly #parts: RunningParts & Facades;
+  readonly #calls: OpenCalls = new OpenCalls();
+  #stopped: Promise<void> | null = null;
+
+  constructor(options: RunningOptions, node: SpawnedNode, parts: RunningParts & Facades) {
+    this.state = parts.state;
+    this.id = options.id;
+    this.address = node.ports;
+    this.placement = new PlacementFacade(node, parts.forecasts, this.#calls);
+    this.maintenance = maintenanceFacade(node.commands, this.#calls);
+    offerAdminChannel(this, node.vms, this.#calls);
+    this.vms = new VmsFacade(node.commands, this.#calls);
+    this.domains = domainsFacade(node.commands, this.#calls);
+    // A `fault` event would go to the subscriber that threw, which could throw again.
+    this.events$ = guarded(node.view.events$, 'events$', (error) => this.#report(error));
+    this.flags = parts.flags.face(this.#calls);
+    this.#options = options;
+    this.#node = node;
+    this.#parts = parts;
+    const onException = (error: DwcpError): void => this.#onException(error);
+    parts.state.onException = onException;
+    const embedder = parts.embedder.start({ node: this, calls: this.#calls, onException });
+    this.actor = embedder.actor;
+    this.documents = embedder.documents;
+    this.streams = embedder.streams;
+    this.recovery = node.recovery.face(this.#calls, this.documents);
+    node.ownership.onChange((vm, now) => {
+      const owner = now === null ? null : vmOwner(now);
+      node.view.events$.next({ type: 'owner', vm, owner });
+    });
+  }
+
+  ready(options: CallOptions = {}): Promise<void> {
+    const { view, ownership } = this.#node;
+    const isTried = ({ id }: PeerAddress): boolean => view.links.has(id) || view.problems.has(id);
+    const isReady = (): boolean =>
+      ownership.group().leader !== null && this.#options.peers.every(isTried);
+    const looking = new Subscription();
+    const ready = this.#calls.begin<void>((done) => {
+      const news = merge(interval(READY_LOOK_MS), view.events$).pipe(startWith(null));
+      looking.add(news.pipe(first(isReady)).subscribe(() => done(succeeded(undefined))));
+    }, options);
+    return ready.finally(() => looking.unsubscribe());
+  }
+
+  adopt(guest: GuestHandle | DomainHandle, options: CallOptions = {}): Promise<string> {
+    const handle = this.#parts.substituteGuest?.(guest) ?? guest;
+    if ('domain' in handle) {
+      const adopt = (done: Completion<void>) =>
+        this.#node.commands.adoptDomain(handle.domain, done);
+      return this.#calls.begin(adopt, options).then(() => handle.name);
+    }
+    const { dataDir, qemu, directUnderKvm } = this.#options;
+    const managed = this.#node.view.guests.get(handle.name);
+    if (managed !== undefined && handle.declareAgain?.({ dataDir, pid: managed.pid }) === true) {
+      return Promise.resolve(handle.name);
+    }
+    const open = (done: Completion<Guest>): void =>
+      complete(() => handle.open({ dataDir, qemu, directUnderKvm }), done);
+    return this.#calls.begin<string>((done) => {
+      const name = acceptGuestName(handle.name);
+      handle.check?.();
+      this.#node.adoption.adopt({ name, open, adoptsProcess: handle.adoptsProcess === true }, done);
+    }, options);
+  }
+
+  release(guestName: string): Promise<void> {
+    return this.#calls.begin((done) => this.#node.commands.release(guestName, done));
+  }
+
+  guests(): readonly GuestStatus[] {
+    return [...this.#node.view.guests.values()];
+  }
+
+  peers(): readonly PeerStatus[] {
+    const mode = this.#options.linkMode ?? NODE_DEFAULTS.linkMode;
+    return this.#node.peers.opened().map(({ id }) => peerStatus(this.#node.view, id, mode));
+  }
+
+  group(): GroupView {
+    return this.#node.ownership.group();
+  }
+
+  groupMembers(): readonly GroupMember[] {
+    return this.#node.members();
+  }
+
+  changeGroup(change: GroupChange): Promise<readonly GroupMember[]> {
+    return this.#calls.begin((done) => this.#node.commands.changeGroup(change, done));
+  }
+
+  joinGroup(address: HostPort): Promise<readonly GroupMember[]> {
+    return this.#calls.begin((done) => this.#node.commands.joinGroup(address, done));
+  }
+
+  warnings(): readonly string[] {
+    const waiting = [...this.#node.view.autostartObstacles].map(
+      ([vm, { message }]) => `the autostart of ${vm} is waiting: ${message}`,
+    );
+    return [...this.#parts.identity.warnings(), ...waiting];
+  }
+
+  hostProblems(): readonly string[] {
+    const unmounted = [...this.#node.view.autostartObstacles.values()].filter(
+      ({ code }) => code === 'ERR_DWCP_NOT_MOUNTED',
+    );
+    const problems = [this.#node.commands.hookProblem() ?? [], unmounted].flat();
+    return problems.map(({ message, hint }) => `${message}. ${hint}`);
+  }
+
+  expiries(): readonly Expiry[] {
+    return this.#parts.identity.expiries();
+  }
+
+  contentCache(): ContentCacheCounters | null {
+    return this.#parts.bulk.contentCache();
+  }
+
+  owners(): readonly VmOwner[] {
+    return this.#node.ownership.list().map(vmOwner);
+  }
+
+  migrate(guestName: string, options: MigrateOptions & CallOptions): MigrationSession {
+    const parts = { node: this.#node, calls: this.#calls, random: this.#parts.random };
+    const session = startMigration(parts, guestName, options);
+    const progress$ = guarded(session.progress$, 'progress$', (error) => this.#onException(error));
+    return { ...session, progress$ };
+  }
+
+  checkMove(
+    guestName: string,
+    { signal, timeoutMs, ...options }: MigrateOptions & CallOptions,
+  ): Promise<MoveCheck> {
+    const command = (done: Completion<MoveCheck>): NodeMessage => ({
+      type: 'dryRun',
+      step: 'begin',
+      id: newMigrationId(this.#parts.random).migrationId,
+      guestName: acceptGuestName(guestName),
+      options: acceptMigrateOptions(options),
+      linkBytesPerSec: this.#node.placement.rates.expected(options.to),
+      done,
+    });
+    return this.#ask(command, { signal, timeoutMs });
+  }
+
+  migrations(): readonly MigrationStatus[] {
+    return [...this.#node.view.migrations.values()];
+  }
+
+  cancel(migrationId: string, options?: CallOptions): Promise<void> {
+    return this.#calls.begin((done) => this.#node.commands.cancel(migrationId, done), options);
+  }
+
+  cutover(migrationId: string, options?: CallOptions): Promise<void> {
+    return this.#calls.begin((done) => this.#node.commands.cutover(migrationId, done), options);
+  }
+
+  claim(
+    guestName: string,
+    operator: string,
+    options: ClaimTerms & CallOptions = {},
+  ): Promise<ClaimReceipt> {
+    const { commands } = this.#node;
+    return this.#calls.begin((done) => commands.claim(guestName, operator, options, done), options);
+  }
+
+  setMaxBandwidth(peer: string, bytesPerSec: number): void {
+    const accepted = acceptBandwidth(bytesPerSec);
+    this.#node.actor.tell({ type: 'setMaxBandwidth', peer, bytesPerSec: accepted });
+  }
+
+  setLinkMode(peer: string, policy: ModePolicy, options?: CallOptions): Promise<void> {
+    return this.#ask<void>((done) => {
+      if (this.#node.peers.list().some(({ id }) => id === peer)) {
+        return { type: 'setLinkMode', peer, policy: accept(linkMode, 'the mode', policy), done };
+      }
+      throw new DwcpError('ERR_DWCP_PEER_UNKNOWN', `no peer "${peer}"`, {
+        hint: '"dwcp status" lists the peers of this agent.',
+      });
+    }, options);
+  }
+
+  setMigrationBandwidth(
+    migrationId: string,
+    bytesPerSec: number,
+    options?: CallOptions,
+  ): Promise<void> {
+    return this.#ask<void>((done) => {
+      const accepted = acceptBandwidth(bytesPerSec);
+      return { type: 'setMigrationBandwidth', migrationId, bytesPerSec: accepted, done };
+    }, options);
+  }
+
+  reloadIdentity(): void {
+    this.#parts.identity.reload();
+    this.#node.view.events$.next({ type: 'identity', read: 'all' });
+  }
+
+  stop(): Promise<void> {
+    this.#stopped ??= this.#stop();
+    return this.#stopped;
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.stop();
+  }
+
+  /** Stops the node because of `error`. Its VMs keep running, as after `stop`. */
+  halt(error: DwcpError): void {
+    const { events$ } = this.#node.view;
+    events$.next({ type: 'fault', error });
+    events$.next({ type: 'halted', error });
+    void this.stop();
+  }
+
+  async #stop(): Promise<void> {
+    this.#parts.onStopping();
+    const what = `node "${this.id}" was stopped`;
+    const hint =
+      'Its VMs keep running. Migrations continue or are aborted when the node starts again.';
+    this.#calls.close(new DwcpError('ERR_DWCP_CLOSED', what, { hint }));
+    await this.#parts.embedder.stop();
+    await this.#parts.close();
+    this.#node.view.close();
+  }
+
+  #onException(error: DwcpError): void {
+    this.#report(error);
+    this.#node.view.events$.next({ type: 'fault', error });
+  }
+
+  #report(error: DwcpError): void {
+    const { logger } = this.#options;
+    logger?.error({ err: error }, error.message);
+    if (this.#parts.onException !== undefined) this.#parts.onException(error);
+    else if (logger === undefined) process.emitWarning(error);
+  }
+
+  #ask<T>(message: (done: Completion<T>) => NodeMessage, options: CallOptions = {}): Promise<T> {
+    return this.#calls.begin<T>((done) => {
+      if (this.#node.actor.tell(message(done)) !== 'accepted') done(failed(notNow(this.id)));
+    }, options);
+  }
+}
+
+function vmOwner({ vm, owner, epoch, migration }: VmOwnership): VmOwner {
+  return { vm, owner, epoch, movingTo: migration?.to ?? null };
+}

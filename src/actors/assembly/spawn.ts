@@ -1,0 +1,386 @@
+/**
+ * Spawns a node's actors. Stored state is recovered before any peer is contacted, so that a VM
+ * frozen for switchover stays frozen. All I/O goes through the interfaces in `src/ports`, so the
+ * simulator runs exactly the same code.
+ */
+
+import { NODE_DEFAULTS, type StartNodeOptions } from '../../api.ts';
+import type { GroupMember, HostHealth } from '../../ports/group/group.ts';
+import type { Ownership } from '../../ports/group/ownership.ts';
+import type { OpenRaftLog } from '../../ports/group/raft-log.ts';
+import type { Random } from '../../ports/random.ts';
+import type { Solver } from '../../ports/solver.ts';
+import type { Storage } from '../../ports/storage.ts';
+import type { BulkTransport, ControlTransport, HostPort } from '../../ports/transport.ts';
+import type { VmPorts } from '../../ports/vms.ts';
+import type { SnapshotDigest } from '../../protocols/consensus/application.ts';
+import type { StateDigest } from '../../protocols/consensus/digests.ts';
+import { type Completion, type DwcpError, succeeded } from '../../util/errors.ts';
+import type { AppliedLog } from '../consensus/applied-log.ts';
+import { type ChangesMessage, membersOf, spawnChanges } from '../consensus/changes.ts';
+import { votersOf } from '../consensus/voters.ts';
+import { type OpenedGroup, openGroup } from '../era/open.ts';
+import { type SpawnedGroup, spawnGroup } from '../era/spawn.ts';
+import type { ActorHost, ActorRef } from '../host/system.ts';
+import type { RdmaPlan } from '../link/rdma.ts';
+import type { LinkReport } from '../link/reports.ts';
+import { type ListeningPorts, spawnLinks } from '../link/spawn.ts';
+import { membershipProtocol } from '../membership/membership.ts';
+import { PeerBook, readPeers } from '../membership/peers.ts';
+import { Reach } from '../membership/reach.ts';
+import { Residence } from '../membership/residence.ts';
+import { LostVms } from '../node/custody/lost-vms.ts';
+import { OffNotes } from '../node/custody/off-notes.ts';
+import type { CpuBudget } from '../node/governor.ts';
+import { type NodeMessage, nodeActor } from '../node/node.ts';
+import type { NodeActorOptions } from '../node/options.ts';
+import { type Hypervisors, type Recovery, recover } from '../node/recovery.ts';
+import { upgrade } from '../node/upgrade.ts';
+import type { PbftParts } from '../pbft/options.ts';
+import type { HostCapacity } from '../placement/own-facts.ts';
+import { type SpawnedPlacement, spawnPlacement } from '../placement/spawn.ts';
+import { type Protocol, type ProtocolParts } from '../protocols.ts';
+import { RecoveryCommands } from '../recovery/commands.ts';
+import { PeerLinks, Router } from '../router.ts';
+import { recordsProtocol } from '../sync/records.ts';
+import { NodeView } from '../view/view.ts';
+import { Adoption } from '../vms/adoption.ts';
+import { SpawnedVms } from '../vms/spawn.ts';
+import { HostVolumes, VOLUMES } from '../volumes/volumes.ts';
+import { NodeCommands } from './commands.ts';
+import { linksOptions, linkTo } from './link-options.ts';
+import { withRecord } from './members.ts';
+
+export const PROTOCOLS: readonly Protocol[] = [membershipProtocol, recordsProtocol];
+
+/** The node's options, without those that only configure the production I/O implementations. */
+export interface SpawnNodeOptions
+  extends Omit<StartNodeOptions, 'identity' | 'qemu' | 'logger' | 'onFatal'> {
+  readonly log: (fields: Readonly<Record<string, unknown>>, message: string) => void;
+  /** Logs events that an operator must see, such as fencing and failovers. Defaults to `log`. */
+  readonly warn?: SpawnNodeOptions['log'];
+  readonly rdma?: RdmaPlan | null;
+  /**
+   * The protocols to run besides links, migrations and consensus; all of `PROTOCOLS` when absent.
+   */
+  readonly protocols?: readonly Protocol[];
+  /** Overrides the largest cluster size at which all hosts stay linked. Used by simulations. */
+  readonly meshHostsMax?: number | undefined;
+}
+
+/**
+ * The node's I/O interfaces, already open. The caller closes them after the actors have stopped,
+ * except `bulk`, which the actors close.
+ */
+export interface SpawnNodeParts extends Pick<ProtocolParts, 'notary' | 'figures'> {
+  readonly random: Random;
+  readonly wallMs: () => number;
+  readonly storage: Storage;
+  readonly control: ControlTransport;
+  readonly bulk: BulkTransport;
+  readonly hypervisors: Hypervisors;
+  readonly vms: VmPorts;
+  /** The optimizer for placement plans. If absent, only the heuristic search is used. */
+  readonly solver?: Solver;
+  /** Opens this host's Raft log. The replica closes it. */
+  readonly openRaftLog: OpenRaftLog;
+  readonly pbft: PbftParts;
+  readonly digest: SnapshotDigest;
+  /** The CPU time that this process has used, in microseconds, for enforcing `maxCpuPercent`. */
+  readonly cpuUsedUs: () => number;
+  readonly capacity: () => HostCapacity;
+  /** Called when this node must not continue. The caller must then stop it. */
+  readonly onHalt: (error: DwcpError) => void;
+}
+
+export interface SpawnedNode {
+  readonly commands: NodeCommands;
+  readonly recovery: RecoveryCommands;
+  readonly view: NodeView;
+  readonly actor: ActorRef<NodeMessage>;
+  readonly adoption: Adoption;
+  readonly ownership: Ownership;
+  readonly log: AppliedLog;
+  readonly placement: SpawnedPlacement;
+  readonly vms: SpawnedVms;
+  readonly changes: ActorRef<ChangesMessage>;
+  /** The digest of the replicated state as of its last applied entry. Encodes the whole state. */
+  readonly stateDigest: () => StateDigest;
+  readonly members: () => readonly GroupMember[];
+  readonly peers: PeerBook;
+  readonly ports: ListeningPorts;
+}
+
+/**
+ * Recovers the node's stored state and spawns its actors on `host`. The options must already be
+ * validated by `limits.ts`. After a failure the caller must shut `host` down.
+ */
+export function spawnNode(
+  host: ActorHost,
+  options: SpawnNodeOptions,
+  parts: SpawnNodeParts,
+  done: Completion<SpawnedNode>,
+): void {
+  const { storage, hypervisors } = parts;
+  const voters = votersOf(options);
+  const { id } = options;
+  findOut(storage, hypervisors, options.dataDir, (recovered) => {
+    if (!recovered.ok) return done(recovered);
+    readPeers(storage, (met) => {
+      if (!met.ok) return done(met);
+      const peers = new PeerBook({
+        self: id,
+        configured: options.peers,
+        met: met.value,
+        meshHostsMax: options.meshHostsMax,
+        storage,
+        linkTo: (peer) => linkTo(options, peer),
+      });
+      const opened: Completion<OpenedGroup> = (group) => {
+        if (!group.ok) return done(group);
+        const parted = { recovery: recovered.value, group: group.value, peers };
+        spawnActors(host, options, parts, parted, done);
+      };
+      openGroup({ ...parts, host: id }, voters, options.group?.consensus ?? 'raft', opened);
+    });
+  });
+}
+
+function findOut(
+  storage: Storage,
+  hypervisors: Hypervisors,
+  dataDir: string,
+  done: Completion<Recovery>,
+): void {
+  upgrade(storage, dataDir, (upgraded) => {
+    if (!upgraded.ok) return done(upgraded);
+    recover(storage, hypervisors, done);
+  });
+}
+
+interface Opened {
+  readonly recovery: Recovery;
+  readonly group: OpenedGroup;
+  readonly peers: PeerBook;
+}
+
+function spawnActors(
+  host: ActorHost,
+  options: SpawnNodeOptions,
+  parts: SpawnNodeParts,
+  opened: Opened,
+  done: Completion<SpawnedNode>,
+): void {
+  const { peers } = opened;
+  const view = new NodeView();
+  for (const { reference } of opened.recovery.silent) {
+    view.silent.set(reference.name, reference.pid);
+  }
+  const links = new PeerLinks();
+  const { bootCount } = opened.group.boot;
+  const wired = { ...parts, flags: view.flags };
+  const joined = joinGroup(host, options, wired, opened.group, links);
+  const { ownership, routes, steward, log, guard } = joined;
+  const reach = new Reach(host, { self: options.id, log, peers, view, links, routes });
+  const common = { self: options.id, links, ownership, applied: log, view, random: parts.random };
+  const volumes = parts.vms.volumes && new HostVolumes(host, parts.vms.volumes, common);
+  const state = { view, ownership, volumes, recovery: opened.recovery };
+  const { actor, adoption, lost, offNotes } = spawnActor(host, options, parts, state, reach);
+  log.beforeLeaving = (done) => {
+    if (actor.tell({ type: 'removed', done }) !== 'accepted') done();
+  };
+  log.keepOnly = (kept) => void actor.tell({ type: 'removed', kept, done: () => {} });
+  const node = actor as ActorRef<LinkReport>;
+  const report = new Router(node, links).register('migration', node, 'wait');
+  for (const [prefix, ref] of Object.entries(reach.routes)) report.register(prefix, ref, 'lose');
+  if (volumes) report.register(VOLUMES, volumes.calls, 'lose');
+  const { protocols = PROTOCOLS } = options;
+  for (const { prefix, spawn } of protocols) {
+    const send = (peer: string, body: Uint8Array): void =>
+      links.send(peer, { from: prefix, to: prefix, body });
+    const { random, storage, notary, figures } = parts;
+    const shared = { self: options.id, random, storage, ownership, view, notary, figures };
+    const group = {
+      bootCount,
+      hosts: () => log.machine.hosts.list().map(({ host }) => host),
+      onHosts: (listener: () => void) => void log.hostListeners.push(listener),
+      mayBeMember: (peer: string) =>
+        peers.has(peer) || !log.hasCaughtUp || log.machine.hosts.get(peer) !== null,
+      needLink: (peer: string) => void reach.use(peer),
+      suspect: (peer: string, reason: string) =>
+        void steward.tell({ type: 'suspected', host: peer, reason }),
+      neighboursAre: (hosts: readonly string[]) => reach.neighboursAre(hosts),
+    };
+    const limits = { memoryLimitBytes: options.placement?.memoryBytes };
+    const given = {
+      ...shared,
+      ...limits,
+      group,
+      labels: options.labels ?? {},
+      log: options.log,
+      send,
+    };
+    report.register(prefix, spawn(host, { ...given, applied: log }), 'lose');
+  }
+  const { random, storage, capacity, solver, wallMs } = parts;
+  const self = options.id;
+  const wiring = { ...common, volumes, router: report, node: actor };
+  const labels = options.labels ?? {};
+  const planning = { ...wiring, peers, labels, options, capacity, storage, solver, wallMs };
+  const placement = reach.serve(spawnPlacement(host, planning));
+  const { fencing, shutdown, warn = options.log } = options;
+  const vms = new SpawnedVms(host, {
+    ...wiring,
+    adoption,
+    lost,
+    placement,
+    ports: parts.vms,
+    fencing,
+    shutdown,
+    warn,
+  });
+  const residence = new Residence({ self: options.id, log, ownership, peers });
+  const isConnected = (peer: string): boolean => view.links.has(peer) || reach.isIdle(peer);
+  const healthOf = (host: string): HostHealth => view.unhealthy.get(host) ?? 'alive';
+  const call = (address: HostPort, done: Completion<string>): void => peers.call(address, done);
+  const group = { self: options.id, log, ownership, steward, isConnected, healthOf, call };
+  const changes = spawnChanges(host, group);
+  const members = (): readonly GroupMember[] =>
+    membersOf(group).map((member) => ({
+      ...withRecord(member, view, self, guard.predatesFormat(member.host)),
+      ...vms.shutdownWaitOf(member.host),
+      ...(placement.drains.isWitness(member.host)
+        ? { isWitness: true }
+        : view.isDrained(member.host) && { isDrained: true }),
+    }));
+  const commands = new NodeCommands({ self, random, actor, changes, placement, vms });
+  const recovery = new RecoveryCommands(host, {
+    ...parts,
+    ...joined,
+    ...wiring,
+    peers,
+    offNotes,
+    changes,
+    commands,
+    members,
+    boot: opened.group.boot,
+    drains: placement.drains,
+    lastImageEpoch: parts.vms.lastImageEpoch,
+    awaitsLink: (peer) => reach.use(peer),
+  });
+  const spawned = {
+    commands,
+    recovery,
+    log,
+    view,
+    actor,
+    adoption,
+    ownership,
+    placement,
+    vms,
+    changes,
+    members,
+    peers,
+  };
+  const onListening: Completion<ListeningPorts> = (ports) => {
+    if (!ports.ok) return done(ports);
+    peers.linksAre(transport, { host: options.listen.host, port: ports.value.controlPort });
+    residence.look();
+    done(
+      succeeded({
+        ...spawned,
+        stateDigest: () => log.stateDigest(parts.digest),
+        ports: ports.value,
+      }),
+    );
+  };
+  const onCall = (peer: string, address: HostPort): void => {
+    const { charter, hosts } = log.machine;
+    // Under PBFT, an incoming connection from a non-member must not add it to the known peers.
+    if (charter.era.engine === 'raft' || hosts.get(peer) !== null) peers.met(peer, address);
+  };
+  const transport = spawnLinks(host, {
+    ...linksOptions(options, parts, peers),
+    features: [...protocols.flatMap(({ feature }) => feature ?? []), ...(volumes ? [VOLUMES] : [])],
+    report,
+    guard,
+    onListening,
+    onCall,
+    isNameTaken: (peer) => reach.isNameTaken(peer),
+    onDial: (peer) => peers.dialledBy(peer),
+  });
+}
+
+function joinGroup(
+  host: ActorHost,
+  options: SpawnNodeOptions,
+  parts: SpawnNodeParts & Pick<NodeView, 'flags'>,
+  opened: OpenedGroup,
+  links: PeerLinks,
+): SpawnedGroup {
+  const { id, dataDir, group: wished, log: report } = options;
+  return spawnGroup(host, {
+    ...parts,
+    ...opened,
+    host: id,
+    dataDir,
+    report,
+    electionMs: wished?.electionMs ?? NODE_DEFAULTS.electionMs,
+    trust: wished?.trust ?? 'all',
+    quarantineAt: wished?.quarantineAt ?? 0,
+    send: (peer, envelope) => links.send(peer, envelope),
+  });
+}
+
+function spawnActor(
+  host: ActorHost,
+  options: SpawnNodeOptions,
+  { hypervisors, storage, random, wallMs, cpuUsedUs, vms }: SpawnNodeParts,
+  {
+    view,
+    recovery,
+    ownership,
+    volumes,
+  }: Pick<NodeActorOptions, 'view' | 'recovery' | 'ownership' | 'volumes'>,
+  reach: Reach,
+): Pick<SpawnedNode, 'actor' | 'adoption'> & {
+  readonly lost: LostVms | null;
+  readonly offNotes: OffNotes;
+} {
+  const { id, maxConcurrentMigrations = NODE_DEFAULTS.maxConcurrentMigrations, log } = options;
+  const offNotes = new OffNotes({ host: id, storage, ownership }, recovery.off);
+  const lost = vms.bootId === undefined ? null : new LostVms(storage, vms.bootId);
+  const actor = host.spawn(
+    nodeActor({
+      id,
+      hypervisors,
+      storage,
+      random,
+      wallMs,
+      recovery,
+      offNotes,
+      lost,
+      ownership,
+      volumes,
+      maxConcurrentMigrations,
+      view,
+      log,
+      awaitsLink: (peer) => reach.use(peer),
+      resumeGraceMs: options.resumeGraceMs ?? NODE_DEFAULTS.resumeGraceMs,
+      allowPostcopy: options.allowPostcopy ?? false,
+      maxBandwidth: options.maxBandwidth ?? 0,
+      migrationBandwidth: options.migrationBandwidth ?? 0,
+      ...cpuBudget(options.maxCpuPercent ?? 0, cpuUsedUs),
+    }),
+  );
+  return {
+    actor,
+    offNotes,
+    lost,
+    adoption: new Adoption({ host: id, ownership, node: actor, view, offNotes }),
+  };
+}
+
+function cpuBudget(maxCpuPercent: number, usedUs: () => number): { readonly cpu?: CpuBudget } {
+  return maxCpuPercent === 0 ? {} : { cpu: { maxCpuPercent, usedUs } };
+}

@@ -1,0 +1,227 @@
+/** Starts a node from its options and the implementations of its I/O interfaces. */
+
+import { join } from 'node:path';
+import type { DwcpNode, StartNodeOptions } from '../../api.ts';
+import type { NodeIdentity } from '../../identity/authority.ts';
+import { Credentials } from '../../identity/credentials.ts';
+import { CertificateNotary } from '../../identity/notary.ts';
+import type { Clock } from '../../ports/clock.ts';
+import type { HostFigures } from '../../ports/group/host-record.ts';
+import type { OpenRaftLog } from '../../ports/group/raft-log.ts';
+import type { Random } from '../../ports/random.ts';
+import type { Solver } from '../../ports/solver.ts';
+import type { Storage } from '../../ports/storage.ts';
+import type { BulkTransport, ControlTransport } from '../../ports/transport.ts';
+import type { VmPorts } from '../../ports/vms.ts';
+import type { SnapshotDigest } from '../../protocols/consensus/application.ts';
+import { processCpuUs } from '../../system/cpu.ts';
+import { linkSamples } from '../../system/link-samples.ts';
+import { lastAddressOf, resolveHost } from '../../transports/host-names.ts';
+import { FileShelf } from '../../transports/state/file-shelf.ts';
+import type { SharedPortService } from '../../transports/tls-control.ts';
+import { DwcpError } from '../../util/errors.ts';
+import { promised } from '../../util/promised.ts';
+import { createNactHost } from '../host/nact-host.ts';
+import { rdmaPlan } from '../link/rdma.ts';
+import { encryptionPolicy } from '../link/seal.ts';
+import type { Hypervisors } from '../node/recovery.ts';
+import { acceptNodeOptions } from '../options/accept.ts';
+import type { PbftParts } from '../pbft/options.ts';
+import type { HostCapacity } from '../placement/own-facts.ts';
+import { StateCarrier } from '../sync/state/carrier.ts';
+import { NodeAssembly, shutDown } from './assembly.ts';
+import { IdentityOnDisk } from './host-identity.ts';
+import { loadRenewal } from './renewal.ts';
+import { type SpawnedNode, spawnNode } from './spawn.ts';
+
+/** All I/O interfaces that a node depends on. `real-parts.ts` has the production versions. */
+export interface NodeParts {
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly bulk: BulkTransport;
+  readonly hypervisors: Hypervisors;
+  /** Creates the I/O interfaces for starting VMs and fencing hosts, from the validated options. */
+  readonly makeVmPorts: (options: StartNodeOptions) => VmPorts;
+  readonly solver: Solver;
+  readonly openStorage: (dataDir: string) => Promise<NodeStorage>;
+  readonly makeControl: (identity: Credentials, service?: SharedPortService) => ControlTransport;
+  readonly makeRaftLog: (dataDir: string) => NodeRaftLog;
+  readonly makePbft: (dataDir: string) => NodePbft;
+  readonly digest: SnapshotDigest;
+  readonly capacity: () => HostCapacity;
+  readonly figures: () => HostFigures;
+  /** Why this host has no RDMA, or null. */
+  readonly rdmaAbsent: () => string | null;
+  /** Why the VMs that this process starts would be killed together with its cgroup, or null. */
+  readonly sharedGroup: () => string | null;
+  /**
+   * Exposes the node's actors, so that the demo's deliberately dishonest agent can bypass the
+   * node's checks.
+   */
+  readonly onSpawned?: (node: SpawnedNode) => void;
+}
+
+export interface NodeRaftLog {
+  readonly open: OpenRaftLog;
+  /** Waits for the log's pending operations. The replica must have closed the log first. */
+  close(): Promise<void>;
+}
+
+/**
+ * Opens and closes the storage and signing keys that PBFT consensus needs. Nothing is read or
+ * written before `open`.
+ */
+export interface NodePbft {
+  open(storage: Storage, identity: NodeIdentity): PbftParts;
+  close(): Promise<void>;
+}
+
+export interface NodeStorage extends Storage {
+  /** Waits for pending operations, then unlocks the directory. */
+  close(): Promise<void>;
+}
+
+export async function startNodeFrom(said: StartNodeOptions, parts: NodeParts): Promise<DwcpNode> {
+  const { options, credentials, storage } = await openNode(said, parts);
+  const { logger } = options;
+  const onFatal = options.onFatal;
+  const host = createNactHost({
+    clock: parts.clock,
+    ...(onFatal === undefined ? {} : { onFatal }),
+    onCrash: ({ path, error }) => logger?.error({ path, err: error }, 'an actor crashed'),
+  });
+  warnOfTrust(options);
+  const raftLog = parts.makeRaftLog(options.dataDir);
+  const pbft = parts.makePbft(options.dataDir);
+  let assembly: NodeAssembly | undefined;
+  const carrier = new StateCarrier(options.dataDir);
+  const halt = new HaltSignal();
+  const close = async (): Promise<void> => {
+    await (assembly?.close() ?? shutDown(host));
+    await carrier.state.close();
+    parts.bulk.close();
+    await raftLog.close();
+    await pbft.close();
+    await storage.close();
+  };
+  try {
+    const rdma = rdmaPlan(options, parts.rdmaAbsent);
+    const renewal = await loadRenewal(options, credentials);
+    assembly = new NodeAssembly(options, {
+      host,
+      stateStore: new FileShelf(join(options.dataDir, 'state')),
+      linkSamples: linkSamples(join(options.dataDir, 'links')),
+    });
+    const protocols = [...assembly.protocols, carrier.state.protocol];
+    const node = await promised<SpawnedNode>((done) => {
+      // If a migrated VM's memory or disks differ from the source's, log that as an error, so that
+      // it shows at every log level.
+      const log = (fields: Readonly<Record<string, unknown>>, message: string): void =>
+        logger?.[fields['what'] === 'different' ? 'error' : 'info'](fields, message);
+      const warn: typeof log = (fields, message) => logger?.warn(fields, message);
+      const { random, bulk, hypervisors, digest, solver } = parts;
+      const control = parts.makeControl(credentials, renewal?.service);
+      const ports = {
+        random,
+        bulk,
+        hypervisors,
+        storage,
+        control,
+        digest,
+        solver,
+        vms: parts.makeVmPorts(options),
+        cpuUsedUs: processCpuUs,
+        wallMs: () => parts.clock.wallMs(),
+        notary: new CertificateNotary(credentials),
+        figures: parts.figures,
+        openRaftLog: carrier.serving(raftLog.open),
+        capacity: parts.capacity,
+        pbft: pbft.open(storage, credentials.identity),
+        onHalt: (error: DwcpError) => halt.ask(error),
+      };
+      spawnNode(host, { ...options, log, warn, rdma, protocols }, ports, done);
+    });
+    if (halt.error !== null) throw halt.error;
+    parts.onSpawned?.(node);
+    const identity = new IdentityOnDisk(credentials, parts.sharedGroup);
+    const { random, bulk } = parts;
+    const onStopping = (): void => identity.stopWatching();
+    const running = assembly.start(node, { random, bulk, identity, onStopping, close });
+    halt.listener = (error) => running.halt(error);
+    const renewing = renewal?.start(node, () => running.reloadIdentity());
+    identity.watch(node.view, logger, renewing);
+    return running;
+  } catch (error) {
+    await close();
+    throw error;
+  }
+}
+
+/**
+ * Logs a warning at startup that names the peers whose network is configured as trusted, because VM
+ * memory may travel to them unencrypted.
+ */
+function warnOfTrust(options: StartNodeOptions): void {
+  const trusted = options.peers.filter((peer) => encryptionPolicy(options, peer) === 'off');
+  if (trusted.length === 0) return;
+  const declared = 'the network to these peers was declared trusted: VM memory travels unencrypted';
+  const peers = trusted.map(({ id }) => id);
+  options.logger?.warn({ peers }, `${declared} where the peer declares the same`);
+}
+
+/**
+ * Remembers a request to halt that arrives during startup, before there is a running node to stop.
+ */
+class HaltSignal {
+  error: DwcpError | null = null;
+  listener: ((error: DwcpError) => void) | null = null;
+
+  ask(error: DwcpError): void {
+    this.error ??= error;
+    this.listener?.(error);
+  }
+}
+
+interface OpenedNode {
+  /** The node's options, after validation and normalisation. */
+  readonly options: StartNodeOptions;
+  readonly credentials: Credentials;
+  readonly storage: NodeStorage;
+}
+
+/**
+ * Refuses a certificate that belongs to another node id. Peers would reject it, with a less helpful
+ * error.
+ */
+export function refuseOtherNode(
+  { id, identity }: StartNodeOptions,
+  credentials: Credentials,
+): void {
+  const { nodeId } = credentials.identity;
+  if (nodeId === id) return;
+  const what = `the TLS certificate does not match the configured name of this host: ${identity.certFile} is the certificate of "${nodeId}", not "${id}"`;
+  throw new DwcpError('ERR_DWCP_IDENTITY', what, {
+    hint: `Issue one with: dwcp keys issue ${id}`,
+  });
+}
+
+/**
+ * Validates the options, loads the certificates and opens the data directory. These steps run
+ * before any actor starts, and a failure leaves nothing open.
+ */
+async function openNode(said: StartNodeOptions, parts: NodeParts): Promise<OpenedNode> {
+  try {
+    const { listen, ...accepted } = acceptNodeOptions(said);
+    const host = await promised<string>((done) => resolveHost(listen.host, done));
+    // Resolve the peers' names now, so that native streams have the addresses by the time a link is
+    // up.
+    for (const peer of accepted.peers) lastAddressOf(peer.host);
+    const options = { ...accepted, listen: { ...listen, host } };
+    const credentials = Credentials.load(options.identity);
+    refuseOtherNode(options, credentials);
+    return { options, credentials, storage: await parts.openStorage(options.dataDir) };
+  } catch (error) {
+    parts.bulk.close();
+    throw error;
+  }
+}

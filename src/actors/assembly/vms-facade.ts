@@ -1,0 +1,46 @@
+/** The commands on defined VMs as promises, for embedders and the agent's admin service. */
+import type { DefinedDomain, Domains } from '../../ports/domains.ts';
+import type {
+  DefinedVm,
+  DefineOptions,
+  StopOptions,
+  VmPlace,
+  VmSpec,
+  Vms,
+} from '../../ports/vms.ts';
+import type { OpenCalls } from '../../util/open-calls.ts';
+import type { NodeCommands } from './commands.ts';
+
+export function domainsFacade(commands: NodeCommands, calls: OpenCalls): Domains {
+  return {
+    local: (which = 'all') => calls.begin((done) => commands.localDomains(which, done)),
+    list: (): Promise<readonly DefinedDomain[]> => Promise.resolve(commands.domains()),
+    objectionTo: (vm) => commands.objectionToDomain(vm),
+  };
+}
+
+export class VmsFacade implements Vms {
+  readonly #commands: NodeCommands;
+  readonly #calls: OpenCalls;
+
+  constructor(commands: NodeCommands, calls: OpenCalls) {
+    this.#commands = commands;
+    this.#calls = calls;
+  }
+
+  define(vm: string, spec: VmSpec | null, options: DefineOptions = {}): Promise<void> {
+    return this.#calls.begin((done) => this.#commands.define(vm, spec, done, options));
+  }
+
+  list(): Promise<readonly DefinedVm[]> {
+    return Promise.resolve(this.#commands.definitions());
+  }
+
+  start(vm: string, options: { readonly host?: string } = {}): Promise<VmPlace> {
+    return this.#calls.begin((done) => this.#commands.start(vm, options, done));
+  }
+
+  stop(vm: string, options: StopOptions = {}): Promise<VmPlace> {
+    return this.#calls.begin((done) => this.#commands.stop(vm, options, done));
+  }
+}

@@ -1,0 +1,187 @@
+/**
+ * The actor that sends requests about VMs to other hosts. Every call completes: with an answer, a
+ * lost link or a timeout.
+ */
+
+import { dwcp } from '#wire';
+import {
+  type Completion,
+  DwcpError,
+  type ErrorCode,
+  failed,
+  type Outcome,
+  succeeded,
+} from '../util/errors.ts';
+import { readJson } from '../util/input/json.ts';
+import { contain } from '../util/steps.ts';
+import type { ActorContext, ActorRef, SpawnOptions } from './host/system.ts';
+import type { PeerNews } from './router.ts';
+
+interface Call {
+  readonly type: 'call';
+  /** Random, so that an answer to a call from before an agent restart matches no current call. */
+  readonly id: string;
+  readonly peer: string;
+  readonly request: unknown;
+  readonly timeoutMs?: number | undefined;
+  readonly done: Completion<unknown>;
+}
+
+export type CallNews =
+  | PeerNews
+  | Call
+  | { readonly type: 'late'; readonly id: string }
+  | {
+      readonly type: 'served';
+      readonly id: string;
+      readonly peer: string;
+      readonly outcome: Outcome<unknown>;
+    };
+
+export interface CallParts {
+  readonly send: (peer: string, body: Uint8Array) => void;
+  /** Handles a peer's request, which has not been validated yet. */
+  readonly serve: (request: unknown, done: Completion<unknown>) => void;
+}
+
+type Context = ActorContext<CallNews>;
+
+/**
+ * How long to wait for a peer's answer. It is long enough for the peer to start a QEMU, and shorter
+ * than the command line's timeout of 30 s.
+ */
+const ANSWER_WITHIN_MS = 25_000;
+const OPEN_MAX = 1_024;
+
+export function callActor(parts: CallParts): SpawnOptions<Calls, CallNews> {
+  return {
+    name: 'vms',
+    mailboxLimit: OPEN_MAX,
+    initialState: () => new Calls(parts),
+    behavior: (calls, news, context) => {
+      calls.receive(news, context);
+      return calls;
+    },
+  };
+}
+
+class Calls {
+  readonly #parts: CallParts;
+  readonly #open = new Map<string, Call>();
+  #serving = 0;
+
+  constructor(parts: CallParts) {
+    this.#parts = parts;
+  }
+
+  receive(news: CallNews, context: Context): void {
+    switch (news.type) {
+      case 'call':
+        return this.#call(news, context);
+      case 'late':
+        return this.#giveUp((call) => call.id === news.id, context);
+      case 'linkDown':
+        return this.#giveUp((call) => call.peer === news.peer, context);
+      case 'linkUp':
+        return;
+      case 'envelope':
+        return this.#heard(news.peer, news.envelope.body ?? new Uint8Array(), context);
+      case 'served':
+        this.#serving -= 1;
+        return this.#send(news.peer, { id: news.id, ...answerToWire(news.outcome) }, context);
+    }
+  }
+
+  #call(call: Call, context: Context): void {
+    const { id, peer, request, timeoutMs = ANSWER_WITHIN_MS } = call;
+    if (this.#open.size >= OPEN_MAX) return this.#end(call, failed(tooManyCalls()), context);
+    this.#open.set(id, call);
+    context.setTimer(id, context.nowUs() + timeoutMs * 1000, { type: 'late', id });
+    this.#send(peer, { id, requestJson: JSON.stringify(request) }, context);
+  }
+
+  #heard(peer: string, body: Uint8Array, context: Context): void {
+    const wire = decode(body);
+    if (wire === null) return;
+    const { id, requestJson } = wire;
+    if (requestJson === '') {
+      const call = this.#open.get(id);
+      if (call?.peer === peer) this.#end(call, answerFromWire(wire), context);
+    } else if (this.#serving < OPEN_MAX) {
+      this.#serving += 1;
+      const done = context.completion<unknown>((outcome) => ({
+        type: 'served',
+        id,
+        peer,
+        outcome,
+      }));
+      context.effect(() =>
+        contain((answer) => this.#parts.serve(readJson(requestJson), answer), done),
+      );
+    }
+  }
+
+  #giveUp(isMeant: (call: Call) => boolean, context: Context): void {
+    for (const call of [...this.#open.values()].filter(isMeant)) {
+      this.#end(call, failed(unanswered(call.peer)), context);
+    }
+  }
+
+  #end({ id, done }: Call, outcome: Outcome<unknown>, context: Context): void {
+    this.#open.delete(id);
+    context.cancelTimer(id);
+    context.effect(() => done(outcome));
+  }
+
+  #send(peer: string, wire: dwcp.VmCall.$Properties, context: Context): void {
+    context.effect(() => this.#parts.send(peer, dwcp.VmCall.encode(wire).finish()));
+  }
+}
+
+export function unanswered(peer: string): DwcpError {
+  return new DwcpError('ERR_DWCP_PEER_UNREACHABLE', `"${peer}" does not answer`, {
+    hint: 'That host may still have carried out the request. Check before you retry: dwcp vm list --all',
+  });
+}
+
+export function tooManyCalls(): DwcpError {
+  return new DwcpError('ERR_DWCP_LIMIT', 'too many VM requests are pending on this host', {
+    hint: 'Try again in a few seconds.',
+  });
+}
+
+/** Fails `done` if the actor refuses the message. */
+export function tell<M>(actor: ActorRef<M>, message: M, done: Completion<never>): void {
+  if (actor.tell(message) !== 'accepted') done(failed(tooManyCalls()));
+}
+
+function decode(body: Uint8Array): dwcp.VmCall | null {
+  try {
+    return dwcp.VmCall.decode(body);
+  } catch {
+    return null;
+  }
+}
+
+function answerToWire(outcome: Outcome<unknown>): dwcp.VmCall.$Properties {
+  if (outcome.ok) return { answerJson: JSON.stringify(outcome.value ?? null) };
+  const { code, message, hint } = outcome.error;
+  return { errorCode: code, errorMessage: message, errorHint: hint };
+}
+
+function answerFromWire(wire: dwcp.VmCall): Outcome<unknown> {
+  const { answerJson, errorCode, errorMessage, errorHint: hint } = wire;
+  if (errorCode === '') return succeeded(readJson(answerJson));
+  const code = /^ERR_DWCP_[A-Z_]+$/.test(errorCode)
+    ? (errorCode as ErrorCode)
+    : 'ERR_DWCP_PROTOCOL';
+  return failed(new DwcpError(code, errorMessage, hint === '' ? {} : { hint }));
+}
+
+export function notNow(host: string): DwcpError {
+  return new DwcpError(
+    'ERR_DWCP_CLOSED',
+    `the agent of "${host}" is stopping or overloaded, and cannot accept the request`,
+    { hint: 'Try again once the agent responds: dwcp status' },
+  );
+}

@@ -1,0 +1,215 @@
+/** A VM's definition: its schema, its validation, and what it requires of a host. */
+
+import { z } from 'zod';
+import { withoutConfinement } from '../../hypervisors/qemu/confinement/confinement.ts';
+import { TEMPLATES_MAX } from '../../hypervisors/qemu/disks/templates.ts';
+import { driveSettings } from '../../hypervisors/qemu/launch/drive-names.ts';
+import { backingFilesIn } from '../../hypervisors/qemu/launch/replace-image.ts';
+import { checkPeerArguments } from '../../hypervisors/qemu/launch-arguments.ts';
+import { definedTaps } from '../../hypervisors/qemu/network/defined-taps.ts';
+import {
+  type CommandOption,
+  readCommandLine,
+  Settings,
+} from '../../hypervisors/vmm/command-line.ts';
+import { contentSchema } from '../../hypervisors/vmm/disks/contents/content.ts';
+import { ramParts } from '../../hypervisors/vmm/ram-arguments.ts';
+import type { DomainSpec } from '../../ports/domains.ts';
+import type { StoredSpec, Template, VmSpec } from '../../ports/vms.ts';
+import { domainFacts } from '../../protocols/libvirt/definition.ts';
+import { DEFINITION_PREFIX } from '../../protocols/ownership/types.ts';
+import { EMPTY_VM, type VmFacts } from '../../protocols/placement/cluster.ts';
+import type { Doubt } from '../../protocols/recovery/unconfirmed.ts';
+import { imageFile } from '../../protocols/vmm/disks/image-names.ts';
+import { DwcpError } from '../../util/errors.ts';
+import { shellQuote } from '../../util/input/name.ts';
+import type { DocumentKind } from '../consensus/shelf.ts';
+import { amount, checked, name, text } from '../schemas.ts';
+
+export interface Definition {
+  readonly spec: StoredSpec;
+  /**
+   * The host that has the VM's local disks, and the VM's last ownership epoch for which those
+   * images are current. Null if the VM has no local disks.
+   */
+  readonly images: { readonly host: string; readonly epoch: number } | null;
+  /**
+   * The revision of the VM's disk history in the log when the VM was defined. `areCurrent` means
+   * that the operator declared the named files current, whatever that history says.
+   */
+  readonly disks?: { readonly revision: number; readonly areCurrent: boolean } | undefined;
+  readonly autostart?: boolean | undefined;
+  /** Why the VM starts only after `dwcp vm confirm`. */
+  readonly unconfirmed?: Doubt | undefined;
+  /** The backing files that the disks had. Absent if there were none, or an older release defined the VM. */
+  readonly templates?: readonly Template[] | undefined;
+}
+
+const JSON_MAX = 16_000;
+const HINT = 'See the options of a definition with: dwcp vm define --help';
+
+const specSchema: z.ZodType<VmSpec> = z
+  .discriminatedUnion('kind', [
+    z.strictObject({
+      kind: z.literal('memory'),
+      memoryBytes: amount.min(2 ** 20).multipleOf(4096),
+      dirtyBytesPerSec: amount.int(),
+    }),
+    z.strictObject({
+      kind: z.literal('qemu'),
+      args: z.array(text).min(1).max(500),
+      sharedDisks: z.array(name),
+      localDisks: z.array(name),
+      disksAreCurrent: z.boolean().optional(),
+    }),
+  ])
+  .refine((spec) => JSON.stringify(spec).length <= JSON_MAX, `at most ${JSON_MAX} characters`);
+
+const XML_MAX = 128 << 10;
+
+const domainSchema: z.ZodType<DomainSpec> = z.object({
+  kind: z.literal('libvirt'),
+  uuid: z.guid(),
+  xml: z.string().max(XML_MAX),
+  sharedDisks: z.array(name).max(256),
+  host: name,
+  epoch: amount,
+  isSaved: z.boolean(),
+  currentAt: amount.optional(),
+  isReplaced: z.boolean().optional(),
+  unusedOverlays: z.array(z.object({ file: name, modifiedMs: z.number() })).optional(),
+});
+
+export function acceptDomainSpec(vm: string, spec: DomainSpec): DomainSpec {
+  const hint = 'Shorten its description or metadata, or name directories with --shared-disk.';
+  return checked(domainSchema, spec, `the definition of "${vm}"`, hint);
+}
+
+export const DEFINITIONS: DocumentKind<Definition> = {
+  prefix: DEFINITION_PREFIX,
+  schema: z.object({
+    spec: z.union([specSchema, domainSchema]),
+    images: z.object({ host: name, epoch: amount }).nullable(),
+    disks: z.object({ revision: amount, areCurrent: z.boolean() }).optional(),
+    autostart: z.boolean().optional(),
+    unconfirmed: z.enum(['restored', 'recovered']).optional(),
+    templates: z
+      .array(z.object({ file: name, content: contentSchema }))
+      .max(TEMPLATES_MAX)
+      .optional(),
+  }),
+  // Under PBFT several voters must submit the same VM definition. This function decides whether
+  // another voter's definition matches ours. It may differ in two ways: its local disks are on that
+  // voter's host, and it may be based on an older revision of the VM's disk history.
+  seconds: (own, { spec, images, disks, autostart, unconfirmed }, voter) =>
+    unconfirmed === own.unconfirmed &&
+    (autostart ?? false) === (own.autostart ?? false) &&
+    JSON.stringify(spec) === JSON.stringify(own.spec) &&
+    (own.images === null ? images === null : images?.host === voter) &&
+    (disks?.areCurrent ?? false) === (own.disks?.areCurrent ?? false) &&
+    (disks?.revision ?? 0) <= (own.disks?.revision ?? 0),
+};
+
+/**
+ * Validates a VM's spec, and throws a `DwcpError` if it is invalid. Called when the VM is defined,
+ * and again by the host that starts it.
+ */
+export function acceptSpec(said: unknown): VmSpec {
+  const spec = checked(specSchema, said, 'the definition', HINT);
+  if (spec.kind === 'memory') return spec;
+  for (const arg of withoutConfinement(spec.args)) refuseUnportable(arg);
+  definedTaps(spec.args);
+  for (const file of readCommandLine(spec.args).flatMap(writtenFiles)) {
+    if (!/^(?:\/|[\w+]+:)/.test(file)) {
+      const hint = 'Name every disk by its full path.';
+      throw new DwcpError(
+        'ERR_DWCP_USAGE',
+        `the disk ${file} has a relative path, which another host would not find`,
+        { hint },
+      );
+    }
+    const declared = [...spec.sharedDisks, ...spec.localDisks];
+    if (declared.includes(file) || declared.includes(imageFile(file))) continue;
+    throw new DwcpError(
+      'ERR_DWCP_LOCAL_DISK',
+      `cannot tell whether a disk is shared or local: the VM writes to ${file}, which is not declared`,
+      {
+        hint: `Add --shared-disk ${shellQuote(file)} if every host sees that disk, and --local-disk otherwise.`,
+      },
+    );
+  }
+  return spec;
+}
+
+/** The images that a VM with these arguments writes to. */
+export function topFilesOf(args: readonly string[]): readonly string[] {
+  const options = readCommandLine(args);
+  const backingFiles = backingFilesIn(options);
+  return options.flatMap(writtenFiles).filter((file) => !backingFiles.includes(file));
+}
+
+export function factsOf(vm: string, spec: StoredSpec): VmFacts {
+  if (spec.kind === 'libvirt') return domainFacts(vm, spec.xml);
+  if (spec.kind === 'memory') return { ...EMPTY_VM, name: vm, memoryBytes: spec.memoryBytes };
+  const options = readCommandLine(spec.args);
+  const setting = (names: readonly string[], key: string): string | undefined =>
+    options
+      .filter((option) => names.includes(option.name))
+      .flatMap(({ value }) => Settings.read(value ?? '', key).get(key) ?? [])
+      .at(-1);
+  const machine = setting(['machine', 'M'], 'type');
+  return {
+    ...EMPTY_VM,
+    name: vm,
+    memoryBytes: ramParts(spec.args, null).reduce((sum, { sizeBytes }) => sum + sizeBytes, 0),
+    cpus: Number(setting(['smp'], 'cpus')) || 1,
+    machine: machine === undefined ? {} : { machine },
+  };
+}
+
+/**
+ * Throws `ERR_DWCP_LOCAL_DISK` unless the local disks are on `host` and the VM has not changed
+ * hosts since it was defined.
+ */
+export function checkImages(vm: string, { images }: Definition, host: string, epoch: number): void {
+  if (images === null || (images.host === host && epoch <= images.epoch)) return;
+  const what =
+    images.host === host
+      ? `the local disks of "${vm}" on "${host}" may be out of date: the VM changed hosts after it was defined, so newer data may be on another host`
+      : `the local disks of "${vm}" are on "${images.host}", not on "${host}"`;
+  const hint = `Define the VM again on the host that has its current images: dwcp vm define ${shellQuote(vm)} ...`;
+  throw new DwcpError('ERR_DWCP_LOCAL_DISK', what, { hint });
+}
+
+function refuseUnportable(arg: string): void {
+  try {
+    checkPeerArguments([arg]);
+  } catch (cause) {
+    throw new DwcpError(
+      'ERR_DWCP_USAGE',
+      `the QEMU argument "${arg}" is not allowed in a definition`,
+      {
+        hint: 'dwcp starts and controls QEMU itself. Omit monitors, -daemonize and any option that makes QEMU run a program. For a network, write -netdev bridge,id=ID,br=BRIDGE.',
+        cause,
+      },
+    );
+  }
+}
+
+/** Matches a `filename` key at any depth, both in JSON and in QEMU's key=value notation. */
+const FILENAME = /"filename"\s*:\s*"([^"]+)"|(?:^|[,.])filename=((?:[^,]|,,)+)/g;
+
+function writtenFiles(option: CommandOption): readonly string[] {
+  const value = option.value ?? '';
+  const drive = driveSettings(option);
+  if (drive === null && option.name !== 'blockdev') return [];
+  const settings = drive ?? Settings.read(value, 'driver');
+  const isReadOnly =
+    settings.get('media') === 'cdrom' ||
+    ['readonly', 'read-only'].some((key) => settings.isOn(key));
+  if (isReadOnly) return [];
+  const nested = [...value.matchAll(FILENAME)].map(
+    ([, json, plain]) => json ?? plain?.replaceAll(',,', ','),
+  );
+  return [drive?.get('file'), ...nested].flatMap((file) => file || []);
+}

@@ -1,0 +1,35 @@
+/** Generates the ids and digest keys of migrations, and the ids of their attempts. */
+import { DIGEST_KEY_BYTES } from '../ports/memory.ts';
+import type { Random } from '../ports/random.ts';
+
+export interface MigrationIds {
+  readonly migrationId: string;
+  /** `migrationId` as a number, which identifies the migration in the native transfer code. */
+  readonly transferId: number;
+}
+
+export function newMigrationId(random: Random): MigrationIds {
+  const hex = randomHex(random, 6);
+  return { migrationId: hex, transferId: Number.parseInt(hex, 16) };
+}
+
+/** A new key for each migration keeps a guest from crafting pages with colliding digests. */
+export function newDigestKey(random: Random): string {
+  return randomHex(random, DIGEST_KEY_BYTES);
+}
+
+export function randomHex(random: Random, byteCount: number): string {
+  return [...random.bytes(byteCount)].map((byte) => byte.toString(16).padStart(2, '0')).join('');
+}
+
+/**
+ * The log accepts each id only once, so a migration that is retried because its destination was
+ * busy gets a new id per attempt, such as `7f3a.2`. The user sees only the first id.
+ */
+export function attemptId(migrationId: string, attempt: number): string {
+  return attempt === 1 ? migrationId : `${migrationId}.${attempt}`;
+}
+
+export function askedId(attempt: string): string {
+  return attempt.split('.', 1)[0] ?? attempt;
+}

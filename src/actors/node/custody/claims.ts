@@ -1,0 +1,176 @@
+/**
+ * Carries out `dwcp vm claim`, an operator's forced takeover of a VM from a dead host. The
+ * decisions are made in `protocols/vms/claim.ts`. This runs inside the node's actor, because a
+ * claim may resume a VM that a migration left frozen.
+ */
+import type { ClaimReceipt } from '../../../api.ts';
+import { undecidedCopy } from '../../../protocols/migration/source/claimed-copy.ts';
+import type { OwnershipAnswer } from '../../../protocols/ownership/types.ts';
+import {
+  Claim,
+  type ClaimEffect,
+  type ClaimInput,
+  type ClaimKnowledge,
+  type ClaimResult,
+} from '../../../protocols/vms/claim.ts';
+import { DwcpError, failed, type Outcome, succeeded } from '../../../util/errors.ts';
+import type { SessionLink } from '../../migration/shell.ts';
+import type { GuestTable } from '../guests.ts';
+import type { LinkTable } from '../links.ts';
+import type { ClaimCommand, NodeContext } from '../messages.ts';
+import { mayRun } from '../migrations/admission.ts';
+import type { SessionTable } from '../migrations/sessions.ts';
+import type { NodeActorOptions } from '../options.ts';
+import { claimError, oldCopyHere, unknownVm } from './claim-errors.ts';
+
+export type ClaimNews =
+  | { readonly type: 'claimInput'; readonly command: ClaimCommand; readonly input: ClaimInput }
+  | { readonly type: 'reviewClaims' };
+
+export interface ClaimParts {
+  readonly options: NodeActorOptions;
+  readonly guests: GuestTable;
+  readonly sessions: SessionTable;
+  readonly links: LinkTable;
+}
+
+interface OpenClaim {
+  readonly core: Claim;
+  /** The link over which the VM's owner was last pinged, to check that it really is dead. */
+  pinged: SessionLink | null;
+}
+
+/**
+ * How long a forced takeover of a VM (`dwcp vm claim`) waits for the replicated log. It is short,
+ * because an operator is waiting.
+ */
+const PROPOSAL_TIMEOUT_MS = 5_000;
+/**
+ * How long a claim waits for the link to the VM's owner to go down, before it is refused. This is
+ * longer than it takes to detect a dead link in any link mode.
+ */
+const OWNER_SILENCE_US = 17_000_000;
+const REVIEW_US = 100_000;
+const WAITING_MAX = 256;
+
+export class Claims {
+  readonly #parts: ClaimParts;
+  readonly #open = new Map<ClaimCommand, OpenClaim>();
+
+  constructor(parts: ClaimParts) {
+    this.#parts = parts;
+  }
+
+  receive(news: ClaimCommand | ClaimNews, context: NodeContext): void {
+    const review = { type: 'review', nowUs: context.nowUs() } as const;
+    switch (news.type) {
+      case 'claim':
+        this.#open.set(news, { core: this.#newClaim(news, review.nowUs), pinged: null });
+        return this.#step(news, review, context);
+      case 'claimInput':
+        return this.#step(news.command, news.input, context);
+      case 'reviewClaims':
+        for (const command of [...this.#open.keys()]) this.#step(command, review, context);
+    }
+  }
+
+  #newClaim({ guestName: vm, operator, terms = {} }: ClaimCommand, nowUs: number): Claim {
+    const untilUs = nowUs + (this.#open.size < WAITING_MAX ? OWNER_SILENCE_US : 0);
+    const { from = null, discardCopy, resumeCopy } = terms;
+    const choice = discardCopy ? 'discard' : resumeCopy ? 'resume' : null;
+    return new Claim({ vm, operator, untilUs, from, choice }, this.#knowledgeOf(vm));
+  }
+
+  #knowledgeOf(vm: string): ClaimKnowledge {
+    const { options, guests, sessions } = this.#parts;
+    const { id: self, ownership, view, awaitsLink } = options;
+    return {
+      self,
+      // Large clusters open links on demand, so a host without a link counts as alive until an
+      // attempt to connect to it has failed.
+      answers: (host) => view.links.has(host) || awaitsLink?.(host) === true,
+      entry: () => ownership.get(vm),
+      history: () => ownership.history(vm),
+      guest: () => guests.get(vm),
+      silentPid: () => view.silent.get(vm),
+      source: () => {
+        const session = sessions.sourceOf(vm);
+        if (session === undefined) return null;
+        return { migrationId: session.migrationId, copy: session.copy?.() ?? null };
+      },
+    };
+  }
+
+  #step(command: ClaimCommand, input: ClaimInput, context: NodeContext): void {
+    const claim = this.#open.get(command);
+    // A ping may be answered after its claim has ended.
+    if (claim === undefined) return;
+    for (const effect of claim.core.step(input)) this.#perform(effect, command, claim, context);
+  }
+
+  #perform(
+    effect: ClaimEffect,
+    command: ClaimCommand,
+    claim: OpenClaim,
+    context: NodeContext,
+  ): void {
+    const { options, sessions, links } = this.#parts;
+    const { guestName: vm, operator, terms: { resumeCopy = false } = {} } = command;
+    const news = (input: ClaimInput): ClaimNews => ({ type: 'claimInput', command, input });
+    switch (effect.type) {
+      case 'awaitOwner':
+      case 'awaitFormerOwner': {
+        context.setTimer('claims', context.nowUs() + REVIEW_US, { type: 'reviewClaims' });
+        const link = links.get(effect.owner);
+        if (link === null || link === claim.pinged) return;
+        claim.pinged = link;
+        const type = effect.type === 'awaitOwner' ? 'ownerHeard' : 'formerOwnerHeard';
+        const heard = context.listener<null>(() => news({ type }));
+        const onHeard = (): void => void heard(null);
+        return context.effect(() => link.link.tell({ type: 'probe', onHeard }));
+      }
+      case 'discardCopy':
+        return void sessions.sourceOf(vm)?.ref.tell({ type: 'discardCopy' });
+      case 'tellSource':
+        return void sessions.sourceOf(vm)?.ref.tell({ type: 'claimed', operator, resumeCopy });
+      case 'propose': {
+        const done = context.completion<OwnershipAnswer>((outcome) =>
+          news({ type: 'answered', outcome }),
+        );
+        const { ownership } = options;
+        return context.effect(() => ownership.propose(effect.command, PROPOSAL_TIMEOUT_MS, done));
+      }
+      case 'finish':
+        this.#open.delete(command);
+        return context.effect(() => command.done(receiptOf(vm, options.id, effect.result)));
+    }
+  }
+}
+
+function receiptOf(vm: string, host: string, result: ClaimResult): Outcome<ClaimReceipt> {
+  switch (result.type) {
+    case 'claimed': {
+      const receipt = { guest: vm, epoch: result.epoch, resumed: result.copy === 'resumed' };
+      return succeeded(
+        result.copy === 'undecided' ? { ...receipt, isCopyUndecided: true } : receipt,
+      );
+    }
+    case 'choiceMissing':
+      return failed(undecidedCopy(vm));
+    case 'unknownVm':
+      return failed(unknownVm(vm));
+    case 'refused':
+      return failed(claimError(result.refusal, result.entry));
+    case 'oldCopyHere':
+      return failed(oldCopyHere(result.entry));
+    case 'silentCopyHere':
+      return failed(mayRun(vm, host, result.pid));
+    case 'notTaken': {
+      const what = `the cluster rejected the request to take over "${vm}" (${result.code})`;
+      const hint = 'Its owner changed meanwhile. See who owns it with: dwcp status';
+      return failed(new DwcpError('ERR_DWCP_NOT_OWNER', what, { hint }));
+    }
+    case 'failed':
+      return failed(result.error);
+  }
+}

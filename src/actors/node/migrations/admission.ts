@@ -1,0 +1,133 @@
+/** Decides whether this host may begin a migration, as source or as destination. */
+import { drained, shuttingDown } from '../../../protocols/vms/errors.ts';
+import { DwcpError } from '../../../util/errors.ts';
+import type { GuestTable } from '../guests.ts';
+import type { LinkTable } from '../links.ts';
+import type { NodeActorOptions } from '../options.ts';
+import type { SessionTable } from './sessions.ts';
+
+export class Admission {
+  readonly #options: NodeActorOptions;
+  readonly #guests: GuestTable;
+  readonly #links: LinkTable;
+  readonly #sessions: SessionTable;
+
+  constructor(
+    options: NodeActorOptions,
+    guests: GuestTable,
+    links: LinkTable,
+    sessions: SessionTable,
+  ) {
+    this.#options = options;
+    this.#guests = guests;
+    this.#links = links;
+    this.#sessions = sessions;
+  }
+
+  /** Why this host cannot migrate the VM to `to`, or null if it can. */
+  refusalToSend(guestName: string, to: string): DwcpError | null {
+    const managed = this.#guests.get(guestName);
+    if (managed === undefined) return this.notManaged(guestName);
+    if (managed.migrationId !== null) {
+      const what = `"${guestName}" is already in migration ${managed.migrationId}`;
+      return new DwcpError('ERR_DWCP_GUEST_STATE', what, {
+        hint: 'Wait for it to end, or cancel it. See its progress with: dwcp migrations',
+      });
+    }
+    if (managed.isEndingWithHost) {
+      return new DwcpError(
+        'ERR_DWCP_GUEST_STATE',
+        `"${guestName}" is shutting down with its host`,
+        {
+          hint: 'Once it is off, start it elsewhere with: dwcp vm start',
+        },
+      );
+    }
+    if (to === this.#options.id) {
+      return new DwcpError('ERR_DWCP_PEER_UNREACHABLE', `"${guestName}" is already on "${to}"`, {
+        hint: 'Name another host: dwcp host list',
+      });
+    }
+    if (this.#options.view.isDrained(to)) return drained(to);
+    if (this.#links.get(to) === null) {
+      const { leader, problem } = this.#options.ownership.group();
+      if (leader === null && problem !== null) return noMajority(guestName, problem);
+      return new DwcpError(
+        'ERR_DWCP_PEER_UNREACHABLE',
+        `the destination "${to}" is not connected`,
+        {
+          hint: `Check that the agent on ${to} is running and that it is a member of this cluster: dwcp host list`,
+        },
+      );
+    }
+    return null;
+  }
+
+  /**
+   * The error for a command about a VM that this host does not manage. The VM may already run here:
+   * an agent that restarts just after a switchover must first hear from the log that it is the owner.
+   */
+  notManaged(guestName: string): DwcpError {
+    const isArriving = this.#sessions.isReceiving(guestName);
+    const what = isArriving
+      ? `"${guestName}" is still arriving on this host`
+      : `no VM "${guestName}" on this host`;
+    const hint = isArriving
+      ? 'Try again once its migration has ended. See its progress with: dwcp migrations'
+      : 'See what runs here with: dwcp vm list';
+    return new DwcpError('ERR_DWCP_GUEST_UNKNOWN', what, { hint });
+  }
+
+  /** Why this host cannot receive the VM, or null if it can. */
+  refusalToReceive(guestName: string): DwcpError | null {
+    const { id, maxConcurrentMigrations } = this.#options;
+    return this.isFull() ? limitReached(id, maxConcurrentMigrations) : this.refusalOfVm(guestName);
+  }
+
+  /** Like `refusalToReceive`, but without the limit of concurrent migrations. */
+  refusalOfVm(guestName: string): DwcpError | null {
+    const { id, view } = this.#options;
+    if (view.shutdown !== null) return shuttingDown(id);
+    const pid = view.silent.get(guestName);
+    if (pid !== undefined) return mayRun(guestName, id, pid);
+    if (this.#guests.get(guestName) === undefined) return null;
+    const what = `"${id}" already has a VM named "${guestName}"`;
+    return new DwcpError('ERR_DWCP_GUEST_STATE', what, {
+      hint: `Choose another destination, or check that VM on ${id} with: dwcp vm list`,
+    });
+  }
+
+  /** Whether this host is at its limit of concurrent migrations, incoming and outgoing together. */
+  isFull(): boolean {
+    return this.#sessions.size >= this.#options.maxConcurrentMigrations;
+  }
+}
+
+export function limitReached(host: string, max: number): DwcpError {
+  const what = `"${host}" is at its limit of ${max} concurrent migrations`;
+  return new DwcpError('ERR_DWCP_LIMIT', what, {
+    hint: 'Wait for one to end, or raise migrations.concurrent (maxConcurrentMigrations in the library).',
+  });
+}
+
+/**
+ * The error for a migration that is refused because the cluster has no quorum. It is reported even
+ * if the destination is also disconnected, because bringing back only that host might not help.
+ */
+export function noMajority(guestName: string, problem: string): DwcpError {
+  const what = `"${guestName}" cannot be migrated while the cluster has no quorum, so it stays here: ${problem}`;
+  return new DwcpError('ERR_DWCP_NO_QUORUM', what, {
+    hint: 'Bring back enough voters for a quorum; "dwcp group list" shows them. The VM keeps running meanwhile.',
+  });
+}
+
+/**
+ * The error for a VM name that belongs to an unresponsive process on this host. The name must not
+ * be reused: if that process answered later, it could be mistaken for the new VM and resumed.
+ */
+export function mayRun(guestName: string, host: string, pid: number): DwcpError {
+  const what = `"${guestName}" may already be running on "${host}": its process ${pid} does not answer`;
+  return new DwcpError('ERR_DWCP_GUEST_STATE', what, {
+    hint: `The agent on ${host} tries to reach that process every few seconds. If it stays unresponsive, kill process ${pid} there, which ends that VM, and try again.`,
+  });
+}

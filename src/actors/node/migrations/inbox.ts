@@ -1,0 +1,199 @@
+/**
+ * The dependencies of `NodeInbox`, which handles migration messages from peers: it passes each to
+ * the migration's session actor, starts a new session, or replies itself.
+ */
+
+import type { dwcp } from '#wire';
+import type { Remarks } from '../../../ports/remarks.ts';
+import { notAdmitted } from '../../../protocols/migration/errors.ts';
+import type { MigrationMessage, MigrationTerms } from '../../../protocols/migration/types.ts';
+import { assert } from '../../../util/assert.ts';
+import { DwcpError, failed, type Outcome, succeeded } from '../../../util/errors.ts';
+import { descriptionOf } from '../../migration/terms.ts';
+import { addRemarks, decodeMessage, encodeMessage, migrationIdOf } from '../../migration/wire.ts';
+import type { GuestTable } from '../guests.ts';
+import type { LinkTable } from '../links.ts';
+import type { NodeContext } from '../messages.ts';
+import type { NodeActorOptions } from '../options.ts';
+import type { Admission } from './admission.ts';
+import { DRY_RUNS_MAX, type DryRuns, tooManyDryRuns } from './dry-run.ts';
+import type { SessionTable } from './sessions.ts';
+
+export interface InboxParts {
+  readonly guests: GuestTable;
+  readonly links: LinkTable;
+  readonly sessions: SessionTable;
+  readonly admission: Admission;
+  readonly dryRuns: DryRuns;
+}
+
+/** The result of this host's preflight check for a dry run that `peer` requested. */
+export interface IncomingChecked {
+  readonly type: 'incomingChecked';
+  readonly peer: string;
+  readonly id: string;
+  readonly outcome: Outcome<Remarks | null>;
+}
+
+export class NodeInbox {
+  readonly #options: NodeActorOptions;
+  readonly #parts: InboxParts;
+  #checkCount = 0;
+
+  constructor(options: NodeActorOptions, parts: InboxParts) {
+    this.#options = options;
+    this.#parts = parts;
+  }
+
+  route(peer: string, envelope: dwcp.IEnvelope, context: NodeContext): void {
+    const migrationId = migrationIdOf(envelope);
+    if (migrationId === null) return;
+    const { sessions } = this.#parts;
+    const session = sessions.get(migrationId);
+    if (session !== undefined) {
+      // Only the migration's other host may send messages to its session.
+      if (session.peer === peer) sessions.tell(migrationId, envelope);
+      return;
+    }
+    const { prepareRequest, checkRequest, prepareReply } = envelope;
+    if (prepareRequest) return this.#prepare(peer, migrationId, prepareRequest, context);
+    if (checkRequest) return this.#check(peer, migrationId, checkRequest, context);
+    if (prepareReply) return this.#parts.dryRuns.replied(peer, migrationId, envelope, context);
+    const { resumedQuery } = envelope;
+    if (resumedQuery) return this.#answerQuery(peer, migrationId, resumedQuery, context);
+    const { fenced, digestBlock, reattach, regain } = envelope;
+    if (fenced || digestBlock || reattach || regain) {
+      const error = new DwcpError(
+        'ERR_DWCP_MIGRATION_UNKNOWN',
+        `the migration cannot continue: the destination ${this.#options.id} has no migration ${migrationId} in progress`,
+        {
+          hint: 'That agent may have restarted. Check where the VM is with "dwcp status" before you migrate it again.',
+        },
+      );
+      this.#send(peer, migrationId, { type: 'migrationFailed', error }, context);
+    }
+  }
+
+  checked({ peer, id, outcome }: IncomingChecked, context: NodeContext): void {
+    this.#checkCount -= 1;
+    const isFull = this.#parts.admission.isFull();
+    const answer = outcome.ok
+      ? succeeded({
+          isFull,
+          diskSpace: outcome.value?.diskSpace,
+          streamReason: outcome.value?.streamReason,
+        })
+      : outcome;
+    const envelope = encodeMessage(id, { type: 'prepareReply', outcome: answer });
+    if (outcome.ok) addRemarks(envelope, outcome.value);
+    context.effect(() => this.#parts.links.send(peer, envelope));
+  }
+
+  #check(peer: string, id: string, request: dwcp.IPrepareRequest, context: NodeContext): void {
+    const terms = termsIn(id, request);
+    if (!terms.ok) return this.#refuse(peer, id, terms.error, context);
+    const { guestName, guestKind } = terms.value;
+    const refusal =
+      this.#checkCount < DRY_RUNS_MAX
+        ? this.#parts.admission.refusalOfVm(guestName)
+        : tooManyDryRuns(this.#options.id);
+    if (refusal !== null) return this.#refuse(peer, id, refusal, context);
+    const hypervisor = this.#options.hypervisors.get(guestKind);
+    if (hypervisor?.checkIncoming === undefined) {
+      const error = new DwcpError(
+        'ERR_DWCP_UNSUPPORTED',
+        `${this.#options.id} does not support --check for VMs of kind ${guestKind}`,
+        { hint: 'Migrate without --check, or choose another destination.' },
+      );
+      return this.#refuse(peer, id, error, context);
+    }
+    this.#checkCount += 1;
+    const done = context.completion<Remarks | null>((outcome) => ({
+      type: 'incomingChecked',
+      peer,
+      id,
+      outcome: outcome.ok
+        ? outcome
+        : failed(notAdmitted(outcome.error, guestName, peer, this.#options.id)),
+    }));
+    const { allowPostcopy } = terms.value;
+    context.effect(() =>
+      hypervisor.checkIncoming?.(descriptionOf(terms.value, this.#options), done, allowPostcopy),
+    );
+  }
+
+  /**
+   * Answers a source that asks whether its migrated VM runs here. No answer is sent if the commit
+   * is not applied yet, if the VM is unresponsive, or if the VM has migrated again (which the
+   * source learns from the log).
+   */
+  #answerQuery(
+    peer: string,
+    migrationId: string,
+    query: dwcp.IResumedQuery,
+    context: NodeContext,
+  ): void {
+    const { id, ownership, view } = this.#options;
+    const vm = ownership.list().find(({ owner, by }) => {
+      return owner === id && by.type === 'migrated' && by.migrationId === migrationId;
+    });
+    if (vm === undefined || view.silent.has(vm.vm)) return;
+    const guest = this.#parts.guests.get(vm.vm)?.guest;
+    if (query.postcopy === true && guest?.hasAllMemory !== undefined) {
+      // This agent may have restarted since, so only the VM's process knows whether pages are missing.
+      const answer = (all: Outcome<boolean>): void =>
+        this.#sendNow(peer, migrationId, { type: 'resumed', isWhole: all.ok && all.value });
+      return context.effect(() => guest.hasAllMemory?.(answer));
+    }
+    if (guest !== undefined) {
+      const status = view.migrations.get(migrationId);
+      const isWhole = status?.phase === 'completed' && status.error === null;
+      return this.#send(peer, migrationId, { type: 'resumed', isWhole }, context);
+    }
+    const what = `the migration made ${id} the owner of "${vm.vm}", but the VM is not running there: the VM may have exited, or that host restarted`;
+    // The VM may have run here before the host restarted, so the error code must not claim that the
+    // resume failed.
+    const error = new DwcpError('ERR_DWCP_OUTCOME_UNKNOWN', what, {
+      hint: 'Check the log of that host. "dwcp status" shows the state of the VM.',
+    });
+    this.#send(peer, migrationId, { type: 'migrationFailed', error }, context);
+  }
+
+  #prepare(
+    peer: string,
+    migrationId: string,
+    request: dwcp.IPrepareRequest,
+    context: NodeContext,
+  ): void {
+    const decoded = termsIn(migrationId, request);
+    if (!decoded.ok) return this.#refuse(peer, migrationId, decoded.error, context);
+    const terms = decoded.value;
+    const { admission, sessions } = this.#parts;
+    const refusal = admission.refusalToReceive(terms.guestName);
+    if (refusal !== null) return this.#refuse(peer, migrationId, refusal, context);
+    const begin = { type: 'asked', terms } as const;
+    sessions.spawnDestination({ migrationId, from: peer, begin, arrived: null }, context);
+  }
+
+  #refuse(peer: string, migrationId: string, error: DwcpError, context: NodeContext): void {
+    this.#send(peer, migrationId, { type: 'prepareReply', outcome: failed(error) }, context);
+  }
+
+  #send(peer: string, migrationId: string, message: MigrationMessage, context: NodeContext): void {
+    context.effect(() => this.#sendNow(peer, migrationId, message));
+  }
+
+  #sendNow(peer: string, migrationId: string, message: MigrationMessage): void {
+    const envelope = encodeMessage(migrationId, message);
+    if (envelope.resumed)
+      envelope.resumed.word = this.#options.ownership.runAttestations?.sign(migrationId) ?? null;
+    this.#parts.links.send(peer, envelope);
+  }
+}
+
+function termsIn(id: string, prepareRequest: dwcp.IPrepareRequest): Outcome<MigrationTerms> {
+  const decoded = decodeMessage(id, { prepareRequest });
+  if (!decoded.ok) return decoded;
+  assert(decoded.value?.type === 'prepareRequest', 'a request decodes as a request');
+  return succeeded(decoded.value.terms);
+}

@@ -1,0 +1,393 @@
+/**
+ * The queue of outgoing migrations, in request order. A migration begins once both hosts are below
+ * their limit of concurrent migrations. Queued migrations are stored durably and survive an agent
+ * restart.
+ */
+import type { MigrationPhase, MigrationStatus } from '../../../api.ts';
+import { notHeld } from '../../../protocols/migration/source/hold.ts';
+import { DwcpError, failed, type Outcome, succeeded } from '../../../util/errors.ts';
+import { attemptId } from '../../ids.ts';
+import { NO_TRANSFER } from '../../migration/progress.ts';
+import { encodeWaiting, type WaitingRecord, waitingKey } from '../../migration/records.ts';
+import { faultOf } from '../../view/view.ts';
+import type { MigrateCommand, NodeContext } from '../messages.ts';
+import { type NodeActorOptions, reportFault } from '../options.ts';
+import { type Admission, limitReached, noMajority } from './admission.ts';
+import type { SessionTable } from './sessions.ts';
+
+/** The maximum length of the queue. It exceeds the number of VMs on any one host. */
+export const WAITING_MAX = 1_000;
+/**
+ * The delays before a busy destination is asked again. They differ so that two hosts that migrate
+ * to each other do not keep colliding.
+ */
+const RETRY_US = 500_000;
+const RETRY_OTHER_US = 800_000;
+/**
+ * A queued migration tolerates a broken link for at least this long, because links are slow to
+ * reconnect after a restart.
+ */
+const CUT_MS_MIN = 15_000;
+/**
+ * For this long after the node starts, a requested migration waits for a quorum and for the link to
+ * its destination, instead of failing.
+ */
+const STARTING_US = 10_000_000;
+
+/**
+ * The state of a migration in the queue. `running`: it has a session actor, or is about to get one.
+ * `refused`: the destination was busy, and the migration will wait again once its session has
+ * ended.
+ */
+type Stage = 'waiting' | 'running' | 'refused';
+
+interface QueuedMigration {
+  command: MigrateCommand;
+  stage: Stage;
+  /** The position in the queue; earlier requests have smaller numbers. */
+  readonly place: number;
+  /** The attempt number, from 1. Each refusal by a busy destination adds 1. */
+  attempt: number;
+  /**
+   * True if the migration could not begin at once, so that its status was published and it was
+   * stored on disk.
+   */
+  isShown: boolean;
+  /** When the destination or the quorum became unreachable. */
+  cutAtUs: number | null;
+  /**
+   * The migration was requested before the node had connected to the destination for the first
+   * time.
+   */
+  isEarly: boolean;
+}
+
+export interface MigrationQueueParts {
+  readonly options: NodeActorOptions;
+  readonly startedAtUs: number;
+  readonly admission: Admission;
+  readonly sessions: SessionTable;
+  /**
+   * True while the replicated log has not yet confirmed the VM's owner, or still shows an earlier
+   * migration of the VM. A new migration must wait until then.
+   */
+  readonly isUnsettled: (guestName: string) => boolean;
+  readonly begin: (command: MigrateCommand, context: NodeContext) => void;
+}
+
+export class MigrationQueue {
+  readonly #parts: MigrationQueueParts;
+  readonly #moves = new Map<string, QueuedMigration>();
+  /** Destinations that are at their migration limit, each with the time to ask it again. */
+  readonly #full = new Map<string, number>();
+  #nextPlace = 0;
+
+  constructor(parts: MigrationQueueParts) {
+    this.#parts = parts;
+  }
+
+  /** Begins the migration, queues it, or fails `command.done` with the reason. */
+  take(command: MigrateCommand, context: NodeContext): void {
+    const { migrationId, guestName, options } = command;
+    const unfit = this.#parts.admission.refusalToSend(guestName, options.to);
+    const isOpening =
+      this.#parts.options.awaitsLink?.(options.to) && unfit?.code === 'ERR_DWCP_PEER_UNREACHABLE';
+    const isEarly = !isOpening && unfit !== null && this.#isEarly(command, unfit, context);
+    const refusal = (isOpening || isEarly ? null : unfit) ?? this.#asQueued(command);
+    if (refusal !== null) return context.effect(() => command.done(failed(refusal)));
+    const move = this.#add(command);
+    move.isEarly = isEarly;
+    this.advance(context);
+    if (move.stage !== 'waiting') return;
+    const isFull = this.#waiting().length > WAITING_MAX;
+    if (command.mayWait === true && !isFull) return this.#wait(move, context);
+    this.#moves.delete(migrationId);
+    const { id, maxConcurrentMigrations } = this.#parts.options;
+    const error = isFull ? queueFull(id) : limitReached(id, maxConcurrentMigrations);
+    context.effect(() => command.done(failed(error)));
+  }
+
+  /**
+   * Requeues the migrations that were waiting before the agent restarted, in their original order.
+   */
+  restore(records: readonly WaitingRecord[], context: NodeContext): void {
+    const inOrder = [...records].sort((one, other) => one.place - other.place);
+    for (const { place, attempt, ...wish } of inOrder) {
+      this.#nextPlace = place;
+      // The migration had already begun, and the agent died before removing this record.
+      if (this.#parts.sessions.ofMove(wish.migrationId) !== undefined) {
+        const { storage } = this.#parts.options;
+        context.effect(() => storage.remove(waitingKey(wish.migrationId), () => {}));
+        continue;
+      }
+      const move = this.#add({ type: 'migrate', ...wish, mayWait: true, done: () => {} });
+      move.attempt = attempt;
+      this.#parts.options.view.inherited.add(wish.migrationId);
+      this.#show(move, 'preflight', null, context);
+    }
+  }
+
+  /** Begins the migrations that can start now, and fails those that never can. */
+  advance(context: NodeContext): void {
+    for (const move of this.#waiting()) {
+      const { migrationId, guestName, options } = move.command;
+      const { isUnsettled, begin } = this.#parts;
+      const refusal = this.#refusal(move);
+      if (refusal !== null && !this.#mayPass(refusal, move, context)) {
+        this.settle(migrationId, refusal, context);
+      }
+      if (refusal !== null) continue;
+      move.cutAtUs = null;
+      move.isEarly = false;
+      if (!this.#isRoom(options.to, context) || isUnsettled(guestName)) continue;
+      if (this.#full.has(options.to)) this.#askLater(options.to, context);
+      move.stage = 'running';
+      this.#parts.sessions.expect(migrationId);
+      this.#forget(move, context);
+      begin(move.command, context);
+    }
+  }
+
+  /**
+   * Returns the request of a migration that has begun, and the id of its current attempt. Returns
+   * null if the migration was cancelled meanwhile.
+   */
+  begun(migrationId: string): { readonly command: MigrateCommand; readonly id: string } | null {
+    const move = this.#moves.get(migrationId);
+    return move ? { command: move.command, id: attemptId(migrationId, move.attempt) } : null;
+  }
+
+  /** Records that the destination was busy. Returns true if the migration will be retried. */
+  refused(migrationId: string): boolean {
+    const move = this.#moves.get(migrationId);
+    if (move?.command.mayWait !== true) return false;
+    move.stage = 'refused';
+    move.attempt += 1;
+    return true;
+  }
+
+  /**
+   * Called when a migration's session actor has ended. Returns true if the migration was put back
+   * in the queue because its destination was busy.
+   */
+  sessionEnded(migrationId: string, peer: string | null, context: NodeContext): boolean {
+    const move = this.#moves.get(migrationId);
+    if (move?.stage === 'refused') {
+      move.stage = 'waiting';
+      this.#askLater(move.command.options.to, context);
+      this.#wait(move, context);
+    } else {
+      this.#moves.delete(migrationId);
+      if (peer !== null) this.#full.delete(peer);
+    }
+    this.advance(context);
+    return move?.stage === 'waiting';
+  }
+
+  /**
+   * Cancels a queued migration. Returns false if the migration is unknown, or is already running
+   * and so must be cancelled through its own actor.
+   */
+  cancel(migrationId: string, context: NodeContext): boolean {
+    const move = this.#moves.get(migrationId);
+    const isRunning = move?.stage === 'running' && this.#parts.sessions.ofMove(migrationId);
+    if (move === undefined || isRunning) return false;
+    const error = new DwcpError(
+      'ERR_DWCP_CANCELLED',
+      `the migration of "${move.command.guestName}" was cancelled before it began`,
+      { hint: 'The VM was not touched. Migrate it again if it should still move.' },
+    );
+    this.settle(migrationId, error, context);
+    return true;
+  }
+
+  /** Sets the bandwidth limit for attempts to come. Returns false if a session must apply it too. */
+  limit(migrationId: string, maxBandwidth: number, context: NodeContext): boolean {
+    const move = this.#moves.get(migrationId);
+    if (move === undefined) return false;
+    // A running attempt returns to the queue if its destination is busy, and must keep the limit.
+    move.command = { ...move.command, options: { ...move.command.options, maxBandwidth } };
+    if (move.stage !== 'waiting') return this.#parts.sessions.ofMove(migrationId) === undefined;
+    this.#store(move, context);
+    return true;
+  }
+
+  /** Lets a held migration that has not begun run like any other. Null if it is not queued. */
+  cutover(migrationId: string, context: NodeContext): Outcome<void> | null {
+    const move = this.#moves.get(migrationId);
+    if (move === undefined) return null;
+    const { hold, cutoverAt: _, ...options } = move.command.options;
+    if (hold !== true) return failed(notHeld(migrationId));
+    move.command = { ...move.command, options };
+    if (move.stage === 'waiting') this.#wait(move, context);
+    return succeeded(undefined);
+  }
+
+  /**
+   * Removes a migration from the queue and fails it with `error`. It must have no session actor.
+   */
+  settle(migrationId: string, error: DwcpError, context: NodeContext): void {
+    const move = this.#moves.get(migrationId);
+    if (move === undefined) return;
+    this.#moves.delete(migrationId);
+    this.#parts.sessions.expectNoMore(migrationId);
+    const phase = error.code === 'ERR_DWCP_CANCELLED' ? 'cancelled' : 'failed';
+    if (move.isShown) this.#show(move, phase, error, context);
+    this.#forget(move, context);
+    context.effect(() => move.command.done(failed(error)));
+  }
+
+  #add(command: MigrateCommand): QueuedMigration {
+    const place = this.#nextPlace;
+    this.#nextPlace += 1;
+    const move: QueuedMigration = {
+      command,
+      stage: 'waiting',
+      place,
+      attempt: 1,
+      isShown: false,
+      cutAtUs: null,
+      isEarly: false,
+    };
+    this.#moves.set(command.migrationId, move);
+    return move;
+  }
+
+  #waiting(): readonly QueuedMigration[] {
+    return [...this.#moves.values()].filter(({ stage }) => stage === 'waiting');
+  }
+
+  /** Returns an error if the VM already has a migration in the queue, and null otherwise. */
+  #asQueued({ guestName, mayWait }: MigrateCommand): DwcpError | null {
+    const earlier = [...this.#moves.values()].find((move) => move.command.guestName === guestName);
+    if (earlier === undefined) return null;
+    const what = `"${guestName}" is already in migration ${earlier.command.migrationId}`;
+    const hint = 'See what it waits for with: dwcp migrations';
+    return new DwcpError(mayWait ? 'ERR_DWCP_GUEST_STATE' : 'ERR_DWCP_LIMIT', what, { hint });
+  }
+
+  /**
+   * Why the migration cannot begin now, or null. For a migration that has had to wait in the queue,
+   * a cluster without a leader also counts as a reason.
+   */
+  #refusal({ command, isShown }: QueuedMigration): DwcpError | null {
+    const { guestName, options } = command;
+    const refusal = this.#parts.admission.refusalToSend(guestName, options.to);
+    const { leader, problem } = this.#parts.options.ownership.group();
+    if (refusal !== null || leader !== null || !isShown) return refusal;
+    return noMajority(guestName, problem ?? 'the cluster has no leader');
+  }
+
+  #isRoom(to: string, context: NodeContext): boolean {
+    return context.nowUs() >= (this.#full.get(to) ?? 0) && !this.#parts.admission.isFull();
+  }
+
+  #askLater(to: string, context: NodeContext): void {
+    const waitUs = this.#parts.options.id < to ? RETRY_US : RETRY_OTHER_US;
+    this.#full.set(to, context.nowUs() + waitUs);
+  }
+
+  /**
+   * Whether a queued migration should keep waiting despite this error, because the cause may be
+   * temporary. It waits out any link outage that a running migration would survive.
+   */
+  #mayPass({ code }: DwcpError, move: QueuedMigration, context: NodeContext): boolean {
+    const { view, resumeGraceMs } = this.#parts.options;
+    // The VM is in another migration, or does not respond yet.
+    if (code === 'ERR_DWCP_GUEST_STATE' || view.silent.has(move.command.guestName)) return true;
+    if (code !== 'ERR_DWCP_PEER_UNREACHABLE' && code !== 'ERR_DWCP_NO_QUORUM') return false;
+    if (move.isEarly) return this.#isStarting(context);
+    move.cutAtUs ??= context.nowUs();
+    const timeoutMs = Math.max(CUT_MS_MIN, resumeGraceMs);
+    return context.nowUs() - move.cutAtUs < timeoutMs * 1000;
+  }
+
+  #isEarly(
+    { mayWait, options: { to } }: MigrateCommand,
+    { code }: DwcpError,
+    context: NodeContext,
+  ): boolean {
+    const { id, view, ownership } = this.#parts.options;
+    const isOtherVoter = to !== id && ownership.group().voters.includes(to);
+    const isOfGroup =
+      code === 'ERR_DWCP_NO_QUORUM' || (code === 'ERR_DWCP_PEER_UNREACHABLE' && isOtherVoter);
+    return mayWait === true && isOfGroup && !view.problems.has(to) && this.#isStarting(context);
+  }
+
+  #isStarting(context: NodeContext): boolean {
+    return context.nowUs() < this.#parts.startedAtUs + STARTING_US;
+  }
+
+  #wait(move: QueuedMigration, context: NodeContext): void {
+    this.#show(move, 'preflight', null, context);
+    this.#store(move, context);
+  }
+
+  #store({ command, place, attempt }: QueuedMigration, context: NodeContext): void {
+    const { options } = this.#parts;
+    const record = encodeWaiting({ ...command, place, attempt });
+    context.effect(() => {
+      options.storage.put(waitingKey(command.migrationId), record, (stored) => {
+        if (!stored.ok) reportFault(options, stored.error);
+      });
+    });
+  }
+
+  #forget({ isShown, command }: QueuedMigration, context: NodeContext): void {
+    if (!isShown) return;
+    const { storage } = this.#parts.options;
+    context.effect(() => storage.remove(waitingKey(command.migrationId), () => {}));
+  }
+
+  #show(
+    move: QueuedMigration,
+    phase: MigrationPhase,
+    error: DwcpError | null,
+    context: NodeContext,
+  ): void {
+    move.isShown = true;
+    const { id: from, view } = this.#parts.options;
+    const { migrationId, guestName: guest, options } = move.command;
+    const { to, hold, cutoverAt = null } = options;
+    const held = {
+      isHolding: false,
+      downtimeMs: null,
+      cutoverAt,
+      isCuttingOver: false,
+      problem: null,
+    };
+    const busy = this.#full.has(to) ? to : from;
+    const status: MigrationStatus = {
+      ...NO_TRANSFER,
+      migrationId,
+      guest,
+      from,
+      to,
+      side: 'source',
+      phase,
+      isWaiting: error === null,
+      round: 0,
+      totalBytes: view.guests.get(guest)?.memoryBytes ?? 0,
+      goodputBytesPerSec: 0,
+      maxBandwidth: options.maxBandwidth ?? 0,
+      etaMs: null,
+      reason: view.links.has(to)
+        ? `queued: "${busy}" is at its limit of concurrent migrations`
+        : `queued: waiting for a link to "${to}"`,
+      hold: hold === true && error === null ? held : null,
+      error: faultOf(error),
+      receipt: null,
+    };
+    context.effect(() => view.publish(status));
+  }
+}
+
+function queueFull(id: string): DwcpError {
+  return new DwcpError(
+    'ERR_DWCP_LIMIT',
+    `${WAITING_MAX} migrations are already queued on "${id}"`,
+    {
+      hint: 'Wait for some of them to end: dwcp migrations',
+    },
+  );
+}

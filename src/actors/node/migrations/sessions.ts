@@ -1,0 +1,317 @@
+/**
+ * The migrations to and from this host. Each has a session actor, which is watched until it
+ * terminates.
+ */
+import type { dwcp } from '#wire';
+import type { MigrationReceipt } from '../../../api.ts';
+import type { Guest, GuestState, Hypervisor } from '../../../ports/hypervisor.ts';
+import { nameOf } from '../../../protocols/migration/destination.ts';
+import { heldTransfers } from '../../../protocols/migration/unholdable.ts';
+import type { FrozenCopy } from '../../../protocols/ownership/claim.ts';
+import { type Completion, failed, type Outcome, succeeded } from '../../../util/errors.ts';
+import type { ActorContext, ActorRef } from '../../host/system.ts';
+import { askedId } from '../../ids.ts';
+import { differenceIn } from '../../migration/comparison.ts';
+import { type DestinationMessage, DestinationSession } from '../../migration/destination.ts';
+import type {
+  DestinationSessionOptions,
+  DestinationSpec,
+} from '../../migration/destination-options.ts';
+import type { HoldStage } from '../../migration/hold.ts';
+import {
+  type LinkNews,
+  refuseUnread,
+  type SessionCommand,
+  type SessionParts,
+  type SessionStatus,
+} from '../../migration/shell.ts';
+import { type SourceMessage, SourceSession } from '../../migration/source.ts';
+import type {
+  SourceSessionOptions,
+  SourceSessionResult,
+  SourceSpec,
+} from '../../migration/source-options.ts';
+import type { GuestTable } from '../guests.ts';
+import type { LinkTable } from '../links.ts';
+import type { NodeContext } from '../messages.ts';
+import { type NodeActorOptions, reportFault } from '../options.ts';
+
+export interface Session {
+  readonly migrationId: string;
+  readonly peer: string;
+  readonly side: 'source' | 'destination';
+  readonly guestName: string;
+  readonly ref: ActorRef<SessionCommand>;
+  /** True for a source that continues pre-copy rounds from before an agent restart. */
+  readonly isResumed: boolean;
+  readonly done: Completion<MigrationReceipt> | null;
+  /**
+   * Returns the state of the VM's copy on this host, which is frozen at switchover. Absent for an
+   * incoming migration.
+   */
+  readonly copy?: () => FrozenCopy;
+  /** Absent for an incoming migration. */
+  readonly holdStage?: () => HoldStage | null;
+  readonly heldTransfers?: number;
+}
+
+interface SessionState<M> {
+  receive(message: M, context: ActorContext<M>): void;
+  stopped(): void;
+}
+
+const SESSION_MAILBOX_LIMIT = 4096;
+
+export class SessionTable {
+  readonly #options: NodeActorOptions;
+  readonly #guests: GuestTable;
+  readonly #links: LinkTable;
+  readonly #sessions = new Map<string, Session>();
+  /**
+   * The ids of migrations that have left the queue but have no session actor yet. They already
+   * count against the limit of concurrent migrations.
+   */
+  readonly #expected = new Set<string>();
+
+  constructor(options: NodeActorOptions, guests: GuestTable, links: LinkTable) {
+    this.#options = options;
+    this.#guests = guests;
+    this.#links = links;
+  }
+
+  /** The migrations that count against the limit of concurrent migrations. */
+  get size(): number {
+    const active = [...this.#sessions.values()].filter((session) => !this.#isIdle(session));
+    return active.length + this.#expected.size;
+  }
+
+  /** Whether a held migration only waits, for its cutover or for its link. */
+  #isIdle({ migrationId, peer }: Session): boolean {
+    const { view } = this.#options;
+    return view.isHolding(migrationId) || (view.isHeld(migrationId) && !view.links.has(peer));
+  }
+
+  /** The transfers that held migrations keep open to `peer`. */
+  heldTransfersTo(peer: string): number {
+    const toPeer = [...this.#sessions.values()].filter((each) => each.peer === peer);
+    return toPeer.reduce((sum, each) => sum + (each.heldTransfers ?? 0), 0);
+  }
+
+  /** The incoming migrations that `peer` holds. */
+  heldFrom(peer: string): readonly Session[] {
+    const { view } = this.#options;
+    return [...this.#sessions.values()].filter(
+      (each) => each.side === 'destination' && each.peer === peer && view.isHeld(each.migrationId),
+    );
+  }
+
+  expect(migrationId: string): void {
+    this.#expected.add(migrationId);
+  }
+
+  expectNoMore(migrationId: string): void {
+    this.#expected.delete(migrationId);
+  }
+
+  get(migrationId: string): Session | undefined {
+    return this.#sessions.get(migrationId);
+  }
+
+  /**
+   * Finds a migration's session by the id that the user sees. Each retry has its own id, with a
+   * suffix such as `.2` that is ignored here.
+   */
+  ofMove(migrationId: string): Session | undefined {
+    return [...this.#sessions.values()].find((each) => askedId(each.migrationId) === migrationId);
+  }
+
+  /** Whether a destination session exists for this guest. */
+  isReceiving(guestName: string): boolean {
+    return [...this.#sessions.values()].some(
+      (session) => session.side === 'destination' && session.guestName === guestName,
+    );
+  }
+
+  sourceOf(guestName: string): Session | undefined {
+    return [...this.#sessions.values()].find(
+      (session) => session.side === 'source' && session.guestName === guestName,
+    );
+  }
+
+  /** Passes a link event to every session with that peer. */
+  tellPeers(peer: string, news: LinkNews): void {
+    for (const session of this.#sessions.values()) {
+      if (session.peer === peer) session.ref.tell({ type: 'news', news });
+    }
+  }
+
+  /** Passes a VM's newly applied ownership state to every session of that VM. */
+  tellAbout(guestName: string, command: SessionCommand & { type: 'applied' }): void {
+    for (const session of this.#sessions.values()) {
+      if (session.guestName === guestName) session.ref.tell(command);
+    }
+  }
+
+  tell(migrationId: string, envelope: dwcp.IEnvelope): void {
+    const news: LinkNews = { type: 'envelope', envelope };
+    this.#sessions.get(migrationId)?.ref.tell({ type: 'news', news });
+  }
+
+  spawnSource(spec: SourceSpec, context: NodeContext, done: Session['done'] = null): void {
+    const { migrationId, guestName } = spec.terms;
+    this.expectNoMore(askedId(migrationId));
+    if (spec.isResumed) this.#options.view.inherited.add(askedId(migrationId));
+    const managed = this.#guests.get(guestName);
+    if (managed !== undefined && spec.guest !== null) managed.migrationId = migrationId;
+    const { id } = this.#options;
+    const options: SourceSessionOptions = {
+      ...spec,
+      from: id,
+      link: this.#links.get(spec.to),
+      maxBandwidth: () => this.#limitTo(spec.to),
+      wallMs: this.#options.wallMs,
+      hasSuccessor: () => {
+        const now = this.#guests.get(guestName)?.guest ?? spec.guest;
+        return now !== spec.guest || this.isReceiving(guestName);
+      },
+      ...this.#parts(migrationId, guestName, context),
+      publish: (status) => this.#publish(status, spec.to),
+      finished: context.completion((outcome) => ({ type: 'sourceFinished', migrationId, outcome })),
+    };
+    let session: SourceSession | null = null;
+    const begin = (own: ActorContext<SourceMessage>): SourceSession => {
+      session = new SourceSession(options, own);
+      return session;
+    };
+    const ref = this.#spawn<SourceMessage>(migrationId, begin, context);
+    this.#sessions.set(migrationId, {
+      migrationId,
+      peer: spec.to,
+      side: 'source',
+      guestName,
+      ref,
+      isResumed: spec.isResumed ?? false,
+      copy: () => session?.copy ?? 'unknown',
+      holdStage: () => session?.holdStage ?? null,
+      heldTransfers: heldTransfers(spec.terms),
+      done,
+    });
+  }
+
+  spawnDestination(spec: DestinationSpec, context: NodeContext): void {
+    const { migrationId, from, begin } = spec;
+    const { id, hypervisors } = this.#options;
+    const kind = begin.type === 'asked' ? begin.terms.guestKind : begin.record.reference.kind;
+    const { guestName } = nameOf(begin);
+    const hypervisor: Hypervisor | null = hypervisors.get(kind) ?? null;
+    const received = context.completion<{ guest: Guest; epoch: number; state: GuestState }>(
+      (outcome) =>
+        outcome.ok
+          ? { type: 'received', ...outcome.value, migrationId }
+          : { type: 'sessionEnded', migrationId: '' },
+    );
+    const options: DestinationSessionOptions = {
+      ...spec,
+      to: id,
+      hypervisor,
+      link: this.#links.get(from),
+      ...this.#parts(migrationId, guestName, context),
+      publish: (status) => this.#publish(status, null),
+      received: (guest, epoch, state) => received(succeeded({ guest, epoch, state })),
+      finished: context.completion((outcome) => ({
+        type: 'destinationFinished',
+        migrationId,
+        outcome,
+      })),
+    };
+    const ref = this.#spawn<DestinationMessage>(
+      migrationId,
+      (own) => new DestinationSession(options, own),
+      context,
+    );
+    this.#sessions.set(migrationId, {
+      migrationId,
+      peer: from,
+      side: 'destination',
+      guestName,
+      ref,
+      isResumed: false,
+      done: null,
+    });
+  }
+
+  /** Handles a source session's result. The session stops itself. */
+  sourceFinished(
+    migrationId: string,
+    outcome: Outcome<SourceSessionResult>,
+    context: NodeContext,
+  ): void {
+    const session = this.#sessions.get(migrationId);
+    if (!outcome.ok || session === undefined) return;
+    const { result, receipt, isPeerFull } = outcome.value;
+    const managed = this.#guests.get(session.guestName);
+    if (managed?.migrationId === migrationId) {
+      if (result.type === 'stayed') this.#guests.stayed(session.guestName, context);
+      else this.#guests.forget(session.guestName);
+    }
+    const difference = receipt && differenceIn(receipt);
+    if (difference) context.effect(() => reportFault(this.#options, difference));
+    const { done } = session;
+    if (done === null || isPeerFull) return;
+    context.effect(() => {
+      if (receipt !== null) done(succeeded({ ...receipt, migrationId: askedId(migrationId) }));
+      else if (result.type !== 'moved') done(failed(result.error));
+    });
+  }
+
+  ended(migrationId: string): void {
+    this.#sessions.delete(migrationId);
+  }
+
+  #spawn<M extends { readonly type: string }>(
+    migrationId: string,
+    initialState: (own: ActorContext<M>) => SessionState<M>,
+    context: NodeContext,
+  ): ActorRef<M> {
+    const ref = context.spawn<SessionState<M>, M>({
+      name: `migration-${migrationId}`,
+      mailboxLimit: SESSION_MAILBOX_LIMIT,
+      initialState,
+      behavior: (session, message, own) => {
+        session.receive(message, own);
+        return session;
+      },
+      onStop: (session) => session.stopped(),
+      onUnread: (message) => refuseUnread(askedId(migrationId), message),
+    });
+    context.watch(ref, () => ({ type: 'sessionEnded', migrationId }));
+    return ref;
+  }
+
+  /**
+   * Publishes a migration's status. `to` is the peer whose bandwidth limit is shown. It is null for
+   * an incoming migration, because only the sender has a limit.
+   */
+  #publish(status: SessionStatus, to: string | null): void {
+    const { view } = this.#options;
+    const maxBandwidth = to === null ? 0 : this.#limitTo(to);
+    const migrationId = askedId(status.migrationId);
+    const receipt = status.receipt && { ...status.receipt, migrationId };
+    view.publish({ ...status, migrationId, receipt, maxBandwidth, isWaiting: false });
+  }
+
+  #limitTo(peer: string): number {
+    return this.#options.view.bandwidth.get(peer) ?? 0;
+  }
+
+  #parts(migrationId: string, vm: string, { self }: NodeContext): SessionParts {
+    const { storage, ownership, volumes, log } = this.#options;
+    return {
+      volumes,
+      storage,
+      ownership,
+      insist: (command) => void self.tell({ type: 'insist', command }),
+      log: (what, reason) => log({ vm, migrationId, what }, reason),
+    };
+  }
+}

@@ -1,0 +1,25 @@
+/** The basic schemas for data from peers, from disk and from callers. */
+
+import { z } from 'zod';
+import { DwcpError } from '../util/errors.ts';
+import { guestName } from '../util/input/name.ts';
+
+export const text: z.ZodString = z.string().max(4_000);
+
+export const name: z.ZodString = text.min(1);
+
+export const vmName: z.ZodString = name.refine((vm) => guestName.read(vm) !== null);
+
+export const amount: z.ZodNumber = z.number().min(0).max(Number.MAX_SAFE_INTEGER);
+
+/**
+ * Validates `said` against the schema. Throws `ERR_DWCP_USAGE`, naming `what` and the first invalid
+ * field.
+ */
+export function checked<T>(schema: z.ZodType<T>, said: unknown, what: string, hint: string): T {
+  const result = schema.safeParse(said);
+  if (result.success) return result.data;
+  const issue = result.error.issues[0];
+  const words = [what, issue?.path.join('.'), issue?.message].filter(Boolean);
+  throw new DwcpError('ERR_DWCP_USAGE', words.join(': '), { hint });
+}

@@ -1,0 +1,200 @@
+/** The node's state for outside readers. Only the node's actors write the view. */
+
+import { Subject } from 'rxjs';
+import type {
+  GroupView,
+  GuestStatus,
+  HostHealth,
+  MigrationFault,
+  MigrationStatus,
+  NodeEvent,
+  PeerStatus,
+} from '../../api.ts';
+import type { HostRecord } from '../../ports/group/host-record.ts';
+import type { GuestNeeds } from '../../ports/hypervisor.ts';
+import { NO_RDMA_COUNTERS } from '../../ports/rdma.ts';
+import type { ShutdownStage } from '../../ports/shutdown.ts';
+import type { BulkLink } from '../../ports/transport.ts';
+import type { ModePolicy } from '../../protocols/link/mode-governor.ts';
+import { sealingName } from '../../protocols/link/sealing.ts';
+import type { DwcpError } from '../../util/errors.ts';
+import { askedId } from '../ids.ts';
+import { transportOf } from '../link/rdma.ts';
+import type { LinkModeStatus } from '../link/reports.ts';
+import { FlagChoices } from './flag-choices.ts';
+
+/** How many finished migrations `migrations()` still lists. */
+const MIGRATIONS_KEPT_MAX = 256;
+const ENDED: ReadonlySet<string> = new Set(['completed', 'failed', 'cancelled']);
+
+export class NodeView {
+  readonly guests: Map<string, GuestStatus> = new Map();
+  /** For each guest, the machine facts that a destination must match. */
+  readonly machines: Map<string, Readonly<Record<string, string>>> = new Map();
+  /**
+   * For each VM whose hypervisor reports them, the CPU features that it needs and what blocks its
+   * migration.
+   */
+  readonly needs: Map<string, GuestNeeds> = new Map();
+  /**
+   * The pid of each VM, by name, whose process may be running but has not answered since this agent
+   * started.
+   */
+  readonly silent: Map<string, number> = new Map();
+  /**
+   * VMs whose process exited during an outgoing migration. They count as off only once that
+   * migration has ended too.
+   */
+  readonly endedInMigration: Set<string> = new Set();
+  /** The outgoing migrations that this agent took over from its previous run. */
+  readonly inherited: Set<string> = new Set();
+  readonly links: Map<string, BulkLink> = new Map();
+  /** For each peer whose link is down or cannot transfer VM memory, the error that says why. */
+  readonly problems: Map<string, DwcpError> = new Map();
+  /** The effective bandwidth limit of each link, in bytes per second; 0 is unlimited. */
+  readonly bandwidth: Map<string, number> = new Map();
+  /** The mode that each peer's link last reported. A link with no entry is in its initial mode. */
+  readonly modes: Map<string, LinkModeStatus> = new Map();
+  readonly migrations: Map<string, MigrationStatus> = new Map();
+  readonly flags: FlagChoices = new FlagChoices();
+  /** The health of suspect and dead hosts. All other hosts are alive. */
+  readonly unhealthy: Map<string, HostHealth> = new Map();
+  /** Returns the latest status record that a host published about itself, or null if none came. */
+  recordOf: (host: string) => HostRecord | null = () => null;
+  /** Whether a host is closed for maintenance. */
+  isDrained: (host: string) => boolean = () => false;
+  /** Whether fencing would restart the VM elsewhere if this host died. */
+  canFailOver: (vm: string) => boolean = () => false;
+  /** How far this host's own shutdown has come. Null unless it has begun. */
+  shutdown: ShutdownStage | null = null;
+  onAnnounce: () => void = () => {};
+  /** Why each VM whose autostart is due has not started. */
+  readonly autostartObstacles: Map<string, DwcpError> = new Map();
+  readonly events$: Subject<NodeEvent> = new Subject();
+  readonly #progress = new Map<string, Subject<MigrationStatus>>();
+  #leader: string | null = null;
+
+  /**
+   * Updates a VM's status. An event is emitted only if its state, migration, epoch or pid changed;
+   * subscribers must poll for workload and memory figures.
+   */
+  showGuest(status: GuestStatus): void {
+    const before = this.guests.get(status.name);
+    this.guests.set(status.name, status);
+    const isKnown =
+      before?.state === status.state &&
+      before.migrationId === status.migrationId &&
+      before.epoch === status.epoch &&
+      before.pid === status.pid;
+    if (!isKnown) this.events$.next({ type: 'guest', guest: status.name, status });
+  }
+
+  hideGuest(guest: string): void {
+    this.needs.delete(guest);
+    if (this.guests.delete(guest)) this.events$.next({ type: 'guest', guest, status: null });
+  }
+
+  showMember(host: string, health: HostHealth): void {
+    if (health === 'alive') this.unhealthy.delete(host);
+    else this.unhealthy.set(host, health);
+    this.events$.next({ type: 'member', host, health });
+  }
+
+  /** Forgets the health of hosts that left the cluster. */
+  membersAre(hosts: readonly string[]): void {
+    for (const host of this.unhealthy.keys())
+      if (!hosts.includes(host)) this.unhealthy.delete(host);
+  }
+
+  showLeader({ leader, term }: GroupView): void {
+    if (this.#leader === leader) return;
+    this.#leader = leader;
+    this.events$.next({ type: 'leader', leader, term });
+  }
+
+  announce(stage: ShutdownStage): void {
+    if (this.shutdown === stage) return;
+    this.shutdown = stage;
+    this.onAnnounce();
+  }
+
+  openMigrations(): readonly MigrationStatus[] {
+    return [...this.migrations.values()].filter(({ phase }) => !ENDED.has(phase));
+  }
+
+  /** Whether the migration waits for a cutover, even if its copy is not current yet. */
+  isHeld(migrationId: string): boolean {
+    return this.migrations.get(askedId(migrationId))?.hold?.isCuttingOver === false;
+  }
+
+  /** Whether the migration is held and has made its copy, so that it hardly needs its link. */
+  isHolding(migrationId: string): boolean {
+    return this.migrations.get(askedId(migrationId))?.hold?.isHolding === true;
+  }
+
+  /** The stream of one migration's status; completes with the migration. */
+  progressOf(migrationId: string): Subject<MigrationStatus> {
+    let subject = this.#progress.get(migrationId);
+    if (subject === undefined) {
+      subject = new Subject();
+      this.#progress.set(migrationId, subject);
+    }
+    return subject;
+  }
+
+  publish(status: MigrationStatus): void {
+    this.migrations.delete(status.migrationId);
+    this.migrations.set(status.migrationId, status);
+    for (const id of this.migrations.keys()) {
+      if (this.migrations.size <= MIGRATIONS_KEPT_MAX) break;
+      const isOpen =
+        this.#progress.has(id) || this.migrations.get(id)?.isWaiting || this.isHeld(id);
+      if (!isOpen) this.migrations.delete(id);
+    }
+    this.#progress.get(status.migrationId)?.next(status);
+    this.events$.next({ type: 'migration', status });
+  }
+
+  /** Completes every stream when the node stops. */
+  close(): void {
+    for (const migrationId of [...this.#progress.keys()]) this.complete(migrationId);
+    this.events$.complete();
+  }
+
+  complete(migrationId: string): void {
+    this.#progress.get(migrationId)?.complete();
+    this.#progress.delete(migrationId);
+  }
+}
+
+export function peerStatus(view: NodeView, id: string, asked: ModePolicy): PeerStatus {
+  const modes = view.modes.get(id);
+  const bulk = view.links.get(id);
+  const counters = bulk?.counters();
+  const inUse = new Set(bulk?.lanes().lanes.map((lane) => lane.congestionControl));
+  const problem = view.problems.get(id);
+  return {
+    id,
+    connected: counters !== undefined,
+    streams: counters?.streams ?? 0,
+    mode: modes?.mode ?? (asked === 'auto' ? 'datacenter' : asked),
+    modePolicy: modes?.policy ?? asked,
+    modeChange: modes?.change ?? null,
+    encryption: counters === undefined ? null : sealingName(counters.keyBits),
+    ...transportOf(counters),
+    rdma: counters?.rdma ?? NO_RDMA_COUNTERS,
+    congestionControl: inUse.size === 0 ? null : [...inUse].join(', '),
+    maxBandwidth: view.bandwidth.get(id) ?? 0,
+    wireBytesSent: counters?.wireBytesSent ?? 0,
+    wireBytesReceived: counters?.wireBytesReceived ?? 0,
+    chunksReinjected: counters?.chunksReinjected ?? 0,
+    chunksCorrupt: counters?.chunksCorrupt ?? 0,
+    framesForged: counters?.framesForged ?? 0,
+    framesReplayed: counters?.framesReplayed ?? 0,
+    problem: faultOf(problem ?? null),
+  };
+}
+
+export function faultOf(error: DwcpError | null): MigrationFault | null {
+  return error && { code: error.code, message: error.message, hint: error.hint };
+}

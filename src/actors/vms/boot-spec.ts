@@ -1,0 +1,209 @@
+/** Decides whether a VM may boot on a given host, and from which disk files. */
+
+import { withImage } from '../../hypervisors/qemu/launch/replace-image.ts';
+import { refusePassthroughTpm, tpmDirectoryOf } from '../../hypervisors/qemu/tpm/arguments.ts';
+import type { StoredSpec, VmPorts, VmSpec } from '../../ports/vms.ts';
+import {
+  type CurrentDisks,
+  currentDisks,
+  type FollowedDisk,
+} from '../../protocols/ownership/history/current-disks.ts';
+import type { OwnershipMachine } from '../../protocols/ownership/machine.ts';
+import { refusalOfUnconfirmed } from '../../protocols/recovery/unconfirmed.ts';
+import { TPM_DRIVE } from '../../protocols/vmm/open-images.ts';
+import { boundHost, refusalToBoot } from '../../protocols/vms/domains/boot.ts';
+import { DwcpError } from '../../util/errors.ts';
+import { shellQuote } from '../../util/input/name.ts';
+import { acceptSpec, checkImages, type Definition, topFilesOf } from '../definitions/definition.ts';
+import type { VolumeRegistry } from '../volumes/registry.ts';
+
+/** What a host knows about where the current disks of VMs are. */
+export interface DiskFacts extends Pick<VmPorts, 'lastImageEpoch'> {
+  /** This host's name. */
+  readonly self: string;
+  readonly machine: OwnershipMachine;
+  readonly volumes?: VolumeRegistry | undefined;
+}
+
+type QemuSpec = Extract<VmSpec, { readonly kind: 'qemu' }>;
+
+/**
+ * Builds the definition to store in the log when an operator submits the spec `said` on this host.
+ */
+export function definitionOf(vm: string, said: VmSpec, facts: DiskFacts): Definition {
+  if (said.kind === 'memory') return { spec: said, images: null };
+  const { disksAreCurrent: areCurrent = false, ...spec } = said;
+  refusePassthroughTpm(vm, spec.args);
+  const host = facts.self;
+  const images = spec.localDisks.length > 0 ? { host, epoch: lastEpoch(vm, host, facts) } : null;
+  const revision = facts.machine.histories.get(vm)?.revision ?? 0;
+  return revision === 0 ? { spec, images } : { spec, images, disks: { revision, areCurrent } };
+}
+
+/** The only host that has the VM's current disks; null when every host sees them. */
+export function diskHost(vm: string, definition: Definition, facts: DiskFacts): string | null {
+  const { spec } = definition;
+  if (spec.kind === 'libvirt')
+    return boundHost(
+      facts.volumes?.withProvenDisks(vm, spec) ?? spec,
+      facts.machine.histories.get(vm),
+    );
+  const disks = disksOf(vm, definition, facts);
+  if (disks.type === 'unreported') return disks.host;
+  const followed = disks.type === 'known' ? disks.followed : [];
+  const local = followed.find(({ image }) => image.host !== null);
+  return local?.image.host ?? definition.images?.host ?? null;
+}
+
+/**
+ * Returns the VM's spec for booting on `host`, with its disk paths updated to the current images.
+ * Throws a `DwcpError` if the VM must not boot there. It is called when a host is chosen, again on
+ * that host just before it registers the VM, and in a failover after that host has taken ownership.
+ */
+export function bootSpec(
+  vm: string,
+  definition: Definition,
+  host: string,
+  facts: DiskFacts,
+): StoredSpec {
+  const unconfirmed = refusalOfUnconfirmed(vm, facts.machine);
+  if (unconfirmed !== null) throw unconfirmed;
+  if (definition.spec.kind === 'libvirt') {
+    const proven = facts.volumes?.withProvenDisks(vm, definition.spec) ?? definition.spec;
+    const refusal = refusalToBoot(vm, proven, host, facts.machine.histories.get(vm));
+    if (refusal !== null) throw refusal;
+    return definition.spec;
+  }
+  const spec = currentSpec(vm, definition, host, facts);
+  if (spec.kind === 'memory' || !isTpmNew(vm, spec, definition, facts)) return spec;
+  return { ...spec, mayCreateTpm: true };
+}
+
+/** The spec with the paths of the current images. Throws unless `host` has them. */
+export function currentSpec(
+  vm: string,
+  definition: Definition,
+  host: string,
+  facts: DiskFacts,
+): VmSpec {
+  const spec = acceptSpec(definition.spec);
+  if (spec.kind === 'memory') return spec;
+  const disks = disksOf(vm, definition, facts);
+  if (disks.type === 'unreported') {
+    throw notCurrent(
+      vm,
+      `the current disks of "${vm}" are on "${disks.host}", but their file names were never reported to the cluster`,
+    );
+  }
+  if (disks.type === 'unmatched') {
+    throw notCurrent(
+      vm,
+      `"${vm}" last wrote to ${disks.image.file}, so ${disks.declaredFile} may be out of date`,
+    );
+  }
+  const { followed } = disks;
+  const isPlaced = (file: string): boolean =>
+    followed.some(({ declaredFile, image }) => declaredFile === file && image.host !== null);
+  if (!spec.localDisks.every(isPlaced))
+    checkImages(vm, definition, host, lastEpoch(vm, host, facts));
+  for (const disk of followed) checkFollowed(vm, disk, spec, host, facts.machine);
+  const current = followed.reduce(withCurrentImage, spec);
+  for (const disk of followed) checkReplaced(vm, disk, current, definition);
+  return acceptSpec(current);
+}
+
+/** Whether the VM has a declared TPM directory with which it has never run. */
+function isTpmNew(vm: string, spec: QemuSpec, { disks }: Definition, facts: DiskFacts): boolean {
+  const directory = tpmDirectoryOf(spec.args);
+  if (directory === null) return false;
+  const declared = [...spec.sharedDisks, ...spec.localDisks];
+  if (!declared.includes(directory) && !declared.includes(`${directory}/`)) return false;
+  const history = facts.machine.histories.get(vm);
+  if (history === null || (disks?.areCurrent && disks.revision >= history.revision)) return true;
+  return !history.images.some(({ drive }) => drive === TPM_DRIVE);
+}
+
+function disksOf(vm: string, { spec, disks }: Definition, { machine }: DiskFacts): CurrentDisks {
+  const { args = [], sharedDisks = [], localDisks = [] } = spec.kind === 'qemu' ? spec : {};
+  const { revision = 0, areCurrent = false } = disks ?? {};
+  const files = { sharedFiles: sharedDisks, localFiles: localDisks, topFiles: topFilesOf(args) };
+  return currentDisks({ ...files, revision, areCurrent }, machine.histories.get(vm));
+}
+
+function checkFollowed(
+  vm: string,
+  { declaredFile, image }: FollowedDisk,
+  { sharedDisks }: QemuSpec,
+  host: string,
+  machine: OwnershipMachine,
+): void {
+  const place = image.host === null ? image.file : `${image.file} on "${image.host}"`;
+  const what = `the disk ${declaredFile} of "${vm}" has its last writes in ${place}`;
+  if (image.host !== null && image.host !== host) {
+    throw notCurrent(vm, `${what}, not on "${host}"`, `Start the VM on "${image.host}".`);
+  }
+  if (image.file === declaredFile) return;
+  if (image.format === '' || !image.file.startsWith('/')) {
+    throw notCurrent(vm, `${what}, which cannot be opened from its name alone`);
+  }
+  // The name of the current image was reported by the VM's owner, and under PBFT that host may be
+  // malicious. So accept only a file on that host itself, or a shared file in the VM's definition.
+  const isDeclared = sharedDisks.includes(image.file);
+  if (machine.charter.era.engine === 'pbft' && image.host === null && !isDeclared) {
+    throw notCurrent(vm, `${what}, according to only one host, which is not enough under pbft`);
+  }
+}
+
+/**
+ * Throws if an outdated image could not be replaced in the QEMU arguments. They may name a disk in
+ * a form that is not parsed here, such as a `json:` name or a server address.
+ */
+function checkReplaced(
+  vm: string,
+  { declaredFile, image }: FollowedDisk,
+  { args }: QemuSpec,
+  { disks }: Definition,
+): void {
+  if (image.file === declaredFile) return;
+  const topFiles = topFilesOf(args);
+  const hasMovedSince = image.drive !== null && image.movedAt > (disks?.revision ?? 0);
+  const isMissed = hasMovedSince && !topFiles.includes(image.file);
+  if (!isMissed && !topFiles.includes(declaredFile)) return;
+  const what = `the disk ${declaredFile} of "${vm}" has its last writes in ${image.file}`;
+  throw notCurrent(vm, `${what}, but dwcp cannot substitute that file in the VM's QEMU arguments`);
+}
+
+function withCurrentImage(spec: QemuSpec, { declaredFile, image }: FollowedDisk): QemuSpec {
+  const declared = (files: readonly string[], isHere: boolean): readonly string[] => [
+    ...files.filter((file) => file !== image.file),
+    ...(isHere ? [image.file] : []),
+  ];
+  const isReplaced = image.file !== declaredFile && topFilesOf(spec.args).includes(declaredFile);
+  return {
+    ...spec,
+    args: isReplaced ? withImage(spec.args, declaredFile, image) : spec.args,
+    sharedDisks: declared(spec.sharedDisks, image.host === null),
+    localDisks: declared(spec.localDisks, image.host !== null),
+  };
+}
+
+/**
+ * The VM's latest known ownership epoch, which rises with each new owner. It reveals whether the VM
+ * ran elsewhere since its local disks were declared. 0 if neither the log nor this host knows it.
+ */
+function lastEpoch(vm: string, host: string, { self, machine, lastImageEpoch }: DiskFacts): number {
+  const entry = machine.get(vm);
+  // Ignore the VM's ownership epoch if it rose only because `host` itself registered the VM in
+  // order to start it. The VM did not change hosts then, even if that host's agent died before the
+  // VM ran.
+  const isOwnStart = entry?.owner === host && entry.by.type === 'registered';
+  return Math.max(isOwnStart ? 0 : (entry?.epoch ?? 0), host === self ? lastImageEpoch(vm) : 0);
+}
+
+function notCurrent(vm: string, what: string, firstRemedy?: string): DwcpError {
+  const define = `dwcp vm define ${shellQuote(vm)} --disks-are-current`;
+  const remedy = `Started this way, the VM could boot from outdated disk files. To name the right files yourself, or to accept losing the newer writes, define the VM again: ${define} ...`;
+  return new DwcpError('ERR_DWCP_LOCAL_DISK', what, {
+    hint: firstRemedy === undefined ? remedy : `${firstRemedy} ${remedy}`,
+  });
+}

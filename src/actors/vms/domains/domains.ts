@@ -1,0 +1,277 @@
+/** Performs what the procedures of `protocols/vms/domains/` ask of this host's libvirt. */
+
+import type { DefinedDomain, DomainSpec, LocalLibvirt } from '../../../ports/domains.ts';
+import type { Guest } from '../../../ports/hypervisor.ts';
+import type { DomainId } from '../../../ports/libvirt/daemon.ts';
+import { domainFacts, localFiles } from '../../../protocols/libvirt/definition.ts';
+import {
+  type DomainAction,
+  type DomainKnowledge,
+  homeOf,
+  type LoggedDomain,
+} from '../../../protocols/vms/domains/knowledge.ts';
+import type { VmInput } from '../../../protocols/vms/procedure.ts';
+import {
+  type Completion,
+  DwcpError,
+  failed,
+  type Outcome,
+  outcomeOf,
+  succeeded,
+} from '../../../util/errors.ts';
+import { attempt } from '../../../util/steps.ts';
+import type { Shelf } from '../../consensus/shelf.ts';
+import { acceptDomainSpec, type Definition } from '../../definitions/definition.ts';
+import type { Adoption } from '../adoption.ts';
+import type { KnowledgeParts } from '../knowledge.ts';
+import { HookList } from './hook-list.ts';
+
+export interface DomainParts extends KnowledgeParts {
+  readonly adoption: Adoption;
+  readonly definitions: Shelf<Definition>;
+  readonly refusalOfWriter: (vm: string, spec: DomainSpec) => DwcpError | null;
+  readonly releaseGuest: (vm: string, done: Completion<void>) => void;
+  readonly warn: (fields: Readonly<Record<string, unknown>>, message: string) => void;
+}
+
+type Shared = Pick<DomainSpec, 'sharedDisks'>;
+
+const DONE: VmInput = { type: 'done' };
+
+export class HostDomains {
+  readonly known: DomainKnowledge;
+  readonly hookList: HookList;
+  readonly #parts: DomainParts;
+  readonly #starting = new Map<string, { readonly wasAllowed: boolean }>();
+
+  constructor(parts: DomainParts) {
+    this.#parts = parts;
+    this.hookList = new HookList(parts.ports.domains?.hook);
+    this.known = {
+      hasLibvirt: () => parts.ports.domains?.isPresent() === true,
+      get: (vm) => loggedDomain(parts.definitions.get(vm)),
+      vmOf: (uuid) => this.all().find(([, { spec }]) => spec.uuid === uuid)?.[0] ?? null,
+      adopterOf: (uuid) => this.hookList.adopterOf(uuid),
+      isStarting: (vm) => this.#starting.has(vm),
+      isMigrating: (vm) => parts.adoption.isMigrating(vm),
+    };
+  }
+
+  all(): readonly (readonly [vm: string, domain: LoggedDomain])[] {
+    return [...this.#parts.definitions.all()].flatMap(([vm, definition]) => {
+      const domain = loggedDomain(definition);
+      return domain === null ? [] : [[vm, domain] as const];
+    });
+  }
+
+  list(): readonly DefinedDomain[] {
+    return this.all().flatMap(([vm, { spec, autostart }]) => {
+      const { kind, uuid, sharedDisks, xml } = spec;
+      const proven = this.#parts.volumes?.registry.withProvenDisks(vm, spec) ?? spec;
+      const listed = outcomeOf(() => ({
+        vm,
+        spec: { kind, uuid, sharedDisks, localDisks: localFiles(proven) },
+        owner: this.#parts.ownership.get(vm)?.owner ?? null,
+        memoryBytes: domainFacts(vm, xml).memoryBytes,
+        autostart,
+        ...(this.#parts.definitions.get(vm)?.unconfirmed && { isUnconfirmed: true }),
+      }));
+      return listed.ok ? [listed.value] : [];
+    });
+  }
+
+  homeOf(vm: string, spec: DomainSpec): string | null {
+    return homeOf(spec, this.#parts.ownership.history(vm));
+  }
+
+  names(which: 'all' | 'unmanaged', done: Completion<readonly string[]>): void {
+    const isWanted = ({ name, uuid }: DomainId): boolean =>
+      which !== 'unmanaged' || this.known.get(name)?.spec.uuid !== uuid;
+    const listed: Completion<readonly DomainId[]> = (all) => {
+      if (!all.ok) return done(all);
+      const names = all.value.filter(isWanted).map(({ name }) => name);
+      done(succeeded(names.sort()));
+    };
+    this.#withLibvirt(done, (libvirt) => libvirt.list(listed));
+  }
+
+  get hookProblem(): DwcpError | null {
+    return this.#parts.ports.domains?.hook.problem ?? null;
+  }
+
+  check(vm: string, spec: DomainSpec): DwcpError | null {
+    const { self, ports } = this.#parts;
+    if (!ports.domains?.isPresent()) return noLibvirt(self);
+    if (this.hookProblem !== null) return this.hookProblem;
+    return this.homeOf(vm, spec) === self ? null : ports.domains.check(vm, spec);
+  }
+
+  admit(vm: string, spec: DomainSpec, done: Completion<readonly string[]>): void {
+    const isHome = this.homeOf(vm, spec) === this.#parts.self;
+    this.#withLibvirt(done, (libvirt) => libvirt.admit(vm, spec, isHome, done));
+  }
+
+  /** What this host's allow list has against the domain's definition, or null. */
+  objectionTo(vm: string): DwcpError | null {
+    const spec = this.known.get(vm)?.spec;
+    return (spec && this.#parts.ports.domains?.check(vm, spec)) ?? null;
+  }
+
+  /** The hook has let libvirt start the domain. */
+  allowed(vm: string): void {
+    if (this.#starting.has(vm)) this.#starting.set(vm, { wasAllowed: true });
+  }
+
+  /** Starts a domain that this host has just registered. */
+  open(vm: string, spec: DomainSpec, done: Completion<Guest>): void {
+    const isHome = this.homeOf(vm, spec) === this.#parts.self;
+    this.#withLibvirt(done, (libvirt) =>
+      libvirt.start(vm, spec, isHome, this.#while(libvirt, vm, spec, done)),
+    );
+  }
+
+  perform(vm: string, action: DomainAction, answer: Completion<VmInput>): void {
+    const done: Completion<unknown> = (outcome) => answer(outcome.ok ? succeeded(DONE) : outcome);
+    switch (action.type) {
+      case 'readDomain':
+        return this.#read(vm, answer);
+      case 'readActiveDomains':
+        return this.#readActive(action.paths, answer);
+      case 'defineDomain':
+        return this.#withLibvirt(done, (libvirt) => libvirt.define(action.xml, done));
+      case 'undefineDomain':
+        return this.#withLibvirt(done, (libvirt) => libvirt.undefine(vm, done));
+      case 'setAutostart':
+        return this.#withLibvirt(done, (libvirt) =>
+          libvirt.setAutostart(vm, action.autostart, done),
+        );
+      case 'putDomain':
+        return this.#put(vm, action.domain, done);
+      case 'guardDomain':
+        return this.hookList.add(action.uuid, action.adopter, done);
+      case 'attachDomain':
+        return this.#withLibvirt(done, (libvirt) => {
+          const open = (opened: Completion<Guest>) =>
+            libvirt.attach(vm, action.sharedDisks, opened);
+          this.#parts.adoption.adopt({ name: vm, open, adoptsProcess: true, isDomain: true }, done);
+        });
+      case 'expectDomain':
+        return this.#withLibvirt(done, (libvirt) => this.#expect(libvirt, vm, action, done));
+      case 'releaseGuest':
+        return this.#parts.releaseGuest(vm, done);
+    }
+  }
+
+  #read(vm: string, answer: Completion<VmInput>): void {
+    const libvirt = this.#parts.ports.domains;
+    if (libvirt === undefined) return answer(succeeded({ type: 'domainRead', domain: null }));
+    libvirt.read(vm, (read) => {
+      answer(read.ok ? succeeded({ type: 'domainRead', domain: read.value }) : read);
+    });
+  }
+
+  #readActive(paths: readonly string[], answer: Completion<VmInput>): void {
+    const { self, ports } = this.#parts;
+    if (ports.domains === undefined) return answer(failed(noLibvirt(self)));
+    ports.domains.activeDomains(paths, (read) => {
+      answer(read.ok ? succeeded({ type: 'activeDomainsRead', domains: read.value }) : read);
+    });
+  }
+
+  #put(vm: string, { spec, autostart }: LoggedDomain, done: Completion<void>): void {
+    const accepted = outcomeOf(() => acceptDomainSpec(vm, spec));
+    if (!accepted.ok) return done(accepted);
+    const { definitions, ports } = this.#parts;
+    const { unconfirmed } = definitions.get(vm) ?? {};
+    const definition = {
+      spec: accepted.value,
+      images: null,
+      unconfirmed,
+      ...(autostart && { autostart }),
+    };
+    const isRedeclared = String(this.known.get(vm)?.spec.sharedDisks) !== String(spec.sharedDisks);
+    definitions.put(vm, definition, (put) => {
+      if (!put.ok || !isRedeclared) return done(put);
+      done(attempt(() => ports.domains?.declareShared?.(vm, spec.sharedDisks)));
+    });
+  }
+
+  /** `registered` lets libvirt go on with a start that an operator gave it. */
+  #expect(
+    libvirt: LocalLibvirt,
+    vm: string,
+    { sharedDisks }: Shared,
+    registered: Completion<unknown>,
+  ): void {
+    const { adoption, warn, self } = this.#parts;
+    let isAllowed = false;
+    const open = (opened: Completion<Guest>): void => {
+      // The VM may have run elsewhere between the hook's question and the registration.
+      const spec = this.known.get(vm)?.spec;
+      if (spec === undefined || this.homeOf(vm, spec) !== self) return opened(failed(moved(vm)));
+      const refusal = this.#parts.refusalOfWriter(vm, spec);
+      if (refusal !== null) return opened(failed(refusal));
+      isAllowed = true;
+      registered(succeeded(undefined));
+      libvirt.attach(vm, sharedDisks, this.#while(libvirt, vm, spec, opened));
+    };
+    adoption.adopt({ name: vm, open, isDomain: true }, (adopted) => {
+      if (!isAllowed) registered(adopted);
+      else if (!adopted.ok)
+        warn(
+          { vm },
+          `a start through libvirt ended before dwcp took over: ${adopted.error.message}`,
+        );
+    });
+  }
+
+  /** Marks the domain as starting until it is attached, or certainly off. */
+  #while(
+    libvirt: LocalLibvirt,
+    vm: string,
+    { sharedDisks }: Shared,
+    done: Completion<Guest>,
+  ): Completion<Guest> {
+    let firstFailure: Outcome<Guest> | null = null;
+    const ended: Completion<Guest> = (outcome) => {
+      const isOff = !outcome.ok && outcome.error.code !== 'ERR_DWCP_OUTCOME_UNKNOWN';
+      // libvirt may have said "off" just before a start that the hook has allowed since.
+      if (isOff && this.#starting.get(vm)?.wasAllowed) {
+        firstFailure ??= outcome;
+        this.#starting.set(vm, { wasAllowed: false });
+        return libvirt.attach(vm, sharedDisks, ended);
+      }
+      this.#starting.delete(vm);
+      done((isOff && firstFailure) || outcome);
+    };
+    this.#starting.set(vm, { wasAllowed: false });
+    return ended;
+  }
+
+  #withLibvirt(done: Completion<never>, use: (libvirt: LocalLibvirt) => void): void {
+    const { self, ports } = this.#parts;
+    if (ports.domains?.isPresent()) use(ports.domains);
+    else done(failed(noLibvirt(self)));
+  }
+}
+
+function loggedDomain(definition: Definition | null): LoggedDomain | null {
+  if (definition?.spec.kind !== 'libvirt') return null;
+  return { spec: definition.spec, autostart: definition.autostart === true };
+}
+
+export function noLibvirt(host: string): DwcpError {
+  return new DwcpError(
+    'ERR_DWCP_UNSUPPORTED',
+    `"${host}" has no running libvirt: its socket is missing`,
+    {
+      hint: 'Start libvirtd or virtqemud, or set libvirt.socket in agent.yaml. See: dwcp doctor --libvirt',
+    },
+  );
+}
+
+function moved(vm: string): DwcpError {
+  return new DwcpError('ERR_DWCP_NOT_OWNER', `"${vm}" has just run on another host`, {
+    hint: 'Start it with: dwcp vm start',
+  });
+}

@@ -1,0 +1,137 @@
+/**
+ * The actor that answers libvirt's hook, and looks at the managed domains in turn. It polls,
+ * because libvirt sends no event for a snapshot or a change of autostart.
+ */
+import type { LocalLibvirt } from '../../../ports/domains.ts';
+import { Admit } from '../../../protocols/vms/domains/admit.ts';
+import { Reconcile } from '../../../protocols/vms/domains/reconcile.ts';
+import type { HostKnowledge, VmCore } from '../../../protocols/vms/procedure.ts';
+import type { Completion, Outcome } from '../../../util/errors.ts';
+import { nextBeatUs } from '../../host/beat.ts';
+import type { ActorContext, SpawnOptions } from '../../host/system.ts';
+import type { DomainParts, HostDomains } from './domains.ts';
+
+export interface WatchParts extends Pick<DomainParts, 'ownership' | 'warn'> {
+  readonly libvirt: LocalLibvirt;
+  readonly known: HostKnowledge;
+  readonly domains: HostDomains;
+  readonly run: (core: VmCore<void>, done: Completion<void>) => void;
+}
+
+type WatchNews =
+  | { readonly type: 'look' }
+  | { readonly type: 'guarded'; readonly outcome: Outcome<void> }
+  | {
+      readonly type: 'reconciled';
+      readonly vm: string;
+      /** The state of the log for which a domain of another host needs no second look. */
+      readonly settles: string | null;
+      readonly outcome: Outcome<void>;
+    };
+
+type Context = ActorContext<WatchNews>;
+
+const LOOK_EVERY_US = 1_000_000;
+/** Bounds the load on libvirtd. A host with more domains sees an edit a few seconds later. */
+const AT_ONCE_MAX = 8;
+
+export function domainWatch(parts: WatchParts): SpawnOptions<Watch, WatchNews> {
+  return {
+    name: 'domains',
+    mailboxLimit: 16,
+    initialState: (context) => new Watch(parts, context),
+    behavior: (watch, news, context) => {
+      watch.receive(news, context);
+      return watch;
+    },
+    onStop: (watch) => watch.stopServing(),
+  };
+}
+
+class Watch {
+  readonly stopServing: () => void;
+  readonly #parts: WatchParts;
+  readonly #open = new Set<string>();
+  readonly #settled = new Map<string, string>();
+  /** The last problem of each domain, and of the hook under the empty name. */
+  readonly #problems = new Map<string, { readonly message: string; readonly count: number }>();
+  #round: string[] = [];
+
+  constructor(parts: WatchParts, context: Context) {
+    const { libvirt, known, domains, run } = parts;
+    this.#parts = parts;
+    this.stopServing = libvirt.hook.serve((question, done) => {
+      run(new Admit(question, known), (verdict) => {
+        if (verdict.ok) domains.allowed(question.name);
+        else
+          parts.warn({ vm: question.name }, `libvirt may not start it: ${verdict.error.message}`);
+        done(verdict);
+      });
+    });
+    lookLater(context);
+  }
+
+  receive(news: WatchNews, context: Context): void {
+    if (news.type === 'look') return this.#look(context);
+    if (news.type === 'guarded') return this.#report('', news.outcome, context);
+    this.#open.delete(news.vm);
+    // An aborted migration leaves the log as it was, but may leave a definition here.
+    if (news.settles === null) this.#settled.delete(news.vm);
+    else if (news.outcome.ok) this.#settled.set(news.vm, news.settles);
+    this.#report(news.vm, news.outcome, context);
+  }
+
+  #look(context: Context): void {
+    const { ownership, domains, libvirt, known, run } = this.#parts;
+    lookLater(context);
+    if (ownership.hasCaughtUp?.() === false) return;
+    const all = domains.all();
+    const uuids = all.map(([, { spec }]) => spec.uuid);
+    const guarded = context.completion<void>((outcome) => ({ type: 'guarded', outcome }));
+    context.effect(() => domains.hookList.follow(uuids, guarded));
+    if (this.#round.length === 0) this.#beginRound(all.map(([vm]) => vm));
+    if (this.#round.length === 0 || !libvirt.isPresent()) return;
+    for (const vm of this.#round.splice(0, AT_ONCE_MAX - this.#open.size)) {
+      const settles = this.#foreignState(vm);
+      const done = context.completion<void>((outcome) => {
+        return { type: 'reconciled', vm, settles, outcome };
+      });
+      this.#open.add(vm);
+      context.effect(() => run(new Reconcile(vm, known), done));
+    }
+  }
+
+  #beginRound(vms: readonly string[]): void {
+    const defined = new Set(['', ...vms]);
+    for (const table of [this.#settled, this.#problems]) {
+      for (const vm of table.keys()) if (!defined.has(vm)) table.delete(vm);
+    }
+    const isDue = (vm: string): boolean => this.#settled.get(vm) !== this.#foreignState(vm);
+    this.#round = vms.filter((vm) => !this.#open.has(vm) && isDue(vm));
+  }
+
+  /** Null while this host has a part in the domain. */
+  #foreignState(vm: string): string | null {
+    const { ownership, domains, known } = this.#parts;
+    const spec = domains.known.get(vm)?.spec;
+    const home = spec && domains.homeOf(vm, spec);
+    const entry = ownership.get(vm);
+    const isHere = [home, entry?.owner].includes(known.self) || known.hasProcess(vm);
+    if (isHere || entry?.migration || domains.known.isMigrating(vm)) return null;
+    return `${home} ${ownership.history(vm)?.lastEpoch}`;
+  }
+
+  /** Warns once, at the second look: the first may have met a domain that was just being killed. */
+  #report(vm: string, outcome: Outcome<void>, context: Context): void {
+    if (outcome.ok) return void this.#problems.delete(vm);
+    const { message, hint } = outcome.error;
+    const before = this.#problems.get(vm);
+    const count = before?.message === message ? before.count + 1 : 1;
+    this.#problems.set(vm, { message, count });
+    if (count === 2) context.effect(() => this.#parts.warn({ ...(vm && { vm }), hint }, message));
+  }
+}
+
+function lookLater(context: Context): void {
+  context.setTimer('look', nextBeatUs(context.nowUs(), LOOK_EVERY_US), { type: 'look' });
+}

@@ -1,0 +1,151 @@
+/**
+ * The actor that watches for dead hosts. It runs the command that powers such a host off (fencing)
+ * and, on the leader, starts the failover of its VMs.
+ */
+import type { VmRules } from '../../ports/placement.ts';
+import type { Fencing, VmPorts } from '../../ports/vms.ts';
+import { FailoverQueue, type QueueInput } from '../../protocols/vms/failover-queue.ts';
+import { Fence, type FenceInput } from '../../protocols/vms/fence.ts';
+import type { FenceProof, HostKnowledge } from '../../protocols/vms/procedure.ts';
+import type { Completion, Outcome } from '../../util/errors.ts';
+import { nextBeatUs } from '../host/beat.ts';
+import type { ActorContext, SpawnOptions } from '../host/system.ts';
+
+export interface FencingParts extends Pick<VmPorts, 'fence'> {
+  readonly known: HostKnowledge;
+  readonly settings: Required<Fencing>;
+  readonly priorityOf: (vm: string) => VmRules['priority'];
+  readonly failOver: (vm: string, done: Completion<void>) => void;
+  readonly pokeLog: () => void;
+  readonly warn: (fields: Readonly<Record<string, unknown>>, message: string) => void;
+}
+
+type Asker = Completion<FenceProof>;
+
+export type FencingNews =
+  /**
+   * Asks for proof that the owner of `vm` is powered off; `asker` receives the result. If the actor
+   * refuses this message, the sender must call `asker` itself.
+   */
+  | { readonly type: 'prove'; readonly vm: string; readonly asker: Asker }
+  | { readonly type: 'look' | 'watchCommands' }
+  | { readonly type: 'commandLate'; readonly run: number }
+  | { readonly type: 'commandEnded'; readonly run: number; readonly outcome: Outcome<void> }
+  | Extract<QueueInput, { readonly type: 'tried' }>;
+
+type Context = ActorContext<FencingNews>;
+
+const LOOK_EVERY_US = 1_000_000;
+/**
+ * The check interval while a fencing command runs, so that it is killed quickly if its host comes
+ * back.
+ */
+const WATCH_EVERY_US = 50_000;
+const MAILBOX_LIMIT = 4_096;
+
+export function fencingActor(parts: FencingParts): SpawnOptions<FencingActor, FencingNews> {
+  return {
+    name: 'fencing',
+    mailboxLimit: MAILBOX_LIMIT,
+    initialState: (context) => new FencingActor(parts, context),
+    behavior: (actor, news, context) => {
+      actor.receive(news, context);
+      return actor;
+    },
+    onStop: (actor) => actor.killCommands(),
+  };
+}
+
+class FencingActor {
+  readonly #parts: FencingParts;
+  readonly #fence: Fence<Asker>;
+  readonly #queue: FailoverQueue;
+  /** The kill function of each running command, by run number. */
+  readonly #kills = new Map<number, () => void>();
+
+  constructor(parts: FencingParts, context: Context) {
+    this.#parts = parts;
+    this.#fence = new Fence(parts.known, parts.settings);
+    this.#queue = new FailoverQueue(parts.known, parts.priorityOf);
+    if (parts.settings.command.length > 0) lookLater(context);
+  }
+
+  receive(news: FencingNews, context: Context): void {
+    const nowUs = context.nowUs();
+    switch (news.type) {
+      case 'prove':
+        return this.#stepFence({ ...news, nowUs }, context);
+      case 'look':
+        lookLater(context);
+        this.#stepFence({ type: 'look', nowUs }, context);
+        return this.#stepQueue({ type: 'due', hosts: this.#fence.due }, context);
+      case 'watchCommands':
+        if (this.#kills.size > 0) watchLater(context);
+        return this.#stepFence({ type: 'look', nowUs }, context);
+      case 'commandLate':
+        return this.#kill(news.run, context);
+      case 'commandEnded':
+        this.#kills.delete(news.run);
+        context.cancelTimer(`command ${news.run}`);
+        return this.#stepFence({ ...news, nowUs }, context);
+      case 'tried':
+        return this.#stepQueue(news, context);
+    }
+  }
+
+  /**
+   * Kills the running fencing commands when the agent stops. A command that outlived its agent
+   * could power a host off much later.
+   */
+  killCommands(): void {
+    for (const kill of this.#kills.values()) kill();
+  }
+
+  #stepFence(input: FenceInput<Asker>, context: Context): void {
+    for (const effect of this.#fence.step(input)) {
+      if (effect.type === 'answer') context.effect(() => effect.asker(effect.outcome));
+      else if (effect.type === 'killCommand') this.#kill(effect.run, context);
+      else this.#runCommand(effect.run, effect.host, context);
+    }
+  }
+
+  #runCommand(run: number, host: string, context: Context): void {
+    const { settings, fence, warn } = this.#parts;
+    const lateUs = context.nowUs() + settings.timeoutMs * 1000;
+    context.setTimer(`command ${run}`, lateUs, { type: 'commandLate', run });
+    watchLater(context);
+    const ended = context.completion<void>((outcome) => ({ type: 'commandEnded', run, outcome }));
+    context.effect(() => {
+      warn({ audit: 'fencing', host }, 'running the fencing command');
+      this.#kills.set(run, fence(host, ended));
+    });
+  }
+
+  #kill(run: number, context: Context): void {
+    context.effect(() => this.#kills.get(run)?.());
+  }
+
+  #stepQueue(input: QueueInput, context: Context): void {
+    const { failOver, pokeLog, warn } = this.#parts;
+    for (const effect of this.#queue.step(input)) {
+      if (effect.type === 'pokeLog') context.effect(pokeLog);
+      else if (effect.type === 'warn') {
+        const { vm } = effect;
+        const message = `cannot restart a VM of a dead host: ${effect.obstacle}`;
+        context.effect(() => warn({ vm }, message));
+      } else {
+        const { vm } = effect;
+        const tried = context.completion<void>((outcome) => ({ type: 'tried', vm, outcome }));
+        context.effect(() => failOver(vm, tried));
+      }
+    }
+  }
+}
+
+function watchLater(context: Context): void {
+  context.setTimer('watch', context.nowUs() + WATCH_EVERY_US, { type: 'watchCommands' });
+}
+
+function lookLater(context: Context): void {
+  context.setTimer('look', nextBeatUs(context.nowUs(), LOOK_EVERY_US), { type: 'look' });
+}

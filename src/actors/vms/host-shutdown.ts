@@ -1,0 +1,194 @@
+/** The actor that announces this host's shutdown, and performs the effects of `HostShutdown`. */
+import type { Ownership } from '../../ports/group/ownership.ts';
+import type { Plan } from '../../ports/placement.ts';
+import type { ShutdownOptions, ShutdownProgress, ShutdownSettings } from '../../ports/shutdown.ts';
+import {
+  HostShutdown,
+  type LocalVm,
+  type OpenMigration,
+  type ShutdownEffect,
+  type ShutdownInput,
+} from '../../protocols/vms/host-shutdown.ts';
+import { type Completion, DwcpError, type Outcome, succeeded } from '../../util/errors.ts';
+import { tell } from '../calls.ts';
+import type { ActorContext, ActorRef, SpawnOptions } from '../host/system.ts';
+import type { NodeMessage } from '../node/messages.ts';
+import type { SpawnedPlacement } from '../placement/spawn.ts';
+import type { NodeView } from '../view/view.ts';
+import type { Adoption } from './adoption.ts';
+import type { FencingParts } from './fencing.ts';
+
+export interface ShutdownParts extends Pick<FencingParts, 'warn'> {
+  readonly self: string;
+  readonly settings: ShutdownSettings;
+  readonly view: NodeView;
+  readonly node: ActorRef<NodeMessage>;
+  readonly adoption: Adoption;
+  readonly ownership: Ownership;
+  readonly placement: SpawnedPlacement;
+}
+
+export type ShutdownNews =
+  | ({ readonly type: 'prepare'; readonly done: Completion<ShutdownProgress> } & ShutdownOptions)
+  | { readonly type: 'look' | 'flush' | 'settled' }
+  | { readonly type: 'planned'; readonly outcome: Outcome<Plan> };
+
+type Context = ActorContext<ShutdownNews>;
+
+const LOOK_EVERY_US = 250_000;
+const QUORUM_WITHIN_MS = 3_000;
+const OPERATOR = 'shutdown';
+/** For actions that the core repeats until they show an effect. */
+const IGNORE = (): void => {};
+
+export function shutdownActor(parts: ShutdownParts): SpawnOptions<ShutdownActor, ShutdownNews> {
+  return {
+    name: 'shutdown',
+    mailboxLimit: 64,
+    initialState: () => new ShutdownActor(parts),
+    behavior: (actor, news, context) => {
+      actor.receive(news, context);
+      return actor;
+    },
+  };
+}
+
+class ShutdownActor {
+  readonly #parts: ShutdownParts;
+  #core: HostShutdown | null = null;
+  #isPowerOff = false;
+  #evacuation: Pick<Plan, 'id'> | 'planning' | null = null;
+
+  constructor(parts: ShutdownParts) {
+    this.#parts = parts;
+  }
+
+  receive(news: ShutdownNews, context: Context): void {
+    this.#core ??= new HostShutdown(this.#parts.settings, context.nowUs());
+    const core = this.#core;
+    if (news.type === 'planned') return this.#planned(news.outcome, context);
+    if (news.type === 'flush') {
+      const settled = context.completion<unknown>(() => ({ type: 'settled' }));
+      return context.effect(() => this.#catchUp(settled));
+    }
+    if (news.type === 'prepare') this.#isPowerOff = news.isPowerOff === true;
+    const effects = core.step(news.type === 'settled' ? 'settled' : this.#look(context));
+    const { progress } = core;
+    const last = this.#isPowerOff ? 'poweringOff' : 'rebooting';
+    context.effect(() => this.#parts.view.announce(progress.isOver ? last : 'stoppingVms'));
+    for (const effect of effects) this.#perform(effect, context);
+    if (news.type === 'prepare') context.effect(() => news.done(succeeded(progress)));
+  }
+
+  #look(context: Context): ShutdownInput {
+    const { view, adoption } = this.#parts;
+    const nowUs = context.nowUs();
+    context.setTimer('look', nowUs + LOOK_EVERY_US, { type: 'look' });
+    const managed = [...view.guests.values()].map(
+      ({ name, state }): LocalVm => ({
+        name,
+        state: state === 'running' || state === 'paused' ? state : 'other',
+      }),
+    );
+    const others = [...view.silent.keys(), ...adoption.opening].map(
+      (name): LocalVm => ({ name, state: 'other' }),
+    );
+    const migrations = view.openMigrations().map(({ migrationId, guest, side }): OpenMigration => {
+      return { migrationId, vm: guest, isLeaving: side === 'source' && !view.isHeld(migrationId) };
+    });
+    return { nowUs, vms: [...managed, ...others], migrations, planned: this.#plannedVms() };
+  }
+
+  #plannedVms(): ShutdownInput['planned'] {
+    const evacuation = this.#evacuation;
+    if (evacuation === 'planning') return evacuation;
+    const plan = this.#parts.placement.plans.list().find(({ id }) => id === evacuation?.id);
+    const open = plan?.moves.filter(({ state }) => state === 'waiting' || state === 'moving');
+    return open?.map(({ vm }) => vm) ?? [];
+  }
+
+  #perform(effect: ShutdownEffect, context: Context): void {
+    const { self, node, warn } = this.#parts;
+    switch (effect.type) {
+      case 'evacuate':
+        return this.#evacuate(context);
+      case 'endEvacuation':
+        return this.#endEvacuation(context);
+      case 'cancel':
+        return context.effect(() =>
+          node.tell({ ...effect, reason: cancelled(self), done: IGNORE }),
+        );
+      case 'log':
+        return context.effect(() => warn({ vm: effect.vm }, effect.message));
+      case 'settle':
+        // The last VM is unregistered only once its record has left the disk.
+        return context.setTimer('flush', context.nowUs() + LOOK_EVERY_US, { type: 'flush' });
+      case 'resume':
+        return context.effect(() => this.#resume(effect.vm));
+      case 'pressButton':
+      case 'kill': {
+        const stop = { guestName: effect.vm, force: effect.type === 'kill', isByHost: true };
+        return context.effect(() => node.tell({ type: 'stopGuest', ...stop, done: IGNORE }));
+      }
+    }
+  }
+
+  #resume(vm: string): void {
+    this.#catchUp(({ ok }) => ok && this.#parts.node.tell({ type: 'resumeGuest', guestName: vm }));
+  }
+
+  #catchUp(done: Completion<unknown>): void {
+    const { self, ownership } = this.#parts;
+    ownership.propose({ type: 'barrier', host: self }, QUORUM_WITHIN_MS, done);
+  }
+
+  #evacuate(context: Context): void {
+    const { self, placement } = this.#parts;
+    this.#evacuation = 'planning';
+    const goal = { type: 'evacuate', subject: self, usesReserve: true } as const;
+    const done = context.completion<Plan>((outcome) => ({ type: 'planned', outcome }));
+    const run: Completion<Plan> = (plan) => {
+      if (!plan.ok) return done(plan);
+      tell(placement.actor, { type: 'run', planId: plan.value.id, operator: OPERATOR, done }, done);
+    };
+    context.effect(() => tell(placement.actor, { type: 'propose', goal, done: run }, done));
+  }
+
+  #planned(outcome: Outcome<Plan>, context: Context): void {
+    const { warn } = this.#parts;
+    const isLate = this.#evacuation === null;
+    this.#evacuation = outcome.ok ? outcome.value : null;
+    if (isLate) return this.#endEvacuation(context);
+    if (outcome.ok) return;
+    context.effect(() =>
+      warn({}, `cannot evacuate, so the VMs shut down: ${outcome.error.message}`),
+    );
+  }
+
+  /** A plan that is left running would continue after the reboot. */
+  #endEvacuation(context: Context): void {
+    const { placement, warn } = this.#parts;
+    const evacuation = this.#evacuation;
+    this.#evacuation = null;
+    if (evacuation === null || evacuation === 'planning') return;
+    const done: Completion<Plan> = (plan) => {
+      for (const [vm, why] of plan.ok ? leftBehind(plan.value) : []) {
+        warn({ vm }, `"${vm}" shuts down, because it did not migrate: ${why}`);
+      }
+    };
+    context.effect(() => placement.actor.tell({ type: 'stop', planId: evacuation.id, done }));
+  }
+}
+
+function leftBehind({ stays, moves }: Plan): readonly (readonly [vm: string, why: string])[] {
+  const unmoved = moves.filter(({ state }) => state !== 'moved');
+  return [
+    ...stays.map(({ vm, refusals }) => [vm, refusals[0]?.reason ?? 'no host answers'] as const),
+    ...unmoved.map(({ vm, problem }) => [vm, problem?.message ?? 'it took too long'] as const),
+  ];
+}
+
+function cancelled(host: string): DwcpError {
+  const what = `the migration was cancelled, because "${host}" is shutting down`;
+  return new DwcpError('ERR_DWCP_CANCELLED', what, { hint: 'Repeat it once that host is back.' });
+}

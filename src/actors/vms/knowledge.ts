@@ -1,0 +1,89 @@
+/**
+ * Gives the state machines of `protocols/vms/` read access to this host's copy of the replicated
+ * log, and to what it knows about the other hosts.
+ */
+
+import type { Ownership } from '../../ports/group/ownership.ts';
+import type { VmPorts } from '../../ports/vms.ts';
+import { absentHosts } from '../../protocols/recovery/record.ts';
+import { type DomainKnowledge, homeOf } from '../../protocols/vms/domains/knowledge.ts';
+import { undefinedVm } from '../../protocols/vms/errors.ts';
+import type { HostKnowledge } from '../../protocols/vms/procedure.ts';
+import { failed, type Outcome, succeeded } from '../../util/errors.ts';
+import { guestError } from '../../util/promised.ts';
+import type { Shelf, ShelfParts } from '../consensus/shelf.ts';
+import { definedDisks } from '../definitions/defined-disks.ts';
+import { type Definition, factsOf } from '../definitions/definition.ts';
+import type { LostVms } from '../node/custody/lost-vms.ts';
+import type { NodeView } from '../view/view.ts';
+import type { HostVolumes } from '../volumes/volumes.ts';
+import { bootSpec, type DiskFacts, diskHost } from './boot-spec.ts';
+
+export interface KnowledgeParts extends Pick<ShelfParts, 'self' | 'applied'> {
+  readonly ownership: Ownership;
+  readonly view: NodeView;
+  readonly ports: VmPorts;
+  readonly volumes?: HostVolumes | undefined;
+  readonly lost: LostVms | null;
+}
+
+export function diskFacts({ self, applied, ports, volumes }: KnowledgeParts): DiskFacts {
+  return {
+    self,
+    machine: applied.machine,
+    lastImageEpoch: ports.lastImageEpoch,
+    volumes: volumes?.registry,
+  };
+}
+
+export function hostKnowledge(
+  parts: KnowledgeParts,
+  definitions: Shelf<Definition>,
+  domains: DomainKnowledge,
+): HostKnowledge {
+  const { self, applied, ownership, view } = parts;
+  const isDead = (host: string): boolean =>
+    host !== self && view.unhealthy.get(host) === 'dead' && !view.links.has(host);
+  const read = <T>(vm: string, from: (definition: Definition) => T): Outcome<T> => {
+    const definition = definitions.get(vm);
+    if (definition === null) return failed(undefinedVm(vm));
+    // A definition comes from another host, so an invalid one must not crash this actor.
+    try {
+      return succeeded(from(definition));
+    } catch (error) {
+      return failed(guestError(error));
+    }
+  };
+  return {
+    self,
+    domains,
+    log: () => applied.machine,
+    group: () => ownership.group(),
+    // The log may be wrong about what a host that missed a recovery owns, so nothing fails over.
+    deadHosts: () => {
+      const absent = absentHosts(applied.machine);
+      return [...view.unhealthy.keys()].filter((host) => isDead(host) && !absent.includes(host));
+    },
+    isLinked: (host) => view.links.has(host),
+    isDrained: (host) => view.isDrained(host),
+    isShuttingDown: () => view.shutdown !== null,
+    recordOf: (host) => view.recordOf(host),
+    hasAutostart: (vm) => definitions.get(vm)?.autostart === true,
+    lostEpoch: (vm) => parts.lost?.epochOf(vm) ?? null,
+    hasProcess: (vm) => view.guests.has(vm) || view.silent.has(vm),
+    isDefined: (vm) => definitions.document(vm) !== undefined,
+    specOf: (vm) => definitions.get(vm)?.spec ?? null,
+    disksOf: definedDisks,
+    needsOf: (vm) =>
+      read(vm, (definition) => ({
+        facts: factsOf(vm, definition.spec),
+        diskHost: diskHost(vm, definition, diskFacts(parts)),
+        ...(definition.spec.kind === 'libvirt' && {
+          home: homeOf(definition.spec, ownership.history(vm)),
+        }),
+      })),
+    bootSpec: (vm, host) => read(vm, (each) => bootSpec(vm, each, host, diskFacts(parts))),
+    bootVersion: (vm) =>
+      `${definitions.document(vm)?.revision} ${ownership.history(vm)?.revision ?? 0}`,
+  };
+}

@@ -1,0 +1,40 @@
+/** Validates a peer's request about a VM. */
+import { z } from 'zod';
+import type { VmRequest } from '../../protocols/vms/procedure.ts';
+import { type Outcome, outcomeOf } from '../../util/errors.ts';
+import { nodeId } from '../../util/input/name.ts';
+import { amount, checked, name, vmName } from '../schemas.ts';
+
+const disk = z.object({
+  location: name,
+  servers: z.array(name).max(64),
+  isShared: z.boolean(),
+  isShareable: z.boolean(),
+});
+
+const requestSchema: z.ZodType<VmRequest> = z.discriminatedUnion('type', [
+  z.object({
+    type: z.enum(['giveUp', 'admit', 'start', 'inherit', 'dropCopies', 'follow']),
+    vm: vmName,
+  }),
+  z.object({ type: z.literal('guard'), vm: vmName, uuid: z.guid(), adopter: name }),
+  z.object({
+    type: z.literal('findWriters'),
+    vm: vmName,
+    starter: name,
+    disks: z.array(disk).max(1024),
+  }),
+  z.object({ type: z.literal('alreadyOff'), vm: vmName, epoch: amount.optional() }),
+  z.object({
+    type: z.literal('vouch'),
+    vm: vmName,
+    heir: name.refine((id) => nodeId.read(id) === id),
+  }),
+  z.object({ type: z.literal('stop'), vm: vmName, force: z.boolean(), epoch: amount.optional() }),
+]);
+
+export function readRequest(said: unknown): Outcome<VmRequest> {
+  return outcomeOf(() =>
+    checked(requestSchema, said, 'a request about a VM', 'Update all agents.'),
+  );
+}

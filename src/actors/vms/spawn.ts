@@ -1,0 +1,362 @@
+/**
+ * Spawns the actors that define, start, stop and fail over VMs, and performs the actions of their
+ * state machines.
+ */
+
+import type { StartNodeOptions } from '../../api.ts';
+import type { GroupMember } from '../../ports/group/group.ts';
+import type { Guest } from '../../ports/hypervisor.ts';
+import { NO_RULES } from '../../ports/placement.ts';
+import { DEFAULT_SHUTDOWN } from '../../ports/shutdown.ts';
+import { type DefinedVm, NO_FENCING, type StoredSpec, type Template } from '../../ports/vms.ts';
+import type { Cluster } from '../../protocols/placement/cluster.ts';
+import { refusalToOpen } from '../../protocols/vms/boot.ts';
+import { CheckWriters, refusalOfLoggedWriter } from '../../protocols/vms/disk-writers.ts';
+import { Failover } from '../../protocols/vms/failover.ts';
+import { shutdownWaitMs } from '../../protocols/vms/fence.ts';
+import type {
+  BootAction,
+  FenceProof,
+  HostKnowledge,
+  VmCore,
+  VmInput,
+  VmRequest,
+} from '../../protocols/vms/procedure.ts';
+import { procedureFor, refusalOfPeer } from '../../protocols/vms/serve.ts';
+import { type Completion, DwcpError, failed, outcomeOf, succeeded } from '../../util/errors.ts';
+import { inTurn } from '../../util/in-turn.ts';
+import { type CallNews, callActor, tell, unanswered } from '../calls.ts';
+import { notTaken } from '../consensus/change-errors.ts';
+import { Shelf } from '../consensus/shelf.ts';
+import { DEFINITIONS, type Definition, factsOf } from '../definitions/definition.ts';
+import type { ActorHost, ActorRef } from '../host/system.ts';
+import { randomHex } from '../ids.ts';
+import type { PlacementParts, SpawnedPlacement } from '../placement/spawn.ts';
+import type { Adoption } from './adoption.ts';
+import { autostartActor } from './autostarts.ts';
+import { definitionOf } from './boot-spec.ts';
+import { HostDomains } from './domains/domains.ts';
+import { domainWatch } from './domains/watch.ts';
+import { type FencingNews, type FencingParts, fencingActor } from './fencing.ts';
+import { type ShutdownNews, shutdownActor } from './host-shutdown.ts';
+import { diskFacts, hostKnowledge, type KnowledgeParts } from './knowledge.ts';
+import { type PortAction, type ProcedureNews, procedureActor } from './procedures.ts';
+import { readRequest } from './requests.ts';
+
+export interface VmsParts
+  extends KnowledgeParts,
+    Pick<PlacementParts, 'node' | 'random' | 'links' | 'router'>,
+    Pick<FencingParts, 'warn'> {
+  readonly fencing: StartNodeOptions['fencing'];
+  readonly shutdown: StartNodeOptions['shutdown'];
+  readonly adoption: Adoption;
+  readonly placement: SpawnedPlacement;
+}
+
+const PREFIX = 'vms';
+const DONE: VmInput = { type: 'done' };
+
+export class SpawnedVms {
+  readonly known: HostKnowledge;
+  readonly domains: HostDomains;
+  readonly shutdown: ActorRef<ShutdownNews>;
+  /** Serves the operators' requests that other agents pass on. An agent replaces it. */
+  serveAdmin: (request: unknown, done: Completion<unknown>) => void = (_, done) =>
+    done(failed(noAgent(this.#parts.self)));
+  readonly #parts: VmsParts;
+  readonly #definitions: Shelf<Definition>;
+  readonly #procedures: ActorRef<ProcedureNews>;
+  readonly #calls: ActorRef<CallNews>;
+  readonly #fencing: ActorRef<FencingNews>;
+
+  constructor(host: ActorHost, parts: VmsParts) {
+    const { ownership, links, router, placement, ports, warn } = parts;
+    this.#parts = parts;
+    this.#definitions = new Shelf(parts, DEFINITIONS);
+    this.domains = new HostDomains({
+      ...parts,
+      definitions: this.#definitions,
+      refusalOfWriter: (vm, spec) => refusalOfLoggedWriter(vm, spec, this.known),
+      releaseGuest: (guestName, done) =>
+        tell(parts.node, { type: 'release', guestName, done }, done),
+    });
+    this.known = hostKnowledge(parts, this.#definitions, this.domains.known);
+    this.#procedures = host.spawn(
+      procedureActor({
+        perform: (vm, action, done) => this.#perform(vm, action, done),
+        onLogChange: (listener) => ownership.onChange(listener),
+        audit: (vm, message) => warn({ audit: 'fencing', vm }, message),
+      }),
+    );
+    this.#calls = host.spawn(
+      callActor({
+        send: (peer, body) => links.send(peer, { from: PREFIX, to: PREFIX, body }),
+        serve: (request, done) => this.#servePeer(request, done),
+      }),
+    );
+    router.register(PREFIX, this.#calls, 'lose');
+    const {
+      command = NO_FENCING.command,
+      afterMs = NO_FENCING.afterMs,
+      timeoutMs = NO_FENCING.timeoutMs,
+      shutdownMs = NO_FENCING.shutdownMs,
+    } = parts.fencing ?? {};
+    this.#fencing = host.spawn(
+      fencingActor({
+        known: this.known,
+        settings: { command, afterMs, timeoutMs, shutdownMs },
+        fence: ports.fence,
+        priorityOf: (vm) => (placement.rules.get(vm) ?? NO_RULES).priority,
+        failOver: (vm, done) => this.run(new Failover(vm, this.known), done),
+        pokeLog: () => this.#definitions.catchUp(() => {}),
+        warn,
+      }),
+    );
+    const { known, domains } = this;
+    parts.view.canFailOver = (vm) => {
+      const needs = known.needsOf(vm);
+      return command.length > 0 && needs.ok && needs.value.diskHost === null;
+    };
+    const settings = {
+      vms: parts.shutdown?.vms ?? DEFAULT_SHUTDOWN.vms,
+      timeoutMs: parts.shutdown?.timeoutMs ?? DEFAULT_SHUTDOWN.timeoutMs,
+    };
+    this.shutdown = host.spawn(shutdownActor({ ...parts, settings }));
+    const run = (core: VmCore<void>, done: Completion<void>): void => this.run(core, done);
+    if (parts.lost !== null) {
+      const hasCaughtUp = (): boolean => ownership.hasCaughtUp?.() !== false;
+      const obstacles = parts.view.autostartObstacles;
+      host.spawn(autostartActor({ known, lost: parts.lost, obstacles, hasCaughtUp, run, warn }));
+    }
+    if (ports.domains === undefined) return;
+    host.spawn(domainWatch({ libvirt: ports.domains, ownership, known, domains, run, warn }));
+  }
+
+  run<T>(core: VmCore<T>, done: Completion<T>): void {
+    tell(this.#procedures, { type: 'run', core, done }, done);
+  }
+
+  shutdownWaitOf(host: string): Pick<GroupMember, 'shutdownWaitMs'> {
+    const limitMs = this.#parts.fencing?.shutdownMs ?? NO_FENCING.shutdownMs;
+    const leftMs = shutdownWaitMs(this.known.recordOf(host), limitMs);
+    return leftMs > 0 ? { shutdownWaitMs: leftMs } : {};
+  }
+
+  /** The definitions in this host's copy of the log. */
+  list(): readonly DefinedVm[] {
+    return [...this.#definitions.all()].flatMap(([vm, { spec, autostart, unconfirmed }]) => {
+      if (spec.kind === 'libvirt') return [];
+      const owner = this.#parts.ownership.get(vm)?.owner ?? null;
+      const { memoryBytes } = factsOf(vm, spec);
+      const flags = {
+        ...(autostart && { autostart }),
+        ...(unconfirmed && { isUnconfirmed: true }),
+      };
+      return { vm, spec, owner, memoryBytes, ...flags };
+    });
+  }
+
+  #servePeer(said: unknown, done: Completion<unknown>): void {
+    const { admin } = Object(said) as { readonly admin?: unknown };
+    if (admin !== undefined) return this.serveAdmin(admin, done);
+    const request = readRequest(said);
+    if (!request.ok) return done(request);
+    const refusal = refusalOfPeer(request.value, this.known);
+    if (refusal !== null) return done(failed(refusal));
+    this.run(procedureFor(request.value, this.known), done);
+  }
+
+  #perform(vm: string, action: PortAction, answer: Completion<VmInput>): void {
+    const { node, adoption, ownership, placement } = this.#parts;
+    const done = answering(answer, () => DONE);
+    switch (action.type) {
+      case 'catchUp':
+        return this.#definitions.catchUp(done);
+      case 'survey': {
+        const surveyed = answering<Cluster>(answer, (cluster) => ({ type: 'surveyed', cluster }));
+        return tell(placement.actor, { type: 'survey', done: surveyed }, answer);
+      }
+      case 'ask':
+        return this.#ask(action.host, action.request, done);
+      case 'askAll':
+        return this.#askAll(action, done);
+      case 'putDefinition':
+        return this.#put(vm, action, (put) => {
+          const { volumes } = this.#parts;
+          if (put.ok && volumes) volumes.registry.redefined(vm, action.spec, done);
+          else done(put);
+        });
+      case 'forgetLoss':
+        return this.#parts.lost?.forget(vm, done);
+      case 'propose':
+        return ownership.propose(action.command, action.timeoutMs, (outcome) => {
+          done(outcome.ok && !outcome.value.ok ? failed(notTaken(outcome.value.code)) : outcome);
+        });
+      case 'fenceOwner': {
+        const asker = answering<FenceProof>(answer, (proof) => ({ type: 'fenced', proof }));
+        return tell(this.#fencing, { type: 'prove', vm, asker }, answer);
+      }
+      case 'admit':
+        return this.#ask(action.host, { type: 'admit', vm }, (said) =>
+          answer(
+            succeeded(
+              said.ok ? admitted(said.value === true) : { type: 'refused', error: said.error },
+            ),
+          ),
+        );
+      case 'check': {
+        const problem = this.#check(vm, action.spec);
+        if (problem !== null) return answer(failed(problem));
+        return this.#ifMounted(vm, action.spec, answer, () => this.#admit(vm, action.spec, answer));
+      }
+      case 'boot':
+        if (action.isChecked) return this.#boot(vm, action, done);
+        return this.#ifMounted(vm, action.spec, done, () => this.#boot(vm, action, done));
+      case 'expectDomain': {
+        const spec = this.#definitions.get(vm)?.spec;
+        return this.#ifMounted(vm, spec, answer, () => this.domains.perform(vm, action, answer));
+      }
+      case 'dropCopies':
+        return tell(node, { ...action, done }, done);
+      case 'unregister':
+        return adoption.giveUp(vm, action.isConfirmedOff, done);
+      case 'stopGuest':
+        return tell(node, { type: 'stopGuest', guestName: vm, force: action.force, done }, done);
+      default:
+        return this.domains.perform(vm, action, answer);
+    }
+  }
+
+  #admit(vm: string, spec: StoredSpec, answer: Completion<VmInput>): void {
+    const { admit } = this.#parts.ports;
+    const templates = this.#definitions.get(vm)?.templates ?? [];
+    if (spec.kind === 'libvirt')
+      this.domains.admit(
+        vm,
+        spec,
+        answering(answer, (doubts) => admitted(doubts.length === 0)),
+      );
+    else if (admit === undefined) answer(succeeded(admitted(true)));
+    else
+      admit(
+        vm,
+        spec,
+        templates,
+        answering(answer, () => admitted(true)),
+      );
+  }
+
+  #check(vm: string, spec: StoredSpec): DwcpError | null {
+    if (spec.kind === 'libvirt') return this.domains.check(vm, spec);
+    return this.#parts.ports.check(vm, spec);
+  }
+
+  #ifMounted(
+    vm: string,
+    spec: StoredSpec | undefined,
+    fail: Completion<never>,
+    next: () => void,
+  ): void {
+    const { ports, volumes } = this.#parts;
+    if (spec === undefined) return next();
+    const templates = this.#definitions.get(vm)?.templates ?? [];
+    const checks = [
+      (done: Completion<void>) => this.run(new CheckWriters(vm, spec, this.known), done),
+      ports.checkMounts?.bind(ports, vm, spec, templates),
+      volumes?.checkBoot.bind(volumes, vm, spec),
+    ].filter((check) => check !== undefined);
+    inTurn(
+      checks,
+      (check, done: Completion<void>) => check(done),
+      (checked) => (checked.ok ? next() : fail(checked)),
+    );
+  }
+
+  #put(vm: string, action: PortAction & { type: 'putDefinition' }, done: Completion<void>): void {
+    const { spec, autostart } = action;
+    const put = (templates: readonly Template[]): void => {
+      // Repeating a definition, as a script may, confirms nothing.
+      const doubt = this.#definitions.get(vm)?.unconfirmed;
+      const isSettled = doubt === 'recovered' && spec?.kind === 'qemu' && spec.disksAreCurrent;
+      const noted = {
+        ...(templates.length > 0 && { templates }),
+        ...(autostart && { autostart }),
+        ...(doubt && !isSettled && { unconfirmed: doubt }),
+      };
+      const facts = diskFacts(this.#parts);
+      const definition = outcomeOf(() => spec && { ...definitionOf(vm, spec, facts), ...noted });
+      if (definition.ok) this.#definitions.put(vm, definition.value, done);
+      else done(definition);
+    };
+    const { readTemplates } = this.#parts.ports;
+    if (spec === null || readTemplates === undefined) put([]);
+    else readTemplates(spec, (read) => (read.ok ? put(read.value) : done(read)));
+  }
+
+  #boot(vm: string, action: BootAction, done: Completion<unknown>): void {
+    const { adoption, ports } = this.#parts;
+    const { spec } = action;
+    const problem = this.#check(vm, action.spec);
+    if (problem !== null) return done(failed(problem));
+    const open = (opened: Completion<Guest>): void => {
+      const refusal = refusalToOpen(vm, action, this.known);
+      if (refusal !== null) opened(failed(refusal));
+      else if (spec.kind === 'libvirt') this.domains.open(vm, spec, opened);
+      else ports.open(vm, spec, opened, this.#definitions.get(vm)?.templates);
+    };
+    adoption.adopt({ name: vm, open, isDomain: spec.kind === 'libvirt' }, done);
+  }
+
+  #ask(peer: string, request: VmRequest, done: Completion<unknown>, timeoutMs?: number): void {
+    if (peer === this.#parts.self) this.run(procedureFor(request, this.known), done);
+    else this.call(peer, request, done, timeoutMs);
+  }
+
+  call(
+    peer: string,
+    request: VmRequest | { readonly admin: unknown },
+    done: Completion<unknown>,
+    timeoutMs?: number,
+  ): void {
+    const { view, random } = this.#parts;
+    if (!view.links.has(peer)) return done(failed(unanswered(peer)));
+    tell(
+      this.#calls,
+      { type: 'call', id: randomHex(random, 8), peer, request, timeoutMs, done },
+      done,
+    );
+  }
+
+  #askAll(action: PortAction & { type: 'askAll' }, done: Completion<void>): void {
+    const { hosts, request, isStrict, failsWith, timeoutMs } = action;
+    let outcome = succeeded<void>(undefined);
+    let left = hosts.length;
+    if (left === 0) return done(succeeded(undefined));
+    for (const host of hosts) {
+      const answered: Completion<unknown> = (answer) => {
+        if (!answer.ok && answer.error.code === failsWith) outcome = answer;
+        if (isStrict && !answer.ok) outcome = failed(onHost(host, answer.error));
+        left -= 1;
+        if (left === 0) done(outcome);
+      };
+      this.#ask(host, request, answered, timeoutMs);
+    }
+  }
+}
+
+function admitted(isCertain: boolean): VmInput {
+  return { type: 'admitted', isCertain };
+}
+
+function onHost(host: string, { code, message, hint }: DwcpError): DwcpError {
+  return new DwcpError(code, `on ${host}: ${message}`, hint === null ? {} : { hint });
+}
+
+function noAgent(host: string): DwcpError {
+  const what = `"${host}" is embedded in another program, and takes no operator's requests`;
+  return new DwcpError('ERR_DWCP_UNSUPPORTED', what, { hint: 'Use that program.' });
+}
+
+function answering<T>(answer: Completion<VmInput>, toInput: (value: T) => VmInput): Completion<T> {
+  return (outcome) => answer(outcome.ok ? succeeded(toInput(outcome.value)) : outcome);
+}

@@ -1,0 +1,83 @@
+/**
+ * A sequence of callback-style calls, written as a generator. It reads like `await`, but each step
+ * runs inside the previous step's callback, so it also works in the simulator, which cannot run
+ * promises.
+ */
+import { AssertionError } from './assert.ts';
+import { type Completion, failed, type Outcome, succeeded } from './errors.ts';
+import { guestError } from './promised.ts';
+
+/** The part of the clock port that steps need. */
+interface Clock {
+  nowUs(): number;
+  setTimer(atUs: number, fire: () => void): unknown;
+}
+
+export type Steps<T> = Generator<(done: Completion<unknown>) => void, T, Outcome<unknown>>;
+
+/** Makes a callback-style call, and returns its outcome (success or failure) without throwing. */
+export function* tryCall<T>(ask: (done: Completion<T>) => void): Steps<Outcome<T>> {
+  return (yield ask) as Outcome<T>;
+}
+
+/** Makes a callback-style call, and returns its value or throws its error. */
+export function* call<T>(ask: (done: Completion<T>) => void): Steps<T> {
+  const outcome = yield* tryCall(ask);
+  if (!outcome.ok) throw outcome.error;
+  return outcome.value;
+}
+
+export function sleep(clock: Clock, ms: number): Steps<void> {
+  return call((done) => {
+    clock.setTimer(clock.nowUs() + ms * 1000, () => done(succeeded(undefined)));
+  });
+}
+
+/** Runs the steps to their end. `done` is never called synchronously. */
+export function runSteps<T>(clock: Clock, steps: Steps<T>, done: Completion<T>): void {
+  let isStarting = true;
+  const finish = (outcome: Outcome<T>): void => {
+    if (isStarting) clock.setTimer(clock.nowUs(), () => done(outcome));
+    else done(outcome);
+  };
+  const resume = (outcome: Outcome<unknown>): void => {
+    const next = attempt(() => steps.next(outcome));
+    if (!next.ok) finish(next);
+    else if (next.value.done) finish(succeeded(next.value.value));
+    else contain(next.value.value, resume);
+  };
+  resume(succeeded(undefined));
+  isStarting = false;
+}
+
+/**
+ * Runs a function that may throw, for example because the VM is gone, and returns its outcome. A
+ * failed assertion is rethrown.
+ */
+export function attempt<T>(run: () => T): Outcome<T> {
+  try {
+    return succeeded(run());
+  } catch (error) {
+    if (error instanceof AssertionError) throw error;
+    return failed(guestError(error));
+  }
+}
+
+/**
+ * Makes a callback-style call. If it throws before it has answered, that error is its answer:
+ * callbacks have no caller to catch it, so it would end the agent.
+ */
+export function contain<T>(ask: (done: Completion<T>) => void, done: Completion<T>): void {
+  let isAnswered = false;
+  let hasThrown = false;
+  try {
+    ask((outcome) => {
+      isAnswered = true;
+      if (!hasThrown) done(outcome);
+    });
+  } catch (error) {
+    if (isAnswered || error instanceof AssertionError) throw error;
+    hasThrown = true;
+    done(failed(guestError(error)));
+  }
+}
