@@ -104,7 +104,12 @@ export function currentSpec(
   const { followed } = disks;
   const isPlaced = (file: string): boolean =>
     followed.some(({ declaredFile, image }) => declaredFile === file && image.host !== null);
-  if (!spec.localDisks.every(isPlaced))
+  // A restored definition also declares the files that its disks had before they migrated.
+  const isUnused = (file: string): boolean =>
+    spec.localDisks.some(isPlaced) &&
+    !topFilesOf(spec.args).includes(file) &&
+    !spec.args.some((arg) => arg.includes(file));
+  if (!spec.localDisks.every((file) => isPlaced(file) || isUnused(file)))
     checkImages(vm, definition, host, lastEpoch(vm, host, facts));
   for (const disk of followed) checkFollowed(vm, disk, spec, host, facts.machine);
   const current = followed.reduce(withCurrentImage, spec);

@@ -9,6 +9,7 @@ import type { Guest } from '../../../ports/hypervisor.ts';
 import type { OpenImage } from '../../../protocols/ownership/history/types.ts';
 import { type Outcome, succeeded } from '../../../util/errors.ts';
 import type { ActorContext } from '../../host/system.ts';
+import { askedId } from '../../ids.ts';
 import type { NodeView } from '../../view/view.ts';
 import type { VolumeRegistry } from '../../volumes/registry.ts';
 
@@ -58,15 +59,14 @@ const CHECK_EVERY_US = 1_000_000;
  */
 const FLUSH_WITHIN_US = 2_000_000;
 
-/**
- * A migrating VM is not reported: its source copy may be frozen, and is obsolete once the migration
- * commits. A held one is, because a failover must know of a snapshot taken during those hours.
- */
+/** A migrating VM is reported until its switchover begins. After that its QEMU may be frozen. */
 export function isReported(
   { migrationId }: { migrationId: string | null },
   view: NodeView,
 ): boolean {
-  return migrationId === null || view.isHeld(migrationId);
+  if (migrationId === null || view.isHeld(migrationId)) return true;
+  const phase = view.migrations.get(askedId(migrationId))?.phase;
+  return phase === 'preflight' || phase === 'precopy';
 }
 
 export class RunReports {

@@ -63,7 +63,7 @@ export function currentDisks(declared: DeclaredDisks, history: VmHistory | null)
     if (image === undefined) {
       const suspect = strangers.find((other) => maySucceed(other, declaredFile, declared, history));
       if (suspect !== undefined) return { type: 'unmatched', declaredFile, image: suspect };
-    } else if (!isAsDeclared(image, declaredFile, declared, history)) {
+    } else if (!isAsDeclared(image, declaredFile, declared)) {
       followed.push({ declaredFile, image });
     }
   }
@@ -74,7 +74,6 @@ function isAsDeclared(
   image: CurrentImage,
   file: string,
   { sharedFiles, localFiles, topFiles, revision }: DeclaredDisks,
-  history: VmHistory,
 ): boolean {
   // The VM now writes to another image than the declared `file`. That is fine if `file` is only a
   // backing file and the current image is declared too. It is wrong if `file` is declared as a top
@@ -85,9 +84,8 @@ function isAsDeclared(
   // A VM adopted without `--shared-disk` reports a shared volume as local to one host. So trust the
   // definition, which calls the file shared, unless the disk has moved since the VM was defined.
   if (sharedFiles.includes(file)) return image.host === null || image.movedAt <= revision;
-  // Defining a VM asserts that its local disks are on the defining host, for example after a manual
-  // copy.
-  return image.host === null || (image.movedAt === 0 && revision >= history.revision);
+  // The defining host may have an unused image at the same path.
+  return image.host === null;
 }
 
 /**
