@@ -102,15 +102,15 @@ export class HostGuests {
   /** A process that lives may be slow to answer, on a busy host. */
   adopt(
     reference: GuestReference,
-    done: Completion<Guest>,
+    done: Completion<Guest | null>,
     take: (process: GuestProcess) => Outcome<Guest>,
   ): void {
     this.answer(done, () => {
       const process = this.find(reference);
-      if (process === null) return failed(gone(reference.name));
+      if (process === null) return succeeded(null);
       if (!this.host.world.buggify('a guest process does not answer')) return take(process);
       const what = `the process of "${reference.name}" lives and does not answer`;
-      return failed(new DwcpError('ERR_DWCP_GUEST_STATE', what));
+      return failed(new DwcpError('ERR_DWCP_GUEST_FAILED', what));
     });
   }
 

@@ -26,7 +26,7 @@ export class MemoryHypervisorModel implements Hypervisor {
     this.#guests = guests;
   }
 
-  adopt(reference: GuestReference, done: Completion<Guest>): void {
+  adopt(reference: GuestReference, done: Completion<Guest | null>): void {
     this.#guests.adopt(reference, done, (process) => {
       return succeeded(memoryGuestIn(this.#guests, process));
     });

@@ -97,24 +97,12 @@ class MemoryHypervisor implements Hypervisor {
     this.#dataDir = dataDir;
   }
 
-  adopt(reference: GuestReference, done: Completion<Guest>): void {
+  adopt(reference: GuestReference, done: Completion<Guest | null>): void {
     const answer: Completion<Guest> = (outcome) => {
-      if (outcome.ok || !isAlive(reference)) return done(outcome);
-      done(failed(silent(reference, outcome.error)));
+      if (outcome.ok) return done(outcome);
+      done(isAlive(reference) ? failed(silent(reference, outcome.error)) : succeeded(null));
     };
-    if (!isAlive(reference)) {
-      const message = `the process of "${reference.name}" (pid ${reference.pid}) is gone`;
-      setImmediate(() =>
-        done(
-          failed(
-            new DwcpError('ERR_DWCP_GUEST_FAILED', message, {
-              hint: 'Check the kernel log for an out-of-memory kill, then start the VM again.',
-            }),
-          ),
-        ),
-      );
-      return;
-    }
+    if (!isAlive(reference)) return void setImmediate(done, succeeded(null));
     // The kernel accepts connections for a frozen process, but the process never answers.
     const known = readGuestFile(reference.socketPath)?.process ?? null;
     if (known !== null && allThreadsStopped(reference)) openFrozenGuest(reference, known, answer);

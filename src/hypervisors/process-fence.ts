@@ -17,15 +17,25 @@ const POLL_INTERVAL_MS = 1;
 const CEPH_THREAD =
   /^(msgr-worker-\d+|ms_\w+|io_context_pool|(safe|ceph)_timer|(fn|tp|taskfin)[_-].+|flusher|log|service)$/;
 
-/**
- * The start time of a process, or null if the process is gone or a zombie. A process counts as
- * alive until all its threads have ended, because threads that outlive the main thread still run
- * the VM and hold its memory and devices.
- */
+/** The start time of a process. Null if it is gone, a zombie, or cannot be read. */
 export function readStartTicks(pid: number): number | null {
-  const stat = readStat(`/proc/${pid}/stat`);
-  if (stat === null || (hasEnded(stat) && !hasOtherThreads(pid))) return null;
-  return stat.startTicks;
+  const found = lookUp(pid);
+  return typeof found === 'number' ? found : null;
+}
+
+/**
+ * A process counts as alive until all its threads have ended, because threads that outlive the main
+ * thread still run the VM and hold its memory and devices.
+ */
+function lookUp(pid: number): number | 'gone' | 'unknown' {
+  try {
+    const stat = parseStat(readFileSync(`/proc/${pid}/stat`, 'utf8'));
+    if (stat === null) return 'unknown';
+    return hasEnded(stat) && !hasOtherThreads(pid) ? 'gone' : stat.startTicks;
+  } catch (error) {
+    const { code } = error as NodeJS.ErrnoException;
+    return code === 'ENOENT' || code === 'ESRCH' ? 'gone' : 'unknown';
+  }
 }
 
 function hasEnded({ state }: ProcessStat): boolean {
@@ -33,15 +43,13 @@ function hasEnded({ state }: ProcessStat): boolean {
 }
 
 function hasOtherThreads(pid: number): boolean {
-  try {
-    return readdirSync(`/proc/${pid}/task`).some((task) => task !== String(pid));
-  } catch {
-    return false;
-  }
+  return readdirSync(`/proc/${pid}/task`).some((task) => task !== String(pid));
 }
 
-export function isAlive(identity: ProcessIdentity): boolean {
-  return readStartTicks(identity.pid) === identity.startTicks;
+/** False only if the kernel says so. An agent that has run out of descriptors cannot tell. */
+export function isAlive({ pid, startTicks }: ProcessIdentity): boolean {
+  const found = lookUp(pid);
+  return found === startTicks || found === 'unknown';
 }
 
 /**
@@ -134,7 +142,7 @@ export function kill(identity: ProcessIdentity, done: Completion<void>): void {
 }
 
 function signal(identity: ProcessIdentity, name: NodeJS.Signals): boolean {
-  if (!isAlive(identity)) return false;
+  if (lookUp(identity.pid) !== identity.startTicks) return false;
   try {
     return process.kill(identity.pid, name);
   } catch {
@@ -175,12 +183,14 @@ interface ProcessStat {
 }
 
 function readStat(path: string): ProcessStat | null {
-  let text: string;
   try {
-    text = readFileSync(path, 'utf8');
+    return parseStat(readFileSync(path, 'utf8'));
   } catch {
     return null;
   }
+}
+
+function parseStat(text: string): ProcessStat | null {
   // The command name in parentheses may itself contain spaces and parentheses, so look for the last
   // `)`.
   const nameEnd = text.lastIndexOf(')');

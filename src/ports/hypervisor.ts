@@ -39,10 +39,10 @@ import type {
 export interface Hypervisor {
   readonly kind: GuestKind;
   /**
-   * Takes over a running or frozen VM that an earlier agent process left. `ERR_DWCP_GUEST_FAILED`
-   * means that the VM's process is certainly gone; after any other error it may still be alive.
+   * Takes over a running or frozen VM that an earlier agent process left. Null means that the
+   * kernel knows its process to be gone. After any error, the process may be alive.
    */
-  adopt(reference: GuestReference, done: Completion<Guest>): void;
+  adopt(reference: GuestReference, done: Completion<Guest | null>): void;
   /**
    * Creates the destination VM for one migration attempt. Fails with a preflight error when this
    * host cannot accept the VM.

@@ -1,4 +1,5 @@
 /** Adapters between completion callbacks and promises. */
+import { AssertionError } from './assert.ts';
 import { type Completion, DwcpError, failed, succeeded } from './errors.ts';
 
 /** Resolves with the completion's value, or rejects with its error. */
@@ -8,7 +9,7 @@ export function promised<T>(ask: (done: Completion<T>) => void): Promise<T> {
   });
 }
 
-/** Completes with the result of `work`. An error without a code becomes `ERR_DWCP_GUEST_FAILED`. */
+/** Completes with the result of `work`. Its error passes through {@link guestError}. */
 export function complete<T>(work: () => Promise<T>, done: Completion<T>): void {
   // Also catches what `work` throws before it has made its promise.
   new Promise<T>((resolve, reject) => void work().then(resolve, reject)).then(
@@ -17,9 +18,20 @@ export function complete<T>(work: () => Promise<T>, done: Completion<T>): void {
   );
 }
 
-/** Returns a `DwcpError` unchanged and wraps anything else as `ERR_DWCP_GUEST_FAILED`. */
+/**
+ * Gives an error a code. A failed assertion is rethrown. Any other bug fails only its operation,
+ * under a code that does not blame the VM.
+ */
 export function guestError(error: unknown): DwcpError {
   if (error instanceof DwcpError) return error;
+  if (error instanceof AssertionError) throw error;
+  if ((error instanceof TypeError || error instanceof ReferenceError) && !('code' in error)) {
+    const hint = `Please report this bug, with: ${error.stack?.split('\n')[1]?.trim()}`;
+    return new DwcpError('ERR_DWCP_INTERNAL', `internal error: ${error.message}`, {
+      hint,
+      cause: error,
+    });
+  }
   const message = error instanceof Error ? error.message : String(error);
   return new DwcpError('ERR_DWCP_GUEST_FAILED', message, { cause: error });
 }

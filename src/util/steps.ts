@@ -1,9 +1,3 @@
-/**
- * A sequence of callback-style calls, written as a generator. It reads like `await`, but each step
- * runs inside the previous step's callback, so it also works in the simulator, which cannot run
- * promises.
- */
-import { AssertionError } from './assert.ts';
 import { type Completion, failed, type Outcome, succeeded } from './errors.ts';
 import { guestError } from './promised.ts';
 
@@ -58,7 +52,6 @@ export function attempt<T>(run: () => T): Outcome<T> {
   try {
     return succeeded(run());
   } catch (error) {
-    if (error instanceof AssertionError) throw error;
     return failed(guestError(error));
   }
 }
@@ -76,7 +69,7 @@ export function contain<T>(ask: (done: Completion<T>) => void, done: Completion<
       if (!hasThrown) done(outcome);
     });
   } catch (error) {
-    if (isAnswered || error instanceof AssertionError) throw error;
+    if (isAnswered) throw error;
     hasThrown = true;
     done(failed(guestError(error)));
   }

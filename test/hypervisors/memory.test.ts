@@ -97,13 +97,11 @@ test('a guest outlives its agent and is adopted again, but only as the same proc
   const { reference } = guest;
   guest.detach();
   assert.ok(isAlive(reference));
-  const adopted = await ask<Guest>((done) => hypervisor.adopt(reference, done));
+  const adopted = await ask<Guest | null>((done) => hypervisor.adopt(reference, done));
+  assert.ok(adopted !== null, 'its process is gone');
   await worksOn(adopted);
   const other = { ...reference, startTicks: reference.startTicks + 1 };
-  await assert.rejects(
-    ask<Guest>((done) => hypervisor.adopt(other, done)),
-    { code: 'ERR_DWCP_GUEST_FAILED' },
-  );
+  assert.equal(await ask((done) => hypervisor.adopt(other, done)), null);
   await ask<void>((done) => adopted.kill(done));
   assert.ok(!isAlive(reference), 'killed means gone');
 });

@@ -39,7 +39,7 @@ class SimLauncher implements QemuLauncher {
     this.#guests = guests;
   }
 
-  attach(reference: GuestReference, done: Completion<Guest>): void {
+  attach(reference: GuestReference, done: Completion<Guest | null>): void {
     this.#guests.adopt(reference, done, (qemu) =>
       qemu instanceof SimQemu
         ? succeeded(simQemuGuest(this.#guests, qemu))

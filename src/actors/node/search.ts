@@ -74,7 +74,7 @@ export class NodeSearch {
   }
 }
 
-/** Fails when the guest's process lives but does not answer. */
+/** Fails if the guest's process may be alive, but cannot be taken over. */
 export function findGuest(
   hypervisors: Hypervisors,
   reference: GuestReference,
@@ -91,10 +91,7 @@ export function findGuest(
       ),
     );
   }
-  hypervisor.adopt(reference, (adopted) => {
-    if (adopted.ok || adopted.error.code !== 'ERR_DWCP_GUEST_FAILED') return done(adopted);
-    done(succeeded(null));
-  });
+  hypervisor.adopt(reference, done);
 }
 
 /**
@@ -113,7 +110,7 @@ export function findArrival(
     runsOrIsWhole(guest, (isUsable) => {
       if (!isUsable.ok) {
         guest.detach();
-        return done(isUsable.error.code === 'ERR_DWCP_GUEST_FAILED' ? succeeded(null) : isUsable);
+        return done(isUsable);
       }
       if (isUsable.value) return done(found);
       guest.kill((killed) => done(killed.ok ? succeeded(null) : killed));

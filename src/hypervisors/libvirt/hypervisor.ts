@@ -55,12 +55,15 @@ export class LibvirtHypervisor implements Hypervisor {
   }
 
   /** Asks libvirtd nothing, because it may be down, or waiting for a frozen QEMU. */
-  adopt(reference: GuestReference, done: Completion<Guest>): void {
+  adopt(reference: GuestReference, done: Completion<Guest | null>): void {
     const domain = new Domain(this.#host, reference as DomainReference);
-    const exit = domain.exitError();
+    if (domain.exitError() !== null) return this.#host.later(() => done(succeeded(null)));
+    // The note may tell of a migration that has to be completed or undone.
+    const problem = this.#host.notes.problemWith?.(reference.name);
+    if (problem) return this.#host.later(() => done(failed(problem)));
     // Writing the note tells the hook of the shared disks, which an older agent has not done.
-    if (exit === null && domain.note.sharedDisks?.length) attempt(() => domain.changeNote({}));
-    this.#host.later(() => done(exit === null ? succeeded(new DomainGuest(domain)) : failed(exit)));
+    if (domain.note.sharedDisks?.length) attempt(() => domain.changeNote({}));
+    this.#host.later(() => done(succeeded(new DomainGuest(domain))));
   }
 
   prepareIncoming(options: IncomingOptions, done: Completion<IncomingGuest>): void {

@@ -3,17 +3,11 @@
  * file describes the process, because a frozen process cannot be asked.
  */
 
-import {
-  existsSync,
-  readdirSync,
-  readFileSync,
-  renameSync,
-  unlinkSync,
-  writeFileSync,
-} from 'node:fs';
+import { existsSync, readdirSync, unlinkSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { z } from 'zod';
 import { readStartTicks } from '../process-fence.ts';
+import { ifPresent, readRecordFile, writeRecordFile } from '../record-file.ts';
 import { shortPath } from '../short-path.ts';
 import { allPids, commandLine } from '../vmm/find-process.ts';
 import { descriptionSchema, type GuestProcess } from './control.ts';
@@ -47,23 +41,13 @@ export function guestDirectory(dataDir: string): string {
   return join(shortPath(dataDir, 'memory-guests/0123456789ab.sock'), 'memory-guests');
 }
 
-/**
- * Writes the guest's record atomically. There is no fsync, because the process that it describes
- * would not survive a power loss either.
- */
 export function writeGuestFile(socketPath: string, file: GuestFile): void {
-  const path = pathOf(socketPath);
-  writeFileSync(`${path}.new`, `${JSON.stringify(file)}\n`, { mode: 0o600 });
-  renameSync(`${path}.new`, path);
+  writeRecordFile(pathOf(socketPath), `${JSON.stringify(file)}\n`);
 }
 
 /** Returns null for a missing or malformed file. */
 export function readGuestFile(socketPath: string): GuestFile | null {
-  try {
-    return schema.parse(JSON.parse(readFileSync(pathOf(socketPath), 'utf8')));
-  } catch {
-    return null;
-  }
+  return ifPresent(readRecordFile(pathOf(socketPath), (text) => schema.parse(JSON.parse(text))));
 }
 
 export function removeGuestFiles(socketPath: string): void {

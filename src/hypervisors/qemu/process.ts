@@ -2,7 +2,6 @@
  * The real implementation of `QemuProcess`, using a QMP socket, signals and the VM's run directory.
  */
 
-import { readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { ProcessStorage } from '../../ports/handover.ts';
 import type { GuestReference } from '../../ports/hypervisor.ts';
@@ -17,6 +16,7 @@ import type {
 import { type Completion, DwcpError, failed } from '../../util/errors.ts';
 import { complete, guestError, promised } from '../../util/promised.ts';
 import * as fence from '../process-fence.ts';
+import { ifPresent, readRecordFile, writeRecordFile } from '../record-file.ts';
 import { ThreadThrottle } from '../thread-throttle.ts';
 import { processStorage } from '../vmm/handover/process-storage.ts';
 import { asSaid, openQmp, stderrTail } from '../vmm/launch.ts';
@@ -32,9 +32,7 @@ const EXIT_WITHIN_MS = 30_000;
 const PAUSE_CAUSE_FILE = 'standing';
 
 export function notePauseCause(runDirectory: string, cause: PauseCause): void {
-  const path = join(runDirectory, PAUSE_CAUSE_FILE);
-  writeFileSync(`${path}.new`, cause, { mode: 0o600 });
-  renameSync(`${path}.new`, path);
+  writeRecordFile(join(runDirectory, PAUSE_CAUSE_FILE), cause);
 }
 
 export class RealQemuProcess implements QemuProcess {
@@ -169,12 +167,11 @@ export class RealQemuProcess implements QemuProcess {
    * dwcp), because older releases wrote no such file and resumed every VM.
    */
   pauseCause(): PauseCause {
-    try {
-      const text = readFileSync(join(this.runDirectory, PAUSE_CAUSE_FILE), 'utf8');
-      return text === 'own' || text === 'moving' ? text : 'stopped';
-    } catch {
-      return 'stopped';
-    }
+    const read = readRecordFile(join(this.runDirectory, PAUSE_CAUSE_FILE), String);
+    if (read.type === 'absent') return 'stopped';
+    const cause = ifPresent(read);
+    // `moving` undoes only a pause that QEMU itself attributes to a migration.
+    return cause === 'own' || cause === 'stopped' ? cause : 'moving';
   }
 
   notePauseCause(cause: PauseCause): void {

@@ -1,8 +1,9 @@
 /** The record in a VM's run directory, which a restarted agent needs. */
 
-import { existsSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
+import { existsSync, renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { z } from 'zod';
+import { ifPresent, type RecordRead, readRecordFile, writeRecordFile } from '../record-file.ts';
 import { removeRunDirectory, runDirectories } from '../vmm/run-directory.ts';
 import { type Monitor, monitorsSchema } from './monitors.ts';
 
@@ -42,9 +43,7 @@ const RELEASED = 'released.json';
 const PROTECTED = 'protected';
 
 export function writeRecord(runDirectory: string, record: QemuRecord): void {
-  const path = join(runDirectory, RECORD);
-  writeFileSync(`${path}.new`, JSON.stringify(record), { mode: 0o600 });
-  renameSync(`${path}.new`, path);
+  writeRecordFile(join(runDirectory, RECORD), JSON.stringify(record));
 }
 
 export function records(dataDir: string): readonly QemuRecord[] {
@@ -64,13 +63,12 @@ export function findRecord(
 }
 
 export function readRecord(runDirectory: string, name: string = RECORD): QemuRecord | null {
-  try {
-    const document: unknown = JSON.parse(readFileSync(join(runDirectory, name), 'utf8'));
-    const checked = recordSchema.safeParse(document);
-    return checked.success ? checked.data : null;
-  } catch {
-    return null; // Started, but never became a guest: an orphan.
-  }
+  return ifPresent(examineRecord(runDirectory, name));
+}
+
+/** A QEMU that was started, but never became a guest, has no record. */
+export function examineRecord(runDirectory: string, name: string = RECORD): RecordRead<QemuRecord> {
+  return readRecordFile(join(runDirectory, name), (text) => recordSchema.parse(JSON.parse(text)));
 }
 
 /** Removes the run directories of dead VMs that used the same QMP socket. */
@@ -86,6 +84,16 @@ export function forgetRecords(dataDir: string, qmpPath: string, except: string):
  */
 export function releaseRunDirectory(runDirectory: string): void {
   renameSync(join(runDirectory, RECORD), join(runDirectory, RELEASED));
+}
+
+/** Undoes a release that the agent did not live to finish. */
+export function undoRelease(dataDir: string, qmpPath: string): ReturnType<typeof findRecord> {
+  const path = runDirectories(dataDir).find(
+    (each) => readRecord(each, RELEASED)?.qmpPath === qmpPath,
+  );
+  if (path === undefined) return null;
+  renameSync(join(path, RELEASED), join(path, RECORD));
+  return findRecord(dataDir, qmpPath);
 }
 
 export function protectRunDirectory(runDirectory: string): void {

@@ -1,9 +1,10 @@
 /** Each QEMU that dwcp starts has a run directory under the data directory, for its sockets and its log. */
 
 import { randomBytes } from 'node:crypto';
-import { mkdirSync, readdirSync, rmSync } from 'node:fs';
+import { mkdirSync, rmSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { DwcpError } from '../../util/errors.ts';
+import { listRecordFiles } from '../record-file.ts';
 import { longPath, shortPath } from '../short-path.ts';
 
 /** A placeholder for the VM's run directory, so that two QEMUs on one host never share a path. */
@@ -26,11 +27,7 @@ export function makeRunDirectory(dataDir: string): string {
 
 export function runDirectories(dataDir: string): readonly string[] {
   const folder = guestsDirectory(dataDir);
-  try {
-    return readdirSync(folder).map((name) => join(folder, name));
-  } catch {
-    return []; // No QEMU guest was ever here.
-  }
+  return listRecordFiles(folder).map((name) => join(folder, name));
 }
 
 export function removeRunDirectory(path: string): void {

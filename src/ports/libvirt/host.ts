@@ -1,7 +1,7 @@
 /** What the libvirt driver needs of its host: libvirtd, processes, notes and QEMU's stream. */
 
 import type { XmlElement } from '../../protocols/libvirt/xml.ts';
-import type { Completion } from '../../util/errors.ts';
+import type { Completion, DwcpError } from '../../util/errors.ts';
 import type { Clock } from '../clock.ts';
 import type { DomainHook } from '../domains.ts';
 import type { ProcessStorage } from '../handover.ts';
@@ -111,6 +111,8 @@ export interface IncomingNote {
 export interface DomainNotes {
   all(): readonly DomainNote[];
   read(name: string): DomainNote | null;
+  /** Why a note that exists cannot be read, or null. */
+  problemWith?(name: string): DwcpError | null;
   /** Throws when the disk is full. */
   write(note: DomainNote): void;
   remove(name: string): void;

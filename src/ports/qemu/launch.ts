@@ -13,10 +13,10 @@ import type { DestinationRam } from '../vmm/ram.ts';
 
 export interface QemuLauncher {
   /**
-   * Connects to a QEMU that an earlier agent process left, without changing its state. Fails as
+   * Connects to a QEMU that an earlier agent process left, without changing its state. Answers as
    * `Hypervisor.adopt` does.
    */
-  attach(reference: GuestReference, done: Completion<Guest>): void;
+  attach(reference: GuestReference, done: Completion<Guest | null>): void;
   /**
    * Validates the incoming VM's launch data, and reserves RAM and a run directory for it. If the
    * QEMU of an earlier attempt (`options.former`) is still alive, its RAM is reused. Throws a

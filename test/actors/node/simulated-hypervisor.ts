@@ -15,7 +15,7 @@ import type {
   RoundReport,
 } from '../../../src/ports/hypervisor.ts';
 import { PAGE_DIGEST_BYTES } from '../../../src/ports/memory.ts';
-import { type Completion, DwcpError, failed, succeeded } from '../../../src/util/errors.ts';
+import { type Completion, succeeded } from '../../../src/util/errors.ts';
 
 /** One copy of a guest on one host. It stands in for the guest's process. */
 export interface SimulatedCopy {
@@ -54,11 +54,10 @@ export class SimulatedHypervisor implements Hypervisor {
     return this.#guest(this.#make(description, `/run/${name}`, 'running'));
   }
 
-  adopt(reference: GuestReference, done: Completion<Guest>): void {
+  adopt(reference: GuestReference, done: Completion<Guest | null>): void {
     const copy = this.copies.get(reference.socketPath);
     if (copy !== undefined && copy.state !== 'killed') return this.#answer(done, this.#guest(copy));
-    const error = new DwcpError('ERR_DWCP_GUEST_FAILED', `"${reference.name}" is gone`);
-    this.#options.defer(() => done(failed(error)));
+    this.#answer(done, null);
   }
 
   prepareIncoming(options: IncomingOptions, done: Completion<IncomingGuest>): void {

@@ -1,6 +1,6 @@
 /** The real implementation of `DomainHost`. */
 
-import { mkdirSync, readdirSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdirSync, rmSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import {
   DEFAULT_LIBVIRT_SOCKET,
@@ -15,9 +15,15 @@ import type {
 } from '../../../ports/libvirt/host.ts';
 import { DIRECT_UNDER_KVM, type QemuSettings } from '../../../ports/vmm/host.ts';
 import { systemClock } from '../../../system/clock.ts';
-import { attempt } from '../../../util/steps.ts';
 import { allThreadsStopped, freeze, isAlive, kill, thaw } from '../../process-fence.ts';
 import { DEFAULT_QEMU } from '../../qemu-guest.ts';
+import {
+  ifPresent,
+  listRecordFiles,
+  type RecordRead,
+  readRecordFile,
+  writeRecordFile,
+} from '../../record-file.ts';
 import { ThreadThrottle } from '../../thread-throttle.ts';
 import { textOf } from '../../vmm/find-process.ts';
 import { processStorage } from '../../vmm/handover/process-storage.ts';
@@ -84,26 +90,24 @@ function hostProcess({ pid, startTicks }: ProcessId): HostProcess {
   };
 }
 
-/** No `fsync`: a note only has to outlive the agent, and QEMU does not outlive the host. */
 function notesIn(directory: string): DomainNotes {
   const pathOf = (name: string): string => join(directory, `${fileNameOf(name)}.json`);
-  const read = (path: string): DomainNote | null => {
-    const note = attempt(() => JSON.parse(textOf(path) || 'null') as DomainNote | null);
-    return note.ok ? note.value : null;
-  };
+  const examine = (path: string): RecordRead<DomainNote> => readRecordFile(path, JSON.parse);
   return {
-    all: () => {
-      const files = attempt(() => readdirSync(directory));
-      const names = files.ok ? files.value.filter((file) => file.endsWith('.json')) : [];
-      return names.flatMap((file) => read(join(directory, file)) ?? []);
+    all: () =>
+      listRecordFiles(directory)
+        .filter((file) => file.endsWith('.json'))
+        .flatMap((file) => ifPresent(examine(join(directory, file))) ?? []),
+    read: (name) => ifPresent(examine(pathOf(name))),
+    problemWith: (name) => {
+      const read = examine(pathOf(name));
+      return read.type === 'unreadable' ? read.error : null;
     },
-    read: (name) => read(pathOf(name)),
     write: (note) => {
       const path = pathOf(note.name);
       // A definition holds the passwords of the domain's consoles.
       mkdirSync(directory, { recursive: true, mode: 0o700 });
-      writeFileSync(`${path}.new`, JSON.stringify(note), { mode: 0o600 });
-      renameSync(`${path}.new`, path);
+      writeRecordFile(path, JSON.stringify(note));
     },
     remove: (name) => rmSync(pathOf(name), { force: true }),
   };

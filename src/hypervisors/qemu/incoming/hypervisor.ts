@@ -48,7 +48,7 @@ export class QemuHypervisor implements Hypervisor {
     if (parts.checkIncoming !== undefined) this.checkIncoming = parts.checkIncoming;
   }
 
-  adopt(reference: GuestReference, done: Completion<Guest>): void {
+  adopt(reference: GuestReference, done: Completion<Guest | null>): void {
     this.#parts.launcher.attach(reference, done);
   }
 

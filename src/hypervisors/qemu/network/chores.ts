@@ -2,12 +2,14 @@
  * The commands that are due when a VM arrives and when its QEMU ends, such as removing its macvtap.
  * They are kept on disk, because the agent may restart before either.
  */
+
 import { randomBytes } from 'node:crypto';
-import { mkdirSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdirSync, readdirSync, readFileSync, rmSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { z } from 'zod';
 import { attempt } from '../../../util/steps.ts';
 import { isAlive, type ProcessIdentity } from '../../process-fence.ts';
+import { writeRecordFile } from '../../record-file.ts';
 import { type Command, run } from '../../vmm/host/iproute.ts';
 
 export interface ChoreList {
@@ -134,8 +136,7 @@ export class Chores {
     this.#lists.set(key, list);
     const path = join(this.#directory, `${key}.json`);
     mkdirSync(this.#directory, { recursive: true, mode: 0o700 });
-    writeFileSync(`${path}.new`, JSON.stringify(list), { mode: 0o600 });
-    renameSync(`${path}.new`, path);
+    writeRecordFile(path, JSON.stringify(list));
   }
 
   #stored(): ReadonlyMap<string, ChoreList> {

@@ -1,11 +1,13 @@
 /**
  * The real implementation of `GuestFiles`: the sockets and saved settings in a VM's run directory.
  */
-import { existsSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+
+import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import type { GuestReference } from '../../../ports/hypervisor.ts';
 import type { GuestFiles, SavedSettings } from '../../../ports/qemu/guest.ts';
 import { attempt } from '../../../util/steps.ts';
+import { ifPresent, readRecordFile, writeRecordFile } from '../../record-file.ts';
 import { dataDirectoryOf } from '../../vmm/run-directory.ts';
 import { handOverImages } from '../disks/confined-images.ts';
 import { writePidFile } from '../host-files/pid-file.ts';
@@ -53,17 +55,10 @@ export function markUnrestored(runDirectory: string): void {
 
 function savedSettings(runDirectory: string): SavedSettings | null {
   const path = join(runDirectory, SETTINGS_FILE);
-  if (!existsSync(path)) return null;
-  try {
-    return settingsSchema.parse(JSON.parse(readFileSync(path, 'utf8')));
-  } catch {
-    return 'unknown';
-  }
+  const read = readRecordFile(path, (text) => settingsSchema.parse(JSON.parse(text)));
+  return read.type === 'unreadable' ? 'unknown' : ifPresent(read);
 }
 
-/** No `fsync`: the file only has to outlive the agent, and QEMU does not outlive the host. */
 function save(runDirectory: string, saved: SavedSettings): void {
-  const path = join(runDirectory, SETTINGS_FILE);
-  writeFileSync(`${path}.new`, JSON.stringify(saved), { mode: 0o600 });
-  renameSync(`${path}.new`, path);
+  writeRecordFile(join(runDirectory, SETTINGS_FILE), JSON.stringify(saved));
 }

@@ -2,6 +2,7 @@
  * The real implementation of `QemuLauncher`: reserves resources for incoming VMs, and finds the
  * QEMUs that an earlier agent process left.
  */
+
 import { join } from 'node:path';
 import type { Guest, GuestReference, IncomingOptions } from '../../../ports/hypervisor.ts';
 import type { DestinationSlot, QemuLauncher, RunDirectory } from '../../../ports/qemu/launch.ts';
@@ -9,17 +10,19 @@ import { type Completion, DwcpError } from '../../../util/errors.ts';
 import { complete } from '../../../util/promised.ts';
 import { attempt } from '../../../util/steps.ts';
 import { lacksMemory } from '../../free-memory.ts';
-import { readStartTicks } from '../../process-fence.ts';
+import { isAlive } from '../../process-fence.ts';
 import { ramParts } from '../../vmm/ram-arguments.ts';
 import { makeRunDirectory, removeRunDirectory, runDirectories } from '../../vmm/run-directory.ts';
 import { readDestinationTerms } from '../launch/destination-terms.ts';
 import { markUnrestored } from '../real/files.ts';
 import { RealQemuGuest } from '../real/guest.ts';
 import {
+  examineRecord,
   findRecord,
   isProtected,
   protectRunDirectory,
   readRecord,
+  undoRelease,
   writeRecord,
 } from '../run-directory.ts';
 import type { QemuHost } from './destination.ts';
@@ -33,16 +36,13 @@ export class RealLauncher implements QemuLauncher {
     this.#host = host;
   }
 
-  attach(reference: GuestReference, done: Completion<Guest>): void {
+  attach(reference: GuestReference, done: Completion<Guest | null>): void {
     const { dataDir, qemu, directUnderKvm } = this.#host;
     complete(async () => {
-      const found = findRecord(dataDir, reference.socketPath);
-      if (found === null || readStartTicks(reference.pid) !== reference.startTicks) {
-        const message = `QEMU of "${reference.name}" (pid ${reference.pid}) is gone`;
-        throw new DwcpError('ERR_DWCP_GUEST_FAILED', message, {
-          hint: 'Check the kernel log for an out-of-memory kill, then start the VM again.',
-        });
-      }
+      if (!isAlive(reference)) return null;
+      const { socketPath } = reference;
+      const found = findRecord(dataDir, socketPath) ?? undoRelease(dataDir, socketPath);
+      if (found === null) throw unrecorded(reference, dataDir);
       if (found.record.restoresSettings !== true) {
         // An older release managed this QEMU, so mark its migration settings as needing a reset.
         // Errors are ignored, because a full disk must not keep a VM from being managed. The next
@@ -82,7 +82,7 @@ export class RealLauncher implements QemuLauncher {
   runDirectories(): readonly RunDirectory[] {
     return runDirectories(this.#host.dataDir).map((path) => ({
       socketPath: readRecord(path)?.qmpPath ?? null,
-      isProtected: isProtected(path) && isInUse(path),
+      isProtected: mayBelongToVm(path),
       destroy: (done) =>
         complete(async () => {
           const killed = await killAll(path);
@@ -95,4 +95,18 @@ export class RealLauncher implements QemuLauncher {
   defer(work: () => void): void {
     queueMicrotask(work);
   }
+}
+
+function mayBelongToVm(runDirectory: string): boolean {
+  const read = examineRecord(runDirectory);
+  if (read.type !== 'unreadable') return isProtected(runDirectory) && isInUse(runDirectory);
+  // A failed read may succeed next time. Damaged content is usual after a power loss.
+  return read.error.errno !== null || isInUse(runDirectory);
+}
+
+function unrecorded({ name, pid }: GuestReference, dataDir: string): DwcpError {
+  const what = `QEMU of "${name}" (pid ${pid}) is alive, but its guest.json below ${dataDir} is missing or unreadable`;
+  return new DwcpError('ERR_DWCP_STORAGE', what, {
+    hint: 'The VM keeps running, but dwcp cannot control it. Shut it down from inside, and then start it again.',
+  });
 }

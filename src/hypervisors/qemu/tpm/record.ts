@@ -1,10 +1,12 @@
 /** Which swtpm serves a QEMU. It is recorded in the run directory, so that it outlives the agent. */
-import { existsSync, renameSync, rmdirSync, rmSync, writeFileSync } from 'node:fs';
+
+import { existsSync, rmdirSync, rmSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { z } from 'zod';
 import { readJson } from '../../../util/input/json.ts';
 import { attempt } from '../../../util/steps.ts';
 import { kill, type ProcessIdentity } from '../../process-fence.ts';
+import { writeRecordFile } from '../../record-file.ts';
 import { commandLine, folderOf, textOf } from '../../vmm/find-process.ts';
 import { tpmSocketOf } from './arguments.ts';
 import { KEY_OPTIONS, type SwtpmSettings, swtpmsAt } from './find-swtpm.ts';
@@ -38,9 +40,7 @@ export function readTpmRecord(runDirectory: string): TpmRecord | null {
 }
 
 export function writeTpmRecord(runDirectory: string, record: TpmRecord): void {
-  const path = join(runDirectory, RECORD);
-  writeFileSync(`${path}.new`, JSON.stringify(schema.parse(record)), { mode: 0o600 });
-  renameSync(`${path}.new`, path);
+  writeRecordFile(join(runDirectory, RECORD), JSON.stringify(schema.parse(record)));
 }
 
 /** Records the swtpm of a running QEMU. Null if it has none, or if that cannot be told for sure. */

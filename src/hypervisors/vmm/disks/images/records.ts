@@ -3,8 +3,9 @@
  * record is made durable before its image is written or left behind. Records distinguish dwcp's
  * images from foreign files, and stale images from current ones.
  */
+
 import { createHash } from 'node:crypto';
-import { mkdirSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdirSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import { z } from 'zod';
 import type {
@@ -13,6 +14,12 @@ import type {
   StoredRecord,
 } from '../../../../ports/vmm/disk-images.ts';
 import { identityOf, isDevice, syncPath } from '../../../image-files.ts';
+import {
+  ifPresent,
+  listRecordFiles,
+  type RecordRead,
+  readRecordFile,
+} from '../../../record-file.ts';
 
 const schema = z.object({
   vm: z.string(),
@@ -52,15 +59,23 @@ export class ImageRecords implements ImageRecordStore {
   }
 
   all(): readonly StoredRecord[] {
-    return names(this.#directory).flatMap((vm) => this.of(vm));
+    // One VM's damaged record must not stop the others.
+    return listRecordFiles(this.#directory).flatMap((vm) => newestFirst(this.#examine(vm)));
   }
 
+  /** Throws if a record is unreadable, because it may say that an image is out of date. */
   of(vm: string): readonly StoredRecord[] {
+    const reads = this.#examine(vm);
+    for (const read of reads) if (read.type === 'unreadable') throw read.error;
+    return newestFirst(reads);
+  }
+
+  #examine(vm: string): readonly RecordRead<StoredRecord>[] {
     const directory = this.directoryOf(vm);
-    const files = names(directory).filter((name) => name.endsWith(SUFFIX));
-    return files
-      .flatMap((name) => read(join(directory, name)) ?? [])
-      .sort((a, b) => b.epoch - a.epoch);
+    return listRecordFiles(directory)
+      .filter((name) => name.endsWith(SUFFIX))
+      .map((name) => join(directory, name))
+      .map((path) => readRecordFile(path, (text) => parse(path, text)));
   }
 
   about(files: readonly string[], vm?: string): readonly StoredRecord[] {
@@ -98,19 +113,11 @@ function among(
   return records.filter(({ identity }) => identity !== null && identities.has(identity));
 }
 
-function names(directory: string): readonly string[] {
-  try {
-    return readdirSync(directory);
-  } catch {
-    return [];
-  }
+function parse(path: string, text: string): StoredRecord {
+  const record = schema.parse(JSON.parse(text));
+  return { ...record, path, identity: record.identity ?? identityOf(record.file) };
 }
 
-function read(path: string): StoredRecord | null {
-  try {
-    const record = schema.parse(JSON.parse(readFileSync(path, 'utf8')));
-    return { ...record, path, identity: record.identity ?? identityOf(record.file) };
-  } catch {
-    return null;
-  }
+function newestFirst(reads: readonly RecordRead<StoredRecord>[]): readonly StoredRecord[] {
+  return reads.flatMap((read) => ifPresent(read) ?? []).sort((a, b) => b.epoch - a.epoch);
 }

@@ -1,0 +1,54 @@
+/** Only the kernel's answer proves that a process is gone. */
+import assert from 'node:assert/strict';
+import { execFileSync } from 'node:child_process';
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { after, test } from 'node:test';
+import { readStartTicks } from '../../src/hypervisors/process-fence.ts';
+import { qemuHypervisor } from '../../src/hypervisors/qemu-guest.ts';
+import { listRecordFiles, readRecordFile } from '../../src/hypervisors/record-file.ts';
+import { makeRunDirectory } from '../../src/hypervisors/vmm/run-directory.ts';
+import { AssertionError } from '../../src/util/assert.ts';
+import { guestError, promised } from '../../src/util/promised.ts';
+
+const dataDir = mkdtempSync(join(tmpdir(), 'dwcp-unknown-'));
+after(() => rmSync(dataDir, { recursive: true }));
+const living = { pid: process.pid, startTicks: readStartTicks(process.pid) ?? 0 };
+
+test('a record is present, absent or unreadable', () => {
+  writeFileSync(join(dataDir, 'whole'), '1');
+  writeFileSync(join(dataDir, 'truncated'), '');
+  mkdirSync(join(dataDir, 'directory'));
+  const types = ['whole', 'missing', 'truncated', 'directory'].map(
+    (name) => readRecordFile(join(dataDir, name), JSON.parse).type,
+  );
+  assert.deepEqual(types, ['present', 'absent', 'unreadable', 'unreadable']);
+  assert.deepEqual(listRecordFiles(join(dataDir, 'missing')), []);
+});
+
+test('a QEMU with a missing or damaged record is gone only once its process is', async () => {
+  const runDirectory = makeRunDirectory(dataDir);
+  const reference = { kind: 'qemu', name: 'db', socketPath: join(runDirectory, 'qmp') } as const;
+  const adopt = (id: typeof living) =>
+    promised((done) => qemuHypervisor({ dataDir }).adopt({ ...reference, ...id }, done));
+  await assert.rejects(adopt(living), /is alive/);
+  writeFileSync(join(runDirectory, 'guest.json'), '');
+  await assert.rejects(adopt(living), /is alive/);
+  assert.equal(await adopt({ ...living, startTicks: living.startTicks - 1 }), null);
+});
+
+test('an agent without a free descriptor does not take a process for gone', () => {
+  const program = `
+    import { openSync, writeSync } from 'node:fs';
+    import { isAlive } from '${new URL('../../src/hypervisors/process-fence.js', import.meta.url)}';
+    try { for (;;) openSync('/dev/null'); } catch {}
+    writeSync(1, String(isAlive(${JSON.stringify(living)})));`;
+  const limited = ['-c', 'ulimit -n 64; exec "$0" --input-type=module -e "$1"'];
+  assert.equal(String(execFileSync('sh', [...limited, process.execPath, program])), 'true');
+});
+
+test("a bug is never reported as a VM's failure", () => {
+  assert.equal(guestError(new TypeError('x is undefined')).code, 'ERR_DWCP_INTERNAL');
+  assert.throws(() => guestError(new AssertionError('no')), AssertionError);
+});
